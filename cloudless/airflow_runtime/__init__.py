@@ -15,4 +15,5 @@ PYTHON_MAX = (3, 14)  # of that version
 PACKAGE = "cloudless_airflow"
 DESCRIPTORS = "api.binpb"  # a FileDescriptorSet beside this file: generated code would depend on protobuf's version
 VARIABLES = "airflow-variables"  # a config map and a secret
+VARIABLES_PATH = "/var/run/airflow-variables"  # of the config map, in a task
 CONNECTIONS = "airflow-connections"

@@ -18,14 +18,16 @@ from airflow.sdk.execution_time import task_runner
 
 from . import legacy, loading, partitions, questions, timetables
 from .supervisor import Settings
+from .variables import Variables
 
 _IMPORT_S = 120
 _places: dict[int, tuple[Any, tuple[str, int]]] = {}  # by the id of a DAG or task, which the entry keeps alive
 
 
 def main(arguments: Sequence[str]) -> int:
+    """Standard input has the config map of the variables, as a JSON object."""
     output, *files = arguments
-    task_runner.SUPERVISOR_COMMS = Settings()
+    task_runner.SUPERVISOR_COMMS = Settings(Variables(json.load(sys.stdin.buffer)))
     legacy.install()
     _record_places("__init__", 0)
     _record_places("add_task", 1)

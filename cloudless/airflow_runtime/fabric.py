@@ -105,6 +105,18 @@ def stored(name: str) -> Any:
         return None
 
 
+def replace_in_secret(name: str, key: str, value: str | None) -> bool:
+    """Whether the secret has the key. None deletes it."""
+    try:
+        keys = [each.key for each in call("Secret", "GetSecret", name=name).secret.entries]
+    except LookupError:
+        return False
+    if key in keys:
+        change: dict[str, Any] = {"remove_keys": [key]} if value is None else {"set_data": {key: value.encode()}}
+        call("Secret", "UpdateSecret", name=name, **change)
+    return key in keys
+
+
 def store(name: str, changes: dict[str, str | None]) -> None:
     """Changes keys of a config map. None deletes one."""
     for _ in range(_TRIES):

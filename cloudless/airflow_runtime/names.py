@@ -1,9 +1,10 @@
-"""The names of the steps for Airflow's tasks. Stored workflows and their images depend on them."""
+"""The names for Airflow's tasks and variables. Stored workflows and their images depend on them."""
 
 from __future__ import annotations
 
 import hashlib
 import re
+from urllib.parse import unquote
 
 # Fields in the answer to a human-in-the-loop task, beside its params.
 CHOICE = "chosen"
@@ -17,3 +18,14 @@ def step_name(task_id: str) -> str:
         return name
     digest = hashlib.sha256(task_id.encode(errors="replace")).hexdigest()[:8]
     return f"t-{re.sub(r'[^A-Za-z0-9_-]', '_', name)[-52:]}-{digest}"
+
+
+def variable_key(name: str) -> str:
+    """The key in a config map. A name that is no valid key gets the prefix `_-`, and `_XX` for each other byte."""
+    if re.fullmatch(r"(?!\.\.|\.\Z|_-)[A-Za-z0-9_.-]*", name):
+        return name
+    return "_-" + re.sub(rb"[^A-Za-z0-9.-]", lambda byte: b"_%02X" % byte[0][0], name.encode(errors="replace")).decode()
+
+
+def variable_name(key: str) -> str:
+    return unquote(key[2:].replace("_", "%")) if key.startswith("_-") else key

@@ -12,19 +12,22 @@ from airflow.sdk._shared.secrets_masker import redact
 from airflow.sdk.exceptions import ErrorType
 from airflow.sdk.execution_time import comms
 
-from . import VARIABLES
 from .names import step_name
+from .variables import Variables
 from .waiting import Wait
 
 # The runner also returns its outcome, and the rest is for Airflow's web UI.
 _UNANSWERED = frozenset(
     ("TaskState", "RetryTask", "DeferTask", "RescheduleTask", "MaskSecret", "SetRenderedFields", "SetRenderedMapIndex")
 )
-_VARIABLE, _CONNECTION = "AIRFLOW_VAR_", "AIRFLOW_CONN_"
+_CONNECTION = "AIRFLOW_CONN_"
 
 
 class Settings:
     """Variables and connections. Airflow itself reads only those whose names are in upper case."""
+
+    def __init__(self, variables: Variables | None = None) -> None:
+        self.variables = variables or Variables()
 
     def send(self, msg: Any) -> Any:
         kind = type(msg).__name__
@@ -40,13 +43,12 @@ class Settings:
         raise NotImplementedError(f"Airflow's request {type(request).__name__} is not supported here")
 
     def get_variable(self, request: Any) -> Any:
-        if (value := os.environ.get(_VARIABLE + request.key)) is None:
+        if (value := self.variables.get(request.key)) is None:
             return comms.ErrorResponse(error=ErrorType.VARIABLE_NOT_FOUND)
         return comms.VariableResult(key=request.key, value=value)
 
     def get_variable_keys(self, request: Any) -> Any:
-        prefix = _VARIABLE + (request.prefix or "")
-        keys = sorted(each.removeprefix(_VARIABLE) for each in os.environ if each.startswith(prefix))
+        keys = [name for name in self.variables.names() if name.startswith(request.prefix or "")]
         return comms.VariableKeysResult(keys=keys[request.offset :][: request.limit], total_entries=len(keys))
 
     def get_connection(self, request: Any) -> Any:
@@ -63,6 +65,7 @@ class Supervisor(Settings):
     """`given` is the step's input, and `output` becomes its output."""
 
     def __init__(self, given: dict[str, Any], dag: Any, run: Any) -> None:
+        super().__init__()
         self.given, self.dag, self.run = given, dag, run
         self.task_id: str = given["task"]
         self.map_index: int = given.get("index", -1)
@@ -194,14 +197,8 @@ class Supervisor(Settings):
     get_asset_by_name = get_asset_by_uri = _asset
 
     def put_variable(self, request: Any) -> None:
-        from . import fabric
-
-        fabric.store(VARIABLES, {request.key: request.value or ""})
-        os.environ[_VARIABLE + request.key] = request.value or ""
+        self.variables.put(request.key, request.value or "")
 
     def delete_variable(self, request: Any) -> Any:
-        from . import fabric
-
-        fabric.store(VARIABLES, {request.key: None})
-        os.environ.pop(_VARIABLE + request.key, None)
+        self.variables.put(request.key, None)
         return comms.OKResponse(ok=True)

@@ -5,7 +5,9 @@ from __future__ import annotations
 import json
 import re
 import ssl
+from concurrent.futures import ThreadPoolExecutor
 from datetime import UTC, datetime
+from urllib.parse import quote
 
 import httpx
 import pytest
@@ -263,11 +265,73 @@ def test_refusals_have_the_form_of_airflow(http, verb, path, body, status, said)
 def test_reads_need_the_viewer_role_and_changes_and_logs_the_operator_role(fabric, http, role):
     headers = {"Authorization": f"Bearer {new_token(fabric, role)}"}
     routes = [route for route in API.routes if route.path.startswith("/api/v2")]
-    assert {route.verb for route in routes} == {"GET", "POST", "PATCH", "DELETE"}
+    assert {route.verb for route in routes} == {"GET", "POST", "PUT", "PATCH", "DELETE"}
     for route in routes:
         status = http.request(route.verb, re.sub(r"\{\w+\}", "1", route.path), headers=headers).status_code
         reads = route.verb == "GET" and not re.search("/logs/|/connections", route.path)
         assert (status == 403) == (role == "admin@other" or (role == "viewer@default" and not reads)), route.path
+
+
+@pytest.mark.parametrize("name", ["project/version", "/lead", "My Größe", "..x", "_-a_41"])
+def test_a_variable_may_have_any_name(http, name):
+    http.post("/api/v2/variables", json={"key": name, "value": "1"}).raise_for_status()
+    assert name in [each["key"] for each in http.get("/api/v2/variables").json()["variables"]]
+    http.patch(f"/api/v2/variables/{name}", json={"key": name, "value": "2"}).raise_for_status()
+    assert http.get(f"/api/v2/variables/{quote(name, safe='')}").json()["value"] == "2"
+    http.delete(f"/api/v2/variables/{name}").raise_for_status()
+
+
+def test_variables_are_written_concurrently(http):
+    with ThreadPoolExecutor(6) as pool:
+        answers = pool.map(lambda n: http.post("/api/v2/variables", json={"key": f"n{n}", "value": "1"}), range(6))
+    assert [each.status_code for each in answers] == [201] * 6
+
+
+def test_a_confidential_variable_is_changed_in_its_secret(fabric, http):
+    fabric.ctl("secret", "create", "generic", "airflow-variables", "--from-file", "token=-", stdin="old")
+    body = {"key": "token", "value": "heron-1234"}
+    assert http.post("/api/v2/variables", json=body).status_code == 409
+    http.patch("/api/v2/variables/token", json=body).raise_for_status()
+    action = {"action": "create", "entities": [body | {"value": "heron-12345"}], "action_on_existence": "overwrite"}
+    http.patch("/api/v2/variables", json={"actions": [action]}).raise_for_status()
+    assert "heron" not in http.get("/api/v2/variables").text
+    (secret,) = json.loads(fabric.ctl("get", "secret/airflow-variables", "-o", "json").stdout)["items"]
+    assert secret["status"]["version"] == 3
+    http.delete("/api/v2/variables/token").raise_for_status()
+    assert http.delete("/api/v2/variables/token").status_code == 404
+
+
+def test_a_patch_erases_no_field_of_a_connection_that_it_omits(http):
+    named = {"connection_id": "shop", "conn_type": "postgres"}
+    http.post("/api/v2/connections", json=named | {"host": "db"}).raise_for_status()
+    refused = http.patch("/api/v2/connections/shop", json=named | {"password": "new"})
+    assert (refused.status_code, "host, login" in refused.text) == (400, True)
+    whole = named | dict.fromkeys(("login", "schema", "port", "extra")) | {"host": "db", "password": "new"}
+    http.patch("/api/v2/connections/shop", json=whole).raise_for_status()
+
+
+def test_a_clear_runs_the_applied_fix_if_it_asks_for_the_latest_version(fabric, http):
+    def apply(*steps):
+        head = {"apiVersion": "cloudless.dev/v1", "kind": "Workflow", "metadata": {"name": "fixed"}}
+        fabric.ctl("apply", "-n", "fixes", "-f", "-", stdin=json.dumps(head | {"spec": {"steps": steps}}))
+
+    def state_after(path, **body):
+        http.post(base.join(path), json=body, headers=headers).raise_for_status()
+
+        def state():
+            return http.get(base.join("dagRuns/r"), headers=headers).json()["state"]
+
+        fabric.wait_for(lambda: state() in ("success", "failed"), what="the run to end", timeout_s=PATIENCE_S)
+        return state()
+
+    base = http.base_url.join("/airflow/fixes/api/v2/dags/fixed/")
+    headers = {"Authorization": f"Bearer {new_token(fabric, 'operator@fixes')}"}
+    load = {"name": "load", "set": {"a": 1}}
+    apply(load | {"checks": [{"name": "never", "cel": "false"}]}, {"name": "old", "needs": ["load"], "set": {"a": 1}})
+    assert state_after("dagRuns", dag_run_id="r") == "failed"
+    apply(load, {"name": "new", "needs": ["load"], "set": {"a": 1}})
+    assert state_after("dagRuns/r/clear", dry_run=False) == "failed"
+    assert state_after("clearTaskInstances", dry_run=False, run_on_latest_version=True) == "success"
 
 
 def test_xcoms_are_masked(http):

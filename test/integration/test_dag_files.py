@@ -60,6 +60,11 @@ def test_a_dag_has_the_states_and_xcoms_of_airflow(running):
     }
 
 
+def test_an_asset_names_its_producer_by_the_ids_of_airflow(running):
+    (producer,) = running[1].get("/assets").json()["assets"][0]["producing_tasks"]
+    assert (producer["dag_id"], producer["task_id"]) == ("Daily_Orders", "report.large")
+
+
 def test_an_asset_starts_a_dag_whose_sensor_fails_and_calls_back(running):
     fabric, api = running
     found = result(api, "audit", ended(running, "audit"))

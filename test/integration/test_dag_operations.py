@@ -23,6 +23,20 @@ with DAG("large"):
     text = task(lambda: "x" * 600_000, task_id="make")()
     task(lambda text: len(text), task_id="measure")(text)
 """,
+    "settings.py": """
+with DAG("settings"):
+    @task
+    def write():
+        Variable.set("project/version", str(len(Variable.get("long list"))))
+        Variable.set("token", "heron-new")
+        Variable.delete("long list")
+        return [Variable.get(name, None) for name in ("project/version", "long list")]
+    @task
+    def read():
+        return [Variable.get("project/version"), Variable.get("token") == "heron-new", list(Variable.keys("pro"))]
+    write() >> read()
+""",
+    "fixed.py": "with DAG('fixed'): task(lambda: 1 // 0, task_id='t')()",
     "gone.py": "with DAG('gone', schedule='0 3 29 2 *'): task(lambda: 1, task_id='t')()",
     "old.py": "with DAG('moved'): task(lambda: 1, task_id='t')()",
 }
@@ -89,6 +103,25 @@ def test_a_task_waits_until_its_past_is_repaired(running):
 
 def test_a_large_xcom_goes_through_the_bucket(running):
     assert values(running, "large")["measure[-1]"] == 600_000
+
+
+def test_variables_of_any_name_and_size_and_confidential_ones(running, dags):
+    fabric, api = running
+    fabric.ctl("secret", "create", "generic", "airflow-variables", "--from-file", "token=-", stdin="heron-old")
+    api.post("/variables", json={"key": "long list", "value": "x" * 200_000}).raise_for_status()
+    fabric.ctl("apply", "-f", str(dags))
+    expected = {"write[-1]": ["200000", None], "read[-1]": ["200000", True, ["project/version"]]}
+    assert values(running, "settings") == expected
+    assert "heron" not in api.get("/variables").text
+
+
+def test_a_cleared_task_runs_the_applied_fix(running, dags):
+    fabric, api = running
+    assert fabric.ctl("run", "workflow/fixed", "--key", "k", "--wait", check=False).returncode == 1
+    (dags / "fixed.py").write_text(HEAD + FILES["fixed.py"].replace("// 0", "// 1"))
+    fabric.ctl("apply", "-f", str(dags))
+    api.post("/dags/fixed/clearTaskInstances", json={"dry_run": False}).raise_for_status()
+    assert values(running, "fixed") == {"t[-1]": 1}
 
 
 def test_a_removed_file_pauses_its_dag_and_a_renamed_one_keeps_it(running, dags):

@@ -94,7 +94,9 @@ def load(name: str) -> ForeignApi:
 
 @cache
 def _pattern(path: str) -> re.Pattern[str]:
-    return re.compile(re.sub(r"\\\{(\w+)\\\}", r"(?P<\1>[^/]+)", re.escape(path)))
+    """A variable whose name ends in `_path` may contain slashes."""
+    pattern = re.sub(r"\\\{(\w+_path)\\\}", r"(?P<\1>.+)", re.escape(path))
+    return re.compile(re.sub(r"\\\{(\w+)\\\}", r"(?P<\1>[^/]+)", pattern))
 
 
 class Exchange:

@@ -20,7 +20,7 @@ import msgspec
 from google.protobuf import descriptor_pb2
 
 from cloudless import airflow_runtime
-from cloudless.api.v1 import airflow_pb2, configmap_pb2
+from cloudless.api.v1 import airflow_pb2, configmap_pb2, secret_pb2
 from cloudless.ctl.app import App
 from cloudless.ctl.resources.dags import jobs
 from cloudless.errors import FailedPrecondition
@@ -33,8 +33,9 @@ _FREE_BYTES_MIN: Final = 32 * 2**20
 # Connections hold passwords, so they are neither in the job's spec nor in a command.
 _LAUNCHER: Final = """\
 import json, os, subprocess, sys
-words, variables = json.load(sys.stdin.buffer)
-done = subprocess.run([sys.executable, *words], env=os.environ | variables, capture_output=True)
+words, added, variables = json.load(sys.stdin.buffer)
+given = json.dumps(variables).encode()
+done = subprocess.run([sys.executable, *words], input=given, env=os.environ | added, capture_output=True)
 sys.exit(done.returncode and (done.stderr[-2000:].decode(errors="replace") or done.returncode))
 """
 
@@ -61,10 +62,13 @@ def _descriptors() -> bytes:
 
     add(airflow_pb2.DESCRIPTOR)
     add(configmap_pb2.DESCRIPTOR)
+    add(secret_pb2.DESCRIPTOR)
     return bytes(descriptor_pb2.FileDescriptorSet(file=found.values()).SerializeToString())
 
 
-def describe(python: str, staged: Path, files: Sequence[str], environment: Mapping[str, str]) -> Description:
+def describe(
+    python: str, staged: Path, files: Sequence[str], environment: Mapping[str, str], variables: dict[str, str]
+) -> Description:
     """Raises FailedPrecondition (AirflowFailed)."""
     with tempfile.TemporaryDirectory(prefix="cloudless-airflow-") as home:
         output = Path(home, "description.json")
@@ -72,18 +76,21 @@ def describe(python: str, staged: Path, files: Sequence[str], environment: Mappi
         kept = {name: each for name, each in environment.items() if not name.startswith(("AIRFLOW__", "PYTHON"))}
         command = [python, "-m", airflow_runtime.PACKAGE, "describe", str(output), *files]
         remedy = f"{python} needs Airflow {airflow_runtime.AIRFLOW_VERSION}, and no file may end its process"
-        _run(command, "import the DAG files", remedy, cwd=staged, env=kept | {"AIRFLOW_HOME": home})
+        given = msgspec.json.encode(variables)
+        _run(command, "import the DAG files", remedy, given, cwd=staged, env=kept | {"AIRFLOW_HOME": home})
         return _decoded(output.read_bytes() if output.exists() else b"")
 
 
-def describe_in_job(app: App, image: PinnedImage, files: Sequence[str], environment: Mapping[str, str]) -> Description:
+def describe_in_job(
+    app: App, image: PinnedImage, files: Sequence[str], environment: Mapping[str, str], variables: dict[str, str]
+) -> Description:
     """Raises CloudlessError."""
     kept = {name: each for name, each in environment.items() if name.startswith(("AIRFLOW_VAR_", "AIRFLOW_CONN_"))}
     resources = {"requests": {"cpu": "100m", "memory": "192Mi"}, "limits": {"cpu": "2", "memory": "2Gi"}}
     container = {"name": "import", "image": image.reference, "resources": resources}
     path, output = f"{jobs.WORK}/description.json", io.BytesIO()
     with jobs.running(app, "import the DAG files", container, image.architecture) as job:
-        given = [["-m", airflow_runtime.PACKAGE, "describe", path, *files], kept]
+        given = [["-m", airflow_runtime.PACKAGE, "describe", path, *files], kept, variables]
         job.run(["python3", "-c", _LAUNCHER], [msgspec.json.encode(given)])
         job.run(["cat", path], output=output)
     return _decoded(output.getvalue())
@@ -147,9 +154,9 @@ def _install(prefix: Path, requirements: Sequence[str]) -> None:
         partial.rename(prefix)
 
 
-def _run(command: Sequence[str], purpose: str, remedy: str, **options: Any) -> None:
+def _run(command: Sequence[str], purpose: str, remedy: str, given: bytes = b"", **options: Any) -> None:
     try:
-        done = subprocess.run(command, stdin=subprocess.DEVNULL, capture_output=True, check=False, **options)
+        done = subprocess.run(command, input=given, capture_output=True, check=False, **options)
     except OSError as error:
         raise FailedPrecondition(f"cannot {purpose}: {error}", reason="AirflowFailed", remedy=remedy) from None
     if done.returncode:

@@ -75,11 +75,11 @@ def _describe(app: App, bundle: Bundle, *, offline: bool, build: Build | None) -
         interpreter.stage(code, staged)
         reference = f"{BUILT_REGISTRY}/dags:{_digest(staged, requirements, base)}"
         image = DagImage(reference, code, requirements, base, is_complete=bundle.is_complete)
-        environment = {**({} if offline else _variables(app)), **app.environment}
+        variables = {} if offline else _variables(app)
         if python:
-            return image, interpreter.describe(python, staged, names, environment)
+            return image, interpreter.describe(python, staged, names, app.environment, variables)
     assert build is not None
-    return image, interpreter.describe_in_job(app, build(app, image), names, environment)
+    return image, interpreter.describe_in_job(app, build(app, image), names, app.environment, variables)
 
 
 def _local_python(app: App, requirements: tuple[str, ...], *, offline: bool) -> str | None:
@@ -114,7 +114,7 @@ def _variables(app: App) -> dict[str, str]:
         data = app.client.call("ConfigMap", "GetConfigMap", request).configmap.spec.data
     except NotFound:
         return {}
-    return {f"AIRFLOW_VAR_{name}": value for name, value in data.items()}
+    return dict(data)
 
 
 def _texts(code: Mapping[str, Path]) -> Callable[[str], str]:

@@ -11,7 +11,7 @@ import re
 from collections.abc import Iterable, Iterator
 from typing import Any, Final
 
-from cloudless.airflow_runtime import CONNECTIONS, PACKAGE, VARIABLES
+from cloudless.airflow_runtime import CONNECTIONS, PACKAGE, VARIABLES, VARIABLES_PATH
 from cloudless.airflow_runtime.names import CHOICE, step_name
 from cloudless.resources.workflow.airflow import identity
 from cloudless.resources.workflow.airflow.assets import Catalog
@@ -37,10 +37,11 @@ _TRIGGERS: Final = {
 _ENVIRONMENT: Final = [
     {"configMapRef": {"name": "airflow", "optional": True}},
     {"secretRef": {"name": "airflow", "optional": True}},
-    {"configMapRef": {"name": VARIABLES, "optional": True}, "prefix": "AIRFLOW_VAR_"},
     {"secretRef": {"name": VARIABLES, "optional": True}, "prefix": "AIRFLOW_VAR_"},
     {"secretRef": {"name": CONNECTIONS, "optional": True}, "prefix": "AIRFLOW_CONN_"},
 ]
+_VOLUME: Final = {"name": VARIABLES, "configMap": {"name": VARIABLES, "optional": True}}
+_MOUNT: Final = {"name": VARIABLES, "mountPath": VARIABLES_PATH, "readOnly": True}
 _OF_CONTAINER: Final = ("resources", "env", "volumeMounts", "securityContext")
 _WRITES: Final = re.compile(r"\bVariable\.(set|setdefault|update|delete)\(|\b(task|asset)_state_store\b")
 _GRACE_S: Final = 300  # the runner enforces execution_timeout itself, and then runs the callbacks
@@ -52,6 +53,11 @@ def _step(task_id: str) -> str:
 
 def _template(expression: str) -> str:
     return f"${{{{ {expression} }}}}"
+
+
+def _extended(stated: Any, item: Any) -> Any:
+    """What is no list stays as it is, for the manifest's check to refuse."""
+    return [*(stated or ()), item] if isinstance(stated, list | None) else stated
 
 
 class TaskCompiler:
@@ -213,6 +219,8 @@ class TaskCompiler:
             "envFrom": _ENVIRONMENT,
             "resources": {"requests": {"cpu": "100m", "memory": "192Mi"}},
         } | {key: value for key, value in task.job.items() if key in _OF_CONTAINER}
+        container["volumeMounts"] = _extended(container.get("volumeMounts"), _MOUNT)
         role = "operator" if self._writes or "TriggerDagRunOperator" in task.classes else "viewer"
         stated = {key: value for key, value in task.job.items() if key not in _OF_CONTAINER}
+        stated["volumes"] = _extended(stated.get("volumes"), _VOLUME)
         return {"serviceAccount": f"airflow-{role}", **stated, "containers": [container]}

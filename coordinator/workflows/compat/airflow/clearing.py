@@ -15,7 +15,8 @@ from cloudless.resources.workflow.airflow import identity
 from cloudless.workflow.engine.graph import ROOT, Graph
 
 _FAILED: Final = ("failed", "upstream_failed")
-_UNSUPPORTED: Final = {"note": None, "run_on_latest_version": False}
+_UNSUPPORTED: Final = {"note": None}
+_LATEST: Final = "run_on_latest_version"
 
 
 @dataclass(frozen=True, slots=True)
@@ -83,27 +84,36 @@ async def _plan(exchange: Exchange, found: Any, selection: Selection, graphs: di
     return Cleared(found, cleared, [each for each in steps if each in selection.task_ids])
 
 
-async def _rerun(exchange: Exchange, plan: Cleared, selection: Selection) -> None:
+async def _version_to_run(exchange: Exchange, given: Mapping[str, Any]) -> Graph | None:
+    """The current version, or None for the run's own. In Airflow, a cleared task runs the DAG folder's current code."""
+    graph, _ = await dags.graph_of(exchange)
+    return graph if given.get(_LATEST, identity.stated(graph.root, "file")) else None
+
+
+async def _rerun(exchange: Exchange, plan: Cleared, selection: Selection, latest: Graph | None) -> None:
     if plan.instances:
-        request = run_pb2.RerunWorkflowRunRequest(id=plan.found.run.id, steps=plan.steps, only=True)
+        steps = [each for each in plan.steps if not latest or each in latest.nodes]
+        if plan.steps and not steps and selection.task_ids is not None:
+            raise Refusal(409, f"The current version of the Dag has none of these tasks; set {_LATEST} to false")
+        request = run_pb2.RerunWorkflowRunRequest(id=plan.found.run.id, steps=steps, only=True, latest=bool(latest))
         request.keep_items = selection.states == _FAILED
         await dags.call(exchange, "WorkflowRunService/RerunWorkflowRun", request)
 
 
 async def clear_run(exchange: Exchange) -> Reply:
-    types = {"dry_run": bool, "only_failed": bool}
+    types = {"dry_run": bool, "only_failed": bool, _LATEST: bool}
     given = await parameters.body(exchange, types, fixed={**_UNSUPPORTED, "only_new": False})
     selection = Selection(states=_FAILED if given.get("only_failed") else ())
     plan = await _plan(exchange, await dag_runs.one(exchange), selection, {})
     if given.get("dry_run", True):
         listed = [views.instance(plan.found, each) for each in plan.instances]
         return Reply({"task_instances": listed, "total_entries": len(listed)})
-    await _rerun(exchange, plan, selection)
+    await _rerun(exchange, plan, selection, await _version_to_run(exchange, given))
     return await dag_runs.get_run(exchange)
 
 
 async def clear_instances(exchange: Exchange) -> Reply:
-    flags = ("dry_run", "only_failed", "only_running", "include_upstream", "include_downstream")
+    flags = ("dry_run", "only_failed", "only_running", "include_upstream", "include_downstream", _LATEST)
     types = dict.fromkeys(flags, bool) | dict.fromkeys(("dag_run_id", "start_date", "end_date"), str)
     fixed = dict.fromkeys(("include_past", "include_future", "prevent_running_task"), False) | {"reset_dag_runs": True}
     given = await parameters.body(exchange, {**types, "task_ids": list}, fixed={**_UNSUPPORTED, **fixed})
@@ -111,11 +121,11 @@ async def clear_instances(exchange: Exchange) -> Reply:
     plans = [await _plan(exchange, found, selection, graphs) for found in await _runs(exchange, given)]
     if sum(len(plan.instances) for plan in plans) > tasks.ROWS_MAX:
         raise Refusal(400, f"More than {tasks.ROWS_MAX} task instances match; narrow the dates")
-    listed = []
+    listed, latest = [], await _version_to_run(exchange, given)
     for plan in plans:
         instances = plan.instances
         if instances and not given.get("dry_run", True):
-            await _rerun(exchange, plan, selection)
+            await _rerun(exchange, plan, selection, latest)
             steps = {each.step for each in instances}
             instances = [each for each in await tasks.instances_of(exchange, plan.found) if each.step in steps]
         listed += [views.instance(plan.found, each) for each in instances]

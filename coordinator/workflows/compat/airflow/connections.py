@@ -58,7 +58,8 @@ async def get_connection(exchange: Exchange) -> Reply:
 
 
 async def put_connection(exchange: Exchange) -> Reply:
-    given = await parameters.body(exchange, _TYPES, required=_REQUIRED, fixed={"team_name": None})
+    body = await exchange.json()
+    given = parameters.fields_of(body, _TYPES, required=_REQUIRED, fixed={"team_name": None})
     name, is_new = given[_ID], "id" not in exchange.variables
     if name in await _ids(exchange) and is_new:
         raise Refusal(409, f"The Connection with connection_id: `{name}` already exists")
@@ -66,6 +67,8 @@ async def put_connection(exchange: Exchange) -> Reply:
         raise Refusal(400, "The connection_id in the body differs from the one in the path")
     if given["conn_type"] == "secret":  # a client that writes back what it has read would erase the connection
         raise Refusal(400, "A connection cannot be read, and is replaced as a whole: give all its fields")
+    if not is_new and (omitted := ", ".join(each for each in _TYPES if each not in (*body, "description"))):
+        raise Refusal(400, f"A connection is replaced as a whole: also give {omitted}, with null for none")
     await _store(exchange, {name: given})
     return Reply(_shown(name), 201 if is_new else 200)
 

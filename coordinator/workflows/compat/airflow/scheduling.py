@@ -3,14 +3,17 @@
 from __future__ import annotations
 
 import zlib
+from collections.abc import Mapping, Sequence
 from typing import Any, Final
 
-from cloudless.api.v1 import airflow_pb2, lineage_pb2, trigger_pb2
+from cloudless.api.v1 import airflow_pb2, lineage_pb2, trigger_pb2, workflow_pb2
 from cloudless.coordinator.rpc.gateway.foreign import Exchange, ForeignRoute, Reply
 from cloudless.coordinator.workflows.compat.airflow import bulk, parameters, views
 from cloudless.coordinator.workflows.compat.airflow.parameters import PAGING, page_of
 from cloudless.coordinator.workflows.compat.airflow.refusals import Refusal, invalid
+from cloudless.resources.workflow.airflow import identity
 from cloudless.resources.workflow.bpmn.names import workflow_name
+from cloudless.workflow.engine import graph
 from cloudless.workflow.engine.values import json_values
 
 _TRIGGERS: Final = "TriggerService/"
@@ -90,7 +93,21 @@ async def cancel_backfill(exchange: Exchange) -> Reply:
     return Reply(_backfill(dag_id, answer.backfill))
 
 
-def _asset(dataset: Any) -> views.Body:
+async def _assets(exchange: Exchange, datasets: Sequence[Any]) -> list[views.Body]:
+    graphs = {}
+    for name in {step.workflow for each in datasets for step in (*each.writers, *each.readers)}:
+        request = workflow_pb2.GetWorkflowVersionRequest(namespace=exchange.namespace, name=name)
+        graphs[name] = graph.decode((await exchange.call("WorkflowService/GetWorkflowVersion", request)).version.graph)
+    return [_asset(each, graphs) for each in datasets]
+
+
+def _task(step: Any, found: graph.Graph) -> views.Body:
+    node = found.nodes.get(step.step)
+    dag_id = identity.stated(found.root, "dag") or step.workflow
+    return {"dag_id": dag_id, "task_id": identity.task_id(node) if node else step.step}
+
+
+def _asset(dataset: Any, graphs: Mapping[str, graph.Graph]) -> views.Body:
     times = dict.fromkeys(("created_at", "updated_at"), views.time(dataset.last_write.time_ms))
     tasks = {"producing_tasks": dataset.writers, "consuming_tasks": dataset.readers}
     return {
@@ -99,7 +116,7 @@ def _asset(dataset: Any) -> views.Body:
         "uri": dataset.name,
         "group": "asset",
         **times,
-        **{key: [{"dag_id": x.workflow, "task_id": x.step, **times} for x in steps] for key, steps in tasks.items()},
+        **{key: [_task(x, graphs[x.workflow]) | times for x in steps] for key, steps in tasks.items()},
         **{key: [] for key in ("scheduled_dags", "aliases", "watchers")},
     }
 
@@ -116,13 +133,13 @@ async def _datasets(exchange: Exchange) -> list[Any]:
 
 async def list_assets(exchange: Exchange) -> Reply:
     body = page_of(exchange, "assets", await _datasets(exchange))
-    return Reply(body | {"assets": list(map(_asset, body["assets"]))})
+    return Reply(body | {"assets": await _assets(exchange, body["assets"])})
 
 
 async def get_asset(exchange: Exchange) -> Reply:
-    for found in map(_asset, await _datasets(exchange)):
-        if str(found["id"]) == exchange.variables["id"]:
-            return Reply(found)
+    for found in await _datasets(exchange):
+        if str(zlib.crc32(found.name.encode())) == exchange.variables["id"]:
+            return Reply((await _assets(exchange, [found]))[0])
     raise Refusal(404, f"The Asset with ID: `{exchange.variables['id'][:20]}` was not found")
 
 

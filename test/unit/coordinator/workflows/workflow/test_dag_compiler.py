@@ -40,6 +40,13 @@ def run(*tasks, **stubs):
         return WorkflowTest(file.name).run(None, stubs=plain | stubs)
 
 
+def test_a_task_keeps_its_own_volumes_beside_that_of_the_variables():
+    stated = {"volumes": [{"name": "own", "emptyDir": {}}], "volumeMounts": [{"name": "own", "mountPath": "/own"}]}
+    job = compiled(task("a", job=stated))["spec"]["steps"][0]["job"]
+    for listed in (job["volumes"], job["containers"][0]["volumeMounts"]):
+        assert [each["name"] for each in listed] == ["own", "airflow-variables"]
+
+
 def test_a_short_circuit_skips_a_later_task_despite_its_rule():
     tasks = task("a", classes=("SkipMixin",)), task("b", "a"), task("c", "b", trigger_rule="all_done")
     assert run(*tasks, a={"output": {"skip": ["b", "c"]}}).steps["c"]["state"] == "skipped"
