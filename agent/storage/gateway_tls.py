@@ -1,7 +1,7 @@
 """The certificate of the S3 gateway's HTTPS listener: the operator's own, or one from the fabric's CA.
 
-The key of the fabric's certificate exists only in this process. Each session requests a new certificate, which follows
-the node's certificate through renewals and CA rotations.
+The key of the fabric's certificate exists only in memory. Each process requests a new certificate, which follows the
+node's certificate through renewals and CA rotations.
 """
 
 from __future__ import annotations
@@ -37,9 +37,10 @@ _RETRY_MS: Final = 3_600_000
 class GatewayTls:
     """`context` is for the listener, and presents the newest certificate."""
 
-    def __init__(self, *, certificate_file: str, key_file: str, names: Sequence[str] = ()) -> None:
-        """`names` are those of the previous process's certificate; they stay advertised until the next one arrives.
+    def __init__(self, *, certificate_file: str, key_file: str, names: Sequence[str] = (), pem: bytes = b"") -> None:
+        """`names` and `pem` are those of the previous process; they stay in use until the next certificate arrives.
         Raises FailedPrecondition if the operator's files are unusable."""
+        self.pem = b""  # the fabric's certificate and its key
         self.context = _server_context()
         self.context.sni_callback = self._choose
         self._current: ssl.SSLContext | None = None
@@ -52,6 +53,12 @@ class GatewayTls:
         self._renew_at_ms = 0
         if self._files is not None:
             self._load_files(*self._files)
+        elif pem:
+            self._present(pem)
+
+    @property
+    def has_certificate(self) -> bool:
+        return self._current is not None
 
     def usable(self, endpoints: Sequence[str]) -> list[str]:
         """The endpoint URLs at which a client can verify the gateway."""
@@ -76,14 +83,20 @@ class GatewayTls:
             report.s3_names[:] = names
 
     def take(self, chain_pem: bytes, now_ms: int) -> None:
+        expires_at_ms = self._present(chain_pem + key_pem(self._key))
+        self._answered = self._asked
+        self._renew_at_ms = max(expires_at_ms - _RENEW_BEFORE_MS, now_ms + _RETRY_MS)
+
+    def _present(self, pem: bytes) -> int:
+        """Returns when the certificate expires."""
         context = _server_context()
-        load_pem(context, chain_pem + key_pem(self._key))
-        leaf = x509.load_pem_x509_certificate(chain_pem)
+        load_pem(context, pem)
+        leaf = x509.load_pem_x509_certificate(pem)
         names = leaf.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
-        self._current, self._names, self._answered = context, {str(name.value) for name in names}, self._asked
+        self._current, self._names, self.pem = context, {str(name.value) for name in names}, pem
         expires_at_ms = int(leaf.not_valid_after_utc.timestamp() * 1000)
         EXPIRY.set(expires_at_ms / 1000)
-        self._renew_at_ms = max(expires_at_ms - _RENEW_BEFORE_MS, now_ms + _RETRY_MS)
+        return expires_at_ms
 
     def _load_files(self, certificate: str, key: str) -> None:
         try:

@@ -33,6 +33,7 @@ from cloudless.agent.storage.tls_listener import TlsListener
 from cloudless.agent.storage.view import MapView, boottime_ms
 from cloudless.aio.clock import SystemClock
 from cloudless.aio.tasks import cancel_all
+from cloudless.aio.waiting import wait_for_event
 from cloudless.api.v1 import storage_pb2 as pb
 from cloudless.api.v1.replica_log_pb2 import ChunkAnswer, ChunkCall
 from cloudless.core.syntax.host_names import parse_address
@@ -47,6 +48,7 @@ CONNECTED = Gauge("cloudless_storage_session_connected", "1 while the storage pr
 ONLINE = Gauge("cloudless_storage_map_holders_online", "Holders that are online according to this node's map.")
 
 _IDLE_CHECK_INTERVAL_S: Final = 1.0
+_CERTIFICATE_WAIT_S: Final = 3.0
 _BACKLOG: Final = 1024
 _SNAPSHOTS_MAX: Final = 3
 _SNAPSHOT_PAUSE_S: Final = 0.5
@@ -66,13 +68,16 @@ class StorageNode:
         self._resumed = setup.handover.holder if setup.handover is not None else None
         self._store = self._open_store() if setup.chunk_socket >= 0 else None
         names: tuple[str, ...] = ()
+        pem = setup.handover.gateway_pem if setup.handover is not None else b""
         if setup.handover is not None:
             view.take(pb.ConnectStorageResponse.FromString(setup.handover.view))
             advertised = pb.ConnectStorageRequest.FromString(setup.handover.report).s3_endpoints
             names = hosts_of([url for url in advertised if url.startswith("https:")])
         self._tls: GatewayTls | None = None
         if setup.https_socket >= 0:
-            self._tls = GatewayTls(certificate_file=setup.certificate_file, key_file=setup.key_file, names=names)
+            self._tls = GatewayTls(
+                certificate_file=setup.certificate_file, key_file=setup.key_file, names=names, pem=pem
+            )
         self._coordinators = CoordinatorClient(self._clock)
         CONNECTED.set_function(lambda: self._coordinators.connection is not None)
         self._holders = HolderClient(view, view.keys, self._store, lambda: self._credentials)
@@ -196,7 +201,8 @@ class StorageNode:
                     for number in setup.chunk_connections:
                         chunks.adopt(socket.socket(fileno=number))
                 if self._tls is not None:
-                    await self._answered.wait()  # with the certificate
+                    # The answer has a new certificate. Without one, the old certificate lets clients see the error.
+                    await wait_for_event(self._answered, _CERTIFICATE_WAIT_S if self._tls.has_certificate else None)
                     listener = socket.socket(fileno=setup.https_socket)
                     https = TlsListener(listener, self._s3_connection, self._tls.context)
                     listeners.append(listening.enter_context(contextlib.closing(https)))
@@ -219,7 +225,8 @@ class StorageNode:
                 and not any(listener.busy for listener in listeners)
             ):
                 report, view = self._report().SerializeToString(), self._view.whole().SerializeToString()
-                return Handover(report, view, self._orders.capacity_bytes, self._orders.s3_endpoints, holder)
+                pem = self._tls.pem if self._tls is not None else b""
+                return Handover(report, view, self._orders.capacity_bytes, self._orders.s3_endpoints, holder, pem)
 
     def _idle_holder(self) -> HolderState | None:
         store, done = self._store, self._repair.idle() if self._repair is not None else None

@@ -36,6 +36,10 @@ class Handover(msgspec.Struct, frozen=True):
     capacity_bytes: int  # this and the next are from the `Orders` on which the report rests
     s3_endpoints: tuple[str, ...]
     holder: HolderState | None
+    gateway_pem: bytes = b""  # `GatewayTls.pem`
+
+    def __repr__(self) -> str:
+        return "Handover()"  # hides the key
 
 
 class Setup(msgspec.Struct, frozen=True):

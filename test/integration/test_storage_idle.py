@@ -3,12 +3,17 @@
 from __future__ import annotations
 
 import json
+import os
 import random
 import shutil
+import signal
+import socket
+import ssl
 import time
 
 import pytest
 
+from cloudless.agent.storage.listeners import HTTPS
 from cloudless.errors import CloudlessError
 from cloudless.testing.storage.storage_fabric import storage_fabric
 
@@ -55,6 +60,17 @@ def causes(fabric, node: str) -> list[str]:
 def test_a_read_needs_no_retry(fabric):
     wait_stopped(fabric)
     assert s3(fabric, "get_object", https=True, Key="kept") == BODY
+
+
+def test_https_is_answered_while_the_coordinator_is_silent(fabric):
+    wait_stopped(fabric)
+    context, coordinator = ssl.create_default_context(cafile=fabric.ca_file), fabric.local.pid("coordinator")
+    os.kill(coordinator, signal.SIGSTOP)
+    try:
+        with socket.create_connection(("127.0.0.1", fabric.port("n1", HTTPS)), timeout=30) as connection:
+            context.wrap_socket(connection, server_hostname="localhost").close()
+    finally:
+        os.kill(coordinator, signal.SIGCONT)
 
 
 def test_a_write_starts_both_holders_whose_counters_continue(fabric):
