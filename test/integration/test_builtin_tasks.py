@@ -19,7 +19,7 @@ from cloudless.builtin_worker.coordinator import Coordinator
 from cloudless.builtin_worker.exchange import OutboundClient
 from cloudless.builtin_worker.worker import Worker
 from cloudless.client import AsyncClient
-from cloudless.coordinator.core.commands import ReportNode
+from cloudless.coordinator.core.commands import ReportedReplica, ReportNode, ReportReplicas
 from cloudless.coordinator.core.schemas import SCHEMA
 from cloudless.coordinator.rpc.services import problems as problems_service
 from cloudless.coordinator.workflows.builtin import controller, tasks
@@ -75,7 +75,8 @@ class Fabric:
 
     async def connection(self, namespace: str = "default") -> Coordinator:
         def placed() -> Any:
-            return next((each for each in self.c.state.replicas_of(namespace, builtin.NAME) if each.node_id), None)
+            replicas = self.c.state.replicas_of(namespace, builtin.NAME)
+            return next((each for each in replicas if each.node_id and not each.stopping), None)
 
         request = auth_pb2.IssueReplicaTokenRequest(replica_id=(await eventually(placed, what="a worker")).id)
         async with self.c.channel(self.node) as channel:
@@ -134,7 +135,23 @@ async def test_worker_starts_with_a_task_and_stops_when_idle(fabric: Fabric, mon
     await eventually(lambda: tasks.AI_TOKENS.labels("default", "prompt")._value.get() == before + 1, what="the metric")
     assert not fabric.c.state.workloads[WORKER].deleting
     monkeypatch.setattr(controller, "IDLE_MS", 0)
-    await eventually(lambda: getattr(fabric.c.state.workloads.get(WORKER), "deleting", True), what="its removal")
+    (replica,) = fabric.c.state.replicas
+    await eventually(lambda: fabric.c.state.replicas[replica].stopping, what="its stop")
+    await fabric.c.store.propose(ReportReplicas("n1", (ReportedReplica(replica, gone=True),)), actor="test")
+    await eventually(lambda: not fabric.c.state.workloads, what="its removal")
+
+
+async def test_a_task_does_not_wait_for_the_old_worker_to_stop(fabric: Fabric, monkeypatch: pytest.MonkeyPatch) -> None:
+    """The node never confirms the stop, like one that is away."""
+    await fabric.add_node(builtin.FEATURE)
+    run_id = await fabric.start(MOCK_STEP)
+    async with fabric.worker():
+        await fabric.step(run_id, "succeeded")
+    monkeypatch.setattr(controller, "IDLE_MS", 0)
+    await eventually(lambda: all(each.stopping for each in fabric.c.state.replicas.values()), what="its stop")
+    run_id = await fabric.start(MOCK_STEP)
+    async with fabric.worker():
+        await fabric.step(run_id, "succeeded")
 
 
 async def test_a_worker_that_cannot_start_is_an_incident(fabric: Fabric, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -2,6 +2,9 @@
 
 The worker is admitted and placed like any workload. If it cannot start, its tasks become incidents that say why. A
 workload of its name that a user applied is neither changed nor removed.
+
+An idle worker is scaled to zero first, and deleted once its replicas have ended. A deletion cannot be undone and waits
+for each replica's node, so new tasks would have no worker while such a node is away.
 """
 
 from __future__ import annotations
@@ -13,14 +16,14 @@ from typing import Final
 import structlog
 
 from cloudless.coordinator.access.core.policy.admission import admitted
-from cloudless.coordinator.core.commands import DeleteWorkload, PutWorkload
+from cloudless.coordinator.core.commands import DeleteWorkload, PutWorkload, ScaleWorkload
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.store.leader_loop import LeaderLoop
 from cloudless.coordinator.workflows.runs.engine import RunEngine
 from cloudless.coordinator.workflows.runs.index import BUILTIN, LEASED, Entry, bucket_of
 from cloudless.coordinator.workflows.runs.transaction import Transaction
 from cloudless.core import spec as s
-from cloudless.core.model import Role, WorkloadRecord
+from cloudless.core.model import ReplicaPhase, Role, WorkloadRecord
 from cloudless.core.rules import defaults
 from cloudless.errors import CloudlessError, PermissionDenied
 from cloudless.workflow.engine import builtin, events
@@ -125,16 +128,26 @@ class WorkerController(LeaderLoop):
             elif waited_ms >= PATIENCE_MS and record is not None:
                 await self._give_up(namespace, _status(state, record))
             if record is None:
-                await self._create(state, namespace, known)
+                await self._start(state, namespace, known, revision=0)
+            elif _is_managed(record) and not record.spec.replicas and not record.deleting:
+                await self._start(state, namespace, known, revision=record.revision)
         elif record is None or not _is_managed(record):
             del self._namespaces[namespace]
         elif now_ms - known.busy_ms >= IDLE_MS and not record.deleting:
-            await self._store.propose(DeleteWorkload(namespace, builtin.NAME), actor=ACTOR, term=self.term)
+            await self._stop(state, record)
 
-    async def _create(self, state: State, namespace: str, known: _Namespace) -> None:
+    async def _stop(self, state: State, record: WorkloadRecord) -> None:
+        key = record.metadata.namespace, builtin.NAME
+        if record.spec.replicas:
+            await self._store.propose(ScaleWorkload(*key, 0), actor=ACTOR, term=self.term)
+        elif all(not each.node_id or each.status.phase is ReplicaPhase.LOST for each in state.replicas_of(*key)):
+            await self._store.propose(DeleteWorkload(*key), actor=ACTOR, term=self.term)
+
+    async def _start(self, state: State, namespace: str, known: _Namespace, *, revision: int) -> None:
         metadata = s.Metadata(builtin.NAME, namespace, labels={"app": builtin.NAME, MANAGED: "workflows"})
         try:
-            put = admitted(state, PutWorkload(metadata, SPEC, 0), ACTOR, lambda: Role.OPERATOR, self._store.now_ms)
+            put = PutWorkload(metadata, SPEC, revision)
+            put = admitted(state, put, ACTOR, lambda: Role.OPERATOR, self._store.now_ms)
             await self._store.propose(put, actor=ACTOR, term=self.term)
         except CloudlessError as error:
             if not isinstance(error, PermissionDenied) and self._store.now_ms() - known.served_ms < OBSTACLE_MS:
