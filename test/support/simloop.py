@@ -14,10 +14,15 @@ from heapq import heappop, heappush
 from typing import Any, TypeVar
 
 T = TypeVar("T")
+TURNS_PER_INSTANT_MAX = 500_000
 
 
 class Deadlock(RuntimeError):
     """Every task waits and no timer is set: nothing can ever happen again."""
+
+
+class Livelock(RuntimeError):
+    """Some task is always ready, so virtual time stands still. In real time, it would use a whole core."""
 
 
 class TimeLimit(RuntimeError):
@@ -74,8 +79,13 @@ class SimLoop(asyncio.BaseEventLoop):
 
     def _run_once(self) -> None:
         """Runs until the loop is stopped, not just one iteration."""
+        instant_s, turns = self._virtual_s, 0
         while True:
             self._run_ready(self._next_ready())
+            if self._virtual_s != instant_s:
+                instant_s, turns = self._virtual_s, 0
+            elif (turns := turns + 1) > TURNS_PER_INSTANT_MAX:
+                raise Livelock(f"time has not advanced from {instant_s:.3f} s")
             if self._stopping:  # type: ignore[attr-defined]
                 return
 

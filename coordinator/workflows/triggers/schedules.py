@@ -125,7 +125,8 @@ def _decide(
         wake_ms = now_ms + RECHECK_MS if far else timetable.next_due(schedule, max(state.until_ms, now_ms))
         if state.waiting and schedule.concurrency == ConcurrencyPolicy.REPLACE and competing:
             _replace_runs(transaction, current, list(competing))
-            wake_ms = now_ms
+            if transaction.full:  # otherwise the end of the last run wakes the schedule, which exit steps can delay
+                wake_ms = now_ms
     if state != before:
         Records(transaction, current).put(SCHEDULE, "", state)
     return wake_ms, current, _startable(catalog, current, state)
@@ -192,7 +193,7 @@ def _skip(
 def _replace_runs(transaction: Transaction, current: WorkflowVersion, run_ids: list[int]) -> None:
     for run_id in sorted(run_ids):
         run = None if transaction.full else transaction.run(current.namespace, run_id)
-        if run is not None and not run.header.phase.finished:
+        if run is not None and not run.header.phase.finished and run.header.ending is None:
             transaction.send(
                 current.namespace, run_id, events.Cancel("the next scheduled run replaces it", actor=ACTOR)
             )

@@ -138,3 +138,13 @@ def test_a_generator_that_nobody_closed_is_closed_by_the_loop():
         return list(closed)
 
     assert simloop.run(main) == [True]
+
+
+def test_a_task_that_never_waits_is_a_livelock(monkeypatch):
+    async def spin(_loop):
+        while True:
+            await asyncio.sleep(0)
+
+    monkeypatch.setattr(simloop, "TURNS_PER_INSTANT_MAX", 100)
+    with pytest.raises(simloop.Livelock):
+        simloop.run(spin)

@@ -79,6 +79,21 @@ async def test_concurrency(fabric: Triggered, concurrency: str, running: list[st
 
 
 @triggered
+async def test_a_replacing_run_waits_for_the_exit_steps_of_the_cancelled_one(fabric: Triggered) -> None:
+    spec = """
+    schedule: {cron: '*/2 * * * *', concurrency: Replace}
+    steps: [{name: a, worker: {type: t}}]
+    onExit: [{name: tidy, worker: {type: t}}]
+    """
+    await fabric.put("w", from_yaml(spec))
+    await asyncio.sleep(250)  # time stands still if the leader keeps cancelling the run
+    (first,) = await fabric.runs()
+    await fabric.end(first.id, "tidy")
+    await asyncio.sleep(1)
+    assert (await times(fabric, "Running"), await times(fabric, "Cancelled")) == (["08:04"], ["08:02"])
+
+
+@triggered
 async def test_the_time_zone_counts_and_a_new_version_keeps_the_position(fabric: Triggered) -> None:
     await fabric.put("w", scheduled(INSTANT, "1,3 9 * * *", time_zone="Europe/Berlin"))
     await asyncio.sleep(70)
