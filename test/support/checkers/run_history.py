@@ -21,6 +21,7 @@ class _Visit:
     item: bool
     attempt: int = 0
     attempt_ms: int = 0
+    failed_ms: int = 0
     failures: int = 0
     has_result: bool = False
     retry_ms: int | None = None  # a retry is owed, not before then
@@ -101,6 +102,8 @@ class _Checker:
         elif subject == "incident" and (visit := self.open.get(record.token)) is not None:
             if verb == "raised":
                 self._gives_up(visit, detail)
+            elif detail.get("action") == "retry":  # a scope begins again
+                self.interrupted.discard(record.token)
             visit.excused, visit.has_result, visit.retry_ms, visit.exhausted = True, False, None, False
 
     def _run(self, verb: str) -> None:
@@ -182,11 +185,13 @@ class _Checker:
         visit = self.open.get(record.token)
         assert visit is not None, "a step that has ended has an attempt"
         assert not visit.has_result, "a step completes twice"
+        if verb == "failed":
+            visit.failed_ms = record.time_ms
         if verb == "started":
             assert record.attempt == visit.attempt + 1, "the attempts are not numbered in order"
             assert not visit.exhausted, "a step is retried too often"
             # The clock may go back between the end of a backoff and the grant of a pool's slot.
-            set_back = node.pool is not None and record.time_ms < visit.attempt_ms
+            set_back = node.pool is not None and record.time_ms < max(visit.attempt_ms, visit.failed_ms)
             assert set_back or record.time_ms >= (visit.retry_ms or 0), "a retry comes before its backoff"
             visit.attempt, visit.attempt_ms, visit.retry_ms = record.attempt, record.time_ms, None
         elif verb == "succeeded":
