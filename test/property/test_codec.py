@@ -11,6 +11,7 @@ from hypothesis import strategies as st
 
 from cloudless.api.v1 import by_field, convert, log_pb2, service_pb2, session_pb2, spec_pb2, types_pb2
 from cloudless.coordinator.core import commands, outcome
+from cloudless.coordinator.core.state import State
 from cloudless.coordinator.fsm import log_entry, snapshot
 from cloudless.coordinator.fsm.registry import COMMANDS, TABLES
 from cloudless.core import model, service, spec
@@ -92,6 +93,13 @@ def test_log_entries_encode_and_decode_like_the_reference(entry):
     codec = convert.codec_of(log_entry.Entry, log_pb2.RaftEntry)
     assert codec.encode(entry) == written(entry, log_pb2.RaftEntry)
     assert codec.decode(codec.encode(entry)) == entry
+
+
+def test_a_snapshot_does_not_fall_back_to_python(monkeypatch):
+    """Each new table adds fields to its chunks, and the codec takes a limited number."""
+    monkeypatch.setattr(by_field, "fill", None)
+    monkeypatch.setattr(by_field, "from_proto", None)
+    assert snapshot.decode(snapshot.encode(State.empty("example.org"), index=3, term=2))[1:] == (3, 2)
 
 
 class Text(str):

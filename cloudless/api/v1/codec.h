@@ -12,7 +12,7 @@
 #include <structmember.h>
 
 enum {
-    FIELDS_MAX = 64,  /* of a class */
+    FIELDS_MAX = 128, /* of a class */
     NUMBER_MAX = 255, /* of a field */
     KNOWN = 1024,     /* objects of which the bytes are kept */
     KNOWN_BYTES_MAX = 4096,
