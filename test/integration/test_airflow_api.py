@@ -265,6 +265,7 @@ def test_refusals_have_the_form_of_airflow(http, verb, path, body, status, said)
 def test_reads_need_the_viewer_role_and_changes_and_logs_the_operator_role(fabric, http, role):
     headers = {"Authorization": f"Bearer {new_token(fabric, role)}"}
     routes = [route for route in API.routes if route.path.startswith("/api/v2")]
+    assert len(routes) == 52
     assert {route.verb for route in routes} == {"GET", "POST", "PUT", "PATCH", "DELETE"}
     for route in routes:
         status = http.request(route.verb, re.sub(r"\{\w+\}", "1", route.path), headers=headers).status_code

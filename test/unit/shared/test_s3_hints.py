@@ -33,3 +33,9 @@ def test_a_web_server(status):
     with web_server() as web:
         web.routes["/backups/x"] = Reply(status, b"<html><p>Welcome")
         assert "S3 API" in remedy(web.url)
+
+
+def test_a_wrong_region():
+    with web_server() as web:
+        web.routes["/backups/x"] = Reply(400, b"<Error><Code>AuthorizationHeaderMalformed</Code></Error>")
+        assert "the region of this bucket" in remedy(web.url)

@@ -212,9 +212,10 @@ def test_unknown_type_suggests_the_cloudless_equivalent(ctl: Ctl, word: str, mea
 def test_a_task_may_mean_a_replica_or_a_task_of_a_workflow(ctl: Ctl) -> None:
     outcome = ctl("get", "task")
     assert outcome.code == 2
-    assert outcome.err.startswith("error: unknown resource type 'task'\nhint: ")
-    assert "`cloudlessctl get replicas`" in outcome.err
-    assert "`cloudlessctl task list`" in outcome.err
+    assert outcome.err == (
+        "error: unknown resource type 'task'\n"
+        "hint: use `cloudlessctl task list` for forms and approvals, or `cloudlessctl get replicas` for containers\n"
+    )
 
 
 @pytest.mark.parametrize(
