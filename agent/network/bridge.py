@@ -273,7 +273,7 @@ class ReplicaNetworks:
     async def _take_subnets(self) -> None:
         before = self._ports.table()
         self._note_subnets()
-        if self._ports.table() != before:  # replacing a table drops the SYNs that wait for a sleeping service
+        if self._ports.table() != before:
             self._table.outdate()
         await self._run(self._make_bridge)
         await self._table.write(changed=False)

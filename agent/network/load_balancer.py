@@ -87,7 +87,7 @@ def ruleset(
     sends to replicas of other nodes, where it has one. `name_servers`: as in `reservations.sparing`."""
     ip, table, virtual = family.name, f"{family.name} {table_name(bridge)}", family.address(network)
     chains = [
-        f"  chain {_chain(key)} {{\n    {_rule(family, key, each)}\n  }}" for key, each in sorted(backends.items())
+        f"  chain {_chain(key)} {{ {'; '.join(_rules(family, key, each))}; }}" for key, each in sorted(backends.items())
     ]
     maps: defaultdict[str, list[str]] = defaultdict(list)
     for key, each in sorted(backends.items()):
@@ -172,7 +172,7 @@ def _changes(name: str, family: Family, before: Mapping[Key, Backends], after: M
     for key in (key for key in changed if key in after):
         chain = _chain(key)
         yield f"{'flush' if key in before else 'add'} chain {table} {chain}"
-        yield f"add rule {table} {chain} {_rule(family, key, after[key])}"
+        yield from (f"add rule {table} {chain} {rule}" for rule in _rules(family, key, after[key]))
         for map_name, match in new[key].items():
             if old[key].get(map_name) != match:
                 yield f"add element {table} {map_name} {{ {match} : goto {chain} }}"
@@ -204,12 +204,19 @@ def _content(elements: Iterable[str]) -> str:
     return f"; elements = {{ {listed} }}" if listed else ""
 
 
-def _rule(family: Family, key: Key, backends: Backends) -> str:
+def _rules(family: Family, key: Key, backends: Backends) -> Iterator[str]:
+    """The last rule has no map: during a commit, a packet can find the map of the old rule empty."""
     protocol, targets = key[1], backends.targets
-    if len(targets) == 1 and protocol == ANY:
-        return f"dnat to {family.address(targets[0][0])}"
-    if len(targets) == 1:
-        return f"meta l4proto {protocol} dnat to {family.end(*targets[0])}"
+    if len(targets) > 1:
+        yield _balancing(family, protocol, backends)
+    if protocol == ANY:
+        yield f"dnat to {family.address(targets[0][0])}"
+    else:
+        yield f"meta l4proto {protocol} dnat to {family.end(*targets[0])}"
+
+
+def _balancing(family: Family, protocol: str, backends: Backends) -> str:
+    targets = backends.targets
     pick = (
         f"jhash {family.name} saddr mod {len(targets)} seed {_HASH_SEED}"
         if backends.sticky

@@ -1,6 +1,6 @@
 """Implements host ports: nftables forwards them to replicas, and a bound socket reserves them.
 
-Each agent has one table, named after its bridge and replaced in one transaction. A host port is reachable from other
+Each agent has one table, named after its bridge and rewritten in one transaction. A host port is reachable from other
 machines, from replicas including the target itself (hairpin), and from this host at any of its addresses. That includes
 127.0.0.1, so the bridge and the overlay's link have route_localnet set, and their packets to 127.0.0.0/8 are dropped.
 
@@ -15,9 +15,10 @@ from __future__ import annotations
 
 import errno
 import socket
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from ipaddress import IPv4Address, IPv4Network
+from itertools import groupby
 
 from cloudless.agent.network import nft, reservations
 from cloudless.agent.network.addresses import LINK_GROUP, mesh_link
@@ -60,31 +61,10 @@ def ruleset(
     chunk_port: int = 0,
     name_servers: Collection[str] = (),
 ) -> str:
-    """The agent's whole table as an nft script that replaces it atomically. Pure. `networks`: the local replica
+    """The agent's whole table as an nft script that replaces its rules. Pure. `networks`: the local replica
     networks. `fabric`: all nodes' replica networks; traffic to them is not masqueraded. `chunk_port` is the one TCP
     port of this host that the overlay may reach; 0: none. `name_servers`: as in `reservations.sparing`."""
     ip, table = family.name, f"{family.name} {table_name(bridge)}"
-    maps, chains, rules = [], [], []
-    for protocol in ("tcp", "udp"):
-        backends: dict[int, list[str]] = {}
-        for forward in sorted(forward for forward in wanted if forward.protocol == protocol):
-            backends.setdefault(forward.host_port, []).append(f"{family.address(forward.address)} . {forward.port}")
-        single = ", ".join(f"{port} : {found[0]}" for port, found in backends.items() if len(found) == 1)
-        shared = {port: found for port, found in backends.items() if len(found) > 1}
-        for port, found in shared.items():
-            targets = ", ".join(f"{index} : {backend}" for index, backend in enumerate(found))
-            pick = f"numgen inc mod {len(found)} map {{ {targets} }}"
-            chains += [
-                f"  chain {protocol}_{port} {{",
-                f"    meta l4proto {protocol} dnat {ip} addr . port to {pick}",
-                "  }",
-            ]
-        content = f" elements = {{ {single} }}" if single else ""
-        maps.append(f"  map {protocol}_ports {{ type inet_service : {family.address_type} . inet_service;{content} }}")
-        if shared:
-            jumps = ", ".join(f"{port} : goto {protocol}_{port}" for port in shared)
-            rules.append(f"    {protocol} dport vmap {{ {jumps} }}")
-        rules.append(f"    meta l4proto {protocol} dnat {ip} addr . port to {protocol} dport map @{protocol}_ports")
     own = f"{{ {', '.join(map(family.address, networks))} }}"
     beyond = f" {ip} daddr != {{ {', '.join(map(family.address, fabric))} }}" if fabric else ""
     leaving = [
@@ -116,13 +96,13 @@ def ruleset(
     return "\n".join(
         [
             f"add table {table}",
-            f"delete table {table}",
+            # During a commit that replaces a base chain, a packet can miss both the old and the new one. So chains
+            # stay, and one whose hook or priority changes in a release needs a new name.
+            f"flush table {table}",
             f"table {table} {{",
-            *maps,
-            *chains,
             "  chain host_ports {",
             *reservations.sparing(family, name_servers),
-            *rules,
+            *_forwarding(family, wanted),
             "  }",
             "  chain guard {",
             "    type filter hook prerouting priority raw;",
@@ -154,6 +134,16 @@ def ruleset(
             "",
         ]
     )
+
+
+def _forwarding(family: Family, wanted: Sequence[Forward]) -> Iterator[str]:
+    """Each port ends in a rule without a map: during a commit, a packet can find the maps of the old rules empty."""
+    for (protocol, port), group in groupby(sorted(wanted), lambda each: (each.protocol, each.host_port)):
+        match, found = f"    {protocol} dport {port}", list(group)
+        if len(found) > 1:
+            targets = ", ".join(f"{at} : {family.address(each.address)} . {each.port}" for at, each in enumerate(found))
+            yield f"{match} dnat {family.name} addr . port to numgen inc mod {len(found)} map {{ {targets} }}"
+        yield f"{match} dnat to {family.end(str(found[0].address), found[0].port)}"
 
 
 class HostPorts:

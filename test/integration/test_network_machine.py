@@ -296,7 +296,7 @@ def test_failed_write_is_retried_on_the_next_call(on_machine, monkeypatch):
         real(script)
 
     def led():
-        listed = subprocess.run(f"nft list map ip cloudless_{BRIDGE} tcp_ports", shell=True, capture_output=True)
+        listed = subprocess.run(f"nft list chain ip cloudless_{BRIDGE} host_ports", shell=True, capture_output=True)
         return b"9000" in listed.stdout
 
     monkeypatch.setattr(nft, "run", run)

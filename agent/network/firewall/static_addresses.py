@@ -71,7 +71,7 @@ def _ruleset(redirects: Redirects) -> str:
     The chain `routed` serves the clients of a replica that is a VPN server."""
     rules = "; ".join(f"ip daddr {address} {f'dnat to {to}' if to else 'drop'}" for address, to in redirects.items())
     return f"""add table {_TABLE}
-delete table {_TABLE}
+flush table {_TABLE}
 table {_TABLE} {{
   chain addresses {{
     {rules}

@@ -73,11 +73,10 @@ def test_the_table_holds_every_port_and_touches_nothing_else():
         ports.Forward("udp", 53, IPv4Address("10.9.0.6"), 5353),
     ]
     script = ports.ruleset("br-0", [NETWORK], wanted)
-    assert "8080 : 10.9.0.5 . 80" in script
-    assert "53 : 10.9.0.6 . 5353" in script
-    tables = {line.split()[3] for line in script.splitlines() if line.startswith(("add table", "delete table"))}
-    assert tables == {"cloudless_br_0"}
-    assert "flush" not in script
+    assert "tcp dport 8080 dnat to 10.9.0.5:80" in script
+    assert "udp dport 53 dnat to 10.9.0.6:5353" in script
+    commands = [line for line in script.splitlines() if not line.startswith((" ", "}"))]
+    assert commands == ["add table ip cloudless_br_0", "flush table ip cloudless_br_0", "table ip cloudless_br_0 {"]
 
 
 def test_only_ports_with_a_host_port_are_forwarded():
@@ -151,9 +150,9 @@ def test_only_serving_replicas_get_connections(unused_tcp_port):
     assert "numgen inc mod 2 map { 0 : 10.9.0.6 . 80, 1 : 10.9.0.7 . 80 }" in held.table()
     assert held.set_serving(frozenset({"r7"})) is True
     assert "numgen" not in held.table()
-    assert f"{unused_tcp_port} : 10.9.0.7 . 80" in held.table()
+    assert f"dport {unused_tcp_port} dnat to 10.9.0.7:80" in held.table()
     assert held.set_serving(frozenset()) is True
-    assert "elements" not in held.table()
+    assert "dport" not in held.table()
     held.close()
 
 
