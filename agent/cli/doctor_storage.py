@@ -67,4 +67,5 @@ def _chunks(config: AgentConfig) -> Iterator[Finding]:
     used = 0
     with contextlib.suppress(OSError, ValueError, TypeError):
         used = sum(json.loads((root / "usage.json").read_bytes()))
-    yield Finding(OK, _CHECK, f"about {used / 2**30:.1f} GiB of chunks in {root}")
+    size = f"{used / 2**30:.1f} GiB" if used >= 2**30 else f"{used / 2**20:.0f} MiB"
+    yield Finding(OK, _CHECK, f"about {size} of chunks in {root}")

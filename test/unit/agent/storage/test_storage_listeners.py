@@ -113,3 +113,11 @@ def test_the_agent_imports_none_of_the_storage_libraries():
     loaded = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, check=True).stdout.split()
     assert "cloudless.agent.storage.launcher" in loaded
     assert not {"aiohttp", "uvloop", "blake3", "anycrc", "pyeclib", "boto3"} & set(loaded)
+
+
+@pytest.mark.parametrize(("used", "shown"), [(7 * 2**20, "7 MiB"), (3 * GIB // 2, "1.5 GiB")])
+def test_the_doctor_does_not_round_a_small_holder_to_empty(tmp_path, used, shown):
+    layout.prepare(root := tmp_path / layout.DIRECTORY, "a.example")
+    (root / "usage.json").write_text(f"[{used}]")
+    *_, finding = storage_findings(AgentConfig(data_dir=tmp_path))
+    assert finding.text == f"about {shown} of chunks in {root}"
