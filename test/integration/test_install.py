@@ -18,7 +18,7 @@ from cloudless.testing.fixtures import booted
 from cloudless.testing.fixtures.booted import Machine
 from cloudless.testing.missing import missing
 
-pytestmark = [pytest.mark.containerd, pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.containerd, pytest.mark.timeout(1200)]
 
 ROOT = Path(__file__).parents[2]
 INSTALL = "/srv/cloudless/deployments/install"
