@@ -23,6 +23,8 @@ from typing import Final
 import structlog
 from prometheus_client import REGISTRY, Counter, Gauge, Metric
 
+from cloudless.agent.device.capacity import memory_limit
+from cloudless.agent.device.system import System
 from cloudless.agent.network.addresses import gateway
 from cloudless.agent.network.subnets import Subnets
 from cloudless.agent.state.descriptors import Descriptors
@@ -255,6 +257,7 @@ class StorageLauncher:
                 certificate_file=str(config.storage.s3_certificate_file) if own_certificate else "",
                 key_file=str(config.storage.s3_key_file) if config.storage.s3_key_file.name else "",
                 idle_timeout_ms=config.storage.idle_timeout_ms,
+                device_memory_bytes=memory_limit(System.here())[0],
             )
             bound = {role: endpoint(*address) for role, address in self._bound.items()}
             process = self._process = OnDemand(setup, self._orders(facts()), bound)

@@ -84,7 +84,7 @@ class StorageNode:
         view.on_change = self._holders.follow
         ONLINE.set_function(lambda: sum(holder.online for holder in view.holders.values()))
         self._prober = Prober(view, self._holders.ping)
-        reader = self._reader = ChunkReader(view, self._holders)
+        reader = self._reader = ChunkReader(view, self._holders, device_memory_bytes=setup.device_memory_bytes)
         self._snapshots: dict[str, asyncio.Task[None]] = {}  # by bucket
         self._writer = BlobWriter(view, self._holders, reader)
         self._repair: RepairWorker | None = None

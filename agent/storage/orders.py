@@ -58,6 +58,7 @@ class Setup(msgspec.Struct, frozen=True):
     certificate_file: str
     key_file: str
     idle_timeout_ms: int = 0  # 0: it never stops
+    device_memory_bytes: int = 0  # 0: unknown
     handover: Handover | None = None
     chunk_connections: tuple[int, ...] = ()  # accepted by the agent, and unread
 

@@ -11,13 +11,13 @@ from typing import Final
 
 from cloudless.agent.storage.chunks import erasure
 from cloudless.agent.storage.chunks.tasks import compute
+from cloudless.agent.storage.chunks.window import TransferWindow
 from cloudless.agent.storage.interfaces import Holders, StorageView
 from cloudless.aio.tasks import cancel_all
 from cloudless.api.v1.object_pb2 import Extent
 from cloudless.errors import CloudlessError, Corrupt, Unavailable
 from cloudless.repository.cipher import ChunkCipher
 
-READ_AHEAD: Final = 4  # chunks per download, to bound its memory
 SPARE_AFTER_S: Final = 2.0  # the wait for an answer before one more holder is asked
 _SLOW_FOR_S: Final = 30.0  # how long a slow holder is tried last
 
@@ -26,7 +26,8 @@ ExtentSource = Callable[[int, int], Awaitable[Sequence[Extent]]]
 
 
 class ChunkReader:
-    def __init__(self, view: StorageView, holders: Holders) -> None:
+    def __init__(self, view: StorageView, holders: Holders, *, device_memory_bytes: int = 0) -> None:
+        self.window = TransferWindow(device_memory_bytes)  # shared with the writer
         self._view, self._holders = view, holders
         self._slow_until_s: dict[str, float] = {}  # holders that did not answer in time, by the event loop's clock
 
@@ -41,19 +42,20 @@ class ChunkReader:
         reading: deque[asyncio.Task[bytes]] = deque()
         position = start
         try:
-            while position < stop or reading:
-                while position < stop and len(reading) < READ_AHEAD:
-                    known = known or deque(await more(position, stop))
-                    extent = known.popleft()
-                    end = min(stop, extent.offset + extent.size)
-                    part = self._part(cipher, extent, more, position - extent.offset, end - extent.offset)
-                    position = end
-                    if position == stop and not reading:
-                        yield await part
-                    else:
-                        reading.append(asyncio.create_task(part))
-                if reading:
-                    yield await reading.popleft()
+            with self.window.transfer():
+                while position < stop or reading:
+                    while position < stop and len(reading) < self.window.size:
+                        known = known or deque(await more(position, stop))
+                        extent = known.popleft()
+                        end = min(stop, extent.offset + extent.size)
+                        part = self._part(cipher, extent, more, position - extent.offset, end - extent.offset)
+                        position = end
+                        if position == stop and not reading:
+                            yield await part
+                        else:
+                            reading.append(asyncio.create_task(part))
+                    if reading:
+                        yield await reading.popleft()
         finally:
             await cancel_all(reading)
 

@@ -23,7 +23,6 @@ from cloudless.repository.cipher import CHUNK_BYTES, ChunkCipher, name_of
 
 T = TypeVar("T")
 
-CHUNKS_IN_FLIGHT: Final = 4  # per upload, to bound its memory
 STRAGGLER_S: Final = 2.0  # the wait for the remaining copies after the quorum; repair adds the late ones
 SPARE_AFTER_S: Final = 5.0  # the wait for an answer before one more holder is asked
 _MAP_DELAY_S: Final = 1.0  # the coordinator may know of holders that this node's map does not have yet
@@ -49,16 +48,17 @@ class BlobWriter:
         slow: set[str] = set()
         storing: deque[asyncio.Task[Extent]] = deque()
         try:
-            async for data in _chunked(body):
-                if blob.size == 0 and len(data) <= self._view.inline_max_bytes:
-                    blob.extents.add(size=len(data), inline=target.cipher.encrypt(data))
-                else:
-                    if len(storing) == CHUNKS_IN_FLIGHT:
-                        blob.extents.append(await storing.popleft())
-                    storing.append(asyncio.create_task(self._store(target, blob.size, data, blob.ticket, slow)))
-                blob.size += len(data)
-            while storing:
-                blob.extents.append(await storing.popleft())
+            with self._reader.window.transfer():
+                async for data in _chunked(body):
+                    if blob.size == 0 and len(data) <= self._view.inline_max_bytes:
+                        blob.extents.add(size=len(data), inline=target.cipher.encrypt(data))
+                    else:
+                        while len(storing) >= self._reader.window.size:
+                            blob.extents.append(await storing.popleft())
+                        storing.append(asyncio.create_task(self._store(target, blob.size, data, blob.ticket, slow)))
+                    blob.size += len(data)
+                while storing:
+                    blob.extents.append(await storing.popleft())
         finally:
             await cancel_all(storing)
         return blob
@@ -114,9 +114,11 @@ class BlobWriter:
         return blob
 
     async def _store(self, target: WriteTarget, offset: int, data: bytes, ticket: int, slow: set[str]) -> Extent:
-        name, chunk = await compute(len(data), _encrypt, target.cipher, data)
+        size = len(data)
+        name, chunk = await compute(size, _encrypt, target.cipher, data)
+        del data  # the holders may take long
         holders = await self._replicate(target.replication_factor, name, chunk, ticket, slow)
-        return Extent(offset=offset, size=len(data), chunk=name, stored_size=len(chunk), holders=holders)
+        return Extent(offset=offset, size=size, chunk=name, stored_size=len(chunk), holders=holders)
 
     async def _replicate(
         self, replication_factor: int, name: bytes, chunk: bytes, ticket: int, slow: set[str]
@@ -208,8 +210,9 @@ async def _chunked(body: AsyncIterable[bytes]) -> AsyncIterator[bytes]:
     async for piece in body:
         rest = memoryview(piece)
         while len(rest) >= missing:
-            yield b"".join([*pieces, rest[:missing]])
-            pieces, rest, missing = [], rest[missing:], CHUNK_BYTES
+            data = b"".join([*pieces, rest[:missing]])
+            pieces, rest, missing = [], rest[missing:], CHUNK_BYTES  # frees the pieces before the caller waits
+            yield data
         if rest:
             pieces.append(rest)
             missing -= len(rest)

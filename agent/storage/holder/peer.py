@@ -19,6 +19,7 @@ REQUEST_TIMEOUT_S: Final = 120.0  # enough for a chunk that shares a slow link w
 NEXT_ADDRESS_AFTER_S: Final = 1.0
 RETRY_AFTER_S: Final = 1.0
 _IDLE_S: Final = 90.0  # shorter than the server's idle timeout
+_WRITE_BYTES: Final = 128 << 10  # a TLS connection keeps a buffer as large as its largest write
 _HEAD: Final = re.compile(rb"HTTP/1\.1 (\d{3}) .*?\r\ncontent-length: *(\d{1,8})\r\n", re.IGNORECASE | re.DOTALL)
 _BROKEN: Final = (OSError, asyncio.IncompleteReadError, asyncio.LimitOverrunError)
 
@@ -80,7 +81,9 @@ class Peer:
         try:
             if writer.is_closing():
                 raise ConnectionResetError
-            writer.writelines((head, body))
+            writer.writelines((head, body[:_WRITE_BYTES]))
+            for start in range(_WRITE_BYTES, len(body), _WRITE_BYTES):
+                writer.write(memoryview(body)[start : start + _WRITE_BYTES])
             answer = _HEAD.match(await reader.readuntil(b"\r\n\r\n"))
             if answer is None or int(answer[2]) > CHUNK_BYTES_MAX:
                 raise Unavailable("its response does not follow the chunk protocol", reason="HolderFailed")

@@ -8,7 +8,8 @@ from dataclasses import replace
 import pytest
 
 from cloudless.agent.storage.chunks import erasure, writer
-from cloudless.agent.storage.chunks.reader import READ_AHEAD, ChunkReader
+from cloudless.agent.storage.chunks.reader import ChunkReader
+from cloudless.agent.storage.chunks.window import WINDOW_MAX
 from cloudless.agent.storage.chunks.writer import BlobWriter, WriteTarget
 from cloudless.api.v1.object_pb2 import Extent, Shard
 from cloudless.core.storage.chunk_placement import Holder
@@ -26,19 +27,22 @@ class Store:
 
     node_id, ticket, inline_max_bytes = "n1", 10, 4096
 
-    def __init__(self, count=3):
+    def __init__(self, count=3, memory_bytes=0):
         names = [f"n{number + 1}" for number in range(count)]
         self.holders = {name: Holder(name, online=True, capacity_bytes=1 << 30) for name in names}
         self.chunks = {name: {} for name in names}
         self.faults, self.stamps, self.puts, self.gets = {}, {}, 0, 0
-        self.reader = ChunkReader(self, self)
+        self.in_flight = 0
+        self.reader = ChunkReader(self, self, device_memory_bytes=memory_bytes)
         self.writer = BlobWriter(self, self, self.reader)
 
     async def wait_for_ticket(self, above):
         self.ticket = above + 10
 
     async def reach(self, node_id):
+        self.in_flight += 1
         await asyncio.sleep(HANG_S if self.faults.get(node_id) == "hang" else 0.01)
+        self.in_flight -= 1
         if fault := self.faults.get(node_id):
             raise Unavailable("no answer") if fault == "hang" else fault
 
@@ -232,6 +236,20 @@ async def test_a_slow_client_bounds_what_is_read_ahead():
     pieces = store.pieces(blob, 0, blob.size)
     await anext(pieces)
     await asyncio.sleep(10)
-    assert store.gets == READ_AHEAD
+    assert store.gets == WINDOW_MAX
     await pieces.aclose()
     assert len(asyncio.all_tasks()) == 1
+
+
+@pytest.mark.parametrize("direction", ["upload", "download"])
+@pytest.mark.parametrize(("memory_mib", "clients", "chunks"), [(512, 1, 4), (512, 4, 8), (512, 10, 10), (4096, 10, 40)])
+@on_virtual_time
+async def test_transfers_share_the_memory_of_a_small_device(direction, memory_mib, clients, chunks):
+    store = Store(count=1, memory_bytes=memory_mib * 2**20)
+    blob = await store.write()
+    start = store.write if direction == "upload" else functools.partial(store.read, blob)
+    transfers = asyncio.gather(*(start() for _ in range(clients)))
+    await asyncio.sleep(0.015)  # the first ones began with a whole window
+    assert store.in_flight == chunks
+    assert await transfers == [blob if direction == "upload" else DATA] * clients
+    assert store.reader.window.size == WINDOW_MAX
