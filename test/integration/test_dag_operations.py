@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 
+from cloudless.dev.fabric import AgentPlan
 from cloudless.testing.airflow.fabric import dag_fabric, result
 from cloudless.testing.images.buildah_image import build_buildah_image
 
@@ -134,3 +135,28 @@ def test_a_removed_file_pauses_its_dag_and_a_renamed_one_keeps_it(running, dags)
     api.delete("/dags/moved").raise_for_status()
     assert "workflow/moved created" in fabric.ctl("apply", "-f", str(dags)).stdout
     assert api.get("/dags/moved/dagRuns").json()["dag_runs"] == []
+
+
+def test_only_changed_files_need_a_ready_node_and_access_to_it(running, tmp_path):
+    fabric, file, token = running[0], tmp_path / "a.py", tmp_path / "token"
+    text = HEAD + "with DAG('same'): task(lambda: 1, task_id='t')()"
+    token.write_text(fabric.ctl("auth", "token", "create", "--role", "operator@default").stdout)
+    file.write_text(text)
+    fabric.ctl("apply", "-f", str(file))
+
+    def refusal_of_a_change(*flags):
+        file.write_text(text)
+        assert "workflow/same unchanged" in fabric.ctl("apply", "-f", str(file), *flags).stdout
+        assert fabric.ctl("diff", "-f", str(file), *flags).stdout == ""
+        file.write_text(text.replace("1", "2"))
+        assert "dags:" in fabric.ctl("diff", "-f", str(file), *flags, check=False).stdout
+        return fabric.ctl("apply", "-f", str(file), *flags, check=False).stderr
+
+    assert "operator@*" in refusal_of_a_change("--token-file", str(token))
+    fabric.stop("agent-n1")
+    try:
+        fabric.wait_for(lambda: not fabric.ready_nodes(), what="the node to be away")
+        assert "changed DAG files need a new image" in refusal_of_a_change()
+    finally:
+        fabric.start_agent(AgentPlan("n1", 1))
+        fabric.wait_for(fabric.ready_nodes, what="the node to return")

@@ -15,7 +15,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from cloudless.airflow_runtime import AIRFLOW_VERSION
-from cloudless.api.v1 import bucket_pb2, run_pb2, trigger_pb2
+from cloudless.api.v1 import bucket_pb2, run_pb2, trigger_pb2, workflow_pb2
 from cloudless.core.quick import replace
 from cloudless.ctl.app import App
 from cloudless.ctl.commands.image import builder as builders
@@ -24,15 +24,16 @@ from cloudless.ctl.commands.workflow.building import archive, in_job, layer
 from cloudless.ctl.commands.workflow.building.base import BaseImage, python_of, read_base
 from cloudless.ctl.resources.dags import interpreter, jobs
 from cloudless.ctl.resources.node.resource import exact_node
-from cloudless.errors import CloudlessError, FailedPrecondition, InvalidArgument, NotFound
+from cloudless.errors import CloudlessError, FailedPrecondition, InvalidArgument, NotFound, PermissionDenied
 from cloudless.manifest import Parsed, Source, parse
-from cloudless.manifest.built_images import PinnedImage, spec_using
+from cloudless.manifest.built_images import ARCH, PinnedImage, spec_using
 from cloudless.manifest.local_work import DagImage, ImageBuild
 from cloudless.resources.workflow.airflow.tasks import ACCOUNTS
 from cloudless.resources.workflow.manifest import WorkflowManifest
 from cloudless.resources.workflow.model import WorkflowStep
 
 _BUCKET: Final = "airflow"
+_TAG: Final = "cloudless.dev/dag-image"  # annotation: the tag of the pinned image, which is a hash of its inputs
 # Python's official images have no bytecode for the standard library, which each task would then compile.
 _DOCKERFILE: Final = """\
 FROM {base}
@@ -50,7 +51,7 @@ def with_images(app: App, parsed: Parsed, *, build: bool) -> Parsed:
     has keeps its tag. Raises CloudlessError."""
     pinned = {}
     for image in parsed.dags:
-        if found := provided(app, image) if build else _on_nodes(app, image):
+        if found := _resolved(app, parsed, image, build=build):
             pinned[image.reference] = found
     tags = {image.reference for image in parsed.dags}
     jobs = (step.job for each in parsed.of(WorkflowManifest) for step in (*each.spec.steps, *each.spec.on_exit))
@@ -98,7 +99,47 @@ def _using(document: WorkflowManifest, pinned: Mapping[str, PinnedImage], bucket
         return tuple(replace(each, job=spec_using(each.job, pinned)) if each.job else each for each in listed)
 
     spec = replace(document.spec, bucket=bucket) if document.file.endswith(".py") else document.spec
-    return dataclasses.replace(document, spec=replace(spec, steps=steps(spec.steps), on_exit=steps(spec.on_exit)))
+    spec = replace(spec, steps=steps(spec.steps), on_exit=steps(spec.on_exit))
+    annotations = dict(document.metadata.annotations)
+    if tags := _images(document) & pinned.keys():
+        annotations[_TAG] = min(tags)
+    return dataclasses.replace(document, spec=spec, metadata=replace(document.metadata, annotations=annotations))
+
+
+def _images(document: WorkflowManifest) -> set[str]:
+    return {step.job.containers[0].image for step in (*document.spec.steps, *document.spec.on_exit) if step.job}
+
+
+def _resolved(app: App, parsed: Parsed, image: DagImage, *, build: bool) -> PinnedImage | None:
+    """Asks the nodes first, so that an image that they lost is built again."""
+    try:
+        return provided(app, image) if build else _on_nodes(app, image)
+    except (FailedPrecondition, PermissionDenied) as error:
+        if isinstance(error, FailedPrecondition) and error.reason != "NoNode":
+            raise
+        if (found := _deployed(app, parsed, image)) or not build:
+            return found
+        remedy = error.remedy
+        if isinstance(error, PermissionDenied):
+            remedy = "all namespaces share a node's images, so sending one needs the role operator@*"
+        what = f"new or changed DAG files need a new image on a node: {error.message}"
+        raise type(error)(what, reason=error.reason, remedy=remedy) from None
+
+
+def _deployed(app: App, parsed: Parsed, image: DagImage) -> PinnedImage | None:
+    """The image of a stored workflow that was made from the same files."""
+    prefix = _pinned(image, "", "").reference
+    for document in (each for each in parsed.of(WorkflowManifest) if image.reference in _images(each)):
+        request = workflow_pb2.GetWorkflowRequest(namespace=app.namespace, name=document.metadata.name)
+        try:
+            stored = app.client.call("Workflow", "GetWorkflow", request).workflow
+        except NotFound:
+            continue
+        if stored.metadata.annotations.get(_TAG) == image.reference:
+            for job in (step.job for step in (*stored.spec.steps, *stored.spec.on_exit)):
+                if job.containers and job.containers[0].image.startswith(prefix):
+                    return PinnedImage(job.containers[0].image, job.placement.node_selector.get(ARCH, ""))
+    return None
 
 
 def _on_nodes(app: App, image: DagImage) -> PinnedImage | None:
