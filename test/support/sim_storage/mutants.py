@@ -40,7 +40,9 @@ def hunt(mutant: Mutant, *, seeds_max: int) -> Outcome:
     return outcome
 
 
-_CALM: Final = Profile(coordinators=1, holders=3, faults=(), losses=0, stalls=0.0, fault_phase_s=30.0, think_s=0.5)
+_CALM: Final = Profile(
+    coordinators=1, holders=3, memory_bytes=8 << 30, faults=(), losses=0, stalls=0.0, fault_phase_s=30.0, think_s=0.5
+)
 _OUTAGES: Final = replace(_CALM, faults=("sleep_node", "fill_disk"), fault_pause_s=2.0)
 _RACES: Final = replace(_CALM, stalls=0.15, clients=6, keys=2, bodies=12, fault_phase_s=60.0)
 _CHURN: Final = replace(

@@ -85,7 +85,7 @@ class SimNode(Host):
     async def run(self) -> None:
         self._connected, self.view = None, MapView(self.name, self.clock.monotonic_ms)
         holders = _Holders(self, "client")
-        self.reader = ChunkReader(self.view, holders, device_memory_bytes=128 << 20)  # two chunks for all transfers
+        self.reader = ChunkReader(self.view, holders, device_memory_bytes=self.world.profile.memory_bytes)
         self.writer = BlobWriter(self.view, holders, self.reader)
         self.spawn(self._keep_session())
         await self.view.known.wait()

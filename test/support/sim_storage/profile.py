@@ -35,6 +35,7 @@ HASTY: Final = RepairConfig(
 class Profile:
     coordinators: int = 3
     holders: int = 4
+    memory_bytes: int = 128 << 20  # of a node: two chunks in flight for all its transfers
     cold: bool = False
     versioning: bool = False
     faults: tuple[str, ...] = FAULTS

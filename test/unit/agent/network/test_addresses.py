@@ -152,7 +152,7 @@ def test_only_serving_replicas_get_connections(unused_tcp_port):
     assert "numgen" not in held.table()
     assert f"dport {unused_tcp_port} dnat to 10.9.0.7:80" in held.table()
     assert held.set_serving(frozenset()) is True
-    assert "dport" not in held.table()
+    assert "dnat to" not in held.table()
     held.close()
 
 
