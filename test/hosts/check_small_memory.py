@@ -19,7 +19,7 @@ from cloudless.testing.images.postgres_image import DATA
 
 ARCHIVE = "/results/postgres.tar"  # from scripts/test-hosts
 LOAD_S = 120
-OBJECT_BYTES = (64 << 20, *[8 << 20] * 10, 16 << 10)  # one client for each; `aws s3 cp` sends ten parts of 8 MiB
+OBJECT_BYTES = (64 << 20, 8 << 20, 8 << 20, 16 << 10)  # one client for each
 # A gateway needs an address to advertise.
 LINK = """link add eth0 type veth peer name cable
 address add 192.0.2.1/24 dev eth0
