@@ -135,6 +135,8 @@ async def test_the_copy_follows_writes_through_new_bases_and_a_new_key(tmp_path,
         for number in range(30):
             await c.put_workload(f"plain-name-{number}", replicas=0)
             await asyncio.sleep(0.01)
+        # The old copy stays current while the new base is in transfer.
+        await eventually(lambda: any(each.base != first.base for each in nodes.copies("a")), what="a new base")
         assert (await nodes.settled(c, "a", key)).base.number > first.base.number
         assert not any(b"plain-name" in path.read_bytes() for path in nodes.stores["a"].directory.iterdir())
         assert "own machine" in await doctor_until(c, "recovery key is still in"), "a copy without its key is none"
