@@ -7,7 +7,6 @@ import errno
 import os
 import subprocess
 from collections.abc import Callable, Iterator
-from contextlib import suppress
 from pathlib import Path
 
 import pytest
@@ -20,7 +19,6 @@ from cloudless.core.model import AssignedVolume
 from cloudless.dev import mounts
 from cloudless.errors import FailedPrecondition
 from cloudless.host.files import opened
-from cloudless.testing.coordinator import eventually
 from cloudless.testing.storage.node_disk import MIB, Disk, fill, shut_down, write_durably
 
 GIB = 1024 * MIB
@@ -196,13 +194,7 @@ async def test_a_pool_that_shut_down_is_recovered_and_a_missing_one_is_not_repla
     await create(store, "v2")
     write_durably((data := await create(store)) / "rows", ROWS)
     shut_down(data)
-
-    def reopened():
-        # A container that another test is starting can hold a copy of the failed mount.
-        with suppress(FailedPrecondition):
-            return store.open("v1", name="v1")
-
-    assert (await eventually(reopened, what="the pool's recovery") / "rows").read_bytes() == ROWS
+    assert (store.open("v1", name="v1") / "rows").read_bytes() == ROWS
     store.unmount_all()
     (store.root / pool.DIRECTORY).rename(disk.root / "aside")
     with pytest.raises(FailedPrecondition, match="cannot open volume v1"):
