@@ -118,6 +118,7 @@ def _resolved(app: App, parsed: Parsed, image: DagImage, *, build: bool) -> Pinn
         if isinstance(error, FailedPrecondition) and error.reason != "NoNode":
             raise
         if (found := _deployed(app, parsed, image)) or not build:
+            app.note(f"warning: cannot confirm that a node has the image of the DAG files: {error.message}")
             return found
         remedy = error.remedy
         if isinstance(error, PermissionDenied):
