@@ -1,10 +1,11 @@
-"""Metrics by route, from HAProxy's counters. A reload resets the counters, so their earlier values are added here."""
+"""Metrics by route, from HAProxy's counters. Each process has its own counters, so their increases are added here."""
 
 from __future__ import annotations
 
 from collections import Counter as Tally
 from collections import defaultdict
 from collections.abc import Iterable, Iterator
+from dataclasses import dataclass, field
 from typing import Final
 
 from prometheus_client import Counter, Gauge, Histogram, Metric
@@ -32,36 +33,48 @@ _GAUGES: Final = ("scur", "act", "rtime")
 _NO_ROUTE: Final = ("",)
 
 
+@dataclass(slots=True)
+class _Process:
+    labels: dict[str, tuple[str, ...]]  # by backend
+    values: dict[tuple[str, ...], Tally[str]] = field(default_factory=dict)
+
+
 class RouteMetrics:
     """A collector for the agent's registry. Event loop only."""
 
     def __init__(self) -> None:
-        self._labels: dict[str, tuple[str, ...]] = {UNROUTED: _NO_ROUTE}  # by backend name in the running process
-        self._earlier: dict[tuple[str, ...], Tally[str]] = {}  # the totals of replaced processes
-        self._current: dict[tuple[str, ...], Tally[str]] = {}
+        self._processes: dict[int, _Process] = {}  # by id: the current one, and replaced ones with connections
+        self._current = _Process({})
+        self._totals: dict[tuple[str, ...], Tally[str]] = {_NO_ROUTE: Tally()}  # of the current routes
 
-    def read(self, answer: str) -> None:
-        """Records the running process's answer to `QUESTION`."""
+    def read(self, pid: int, answer: str) -> None:
+        """Records a process's answer to `QUESTION`."""
+        if (process := self._processes.get(pid)) is None:
+            return
         found: defaultdict[tuple[str, ...], Tally[str]] = defaultdict(Tally)
         for row in rows(answer, ("pxname", *_COUNTERS, *_GAUGES)):
-            if labels := self._labels.get(row.pop("pxname")):
+            if labels := process.labels.get(row.pop("pxname")):
                 values, seen = {column: int(value or 0) for column, value in row.items()}, found[labels]
                 # An Exact and a Prefix route may share a path.
                 highest = {column: max(seen[column], values[column]) for column in ("act", "rtime")}
                 seen.update(values)
                 dict.update(seen, highest)
-        self._current = dict(found) or self._current
+        for key in found.keys() & self._totals.keys():
+            before = process.values.get(key, Tally())
+            self._totals[key].update({column: max(found[key][column] - before[column], 0) for column in _COUNTERS})
+        process.values |= found
 
-    def replaced(self, routes: Iterable[Route]) -> None:
-        """Call when a new process has taken over with these routes."""
+    def started(self, pid: int, routes: Iterable[Route]) -> None:
+        """Call when a process has taken over with these routes."""
         labels = {route.backend: (route.namespace, route.ingress, route.host, route.path) for route in routes}
-        self._labels = {UNROUTED: _NO_ROUTE, **labels}
-        self._earlier = {key: self._totals(key) for key in self._labels.values()}
-        self._current = {}
+        self._current = self._processes[pid] = _Process({UNROUTED: _NO_ROUTE, **labels})
+        self._totals = {key: self._totals.get(key, Tally()) for key in self._current.labels.values()}
 
-    def _totals(self, key: tuple[str, ...]) -> Tally[str]:
-        earlier, current = self._earlier.get(key, Tally()), self._current.get(key, Tally())
-        return Tally({column: earlier[column] + current[column] for column in _COUNTERS})
+    def ended(self, pid: int) -> None:
+        self._processes.pop(pid, None)
+
+    def _active(self, key: tuple[str, ...]) -> int:
+        return sum(process.values[key]["scur"] for process in self._processes.values() if key in process.values)
 
     def collect(self) -> Iterator[Metric]:
         requests = CounterMetricFamily(
@@ -82,18 +95,18 @@ class RouteMetrics:
             "cloudless_ingress_active_requests", "Requests in progress, by route.", labels=_LABELS
         )
         endpoints = GaugeMetricFamily("cloudless_ingress_endpoints", "Replicas that a route uses.", labels=_LABELS)
-        for key in dict.fromkeys(self._labels.values()):
+        for key, totals in self._totals.items():
             if key != _NO_ROUTE:
-                totals, now = self._totals(key), self._current.get(key, Tally())
+                now = self._current.values.get(key, Tally())
                 for code in _CODES:
                     requests.add_metric((*key, code), totals[f"hrsp_{code}"])
                 received.add_metric(key, totals["bin"])
                 sent.add_metric(key, totals["bout"])
                 latency.add_metric(key, now["rtime"] / 1000)
-                active.add_metric(key, now["scur"])
+                active.add_metric(key, self._active(key))
                 endpoints.add_metric(key, now["act"])
         yield from (requests, received, sent, latency, active, endpoints)
-        unrouted = self._totals(_NO_ROUTE)["hrsp_4xx"]
+        unrouted = self._totals[_NO_ROUTE]["hrsp_4xx"]
         yield CounterMetricFamily(
             "cloudless_ingress_unrouted_requests_total", "Requests that matched no route.", value=unrouted
         )

@@ -95,7 +95,7 @@ class IngressNode:
                 helpers = [
                     group.create_task(job()) for job in (self._follow_catalogue, self._watch, self._copy_access_log)
                 ]
-                helpers.append(group.create_task(self._public.run()))
+                helpers += [group.create_task(each.run()) for each in (self._public, self.proxy.draining)]
                 await self._follow_table()
                 for helper in helpers:
                     helper.cancel()

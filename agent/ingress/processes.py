@@ -45,6 +45,15 @@ class Generation:
     pid: int
 
 
+@dataclass(frozen=True, slots=True)
+class Activity:
+    """Changes whenever a request begins or ends in a process."""
+
+    connections: int  # without those to the admin socket
+    requests: int
+    tasks: int  # each request in progress has one
+
+
 def program(name: str) -> Program:
     """Blocks. Raises FailedPrecondition (ProxyMissing)."""
     path = shutil.which(name) or shutil.which(name, path=_SYSTEM_PATH)
@@ -175,20 +184,25 @@ class Predecessor:
         """Raises OSError."""
         made = cls(*await asyncio.open_unix_connection(directory / ADMIN_SOCKET, limit=_ANSWER_BYTES_MAX))
         try:
-            await made._ask("prompt")
+            await made.ask("prompt")
         except BaseException:
             made.close()
             raise
         return made
 
-    async def last_answer(self, command: str) -> str:
+    async def wait_for_handover(self) -> None:
         """Waits until the process has handed all new requests to its successor. Raises OSError."""
         async with asyncio.timeout(_TIMEOUT_S):
-            while "Stopping: 1" not in await self._ask("show info"):  # noqa: ASYNC110 (HAProxy can only be polled)
+            while "Stopping: 1" not in await self.ask("show info"):  # noqa: ASYNC110 (HAProxy can only be polled)
                 await asyncio.sleep(_POLL_S)
-        return await self._ask(command)
 
-    async def _ask(self, command: str) -> str:
+    async def activity(self) -> Activity:
+        """Raises OSError."""
+        info = dict(re.findall(r"^(\w+): (\d+)$", await self.ask("show info"), re.MULTILINE))
+        return Activity(*(int(info.get(name, 0)) for name in ("CurrConns", "CumReq", "Tasks")))
+
+    async def ask(self, command: str) -> str:
+        """Raises OSError."""
         self._writer.write(f"{command}\n".encode())
         try:
             async with asyncio.timeout(_TIMEOUT_S):

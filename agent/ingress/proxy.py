@@ -20,6 +20,7 @@ import structlog
 
 from cloudless.agent.ingress import access_log, config, listeners, metrics, processes, request_counts, servers
 from cloudless.agent.ingress.auth.sockets import Sockets
+from cloudless.agent.ingress.draining import DrainingProcesses
 from cloudless.agent.ingress.endpoints import Endpoints
 from cloudless.agent.ingress.listeners import Listener
 from cloudless.agent.ingress.placeholder import with_placeholder
@@ -62,6 +63,7 @@ class Proxy:
         self.generation: Generation | None = None
         self.metrics = metrics.RouteMetrics()
         self._requests = request_counts.RequestCounts()
+        self.draining = DrainingProcesses(self.metrics, self._requests)
         self._settings = settings
         self._directory = directory
         self._digest = ""
@@ -88,6 +90,8 @@ class Proxy:
         if self._loading or self.generation is not generation:
             return False
         self.generation = None
+        self.metrics.ended(generation.pid)
+        self._requests.ended(generation.pid)
         return True
 
     async def load(self, routing: Routing, endpoints: Mapping[str, Endpoints], *, force: bool = False) -> None:
@@ -105,7 +109,7 @@ class Proxy:
         root = self.memory()
         haproxy = await asyncio.to_thread(processes.program, self._settings.program)
         if self.generation is None:
-            await self._adopt(root)
+            await self._adopt(root, routing)
         setup = await asyncio.to_thread(self._setup, root, haproxy)
         routing = await asyncio.to_thread(with_placeholder, routing, root)
         if any(route.near_login or route.console for route in routing.routes):
@@ -154,28 +158,30 @@ class Proxy:
     async def refresh_metrics(self) -> None:
         async with self._switching:
             with contextlib.suppress(OSError):
-                if self.generation is not None:
-                    self.metrics.read(await processes.ask(self.generation.directory, [metrics.QUESTION]))
+                if (current := self.generation) is not None:
+                    self.metrics.read(current.pid, await processes.ask(current.directory, [metrics.QUESTION]))
 
     async def in_flight(self) -> dict[tuple[str, str], int]:
         """See `RequestCounts.in_flight`. Raises OSError."""
         async with self._switching:
-            if self.generation is None:
+            if (current := self.generation) is None:
                 return {}
-            return self._requests.in_flight(await processes.ask(self.generation.directory, [request_counts.BACKENDS]))
+            answer = await processes.ask(current.directory, [request_counts.BACKENDS])
+            return self._requests.in_flight(current.pid, answer)
 
     async def take_request_counts(self) -> dict[tuple[str, str, str], tuple[int, int]]:
         """See `RequestCounts.take`."""
         async with self._switching:
             with contextlib.suppress(OSError):
-                if self.generation is not None:
-                    self._requests.read(await processes.ask(self.generation.directory, [request_counts.QUESTION]))
+                if (current := self.generation) is not None:
+                    self._requests.read(current.pid, await processes.ask(current.directory, [request_counts.QUESTION]))
         return self._requests.take()
 
-    async def _adopt(self, root: Path) -> None:
+    async def _adopt(self, root: Path, routing: Routing) -> None:
         for directory in processes.generations(root):
             if (found := await processes.adopt(directory)) is not None:
                 self.generation, self._digest, self._backends = found, "", {}
+                self._start_counting(found, routing, adopted=True)
                 with contextlib.suppress(OSError, ValueError, KeyError):
                     note = json.loads((directory / _NOTE_FILE).read_bytes())
                     if note["version"] == _NOTE_VERSION:
@@ -235,7 +241,6 @@ class Proxy:
         if old is not None and digest == self._digest and not force:
             if not self._backends:  # the process was adopted
                 self._record_serving(routing, setup, {})
-                self._requests.replaced(routing.routes, adopted=True)
             self.serving = routing
             return ""
         earlier = processes.generations(root)
@@ -262,13 +267,12 @@ class Proxy:
                 shutil.rmtree(directory, ignore_errors=True)
                 return failure or "it exited immediately"
             async with self._switching:
-                with contextlib.suppress(OSError):
-                    if predecessor is not None:
-                        self.metrics.read(await predecessor.last_answer(metrics.QUESTION))
-                        self._requests.read(await predecessor.last_answer(request_counts.QUESTION))
+                if old is not None and predecessor is not None:
+                    stack.pop_all()
+                    await self.draining.add(old.pid, predecessor)
                 self.generation, self._digest, self._ports, self._sticky = new, digest, ports, frozenset(sticky)
                 self._record_serving(routing, setup, endpoints)
-                self._requests.replaced(routing.routes, adopted=False)
+                self._start_counting(new, routing, adopted=False)
         metrics.RELOADS.inc()
         metrics.APPLY_SECONDS.observe(time.monotonic() - began_s)
         log.info("ingress.proxy_loaded", pid=new.pid, routes=len(routing.routes), **ports)
@@ -280,7 +284,10 @@ class Proxy:
         self._backends = {route.id: route.backend for route in routing.routes if not (route.closed or route.console)}
         self._backends |= {each.backend: each.backend for each in routing.checkers}
         self._steered = {name: endpoints[route] for route, name in self._backends.items() if route in endpoints}
-        self.metrics.replaced(routing.routes)
+
+    def _start_counting(self, generation: Generation, routing: Routing, *, adopted: bool) -> None:
+        self.metrics.started(generation.pid, routing.routes)
+        self._requests.started(generation.pid, routing.routes, adopted=adopted)
 
 
 def _digest(routing: Routing, setup: config.Setup) -> str:

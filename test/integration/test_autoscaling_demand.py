@@ -91,12 +91,15 @@ def test_requests_in_flight(fabric, net):
     shows(fabric, "web", "Targets: requests: 0/10")
     with contextlib.ExitStack() as stack:
 
-        def begin():
+        def begin(host):
             client = stack.enter_context(socket.create_connection((net.address(NODE.name), 80), timeout=60))
-            client.sendall(b"POST / HTTP/1.1\r\nHost: web.test\r\nContent-Length: 5\r\nExpect: 100-continue\r\n\r\n")
+            client.sendall(b"POST / HTTP/1.1\r\nHost: %s\r\nContent-Length: 5\r\nExpect: 100-continue\r\n\r\n" % host)
             return client if b" 100 " in client.recv(99) else client.close()
 
-        clients = [fabric.wait_for(begin, what="a request", timeout_s=90) for _ in range(30)]
+        clients = [fabric.wait_for(lambda: begin(b"web.test"), what="a request", timeout_s=90) for _ in range(20)]
+        # A new host reloads the proxy. The first requests stay in the replaced process.
+        apply(fabric, "Ingress", "new", timeout="10m", rules=[{"host": "new.test", "service": "front", "port": 80}])
+        clients += [fabric.wait_for(lambda: begin(b"new.test"), what="a request", timeout_s=90) for _ in range(10)]
         shows(fabric, "web", "Replicas: 3,", "Targets: requests: 10/10")
         for client in clients:
             client.sendall(b"done\n")

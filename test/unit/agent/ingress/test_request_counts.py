@@ -5,7 +5,14 @@ from __future__ import annotations
 import asyncio
 from collections import Counter
 
+import aiohttp
+import pytest
+from prometheus_client import REGISTRY
+
+from cloudless.agent.ingress import processes
 from cloudless.testing.network.ingress_node import NAMESPACE, LocalIngress, ask, route
+
+HOST = {"Host": "x.test"}
 
 
 async def test_each_request_counts_once_across_reloads_and_restarts(
@@ -37,3 +44,64 @@ async def test_each_request_counts_once_across_reloads_and_restarts(
     assert await ingress.node.proxy.take_request_counts() == {}
     await ask(ingress.port, "x.test")
     await counted(("a", endpoint, 1, 0))
+
+
+async def settles_at(ingress: LocalIngress, in_flight: int, *, proxies: int) -> None:
+    proxy = ingress.node.proxy
+    async with asyncio.timeout(60):
+        while (await proxy.in_flight(), len(processes.running(proxy.memory()))) != (
+            {(NAMESPACE, "a"): in_flight},
+            proxies,
+        ):
+            await asyncio.sleep(0.05)
+
+
+async def metric(ingress: LocalIngress, name: str, **labels: str) -> float | None:
+    await ingress.node.proxy.refresh_metrics()
+    of_route = {"namespace": NAMESPACE, "ingress": route("x.test").ingress, "host": "x.test", "path": "/"}
+    return REGISTRY.get_sample_value(f"cloudless_ingress_{name}", of_route | labels)
+
+
+@pytest.mark.slow
+async def test_requests_that_outlive_reloads_are_in_flight_and_then_counted(
+    ingress: LocalIngress, client: aiohttp.ClientSession
+) -> None:
+    await ingress.apply(route("x.test"))
+    sockets = []
+    for number in range(2):
+        sockets += [await client.ws_connect(ingress.url, headers=HOST) for _ in range(2)]
+        await ingress.apply(route("x.test"), route(f"{number}.test"))
+        assert await ingress.node.proxy.in_flight() == {(NAMESPACE, "a"): len(sockets)}
+    assert (await metric(ingress, "active_requests"), await metric(ingress, "endpoints")) == (4, 1)
+
+    for proxies in (3, 2, 2, 1):
+        await sockets.pop().close()
+        await settles_at(ingress, len(sockets), proxies=proxies)
+    assert (await metric(ingress, "active_requests"), await metric(ingress, "requests_total", code="1xx")) == (0, 4)
+    assert sum(requests for requests, _ in (await ingress.node.proxy.take_request_counts()).values()) == 4
+
+
+@pytest.mark.slow
+async def test_requests_of_an_adopted_process_are_in_flight_until_it_is_killed(
+    ingress: LocalIngress, client: aiohttp.ClientSession
+) -> None:
+    await ingress.apply(route("x.test"))
+    pid = ingress.pid
+    async with client.ws_connect(ingress.url, headers=HOST):
+        await ingress.stop()
+        ingress.start()
+        await ingress.apply(route("x.test"), route("y.test"))
+        assert await ingress.node.proxy.in_flight() == {(NAMESPACE, "a"): 1}
+        processes.stop([pid])
+        await settles_at(ingress, 0, proxies=1)
+
+
+@pytest.mark.slow
+async def test_a_stopped_agent_keeps_no_replaced_process_alive(
+    ingress: LocalIngress, client: aiohttp.ClientSession
+) -> None:
+    await ingress.apply(route("x.test"))
+    async with client.ws_connect(ingress.url, headers=HOST):
+        await ingress.apply(route("x.test"), route("y.test"))
+        await ingress.stop()
+    await settles_at(ingress, 0, proxies=1)
