@@ -131,6 +131,7 @@ class Driver:
             send=transport.send,
             leads=self._leads,
             leader=lambda: self.state.leader,
+            heartbeat_round=lambda: self.state.round,
             first_id=parts.random_bits(48),
         )
         self.connections = Connections(transport, member=parts.member, address=address)

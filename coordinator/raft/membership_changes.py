@@ -8,6 +8,7 @@ from typing import Final
 
 from cloudless.aio.waiting import wait_for_event
 from cloudless.coordinator.raft.core.events import AddLearner, Event, Promote, Remove, Transfer
+from cloudless.coordinator.raft.core.membership import UNCONFIRMED
 from cloudless.coordinator.raft.core.model import Member
 from cloudless.coordinator.raft.link import AnyMessage, ChangeRequest, ChangeResponse
 from cloudless.coordinator.raft.proposals import copy_of, no_leader, outcome_unknown
@@ -62,6 +63,7 @@ class MembershipChanges:
         send: Callable[[str, AnyMessage], bool],
         leads: Callable[[], bool],
         leader: Callable[[], str],
+        heartbeat_round: Callable[[], int],
         first_id: int,
     ) -> None:
         self._member = member
@@ -69,6 +71,7 @@ class MembershipChanges:
         self._send = send
         self._leads = leads
         self._leader = leader
+        self._heartbeat_round = heartbeat_round
         self._next_id = first_id
         self._loop = asyncio.get_running_loop()
         self._asked: dict[int, asyncio.Future[str]] = {}  # pending requests to the local core
@@ -133,23 +136,21 @@ class MembershipChanges:
         """Performs the change on this member, which must be leader. Returns (reason, leader afterwards)."""
         self._next_id += 1
         number = self._next_id
-        future: asyncio.Future[str] = self._loop.create_future()
-        self._asked[number] = future
         event: Event
         if kind == "add":
             event = AddLearner(number, Member(member, address, voter=False))
         elif kind == "promote":
-            event = Promote(number, member)
+            event = Promote(number, member, after_round=self._heartbeat_round())
         elif kind in ("remove", CHECK_REMOVAL):
-            event = Remove(number, member, check=kind == CHECK_REMOVAL)
+            event = Remove(number, member, check=kind == CHECK_REMOVAL, after_round=self._heartbeat_round())
         elif kind == "transfer":
             event = Transfer(number, member)
         else:
             raise InvalidArgument(f"{kind!r} is not a membership change", reason="BadChange")
         try:
-            self._feed(event)
             async with asyncio.timeout(PATIENCE_S):
-                reason = await future
+                while (reason := await self._ask_core(number, event)) == UNCONFIRMED:
+                    await self._pause()
         except TimeoutError:
             return "OutcomeUnknown", ""
         finally:
@@ -157,6 +158,14 @@ class MembershipChanges:
         if kind == "transfer" and not reason:
             await self._new_leader(not_this=member != self._member)
         return reason, self._leader()
+
+    def _ask_core(self, number: int, event: Event) -> asyncio.Future[str]:
+        future = self._asked[number] = self._loop.create_future()
+        if self._failure is None:
+            self._feed(event)
+        else:
+            future.set_result("NotLeader")
+        return future
 
     async def _new_leader(self, *, not_this: bool) -> None:
         until_s = self._loop.time() + NEW_LEADER_S

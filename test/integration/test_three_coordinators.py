@@ -16,7 +16,6 @@ from cloudless.coordinator.cluster import join
 from cloudless.coordinator.fsm.snapshot import state_hash
 from cloudless.coordinator.main import EXIT_REMOVED, exit_code
 from cloudless.coordinator.raft import membership_changes
-from cloudless.coordinator.raft.core.model import Timing
 from cloudless.coordinator.raft.network.transport import TlsTransport
 from cloudless.errors import CloudlessError, InvalidArgument
 from cloudless.identity.credentials import Credentials
@@ -152,12 +151,6 @@ async def test_member_needed_for_quorum_refuses_its_own_removal(
     asked = leader if leads else followers[0]
     dead = followers[1].config.id
     await cluster.kill(dead)
-    # A member counts as responsive for one election timeout, which grows on a slow machine.
-    longest_ms = Timing().election_ms * Timing().stretch_max
-    await eventually(
-        lambda: next(m for m in leader.store.status().members if m.id == dead).contact_age_ms > longest_ms,
-        what="the dead one to be silent",
-    )
     async with asked.channel() as channel:
         stub = control_pb2_grpc.ClusterServiceStub(channel)
         refusal = await failure_of(

@@ -75,7 +75,7 @@ class ReadAnswered:
 class ChangeAnswered:
     """The result of a membership change or leadership transfer. `reason` is "" on success, else a reason from
     `engine.interface.Membership`: NotLeader, ChangeUnderWay, UnknownMember, NotCaughtUp, LastVoter, MajoritySilent,
-    TransferFailed."""
+    TransferFailed. Unconfirmed (see `Remove`) means that the event must be repeated."""
 
     id: int
     reason: str = ""

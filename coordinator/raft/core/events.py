@@ -53,20 +53,23 @@ class AddLearner:
 
 @dataclass(frozen=True, slots=True)
 class Promote:
-    """§4.2.1: a learner that has caught up becomes a voter."""
+    """§4.2.1: a learner that has caught up becomes a voter. `after_round`: as in `Remove`."""
 
     id: int
     member: str
+    after_round: int = 0
 
 
 @dataclass(frozen=True, slots=True)
 class Remove:
     """§4.2.2: removes a member. A leader that removes itself leads until the entry is committed, then steps down.
-    `check`: a dry run."""
+    `check`: a dry run. `after_round`: the heartbeat round at the time of the request. The new quorum must respond to a
+    later one, because a peer that has just died still looks responsive; until then, the answer is Unconfirmed."""
 
     id: int
     member: str
     check: bool = False
+    after_round: int = 0
 
 
 @dataclass(frozen=True, slots=True)

@@ -22,6 +22,7 @@ from cloudless.coordinator.wal.record import LogEntry
 
 # Maximum lag, in entries, at which a learner can be promoted (§4.2.1): about the number in flight under load.
 PROMOTION_LAG_MAX: Final = 4096
+UNCONFIRMED: Final = "Unconfirmed"
 
 
 def add_learner(step: Step, event: AddLearner) -> None:
@@ -51,6 +52,8 @@ def promote(step: Step, event: Promote) -> None:
         _done(step, event.id)
     elif not _caught_up(step, event.member):
         _refuse(step, event.id, "NotCaughtUp")
+    elif not _heard(step, event.member, event.after_round):
+        _refuse(step, event.id, UNCONFIRMED)
     elif _free(step, event.id):
         members = tuple(replace(m, voter=True) if m.id == event.member else m for m in configuration.members)
         _change(step, event.id, members, configuration.removed)
@@ -71,6 +74,8 @@ def remove(step: Step, event: Remove) -> None:
         return
     elif not _majority_without(step, event.member):
         _refuse(step, event.id, "MajoritySilent")
+    elif not _majority_without(step, event.member, event.after_round):
+        _refuse(step, event.id, UNCONFIRMED)
     elif event.check:
         _done(step, event.id)
     else:
@@ -96,19 +101,21 @@ def _free(step: Step, change: int) -> bool:
     return True
 
 
-def _majority_without(step: Step, member: str) -> bool:
+def _majority_without(step: Step, member: str, after_round: int = 0) -> bool:
     """Whether the responsive voters would form a quorum without `member`, which they need to commit the removal itself.
     An unresponsive member can always be removed: a majority of the larger set already responds."""
     voters = [voter for voter in step.voters if voter != member]
-    heard = sum(voter == step.id or _heard(step, voter) for voter in voters)
+    heard = sum(voter == step.id or _heard(step, voter, after_round) for voter in voters)
     return heard > len(voters) // 2
 
 
-def _heard(step: Step, member: str) -> bool:
+def _heard(step: Step, member: str, after_round: int = 0) -> bool:
     """Whether `member` responded recently and in this term. `contact_ms` alone is not enough: a new leader initialises
     it to its election time, even for dead peers."""
     progress = step.progress.get(member)
-    return progress is not None and progress.round > 0 and step.now_ms - progress.contact_ms < step.election_ms
+    return (
+        progress is not None and progress.round > after_round and step.now_ms - progress.contact_ms < step.election_ms
+    )
 
 
 def _caught_up(step: Step, member: str) -> bool:

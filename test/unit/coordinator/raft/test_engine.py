@@ -351,6 +351,41 @@ async def test_a_leader_can_remove_itself(members: Members):
 
 
 @scenario
+async def test_removal_does_not_rely_on_a_voter_that_just_died(members: Members):
+    await members.form(3)
+    leader = await members.leader()
+    follower, dead = members.others(leader)
+    dead.crash()
+    asked = [
+        change(member.name)
+        for member in (leader, follower)
+        for change in (leader.running.remove, follower.running.check_removal)
+    ]
+    refusals = await asyncio.gather(*asked, return_exceptions=True)
+    assert [getattr(refusal, "reason", refusal) for refusal in refusals] == ["MajoritySilent"] * 4
+    await follower.put("after")
+    await leader.running.remove(dead.name)
+    assert set(leader.running.state.voters) == {leader.name, follower.name}
+
+
+@scenario
+async def test_a_learner_that_just_died_is_not_promoted(members: Members):
+    (leader,) = await members.form(1)
+    learner = members.member("m2")
+    await learner.start()
+    await leader.running.add_learner("m2", "m2:1")
+    while leader.running.state.progress["m2"].match_index < leader.running.state.log.last_index:
+        await asyncio.sleep(0.0001)
+    assert leader.running.state.voters == ("m1",)
+    learner.crash()
+    with pytest.raises(FailedPrecondition) as caught:
+        await leader.running.promote("m2")
+    assert caught.value.reason == "NotCaughtUp"
+    await asyncio.sleep(5)
+    await leader.put("after")
+
+
+@scenario
 async def test_moved_member_announces_its_address(members: Members):
     await members.form(3)
     follower = members.others(await members.leader())[0]
