@@ -16,7 +16,7 @@ def mounted_below(directory: Path) -> list[Path]:
     """Mount points at or below a directory, the deepest first."""
     root = os.path.realpath(directory)
     found = []
-    for line in Path("/proc/self/mountinfo").read_text().splitlines():
+    for line in Path("/proc/thread-self/mountinfo").read_text().splitlines():
         point = _OCTAL.sub(lambda match: chr(int(match[1], 8)), line.split(" ")[4])
         if point == root or point.startswith(root + "/"):
             found.append(Path(point))

@@ -19,7 +19,7 @@ from cloudless.core.model import AssignedVolume
 from cloudless.dev import mounts
 from cloudless.errors import FailedPrecondition
 from cloudless.host.files import opened
-from cloudless.testing.storage.node_disk import MIB, Disk, fill, shut_down, write_durably
+from cloudless.testing.storage.node_disk import MIB, Disk, fill, in_own_mount_namespace, shut_down, write_durably
 
 GIB = 1024 * MIB
 GOLDEN = Path(__file__).parents[1] / "golden" / "volume-pool-1.tar.xz"
@@ -189,6 +189,7 @@ async def test_a_size_that_is_too_small_leaves_the_volume_as_it_is(disk: Disk) -
     assert (store.open("v1", name="v1") / "rows").read_bytes() == ROWS * 20
 
 
+@in_own_mount_namespace
 async def test_a_pool_that_shut_down_is_recovered_and_a_missing_one_is_not_replaced(disk: Disk) -> None:
     store = disk.store()
     await create(store, "v2")

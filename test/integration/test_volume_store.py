@@ -15,7 +15,7 @@ from cloudless.agent.volumes.store import VolumeStore
 from cloudless.core.model import AssignedVolume
 from cloudless.dev import mounts
 from cloudless.errors import FailedPrecondition
-from cloudless.testing.storage.node_disk import Disk, fill, shut_down, write_durably
+from cloudless.testing.storage.node_disk import Disk, fill, in_own_mount_namespace, shut_down, write_durably
 
 MIB = 2**20
 SIZES = {"ext4": 32 * MIB, "xfs": filesystems.XFS_BYTES_MIN}
@@ -133,6 +133,7 @@ async def test_a_volume_that_a_container_still_has_is_not_attached_twice(disk: D
     assert disk.store().open("v1", name="data").stat().st_dev == elsewhere.stat().st_dev
 
 
+@in_own_mount_namespace
 async def test_a_file_system_that_shut_down_is_recovered(disk: Disk) -> None:
     store = disk.store()
     data = await create(store, SIZES["xfs"])

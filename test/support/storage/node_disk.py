@@ -2,19 +2,25 @@
 
 from __future__ import annotations
 
+import asyncio
 import fcntl
+import functools
 import os
 import struct
 import subprocess
+from collections.abc import Callable, Coroutine
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 from cloudless.agent.volumes import filesystems
 from cloudless.agent.volumes.store import VolumeStore
 from cloudless.dev import mounts
+from cloudless.host import linux
 from cloudless.testing.missing import missing
 
 MIB = 2**20
 FS_IOC_SHUTDOWN, NO_LOG_FLUSH = 0x8004587D, 2
+_CLONE_NEWNS, _MS_REC, _MS_SLAVE = 0x20000, 0x4000, 0x80000
 
 
 class Disk:
@@ -52,6 +58,26 @@ class Disk:
         self.image = survivor
         self.mount()
         return self
+
+
+def in_own_mount_namespace(test: Callable[[Disk], Coroutine[None, None, None]]) -> Callable[[Disk], None]:
+    """For a test that needs its unmounts to take effect at once. Otherwise any container or host that another test
+    starts meanwhile gets a copy of the mounts, and keeps their file systems in use."""
+
+    def in_thread(disk: Disk) -> None:
+        linux.checked(linux.libc.unshare(_CLONE_NEWNS), "unshare")
+        linux.mount("none", Path("/"), flags=_MS_REC | _MS_SLAVE)
+        try:
+            asyncio.run(test(disk))
+        finally:
+            mounts.unmount_below(disk.root)
+
+    @functools.wraps(test)
+    def run(disk: Disk) -> None:
+        with ThreadPoolExecutor(1) as thread:
+            thread.submit(in_thread, disk).result()
+
+    return run
 
 
 def shut_down(path: Path) -> None:
