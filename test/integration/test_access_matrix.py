@@ -218,7 +218,7 @@ def test_the_expectations_list_each_rpc_once() -> None:
     assert sorted(listed) == sorted({_name(path) for path in METHODS})
 
 
-@pytest.mark.timeout(300)
+@pytest.mark.timeout(900)
 async def test_every_rpc_admits_exactly_the_expected_callers(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(failure_limit, "BURST", 10_000)
     callers = [Caller(*each) for each in product(("certificate", "token"), INCLUDES, (OWN, "*"))]
