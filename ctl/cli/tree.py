@@ -137,6 +137,12 @@ def _take_global_flags(ctx: Context) -> App:
     return app
 
 
+def _help_flags(command: BaseCommand) -> list[str]:
+    """Not a context setting: a command caches the flags of the first context that it is used with."""
+    taken = {flag for param in command.params for flag in (*param.opts, *param.secondary_opts)}
+    return [flag for flag in ("-h", "--help") if flag not in taken]
+
+
 class Command(TyperCommand):
     """A command that accepts the global flags beside its own. Declare one with `command`."""
 
@@ -157,6 +163,9 @@ class Command(TyperCommand):
     def valued_flags(self) -> set[str]:
         options = [param for param in self.params if isinstance(param, TyperOption)]
         return {flag for option in options if not option.is_flag for flag in option.opts}
+
+    def get_help_option_names(self, ctx: Context) -> list[str]:
+        return _help_flags(self)
 
     def collect_usage_pieces(self, ctx: Context) -> list[str]:
         # Typer would put braces around the metavar of a required argument.
@@ -191,6 +200,9 @@ class Group(TyperGroup):
     def invoke(self, ctx: Context) -> Any:
         _take_global_flags(ctx)
         return super().invoke(ctx)
+
+    def get_help_option_names(self, ctx: Context) -> list[str]:
+        return _help_flags(self)
 
     def add(self, *commands: BaseCommand) -> None:
         for each in commands:
@@ -289,5 +301,5 @@ root = Group(
     name=PROGRAM,
     lazy=TOP,
     help="Manage a Cloudless fabric: many devices as one pool of compute.",
-    context_settings={"help_option_names": ["-h", "--help"], "max_content_width": 100},
+    context_settings={"max_content_width": 100},
 )
