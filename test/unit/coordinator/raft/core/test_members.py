@@ -156,6 +156,21 @@ def test_new_leader_counts_peers_as_silent_until_they_respond() -> None:
     assert leader.state.voters == ("a", "c")
 
 
+def test_removal_waits_for_a_response_to_a_round_after_the_request() -> None:
+    leader = led()
+    leader.acknowledge("b", "c")
+    removal = ev.Remove(1, "b", after_round=leader.state.round)
+    leader.feed(removal)
+    leader.feed(ev.Read(9))  # begins a round
+    leader.acknowledge("b")  # the member that leaves does not count
+    leader.feed(removal)
+    assert answers(leader) == [fx.ChangeAnswered(1, "Unconfirmed")] * 2
+    assert leader.state.voters == ("a", "b", "c")
+    leader.acknowledge("c")
+    leader.feed(removal)
+    assert leader.state.voters == ("a", "c")
+
+
 def test_removal_dry_run_changes_nothing() -> None:
     leader = led()
     before = leader.state.configuration
