@@ -13,7 +13,6 @@ import os
 import signal
 import subprocess
 import sys
-import time
 from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field
@@ -25,6 +24,7 @@ from grpc_health.v1 import health_pb2, health_pb2_grpc
 
 from cloudless import contexts
 from cloudless.api.v1 import control_pb2, control_pb2_grpc
+from cloudless.dev.polling import TIMEOUT_S, poll
 from cloudless.dev.processes import ProcessId, end
 from cloudless.errors import CloudlessError, DeadlineExceeded, FailedPrecondition
 from cloudless.identity.channel import error_from_rpc, open_sync_channel
@@ -32,7 +32,6 @@ from cloudless.identity.channel import error_from_rpc, open_sync_channel
 FIRST = "c1"
 
 _POLL_S = 0.02
-_POLL_S_MAX = 0.5  # a poll through cloudlessctl costs 10 to 200 ms of CPU, which the awaited work then lacks
 _CALL_S = 20.0
 _PROBE_S = 5.0  # timeout of a call that is retried, and may go to a frozen coordinator
 _LOOPBACK_INGRESS = {"ingress-listen": "127.0.0.1:0", "ingress-https-listen": "127.0.0.1:0"}
@@ -454,7 +453,7 @@ class LocalFabric:
         condition: Callable[[], Any],
         *,
         what: str,
-        timeout_s: float = 60.0,
+        timeout_s: float = TIMEOUT_S,
         process: str = "",
         poll_s: float | None = None,
         retry: tuple[type[Exception], ...] = (),
@@ -462,23 +461,23 @@ class LocalFabric:
         """Polls `condition` and returns its first truthy result, ignoring exceptions in `retry`. Raises
         DeadlineExceeded, or FailedPrecondition with the end of the log as soon as `process` exits. Polling backs off
         unless `poll_s` is given: give it when the wait is measured."""
-        began = time.monotonic()
-        deadline = began + timeout_s
-        last: Exception | None = None
-        while True:
-            try:
-                if answer := condition():
-                    return answer
-            except retry as error:
-                last = error
+
+        def check_running() -> None:
             child = self._children.get(process)
             if child is not None and child.poll() is not None:
                 tail = self.log_file(process).read_text(errors="replace").strip().splitlines()[-5:]
                 raise FailedPrecondition(f"{process} ended with {child.returncode}: " + "\n".join(tail))
-            if time.monotonic() > deadline:
-                said = f" ({last})" if last is not None else ""
-                raise DeadlineExceeded(f"gave up waiting for {what} after {timeout_s:.0f} s{said}")
-            time.sleep(poll_s or min(_POLL_S + (time.monotonic() - began) / 5, _POLL_S_MAX))
+
+        return poll(
+            condition,
+            bool,
+            what=what,
+            timeout_s=timeout_s,
+            poll_s=poll_s or None,
+            retry=retry,
+            failure=DeadlineExceeded,
+            check=check_running,
+        )
 
     def ready_nodes(self) -> list[str]:
         try:
