@@ -25,7 +25,7 @@ from pathlib import Path
 from release_rows import ROWS, Figures, Row, Side
 
 from cloudless.dev.bench import RESULTS
-from cloudless.testing import last_release
+from cloudless.testing.last_release import LAST
 
 HERE = Path(__file__).resolve().parent
 TOLERANCE = 0.1
@@ -56,7 +56,7 @@ def compare(row: Row, turns: int, released: Path) -> list[Comparison]:
     with ExitStack() as stack:
         scratch = Path(stack.enter_context(tempfile.TemporaryDirectory(dir="/var/tmp")))  # /tmp may be in memory
         stack.enter_context(chdir(scratch))
-        last_release.extract(scratch, "test/bench")
+        LAST.extract(scratch, "test/bench")
         sides = (
             Side(0, released, scratch / "test/bench", scratch / "old"),
             Side(1, Path(sys.executable).parent, HERE, scratch / "new"),
@@ -88,9 +88,9 @@ def main() -> None:
         parser.error(f"no row named {min(unknown)}; there are: {' '.join(ROWS)}")
     signal.signal(signal.SIGALRM, lambda *_: sys.exit("the row timed out"))
     signal.signal(signal.SIGTERM, signal.default_int_handler)  # the fabrics must be removed
-    released, results, failed = last_release.compiled_programs(), {}, []
+    released, results, failed = LAST.compiled_programs(), {}, []
     RESULTS.mkdir(parents=True, exist_ok=True)
-    print(f"{'':<38}{last_release.COMMIT:>10}{'this tree':>11}{'ratio':>12}  by turn", flush=True)
+    print(f"{'':<38}{LAST.commit:>10}{'this tree':>11}{'ratio':>12}  by turn", flush=True)
     for name in options.rows or ROWS:
         began, turns = time.monotonic(), 0 if name == "replacement" else options.turns
         try:
@@ -101,7 +101,7 @@ def main() -> None:
             failed.append(name)
             continue
         results[name] = {"seconds": round(time.monotonic() - began), "figures": [asdict(each) for each in figures]}
-        (RESULTS / "release.json").write_text(json.dumps({"release": last_release.COMMIT, "rows": results}, indent=2))
+        (RESULTS / "release.json").write_text(json.dumps({"release": LAST.commit, "rows": results}, indent=2))
     if failed:
         sys.exit(f"these rows failed: {' '.join(failed)}")
 

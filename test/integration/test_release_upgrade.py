@@ -1,4 +1,4 @@
-"""A running fabric of the last release is upgraded one member at a time, under writes."""
+"""A running fabric of an earlier release is upgraded one member at a time, under writes."""
 
 from __future__ import annotations
 
@@ -20,8 +20,8 @@ from cloudless.dev.fabric import AgentPlan
 from cloudless.dev.image import build_image
 from cloudless.errors import CloudlessError, DeadlineExceeded, Unavailable
 from cloudless.resources.configmap.model import ConfigMap
-from cloudless.testing import last_release
 from cloudless.testing.fabric import BOX, require_containerd, running_fabric
+from cloudless.testing.last_release import LAST, V0_1
 
 pytestmark = [pytest.mark.containerd, pytest.mark.timeout(900)]
 
@@ -144,12 +144,14 @@ def version_findings(fabric):
 
 
 def test_the_version_is_newer_than_the_last_release():
-    assert [int(part) for part in __version__.split(".")[:3]] > [int(part) for part in last_release.VERSION.split(".")]
+    assert [int(part) for part in __version__.split(".")[:3]] > [int(part) for part in LAST.version.split(".")]
 
 
-def test_an_upgrade_under_writes_restarts_no_container_and_ends_with_equal_hashes(tmp_path):
+# The last release may have this tree's log schema. The upgrade from 0.1.0 always raises it.
+@pytest.mark.parametrize("release", [LAST, pytest.param(V0_1, marks=pytest.mark.soak)], ids=lambda each: each.version)
+def test_an_upgrade_under_writes_restarts_no_container_and_ends_with_equal_hashes(tmp_path, release):
     require_containerd()
-    new, old = Path(sys.executable).parent, last_release.programs()
+    new, old = Path(sys.executable).parent, release.programs()
     files = {"manifests.yaml": MANIFESTS, "notes/compose.yaml": COMPOSE, "notes/data/db": "uploaded\n"}
     for name, text in files.items():
         (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
@@ -172,7 +174,7 @@ def test_an_upgrade_under_writes_restarts_no_container_and_ends_with_equal_hashe
         ) as fabric,
         Client.from_context(config_file=fabric.context_file) as client,
     ):
-        assert fabric.status().version.startswith(f"{last_release.VERSION}+")
+        assert fabric.status().version.startswith(f"{release.version}+")
         fabric.ctl("image", "import", str(tmp_path / "box.tar"))
         for command in applied:
             fabric.ctl(*command)
@@ -217,7 +219,7 @@ def test_an_upgrade_under_writes_restarts_no_container_and_ends_with_equal_hashe
         stored = {each.metadata.name for each in client.resources(ConfigMap).list()}
         assert {f"write-{number}" for number in range(len(writer.runs))} <= stored
         assert [client.runs.get(each).id for each in writer.runs] == sorted(set(writer.runs))
-        # The first run was started by the last release.
+        # The first run was started by the older release.
         client.tasks.approve(client.tasks.get(writer.runs[0]))
         client.runs.wait(writer.runs[0], timeout_s=60)
         assert "n1" not in version_findings(fabric)

@@ -1,4 +1,4 @@
-"""Installs the last release from git history, for the upgrade test and the benchmarks."""
+"""Installs the last release, or an earlier one, from git history, for the upgrade test and the benchmarks."""
 
 from __future__ import annotations
 
@@ -7,54 +7,62 @@ import subprocess
 import sys
 import tempfile
 import zipfile
+from dataclasses import dataclass
 from importlib import metadata
 from pathlib import Path
 from typing import Final
 
 from cloudless.testing.missing import missing
 
-COMMIT: Final = "669225ce"
-VERSION: Final = "0.1.0"
+COMMIT: Final = "39f6cd2f"  # scripts/lint reads this line
+VERSION: Final = "0.2.0"
 
 _ROOT: Final = Path(__file__).parents[2]
 
 
-def programs() -> Path:
-    """The directory of its programs. They use this environment's dependencies, and none of this tree's code."""
-    return _installed(COMMIT) / "bin"
+@dataclass(frozen=True)
+class Release:
+    commit: str
+    version: str
+
+    def programs(self) -> Path:
+        """The directory of its programs. They use this environment's dependencies, and none of this tree's code."""
+        return self._installed(self.commit) / "bin"
+
+    def compiled_programs(self) -> Path:
+        """As `programs`, with complete bytecode for both the release and this tree, which benchmarks need: compiling
+        at start-up costs time and memory. Run them outside the checkout, where `python -m` would import this tree."""
+        venv = self._installed(f"{self.commit}-compiled")
+        trees = [venv / "lib", *(_ROOT / name for name in ("agent", "cloudless", "coordinator", "ctl"))]
+        subprocess.run([sys.executable, "-m", "compileall", "-q", *trees], check=True)
+        return venv / "bin"
+
+    def extract(self, directory: Path, *paths: str) -> None:
+        """Writes the release's source into `directory`: these paths, or all."""
+        archive = subprocess.run(["git", "archive", self.commit, *paths], cwd=_ROOT, capture_output=True, check=False)
+        if archive.returncode:
+            missing(f"commit {self.commit} in the git history; in a shallow clone, run `git fetch --unshallow`")
+        subprocess.run(["tar", "-x", "-C", directory], input=archive.stdout, check=True)
+
+    def _installed(self, name: str) -> Path:
+        venv = (_ROOT / "build" / "releases" / name).resolve()
+        venv.parent.mkdir(parents=True, exist_ok=True)
+        with (venv.parent / "lock").open("w") as lock:
+            fcntl.flock(lock, fcntl.LOCK_EX)
+            if not (venv / "installed").exists():
+                with tempfile.TemporaryDirectory(prefix="cloudless-release-") as scratch:
+                    self.extract(Path(scratch))
+                    _install(_wheel(Path(scratch)), venv)
+                (venv / "installed").touch()
+        return venv
 
 
-def compiled_programs() -> Path:
-    """As `programs`, with complete bytecode for both the release and this tree, which benchmarks need: compiling at
-    start-up costs time and memory. Run them outside the checkout, where `python -m` would import this tree."""
-    venv = _installed(f"{COMMIT}-compiled")
-    trees = [venv / "lib", *(_ROOT / name for name in ("agent", "cloudless", "coordinator", "ctl"))]
-    subprocess.run([sys.executable, "-m", "compileall", "-q", *trees], check=True)
-    return venv / "bin"
-
-
-def extract(directory: Path, *paths: str) -> None:
-    """Writes the release's source into `directory`: these paths, or all."""
-    archive = subprocess.run(["git", "archive", COMMIT, *paths], cwd=_ROOT, capture_output=True, check=False)
-    if archive.returncode:
-        missing(f"commit {COMMIT} in the git history; in a shallow clone, run `git fetch --unshallow`")
-    subprocess.run(["tar", "-x", "-C", directory], input=archive.stdout, check=True)
-
-
-def _installed(name: str) -> Path:
-    venv = (_ROOT / "build" / "releases" / name).resolve()
-    venv.parent.mkdir(parents=True, exist_ok=True)
-    with (venv.parent / "lock").open("w") as lock:
-        fcntl.flock(lock, fcntl.LOCK_EX)
-        if not (venv / "installed").exists():
-            with tempfile.TemporaryDirectory(prefix="cloudless-release-") as scratch:
-                _install(_wheel(Path(scratch)), venv)
-            (venv / "installed").touch()
-    return venv
+LAST: Final = Release(COMMIT, VERSION)
+# It has log schema 16 and no updater. Several performance targets are ratios to it.
+V0_1: Final = Release("669225ce", "0.1.0")
 
 
 def _wheel(scratch: Path) -> Path:
-    extract(scratch)
     code = "from setuptools import build_meta; build_meta.build_wheel('dist')"
     subprocess.run([sys.executable, "-c", code], cwd=scratch, capture_output=True, check=True)
     (wheel,) = scratch.glob("dist/*.whl")
