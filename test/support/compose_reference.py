@@ -13,16 +13,20 @@ from typing import Any, Final
 from cloudless.core.spec import Container, Volume, VolumeMount, WorkloadSpec
 from cloudless.core.syntax.labels import COMPOSE_SERVICE
 from cloudless.manifest import Parsed
+from cloudless.testing.missing import missing
 
 PROGRAM: Final = Path(__file__).resolve().parents[2] / "build/compose/docker-compose"
 
 
-def reference_config(
-    directory: Path, arguments: Sequence[str], environment: Mapping[str, str], program: Path = PROGRAM
-) -> Any:
+def require_compose() -> Path:
+    if not PROGRAM.exists():
+        missing("Compose v2 is not unpacked: run scripts/unpack-compose, which takes it from Debian 13")
+    return PROGRAM
+
+
+def reference_config(directory: Path, arguments: Sequence[str], environment: Mapping[str, str]) -> Any:
     """The resolved project; None if Compose refuses it."""
-    assert program.exists(), f"{program} is missing: run scripts/unpack-compose"
-    command = [str(program), *arguments, "config", "--format", "json"]
+    command = [str(require_compose()), *arguments, "config", "--format", "json"]
     done = subprocess.run(command, cwd=directory, env=environment, capture_output=True, text=True, check=False)
     return None if done.returncode else json.loads(done.stdout.replace("$$", "$"))
 

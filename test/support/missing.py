@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import shutil
 from typing import NoReturn
 
 import pytest
@@ -14,3 +15,13 @@ def missing(reason: str, *, of_containerd: bool = False) -> NoReturn:
     if os.environ.get("CI") or (of_containerd and os.environ.get("CLOUDLESS_REQUIRE_CONTAINERD")):
         pytest.fail(f"this is required here: {reason}")
     pytest.skip(reason)
+
+
+def require_program(name: str) -> str:
+    """The program's path. An ordinary user's PATH lacks the directories of system programs."""
+    return shutil.which(name) or shutil.which(name, path="/usr/sbin:/sbin") or missing(f"{name} is not installed")
+
+
+def require_root(purpose: str) -> None:
+    if os.geteuid() != 0:
+        missing(f"root, to {purpose}")

@@ -2,21 +2,19 @@
 
 from __future__ import annotations
 
-import os
 import re
-import shutil
 import subprocess
 from pathlib import Path
 
 import pytest
 
+from cloudless.testing.missing import require_program
+
 UNITS = Path(__file__).parents[3] / "deployments" / "systemd"
 
 
 def analyze(*arguments: str | Path) -> subprocess.CompletedProcess[str]:
-    if shutil.which("systemd-analyze") is None:
-        (pytest.fail if os.environ.get("CI") else pytest.skip)("systemd is not installed")
-    return subprocess.run(["systemd-analyze", *arguments], capture_output=True, text=True, check=False)
+    return subprocess.run([require_program("systemd-analyze"), *arguments], capture_output=True, text=True, check=False)
 
 
 @pytest.mark.parametrize("role", ["coordinator", "agent", "updater"])

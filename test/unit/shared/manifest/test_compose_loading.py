@@ -14,7 +14,7 @@ from cloudless.manifest.foreign.compose import fields as compose_fields
 from cloudless.manifest.foreign.compose import uploads as compose_uploads
 from cloudless.manifest.foreign.field_table import Treatment, reachable
 from cloudless.manifest.workstation import Workstation
-from cloudless.testing.compose_reference import PROGRAM, differences, reference_config, uploaded_files
+from cloudless.testing.compose_reference import differences, reference_config, require_compose, uploaded_files
 
 
 @pytest.fixture
@@ -184,7 +184,7 @@ def test_the_comparison_finds_each_kind_of_difference(home):
 
 def test_no_field_of_the_specification_is_missing_from_the_table():
     """Compose's binary has the specification's JSON schema."""
-    binary = PROGRAM.read_bytes()
+    binary = require_compose().read_bytes()
     middle = binary.index(b'"title": "Compose Specification"')
     start = binary.rindex(b"{", 0, middle)
     schema, _ = json.JSONDecoder().raw_decode(binary[start : start + 2**20].decode(errors="replace"))

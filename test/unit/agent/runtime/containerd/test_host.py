@@ -15,6 +15,7 @@ from cloudless.agent.runtime.containerd.oci import apparmor, cgroups, init, prof
 from cloudless.core.model import Feature
 from cloudless.core.spec import ResourceAmounts, Resources
 from cloudless.findings import missed
+from cloudless.testing.missing import require_program
 
 ROOT = Path(__file__).parents[5]
 # The real parser compiles its input and lists the profile's name, which a kernel would do after loading it.
@@ -29,8 +30,7 @@ echo "$({real} --names <{directory}/input) (enforce)" >>{directory}/profiles
 @pytest.fixture
 def kernel(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     """The directory of a kernel that has AppArmor enabled and no profile loaded."""
-    real = shutil.which("apparmor_parser")
-    assert real, "apparmor_parser is not installed; scripts/setup --dev --system installs it"
+    real = require_program("apparmor_parser")
     (tmp_path / "enabled").write_text("Y\n")
     (tmp_path / "profiles").touch()
     (tmp_path / "apparmor_parser").write_text(PARSER.format(directory=tmp_path, real=real))

@@ -1,7 +1,6 @@
 """Checks the AppArmor profile and the SELinux module with their compilers, and the table of denied operations. Needs no
 kernel support."""
 
-import shutil
 import subprocess
 from importlib.resources import files
 from pathlib import Path
@@ -10,14 +9,15 @@ import pytest
 
 from cloudless.agent.runtime.containerd.oci import apparmor, selinux, spec
 from cloudless.testing.containers import intruder, isolation_table
+from cloudless.testing.missing import require_program
 
 PROFILES = Path(str(files("cloudless"))) / "profiles"
 APP_ARMOR = PROFILES / "apparmor" / spec.APP_ARMOR_PROFILE
 SELINUX = PROFILES / "selinux" / "cloudless.te"
 
 
-def run(*command, cwd=None):
-    assert shutil.which(command[0]), f"{command[0]} is not installed; .ci/run says which packages the tests need"
+def run(program, *arguments, cwd=None):
+    command = [require_program(program), *arguments]
     return subprocess.run(command, capture_output=True, text=True, check=False, cwd=cwd)
 
 
