@@ -25,6 +25,7 @@ from cloudless.errors import FailedPrecondition
 from cloudless.manifest import Source, parse
 from cloudless.testing.addresses import free_port
 from cloudless.testing.missing import missing
+from cloudless.testing.waiting import eventually
 
 NAMESPACE = "shop"
 HAPROXY = os.environ.get("TEST_HAPROXY", "haproxy")
@@ -116,11 +117,14 @@ class LocalIngress:
         assert not self.report.reason, self.report.message
 
     async def until(self, condition: Callable[[], object]) -> None:
-        async with asyncio.timeout(60):
-            while not condition():
-                if self.task.done() and not self.task.cancelled():
-                    self.task.result()
-                await asyncio.sleep(0.01)
+        """As `eventually`, but raises at once the exception that ended the node's task."""
+
+        def probe() -> object:
+            if not (value := condition()) and self.task.done() and not self.task.cancelled():
+                self.task.result()
+            return value
+
+        await eventually(lambda: (probe(), self.report), lambda seen: seen[0], what="the ingress")
 
 
 @contextlib.asynccontextmanager

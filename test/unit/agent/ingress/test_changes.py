@@ -26,6 +26,7 @@ from cloudless.testing.missing import missing
 from cloudless.testing.network.certificates import self_signed
 from cloudless.testing.network.echo_server import grpc_echo, http_echo
 from cloudless.testing.network.ingress_node import NAMESPACE, LocalIngress, ask, local_ingress, require_haproxy, route
+from cloudless.testing.waiting import eventually
 
 HOST = {"Host": "x.test"}
 SHA1 = "{SHA}5en6G6MezRroT3XKqkdPOmY/BfQ="
@@ -189,9 +190,7 @@ async def test_a_stale_catalogue_does_not_replace_the_endpoints_of_an_adopted_pr
     assert (await ask(ingress.port, "x.test")).echo["name"] == "a"
     ingress.catalogue.told = True
     ingress.catalogue.announce()
-    async with asyncio.timeout(60):
-        while (await ask(ingress.port, "x.test")).echo["name"] != "b":
-            pass
+    await eventually(lambda: ask(ingress.port, "x.test"), lambda answer: answer.echo["name"] == "b")
 
 
 async def test_a_network_policy_is_honoured_and_reported(ingress: LocalIngress, replicas: dict[str, int]) -> None:
@@ -240,9 +239,11 @@ async def test_metrics_outlast_a_reload_and_the_log_has_no_secrets(ingress: Loca
     labels = {"namespace": NAMESPACE, "ingress": "web", "host": "x.test", "path": "/"}
 
     async def counted(name: str, count: int, **more: str) -> None:
-        async with asyncio.timeout(60):
-            while REGISTRY.get_sample_value(f"cloudless_ingress_{name}", more) != count:
-                await ingress.node.proxy.refresh_metrics()
+        async def sample() -> float | None:
+            await ingress.node.proxy.refresh_metrics()
+            return REGISTRY.get_sample_value(f"cloudless_ingress_{name}", more)
+
+        await eventually(sample, lambda value: value == count, what=name)
 
     for number in (1, 2):
         await ingress.apply(route("x.test"), route(f"{number}.test"))

@@ -15,6 +15,7 @@ import pytest
 from cloudless.testing.network.certificates import self_signed
 from cloudless.testing.network.echo_server import http_echo
 from cloudless.testing.network.ingress_node import LocalIngress, ask, local_ingress, output, routes_from, site
+from cloudless.testing.waiting import eventually
 
 PROXIES = ("127.0.0.1", "10.0.0.0/8")
 
@@ -133,18 +134,16 @@ async def test_a_cookie_keeps_its_replica_until_that_leaves(ingress: LocalIngres
     spec = site("x.test", stickyCookie={"name": "s", "httpOnly": True, "sameSite": "lax", "maxAge": "1h"})
     await ingress.apply(*routes_from(spec))
     ingress.serve("a", replicas["a"], replicas["b"])
-    async with asyncio.timeout(60):
-        while (first := await ask(ingress.port, "x.test")).echo["name"] != "b":
-            pass
+    first = await eventually(lambda: ask(ingress.port, "x.test"), lambda answer: answer.echo["name"] == "b")
     cookie, *attributes = first.headers["set-cookie"].split("; ")
     assert {*attributes} == {"path=/", "HttpOnly", "SameSite=Lax", "Max-Age=3600"}
     for more in ((), (site("reload.test"),)):
         await ingress.apply(*routes_from(spec, *more))
         assert {(await ask(ingress.port, "x.test", "/", f"Cookie: {cookie}")).echo["name"] for _ in range(4)} == {"b"}
     ingress.serve("a", replicas["a"])
-    async with asyncio.timeout(60):
-        while (moved := await ask(ingress.port, "x.test", "/", f"Cookie: {cookie}")).echo["name"] != "a":
-            pass
+    moved = await eventually(
+        lambda: ask(ingress.port, "x.test", "/", f"Cookie: {cookie}"), lambda answer: answer.echo["name"] == "a"
+    )
     assert not moved.headers["set-cookie"].startswith(cookie)
 
 

@@ -15,6 +15,7 @@ from cloudless.api.v1.ingress_table_pb2 import IngressTable
 from cloudless.core.replacing import replace
 from cloudless.testing.addresses import free_port
 from cloudless.testing.network.ingress_node import NAMESPACE, ask, output, route
+from cloudless.testing.waiting import eventually
 
 HOST = "app.test"
 
@@ -180,9 +181,12 @@ async def test_a_checker_with_https_is_verified_unless_it_is_a_service_that_opts
         ingress.serve("auth", checker.port)
         trusting = guarded("/trusting", "https://auth:80/", insecure_skip_verify=True)
         await ingress.apply(trusting, guarded("/outside", f"https://{name}:{checker.port}/"))
-        async with asyncio.timeout(60):
-            while name not in greeted:
-                assert (await ask(ingress.port, HOST, "/outside")).status == 503
+
+        async def greeted_after_a_refusal():
+            assert (await ask(ingress.port, HOST, "/outside")).status == 503
+            return greeted
+
+        await eventually(greeted_after_a_refusal, lambda names: name in names)
         assert checker.asked == []
         assert (await ask(ingress.port, HOST, "/trusting")).status == 200
 

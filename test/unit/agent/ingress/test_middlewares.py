@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-import asyncio
 import contextlib
 
 import aiohttp
 
 from cloudless.testing.network.ingress_node import LocalIngress, ask, routes_from, site
+from cloudless.testing.waiting import eventually
 
 ELSEWHERE = ["192.0.2.0/24"]
 TEXT = "default-src 'self';  \"a\" \\ #${HOME} %[src] 100% é"
@@ -151,10 +151,8 @@ async def test_a_rate_limit_is_a_token_bucket_for_each_key(ingress: LocalIngress
         answers = [await ask(ingress.port, host, "/", header) for _ in range(4)]
         assert [each.status for each in answers] == [200, 200, 429, 429], header
         assert 3000 < int(answers[-1].headers["retry-after"]) <= 3600
-    async with asyncio.timeout(60):
-        for _ in range(3):  # refused requests take no tokens
-            while (await ask(ingress.port, "z.test")).status != 200:
-                pass
+    for _ in range(3):  # refused requests take no tokens, so asking without a pause succeeds
+        await eventually(lambda: ask(ingress.port, "z.test"), lambda answer: answer.status == 200, poll_s=0)
 
 
 async def test_requests_in_flight_are_limited(ingress: LocalIngress, client: aiohttp.ClientSession) -> None:
@@ -163,9 +161,7 @@ async def test_requests_in_flight_are_limited(ingress: LocalIngress, client: aio
         for _ in range(2):
             await stack.enter_async_context(client.ws_connect(ingress.url, headers={"Host": "x"}))
         assert [(await ask(ingress.port, host)).status for host in "xy"] == [429, 200]
-    async with asyncio.timeout(60):
-        while (await ask(ingress.port, "x")).status != 200:
-            pass
+    await eventually(lambda: ask(ingress.port, "x"), lambda answer: answer.status == 200)
 
 
 async def test_conditions_and_priorities_select_the_route(ingress: LocalIngress) -> None:

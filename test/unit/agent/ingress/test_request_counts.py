@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 from collections import Counter
 
 import aiohttp
@@ -11,6 +10,7 @@ from prometheus_client import REGISTRY
 
 from cloudless.agent.ingress import processes
 from cloudless.testing.network.ingress_node import NAMESPACE, LocalIngress, ask, route
+from cloudless.testing.waiting import eventually
 
 HOST = {"Host": "x.test"}
 
@@ -21,11 +21,15 @@ async def test_each_request_counts_once_across_reloads_and_restarts(
     async def counted(*expected: tuple[str, str, int, int]) -> None:
         found: Counter[tuple[str, str, str]] = Counter()
         errors = found.copy()
-        async with asyncio.timeout(60):  # HAProxy counts a request after it has answered
-            while found.total() < sum(each[2] for each in expected):
-                for key, (requests, failed) in (await ingress.node.proxy.take_request_counts()).items():
-                    found[key] += requests
-                    errors[key] += failed
+
+        async def total() -> int:
+            for key, (requests, failed) in (await ingress.node.proxy.take_request_counts()).items():
+                found[key] += requests
+                errors[key] += failed
+            return found.total()
+
+        # HAProxy counts a request after it has answered.
+        await eventually(total, lambda count: count >= sum(each[2] for each in expected))
         assert {key: (found[key], errors[key]) for key in found} == {
             (NAMESPACE, service, endpoint): (requests, failed) for service, endpoint, requests, failed in expected
         }
@@ -48,12 +52,11 @@ async def test_each_request_counts_once_across_reloads_and_restarts(
 
 async def settles_at(ingress: LocalIngress, in_flight: int, *, proxies: int) -> None:
     proxy = ingress.node.proxy
-    async with asyncio.timeout(60):
-        while (await proxy.in_flight(), len(processes.running(proxy.memory()))) != (
-            {(NAMESPACE, "a"): in_flight},
-            proxies,
-        ):
-            await asyncio.sleep(0.05)
+
+    async def load() -> tuple[object, int]:
+        return await proxy.in_flight(), len(processes.running(proxy.memory()))
+
+    await eventually(load, lambda seen: seen == ({(NAMESPACE, "a"): in_flight}, proxies))
 
 
 async def metric(ingress: LocalIngress, name: str, **labels: str) -> float | None:

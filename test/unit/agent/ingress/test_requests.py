@@ -29,6 +29,7 @@ from cloudless.testing.network.ingress_node import (
     require_haproxy,
     route,
 )
+from cloudless.testing.waiting import eventually
 
 # By `openssl passwd` and libxcrypt. The password is "secret", unless `LONG` is the user.
 LONG = "a-password-of-more-than-sixteen-bytes"
@@ -211,10 +212,11 @@ async def test_basic_authentication_fails_closed(ingress: LocalIngress) -> None:
     assert (await ask(ingress.port, "x.test", "/", basic("bcrypt", "secret"), basic("a", "b"))).status == 401
     assert (await ask(ingress.port, "lost.test", "/", basic("bcrypt", "secret"))).status == 503
     assert [each.id for each in ingress.report.rejected] == ["lost.test/", "nobody.test/"]
-    async with asyncio.timeout(60):
-        while (status := (await ask(ingress.port, "x.test", "/", basic("bcrypt", "guess"))).status) == 401:
-            pass
-    assert status == 429
+    guess = basic("bcrypt", "guess")
+    refused = await eventually(
+        lambda: ask(ingress.port, "x.test", "/", guess), lambda each: each.status != 401, poll_s=0
+    )
+    assert refused.status == 429
     assert (await ask(ingress.port, "x.test", "/", basic("bcrypt", "secret"))).status == 200
 
 
@@ -307,11 +309,10 @@ async def test_requests_follow_weights_and_readiness_without_a_reload(
         return names
 
     async def settles(**expected: int) -> None:
-        async with asyncio.timeout(60):
-            while (found := await shares()).keys() != expected.keys() or any(
-                abs(found[name] - count) > 1 for name, count in expected.items()
-            ):
-                pass
+        def close(found: Counter[str]) -> bool:
+            return found.keys() == expected.keys() and all(abs(found[name] - expected[name]) <= 1 for name in found)
+
+        await eventually(shares, close)
 
     await ingress.apply(route("x.test"))
     pid, (a, b, c, d) = ingress.pid, (replicas[name] for name in "abcd")
@@ -325,6 +326,4 @@ async def test_requests_follow_weights_and_readiness_without_a_reload(
     ingress.serve("a", *list(replicas.values())[:5])  # more than the backend has servers
     await settles(**dict.fromkeys(list(replicas)[:5], 10))
     ingress.serve("a", a, b, session_affinity=SessionAffinity.CLIENT_IP)
-    async with asyncio.timeout(60):
-        while len(await shares()) != 1:
-            pass
+    await eventually(shares, lambda found: len(found) == 1)
