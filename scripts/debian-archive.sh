@@ -1,9 +1,11 @@
 # Functions that download packages of another Debian suite and extract them without installing. Sourced by unpack-*.
 keyring=/usr/share/keyrings/debian-archive-keyring.gpg
 
+host_suite() (. /etc/os-release && echo "${VERSION_CODENAME:-}")
+
 mirror() {
   apt-get indextargets --no-release-info --format '$(RELEASE) $(REPO_URI)' |
-    awk -v suite="$(. /etc/os-release && echo "${VERSION_CODENAME:-}")" '$1 == suite || $1 == "stable" { print $2 }' | sed -n 1p
+    awk -v suite="$(host_suite)" '$1 == suite || $1 == "stable" { print $2 }' | sed -n 1p
 }
 
 debian_available() { command -v apt-get >/dev/null && [ -e "$keyring" ] && [ -n "$(mirror)" ]; }
