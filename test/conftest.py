@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import gc
-import itertools
 import os
 import re
 import shutil
@@ -19,9 +18,11 @@ import structlog
 from hypothesis.internal.conjecture import providers
 
 from cloudless.dev.fabric import LocalFabric
-from cloudless.testing import fork_server, scheduling
+from cloudless.testing import fork_server
 from cloudless.testing.addresses import free_port
 from cloudless.testing.soak import repetitions
+
+pytest_plugins = ["cloudless.testing.runner.plugin"]
 
 # Tests that spend much of their time in fsync but do not test the disk: their `tmp_path` is on a tmpfs.
 IN_MEMORY = {
@@ -171,25 +172,10 @@ def pytest_collection() -> Generator[None, object, object]:
 
 
 @pytest.hookimpl(tryfirst=True)
-def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
-    if not SOAK and (long := [item for item in items if item.get_closest_marker("soak")]):
-        config.hook.pytest_deselected(items=long)
-        items[:] = [item for item in items if item not in long]
-    here = Path(__file__).parent
-    for item in items:
-        if item.path.parent == here / "browser":
-            item.add_marker(pytest.mark.xdist_group("browser"))
-            item.add_marker(pytest.mark.timeout(900))  # whichever comes first also starts and seeds the fabric
-    if hasattr(config, "workerinput"):
-        items.sort(key=scheduling.rank)
+def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
     functions = {item.function for item in items if isinstance(item, pytest.Function)}
     for test in filter(hypothesis.is_hypothesis_test, functions):
         _scale_examples(test)
-
-
-@pytest.hookimpl(optionalhook=True)
-def pytest_xdist_make_scheduler(config: pytest.Config, log: Any) -> scheduling.FileScheduling | None:
-    return scheduling.FileScheduling(config, log) if config.getoption("dist") == "loadgroup" else None
 
 
 def _scale_examples(test: Any) -> None:
@@ -204,16 +190,3 @@ def _scale_examples(test: Any) -> None:
         **({} if SOAK else {"derandomize": True, "database": None}),
         suppress_health_check={*full.suppress_health_check, hypothesis.HealthCheck.too_slow},
     )
-
-
-def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter, config: pytest.Config) -> None:
-    """With `--durations`, also the slowest files: most of a file's time is often in its fixtures and many tests."""
-    if config.getoption("durations") is None:
-        return
-    seconds = dict[str, float]()
-    for report in itertools.chain.from_iterable(terminalreporter.stats.values()):
-        if isinstance(report, pytest.TestReport):
-            seconds[report.fspath] = seconds.get(report.fspath, 0) + report.duration
-    terminalreporter.section("slowest 10 files")
-    for file in sorted(seconds, key=seconds.__getitem__, reverse=True)[:10]:
-        terminalreporter.line(f"{seconds[file]:7.1f}s {file}")

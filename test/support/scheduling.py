@@ -1,23 +1,54 @@
-"""Decides which tests share a pytest-xdist worker, and in which order they start."""
+"""Decides how many pytest-xdist workers run, which tests share one, and in which order they start."""
 
 from __future__ import annotations
 
+import contextlib
+import math
+import os
 import zlib
+from dataclasses import dataclass
+from pathlib import Path
 from typing import Final
 
+import psutil
 import pytest
 from xdist.scheduler.loadgroup import LoadGroupScheduling
 
+_GIB: Final = 2**30
+_WORKERS_MAX: Final = 16  # each worker collects all tests, and with more the longest file decides the time anyway
 # Each takes minutes in one worker, so the others would wait for it if it started late.
-_LONGEST: Final = (
-    "test/integration/test_compose.py",
-    "test/integration/test_install.py",
-    "test/browser",
-    "test/smoke",
-    "test/sim/test_lifecycle_mutants.py",
-)
+_LONGEST: Final = ("machines", "browser", "containerd-fabric", "chaos", "test/smoke")
 # Many short files, which keep every worker busy until the end.
 _LAST: Final = "test/unit"
+
+
+@dataclass(frozen=True)
+class Capacity:
+    """The processors and memory that the tests may use."""
+
+    cores: int
+    memory_bytes: int
+
+    @classmethod
+    def here(cls, cgroup: Path = Path("/sys/fs/cgroup")) -> Capacity:
+        """In a container, the limits of its cgroup count."""
+        cores, memory_bytes = len(os.sched_getaffinity(0)), psutil.virtual_memory().total
+        with contextlib.suppress(OSError, ValueError):  # no cgroup v2, or "max"
+            quota, period = map(int, (cgroup / "cpu.max").read_text().split())
+            cores = min(cores, math.ceil(quota / period))
+        with contextlib.suppress(OSError, ValueError):
+            memory_bytes = min(memory_bytes, int((cgroup / "memory.max").read_text()))
+        return cls(cores, memory_bytes)
+
+    @property
+    def workers(self) -> int:
+        """For tests that compute. The extra worker uses the time in which another one waits."""
+        return max(1, min(self.cores + 1, self.memory_bytes // _GIB, _WORKERS_MAX))
+
+    @property
+    def fabrics(self) -> int:
+        """For tests with real components. A fabric waits for about a third of its time."""
+        return max(1, min(self.cores * 3 // 2, self.memory_bytes // (3 * _GIB), _WORKERS_MAX))
 
 
 class FileScheduling(LoadGroupScheduling):  # type: ignore[misc]
@@ -26,12 +57,27 @@ class FileScheduling(LoadGroupScheduling):  # type: ignore[misc]
     def _split_scope(self, nodeid: str) -> str:
         return str(super()._split_scope(nodeid)).partition("::")[0]
 
+    def _reschedule(self, node: object) -> None:
+        """A worker must know one test ahead. xdist gives it two, so a long group could queue behind another one."""
+        if not self.workqueue or self._pending_of(self.assigned_work[node]) < 2:
+            super()._reschedule(node)
+
+
+def scope(item: pytest.Item) -> str:
+    """The test's `xdist_group`, or else its file."""
+    group = item.get_closest_marker("xdist_group")
+    return str(group.args[0]) if group else item.nodeid.partition("::")[0]
+
 
 def rank(item: pytest.Item) -> tuple[int, int]:
     """A sort key. The checksum mixes tests that compute with tests that wait. A group keeps its order."""
-    if item.nodeid.startswith(_LONGEST):
-        return 0, 0
-    if item.nodeid.startswith(_LAST):
+    name = scope(item)
+    if name.startswith(_LAST):
         return 2, 0
-    group = item.get_closest_marker("xdist_group")
-    return 1, zlib.crc32((str(group.args) if group else item.nodeid.partition("::")[0]).encode())
+    return 0 if name.startswith(_LONGEST) else 1, zlib.crc32(name.encode())
+
+
+def shard(items: list[pytest.Item], number: int, count: int) -> list[pytest.Item]:
+    """Deals whole scopes to `count` shards, and returns the tests of one. The first is number 1."""
+    chosen = set(sorted({scope(item) for item in items})[number - 1 :: count])
+    return [item for item in items if scope(item) in chosen]

@@ -1,0 +1,1 @@
+"""Runs the gate and the soak in named parts, for `scripts/test` and `scripts/soak`."""
