@@ -25,6 +25,7 @@ from cloudless.dev.image import build_image
 from cloudless.identity.channel import open_sync_channel
 from cloudless.testing.fabric import require_containerd, running_fabric
 from cloudless.testing.fixtures.underlay import Underlay
+from cloudless.testing.waiting import until
 
 pytestmark = [pytest.mark.containerd, pytest.mark.xdist_group("chaos"), pytest.mark.timeout(300)]
 
@@ -167,8 +168,8 @@ def phase(fabric: LocalFabric) -> str:
     return types_pb2.RolloutPhase.Name(workload(fabric).rollout.phase).removeprefix("ROLLOUT_PHASE_")
 
 
-def until(fabric: LocalFabric, wanted: str) -> None:
-    fabric.wait_for(lambda: phase(fabric) == wanted, what=f"the rollout to be {wanted}", timeout_s=60)
+def until_phase(fabric: LocalFabric, wanted: str) -> None:
+    until(lambda: phase(fabric), lambda phase: phase == wanted, what=f"the rollout to be {wanted}")
 
 
 def served(fabric: LocalFabric, load: Load, version: str) -> None:
@@ -183,27 +184,27 @@ def served(fabric: LocalFabric, load: Load, version: str) -> None:
 
 def test_rolling_update_drops_no_request(fabric: LocalFabric, load: Load) -> None:
     apply(fabric, "v2", wait=True)
-    until(fabric, "COMPLETE")
+    until_phase(fabric, "COMPLETE")
     served(fabric, load, "v2")
 
 
 def test_a_canary_serves_beside_the_old_version_and_then_alone(fabric: LocalFabric, load: Load) -> None:
     apply(fabric, "v3", "strategy: Canary, canary: {steps: [{weight: 34, pause: manual}]}")
-    until(fabric, "AWAITING_PROMOTION")
+    until_phase(fabric, "AWAITING_PROMOTION")
     load.answers.clear()
     fabric.wait_for(lambda: load.answers["v3"] and load.answers["v1"], what="responses of both versions")
     fabric.ctl("rollout", "promote", "web")
-    until(fabric, "COMPLETE")
+    until_phase(fabric, "COMPLETE")
     served(fabric, load, "v3")
 
 
 def test_blue_green_promotion_switches_traffic(fabric: LocalFabric, load: Load) -> None:
     apply(fabric, "v4", "strategy: BlueGreen")
-    until(fabric, "AWAITING_PROMOTION")
+    until_phase(fabric, "AWAITING_PROMOTION")
     ready = [r for r in workload_replicas(fabric) if r.status.phase == types_pb2.REPLICA_PHASE_READY]
     assert len(ready) == 6
     fabric.ctl("rollout", "promote", "web")
-    until(fabric, "COMPLETE")
+    until_phase(fabric, "COMPLETE")
     served(fabric, load, "v4")
 
 
@@ -222,7 +223,7 @@ def test_node_drain_drops_no_request(fabric: LocalFabric, load: Load) -> None:
 
 def test_version_that_never_becomes_ready_is_rolled_back(fabric: LocalFabric, load: Load) -> None:
     apply(fabric, "v5", f"{ROLLING}, progressDeadline: 4s, autoRollback: true", path="/missing")
-    until(fabric, "ROLLED_BACK")
+    until_phase(fabric, "ROLLED_BACK")
     assert load.answers["v5"] == 0
     assert fabric.ctl("rollout", "status", "web", "--timeout", "60s", check=False).returncode, (
         "a rollback is not a success"

@@ -8,7 +8,6 @@ import os
 import random
 import subprocess
 import sys
-import time
 from pathlib import Path
 
 import pytest
@@ -156,6 +155,7 @@ def tmpfs(path: Path, size_kib: int):
 
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="a tmpfs needs root")
+@pytest.mark.timeout(60)
 def test_a_full_disk_refuses_writes_clearly_and_recovers_when_space_returns(tmp_path):
     small = tmp_path / "small"
     with tmpfs(small, 512):
@@ -167,7 +167,6 @@ def test_a_full_disk_refuses_writes_clearly_and_recovers_when_space_returns(tmp_
         acknowledged: dict[str, int] = {}
         refused: list[str] = []
         recovered = 0
-        deadline = time.monotonic() + 60
         try:
             for line in process.stdout:
                 word, *rest = line.split(" ", 2)
@@ -180,7 +179,6 @@ def test_a_full_disk_refuses_writes_clearly_and_recovers_when_space_returns(tmp_
                         ballast.unlink()
                 if recovered >= 20:
                     break
-                assert time.monotonic() < deadline, (len(acknowledged), refused[-1:])
         finally:
             process.kill()
             process.communicate()

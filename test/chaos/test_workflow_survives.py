@@ -6,7 +6,8 @@ import json
 import os
 import subprocess
 import sys
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -15,6 +16,7 @@ import pytest
 from cloudless.dev.fabric import AgentPlan, LocalFabric
 from cloudless.dev.image import build_image
 from cloudless.errors import CloudlessError
+from cloudless.testing import waiting
 from cloudless.testing.fabric import BOX, require_containerd, running_fabric
 from cloudless.testing.network.web_server import Reply, web_server
 
@@ -85,13 +87,12 @@ def fabric(tmp_path: Path) -> Iterator[LocalFabric]:
         yield local
 
 
-def until(fabric: LocalFabric, what: str, condition: Callable[[], Any]) -> Any:
-    return fabric.wait_for(condition, what=what, timeout_s=PATIENCE_S, retry=(CloudlessError,))
+until = partial(waiting.until, timeout_s=PATIENCE_S, retry=(CloudlessError,))
 
 
 def ctl(fabric: LocalFabric, *words: str, stdin: str | None = None) -> str:
     """A command that may be repeated, as a user would repeat it during an election."""
-    return str(until(fabric, " ".join(words), lambda: fabric.ctl(*words, stdin=stdin)).stdout)
+    return str(until(lambda: fabric.ctl(*words, stdin=stdin), what=" ".join(words)).stdout)
 
 
 def history(fabric: LocalFabric, run: str) -> list[dict[str, Any]]:
@@ -108,7 +109,7 @@ def answer(fabric: LocalFabric, run: str, step: str, verb: str, *options: str) -
         assert not {"failed", "incident"} & set(states.values()), fabric.ctl("describe", run).stdout
         return states[step] == "succeeded"
 
-    until(fabric, f"the task {step}", done)
+    until(done, what=f"the task {step}")
 
 
 def test_runs_outlive_a_leader_a_node_all_coordinators_and_a_restore(fabric: LocalFabric, tmp_path: Path) -> None:
@@ -133,8 +134,8 @@ def through_faults(fabric: LocalFabric, web: Any) -> None:
         environment = {**os.environ, "CLOUDLESS_CONFIG": str(fabric.context_file), "CLOUDLESS_REQUEST_TIMEOUT": "2m"}
         following = subprocess.Popen(program, env=environment, stdout=subprocess.PIPE, stderr=progress, text=True)
     try:
-        began = until(fabric, "the job to begin", lambda: fabric.ctl("logs", run, "load").stdout)
-        until(fabric, "the command to follow the run", lambda: "load: running" in said.read_text())
+        began = until(lambda: fabric.ctl("logs", run, "load").stdout, what="the job to begin")
+        until(said.read_text, lambda text: "load: running" in text, what="the command to follow the run")
         ctl(fabric, "uncordon", "n2")
         fabric.kill("agent-n1")
         leader = fabric.leader()
@@ -178,7 +179,7 @@ def through_restarts(fabric: LocalFabric, backup: Path) -> None:
     assert {name: history(fabric, name) for name in before} == before
     ctl(fabric, "cluster", "backup", str(backup), "--force")
 
-    until(fabric, "all coordinators to listen", lambda: all(fabric.status(name) for name in COORDINATORS))
+    until(lambda: all(fabric.status(name) for name in COORDINATORS), what="all coordinators to listen")
     address = fabric.address("c1")
     for name in COORDINATORS:
         fabric.kill_coordinator(name)

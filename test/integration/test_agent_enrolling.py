@@ -28,8 +28,9 @@ from cloudless.identity.csr import make_csr
 from cloudless.identity.enrollment import readmit
 from cloudless.identity.keys import load_key_pem, new_private_key
 from cloudless.identity.spiffe import NODE, SpiffeId
-from cloudless.testing.coordinator import RunningCoordinator, eventually, running_coordinator
+from cloudless.testing.coordinator import RunningCoordinator, running_coordinator
 from cloudless.testing.identity import Fabric
+from cloudless.testing.waiting import eventually
 
 
 @pytest.fixture
@@ -163,7 +164,7 @@ async def test_device_offline_past_certificate_expiry_is_readmitted(tmp_path: Pa
             assert state() is not NodeState.READY
             assert asked() == 1, "it is reported once"
             await fabric.token(node_pattern="n1")
-            await eventually(lambda: state() is NodeState.READY, what="the node to be back")
+            await eventually(state, lambda state: state is NodeState.READY, what="the node to be back")
         assert {token.node_pattern: token.uses for token in fabric.state.tokens.values()} == {"n*": 1, "n1": 1, "n2": 0}
 
 

@@ -18,6 +18,7 @@ from cloudless.dev.fabric import AgentPlan
 from cloudless.testing.addresses import free_port
 from cloudless.testing.fabric import running_fabric
 from cloudless.testing.missing import missing
+from cloudless.testing.waiting import until
 
 pytestmark = [pytest.mark.xdist_group("airflow"), pytest.mark.timeout(400)]
 
@@ -129,10 +130,12 @@ def test_the_official_client_completes_a_scenario(fabric, http, ca, token):
     xcom, tasks = airflow.XComApi(api), airflow.TaskApi(api)
 
     def wait(run_id, state):
-        def reached():
-            return runs.get_dag_run("orders", run_id).state == state
-
-        fabric.wait_for(reached, what=f"{run_id} to be {state}", timeout_s=PATIENCE_S)
+        until(
+            lambda: runs.get_dag_run("orders", run_id).state,
+            lambda seen: seen == state,
+            what=f"{run_id} to be {state}",
+            timeout_s=PATIENCE_S,
+        )
 
     def states(found):
         return [(each.task_id, each.map_index, each.state and each.state.value) for each in found.task_instances]

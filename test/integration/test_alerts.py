@@ -11,9 +11,10 @@ from typing import Any
 from structlog.testing import capture_logs
 
 from cloudless.coordinator.notifications.core.alert import alerts_of, delivery_of
-from cloudless.testing.coordinator import RunningCoordinator, eventually, running_coordinator
+from cloudless.testing.coordinator import RunningCoordinator, running_coordinator
 from cloudless.testing.ctl import here
 from cloudless.testing.network.web_server import Reply, web_server
+from cloudless.testing.waiting import eventually
 
 PENDING = "workload/shop/web/Down"
 
@@ -34,7 +35,7 @@ async def test_a_problem_is_held_by_a_silence_retried_sent_and_resolved(tmp_path
             await ctl(c, f"notify add ops {web.url}/hook --only shop")
             silence = json.loads((await ctl(c, "notify silence workload/web -n shop --comment new -o json")).stdout)
             await c.put_workload("web", namespace="shop")
-            await eventually(lambda: PENDING in alerts_of(c.state), what="the alert")
+            await eventually(lambda: alerts_of(c.state), lambda seen: PENDING in seen, what="the alert")
             status = " ".join((await ctl(c, "notify status")).stdout.split())
             assert "warning shop workload/web Pending" in status
             assert f"{silence['id']} workload/web in namespace shop" in status
@@ -53,7 +54,7 @@ async def test_a_problem_is_held_by_a_silence_retried_sent_and_resolved(tmp_path
             assert message["link"].endswith("/workloads/shop/web")
 
             await ctl(c, "delete workload web -n shop")
-            await eventually(lambda: PENDING not in alerts_of(c.state), what="the all-clear")
+            await eventually(lambda: alerts_of(c.state), lambda seen: PENDING not in seen, what="the all-clear")
             assert web.to("/hook")[-1].json["title"] == "Resolved: workload shop/web (Pending)"
             await ctl(c, "notify remove ops")
             await eventually(lambda: not alerts_of(c.state), what="no alerts without a channel")

@@ -6,6 +6,7 @@ import os
 import ssl
 import urllib.request
 from collections.abc import Iterator
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -14,6 +15,7 @@ import pytest
 from cloudless.dev.fabric import AgentPlan, LocalFabric
 from cloudless.dev.image import BUSYBOX
 from cloudless.errors import CloudlessError
+from cloudless.testing import waiting
 from cloudless.testing.addresses import free_port
 from cloudless.testing.fabric import require_containerd, running_fabric
 from cloudless.testing.images.buildah_image import build_buildah_image
@@ -77,8 +79,7 @@ def test_a_push_is_built_and_runs_and_a_broken_one_changes_nothing(
     def app() -> Any:
         return fabric.get("apps")[0]["status"]
 
-    def until(what: str, condition: Any) -> None:
-        fabric.wait_for(condition, what=what, timeout_s=200, retry=(CloudlessError,))
+    until = partial(waiting.until, timeout_s=200, retry=(CloudlessError,))
 
     def settled(subject: str, files: Any, webhook_secret: str = "") -> Any:
         commit = repository.push(subject, files)
@@ -95,7 +96,7 @@ def test_a_push_is_built_and_runs_and_a_broken_one_changes_nothing(
             assert not git.get("blocked"), git
             return git["commit"].get("id") == commit and git["phase"] not in ("Fetching", "Building")
 
-        until(f"the outcome of {subject}", ended)
+        until(ended, what=f"the outcome of {subject}")
         return app()["git"]
 
     def replicas() -> list[str]:
@@ -103,8 +104,8 @@ def test_a_push_is_built_and_runs_and_a_broken_one_changes_nothing(
 
     def serves(text: str) -> None:
         until(
-            text,
             lambda: len(replicas()) == 1 and fabric.ctl("exec", f"{name}-web", "--", "cat", "/built").stdout == text,
+            what=text,
         )
 
     files = {"web/Dockerfile": DOCKERFILE, "web/busybox": BUSYBOX.read_bytes(), "web/page": "one"}
@@ -142,4 +143,8 @@ def test_a_push_is_built_and_runs_and_a_broken_one_changes_nothing(
             serves("hello two\n")
             assert "CommitFailed" not in fabric.ctl("get", "problems").stdout
     fabric.ctl("app", "delete", name)
-    until("the follower to go", lambda: "cloudless-" not in fabric.ctl("get", "workloads").stdout)
+    until(
+        lambda: fabric.ctl("get", "workloads").stdout,
+        lambda stdout: "cloudless-" not in stdout,
+        what="the follower to go",
+    )

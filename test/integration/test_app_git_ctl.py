@@ -33,9 +33,10 @@ from cloudless.git_follower.api import Api
 from cloudless.resources.app.model import App
 from cloudless.testing.addresses import free_port
 from cloudless.testing.console_client import console_client
-from cloudless.testing.coordinator import eventually, running_coordinator
+from cloudless.testing.coordinator import running_coordinator
 from cloudless.testing.ctl import in_thread
 from cloudless.testing.network import git_servers
+from cloudless.testing.waiting import eventually
 
 WEB = "services:\n  web: {image: 'web:1'}\n"
 NATIVE = """
@@ -217,7 +218,11 @@ async def test_commits_have_the_present_rights_of_whoever_set_the_source(fabric:
     (fabric.directory / "env").write_text("TAG=2")
     await fabric.ctl("delete", "secret", "shop-git-env")
     await fabric.ctl("secret", "create", "generic", "shop-git-env", f"--from-file=.env={fabric.directory}/env")
-    await eventually(lambda: "has changed since user/admin" in fabric.app.git.blocked, what="the app to stop")
+    await eventually(
+        lambda: fabric.app.git.blocked,
+        lambda blocked: "has changed since user/admin" in blocked,
+        what="the app to stop",
+    )
     assert not await fabric.work()
 
     async with fabric.c.channel(await fabric.c.user("bob", (Role.OPERATOR, "default"))) as channel:
@@ -231,7 +236,11 @@ async def test_commits_have_the_present_rights_of_whoever_set_the_source(fabric:
     assert (fabric.images(), fabric.app.current.actor) == ({"shop-web": "web:2"}, "user/bob")
 
     await fabric.ctl("user", "revoke", "bob")
-    await eventually(lambda: "user/bob, who set this up, was revoked" in fabric.app.git.blocked, what="the app to stop")
+    await eventually(
+        lambda: fabric.app.git.blocked,
+        lambda blocked: "user/bob, who set this up, was revoked" in blocked,
+        what="the app to stop",
+    )
     assert not await fabric.work()
     with pytest.raises(CloudlessError):
         await asyncio.to_thread(Api().call, "GetGitSecrets", pb.GetGitSecretsRequest(app="shop"))
@@ -375,7 +384,7 @@ async def test_a_build_job_is_for_one_commit(fabric: Fabric) -> None:
     job = ("default", names.build_name("shop"))
     git = await fabric.deploy("services: {web: {build: .}}", Dockerfile="FROM scratch")
     assert (git.phase, fabric.images()) == ("Building", {})
-    await eventually(lambda: job in fabric.c.state.workloads, what="the job")
+    await eventually(lambda: fabric.c.state.workloads, lambda workloads: job in workloads, what="the job")
     assert not validate_spec(fabric.c.state.workloads[job].spec)
     await fabric.deploy(WEB)
     await eventually(

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import Iterator
+from functools import partial
 from typing import Any
 
 import pytest
@@ -11,6 +12,7 @@ import pytest
 from cloudless.agent.volumes import filesystems
 from cloudless.dev.fabric import AgentPlan, LocalFabric
 from cloudless.errors import CloudlessError
+from cloudless.testing import waiting
 from cloudless.testing.fabric import require_containerd, running_fabric
 from cloudless.testing.images.layered_image import directory, write_image
 from cloudless.testing.missing import missing
@@ -65,8 +67,7 @@ def apply(fabric: LocalFabric, *documents: str, check: bool = True) -> Any:
     return fabric.ctl("apply", "-f", "-", "--wait", "--timeout", "120s", stdin="".join(documents), check=check)
 
 
-def until(fabric: LocalFabric, what: str, condition: Any) -> Any:
-    return fabric.wait_for(condition, what=what, timeout_s=120, retry=(CloudlessError,))
+until = partial(waiting.until, timeout_s=120, retry=(CloudlessError,))
 
 
 def as_json(fabric: LocalFabric, *arguments: str, **more: Any) -> Any:
@@ -82,27 +83,31 @@ def test_a_dependent_starts_after_a_task_that_runs_once(fabric: LocalFabric) -> 
     failed = apply(fabric, web, failing, check=False)
     assert (failed.returncode, "failed with exit code 3" in failed.stderr) == (1, True), failed.stderr
     assert "Failed (exit code 3)" in fabric.ctl("get", "workload", "migrate").stdout
-    until(fabric, "its log", lambda: "broken" in fabric.ctl("logs", "workload/migrate").stdout)
-    until(fabric, "the reason", lambda: "migrate, which has failed" in fabric.ctl("describe", "workload", "web").stdout)
+    until(lambda: fabric.ctl("logs", "workload/migrate").stdout, lambda stdout: "broken" in stdout, what="its log")
+    until(
+        lambda: fabric.ctl("describe", "workload", "web").stdout,
+        lambda stdout: "migrate, which has failed" in stdout,
+        what="the reason",
+    )
     assert "Pending (WaitingForDependency)" in fabric.ctl("get", "replicas").stdout
 
     apply(fabric, web, workload("migrate", "echo migrated", restartPolicy=ONCE))
     fabric.ctl("wait", "workload/migrate", "--for", "complete")
     assert "Completed" in fabric.ctl("get", "workload", "migrate").stdout
-    until(fabric, "its log", lambda: "migrated" in fabric.ctl("logs", "workload/migrate").stdout)
+    until(lambda: fabric.ctl("logs", "workload/migrate").stdout, lambda stdout: "migrated" in stdout, what="its log")
 
 
 def test_plan_names_what_an_update_erases_even_of_a_crashed_container(fabric: LocalFabric) -> None:
     scratch = {"volumes": [{"name": "tmp", "ephemeral": {}}], "mounts": [{"name": "tmp", "mountPath": "/scratch"}]}
     apply(fabric, workload("db", "exit 1", restartPolicy=ONCE, **scratch), check=False)
-    until(fabric, "its end", lambda: "Failed" in fabric.ctl("get", "workload", "db").stdout)
+    until(lambda: fabric.ctl("get", "workload", "db").stdout, lambda stdout: "Failed" in stdout, what="its end")
     update = workload("db", **scratch)
 
     def reported() -> Any:
         data = as_json(fabric, "plan", "-f", "-", stdin=update)["data"]
         return all(each.get("name") for each in data) and data  # an overloaded node may not answer in time
 
-    data = until(fabric, "the node's answer", reported)
+    data = until(reported, what="the node's answer")
     assert [(each["kind"], each["name"], each["effect"]) for each in data] == [
         ("ephemeral", "/scratch", "erased"),
         ("image", "/data", "erased"),
@@ -112,7 +117,7 @@ def test_plan_names_what_an_update_erases_even_of_a_crashed_container(fabric: Lo
         table = fabric.ctl("plan", "-f", "-", stdin=update).stdout
         return "erases /scratch, " in table and table
 
-    assert "fine" not in until(fabric, "the node's answer in the table", shown)
+    assert "fine" not in until(shown, what="the node's answer in the table")
 
 
 def compose(version: int) -> str:
@@ -137,9 +142,13 @@ def test_written_image_volume_is_erased_only_with_the_flag(fabric: LocalFabric) 
     first, second = workload("db"), workload("db", "exec sleep 99999")
     apply(fabric, first)
     apply(fabric, second)  # nothing is written yet
-    until(fabric, "one replica", lambda: len(fabric.get("replicas")) == 1)
+    until(lambda: len(fabric.get("replicas")), lambda count: count == 1, what="one replica")
     fabric.ctl("exec", "workload/db", "--", "sh", "-c", "echo rows > /data/db")
-    until(fabric, "the plan", lambda: "--erase-data" in fabric.ctl("plan", "-f", "-", stdin=first).stderr)
+    until(
+        lambda: fabric.ctl("plan", "-f", "-", stdin=first).stderr,
+        lambda stderr: "--erase-data" in stderr,
+        what="the plan",
+    )
     for words in ("apply -f -", "rollout restart db", "rollout undo db", "scale db --replicas 0", "drain n1"):
         refused = fabric.ctl(*words.split(), stdin=first, check=False)
         assert (refused.returncode, "/data of replica db-" in refused.stderr) == (1, True), refused.stderr
@@ -207,7 +216,7 @@ def test_a_drain_names_the_budget_that_holds_it(fabric: LocalFabric) -> None:
     held = fabric.ctl("drain", "n1", "--timeout", "1s", check=False)
     assert (held.returncode, "disruption budget default/all holds web-" in held.stderr) == (6, True), held.stderr
     erased = "erased with the replicas that move: /data of web-"
-    until(fabric, "the warning", lambda: erased in fabric.ctl("drain", "n1", "--no-wait").stderr)
+    until(lambda: fabric.ctl("drain", "n1", "--no-wait").stderr, lambda stderr: erased in stderr, what="the warning")
     assert fabric.ctl("get", "pdb", "--no-headers").stdout.split()[:5] == ["all", "100%", "-", "1/1", "0"]
     fabric.ctl("delete", "pdb", "all")
     fabric.ctl("wait", "node/n1", "--for", "drained")
@@ -235,15 +244,19 @@ def test_an_autoscaler_follows_real_load_and_survives_an_apply(fabric: LocalFabr
         fabric, document("Policy", "one", rules=[{"name": "one", "effect": "deny", "cel": "spec.replicas > 1"}]), scaler
     )
     toggle_load()
-    until(fabric, "the denial", lambda: "cannot scale to 2" in fabric.ctl("get", "hpa").stdout)
+    until(lambda: fabric.ctl("get", "hpa").stdout, lambda stdout: "cannot scale to 2" in stdout, what="the denial")
     assert count() == 1
     fabric.ctl("delete", "policy", "one")
-    until(fabric, "the limit", lambda: count() == 2 and "limited by maxReplicas" in fabric.ctl("get", "hpa").stdout)
+    until(lambda: count() == 2 and "limited by maxReplicas" in fabric.ctl("get", "hpa").stdout, what="the limit")
     assert "workload/web unchanged" in apply(fabric, web).stdout
     assert count() == 2
     toggle_load()
-    until(fabric, "scaling down", lambda: count() == 1)
-    until(fabric, "the event", lambda: "scaled web to 2 (cpu: " in fabric.ctl("describe", "hpa", "web").stdout)
+    until(count, lambda count: count == 1, what="scaling down")
+    until(
+        lambda: fabric.ctl("describe", "hpa", "web").stdout,
+        lambda stdout: "scaled web to 2 (cpu: " in stdout,
+        what="the event",
+    )
 
 
 def test_node_with_volumes_is_removed_only_on_request(shared: LocalFabric) -> None:
@@ -251,7 +264,7 @@ def test_node_with_volumes_is_removed_only_on_request(shared: LocalFabric) -> No
     if why := filesystems.why_unavailable():
         missing(f"volumes: {why}")
     shared.ctl("apply", "-f", "-", stdin=document("Volume", "last", size="16Mi", node="n1"))
-    until(shared, "the volume", lambda: shared.get("volume", "last")[0]["status"]["phase"] == "Ready")
+    until(lambda: shared.get("volume", "last")[0]["status"]["phase"], lambda seen: seen == "Ready", what="the volume")
     for flags, removed in ((("--force",), False), (("--force", "--abandon-volumes"), True)):
         (node,) = as_json(shared, "node", "remove", "n1", *flags, check=False)["nodes"]
         assert (node["removed"], "last" in [volume["name"] for volume in node["volumes"]]) == (removed, True)

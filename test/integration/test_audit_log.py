@@ -30,12 +30,12 @@ from cloudless.identity.credentials import Credentials
 from cloudless.testing.coordinator import (
     Cluster,
     RunningCoordinator,
-    eventually,
     failure_of,
     running_coordinator,
     running_coordinators,
 )
 from cloudless.testing.ctl import in_thread
+from cloudless.testing.waiting import eventually
 
 CANARY = "canary-7f3a9c"
 DAY_MS = 86_400_000
@@ -367,9 +367,11 @@ async def test_pruning_by_age_and_size_keeps_a_chain_that_verifies_after_a_resta
     async with running_coordinator(tmp_path, **settings) as c:
         await fill(c, 5, age_ms=91 * DAY_MS)
         await fill(c, 5, age_ms=89 * DAY_MS)
-        await eventually(lambda: c.state.audit_checkpoint.first_sequence == 6, what="pruning by age", timeout_s=60)
+        await eventually(lambda: c.state.audit_checkpoint.first_sequence, lambda seen: seen == 6, what="pruning by age")
         await fill(c, 30)
-        await eventually(lambda: c.state.audit_checkpoint.first_sequence == 21, what="pruning by size", timeout_s=60)
+        await eventually(
+            lambda: c.state.audit_checkpoint.first_sequence, lambda seen: seen == 21, what="pruning by size"
+        )
     async with running_coordinator(tmp_path) as c:
         report, problems = await verified(c.admin_context, "--coordinator", c.api_address)
         assert (problems, report["firstSequence"], report["records"]) == (set(), 21, 21)
@@ -409,10 +411,10 @@ async def test_records_wait_until_the_last_coordinator_is_upgraded(
         await new.put_workload("web")
         await failure_of(scale(new, new.bearer(), "web"))
         assert await records(new) == []
-        await eventually(lambda: state_hash(old.state) == state_hash(new.state), what="equal states", timeout_s=60)
+        await eventually(lambda: state_hash(old.state), lambda seen: seen == state_hash(new.state), what="equal states")
         await cluster.stop("c1")
         await cluster.start("c1")
-        await eventually(lambda: new.state.audit_sequence >= 2, what="the waiting records", timeout_s=60)
+        await eventually(lambda: new.state.audit_sequence, lambda seen: seen >= 2, what="the waiting records")
         assert [r.outcome for r in await records(new, resource="workload/web")] == ["ok", "denied"]
     finally:
         await cluster.close()

@@ -36,6 +36,7 @@ from cloudless.identity.keys import key_pem, new_private_key
 from cloudless.identity.spiffe import NODE, SpiffeId
 from cloudless.testing.coordinator import TRUST_DOMAIN, RunningCoordinator, coordinator_config, running_coordinator
 from cloudless.testing.identity import Fabric
+from cloudless.testing.waiting import eventually
 
 HEALTH_CHECK = "/grpc.health.v1.Health/Check"
 
@@ -279,14 +280,12 @@ async def test_streams_per_caller_are_limited(c: RunningCoordinator, monkeypatch
         other = control_pb2_grpc.WorkloadServiceStub(admin).WatchWorkloads(control_pb2.WatchWorkloadsRequest())
         assert (await other.read()).synced, "the limit is each caller's own"
         watches[0].cancel()
-        async with asyncio.timeout(60):
-            while True:
-                again = workloads.WatchWorkloads(control_pb2.WatchWorkloadsRequest())
-                try:
-                    assert (await again.read()).synced
-                    break
-                except grpc.aio.AioRpcError:
-                    await asyncio.sleep(0.01)
+
+        def watch_again():
+            watches[0] = workloads.WatchWorkloads(control_pb2.WatchWorkloadsRequest())
+            return watches[0].read()
+
+        assert (await eventually(watch_again, lambda _: True, retry=(grpc.aio.AioRpcError,))).synced
 
 
 async def test_reflection_lists_the_services_to_a_user(c: RunningCoordinator) -> None:

@@ -26,6 +26,7 @@ from cloudless.identity.channel import open_channel
 from cloudless.identity.tokens import TokenSigner
 from cloudless.testing.addresses import free_port
 from cloudless.testing.coordinator import coordinator_config, running_coordinator
+from cloudless.testing.waiting import eventually
 
 
 async def _who_am_i(c: Any) -> str:
@@ -207,9 +208,7 @@ async def test_the_coordinators_own_certificate_is_renewed_live(tmp_path: Path) 
     async with running_coordinator(tmp_path, identity__node_certificate_ttl_ms=3_000) as c:
         certificate = c.coordinator.identity.certificate
         before = certificate.current
-        async with asyncio.timeout(60):
-            while certificate.current is before:
-                await asyncio.sleep(0.05)
+        await eventually(lambda: certificate.current, lambda current: current is not before)
         assert certificate.current.expires_at_ms > before.expires_at_ms
         assert await _who_am_i(c)
 

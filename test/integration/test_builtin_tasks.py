@@ -31,8 +31,9 @@ from cloudless.core.rules.validation import validate_spec
 from cloudless.core.spec import ResourceAmounts
 from cloudless.errors import CloudlessError
 from cloudless.identity.credentials import Credentials
-from cloudless.testing.coordinator import RunningCoordinator, eventually, running_coordinator
+from cloudless.testing.coordinator import RunningCoordinator, running_coordinator
 from cloudless.testing.network.web_server import Reply, WebServer, web_server
+from cloudless.testing.waiting import eventually
 from cloudless.testing.workflow import bpmn
 from cloudless.testing.workflow.workflow_api import workflow_api
 from cloudless.workflow.engine import builtin
@@ -68,10 +69,8 @@ class Fabric:
 
     async def step(self, run_id: int, state: str) -> Any:
         """The run's last step, once it has this state."""
-        async with asyncio.timeout(60):
-            while (step := (await self.client.runs.get(run_id)).steps[-1]).state != state:
-                await asyncio.sleep(0.02)
-        return step
+        run = await eventually(lambda: self.client.runs.get(run_id), lambda run: run.steps[-1].state == state)
+        return run.steps[-1]
 
     async def connection(self, namespace: str = "default") -> Coordinator:
         def placed() -> Any:
@@ -132,7 +131,11 @@ async def test_worker_starts_with_a_task_and_stops_when_idle(fabric: Fabric, mon
     async with fabric.worker():
         step = await fabric.step(run_id, "succeeded")
     assert step.info["promptTokens"] == 1
-    await eventually(lambda: tasks.AI_TOKENS.labels("default", "prompt")._value.get() == before + 1, what="the metric")
+    await eventually(
+        lambda: tasks.AI_TOKENS.labels("default", "prompt")._value.get(),
+        lambda seen: seen == before + 1,
+        what="the metric",
+    )
     assert not fabric.c.state.workloads[WORKER].deleting
     monkeypatch.setattr(controller, "IDLE_MS", 0)
     (replica,) = fabric.c.state.replicas
@@ -264,9 +267,9 @@ async def test_tasks_run_concurrently_renew_leases_and_are_released(
     run_id = await fabric.start(*({"name": name, "http": {"url": web.url}} for name in "abc"))
     try:
         async with fabric.worker():
-            await eventually(lambda: len(web.requests) == 3, what="three requests at once")
+            await eventually(lambda: len(web.requests), lambda count: count == 3, what="three requests at once")
             leased = fabric.c.state.table(LiveRun)
-            await eventually(lambda: fabric.c.state.table(LiveRun) is not leased, what="a renewal")
+            await eventually(lambda: fabric.c.state.table(LiveRun), lambda seen: seen is not leased, what="a renewal")
     finally:
         release.set()
     async with fabric.worker():
@@ -365,9 +368,8 @@ async def test_a_failed_scheduled_run_is_a_problem_until_a_run_succeeds(
             listed = (await api.ok("GET", "/v1/problems"))["problems"]
             return [each["cause"] for each in listed if each["kind"] == "workflow"]
 
-        async with asyncio.timeout(60):  # the leader registers a schedule shortly after the apply
-            while not await causes():
-                await asyncio.sleep(0.02)
+        # the leader registers a schedule shortly after the apply
+        await eventually(causes)
         assert await causes() == ["its last scheduled run, run/1, failed: Boom"]
         await fabric.apply("Workflow", "flow", schedule=yearly, steps=works)
         assert await causes() != []

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import Iterator
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -12,6 +13,7 @@ import pytest
 from cloudless.dev.fabric import AgentPlan, LocalFabric
 from cloudless.dev.image import build_web_image
 from cloudless.errors import CloudlessError
+from cloudless.testing import waiting
 from cloudless.testing.fabric import WEB, require_containerd, running_fabric
 from cloudless.testing.network.web_server import Reply, completion, web_server
 from cloudless.testing.workflow import bpmn
@@ -42,8 +44,7 @@ def apply(fabric: LocalFabric, kind: str, name: str, **spec: Any) -> None:
     fabric.ctl("apply", "-f", "-", stdin=json.dumps(document))
 
 
-def until(fabric: LocalFabric, what: str, condition: Any) -> Any:
-    return fabric.wait_for(condition, what=what, timeout_s=240, retry=(CloudlessError,))
+until = partial(waiting.until, timeout_s=240, retry=(CloudlessError,))
 
 
 def test_steps_and_notifications_run_under_the_namespaces_rules(fabric: LocalFabric) -> None:
@@ -71,7 +72,7 @@ def test_steps_and_notifications_run_under_the_namespaces_rules(fabric: LocalFab
         providers = [{"name": "llm", "url": f"{web.url}/v1", "model": "small", "apiKey": KEY}]
         apply(fabric, "Workflow", "daily", providers=providers, lineage={"url": f"{web.url}/lineage"}, steps=steps)
         fabric.ctl("run", "workflow/daily")
-        notice = until(fabric, "the notification", lambda: web.to("/hook"))[0].json
+        notice = until(lambda: web.to("/hook"), what="the notification")[0].json
         asked = web.to("/v1/chat/completions")[0]
         assert asked.headers["authorization"] == "Bearer first-secret-value"
         assert asked.json["messages"][-1] == {"role": "user", "content": "hello"}
@@ -89,7 +90,7 @@ def test_steps_and_notifications_run_under_the_namespaces_rules(fabric: LocalFab
             return {(each.json["job"]["name"], each.json["eventType"]) for each in web.to("/lineage")}
 
         wanted = {(job, kind) for job in ("daily", "daily.fetch") for kind in ("START", "COMPLETE")}
-        until(fabric, "the lineage events", lambda: events() >= wanted)
+        until(events, lambda seen: seen >= wanted, what="the lineage events")
         for each in web.to("/lineage"):
             check_run_event(each.json)
 
@@ -104,4 +105,4 @@ def test_steps_and_notifications_run_under_the_namespaces_rules(fabric: LocalFab
         done = fabric.ctl("run", "workflow/probe", "--wait", check=False)
         return "ConnectionFailed" in done.stdout + done.stderr
 
-    until(fabric, "the policy to refuse the request", refused)
+    until(refused, what="the policy to refuse the request")

@@ -32,7 +32,8 @@ from cloudless.identity.enrollment import enroll, readmit
 from cloudless.identity.keys import key_pem, load_key_pem, new_private_key
 from cloudless.identity.signing import ASSIGNMENT_LEASE, Signer, Verifier
 from cloudless.identity.spiffe import SpiffeId
-from cloudless.testing.coordinator import Cluster, RunningCoordinator, eventually
+from cloudless.testing.coordinator import Cluster, RunningCoordinator
+from cloudless.testing.waiting import eventually
 
 VIEWER = (Role.VIEWER, "*")
 
@@ -86,7 +87,7 @@ async def settled(cluster: Cluster, phase: str) -> None:
         presented = identity.certificate.current.bundle_pem == wanted.bundle_pem.encode()
         return wanted.phase == phase == identity.authority.rotation.phase and confirmed and presented
 
-    await eventually(lambda: all(map(reached, cluster.members.values())), what=f"phase {phase}", timeout_s=60)
+    await eventually(lambda: all(map(reached, cluster.members.values())), what=f"phase {phase}")
 
 
 async def start_rotation(member: RunningCoordinator) -> None:
@@ -192,9 +193,7 @@ async def test_the_old_root_works_until_finish_and_absent_members_return(cluster
         status = (await call(c1, "GetAuthorityStatus")).status
         return "user/absent" in {each.member for each in status.dependents}
 
-    async with asyncio.timeout(60):
-        while await is_listed():
-            await asyncio.sleep(0.02)
+    await eventually(is_listed, lambda seen: not seen)
     assert await accepted(c1, await follow(c1, absent))  # another copy of the context
     assert (await refusal(start_rotation(c1))).reason == "RootInUse"  # these nodes never reported a current agent
 

@@ -21,6 +21,7 @@ from cloudless.core.model import Role
 from cloudless.dev import demo
 from cloudless.testing.coordinator import running_coordinator
 from cloudless.testing.ctl import in_thread
+from cloudless.testing.waiting import eventually
 from cloudless.testing.workflow import dmn
 from cloudless.testing.workflow.workflow_api import without_certificate, workflow_api
 
@@ -92,12 +93,12 @@ async def sdk(c, monkeypatch):
 async def audited(c, wanted):
     """Waits until the audit log has records of namespace shop with these actions and outcomes."""
     async with workflow_api(c) as api:
-        for _ in range(600):
+
+        async def missing():
             records = (await api.ok("GET", "/v1/audit?namespace=shop&page_size=1000"))["records"]
-            if not (missing := wanted - {(each["action"], each["outcome"]) for each in records}):
-                return
-            await asyncio.sleep(0.1)
-    raise AssertionError(f"not in the audit log: {missing}")
+            return wanted - {(each["action"], each["outcome"]) for each in records}
+
+        await eventually(missing, lambda left: not left, what="the missing audit records", poll_s=0.1)
 
 
 async def test_the_official_sdk_completes_a_scenario(c, sdk, tmp_path):
@@ -150,11 +151,7 @@ async def test_the_official_sdk_completes_a_scenario(c, sdk, tmp_path):
     await sdk.publish_message(data=m.MessagePublicationRequest.from_dict(message))
     await sdk.complete_job(job.job_key, data=m.JobCompletionRequest.from_dict({"variables": {"charged": True}}))
     query = m.UserTaskSearchQuery.from_dict({"filter": {"candidateGroup": "sales", "state": "CREATED"}})
-    for _ in range(600):
-        if found := (await sdk.search_user_tasks(data=query)).items:
-            break
-        await asyncio.sleep(0.1)
-    (task,) = found
+    (task,) = (await eventually(lambda: sdk.search_user_tasks(data=query), lambda found: found.items, poll_s=0.1)).items
     named = m.UserTaskVariableSearchQueryRequest.from_dict({"filter": {"name": "sum"}})
     assert [each.value for each in (await sdk.search_user_task_variables(task.user_task_key, data=named)).items] == [
         "9"

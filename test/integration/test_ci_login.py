@@ -1,6 +1,5 @@
 """CI jobs log in with `cloudlessctl login --ci`, against mocks of GitHub Actions and GitLab."""
 
-import asyncio
 from types import SimpleNamespace
 
 import pytest
@@ -11,6 +10,7 @@ from cloudless.errors import PermissionDenied
 from cloudless.testing.coordinator import running_coordinator
 from cloudless.testing.ctl import in_thread
 from cloudless.testing.fakes.oidc_issuer import running_issuer
+from cloudless.testing.waiting import eventually
 
 GITHUB = {"sub": "repo:example/shop:ref:refs/heads/main", "repository": "example/shop", "ref": "refs/heads/main"}
 GITLAB = {"aud": ["127.0.0.1", "vault"], "project_path": "example/blog", "ref_protected": "true", "job_id": "77"}
@@ -52,9 +52,12 @@ async def test_a_github_job_gets_the_roles_of_its_rule_and_no_lasting_credential
 async def test_a_gitlab_job_is_audited_without_its_token(ci):
     token = ci.gitlab.token(**GITLAB)
     assert "Logged in as ci/blog" in (await ci.login(CLOUDLESS_ID_TOKEN=token)).out
-    async with asyncio.timeout(60):
-        while "job_id '77'" not in (audit := (await in_thread(ci.admin, "audit", "list", "-o", "json")).out):
-            await asyncio.sleep(0.1)
+    result = await eventually(
+        lambda: in_thread(ci.admin, "audit", "list", "-o", "json"),
+        lambda result: "job_id '77'" in result.out,
+        poll_s=0.1,
+    )
+    audit = result.out
     assert token[:30] not in audit
 
 

@@ -31,11 +31,11 @@ from cloudless.identity.enrollment import enroll
 from cloudless.testing.coordinator import (
     Cluster,
     RunningCoordinator,
-    eventually,
     failure_of,
     running_coordinator,
     running_coordinators,
 )
+from cloudless.testing.waiting import eventually
 
 STALE_CALL = ((CONSISTENCY_METADATA, STALE),)
 
@@ -43,7 +43,7 @@ STALE_CALL = ((CONSISTENCY_METADATA, STALE),)
 @pytest.fixture
 async def single(tmp_path: Path) -> AsyncIterator[RunningCoordinator]:
     async with running_coordinator(tmp_path, store__engine="single") as running:
-        await eventually(lambda: "c1" in running.state.coordinators, what="the announcement")
+        await eventually(lambda: running.state.coordinators, lambda seen: "c1" in seen, what="the announcement")
         yield running
 
 
@@ -264,7 +264,8 @@ async def test_a_fabric_of_three_is_restored_while_two_of_the_lost_ones_still_ru
             (new / "c1" / backup.FORCE_FILE).touch()  # the old coordinators cannot be stopped
             c1 = await restored.start("c1")
             await eventually(
-                lambda: sorted(name for name, record in c1.state.coordinators.items() if not record.removed) == ["c1"],
+                lambda: sorted(name for name, record in c1.state.coordinators.items() if not record.removed),
+                lambda seen: seen == ["c1"],
                 what="the lost coordinators to be forgotten",
             )
             c4 = await restored.add("c4")

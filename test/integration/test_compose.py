@@ -4,7 +4,6 @@ needed."""
 import json
 import subprocess
 import sys
-import time
 from pathlib import Path
 
 import pytest
@@ -13,6 +12,7 @@ import yaml
 from cloudless.dev.image import build_web_image
 from cloudless.testing.fixtures.docker import ROOT, program, running_docker
 from cloudless.testing.fixtures.docker_base import write_base
+from cloudless.testing.waiting import until
 
 pytestmark = [pytest.mark.containerd, pytest.mark.xdist_group("compose"), pytest.mark.timeout(900)]
 
@@ -87,7 +87,7 @@ def hello(cluster, tmp_path_factory):
     """The documentation's example page, with a locally available image."""
     archive = tmp_path_factory.mktemp("web") / "web.tar"
     build_web_image(archive, WEB)
-    wait_for(lambda: len(cluster.ready()) == 3, "three ready nodes")
+    until(lambda: len(cluster.ready()), lambda count: count == 3, what="three ready nodes")
     cluster.ctl("image", "import", str(archive))
     manifest = yaml.safe_load((ROOT / "deployments/docker/hello.yaml").read_text())
     (container,) = manifest["spec"]["containers"]
@@ -96,16 +96,8 @@ def hello(cluster, tmp_path_factory):
     cluster.ctl("apply", "-f", "-", "--wait", "--timeout", "60s", stdin=yaml.safe_dump(manifest))
 
 
-def wait_for(condition, what, *, timeout_s=60.0):
-    deadline = time.monotonic() + timeout_s
-    while not (answer := condition()):
-        assert time.monotonic() < deadline, f"gave up waiting for {what}"
-        time.sleep(0.5)
-    return answer
-
-
 def test_three_devices_join_and_no_token_is_in_logs_or_inspect(cluster):
-    nodes = wait_for(lambda: len(found := cluster.ready()) == 3 and found, "three ready nodes")
+    nodes = until(lambda: len(found := cluster.ready()) == 3 and found, what="three ready nodes")
     assert {name: node["device"]["deviceClass"] for name, node in nodes.items()} == {
         "vps": "vps",
         "laptop": "laptop",
@@ -139,9 +131,9 @@ def test_replicas_spread_over_the_devices_and_leave_a_lost_one(cluster, hello):
     assert cluster.pages() == ["gateway", "laptop", "vps"], cluster.ctl("explain", "placement", "hello")
     assert "node: vps" in cluster.docker.fetch("http://127.0.0.1:8080")
     cluster.docker("kill", "fabric_laptop_1")
-    wait_for(lambda: len(pages := cluster.pages()) == 3 and "laptop" not in pages, "a replacement")
+    until(lambda: len(pages := cluster.pages()) == 3 and "laptop" not in pages, what="a replacement")
     cluster.docker("start", "fabric_laptop_1")
-    wait_for(lambda: "laptop" in cluster.ready(), "the laptop to be back")
+    until(cluster.ready, lambda seen: "laptop" in seen, what="the laptop to be back")
 
 
 def test_exec_and_cp_reach_a_non_root_container(cluster, hello, tmp_path):
@@ -175,7 +167,7 @@ def test_exec_and_cp_reach_a_non_root_container(cluster, hello, tmp_path):
 
 
 def test_an_s3_client_stores_on_three_devices_with_default_settings(cluster, tmp_path):
-    wait_for(lambda: len(cluster.ready()) == 3, "three ready nodes")
+    until(lambda: len(cluster.ready()), lambda count: count == 3, what="three ready nodes")
     cluster.ctl("bucket", "create", "photos")
     exports = cluster.ctl("bucket", "credentials", "photos", "-o", "env", "--request-timeout", "120s")
     (file := tmp_path / "cat").write_text(content := "meow " * 10_000)
@@ -187,7 +179,9 @@ def test_an_s3_client_stores_on_three_devices_with_default_settings(cluster, tmp
     script = f'eval "$(cat)" && {curl} -T "$1" && {curl}'
     assert cluster.docker.beside("sh", "-c", script, "sh", str(file), stdin=exports) == content
     find = ("find", "/var/lib/cloudless", "-path", "*/chunks/??/*")
-    wait_for(lambda: all(cluster.docker("exec", f"fabric_{name}_1", *find) for name in cluster.ready()), "three copies")
+    until(
+        lambda: all(cluster.docker("exec", f"fabric_{name}_1", *find) for name in cluster.ready()), what="three copies"
+    )
 
 
 def test_one_coordinator_becomes_three_and_each_may_be_lost(cluster, hello):
@@ -195,16 +189,16 @@ def test_one_coordinator_becomes_three_and_each_may_be_lost(cluster, hello):
     cluster.import_context(*PORTS)
     for name in PORTS:
         cluster.import_context(name, context=cluster.context.with_name(f"{name}.yaml"))
-    wait_for(lambda: all(has_caught_up(cluster, name, 0) for name in PORTS), "three coordinators that vote")
-    wait_for(lambda: len(cluster.pages()) == 3, "the pages to be there again")
+    until(lambda: all(has_caught_up(cluster, name, 0) for name in PORTS), what="three coordinators that vote")
+    until(lambda: len(cluster.pages()), lambda count: count == 3, what="the pages to be there again")
     for name in PORTS:
         cluster.docker("kill", f"fabric_{name}_1")
         for count in (2, 3):
             cluster.ctl("scale", "workload/hello", "--replicas", str(count))
-            wait_for(lambda count=count: len(cluster.pages()) == count, f"{count} pages without {name}")
+            until(lambda count=count: len(cluster.pages()) == count, what=f"{count} pages without {name}")
         missed = int(json.loads(cluster.ctl(*STATUS))["appliedIndex"])
         cluster.docker("start", f"fabric_{name}_1")
-        wait_for(lambda name=name, missed=missed: has_caught_up(cluster, name, missed), f"{name} to be back")
+        until(lambda name=name, missed=missed: has_caught_up(cluster, name, missed), what=f"{name} to be back")
     assert "c3" in cluster.docker("exec", "fabric_coordinator_1", "cloudlessctl", "cluster", "status")
 
 

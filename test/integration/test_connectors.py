@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import base64
 import hmac
 import json
@@ -22,6 +21,7 @@ from cloudless.resources.workflow.bpmn.process import compile_process
 from cloudless.testing.coordinator import running_coordinator
 from cloudless.testing.ctl import in_thread
 from cloudless.testing.network.web_server import Reply, web_server
+from cloudless.testing.waiting import eventually
 from cloudless.testing.workflow.bpmn import compiled, definitions, element, rest
 from cloudless.testing.workflow.workflow_api import without_certificate
 from cloudless.testing.workflow.workflows import drive
@@ -155,9 +155,7 @@ async def post(session, headers=None, body=BODY, path="/inbound/default/hook?via
 
 
 async def output_of(client, run_id):
-    async with asyncio.timeout(60):
-        while (run := await client.runs.get(run_id)).phase != "Succeeded":
-            await asyncio.sleep(0.02)
+    run = await eventually(lambda: client.runs.get(run_id), lambda run: run.phase == "Succeeded")
     return run.output
 
 

@@ -20,6 +20,7 @@ from cloudless.identity.tls import MutualTls
 from cloudless.testing.console_client import console_client, pasted
 from cloudless.testing.coordinator import running_coordinator, running_coordinators
 from cloudless.testing.ctl import in_thread
+from cloudless.testing.waiting import eventually
 
 WEB = {"metadata": {"name": "web"}, "spec": {"containers": [{"name": "main", "image": "docker.io/library/web:1"}]}}
 COMPOSE = "services:\n  web:\n    image: web:${TAG:-1}\n"
@@ -129,9 +130,13 @@ async def test_a_viewer_reads_but_cannot_write_and_the_audit_log_names_the_user(
         async with viewer.socket("/console/terminal", namespace="shop", replicaId="web-1") as socket:
             assert (await socket.receive_json(timeout=90))["error"]["code"] == "permission_denied"
     assert not coordinator.state.workloads
-    async with asyncio.timeout(90):
-        while not (denied := (await console.json("GET", "/v1/audit?namespace=shop&action=CreateWorkload"))["records"]):
-            await asyncio.sleep(0.1)
+    result = await eventually(
+        lambda: console.json("GET", "/v1/audit?namespace=shop&action=CreateWorkload"),
+        lambda result: result["records"],
+        timeout_s=90,
+        poll_s=0.1,
+    )
+    denied = result["records"]
     assert (denied[0]["actor"], denied[0]["outcome"], denied[0]["source"]) == ("user/vic", "denied", "127.0.0.1")
 
 

@@ -7,6 +7,7 @@ import io
 import json
 import os
 import stat
+from functools import partial
 from pathlib import Path
 
 import pytest
@@ -16,6 +17,7 @@ from cloudless.agent.runtime.parent_cgroup import ParentCgroup
 from cloudless.dev.fabric import AgentPlan
 from cloudless.dev.image import build_image
 from cloudless.errors import CloudlessError
+from cloudless.testing import waiting
 from cloudless.testing.fabric import BOX, require_containerd, running_fabric
 
 pytestmark = [pytest.mark.containerd, pytest.mark.xdist_group("container-lifecycle")]
@@ -25,6 +27,7 @@ MIB = 2**20
 LENT_MIB = 512
 LENT_PIDS = 600
 PATIENCE_S = 90
+until = partial(waiting.until, timeout_s=PATIENCE_S, retry=(CloudlessError,))
 PARENT = ParentCgroup("cllife-n1")
 IDLE = "trap 'exit 0' TERM; sleep 3000 & wait"
 
@@ -80,9 +83,6 @@ class Workloads:
         document = {"apiVersion": "cloudless.dev/v1", "kind": "Workload", "metadata": {"name": name}, "spec": spec}
         self.fabric.ctl("apply", "-f", "-", stdin=json.dumps(document))
 
-    def until(self, condition, what: str):
-        return self.fabric.wait_for(condition, what=what, timeout_s=PATIENCE_S, retry=(CloudlessError,))
-
     def shows(self, name: str, *texts: str) -> str:
         """The description of a replica of the workload, once it has all these texts."""
 
@@ -93,7 +93,7 @@ class Workloads:
                 return found
             raise CloudlessError("\n".join(seen))
 
-        return self.until(described, f"{texts} in a replica of {name}")
+        return until(described, what=f"{texts} in a replica of {name}")
 
     def sh(self, name: str, script: str, *flags: str) -> str:
         return self.fabric.ctl("exec", f"workload/{name}", *flags, "--", "sh", "-c", script).stdout
@@ -111,7 +111,7 @@ def w(shared):
     workloads = Workloads(shared)
     yield workloads
     shared.ctl("delete", "workloads", "--all")
-    workloads.until(lambda: not shared.get("replicas"), "the end of all replicas")
+    until(lambda: not shared.get("replicas"), what="the end of all replicas")
 
 
 def box(name: str, script: str = IDLE, **fields) -> dict:
@@ -135,19 +135,23 @@ def test_init_containers_run_in_order_and_once_and_a_restarted_agent_keeps_healt
         termination={"gracePeriod": "2s"},
     )
     w.shows("app", "Starting (Init:2/3)", "waiting (Initializing)")
-    w.until(lambda: "at the gate" in w.logs("app", "-c", "gate"), "the log of an init container")
+    until(lambda: w.logs("app", "-c", "gate"), lambda seen: "at the gate" in seen, what="the log of an init container")
     w.fabric.ctl("exec", "workload/app", "-c", "gate", "--", "touch", "/tmp/go", check=False)  # it ends the container
     w.shows("app", "Running (Unhealthy)", "main: health check: exit code 1")
-    w.until(lambda: w.logs("app", "-c", "shell").split()[:2] == ["/dev/pts/0", "xterm"], "the terminal's output")
+    until(
+        lambda: w.logs("app", "-c", "shell").split()[:2],
+        lambda seen: seen == ["/dev/pts/0", "xterm"],
+        what="the terminal's output",
+    )
 
     w.fabric.kill("agent-n1")
     w.fabric.start_agent(node)
-    w.until(lambda: w.sh("app", "touch /tmp/ok; echo done"), "the restarted agent")
+    until(lambda: w.sh("app", "touch /tmp/ok; echo done"), what="the restarted agent")
     w.shows("app", "Status: Ready", "Restarts: 1 ")
     assert w.sh("app", "echo shared >/dev/shm/x", "-c", "proxy") + w.sh("app", "cat /dev/shm/x") == "shared\n"
     assert w.sh("app", "cat /work/order").split() == ["flaky", "flaky", "hook", "gate", "main"]
     w.sh("app", "echo later >/dev/pts/0", "-c", "shell")
-    w.until(lambda: "later" in w.logs("app", "-c", "shell"), "more of the terminal's output")
+    until(lambda: w.logs("app", "-c", "shell"), lambda seen: "later" in seen, what="more of the terminal's output")
     described = " ".join(w.fabric.ctl("describe", "workload", "app").stdout.split())
     for text in ("Init containers", "sidecar: yes", "sleep 100ms; exec sh", "the image's HEALTHCHECK", "stdin, tty"):
         assert text in described
@@ -176,7 +180,7 @@ def test_a_job_completes_beside_a_sidecar_with_its_user_ulimits_hooks_and_signal
     w.apply("job", main, type="job", initContainers=[sidecar], securityContext={"runAsUser": 7})
     w.shows("job", "Status: Succeeded")
     # Another process writes the logs, and may be behind the container's end.
-    w.until(lambda: w.logs("job").count("\n") >= 5 and "interrupted" in w.logs("job", "-c", "proxy"), "the logs")
+    until(lambda: w.logs("job").count("\n") >= 5 and "interrupted" in w.logs("job", "-c", "proxy"), what="the logs")
     assert w.logs("job").splitlines() == ["1500", "1500 20 50 777", "/home/app", "100", "200"]
     assert w.logs("job", "-c", "proxy").split() == ["flushed", "interrupted"]
 
@@ -192,14 +196,22 @@ def test_a_health_check_that_times_out_is_killed_with_its_children(w):
     w.shows("stuck", "Running (Unhealthy)", "within 1000 ms")
     w.sh("stuck", "touch /tmp/ok")
     w.shows("stuck", "Status: Ready", "Restarts: 0 ")
-    w.until(lambda: "sleep 777" not in w.sh("stuck", "ps -o args").replace("|| sleep 777", ""), "no child to be left")
+    until(
+        lambda: w.sh("stuck", "ps -o args").replace("|| sleep 777", ""),
+        lambda seen: "sleep 777" not in seen,
+        what="no child to be left",
+    )
 
 
 def test_a_terminal_appends_to_the_log_of_earlier_runs(w):
     w.apply("again", box("main", "echo one run", tty=True))
-    w.until(lambda: w.logs("again", "--previous").count("one run") >= 1, "the log of the previous run")
+    until(
+        lambda: w.logs("again", "--previous").count("one run"),
+        lambda count: count >= 1,
+        what="the log of the previous run",
+    )
     (log,) = (w.fabric.directory / "agents/n1").rglob("again-*/**/main.log")
-    w.until(lambda: log.read_text().count("one run") >= 2, "two runs in the log")
+    until(lambda: log.read_text().count("one run"), lambda count: count >= 2, what="two runs in the log")
 
 
 def test_unlimited_container_is_bounded_by_the_owner_limit_and_killed_first(w):
@@ -207,7 +219,7 @@ def test_unlimited_container_is_bounded_by_the_owner_limit_and_killed_first(w):
         return f"dd if=/dev/zero bs={mib}M count=1 | sleep 3000"  # dd keeps its buffer while the pipe is full
 
     def memory_is(mib: int) -> None:
-        w.until(lambda: PARENT.used_bytes() >= mib * MIB, f"{mib}Mi in use")
+        until(PARENT.used_bytes, lambda seen: seen >= mib * MIB, what=f"{mib}Mi in use")
 
     unlimited = {"unlimited": True, "requests": {"memory": "16Mi"}}
     w.apply(
@@ -231,24 +243,26 @@ def test_unlimited_container_is_bounded_by_the_owner_limit_and_killed_first(w):
 
     bomb = "trap 'exit 0' TERM; sh -c 'while :; do sleep 3000 & done'; sleep 3000 & wait"
     w.apply("bomb", box("main", bomb, resources=unlimited), termination={"gracePeriod": "1s"})
-    w.until(lambda: "can't fork" in w.logs("bomb"), "the end of the forks")
+    until(lambda: w.logs("bomb"), lambda seen: "can't fork" in seen, what="the end of the forks")
     assert PARENT.bounds().pids <= LENT_PIDS
     assert w.sh("limited", "echo still forks") == "still forks\n"
     w.fabric.ctl("delete", "workload", "bomb")
-    w.until(lambda: len(w.fabric.get("replicas")) == 1, "the end of the fork bomb")
+    until(lambda: len(w.fabric.get("replicas")), lambda count: count == 1, what="the end of the fork bomb")
 
     w.apply("roomy", box("main", f"{holding(150)} & {IDLE}", resources=unlimited), priority=100)
     memory_is(450)
     w.owner_sets("--memory", "400Mi")
     try:
-        w.until(
-            lambda: "without a memory limit are evicted first" in w.fabric.ctl("get", "events").stdout, "an eviction"
+        until(
+            lambda: w.fabric.ctl("get", "events").stdout,
+            lambda stdout: "without a memory limit are evicted first" in stdout,
+            what="an eviction",
         )
-        w.until(lambda: PARENT.bounds().memory_bytes == 400 * MIB, "the lower limit")
+        until(lambda: PARENT.bounds().memory_bytes, lambda seen: seen == 400 * MIB, what="the lower limit")
         w.shows("limited", "Status: Ready", "Restarts: 0 ")
     finally:
         w.owner_sets("--unset", "memory")
-    w.until(lambda: PARENT.bounds().memory_bytes == LENT_MIB * MIB, "the higher limit")
+    until(lambda: PARENT.bounds().memory_bytes, lambda seen: seen == LENT_MIB * MIB, what="the higher limit")
 
 
 def test_host_paths_and_devices_need_a_policy_and_the_owner(w, host):
@@ -303,7 +317,11 @@ def test_host_paths_and_devices_need_a_policy_and_the_owner(w, host):
     w.shows("link", "HostAccessDenied", f"is a link to {host}/private")
 
     w.owner_sets("--unset", "devices")
-    w.until(lambda: "serial0 is not listed" in w.fabric.ctl("get", "events").stdout, "the eviction")
+    until(
+        lambda: w.fabric.ctl("get", "events").stdout,
+        lambda stdout: "serial0 is not listed" in stdout,
+        what="the eviction",
+    )
     w.fabric.ctl("delete", "workload", "app")
-    w.until(lambda: all(replica["workload"] != "app" for replica in w.fabric.get("replicas")), "its removal")
+    until(lambda: all(replica["workload"] != "app" for replica in w.fabric.get("replicas")), what="its removal")
     assert (host / "backup/a/b/file").read_text() == "kept\n"

@@ -21,6 +21,7 @@ from cloudless.core.spec import Container, SecurityContext, WorkloadSpec
 from cloudless.errors import CloudlessError
 from cloudless.testing.fabric import require_containerd
 from cloudless.testing.fixtures.containerd import BOX, ContainerdMachine
+from cloudless.testing.waiting import eventually
 
 pytestmark = [pytest.mark.containerd, pytest.mark.xdist_group("containerd-recovery")]
 
@@ -62,9 +63,7 @@ async def look(runtime, replica):
     finally:
         await session.close()
     log = runtime.log_path(replica, "main")
-    async with asyncio.timeout(60):
-        while log.read_text().count("\n") < by_exec.count("\n"):
-            await asyncio.sleep(0.01)
+    await eventually(lambda: log.read_text().count("\n"), lambda count: count >= by_exec.count("\n"))
     (view,) = await runtime.list()
     return [view.containers[0].state is ContainerState.RUNNING, log.read_text(), by_exec]
 

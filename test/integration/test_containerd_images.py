@@ -12,11 +12,12 @@ import pytest
 import pytest_asyncio
 
 from cloudless.agent.runtime.containerd import ContainerdRuntime
-from cloudless.agent.runtime_api import ContainerState, Sandbox
+from cloudless.agent.runtime_api import Sandbox
 from cloudless.aio.clock import SystemClock
 from cloudless.core.spec import Container, WorkloadSpec
 from cloudless.dev.image import build_image, build_web_image
 from cloudless.errors import Corrupt, FailedPrecondition, InvalidArgument
+from cloudless.testing.containers.exits import exited_container
 from cloudless.testing.fabric import require_containerd
 from cloudless.testing.fixtures.containerd import BOX, ContainerdMachine
 
@@ -66,9 +67,7 @@ async def output_of(runtime, image, *, command=(), name="r1"):
     sandbox = Sandbox(name, "default", "web", 1, WorkloadSpec(containers=(container,)))
     await runtime.ensure_sandbox(sandbox)
     await runtime.start_container(sandbox, container, attempt=0)
-    async with asyncio.timeout(60):
-        while (await runtime.list())[0].containers[0].state is not ContainerState.EXITED:
-            await asyncio.sleep(0.01)
+    await exited_container(runtime, sandbox.replica_id)
     text = runtime.log_path(name, "main").read_text()
     await runtime.remove_sandbox(name)
     return text

@@ -12,7 +12,7 @@ import pytest_asyncio
 
 from cloudless.agent.copier import Plan
 from cloudless.agent.runtime.containerd import ContainerdRuntime
-from cloudless.agent.runtime_api import ContainerState, ExecRequest, Sandbox
+from cloudless.agent.runtime_api import ExecRequest, Sandbox
 from cloudless.aio.clock import SystemClock
 from cloudless.archive.tarstream import END, Entry, Kind, header, padding
 from cloudless.core.spec import (
@@ -30,9 +30,11 @@ from cloudless.core.spec import (
 )
 from cloudless.dev.image import build_image
 from cloudless.errors import FailedPrecondition, InvalidArgument
+from cloudless.testing.containers.exits import exited_container
 from cloudless.testing.containers.processor import favour
 from cloudless.testing.fabric import require_containerd
 from cloudless.testing.fixtures.containerd import BOX, ContainerdMachine, enterable_directory
+from cloudless.testing.waiting import eventually
 
 pytestmark = [pytest.mark.containerd, pytest.mark.xdist_group("containerd-isolation")]
 
@@ -105,12 +107,7 @@ async def start(runtime, sandbox):
 
 async def finished(runtime, sandbox):
     """The container once it has exited, and what it printed."""
-    async with asyncio.timeout(60):
-        while True:
-            (view,) = [v for v in await runtime.list() if v.replica_id == sandbox.replica_id]
-            if view.containers[0].state is ContainerState.EXITED:
-                return view.containers[0], runtime.log_path(sandbox.replica_id, "main").read_text()
-            await asyncio.sleep(0.01)
+    return await exited_container(runtime, sandbox.replica_id), runtime.log_path(sandbox.replica_id, "main").read_text()
 
 
 async def run(runtime, script, **changes):
@@ -328,9 +325,7 @@ async def test_the_images_stop_signal_is_used(runtime):
     script = "trap 'exit 33' QUIT; trap '' TERM; echo ready; while :; do sleep 100 & wait $!; done"
     sandbox = make(script, image=SERVER)
     await start(runtime, sandbox)
-    async with asyncio.timeout(60):
-        while "ready" not in runtime.log_path("r1", "main").read_text():
-            await asyncio.sleep(0.01)
+    await eventually(lambda: runtime.log_path("r1", "main").read_text(), lambda text: "ready" in text)
     await runtime.stop_container("r1", "main", grace_ms=10_000)
     assert (await finished(runtime, sandbox))[0].exit_code == 33
 
@@ -428,10 +423,7 @@ async def test_user_namespace_maps_root_to_an_unprivileged_host_user(place, runt
 
 async def printed(runtime, replica, last="ready"):
     """Returns the container's output once it includes this line."""
-    async with asyncio.timeout(60):
-        while not (text := runtime.log_path(replica, "main").read_text()).endswith(f"{last}\n"):
-            await asyncio.sleep(0.01)
-        return text
+    return await eventually(runtime.log_path(replica, "main").read_text, lambda text: text.endswith(f"{last}\n"))
 
 
 async def execute(runtime, replica, script):

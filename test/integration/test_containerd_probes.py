@@ -1,6 +1,5 @@
 """Exec probes in a real container: what a timeout leaves behind, and starts near the pids limit."""
 
-import asyncio
 import contextlib
 import os
 from types import SimpleNamespace
@@ -18,6 +17,7 @@ from cloudless.core.spec import Container, ExecProbe, Probe, WorkloadSpec
 from cloudless.errors import FailedPrecondition, Internal
 from cloudless.testing.fabric import require_containerd
 from cloudless.testing.fixtures.containerd import BOX, ContainerdMachine
+from cloudless.testing.waiting import eventually
 
 pytestmark = [pytest.mark.containerd, pytest.mark.xdist_group("containerd-probes")]
 
@@ -99,9 +99,7 @@ async def test_a_background_process_of_a_users_exec_outlives_the_session(runtime
     _, first = await launch(runtime)
     script = "sleep 777 >/dev/null 2>&1 & exec sleep 778"
     session = await runtime.exec(ExecRequest("r1", "main", ("/bin/sh", "-c", script)))
-    async with asyncio.timeout(60):
-        while processes(first) != ["sleep 600", "sleep 777", "sleep 778"]:
-            await asyncio.sleep(0.02)
+    await eventually(lambda: processes(first), lambda seen: seen == ["sleep 600", "sleep 777", "sleep 778"])
     await session.close()
     assert processes(first) == ["sleep 600", "sleep 777"]
 

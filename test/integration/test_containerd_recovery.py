@@ -24,6 +24,7 @@ from cloudless.dev import mounts
 from cloudless.errors import DeadlineExceeded, FailedPrecondition, NotFound, Unavailable
 from cloudless.testing.fabric import require_containerd
 from cloudless.testing.fixtures.containerd import BOX, ContainerdMachine
+from cloudless.testing.waiting import eventually
 
 pytestmark = [pytest.mark.containerd, pytest.mark.xdist_group("containerd-recovery")]
 
@@ -86,19 +87,7 @@ async def look(runtime, replica="r1"):
 
 async def answering(runtime):
     """Lists the containers as soon as containerd responds again."""
-    async with asyncio.timeout(60):
-        while True:
-            try:
-                return await runtime.list()
-            except Unavailable:
-                await asyncio.sleep(0.02)
-
-
-async def until(check):
-    async with asyncio.timeout(60):
-        while not (found := await check()):
-            await asyncio.sleep(0.01)
-    return found
+    return await eventually(runtime.list, lambda _: True, retry=(Unavailable,))
 
 
 async def state_is(runtime, state, replica="r1"):
@@ -106,7 +95,7 @@ async def state_is(runtime, state, replica="r1"):
         view = await look(runtime, replica)
         return view if view.state is state else None
 
-    return await until(check)
+    return await eventually(check)
 
 
 async def test_containers_survive_a_killed_containerd_and_are_rediscovered(machine, runtime):
@@ -130,10 +119,10 @@ async def test_exit_during_containerd_downtime_is_recorded(machine, runtime):
     async def ready():
         return "ready" in runtime.log_path("r1", "main").read_text()
 
-    await until(ready)
+    await eventually(ready)
     machine.daemon.kill()
     os.kill(view.pid, signal.SIGTERM)
-    await until(lambda: gone(view.pid))
+    await eventually(lambda: gone(view.pid))
     machine.daemon.start()
     await answering(runtime)
     ended = await state_is(runtime, ContainerState.EXITED)
@@ -229,14 +218,14 @@ async def test_the_next_attempt_runs_when_containerd_failed_to_clean_up_after_a_
     async def given_up():
         return "failed to clean up after shim disconnected" in machine.daemon.log.read_text()
 
-    await until(given_up)
+    await eventually(given_up)
     runtime_file.rmdir()
     (bundle / "aside").rename(runtime_file)
     await runtime.start()
     await state_is(runtime, ContainerState.EXITED)
     again = await launch(runtime, make(), attempt=1)
     assert again.state is ContainerState.RUNNING
-    await until(lambda: gone(view.pid))
+    await eventually(lambda: gone(view.pid))
 
 
 async def test_a_new_agent_adopts_everything_from_containerd_alone(place, runtime, unused_tcp_port):
@@ -316,7 +305,7 @@ async def test_agent_killed_while_starting_a_check_blocks_no_later_check(place, 
     async def has_run():
         return Path(f"/proc/{before.pid}/root/dev/shm/ran").exists()
 
-    await until(has_run)  # the shim opens the output next
+    await eventually(has_run)  # the shim opens the output next
     _, pending = await asyncio.wait([check], timeout=1)
     assert pending
     check.cancel()
@@ -398,7 +387,7 @@ async def test_program_started_during_a_containerd_kill_is_terminated(machine, r
     async def alone():
         return (await runtime.stats("r1", "main")).pids == 1
 
-    await until(alone)
+    await eventually(alone)
 
 
 async def test_leftovers_of_a_killed_agent_are_removed_at_the_next_start(place, runtime):

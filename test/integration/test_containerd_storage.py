@@ -1,6 +1,5 @@
 """Volumes, layer limits and bandwidth limits across container restarts, agent restarts, lost mounts and removal."""
 
-import asyncio
 import contextlib
 import hashlib
 import os
@@ -13,7 +12,7 @@ import pytest_asyncio
 from cloudless.agent.runtime.containerd import ContainerdRuntime
 from cloudless.agent.runtime.containerd.oci import classes
 from cloudless.agent.runtime.containerd.volumes.storage import Storage
-from cloudless.agent.runtime_api import ContainerState, ExecRequest, Sandbox
+from cloudless.agent.runtime_api import ExecRequest, Sandbox
 from cloudless.aio.clock import SystemClock
 from cloudless.core.spec import (
     ConfigVolume,
@@ -32,6 +31,7 @@ from cloudless.core.spec import (
 )
 from cloudless.dev import mounts
 from cloudless.errors import InvalidArgument
+from cloudless.testing.containers.exits import exited_container
 from cloudless.testing.fabric import require_containerd
 from cloudless.testing.fixtures.containerd import BOX, ContainerdMachine
 from cloudless.testing.leaks import holding
@@ -120,12 +120,7 @@ def shaped(place):
 
 
 async def ended(runtime, replica):
-    async with asyncio.timeout(60):
-        while True:
-            (view,) = [view for view in await runtime.list() if view.replica_id == replica]
-            if view.containers[0].state is ContainerState.EXITED:
-                return view.containers[0].exit_code, runtime.log_path(replica, "main").read_text()
-            await asyncio.sleep(0.02)
+    return (await exited_container(runtime, replica)).exit_code, runtime.log_path(replica, "main").read_text()
 
 
 async def test_a_volume_outlives_its_containers_and_a_layer_does_not(runtime):

@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+from functools import partial
 from pathlib import Path
 
 import pytest
 
+from cloudless.testing import waiting
 from cloudless.testing.airflow.fabric import dag_fabric, result
 from cloudless.testing.airflow.server import ENDED
 
@@ -20,8 +22,7 @@ def running(tmp_path_factory):
         yield fabric, api
 
 
-def wait_for(running, condition):
-    running[0].wait_for(condition, what="a DAG", timeout_s=400, poll_s=1)
+until = partial(waiting.until, timeout_s=400, poll_s=1)
 
 
 def ended(running, dag_id):
@@ -30,7 +31,7 @@ def ended(running, dag_id):
     def runs():
         return running[1].get(f"/dags/{dag_id}/dagRuns").json()["dag_runs"]
 
-    wait_for(running, lambda: any(each["state"] in ENDED for each in runs()))
+    until(lambda: any(each["state"] in ENDED for each in runs()))
     (run,) = runs()
     logs = f"/dags/{dag_id}/dagRuns/{run['dag_run_id']}/taskInstances/{{}}/logs/1"
     tasks = {name[:-4]: each for name, each in result(running[1], dag_id, run["dag_run_id"])["tasks"].items()}
@@ -64,7 +65,7 @@ def test_a_user_chooses_a_branch_and_is_asked_again_after_a_clear(running):
 
     def await_question():
         path = "/dags/review/dagRuns/first/taskInstances/route"
-        wait_for(running, lambda: api.get(path).json()["state"] in ("awaiting_input", *ENDED))
+        until(lambda: api.get(path).json()["state"], lambda seen: seen in ("awaiting_input", *ENDED))
         listed = fabric.ctl("task", "list").stdout
         assert "Ship first?" in listed
         return "run/" + listed.splitlines()[1].split()[0].removeprefix("run/")

@@ -14,9 +14,10 @@ from structlog.testing import capture_logs
 from cloudless.api.v1 import control_pb2, control_pb2_grpc
 from cloudless.coordinator.core.commands import ReportedReplica, ReportNode, ReportReplicas
 from cloudless.core.model import NodeState, Replica, ReplicaPhase, ReplicaStatus, Role
-from cloudless.testing.coordinator import RunningCoordinator, eventually, failure_of, running_coordinator
+from cloudless.testing.coordinator import RunningCoordinator, failure_of, running_coordinator
 from cloudless.testing.ctl import here
 from cloudless.testing.fakes.fabric_model import device
+from cloudless.testing.waiting import eventually
 
 JOB = """
 apiVersion: cloudless.dev/v1

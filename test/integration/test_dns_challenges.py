@@ -18,10 +18,11 @@ from cloudless.coordinator.network.ingress.issuance.dns01 import lookup, solver
 from cloudless.coordinator.network.ingress.issuance.dns01.change import Change
 from cloudless.coordinator.network.ingress.issuance.failure import AcmeFailure
 from cloudless.core.access.certificate import NAMESPACE, HostCertificate
-from cloudless.testing.coordinator import eventually, running_coordinator, running_coordinators
+from cloudless.testing.coordinator import running_coordinator, running_coordinators
 from cloudless.testing.ctl import in_thread
 from cloudless.testing.network.knot import running_knot
 from cloudless.testing.network.pebble import running_pebble
+from cloudless.testing.waiting import eventually
 
 WILDCARD, NAME = "*.example.org", "_acme-challenge.example.org"
 RECORDS = (
@@ -76,16 +77,17 @@ def error_of(c, host):
     return serving.status_of(c.state, "default", host, now_ms=c.store.now_ms()).last_error
 
 
-def until(condition, what):
-    return eventually(condition, what=what, timeout_s=120)
-
-
 async def issued(c, pebble, host, *, instead_of=None):
-    await until(lambda: chain_of(c, host) not in (None, instead_of), f"the certificate of {host}")
+    await eventually(
+        lambda: chain_of(c, host),
+        lambda seen: seen not in (None, instead_of),
+        what=f"the certificate of {host}",
+        timeout_s=120,
+    )
     leaf, *others = x509.load_pem_x509_certificates(chain_of(c, host))
     roots = Store(x509.load_pem_x509_certificates(pebble.root_pem().encode()))
     PolicyBuilder().store(roots).build_server_verifier(x509.DNSName(host.replace("*", "any"))).verify(leaf, others)
-    await until(lambda: not find(c.state, host).dns_records, "the removal of its record")
+    await eventually(lambda: not find(c.state, host).dns_records, what="the removal of its record", timeout_s=120)
     return chain_of(c, host)
 
 
@@ -97,7 +99,12 @@ async def test_a_wildcard_and_its_apex_are_issued_and_renewed(tmp_path, knot, pe
     hosts = (WILDCARD, "example.org", "alias.example.org", "under-a-wildcard-alias.example.org")
     async with running_coordinator(tmp_path, **settings(pebble, knot)) as c:
         assert (await apply(c, *hosts, "*.example.net")).code == 0
-        await until(lambda: "does not exist" in error_of(c, WILDCARD), "the missing secret")
+        await eventually(
+            lambda: error_of(c, WILDCARD),
+            lambda seen: "does not exist" in seen,
+            what="the missing secret",
+            timeout_s=120,
+        )
         await put_secret(c, tmp_path, knot.options)
         first, *_ = [await issued(c, pebble, host) for host in hosts]
         assert "needs a DNS-01 challenge" in error_of(c, "*.example.net")
@@ -116,7 +123,7 @@ async def test_a_wrong_key_is_reported_and_its_correction_resumes_the_order_desp
         async with running_coordinator(tmp_path, **changed) as c:
             await put_secret(c, tmp_path, knot.options | {"tsig_secret": wrong})
             await apply(c, WILDCARD)
-            await until(lambda: error_of(c, WILDCARD), "the failure")
+            await eventually(lambda: error_of(c, WILDCARD), what="the failure", timeout_s=120)
             described = (await in_thread(c.admin_context, "describe", "ingress", "web")).out
             assert f"cannot create the TXT record {NAME}: PeerBadSignature" in described
             assert wrong not in described
@@ -139,7 +146,7 @@ async def test_a_new_leader_takes_over_a_record_that_was_never_confirmed(tmp_pat
         c = await cluster.leader()
         await put_secret(c, tmp_path, knot.options)
         await apply(c, WILDCARD)
-        await until(lambda: len(knot.values(NAME)) == 2, "the record")
+        await eventually(lambda: len(knot.values(NAME)), lambda count: count == 2, what="the record", timeout_s=120)
         if deleted:
             assert (await in_thread(c.admin_context, "delete", "ingress", "web")).code == 0
         await cluster.kill((await cluster.leader()).config.id)
@@ -147,8 +154,13 @@ async def test_a_new_leader_takes_over_a_record_that_was_never_confirmed(tmp_pat
         resume.set()
         if not deleted:
             await issued(c, pebble, WILDCARD)
-        await until(lambda: knot.values(NAME) == ["foreign"], "the removal")
-        await until(lambda: len(c.state.table(HostCertificate)) == (not deleted), "the host's record")
+        await eventually(lambda: knot.values(NAME), lambda seen: seen == ["foreign"], what="the removal", timeout_s=120)
+        await eventually(
+            lambda: len(c.state.table(HostCertificate)),
+            lambda count: count == (not deleted),
+            what="the host's record",
+            timeout_s=120,
+        )
 
 
 async def test_a_provider_with_one_value_gets_one_challenge_at_a_time(tmp_path, knot, pebble, monkeypatch):
@@ -198,7 +210,9 @@ async def test_pebbles_renewal_information_brings_the_renewal_forward(tmp_path, 
             await put_secret(c, tmp_path, knot.options)
             await apply(c, WILDCARD)
             first = await issued(c, pebble, WILDCARD)
-            await until(lambda: find(c.state, WILDCARD).stored.issued_at_ms, "the usual window")
+            await eventually(
+                lambda: find(c.state, WILDCARD).stored.issued_at_ms, what="the usual window", timeout_s=120
+            )
             assert 58 < (find(c.state, WILDCARD).stored.renew_at_ms - c.store.now_ms()) / 86_400_000 < 62
             pebble.suggest_renewal(first, *(datetime.now(UTC) - timedelta(hours=hours) for hours in (2, 1)))
             await issued(c, pebble, WILDCARD, instead_of=first)

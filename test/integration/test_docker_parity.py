@@ -6,9 +6,9 @@ row of that list has to name a fact that differs.
 
 import asyncio
 import re
-import time
 from dataclasses import dataclass, field
 from fnmatch import fnmatchcase
+from functools import partial
 
 import pytest
 import pytest_asyncio
@@ -20,6 +20,7 @@ from cloudless.testing.fabric import require_containerd
 from cloudless.testing.fixtures.containerd import ContainerdMachine, enterable_directory
 from cloudless.testing.fixtures.docker import ROOT, running_docker
 from cloudless.testing.images.layered_image import Member, directory, symlink, write_image
+from cloudless.testing.waiting import until
 
 pytestmark = [pytest.mark.containerd, pytest.mark.xdist_group("docker-parity")]
 
@@ -139,10 +140,7 @@ def under_docker(place, archives):
             docker("create", f"--name={name}", f"--hostname={name}", *case.flags, image(name))
             for attempt in (0, 1):
                 docker("start", name)
-                deadline = time.monotonic() + 60
-                while (log := docker("logs", name)).count(END) <= attempt:
-                    assert time.monotonic() < deadline, log
-                    time.sleep(0.05)
+                log = until(partial(docker, "logs", name), lambda log, attempt=attempt: log.count(END) > attempt)
                 docker("stop", name)
                 found[name, attempt] = facts(log, int(docker("wait", name)))
     return found

@@ -20,8 +20,9 @@ from structlog.testing import capture_logs
 from cloudless.errors import Unavailable
 from cloudless.identity.channel import channel_options, error_from_rpc
 from cloudless.identity.enrollment import enroll
-from cloudless.testing.coordinator import RunningCoordinator, eventually, running_coordinator
+from cloudless.testing.coordinator import RunningCoordinator, running_coordinator
 from cloudless.testing.missing import missing
+from cloudless.testing.waiting import eventually
 
 ENROLL = "/cloudless.api.v1.EnrollmentService/Enroll"
 ELSEWHERE = "127.0.0.3"

@@ -21,6 +21,7 @@ from cloudless.coordinator.wal.machine import FabricMachine
 from cloudless.core.model import Role, RoleBinding, User
 from cloudless.errors import Compacted, Corrupt, DiskFull, FailedPrecondition, InvalidArgument, Unavailable
 from cloudless.testing.fixtures.etcd import running_etcd
+from cloudless.testing.waiting import eventually
 
 pytestmark = pytest.mark.xdist_group("etcd")
 MACHINE = FabricMachine("etcd.test")
@@ -38,9 +39,11 @@ async def stores(etcd, tmp_path, request):
     """Opens stores under a key prefix that is unique to this test, and closes them afterwards."""
     async with contextlib.AsyncExitStack() as stack:
 
-        async def open_store(name, *, endpoint=etcd.endpoint, open_engine=open_etcd, timeout_s=10.0, **settings):
+        async def open_store(
+            name, *, endpoint=etcd.endpoint, open_engine=open_etcd, timeout_s=10.0, lease_ms=LEASE_MS, **settings
+        ):
             settings.setdefault("snapshot_entries", 10**9)
-            where = EtcdConfig(endpoints=(endpoint,), prefix=f"/{request.node.name}/", lease_ttl_ms=LEASE_MS)
+            where = EtcdConfig(endpoints=(endpoint,), prefix=f"/{request.node.name}/", lease_ttl_ms=lease_ms)
             store = await Store.open(
                 tmp_path / name,
                 machine=MACHINE,
@@ -64,18 +67,12 @@ async def put(store, name, **more):
     return await store.propose(user(name), actor="user/test", **more)
 
 
-async def until(condition, timeout_s=60.0):
-    async with asyncio.timeout(timeout_s):
-        while not condition():
-            await asyncio.sleep(0.01)
-
-
 def digest(store):
     return MACHINE.state_hash(store.snapshot.state)
 
 
 async def leader_of(*stores):
-    await until(lambda: any(store.leading for store in stores))
+    await eventually(lambda: any(store.leading for store in stores))
     return next(store for store in stores if store.leading)
 
 
@@ -88,7 +85,7 @@ async def test_several_stores_share_one_log(stores):
     assert len({digest(store) for store in opened}) == 1
     leader = await leader_of(*opened)
     assert [store.leading for store in opened].count(True) == 1
-    await until(lambda: {store.leader_id for store in opened} == {leader.status().member})
+    await eventually(lambda: {store.leader_id for store in opened}, lambda seen: seen == {leader.status().member})
 
 
 async def test_a_reopened_store_has_all_data_and_a_retry_has_no_second_effect(stores):
@@ -101,7 +98,8 @@ async def test_a_reopened_store_has_all_data_and_a_retry_has_no_second_effect(st
 
 
 async def test_leader_close_hands_over_at_once_and_invalidates_its_term(stores):
-    one, two = await stores("c1"), await stores("c2")
+    # The lease outlasts the test, so only a handover can make the other one lead.
+    one, two = await stores("c1", lease_ms=3_600_000), await stores("c2", lease_ms=3_600_000)
     leader = await leader_of(one, two)
     other = two if leader is one else one
     heard = []
@@ -110,7 +108,7 @@ async def test_leader_close_hands_over_at_once_and_invalidates_its_term(stores):
     await put(leader, "planned", term=term)
     await leader.close()
     assert [leads for _, leads in heard] == [True, False]
-    await until(lambda: other.leading, timeout_s=0.9 * LEASE_MS / 1000)
+    await eventually(lambda: other.leading)
     assert other.term > term
     with pytest.raises(FailedPrecondition) as refused:
         await put(other, "stale", term=term)
@@ -170,7 +168,7 @@ async def test_snapshots_replace_the_log_and_a_new_member_begins_with_one(stores
     await leader_of(one)
     for start in range(0, 400, 20):
         await asyncio.gather(*(put(one, f"u{n}") for n in range(start, start + 20)))
-    await until(lambda: one.status().first_index > 300)
+    await eventually(lambda: one.status().first_index, lambda seen: seen > 300)
     two = await stores("c2")
     assert digest(two) == digest(one)
     assert two.snapshot.index == one.snapshot.index
@@ -238,12 +236,12 @@ async def test_writes_outlive_a_killed_etcd(tmp_path, stores):
         writers = [asyncio.create_task(write(n)) for n in range(8)]
         for _ in range(3):
             count = len(acknowledged)
-            await until(lambda count=count: len(acknowledged) > count + 50)
+            await eventually(lambda count=count: len(acknowledged) > count + 50)
             await asyncio.to_thread(etcd.kill)
             await asyncio.to_thread(etcd.start)
             await asyncio.to_thread(etcd.wait_ready)
         count = len(acknowledged)
-        await until(lambda: len(acknowledged) > count + 50)
+        await eventually(lambda: len(acknowledged), lambda seen: seen > count + 50)
         stop.set()
         await asyncio.gather(*writers)
         second = await stores("c2", endpoint=etcd.endpoint)
@@ -260,17 +258,17 @@ async def test_a_frozen_etcd_ends_leadership_before_the_lease_and_nothing_is_ack
         term = store.term
         etcd.send(signal.SIGSTOP)
         try:
-            await until(lambda: not store.leading, timeout_s=LEASE_MS / 1000 * 2)
+            await eventually(lambda: not store.leading, timeout_s=LEASE_MS / 1000 * 2)
             with pytest.raises(FailedPrecondition):
                 await put(store, "planned", term=term)
             with pytest.raises(Unavailable):
                 await put(store, "not-acknowledged")
             with pytest.raises(Unavailable):
                 await store.read_barrier()
-            await until(lambda: not store.leader_id)  # `cluster doctor` and alerts report it
+            await eventually(lambda: not store.leader_id)  # `cluster doctor` and alerts report it
         finally:
             etcd.send(signal.SIGCONT)
-        await until(lambda: store.leading, timeout_s=60)
+        await eventually(lambda: store.leading)
         await put(store, "after")
         assert store.failure is None
         await store.close()

@@ -21,6 +21,7 @@ from cloudless.coordinator.wal.snapshots import StoredSnapshot
 from cloudless.core.model import Role, RoleBinding, User
 from cloudless.errors import CloudlessError, Compacted, DiskFull, ResourceExhausted, Unavailable
 from cloudless.testing.fixtures.etcd import running_etcd
+from cloudless.testing.waiting import eventually
 
 pytestmark = pytest.mark.xdist_group("etcd")
 MACHINE = FabricMachine("etcd.test")
@@ -110,12 +111,6 @@ async def stores(etcd, tmp_path, request):
 
 async def put(store, name, **more):
     return await store.propose(PutUser(User(name, (RoleBinding(Role.VIEWER, "ns"),))), actor="user/test", **more)
-
-
-async def until(condition):
-    async with asyncio.timeout(SOON_S):
-        while not condition():
-            await asyncio.sleep(0.005)
 
 
 def stored(store):
@@ -214,41 +209,42 @@ async def test_watch_that_breaks_before_its_backlog_arrives_loses_nothing(stores
 async def test_member_cut_off_from_etcd_reports_no_leader(stores):
     """Clients and agents are told so, and the coordinator counts as not ready."""
     one, _ = await stores("c1")
-    await until(lambda: one.leading)
+    await eventually(lambda: one.leading, timeout_s=SOON_S)
     two, client = await stores("c2")
-    await until(lambda: two.leader_id == "c1")
+    await eventually(lambda: two.leader_id, lambda leader_id: leader_id == "c1", timeout_s=SOON_S)
     client.watching.clear()
     await put(one, "alice")  # ends the watch
-    await until(lambda: two.leader_id == "")
+    await eventually(lambda: two.leader_id, lambda leader_id: leader_id == "", timeout_s=SOON_S)
     client.watching.set()
-    await until(lambda: two.leader_id == "c1")
+    await eventually(lambda: two.leader_id, lambda leader_id: leader_id == "c1", timeout_s=SOON_S)
 
 
 async def test_waiters_covered_by_a_snapshot_are_answered_and_the_new_leader_leads(stores, monkeypatch):
     monkeypatch.setattr(etcd_engine, "TRAILING_ENTRIES", 2)
     one, _ = await stores("c1")
-    await until(lambda: one.leading)
+    await eventually(lambda: one.leading, timeout_s=SOON_S)
     two, client = await stores("c2")
-    await until(lambda: two.leader_id == "c1")
+    await eventually(lambda: two.leader_id, lambda leader_id: leader_id == "c1", timeout_s=SOON_S)
     client.watching.clear()
     for number in range(10):
         await put(one, f"a{number}")
     reading = asyncio.ensure_future(two.read_barrier())
     writing = asyncio.ensure_future(put(two, "mine"))
     await one.read_barrier()
-    await until(lambda: two.status().last_index == 11)  # it is in the log, and waits to be applied on c2
+    # it is in the log, and waits to be applied on c2
+    await eventually(lambda: two.status().last_index, lambda seen: seen == 11, timeout_s=SOON_S)
     for number in range(10):
         await put(one, f"b{number}")
     await one._engine.save_snapshot(stored(one))
     await one.close()
-    await until(lambda: two.leader_id == "c2")
+    await eventually(lambda: two.leader_id, lambda leader_id: leader_id == "c2", timeout_s=SOON_S)
     assert not two.leading, "it has not caught up"
     client.watching.set()
     async with asyncio.timeout(SOON_S):
         await reading
         assert (await writing).revision == 11
         assert await two.read_barrier() >= 21
-    await until(lambda: two.leading)
+    await eventually(lambda: two.leading, timeout_s=SOON_S)
     await put(two, "planned", term=two.term)
 
 
@@ -332,7 +328,7 @@ async def test_etcd_client_ignores_http_proxy_settings(etcd, monkeypatch):
 async def test_an_older_snapshot_never_replaces_a_newer_one(stores, monkeypatch):
     monkeypatch.setattr(etcd_engine, "TRAILING_ENTRIES", 2)
     one, _ = await stores("c1")
-    await until(lambda: one.leading)
+    await eventually(lambda: one.leading, timeout_s=SOON_S)
     two, _ = await stores("c2")
     for number in range(10):
         await put(one, f"u{number}")
@@ -342,7 +338,7 @@ async def test_an_older_snapshot_never_replaces_a_newer_one(stores, monkeypatch)
         await put(one, f"u{number}")
     await one._engine.save_snapshot(stored(one))
     await one.close()
-    await until(lambda: two.leading)
+    await eventually(lambda: two.leading, timeout_s=SOON_S)
     assert await two._engine.save_snapshot(older) == (0, 0)
     three, _ = await stores("c3")
     assert len(three.snapshot.state.users) == 30
@@ -353,7 +349,7 @@ async def test_snapshot_tolerates_compaction_by_another_member(stores, etcd, mon
     compacted = asyncio.Event()
     monkeypatch.setattr(compaction, "HISTORY_S", 0.0)
     store, client = await stores("c1")
-    await until(lambda: store.leading)
+    await eventually(lambda: store.leading, timeout_s=SOON_S)
     await put(store, "alice")
     revision = (await client.range(b"/nothing")).header.revision
     plain = client.compact
@@ -390,7 +386,7 @@ async def test_snapshot_tolerates_compaction_by_another_member(stores, etcd, mon
 
 async def test_a_snapshot_pointer_that_changed_meanwhile_is_not_overwritten(stores, etcd, request):
     store, client = await stores("c1")
-    await until(lambda: store.leading)
+    await eventually(lambda: store.leading, timeout_s=SOON_S)
     await put(store, "alice")
     prefix = f"/{request.node.name}/".encode()
     plain, changed = client.txn, []

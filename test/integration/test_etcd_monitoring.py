@@ -12,17 +12,12 @@ import yaml
 from cloudless.testing.coordinator import running_coordinator
 from cloudless.testing.fixtures.etcd import running_etcd
 from cloudless.testing.fixtures.prometheus import running_prometheus
+from cloudless.testing.waiting import until
 
 pytestmark = pytest.mark.xdist_group("etcd")
 DEPLOYMENTS = Path(__file__).parents[2] / "deployments"
 # Metrics that only Raft has: its own disk, and messages between coordinators.
 OF_RAFT = {"Fsync latency", "Writes forwarded to the leader", "Replication lag", "Traffic between coordinators"}
-
-
-async def until(condition):
-    async with asyncio.timeout(60):
-        while not await asyncio.to_thread(condition):
-            await asyncio.sleep(0.1)
 
 
 def panels():
@@ -57,15 +52,17 @@ async def test_metrics_show_the_leader_and_its_absence(tmp_path):
                 def alerts():
                     return {each["metric"]["alertname"] for each in prometheus.query("ALERTS")}
 
-                await until(lambda: prometheus.query('sum(cloudless_raft_state{state="leader"}) == 1'))
+                await asyncio.to_thread(
+                    until, lambda: prometheus.query('sum(cloudless_raft_state{state="leader"}) == 1')
+                )
                 await c.put_workload("web")  # a rate needs activity between two scrapes
-                await until(lambda: empty() <= OF_RAFT)
+                await asyncio.to_thread(until, empty, lambda panels: panels <= OF_RAFT)
                 assert "CloudlessNoLeader" not in await asyncio.to_thread(alerts)
                 etcd.send(signal.SIGSTOP)
                 try:
-                    await until(lambda: "CloudlessNoLeader" in alerts())
+                    await asyncio.to_thread(until, alerts, lambda firing: "CloudlessNoLeader" in firing)
                 finally:
                     etcd.send(signal.SIGCONT)
-                await until(lambda: "CloudlessNoLeader" not in alerts())
+                await asyncio.to_thread(until, alerts, lambda firing: "CloudlessNoLeader" not in firing)
             finally:
                 await asyncio.to_thread(running.__exit__, None, None, None)

@@ -19,8 +19,9 @@ from cloudless.coordinator.store.store import Store
 from cloudless.coordinator.wal.machine import FabricMachine
 from cloudless.core.model import Role, RoleBinding, User
 from cloudless.errors import Corrupt, InvalidArgument
-from cloudless.testing.coordinator import Cluster, eventually
+from cloudless.testing.coordinator import Cluster
 from cloudless.testing.fixtures.etcd import running_etcd, shared_etcd
+from cloudless.testing.waiting import eventually
 
 pytestmark = pytest.mark.xdist_group("etcd")
 MACHINE = FabricMachine("etcd.test")

@@ -15,6 +15,7 @@ from cloudless.config import EtcdConfig
 from cloudless.coordinator.etcd.client import EtcdClient, put
 from cloudless.errors import Unavailable
 from cloudless.testing.fixtures.etcd import running_etcd
+from cloudless.testing.waiting import eventually
 
 pytestmark = pytest.mark.xdist_group("etcd")
 DAY = datetime.timedelta(days=1)
@@ -67,12 +68,7 @@ async def test_a_renewed_certificate_is_used_without_a_restart(tmp_path):
         )
 
         async def answered():
-            async with asyncio.timeout(60):
-                while True:
-                    try:
-                        return await client.txn([], [put(b"/a", b"1")])
-                    except Unavailable:
-                        await asyncio.sleep(0.05)
+            return await eventually(lambda: client.txn([], [put(b"/a", b"1")]), lambda _: True, retry=(Unavailable,))
 
         watching = asyncio.create_task(anext(client.watch(b"/a", from_revision=1)))
         try:

@@ -17,6 +17,7 @@ from cloudless.coordinator.wal.machine import FabricMachine
 from cloudless.core.model import Role, RoleBinding, User
 from cloudless.errors import CloudlessError, InvalidArgument, PermissionDenied, Unavailable
 from cloudless.testing.fixtures.etcd import running_etcd
+from cloudless.testing.waiting import eventually
 
 pytestmark = pytest.mark.xdist_group("etcd")
 ROOT = "--user=root:of-root"
@@ -51,12 +52,7 @@ def config(etcd, tmp_path):
 
 async def until_done(work):
     """Retries `work` until it is no longer refused, and returns its result."""
-    async with asyncio.timeout(SOON_S):
-        while True:
-            try:
-                return await work()
-            except CloudlessError:
-                await asyncio.sleep(0.05)
+    return await eventually(work, lambda _: True, timeout_s=SOON_S, poll_s=0.05, retry=(CloudlessError,))
 
 
 async def test_a_coordinator_works_while_authentication_begins_and_etcd_forgets_its_token(etcd, config, tmp_path):

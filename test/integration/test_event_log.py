@@ -13,13 +13,8 @@ from cloudless.coordinator.core import state as states
 from cloudless.coordinator.core.commands import CreateToken, EnrollNode, PutUser
 from cloudless.core.model import JoinToken, Role, RoleBinding, User
 from cloudless.errors import CloudlessError, Compacted
-from cloudless.testing.coordinator import (
-    RunningCoordinator,
-    eventually,
-    failure_of,
-    running_coordinator,
-    running_coordinators,
-)
+from cloudless.testing.coordinator import RunningCoordinator, failure_of, running_coordinator, running_coordinators
+from cloudless.testing.waiting import eventually
 
 KEPT = 40
 
@@ -153,4 +148,8 @@ async def test_event_watch_resumes_on_another_coordinator(tmp_path: Path) -> Non
                 rest = await events.after(seen[-1][0], seen[-1][1], count=7)
                 assert await events.after(start, count=10) == [*seen, *rest]
         one, other = cluster.members.values()
-        await eventually(lambda: list(one.state.events) == list(other.state.events), what="the same events on both")
+        await eventually(
+            lambda: list(one.state.events),
+            lambda seen: seen == list(other.state.events),
+            what="the same events on both",
+        )

@@ -5,6 +5,7 @@ import os
 import re
 import shlex
 import stat
+from functools import partial
 from pathlib import Path
 
 import pytest
@@ -14,6 +15,7 @@ from cloudless.agent.cli import owner
 from cloudless.dev.fabric import AgentPlan
 from cloudless.dev.image import build_image
 from cloudless.errors import CloudlessError
+from cloudless.testing import waiting
 from cloudless.testing.fabric import BOX, require_containerd, running_fabric
 from cloudless.testing.gpus import KIND, cdi_document
 
@@ -66,14 +68,17 @@ def manifest(name, *, version="", priority=0, **changes):
 
 
 def test_a_gpu_has_one_user_at_a_time(fabric, node, tmp_path):
-    def until(condition, what):
-        return fabric.wait_for(condition, what=what, timeout_s=90, retry=(CloudlessError,))
+    until = partial(waiting.until, timeout_s=90, retry=(CloudlessError,))
 
     def users_are(number, expected):
-        until(lambda: (tmp_path / f"users-{number}").read_text().split() == expected.split(), expected)
+        until(
+            lambda: (tmp_path / f"users-{number}").read_text().split(),
+            lambda seen: seen == expected.split(),
+            what=expected,
+        )
 
     def shows(text, *words):
-        until(lambda: text in " ".join(fabric.ctl(*words).stdout.split()), text)
+        until(lambda: " ".join(fabric.ctl(*words).stdout.split()), lambda seen: text in seen, what=text)
 
     def owner_runs(*words):
         assert owner.main([f"--data-dir={fabric.directory / 'agents/tower'}", *words]) == 0

@@ -14,8 +14,9 @@ from cloudless.backups import file_format as backup
 from cloudless.core.model import Role
 from cloudless.identity.spiffe import USER
 from cloudless.identity.tls import MutualTls
-from cloudless.testing.coordinator import eventually, running_coordinator
+from cloudless.testing.coordinator import running_coordinator
 from cloudless.testing.identity import Fabric
+from cloudless.testing.waiting import eventually
 
 WEB = {
     "metadata": {"name": "web"},

@@ -9,12 +9,13 @@ import pytest_asyncio
 
 from cloudless.agent.images import registry as client
 from cloudless.agent.runtime.containerd import ContainerdRuntime
-from cloudless.agent.runtime_api import ContainerState, Sandbox
+from cloudless.agent.runtime_api import Sandbox
 from cloudless.aio.clock import SystemClock
 from cloudless.config import RegistriesConfig
 from cloudless.core.model import SignatureDemand
 from cloudless.core.spec import Container, ImagePullPolicy, WorkloadSpec
 from cloudless.errors import CloudlessError
+from cloudless.testing.containers.exits import exited_container
 from cloudless.testing.fabric import require_containerd
 from cloudless.testing.fixtures import registry as registries
 from cloudless.testing.fixtures.containerd import ContainerdMachine
@@ -27,6 +28,7 @@ from cloudless.testing.fixtures.registry import (
     running,
 )
 from cloudless.testing.images.signing import ImageSigner, signature_tag, signatures_image
+from cloudless.testing.waiting import eventually
 
 pytestmark = [pytest.mark.containerd, pytest.mark.xdist_group("image-pulls")]
 
@@ -75,9 +77,11 @@ class Node:
 
     async def until_received(self, layer, *, megabytes):
         """`ctr` runs in a thread, because the pull needs this event loop."""
-        async with asyncio.timeout(60):
-            while f"{layer}\t{megabytes}." not in "".join(await asyncio.to_thread(self.place.ctr, "content", "active")):
-                await asyncio.sleep(0.2)
+        await eventually(
+            lambda: asyncio.to_thread(self.place.ctr, "content", "active"),
+            lambda seen: f"{layer}\t{megabytes}." in "".join(seen),
+            poll_s=0.2,
+        )
 
     def tell(self, reason, message):
         self.told.append((reason, message))
@@ -99,9 +103,7 @@ class Node:
         await self.runtime.prepare_image(sandbox, container, tell=self.tell)
         await self.runtime.ensure_sandbox(sandbox)
         await self.runtime.start_container(sandbox, container, attempt=attempt)
-        async with asyncio.timeout(60):
-            while (await self.runtime.list())[0].containers[0].state is not ContainerState.EXITED:
-                await asyncio.sleep(0.05)
+        await exited_container(self.runtime, "r1")
         return self.runtime.log_path("r1", "main").read_text()
 
     async def pinned(self, image, digest, **options):
@@ -325,9 +327,7 @@ async def test_cached_images_start_while_the_registry_is_down(node, tmp_path):
     assert registry.address in refused.message
     node.told.clear()
     again = asyncio.ensure_future(refusal(node.prepare(unknown)))  # the retry is delayed
-    async with asyncio.timeout(60):
-        while not node.told:
-            await asyncio.sleep(0.01)
+    await eventually(lambda: node.told)
     reason, message = node.told[0]
     assert reason == "ImagePullBackOff"
     assert "; retrying in" in message
@@ -522,9 +522,7 @@ async def test_containerd_that_is_killed_in_the_middle_costs_one_attempt(node, r
         assert refused.reason == "RuntimeUnavailable"
         await asyncio.to_thread(machine.daemon.start)
         before = proxy.passed
-        async with asyncio.timeout(60):
-            while (await node.runtime.describe())[0].available is False:
-                await asyncio.sleep(0.05)
+        await eventually(lambda: node.runtime.describe(), lambda seen: seen[0].available is not False)
         assert await node.output(through) == "killed"
         assert proxy.passed - before < 4 * 2**20  # containerd's partial content was kept
     finally:

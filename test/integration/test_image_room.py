@@ -23,6 +23,7 @@ from cloudless.testing.fixtures.registry import (
     running,
     write_layout,
 )
+from cloudless.testing.waiting import eventually
 
 pytestmark = [pytest.mark.containerd, pytest.mark.xdist_group("image-room")]
 
@@ -81,9 +82,7 @@ class Node:
 
     async def has_begun(self, image):
         """Waits until most of the image's last layer is downloaded."""
-        async with asyncio.timeout(60):
-            while not any(f"{image.layers[-1]}\t3." in line for line in self.place.ctr("content", "active")):
-                await asyncio.sleep(0.02)
+        await eventually(lambda: any(f"{image.layers[-1]}\t3." in line for line in self.place.ctr("content", "active")))
 
     def kept(self):
         """The image content in containerd, complete or partial."""

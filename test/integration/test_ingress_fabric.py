@@ -22,7 +22,6 @@ from cloudless.aio.tasks import cancel_all
 from cloudless.dev.fabric import AgentPlan, LocalFabric
 from cloudless.errors import CloudlessError
 from cloudless.resources.ingress.model import INGRESS_LABEL
-from cloudless.testing.coordinator import eventually
 from cloudless.testing.fabric import require_containerd, running_fabric
 from cloudless.testing.fixtures.routers import SYMMETRIC, Routers
 from cloudless.testing.fixtures.traversal import way
@@ -30,6 +29,7 @@ from cloudless.testing.fixtures.underlay import Underlay
 from cloudless.testing.images import python_image
 from cloudless.testing.network import caller, echo_server
 from cloudless.testing.network.ingress_node import ask, output, require_haproxy
+from cloudless.testing.waiting import eventually
 
 pytestmark = [pytest.mark.containerd, pytest.mark.xdist_group("ingress"), pytest.mark.timeout(600)]
 
@@ -200,9 +200,7 @@ async def test_no_request_fails_during_a_rollout_a_route_change_and_restarts(
 
     async def more() -> None:
         wanted = seen["v2"] + 10
-        async with asyncio.timeout(120):
-            while seen["v2"] < wanted and not any(each.done() for each in clients):
-                await asyncio.sleep(0.02)
+        await eventually(lambda: seen["v2"] >= wanted or any(each.done() for each in clients), timeout_s=120)
 
     def direct() -> bool:
         return not way(fabric, VPS.name, LAPTOP.name).relayed
@@ -227,9 +225,7 @@ async def test_no_request_fails_during_a_rollout_a_route_change_and_restarts(
             websocket = await kept.ws_connect(f"http://{address}/", headers=HOST)
             extra = "    - {host: new.test, service: photos, port: http}\n"
             await asyncio.to_thread(fabric.ctl, "apply", "-f", "-", stdin=ROUTES + extra)
-            async with asyncio.timeout(60):
-                while (await ask(80, "new.test", address=address)).status == 404:
-                    await asyncio.sleep(0.05)
+            await eventually(lambda: ask(80, "new.test", address=address), lambda seen: seen.status != 404)
             await asyncio.to_thread(restart)
             await more()
             await asyncio.to_thread(fabric.wait_for, direct, what="a direct path", retry=(CloudlessError,))

@@ -20,7 +20,7 @@ import pytest
 
 from cloudless.agent.runtime.containerd import ContainerdRuntime, host
 from cloudless.agent.runtime.containerd.volumes import storage
-from cloudless.agent.runtime_api import ContainerState, ExecRequest, Sandbox
+from cloudless.agent.runtime_api import ExecRequest, Sandbox
 from cloudless.aio.clock import SystemClock
 from cloudless.core.spec import (
     Container,
@@ -33,6 +33,7 @@ from cloudless.core.spec import (
     WorkloadSpec,
 )
 from cloudless.testing.containers import isolation_table as expected
+from cloudless.testing.containers.exits import exited_container
 from cloudless.testing.containers.processor import favour
 from cloudless.testing.fabric import require_containerd
 from cloudless.testing.fixtures.containerd import ContainerdMachine, enterable_directory
@@ -127,13 +128,7 @@ class Tries:
         favour(self.place.config.cgroup_prefix)
 
     async def ended(self, replica, name="main"):
-        async with asyncio.timeout(60):
-            while True:
-                views = {view.replica_id: view for view in await self.runtime.list()}
-                (container,) = [each for each in views[replica].containers if each.name == name]
-                if container.state is ContainerState.EXITED:
-                    return container, self.runtime.log_path(replica, name).read_text()
-                await asyncio.sleep(0.02)
+        return await exited_container(self.runtime, replica, name), self.runtime.log_path(replica, name).read_text()
 
     async def make(self, name, attempts, **changes):
         """Runs attempts as the container's main process, and returns their outcomes."""

@@ -10,7 +10,8 @@ from cloudless.aio.clock import SystemClock
 from cloudless.coordinator.cluster import ca_renewal
 from cloudless.identity import renewal
 from cloudless.identity.ca import ISSUING_TTL_MS, CertificateAuthority
-from cloudless.testing.coordinator import TRUST_DOMAIN, Cluster, eventually
+from cloudless.testing.coordinator import TRUST_DOMAIN, Cluster
+from cloudless.testing.waiting import eventually
 
 
 class _Ago(SystemClock):

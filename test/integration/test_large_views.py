@@ -18,7 +18,8 @@ from cloudless.coordinator.workflows.api.progress import Progress
 from cloudless.coordinator.workflows.compat.airflow import api as airflow
 from cloudless.core.spec import Metadata
 from cloudless.resources.ingress.model import INGRESS_LABEL, IngressRule, IngressSpec, IngressTls
-from cloudless.testing.coordinator import eventually, running_coordinator
+from cloudless.testing.coordinator import running_coordinator
+from cloudless.testing.waiting import eventually
 from cloudless.testing.workflow.workflow_api import workflow_api
 from cloudless.workflow.engine.masking import Mask
 
@@ -112,6 +113,6 @@ async def test_the_table_status_and_certificates_of_many_hosts_are_computed_in_a
         hosts = count(decisions, "next_step")
         await put(2, "acme")
         await until_routes(2)
-        await eventually(lambda: hosts, what="a decision about certificates", timeout_s=60)
+        await eventually(lambda: hosts, what="a decision about certificates")
         assert hosts["loop"] == 0
         session.cancel()

@@ -7,7 +7,6 @@ import os
 import subprocess
 import sys
 import threading
-import time
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -170,10 +169,10 @@ def test_attach_shows_only_new_output(fabric: LocalFabric) -> None:
 
 
 def test_a_hundred_follow_at_once(fabric: LocalFabric) -> None:
-    """All use one connection, see the same lines, and finish within 15 s."""
+    """All use one connection, are served at the same time, and see the same lines."""
     replica = replicas(fabric)[0]
     credentials = contexts.load(fabric.context_file).get().credentials()
-    began = time.monotonic()
+    all_served = threading.Barrier(100, timeout=50)
     seen: list[bytes] = []
     lock = threading.Lock()
     with open_sync_channel(fabric.address("c2"), credentials) as channel:
@@ -186,6 +185,7 @@ def test_a_hundred_follow_at_once(fabric: LocalFabric) -> None:
                 data += message.data
                 if data.count(b"\n") >= 8:
                     break
+            all_served.wait()  # no stream ends, so none can have waited for another
             call.cancel()
             with lock:
                 seen.append(data)
@@ -195,13 +195,10 @@ def test_a_hundred_follow_at_once(fabric: LocalFabric) -> None:
             thread.start()
         for thread in threads:
             thread.join(60)
-    took = time.monotonic() - began
-    print(f"100 followers: {took:.1f} s")
     assert len(seen) == 100
     for data in seen:
         numbers = [int(line.split()[1]) for line in data.decode().splitlines()]
         assert numbers == list(range(numbers[0], numbers[0] + len(numbers)))
-    assert took < 50
 
 
 def test_following_goes_on_over_a_failover_without_a_gap(fabric: LocalFabric) -> None:

@@ -20,7 +20,8 @@ from cloudless.coordinator.main import EXIT_DAMAGED, EXIT_DIRECTORY_IN_USE, EXIT
 from cloudless.core.model import DeviceInfo
 from cloudless.core.spec import ResourceAmounts
 from cloudless.errors import CloudlessError, FailedPrecondition, NotFound, Unavailable
-from cloudless.testing.coordinator import Cluster, eventually, running_coordinator, running_coordinators
+from cloudless.testing.coordinator import Cluster, running_coordinator, running_coordinators
+from cloudless.testing.waiting import eventually
 
 
 @pytest.fixture(autouse=True)
@@ -71,7 +72,8 @@ async def test_quorum_recovery_keeps_the_survivors_whole_log(cluster: Cluster) -
     assert survivor.store.snapshot.index > before.index + REVISION_GAP
     assert {name for _, name in survivor.state.workloads} == {"w0", "w1", "w2"}
     await eventually(
-        lambda: {name for name, one in survivor.state.coordinators.items() if one.removed} == {"c1", "c3"},
+        lambda: {name for name, one in survivor.state.coordinators.items() if one.removed},
+        lambda seen: seen == {"c1", "c3"},
         what="the lost ones to be removed",
     )
     await survivor.put_workload("after", replicas=0)
@@ -122,7 +124,11 @@ async def test_a_member_restored_from_an_old_copy_exits_with_log_outdated(tmp_pa
         assert config.store.raft.election_ms == 60_000  # an unknown setting would be ignored
         await eventually(lambda: leader.store.leading, what="c2 to lead")
         # The founder learns the addresses of the others only after they have joined.
-        await eventually(lambda: len(join.remembered_others(config)) == 2, what="c1 to store the others' addresses")
+        await eventually(
+            lambda: len(join.remembered_others(config)),
+            lambda count: count == 2,
+            what="c1 to store the others' addresses",
+        )
         await cluster.stop("c1")
         shutil.copytree(config.data_dir, tmp_path / "snapshot")
         await cluster.start("c1")

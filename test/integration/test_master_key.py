@@ -33,14 +33,9 @@ from cloudless.ctl.commands.doctor.findings import findings_of
 from cloudless.errors import Compacted
 from cloudless.identity.tokens import TokenSigner
 from cloudless.problems.model import Facts
-from cloudless.testing.coordinator import (
-    RunningCoordinator,
-    eventually,
-    failure_of,
-    running_coordinator,
-    running_coordinators,
-)
+from cloudless.testing.coordinator import RunningCoordinator, failure_of, running_coordinator, running_coordinators
 from cloudless.testing.fixtures.etcd import running_etcd
+from cloudless.testing.waiting import eventually
 
 PATIENCE_S = 90
 VALUES = {("db", 1): b"value-db-1", ("db", 2): b"value-db-2", ("api", 1): b"value-api1"}
@@ -226,7 +221,12 @@ async def test_a_restore_needs_the_key_and_the_key_can_be_changed(tmp_path: Path
         assert "master key" in [finding.check for finding in findings_of(Facts(0, [await status(new)]))]
         key_file(key)
         keyring = new.coordinator.keyring
-        await eventually(lambda: "a different key" in keyring.problem, what="a wrong key", timeout_s=PATIENCE_S)
+        await eventually(
+            lambda: keyring.problem,
+            lambda problem: "a different key" in problem,
+            what="a wrong key",
+            timeout_s=PATIENCE_S,
+        )
         key.write_bytes(right)
         await eventually(lambda: not keyring.problem, what="the key", timeout_s=PATIENCE_S)
         assert readable(new) == VALUES
@@ -255,7 +255,9 @@ async def test_a_restore_needs_the_key_and_the_key_can_be_changed(tmp_path: Path
         assert json.loads((await process.communicate())[0])["source"] == "passphrase-file"
     async with running_coordinator(tmp_path / "new", master_key__rotation_interval_ms=1, **changed) as new:
         assert readable(new) == VALUES
-        await eventually(lambda: new.state.epoch(SecretRecord) > 3, what="rotations", timeout_s=PATIENCE_S)
+        await eventually(
+            lambda: new.state.epoch(SecretRecord), lambda seen: seen > 3, what="rotations", timeout_s=PATIENCE_S
+        )
         assert readable(new) == VALUES
 
 

@@ -12,12 +12,13 @@ from cloudless.agent.images import registry as client
 from cloudless.agent.runtime.process.cgroups import Cgroups
 from cloudless.agent.runtime.router import RouterRuntime
 from cloudless.agent.runtime.wasm.runtime import WasmRuntime
-from cloudless.agent.runtime_api import ContainerState, Sandbox
+from cloudless.agent.runtime_api import Sandbox
 from cloudless.aio.clock import SystemClock
 from cloudless.config import RegistriesConfig
 from cloudless.core.model import SignatureDemand
 from cloudless.core.spec import Container, ImagePullPolicy, WorkloadSpec
 from cloudless.errors import CloudlessError, FailedPrecondition
+from cloudless.testing.containers.exits import exited_container
 from cloudless.testing.fixtures.registry import (
     CuttingProxy,
     DebianRegistry,
@@ -27,6 +28,7 @@ from cloudless.testing.fixtures.registry import (
     running,
 )
 from cloudless.testing.images.signing import ImageSigner, signature_tag, signatures_image
+from cloudless.testing.waiting import eventually
 
 pytestmark = pytest.mark.xdist_group("module-pulls")
 
@@ -77,10 +79,7 @@ class Device:
         await self.runtime.prepare_image(sandbox, container, tell=self.tell)
         await self.runtime.ensure_sandbox(sandbox)
         await self.runtime.start_container(sandbox, container, attempt=attempt)
-        async with asyncio.timeout(60):
-            while (view := (await self.runtime.list())[0].containers[0]).state is not ContainerState.EXITED:
-                await asyncio.sleep(0.01)
-        return view.exit_code
+        return (await exited_container(self.runtime, sandbox.replica_id)).exit_code
 
     async def once(self, module, **how):
         code = await self.run(module, **how)
@@ -226,9 +225,7 @@ async def test_pull_resumes_and_corrupt_bytes_are_refused(device, registry):
     try:
         await device.open(proxy.address)
         pulling = asyncio.ensure_future(device.runtime.pull_image(through, tell=device.tell))
-        async with asyncio.timeout(60):
-            while not (partial.exists() and partial.stat().st_size >= 3 * 2**20):
-                await asyncio.sleep(0.02)
+        await eventually(lambda: partial.exists() and partial.stat().st_size >= 3 * 2**20)
         await device.open(proxy.address)  # the agent restarts
         await asyncio.gather(pulling, return_exceptions=True)
         before, proxy.stall_after = proxy.passed, 0

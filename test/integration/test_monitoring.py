@@ -4,7 +4,6 @@ import json
 import math
 import re
 import subprocess
-import time
 import urllib.request
 from pathlib import Path
 
@@ -13,6 +12,7 @@ import yaml
 
 from cloudless.testing.fabric import WEB
 from cloudless.testing.fixtures.prometheus import program, running_prometheus
+from cloudless.testing.waiting import until
 
 pytestmark = [pytest.mark.containerd, pytest.mark.xdist_group("containerd-fabric"), pytest.mark.timeout(300)]
 
@@ -85,19 +85,12 @@ def prometheus(fabric, tmp_path_factory):
         fabric.ctl("apply", "-f", str(manifest), "--wait", "--timeout", "60s")
         fabric.get("replicas")
         seen = 'cloudless_workload_replicas_ready{workload="watched"} == 3'
-        wait_for(lambda: prometheus.query(seen), "the new replicas to be seen")
-        wait_for(lambda: len(prometheus.query(ANSWERED)) == 5, "an answer of each process")
+        until(lambda: prometheus.query(seen), what="the new replicas to be seen")
+        until(lambda: len(prometheus.query(ANSWERED)), lambda count: count == 5, what="an answer of each process")
         fabric.ctl("scale", "workload/watched", "--replicas", "6", "--wait")
         fabric.get("replicas")
         yield prometheus
         fabric.ctl("delete", "-f", str(manifest), "--wait")
-
-
-def wait_for(condition, what, *, timeout_s=60.0):
-    deadline = time.monotonic() + timeout_s
-    while not condition():
-        assert time.monotonic() < deadline, f"gave up waiting for {what}"
-        time.sleep(0.1)
 
 
 def panels():
@@ -130,10 +123,7 @@ def test_every_panel_has_data(prometheus):
     assert "Live runs" not in without_data(prometheus, [each for each in panels() if each[0] == "workflows"])
     assert len(asked) > 80
     assert {title for _, title, _ in asked} >= EMPTY.keys()
-    deadline = time.monotonic() + 60
-    while (empty := without_data(prometheus, asked)) - EMPTY.keys() and time.monotonic() < deadline:
-        time.sleep(0.2)
-    assert empty - EMPTY.keys() == set()
+    until(lambda: without_data(prometheus, asked) - EMPTY.keys(), lambda empty: not empty, what="data in each panel")
 
 
 def without_data(prometheus, asked):
@@ -151,7 +141,7 @@ def rules_of(prometheus):
 
 
 def test_panels_and_rules_ask_for_metrics_that_exist(prometheus):
-    wait_for(lambda: all(rule["health"] != "unknown" for rule in rules_of(prometheus)), "each rule to be evaluated")
+    until(lambda: all(rule["health"] != "unknown" for rule in rules_of(prometheus)), what="each rule to be evaluated")
     rules = rules_of(prometheus)
     assert [rule["lastError"] for rule in rules if rule["health"] != "ok"] == []
     declared = {each["metric"] for each in prometheus.ask("targets/metadata")}

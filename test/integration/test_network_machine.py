@@ -35,6 +35,7 @@ from cloudless.testing.fabric import require_containerd
 from cloudless.testing.identity import Fabric
 from cloudless.testing.missing import missing
 from cloudless.testing.network.mesh import MeshNode, know, packet
+from cloudless.testing.waiting import eventually
 
 pytestmark = [pytest.mark.containerd, pytest.mark.xdist_group("replica-networks")]
 
@@ -113,12 +114,6 @@ def on_machine(tmp_path):
     assert mounts.mounted_below(tmp_path) == []
 
 
-async def until(test):
-    async with asyncio.timeout(60):
-        while not test():
-            await asyncio.sleep(0.01)
-
-
 def hears(listening):
     """The datagrams received, once all earlier ones have arrived."""
     listening.settimeout(0.3)
@@ -173,7 +168,7 @@ def test_deleted_nftables_tables_are_restored(on_machine, monkeypatch, failures)
         assert len(before) > 2
         left.extend([Internal("nft did not end within 20 s")] * failures)
         sh("nft flush ruleset")
-        await until(lambda: tables() == before)
+        await eventually(tables, lambda seen: seen == before)
 
     on_machine(body)
 
@@ -185,9 +180,9 @@ def test_deleted_service_tables_are_restored(on_machine, tmp_path):
         running = asyncio.create_task(services.run(StatusReports(), asyncio.Event()))
         table = f"ip {load_balancer.table_name(BRIDGE)}"
         try:
-            await until(lambda: table in tables())
+            await eventually(tables, lambda seen: table in seen)
             sh("nft flush ruleset")
-            await until(lambda: table in tables())
+            await eventually(tables, lambda seen: table in seen)
         finally:
             running.cancel()
             await asyncio.gather(running, return_exceptions=True)
@@ -204,7 +199,7 @@ def test_replica_traffic_passes_an_iptables_forward_drop_policy(on_machine):
             "nft 'add chain ip filter FORWARD { type filter hook forward priority 0; policy drop; }'",
             "nft add rule ip filter FORWARD ip daddr 198.51.100.1 counter drop",
         )
-        await until(lambda: not host_firewall.closed_chains([BRIDGE]))
+        await eventually(lambda: not host_firewall.closed_chains([BRIDGE]))
         assert host_firewall.closed_chains(["other"]) == ("ip filter FORWARD",)
         server, client, outside = machine.socket("one", 5000), machine.socket("two"), machine.socket("")
         client.sendto(b"from a replica", (str(machine.networks._allocator.of("one")), 5000))
@@ -371,7 +366,7 @@ def test_deleted_interface_and_flushed_routes_are_restored(on_machine, fabric, t
         try:
             for command in ("true", f"ip route flush dev {mesh_link(BRIDGE)}", f"ip link del {mesh_link(BRIDGE)}"):
                 sh(command)
-                await until(routed)
+                await eventually(routed)
         finally:
             running.cancel()
             await asyncio.gather(running, return_exceptions=True)

@@ -42,6 +42,7 @@ from cloudless.resources.networkpolicy import model as netpol
 from cloudless.testing.addresses import spare_subnet
 from cloudless.testing.fabric import require_containerd
 from cloudless.testing.missing import missing
+from cloudless.testing.waiting import eventually
 
 pytestmark = [pytest.mark.containerd, pytest.mark.xdist_group("replica-networks")]
 
@@ -440,9 +441,7 @@ async def test_unresponsive_endpoint_is_skipped_and_pending_connections_move(net
             assert await asyncio.gather(*asked) == ["well"] * 4
             assert silent.addresses == {mute}
             drop("delete")
-            async with asyncio.timeout(60):
-                while silent.addresses:
-                    await asyncio.sleep(0.05)
+            await eventually(lambda: silent.addresses, lambda addresses: not addresses)
             async with asyncio.timeout(60):
                 while await asyncio.to_thread(connect) != "mute":
                     pass
@@ -855,9 +854,7 @@ async def test_subnet_change_keeps_connectivity_and_removes_the_old_subnet_last(
     assert "mtu 1280" in shown
     assert gateways() == {old, new}
     await restarted.remove("one")
-    async with asyncio.timeout(60):
-        while gateways() != {new}:
-            await asyncio.sleep(0.01)
+    await eventually(gateways, lambda seen: seen == {new})
     await restarted.remove("two")
     await restarted.close()
 

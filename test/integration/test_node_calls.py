@@ -11,6 +11,7 @@ from cloudless.discovery import calls
 from cloudless.discovery.probe import coordinator_at
 from cloudless.identity.channel import open_channel
 from cloudless.testing.coordinator import running_coordinator
+from cloudless.testing.waiting import eventually
 
 pytestmark = pytest.mark.slow
 
@@ -40,8 +41,7 @@ async def test_a_coordinator_calls_the_source_of_a_nodes_last_session_after_it_m
                     hello = session_pb2.Hello(instance_id="one", call_port=listening.getsockname()[1])
                     await session.write(session_pb2.ConnectRequest(hello=hello))
                     await session.read()
-                    while not file.exists():
-                        await asyncio.sleep(0.01)
+                    await eventually(file.exists)
             async with running_coordinator(tmp_path, listen__api="127.0.0.2:0") as c:
                 datagram, (source, _) = await loop.sock_recvfrom(listening, 100)
                 key_sha256 = c.coordinator.store.snapshot.state.nodes["pi"].public_key_sha256

@@ -23,10 +23,11 @@ from cloudless.coordinator.notifications.core.channel import find_channel
 from cloudless.core.access.master_key import SealedKey
 from cloudless.errors import FailedPrecondition
 from cloudless.resources.workflow import builtin_steps
-from cloudless.testing.coordinator import RunningCoordinator, eventually, running_coordinator, running_coordinators
+from cloudless.testing.coordinator import RunningCoordinator, running_coordinator, running_coordinators
 from cloudless.testing.ctl import here
 from cloudless.testing.network.receivers import Receivers, receivers
 from cloudless.testing.network.web_server import Reply
+from cloudless.testing.waiting import eventually
 from cloudless.workflow.engine.graph import Retry
 
 pytestmark = pytest.mark.filterwarnings("ignore::DeprecationWarning:aiosmtpd")
@@ -171,7 +172,9 @@ async def test_the_heartbeat_outlives_its_leader_but_not_the_majority(
         await cluster.kill(first.config.id)
         second = await cluster.leader()
         count = len(servers.web.requests)
-        await eventually(lambda: len(servers.web.requests) > count + 1, what="the new leader's heartbeats")
+        await eventually(
+            lambda: len(servers.web.requests), lambda seen: seen > count + 1, what="the new leader's heartbeats"
+        )
         await cluster.kill(next(name for name in cluster.members if name != second.config.id))
         count = len(servers.web.requests)
         await eventually(lambda: not second.store.leading, what="the end of its term")
@@ -208,7 +211,7 @@ async def test_a_workflow_sends_to_a_channel_that_is_open_to_its_namespace(
         await client.apply(workflow("shop", "team"))
         refused = await client.runs.start("orders", input="6", namespace="other")
         run = await client.runs.start("orders", input="7", namespace="shop")
-        await eventually(lambda: len(servers.web.requests) == 2, what="the second attempt")
+        await eventually(lambda: len(servers.web.requests), lambda count: count == 2, what="the second attempt")
         events = lambda: [each for each in coordinator.state.events if each.type == "workflow.not_delivered"]  # noqa: E731
         assert [each.namespace for each in await eventually(events, what="the refusal")] == ["other"]
         described = await ctl(coordinator, "describe", f"run/{refused.id}", "-n", "other")

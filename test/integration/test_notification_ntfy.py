@@ -16,8 +16,9 @@ from cloudless.api.v1 import notification_pb2 as pb
 from cloudless.client import AsyncClient
 from cloudless.errors import FailedPrecondition
 from cloudless.testing.addresses import free_port
-from cloudless.testing.coordinator import eventually, running_coordinator
+from cloudless.testing.coordinator import running_coordinator
 from cloudless.testing.missing import missing
+from cloudless.testing.waiting import eventually
 
 UNPACKED = Path(__file__).parents[2] / "build/ntfy/bin"
 

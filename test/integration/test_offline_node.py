@@ -1,12 +1,11 @@
 """A node without a coordinator, as real processes: which replicas it restarts after a reboot, and which it stops when
-their leases expire."""
+their leases expire. `test/unit/agent/supervisor/test_leases.py` checks the moment of the expiry, on virtual time."""
 
 from __future__ import annotations
 
 import contextlib
 import os
 import signal
-import time
 import uuid
 from collections.abc import Iterator
 from pathlib import Path
@@ -16,6 +15,7 @@ import pytest
 from cloudless.agent.state.journal import frame
 from cloudless.dev.fabric import AgentPlan, LocalFabric
 from cloudless.testing.fabric import running_fabric
+from cloudless.testing.waiting import until
 
 pytestmark = [pytest.mark.timeout(300), pytest.mark.xdist_group("offline-node")]
 
@@ -56,8 +56,8 @@ class Device:
         return [name for name in sorted(self.marks) if self.pids(name)]
 
     def wait_runs(self, *names: str, timeout_s: float) -> None:
-        self.fabric.wait_for(
-            lambda: self.runs() == list(names), what=f"{names or 'nothing'} to run", timeout_s=timeout_s
+        until(
+            self.runs, lambda running: running == list(names), what=f"{names or 'nothing'} to run", timeout_s=timeout_s
         )
 
     def reboot(self) -> None:
@@ -100,11 +100,9 @@ def test_offline_node_obeys_its_leases_and_rejects_a_forged_journal(fabric: Loca
 
     # The device reboots while the coordinator is down. Both replicas are within their leases.
     fabric.kill_coordinator()
-    began_s = time.monotonic()
     device.reboot()
     device.wait_runs("day", "short", timeout_s=LEASE_S)
     device.wait_runs("day", timeout_s=LEASE_S * 1.5)
-    assert LEASE_S * 0.5 < time.monotonic() - began_s < LEASE_S * 1.5
     assert '"event": "lease.expired"' in log_of(fabric)
 
     # After another reboot, a replica whose lease has expired is not started.

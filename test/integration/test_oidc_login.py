@@ -14,9 +14,10 @@ import pytest
 
 from cloudless import contexts
 from cloudless.ctl.app import App
-from cloudless.testing.coordinator import eventually, running_coordinator
+from cloudless.testing.coordinator import running_coordinator
 from cloudless.testing.ctl import in_thread
 from cloudless.testing.fixtures.oidc import CLIENT_SECRET, CONSOLE, running_oidc_provider
+from cloudless.testing.waiting import eventually
 
 pytestmark = pytest.mark.xdist_group("oidc")
 
@@ -69,7 +70,7 @@ def user(provider, monkeypatch):
 
         monkeypatch.setattr(App, "note", watched)
         command = asyncio.create_task(in_thread(config, "login", *arguments))
-        await eventually(lambda: links or command.done() or None, what="a link", timeout_s=60)
+        await eventually(lambda: links or command.done() or None, what="a link")
         monkeypatch.undo()
         for link in links:
             await browse(link)
@@ -117,9 +118,12 @@ async def test_device_login_from_first_contact_to_logout(tmp_path, provider, use
         user.account = "bob"
         refused = await user.logs_in(config)
         assert "oidc/bob@example.com has no role in this fabric: the ID token has the groups ['choir']" in refused.err
-        async with asyncio.timeout(60):
-            while "oidc/bob@" not in (audit := (await in_thread(coordinator.admin_context, "audit", "list")).out):
-                await asyncio.sleep(0.1)
+        result = await eventually(
+            lambda: in_thread(coordinator.admin_context, "audit", "list"),
+            lambda result: "oidc/bob@" in result.out,
+            poll_s=0.1,
+        )
+        audit = result.out
         assert re.search(r"oidc/ada@example\.com.*PollDeviceLogin", audit), audit
         assert re.search(r"oidc/bob@example\.com.*PollDeviceLogin.*(denied|NoMappedGroup)", audit), audit
 

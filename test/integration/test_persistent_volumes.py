@@ -12,6 +12,7 @@ import sys
 import tarfile
 import tempfile
 from collections.abc import Iterator
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -22,6 +23,7 @@ from cloudless.agent.volumes import filesystems
 from cloudless.dev import mounts
 from cloudless.dev.fabric import AgentPlan, LocalFabric
 from cloudless.errors import CloudlessError
+from cloudless.testing import waiting
 from cloudless.testing.fabric import require_containerd, running_fabric
 from cloudless.testing.images.layered_image import Member, directory, write_image
 from cloudless.testing.missing import missing
@@ -84,8 +86,7 @@ def status(fabric: LocalFabric, name: str) -> dict[str, Any]:
     return dict(fabric.get("volume", name)[0]["status"])
 
 
-def until(fabric: LocalFabric, what: str, condition: Any) -> None:
-    fabric.wait_for(condition, what=what, timeout_s=120, retry=(CloudlessError,))
+until = partial(waiting.until, timeout_s=120, retry=(CloudlessError,))
 
 
 def piped(fabric: LocalFabric, *arguments: str, stdin: bytes = b"") -> bytes:
@@ -104,7 +105,7 @@ def test_data_outlives_the_workload_and_a_reboot_without_a_coordinator(fabric: L
     booted = manifest("db").replace('["sleep", "100000"]', '["sh", "-c", "echo >>/data/starts; exec sleep 100000"]')
     apply(fabric, booted)
     data = fabric.directory / "agents/n1/persistent" / status(fabric, "db")["uid"] / "mount/data"
-    until(fabric, "the first start", lambda: (data / "starts").exists() and (data / "starts").read_text() == "\n")
+    until(lambda: (data / "starts").exists() and (data / "starts").read_text() == "\n", what="the first start")
     fabric.stop_coordinator()
     try:
         fabric.kill("agent-n1")
@@ -114,10 +115,14 @@ def test_data_outlives_the_workload_and_a_reboot_without_a_coordinator(fabric: L
         mounts.unmount_below(data.parents[2])
         assert not data.exists()
         fabric.start_agent(NODE)
-        until(fabric, "a second start", lambda: data.exists() and (data / "starts").read_text() == "\n\n")
+        until(lambda: data.exists() and (data / "starts").read_text() == "\n\n", what="a second start")
     finally:
         fabric.start_coordinator()
-    until(fabric, "the data", lambda: shell(fabric, "db", "ls /data; cat /data/rows") == "rows\nstarts\nrows")
+    until(
+        lambda: shell(fabric, "db", "ls /data; cat /data/rows"),
+        lambda seen: seen == "rows\nstarts\nrows",
+        what="the data",
+    )
 
     said = fabric.ctl("delete", "-f", "-", "--volumes", "--wait", stdin=booted)
     assert "node n1 destroys its data" in said.stderr
@@ -134,12 +139,12 @@ def test_a_full_volume_fails_only_its_writer_and_can_grow(fabric: LocalFabric) -
     assert (
         shell(fabric, "neighbour", "dd if=/dev/zero of=/data/x bs=1M count=8 conv=fsync && echo written") == "written"
     )
-    until(fabric, "the report", lambda: status(fabric, "full")["usedBytes"] > 480 * MIB)
+    until(lambda: status(fabric, "full")["usedBytes"], lambda seen: seen > 480 * MIB, what="the report")
     described = fabric.ctl("describe", "volume", "full").stdout
     assert all(word in described for word in ("Ready", "n1", "512Mi", "%)"))
 
     assert "grows it in the background" in fabric.ctl("volume", "resize", "full", "640Mi").stderr
-    until(fabric, "growth", lambda: status(fabric, "full")["nodeSizeBytes"] == 640 * MIB)
+    until(lambda: status(fabric, "full")["nodeSizeBytes"], lambda seen: seen == 640 * MIB, what="growth")
     assert shell(fabric, "full", "dd if=/dev/zero of=/data/x bs=1M count=8 conv=fsync && echo written") == "written"
     assert "cannot shrink" in fabric.ctl("volume", "resize", "full", "512Mi", check=False).stderr
     after = fabric.get("replicas")
@@ -154,14 +159,14 @@ def test_a_full_volume_fails_only_its_writer_and_can_grow(fabric: LocalFabric) -
 def test_a_volume_without_a_size_is_thin_until_it_gets_one(fabric: LocalFabric) -> None:
     apply(fabric, manifest("thin", size=""))
     shell(fabric, "thin", "echo rows >/data/rows; fallocate -l 20m /data/more")
-    until(fabric, "the report", lambda: status(fabric, "thin")["usedBytes"] == 20 * MIB)
+    until(lambda: status(fabric, "thin")["usedBytes"], lambda seen: seen == 20 * MIB, what="the report")
     assert fabric.ctl("get", "volume", "thin").stdout.splitlines()[1].split()[3:5] == ["auto", "20Mi"]
 
     fabric.ctl("volume", "resize", "thin", "64Mi")
-    until(fabric, "the advice", lambda: "rollout restart" in status(fabric, "thin")["message"])
+    until(lambda: status(fabric, "thin")["message"], lambda seen: "rollout restart" in seen, what="the advice")
     fabric.ctl("rollout", "restart", "workload/thin")
-    until(fabric, "its own file system", lambda: status(fabric, "thin")["nodeSizeBytes"] == 64 * MIB)
-    until(fabric, "the data", lambda: shell(fabric, "thin", "cat /data/rows") == "rows")
+    until(lambda: status(fabric, "thin")["nodeSizeBytes"], lambda seen: seen == 64 * MIB, what="its own file system")
+    until(lambda: shell(fabric, "thin", "cat /data/rows"), lambda seen: seen == "rows", what="the data")
     assert "No space left" in shell(fabric, "thin", "fallocate -l 64m /data/large 2>&1; true")
     fabric.ctl("delete", "workload", "thin", "--volumes", "--wait")
 
@@ -263,7 +268,11 @@ def test_fs_group_copy_from_sub_path_and_read_only(fabric: LocalFabric) -> None:
     assert "Read-only" in shell(fabric, "files", "echo edited >/data/same; touch /readable/x 2>&1; true")
     apply(fabric, version("2"))
     wanted = "edited\n2changing\ndeep\nown\nsame\nown"
-    until(fabric, "the update", lambda: shell(fabric, "files", "cd /data; cat same changing; ls; ls /part") == wanted)
+    until(
+        lambda: shell(fabric, "files", "cd /data; cat same changing; ls; ls /part"),
+        lambda seen: seen == wanted,
+        what="the update",
+    )
     fabric.ctl("delete", "workload", "files", "--volumes")
 
 
@@ -291,9 +300,9 @@ def test_each_ordinal_finds_its_own_volume_and_never_overlaps_its_predecessor(fa
         return [fabric.ctl("exec", name, "--", "cat", "/data/log").stdout.split() for name in ("set-0", "set-1")]
 
     apply(fabric, document("Workload", "set", spec))
-    until(fabric, "the first starts", lambda: logs() == [["set-0"], ["set-1"]])
+    until(logs, lambda seen: seen == [["set-0"], ["set-1"]], what="the first starts")
     apply(fabric, document("Workload", "set", {**spec, "replicaLabels": {"version": "2"}}))
-    until(fabric, "the update", lambda: logs() == [["set-0", "end", "set-0"], ["set-1", "end", "set-1"]])
+    until(logs, lambda seen: seen == [["set-0", "end", "set-0"], ["set-1", "end", "set-1"]], what="the update")
     assert status(fabric, "data-set-1")["attachments"] == [fabric.get("replica", "set-1")[0]["id"]]
     assert "1 (set-1)" in fabric.ctl("describe", "replica", "set-1").stdout
     fabric.ctl("delete", "workload", "set", "--volumes")

@@ -16,8 +16,9 @@ from cloudless.api.v1 import types_pb2
 from cloudless.core.model import NodeState
 from cloudless.errors import FailedPrecondition
 from cloudless.testing import fork_server
-from cloudless.testing.coordinator import RunningCoordinator, eventually, running_coordinator
+from cloudless.testing.coordinator import RunningCoordinator, running_coordinator
 from cloudless.testing.load.agents import LoadAgent
+from cloudless.testing.waiting import eventually
 
 NODES = {"desk": ("home", "study", 1000), "laptop": ("home", "kitchen", 2000), "vps": ("cloud", "fsn1", 4000)}
 WORKLOAD = """\

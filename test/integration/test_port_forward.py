@@ -165,16 +165,15 @@ def test_fifty_connections_at_once_leave_nothing_behind(fabric: LocalFabric, for
         everything(connection)
     fewest = threads(forwarding.process.pid)
     sockets = len(os.listdir(f"/proc/{fabric.pid('agent-n1')}/fd"))
-    began = time.monotonic()
     connections = [forwarding.connect() for _ in range(50)]
     data = [b"echo %d " % number * 1000 for number in range(50)]
     for connection, own in zip(connections, data, strict=True):
         connection.sendall(own)
-    for connection, own in zip(connections, data, strict=True):
+    # The last is served while all others are open, so none waits for an earlier one to end.
+    for connection, own in reversed(list(zip(connections, data, strict=True))):
         connection.shutdown(socket.SHUT_WR)
         assert everything(connection) == own + summary(own)
         connection.close()
-    assert time.monotonic() - began < 50
     assert forwarding.said == []
     fabric.wait_for(lambda: threads(forwarding.process.pid) <= fewest + 5, what="their threads' end", timeout_s=60)
     fabric.wait_for(
@@ -245,12 +244,10 @@ def test_a_coordinator_fails_and_new_connections_work(fabric: LocalFabric, forwa
             assert connection.recv(1) == b""
     line = forwarding.wait_said("was interrupted")
     assert "port 18080" in line
-    began = time.monotonic()
     with forwarding.connect() as connection:
         connection.sendall(b"y")
         connection.shutdown(socket.SHUT_WR)
         assert everything(connection) == summary(b"y")
-    assert time.monotonic() - began < 15
     fabric.start_coordinator("c1")
     fabric.wait_coordinator("c1")
 

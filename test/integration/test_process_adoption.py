@@ -22,6 +22,7 @@ from cloudless.aio.clock import SystemClock
 from cloudless.config import AgentConfig, RuntimeConfig
 from cloudless.core.spec import Container, WorkloadSpec
 from cloudless.errors import Unavailable
+from cloudless.testing.waiting import eventually
 
 SHELL = ("/bin/busybox", "sh", "-c")
 
@@ -107,10 +108,7 @@ async def only(runtime):
 
 
 async def exited(runtime):
-    async with asyncio.timeout(60):
-        while (view := await only(runtime)).state is not ContainerState.EXITED:
-            await asyncio.sleep(0.01)
-    return view
+    return await eventually(lambda: only(runtime), lambda view: view.state is ContainerState.EXITED)
 
 
 async def test_container_outlives_a_killed_agent_and_its_log_continues(device):
@@ -126,9 +124,7 @@ async def test_container_outlives_a_killed_agent_and_its_log_continues(device):
     assert (view.state, view.pid, view.attempt) == (ContainerState.RUNNING, pid, 0)
     log = runtime.log_path("r1", "main")
     seen = log.read_text().count("\n")
-    async with asyncio.timeout(60):
-        while log.read_text().count("\n") < seen + 5:
-            await asyncio.sleep(0.01)
+    await eventually(lambda: log.read_text().count("\n"), lambda count: count >= seen + 5)
     await runtime.stop_container("r1", "main", grace_ms=5000)
     assert (await only(runtime)).exit_code == 3
     lines = log.read_text().split()
@@ -142,8 +138,7 @@ async def test_exit_while_the_agent_is_down_is_recorded(device):
     assert agent.stdout.readline() == "started\n"
     agent.kill()
     agent.wait()
-    while device.running():
-        await asyncio.sleep(0.02)
+    await eventually(lambda: not device.running())
     runtime = await device.open()
     view = await exited(runtime)
     assert (view.exit_code, view.attempt, view.oom_killed) == (9, 0, False)
@@ -163,17 +158,11 @@ async def test_an_agent_killed_during_a_start_leaves_at_most_one_container(devic
     container = Container(name="main", process=(*SHELL, f"exec /bin/busybox sleep 1000.{device.mark}"))
     sandbox = Sandbox("r1", "default", "web", 1, WorkloadSpec(containers=(container,)))
     await runtime.ensure_sandbox(sandbox)
-    async with asyncio.timeout(60):
-        while True:  # a starting shim holds the lock, so the agent retries, as after any failure
-            try:
-                view = await runtime.start_container(sandbox, container, attempt=0)
-                break
-            except Unavailable:
-                await asyncio.sleep(0.02)
+    # A starting shim holds the lock, so the agent retries, as after any failure.
+    view = await eventually(lambda: runtime.start_container(sandbox, container, attempt=0), retry=(Unavailable,))
     assert (view.state, view.attempt) == (ContainerState.RUNNING, 0)
-    async with asyncio.timeout(60):
-        while not (running := device.running()):  # a process's command line is empty during execve
-            await asyncio.sleep(0.01)
+    # a process's command line is empty during execve
+    running = await eventually(device.running)
     assert running == [view.pid]
     assert await only(runtime) == view
     await runtime.close()
@@ -188,9 +177,8 @@ async def test_a_container_that_appears_during_a_start_is_not_waited_for(device,
     running = await runtime.start_container(sandbox, container, attempt=0)
     # the first lookup finds nothing
     monkeypatch.setattr(state.ReplicaDirectory, "attempt", lambda *_: monkeypatch.undo())
-    async with asyncio.timeout(3):
-        with pytest.raises(Unavailable, match="has just started"):
-            await runtime.start_container(sandbox, container, attempt=0)
+    with pytest.raises(Unavailable, match="has just started"):  # a wait for its shim would end in StopTimedOut
+        await runtime.start_container(sandbox, container, attempt=0)
     assert (await runtime.start_container(sandbox, container, attempt=0)).pid == running.pid
     await runtime.close()
 

@@ -1,6 +1,5 @@
 """The process runtime on a full disk: exits are recorded, and the container that filled it can be removed."""
 
-import asyncio
 import errno
 import os
 import signal
@@ -12,10 +11,11 @@ import pytest_asyncio
 
 from cloudless.agent.runtime.process import records, state
 from cloudless.agent.runtime.process.runtime import ProcessRuntime
-from cloudless.agent.runtime_api import ContainerState, Sandbox
+from cloudless.agent.runtime_api import Sandbox
 from cloudless.aio.clock import SystemClock
 from cloudless.core.spec import Container, WorkloadSpec
 from cloudless.errors import Unavailable
+from cloudless.testing.containers.exits import exited_container
 
 pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="mounts a small disk")
 
@@ -56,21 +56,12 @@ def fill(disk):
             file.write(bytes(4096))
 
 
-async def ended(runtime, replica):
-    async with asyncio.timeout(60):
-        while True:
-            (view,) = [view for view in await runtime.list() if view.replica_id == replica]
-            if view.containers[0].state is ContainerState.EXITED:
-                return view.containers[0]
-            await asyncio.sleep(0.01)
-
-
 async def test_exit_is_recorded_and_the_container_is_removable_on_a_full_disk(disk, runtime):
     await start(runtime, "job", "trap 'exit 3' TERM; while :; do sleep 0.01; done")
     await start(runtime, "hog", "exec sleep 1000")
     fill(disk)
     await runtime.stop_container("job", "main", grace_ms=10_000)
-    assert (await ended(runtime, "job")).exit_code == 3
+    assert (await exited_container(runtime, "job")).exit_code == 3
     with pytest.raises(Unavailable, match="No space left"):
         await start(runtime, "more", "exec sleep 1000")
     await runtime.remove_sandbox("hog")
@@ -89,12 +80,12 @@ async def test_unwritable_exit_status_is_kept_in_memory(disk, runtime, monkeypat
 
     monkeypatch.setattr(records, "write", write)
     os.kill(attempt.shim.pid, signal.SIGKILL)
-    view = await ended(runtime, "hog")
+    view = await exited_container(runtime, "hog")
     assert view.exit_code == 137
-    assert await ended(runtime, "hog") == view
+    assert await exited_container(runtime, "hog") == view
     await runtime.stop_container("hog", "main", grace_ms=0)
     monkeypatch.setattr(records, "write", whole)
-    assert await ended(runtime, "hog") == view
+    assert await exited_container(runtime, "hog") == view
     assert records.number(records.read(attempt.file("exit")), "finished_at_ms") == view.finished_at_ms
     monkeypatch.setattr(records, "write", write)
     await runtime.remove_sandbox("hog")

@@ -17,6 +17,7 @@ from cloudless.agent.runtime.process.runtime import ProcessRuntime
 from cloudless.agent.runtime_api import ContainerState, ExecRequest, Sandbox
 from cloudless.aio.clock import SystemClock
 from cloudless.core.spec import Container, ResourceAmounts, Resources, WorkloadSpec
+from cloudless.testing.waiting import eventually
 
 MIB = 2**20
 # Grows slowly, like a leak: the heap doubles up to 1 MiB, and then grows by 1 MiB at a time.
@@ -46,10 +47,8 @@ async def start(runtime, script, *, memory_bytes=0):
 
 
 async def ended(runtime):
-    async with asyncio.timeout(60):
-        while (view := (await runtime.list())[0].containers[0]).state is not ContainerState.EXITED:
-            await asyncio.sleep(0.01)
-    return view
+    views = await eventually(runtime.list, lambda views: views[0].containers[0].state is ContainerState.EXITED)
+    return views[0].containers[0]
 
 
 async def test_memory_watcher_survives_an_error(runtime, monkeypatch):
@@ -122,9 +121,7 @@ async def test_job_that_exits_zero_during_shutdown_is_not_completed(runtime):
     """At shutdown every process gets SIGTERM, including the container's supervisor."""
     await start(runtime, "trap 'exit 0' TERM; echo ready; while :; do sleep 0.01; done")
     log = runtime.log_path("r1", "main")
-    async with asyncio.timeout(60):
-        while log.read_text() != "ready\n":
-            await asyncio.sleep(0.01)
+    await eventually(log.read_text, lambda text: text == "ready\n")
     attempt = state.ReplicaDirectory(runtime._directory, "r1").attempt("main")
     for process in (attempt.shim, attempt.program):
         process.send(signal.SIGTERM)

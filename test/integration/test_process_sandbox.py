@@ -15,7 +15,7 @@ from cloudless.agent.runtime import ids
 from cloudless.agent.runtime.process import findings, state
 from cloudless.agent.runtime.process.cgroups import Cgroups
 from cloudless.agent.runtime.process.runtime import ProcessRuntime
-from cloudless.agent.runtime_api import ContainerState, ExecRequest, Sandbox
+from cloudless.agent.runtime_api import ExecRequest, Sandbox
 from cloudless.aio.clock import SystemClock
 from cloudless.core.spec import (
     Capabilities,
@@ -30,6 +30,7 @@ from cloudless.core.spec import (
     WorkloadSpec,
 )
 from cloudless.errors import FailedPrecondition, InvalidArgument
+from cloudless.testing.containers.exits import exited_container
 
 ROOT = os.geteuid() == 0
 SHELL = ("/bin/busybox", "sh", "-c")
@@ -55,12 +56,7 @@ class Bench:
 
     async def end(self, sandbox):
         """The exited container."""
-        async with asyncio.timeout(60):
-            while True:
-                for view in await self.runtime.list():
-                    if view.replica_id == sandbox.replica_id and view.containers[0].state is ContainerState.EXITED:
-                        return view.containers[0]
-                await asyncio.sleep(0.01)
+        return await exited_container(self.runtime, sandbox.replica_id)
 
     def log(self, sandbox):
         return self.runtime.log_path(sandbox.replica_id, "main").read_text()

@@ -1,6 +1,5 @@
 """Process replicas of different tenants on one device are isolated from each other."""
 
-import asyncio
 import os
 import uuid
 
@@ -10,9 +9,10 @@ import pytest_asyncio
 from cloudless.agent.runtime import ids
 from cloudless.agent.runtime.process import confine, landlock, records, state, users
 from cloudless.agent.runtime.process.runtime import ProcessRuntime
-from cloudless.agent.runtime_api import ContainerState, ExecRequest, Sandbox
+from cloudless.agent.runtime_api import ExecRequest, Sandbox
 from cloudless.aio.clock import SystemClock
 from cloudless.core.spec import Container, SecurityContext, WorkloadSpec
+from cloudless.testing.containers.exits import exited_container
 
 pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="users of their own need root")
 
@@ -52,13 +52,8 @@ class Device:
     async def finish(self, replica, script, *, attempt):
         """The exit code of the container's next attempt, and its last line."""
         await self.start(replica, script, attempt=attempt)
-        async with asyncio.timeout(60):
-            while True:
-                (sandbox,) = [each for each in await self.runtime.list() if each.replica_id == replica]
-                found = next(each for each in sandbox.containers if each.name == "main")
-                if found.state is ContainerState.EXITED:
-                    return found.exit_code, self.runtime.log_path(replica, "main").read_text().splitlines()[-1]
-                await asyncio.sleep(0.01)
+        found = await exited_container(self.runtime, replica, "main")
+        return found.exit_code, self.runtime.log_path(replica, "main").read_text().splitlines()[-1]
 
     def folder(self, replica):
         return state.ReplicaDirectory(self._directory, replica)

@@ -26,6 +26,7 @@ from cloudless.identity.channel import ServerCertificate
 from cloudless.identity.spiffe import COORDINATOR, NODE, USER, server_name
 from cloudless.identity.tls import MutualTls
 from cloudless.testing.identity import Fabric
+from cloudless.testing.waiting import eventually
 
 QUICK = TransportTiming(hello_s=30.0, retry_s_min=0.01, retry_s_max=0.05)
 IMPATIENT = TransportTiming(hello_s=2.0, retry_s_min=0.01, retry_s_max=0.05)  # for tests that wait for the timeout
@@ -82,9 +83,7 @@ class Member:
 
     async def sent(self, to, message):
         """Waits for a connection, and sends the message."""
-        async with asyncio.timeout(60):
-            while not self.transport.send(to.name, message):
-                await asyncio.sleep(0.005)
+        await eventually(lambda: self.transport.send(to.name, message))
 
     async def refusal(self):
         async with asyncio.timeout(60):
@@ -124,11 +123,7 @@ async def members(fabric):
         await member.transport.close()
         await member.transport.close()
     assert [task for task in asyncio.all_tasks() if task.get_name().startswith("raft.")] == []
-    with contextlib.suppress(TimeoutError):
-        async with asyncio.timeout(60):
-            while not connections() <= before:
-                await asyncio.sleep(0.005)
-    assert connections() <= before
+    await eventually(connections, lambda left: left <= before)
 
 
 @contextlib.asynccontextmanager
@@ -568,14 +563,11 @@ async def test_broken_connections_leave_no_reference_cycles(members):
     gc.disable()
     try:
         for _ in range(20):
-            async with asyncio.timeout(60):
-                while "b" not in a.transport._callers:
-                    await asyncio.sleep(0.005)
+            await eventually(lambda: a.transport._callers, lambda callers: "b" in callers)
             a.transport._callers["b"].connection.abort(ConnectionAbortedError("cut"))
             await a.next_lost()
-        async with asyncio.timeout(60):
-            while held() > 8:  # both ends of two connections and of their replacements
-                await asyncio.sleep(0.01)
+        # both ends of two connections and of their replacements
+        await eventually(held, lambda seen: seen <= 8)
     finally:
         gc.enable()
 

@@ -24,9 +24,10 @@ from cloudless.identity.credentials import Credentials
 from cloudless.identity.csr import read_certificate
 from cloudless.identity.keys import load_key_pem
 from cloudless.identity.spiffe import COORDINATOR, USER
-from cloudless.testing.coordinator import RunningCoordinator, eventually, running_coordinator
+from cloudless.testing.coordinator import RunningCoordinator, running_coordinator
 from cloudless.testing.ctl import in_thread
 from cloudless.testing.identity import Fabric
+from cloudless.testing.waiting import eventually
 
 DAY_MS = 24 * 3_600_000
 
@@ -92,7 +93,9 @@ async def connected(fabric: RunningCoordinator, credentials: Credentials, direct
     agent, name = Agent(config), credentials.spiffe_id.name
     task = asyncio.create_task(agent.run())
     try:
-        await eventually(lambda: fabric.state.nodes[name].state is NodeState.READY, what="the node")
+        await eventually(
+            lambda: fabric.state.nodes[name].state, lambda state: state is NodeState.READY, what="the node"
+        )
         yield
     finally:
         agent.stop()
@@ -135,7 +138,7 @@ async def test_a_copy_is_refused_while_the_node_is_connected_and_reported_when_i
     async with connected(fabric, await away(fabric, node, days=0.1), tmp_path / "agent"):
         assert await refusal(fabric, image) == "IdentityInUse"
         assert events(fabric, "identity_conflict") == ["node/pi"]
-    await eventually(lambda: "pi" not in fabric.hub.connected(), what="the session to end")
+    await eventually(lambda: fabric.hub.connected(), lambda seen: "pi" not in seen, what="the session to end")
     await away(fabric, node, days=3)
     await follow(fabric, image)
     assert events(fabric, "identity_conflict") == ["node/pi"] * 2

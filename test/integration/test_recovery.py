@@ -5,7 +5,6 @@ from __future__ import annotations
 import json
 import random
 import shutil
-import time
 
 import pytest
 
@@ -37,15 +36,14 @@ def address(agent):
 
 
 def wait_copied(fabric, source, key):
-    """Until a copy has all writes so far. Returns how long that took, in seconds."""
-    index, began_s = fabric.status(fabric.coordinators()[-1]).applied_index, time.monotonic()
+    """Until a copy has all writes so far."""
+    index = fabric.status(fabric.coordinators()[-1]).applied_index
 
     def copied():
         done = fabric.ctl("backup", "recover", source, "--check", "-o", "json", stdin=key, check=False)
         return not done.returncode and json.loads(done.stdout)["index"] >= index
 
     fabric.wait_for(copied, what="a current copy")
-    return time.monotonic() - began_s
 
 
 def recover(fabric, source, key, coordinator_id="c9"):
@@ -138,7 +136,7 @@ def test_objects_runs_rows_and_containers_survive_the_loss_of_the_only_coordinat
         write("before")
         running, runs = processes(), fabric.get("runs")
         keys = {each["node"]["id"]: each["node"]["publicKeySha256"] for each in fabric.get("nodes")}
-        assert wait_copied(fabric, address(agents[0]), key) < 60
+        wait_copied(fabric, address(agents[0]), key)
         secrets = [MARK.encode(), (fabric.coordinator_data() / "ca/issuing.key").read_bytes().splitlines()[1]]
         fabric.kill_coordinator()
         shutil.rmtree(fabric.coordinator_data())

@@ -24,9 +24,10 @@ from cloudless.coordinator.sessions.channels import NodeChannel
 from cloudless.coordinator.wal.record import is_internal
 from cloudless.core.model import DeviceInfo, Feature, OwnerTerms
 from cloudless.errors import CloudlessError, Unavailable
-from cloudless.testing.coordinator import RunningCoordinator, eventually, running_coordinator, running_coordinators
+from cloudless.testing.coordinator import RunningCoordinator, running_coordinator, running_coordinators
 from cloudless.testing.ctl import in_thread
 from cloudless.testing.fakes.streams import pair
+from cloudless.testing.waiting import eventually
 
 pytestmark = pytest.mark.slow
 
@@ -119,10 +120,12 @@ def first_key(c: RunningCoordinator) -> RecoveryKey:
 
 
 async def doctor_until(c: RunningCoordinator, text: str, *, present: bool = True) -> str:
-    async with asyncio.timeout(60):
-        while (text in (shown := (await in_thread(c.config.data_dir / "admin.yaml", "doctor")).out)) != present:
-            await asyncio.sleep(0.05)
-    return shown
+    result = await eventually(
+        lambda: in_thread(c.config.data_dir / "admin.yaml", "doctor"),
+        lambda result: (text in result.out) == present,
+        poll_s=0.05,
+    )
+    return result.out
 
 
 async def test_the_copy_follows_writes_through_new_bases_and_a_new_key(tmp_path, nodes, monkeypatch):
@@ -209,9 +212,11 @@ async def test_the_card_names_the_only_holder_on_the_leaders_machine(tmp_path, n
     monkeypatch.setattr(holders, "machine_id_of", lambda boot_id: boot_id.partition("-")[0])
     async with running_coordinator(tmp_path, backup__recovery__interval_ms=1) as c:
         await nodes.add(c, "a", "here-1")
-        await eventually(lambda: nodes.stores["a"].card().leader_node == "here-1", what="its name")
+        await eventually(lambda: nodes.stores["a"].card().leader_node, lambda seen: seen == "here-1", what="its name")
         await nodes.add(c, "here-2")
-        await eventually(lambda: "here-2" in nodes.stores["a"].card().holders, what="a third holder")
+        await eventually(
+            lambda: nodes.stores["a"].card().holders, lambda holders: "here-2" in holders, what="a third holder"
+        )
         assert not nodes.stores["a"].card().leader_node
 
 

@@ -15,8 +15,9 @@ from cloudless.ctl.app import App
 from cloudless.ctl.commands.upgrade.upload import download, upload
 from cloudless.errors import CloudlessError
 from cloudless.release import metadata
-from cloudless.testing.coordinator import eventually, running_coordinator, running_coordinators
+from cloudless.testing.coordinator import running_coordinator, running_coordinators
 from cloudless.testing.releases import new_key, tiny_release
+from cloudless.testing.waiting import eventually
 
 
 async def call(coordinator, function, *arguments, **options):

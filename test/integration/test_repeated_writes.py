@@ -12,7 +12,8 @@ from cloudless.aio.clock import SystemClock
 from cloudless.api.v1 import control_pb2, control_pb2_grpc
 from cloudless.coordinator.core import state
 from cloudless.coordinator.fsm import snapshot_builder
-from cloudless.testing.coordinator import RunningCoordinator, eventually, failure_of, running_coordinator
+from cloudless.testing.coordinator import RunningCoordinator, failure_of, running_coordinator
+from cloudless.testing.waiting import eventually
 
 REMEMBERED = 8
 

@@ -8,7 +8,6 @@ import contextlib
 import signal
 import subprocess
 import sys
-import time
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
 from dataclasses import replace
@@ -45,6 +44,7 @@ from cloudless.core.spec import (
 from cloudless.errors import Unavailable
 from cloudless.testing.fabric import require_containerd
 from cloudless.testing.fixtures.containerd import BOX, ContainerdMachine
+from cloudless.testing.waiting import eventually
 
 pytestmark = [pytest.mark.containerd, pytest.mark.xdist_group("replica-life")]
 
@@ -79,6 +79,14 @@ def machine(tmp_path_factory):
         machine.stop()
 
 
+class ClockAhead(SystemClock):
+    def __init__(self, ahead_ms: int) -> None:
+        self._ahead_ms = ahead_ms
+
+    def now_ms(self) -> int:
+        return super().now_ms() + self._ahead_ms
+
+
 class Node:
     def __init__(self, runtime: ContainerdRuntime, directory: Path) -> None:
         self.runtime = runtime
@@ -87,11 +95,11 @@ class Node:
         self._revision = 0
 
     @asynccontextmanager
-    async def agent(self, prober: Prober | None = None) -> AsyncIterator[None]:
+    async def agent(self, prober: Prober | None = None, *, ahead_ms: int = 0) -> AsyncIterator[None]:
         """Runs the agent, and kills it when the block exits."""
         journal = Journal(self.directory / "journal", fabric="f")
         prober = prober or NetworkProber(self.runtime)
-        self.supervisor = Supervisor(self.runtime, journal, SystemClock(), prober, jitter=lambda: 0.5)
+        self.supervisor = Supervisor(self.runtime, journal, ClockAhead(ahead_ms), prober, jitter=lambda: 0.5)
         self.supervisor.load()
         task = asyncio.ensure_future(self.supervisor.run())
         try:
@@ -125,20 +133,13 @@ class Node:
         await self.until(lambda: self.supervisor.phase(replica_id) is phase)
 
     async def until_served(self, port: int) -> None:
-        async with asyncio.timeout(60):
-            while True:
-                with contextlib.suppress(OSError):
-                    _, writer = await asyncio.open_connection("127.0.0.1", port)
-                    writer.close()
-                    return
-                await asyncio.sleep(0.01)
+        _, writer = await eventually(lambda: asyncio.open_connection("127.0.0.1", port), retry=(OSError,))
+        writer.close()
 
-    async def stop(self, wanted: Assignment, *others: Assignment) -> float:
-        """Stops the replica, and returns the seconds until its container exited."""
-        began = time.monotonic()
+    async def stop(self, wanted: Assignment, *others: Assignment) -> None:
+        """Stops the replica, and waits until its container has exited."""
         await self.assign(replace(wanted, stopping=True, stop_reason="ScaledDown"), *others)
         await self.until(lambda: self.gone(wanted) or self.status(wanted.replica_id).containers[0].state == "exited")
-        return time.monotonic() - began
 
     def gone(self, wanted: Assignment) -> bool:
         observation = self.supervisor.reports.get(wanted.replica_id)
@@ -305,9 +306,8 @@ async def test_check_unanswered_by_containerd_gives_no_verdict_and_ends_on_recov
         fifos = node.directory / "agent" / "fifo"
         if is_answered:
             assert not fifos.exists() or not list(fifos.iterdir())
-        async with asyncio.timeout(60):
-            while (await alone(node)) is not True or (fifos.exists() and list(fifos.iterdir())):
-                await asyncio.sleep(0.05)
+        await eventually(lambda: alone(node))
+        await eventually(lambda: list(fifos.glob("*")), lambda left: not left)
 
 
 async def alone(node) -> bool:
@@ -331,43 +331,49 @@ async def test_pre_stop_hook_finishes_before_the_stop_signal(node):
         await node.until(lambda: node.gone(wanted))
 
 
-async def test_hanging_hook_is_killed_after_the_grace_period_plus_two_seconds(node):
+@pytest.fixture
+def graces_ms(node, monkeypatch) -> list[int]:
+    """What was left of the grace period at each stop signal."""
+    given, stop = [], node.runtime.stop_container
+
+    async def recorded(*args, grace_ms, **more):
+        given.append(grace_ms)
+        await stop(*args, grace_ms=grace_ms, **more)
+
+    monkeypatch.setattr(node.runtime, "stop_container", recorded)
+    return given
+
+
+async def test_hanging_hook_is_killed_after_the_grace_period_plus_two_seconds(node, graces_ms):
     wanted = assignment(
         "trap '' TERM; echo ready; while :; do sleep 100; done",
         grace_ms=1_000,
-        pre_stop=PreStop(exec=ExecProbe(("/bin/sh", "-c", "sleep 60"))),
+        pre_stop=PreStop(exec=ExecProbe(("/bin/sh", "-c", "sleep 100000"))),
     )
     async with node.agent():
         await node.assign(wanted)
         await node.until_phase("web-1", P.READY)
-        took = await node.stop(wanted)
-        assert 2.9 <= took < 45
+        await node.stop(wanted)
+        assert graces_ms[0] == 2_000
         await node.until(lambda: node.gone(wanted))
 
 
-async def test_agent_restarted_during_the_pre_stop_sleep_waits_the_remainder(node):
-    wanted = assignment("echo ready; touch /tmp/hook; " + POLITE, pre_stop=PreStop(sleep_ms=15_000), grace_ms=60_000)
+async def test_agent_restarted_during_the_pre_stop_sleep_waits_the_remainder(node, graces_ms):
+    pause = PreStop(sleep_ms=3_600_000)
+    wanted = assignment("echo ready; touch /tmp/hook; " + POLITE, pre_stop=pause, grace_ms=pause.sleep_ms + 45_000)
     stopping = replace(wanted, stopping=True, stop_reason="ScaledDown")
+    facts = node.directory / "journal" / "facts"
     async with node.agent():
         await node.assign(wanted)
         await node.until_phase("web-1", P.READY)
-        began = time.monotonic()
         await node.assign(stopping)
         await node.until_phase("web-1", P.STOPPING)
-        await asyncio.to_thread(until_written, node.directory / "journal" / "facts", b'"stop_cause": "ScaledDown"')
-        await asyncio.sleep(12)
-    restarted = time.monotonic()
-    async with node.agent():
-        await node.until(lambda: node.gone(wanted))
-        assert time.monotonic() - began >= 14.9, "the pause was cut short"
-        assert time.monotonic() - restarted < 15, "the pause began again"
-
-
-def until_written(path: Path, text: bytes) -> None:
-    deadline = time.monotonic() + 60
-    while not path.exists() or text not in path.read_bytes():
-        assert time.monotonic() < deadline, "the journal was not written"
-        time.sleep(0.01)
+        await eventually(
+            facts.read_bytes, lambda data: b'"stop_cause": "ScaledDown"' in data, retry=(FileNotFoundError,)
+        )
+    async with node.agent(ahead_ms=pause.sleep_ms - 3_000):
+        await node.until(lambda: node.gone(wanted))  # a pause that began again would last an hour
+    assert graces_ms[0] <= 45_000, "the pause was cut short"
 
 
 async def test_oom_reports_the_limit_and_becomes_a_crash_loop(node):

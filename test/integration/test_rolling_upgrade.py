@@ -18,7 +18,8 @@ from cloudless.coordinator.fsm.snapshot import state_hash
 from cloudless.coordinator.wal.machine import FabricMachine
 from cloudless.core.policy import Admission, Policy
 from cloudless.errors import CloudlessError, FailedPrecondition
-from cloudless.testing.coordinator import Cluster, RunningCoordinator, eventually
+from cloudless.testing.coordinator import Cluster, RunningCoordinator
+from cloudless.testing.waiting import eventually
 
 OLD, NEW = schemas.SCHEMA, schemas.SCHEMA + 1
 
@@ -58,7 +59,7 @@ class Upgrading:
         def hashes() -> set[tuple[int, str]]:
             return {(member.store.snapshot.index, state_hash(member.state)) for member in members}
 
-        await eventually(lambda: len(hashes()) == 1, what="one state everywhere")
+        await eventually(lambda: len(hashes()), lambda count: count == 1, what="one state everywhere")
         return hashes().pop()[1]
 
     async def write_everywhere(self, label: str) -> None:
@@ -149,7 +150,11 @@ async def test_single_coordinator_cannot_downgrade_after_starting(upgrading: Upg
     upgrading.version(OLD)
     await cluster.start("c1")
     member = await upgrading.restart("c1", NEW)
-    await eventually(lambda: member.state.coordinators["c1"].schema == NEW, what="it to say what it understands")
+    await eventually(
+        lambda: member.state.coordinators["c1"].schema,
+        lambda schema: schema == NEW,
+        what="it to say what it understands",
+    )
     await cluster.stop("c1")
     upgrading.version(OLD)
     assert (await _end_of(cluster, "c1")).reason == "CoordinatorTooOld"
@@ -208,7 +213,11 @@ async def test_the_default_offline_grace_waits_for_the_last_coordinator_of_schem
     await asyncio.wait_for(new.coordinator.wait_ready(), 60)
     assert (await new.put_workload("during", replicas=0)).spec.disruption.offline_grace_ms == 30_000
     await upgrading.restart("c1", 13)
-    await eventually(lambda: {r.schema for r in new.state.coordinators.values()} == {13}, what="the upgrade to end")
+    await eventually(
+        lambda: {r.schema for r in new.state.coordinators.values()},
+        lambda seen: seen == {13},
+        what="the upgrade to end",
+    )
     assert (await new.put_workload("after", replicas=0)).spec.disruption.offline_grace_ms == -1
     assert new.state.workloads["default", "during"].spec.disruption.offline_grace_ms == 30_000
     await upgrading.agree()

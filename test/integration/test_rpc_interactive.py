@@ -23,6 +23,7 @@ from cloudless.core.model import NodeState, Replica
 from cloudless.errors import FailedPrecondition
 from cloudless.identity.credentials import Credentials
 from cloudless.testing.coordinator import RunningCoordinator, failure_of, running_coordinator
+from cloudless.testing.waiting import eventually
 
 Request, Response = session_pb2.ChannelRequest, session_pb2.ChannelResponse
 Play = Callable[["AgentChannel", session_pb2.OpenChannel], Awaitable[None]]
@@ -145,10 +146,11 @@ async def test_logs_flow_from_the_node_to_the_client(c: RunningCoordinator) -> N
     async with Agent(c, await c.node("n1"), play), c.channel() as channel:
         replica = await _replica(c)
         request = control_pb2.LogsRequest(replica_id=replica.id[:8], tail_lines=-1, since_ms=60_000, timestamps=True)
+        before_ms = c.coordinator.clock.now_ms()
         data = b"".join([chunk.data async for chunk in _stub(channel).Logs(request)])
         assert data == b"".join(f"line {number}\n".encode() for number in range(100))
         assert asked[0].replica_id == replica.id, "the prefix was completed"
-        assert abs(asked[0].since_ms - (c.coordinator.clock.now_ms() - 60_000)) < 10_000
+        assert before_ms <= asked[0].since_ms + 60_000 <= c.coordinator.clock.now_ms()
         assert asked[0].timestamps
 
 
@@ -330,10 +332,7 @@ async def test_disconnected_node_is_reported(c: RunningCoordinator) -> None:
     async with Agent(c, credentials, _shell), c.channel() as channel:
         replica = await _replica(c)
     async with c.channel() as channel:
-        for _ in range(100):
-            if not c.hub.connected():
-                break
-            await asyncio.sleep(0.01)
+        await eventually(c.hub.connected, lambda nodes: not nodes)
         error = await failure_of(_stub(channel).Logs(control_pb2.LogsRequest(replica_id=replica.id)).read())
         assert error.reason == "NodeNotConnected"
 

@@ -16,8 +16,9 @@ from cloudless.coordinator.core.commands import ReportNode
 from cloudless.coordinator.rpc.tls_proxy import ProxiedServer
 from cloudless.core.model import NodeState, Role
 from cloudless.identity.channel import error_from_rpc
-from cloudless.testing.coordinator import RunningCoordinator, eventually, failure_of, running_coordinator
+from cloudless.testing.coordinator import RunningCoordinator, failure_of, running_coordinator
 from cloudless.testing.fakes.fabric_model import device
+from cloudless.testing.waiting import eventually
 
 
 @pytest.fixture

@@ -15,13 +15,8 @@ from cloudless.coordinator import assembly
 from cloudless.coordinator.fsm.snapshot import state_hash
 from cloudless.core.model import Role
 from cloudless.machine import machine_id
-from cloudless.testing.coordinator import (
-    RunningCoordinator,
-    eventually,
-    failure_of,
-    running_coordinator,
-    running_coordinators,
-)
+from cloudless.testing.coordinator import RunningCoordinator, failure_of, running_coordinator, running_coordinators
+from cloudless.testing.waiting import eventually
 
 
 def files(member: RunningCoordinator) -> list[Path]:
@@ -41,9 +36,8 @@ async def test_each_coordinator_makes_and_reports_its_own_backup(tmp_path: Path)
             info = backup.verify(made)
             assert info.trust_domain == member.trust_domain
             assert info.index > 0, "it has the writes from before it joined"
-            async with asyncio.timeout(60):  # a thread writes the file, and the status follows
-                while not (status := await status_of(member)).last_backup_at_ms:
-                    await asyncio.sleep(0.02)
+            # a thread writes the file, and the status follows
+            status = await eventually(lambda member=member: status_of(member), lambda status: status.last_backup_at_ms)
             assert 0 < status.data_free_bytes < status.data_total_bytes
             assert (status.backup_interval_ms, status.backup_failure) == (12 * 3_600_000, "")
             assert 0 <= status.wall_clock_ms - status.last_backup_at_ms < 60_000
@@ -98,7 +92,7 @@ async def test_problems_are_shown_only_to_viewers_of_their_namespace(tmp_path: P
     async with running_coordinator(tmp_path, backup__interval_ms=0) as c:
         for namespace in ("shop", "bank"):
             await c.put_workload("web", namespace=namespace)
-        await eventually(lambda: len(c.state.pending) == 2, what="replicas that have no node")
+        await eventually(lambda: len(c.state.pending), lambda count: count == 2, what="replicas that have no node")
         fabric = ["backup//c1/RecoveryKeyNotSaved", "backup///NoRemoteCopy", "nodes///NoNodes"]
         shop, bank = "workload/shop/web/Pending", "workload/bank/web/Pending"
         assert await problems_of(c, all_namespaces=True) == [*fabric, bank, shop]

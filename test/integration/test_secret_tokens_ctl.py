@@ -20,6 +20,7 @@ from cloudless.api.v1.secret_pb2_grpc import SecretServiceStub
 from cloudless.identity.channel import CONSISTENCY_METADATA, REQUEST_ID_METADATA, error_from_rpc
 from cloudless.testing.coordinator import failure_of, running_coordinator, running_coordinators
 from cloudless.testing.ctl import in_thread
+from cloudless.testing.waiting import eventually
 
 PASSWORD = b"hunter2 hunter2"
 HOUR_MS = 3_600_000
@@ -131,14 +132,16 @@ async def test_bad_tokens_are_refused_and_audited(tmp_path):
         assert await reason(api.admin.GetSecretValue(pb.GetSecretValueRequest(name="db"))) == "NotForThisCaller"
         assert PASSWORD not in (await api.admin.GetSecret(named)).SerializeToString()
 
+        async def reads():
+            log = (await in_thread(c.admin_context, "audit", "list", "-A", "-o", "json")).out
+            return log, [each for each in json.loads(log)["items"] if each["action"] == "GetSecretValue"]
+
         # Repeated denials and reads are counted in one record, which may come later.
-        async with asyncio.timeout(60):
-            while True:
-                log = (await in_thread(c.admin_context, "audit", "list", "-A", "-o", "json")).out
-                records = [each for each in json.loads(log)["items"] if each["action"] == "GetSecretValue"]
-                if {each["reason"] for each in records if each["outcome"] == "denied"} >= set(refused):
-                    break
-                await asyncio.sleep(0.1)
+        log, records = await eventually(
+            reads,
+            lambda found: {each["reason"] for each in found[1] if each["outcome"] == "denied"} >= set(refused),
+            poll_s=0.1,
+        )
         by_reason = {each["reason"]: each for each in records}
         assert by_reason["TokenRevoked"]["tokenId"] == revoked.record.id
         assert {each["tokenId"] for each in records if each["outcome"] == "ok"} >= {token_id(good), token_id(once)}

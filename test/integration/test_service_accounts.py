@@ -6,6 +6,7 @@ import json
 import subprocess
 import sys
 from collections.abc import Iterator
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -14,6 +15,7 @@ import pytest
 from cloudless.dev.fabric import AgentPlan, LocalFabric
 from cloudless.dev.image import build_image
 from cloudless.errors import CloudlessError
+from cloudless.testing import waiting
 from cloudless.testing.fabric import BOX, require_containerd, running_fabric
 
 pytestmark = [pytest.mark.containerd, pytest.mark.xdist_group("service-accounts"), pytest.mark.timeout(400)]
@@ -37,8 +39,7 @@ def apply(fabric: LocalFabric, kind: str, name: str, **spec: Any) -> None:
     fabric.ctl("apply", "-f", "-", stdin=json.dumps(document))
 
 
-def until(fabric: LocalFabric, what: str, condition: Any) -> Any:
-    return fabric.wait_for(condition, what=what, timeout_s=120, retry=(CloudlessError,))
+until = partial(waiting.until, timeout_s=120, retry=(CloudlessError,))
 
 
 def shell(fabric: LocalFabric, workload: str, script: str) -> str:
@@ -46,7 +47,7 @@ def shell(fabric: LocalFabric, workload: str, script: str) -> str:
 
 
 def token_of(fabric: LocalFabric, workload: str) -> str:
-    return str(until(fabric, "a token", lambda: shell(fabric, workload, 'cat "$CLOUDLESS_TOKEN_FILE"')))
+    return str(until(lambda: shell(fabric, workload, 'cat "$CLOUDLESS_TOKEN_FILE"'), what="a token"))
 
 
 def whoami_inside(fabric: LocalFabric, workload: str) -> str:
@@ -82,7 +83,7 @@ def test_replicas_call_the_api_with_their_account(fabric: LocalFabric) -> None:
         containers = [{"name": "main", "resources": resources, **source}]
         apply(fabric, "Workload", name, containers=containers, serviceAccount="bot", termination={"gracePeriod": "1ms"})
     missing = "service account default/bot does not exist"
-    until(fabric, "both to wait", lambda: all(missing in fabric.ctl("describe", "workload", n).stdout for n in SOURCES))
+    until(lambda: all(missing in fabric.ctl("describe", "workload", n).stdout for n in SOURCES), what="both to wait")
     apply(fabric, "ServiceAccount", "bot", role="viewer")
     first = {name: token_of(fabric, name) for name in SOURCES}
     for name, token in first.items():
@@ -98,9 +99,9 @@ def test_replicas_call_the_api_with_their_account(fabric: LocalFabric) -> None:
     fabric.kill("agent-n1")
     fabric.start_agent(NODE)
     for name, token in first.items():
-        until(fabric, "a new token", lambda name=name, token=token: token_of(fabric, name) != token)
+        until(lambda name=name, token=token: token_of(fabric, name) != token, what="a new token")
         identity = "serviceaccount/default/bot\nroles: viewer"
-        until(fabric, "the API", lambda name=name, wanted=identity: whoami_inside(fabric, name).startswith(wanted))
+        until(lambda name=name, wanted=identity: whoami_inside(fabric, name).startswith(wanted), what="the API")
 
     apply(fabric, "ServiceAccount", "bot", role="operator")
     assert as_replica(first["box"], "delete", "workload", "proc", "--wait").returncode == 0

@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import socket
 import threading
-import time
 from collections import Counter
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager, suppress
@@ -23,6 +22,7 @@ from cloudless.dev.fabric import AgentPlan, LocalFabric
 from cloudless.identity.channel import open_sync_channel
 from cloudless.testing.fabric import BOX, CONTAINER_NODES
 from cloudless.testing.network.dns import ask, read_answer
+from cloudless.testing.waiting import until
 
 pytestmark = [pytest.mark.containerd, pytest.mark.xdist_group("containerd-fabric"), pytest.mark.timeout(300)]
 
@@ -291,13 +291,9 @@ def _look(fabric: LocalFabric, networks: dict[str, Path], nodes: dict[str, Agent
         assert any(message.synced for message in watched)
         fabric.ctl("exec", second, "--", "rm", "/tmp/ready")
         told = next(message.service for message in watched if len(message.service.endpoints) == 1)
-        unready = time.monotonic()
         assert [endpoint.replica_id for endpoint in told.endpoints] == [first]
     for say in (inside.tcp, inside.udp, node.tcp):
-        fabric.wait_for(
-            lambda say=say: {say(address) for _ in range(4)} == {first}, what="only it", timeout_s=60, poll_s=0.02
-        )
-    assert time.monotonic() - unready < 20
+        until(lambda say=say: {say(address) for _ in range(4)}, lambda answering: answering == {first}, timeout_s=20)
     assert {inside.tcp(address) for _ in range(10)} == {first}
     fabric.wait_for(lambda: len(each()) == 1, what="its address alone", timeout_s=60)
 

@@ -20,6 +20,7 @@ from cloudless.core.spec import Container, EnvVar, Metadata, ResourceAmounts, Re
 from cloudless.errors import FailedPrecondition, PermissionDenied, Unavailable
 from cloudless.identity.channel import error_from_rpc
 from cloudless.testing.coordinator import running_coordinator
+from cloudless.testing.waiting import eventually
 
 DEVICE = to_proto(
     DeviceInfo(
@@ -134,7 +135,7 @@ async def test_a_session_and_a_channel_both_ways(coordinator):
         assert (await waiting).stdout == b"hello"
         await channel.close()
         assert await asyncio.wait_for(node.dialled[1].code(), 60) is grpc.StatusCode.OK
-        assert coordinator.hub.live("n1").heartbeat_age_ms < 5000
+        await eventually(lambda: coordinator.hub.live("n1").heartbeat_age_ms, lambda age_ms: age_ms < 5000)
 
 
 async def test_a_killed_agent_is_detected_through_its_streams(tmp_path):
@@ -229,9 +230,7 @@ async def test_ended_channel_leaves_no_reference_cycles(coordinator):
                             await waiting
                 await asyncio.wait([waiting])
                 del channel, waiting
-                async with asyncio.timeout(60):
-                    while channels() > before:
-                        await asyncio.sleep(0.01)
+                await eventually(channels, lambda seen: seen <= before)
         finally:
             gc.enable()
 
@@ -264,8 +263,6 @@ async def test_ended_session_leaves_no_reference_cycles(coordinator):
                 coordinator.hub._sessions["n1"].end(FailedPrecondition("no", reason="SessionReplaced"))
             await node.call.code()
             await node.close()
-            async with asyncio.timeout(60):
-                while sessions():
-                    await asyncio.sleep(0.01)
+            await eventually(lambda: not sessions())
     finally:
         gc.enable()

@@ -22,8 +22,9 @@ from cloudless.core.spec import ResourceAmounts
 from cloudless.ctl.client.client import Client
 from cloudless.errors import FailedPrecondition, PermissionDenied
 from cloudless.identity.channel import CONSISTENCY_METADATA, STALE, write_to
-from cloudless.testing.coordinator import Cluster, RunningCoordinator, eventually, failure_of, running_coordinators
+from cloudless.testing.coordinator import Cluster, RunningCoordinator, failure_of, running_coordinators
 from cloudless.testing.soak import repetitions
+from cloudless.testing.waiting import eventually
 
 DEVICE = to_proto(
     DeviceInfo(
@@ -149,9 +150,7 @@ async def test_a_node_is_reached_and_seen_through_every_coordinator(cluster: Clu
                     view = (await nodes.GetNode(control_pb2.GetNodeRequest(id="n1"))).node
                     return view.usage.cpu_millis if 0 <= view.heartbeat_age_ms < 5000 else 0
 
-                async with asyncio.timeout(60):
-                    while await usage() != 77:
-                        await asyncio.sleep(0.05)
+                await eventually(usage, lambda seen: seen == 77)
         await c3.put_workload("web")
         leader = await cluster.leader()
         await eventually(lambda: any(r.node_id == "n1" for r in leader.state.replicas.values()), what="placed")
@@ -264,27 +263,21 @@ async def test_writes_continue_after_leader_failure(cluster: Cluster) -> None:
     client = _client(cluster)
     written: list[str] = []
     stop = asyncio.Event()
-    loop = asyncio.get_running_loop()
-    longest_s = 0.0
 
     async def write() -> None:
-        nonlocal longest_s
         number = 0
         while not stop.is_set():
-            began = loop.time()
             await asyncio.to_thread(_create, client, f"w{number}")
-            longest_s = max(longest_s, loop.time() - began)
             written.append(f"w{number}")
             number += 1
 
     writing = asyncio.ensure_future(write())
-    await eventually(lambda: len(written) >= 10, what="ten writes")
+    await eventually(lambda: len(written), lambda count: count >= 10, what="ten writes")
     await cluster.kill((await cluster.leader()).config.id)
     fallen_at = len(written)
-    await eventually(lambda: len(written) >= fallen_at + 10, what="ten more writes", timeout_s=60)
+    await eventually(lambda: len(written), lambda count: count >= fallen_at + 10, what="ten more writes")
     stop.set()
-    await writing
-    assert longest_s < 9.5  # no write waited out a timeout of 10 s; the latency is measured on real processes
+    await writing  # raises if a write waited out the client's timeout
     request = control_pb2.ListWorkloadsRequest()
     listed, _ = await asyncio.to_thread(client.pages, "Workload", "ListWorkloads", request, "workloads")
     assert sorted(w.metadata.name for w in listed) == sorted(written)

@@ -20,6 +20,7 @@ from cloudless.dev import mounts
 from cloudless.errors import FailedPrecondition
 from cloudless.host.files import opened
 from cloudless.testing.storage.node_disk import MIB, Disk, fill, in_own_mount_namespace, shut_down, write_durably
+from cloudless.testing.waiting import eventually
 
 GIB = 1024 * MIB
 GOLDEN = Path(__file__).parents[1] / "golden" / "volume-pool-1.tar.xz"
@@ -47,10 +48,8 @@ def free(path: Path) -> int:
     return (usage := os.statvfs(path)).f_bavail * usage.f_frsize
 
 
-async def until(store: VolumeStore, holds: Callable[[StoredVolume], object]) -> None:
-    async with asyncio.timeout(60):
-        while not holds((await store.scan())[0]):
-            await asyncio.sleep(0.05)
+async def until_stored(store: VolumeStore, holds: Callable[[StoredVolume], object]) -> None:
+    await eventually(store.scan, lambda volumes: holds(volumes[0]), poll_s=0.05)
 
 
 def check_filesystem(store: VolumeStore) -> None:
@@ -86,7 +85,7 @@ async def test_100_empty_volumes_take_under_3_gib_and_their_deletion_returns_all
 async def test_a_volume_with_little_data_does_not_look_empty(disk: Disk) -> None:
     store = disk.store()
     write_durably(await create(store) / "note", b"x")
-    await until(store, lambda found: found.used_bytes == MIB)
+    await until_stored(store, lambda found: found.used_bytes == MIB)
 
 
 async def test_the_pool_grows_up_to_the_lent_space_and_returns_what_is_freed(
@@ -99,12 +98,12 @@ async def test_the_pool_grows_up_to_the_lent_space_and_returns_what_is_freed(
     write_durably(data / "rows", ROWS)
     with (data / "large").open("wb") as file:
         for offset in range(0, 9 * GIB + 512 * MIB, 512 * MIB):  # beyond the size that the pool is formatted with
-            await until(store, lambda _: free(data) > 600 * MIB)
+            await until_stored(store, lambda _: free(data) > 600 * MIB)
             os.posix_fallocate(file.fileno(), offset, 512 * MIB)
-    await until(store, lambda found: found.used_bytes > 9 * GIB and "running out of space" in found.warning)
+    await until_stored(store, lambda found: found.used_bytes > 9 * GIB and "running out of space" in found.warning)
     assert before - free(disk.root) < 10 * GIB + pool.OVERHEAD_BYTES
     (data / "large").unlink()
-    await until(store, lambda found: found.used_bytes == MIB and before - free(disk.root) < 2.5 * GIB)
+    await until_stored(store, lambda found: found.used_bytes == MIB and before - free(disk.root) < 2.5 * GIB)
     check_filesystem(store)
     assert (disk.store().open("v1", name="v1") / "rows").read_bytes() == ROWS
 
@@ -119,12 +118,12 @@ async def test_a_disk_that_another_program_fills_gives_enospc_and_harms_nothing(
         with store._pool.yielding(0):
             subprocess.run(["fstrim", data], check=True)
             fill(disk.root / "other")
-        await until(store, lambda _: free(data) < 8 * MIB)
+        await until_stored(store, lambda _: free(data) < 8 * MIB)
     else:
         fill(disk.root / "other")
     size = write_until_full(data / "more")
     assert trimmed or size > 100 * MIB
-    await until(store, lambda found: found.warning and not found.error)
+    await until_stored(store, lambda found: found.warning and not found.error)
     check_filesystem(store)
 
     store = disk.store()
@@ -132,7 +131,7 @@ async def test_a_disk_that_another_program_fills_gives_enospc_and_harms_nothing(
     assert (data / "rows").read_bytes() == ROWS
     assert (data / "more").read_bytes() == (ROWS * (size // MIB + 1))[:size]
     (disk.root / "other").unlink()
-    await until(store, lambda _: free(data) >= 64 * MIB)
+    await until_stored(store, lambda _: free(data) >= 64 * MIB)
 
 
 async def test_synced_data_survives_a_power_cut_after_space_was_returned(disk: Disk) -> None:

@@ -23,9 +23,10 @@ from cloudless.identity.csr import make_csr
 from cloudless.identity.enrollment import enroll
 from cloudless.identity.keys import key_pem, new_private_key
 from cloudless.identity.spiffe import COORDINATOR, NODE, SpiffeId, server_name
-from cloudless.testing.coordinator import Cluster, RunningCoordinator, eventually, failure_of, running_coordinators
+from cloudless.testing.coordinator import Cluster, RunningCoordinator, failure_of, running_coordinators
 from cloudless.testing.fixtures.etcd import shared_etcd
 from cloudless.testing.identity import Fabric
+from cloudless.testing.waiting import eventually
 
 
 @pytest.fixture
@@ -43,7 +44,9 @@ async def _agree(cluster: Cluster) -> None:
     leader = await cluster.leader()
     await cluster.applied(leader.store.snapshot.index)
     await eventually(
-        lambda: len({state_hash(member.state) for member in cluster.members.values()}) == 1, what="one state everywhere"
+        lambda: len({state_hash(member.state) for member in cluster.members.values()}),
+        lambda count: count == 1,
+        what="one state everywhere",
     )
 
 
@@ -379,9 +382,11 @@ async def test_coordinators_on_an_etcd(tmp_path: Path, asked: str) -> None:
         await asyncio.wait_for(second.coordinator.wait_ready(), 60)
         assert "member" not in second.coordinator._listening()
         await second.put_workload("through-c2", replicas=0)
-        await eventually(lambda: _names(first) == {"through-c2"}, what="one state")
+        await eventually(lambda: _names(first), lambda seen: seen == {"through-c2"}, what="one state")
         both = {first.api_address, second.api_address}
-        await eventually(lambda: set(first.coordinator.directory.api_addresses()) == both, what="all addresses")
+        await eventually(
+            lambda: set(first.coordinator.directory.api_addresses()), lambda seen: seen == both, what="all addresses"
+        )
         await eventually(lambda: join.under_way(second.config) is None, what="the join to be complete")
         waiting = asyncio.create_task(second.coordinator.wait(asyncio.Event()))
         async with cluster.members[asked].channel() as channel:

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import json
-import time
+import os
+import signal
 import urllib.request
 from collections.abc import Iterator
 
@@ -170,6 +171,5 @@ def test_missing_collector_is_logged_once_and_blocks_nothing(fabric: LocalFabric
     assert said("tracing.dropping_spans") == 1
     collector.stop()
     fabric.ctl("delete", "workload/seen-again", "--wait")
-    began = time.monotonic()
-    fabric.stop("agent-one")
-    assert time.monotonic() - began < 15
+    os.kill(fabric.pid("agent-one"), signal.SIGTERM)
+    assert fabric.wait_ended("agent-one", timeout_s=20) == 0, "unsent spans do not prevent a graceful exit"

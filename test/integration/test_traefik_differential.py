@@ -2,9 +2,8 @@
 
 from __future__ import annotations
 
-import asyncio
-import contextlib
 import re
+from functools import partial
 from pathlib import Path
 
 import pytest
@@ -12,6 +11,7 @@ import pytest
 from cloudless.testing.network.traefik import Container, running_traefik
 from cloudless.testing.network.traefik_cases import CASES
 from cloudless.testing.network.translated_sites import backends, exchange, serving
+from cloudless.testing.waiting import eventually
 
 pytestmark = pytest.mark.timeout(300)
 
@@ -47,13 +47,8 @@ def replaced(labels: dict[str, str], old: str, new: str) -> dict[str, str]:
 
 async def until_served(ports: dict[str, int]) -> None:
     """Traefik updates the routers of its entry points one by one."""
-    async with asyncio.timeout(60):
-        for url in ("http://twins.test/", "https://twins.test/", "https://passed.test/"):
-            while True:
-                with contextlib.suppress(OSError):
-                    if "backend" in await exchange(ports, url):
-                        break
-                await asyncio.sleep(0.05)
+    for url in ("http://twins.test/", "https://twins.test/", "https://passed.test/"):
+        await eventually(partial(exchange, ports, url), lambda answer: "backend" in answer, what=url, retry=(OSError,))
 
 
 async def differences(traefik: dict[str, int], ingress: dict[str, int]) -> list[str]:

@@ -12,9 +12,10 @@ from cloudless.coordinator import assembly
 from cloudless.coordinator.releases.core import catalog
 from cloudless.coordinator.releases.core.upgrade import report_of, upgrade_of
 from cloudless.testing import devices
-from cloudless.testing.coordinator import eventually, running_coordinator, running_coordinators
+from cloudless.testing.coordinator import running_coordinator, running_coordinators
 from cloudless.testing.ctl import in_thread
 from cloudless.testing.releases import new_key
+from cloudless.testing.waiting import eventually
 
 
 class Installed:

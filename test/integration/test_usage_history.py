@@ -13,14 +13,9 @@ from cloudless.api.v1 import usage_pb2 as pb
 from cloudless.api.v1.usage_pb2_grpc import UsageServiceStub
 from cloudless.core.model import Role
 from cloudless.testing import ctl, usage_history
-from cloudless.testing.coordinator import (
-    RunningCoordinator,
-    eventually,
-    failure_of,
-    running_coordinator,
-    running_coordinators,
-)
+from cloudless.testing.coordinator import RunningCoordinator, failure_of, running_coordinator, running_coordinators
 from cloudless.testing.load.agents import LoadAgent
+from cloudless.testing.waiting import eventually
 
 REPLICAS = (
     usage_history.replica("shop", "store", "web", "web-1", "n1"),
@@ -80,7 +75,7 @@ async def test_a_coordinator_gets_the_past_and_the_samples_of_nodes_connected_el
         device = types_pb2.DeviceInfo(device_class=types_pb2.DEVICE_CLASS_SERVER, arch="amd64", os="linux")
         agent = await LoadAgent.connect("pi", c1.api_address, await c1.node("pi"), device)
         try:
-            await eventually(lambda: "pi" in c2.hub.usages(), what="the node's heartbeat")
+            await eventually(lambda: c2.hub.usages(), lambda seen: "pi" in seen, what="the node's heartbeat")
             await c2.coordinator.usage_collector.collect()
         finally:
             agent.close()

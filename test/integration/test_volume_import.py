@@ -11,6 +11,7 @@ import subprocess
 import sys
 import tempfile
 from collections.abc import Iterator
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -21,6 +22,7 @@ from cloudless.archive import segments
 from cloudless.ctl.commands.volume.target import Target
 from cloudless.dev.fabric import AgentPlan, LocalFabric
 from cloudless.errors import CloudlessError, FailedPrecondition
+from cloudless.testing import waiting
 from cloudless.testing.fabric import require_containerd, running_fabric
 from cloudless.testing.fixtures.containerd import enterable_directory
 from cloudless.testing.fixtures.docker import Docker, program, running_docker
@@ -88,8 +90,7 @@ def tree(root: Path, large_bytes: int) -> Path:
     return root
 
 
-def until(fabric: LocalFabric, what: str, condition: Any) -> Any:
-    return fabric.wait_for(condition, what=what, timeout_s=120, retry=(CloudlessError,))
+until = partial(waiting.until, timeout_s=120, retry=(CloudlessError,))
 
 
 def project(home: Path, service: dict[str, Any], **more: Any) -> str:
@@ -119,13 +120,17 @@ def test_an_import_holds_its_workload_and_resumes_after_both_sides_stopped(
     monkeypatch.setattr(Target, "send", interrupted)
     command = ("volume", "import", "rows", str(source), "--size", "32Mi")
     assert "--cancel" in fabric.ctl(*command, check=False).stderr
-    until(fabric, "the wait", lambda: fabric.get("replicas")[0]["status"].get("reason") == "VolumeImporting")
+    until(
+        lambda: fabric.get("replicas")[0]["status"].get("reason"),
+        lambda seen: seen == "VolumeImporting",
+        what="the wait",
+    )
     assert not any(data_of(fabric, "rows").iterdir())
 
     said = fabric.ctl(*command)
     assert (sent, "had arrived before" in said.stdout, "grows to" in said.stderr) == ([1, 2, 3, 3, 4, 5], True, True)
     assert facts(data_of(fabric, "rows")) == facts(source)
-    seen = until(fabric, "the start", lambda: fabric.ctl("exec", "workload/db", "--", "cat", "/tmp/seen").stdout)
+    seen = until(lambda: fabric.ctl("exec", "workload/db", "--", "cat", "/tmp/seen").stdout, what="the start")
     assert seen.split() == ["again", "base", "link"]
     assert "already has files" in fabric.ctl(*command, check=False).stderr
     assert "a replica uses the volume" in fabric.ctl(*command, "--replace", check=False).stderr
@@ -217,7 +222,7 @@ def test_a_database_that_docker_wrote_is_imported_by_a_user_who_cannot_read_it(f
         assert (docker("ps", "-aq").count("\n"), docker("images", "-q").count("\n")) == (1, 1)
 
         query = "psql -U postgres -Atc 'select count(*) from orders'; cat /files/a; test -s /files/a"
-        rows = until(fabric, "rows", lambda: shell(fabric, f"set -e; {query}", "shop-db"))
+        rows = until(lambda: shell(fabric, f"set -e; {query}", "shop-db"), what="rows")
         assert rows.split() == ["1000", "photo"]
         replicas = [each["id"] for each in fabric.get("replicas")]
         assert said(*up).startswith("passed")
@@ -234,7 +239,7 @@ def shell(fabric: LocalFabric, script: str, workload: str = "db") -> str:
 def test_a_new_volume_suits_the_user_of_its_service(fabric: LocalFabric, tmp_path: Path) -> None:
     service = {"user": "999:999", "command": "postgres", "environment": ["POSTGRES_PASSWORD=x"]}
     fabric.ctl("apply", "-f", project(tmp_path, service | {"volumes": [f"./data:{DATA}"]}))
-    assert until(fabric, "initdb", lambda: shell(fabric, "psql -U postgres -Atc 'select 1'")) == "1\n"
+    assert until(lambda: shell(fabric, "psql -U postgres -Atc 'select 1'"), what="initdb") == "1\n"
 
 
 def test_settings_follow_their_source_at_any_size_and_keep_their_owners(fabric: LocalFabric, tmp_path: Path) -> None:

@@ -17,6 +17,7 @@ from cloudless.agent.runtime_api import ContainerState, ExecRequest, Sandbox
 from cloudless.aio.clock import SystemClock
 from cloudless.core.spec import Container, EnvVar, ResourceAmounts, Resources, SecurityContext, WorkloadSpec
 from cloudless.errors import FailedPrecondition, InvalidArgument
+from cloudless.testing.waiting import eventually
 
 MIB = 2**20
 WASI = '(import "wasi_snapshot_preview1" "{}" (func ${} (param {}) (result i32)))'
@@ -99,14 +100,6 @@ async def launch(runtime, tmp_path, name, **changes):
     return sandbox
 
 
-async def until(check, *, within_s=60.0):
-    deadline = time.monotonic() + within_s
-    while not (found := await check()):
-        assert time.monotonic() < deadline, "it did not happen in time"
-        await asyncio.sleep(0.02)
-    return found
-
-
 async def view_of(runtime, sandbox):
     for view in await runtime.list():
         if view.replica_id == sandbox.replica_id:
@@ -119,7 +112,7 @@ async def ended(runtime, sandbox):
         view = await view_of(runtime, sandbox)
         return view if view.state is ContainerState.EXITED else None
 
-    return await until(check)
+    return await eventually(check)
 
 
 async def ready(runtime, sandbox):
@@ -128,7 +121,7 @@ async def ready(runtime, sandbox):
     async def check():
         return path.exists() and "ready" in path.read_text()
 
-    await until(check)
+    await eventually(check)
 
 
 async def test_a_module_runs_writes_its_log_and_ends_with_its_own_code(device, tmp_path):
@@ -165,10 +158,8 @@ async def test_looping_module_is_cpu_limited_and_stops_at_once(device, tmp_path)
     await asyncio.sleep(1.0)
     used_us = (await runtime.stats(sandbox.replica_id, "main")).cpu_usage_us - before
     assert used_us / (time.monotonic() - began) < 260_000, "the share of one CPU, with a limit of 200m"
-    began = time.monotonic()
-    await runtime.stop_container(sandbox.replica_id, "main", grace_ms=60_000)
-    assert time.monotonic() - began < 50, "SIGKILL was not needed"
-    assert (await view_of(runtime, sandbox)).exit_code == 143
+    await runtime.stop_container(sandbox.replica_id, "main", grace_ms=3_600_000)  # outlasts the test
+    assert (await view_of(runtime, sandbox)).exit_code == 143, "SIGKILL was not needed"
 
 
 async def test_module_over_its_memory_limit_traps(device, tmp_path):

@@ -17,7 +17,8 @@ from cloudless.coordinator.workflows.api.telemetry import Telemetry
 from cloudless.coordinator.workflows.runs import engine as engines
 from cloudless.coordinator.workflows.runs import tables
 from cloudless.core.model import Role, RoleBinding
-from cloudless.testing.coordinator import eventually, running_coordinator
+from cloudless.testing.coordinator import running_coordinator
+from cloudless.testing.waiting import eventually
 from cloudless.testing.workflow.workflow_api import manifest, workflow_api
 from cloudless.workflow.engine import limits, masking
 
@@ -59,12 +60,13 @@ async def rows(c):
 
 
 async def audit_records(c, api, action):
-    for _ in range(600):
-        found = await api.ok("GET", "/v1/audit?all_namespaces=true&page_size=1000")
-        if any(record["action"] == action for record in found["records"]):
-            return found["records"]
-        await asyncio.sleep(0.1)
-    raise AssertionError(f"{action} is not in the audit log")
+    found = await eventually(
+        lambda: api.ok("GET", "/v1/audit?all_namespaces=true&page_size=1000"),
+        lambda found: any(record["action"] == action for record in found["records"]),
+        what=f"{action} in the audit log",
+        poll_s=0.1,
+    )
+    return found["records"]
 
 
 async def test_workflows_are_created_validated_replaced_and_deleted(api):

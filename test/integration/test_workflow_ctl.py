@@ -25,8 +25,9 @@ from cloudless.ctl.output import table
 from cloudless.ctl.resources import Query
 from cloudless.ctl.resources.run import drawing, progress, resource
 from cloudless.errors import FailedPrecondition, InvalidArgument
-from cloudless.testing.coordinator import RunningCoordinator, eventually, running_coordinator, running_coordinators
+from cloudless.testing.coordinator import RunningCoordinator, running_coordinator, running_coordinators
 from cloudless.testing.ctl import Outcome, in_thread
+from cloudless.testing.waiting import eventually
 from cloudless.testing.workflow import dmn
 from cloudless.testing.workflow.workflows import dag, task
 from cloudless.workflow.engine.graph import Graph

@@ -22,7 +22,7 @@ from typing import Any
 from cloudless.dev.polling import TIMEOUT_S, gave_up, poll
 
 # Shorter than the blocking intervals, because these probes mostly read this process's memory.
-_POLL_S = 0.002
+_POLL_S = 0.01
 _POLL_S_MAX = 0.05
 
 
@@ -68,7 +68,7 @@ async def eventually(
                     last = error
                 if deadline.expired():  # the probe swallowed its cancellation
                     break
-                backoff_s = min(_POLL_S + (loop.time() - began) / 20, _POLL_S_MAX)
+                backoff_s = min(_POLL_S + (loop.time() - began) / 100, _POLL_S_MAX)
                 await asyncio.sleep(backoff_s if poll_s is None else poll_s)
     except TimeoutError:
         if not deadline.expired():

@@ -226,6 +226,23 @@ def test_a_reboot_without_a_coordinator_starts_what_the_lease_allows(on_node) ->
     on_node(story)
 
 
+def test_a_reboot_neither_shortens_nor_extends_a_lease(on_node) -> None:
+    async def story(node: LeasedNode) -> None:
+        loop = asyncio.get_running_loop()
+        async with node.agent(settled=False):
+            began_s = loop.time()
+            await _started(node, leased(assignment("short"), 30_000), assignment("day"))
+            await asyncio.sleep(10)
+        await asyncio.sleep(5)  # the device is powered off
+        node.reboot()
+        async with node.agent(settled=False):
+            await node.until(lambda: node.runs() == ["day", "short"])
+            await node.until(lambda: node.runs() == ["day"])
+            assert loop.time() - began_s == pytest.approx(30, abs=1)
+
+    on_node(story)
+
+
 def test_device_without_a_clock_resumes_from_the_saved_time(on_node) -> None:
     """Time while powered off does not count. A power cut loses only the time since the last save."""
 

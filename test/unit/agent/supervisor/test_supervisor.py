@@ -12,6 +12,7 @@ import structlog.testing
 
 from cloudless.core.model import ReplicaPhase
 from cloudless.core.spec import (
+    PreStop,
     RestartPolicyKind,
 )
 from cloudless.errors import FailedPrecondition, InvalidArgument, Unavailable
@@ -252,6 +253,24 @@ def test_a_stopped_replica_gets_its_grace_and_is_reported_gone_until_released(on
             await supervisor.assign(3, [])
             assert supervisor.reports.get("web-1") is None
             assert supervisor.running() == {}
+
+    on_node(story)
+
+
+@pytest.mark.parametrize("is_clock_ahead", [False, True])
+def test_a_restarted_agent_waits_for_the_rest_of_a_pre_stop_sleep(on_node, is_clock_ahead: bool) -> None:
+    async def story(node: Node) -> None:
+        wanted = assignment(pre_stop=PreStop(sleep_ms=3_600_000), grace_ms=3_645_000)
+        async with node.agent() as supervisor:
+            await supervisor.assign(1, [wanted])
+            await node.until_phase("web-1", ReplicaPhase.READY)
+            began_ms = node.clock.now_ms()
+            await supervisor.assign(2, [replace(wanted, stopping=True, stop_reason="ScaledDown")])
+            await asyncio.sleep(10 if is_clock_ahead else 3_590)
+        node.clock.skew_ms = 3_580_000 if is_clock_ahead else 0
+        async with node.agent():
+            await node.until(lambda: ("stop_container", "web-1") in node.device.calls)
+            assert node.clock.now_ms() - began_ms == pytest.approx(3_600_000, abs=100)
 
     on_node(story)
 
