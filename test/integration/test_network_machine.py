@@ -329,7 +329,7 @@ def test_full_size_packets_cross_a_low_mtu_link(on_machine, fabric, fast):
         assert await one.sends(two)
         batch = [packet(one.address, two.address, bytes([number]) * 1260) for number in range(10)]
         one.carry(batch)
-        await two.until(lambda: len(two.got) > len(batch))
+        await eventually(lambda: len(two.got), lambda count: count > len(batch))
         assert two.got[1:] == batch
         assert one.socket.joins
         for node in nodes:
