@@ -29,7 +29,7 @@ def main() -> None:
         (home / "dags").mkdir(parents=True)
         (home / "dags/chain.py").write_text(DAG)
         with (
-            dag_fabric(Path(scratch), tag="benchdag", subnet_prefix="10.218") as (fabric, api),
+            dag_fabric(Path(scratch), tag="benchdag") as (fabric, api),
             running_airflow(home) as peer,
         ):
             fabric.ctl("apply", "-f", str(home / "dags"))

@@ -23,7 +23,7 @@ def fabric(tmp_path_factory: pytest.TempPathFactory) -> Iterator[LocalFabric]:
     if directory := os.environ.get("CONSOLE_FABRIC"):
         yield kept_fabric(Path(directory))
         return
-    with console_fabric(tmp_path_factory.mktemp("console"), tag="clweb", subnet_prefix="10.146") as local:
+    with console_fabric(tmp_path_factory.mktemp("console"), tag="clweb") as local:
         yield local
 
 

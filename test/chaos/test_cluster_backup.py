@@ -51,7 +51,6 @@ def fabric(tmp_path):
         tmp_path / "fabric",
         tag="clback",
         agents=[PLAN],
-        subnet_prefix="10.208",
         with_containerd=False,
         coordinators=3,
         in_process_ctl=True,

@@ -116,7 +116,6 @@ def fabric_and_net(tmp_path_factory):
                 directory,
                 tag="clclus",
                 agents=PLANS,
-                subnet_prefix="10.204",
                 coordinators=3,
                 hosts=net,
                 in_process_ctl=True,

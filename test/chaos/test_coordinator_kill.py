@@ -95,9 +95,7 @@ def test_no_acknowledged_write_is_lost(tmp_path):
     print(f"CHAOS_SEED={SEED}")
     rng = random.Random(SEED)
     settings = {"store-snapshot-entries": "1000000", "store-segment": "64Ki"}
-    with running_fabric(
-        tmp_path, tag="clkill", agents=[PLAN], subnet_prefix="10.172", coordinator_settings=settings
-    ) as fabric:
+    with running_fabric(tmp_path, tag="clkill", agents=[PLAN], coordinator_settings=settings) as fabric:
         archive = tmp_path / "box.tar"
         build_image(archive, BOX, cmd=["/bin/sh"])
         fabric.ctl("image", "import", str(archive))

@@ -127,7 +127,6 @@ def fabric_and_net(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[L
                 directory,
                 tag="clreq",
                 agents=PLANS,
-                subnet_prefix="10.207",
                 hosts=net,
                 agent_hosts=net,
                 coordinator_settings={"session-silence-misses-min": "15"},  # a stalled agent is not lost

@@ -142,7 +142,6 @@ def fabric_and_net(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[L
                 directory,
                 tag=TAG,
                 agents=PLANS,
-                subnet_prefix="10.206",
                 coordinators=3,
                 hosts=net,
                 agent_hosts=net,

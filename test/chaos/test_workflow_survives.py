@@ -22,7 +22,6 @@ from cloudless.testing.network.web_server import Reply, web_server
 
 pytestmark = [pytest.mark.containerd, pytest.mark.xdist_group("workflow-survives"), pytest.mark.timeout(1200)]
 
-PREFIX = "10.183"
 COORDINATORS = ("c1", "c2", "c3")
 PATIENCE_S = 240
 # The job runs until the test opens its gate.
@@ -77,9 +76,7 @@ def fabric(tmp_path: Path) -> Iterator[LocalFabric]:
         tmp_path / "fabric",
         tag="clwfs",
         agents=[AgentPlan("n1", 1), AgentPlan("n2", 2)],
-        subnet_prefix=PREFIX,
         coordinators=3,
-        coordinator_settings={"network-services": "10.193.183.0/24"},
         in_process_ctl=True,
     ) as local:
         build_image(tmp_path / "box.tar", BOX, cmd=["/bin/sh"])
@@ -113,7 +110,7 @@ def answer(fabric: LocalFabric, run: str, step: str, verb: str, *options: str) -
 
 
 def test_runs_outlive_a_leader_a_node_all_coordinators_and_a_restore(fabric: LocalFabric, tmp_path: Path) -> None:
-    with web_server(f"{PREFIX}.2.1") as web:  # on the bridge of the node that stays
+    with web_server(f"{fabric.subnet_prefix}.2.1") as web:  # on the bridge of the node that stays
         web.routes["/gate"] = lambda request: Reply(status=503)
         web.routes["/report"] = lambda request: Reply(body={"stored": request.json["text"]})
         ctl(fabric, "apply", "-f", "-", stdin=MANIFEST.replace("IMAGE", BOX).replace("URL", web.url))

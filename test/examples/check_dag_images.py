@@ -45,7 +45,7 @@ with DAG("old", schedule_interval="0 0 1 1 *", start_date=days_ago(1)):
 
 @pytest.fixture(scope="module")
 def running(tmp_path_factory):
-    with dag_fabric(tmp_path_factory.mktemp("images"), tag="tdagi", subnet_prefix="10.217") as found:
+    with dag_fabric(tmp_path_factory.mktemp("images"), tag="tdagi") as found:
         yield found
 
 

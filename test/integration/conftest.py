@@ -56,7 +56,6 @@ def inside_fabric(tmp_path_factory: pytest.TempPathFactory) -> LocalFabric:
             agents=agents,
             with_containerd=False,
             coordinators=3,
-            subnet_prefix="10.213",
         ),
     )
 

@@ -24,7 +24,6 @@ from cloudless.testing.network import git_servers
 pytestmark = [pytest.mark.containerd, pytest.mark.xdist_group("app-git"), pytest.mark.timeout(900)]
 
 SOAK = bool(os.environ.get("SOAK"))
-PREFIX = "10.178"
 HTTP = f"127.0.0.1:{free_port()}"
 BUILDER = "cloudless.local/buildah:test"
 SERVERS = {"ssh": git_servers.sshd} | (
@@ -54,11 +53,11 @@ CMD ["sleep", "1d"]
 @pytest.fixture(scope="module")
 def fabric(tmp_path_factory: pytest.TempPathFactory) -> Iterator[LocalFabric]:
     require_containerd()
-    directory, settings = tmp_path_factory.mktemp("git"), {"network-services": "10.193.178.0/24", "listen-http": HTTP}
+    directory, settings = tmp_path_factory.mktemp("git"), {"listen-http": HTTP}
     builder = build_buildah_image(directory / "buildah.tar", BUILDER)
     agents = [AgentPlan(f"n{index}", index) for index in ((1, 2) if SOAK else (1,))]
     with running_fabric(
-        directory, tag="clgit", agents=agents, subnet_prefix=PREFIX, coordinator_settings=settings, isolated=SOAK,
+        directory, tag="clgit", agents=agents, coordinator_settings=settings, isolated=SOAK,
         in_process_ctl=True,
     ) as local:  # fmt: skip
         local.ctl("image", "import", str(builder))
@@ -109,7 +108,7 @@ def test_a_push_is_built_and_runs_and_a_broken_one_changes_nothing(
         )
 
     files = {"web/Dockerfile": DOCKERFILE, "web/busybox": BUSYBOX.read_bytes(), "web/page": "one"}
-    with SERVERS[protocol](repository, f"{PREFIX}.1.1") as url:  # the node's address on its bridge
+    with SERVERS[protocol](repository, f"{fabric.subnet_prefix}.1.1") as url:  # the node's address on its bridge
         flags = ["--interval=1s", f"--env-file={tmp_path}/env", f"--builder-image={BUILDER}", *credentials[protocol]]
         fabric.ctl("app", "follow", name, url, "--no-wait", *flags)
         git = settled("Serve a page", {"compose.yaml": COMPOSE, **files})

@@ -120,9 +120,7 @@ def shop() -> Iterator[Shop]:
     with running(DebianRegistry(root / "registry")) as registry:
         settings = {"owner-disk": "4Gi", "device-class": "server", "registries-insecure": f"http://{registry.address}"}
         plans = [AgentPlan(f"n{index}", index, runtimes=("containerd",), settings=settings) for index in (1, 2)]
-        with running_fabric(
-            root, tag="clupd", agents=plans, subnet_prefix="10.159", coordinators=3, in_process_ctl=True
-        ) as fabric:
+        with running_fabric(root, tag="clupd", agents=plans, coordinators=3, in_process_ctl=True) as fabric:
             shop = Shop(fabric, registry, root)
             shop.compose("up", "-d", "--wait", "--wait-timeout", "300")
             shop.run("db", "psql", "-c", "insert into orders select n, n from generate_series(1, 1000) n")

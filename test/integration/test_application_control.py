@@ -28,9 +28,7 @@ ONCE = {"policy": "Never", "keepFinished": True}
 def shared(tmp_path_factory: pytest.TempPathFactory) -> Iterator[LocalFabric]:
     require_containerd()
     root, settings = tmp_path_factory.mktemp("fabric"), {"scheduler-autoscaler-period": "1s"}
-    with running_fabric(
-        root, tag="clappc", agents=[NODE], subnet_prefix="10.233", coordinator_settings=settings, in_process_ctl=True
-    ) as local:
+    with running_fabric(root, tag="clappc", agents=[NODE], coordinator_settings=settings, in_process_ctl=True) as local:
         image = write_image(root / "image.tar", IMAGE, [directory("data")], config={"Volumes": {"/data": {}}})
         local.ctl("image", "import", str(image))
         yield local

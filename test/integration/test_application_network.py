@@ -181,7 +181,6 @@ def app(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Application]:
             directory,
             tag="clapn",
             agents=PLANS,
-            subnet_prefix="10.236",
             hosts=net,
             agent_hosts=net,
             coordinator_settings={"session-silence-misses-min": "15"},  # no link fails: a silent agent is only stalled

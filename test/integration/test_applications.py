@@ -44,9 +44,7 @@ volumes: {{data: {{}}}}
 def fabric(tmp_path_factory):
     require_containerd()
     directory = tmp_path_factory.mktemp("applications")
-    with running_fabric(
-        directory, tag="clapps", agents=[FIRST], subnet_prefix="10.239", isolated=True, in_process_ctl=True
-    ) as local:
+    with running_fabric(directory, tag="clapps", agents=[FIRST], isolated=True, in_process_ctl=True) as local:
         build_image(directory / "box.tar", BOX, cmd=["/bin/sh"])
         local.ctl("image", "import", str(directory / "box.tar"))
         yield local

@@ -43,7 +43,6 @@ def fabric(net, tmp_path_factory):
         root,
         tag="clasdm",
         agents=[NODE],
-        subnet_prefix="10.216",
         coordinator_settings=settings,
         in_process_ctl=True,
         hosts=net,

@@ -42,7 +42,7 @@ def fabric(tmp_path_factory):
     if shutil.which("curl") is None:
         missing("curl is not installed")
     directory, agents = tmp_path_factory.mktemp("buckets"), [AgentPlan("n1", 1, settings={"log-level": "debug"})]
-    with running_fabric(directory, tag="tbckt", agents=agents, subnet_prefix="10.150", in_process_ctl=True) as local:
+    with running_fabric(directory, tag="tbckt", agents=agents, in_process_ctl=True) as local:
         yield local
 
 

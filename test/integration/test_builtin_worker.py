@@ -21,7 +21,6 @@ from cloudless.testing.workflow.openlineage import check_run_event
 
 pytestmark = [pytest.mark.containerd, pytest.mark.xdist_group("builtin-worker"), pytest.mark.timeout(600)]
 
-PREFIX = "10.187"
 KEY = {"name": "keys", "key": "api"}
 RETRY = {"maxRetries": 200, "delay": "500ms", "factor": 1}
 
@@ -29,10 +28,7 @@ RETRY = {"maxRetries": 200, "delay": "500ms", "factor": 1}
 @pytest.fixture
 def fabric(tmp_path: Path) -> Iterator[LocalFabric]:
     require_containerd()
-    agents, settings = [AgentPlan("n1", 1)], {"network-services": "10.193.187.0/24"}
-    with running_fabric(
-        tmp_path, tag="clbw", agents=agents, subnet_prefix=PREFIX, coordinator_settings=settings, in_process_ctl=True
-    ) as local:
+    with running_fabric(tmp_path, tag="clbw", agents=[AgentPlan("n1", 1)], in_process_ctl=True) as local:
         build_web_image(tmp_path / "web.tar", WEB, www={"hello.txt": "hello"})
         local.ctl("image", "import", str(tmp_path / "web.tar"))
         yield local
@@ -53,7 +49,7 @@ def test_steps_and_notifications_run_under_the_namespaces_rules(fabric: LocalFab
     apply(fabric, "Service", "site", selector={"app": "site"}, ports=[{"port": 80, "targetPort": 8080}])
     fabric.ctl("secret", "create", "generic", "keys", "--from-file", "api=-", stdin="first-secret-value\n")
     page = {"url": "http://site/hello.txt"}
-    with web_server(f"{PREFIX}.1.1") as web:  # the node's address on its bridge
+    with web_server(f"{fabric.subnet_prefix}.1.1") as web:  # the node's address on its bridge
         web.routes["/v1/chat/completions"] = completion('{"mood": "glad"}')
         web.routes["/report"] = lambda request: Reply(body={"saw": request.headers["authorization"]})
         schema = {"type": "object", "required": ["mood"], "properties": {"mood": {"type": "string", "pattern": "^g"}}}

@@ -29,7 +29,6 @@ def fabric(tmp_path_factory) -> Iterator[LocalFabric]:
         tmp_path_factory.mktemp("ca"),
         tag="clca",
         agents=AGENTS,
-        subnet_prefix="10.245",
         with_containerd=False,
         coordinators=3,
         in_process_ctl=True,

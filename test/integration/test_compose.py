@@ -14,7 +14,7 @@ from cloudless.testing.fixtures.docker import ROOT, program, running_docker
 from cloudless.testing.fixtures.docker_base import write_base
 from cloudless.testing.waiting import until
 
-pytestmark = [pytest.mark.containerd, pytest.mark.xdist_group("compose"), pytest.mark.timeout(900)]
+pytestmark = [pytest.mark.containerd, pytest.mark.timeout(900)]
 
 BASE = "cloudless.local/base:test"
 WEB = "cloudless.local/web:test"

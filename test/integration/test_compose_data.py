@@ -49,7 +49,7 @@ def fabric() -> Iterator[LocalFabric]:
     root = Path(tempfile.mkdtemp(prefix="cloudless-data-"))
     root.chmod(0o711)
     plans = [AgentPlan(name, index, runtimes=("containerd",), settings=SETTINGS) for index, name in enumerate(NODES, 1)]
-    with running_fabric(root, tag="cldata", agents=plans, subnet_prefix="10.158", in_process_ctl=True) as local:
+    with running_fabric(root, tag="cldata", agents=plans, in_process_ctl=True) as local:
         image = write_image(root / "image.tar", IMAGE, [directory("image")], config={"Volumes": {"/image": {}}})
         local.ctl("image", "import", str(image))
         yield local

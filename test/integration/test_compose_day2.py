@@ -131,7 +131,7 @@ def fabric(registry: images.DebianRegistry) -> Iterator[LocalFabric]:
     root.chmod(0o711)
     settings = {"owner-disk": "32Gi", "device-class": "server", "registries-insecure": f"http://{registry.address}"}
     plans = [AgentPlan("n1", 1, runtimes=("containerd",), settings=settings)]
-    with running_fabric(root, tag="clday2", agents=plans, subnet_prefix="10.147", in_process_ctl=True) as local:
+    with running_fabric(root, tag="clday2", agents=plans, in_process_ctl=True) as local:
         yield local
     shutil.rmtree(root)
 

@@ -28,7 +28,7 @@ SLEEP = "trap exit TERM; sleep 600 & wait"
 def fabric(tmp_path_factory):
     require_containerd()
     directory = tmp_path_factory.mktemp("configuration")
-    with running_fabric(directory, tag="tcfg", agents=[AGENT], subnet_prefix="10.235", in_process_ctl=True) as local:
+    with running_fabric(directory, tag="tcfg", agents=[AGENT], in_process_ctl=True) as local:
         build_image(directory / "box.tar", BOX, cmd=["/bin/sh"])
         local.ctl("image", "import", str(directory / "box.tar"))
         yield local

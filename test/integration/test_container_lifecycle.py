@@ -53,13 +53,10 @@ def node(host) -> AgentPlan:
 def shared(tmp_path_factory, node):
     require_containerd()
     directory = tmp_path_factory.mktemp("lifecycle")
-    settings = {"network-services": "10.234.64.0/24"}
     with running_fabric(
         directory,
         tag="cllife",
         agents=[node],
-        subnet_prefix="10.234",
-        coordinator_settings=settings,
         in_process_ctl=True,
     ) as local:
         accounts = {

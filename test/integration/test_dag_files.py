@@ -25,7 +25,7 @@ def work(tmp_path_factory):
 
 @pytest.fixture(scope="module")
 def running(work):
-    with dag_fabric(work, tag="tdags", subnet_prefix="10.217") as (fabric, api):
+    with dag_fabric(work, tag="tdags") as (fabric, api):
         secret = ("secret", "create", "generic", "airflow-connections", "--from-file", "shop=-")
         fabric.ctl(*secret, stdin="postgres://ann:heron-1234@db.shop/orders")
         api.post("/connections", json={"connection_id": "beside", "conn_type": "http"}).raise_for_status()

@@ -53,7 +53,7 @@ def dags(tmp_path_factory):
 
 @pytest.fixture(scope="module")
 def running(tmp_path_factory, dags):
-    with dag_fabric(tmp_path_factory.mktemp("operations"), tag="tdago", subnet_prefix="10.221") as (fabric, api):
+    with dag_fabric(tmp_path_factory.mktemp("operations"), tag="tdago") as (fabric, api):
         fabric.ctl("bucket", "create", "airflow")
         fabric.ctl("apply", "-f", str(dags))
         yield fabric, api

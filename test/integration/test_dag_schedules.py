@@ -16,7 +16,7 @@ pytestmark = [pytest.mark.containerd, pytest.mark.xdist_group("dags"), pytest.ma
 
 @pytest.fixture(scope="module")
 def running(tmp_path_factory):
-    with dag_fabric(tmp_path_factory.mktemp("dags"), tag="tdagp", subnet_prefix="10.220") as (fabric, api):
+    with dag_fabric(tmp_path_factory.mktemp("dags"), tag="tdagp") as (fabric, api):
         fabric.ctl("apply", "-f", str(Path(__file__).with_name("scheduled_dags")))
         api.post("/dags/review/dagRuns", json={"dag_run_id": "first"}).raise_for_status()
         yield fabric, api

@@ -36,7 +36,7 @@ EXPECTED = {
 
 @pytest.fixture(scope="module")
 def running(tmp_path_factory):
-    with dag_fabric(tmp_path_factory.mktemp("waits"), tag="tdagw", subnet_prefix="10.221") as (fabric, api):
+    with dag_fabric(tmp_path_factory.mktemp("waits"), tag="tdagw") as (fabric, api):
         fabric.ctl("apply", "-f", str(Path(__file__).with_name("waiting_dags")))
         for name in EXPECTED:
             api.post(f"/dags/{name}/dagRuns", json={"dag_run_id": "k"}).raise_for_status()

@@ -49,7 +49,7 @@ def checkout(tmp_path_factory):
     (folder / ".venv").symlink_to(Path(sys.executable).parents[1])
     with (
         fork_server.enabled(False),  # the tutorial reads an agent's command line
-        running_fabric(folder / ".demo", tag="cldocs", agents=AGENTS, subnet_prefix="10.206") as fabric,
+        running_fabric(folder / ".demo", tag="cldocs", agents=AGENTS) as fabric,
     ):
         archive = folder / "web.tar"
         build_web_image(archive, "cloudless.local/web:demo", www={"index.html": b"It runs.\n"})

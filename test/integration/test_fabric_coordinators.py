@@ -23,7 +23,7 @@ AGENT = AgentPlan(name="n1", index=1, runtimes=("process",))
 
 @pytest.fixture
 def fabric(tmp_path: Path) -> Iterator[LocalFabric]:
-    local = InProcessCtlFabric(tmp_path, tag="clthree", subnet_prefix="10.207")
+    local = InProcessCtlFabric(tmp_path, tag="clthree")
     try:
         local.start_coordinators(3)
         yield local

@@ -49,8 +49,6 @@ def fabric(node, tmp_path, tmp_path_factory):
         tmp_path_factory.mktemp("gpus"),
         tag="clgpu",
         agents=[node],
-        subnet_prefix="10.215",
-        coordinator_settings={"network-services": "10.215.64.0/24"},
         in_process_ctl=True,
     ) as local:
         (tmp_path / "cdi/nvidia.yaml").write_text(yaml.safe_dump(document))

@@ -40,7 +40,6 @@ def fabric(tmp_path_factory, registry, private):
         tmp_path_factory.mktemp("fabric"),
         tag="climg",
         agents=agents,
-        subnet_prefix="10.203",
         isolated=True,
         in_process_ctl=True,
     ) as local:

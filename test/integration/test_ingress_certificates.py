@@ -60,7 +60,6 @@ def world(tmp_path_factory):
         with running_fabric(
             directory,
             tag="clacme",
-            subnet_prefix="10.172",
             agents=agents,
             with_containerd=False,
             coordinator_settings=settings | {"acme-retry": "1s", "session-silence-misses-min": "60"},

@@ -134,7 +134,6 @@ def fabric_and_address(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tup
         running_fabric(
             directory,
             tag="clingr",
-            subnet_prefix="10.176",
             agents=(VPS, LAPTOP),
             coordinator_settings={"session-silence-misses-min": "60"},
             hosts=net,

@@ -66,9 +66,7 @@ WORKLOADS = "".join(
 def fabric(tmp_path_factory: pytest.TempPathFactory) -> Iterator[LocalFabric]:
     require_containerd()
     agents = [AgentPlan("n1", 1, settings={"owner-share": "0.5"})]
-    with running_fabric(
-        tmp_path_factory.mktemp("fabric"), tag="tinside", agents=agents, subnet_prefix="10.216"
-    ) as local:
+    with running_fabric(tmp_path_factory.mktemp("fabric"), tag="tinside", agents=agents) as local:
         build_web_image(local.directory / "web.tar", WEB, www={"index.html": b"from a container\n"})
         build_image(local.directory / "box.tar", BOX)
         for name in ("web", "box"):

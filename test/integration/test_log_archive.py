@@ -33,7 +33,7 @@ NOISE = "head -c 30000 /dev/urandom | base64"  # too much for the coordinators' 
 @pytest.fixture
 def fabric(tmp_path: Path) -> Iterator[LocalFabric]:
     agents = [AgentPlan(name, index, runtimes=("process",)) for index, name in enumerate(("n1", "n2"), 1)]
-    options = {"tag": "tlogs", "subnet_prefix": "10.173", "with_containerd": False, "in_process_ctl": True}
+    options = {"tag": "tlogs", "with_containerd": False, "in_process_ctl": True}
     with running_fabric(tmp_path, agents=agents, **options) as local:
         yield local
 

@@ -59,7 +59,7 @@ def pids(mark: str) -> list[int]:
 
 
 def test_a_week_without_coordinators_and_90_days_away_need_no_admin(tmp_path: Path) -> None:
-    fabric, mark = ShiftedFabric(tmp_path, tag="tabsent", subnet_prefix="10.208"), f"{tmp_path}/only"
+    fabric, mark = ShiftedFabric(tmp_path, tag="tabsent"), f"{tmp_path}/only"
 
     def power_off() -> None:
         for name in list(fabric.started()):

@@ -34,7 +34,7 @@ def new_fabric(image: Path) -> Iterator[LocalFabric]:
     """Nothing of it is left afterwards."""
     root = Path(tempfile.mkdtemp(prefix="cloudless-offsite-"))
     plans = [AgentPlan("n1", 1, runtimes=("containerd",), settings={"owner-disk": "4Gi", "device-class": "server"})]
-    with running_fabric(root, tag="cloffs", agents=plans, subnet_prefix="10.191", in_process_ctl=True) as fabric:
+    with running_fabric(root, tag="cloffs", agents=plans, in_process_ctl=True) as fabric:
         fabric.ctl("image", "import", str(image))
         yield fabric
     assert mounts.mounted_below(root) == []

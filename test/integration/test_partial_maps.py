@@ -38,7 +38,6 @@ def fabric(tmp_path_factory):
         running_fabric(
             tmp_path_factory.mktemp("partial"),
             tag="clpmap",
-            subnet_prefix="10.227",
             agents=PLANS,
             hosts=net,
             agent_hosts=net,

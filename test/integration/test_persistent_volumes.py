@@ -44,7 +44,7 @@ def fabric() -> Iterator[LocalFabric]:
     root = Path(tempfile.mkdtemp(prefix="cloudless-volumes-"))
     root.chmod(0o711)
     layer = [directory("data", mode=0o750, owner=1000), Member("data/seed", "from the image", mode=0o640, owner=1000)]
-    with running_fabric(root, tag="clvol", agents=[NODE], subnet_prefix="10.232", in_process_ctl=True) as local:
+    with running_fabric(root, tag="clvol", agents=[NODE], in_process_ctl=True) as local:
         local.ctl("image", "import", str(write_image(root / "image.tar", IMAGE, layer, config={"User": "1000:1000"})))
         yield local
     assert mounts.mounted_below(root) == []

@@ -138,7 +138,6 @@ def world(tmp_path_factory: pytest.TempPathFactory) -> Iterator[World]:
         running_fabric(
             directory,
             tag="clacc",
-            subnet_prefix="10.211",
             agents=(HOME, FAR),
             coordinator_settings={"session-silence-misses-min": "60"},
             hosts=net,

@@ -41,7 +41,7 @@ _numbers = itertools.count()
 
 @pytest.fixture(scope="module")
 def fabric(tmp_path_factory):
-    with storage_fabric(tmp_path_factory.mktemp("public"), tag="pub", holders=2, subnet_prefix="10.210") as running:
+    with storage_fabric(tmp_path_factory.mktemp("public"), tag="pub", holders=2) as running:
         yield running
 
 

@@ -53,7 +53,6 @@ def fabric(tmp_path_factory: pytest.TempPathFactory) -> Iterator[LocalFabric]:
         tmp_path_factory.mktemp("client"),
         tag="pyc",
         agents=[AGENT],
-        subnet_prefix="10.248",
         with_containerd=False,
         coordinators=3,
         in_process_ctl=True,

@@ -72,9 +72,7 @@ def wait_sessions(fabric, agents, coordinator_id="c9"):
 
 def test_one_node_brings_the_fabric_back_and_the_old_coordinator_is_fenced(tmp_path):
     node = plan(1, runtimes=("process",))
-    with running_fabric(
-        tmp_path, tag="trec", agents=[node], subnet_prefix="10.181", with_containerd=False, in_process_ctl=True
-    ) as fabric:
+    with running_fabric(tmp_path, tag="trec", agents=[node], with_containerd=False, in_process_ctl=True) as fabric:
         key = (fabric.coordinator_data() / FILE).read_text().split()[-1]
         fabric.ctl("user", "put", "leaver", "--role", "viewer")
         fabric.ctl("user", "revoke", "leaver")
@@ -106,7 +104,7 @@ def test_one_node_brings_the_fabric_back_and_the_old_coordinator_is_fenced(tmp_p
 def test_objects_runs_rows_and_containers_survive_the_loss_of_the_only_coordinator(tmp_path):
     require_containerd()
     agents = [plan(number, labels={GATEWAY_LABEL: "true"}) for number in (1, 2, 3)]
-    with running_fabric(tmp_path, tag="trecc", agents=agents, subnet_prefix="10.182", in_process_ctl=True) as fabric:
+    with running_fabric(tmp_path, tag="trecc", agents=agents, in_process_ctl=True) as fabric:
         key = (fabric.coordinator_data() / FILE).read_text().split()[-1]
         build_web_image(tmp_path / "web.tar", WEB, www={"index.html": "hello\n"})
         fabric.ctl("image", "import", str(tmp_path / "web.tar"))

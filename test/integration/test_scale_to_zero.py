@@ -120,7 +120,6 @@ def site() -> Iterator[Site]:
         running_fabric(
             root,
             tag="clslp",
-            subnet_prefix="10.213",
             agents=(EDGE, HOME),
             coordinators=3,
             coordinator_settings={"session-silence-misses-min": "60"},

@@ -47,9 +47,7 @@ def fabric(tmp_path_factory, collector):
     with pytest.MonkeyPatch.context() as patch:
         patch.setenv("CLOUDLESS_TRACING_OTLP_ENDPOINT", collector.endpoint)
         patch.setenv("CLOUDLESS_TRACING_SPANS_PER_S", "0")
-        with running_fabric(
-            directory, tag="tcnry", agents=[AGENT], subnet_prefix="10.171", coordinator_settings=settings
-        ) as local:
+        with running_fabric(directory, tag="tcnry", agents=[AGENT], coordinator_settings=settings) as local:
             build_image(directory / "box.tar", BOX, cmd=["/bin/sh"])
             local.ctl("image", "import", str(directory / "box.tar"))
             put_secret(local, "canary", VALUES)

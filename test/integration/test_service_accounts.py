@@ -28,7 +28,7 @@ SOURCES = {"box": {"image": BOX, "command": SLEEP}, "proc": {"process": SLEEP}}
 @pytest.fixture
 def fabric(tmp_path: Path) -> Iterator[LocalFabric]:
     require_containerd()
-    with running_fabric(tmp_path, tag="clacct", agents=[NODE], subnet_prefix="10.242", in_process_ctl=True) as local:
+    with running_fabric(tmp_path, tag="clacct", agents=[NODE], in_process_ctl=True) as local:
         build_image(tmp_path / "box.tar", BOX, cmd=["/bin/sh"])
         local.ctl("image", "import", str(tmp_path / "box.tar"))
         yield local

@@ -66,9 +66,7 @@ def fabric(tmp_path_factory: pytest.TempPathFactory) -> Iterator[LocalFabric]:
         tmp_path_factory.mktemp("proxy"),
         tag="tprxy",
         agents=NODES,
-        subnet_prefix="10.222",
         in_process_ctl=True,
-        coordinator_settings={"network-services": "10.193.68.0/24"},
     ) as fabric:
         box = fabric.directory / "box.tar"
         build_image(box, BOX, cmd=["/bin/sh"])

@@ -38,7 +38,7 @@ def test_apps_share_a_host_at_the_port_of_their_image(tmp_path: Path) -> None:
     settings = {"ingress-listen": f"127.0.0.1:{port}", "ingress-https-listen": f"127.0.0.1:{free_port()}"}
     node = AgentPlan("n1", 1, runtimes=("containerd",), labels={INGRESS_LABEL: "true"}, settings=settings)
     build_web_image(tmp_path / "web.tar", IMAGE)
-    with running_fabric(tmp_path, tag="clsite", subnet_prefix="10.143", agents=[node], in_process_ctl=True) as fabric:
+    with running_fabric(tmp_path, tag="clsite", agents=[node], in_process_ctl=True) as fabric:
         fabric.ctl("image", "import", str(tmp_path / "web.tar"))
         for name, project in (("shop", SHOP), ("blog", BLOG)):
             (file := tmp_path / f"{name}.yaml").write_text(yaml.safe_dump({"name": name, **project}))

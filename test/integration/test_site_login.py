@@ -187,7 +187,6 @@ def world(tmp_path_factory):
             running_fabric(
                 directory,
                 tag="clsite",
-                subnet_prefix="10.205",
                 agents=[agent],
                 coordinator_settings=settings,
                 in_process_ctl=True,

@@ -46,7 +46,7 @@ MODULE = """(module
 def fabric(tmp_path_factory):
     require_containerd()
     directory = tmp_path_factory.mktemp("step-jobs")
-    with running_fabric(directory, tag="tstep", agents=[N1, N2], subnet_prefix="10.161", in_process_ctl=True) as local:
+    with running_fabric(directory, tag="tstep", agents=[N1, N2], in_process_ctl=True) as local:
         build_image(directory / "step.tar", IMAGE, user="10001")
         local.ctl("image", "import", str(directory / "step.tar"))
         yield local

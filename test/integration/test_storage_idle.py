@@ -27,7 +27,7 @@ WRITTEN = "cloudless_storage_holder_written_bytes_total"
 def fabric(tmp_path_factory):
     """Two holders make a quorum of two, so a write needs both."""
     directory, settings = tmp_path_factory.mktemp("storage-idle"), {"storage-idle-timeout": "1s"}
-    with storage_fabric(directory, tag="clsi", subnet_prefix="10.224", holders=2, agent_settings=settings) as made:
+    with storage_fabric(directory, tag="clsi", holders=2, agent_settings=settings) as made:
         s3(made, "create_bucket", retries=8)
         s3(made, "put_object", retries=8, Key="kept", Body=BODY)
         yield made

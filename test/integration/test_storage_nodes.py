@@ -25,7 +25,7 @@ MARKER = b"plaintext that no holder may see"
 @pytest.fixture(scope="module")
 def fabric(tmp_path_factory):
     directory = tmp_path_factory.mktemp("storage-nodes")
-    with storage_fabric(directory, tag="clsn", subnet_prefix="10.154", holders=2, coordinators=3) as made:
+    with storage_fabric(directory, tag="clsn", holders=2, coordinators=3) as made:
         made.client().create_bucket(Bucket="nodes")
         yield made
 

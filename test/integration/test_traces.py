@@ -56,9 +56,7 @@ def fabric(collector: Collector, tmp_path_factory: pytest.TempPathFactory) -> It
         patch.setenv("OTEL_EXPORTER_OTLP_TIMEOUT", "1")
         agents = [AgentPlan("one", 1, runtimes=("process",))]
         directory = tmp_path_factory.mktemp("fabric")
-        with running_fabric(
-            directory, tag="ttrac", agents=agents, with_containerd=False, subnet_prefix="10.219"
-        ) as fabric:
+        with running_fabric(directory, tag="ttrac", agents=agents, with_containerd=False) as fabric:
             yield fabric
         fabric.purge_agent(agents[0])  # its replicas would outlive it
 

@@ -62,7 +62,7 @@ def test_a_known_load_is_recorded_and_survives_the_leader(tmp_path: Path) -> Non
     require_haproxy()
     port = free_port()
     plan = AgentPlan("n1", 1, labels={INGRESS_LABEL: "true"}, settings={"ingress-listen": f"127.0.0.1:{port}"})
-    options = {"tag": "clusage", "subnet_prefix": "10.206", "coordinators": 3, "in_process_ctl": True}
+    options = {"tag": "clusage", "coordinators": 3, "in_process_ctl": True}
     with running_fabric(tmp_path, agents=[plan], **options) as fabric:
         build_image(tmp_path / "image.tar", IMAGE, files={"www/index.html": "x" * PAGE_BYTES})
         fabric.ctl("image", "import", str(tmp_path / "image.tar"))

@@ -50,7 +50,7 @@ def fabric() -> Iterator[LocalFabric]:
         missing(f"volumes: {why}")
     root = Path(tempfile.mkdtemp(prefix="cloudless-import-"))
     root.chmod(0o711)
-    with running_fabric(root, tag="climp", agents=[node(root)], subnet_prefix="10.177", in_process_ctl=True) as local:
+    with running_fabric(root, tag="climp", agents=[node(root)], in_process_ctl=True) as local:
         local.ctl("image", "import", str(build_postgres_image(root / "postgres.tar", IMAGE)))
         yield local
     shutil.rmtree(root)

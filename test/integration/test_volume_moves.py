@@ -48,7 +48,7 @@ def fabric() -> Iterator[LocalFabric]:
     root = Path(tempfile.mkdtemp(prefix="cloudless-moves-"))
     root.chmod(0o711)  # for the users of a user namespace
     plans = list(NODES.values())
-    with running_fabric(root, tag="clmove", agents=plans, subnet_prefix="10.156", in_process_ctl=True) as local:
+    with running_fabric(root, tag="clmove", agents=plans, in_process_ctl=True) as local:
         local.ctl("image", "import", str(build_postgres_image(root / "postgres.tar", IMAGE)))
         hook = {"command": ["psql", "-U", "postgres", "-c", "insert into hooks values (now())"], "timeout": "120s"}
         apply(local, "Volume", "db", {"snapshots": {"maxPause": "60s", "hook": hook}})

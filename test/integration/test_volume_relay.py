@@ -23,9 +23,7 @@ NODES = [
 def test_a_volume_moves_through_a_coordinator(tmp_path: Path) -> None:
     require_containerd()
     (tmp_path / "data").write_bytes(contents := os.urandom(48 * 2**20))
-    with running_fabric(
-        tmp_path / "f", tag="clrelay", agents=NODES, subnet_prefix="10.163", in_process_ctl=True
-    ) as fabric:
+    with running_fabric(tmp_path / "f", tag="clrelay", agents=NODES, in_process_ctl=True) as fabric:
         fabric.ctl("volume", "create", "v", "--size", "96Mi", "--node", "misnamed")
         fabric.wait_for(
             lambda: fabric.ctl("cp", str(tmp_path / "data"), "volume/v:/data"),

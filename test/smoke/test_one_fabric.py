@@ -24,7 +24,7 @@ def fabric(tmp_path_factory):
     directory, agents = tmp_path_factory.mktemp("smoke"), [AgentPlan("n1", 1, labels={GATEWAY_LABEL: "true"})]
     with (
         fork_server.enabled(False),
-        running_fabric(directory, tag="tsmok", agents=agents, subnet_prefix="10.249") as made,
+        running_fabric(directory, tag="tsmok", agents=agents) as made,
     ):
         build_web_image(directory / "web.tar", WEB, www={"hello.txt": "hello from a replica\n"})
         made.ctl("image", "import", str(directory / "web.tar"))

@@ -1,4 +1,4 @@
-"""Ports and subnets that no other test on this machine uses.
+"""Ports and subnets that no other test on this network uses. Without root, all tests share the host's network.
 
 Each process claims one slot, and takes ports and subnets in turn from that slot's range. The ports are below the
 kernel's ephemeral range, so that no other socket gets one while its server has not started yet, or restarts.
@@ -16,7 +16,8 @@ import psutil
 _SLOTS: Final = 32
 _FIRST_PORT: Final = 10_000
 _PORTS_PER_SLOT: Final = 250
-_FIRST_OCTET: Final = 128  # 10.128.0.0/11, in which no test fabric has its `subnet_prefix`
+_FIRST_OCTET: Final = 128
+_FIRST_FABRIC_OCTET: Final = 202  # the demo has 201
 
 _ports = itertools.cycle(range(_PORTS_PER_SLOT))
 _subnets = itertools.cycle(range(256))
@@ -48,6 +49,11 @@ def free_port() -> int:
                 continue
         return first + offset
     raise RuntimeError(f"all {_PORTS_PER_SLOT} ports from {first} are in use")
+
+
+def fabric_prefix() -> str:
+    """The first two octets of the subnets of this process's fabric."""
+    return f"10.{_FIRST_FABRIC_OCTET + _claim()[0]}"
 
 
 def spare_subnet() -> str:

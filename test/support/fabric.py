@@ -17,7 +17,7 @@ from cloudless.dev import containerd
 from cloudless.dev.fabric import AgentPlan, Hosts, LocalFabric
 from cloudless.dev.image import build_image, build_web_image
 from cloudless.testing import fork_server
-from cloudless.testing.addresses import free_port
+from cloudless.testing.addresses import fabric_prefix, free_port
 from cloudless.testing.ctl import here
 from cloudless.testing.missing import missing
 
@@ -63,7 +63,7 @@ def running_fabric(
     *,
     tag: str,
     agents: Sequence[AgentPlan],
-    subnet_prefix: str = "10.202",
+    subnet_prefix: str = "",
     with_containerd: bool = True,
     coordinator_settings: dict[str, str] | None = None,
     coordinators: int = 1,
@@ -76,7 +76,8 @@ def running_fabric(
 ) -> Iterator[LocalFabric]:
     """Coordinators and agents as real processes, ready; everything is removed at the end. `isolated`: no agent finds
     another's images in containerd. `in_process_ctl`: see `InProcessCtlFabric`; the set-up always runs that way.
-    `programs`: the directory of another version's programs."""
+    `programs`: the directory of another version's programs. `subnet_prefix` is only for a fabric that runs beside
+    another one of this process."""
     if agent_hosts is None:  # no link can fail, so a silent agent is one that a busy machine has stalled
         coordinator_settings = {"session-silence-misses-min": "15", **(coordinator_settings or {})}
     with ExitStack() as stack:
@@ -90,7 +91,7 @@ def running_fabric(
         local = InProcessCtlFabric(
             directory,
             tag=tag,
-            subnet_prefix=subnet_prefix,
+            subnet_prefix=subnet_prefix or fabric_prefix(),
             containerd_address=address,
             containerd_snapshotter=snapshotter,
             coordinator_settings=coordinator_settings,
@@ -123,7 +124,6 @@ def _purge(local: LocalFabric, agents: Sequence[AgentPlan]) -> None:
 def containers_fabric(directory: Path) -> Iterator[LocalFabric]:
     """A fabric of `CONTAINER_NODES` with containerd, and with the images `WEB` and `BOX` imported."""
     require_containerd()
-    # Its own virtual IP range, because otherwise the node would reach another fabric's services on this machine.
     settings = {"network-services": "10.193.64.0/24", "metrics-listen-tls": "127.0.0.1:0"}
     with running_fabric(
         directory, tag="cltest", agents=CONTAINER_NODES, coordinator_settings=settings, in_process_ctl=True

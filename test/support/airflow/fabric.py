@@ -60,7 +60,7 @@ def base_image(archive: Path, *, with_airflow: bool = True) -> Path:
 
 
 @contextmanager
-def dag_fabric(work: Path, *, tag: str, subnet_prefix: str) -> Iterator[tuple[LocalFabric, httpx.Client]]:
+def dag_fabric(work: Path, *, tag: str) -> Iterator[tuple[LocalFabric, httpx.Client]]:
     """The fabric, and an operator's client of its /api/v2. Its CA is in `work`/ca.pem."""
     require_containerd()
     require_airflow()
@@ -73,7 +73,6 @@ def dag_fabric(work: Path, *, tag: str, subnet_prefix: str) -> Iterator[tuple[Lo
             work / "f",
             tag=tag,
             agents=[AgentPlan("n1", 1)],
-            subnet_prefix=subnet_prefix,
             coordinator_settings={"listen-http": f"127.0.0.1:{port}"},
         ) as local,
     ):

@@ -17,6 +17,7 @@ from cloudless.dev.fabric import AgentPlan, LocalFabric
 from cloudless.dev.image import build_web_image
 from cloudless.errors import FailedPrecondition
 from cloudless.testing import usage_history
+from cloudless.testing.addresses import fabric_prefix
 from cloudless.testing.browser.console_workflows import seed_workflows
 from cloudless.testing.fabric import WEB, InProcessCtlFabric, require_containerd, running_fabric
 
@@ -124,7 +125,9 @@ def context_file(fabric: LocalFabric, user: str = "admin") -> Path:
 
 
 @contextmanager
-def console_fabric(directory: Path, *, tag: str, subnet_prefix: str, coordinators: int = 3) -> Iterator[LocalFabric]:
+def console_fabric(
+    directory: Path, *, tag: str, subnet_prefix: str = "", coordinators: int = 3
+) -> Iterator[LocalFabric]:
     """Seeded. Its coordinators serve the console too, at `fabric.address(ID, "http")`."""
     require_containerd()
     with running_fabric(
@@ -133,7 +136,7 @@ def console_fabric(directory: Path, *, tag: str, subnet_prefix: str, coordinator
         agents=_agents(directory),
         subnet_prefix=subnet_prefix,
         coordinators=coordinators,
-        coordinator_settings=_settings(subnet_prefix),
+        coordinator_settings=_settings(subnet_prefix or fabric_prefix()),
         in_process_ctl=True,
         before_agents=_seed_usage,
     ) as fabric:

@@ -156,7 +156,7 @@ def storage_fabric(
     *,
     tag: str,
     holders: int = 3,
-    subnet_prefix: str = "10.153",
+    subnet_prefix: str = "",
     coordinators: int = 1,
     coordinator_settings: dict[str, str] | None = None,
     agent_settings: dict[str, str] | None = None,
