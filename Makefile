@@ -2,6 +2,7 @@
 SHELL := /bin/bash
 .DEFAULT_GOAL := help
 PY := .venv/bin/python
+JOBS ?= $(shell nproc)
 SEEDS ?= 20
 RAFT_SEEDS ?= 1000
 TABLE_SEEDS ?= 200
@@ -11,18 +12,7 @@ ARCH :=
 ALL ?=
 COVERAGE ?=
 FUZZ_SECONDS ?= 60
-SOAK_FUZZ_SECONDS ?= 600
-SOAK_RAFT_SEEDS ?= 20000
-SOAK_TABLE_SEEDS ?= 5000
-SOAK_SEEDS ?= 5200
-SOAK_VOLUME_SEEDS ?= 1000
-SOAK_APP_SEEDS ?= 500
-SOAK_STORAGE_SEEDS ?= 2000
-SOAK_WORKFLOW_SEEDS ?= 2000
 YEAR_SEEDS ?= 10
-SOAK_YEAR_SEEDS ?= 100
-SOAK_ROUNDS ?= 5
-PARSERS := audit bpmn codec manifest compose expressions registry image copy seccomp policy overlay fastpath http2 dns proxy gateway s3 snapshot steps ingress_proxy ingress_patterns partitions
 COORDINATORS ?= 1
 # 1.6, 1.7 or 2: the containerd that demo, test, chaos and bench run against
 CONTAINERD ?= $(CONTAINERD_SERIES)
@@ -44,9 +34,9 @@ demo-down: ## Remove everything that `make demo` made
 	@scripts/setup
 	@$(PY) -m cloudless.dev.demo down
 
-test: ## Lint, the fast tests and one real fabric (root) [ALL=1: every test, as CI does] [COVERAGE=1] [CONTAINERD=1.6|1.7|2]
-	@scripts/setup --dev --system $(if $(ALL)$(CI),,--quick)
-	@ALL=$(ALL) COVERAGE=$(COVERAGE) scripts/test
+test: ## Lint, the fast tests and, as root, one real fabric [ALL=1: the whole gate] [ONLY="lint fast slow fabrics"] [COVERAGE=1] [CONTAINERD=1.6|1.7|2]
+	@scripts/setup --dev --system $(if $(ALL)$(CI)$(filter slow fabrics,$(ONLY)),,--quick)
+	@scripts/test $(if $(ONLY),--only $(ONLY))
 
 test-hosts: setup-dev ## Other hosts: QEMU guests, gVisor, booted fleets, the newest Python (root) [ONLY="PART..."; see scripts/test-hosts]
 	@scripts/test-hosts $(ONLY)
@@ -62,42 +52,29 @@ test-airflow: setup-dev ## Airflow's example DAGs on a real fabric, compared wit
 	@unshare --net sh -c 'ip link set lo up && $(PY) -m pytest -q -s test/examples/check_airflow.py'
 	@$(PY) -m pytest -q test/examples/check_dag_images.py
 
-lint: setup-dev ## ruff, mypy, import contracts, buf, generated code, documentation, the console
+lint: ## ruff, mypy, import contracts, buf, generated code, documentation, the console
+	@scripts/setup --dev --system --quick
 	@scripts/lint
 
 sim: setup-dev ## Deterministic simulation: the replicated log, the fabric and the object store [RAFT_SEEDS=n] [SEEDS=n] [SEED=x]
-	@$(PY) -m cloudless.testing.sim_raft --jobs 2 --seeds $(RAFT_SEEDS) $(if $(SEED),--seed $(SEED))
-	@$(PY) -m cloudless.testing.sim_raft --tables --jobs 2 --seeds $(TABLE_SEEDS) $(if $(SEED),--seed $(SEED))
-	@$(PY) -m cloudless.testing.sim --jobs 2 --seeds $(SEEDS) $(if $(SEED),--seed $(SEED))
-	@$(PY) -m cloudless.testing.sim --volumes --jobs 2 --seeds $(SEEDS) $(if $(SEED),--seed $(SEED))
-	@$(PY) -m cloudless.testing.sim --apps --jobs 2 --seeds $(SEEDS) $(if $(SEED),--seed $(SEED))
-	@$(PY) -m cloudless.testing.sim_storage --jobs 2 --seeds $(SEEDS) $(if $(SEED),--seed $(SEED))
-	@$(PY) -m cloudless.testing.sim_workflow --jobs 2 --seeds $(SEEDS) $(if $(SEED),--seed $(SEED))
-	@$(PY) -m cloudless.testing.sim_year --jobs 2 --seeds $(YEAR_SEEDS) $(if $(SEED),--seed $(SEED))
+	@$(PY) -m cloudless.testing.sim_raft --jobs $(JOBS) --seeds $(RAFT_SEEDS) $(if $(SEED),--seed $(SEED))
+	@$(PY) -m cloudless.testing.sim_raft --tables --jobs $(JOBS) --seeds $(TABLE_SEEDS) $(if $(SEED),--seed $(SEED))
+	@$(PY) -m cloudless.testing.sim --jobs $(JOBS) --seeds $(SEEDS) $(if $(SEED),--seed $(SEED))
+	@$(PY) -m cloudless.testing.sim --volumes --jobs $(JOBS) --seeds $(SEEDS) $(if $(SEED),--seed $(SEED))
+	@$(PY) -m cloudless.testing.sim --apps --jobs $(JOBS) --seeds $(SEEDS) $(if $(SEED),--seed $(SEED))
+	@$(PY) -m cloudless.testing.sim_storage --jobs $(JOBS) --seeds $(SEEDS) $(if $(SEED),--seed $(SEED))
+	@$(PY) -m cloudless.testing.sim_workflow --jobs $(JOBS) --seeds $(SEEDS) $(if $(SEED),--seed $(SEED))
+	@$(PY) -m cloudless.testing.sim_year --jobs $(JOBS) --seeds $(YEAR_SEEDS) $(if $(SEED),--seed $(SEED))
 
 fuzz: setup-dev ## Parsers on arbitrary and damaged input, each for some seconds of CPU [FUZZ_SECONDS=n] [ONLY=name]
-	@SOAK=1 FUZZ_SECONDS=$(FUZZ_SECONDS) $(PY) -m pytest -q -n 2 --dist worksteal --hypothesis-profile=ci \
-		$(patsubst %,test/fuzz/test_fuzz_%.py,$(or $(ONLY),$(PARSERS)))
+	@SOAK=1 FUZZ_SECONDS=$(FUZZ_SECONDS) $(PY) -m pytest -q -n $(JOBS) --dist worksteal --hypothesis-profile=ci \
+		$(patsubst %,test/fuzz/test_fuzz_%.py,$(or $(ONLY),*))
 
-soak: setup-dev ## The long runs, for hours: all examples and seeds of the tests; timed fuzzing, also under sanitizers; simulation seeds; chaos rounds (root)
-	@scripts/build-victorialogs
-	@scripts/build-pebble
-	@SOAK=1 ALL=1 scripts/test
-	@$(MAKE) --no-print-directory test-pipeline test-airflow
-	@$(MAKE) --no-print-directory fuzz FUZZ_SECONDS=$(SOAK_FUZZ_SECONDS)
-	@SOAK=1 FUZZ_SECONDS=$(FUZZ_SECONDS) $(PY) -m pytest -q $$(find test/unit -name 'test*_memory.py') -k test_no_invalid_memory_access
-	@$(PY) -m cloudless.testing.sim_raft --jobs 2 --seeds $(SOAK_RAFT_SEEDS)
-	@$(PY) -m cloudless.testing.sim_raft --tables --jobs 2 --seeds $(SOAK_TABLE_SEEDS)
-	@$(PY) -m cloudless.testing.sim --jobs 2 --seeds $(SOAK_SEEDS) --keep-going
-	@$(PY) -m cloudless.testing.sim --volumes --jobs 2 --seeds $(SOAK_VOLUME_SEEDS) --keep-going
-	@$(PY) -m cloudless.testing.sim --apps --jobs 2 --seeds $(SOAK_APP_SEEDS) --keep-going
-	@$(PY) -m cloudless.testing.sim_storage --jobs 2 --seeds $(SOAK_STORAGE_SEEDS)
-	@$(PY) -m cloudless.testing.sim_workflow --jobs 2 --seeds $(SOAK_WORKFLOW_SEEDS)
-	@$(PY) -m cloudless.testing.sim_year --jobs 2 --seeds $(SOAK_YEAR_SEEDS)
-	@CHAOS_ROUNDS=$(SOAK_ROUNDS) $(PY) -m pytest -q test/chaos --ignore test/chaos/test_store_kill.py --timeout 1200
+soak: setup-dev ## The long runs, in parts of at most 30 minutes (root) [ONLY="PART..."; see scripts/soak --list]
+	@scripts/soak $(ONLY)
 
 chaos: setup-dev ## Real processes and containers: kill -9, full disks, broken logs, devices without power, cable or a third of their packets
-	@CHAOS_ROUNDS=50 OFFLINE_S=120 $(PY) -m pytest test/chaos test/integration/test_overlay.py -q --timeout 1200
+	@SOAK=1 CHAOS_ROUNDS=50 OFFLINE_S=120 $(PY) -m pytest test/chaos test/integration/test_overlay.py -q --timeout 1200
 
 bench: setup-dev ## Figures beside a peer or the raw limit, as ratios [ONLY="name ..."] [ARGS=options]; JSON under build/bench
 	@scripts/bench $(ONLY)

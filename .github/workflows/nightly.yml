@@ -10,12 +10,18 @@ permissions:
 
 jobs:
   soak:
+    strategy:
+      fail-fast: false
+      matrix:
+        series:
+          [unit, scenarios, fabrics, installer, docker, chaos, pipeline, airflow, fuzz, sanitizers,
+           sim-raft, sim-tables, sim-fabric, sim-volumes, sim-apps, sim-storage, sim-workflows, sim-year]
     uses: ./.github/workflows/debian.yml
     with:
       target: soak
-      minutes: 360 # the limit of a hosted runner, and the reason for the smaller counts
+      minutes: 360 # the limit of a hosted runner
       variables: >-
-        SOAK_FUZZ_SECONDS=120 SOAK_RAFT_SEEDS=4000 SOAK_TABLE_SEEDS=500 SOAK_SEEDS=300
+        ONLY=${{ matrix.series }} SOAK_FUZZ_SECONDS=120 SOAK_RAFT_SEEDS=4000 SOAK_TABLE_SEEDS=500 SOAK_SEEDS=300
         SOAK_VOLUME_SEEDS=100 SOAK_STORAGE_SEEDS=200 SOAK_WORKFLOW_SEEDS=200 SOAK_ROUNDS=2
 
   hosts:

@@ -20,7 +20,6 @@ SIMULATED: Final = ("test/sim", "test/fuzz")
 # The installer and Docker compile and unpack for minutes, so no other fabric runs beside them.
 MACHINES: Final = ("test/integration/test_install.py", "test/integration/test_compose.py")
 FABRICS: Final = ("test", *(f"--ignore={path}" for path in (*FAST, *SIMULATED, *MACHINES)))
-FULL_SET_UP: Final = ("scripts/setup", "--dev", "--system")
 _DEFAULT: Final = ("lint", "fast")
 
 

@@ -38,8 +38,8 @@ _SHOWN = (
 
 def main() -> int:
     parser = argparse.ArgumentParser("sim_raft", description=__doc__)
-    parser.add_argument("--seeds", type=int, default=100, help="how many seeds, from --from on")
-    parser.add_argument("--from", type=int, default=0, dest="first")
+    parser.add_argument("--seeds", type=int, default=100, help="how many seeds, from --first on")
+    parser.add_argument("--first", "--from", type=int, default=0)
     parser.add_argument("--seed", type=int, help="this one seed, twice: both histories must be equal")
     parser.add_argument("--tables", action="store_true", help="write to on-disk tables, and read from them")
     parser.add_argument("--jobs", type=int, default=1)
