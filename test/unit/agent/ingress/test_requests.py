@@ -120,9 +120,16 @@ async def test_a_prefix_to_strip_may_end_with_a_slash(ingress: LocalIngress) -> 
 
 async def test_a_client_gets_no_tunnel_for_requests_that_the_proxy_would_not_see(ingress: LocalIngress) -> None:
     await ingress.apply(route("x.test"))
-    for protocols in ("h2c", "other, H2C"):
+
+    async def forwarded(protocols: str) -> str | None:
         echo = (await ask(ingress.port, "x.test", "/", "Connection: Upgrade", f"Upgrade: {protocols}")).echo
-        assert "upgrade" not in echo["headers"]
+        return echo["headers"].get("upgrade")
+
+    for protocols in ("h2c", "h2", "h2c, H2C", "other, H2C-14"):
+        assert await forwarded(protocols) is None, protocols
+    # The parser of HAProxy 3 removes h2c from a list before any rule sees it. The rest is an ordinary offer.
+    assert await forwarded("other") == "other"
+    assert await forwarded("other, H2C") in (None, "other")
 
 
 async def test_connect_is_not_forwarded(ingress: LocalIngress) -> None:
