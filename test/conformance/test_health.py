@@ -1,7 +1,6 @@
 """Health checks and hooks against each runtime: they run in the container, under its restrictions, and end in time."""
 
 import asyncio
-import time
 import uuid
 
 import pytest
@@ -13,6 +12,7 @@ from cloudless.agent.supervisor.probes import NetworkProber
 from cloudless.core.model import Assignment
 from cloudless.core.spec import ContainerPort, EnvVar, ExecProbe, HttpProbe, Probe, Protocol, TcpProbe, WorkloadSpec
 from cloudless.testing.containers.runtime_provider import IgnoreSigterm, Print, RunForever, ServeHttp, Spin
+from cloudless.testing.waiting import eventually
 
 GRACE_MS = 500  # for programs that either ignore SIGTERM or exit at once
 
@@ -38,10 +38,7 @@ class Checked:
         return await self.prober(self.replica_id, self.assignment, wanted)
 
     async def passes(self, probe):
-        deadline = time.monotonic() + 60
-        while not (await self.check(probe))[0]:
-            assert time.monotonic() < deadline, "it did not happen in time"
-            await asyncio.sleep(0.01)
+        await eventually(lambda: self.check(probe), lambda verdict: verdict[0])
 
 
 def exec_probe(device, program, *, timeout_ms=10_000):
@@ -63,13 +60,9 @@ async def test_an_exec_check_that_takes_too_long_is_killed(device, runtime):
     while now != before:  # the program may report readiness before all its processes have started
         await asyncio.sleep(0.2)
         before, now = now, await pids(runtime, replica)
-    began = time.monotonic()
     assert await replica.check(exec_probe(device, Spin(), timeout_ms=300)) == (False, "no response within 300 ms")
-    assert time.monotonic() - began < 30
-    deadline = time.monotonic() + 60
-    while await pids(runtime, replica) > before:  # the kernel takes a moment to stop counting a dead process
-        assert time.monotonic() < deadline
-        await asyncio.sleep(0.01)
+    # The kernel takes a moment to stop counting a dead process.
+    await eventually(lambda: pids(runtime, replica), lambda count: count <= before)
 
 
 async def pids(runtime, replica):

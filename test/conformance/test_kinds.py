@@ -32,8 +32,9 @@ from cloudless.core import replacing
 from cloudless.core.model import Role
 from cloudless.manifest import Source, parse
 from cloudless.resources import KINDS, Kind
-from cloudless.testing.coordinator import RunningCoordinator, eventually, failure_of, running_coordinator
+from cloudless.testing.coordinator import RunningCoordinator, failure_of, running_coordinator
 from cloudless.testing.ctl import here
+from cloudless.testing.waiting import eventually
 
 SAMPLES = Path(__file__).parents[1] / "unit" / "coordinator"
 MORE_GOLDEN_LOGS = {
@@ -240,7 +241,9 @@ async def test_snapshot(subject: Subject, tmp_path: Path) -> None:
         assert written.schema >= s.table.since, "a version without this kind must reject the snapshot"
         assert snapshot.decode(data)[0] == state
         writer = coordinator.store._snapshot_writer
-        await eventually(lambda: writer.stored_index >= record.revision, what="a stored snapshot with the record")
+        await eventually(
+            lambda: writer.stored_index, lambda seen: seen >= record.revision, what="a stored snapshot with the record"
+        )
     async with running_coordinator(tmp_path) as restarted, restarted.channel() as channel:
         assert s.record(await s.call(channel, s.named("Get"))) == record
 

@@ -41,6 +41,7 @@ from cloudless.testing.containers.runtime_provider import (
     TerminalSize,
 )
 from cloudless.testing.images.signing import ImageSigner
+from cloudless.testing.waiting import eventually
 
 MIB = 2**20
 GRACE_MS = 5_000
@@ -66,21 +67,12 @@ async def look(runtime, sandbox, name="main"):
     return None
 
 
-async def until(check, *, within_s=60.0):
-    """Polls for conditions that no event announces."""
-    deadline = time.monotonic() + within_s
-    while not (found := await check()):
-        assert time.monotonic() < deadline, "it did not happen in time"
-        await asyncio.sleep(0.01)
-    return found
-
-
 async def exited(runtime, sandbox, name="main"):
     async def check():
         view = await look(runtime, sandbox, name)
         return view if view and view.state is ContainerState.EXITED else None
 
-    return await until(check)
+    return await eventually(check)
 
 
 def log(runtime, sandbox, name="main"):
@@ -93,7 +85,7 @@ async def logged(runtime, sandbox, text, name="main"):
     async def check():
         return text in log(runtime, sandbox, name)
 
-    await until(check)
+    await eventually(check)
 
 
 async def running(device, runtime, program=RUN_FOREVER, **changes):
@@ -296,9 +288,10 @@ async def test_sigterm_lets_a_container_exit_gracefully(device, runtime):
 @pytest.mark.parametrize("grace_ms", [0, 300])
 async def test_sigkill_follows_after_the_grace_period(device, runtime, grace_ms):
     sandbox, _ = await running(device, runtime, IgnoreSigterm())
-    started = time.monotonic()
-    await runtime.stop_container(sandbox.replica_id, "main", grace_ms=grace_ms)
-    assert grace_ms / 1000 <= time.monotonic() - started + 0.01 < grace_ms / 1000 + 25
+    almost_over = asyncio.Event()  # timers fire in order, however late
+    asyncio.get_running_loop().call_later(grace_ms / 1000 - 0.01, almost_over.set)
+    await asyncio.wait_for(runtime.stop_container(sandbox.replica_id, "main", grace_ms=grace_ms), 25)
+    assert almost_over.is_set() or not grace_ms, "it was killed during its grace period"
     view = await look(runtime, sandbox)
     assert (view.state, view.exit_code, view.oom_killed) == (ContainerState.EXITED, 137, False)
 
@@ -589,7 +582,7 @@ async def test_stats_report_cpu_memory_and_processes(device, runtime):
         stats = await runtime.stats(sandbox.replica_id, "main")
         return stats if stats.cpu_usage_us > 50_000 else None
 
-    stats = await until(used)
+    stats = await eventually(used)
     assert stats.pids >= 1
     assert 10_000 < stats.memory_bytes < 500 * MIB
 
@@ -697,7 +690,7 @@ async def test_a_listening_container_is_reached_at_its_address(device, runtime, 
         writer.close()
         return line
 
-    assert (await until(fetch)).startswith(b"HTTP/1.")
+    assert (await eventually(fetch)).startswith(b"HTTP/1.")
 
 
 # --- images ---

@@ -91,7 +91,9 @@ def run_in_turn(api, dag_ids, expected):
             active.append(todo.pop(0))
             reference.trigger(api, active[-1])
         print(f"{len(todo)} DAGs are left after", *active, flush=True)
-        if not until(some_rest, timeout_s=STALL_S, interval_s=2):
+        try:
+            until(some_rest, timeout_s=STALL_S, poll_s=2)
+        except AssertionError:
             active.clear()  # they count as different
 
 
@@ -104,14 +106,14 @@ def partition_runs(api, consumers, count):
 
     for dag_id in consumers:
         api.patch(f"/dags/{dag_id}", json={"is_paused": False}).raise_for_status()
-    until(lambda: sum(state in ENDED for *_, state in found()) >= count, interval_s=3)
+    until(lambda: sum(state in ENDED for *_, state in found()), lambda total: total >= count, poll_s=3)
     return found()
 
 
 def test_the_examples_end_as_under_airflow(home, tmp_path):
     files = {dag_id: name for dag_id, name in reference.files(home).items() if name[:-3] not in reference.OUTSIDE}
     expected = {dag_id: each for dag_id, each in reference.results(home).items() if dag_id in files}
-    with dag_fabric(tmp_path, tag="tdagx", subnet_prefix="10.218") as (fabric, api):
+    with dag_fabric(tmp_path, tag="tdagx") as (fabric, api):
         problems = fabric.ctl("workflow", "validate", str(home / "dags"), check=False).stderr
         refused = set(re.findall(r"^\S*/(\w+\.py):\d+: ", problems, re.M))
         fabric.ctl("apply", *(f"-f{home}/dags/{name}" for name in sorted(set(files.values()) - refused)))

@@ -10,8 +10,8 @@ import os
 import shutil
 import struct
 import subprocess
-import time
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
+from functools import partial
 from pathlib import Path
 
 import msgspec
@@ -22,7 +22,7 @@ from cloudless.dev.image import build_image
 from cloudless.host.files import opened
 from cloudless.release import checkout, metadata, signing
 from cloudless.release.installation import Record
-from cloudless.testing import devices, power_cuts
+from cloudless.testing import devices, power_cuts, waiting
 from cloudless.testing.fixtures.fleet import Fleet, fresh_hosts, missing
 from cloudless.testing.releases import new_key, tiny_release, variant
 
@@ -175,7 +175,7 @@ class Hosts:
         def results() -> list[UpgradeResult]:
             return [each for each in self.record(host).results.values() if each.request_id == request_id]
 
-        wait(results)
+        until(results)
         return results()[0]
 
     def link(self, host: str, name: str = "current") -> str:
@@ -190,17 +190,13 @@ class Hosts:
             found = node["state"], release["serial"], (release.get("result") or {}).get("requestId", "")
             return found == ("Ready", metadata.load(source).serial, request_id)
 
-        wait(reported)
+        until(reported)
 
     def container(self) -> str:
         return self.fleet["pi"].run("pgrep", "-f", "^/bin/sleep 77001").stdout
 
 
-def wait(condition: Callable[[], object], *, interval_s: float = 1) -> None:
-    deadline = time.monotonic() + 240
-    while not condition():
-        assert time.monotonic() < deadline
-        time.sleep(interval_s)
+until = partial(waiting.until, timeout_s=240, poll_s=1)
 
 
 @pytest.fixture(scope="module")
@@ -244,7 +240,7 @@ def test_a_bad_release_is_rolled_back(hosts: Hosts, script: str, reason: str) ->
     result = hosts.result("pi", hosts.request("pi", hosts.with_agent(script), trial_ms=30_000))
     assert (result.outcome, result.reason, result.retryable) == ("RolledBack", reason, False)
     assert "last words" in result.message
-    wait(lambda: reason in hosts.fleet.ctl("get", "node", "pi", "-o", "json").stdout)
+    until(lambda: hosts.fleet.ctl("get", "node", "pi", "-o", "json").stdout, lambda stdout: reason in stdout)
     assert state() == before
 
 
@@ -274,7 +270,7 @@ def test_refusals_of_what_a_coordinator_stages(hosts: Hosts) -> None:
     assert reason(tiny("99.0.0", architectures=[*{*metadata.ARCHITECTURES} - {here}])) == "ReleaseWrongArchitecture"
     vps.run("cloudless-agent", "owner", "set", "--allow-upgrades", "false")
     assert reason(tiny("99.0.0")) == "OwnerForbids"
-    wait(lambda: "OwnerForbids" in hosts.fleet.ctl("get", "node", "vps", "-o", "json").stdout)
+    until(lambda: hosts.fleet.ctl("get", "node", "vps", "-o", "json").stdout, lambda stdout: "OwnerForbids" in stdout)
     vps.run("cloudless-agent", "owner", "set", "--allow-upgrades", "true")
     assert vps.run(*processes).stdout == before
 
@@ -287,7 +283,7 @@ def test_a_trial_without_the_coordinator_can_be_retried(hosts: Hosts) -> None:
         assert (result.outcome, result.reason, result.retryable) == ("RolledBack", "NoCoordinator", True)
         assert hosts.container() == container
         request_id = hosts.request("pi", release)
-        wait(lambda: hosts.link("pi") != hosts.link("pi", "good"))
+        until(lambda: hosts.link("pi"), lambda seen: seen != hosts.link("pi", "good"))
     finally:
         hosts.fleet["vps"].run("systemctl", "start", "cloudless-coordinator")
     assert hosts.result("pi", request_id).outcome == "Installed"
@@ -304,15 +300,15 @@ def test_power_cuts_while_unpacking_and_in_the_trial(hosts: Hosts, script: str, 
         lambda: fleet["pi"].run("test", "-d", "/opt/cloudless/.upgrade/unpacked/lib", check=False).returncode == 0,
         lambda: hosts.link("pi") != hosts.link("pi", "good"),
     ):
-        wait(reached, interval_s=0.1)
+        until(reached, poll_s=0.1)
         cut_power(fleet["pi"].root / "var/lib/containerd")  # unlike the overlay, this is on the disk itself
         fleet.power_off("pi")
         fleet.power_on("pi")
     result = hosts.result("pi", request_id)
     assert (result.outcome, result.retryable) == (outcome, False)
-    wait(lambda: request_id in fleet.ctl("get", "node", "pi", "-o", "json").stdout)
+    until(lambda: fleet.ctl("get", "node", "pi", "-o", "json").stdout, lambda stdout: request_id in stdout)
     assert hosts.link("pi") == hosts.link("pi", "good")
-    wait(lambda: fleet["pi"].run("pgrep", "-f", "^/bin/sleep 77001", check=False).stdout)
+    until(lambda: fleet["pi"].run("pgrep", "-f", "^/bin/sleep 77001", check=False).stdout)
 
 
 def test_a_coordinator_upgrades_both_roles_of_its_machine(hosts: Hosts) -> None:
@@ -326,4 +322,4 @@ def test_a_boot_removes_all_other_releases(hosts: Hosts) -> None:
     hosts.fleet.power_off("pi")
     hosts.fleet.power_on("pi")
     expected = sorted(["current", "good", hosts.link("pi"), "upgrade.json"])
-    wait(lambda: hosts.fleet["pi"].run("ls", "/opt/cloudless").stdout.split() == expected)
+    until(lambda: hosts.fleet["pi"].run("ls", "/opt/cloudless").stdout.split(), lambda seen: seen == expected)

@@ -6,8 +6,9 @@ Runs as root in `make test-hosts`. The tests build on each other, in the order o
 import json
 import threading
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -16,7 +17,7 @@ import pytest
 
 from cloudless.coordinator.core.schemas import SCHEMA
 from cloudless.release import checkout, metadata, signing
-from cloudless.testing import releases
+from cloudless.testing import releases, waiting
 from cloudless.testing.fixtures import fleet as hosts
 from cloudless.testing.fixtures.fleet import Fleet
 from cloudless.testing.fixtures.registry import DebianRegistry, make_image, shell_layer
@@ -80,11 +81,7 @@ def variant(release: Path, directory: Path, version: str, files: dict[str, bytes
     return str(directory / version)
 
 
-def until(what: str, condition: Callable[[], object]) -> None:
-    end_s = time.monotonic() + 300
-    while not condition():
-        assert time.monotonic() < end_s, f"still waiting for {what}"
-        time.sleep(1)
+until = partial(waiting.until, timeout_s=300, poll_s=1)
 
 
 def get(fleet: Fleet) -> str:
@@ -118,8 +115,8 @@ def calls(fleet: Fleet, name: str) -> list[str]:
 
 
 def settle(fleet: Fleet, *names: str) -> None:
-    until(f"answers from {names}", lambda: {get(fleet) for _ in range(12)} == set(names))
-    until("calls by name", lambda: all(calls(fleet, name)[-20:] == ["ok"] * 20 for name in names))
+    until(lambda: {get(fleet) for _ in range(12)}, lambda seen: seen == set(names), what=f"answers from {names}")
+    until(lambda: all(calls(fleet, name)[-20:] == ["ok"] * 20 for name in names), what="calls by name")
 
 
 @contextmanager
@@ -176,8 +173,12 @@ def test_one_command_upgrades_under_load_and_a_node_that_was_off_follows(
     new = variant(release, tmp_path, "90.1.0")
     fleet.power_off("pi")
     try:
-        until("pi to be missed", lambda: "Unreachable" in fleet.ctl("get", "node", "pi").stdout)
-        until("its replica to be replaced", lambda: idle(fleet, "vps") + idle(fleet, "pc") == 3)
+        until(
+            lambda: fleet.ctl("get", "node", "pi").stdout,
+            lambda stdout: "Unreachable" in stdout,
+            what="pi to be missed",
+        )
+        until(lambda: idle(fleet, "vps") + idle(fleet, "pc"), lambda seen: seen == 3, what="its replica to be replaced")
         settle(fleet, "vps", "pc")
         with under_load(fleet, "vps", "pc"):
             done = fleet.ctl("upgrade", new, "--yes")
@@ -185,7 +186,7 @@ def test_one_command_upgrades_under_load_and_a_node_that_was_off_follows(
         found = status(fleet)
     finally:
         fleet.power_on("pi")
-        until("pi to follow", lambda: states(status(fleet))["pi"] == "Done")
+        until(lambda: states(status(fleet))["pi"], lambda seen: seen == "Done", what="pi to follow")
         settle(fleet, *hosts.HOSTS)
     assert {name for name, state in states(found).items() if state != "Done"} == {"pi"}
     fleet["vps"].run("test", "-s", found["upgrade"]["backup"].partition(":")[2])

@@ -13,6 +13,7 @@ from hypothesis import strategies as st
 from cloudless.agent.logs import files
 from cloudless.agent.logs.reader import LogReader
 from cloudless.agent.logs.watcher import LogWatcher
+from cloudless.testing.waiting import eventually
 
 line = st.binary(max_size=30).map(lambda b: b.replace(b"\n", b"."))
 text = st.lists(line, max_size=30).flatmap(
@@ -100,9 +101,12 @@ def test_a_follower_sees_every_byte_in_order_through_rotations(writes, limit: in
                     file.write(data)
                 written += data
                 await watcher.poll()
-                async with asyncio.timeout(60):
-                    while len(got) + len(reader._pending) < len(written):  # the beginning of a line is held back
-                        await asyncio.sleep(0)
+                # The beginning of a line is held back.
+                await eventually(
+                    lambda: len(got) + len(reader._pending),
+                    lambda seen, written=written: seen >= len(written),
+                    poll_s=0,
+                )
             over = True
             watcher.watch([])
             await following

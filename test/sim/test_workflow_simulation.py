@@ -12,6 +12,7 @@ from cloudless.testing.sim_workflow.fabric import NAMESPACE
 from cloudless.testing.sim_workflow.mutants import MUTANTS, hunt
 from cloudless.testing.sim_workflow.profile import Profile
 from cloudless.testing.sim_workflow.scenario import run_seed
+from cloudless.testing.waiting import eventually
 from cloudless.testing.workflow import bpmn
 from cloudless.testing.workflow.manifests import spec_of
 from cloudless.workflow.engine import events, limits
@@ -105,8 +106,7 @@ def test_loops_without_end_delay_neither_another_run_nor_their_cancellation(name
         loops = await asyncio.gather(*(start(fabric, "endless") for _ in range(60 if name == "timer" else 12)))
         async with asyncio.timeout(10):
             other = await start(fabric, "other")
-            while fabric.ledger.runs[other].phase != "Succeeded":
-                await asyncio.sleep(0.05)
+            await eventually(lambda: fabric.ledger.runs[other].phase, lambda phase: phase == "Succeeded", poll_s=0.05)
             for host, run_id in zip(fabric.coordinators, () if name == "messages" else loops, strict=False):
                 cancel = lambda: host.engine.send(NAMESPACE, run_id, events.Cancel())  # noqa: B023, E731
                 await fabric.world.loop.ask(host.process, cancel, timeout_s=10)

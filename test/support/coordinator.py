@@ -17,9 +17,9 @@ import asyncio
 import contextlib
 import dataclasses
 import ssl
-from collections.abc import AsyncIterator, Awaitable, Callable
+from collections.abc import AsyncIterator, Awaitable
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 import aiohttp
 import grpc.aio
@@ -44,10 +44,9 @@ from cloudless.identity.keys import PrivateKey, key_pem, new_private_key
 from cloudless.identity.spiffe import USER, SpiffeId
 from cloudless.identity.tls import MutualTls
 from cloudless.testing.addresses import free_port
+from cloudless.testing.waiting import eventually
 
 TRUST_DOMAIN = "fabric.example"
-
-T = TypeVar("T")
 
 
 class RunningCoordinator:
@@ -305,16 +304,6 @@ class Cluster:
             member.state.validate()
         await asyncio.gather(*(member.coordinator.stop(grace_s=0.2) for member in self.members.values()))
         self.members.clear()
-
-
-async def eventually(condition: Callable[[], T | None], *, what: str, timeout_s: float = 60.0) -> T:
-    """Polls until the result is true, and returns it. Raises AssertionError on a timeout."""
-    deadline = asyncio.get_running_loop().time() + timeout_s
-    while not (answer := condition()):
-        if asyncio.get_running_loop().time() > deadline:
-            raise AssertionError(f"gave up waiting for {what} after {timeout_s:.0f} s")
-        await asyncio.sleep(0.01)
-    return answer
 
 
 @contextlib.asynccontextmanager

@@ -38,6 +38,7 @@ from cloudless.testing.fakes.disk import PowerCut, SimDisk
 from cloudless.testing.fakes.ledger import Ledger, LedgerMachine, Put
 from cloudless.testing.fakes.member_network import MemberNetwork
 from cloudless.testing.fixtures.etcd import MortalClient, shared_etcd
+from cloudless.testing.waiting import eventually
 
 WAIT_S = 60.0  # the timeout of each wait, in virtual time for most engines
 
@@ -304,9 +305,7 @@ class Cluster:
         return result
 
     async def until(self, condition: Callable[[], object], *, timeout_s: float = WAIT_S) -> None:
-        async with asyncio.timeout(timeout_s):
-            while not condition():  # noqa: ASYNC110 - any condition, of several stores
-                await asyncio.sleep(0.002)
+        await eventually(condition, timeout_s=timeout_s, poll_s=0.002)
 
     async def converge(self) -> Ledger:
         """Waits until every running member has applied all acknowledged writes, and returns their common state."""

@@ -6,7 +6,7 @@ import json
 import shutil
 import sqlite3
 import sys
-from contextlib import closing
+from contextlib import closing, suppress
 from pathlib import Path
 from typing import Any
 
@@ -39,12 +39,14 @@ def run_examples(home: Path) -> None:
     with running_airflow(home, triggerer=True) as api:
         for (dag_id,) in _rows(home, "SELECT dag_id FROM dag"):
             trigger(api, dag_id)
-        until(lambda: all(each["state"] in ENDED for each in results(home).values()), timeout_s=900, interval_s=10)
+        with suppress(AssertionError):  # a run that never ends is a result too
+            until(lambda: all(each["state"] in ENDED for each in results(home).values()), timeout_s=900, poll_s=10)
 
 
 def trigger(api: Any, dag_id: str) -> None:
     body = {"dag_run_id": RUN_ID, "logical_date": _DATES.get(dag_id, DATE), "conf": _CONF.get(dag_id, {})}
-    until(lambda: api.post(f"/dags/{dag_id}/dagRuns", json=body).status_code < 500)  # its database may be locked
+    # Its database may be locked.
+    until(lambda: api.post(f"/dags/{dag_id}/dagRuns", json=body).status_code, lambda seen: seen < 500)
 
 
 def _plugins() -> list[str]:

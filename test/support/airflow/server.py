@@ -7,15 +7,17 @@ import secrets
 import signal
 import sqlite3
 import subprocess
-import time
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, closing, contextmanager, suppress
 from datetime import datetime
+from functools import partial
 from pathlib import Path
 
 import httpx
 
+from cloudless.testing import waiting
 from cloudless.testing.addresses import free_port
+from cloudless.testing.fixtures.starting import until_started
 
 PREFIX = Path(__file__).resolve().parents[3] / "build/airflow"
 PYTHON = PREFIX / "bin/python"
@@ -60,7 +62,13 @@ def running_airflow(home: Path, *, triggerer: bool = False) -> Iterator[httpx.Cl
             stack.enter_context(_running([*airflow, name, "--skip-serve-logs"], home / f"{name}.log", environment))
         url = f"http://127.0.0.1:{port}"
         api = stack.enter_context(httpx.Client(base_url=f"{url}/api/v2", trust_env=False, timeout=_PATIENCE_S))
-        assert until(lambda: api.get("/version").is_success), (home / "api.log").read_text()[-3000:]
+        until_started(
+            None,
+            lambda: api.get("/version").is_success,
+            log=home / "api.log",
+            timeout_s=_PATIENCE_S,
+            retry=(httpx.TransportError,),
+        )
         api.headers["Authorization"] = f"Bearer {api.get(f'{url}/auth/token').json()['access_token']}"
         yield api
 
@@ -69,20 +77,13 @@ def timed_run(api: httpx.Client, dag_id: str) -> float:
     """Runs a DAG, and returns its seconds by the server's own records."""
     started = api.post(f"/dags/{dag_id}/dagRuns", json={"logical_date": None}).raise_for_status().json()
     path = f"/dags/{dag_id}/dagRuns/{started['dag_run_id']}"
-    until(lambda: api.get(path).json()["state"] in ENDED)
+    until(lambda: api.get(path).json()["state"], lambda state: state in ENDED)
     run = api.get(path).json()
     assert run["state"] == "success", run
     return (datetime.fromisoformat(run["end_date"]) - datetime.fromisoformat(run["start_date"])).total_seconds()
 
 
-def until(ready: Callable[[], bool], *, timeout_s: float = _PATIENCE_S, interval_s: float = 0.5) -> bool:
-    deadline = time.monotonic() + timeout_s
-    while time.monotonic() < deadline:
-        with suppress(httpx.TransportError):
-            if ready():
-                return True
-        time.sleep(interval_s)
-    return False
+until = partial(waiting.until, timeout_s=_PATIENCE_S, poll_s=0.5, retry=(httpx.TransportError,))
 
 
 @contextmanager

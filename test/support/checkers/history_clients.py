@@ -33,6 +33,7 @@ from cloudless.testing.checkers.history_watchers import (
     workload_events,
 )
 from cloudless.testing.load.cluster_writers import wait_for_one_state
+from cloudless.testing.waiting import until
 
 NAMES: Final = 3  # the number of workloads that all clients contend for
 CALLS: Final = {"read": 5, "create": 2, "update": 2, "compare": 4, "apply": 1, "delete": 1}  # relative frequencies
@@ -87,10 +88,13 @@ class Clients:
     def wait_for_more(self, count: int = 30, timeout_s: float = 60.0) -> None:
         """Waits until the clients have received this many more answers. Raises AssertionError on a timeout."""
         enough = self._answers() + count
-        ends = time.monotonic() + timeout_s
-        while self._answers() < enough:
-            assert time.monotonic() < ends, f"no more answers: {self.history.attempts[-1:]}"
-            time.sleep(0.02)
+        until(
+            lambda: (self._answers(), self.history.attempts[-1:]),
+            lambda seen: seen[0] >= enough,
+            what=f"{enough} answers",
+            timeout_s=timeout_s,
+            poll_s=0.02,
+        )
 
     def _answers(self) -> int:
         return sum(attempt.outcome is Outcome.KNOWN for attempt in list(self.history.attempts))

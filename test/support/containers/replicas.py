@@ -2,17 +2,16 @@
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from pathlib import Path
 
 from cloudless.agent.runtime.containerd import ContainerdRuntime
-from cloudless.agent.runtime_api import ContainerState, ExecRequest, Sandbox
+from cloudless.agent.runtime_api import ExecRequest, Sandbox
 from cloudless.aio.clock import SystemClock
+from cloudless.testing.containers.exits import exited_container
 from cloudless.testing.fixtures.containerd import AgentPlace
-
-_WAIT_S = 60
+from cloudless.testing.waiting import eventually
 
 
 class Replicas:
@@ -45,21 +44,12 @@ class Replicas:
 
     async def logged(self, sandbox: Sandbox, text: str, container: str = "main", *, times: int = 1) -> str:
         """The log, once it contains `text` that often."""
-        async with asyncio.timeout(_WAIT_S):
-            while True:
-                if (log := self.runtime.log_path(sandbox.replica_id, container).read_text()).count(text) >= times:
-                    return log
-                await asyncio.sleep(0.02)
+        log = self.runtime.log_path(sandbox.replica_id, container)
+        return await eventually(log.read_text, lambda written: written.count(text) >= times)
 
     async def exit_code(self, sandbox: Sandbox, container: str = "main") -> int | None:
         """Waits for the container to exit."""
-        async with asyncio.timeout(_WAIT_S):
-            while True:
-                (view,) = [each for each in await self.runtime.list() if each.replica_id == sandbox.replica_id]
-                for found in view.containers:
-                    if found.name == container and found.state is ContainerState.EXITED:
-                        return found.exit_code
-                await asyncio.sleep(0.02)
+        return (await exited_container(self.runtime, sandbox.replica_id, container)).exit_code
 
 
 @asynccontextmanager

@@ -20,6 +20,7 @@ from cloudless.api.v1 import control_pb2
 from cloudless.ctl.client.client import Client
 from cloudless.dev.fabric import LocalFabric
 from cloudless.errors import CloudlessError, Unavailable
+from cloudless.testing.waiting import until
 
 WRITERS = 6
 PAUSE_S = 0.02
@@ -79,10 +80,13 @@ class Writers:
     def wait_for_more(self, count: int = 30, timeout_s: float = 60.0) -> None:
         """Waits for this many more acknowledged writes. Raises AssertionError on a timeout."""
         enough = len(self.acknowledged) + count
-        ends = time.monotonic() + timeout_s
-        while len(self.acknowledged) < enough:
-            assert time.monotonic() < ends, f"writes stopped: {self.failed[-1:]}"
-            time.sleep(0.01)
+        until(
+            lambda: (len(self.acknowledged), self.failed[-1:]),
+            lambda seen: seen[0] >= enough,
+            what=f"{enough} acknowledged writes",
+            timeout_s=timeout_s,
+            poll_s=0.01,
+        )
 
     def ask_to_stop(self) -> None:
         """No further writes; returns at once."""

@@ -7,7 +7,6 @@ import os
 import socket
 import subprocess
 import threading
-import time
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
@@ -15,6 +14,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from cloudless.testing.addresses import free_port
+from cloudless.testing.fixtures.starting import until_started
 from cloudless.testing.missing import missing
 
 TOKEN: Final = "token-of-the-test"  # noqa: S105
@@ -58,14 +58,7 @@ class Repository:
 def _listening(command: Sequence[str], host: str, port: int) -> Iterator[None]:
     with subprocess.Popen(command, env=_ENVIRONMENT, stdin=subprocess.DEVNULL) as process:
         try:
-            deadline_s = time.monotonic() + 60
-            while True:
-                with socket.socket() as probe:
-                    if not probe.connect_ex((host, port)):
-                        break
-                assert process.poll() is None, f"{command[0]} has ended"
-                assert time.monotonic() < deadline_s, f"{command[0]} does not listen"
-                time.sleep(0.02)
+            until_started(process, lambda: socket.create_connection((host, port)), retry=(OSError,)).close()
             yield
         finally:
             process.terminate()

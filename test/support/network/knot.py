@@ -6,7 +6,6 @@ import base64
 import contextlib
 import secrets
 import subprocess
-import time
 from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
@@ -17,6 +16,7 @@ import dns.message
 import dns.query
 
 from cloudless.testing.addresses import free_port
+from cloudless.testing.fixtures.starting import until_started
 from cloudless.testing.missing import missing
 
 _PROGRAM: Final = Path(__file__).parents[3] / "build/knot/usr/sbin/knotd"
@@ -89,11 +89,7 @@ def running_knot(directory: Path, *records: str, host: str = "127.0.0.1", port: 
         subprocess.Popen([_PROGRAM, "-c", directory / "knot.conf"], cwd=directory, stdout=log, stderr=log) as process,
     ):
         try:
-            deadline = time.monotonic() + 60
-            while not _is_ready(knot):
-                if process.poll() is not None or time.monotonic() > deadline:
-                    raise AssertionError((directory / "knot.log").read_text())
-                time.sleep(0.05)
+            until_started(process, lambda: _is_ready(knot), log=directory / "knot.log")
             yield knot
         finally:
             process.kill()

@@ -6,10 +6,10 @@ import asyncio
 import random
 import socket
 import struct
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from dataclasses import replace
 from ipaddress import IPv6Address
-from typing import Any, Final
+from typing import Final
 
 from cloudless.agent.overlay.fastpath import FastPath
 from cloudless.agent.overlay.lookups import Lookups
@@ -21,6 +21,7 @@ from cloudless.core.overlay.routing import Peer
 from cloudless.identity.credentials import Credentials
 from cloudless.identity.csr import read_certificate
 from cloudless.testing.network.fastpath import IPV6, OFFLOAD_BYTES, device_pair, packets_at
+from cloudless.testing.waiting import eventually
 
 NAMES: Final = ("a", "b", "c")
 
@@ -107,16 +108,11 @@ class MeshNode:
         subnet = self.address.removesuffix(".9") + ".0/24"
         return Peer(self.name, key, (subnet,), (("127.0.0.1", self.socket.port),))
 
-    async def until(self, test: Callable[[], Any]) -> None:
-        async with asyncio.timeout(60):
-            while not test():  # noqa: ASYNC110 - whatever it looks at
-                await asyncio.sleep(0.005)
-
     async def sends(self, other: MeshNode, payload: bytes = b"hello") -> bool:
         """Sends one packet without retries, and returns whether it arrived."""
         data = packet(self.address, other.address, payload)
         self.carry([data])
-        await self.until(lambda: data in other.got or self.refused)
+        await eventually(lambda: data in other.got or self.refused)
         return data in other.got
 
     def stop(self) -> None:

@@ -8,7 +8,6 @@ import json
 import shutil
 import ssl
 import subprocess
-import time
 from collections.abc import Iterator
 from dataclasses import dataclass
 from datetime import datetime
@@ -19,6 +18,7 @@ from cloudless.aio.clock import SystemClock
 from cloudless.identity.ca import CertificateAuthority
 from cloudless.identity.keys import key_pem, new_private_key
 from cloudless.testing.addresses import free_port
+from cloudless.testing.fixtures.starting import until_started
 from cloudless.testing.missing import missing
 
 
@@ -119,13 +119,11 @@ def running_pebble(
 
 
 def _wait_until_ready(pebble: Pebble) -> None:
-    deadline = time.monotonic() + 60
-    while True:
-        with contextlib.suppress(ConnectionError):
-            pebble.point("ready.example.org", "127.0.0.1")
-            pebble.root_pem()
-            with contextlib.closing(http.client.HTTPConnection("127.0.0.1", pebble.port, timeout=60)) as connection:
-                connection.connect()
-            return
-        assert time.monotonic() < deadline, (pebble.directory / "pebble.log").read_text()
-        time.sleep(0.05)
+    def answers() -> bool:
+        pebble.point("ready.example.org", "127.0.0.1")
+        pebble.root_pem()
+        with contextlib.closing(http.client.HTTPConnection("127.0.0.1", pebble.port, timeout=60)) as connection:
+            connection.connect()
+        return True
+
+    until_started(None, answers, log=pebble.directory / "pebble.log", retry=(ConnectionError,))

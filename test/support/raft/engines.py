@@ -28,6 +28,7 @@ from cloudless.errors import CloudlessError
 from cloudless.testing import simloop
 from cloudless.testing.fakes.bytes_map import BytesMap, put
 from cloudless.testing.fakes.member_network import MemberLinkQuality, MemberNetwork
+from cloudless.testing.waiting import eventually
 
 WAIT_S = 20.0
 
@@ -206,9 +207,7 @@ class Members:
         return [other for other in self.up if other is not member]
 
     async def until(self, condition: Callable[[], object], *, timeout_s: float = WAIT_S) -> None:
-        async with asyncio.timeout(timeout_s):
-            while not condition():  # noqa: ASYNC110 - any condition, of several members
-                await asyncio.sleep(0.002)
+        await eventually(condition, timeout_s=timeout_s, poll_s=0.002)
 
     async def converged(self) -> dict[str, bytes]:
         """Waits until all running members have applied the same entries, and returns their state."""

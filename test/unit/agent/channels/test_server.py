@@ -26,6 +26,7 @@ from cloudless.core.model import Assignment, ReplicaPhase
 from cloudless.core.spec import Container, WorkloadSpec
 from cloudless.errors import FailedPrecondition, InvalidArgument, Unavailable
 from cloudless.testing.fakes.runtime import FakeDevice, FakeExec, FakeRuntime
+from cloudless.testing.waiting import eventually
 
 
 class Pipe:
@@ -228,9 +229,8 @@ async def test_closed_channel_is_freed_without_the_garbage_collector(node: Node,
             pipe.incoming.put_nowait(None)
             async with asyncio.timeout(60):
                 await pipe.closed.wait()
-        async with asyncio.timeout(60):
-            while streams() > before:  # wait until the closed streams are freed
-                await asyncio.sleep(0.01)
+        # wait until the closed streams are freed
+        await eventually(streams, lambda seen: seen <= before)
     finally:
         gc.enable()
 
@@ -336,8 +336,7 @@ async def test_a_slow_reader_slows_the_program(node: Node) -> None:
     node.device.program = program
     pipe = node.pipe = Pipe(room=3)
     node.server.open(pb.OpenChannel(channel_id="c", exec=pb.ExecOpen(replica_id="r1", command=["x"])), None)  # type: ignore[arg-type]
-    while written < 1000:
-        await asyncio.sleep(0.001)
+    await eventually(lambda: written, lambda seen: seen >= 1000, poll_s=0.001)
     assert pipe.sent.qsize() == 3
     frames = await pipe.all()
     assert sum(len(f.stdout) for f in frames) == 1_000_000

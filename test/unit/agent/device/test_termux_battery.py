@@ -4,8 +4,6 @@ The keys and values are those that BatteryStatusAPI.java of termux/termux-api wr
 """
 
 import json
-import os
-import time
 from dataclasses import replace
 from pathlib import Path
 
@@ -16,6 +14,7 @@ from cloudless.agent.device.power import Power
 from cloudless.agent.device.system import System
 from cloudless.agent.runtime.process.processes import Process
 from cloudless.agent.runtime.process.records import start_time
+from cloudless.testing.waiting import until
 
 
 @pytest.fixture
@@ -71,11 +70,8 @@ def test_a_command_that_hangs_leaves_no_process(phone: System, tmp_path: Path, m
     """Without the app, the script's child waits forever, below a `timeout` that has a process group of its own."""
     monkeypatch.setattr(power, "TERMUX_TIMEOUT_S", 1.0, raising=False)
     pid_file = tmp_path / "pid"
-    program = install(phone, f"timeout 0 sh -c 'echo $$ >{pid_file}; exec sleep 30'\nexit")
+    program = install(phone, f"timeout 0 sh -c 'echo $$ >{pid_file}; exec sleep 600'\nexit")
     assert power.ask_termux(program) is None
     pid = int(pid_file.read_text())
     child = Process(pid, start_time(pid) or 0)
-    deadline = time.monotonic() + 5
-    while child.alive() and time.monotonic() < deadline:
-        os.sched_yield()
-    assert not child.alive()
+    until(lambda: not child.alive())

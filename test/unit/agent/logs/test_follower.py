@@ -27,6 +27,7 @@ from cloudless.core.spec import Container, SecretVolume, StepAttempt, Volume, Wo
 from cloudless.errors import InvalidArgument, Unavailable
 from cloudless.observe import redaction
 from cloudless.observe.redaction import SecretValues
+from cloudless.testing.waiting import eventually
 
 PLAIN = WorkloadSpec(containers=(Container(name="main"),))
 WITH_SECRET = WorkloadSpec(containers=PLAIN.containers, volumes=(Volume(name="v", secret=SecretVolume(name="db")),))
@@ -83,8 +84,7 @@ class Node:
 
         task = asyncio.ensure_future(box.deliver(send, interval_s=0))
         async with asyncio.timeout(60):
-            while box.pending_lines:
-                await asyncio.sleep(0.001)
+            await eventually(lambda: box.pending_lines, lambda seen: not seen, poll_s=0.001)
             await box.persist()
         await cancel_all([task])
         return got

@@ -15,6 +15,7 @@ import pytest
 from cloudless.agent.logs import files, run_index
 from cloudless.agent.logs.reader import LogReader
 from cloudless.agent.logs.watcher import LogWatcher
+from cloudless.testing.waiting import eventually
 
 
 @asynccontextmanager
@@ -194,9 +195,7 @@ async def test_two_followers_each_get_their_own_tail_and_new_lines(tmp_path: Pat
     async with running(watcher):
         one, two = Follower(path, watcher, tail_lines=1), Follower(path, watcher, tail_lines=0)
         await one.until(b"c\n")
-        async with asyncio.timeout(60):
-            while not two._reader._segments:
-                await asyncio.sleep(0.001)
+        await eventually(lambda: two._reader._segments, poll_s=0.001)
         append(path, b"d\n")
         await one.until(b"d\n")
         await two.until(b"d\n")

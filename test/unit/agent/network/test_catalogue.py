@@ -18,6 +18,7 @@ from cloudless.core.service import Service, ServiceBackend, ServicePort, Service
 from cloudless.core.spec import Metadata
 from cloudless.testing.fakes.fabric_model import NAMESPACE, Fabric
 from cloudless.testing.simloop import run
+from cloudless.testing.waiting import eventually
 
 NETWORK = "10.192.0.0/16"
 
@@ -126,8 +127,7 @@ async def test_stored_catalog_survives_an_agent_restart(tmp_path: Path) -> None:
     copy.take([older])  # a stale update from a session that is closing
     assert list(copy.services) == [("a", "web")]
     keeping = asyncio.ensure_future(copy.keep())
-    while not path.exists():
-        await asyncio.sleep(0.01)
+    await eventually(path.exists, poll_s=0.01)
     keeping.cancel()
     again = CatalogueCache(path, fabric="f")
     again.load()

@@ -7,6 +7,7 @@ from cloudless.core.overlay.paths import Path
 from cloudless.testing.identity import Fabric
 from cloudless.testing.network.fastpath import OFFLOAD_BYTES, Side
 from cloudless.testing.network.mesh import MeshNode, know, packet, packet_ipv6
+from cloudless.testing.waiting import eventually
 
 
 @pytest.fixture(scope="module")
@@ -58,7 +59,7 @@ async def test_ipv6_packets_follow_ipv4_routes(fabric, fast, monkeypatch):
     elsewhere = packet_ipv6(one.address, "10.160.9.9")
     data = packet_ipv6(one.address, two.address, b"of IPv6")
     one.carry([packet_ipv6("10.160.9.9", two.address), elsewhere, data])
-    await one.until(lambda: data in two.got)
+    await eventually(lambda: two.got, lambda got: data in got)
     assert two.got[-1:] == [data]
     assert one.refused == [elsewhere]
     for node in nodes:
@@ -69,9 +70,9 @@ async def test_received_packets_are_acknowledged(pair):
     one, two = pair
     assert await one.sends(two, b"hello again")
     there = session(two, "a")
-    await one.until(lambda: not session(two, "a").channel._state.asked_at)
+    await eventually(lambda: not session(two, "a").channel._state.asked_at)
     assert await two.sends(one, b"back")
-    await two.until(lambda: not there.channel._state.asked_at)
+    await eventually(lambda: not there.channel._state.asked_at)
     for node in pair:
         node.mesh.look()
         assert len(node.mesh.sessions()) == 1
@@ -84,7 +85,7 @@ async def test_sent_and_lost_packets_are_counted(pair):
     assert await one.sends(two, b"arrives")
     session(one, "b").channel._state.next_number += 3  # skip three packet numbers, as if those packets were lost
     assert await one.sends(two, b"arrives too")
-    await one.until(lambda: metrics.PACKETS_LOST._value.get() == lost + 3)
+    await eventually(lambda: metrics.PACKETS_LOST._value.get(), lambda seen: seen == lost + 3)
     one.mesh.look()
     assert metrics.PACKETS_SENT._value.get() == sent + 2
 
@@ -95,7 +96,10 @@ async def test_both_sides_adopt_new_keys(pair, updates):
     for update in range(updates):
         session(one, "b").connection.request_key_update()
         one.mesh._ping(session(one, "b"))
-        await one.until(lambda: session(one, "b").channel._secrets[:2] == session(two, "a").channel._secrets[1::-1])
+        await eventually(
+            lambda: session(one, "b").channel._secrets[:2],
+            lambda seen: seen == session(two, "a").channel._secrets[1::-1],
+        )
         assert session(one, "b").channel._secrets[2] == (update + 1) % 2
         assert await one.sends(two, b"%d" % update)
         assert await two.sends(one, b"%d" % update)

@@ -16,6 +16,7 @@ from cloudless.core.overlay import paths
 from cloudless.core.overlay.subnets import blocks
 from cloudless.testing.identity import Fabric
 from cloudless.testing.network.mesh import MeshNode, packet
+from cloudless.testing.waiting import eventually
 
 SMALL_NODES_MAX = NetworkConfig().whole_map_nodes_max
 
@@ -90,17 +91,17 @@ async def test_a_caller_is_admitted_only_once_the_firewall_knows_it(strangers):
     (_, member), waiting = coordinator.sessions, []
     member.lookups.when_admitted = waiting.append
     a.mesh.meet("b")
-    await b.until(lambda: waiting)
+    await eventually(lambda: waiting)
     assert "a" in b.mesh.neighbours
     assert not b.mesh.sessions()
     waiting[0]()
-    await b.until(lambda: "a" in b.mesh.sessions())
+    await eventually(lambda: b.mesh.sessions(), lambda seen: "a" in seen)
 
 
 async def test_a_stranger_can_be_asked_to_call_back(strangers):
     _, a, b = strangers
     b.mesh.meet("a")
-    await a.until(lambda: "b" in a.mesh.sessions())
+    await eventually(lambda: a.mesh.sessions(), lambda seen: "b" in seen)
 
 
 async def test_a_removed_peer_is_cut_off(strangers):
@@ -125,7 +126,7 @@ async def test_a_removed_stranger_and_an_address_of_nobody_are_refused(strangers
     a.mesh.update([a.peer(), b.peer()])
     assert not await a.sends(b)
     b.carry([packet(b.address, "10.170.0.9")])
-    await b.until(lambda: b.refused)
+    await eventually(lambda: b.refused)
 
 
 async def test_peers_survive_a_restart_and_a_new_session(strangers, tmp_path):

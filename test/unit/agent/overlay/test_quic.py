@@ -22,6 +22,7 @@ from cloudless.errors import InvalidArgument, NotFound, Unavailable
 from cloudless.identity.csr import read_certificate
 from cloudless.testing.identity import Fabric
 from cloudless.testing.network.mesh import BadLine, MeshNode, know, packet
+from cloudless.testing.waiting import eventually
 
 
 class MemoryStream:
@@ -70,7 +71,7 @@ async def test_packets_of_all_sizes_arrive_whole_and_both_ways(pair):
     for start in range(0, 500, 50):
         one.carry(batch[start : start + 50])
         await asyncio.sleep(0)
-    await one.until(lambda: len(two.got) == 501)
+    await eventually(lambda: len(two.got), lambda count: count == 501)
     assert two.got[1:] == batch
     assert len(one.mesh.sessions()) == len(two.mesh.sessions()) == 1
 
@@ -92,7 +93,7 @@ async def test_session_survives_loss_duplication_and_reordering(pair):
         for start in range(0, 2000, 20):
             one.carry(sent[start : start + 20])
             await asyncio.sleep(0.002)
-        await one.until(lambda: len(two.got) > 1600)
+        await eventually(lambda: len(two.got), lambda count: count > 1600)
         await asyncio.sleep(0.1)
         arrived = [data for data in two.got if data != first]
         assert len(set(arrived)) == len(arrived)
@@ -203,7 +204,7 @@ async def test_removed_or_rekeyed_peer_is_disconnected_at_once(pair, fabric):
     assert two.mesh.sessions() == {}
     session.connection.send_datagram_frame(packet(one.address, two.address, b"late"))
     one.mesh._wire.transmit(session)
-    await one.until(lambda: one.mesh.sessions() == {})
+    await eventually(lambda: one.mesh.sessions(), lambda seen: seen == {})
     know(one, two)
     assert await one.sends(two, b"again")
     assert [data[20:] for data in two.got] == [b"hello", b"again"]
@@ -219,11 +220,11 @@ async def test_peer_removed_or_rekeyed_during_the_handshake_is_refused(pair, rem
     held = []
     greet, two.mesh._greet = two.mesh._greet, held.append
     two.carry([packet(two.address, one.address)])
-    await one.until(lambda: held and any(each.peer_id for each in one.mesh._arriving))
+    await eventually(lambda: held and any(each.peer_id for each in one.mesh._arriving))
     one.mesh.update([one.peer()] if removed else [one.peer(), replace(two.peer(), key_sha256="f" * 64)])
     greet(held[0])
     two.mesh._wire.transmit(held[0])
-    await two.until(lambda: two.refused)
+    await eventually(lambda: two.refused)
     assert one.mesh.sessions() == {}
     assert one.got == []
 
@@ -253,7 +254,7 @@ async def test_a_change_of_address_of_either_side_keeps_the_session(pair):
         mover.socket = mover.mesh._wire.socket = UdpSocket("127.0.0.1", 0)
         loop.add_reader(mover.socket.fileno(), mover.mesh.read)
         mover.mesh.moved()
-        await other.until(lambda m=mover, o=other: o.mesh.sessions()[m.name][1] == m.socket.port)
+        await eventually(lambda m=mover, o=other: o.mesh.sessions()[m.name][1] == m.socket.port)
         assert await other.sends(mover, b"found")
         assert mover.mesh._roster.neighbours[other.name].current is session
 
@@ -361,7 +362,7 @@ async def test_dead_address_is_skipped_and_a_missing_address_is_reported(pair, m
     one.mesh.update([one.peer(), Peer("b", peer.key_sha256, peer.subnets), Peer("c", "k", ("10.160.2.0/24",))])
     monkeypatch.setattr("cloudless.core.overlay.paths.DIAL_S", 0.01)
     one.carry([packet(one.address, "10.160.2.1")])
-    await one.until(one.mesh.unreachable)
+    await eventually(one.mesh.unreachable)
     assert one.mesh.unreachable() == {"c": "it advertises no address"}
     assert one.refused == [packet(one.address, "10.160.2.1")]
     dead.close()

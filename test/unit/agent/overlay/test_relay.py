@@ -15,6 +15,7 @@ from cloudless.core.overlay.stun import Message
 from cloudless.identity.csr import read_certificate
 from cloudless.testing.identity import Fabric
 from cloudless.testing.network.mesh import MeshNode
+from cloudless.testing.waiting import eventually
 
 # RFC 5769, 2.2 and 2.3
 ANSWER_V4 = bytes.fromhex(
@@ -149,7 +150,7 @@ async def apart(tmp_path):
     one.mesh._dialler.call = lambda node_id: two.mesh.meet("a")
     for node in nodes:
         node.mesh.update([dataclasses.replace(each.peer(), endpoints=()) for each in nodes])
-        await node.until(lambda node=node: node.outside.has_relays)
+        await eventually(lambda node=node: node.outside.has_relays)
     yield one, two, known
     for task in asking:
         task.cancel()
@@ -167,8 +168,8 @@ async def test_relay_is_used_until_there_is_a_direct_path(apart):
     assert await two.sends(one)
     one.mesh.update([one.peer(), two.peer()])
     one.mesh.look()
-    await one.until(lambda: one.mesh.sessions()["b"] == ("127.0.0.1", two.socket.port, b""))
-    await two.until(lambda: two.mesh.sessions()["a"] == ("127.0.0.1", one.socket.port, b""))
+    await eventually(lambda: one.mesh.sessions()["b"], lambda seen: seen == ("127.0.0.1", two.socket.port, b""))
+    await eventually(lambda: two.mesh.sessions()["a"], lambda seen: seen == ("127.0.0.1", one.socket.port, b""))
     assert await one.sends(two, b"directly")
     assert await two.sends(one, b"back")
 
@@ -226,7 +227,7 @@ async def test_relay_admits_members_by_their_enrolled_key(apart):
 
     async def is_admitted():
         one.outside.join()
-        await one.until(lambda: not one.outside._joining)
+        await eventually(lambda: not one.outside._joining)
         return bool(one.outside.relayed("b"))
 
     right = known.pop("a")

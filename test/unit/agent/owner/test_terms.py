@@ -29,6 +29,7 @@ from cloudless.core.model import Assignment, ReplicaStatus
 from cloudless.core.spec import Container, ResourceAmounts, Resources, SecurityContext, WorkloadSpec
 from cloudless.core.syntax import hours
 from cloudless.errors import InvalidArgument
+from cloudless.testing.waiting import eventually
 
 
 def terms(**stated: object) -> owner.Terms:
@@ -434,9 +435,7 @@ async def test_terms_are_enforced_on_the_node(tmp_path: Path) -> None:
     assert supervisor.calls[2:] == [("hold", "OwnerTerms", "only"), ("evict", "b", "OwnerTerms")]
     running = asyncio.ensure_future(rules.run())
     supervisor.assign("c", "work")
-    async with asyncio.timeout(60):
-        while len(supervisor.calls) < 5:
-            await asyncio.sleep(0.01)
+    await eventually(lambda: len(supervisor.calls), lambda count: count >= 5)
     running.cancel()
     assert supervisor.calls[4:] == [("evict", "c", "OwnerTerms")]
 

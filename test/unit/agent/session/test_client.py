@@ -10,6 +10,7 @@ import itertools
 import random
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager
+from functools import partial
 from typing import Any
 
 import pytest
@@ -23,6 +24,7 @@ from cloudless.api.v1 import session_pb2 as pb
 from cloudless.api.v1 import types_pb2
 from cloudless.core.model import Assignment, DeviceClass, DeviceInfo, NodeUsage, ReplicaPhase, ReplicaStatus
 from cloudless.errors import FailedPrecondition, Unavailable
+from cloudless.testing import waiting
 from cloudless.testing.fakes.simnet import LinkQuality, SimNetwork, SimStream
 from cloudless.testing.simloop import SimClock, run
 
@@ -41,6 +43,9 @@ class FakeNode:
         self.assigned.append((revision, [a.replica_id for a in assignments]))
         self.revision = max(self.revision, revision)
         return True
+
+
+eventually = partial(waiting.eventually, timeout_s=100, poll_s=0.01)  # the tests measure these waits, in virtual time
 
 
 class Peer:
@@ -141,11 +146,6 @@ class World:
             with contextlib.suppress(asyncio.CancelledError):
                 await task
 
-    async def until(self, condition: Callable[[], Any], *, limit_s: float = 100.0) -> None:
-        async with asyncio.timeout(limit_s):
-            while not condition():
-                await asyncio.sleep(0.01)
-
 
 @pytest.fixture
 def on_world() -> Callable[..., None]:
@@ -162,7 +162,7 @@ def running(phase: ReplicaPhase = ReplicaPhase.READY) -> ReplicaStatus:
 def test_hello_heartbeats_and_round_trips(on_world) -> None:
     async def story(w: World) -> None:
         async with w.running():
-            await w.until(lambda: w.peers and len(w.peers[0].heartbeats()) >= 4)
+            await eventually(lambda: w.peers and len(w.peers[0].heartbeats()) >= 4)
             peer = w.peers[0]
             assert (peer.hello.boot_id, peer.hello.instance_id) == ("boot", "instance")
             assert peer.hello.assignments_revision == 3
@@ -185,21 +185,21 @@ def test_full_report_follows_the_welcome_and_deltas_follow_that(on_world) -> Non
         w.node.reports.put("r1", running())
         w.node.reports.put("r2", running())
         async with w.running():
-            await w.until(lambda: w.peers and w.peers[0].reports())
+            await eventually(lambda: w.peers and w.peers[0].reports())
             full = w.peers[0].reports()[0]
             assert full.full
             assert [r.replica_id for r in full.replicas] == ["r1", "r2"]
             w.node.reports.put("r2", running(ReplicaPhase.FAILED))
-            await w.until(lambda: len(w.peers[0].reports()) == 2)
+            await eventually(lambda: len(w.peers[0].reports()), lambda count: count == 2)
             delta = w.peers[0].reports()[1]
             assert not delta.full
             assert [r.replica_id for r in delta.replicas] == ["r2"]
             w.node.reports.put_gone("r1")
             w.node.reports.set_assigned("r1", False)
-            await w.until(lambda: w.node.reports.get("r1") is None)  # acknowledged, and forgotten
+            await eventually(lambda: w.node.reports.get("r1") is None)  # acknowledged, and forgotten
             assert w.peers[0].reports()[-1].replicas[0].gone
             w.network.crash("node")
-            await w.until(lambda: len(w.peers) == 2 and w.peers[1].reports())
+            await eventually(lambda: len(w.peers) == 2 and w.peers[1].reports())
             assert [r.replica_id for r in w.peers[1].reports()[0].replicas] == ["r2"]
 
     on_world(story)
@@ -211,7 +211,7 @@ def test_a_first_report_that_is_too_long_for_one_message_is_sent_in_parts(on_wor
         for name in names:
             w.node.reports.put(name, dataclasses.replace(running(), message="x" * 60_000))
         async with w.running():
-            await w.until(lambda: w.peers and sum(len(r.replicas) for r in w.peers[0].reports()) == 50)
+            await eventually(lambda: w.peers and sum(len(r.replicas) for r in w.peers[0].reports()) == 50)
             reports = w.peers[0].reports()
             assert {told.replica_id for report in reports for told in report.replicas} == names
             assert max(report.ByteSize() for report in reports) < 2 * 2**20
@@ -224,11 +224,11 @@ def test_no_report_before_the_first_listing(on_world) -> None:
     async def story(w: World) -> None:
         w.node.ready.clear()
         async with w.running():
-            await w.until(lambda: w.peers and len(w.peers[0].heartbeats()) == 5)
+            await eventually(lambda: w.peers and len(w.peers[0].heartbeats()) == 5)
             assert not w.peers[0].reports()
             w.node.reports.put("r1", running())
             w.node.ready.set()
-            await w.until(lambda: w.peers[0].reports())
+            await eventually(lambda: w.peers[0].reports())
             assert [r.replica_id for r in w.peers[0].reports()[0].replicas] == ["r1"]
 
     on_world(story)
@@ -238,19 +238,19 @@ def test_reports_repeat_with_the_newest_status_until_acknowledged(on_world) -> N
     async def story(w: World) -> None:
         w.acks = False
         async with w.running():
-            await w.until(lambda: w.peers)
+            await eventually(lambda: w.peers)
             peer = w.peers[0]
             heartbeat = asyncio.ensure_future(_ack_heartbeats(peer))
             w.node.reports.put("r1", running(ReplicaPhase.STARTING))
-            await w.until(lambda: len(peer.reports()) == 1)
+            await eventually(lambda: len(peer.reports()), lambda count: count == 1)
             w.node.reports.put("r1", running())
-            await w.until(lambda: len(peer.reports()) == 3)
+            await eventually(lambda: len(peer.reports()), lambda count: count == 3)
             assert all(report.full for report in peer.reports())
             assert peer.reports()[2].replicas[0].status.phase != peer.reports()[0].replicas[0].status.phase
             last = peer.reports()[-1]
             await peer.say(report_ack=pb.ReportAck(sequence=last.sequence))
             w.node.reports.put("r2", running())
-            await w.until(lambda: len(peer.reports()) >= 4)
+            await eventually(lambda: len(peer.reports()), lambda count: count >= 4)
             assert not peer.reports()[-1].full
             assert [r.replica_id for r in peer.reports()[-1].replicas] == ["r2"]
             heartbeat.cancel()
@@ -270,11 +270,11 @@ async def _ack_heartbeats(peer: Peer) -> None:
 def test_assignments_and_channel_orders_are_passed_on(on_world) -> None:
     async def story(w: World) -> None:
         async with w.running():
-            await w.until(lambda: w.peers and w.peers[0].heartbeats())
+            await eventually(lambda: w.peers and w.peers[0].heartbeats())
             wanted = pb.AssignmentSet(revision=9, assignments=[pb.Assignment(replica_id="r9")])
             await w.peers[0].say(assignments=wanted)
             await w.peers[0].say(open_channel=pb.OpenChannel(channel_id="c"))
-            await w.until(lambda: w.node.assigned and w.orders)
+            await eventually(lambda: w.node.assigned and w.orders)
             assert w.node.assigned == [(9, ["r9"])]
             assert w.orders[0][0].channel_id == "c"
             assert w.orders[0][1] is w.session.stream
@@ -286,11 +286,13 @@ def test_a_silent_coordinator_is_left_for_another(on_world) -> None:
     async def story(w: World) -> None:
         w.addresses = ("a", "b")
         async with w.running():
-            await w.until(lambda: w.session.connected)
+            await eventually(lambda: w.session.connected)
             first = w.peers[0].host
             w.network.cut(first, "node")
             began = asyncio.get_running_loop().time()
-            await w.until(lambda: len(w.peers) > 1 and w.session.connected and w.peers[-1].host != first, limit_s=30)
+            await eventually(
+                lambda: len(w.peers) > 1 and w.session.connected and w.peers[-1].host != first, timeout_s=30
+            )
             assert asyncio.get_running_loop().time() - began < 15
 
     on_world(story)
@@ -301,7 +303,7 @@ def test_every_address_is_tried_with_growing_pauses(on_world) -> None:
         w.addresses = ("a", "b", "c")
         w.down = {"a", "b", "c"}
         async with w.running():
-            await w.until(lambda: len(w.attempts) == 30, limit_s=1_000)
+            await eventually(lambda: len(w.attempts), lambda count: count == 30, timeout_s=1_000)
             rounds = [[a for _, a in w.attempts[i : i + 3]] for i in range(0, 30, 3)]
             assert all(sorted(names) == ["a", "b", "c"] for names in rounds)
             times = [at for at, _ in w.attempts][::3]
@@ -310,7 +312,7 @@ def test_every_address_is_tried_with_growing_pauses(on_world) -> None:
             assert pauses[0] < 1
             assert 7 <= pauses[-1] <= 15
             w.down.clear()
-            await w.until(lambda: w.session.connected, limit_s=20)
+            await eventually(lambda: w.session.connected, timeout_s=20)
 
     on_world(story)
 
@@ -320,7 +322,7 @@ def test_a_flapping_coordinator_is_not_hammered(on_world) -> None:
         async with w.running():
             began = asyncio.get_running_loop().time()
             for count in range(1, 12):
-                await w.until(lambda n=count: len(w.peers) >= n and w.session.connected, limit_s=60)
+                await eventually(lambda n=count: len(w.peers) >= n and w.session.connected, timeout_s=60)
                 w.network.crash("node")
             assert asyncio.get_running_loop().time() - began > 30
 
@@ -331,7 +333,7 @@ def test_rotation_opens_the_new_link_before_closing_the_old(on_world) -> None:
     async def story(w: World) -> None:
         connected: list[bool] = []
         async with w.running():
-            await w.until(lambda: w.peers and w.peers[0].reports())
+            await eventually(lambda: w.peers and w.peers[0].reports())
             w.down = {"a"}
             w.session.rotate()  # the new session is not accepted, so the old one continues
             await asyncio.sleep(5)
@@ -345,7 +347,7 @@ def test_rotation_opens_the_new_link_before_closing_the_old(on_world) -> None:
                     await asyncio.sleep(0.001)
 
             watching = asyncio.ensure_future(watch())
-            await w.until(lambda: len(w.peers) == 2 and w.peers[1].reports())
+            await eventually(lambda: len(w.peers) == 2 and w.peers[1].reports())
             await w.peers[0].ended.wait()
             watching.cancel()
             assert all(connected)
@@ -360,7 +362,7 @@ def test_rotation_ends_a_backoff(on_world) -> None:
     async def story(w: World) -> None:
         w.down = {"a"}
         async with w.running():
-            await w.until(lambda: len(w.attempts) == 7)
+            await eventually(lambda: len(w.attempts), lambda count: count == 7)
             w.down = set()
             w.session.rotate()
             await asyncio.sleep(1)
@@ -382,7 +384,7 @@ def test_ended_links_leave_no_reference_cycles(on_world) -> None:
     async def story(w: World) -> None:
         async with w.running():
             for end in ("the coordinator ended it", "it broke", "it moved") * 100:
-                await w.until(lambda: w.session.connected and w.peers and w.peers[-1].reports())
+                await eventually(lambda: w.session.connected and w.peers and w.peers[-1].reports())
                 peer = w.peers.pop()
                 if end == "it moved":
                     w.session.rotate()
@@ -390,7 +392,7 @@ def test_ended_links_leave_no_reference_cycles(on_world) -> None:
                     peer.stream.break_off()
                 else:
                     await peer.stream.close()
-                await w.until(lambda: w.peers)
+                await eventually(lambda: w.peers)
             await asyncio.sleep(60)
             assert links() == 1
 
@@ -405,10 +407,10 @@ def test_ended_links_leave_no_reference_cycles(on_world) -> None:
 def test_goodbye_and_device_changes_are_sent(on_world) -> None:
     async def story(w: World) -> None:
         async with w.running():
-            await w.until(lambda: w.peers and w.peers[0].heartbeats())
+            await eventually(lambda: w.peers and w.peers[0].heartbeats())
             w.device = DeviceInfo(device_class=DeviceClass.PHONE)
             w.session.device_changed()
-            await w.until(lambda: any(m.WhichOneof("message") == "device" for m in w.peers[0].got))
+            await eventually(lambda: any(m.WhichOneof("message") == "device" for m in w.peers[0].got))
             await w.session.goodbye("ends")
             await w.peers[0].ended.wait()
             assert w.peers[0].got[-1].goodbye.reason == "ends"
@@ -424,14 +426,14 @@ def test_device_change_between_hello_and_welcome_is_reported(on_world, beside: b
     async def story(w: World) -> None:
         async with w.running():
             if beside:
-                await w.until(lambda: w.session.connected)
+                await eventually(lambda: w.session.connected)
                 w.session.rotate()
             number = int(beside)
-            await w.until(lambda: len(w.peers) > number and w.peers[number].got)
+            await eventually(lambda: len(w.peers) > number and w.peers[number].got)
             assert not w.peers[number].reports()  # the agent has not received Welcome yet
             w.device = DeviceInfo(device_class=DeviceClass.PHONE)
             w.session.device_changed()
-            await w.until(lambda: len(w.peers[number].heartbeats()) > 1)
+            await eventually(lambda: len(w.peers[number].heartbeats()), lambda count: count > 1)
             told = [m.device.device_class for m in w.peers[number].got if m.WhichOneof("message") == "device"]
             assert w.peers[number].hello.device.device_class != types_pb2.DEVICE_CLASS_PHONE
             assert told == [types_pb2.DEVICE_CLASS_PHONE]
@@ -444,7 +446,7 @@ def test_it_stays_connected_under_heavy_loss(on_world, seed: int) -> None:
     async def story(w: World) -> None:
         w.network._rng.seed(seed)
         async with w.running():
-            await w.until(lambda: w.session.connected, limit_s=60)
+            await eventually(lambda: w.session.connected, timeout_s=60)
             await asyncio.sleep(300)
             assert len(w.peers) <= 3
 
@@ -461,7 +463,7 @@ def test_garbage_instead_of_a_welcome_is_a_failed_attempt(on_world) -> None:
 
         w.session.connect = connect
         async with w.running():
-            await w.until(lambda: len(w.attempts) >= 3)
+            await eventually(lambda: len(w.attempts), lambda count: count >= 3)
             assert not w.session.connected
 
     on_world(story)
@@ -525,7 +527,7 @@ def test_an_agent_whose_identity_is_in_use_asks_again_after_minutes(on_world) ->
                 times = [at for at, _ in w.attempts]
                 assert [round(later - earlier) for earlier, later in itertools.pairwise(times)] == [45, 90, 180]
                 taken = False
-                await w.until(lambda: w.session.connected, limit_s=600)
+                await eventually(lambda: w.session.connected, timeout_s=600)
         told = [entry for entry in logs if entry["event"] == "session.contested"]
         assert [(entry["reason"], entry["log_level"]) for entry in told] == [("IdentityInUse", "error")] * len(times)
         assert all("empty its data directory" in entry["remedy"] for entry in told)
@@ -544,12 +546,12 @@ def test_agent_dials_another_coordinator_at_once_when_its_own_fails(on_world, se
         w.jitter = random.Random(seed).random
         async with w.running():
             for _ in range(4):
-                await w.until(lambda: w.session.connected)
+                await eventually(lambda: w.session.connected)
                 host = w.peers[-1].host
                 await asyncio.sleep(40)
                 w.down, began, known = {host}, _now(), len(w.peers)
                 w.network.crash(host)
-                await w.until(lambda n=known: len(w.peers) > n and w.peers[-1].hello.instance_id)
+                await eventually(lambda n=known: len(w.peers) > n and w.peers[-1].hello.instance_id)
                 assert _now() - began < 0.2
                 assert w.peers[-1].host != host
 
@@ -563,7 +565,7 @@ def test_agents_spread_over_the_coordinators(on_world) -> None:
         w.addresses = ("a", "b", "c")
         w.jitter = random.Random(len(chosen) * 31 + next(seeds)).random
         async with w.running():
-            await w.until(lambda: w.session.connected)
+            await eventually(lambda: w.session.connected)
             chosen.add(w.peers[0].host)
 
     seeds = itertools.count()
@@ -578,7 +580,7 @@ def test_hanging_coordinator_delays_connecting_only_briefly(on_world) -> None:
         w.hanging = {"a", "b"}
         began = _now()
         async with w.running():
-            await w.until(lambda: w.session.connected)
+            await eventually(lambda: w.session.connected)
             assert _now() - began < 6
             assert w.peers[-1].host == "c"
 
@@ -590,7 +592,7 @@ def test_a_silent_coordinator_is_left_before_the_node_counts_as_unreachable(on_w
         w.addresses = ("a", "b")
         connected: list[bool] = []
         async with w.running():
-            await w.until(lambda: w.session.connected)
+            await eventually(lambda: w.session.connected)
             await asyncio.sleep(20)
             assert len(w.peers) == 1
             w.peers[0].acks = False  # as when its process is stopped, the connection stays open
@@ -609,7 +611,7 @@ def test_a_silent_coordinator_is_left_before_the_node_counts_as_unreachable(on_w
 def test_a_sole_coordinator_gets_the_full_silence_timeout(on_world) -> None:
     async def story(w: World) -> None:
         async with w.running():
-            await w.until(lambda: w.session.connected)
+            await eventually(lambda: w.session.connected)
             w.peers[0].acks = False
             await asyncio.sleep(8)
             w.peers[0].acks = True
@@ -623,10 +625,10 @@ def test_agent_leaves_a_leaderless_coordinator_for_one_with_a_leader(on_world) -
     async def story(w: World) -> None:
         w.addresses = ("a", "b", "c")
         async with w.running():
-            await w.until(lambda: w.session.connected)
+            await eventually(lambda: w.session.connected)
             w.leaderless = w.peers[0].leaderless = {"a", "b"}
             began = _now()
-            await w.until(lambda: w.peers[-1].host == "c" and w.peers[-1].heartbeats())
+            await eventually(lambda: w.peers[-1].host == "c" and w.peers[-1].heartbeats())
             assert _now() - began < 6
             await asyncio.sleep(60)
             assert w.session.connected
@@ -639,7 +641,7 @@ def test_agent_stays_connected_when_no_coordinator_has_a_leader(on_world) -> Non
     async def story(w: World) -> None:
         w.addresses = ("a", "b", "c")
         async with w.running():
-            await w.until(lambda: w.session.connected)
+            await eventually(lambda: w.session.connected)
             first = w.peers[0]
             w.leaderless = first.leaderless = {"a", "b", "c"}
             began, attempts = _now(), len(w.attempts)
@@ -665,9 +667,9 @@ def test_agent_stays_connected_when_no_coordinator_has_a_leader(on_world) -> Non
 def test_new_coordinators_are_learnt_while_it_is_connected(on_world) -> None:
     async def story(w: World) -> None:
         async with w.running():
-            await w.until(lambda: w.session.connected)
+            await eventually(lambda: w.session.connected)
             await w.peers[0].say(coordinators=pb.CoordinatorList(addresses=["a", "c"]))
-            await w.until(lambda: w.learnt == ("a", "c"))
+            await eventually(lambda: w.learnt, lambda learnt: learnt == ("a", "c"))
 
     on_world(story)
 
@@ -678,7 +680,7 @@ def test_heavy_loss_does_not_cause_coordinator_flapping(on_world, seed: int) -> 
         w.network._rng.seed(seed)
         w.addresses = ("a", "b", "c")
         async with w.running():
-            await w.until(lambda: w.session.connected, limit_s=60)
+            await eventually(lambda: w.session.connected, timeout_s=60)
             lost = 0
             for _ in range(3000):
                 lost += not w.session.connected
@@ -726,7 +728,7 @@ def test_forged_hints_are_never_dialled_and_a_call_ends_the_backoff(on_world) ->
             assert verified
             assert {address for _, address in w.attempts} == {"a"}
             finder.called("new")
-            await w.until(lambda: w.session.connected, limit_s=0.5)
+            await eventually(lambda: w.session.connected, timeout_s=0.5)
             assert finder.addresses() == ("a", "new")
 
     on_world(story)
@@ -749,7 +751,7 @@ def test_a_search_runs_only_without_a_session_and_its_finds_do_not_pile_up(on_wo
                 w.down.add(old)
                 hints[:] = [new]
                 w.peers[-1].stream.break_off()
-                await w.until(lambda new=new: w.session.connected and w.peers[-1].host == new, limit_s=5)
+                await eventually(lambda new=new: w.session.connected and w.peers[-1].host == new, timeout_s=5)
                 await asyncio.sleep(100)
             assert (finder.addresses(), len(searches)) == (("a", "third"), 2)
 

@@ -27,6 +27,7 @@ from cloudless.testing.missing import missing
 from cloudless.testing.soak import repetitions
 from cloudless.testing.storage.snapshot_volumes import MIB, Snapshots, described, new_volume, volume_store
 from cloudless.testing.storage.volume_contents import WRITER, change_something, fill_with_every_kind, noise, overwrite
+from cloudless.testing.waiting import until
 
 pytestmark = pytest.mark.timeout(300)
 
@@ -240,8 +241,7 @@ def test_clones_are_given_up_before_the_volume_is_full(xfs: Path, monkeypatch: p
     def fill_then_upload(self: capture._Capture, segments: list[staging.Segment]) -> object:
         with (xfs / "filler").open("wb") as file:
             os.posix_fallocate(file.fileno(), 0, shutil.disk_usage(xfs).free - 16 * MIB)
-        while os.fstat(segments[0].source).st_size:
-            time.sleep(0.01)
+        until(lambda: os.fstat(segments[0].source).st_size, lambda st_size: st_size == 0)
         return upload(self, segments)
 
     monkeypatch.setattr(capture._Capture, "_upload", fill_then_upload)

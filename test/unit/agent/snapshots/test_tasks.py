@@ -8,7 +8,8 @@ import fcntl
 import functools
 import os
 import threading
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -32,6 +33,7 @@ from cloudless.errors import FailedPrecondition, Unavailable
 from cloudless.repository.progress import Progress
 from cloudless.repository.retries import RetryingObjects
 from cloudless.s3.endpoint import S3Location
+from cloudless.testing import waiting
 from cloudless.testing.fakes import s3, streams
 from cloudless.testing.storage.snapshot_volumes import KEY, MIB, new_volume, volume_store
 
@@ -99,14 +101,13 @@ class Node:
 
     async def result(self, task: VolumeTask, *others: VolumeTask) -> pb.VolumeTaskStatus:
         self.volumes.assign_tasks([task, *others])
-        await until(lambda: task.id in self.reports and self.reports[task.id].state != pb.VOLUME_TASK_STATE_RUNNING)
+        await eventually(
+            lambda: task.id in self.reports and self.reports[task.id].state != pb.VOLUME_TASK_STATE_RUNNING
+        )
         return self.reports[task.id]
 
 
-async def until(condition: Callable[[], object]) -> None:
-    async with asyncio.timeout(120):
-        while not condition():
-            await asyncio.sleep(0.02)
+eventually = partial(waiting.eventually, timeout_s=120)
 
 
 @pytest.mark.slow
@@ -117,7 +118,7 @@ def test_a_move_includes_the_last_upload_and_never_opens_a_partial_copy(tmp_path
         node.volumes.assign([SOURCE, replace(TARGET, create=True)])
         async with node.volumes.copying("source", "data", upload=True):
             node.volumes.assign_tasks([LAST_CAPTURE])
-            await until(lambda: "last" in node.reports and "users to stop" in node.reports["last"].step)
+            await eventually(lambda: "last" in node.reports and "users to stop" in node.reports["last"].step)
             with pytest.raises(FailedPrecondition, match="is moving"):
                 await node.volumes.copying("source", "data", upload=True).__aenter__()
             (data / "late").write_text("written last")
@@ -125,12 +126,12 @@ def test_a_move_includes_the_last_upload_and_never_opens_a_partial_copy(tmp_path
         assert (taken.state, taken.files, taken.size_bytes, taken.epoch) == (pb.VOLUME_TASK_STATE_DONE, 1, 12, 3)
         assert taken.transferred_bytes == objects.written_bytes
 
-        await until(lambda: "target" in store.uids())
+        await eventually(store.uids, lambda seen: "target" in seen)
         node.volumes.assign([SOURCE, TARGET])
         restore = replace(RESTORE, restore=RestoreTask(SnapshotRef(7, taken.root)))
         objects.before = lambda verb, name: (reading.set(), released.wait(120))
         node.volumes.assign_tasks([restore])
-        await until(reading.is_set)
+        await eventually(reading.is_set)
         node.volumes.assign_tasks([])
         with pytest.raises(FailedPrecondition, match="only partly restored"):
             VolumeStore(tmp_path).open("target", name="data")  # also after a restart, whatever the coordinator says
@@ -157,7 +158,7 @@ def test_a_round_resumes_on_a_new_stream_and_only_a_whole_copy_is_promoted(tmp_p
     async def run(data: Path) -> None:
         async with (node := Node(store, None)).agent():
             node.volumes.assign([SOURCE, replace(TARGET, create=True)])
-            await until(lambda: len(node.volumes.reports()) == 2)
+            await eventually(lambda: len(node.volumes.reports()), lambda count: count == 2)
             node.volumes.assign([SOURCE, TARGET])
             assert (await node.result(promotion("early"))).reason == "NoCompleteRound"
             (data / "table").write_bytes(contents := os.urandom(8 * MIB))

@@ -20,7 +20,8 @@ from cloudless.agent.state.descriptors import Descriptors
 from cloudless.config import AgentConfig
 from cloudless.config.agent import RuntimeConfig
 from cloudless.core.spec import Egress, EgressRule
-from cloudless.testing.coordinator import eventually, running_coordinator
+from cloudless.testing.coordinator import running_coordinator
+from cloudless.testing.waiting import eventually
 
 
 def test_settings_and_state_arrive_unchanged() -> None:

@@ -16,6 +16,7 @@ from cloudless.core.model import Assignment, ReplicaPhase, ReplicaStatus
 from cloudless.core.replacing import replace
 from cloudless.core.spec import Container, StepAttempt, WorkloadSpec
 from cloudless.errors import FailedPrecondition
+from cloudless.testing.waiting import eventually
 
 SPEC = WorkloadSpec(containers=(Container(name="main"),), step=StepAttempt(1, 2, 1, bucket="results", prefix="w/"))
 
@@ -64,22 +65,16 @@ async def node(tmp_path, monkeypatch):
     await asyncio.gather(running, return_exceptions=True)
 
 
-async def until(condition):
-    async with asyncio.timeout(60):
-        while not condition():
-            await asyncio.sleep(0.01)
-
-
 async def test_the_files_of_an_attempt_that_was_given_up_are_not_stored(node):
     node.ended = True
     node.reports.put("r", ReplicaStatus(phase=ReplicaPhase.SUCCEEDED))
-    await until(lambda: node.uploads or "ReportStepResult" in node.calls)
+    await eventually(lambda: node.uploads or "ReportStepResult" in node.calls)
     assert not node.uploads
 
 
 async def test_an_upload_ends_when_its_replica_is_stopped(node):
     node.reports.put("r", ReplicaStatus(phase=ReplicaPhase.SUCCEEDED))
-    await until(lambda: node.uploads)
+    await eventually(lambda: node.uploads)
     node.assigned = replace(node.assigned, stopping=True)
     node.reports.put("r", ReplicaStatus(phase=ReplicaPhase.STOPPING))
     for _ in range(100):

@@ -19,6 +19,7 @@ from cloudless.agent.storage.launcher import NodeFacts, StorageLauncher
 from cloudless.config.agent import AgentConfig, StorageConfig
 from cloudless.core.overlay.subnets import endpoint
 from cloudless.errors import FailedPrecondition
+from cloudless.testing.waiting import eventually
 
 GIB = 2**30
 
@@ -87,8 +88,9 @@ async def test_a_process_above_its_memory_limit_is_stopped_and_started_again(tmp
     children, allocation_limits, stop = asyncio.Queue(), [], Child.stop
 
     async def stop_when_set_up(child):
-        while (limit := resource.prlimit(child.pid, resource.RLIMIT_DATA)[0]) == resource.RLIM_INFINITY:
-            await asyncio.sleep(0.05)
+        limit = await eventually(
+            lambda: resource.prlimit(child.pid, resource.RLIMIT_DATA)[0], lambda limit: limit != resource.RLIM_INFINITY
+        )
         allocation_limits.append(limit)
         await stop(child)
         children.put_nowait(child)

@@ -13,6 +13,7 @@ from cloudless.core.model import ReplicaPhase
 from cloudless.core.spec import ExecProbe, PreStop
 from cloudless.errors import Internal
 from cloudless.testing.fakes.supervised import PROBE, Node, assignment, tell
+from cloudless.testing.waiting import eventually
 
 Story = Callable[[Node], Awaitable[None]]
 
@@ -27,9 +28,9 @@ def web(name: str = "web-1", **changes):
 
 
 async def served(node: Node, *names: str) -> None:
-    async with asyncio.timeout(100):
-        while node.device.serving != frozenset(names):
-            await asyncio.sleep(0.01)
+    await eventually(
+        lambda: node.device.serving, lambda serving: serving == frozenset(names), timeout_s=100, poll_s=0.01
+    )
 
 
 def test_only_ready_replicas_with_host_ports_serve(on_node) -> None:
@@ -121,9 +122,7 @@ def test_agent_restart_keeps_host_ports_forwarding(on_node) -> None:
 
         node.device.enter = watch  # type: ignore[method-assign]
         async with node.agent():
-            async with asyncio.timeout(10):
-                while not said:
-                    await asyncio.sleep(0.01)
+            await eventually(lambda: said, timeout_s=10, poll_s=0.01)
             assert said == [ReplicaPhase.READY]
             assert node.device.serving == frozenset({"web-1"})
 

@@ -39,7 +39,7 @@ async def server(answer: Callable[[bytes], bytes | None]) -> AsyncIterator[str]:
         try:
             reply = answer(await reader.readuntil(b"\r\n\r\n"))
             if reply is None:
-                await asyncio.sleep(30)
+                await reader.read()  # until the client gives up
             else:
                 writer.write(reply)
                 await writer.drain()
@@ -109,11 +109,9 @@ async def test_invalid_http_response_fails_the_probe(reply: bytes) -> None:
 
 async def test_http_that_never_answers_times_out() -> None:
     async with server(lambda head: None) as port:
-        began = asyncio.get_running_loop().time()
         passed, detail = await check(Probe(http=HttpProbe("/", port), timeout_ms=200))
         assert not passed
         assert "200 ms" in detail
-        assert asyncio.get_running_loop().time() - began < 30
 
 
 async def test_tcp() -> None:

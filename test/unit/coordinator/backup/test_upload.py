@@ -10,7 +10,8 @@ import os
 import random
 import subprocess
 import sys
-from collections.abc import AsyncIterator, Callable, Iterator
+from collections.abc import AsyncIterator, Iterator
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -32,6 +33,7 @@ from cloudless.errors import CloudlessError, Corrupt, InvalidArgument
 from cloudless.identity.ca import CertificateAuthority
 from cloudless.identity.tokens import TokenSigner
 from cloudless.s3.endpoint import PART_BYTES, S3Directory
+from cloudless.testing import waiting
 from cloudless.testing.fakes import s3
 
 pytestmark = pytest.mark.timeout(300)
@@ -83,10 +85,7 @@ async def coordinator(
         await store.close()
 
 
-async def until(condition: Callable[[], object]) -> None:
-    async with asyncio.timeout(120):
-        while not condition():
-            await asyncio.sleep(0.02)
+eventually = partial(waiting.eventually, timeout_s=120)
 
 
 def fetch(settings: BackupS3Config, *arguments: object) -> subprocess.CompletedProcess[str]:
@@ -109,7 +108,7 @@ def test_a_backup_is_uploaded_encrypted_after_a_failure_and_is_fetched(
 
     async def run() -> None:
         async with coordinator(tmp_path / "data", settings) as (backups, store):
-            await until(lambda: list(store.snapshot.state.events))
+            await eventually(lambda: list(store.snapshot.state.events))
             assert [event.type for event in store.snapshot.state.events] == ["cluster.backup_upload_failed"]
             assert "not uploaded: cannot list" in backups.status.failure
             assert "InvalidAccessKeyId" in backups.status.failure
@@ -117,7 +116,7 @@ def test_a_backup_is_uploaded_encrypted_after_a_failure_and_is_fetched(
             assert [copy.place for copy in backups.status.copies] == ["disk"]
             (new := tmp_path / "new.env").write_text(good)
             new.replace(settings.credentials_file)
-            await until(lambda: not backups.status.failure)
+            await eventually(lambda: not backups.status.failure)
             assert [copy.place for copy in backups.status.copies] == ["disk", "bucket"]
 
     asyncio.run(run())
@@ -156,7 +155,7 @@ def test_retention_spares_the_backups_from_before_a_restore_until_it_is_accepted
 
     async def run() -> None:
         async with coordinator(tmp_path / "lost", BackupS3Config()) as (backups, _):
-            await until(lambda: backups.status.last_at_ms)
+            await eventually(lambda: backups.status.last_at_ms)
         (data_dir / "backups").mkdir(parents=True)
         restore(next((tmp_path / "lost/backups").iterdir()), data_dir, coordinator_id="c1")
         os.utime(data_dir / RESTORED_FILE, (1_600_000_000, 1_600_000_000))
@@ -165,7 +164,9 @@ def test_retention_spares_the_backups_from_before_a_restore_until_it_is_accepted
         uploaded = upload.UPLOADS.labels("uploaded")._value.get
         before = uploaded()
         async with coordinator(data_dir, settings, first=RequestMaintenance(resume=resumed)):
-            await until(lambda: uploaded() >= before + 1 and any("fabric-2020" not in each for each in objects.stored))
+            await eventually(
+                lambda: uploaded() >= before + 1 and any("fabric-2020" not in each for each in objects.stored)
+            )
 
     asyncio.run(run())
     assert [f"home/{later[0]}.enc" in objects.stored, (data_dir / "backups" / later[0]).exists()] == [not resumed] * 2

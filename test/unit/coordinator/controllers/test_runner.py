@@ -17,6 +17,7 @@ from cloudless.errors import FailedPrecondition, Unavailable
 from cloudless.testing import simloop
 from cloudless.testing.fakes.disk import SimDisk
 from cloudless.testing.fakes.ledger import LedgerMachine, Put
+from cloudless.testing.waiting import eventually
 
 WANTED = 5
 
@@ -337,11 +338,12 @@ def test_it_lists_again_when_it_lagged(monkeypatch):
         await loop.stop()
 
     async def f_until_settled(f):
-        for _ in range(1000):
-            if len(f.store.snapshot.state.values) == 200 and all_wanted(f.store.snapshot.state):
-                return
-            await asyncio.sleep(0.1)
-        raise AssertionError(dict(f.store.snapshot.state.values))
+        await eventually(
+            lambda: f.store.snapshot.state,
+            lambda state: len(state.values) == 200 and all_wanted(state),
+            timeout_s=100,
+            poll_s=0.1,
+        )
 
     simulate(scenario)
 

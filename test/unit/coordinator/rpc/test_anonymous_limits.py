@@ -9,7 +9,7 @@ import pytest
 from cloudless.coordinator.rpc import probation
 from cloudless.coordinator.rpc.interceptors import failure_limit
 from cloudless.errors import ResourceExhausted
-from cloudless.testing.coordinator import eventually
+from cloudless.testing.waiting import eventually
 
 PEER = "ipv4:192.0.2.7:4000"
 

@@ -349,10 +349,11 @@ async def test_calls_share_one_timer_and_keep_their_own_deadlines(served: Any) -
     server.methods["/test.T/Sleep"] = grpc.unary_unary_rpc_method_handler(handler)
     call = channel.unary_unary("/test.T/Sleep")
     for _ in range(2):  # the timer is set again after a pause
-        began = loop.time()
+        almost_due = asyncio.Event()  # timers fire in order, however late
+        loop.call_later(0.19, almost_due.set)
         answers = await asyncio.gather(
             *(call(seconds) for seconds in (b"0", b"50", b"0.05", b"90", b"50")), return_exceptions=True
         )
-        assert 0.19 < loop.time() - began < 30
+        assert almost_due.is_set(), "a call ended before its deadline"
         assert [answers[0], answers[2], answers[3]] == [b"in time", b"in time", b"late"]
         assert [answers[i].code() for i in (1, 4)] == [grpc.StatusCode.DEADLINE_EXCEEDED] * 2

@@ -37,6 +37,7 @@ from cloudless.testing.fakes.disk import SimDisk
 from cloudless.testing.fakes.peers import LocalPeers, MemberView
 from cloudless.testing.fakes.streams import pair
 from cloudless.testing.simloop import SimClock, run
+from cloudless.testing.waiting import eventually
 
 CONFIG = SessionConfig(heartbeat_interval_ms=1000, heartbeat_misses=4, node_lease_ms=60_000)
 DEVICE = DeviceInfo(arch="amd64", capacity=ResourceAmounts(cpu_millis=4000, memory_bytes=2**32))
@@ -155,9 +156,7 @@ class Rig:
 
     async def until(self, test, *, limit_s=600):
         began_ms = self.clock.monotonic_ms()
-        async with asyncio.timeout(limit_s):
-            while not test():
-                await asyncio.sleep(0.01)
+        await eventually(test, timeout_s=limit_s, poll_s=0.01)
         return self.clock.monotonic_ms() - began_ms
 
     async def until_node(self, state, name="n1"):

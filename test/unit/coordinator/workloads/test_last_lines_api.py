@@ -13,7 +13,8 @@ from cloudless.coordinator.workloads.last_lines import api
 from cloudless.coordinator.workloads.last_lines.state import LAST_LINES, RecordLastLines
 from cloudless.core.last_lines import LastLines
 from cloudless.core.model import Role
-from cloudless.testing.coordinator import eventually, failure_of, running_coordinator
+from cloudless.testing.coordinator import failure_of, running_coordinator
+from cloudless.testing.waiting import eventually
 
 
 @pytest.fixture

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import subprocess
 import sys
-import time
 from collections.abc import Iterator
 
 import pytest
@@ -26,6 +25,7 @@ from cloudless.coordinator.wal.machine import FabricMachine
 from cloudless.core.model import Assignment, ReplicaPhase, ReplicaStatus, User
 from cloudless.errors import Conflict, InvalidArgument
 from cloudless.observe import exporting, tracing
+from cloudless.testing.waiting import eventually
 
 TRACE = "0af7651916cd43dd8448eb211c80319c"
 ABOVE = f"00-{TRACE}-b7ad6b7169203331-01"
@@ -158,7 +158,6 @@ from cloudless.observe import exporting, tracing
 told = []
 config = TracingConfig(otlp_endpoint="http://127.0.0.1:9")
 stop = exporting.configure(config, "test", {}, tell=lambda *word: told.append(word), timeout_s=0.2)
-began = time.monotonic()
 for _ in range(5000):  # more than there is room for
     with tracing.span(trace.get_tracer("test"), "call"):
         pass
@@ -216,9 +215,7 @@ async def test_replica_work_shares_one_parent_span_until_ready(spans: Spans, mon
     assert trace.parent is None
     monkeypatch.setattr(traces, "SPAN_S_MAX", 0.0)
     trace.begin(assignment, ABOVE)
-    deadline = time.monotonic() + 60
-    while trace.parent is not None and time.monotonic() < deadline:
-        await traces.asyncio.sleep(0)
+    await eventually(lambda: trace.parent is None)
     assert [span.attributes["outcome"] for span in spans.get_finished_spans()] == ["Ready", "TakesLong"]
 
 

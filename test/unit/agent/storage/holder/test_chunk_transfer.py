@@ -34,6 +34,7 @@ from cloudless.identity.csr import read_certificate
 from cloudless.identity.spiffe import NODE
 from cloudless.repository.cipher import STORED_BYTES_MAX, name_of
 from cloudless.testing.identity import Fabric
+from cloudless.testing.waiting import eventually
 
 DATA = random.Random(1).randbytes(STORED_BYTES_MAX)
 NAME = name_of(DATA)
@@ -284,9 +285,9 @@ async def test_one_member_cannot_take_all_connections(pair, monkeypatch):
     context.check_hostname, context.verify_mode = False, 0
     await pair.client.ping("h")
     held = [await asyncio.open_connection(*pair.listener.getsockname(), ssl=context) for _ in range(3)]
-    async with asyncio.timeout(60):
-        while sum(reader.at_eof() or reader.exception() is not None for reader, _ in held) < 2:
-            await asyncio.sleep(0.01)
+    await eventually(
+        lambda: sum(reader.at_eof() or reader.exception() is not None for reader, _ in held), lambda total: total >= 2
+    )
     assert pair.server.connections == 2
     for _, writer in held:
         writer.transport.abort()

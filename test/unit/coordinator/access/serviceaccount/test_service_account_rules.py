@@ -12,7 +12,7 @@ from cloudless.coordinator.core.commands import PutWorkload
 from cloudless.core.spec import Container, Metadata, WorkloadSpec
 from cloudless.errors import Unavailable
 from cloudless.resources.serviceaccount.model import ServiceAccountSpec, validate_service_account
-from cloudless.testing.coordinator import eventually
+from cloudless.testing.waiting import eventually
 
 SPEC = WorkloadSpec(containers=(Container(name="main", image="web:1"),), service_account="bot")
 
@@ -41,7 +41,7 @@ async def test_the_token_is_renewed_through_an_outage_and_the_bundle_follows(tmp
     accounts.fabric = TokenSource(issue, lambda: credentials, tuple)
     await accounts.prepare("web-1", tmp_path)
     assert (tmp_path / "token").read_text() == "cls_first"
-    await eventually(lambda: (tmp_path / "token").read_text() == "cls_second", what="the renewal", timeout_s=60)
+    await eventually(lambda: (tmp_path / "token").read_text(), lambda text: text == "cls_second", what="the renewal")
     assert not accounts.outdated(sandbox)
     credentials.bundle_pem = b"new"
     assert accounts.outdated(sandbox)

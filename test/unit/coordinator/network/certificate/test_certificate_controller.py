@@ -4,6 +4,7 @@ import asyncio
 import base64
 import contextlib
 import ssl
+from functools import partial
 
 import pytest
 from aiohttp import web
@@ -30,8 +31,9 @@ from cloudless.identity.csr import read_certificate
 from cloudless.identity.keys import key_pem, new_private_key
 from cloudless.identity.tls import load_pem
 from cloudless.resources.ingress.model import INGRESS_LABEL, IngressRule, IngressSpec, IngressTls
+from cloudless.testing import waiting
 from cloudless.testing.addresses import free_port
-from cloudless.testing.coordinator import eventually, running_coordinator, running_coordinators
+from cloudless.testing.coordinator import running_coordinator, running_coordinators
 from cloudless.testing.network.certificates import self_signed
 from cloudless.testing.network.pebble import running_pebble
 
@@ -58,8 +60,7 @@ def status(c, host):
     return serving.status_of(c.state, "default", host, now_ms=c.store.now_ms())
 
 
-def until(condition, what):
-    return eventually(condition, what=what, timeout_s=90)
+eventually = partial(waiting.eventually, timeout_s=90)
 
 
 def verify(chain_pem, roots_pem, host):
@@ -72,17 +73,23 @@ async def test_a_users_secret_is_followed_and_a_bad_version_leaves_the_last_good
     host, first, second = "a.example.org", self_signed("a.example.org"), self_signed("*.example.org")
     async with running_coordinator(tmp_path) as c:
         await put_ingress(c, "web", host, "", secret="tls")
-        await until(lambda: status(c, host).last_error == "secret tls does not exist", "the problem")
+        await eventually(
+            lambda: status(c, host).last_error, lambda seen: seen == "secret tls does not exist", what="the problem"
+        )
         await put_secret(c, first)
-        await until(lambda: chain_of(c, host) == chain_of(c, "") == first["tls.crt"], "the certificate")
+        await eventually(lambda: chain_of(c, host) == chain_of(c, "") == first["tls.crt"], what="the certificate")
         await put_secret(c, first | {"tls.key": second["tls.key"]})
-        await until(lambda: "secret tls: tls.key is not the key" in status(c, host).last_error, "the problem")
+        await eventually(
+            lambda: status(c, host).last_error,
+            lambda seen: "secret tls: tls.key is not the key" in seen,
+            what="the problem",
+        )
         assert (status(c, host).state, chain_of(c, host)) == ("Ready", first["tls.crt"])
         await put_secret(c, second)
-        await until(lambda: chain_of(c, host) == second["tls.crt"], "the next certificate")
+        await eventually(lambda: chain_of(c, host), lambda seen: seen == second["tls.crt"], what="the next certificate")
         assert status(c, host).last_error == ""
         await c.store.propose(DeleteIngress("default", "web"), actor="user/admin")
-        await until(lambda: not c.state.table(HostCertificate), "the records to go")
+        await eventually(lambda: not c.state.table(HostCertificate), what="the records to go")
         assert list(c.state.table(SecretRecord)) == [("default", "tls")]
 
 
@@ -91,24 +98,32 @@ async def test_the_fabrics_ca_certifies_a_server_only_and_follows_a_rotation(tmp
     async with running_coordinator(tmp_path, listen__names=("api.internal",)) as c:
         refused = ("api.internal", f"coordinator.{c.trust_domain}", "localhost")
         await put_ingress(c, "web", host, *refused, issuer="fabric")
-        first = await until(lambda: chain_of(c, host), "the certificate")
+        first = await eventually(lambda: chain_of(c, host), what="the certificate")
         verify(first, c.admin.bundle_pem, host)
         usages = x509.load_pem_x509_certificate(first).extensions.get_extension_for_class(x509.ExtendedKeyUsage)
         assert list(usages.value) == [x509.ExtendedKeyUsageOID.SERVER_AUTH]
         with pytest.raises(Unauthenticated):
             read_certificate(first)
-        await until(lambda: all("of a coordinator" in status(c, name).last_error for name in refused), "refusals")
+        await eventually(
+            lambda: all("of a coordinator" in status(c, name).last_error for name in refused), what="refusals"
+        )
         assert list(c.state.table(SecretRecord)) == [(NAMESPACE, f"tls.{host}")]
 
         await c.store.propose(DeleteSecret(NAMESPACE, f"tls.{host}"), actor="user/admin")
-        await until(lambda: chain_of(c, host) not in (None, first), "a replacement of the deleted one")
+        await eventually(
+            lambda: chain_of(c, host), lambda seen: seen not in (None, first), what="a replacement of the deleted one"
+        )
 
         authority = c.coordinator.identity.authority
         old_root = authority.root_sha256
         async with c.channel() as channel:
             request = authority_pb2.RotateAuthorityRequest(current_root_sha256=old_root)
             await authority_pb2_grpc.AuthorityServiceStub(channel).RotateAuthority(request)
-        await until(lambda: authority.root_of(chain_of(c, host)) != old_root, "a certificate under the new root")
+        await eventually(
+            lambda: authority.root_of(chain_of(c, host)),
+            lambda seen: seen != old_root,
+            what="a certificate under the new root",
+        )
         verify(chain_of(c, host), authority.public.root_pem.encode(), host)
         verify(chain_of(c, host), c.admin.bundle_pem, host)  # a CA file from before the rotation
 
@@ -125,7 +140,7 @@ async def test_a_namespace_does_not_wait_for_the_backlog_of_another(tmp_path, mo
         late = PutIngress(Metadata("web", "other"), IngressSpec((IngressRule("z.test", "/", "Prefix", "web"),)))
         hosts = [f"h{n}.test" for n in range(200)]
         await asyncio.gather(put_ingress(c, "many", *hosts), c.store.propose(late, actor="user/admin"))
-        await until(lambda: "z.test" in signed, "the other namespace's turn")
+        await eventually(lambda: signed, lambda seen: "z.test" in seen, what="the other namespace's turn")
         assert signed.index("z.test") < 150
 
 
@@ -162,7 +177,9 @@ async def test_a_new_leader_continues_the_order_once_every_node_answers(tmp_path
                 await c.store.propose(UpdateNode(node, set_labels={INGRESS_LABEL: "true"}), actor="user/admin")
                 await c.store.propose(ReportNode(node, NodeState.READY), actor=f"node/{node}")
             await put_ingress(c, "web", bad, good)
-            await until(lambda: len(list(serving.challenges(c.state))) == 2, "the challenges")
+            await eventually(
+                lambda: len(list(serving.challenges(c.state))), lambda count: count == 2, what="the challenges"
+            )
             tokens = [token for _, token, _ in serving.challenges(c.state)]
             await serving.acknowledge(c.store, "a", tokens)
 
@@ -172,8 +189,10 @@ async def test_a_new_leader_continues_the_order_once_every_node_answers(tmp_path
             await asyncio.sleep(0.6)
             assert asked == []
             await serving.acknowledge(c.store, "b", tokens)
-            verify(await until(lambda: chain_of(c, good), "the certificate"), pebble.root_pem().encode(), good)
-            await until(lambda: status(c, bad).state == "Failed", "the failure")
+            verify(
+                await eventually(lambda: chain_of(c, good), what="the certificate"), pebble.root_pem().encode(), good
+            )
+            await eventually(lambda: status(c, bad).state, lambda state: state == "Failed", what="the failure")
             assert "could not validate" in status(c, bad).last_error
             assert status(c, bad).next_attempt_at_ms > c.store.now_ms() + 1_800_000
 

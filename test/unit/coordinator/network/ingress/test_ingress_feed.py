@@ -15,8 +15,9 @@ from cloudless.coordinator.network.ingress import table as tables
 from cloudless.ctl.resources.ingress import dns
 from cloudless.errors import Unavailable
 from cloudless.resources.ingress.model import INGRESS_LABEL
-from cloudless.testing.coordinator import eventually, running_coordinator, running_coordinators
+from cloudless.testing.coordinator import running_coordinator, running_coordinators
 from cloudless.testing.ctl import in_thread
+from cloudless.testing.waiting import eventually
 
 HEAD = "apiVersion: cloudless.dev/v1\nkind: "
 SERVICE = HEAD + "Service\nmetadata: {name: web}\nspec: {ports: [{port: 80}], backends: [{addresses: [192.0.2.9]}]}\n"
@@ -224,7 +225,7 @@ async def test_a_coordinator_without_the_master_key_takes_no_certificate_from_a_
     monkeypatch.setattr(serving, "certificates", locked)
     await ctl("apply -f -", ingress())
     refusals.clear()
-    await eventually(lambda: len(refusals) > 1, what="a retry", timeout_s=60)
+    await eventually(lambda: len(refusals), lambda count: count > 1, what="a retry")
     monkeypatch.setattr(serving, "certificates", lambda state, envelope: [(("web.example.org",), b"chain", b"key")])
     assert (await vps.table(lambda table: table.routes)).certificates
 

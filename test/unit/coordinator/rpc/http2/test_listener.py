@@ -6,13 +6,15 @@ import asyncio
 import contextlib
 import errno
 import socket
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator
+from functools import partial
 from typing import Any
 
 import pytest
 
 from cloudless.coordinator.rpc.http2 import listener
 from cloudless.coordinator.rpc.http2.listener import Listener
+from cloudless.testing import waiting
 
 
 class Port(socket.socket):
@@ -40,10 +42,7 @@ def come(port: Port, said: bytes) -> socket.socket:
     return client
 
 
-async def until(condition: Callable[[], object]) -> None:
-    async with asyncio.timeout(30):
-        while not condition():
-            await asyncio.sleep(0)
+eventually = partial(waiting.eventually, timeout_s=30, poll_s=0)
 
 
 async def test_one_connection_is_accepted_per_loop_iteration(port: Port) -> None:
@@ -61,7 +60,7 @@ async def test_one_connection_is_accepted_per_loop_iteration(port: Port) -> None
     clients = [come(port, b"hello") for _ in range(50)]
     count()
     listening = Listener(port, None, connect)
-    await until(lambda: len(met) == len(clients))
+    await eventually(lambda: len(met), lambda count: count == len(clients))
     assert len(set(met)) == len(met)
     listening.close()
     for client in clients:
@@ -88,7 +87,7 @@ async def test_accept_resumes_after_file_descriptor_exhaustion(port: Port, monke
     port.full = True
     listening = Listener(port, None, connect)
     client = come(port, b"hello")
-    await until(lambda: listening._pause)
+    await eventually(lambda: listening._pause)
     port.full = False
     await asyncio.wait_for(met.wait(), 30)
     listening.close()
@@ -98,7 +97,7 @@ async def test_accept_resumes_after_file_descriptor_exhaustion(port: Port, monke
 async def test_close_disconnects_pending_clients(port: Port) -> None:
     listening = Listener(port, None, asyncio.Protocol)
     silent, speaking = come(port, b""), come(port, b"hello")
-    await until(lambda: listening._idle)
+    await eventually(lambda: listening._idle)
     listening.close()
     listening.close()
     loop = asyncio.get_running_loop()

@@ -1,6 +1,5 @@
 """Buckets and access keys through a real coordinator."""
 
-import asyncio
 import base64
 import hmac
 import os
@@ -31,7 +30,8 @@ from cloudless.core.spec import Metadata
 from cloudless.core.storage.bucket_access import GATEWAY_LABEL
 from cloudless.resources.bucket.model import Bucket, BucketSpec
 from cloudless.testing.buckets import put_bucket
-from cloudless.testing.coordinator import eventually, failure_of, running_coordinator
+from cloudless.testing.coordinator import failure_of, running_coordinator
+from cloudless.testing.waiting import eventually
 
 SERVICES = (
     (bucket_pb2, bucket_pb2_grpc.BucketServiceStub),
@@ -120,12 +120,15 @@ async def test_key_permissions_and_auditing(tmp_path):
         await admin("RevokeBucketKey", id=other.key.id)
         assert await reason(gateway("ResolveAccessKey", access_key_id=first.key.id)) == "InvalidAccessKeyId"
 
-        expected, about = {("IssueBucketKey", "ok"), ("RevokeBucketKey", "denied"), ("RevokeBucketKey", "ok")}, set()
-        async with asyncio.timeout(60):
-            while about != expected:  # a denial is recorded in the background
-                await asyncio.sleep(0.05)
-                records = (await admin("ListAuditRecords", all_namespaces=True)).records
-                about = {(r.action, r.outcome) for r in records if r.resource == f"accesskey/{first.key.id}"}
+        expected = {("IssueBucketKey", "ok"), ("RevokeBucketKey", "denied"), ("RevokeBucketKey", "ok")}
+        resource = f"accesskey/{first.key.id}"
+        # A denial is recorded in the background.
+        audit = await eventually(
+            lambda: admin("ListAuditRecords", all_namespaces=True),
+            lambda audit: {(r.action, r.outcome) for r in audit.records if r.resource == resource} == expected,
+            poll_s=0.05,
+        )
+        records = audit.records
         assert "ResolveAccessKey" not in str(records)
         assert first.secret_access_key not in str(records)
 

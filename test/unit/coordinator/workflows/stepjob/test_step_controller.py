@@ -17,6 +17,7 @@ from cloudless.core.quick import replace
 from cloudless.core.spec import Metadata
 from cloudless.testing.coordinator import failure_of, running_coordinator
 from cloudless.testing.ctl import in_thread
+from cloudless.testing.waiting import eventually
 
 JOB = {"containers": [{"name": "main", "image": "etl:1", "args": ["${{ input }}"]}]}
 
@@ -36,9 +37,9 @@ class World:
 
     async def jobs(self, *names):
         """Waits until the workloads are exactly these."""
-        async with asyncio.timeout(60):
-            while sorted(key[1] for key in self.coordinator.state.workloads) != sorted(names):
-                await asyncio.sleep(0.01)
+        await eventually(
+            lambda: sorted(key[1] for key in self.coordinator.state.workloads), lambda seen: seen == sorted(names)
+        )
         return [self.coordinator.state.workloads["default", name] for name in names]
 
     async def error_of(self, run_id):
@@ -117,9 +118,7 @@ async def test_a_full_quota_of_workloads_waits(world):
 async def test_a_node_reaches_only_the_steps_that_it_runs(world):
     run = await world.start()
     await world.jobs(f"w-a-{run}-2-1")
-    async with asyncio.timeout(60):
-        while not world.coordinator.state.replicas:
-            await asyncio.sleep(0.01)
+    await eventually(lambda: world.coordinator.state.replicas)
     (replica_id,) = world.coordinator.state.replicas
     async with world.coordinator.channel(await world.coordinator.node("other")) as channel:
         stub = step_job_pb2_grpc.StepJobServiceStub(channel)
