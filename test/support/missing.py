@@ -20,8 +20,3 @@ def missing(reason: str, *, of_containerd: bool = False) -> NoReturn:
 def require_program(name: str) -> str:
     """The program's path. An ordinary user's PATH lacks the directories of system programs."""
     return shutil.which(name) or shutil.which(name, path="/usr/sbin:/sbin") or missing(f"{name} is not installed")
-
-
-def require_root(purpose: str) -> None:
-    if os.geteuid() != 0:
-        missing(f"root, to {purpose}")

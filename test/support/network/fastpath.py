@@ -15,12 +15,18 @@ from aioquic.quic.packet import QuicProtocolVersion
 from cloudless.agent.overlay import fastpath, quic
 from cloudless.aio.datagrams import UdpSocket
 from cloudless.core.overlay.embedded import Embedding
+from cloudless.testing.missing import missing
 
 IPV6: Final = Embedding("test")
 OFFLOAD_BYTES: Final = 10  # struct virtio_net_hdr
 _SO_SNDBUFFORCE: Final = 32
 _MARK: Final = b"\0 that was all"  # not a valid QUIC packet
 _PATIENCE_S: Final = 60.0
+
+
+def require_fast_path() -> None:
+    if why := fastpath.why_unavailable():
+        missing(f"the overlay's fast path: {why}")
 
 
 def device_pair() -> tuple[socket.socket, socket.socket]:
@@ -45,6 +51,7 @@ class Side:
     """One side of a session. `number` is 0 or 1, and its replica's address is 10.160.`number`.9."""
 
     def __init__(self, number: int, host: str = "127.0.0.1") -> None:
+        require_fast_path()
         self.address = f"10.160.{number}.9"
         self.name = b"side-id%d" % number  # the connection id that the peer sends to
         self.udp = UdpSocket(host, 0)

@@ -13,6 +13,7 @@ from cloudless.agent.runtime.containerd.image_store.images import chain_ids
 from cloudless.agent.runtime.containerd.image_store.tarindex import BadArchive, read_index
 from cloudless.dev.image import build_image
 from cloudless.errors import InvalidArgument
+from cloudless.testing.missing import require_program
 
 AMD64 = archive.Platform("amd64")
 ARM64 = archive.Platform("arm64", variant="v8")
@@ -106,6 +107,7 @@ def test_an_archive_without_a_name_asks_for_one(tmp_path, name):
 
 
 def test_builder_output_is_readable_and_reproducible(tmp_path):
+    require_program("busybox")
     one, two = (build_image(tmp_path / f"{n}.tar", "box:1", files={"/www/a": "x"}, cmd=["sh"]) for n in (1, 2))
     assert one == two
     assert (tmp_path / "1.tar").read_bytes() == (tmp_path / "2.tar").read_bytes()
