@@ -20,7 +20,7 @@ from cloudless.aio.datagrams import UdpSocket
 from cloudless.core.overlay.routing import Peer
 from cloudless.identity.credentials import Credentials
 from cloudless.identity.csr import read_certificate
-from cloudless.testing.network.fastpath import IPV6, OFFLOAD_BYTES, device_pair, packets_at
+from cloudless.testing.network.fastpath import IPV6, OFFLOAD_BYTES, device_pair, packets_at, require_fast_path
 from cloudless.testing.waiting import eventually
 
 NAMES: Final = ("a", "b", "c")
@@ -58,6 +58,8 @@ class MeshNode:
         relay_bytes: int = 0,
         lookups: Lookups | None = None,
     ) -> None:
+        if fast:
+            require_fast_path()
         self.name = name
         self.credentials = credentials
         self.socket = UdpSocket("127.0.0.1", port)

@@ -5,7 +5,7 @@ import pytest
 from cloudless.agent.overlay import fastpath, metrics, quic
 from cloudless.core.overlay.paths import Path
 from cloudless.testing.identity import Fabric
-from cloudless.testing.network.fastpath import OFFLOAD_BYTES, Side
+from cloudless.testing.network.fastpath import OFFLOAD_BYTES, Side, require_fast_path
 from cloudless.testing.network.mesh import MeshNode, know, packet, packet_ipv6
 from cloudless.testing.waiting import eventually
 
@@ -151,7 +151,7 @@ def test_late_packet_is_delivered_once_and_a_very_late_one_is_dropped(sides):
 
 
 def test_missing_fast_path_is_explained(monkeypatch):
-    assert fastpath.why_unavailable() == ""
+    require_fast_path()
     fastpath._library.cache_clear()
     monkeypatch.setattr(fastpath, "find_spec", lambda _: None)
     assert fastpath.why_unavailable() == "it was not built: there was no C compiler when the agent was installed"

@@ -53,7 +53,7 @@ def target(store: VolumeStore) -> Path:
 @pytest.fixture
 def xfs(store: VolumeStore) -> Path:
     if filesystems.XFS not in filesystems.available():
-        missing("XFS")
+        missing("XFS is not available")
     return new_volume(store, "xfs", 512 * MIB)
 
 
