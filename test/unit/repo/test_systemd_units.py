@@ -2,18 +2,21 @@
 
 from __future__ import annotations
 
+import os
 import re
 import subprocess
 from pathlib import Path
 
 import pytest
 
-from cloudless.testing.missing import require_program
+from cloudless.testing.missing import missing, require_program
 
 UNITS = Path(__file__).parents[3] / "deployments" / "systemd"
 
 
 def analyze(*arguments: str | Path) -> subprocess.CompletedProcess[str]:
+    if os.geteuid() != 0 and not Path("/run/systemd").is_dir():
+        missing("root or a booted systemd: systemd-analyze needs /run/systemd")
     return subprocess.run([require_program("systemd-analyze"), *arguments], capture_output=True, text=True, check=False)
 
 

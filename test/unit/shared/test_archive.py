@@ -146,7 +146,7 @@ HOSTILE = [
      + entry("h", Kind.HARDLINK, target="l") + entry("h", data=b"x"), None),
     ("a hard link to a link, higher up", entry("a/b/l", Kind.SYMLINK, target="../../outside/secret")
      + entry("a/h", Kind.HARDLINK, target="a/b/l") + entry("a/h/x", data=b"x"), None),
-    ("a chain of links", entry("d", Kind.DIRECTORY) + entry("d/up", Kind.SYMLINK, target="..")
+    ("a chain of links", entry("d", Kind.DIRECTORY, mode=0o755) + entry("d/up", Kind.SYMLINK, target="..")
      + entry("e", Kind.SYMLINK, target="d/up/..") + entry("e/outside/x", data=b"x"), None),
 ]  # fmt: skip
 

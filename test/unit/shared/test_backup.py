@@ -18,6 +18,7 @@ import pytest
 from cloudless.backups import file_format as backup
 from cloudless.backups.file_format import BackupInfo, BackupWriter
 from cloudless.errors import Corrupt, DiskFull, FailedPrecondition, NotFound
+from cloudless.testing.missing import missing
 
 STATE = b"the state of it all" * 3
 IDENTITY = {"ca/root.pem": b"root", "ca/issuing.key": b"key", "tokens.key": b""}
@@ -210,7 +211,7 @@ def test_place_requests_a_restore_at_first_start(tmp_path: Path) -> None:
 
 def test_backup_placed_by_root_belongs_to_the_service_user(tmp_path: Path) -> None:
     if os.geteuid() != 0:
-        pytest.skip("only root gives files away")
+        missing("root, to change the owners of files")
     path, data_dir = save(tmp_path, written()), tmp_path / "data"
     data_dir.mkdir()
     (data_dir / backup.LOCK_FILE).write_bytes(b"")  # left by a start that had no data
