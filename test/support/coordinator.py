@@ -278,7 +278,8 @@ class Cluster:
                     return member
             return None
 
-        return await eventually(found, what="a leader", timeout_s=timeout_s)
+        leader: RunningCoordinator = await eventually(found, what="a leader", timeout_s=timeout_s)
+        return leader
 
     async def voters(self, *ids: str, timeout_s: float = 60.0) -> None:
         """Waits until all running members agree that exactly these coordinators are voters."""

@@ -14,4 +14,7 @@ async def exited_container(runtime: Runtime, replica_id: str, name: str = "") ->
         (found,) = [each for each in sandbox.containers if each.name == name] if name else sandbox.containers[:1]
         return found
 
-    return await eventually(container, lambda view: view.state is ContainerState.EXITED, what=f"{replica_id} to exit")
+    exited: ContainerView = await eventually(
+        container, lambda view: view.state is ContainerState.EXITED, what=f"{replica_id} to exit"
+    )
+    return exited

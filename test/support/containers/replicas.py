@@ -45,7 +45,7 @@ class Replicas:
     async def logged(self, sandbox: Sandbox, text: str, container: str = "main", *, times: int = 1) -> str:
         """The log, once it contains `text` that often."""
         log = self.runtime.log_path(sandbox.replica_id, container)
-        return await eventually(log.read_text, lambda written: written.count(text) >= times)
+        return str(await eventually(log.read_text, lambda written: written.count(text) >= times))
 
     async def exit_code(self, sandbox: Sandbox, container: str = "main") -> int | None:
         """Waits for the container to exit."""
