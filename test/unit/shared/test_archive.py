@@ -191,6 +191,7 @@ def fixed(item: Entry, outside: Path) -> Entry:
     return Entry(
         item.path.replace("/OUTSIDE", place),
         item.kind,
+        mode=item.mode,
         size=item.size,
         target=item.target.replace("OUTSIDE", place),
     )
