@@ -182,7 +182,8 @@ def transfer_leader(
     cloudlessctl cluster transfer-leader c2
     """
     request = control_pb2.TransferLeadershipRequest(id=id)
-    leader = app.client.call("Cluster", "TransferLeadership", request, write=True).leader_id
+    # Coordinators do not deduplicate it: without a target, a hedged copy would move the leadership again.
+    leader = app.client.call("Cluster", "TransferLeadership", request, write=True, at_most_once=not id).leader_id
     formats.print_result(app, format, {"id": leader, "role": "leader"}, f"coordinator/{leader} is the leader")
 
 
