@@ -1,4 +1,4 @@
-"""Runs cloudlessctl command lines inside the test's process against a FakeControl."""
+"""Runs cloudlessctl command lines inside the test's process."""
 
 from __future__ import annotations
 
@@ -9,22 +9,23 @@ import os
 import shlex
 import subprocess
 import sys
-from collections.abc import Callable, Mapping
 from contextlib import redirect_stderr, redirect_stdout
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any, Protocol
+from typing import TYPE_CHECKING, Any, Protocol
 from unittest import mock
 
 from structlog.testing import capture_logs
 
-from cloudless.aio.clock import SystemClock
 from cloudless.contexts import Context, Contexts
 from cloudless.ctl.app import COMPLETION_VARIABLE, App
 from cloudless.ctl.main import run
 from cloudless.ctl.resources.workload.stability import STABLE_VARIABLE
 from cloudless.errors import FailedPrecondition
-from cloudless.testing.fake_control import NOW_MS, FakeControl
+from cloudless.testing.control.clock import WallOf
+
+if TYPE_CHECKING:
+    from cloudless.testing.control import Control
 
 
 @dataclass(frozen=True)
@@ -36,15 +37,8 @@ class Outcome:
     err: str
 
 
-class _FixedWall(SystemClock):
-    """The wall clock is fixed to match the fake's data. Sleeps and deadlines use real time."""
-
-    def now_ms(self) -> int:
-        return NOW_MS
-
-
-def context_of(control: FakeControl, name: str = "test") -> Context:
-    """A context that points to the fake. Its certificates are never used."""
+def context_of(control: Control, name: str = "test") -> Context:
+    """A context that points to the proxy, which has the real certificates."""
     pem = "-----BEGIN FAKE-----\n"
     return Context(
         name=name,
@@ -57,18 +51,28 @@ def context_of(control: FakeControl, name: str = "test") -> Context:
     )
 
 
-class Ctl:
-    """`ctl("get", "nodes")` runs a command line. `environment` is the command's entire environment."""
+class _App(App):
+    def __init__(self, control: Control, environment: dict[str, str]) -> None:
+        super().__init__(environment=environment, open_channel=control.open_channel, clock=WallOf(control.clock))
+        self._control = control
 
-    def __init__(self, control: FakeControl, directory: Path) -> None:
+    def client_at(self, *arguments: Any, **options: Any) -> Any:
+        self._control.start()  # before the first call's timeout begins
+        return super().client_at(*arguments, **options)
+
+
+class Ctl:
+    """`ctl("get", "nodes")` runs a command line, and lets the fabric settle. `environment` is the command's entire
+    environment."""
+
+    def __init__(self, control: Control, directory: Path) -> None:
         self.control = control
         self.config = directory / "config.yaml"
         self.environment: dict[str, str] = {"CLOUDLESS_CONFIG": str(self.config)}
         Contexts().merge(context_of(control)).save(self.config)
 
-    def app(self, open_channel: Callable[[str], Any] | None = None) -> App:
-        environment: Mapping[str, str] = self.environment
-        return App(environment=environment, open_channel=open_channel or self.control.open_channel, clock=_FixedWall())
+    def app(self) -> App:
+        return _App(self.control, self.environment)
 
     def __call__(self, *arguments: str, stdin: bytes = b"") -> Outcome:
         out, err = _Text(), _Text()
@@ -79,6 +83,7 @@ class Ctl:
                 code = run(list(arguments), self.app())
         finally:
             sys.stdin = before
+        self.control.settle()
         return Outcome(code, out.text(), err.text())
 
     def complete(self, *words: str) -> list[str]:

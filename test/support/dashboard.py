@@ -2,10 +2,8 @@
 
 from __future__ import annotations
 
-import asyncio
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
-from typing import Final
 
 from textual.pilot import Pilot
 
@@ -14,8 +12,7 @@ from cloudless.ctl.commands.dashboard.listing import Listing
 from cloudless.ctl.commands.dashboard.program import Dashboard
 from cloudless.ctl.resources import Resource
 from cloudless.ctl.resources.workload.resource import WORKLOAD
-
-PATIENCE_S: Final = 60
+from cloudless.testing.waiting import eventually
 
 
 class Screen:
@@ -24,6 +21,7 @@ class Screen:
     def __init__(self, dashboard: Dashboard, pilot: Pilot[None]) -> None:
         self.dashboard = dashboard
         self.press = pilot.press
+        self.become = eventually
         self._pause = pilot.pause
 
     @property
@@ -42,8 +40,12 @@ class Screen:
     async def until(self, *parts: str, gone: str = "") -> str:
         """Waits until all of these are on the screen, and `gone` is not. Raises AssertionError with the screen."""
         try:
-            await self.become(lambda: all(part in self.text for part in parts) and not (gone and gone in self.text))
-        except TimeoutError:
+            await eventually(
+                lambda: self.text,
+                lambda text: all(part in text for part in parts) and not (gone and gone in text),
+                poll_s=0.02,
+            )
+        except AssertionError:
             raise AssertionError(f"not on the screen: {parts}, or still there: {gone!r}\n{self.text}") from None
         return self.text
 
@@ -54,15 +56,6 @@ class Screen:
             await self._pause(0.5)
             before, now = now, self.dashboard.export_screenshot()
         return now
-
-    async def become(self, fact: Callable[[], object]) -> None:
-        """Waits for the condition. Raises TimeoutError."""
-        clock = asyncio.get_running_loop()
-        deadline_s = clock.time() + PATIENCE_S
-        while not fact():
-            if clock.time() > deadline_s:
-                raise TimeoutError
-            await asyncio.sleep(0.02)
 
 
 @asynccontextmanager

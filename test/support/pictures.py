@@ -11,14 +11,14 @@ import re
 import sys
 import tempfile
 from pathlib import Path
-from typing import Any, Final
+from typing import Final
 
-from cloudless.api.v1 import control_pb2, types_pb2
+from cloudless.api.v1 import types_pb2
 from cloudless.contexts import Contexts
 from cloudless.ctl.resources.node.resource import NODE
+from cloudless.testing.control import Control
 from cloudless.testing.ctl import Ctl, context_of
 from cloudless.testing.dashboard import shown
-from cloudless.testing.fake_control import FakeControl
 
 WIDTH: Final = 100
 _WORKLOAD: Final = """\
@@ -27,10 +27,10 @@ kind: Workload
 metadata: {name: %s}
 spec:
   replicas: %d
-  containers: [{name: main, image: 'registry.example/%s:2', resources: {requests: {cpu: 500m, memory: 256Mi}}}]
+  containers: [{name: main, image: 'registry.example/%s', resources: {requests: {cpu: 500m, memory: %s}}}]
 """
 _NODES: Final = {  # class, CPUs in use and offered, GiB in use and offered, battery
-    "attic-pc": ("DESKTOP", 2300, 8000, 6, 16, -1),
+    "attic-pc": ("DESKTOP", 2300, 8000, 6, 12, -1),
     "gateway": ("GATEWAY", 180, 1000, 0.4, 1, -1),
     "laptop": ("LAPTOP", 1450, 4000, 5, 8, 84),
     "old-phone": ("PHONE", 320, 2000, 1.5, 3, 61),
@@ -39,78 +39,48 @@ _NODES: Final = {  # class, CPUs in use and offered, GiB in use and offered, bat
 _FONTS: Final = re.compile(r"\s*@font-face \{.*?\}", re.DOTALL)  # external fonts, which an embedded image may not load
 
 
-def fabric(control: FakeControl, ctl: Ctl) -> None:
+def fabric(control: Control) -> None:
     """Five devices, one of them unreachable. `shop` is being updated, and `search` has a pending replica."""
     for name, (kind, cpu, cpus, memory, memories, battery) in _NODES.items():
-        view = control.add_node(name)
-        view.node.device.device_class = getattr(types_pb2, f"DEVICE_CLASS_{kind}")
-        view.node.device.capacity.cpu_millis, view.node.device.capacity.memory_bytes = cpus, memories * 2**30
-        view.usage.cpu_millis, view.usage.memory_bytes = cpu, int(memory * 2**30)
-        view.usage.battery_percent = battery
-        view.usage.power_source = "battery" if name == "old-phone" else "mains"
-    for name, count in (("blog", 2), ("search", 3), ("shop", 4)):
-        outcome = ctl("apply", "-f", "-", stdin=(_WORKLOAD % (name, count, name)).encode())
-        assert outcome.code == 0, outcome.err
-    for name, phase in (("blog", "COMPLETE"), ("search", "COMPLETE"), ("shop", "PROGRESSING")):
-        workload = control.workloads["default", name]
-        workload.rollout.phase = getattr(types_pb2, f"ROLLOUT_PHASE_{phase}")
-    _without_place(control.replicas["search-00002"])
-    shop = control.workloads["default", "shop"]
-    shop.generation = 2
-    for number in range(2):
-        control.replicas[f"shop-{number:05}"].generation = 2
-    starting = control.replicas["shop-00001"].status
-    starting.phase, starting.reason, starting.message = types_pb2.REPLICA_PHASE_PREPARING, "Pulling", "layer 3 of 5"
-    for replica in control.replicas.values():
-        if replica.node_id == "gateway":  # it was lost a while ago, and others took over
-            replica.node_id = "attic-pc"
-    for name, view in control.nodes.items():
-        mine = [replica for replica in control.replicas.values() if replica.node_id == name]
-        view.replicas = len(mine)
-        view.reserved.cpu_millis, view.reserved.memory_bytes = 500 * len(mine), 256 * 2**20 * len(mine)
-    control.nodes["gateway"].node.state = types_pb2.NODE_STATE_UNREACHABLE
-    for name in ("blog", "search", "shop"):
-        control.refresh("default", name)
-    search = control.workloads["default", "search"].status
-    search.phase, search.message = types_pb2.WORKLOAD_PHASE_DEGRADED, "1 replica fits nowhere"
-    control.remedies.append(
-        control_pb2.Remedy(
-            change="lower memory to 4Gi", node_id="attic-pc", path="spec.containers[0].resources.requests.memory"
-        )
-    )
-
-
-def _without_place(replica: Any) -> None:
-    replica.node_id = ""
-    replica.ClearField("status")
-    replica.ClearField("placement")
-    replica.status.phase, replica.status.reason = types_pb2.REPLICA_PHASE_PENDING, "Unplaceable"
-    decision = replica.placement
-    decision.summary, decision.nodes_considered = "no node fits: insufficient memory on 4 nodes; not ready: 1", 5
-    others = [name for name in _NODES if name != "gateway"]
-    decision.rejections.add(
-        filter="memory", reason="insufficient memory: asks 6Gi, free at most 4Gi", node_ids=others, node_count=4
-    )
-    decision.rejections.add(filter="ready", reason="unreachable for 40s", node_ids=["gateway"], node_count=1)
+        control.add_node(name)
+        with control.node(name) as agent:
+            device, usage = agent.device, agent.usage
+            device.device_class = getattr(types_pb2, f"DEVICE_CLASS_{kind}")
+            device.capacity.cpu_millis, device.capacity.memory_bytes = cpus, memories * 2**30
+            usage.cpu_millis, usage.memory_bytes, usage.battery_percent = cpu, int(memory * 2**30), battery
+            usage.power_source = "battery" if name == "old-phone" else "mains"
+    control.advance(59 * 60_000)
+    control.disconnect("gateway")
+    for name, count, request in (("search", 3, "7Gi"), ("blog", 2, "256Mi"), ("shop", 4, "256Mi")):
+        control.apply(_WORKLOAD % (name, count, f"{name}:1", request))
+    for name in _NODES:
+        with control.node(name) as agent:
+            agent.starts_as = types_pb2.REPLICA_PHASE_PREPARING
+    control.apply(_WORKLOAD % ("shop", 4, "shop:2", "256Mi"))
+    with control.replica("shop-00004") as status:
+        status.phase = types_pb2.REPLICA_PHASE_READY
+    control.advance(60_000)
+    # The only date on these screens, which would change them with each run.
+    control.proxy.alter("ExplainPlacement", lambda answer: answer.decision.ClearField("decided_at_ms"))
 
 
 async def draw() -> dict[str, str]:
     """Each picture as SVG, by its name."""
     made = {}
-    with FakeControl() as control, tempfile.TemporaryDirectory() as scratch:
+    with Control() as control, tempfile.TemporaryDirectory() as scratch:
         ctl = Ctl(control, Path(scratch))
-        fabric(control, ctl)
+        fabric(control)
         Contexts().merge(context_of(control, "home")).save(ctl.config)
         async with shown(ctl.app(), size=(WIDTH, 10)) as screen:
-            await screen.until("1 nodes 4/5", "3 replicas 7/9", "fits nowhere", "Restart")
+            await screen.until("1 nodes 4/5", "3 replicas 8/10", "no node fits", "Restart")
             made["dashboard-workloads"] = await screen.picture()
         async with shown(ctl.app(), size=(WIDTH, 18)) as screen:
-            await screen.until("1 nodes 4/5", "3 replicas 7/9", "fits nowhere")
+            await screen.until("1 nodes 4/5", "3 replicas 8/10", "no node fits")
             await screen.press("j", "enter")
             await screen.until("search-00002", "It would fit if you", "Back")
             made["dashboard"] = await screen.picture()
         async with shown(ctl.app(), size=(WIDTH, 10), first=NODE) as screen:
-            await screen.until("1 nodes 4/5", "3 replicas 7/9", "61%", "Drain")
+            await screen.until("1 nodes 4/5", "3 replicas 8/10", "61%", "Drain")
             made["dashboard-nodes"] = await screen.picture()
     return made
 

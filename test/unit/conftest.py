@@ -7,18 +7,18 @@ from pathlib import Path
 
 import pytest
 
+from cloudless.testing.control import Control
 from cloudless.testing.ctl import Ctl
-from cloudless.testing.fake_control import FakeControl
 
 
 @pytest.fixture
-def control() -> Iterator[FakeControl]:
-    """An empty in-memory coordinator."""
-    with FakeControl() as started:
+def control(request: pytest.FixtureRequest) -> Iterator[Control]:
+    """A real coordinator without nodes, which starts at its first use. An indirect parameter asks for several."""
+    with Control(getattr(request, "param", 1)) as started:
         yield started
 
 
 @pytest.fixture
-def ctl(control: FakeControl, tmp_path: Path) -> Ctl:
+def ctl(control: Control, tmp_path: Path) -> Ctl:
     """Runs command lines of cloudlessctl against `control`."""
     return Ctl(control, tmp_path)

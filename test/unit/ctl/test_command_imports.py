@@ -55,7 +55,7 @@ def test_an_everyday_command_imports_little(ctl: Ctl, command: str, own_modules_
     contexts.update(ctl.config, lambda known: known.merge(replace(known.get(), not_before_ms=1, expires_at_ms=2**43)))
     ctl.control.add_node("n1")
     assert ctl("apply", "-f", "-", stdin=WORKLOAD.encode()).code == 0
-    ctl.control.logs["web-00000"] = b"ready\n"
+    ctl.control.script.logs["web-00000"] = b"ready\n"
     modules = imported(ctl, RUN, *command.split())
     assert modules & (NEVER | unused) == set()
     own = sorted(name for name in modules if name.startswith("cloudless."))

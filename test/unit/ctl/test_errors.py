@@ -10,8 +10,8 @@ import pytest
 
 from cloudless import contexts
 from cloudless.contexts import Context, Contexts
+from cloudless.testing.control import Control
 from cloudless.testing.ctl import Ctl, context_of
-from cloudless.testing.fake_control import FakeControl
 
 WEB = """\
 apiVersion: cloudless.dev/v1
@@ -24,12 +24,11 @@ spec:
 
 
 @pytest.fixture
-def fabric(control: FakeControl, ctl: Ctl) -> FakeControl:
+def fabric(control: Control, ctl: Ctl) -> Control:
     """Two nodes, `web` with a replica on each."""
     control.add_node("laptop-9")
     control.add_node("n2")
-    assert ctl("apply", "-f", "-", stdin=WEB.encode()).code == 0
-    control.calls.clear()
+    control.apply(WEB)
     return control
 
 
@@ -43,7 +42,7 @@ def fabric(control: FakeControl, ctl: Ctl) -> FakeControl:
         "network ping laptop-9 n2 --interval 0s",
     ],
 )
-def test_a_zero_duration_does_not_become_the_default(fabric: FakeControl, ctl: Ctl, words: str) -> None:
+def test_a_zero_duration_does_not_become_the_default(fabric: Control, ctl: Ctl, words: str) -> None:
     done = ctl(*words.split())
     assert (done.code, "must be more than 0" in done.err) == (2, True), done.err
 
@@ -74,7 +73,7 @@ def test_a_zero_duration_does_not_become_the_default(fabric: FakeControl, ctl: C
     ],
 )
 def test_an_empty_value_never_means_everything(
-    ctl: Ctl, fabric: FakeControl, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, words: list[str], what: str,
+    ctl: Ctl, control: Control, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, words: list[str], what: str,
     empty: str,
 ) -> None:  # fmt: skip
     monkeypatch.chdir(tmp_path)
@@ -82,18 +81,18 @@ def test_an_empty_value_never_means_everything(
     outcome = ctl(*(empty if word == "{}" else word for word in words))
     assert (outcome.code, outcome.out) == (2, "")
     assert outcome.err.startswith(f"error: {what} is empty\nhint: "), outcome.err
-    assert fabric.calls == []
+    assert control.proxy.calls == []
 
 
 @pytest.mark.parametrize("words", [["doctor"], ["doctor", "--request-timeout", "soon"], ["config", "current-context"]])
-def test_invalid_setting_is_reported_as_such(ctl: Ctl, fabric: FakeControl, words: list[str]) -> None:
+def test_invalid_setting_is_reported_as_such(ctl: Ctl, control: Control, words: list[str]) -> None:
     ctl.environment["CLOUDLESS_REQUEST_TIMEOUT"] = "soon"
     refused = ctl(*words)
-    assert (refused.code, refused.out, fabric.calls) == (2, "", [])
+    assert (refused.code, refused.out, control.proxy.calls) == (2, "", [])
     assert refused.err.startswith("error: --request-timeout: 'soon' is not a duration")
 
 
-def test_exec_accepts_empty_program_arguments(ctl: Ctl, fabric: FakeControl) -> None:
+def test_exec_accepts_empty_program_arguments(ctl: Ctl, fabric: Control) -> None:
     assert ctl("exec", "web-00000", "--", "printf", "", " ").code == 0
 
 
@@ -101,7 +100,7 @@ def test_exec_accepts_empty_program_arguments(ctl: Ctl, fabric: FakeControl) -> 
 
 
 @pytest.mark.parametrize("name", ["lap", "laptop-10"])
-def test_wait_for_drained_rejects_an_unknown_node(ctl: Ctl, fabric: FakeControl, name: str) -> None:
+def test_wait_for_drained_rejects_an_unknown_node(ctl: Ctl, fabric: Control, name: str) -> None:
     """`wait node/X --for drained && ssh X poweroff`"""
     assert ctl("cordon", "laptop-9").code == 0
     outcome = ctl("wait", f"node/{name}", "--for", "drained")
@@ -109,7 +108,7 @@ def test_wait_for_drained_rejects_an_unknown_node(ctl: Ctl, fabric: FakeControl,
     assert outcome.err.splitlines()[0] == f"error: node {name!r} was not found"
 
 
-def test_node_name_prefix_suggests_the_full_name(ctl: Ctl, fabric: FakeControl) -> None:
+def test_node_name_prefix_suggests_the_full_name(ctl: Ctl, fabric: Control) -> None:
     for words in (["wait", "node/lap", "--for", "drained"], ["node", "approve", "lap"],
                   ["image", "prune", "--node", "lap"], ["image", "pull", "nginx", "--node", "lap"]):  # fmt: skip
         outcome = ctl(*words)
@@ -118,8 +117,8 @@ def test_node_name_prefix_suggests_the_full_name(ctl: Ctl, fabric: FakeControl) 
     assert not fabric.tokens
 
 
-def test_wait_for_drained_rejects_a_schedulable_node(ctl: Ctl, fabric: FakeControl) -> None:
-    fabric.put("replica", "web-00000", None)
+def test_wait_for_drained_rejects_a_schedulable_node(ctl: Ctl, fabric: Control) -> None:
+    assert ctl("scale", "web", "--replicas", "0").code == 0
     outcome = ctl("wait", "node/laptop-9", "--for", "drained")
     assert (outcome.code, outcome.out) == (1, "")
     assert outcome.err == (
@@ -130,16 +129,18 @@ def test_wait_for_drained_rejects_a_schedulable_node(ctl: Ctl, fabric: FakeContr
 
 
 @pytest.mark.parametrize("words", [["drain", "laptop-9"], ["wait", "node/laptop-9", "--for", "drained"]])
-def test_wait_for_drained_never_reads_stale(ctl: Ctl, fabric: FakeControl, words: list[str]) -> None:
+def test_wait_for_drained_never_reads_stale(ctl: Ctl, fabric: Control, words: list[str]) -> None:
     """A stale read could miss a replica that was just placed there."""
-    fabric.put("replica", "web-00000", None)
+    assert ctl("scale", "web", "--replicas", "0").code == 0
     assert ctl("cordon", "laptop-9").code == 0
     assert ctl(*words, "--stale").code == 0
-    asked = [metadata.get("cloudless-consistency") for method, _, metadata in fabric.calls if method == "WatchReplicas"]
+    asked = [
+        metadata.get("cloudless-consistency") for method, _, metadata in fabric.proxy.calls if method == "WatchReplicas"
+    ]
     assert asked == [None]
 
 
-def test_a_node_that_has_not_joined_may_be_waited_for(ctl: Ctl, fabric: FakeControl) -> None:
+def test_a_node_that_has_not_joined_may_be_waited_for(ctl: Ctl, fabric: Control) -> None:
     late = ctl("wait", "node/lap", "--for", "ready", "--timeout", "1s")
     assert late.code == 6
     assert (
@@ -152,13 +153,13 @@ def test_a_node_that_has_not_joined_may_be_waited_for(ctl: Ctl, fabric: FakeCont
 # contexts
 
 
-def of_another_fabric(control: FakeControl) -> Context:
+def of_another_fabric(control: Control) -> Context:
     """A context with the same name as `context_of`, as when two fabrics use the default trust domain."""
     pem = "-----BEGIN OTHER-----\n"
     return dataclasses.replace(context_of(control), certificate=pem, key=pem, bundle=pem)
 
 
-def test_import_keeps_a_context_of_another_fabric(ctl: Ctl, control: FakeControl, tmp_path: Path) -> None:
+def test_import_keeps_a_context_of_another_fabric(ctl: Ctl, control: Control, tmp_path: Path) -> None:
     file, before = tmp_path / "admin.yaml", ctl.config.read_bytes()
     Contexts().merge(of_another_fabric(control)).save(file)
     for use in ([], ["--use"]):
@@ -176,7 +177,7 @@ def test_import_keeps_a_context_of_another_fabric(ctl: Ctl, control: FakeControl
 
 
 def test_concurrent_context_changes_are_both_kept(
-    ctl: Ctl, control: FakeControl, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+    ctl: Ctl, control: Control, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """One change waits for the other, which never finishes in this test."""
     monkeypatch.setattr(contexts, "_LOCK_TIMEOUT_S", 0)
@@ -190,7 +191,7 @@ def test_concurrent_context_changes_are_both_kept(
     assert ctl("config", "import", str(file)).code == 0
 
 
-def test_import_keeps_a_context_of_another_user(ctl: Ctl, control: FakeControl, tmp_path: Path) -> None:
+def test_import_keeps_a_context_of_another_user(ctl: Ctl, control: Control, tmp_path: Path) -> None:
     file = tmp_path / "ann.yaml"
     Contexts().merge(dataclasses.replace(context_of(control), name="ann@test", user="ann")).save(file)
     refused = ctl("config", "import", str(file), "--name", "test")
@@ -199,7 +200,7 @@ def test_import_keeps_a_context_of_another_user(ctl: Ctl, control: FakeControl, 
     )  # fmt: skip
 
 
-def test_import_replaces_a_context_of_the_same_user(ctl: Ctl, control: FakeControl, tmp_path: Path) -> None:
+def test_import_replaces_a_context_of_the_same_user(ctl: Ctl, control: Control, tmp_path: Path) -> None:
     file, fresh = tmp_path / "admin.yaml", "-----BEGIN FRESH-----\n"
     own = context_of(control)
     # During a CA rotation, a fabric has two root certificates.
@@ -209,7 +210,7 @@ def test_import_replaces_a_context_of_the_same_user(ctl: Ctl, control: FakeContr
     assert contexts.load(ctl.config).contexts == (newer,)
 
 
-def test_import_of_several_contexts_is_atomic(ctl: Ctl, control: FakeControl, tmp_path: Path) -> None:
+def test_import_of_several_contexts_is_atomic(ctl: Ctl, control: Control, tmp_path: Path) -> None:
     file = tmp_path / "both.yaml"
     both = Contexts().merge(context_of(control, "third")).merge(of_another_fabric(control))
     both.save(file)
@@ -230,7 +231,7 @@ def test_import_of_several_contexts_is_atomic(ctl: Ctl, control: FakeControl, tm
 @pytest.mark.parametrize("name", ["kustomization.yaml", "kustomization.yml", "Kustomization"])
 @pytest.mark.parametrize("command", ["apply", "delete", "diff"])
 def test_kustomize_directory_is_rejected_with_a_hint(
-    ctl: Ctl, fabric: FakeControl, tmp_path: Path, command: str, name: str
+    ctl: Ctl, control: Control, tmp_path: Path, command: str, name: str
 ) -> None:
     folder = tmp_path / "my site" / "overlay"
     folder.mkdir(parents=True)
@@ -243,7 +244,7 @@ def test_kustomize_directory_is_rejected_with_a_hint(
     for words in ([str(folder)], [str(folder / name)], [str(folder.parent), "-R"]):
         outcome = ctl(command, "-f", *words)
         assert (outcome.code, outcome.out, outcome.err) == (2, "", expected)
-    assert fabric.calls == []
+    assert control.proxy.calls == []
 
 
 def test_manifest_url_is_rejected_with_a_curl_hint(ctl: Ctl) -> None:

@@ -10,14 +10,14 @@ from pathlib import Path
 import pytest
 
 from cloudless import contexts
-from cloudless.aio.clock import SystemClock
 from cloudless.contexts import Context, Contexts
-from cloudless.errors import InvalidArgument
+from cloudless.errors import InvalidArgument, PermissionDenied
 from cloudless.identity import csr, keys
 from cloudless.identity.ca import CertificateAuthority
 from cloudless.identity.spiffe import USER, SpiffeId
+from cloudless.testing.control import NOW_MS, Control
+from cloudless.testing.control.clock import FrozenClock
 from cloudless.testing.ctl import Ctl
-from cloudless.testing.fake_control import NOW_MS, FakeControl
 
 HOUR_MS = 3_600_000
 LIFE_MS = 30 * HOUR_MS
@@ -25,26 +25,20 @@ ME = SpiffeId("test", USER, "admin")
 
 
 class Issuer:
-    """A CA whose clock the tests set."""
+    """Backdates certificates, which the coordinator's new CA cannot do. Only the CLI reads them, because the proxy
+    authenticates with its own."""
 
-    def __init__(self, directory: Path) -> None:
-        self.now_ms = NOW_MS
-        clock = SystemClock()
-        clock.now_ms = lambda: self.now_ms  # type: ignore[method-assign]
-        self.now_ms -= 10 * LIFE_MS
-        self.authority = CertificateAuthority.create(directory, "test", clock)
-        self.now_ms = NOW_MS
+    def __init__(self, control: Control, directory: Path) -> None:
+        control.settings["identity__user_certificate_ttl_ms"] = LIFE_MS
+        self.clock = FrozenClock()
+        self.clock.passed_ms = -10 * LIFE_MS
+        self.authority = CertificateAuthority.create(directory, "test", self.clock)
 
-    def sign(self, request: bytes) -> tuple[str, int]:
-        issued = self.authority.sign_csr(request, ME, LIFE_MS)
-        return issued.chain_pem.decode(), issued.expires_at_ms
-
-    def context(self, control: FakeControl, *, age_ms: int) -> Context:
+    def context(self, control: Control, *, age_ms: int) -> Context:
         """A context whose certificate was issued `age_ms` ago, and whose validity times have not been read yet."""
         key = keys.new_private_key()
-        self.now_ms = NOW_MS - age_ms
-        chain, _ = self.sign(csr.make_csr(key, ME))
-        self.now_ms = NOW_MS
+        self.clock.passed_ms = -age_ms
+        chain = self.authority.sign_csr(csr.make_csr(key, ME), ME, LIFE_MS).chain_pem.decode()
         return Context(
             name="test",
             coordinators=(control.address,),
@@ -52,22 +46,24 @@ class Issuer:
             user="admin",
             certificate=chain,
             key=keys.key_pem(key).decode(),
-            bundle=self.authority.trust_bundle_pem.decode(),
+            bundle=control.first.admin.bundle_pem.decode(),
         )
 
 
 @pytest.fixture
-def issuer(control: FakeControl, tmp_path: Path) -> Issuer:
-    made = Issuer(tmp_path / "ca")
-    control.sign = made.sign
-    return made
+def issuer(control: Control, tmp_path: Path) -> Issuer:
+    return Issuer(control, tmp_path / "ca")
 
 
-def renewals(control: FakeControl) -> int:
-    return [method for method, _, _ in control.calls].count("RenewUserCertificate")
+def refuse_renewal(control: Control, *, times: int) -> None:
+    control.proxy.fail("RenewUserCertificate", PermissionDenied("nobody is renewed here"), times=times)
 
 
-def test_an_aging_certificate_is_renewed_with_its_key(ctl: Ctl, control: FakeControl, issuer: Issuer) -> None:
+def renewals(control: Control) -> int:
+    return [method for method, _, _ in control.proxy.calls].count("RenewUserCertificate")
+
+
+def test_an_aging_certificate_is_renewed_with_its_key(ctl: Ctl, control: Control, issuer: Issuer) -> None:
     old = issuer.context(control, age_ms=LIFE_MS * 3 // 4)
     other = dataclasses.replace(old, name="other")
     Contexts().merge(old).merge(other).save(ctl.config)
@@ -87,7 +83,7 @@ def test_an_aging_certificate_is_renewed_with_its_key(ctl: Ctl, control: FakeCon
 
 
 def test_fresh_certificate_is_parsed_once(
-    ctl: Ctl, control: FakeControl, issuer: Issuer, monkeypatch: pytest.MonkeyPatch
+    ctl: Ctl, control: Control, issuer: Issuer, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     Contexts().merge(issuer.context(control, age_ms=HOUR_MS)).save(ctl.config)
     ctl("get", "nodes")
@@ -100,13 +96,14 @@ def test_fresh_certificate_is_parsed_once(
     assert renewals(control) == 0
 
 
-def test_failed_renewal_does_not_fail_the_command(ctl: Ctl, control: FakeControl, issuer: Issuer) -> None:
+def test_failed_renewal_does_not_fail_the_command(ctl: Ctl, control: Control, issuer: Issuer) -> None:
     Contexts().merge(issuer.context(control, age_ms=LIFE_MS * 3 // 4)).save(ctl.config)
-    control.sign = None
+    refuse_renewal(control, times=2)
     outcome = ctl("get", "nodes")
     assert (outcome.code, outcome.err) == (0, "no nodes\n")
     assert "# the certificate was not renewed: nobody is renewed here" in ctl("get", "nodes", "-v").err
-    control.sign = lambda request: ("-----BEGIN CERTIFICATE-----\nnone\n", 0)
+    damaged = "-----BEGIN CERTIFICATE-----\nnone\n"
+    control.proxy.alter("RenewUserCertificate", lambda answer: setattr(answer, "certificate_chain_pem", damaged))
     assert ctl("get", "nodes").err == "no nodes\n"
     assert contexts.load(ctl.config).get().certificate == issuer_text(ctl), "an unparsable certificate is not saved"
 
@@ -118,28 +115,23 @@ def issuer_text(ctl: Ctl) -> str:
     return text
 
 
-def test_no_renewal_after_a_failed_or_offline_command(ctl: Ctl, control: FakeControl, issuer: Issuer) -> None:
+def test_no_renewal_after_a_failed_or_offline_command(ctl: Ctl, control: Control, issuer: Issuer) -> None:
     Contexts().merge(issuer.context(control, age_ms=LIFE_MS * 3 // 4)).save(ctl.config)
     assert ctl("get", "node", "nope").code == 3
     assert ctl("config", "current-context").code == 0
     assert renewals(control) == 0
 
 
-def test_expired_certificate_is_not_renewed(ctl: Ctl, control: FakeControl, issuer: Issuer) -> None:
+def test_expired_certificate_is_not_renewed(ctl: Ctl, control: Control, issuer: Issuer) -> None:
     Contexts().merge(issuer.context(control, age_ms=LIFE_MS + HOUR_MS)).save(ctl.config)
     assert ctl("get", "nodes").code == 0
     assert renewals(control) == 0
 
 
-def test_renewal_keeps_a_concurrently_replaced_certificate(ctl: Ctl, control: FakeControl, issuer: Issuer) -> None:
+def test_renewal_keeps_a_concurrently_replaced_certificate(ctl: Ctl, control: Control, issuer: Issuer) -> None:
     Contexts().merge(issuer.context(control, age_ms=LIFE_MS * 3 // 4)).save(ctl.config)
     newer = issuer.context(control, age_ms=0)
-
-    def sign(request: bytes) -> tuple[str, int]:
-        Contexts().merge(newer).save(ctl.config)
-        return issuer.sign(request)
-
-    control.sign = sign
+    control.proxy.alter("RenewUserCertificate", lambda _: Contexts().merge(newer).save(ctl.config))
     assert ctl("get", "nodes").code == 0
     assert contexts.load(ctl.config).get() == newer
 
@@ -150,17 +142,16 @@ def doctor(ctl: Ctl) -> dict[str, str]:
     return next(finding for finding in found if finding["check"] == "certificate")
 
 
-def test_doctor_renews_and_reports_a_failed_renewal(ctl: Ctl, control: FakeControl, issuer: Issuer) -> None:
+def test_doctor_renews_and_reports_a_failed_renewal(ctl: Ctl, control: Control, issuer: Issuer) -> None:
     """Nothing else reports the failure, and a renewal that keeps failing eventually locks the user out."""
     Contexts().merge(issuer.context(control, age_ms=LIFE_MS * 3 // 4)).save(ctl.config)
-    control.sign = None
+    refuse_renewal(control, times=2)
     late = doctor(ctl)
     assert late["level"] == "warning"
     assert late["text"].startswith(
         "the certificate of admin expires in 7h30m and was not renewed: nobody is renewed here"
     )
     assert "cloudlessctl cluster admin-context" in late["remedy"]
-    control.sign = issuer.sign
     before = renewals(control)
     assert doctor(ctl) == {
         "level": "ok", "check": "certificate", "remedy": "",
@@ -170,7 +161,7 @@ def test_doctor_renews_and_reports_a_failed_renewal(ctl: Ctl, control: FakeContr
 
 
 def test_doctor_reports_an_unwritable_contexts_file(
-    ctl: Ctl, control: FakeControl, issuer: Issuer, monkeypatch: pytest.MonkeyPatch
+    ctl: Ctl, control: Control, issuer: Issuer, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     old = issuer.context(control, age_ms=LIFE_MS * 3 // 4)
     Contexts().merge(dataclasses.replace(old, not_before_ms=1, expires_at_ms=NOW_MS + HOUR_MS)).save(ctl.config)
@@ -183,7 +174,7 @@ def test_doctor_reports_an_unwritable_contexts_file(
     )
 
 
-def test_doctor_explains_how_to_regain_access(ctl: Ctl, control: FakeControl, issuer: Issuer) -> None:
+def test_doctor_explains_how_to_regain_access(ctl: Ctl, control: Control, issuer: Issuer) -> None:
     ended = dataclasses.replace(issuer.context(control, age_ms=2 * LIFE_MS), not_before_ms=1, expires_at_ms=2)
     Contexts().merge(ended).save(ctl.config)
     found = doctor(ctl)

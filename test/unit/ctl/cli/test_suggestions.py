@@ -20,17 +20,20 @@ import typer
 from cloudless.aio.clock import SystemClock
 from cloudless.api.v1 import control_pb2, types_pb2
 from cloudless.contexts import Context, Contexts
+from cloudless.coordinator.workloads.core.reconcile.scale_down import DRAIN_PATIENCE_MS
 from cloudless.ctl.client import watch
 from cloudless.ctl.commands.events import watch_events as watch_events_of
 from cloudless.ctl.main import run
 from cloudless.ctl.resources import Query
-from cloudless.errors import FailedPrecondition, InvalidArgument, NotFound, PermissionDenied
+from cloudless.ctl.resources.replica.placement import placement
+from cloudless.errors import CloudlessError, FailedPrecondition, InvalidArgument, PermissionDenied
 from cloudless.identity import keys
 from cloudless.identity.ca import CertificateAuthority
 from cloudless.identity.csr import make_csr
 from cloudless.identity.spiffe import USER, SpiffeId
+from cloudless.testing.control import Control
 from cloudless.testing.ctl import Ctl, Outcome
-from cloudless.testing.fake_control import FakeControl
+from cloudless.testing.waiting import until
 
 WEB = """\
 apiVersion: cloudless.dev/v1
@@ -44,12 +47,11 @@ DRAIN_FIRST = "drain it first (cloudlessctl node drain n1), or remove it with --
 
 
 @pytest.fixture
-def fabric(control: FakeControl, ctl: Ctl) -> FakeControl:
+def fabric(control: Control, ctl: Ctl) -> Control:
     """Two nodes, and `web` with a replica on each."""
     control.add_node("n1", zone="a")
     control.add_node("n2", zone="b")
-    assert ctl("apply", "-f", "-", stdin=WEB.encode()).code == 0
-    control.calls.clear()
+    control.apply(WEB)
     return control
 
 
@@ -57,41 +59,39 @@ def fabric(control: FakeControl, ctl: Ctl) -> FakeControl:
 
 
 @pytest.fixture
-def half_way(fabric: FakeControl) -> FakeControl:
+def half_way(fabric: Control) -> Control:
     """`web` during an update: one replica of each generation is ready, and the second new replica is starting."""
+    for name in ("n1", "n2"):
+        with fabric.node(name) as agent:
+            agent.starts_as = types_pb2.REPLICA_PHASE_STARTING
+    fabric.apply(WEB.replace("nginx", "nginx:2"))
+    with fabric.replica("web-00002") as status:
+        status.phase = types_pb2.REPLICA_PHASE_READY
     workload = fabric.workloads["default", "web"]
-    workload.generation = 2
-    fabric.replicas["web-00001"].generation = 2
-    starting = types_pb2.Replica()
-    starting.CopyFrom(fabric.replicas["web-00001"])
-    starting.id, starting.status.phase = "web-00002", types_pb2.REPLICA_PHASE_STARTING
-    fabric.put("replica", starting.id, starting)
-    fabric.refresh("default", "web")
     assert (workload.status.updated, workload.status.ready) == (2, 2), "the counts alone look complete"
     return fabric
 
 
-def test_rollout_status_is_incomplete_while_an_old_replica_remains(ctl: Ctl, half_way: FakeControl) -> None:
+def test_rollout_status_is_incomplete_while_an_old_replica_remains(ctl: Ctl, half_way: Control) -> None:
     shown = ctl("rollout", "status", "web", "--no-wait")
     assert shown.out == "workload/web generation 2 is in progress: 2 of 2 updated, 2 ready\n"
     late = ctl("rollout", "status", "web", "--timeout", "300ms")
     assert late.code == 6
     assert (
         "workload/web: 2 of 2 ready, 2 of generation 2\n"
-        "  replica/web-00000: Ready: still of generation 1\n"
-        "  replica/web-00002: Starting\n"
+        "  replica/web-00001: Ready: still of generation 1\n"
+        "  replica/web-00003: Starting\n"
     ) in late.err
     assert ctl("wait", "workload/web", "--for", "available", "--timeout", "300ms").code == 6
 
 
-def test_a_rollout_is_complete_once_the_old_replicas_are_gone(ctl: Ctl, half_way: FakeControl) -> None:
+def test_a_rollout_is_complete_once_the_old_replicas_are_gone(ctl: Ctl, half_way: Control) -> None:
     outcome = []
     waiting = threading.Thread(target=lambda: outcome.append(ctl("rollout", "status", "web", "--timeout", "20s")))
     waiting.start()
-    half_way.replicas["web-00002"].status.phase = types_pb2.REPLICA_PHASE_READY
-    half_way.refresh("default", "web")
-    half_way.put("replica", "web-00000", None)
-    half_way.refresh("default", "web")
+    until(lambda: "WatchWorkloads" in half_way.proxy.answered)
+    with half_way.replica("web-00003") as status:
+        status.phase = types_pb2.REPLICA_PHASE_READY
     waiting.join(60)
     assert [o.out for o in outcome] == ["workload/web generation 2 is complete: 2 of 2 updated, 2 ready\n"]
 
@@ -144,33 +144,40 @@ def test_failed_handshake_prints_no_grpc_log_lines(tmp_path: Path) -> None:
 # refusals
 
 
-def test_an_error_names_its_resource_once(ctl: Ctl, fabric: FakeControl) -> None:
+def refuse_apply(control: Control, error: CloudlessError) -> None:
+    """These tests choose the wording of a refusal, which ApplyWorkloads returns in its response."""
+    outcome = control_pb2.ApplyOutcome(namespace="default", name="web", error_code=error.code)
+    outcome.error_message, outcome.error_reason, outcome.error_remedy = error.message, error.reason, error.remedy
+    control.proxy.alter("ApplyWorkloads", lambda answer: answer.outcomes[0].CopyFrom(outcome))
+
+
+def test_an_error_names_its_resource_once(ctl: Ctl, fabric: Control) -> None:
     for subject, named in (("default/web", ""), ("default/web-2", "workload/web: ")):
         refusal = FailedPrecondition(f"workload {subject} is in use", reason="InUse")
-        fabric.fail("DeleteWorkload", refusal)
-        fabric.refused["default", "web"] = refusal
+        fabric.proxy.fail("DeleteWorkload", refusal)
+        refuse_apply(fabric, refusal)
         expected = f"error: {named}workload {subject} is in use\n"
         assert ctl("delete", "workload", "web").err == expected
         assert ctl("apply", "-f", "-", stdin=WEB.encode()).err == expected
 
 
-def test_error_remedy_is_printed_as_a_hint(ctl: Ctl, fabric: FakeControl) -> None:
+def test_error_remedy_is_printed_as_a_hint(ctl: Ctl, fabric: Control) -> None:
     refusal = FailedPrecondition("1 replica(s) are still on node n1", reason="NodeNotEmpty", remedy=DRAIN_FIRST)
     expected = f"1 replica(s) are still on node n1\nhint: {DRAIN_FIRST}\n"
-    fabric.fail("RemoveNode", refusal)
+    fabric.proxy.fail("RemoveNode", refusal)
     assert ctl("delete", "node", "n1").err == f"error: node/n1: {expected}"
-    fabric.fail("ScaleWorkload", refusal)
+    fabric.proxy.fail("ScaleWorkload", refusal)
     assert ctl("scale", "web", "--replicas", "1").err == f"error: {expected}"
-    fabric.refused["default", "web"] = refusal
+    refuse_apply(fabric, refusal)
     applied = ctl("apply", "-f", "-", stdin=WEB.encode())
     assert (applied.code, applied.err) == (FailedPrecondition.exit_code, f"error: workload/web: {expected}")
     told = json.loads(ctl("apply", "-f", "-", "-o", "json", stdin=WEB.encode()).out)["items"][0]
     assert (told["errorReason"], told["errorRemedy"]) == ("NodeNotEmpty", DRAIN_FIRST)
 
 
-def test_error_keeps_trailing_brackets_in_its_message(ctl: Ctl, fabric: FakeControl) -> None:
+def test_error_keeps_trailing_brackets_in_its_message(ctl: Ctl, fabric: Control) -> None:
     cause = "ended with Error (of one two three four words)"
-    fabric.fail("ScaleWorkload", FailedPrecondition(cause))
+    fabric.proxy.fail("ScaleWorkload", FailedPrecondition(cause))
     assert ctl("scale", "web", "--replicas", "1").err == f"error: {cause}\n"
 
 
@@ -182,8 +189,7 @@ def test_error_keeps_trailing_brackets_in_its_message(ctl: Ctl, fabric: FakeCont
         (("token", "jt-9"), "token 'jt-9' was not found"),
     ],
 )
-def test_delete_reports_not_found_like_get(ctl: Ctl, fabric: FakeControl, words: tuple[str, str], message: str) -> None:
-    fabric.fail("DeleteWorkload", NotFound("workload default/greedy does not exist", reason="WorkloadNotFound"))
+def test_delete_reports_not_found_like_get(ctl: Ctl, fabric: Control, words: tuple[str, str], message: str) -> None:
     deleted, shown = ctl("delete", *words), ctl("get", *words)
     assert (deleted.code, shown.code) == (3, 3)
     assert deleted.err == f"error: {message}\n"
@@ -225,17 +231,17 @@ def test_a_task_may_mean_a_replica_or_a_task_of_a_workflow(ctl: Ctl) -> None:
         ["replica", "describe", "replica/web-00000"], ["describe", "replica", "web-00000", "replica/web-00000"],
     ],
 )  # fmt: skip
-def test_target_accepts_a_repeated_type(ctl: Ctl, fabric: FakeControl, words: list[str]) -> None:
+def test_target_accepts_a_repeated_type(ctl: Ctl, fabric: Control, words: list[str]) -> None:
     assert ctl(*words).out.startswith("Name:            web-00000\n")
 
 
-def test_a_name_of_another_type_is_refused(ctl: Ctl, fabric: FakeControl) -> None:
+def test_a_name_of_another_type_is_refused(ctl: Ctl, fabric: Control) -> None:
     outcome = ctl("describe", "replica", "node/n1")
     assert (outcome.code, outcome.err.splitlines()[0]) == (2, "error: 'node/n1' is not of type replica")
 
 
 @pytest.mark.parametrize("command", [["logs", "web"], ["exec", "web", "--", "true"]])
-def test_replica_lookup_handles_a_workload_name(ctl: Ctl, fabric: FakeControl, command: list[str]) -> None:
+def test_replica_lookup_handles_a_workload_name(ctl: Ctl, fabric: Control, command: list[str]) -> None:
     outcome = ctl(*command)
     assert outcome.code == 2
     assert outcome.err.splitlines()[1].startswith(
@@ -258,13 +264,13 @@ def test_explain_accepts_a_kind_prefix(ctl: Ctl) -> None:
     assert ctl("explain", "Workload.spec.nope").code == 3
 
 
-def test_bare_dry_run_makes_no_api_call(ctl: Ctl, control: FakeControl, tmp_path: Path) -> None:
+def test_bare_dry_run_makes_no_api_call(ctl: Ctl, control: Control, tmp_path: Path) -> None:
     file = tmp_path / "web.yaml"
     file.write_text(WEB)
     expected = "workload/web is well formed (client dry run)\n"
     assert ctl("apply", "--dry-run", "-f", str(file)).out == expected
     assert ctl("apply", "-f", str(file), "--dry-run").out == expected
-    assert control.calls == []
+    assert control.proxy.calls == []
 
 
 # unknown commands
@@ -377,7 +383,7 @@ def test_a_completion_after_an_unknown_command_completes_to_nothing(ctl: Ctl) ->
     assert ctl.complete("config", "use") == ["use-context"]
 
 
-def test_logs_rejects_previous_with_follow(ctl: Ctl, fabric: FakeControl) -> None:
+def test_logs_rejects_previous_with_follow(ctl: Ctl, fabric: Control) -> None:
     outcome = ctl("logs", "-p", "-f", "web-00000")
     assert (outcome.code, outcome.err.splitlines()[0]) == (
         2,
@@ -403,13 +409,13 @@ def test_help_does_not_truncate_command_summaries(ctl: Ctl) -> None:
 
 
 @pytest.fixture
-def unreachable(fabric: FakeControl) -> FakeControl:
+def unreachable(fabric: Control) -> Control:
     """n2 is unreachable, and its replica was last reported as ready."""
-    fabric.nodes["n2"].node.state = types_pb2.NODE_STATE_UNREACHABLE
+    fabric.disconnect("n2")
     return fabric
 
 
-def test_replica_on_an_unreachable_node_is_not_shown_as_ready(ctl: Ctl, unreachable: FakeControl) -> None:
+def test_replica_on_an_unreachable_node_is_not_shown_as_ready(ctl: Ctl, unreachable: Control) -> None:
     rows = {line.split()[0]: line for line in ctl("get", "replicas").out.splitlines()[1:]}
     assert "Ready " in rows["web-00000"]
     assert "Unknown (node unreachable)" in rows["web-00001"]
@@ -424,28 +430,30 @@ def test_replica_on_an_unreachable_node_is_not_shown_as_ready(ctl: Ctl, unreacha
     )
 
 
-def test_get_replicas_works_without_permission_to_list_nodes(ctl: Ctl, unreachable: FakeControl) -> None:
-    unreachable.fail("ListNodes", PermissionDenied("your role holds in one namespace"))
+def test_get_replicas_works_without_permission_to_list_nodes(ctl: Ctl, unreachable: Control) -> None:
+    unreachable.proxy.fail("ListNodes", PermissionDenied("your role holds in one namespace"))
     outcome = ctl("get", "replicas")
     assert (outcome.code, outcome.err) == (0, "")
     assert "Unknown" not in outcome.out
 
 
-def test_get_lists_nodes_only_when_a_table_needs_them(ctl: Ctl, fabric: FakeControl) -> None:
+def test_get_lists_nodes_only_when_a_table_needs_them(ctl: Ctl, fabric: Control) -> None:
     def asked(*words: str) -> bool:
-        fabric.calls.clear()
+        fabric.proxy.calls.clear()
         assert ctl(*words).code == 0
-        return "ListNodes" in [method for method, _, _ in fabric.calls]
+        return "ListNodes" in [method for method, _, _ in fabric.proxy.calls]
 
     assert asked("get", "replicas")
     assert not asked("get", "replicas", "-o", "json")
     assert not asked("get", "workloads")
-    for replica in fabric.replicas.values():
-        replica.status.phase = types_pb2.REPLICA_PHASE_SUCCEEDED
-    assert not asked("get", "replicas")
+    fabric.apply(WEB.replace("labels: {app: web}", "namespace: batch").replace("replicas: 2", "type: job"))
+    with fabric.replica("web-00002") as status:
+        status.phase = types_pb2.REPLICA_PHASE_SUCCEEDED
+    assert "Succeeded" in ctl("get", "replicas", "-n", "batch").out
+    assert not asked("get", "replicas", "-n", "batch")
 
 
-def test_get_separates_tables_with_a_blank_line(ctl: Ctl, fabric: FakeControl) -> None:
+def test_get_separates_tables_with_a_blank_line(ctl: Ctl, fabric: Control) -> None:
     for words in (["get", "nodes,workloads"], ["get", "node/n1", "workload/web"]):
         first, blank, second = ctl(*words).out.partition("\n\n")
         assert (first[:4], blank, second[:4]) == ("NAME", "\n\n", "NAME")
@@ -453,38 +461,44 @@ def test_get_separates_tables_with_a_blank_line(ctl: Ctl, fabric: FakeControl) -
     assert "\n\n" not in ctl("get", "nodes,workloads", "-o", "name").out
 
 
-def test_describe_workload_includes_replica_events(ctl: Ctl, fabric: FakeControl) -> None:
-    fabric.emit("scheduling.decision", "replica/web-00000", "n1 scored best of 2")
-    fabric.emit("replica.failed", "replica/web-gone1", "failed on n1: OOMKilled", severity=types_pb2.SEVERITY_ERROR)
-    fabric.emit("replica.ready", "replica/web-00000", "is ready on n1")
-    fabric.emit("scheduling.decision", "replica/web-api-00000", "of another workload")
+def test_describe_workload_includes_replica_events(ctl: Ctl, fabric: Control) -> None:
+    fabric.apply(WEB.replace("{name: web, labels", "{name: web-api, labels"))
+    with fabric.replica("web-00001") as status:
+        status.phase, status.reason = types_pb2.REPLICA_PHASE_FAILED, "OOMKilled"
+    assert ctl("delete", "replica", "web-00001", "--ignore-not-found").code == 0
+    assert "web-00001" not in fabric.replicas
     events = ctl("describe", "workload", "web").out.partition("Events:\n")[2].splitlines()
     assert [line.split(maxsplit=3)[1:] for line in events] == [
         ["TYPE", "OF", "DESCRIPTION"],
         ["workload.created", "web", "created"],
-        ["scheduling.decision", "web-00000", "n1 scored best of 2"],
-        ["replica.failed", "web-gone1", "failed on n1: OOMKilled"],
+        ["scheduling.decision", "web-00000", "placed on n1: score 0.426, best of 2"],
+        ["scheduling.decision", "web-00001", "placed on n2: score 0.426, best of 2"],
+        ["replica.failed", "web-00001", "failed on n2: OOMKilled"],
+        ["scheduling.reschedule", "web-00001", "stops on n2: Failed"],
+        ["scheduling.decision", "web-00002", "placed on n1: score 0.424, best of 2"],
     ]
 
 
-def test_quantities_are_formatted_consistently(ctl: Ctl, fabric: FakeControl) -> None:
-    fabric.auto_ready = False
-    ctl("scale", "web", "--replicas", "2")
-    rejection = fabric.replicas["web-00000"].placement.rejections[0]
-    rejection.reason = "insufficient memory: asks 640Gi, free at most 24684092Ki"
-    assert "asks 640Gi, free at most 23.5Gi (3 nodes" in ctl("describe", "workload", "web").out
-    rejection.reason = "insufficient cpu: asks 64, free at most 1900m, reserved 250m"
-    assert "asks 64, free at most 1.9, reserved 250m (3 nodes" in ctl("describe", "workload", "web").out
-    view = fabric.nodes["n1"]
-    view.usage.cpu_millis, view.reserved.cpu_millis = 1242, 250
+def test_quantities_are_formatted_consistently(ctl: Ctl, fabric: Control) -> None:
+    def shown(reason: str) -> str:
+        return "\n".join(placement(types_pb2.PlacementDecision(rejections=[{"reason": reason, "node_count": 3}])))
+
+    assert "asks 640Gi, free at most 23.5Gi (3 nodes" in shown("asks 640Gi, free at most 24684092Ki")
+    assert "asks 64, free at most 1.9, reserved 250m (3 nodes" in shown("asks 64, free at most 1900m, reserved 250m")
+    fabric.apply(WEB.replace("image: nginx", "image: nginx, resources: {requests: {cpu: 250m}}"))
+    with fabric.node("n1") as agent:
+        agent.usage.cpu_millis = 1242
     assert "  cpu      4          250m       1.24\n" in ctl("describe", "node", "n1").out
 
 
-def test_describe_node_labels_usage_as_device_wide(ctl: Ctl, fabric: FakeControl) -> None:
-    device = fabric.nodes["n1"].node.device
-    device.iops_class = "premium"
-    device.runtimes.add(name="process", version="0.1.0", available=True, detail="without process.network, process.user")
-    device.runtimes.add(name="kata", available=False, detail="no /dev/kvm")
+def test_describe_node_labels_usage_as_device_wide(ctl: Ctl, fabric: Control) -> None:
+    with fabric.node("n1") as agent:
+        device = agent.device
+        device.iops_class = "premium"
+        device.runtimes.add(
+            name="process", version="0.1.0", available=True, detail="without process.network, process.user"
+        )
+        device.runtimes.add(name="kata", available=False, detail="no /dev/kvm")
     out = ctl("describe", "node", "n1").out
     assert "Disk:            measured IOPS class premium\n" in out
     assert "DEVICE IN USE\n" in out
@@ -495,7 +509,7 @@ def test_describe_node_labels_usage_as_device_wide(ctl: Ctl, fabric: FakeControl
 # events as they happen
 
 
-def watch_events(ctl: Ctl, control: FakeControl, *words: str, last: str) -> list[str]:
+def watch_events(ctl: Ctl, control: Control, *words: str, last: str) -> list[str]:
     """Collects the output of `events -w` until a line contains `last`."""
     seen, ended = threading.Event(), []
 
@@ -510,31 +524,28 @@ def watch_events(ctl: Ctl, control: FakeControl, *words: str, last: str) -> list
     try:
         thread = threading.Thread(target=lambda: ended.append(run(list(words), ctl.app())))
         thread.start()
-        while "WatchEvents" not in [method for method, _, _ in control.calls]:
-            assert thread.is_alive()
-            with control.lock:
-                control.lock.wait(0.02)
-        control.emit("node.ready", "node/n7", "connected")
-        control.emit("node.lost", "node/n7", last)
+        until(lambda: control.proxy.requests("WatchEvents"))
+        control.emit("cluster.found", "node/n7", "connected")
+        control.emit("cluster.lost", "node/n7", last)
         assert seen.wait(60)
     finally:
-        control.fail("WatchEvents", PermissionDenied("enough"))
-        control.end_watches()
+        control.proxy.fail("WatchEvents", PermissionDenied("enough"))
+        control.proxy.end_watches()
         thread.join(60)
         sys.stdout = before
     return recorder.getvalue().splitlines()
 
 
-def test_events_watch_keeps_its_column_widths(ctl: Ctl, fabric: FakeControl) -> None:
+def test_events_watch_keeps_its_column_widths(ctl: Ctl, fabric: Control) -> None:
     for number in range(15):
-        fabric.emit("workload.scaled", "workload/default/web", f"scaled to {number}")
+        fabric.emit("cluster.resized", "workload/default/web", f"scaled to {number}")
     header, *rows = watch_events(ctl, fabric, "events", "-w", last="the very last")
     assert header.split() == ctl("events").out.splitlines()[0].split()
-    assert [row.split()[2] for row in rows] == ["workload.scaled"] * 10 + ["node.ready", "node.lost"]
+    assert [row.split()[2] for row in rows] == ["cluster.resized"] * 10 + ["cluster.found", "cluster.lost"]
     assert len({row.index(row.split(maxsplit=4)[4]) for row in rows}) == 1, "the columns are aligned"
-    fabric.calls.clear()
+    fabric.proxy.calls.clear()
     rows = watch_events(ctl, fabric, "events", "-w", "--no-headers", "--limit", "2", last="the end")
-    assert [row.split()[2] for row in rows] == ["node.ready", "node.lost", "node.ready", "node.lost"]
+    assert [row.split()[2] for row in rows] == ["cluster.found", "cluster.lost", "cluster.found", "cluster.lost"]
 
 
 # exec and drain
@@ -544,35 +555,31 @@ def test_events_watch_keeps_its_column_widths(ctl: Ctl, fabric: FakeControl) -> 
     ("reason", "code"), [("CommandNotFound", 127), ("CommandNotExecutable", 126), ("BadContainer", 2)]
 )
 def test_exec_uses_shell_exit_codes_for_a_program_that_cannot_run(
-    ctl: Ctl, fabric: FakeControl, reason: str, code: int
+    ctl: Ctl, fabric: Control, reason: str, code: int
 ) -> None:
     refusal = InvalidArgument("cannot execute nosuch", reason=reason, remedy="name an executable below /usr")
-    fabric.fail("Exec", refusal)
+    fabric.proxy.fail("Exec", refusal)
     outcome = ctl("exec", "web-00000", "--", "nosuch")
     assert outcome.code == code
     assert outcome.err == "error: cannot execute nosuch\nhint: name an executable below /usr\n"
 
 
-def test_drain_reports_replicas_that_were_not_rescheduled(ctl: Ctl, fabric: FakeControl) -> None:
-    """As the coordinator would, it moves one replica to n2 and finds no capacity for the other."""
-    moved, waits = types_pb2.Replica(), types_pb2.Replica()
-    for made, name in ((moved, "web-00008"), (waits, "web-00009")):
-        made.CopyFrom(fabric.replicas["web-00000"])
-        made.id, made.node_id = name, "n1"
-        fabric.put("replica", name, made)
+def test_drain_reports_replicas_that_were_not_rescheduled(ctl: Ctl, control: Control) -> None:
+    """n2 has capacity for two of the three replicas on n1."""
+    control.add_node("n1")
+    control.apply(WEB.replace("replicas: 2", "replicas: 3").replace("nginx", "nginx, resources: {requests: {cpu: 1}}"))
+    control.add_node("n2")
+    with control.node("n2") as agent:
+        agent.device.capacity.cpu_millis = 2000
+    with control.node("n1") as agent:
+        agent.stops = False
     outcome: list[Outcome] = []
     draining = threading.Thread(target=lambda: outcome.append(ctl("drain", "n1", "--timeout", "20s")))
     draining.start()
-    while "WatchReplicas" not in [method for method, _, _ in fabric.calls]:
-        assert draining.is_alive()
-        with fabric.lock:
-            fabric.lock.wait(0.02)
-    pending = types_pb2.Replica(id="web-0000a", workload="web", namespace="default")
-    pending.status.phase = types_pb2.REPLICA_PHASE_PENDING
-    with fabric.lock:
-        fabric.put("replica", pending.id, pending)
-        for gone in ("web-00000", "web-00008", "web-00009"):
-            fabric.put("replica", gone, None)
+    until(lambda: "WatchReplicas" in control.proxy.answered)
+    with control.node("n1") as agent:
+        agent.stops = True
+    control.advance(DRAIN_PATIENCE_MS)
     draining.join(60)
     assert [(o.code, o.out) for o in outcome] == [(0, "node/n1 draining\nnode/n1 drained, replicas moved: 2\n")]
     assert outcome[0].err == (

@@ -13,8 +13,9 @@ from pathlib import Path
 import pytest
 
 from cloudless.aio.clock import Clock, SystemClock
-from cloudless.api.v1 import control_pb2, types_pb2
+from cloudless.api.v1 import control_pb2
 from cloudless.client._calls.retries import Attempts
+from cloudless.coordinator.rpc import listing
 from cloudless.ctl.client import watch
 from cloudless.ctl.client.client import Client, deadline, gather
 from cloudless.ctl.main import run
@@ -28,56 +29,50 @@ from cloudless.errors import (
     Unavailable,
     WatchLagged,
 )
+from cloudless.testing.control import Control
 from cloudless.testing.ctl import Ctl
-from cloudless.testing.fake_control import FakeControl
 
 
 @pytest.fixture
-def client(control: FakeControl) -> Iterator[Client]:
+def client(control: Control) -> Iterator[Client]:
     made = make(control)
     yield made
     made.close()
 
 
 def make(
-    control: FakeControl,
+    control: Control,
     *,
     timeout_ms: int = 5_000,
     addresses: tuple[str, ...] = (),
     sleep: Callable[[float], None] = lambda _: None,
     clock: Clock | None = None,
 ) -> Client:
+    control.start()
     ids = iter(range(1000))
     return Client(
         addresses or (control.address,),
         credentials=None,
         clock=clock or SystemClock(),
         timeout_ms=timeout_ms,
-        open_channel=lambda address: control.open_channel() if address == control.address else dead(address),
+        open_channel=control.open_channel,
         new_request_id=lambda: f"id-{next(ids)}",
         sleep=sleep,
     )
 
 
-def dead(address: str):
-    import grpc
-
-    return grpc.insecure_channel(address)
-
-
-def ids(control: FakeControl, method: str) -> list[str]:
-    return [metadata.get("cloudless-request-id", "") for called, _, metadata in control.calls if called == method]
+def ids(control: Control, method: str) -> list[str]:
+    return [metadata.get("cloudless-request-id", "") for called, _, metadata in control.proxy.calls if called == method]
 
 
 def create(client: Client):
     return client.call("Token", "CreateToken", control_pb2.CreateTokenRequest(), write=True)
 
 
-def test_write_with_a_lost_response_is_retried_and_applied_once(control: FakeControl, client: Client) -> None:
-    control.lose_answer("CreateToken")
+def test_write_with_a_lost_response_is_retried_and_applied_once(control: Control, client: Client) -> None:
+    control.proxy.lose_answer("CreateToken")
     answer = create(client)
-    assert answer.token.id == "jt-0000"
-    assert list(control.tokens) == ["jt-0000"]
+    assert list(control.tokens) == [answer.token.id]
     assert ids(control, "CreateToken") == ["id-0", "id-0"]
 
 
@@ -98,17 +93,17 @@ class Sleeper:
         return 0 if self._asleep else self._passed_ms
 
 
-def ages(control: FakeControl) -> list[int]:
-    calls = [metadata for called, _, metadata in control.calls if called == "CreateToken"]
+def ages(control: Control) -> list[int]:
+    calls = [metadata for called, _, metadata in control.proxy.calls if called == "CreateToken"]
     return [int(metadata.get("cloudless-request-age", 0)) for metadata in calls]
 
 
 @pytest.mark.parametrize("asleep", [False, True])
-def test_retry_sends_the_request_age(control: FakeControl, asleep: bool) -> None:
+def test_retry_sends_the_request_age(control: Control, asleep: bool) -> None:
     clock = Sleeper(700, asleep=asleep)
     client = make(control, sleep=clock.sleep, clock=clock)
-    control.lose_answer("CreateToken")
-    control.fail("CreateToken", Unavailable("no leader"), times=2)
+    control.proxy.lose_answer("CreateToken")
+    control.proxy.fail("CreateToken", Unavailable("no leader"), times=2)
     create(client)
     create(client)
     assert ages(control) == [0, 700, 1400, 2100, 0]
@@ -129,44 +124,44 @@ def test_request_age_ignores_attempts_that_were_never_sent() -> None:
     assert dict(attempts.metadata())["cloudless-request-age"] == "1000"
 
 
-def test_each_write_has_a_unique_request_id(control: FakeControl, client: Client) -> None:
+def test_each_write_has_a_unique_request_id(control: Control, client: Client) -> None:
     create(client)
     create(client)
     assert ids(control, "CreateToken") == ["id-0", "id-1"]
 
 
-def test_write_is_retried_while_the_coordinator_is_unreachable(control: FakeControl, client: Client) -> None:
-    control.fail("CreateToken", Unavailable("no leader"), times=3)
-    assert create(client).token.id == "jt-0000"
+def test_write_is_retried_while_the_coordinator_is_unreachable(control: Control, client: Client) -> None:
+    control.proxy.fail("CreateToken", Unavailable("no leader"), times=3)
+    assert [create(client).token.id] == list(control.tokens)
     assert len(set(ids(control, "CreateToken"))) == 1
 
 
-def test_write_is_not_retried_after_a_rejection(control: FakeControl, client: Client) -> None:
-    control.fail("CreateToken", PermissionDenied("no", reason="RoleRequired", remedy="ask"))
+def test_write_is_not_retried_after_a_rejection(control: Control, client: Client) -> None:
+    control.proxy.fail("CreateToken", PermissionDenied("no", reason="RoleRequired", remedy="ask"))
     with pytest.raises(PermissionDenied, match="no") as refused:
         create(client)
     assert (refused.value.reason, refused.value.remedy) == ("RoleRequired", "ask")
     assert len(ids(control, "CreateToken")) == 1
 
 
-def test_a_write_gives_up_at_its_deadline(control: FakeControl) -> None:
+def test_a_write_gives_up_at_its_deadline(control: Control) -> None:
     client = make(control, timeout_ms=100)
-    control.fail("CreateToken", Unavailable("no leader"), times=100_000)
+    control.proxy.fail("CreateToken", Unavailable("no leader"), times=100_000)
     with pytest.raises((Unavailable, DeadlineExceeded)):
         create(client)
     assert control.tokens == {}
     client.close()
 
 
-def test_write_with_an_unknown_outcome_is_not_reported_as_unsent(control: FakeControl) -> None:
+def test_write_with_an_unknown_outcome_is_not_reported_as_unsent(control: Control) -> None:
     """The coordinator exits after the write, and is down for longer than a client waits for a first connection."""
     clock = Sleeper(700, asleep=False)
     client = make(control, timeout_ms=20_000, sleep=clock.sleep, clock=clock)
-    control.lose_answer("CreateToken")
-    control.fail("CreateToken", Unavailable("failed to connect to all addresses"), times=12)
-    assert create(client).token.id == "jt-0000"
-    control.lose_answer("CreateToken")
-    control.fail("CreateToken", Unavailable("failed to connect to all addresses"), times=1000)
+    control.proxy.lose_answer("CreateToken")
+    control.proxy.fail("CreateToken", Unavailable("failed to connect to all addresses"), times=12)
+    assert [create(client).token.id] == list(control.tokens)
+    control.proxy.lose_answer("CreateToken")
+    control.proxy.fail("CreateToken", Unavailable("failed to connect to all addresses"), times=1000)
     with pytest.raises(DeadlineExceeded) as late:
         create(client)
     assert "it is not known whether the write was applied" in late.value.remedy
@@ -174,29 +169,29 @@ def test_write_with_an_unknown_outcome_is_not_reported_as_unsent(control: FakeCo
     client.close()
 
 
-def test_rejected_retry_leaves_the_first_attempt_unknown(control: FakeControl, client: Client) -> None:
-    control.lose_answer("CreateToken")
-    control.fail("CreateToken", ResourceExhausted("too many calls at once", remedy="try again in a moment"))
+def test_rejected_retry_leaves_the_first_attempt_unknown(control: Control, client: Client) -> None:
+    control.proxy.lose_answer("CreateToken")
+    control.proxy.fail("CreateToken", ResourceExhausted("too many calls at once", remedy="try again in a moment"))
     with pytest.raises(Unavailable, match="too many calls at once") as refused:
         create(client)
     assert "it is not known whether the write was applied" in refused.value.remedy
     assert len(control.tokens) == 1
-    control.fail("CreateToken", ResourceExhausted("too many calls at once"))
+    control.proxy.fail("CreateToken", ResourceExhausted("too many calls at once"))
     with pytest.raises(ResourceExhausted):
         create(client)
 
 
-def test_read_fails_without_retrying(control: FakeControl, client: Client) -> None:
-    control.fail("ListNodes", Unavailable("no leader"))
+def test_read_fails_without_retrying(control: Control, client: Client) -> None:
+    control.proxy.fail("ListNodes", Unavailable("no leader"))
     with pytest.raises(Unavailable):
         client.call("Node", "ListNodes", control_pb2.ListNodesRequest())
     assert len(ids(control, "ListNodes")) == 1
 
 
 @pytest.mark.parametrize("write", [False, True])
-def test_call_without_a_response_times_out(control: FakeControl, write: bool) -> None:
+def test_call_without_a_response_times_out(control: Control, write: bool) -> None:
     client = make(control, timeout_ms=150)
-    stalled = control.stall("ListNodes")
+    stalled = control.proxy.stall("ListNodes")
     with pytest.raises(DeadlineExceeded, match="ListNodes was not answered within") as late:
         client.call("Node", "ListNodes", control_pb2.ListNodesRequest(), write=write)
     assert ("not known" in late.value.remedy) is write
@@ -204,10 +199,10 @@ def test_call_without_a_response_times_out(control: FakeControl, write: bool) ->
     client.close()
 
 
-def test_write_timeout_names_its_cause(control: FakeControl) -> None:
+def test_write_timeout_names_its_cause(control: Control) -> None:
     stalled: list[threading.Event] = []
-    client = make(control, timeout_ms=300, sleep=lambda _: stalled.append(control.stall("CreateToken")))
-    control.fail("CreateToken", Unavailable("no coordinator leads", reason="NoLeader"))
+    client = make(control, timeout_ms=300, sleep=lambda _: stalled.append(control.proxy.stall("CreateToken")))
+    control.proxy.fail("CreateToken", Unavailable("no coordinator leads", reason="NoLeader"))
     with pytest.raises(DeadlineExceeded, match=r"not answered within .* s: no coordinator leads") as late:
         create(client)
     assert late.value.reason == "NoLeader"
@@ -216,27 +211,28 @@ def test_write_timeout_names_its_cause(control: FakeControl) -> None:
     client.close()
 
 
-def test_call_fails_over_to_the_next_coordinator(control: FakeControl) -> None:
+def test_call_fails_over_to_the_next_coordinator(control: Control) -> None:
     client = make(control, addresses=("127.0.0.1:1", control.address))
     client.call("Node", "ListNodes", control_pb2.ListNodesRequest())
     assert len(ids(control, "ListNodes")) == 1
     client.close()
 
 
-def test_call_fails_when_no_coordinator_responds(control: FakeControl) -> None:
+def test_call_fails_when_no_coordinator_responds(control: Control) -> None:
     client = make(control, addresses=("127.0.0.1:1",))
     with pytest.raises(Unavailable, match=r"no coordinator answers at 127\.0\.0\.1:1"):
         client.call("Node", "ListNodes", control_pb2.ListNodesRequest())
     client.close()
 
 
-def test_paginated_lists_are_gathered(control: FakeControl, client: Client) -> None:
+def test_paginated_lists_are_gathered(control: Control, client: Client, monkeypatch: pytest.MonkeyPatch) -> None:
     for number in range(5):
         control.add_node(f"n{number}")
-    control.page_size_max = 2
+    monkeypatch.setattr(listing, "PAGE_BYTES_MAX", 1)
     items, revision = client.pages("Node", "ListNodes", control_pb2.ListNodesRequest(), "nodes")
     assert [item.node.id for item in items] == ["n0", "n1", "n2", "n3", "n4"]
     assert revision == control.revision
+    assert len(ids(control, "ListNodes")) == 5
 
     def missing() -> None:
         raise NotFound("gone")
@@ -254,32 +250,33 @@ def follow_nodes(client: Client, **options):
 
 
 @pytest.mark.parametrize("error", [Unavailable("gone"), WatchLagged("slow"), Compacted("old")])
-def test_watch_resumes_after_a_disconnect(control: FakeControl, client: Client, error: Exception) -> None:
+def test_watch_resumes_after_a_disconnect(control: Control, client: Client, error: Exception) -> None:
+    start = control.revision
     control.add_node("n1")
-    control.fail("WatchNodes", error)  # type: ignore[arg-type]
-    messages = follow_nodes(client, from_revision=1)
+    control.proxy.fail("WatchNodes", error)  # type: ignore[arg-type]
+    messages = follow_nodes(client, from_revision=start)
     assert next(messages).node.node.id == "n1"
     control.add_node("n2")
     seen = next(message for message in messages if message.HasField("node"))
     assert seen.node.node.id in ("n1", "n2"), "a watch that restarts from the current state may repeat a node"
     messages.close()  # type: ignore[attr-defined]
-    revisions = [request.from_revision for method, request, _ in control.calls if method == "WatchNodes"]
-    assert revisions == ([1, 1] if isinstance(error, Unavailable) else [1, 0])
+    revisions = [request.from_revision for method, request, _ in control.proxy.calls if method == "WatchNodes"]
+    assert revisions == ([start, start] if isinstance(error, Unavailable) else [start, 0])
 
 
-def test_rejected_watch_is_not_retried(control: FakeControl, client: Client) -> None:
-    control.fail("WatchNodes", PermissionDenied("no"))
+def test_rejected_watch_is_not_retried(control: Control, client: Client) -> None:
+    control.proxy.fail("WatchNodes", PermissionDenied("no"))
     with pytest.raises(PermissionDenied):
         next(follow_nodes(client))
     assert len(ids(control, "WatchNodes")) == 1
 
 
-def test_watch_ends_at_its_deadline(control: FakeControl, client: Client) -> None:
+def test_watch_ends_at_its_deadline(control: Control, client: Client) -> None:
     with pytest.raises(DeadlineExceeded):
         list(follow_nodes(client, left_ms=deadline(SystemClock(), 200)))
 
 
-def test_invalid_context_is_reported_before_any_call(control: FakeControl, tmp_path: Path) -> None:
+def test_invalid_context_is_reported_before_any_call(control: Control, tmp_path: Path) -> None:
     ctl = Ctl(control, tmp_path)
     ctl.config.write_text("contexts: 5\n")
     outcome = ctl("get", "nodes")
@@ -287,7 +284,7 @@ def test_invalid_context_is_reported_before_any_call(control: FakeControl, tmp_p
     assert outcome.err.startswith("error: ")
 
 
-def test_get_watch_shows_each_change(control: FakeControl, tmp_path: Path) -> None:
+def test_get_watch_shows_each_change(control: Control, tmp_path: Path) -> None:
     """`get -w` never ends by itself: here the coordinator ends the watch and then refuses another."""
     ctl = Ctl(control, tmp_path)
     control.add_node("n1")
@@ -307,20 +304,21 @@ def test_get_watch_shows_each_change(control: FakeControl, tmp_path: Path) -> No
         thread = threading.Thread(target=lambda: result.append(run(["get", "nodes", "-w", "--no-headers"], app)))
         thread.start()
         assert shown["n1"].wait(60)
-        control.add_node("n2", state=types_pb2.NODE_STATE_UNREACHABLE)
+        control.add_node("n2")
+        control.disconnect("n2")
         assert shown["n2"].wait(60)
-        control.end_watches()
+        control.proxy.end_watches()
         control.add_node("n3")
         assert shown["n3"].wait(60), "the watch resumes where it ended"
-        control.fail("WatchNodes", PermissionDenied("your role was taken away"))
-        control.end_watches()
+        control.proxy.fail("WatchNodes", PermissionDenied("your role was taken away"))
+        control.proxy.end_watches()
         thread.join(60)
     finally:
         sys.stdout = before
     assert result == [PermissionDenied.exit_code]
 
 
-def test_exec_sends_stdin_and_its_end(control: FakeControl, tmp_path: Path) -> None:
+def test_exec_sends_stdin_and_its_end(control: Control, tmp_path: Path) -> None:
     """Runs as a separate process, because reading stdin must not prevent its exit."""
     ctl = Ctl(control, tmp_path)
     control.add_node("n1")

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
+import asyncio
 import socket
 import threading
-import time
-from collections.abc import Iterator
+from collections.abc import AsyncIterator, Iterator
 from pathlib import Path
 from typing import Any
 
@@ -14,29 +14,54 @@ import pytest
 
 from cloudless import contexts
 from cloudless.aio.clock import SystemClock
-from cloudless.api.v1 import control_pb2
+from cloudless.api.v1 import control_pb2, session_pb2
+from cloudless.client._calls import routing
 from cloudless.contexts import Context, Contexts
 from cloudless.ctl.client import watch
 from cloudless.ctl.client.client import Client
 from cloudless.errors import DeadlineExceeded, PermissionDenied, Unauthenticated, Unavailable
 from cloudless.identity.channel import CONSISTENCY_METADATA, STALE
+from cloudless.testing.control import Control
+from cloudless.testing.control.clock import FrozenClock
+from cloudless.testing.control.proxy import FaultProxy
 from cloudless.testing.ctl import Ctl
-from cloudless.testing.fake_control import FakeControl
+from cloudless.testing.waiting import until
 
 REFUSING = "127.0.0.1:1"
-NO_WAIT_S = 9
+ELSEWHERE = ("127.0.0.2:1", "127.0.0.3:1")
+WEB = """\
+apiVersion: cloudless.dev/v1
+kind: Workload
+metadata: {name: web}
+spec: {containers: [{name: web, image: nginx}]}
+"""
 
 
 @pytest.fixture
-def one() -> Iterator[FakeControl]:
-    with FakeControl() as started:
-        yield started
+def one(control: Control) -> FaultProxy:
+    control.start()
+    return control.proxy
 
 
 @pytest.fixture
-def two() -> Iterator[FakeControl]:
-    with FakeControl() as started:
-        yield started
+def two(control: Control) -> FaultProxy:
+    """To a client, a second address with the same state is a second coordinator."""
+    return control.add_proxy("two")
+
+
+@pytest.fixture
+def replica(control: Control) -> str:
+    control.add_node("n1")
+    control.apply(WEB)
+    return "web-00000"
+
+
+def advertise(control: Control, *addresses: str) -> None:
+    async def change() -> None:
+        directory = control.first.coordinator.directory
+        directory.listening(api=addresses, enroll=directory.own_enroll, member=directory.own_member)
+
+    control.run(change())
 
 
 @pytest.fixture
@@ -59,7 +84,7 @@ def make(clients: list[Client], *addresses: str, timeout_ms: int = 10_000, **opt
     client = Client(
         addresses,
         credentials=None,
-        clock=SystemClock(),
+        clock=options.pop("clock", SystemClock()),
         timeout_ms=timeout_ms,
         open_channel=lambda address: grpc.insecure_channel(address, options=[("grpc.use_local_subchannel_pool", 1)]),
         new_request_id=lambda: f"id-{next(ids)}",
@@ -69,18 +94,30 @@ def make(clients: list[Client], *addresses: str, timeout_ms: int = 10_000, **opt
     return client
 
 
-def took_s(function) -> float:
-    began = time.monotonic()
-    function()
-    return time.monotonic() - began
+def no_pause(seconds: float) -> None:
+    pytest.fail(f"the client paused for {seconds} s")
+
+
+@pytest.fixture
+def waits(monkeypatch: pytest.MonkeyPatch) -> list[float]:
+    """The limit of each wait for a response, after which the client also asks the next coordinator."""
+    limits: list[float] = []
+    wait_s = routing.Round.wait_s
+
+    def recorded(round: routing.Round, left_ms: int) -> float:
+        limits.append(wait_s(round, left_ms))
+        return limits[-1]
+
+    monkeypatch.setattr(routing.Round, "wait_s", recorded)
+    return limits
 
 
 @pytest.fixture
 def slow_hedging(monkeypatch: pytest.MonkeyPatch):
-    """Makes the hedging delay so long that it cannot be confused with a busy machine."""
+    """Makes the hedging delay longer than a call's timeout, so that a call that waits for it fails."""
 
     def slow_down():
-        monkeypatch.setattr("cloudless.client._calls.routing.HEDGE_MS", 2 * NO_WAIT_S * 1000)
+        monkeypatch.setattr("cloudless.client._calls.routing.HEDGE_MS", 3_600_000)
 
     return slow_down
 
@@ -93,73 +130,85 @@ def create(client: Client):
     return client.call("Token", "CreateToken", control_pb2.CreateTokenRequest(), write=True)
 
 
-def called(control: FakeControl, method: str) -> list[dict]:
-    return [metadata for name, _, metadata in control.calls if name == method]
+def called(proxy: FaultProxy, method: str) -> list[dict]:
+    return [metadata for name, _, metadata in proxy.calls if name == method]
 
 
-def request_ids(control: FakeControl) -> list[str]:
-    return [metadata["cloudless-request-id"] for metadata in called(control, "CreateToken")]
+def request_ids(proxy: FaultProxy) -> list[str]:
+    return [metadata["cloudless-request-id"] for metadata in called(proxy, "CreateToken")]
 
 
-def test_stopped_coordinator_adds_no_delay(one: FakeControl, clients: list[Client], slow_hedging) -> None:
+def test_stopped_coordinator_adds_no_delay(one: FaultProxy, clients: list[Client], slow_hedging) -> None:
     slow_hedging()
-    client = make(clients, REFUSING, one.address)
-    assert took_s(lambda: nodes(client)) < NO_WAIT_S
-    assert took_s(lambda: [nodes(client) for _ in range(20)]) < NO_WAIT_S
+    client = make(clients, REFUSING, one.address, sleep=no_pause)
+    for _ in range(21):
+        nodes(client)
     assert len(called(one, "ListNodes")) == 21
 
 
 @pytest.mark.parametrize("write", [False, True])
 def test_hanging_coordinator_delays_only_the_first_call(
-    one: FakeControl, hanging: str, clients: list[Client], write: bool, slow_hedging
+    one: FaultProxy, hanging: str, clients: list[Client], write: bool, slow_hedging, waits: list[float]
 ) -> None:
-    client = make(clients, hanging, one.address)
+    client = make(clients, hanging, one.address, sleep=no_pause)
     ask = (lambda: create(client)) if write else (lambda: nodes(client))
-    assert 0.9 < took_s(ask) < 1 + NO_WAIT_S
+    ask()
+    assert (len(waits), waits[0]) == (2, 1.0)
     slow_hedging()
-    assert took_s(lambda: [ask() for _ in range(10)]) < NO_WAIT_S
+    for _ in range(10):
+        ask()
+    assert len(waits) == 2 + 10
 
 
 def test_hedged_write_skips_a_slow_coordinator_and_is_applied_once(
-    one: FakeControl, two: FakeControl, clients: list[Client]
+    control: Control, one: FaultProxy, two: FaultProxy, clients: list[Client], waits: list[float]
 ) -> None:
     client = make(clients, one.address, two.address)
     stalled = one.stall("CreateToken")
-    assert 0.9 < took_s(lambda: create(client)) < 1 + NO_WAIT_S
+    create(client)
+    assert (len(waits), waits[0]) == (2, 1.0)
     assert request_ids(two) == ["id-0"]
     stalled.set()
     create(client)  # sent to the coordinator that answered
     assert request_ids(two) == ["id-0", "id-1"]
+    assert len(control.tokens) == 2
 
 
 def test_write_fails_over_with_the_same_request_id(
-    one: FakeControl, two: FakeControl, clients: list[Client], slow_hedging
+    one: FaultProxy, two: FaultProxy, clients: list[Client], slow_hedging
 ) -> None:
     slow_hedging()
-    client = make(clients, one.address, two.address)
+    client = make(clients, one.address, two.address, sleep=no_pause)
     one.lose_answer("CreateToken")
-    assert took_s(lambda: create(client)) < NO_WAIT_S
+    create(client)
     assert request_ids(one) == request_ids(two) == ["id-0"]
 
 
 def test_a_write_waits_for_a_leader_without_long_pauses(
-    one: FakeControl, two: FakeControl, clients: list[Client]
+    one: FaultProxy, two: FaultProxy, clients: list[Client]
 ) -> None:
-    client = make(clients, one.address, two.address)
-    for control in (one, two):
-        control.fail("CreateToken", Unavailable("nobody leads", reason="NoLeader"), times=5)
-    assert took_s(lambda: create(client)) < 3  # 0.1 s + four times 0.2 s; doubling pauses would take 3.1 s
+    clock, pauses = FrozenClock(), []
+
+    def pause(seconds: float) -> None:
+        pauses.append(seconds)
+        clock.passed_ms += round(seconds * 1000)
+
+    client = make(clients, one.address, two.address, clock=clock, sleep=pause)
+    for proxy in (one, two):
+        proxy.fail("CreateToken", Unavailable("nobody leads", reason="NoLeader"), times=5)
+    create(client)
+    assert pauses == [0.1, 0.2, 0.2, 0.2, 0.2]
     assert set(request_ids(one) + request_ids(two)) == {"id-0"}
 
 
-def test_read_waits_briefly_for_a_leader(one: FakeControl, clients: list[Client]) -> None:
+def test_read_waits_briefly_for_a_leader(one: FaultProxy, clients: list[Client]) -> None:
     client = make(clients, one.address)
     one.fail("ListNodes", Unavailable("nobody leads", reason="NoLeader"), times=3)
     nodes(client)
     assert len(called(one, "ListNodes")) == 4
 
 
-def test_rejection_from_any_coordinator_is_final(one: FakeControl, two: FakeControl, clients: list[Client]) -> None:
+def test_rejection_from_any_coordinator_is_final(one: FaultProxy, two: FaultProxy, clients: list[Client]) -> None:
     client = make(clients, one.address, two.address)
     one.fail("ListNodes", PermissionDenied("no", reason="RoleRequired"))
     with pytest.raises(PermissionDenied):
@@ -167,15 +216,15 @@ def test_rejection_from_any_coordinator_is_final(one: FakeControl, two: FakeCont
     assert called(two, "ListNodes") == []
 
 
-def test_deadline_applies_when_no_coordinator_responds(hanging: str, clients: list[Client]) -> None:
-    client = make(clients, hanging, hanging.replace("127.0.0.1", "localhost"), timeout_ms=1_600)
-    began = time.monotonic()
+def test_deadline_applies_when_no_coordinator_responds(hanging: str, clients: list[Client], waits: list[float]) -> None:
+    client = make(clients, hanging, hanging.replace("127.0.0.1", "localhost"), timeout_ms=1_600, sleep=no_pause)
     with pytest.raises(DeadlineExceeded):
         create(client)
-    assert time.monotonic() - began < 1.6 + NO_WAIT_S
+    assert waits[0] <= 1.0
+    assert all(limit <= 0.601 for limit in waits[1:]), "the second coordinator gets only the rest of the time"
 
 
-def test_coordinator_error_is_preferred_to_a_connection_error(one: FakeControl, clients: list[Client]) -> None:
+def test_coordinator_error_is_preferred_to_a_connection_error(one: FaultProxy, clients: list[Client]) -> None:
     client = make(clients, one.address, REFUSING, timeout_ms=1_500)
     one.fail("ListNodes", Unavailable("too few of us", reason="NoLeader", remedy="--stale"), times=100)
     with pytest.raises(Unavailable) as caught:
@@ -183,7 +232,7 @@ def test_coordinator_error_is_preferred_to_a_connection_error(one: FakeControl, 
     assert (caught.value.reason, caught.value.remedy) == ("NoLeader", "--stale")
 
 
-def test_stale_read_sends_its_consistency(one: FakeControl, clients: list[Client]) -> None:
+def test_stale_read_sends_its_consistency(one: FaultProxy, clients: list[Client]) -> None:
     nodes(make(clients, one.address, consistency=STALE))
     nodes(make(clients, one.address))
     first, second = called(one, "ListNodes")
@@ -192,55 +241,54 @@ def test_stale_read_sends_its_consistency(one: FakeControl, clients: list[Client
 
 
 def test_watch_starts_and_resumes_on_another_coordinator(
-    one: FakeControl, two: FakeControl, hanging: str, clients: list[Client]
+    control: Control, one: FaultProxy, two: FaultProxy, hanging: str, clients: list[Client]
 ) -> None:
     client = make(clients, hanging, one.address, two.address)
-    for control in (one, two):
-        control.add_node("n1")
+    control.add_node("n1")
+    pauses: list[float] = []
 
     def request(revision: int):
         return control_pb2.WatchNodesRequest(from_revision=revision)
 
-    messages = watch.follow(client, "Node", "WatchNodes", request)
+    messages = watch.follow(client, "Node", "WatchNodes", request, sleep=pauses.append)
     assert next(messages).node.node.id == "n1"
     assert next(messages).synced
-    for control in (one, two):
-        control.add_node("n2")
-    assert next(messages).node.node.id == "n2"
+    control.call("Node", "UpdateNode", id="n1", cordoned=True)
+    last = next(messages)
+    assert last.node.node.cordoned
     one.fail("WatchNodes", Unavailable("it stops", reason="ShuttingDown"))
     one.end_watches()
-    two.add_node("n3")
-    began = time.monotonic()
-    assert next(messages).node.node.id == "n3"
-    assert time.monotonic() - began < NO_WAIT_S
+    control.add_node("n2")
+    assert next(messages).node.node.id == "n2"
+    assert sum(pauses) < 1
     messages.close()  # type: ignore[attr-defined]
-    assert [request.from_revision for name, request, _ in two.calls if name == "WatchNodes"] == [3]
+    assert [request.from_revision for request in two.requests("WatchNodes")] == [last.revision]
 
 
-def test_request_stream_goes_to_a_reachable_coordinator(one: FakeControl, hanging: str, clients: list[Client]) -> None:
+def test_request_stream_goes_to_a_reachable_coordinator(
+    replica: str, one: FaultProxy, hanging: str, clients: list[Client]
+) -> None:
     client = make(clients, hanging, REFUSING, one.address)
-    start = control_pb2.ExecRequest(start=control_pb2.ExecStart(replica_id="r", command=["exit", "3"]))
+    start = control_pb2.ExecRequest(start=control_pb2.ExecStart(replica_id=replica, command=["exit", "3"]))
     messages, _ = client.stream("Workload", "Exec", iter([start]))
     assert [message.exit_code for message in messages if message.HasField("exit_code")] == [3]
 
 
-def test_exec_interrupted_before_any_output_may_still_run(one: FakeControl, clients: list[Client]) -> None:
+def test_exec_interrupted_before_any_output_may_still_run(
+    replica: str, control: Control, one: FaultProxy, clients: list[Client]
+) -> None:
     client = make(clients, one.address)
-    started, over = threading.Event(), threading.Event()
 
-    def silent(start: Any, requests: Iterator[Any]) -> Iterator[Any]:
-        started.set()
-        over.wait(10)
-        yield from ()
+    async def silent(start: Any, received: AsyncIterator[Any]) -> AsyncIterator[Any]:
+        yield await asyncio.Future()
 
-    one.program = silent
-    start = control_pb2.ExecRequest(start=control_pb2.ExecStart(replica_id="r", command=["sleep", "1"]))
+    control.script.program = silent
+    start = control_pb2.ExecRequest(start=control_pb2.ExecStart(replica_id=replica, command=["sleep", "1"]))
     messages, _ = client.stream("Workload", "Exec", iter([start]))
-    assert started.wait(60)
-    one.__exit__()
+    until(lambda: control.script.executed)
+    one.stop()
     with pytest.raises(Unavailable) as cut:
         list(messages)
-    over.set()
     assert (cut.value.reason, "check before you start it again" in cut.value.remedy) == ("StreamBroken", True)
 
 
@@ -252,58 +300,66 @@ def test_exec_that_reached_no_coordinator_does_not_run(clients: list[Client]) ->
     assert refused.value.reason == "CoordinatorUnreachable"
 
 
-def test_new_coordinators_are_learnt_and_used(one: FakeControl, two: FakeControl, clients: list[Client]) -> None:
+def test_new_coordinators_are_learnt_and_used(
+    control: Control, one: FaultProxy, two: FaultProxy, clients: list[Client]
+) -> None:
     learnt: list[tuple[str, ...]] = []
     client = make(clients, one.address, on_learnt=learnt.append)
-    one.coordinators = (two.address, one.address)
+    advertise(control, two.address, one.address)
     nodes(client)
     assert learnt == [(one.address, two.address)]
-    one.__exit__()
+    one.stop()
     nodes(client)
     assert len(called(two, "ListNodes")) == 1
     assert len(learnt) == 1
 
 
-def test_working_address_is_kept_despite_advertised_ones(one: FakeControl, clients: list[Client]) -> None:
+def test_working_address_is_kept_despite_advertised_ones(
+    control: Control, one: FaultProxy, clients: list[Client]
+) -> None:
     learnt: list[tuple[str, ...]] = []
     client = make(clients, one.address, on_learnt=learnt.append)
-    one.coordinators = ("192.0.2.1:8443",)
+    advertise(control, ELSEWHERE[0])
     nodes(client)
     assert learnt == []
-    one.coordinators = ("192.0.2.1:8443", "192.0.2.2:8443")
+    advertise(control, *ELSEWHERE)
     nodes(client)
-    assert learnt == [(one.address, "192.0.2.1:8443", "192.0.2.2:8443")]
+    assert learnt == [(one.address, *ELSEWHERE)]
 
 
-def test_forwarded_port_addresses_are_kept(one: FakeControl, two: FakeControl, clients: list[Client]) -> None:
+def test_forwarded_port_addresses_are_kept(
+    control: Control, one: FaultProxy, two: FaultProxy, clients: list[Client]
+) -> None:
     learnt: list[tuple[str, ...]] = []
     client = make(clients, one.address, two.address, on_learnt=learnt.append)
-    one.coordinators = ("192.0.2.1:8443", "192.0.2.2:8443")
+    advertise(control, *ELSEWHERE)
     nodes(client)
-    assert learnt == [(one.address, two.address, "192.0.2.1:8443", "192.0.2.2:8443")]
-    one.__exit__()
+    assert learnt == [(one.address, two.address, *ELSEWHERE)]
+    one.stop()
     nodes(client)
     assert len(called(two, "ListNodes")) == 1
 
 
-def test_client_at_fixed_addresses_learns_no_others(one: FakeControl, clients: list[Client]) -> None:
+def test_client_at_fixed_addresses_learns_no_others(control: Control, one: FaultProxy, clients: list[Client]) -> None:
     client = make(clients, one.address)
-    one.coordinators = (one.address, "192.0.2.1:8443")
+    advertise(control, one.address, ELSEWHERE[0])
     nodes(client)
     assert client.addresses == (one.address,)
 
 
-def test_learnt_addresses_are_saved_in_the_contexts_file(one: FakeControl, two: FakeControl, tmp_path: Path) -> None:
-    ctl = Ctl(one, tmp_path)
+def test_learnt_addresses_are_saved_in_the_contexts_file(
+    control: Control, one: FaultProxy, two: FaultProxy, tmp_path: Path
+) -> None:
+    ctl = Ctl(control, tmp_path)
     before = contexts.load(ctl.config).get()
-    one.coordinators = (one.address, two.address)
+    advertise(control, one.address, two.address)
     assert ctl("get", "nodes").code == 0
     after = contexts.load(ctl.config).get()
     assert after.coordinators == (*before.coordinators, two.address)
     assert after.certificate == before.certificate
     ctl.config.parent.chmod(0o500)
     try:
-        one.coordinators = (one.address,)
+        advertise(control, one.address)
         assert ctl("get", "nodes").code == 0  # an unwritable directory does not fail the command
     finally:
         ctl.config.parent.chmod(0o700)
@@ -327,23 +383,21 @@ def test_updates_of_the_contexts_file_do_not_overwrite_each_other(tmp_path: Path
         contexts.update(tmp_path / "nowhere" / "config.yaml", lambda latest: latest)
 
 
-def test_exec_warns_that_the_program_may_still_run_after_a_coordinator_fails(clients: list[Client]) -> None:
-    forever = threading.Event()
+def test_exec_warns_that_the_program_may_still_run_after_a_coordinator_fails(
+    control: Control, replica: str, clients: list[Client]
+) -> None:
+    async def program(start: Any, received: AsyncIterator[Any]) -> AsyncIterator[Any]:
+        yield session_pb2.ChannelRequest(ready={})
+        await asyncio.Future()
 
-    def program(start, requests):
-        yield control_pb2.ExecResponse(started=True)
-        forever.wait(20)
-
-    with FakeControl() as falling:
-        falling.program = program
-        client = make(clients, falling.address, REFUSING)
-        start = control_pb2.ExecRequest(start=control_pb2.ExecStart(replica_id="r", command=["sleep"]))
-        messages, _ = client.stream("Workload", "Exec", iter([start]))
-        assert next(messages).started
-        threading.Timer(0.1, falling.__exit__).start()
-        with pytest.raises(Unavailable) as caught:
-            next(messages)
-        forever.set()
+    control.script.program = program
+    client = make(clients, control.address, REFUSING)
+    start = control_pb2.ExecRequest(start=control_pb2.ExecStart(replica_id=replica, command=["sleep"]))
+    messages, _ = client.stream("Workload", "Exec", iter([start]))
+    assert next(messages).started
+    control.proxy.stop()
+    with pytest.raises(Unavailable) as caught:
+        next(messages)
     assert caught.value.reason == "StreamBroken"
     assert "may still be running" in caught.value.remedy
 
@@ -396,7 +450,7 @@ def test_only_repeated_hang_ups_count_as_a_rejection(clients, lasts: int, works:
     assert len(asked) > 1
 
 
-def test_call_fails_over_from_a_stopping_coordinator(clients, one: FakeControl) -> None:
+def test_call_fails_over_from_a_stopping_coordinator(clients, one: FaultProxy) -> None:
     class Ended(PeerDisconnected):
         def code(self) -> grpc.StatusCode:
             return grpc.StatusCode.CANCELLED

@@ -2,22 +2,19 @@
 
 from __future__ import annotations
 
-import contextlib
+import dataclasses
 import json
-from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
-import grpc
 import pytest
 
 from cloudless import __version__
-from cloudless.api.v1 import types_pb2
 from cloudless.contexts import Contexts
+from cloudless.coordinator.core.commands import NoOp
 from cloudless.ctl.commands.doctor import command as doctor
-from cloudless.ctl.main import run
+from cloudless.testing.control import NOW_MS, Control
 from cloudless.testing.ctl import Ctl, context_of
-from cloudless.testing.fake_control import NOW_MS, FakeControl
 
 HOUR_MS = 3_600_000
 DAY_MS = 24 * HOUR_MS
@@ -27,26 +24,36 @@ WELL = {
     "backup_interval_ms": 12 * HOUR_MS,
     "last_backup_at_ms": NOW_MS - 3 * HOUR_MS,
     "machine_id": "nas",
+    "recovery_key_file": "",
+    "fabric_changed_at_ms": 0,
     "backup_copies": [{"place": place, "current_at_ms": NOW_MS - 3 * HOUR_MS} for place in ("disk", "bucket")],
     "authority_expires_at_ms": NOW_MS + 700 * DAY_MS,
 }
 
 
-@pytest.fixture
-def control() -> Iterator[FakeControl]:
-    """A coordinator that reports every status field of the newest version."""
-    with FakeControl() as started:
-        started.cluster.said = dict(WELL)
-        yield started
+def reports(control: Control, **fields: Any) -> None:
+    """Overrides the fields of the status that depend on the machine, its history or its release. None omits one."""
+
+    def change(status: Any) -> None:
+        for name in WELL | fields:
+            status.ClearField(name)
+        status.MergeFrom(type(status)(**WELL | fields))
+
+    control.proxy.alter("GetStatus", change)
 
 
-def findings(control: FakeControl, tmp_path: Path, *words: str) -> dict[str, dict[str, str]]:
+@pytest.fixture(autouse=True)
+def _well(control: Control) -> None:
+    reports(control)
+
+
+def findings(control: Control, tmp_path: Path, *words: str) -> dict[str, dict[str, str]]:
     """The doctor's findings, keyed by check."""
     shown = Ctl(control, tmp_path)(*(words or ("cluster", "doctor")), "-o", "json")
     return {finding["check"]: finding for finding in json.loads(shown.out)}
 
 
-def test_healthy_cluster_has_no_findings(control: FakeControl, tmp_path: Path) -> None:
+def test_healthy_cluster_has_no_findings(control: Control, tmp_path: Path) -> None:
     found = findings(control, tmp_path)
     assert {found[name]["level"] for name in ("disk", "backups", "authority")} == {"ok"}
     assert found["disk"]["text"] == "50.0 GB or more is free for each log"
@@ -54,8 +61,8 @@ def test_healthy_cluster_has_no_findings(control: FakeControl, tmp_path: Path) -
     assert "members" not in found
 
 
-def test_values_that_an_older_coordinator_omits_cause_no_finding(control: FakeControl, tmp_path: Path) -> None:
-    control.cluster.said = {}
+def test_values_that_an_older_coordinator_omits_cause_no_finding(control: Control, tmp_path: Path) -> None:
+    reports(control, **dict.fromkeys(WELL))
     assert not {"disk", "backups", "authority", "members"} & set(findings(control, tmp_path))
 
 
@@ -102,26 +109,27 @@ def test_values_that_an_older_coordinator_omits_cause_no_finding(control: FakeCo
     ],
 )
 def test_doctor_reports_the_problems_of_one_coordinator(
-    control: FakeControl, tmp_path: Path, said: dict[str, Any], check: str, level: str, text: str, remedy: str
+    control: Control, tmp_path: Path, said: dict[str, Any], check: str, level: str, text: str, remedy: str
 ) -> None:
-    control.cluster.said.update(said)
+    reports(control, **said)
     found = findings(control, tmp_path)[check]
     assert (found["level"], found["text"]) == (level, text)
     assert remedy in found["remedy"]
 
 
-def test_doctor_reports_assignments_newer_than_the_log(control: FakeControl, tmp_path: Path) -> None:
-    for node, known in (("n1", 900), ("n2", 10)):
-        event = types_pb2.Event(type="cluster.set_back", resource=f"node/{node}", metadata={"known": str(known)})
-        control.events.append(event)
-    control.cluster.applied = 20
+def test_doctor_reports_assignments_newer_than_the_log(control: Control, tmp_path: Path) -> None:
+    control.add_node("n1", revision=900)
+    control.add_node("n2", revision=control.revision + 10)
+    for _ in range(10):  # the log passes the assignments of n2
+        control.propose(NoOp())
+    assert [event.resource for event in control.events if event.type == "cluster.set_back"] == ["node/n1", "node/n2"]
     found = findings(control, tmp_path)["nodes' work"]
     assert (found["level"], found["text"]) == (
         "problem",
         "the coordinators' log was rolled back: updates are ignored by node/n1",
     )
     assert "cluster recover" in found["remedy"]
-    control.cluster.applied = 1_000_000_900  # the coordinators were recovered
+    reports(control, applied_index=1_000_000_900)  # the coordinators were recovered
     assert "nodes' work" not in findings(control, tmp_path)
 
 
@@ -129,23 +137,22 @@ def test_doctor_reports_assignments_newer_than_the_log(control: FakeControl, tmp
     ("engine", "remedy"), [("raft", "majority of the voters"), ("etcd", "etcdctl endpoint status")]
 )
 def test_no_leader_remedy_depends_on_the_store_engine(
-    control: FakeControl, tmp_path: Path, engine: str, remedy: str
+    control: Control, tmp_path: Path, engine: str, remedy: str
 ) -> None:
-    control.cluster.engine, control.cluster.leader = engine, ""
+    reports(control, store_engine=engine, leader_id="")
     found = findings(control, tmp_path)["leader"]
     assert found["level"] == "problem"
     assert remedy in found["remedy"]
 
 
-def test_a_small_empty_disk_is_not_reported_as_nearly_full(control: FakeControl, tmp_path: Path) -> None:
-    control.cluster.said.update(data_free_bytes=900_000_000, data_total_bytes=8 * 10**9)
+def test_a_small_empty_disk_is_not_reported_as_nearly_full(control: Control, tmp_path: Path) -> None:
+    reports(control, data_free_bytes=900_000_000, data_total_bytes=8 * 10**9)
     assert findings(control, tmp_path)["disk"]["level"] == "ok"
 
 
-def test_a_backup_on_the_only_disk_is_a_warning_and_no_failure(control: FakeControl, tmp_path: Path) -> None:
+def test_a_backup_on_the_only_disk_is_a_warning_and_no_failure(control: Control, tmp_path: Path) -> None:
     control.add_node("n1")
-    control.cluster.roles = {control.cluster.asked: "leader"}
-    control.cluster.said.update(backup_copies=[{"place": "disk", "current_at_ms": NOW_MS}])
+    reports(control, backup_copies=[{"place": "disk", "current_at_ms": NOW_MS}])
     shown = Ctl(control, tmp_path)("doctor")
     assert shown.code == 0
     (line,) = (line for line in shown.out.splitlines() if "backups:" in line)
@@ -160,12 +167,18 @@ def test_a_backup_on_the_only_disk_is_a_warning_and_no_failure(control: FakeCont
     ],
 )
 def test_doctor_reports_an_admitted_member_that_is_not_a_voter(
-    control: FakeControl, tmp_path: Path, role: str, text: str
+    control: Control, tmp_path: Path, role: str, text: str
 ) -> None:
-    control.cluster.roles["c4"] = role
-    control.cluster.joined_at_ms["c4"] = NOW_MS - 60_000
+    def admit(status: Any) -> None:
+        status.coordinators.add(
+            role=role, match_index=status.last_index, coordinator={"id": "c4", "joined_at_ms": NOW_MS}
+        )
+
+    control.proxy.alter("GetStatus", admit)
+    control.start()
+    control.advance(60_000)
     assert "members" not in findings(control, tmp_path), "a member that joined recently is not reported"
-    control.cluster.joined_at_ms["c4"] = NOW_MS - 2 * HOUR_MS
+    control.advance(2 * HOUR_MS - 60_000)
     found = findings(control, tmp_path)["members"]
     assert (found["level"], found["text"]) == ("warning", text)
     assert "cloudlessctl cluster remove c4" in found["remedy"]
@@ -179,72 +192,63 @@ def test_doctor_reports_an_admitted_member_that_is_not_a_voter(
         ("99.0.0", "upgrade the coordinators first"),
     ],
 )
-def test_an_agent_of_another_build_is_version_skew(control: FakeControl, tmp_path: Path, agent, remedy) -> None:
-    control.cluster.said["version"] = version = f"{__version__}+12345678"
-    control.cluster.versions = dict.fromkeys(control.cluster.roles, version)
-    control.add_node("same").node.device.agent_version = version
-    control.add_node("odd").node.device.agent_version = "?"
+def test_an_agent_of_another_build_is_version_skew(control: Control, tmp_path: Path, agent, remedy) -> None:
+    def add_node(name: str, version: str) -> None:
+        control.add_node(name)
+        with control.node(name) as node:
+            node.device.agent_version = version
+
+    version = f"{__version__}+12345678"
+    reports(
+        control, version=version, coordinators=[{"role": "leader", "coordinator": {"id": "c1", "version": version}}]
+    )
+    add_node("same", version)
+    add_node("odd", "?")
     assert findings(control, tmp_path, "doctor")["versions"]["level"] == "ok"
-    control.add_node("pi").node.device.agent_version = agent
+    add_node("pi", agent)
     found = findings(control, tmp_path, "doctor")
     assert "versions" not in found
     assert found["agents"]["text"] == f"version skew: pi runs {agent}, and the coordinators {version}"
     assert remedy in found["agents"]["remedy"]
 
 
-def test_a_cloudlessctl_of_another_release_is_version_skew(control: FakeControl, tmp_path: Path) -> None:
-    control.cluster.said["version"] = "0.1.0+12345678"
+def test_a_cloudlessctl_of_another_release_is_version_skew(control: Control, tmp_path: Path) -> None:
+    reports(control, version="0.1.0+12345678")
     found = findings(control, tmp_path, "doctor")
     assert "versions" not in found
     assert found["cloudlessctl"]["text"].startswith("version skew: cloudlessctl is")
     assert found["cloudlessctl"]["remedy"] == "upgrade the coordinators"
 
 
-@contextlib.contextmanager
-def four(ctl: Ctl) -> Iterator[list[FakeControl]]:
-    """Four voters with addresses of their own."""
-    with contextlib.ExitStack() as stack:
-        controls = [stack.enter_context(FakeControl()) for _ in range(4)]
-        for number, control in enumerate(controls, 1):
-            control.cluster.asked = f"c{number}"
-            control.cluster.roles = {f"c{n}": "leader" if n == 1 else "voter" for n in range(1, 5)}
-            control.cluster.addresses = {f"c{n}": other.address for n, other in enumerate(controls, 1)}
-        Contexts().merge(context_of(controls[0])).save(ctl.config)
-        yield controls
-
-
-def test_quorum_findings_for_four_voters(
-    control: FakeControl, tmp_path: Path, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
-) -> None:
-    ctl = Ctl(control, tmp_path)
-
+@pytest.mark.parametrize("control", [4], indirect=True)
+def test_quorum_findings_for_four_voters(ctl: Ctl, control: Control, monkeypatch: pytest.MonkeyPatch) -> None:
     def quorum() -> dict[str, str]:
-        capsys.readouterr()
-        run(["cluster", "doctor", "-o", "json"], ctl.app(open_channel=grpc.insecure_channel))
-        return next(each for each in json.loads(capsys.readouterr().out) if each["check"] == "quorum")
+        found = json.loads(ctl("cluster", "doctor", "-o", "json").out)
+        return next(each for each in found if each["check"] == "quorum")
 
-    with four(ctl) as controls:
-        assert quorum()["remedy"].startswith("an even number of voters adds no fault tolerance")
-        controls[3].__exit__()
-        found = quorum()
-        assert (found["level"], found["text"]) == (
-            "warning",
-            "3 of 4 voters answer, 3 are needed; one more loss stops writes",
-        )
-        assert found["remedy"] == "bring c4 back; if permanently lost: `cloudlessctl cluster remove c4`"
-        controls[2].__exit__()
-        controls[1].cluster.applied = 10**6
-        found = quorum()
-        assert found["level"] == "problem"
-        assert "stop c2, run `cloudlessctl cluster recover --data-dir DIR` on its machine" in found["remedy"]
-        controls[0].__exit__()
-        monkeypatch.setattr(doctor, "ASK_TIMEOUT_MS", 100)
-        Contexts().merge(context_of(controls[1])).save(ctl.config)
-        answering = controls[1].stall("GetStatus")
-        found = quorum()
-        answering.set()
-        assert (found["level"], found["text"]) == (
-            "problem",
-            "a coordinator is running but has not seen a leader since it started",
-        )
-        assert "stop it, run `cloudlessctl cluster recover --data-dir DIR` on its machine" in found["remedy"]
+    assert quorum()["remedy"].startswith("an even number of voters adds no fault tolerance")
+    control.proxies["c4"].stop()
+    found = quorum()
+    assert (found["level"], found["text"]) == (
+        "warning",
+        "3 of 4 voters answer, 3 are needed; one more loss stops writes",
+    )
+    assert found["remedy"] == "bring c4 back; if permanently lost: `cloudlessctl cluster remove c4`"
+    control.proxies["c3"].stop()
+    control.proxies["c2"].alter("GetStatus", lambda status: setattr(status, "applied_index", 10**6))
+    found = quorum()
+    assert found["level"] == "problem"
+    assert "stop c2, run `cloudlessctl cluster recover --data-dir DIR` on its machine" in found["remedy"]
+    control.proxies["c1"].stop()
+    monkeypatch.setattr(doctor, "ASK_TIMEOUT_MS", 100)
+    Contexts().merge(dataclasses.replace(context_of(control), coordinators=(control.proxies["c2"].address,))).save(
+        ctl.config
+    )
+    answering = control.proxies["c2"].stall("GetStatus")
+    found = quorum()
+    answering.set()
+    assert (found["level"], found["text"]) == (
+        "problem",
+        "a coordinator is running but has not seen a leader since it started",
+    )
+    assert "stop it, run `cloudlessctl cluster recover --data-dir DIR` on its machine" in found["remedy"]

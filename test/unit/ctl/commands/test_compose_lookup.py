@@ -9,9 +9,9 @@ from pathlib import Path
 
 import pytest
 
-from cloudless.testing.compose_reference import PROGRAM, reference_config
+from cloudless.testing.compose_reference import reference_config, require_compose
+from cloudless.testing.control import Control
 from cloudless.testing.ctl import Ctl
-from cloudless.testing.fake_control import FakeControl
 
 SHOP = """
 services:
@@ -24,13 +24,12 @@ volumes: {data: , dumps: , unused: }
 
 
 @pytest.fixture
-def shop(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, control: FakeControl, ctl: Ctl) -> Path:
+def shop(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, control: Control, ctl: Ctl) -> Path:
     control.add_node("n1")
     (tmp_path / "shop/src").mkdir(parents=True)
-    (tmp_path / "shop/compose.yaml").write_text(SHOP.replace("'data:/data'", ""))  # the fake has no volumes
+    (tmp_path / "shop/compose.yaml").write_text(SHOP)
     monkeypatch.chdir(tmp_path / "shop/src")
     assert ctl("apply", "-f", "..").code == 0
-    (tmp_path / "shop/compose.yaml").write_text(SHOP)
     return tmp_path / "shop"
 
 
@@ -58,7 +57,7 @@ def test_an_unknown_service_is_an_error_and_one_that_is_not_deployed_is_not(shop
 
 
 def real(*words: str) -> str:
-    return subprocess.run([PROGRAM, *words], env={}, capture_output=True, text=True, check=True).stdout
+    return subprocess.run([require_compose(), *words], env={}, capture_output=True, text=True, check=True).stdout
 
 
 def flags(help: str) -> set[tuple[str, str]]:

@@ -1,4 +1,4 @@
-"""The dashboard, driven by keys against an in-memory coordinator: its screens and its cost."""
+"""The dashboard, driven by keys against a real coordinator: its screens and its cost."""
 
 from __future__ import annotations
 
@@ -7,11 +7,10 @@ import subprocess
 import sys
 from pathlib import Path
 
-import grpc
 import pytest
 
 from cloudless.aio.clock import SystemClock
-from cloudless.api.v1 import control_pb2, types_pb2
+from cloudless.api.v1 import types_pb2
 from cloudless.ctl.commands.dashboard import columns
 from cloudless.ctl.commands.dashboard.columns import Field
 from cloudless.ctl.commands.dashboard.details import error_lines
@@ -22,9 +21,10 @@ from cloudless.ctl.resources.node.resource import NODE
 from cloudless.ctl.resources.replica.resource import REPLICA
 from cloudless.ctl.resources.workload.resource import WORKLOAD
 from cloudless.errors import Compacted, PermissionDenied
+from cloudless.testing.control import Control
 from cloudless.testing.ctl import Ctl
-from cloudless.testing.dashboard import PATIENCE_S, shown
-from cloudless.testing.fake_control import NOW_MS, FakeControl
+from cloudless.testing.dashboard import shown
+from cloudless.testing.waiting import eventually
 
 WEB = """\
 apiVersion: cloudless.dev/v1
@@ -37,55 +37,48 @@ spec:
 
 
 @pytest.fixture
-def ctl(control: FakeControl, tmp_path: Path) -> Ctl:
+def ctl(control: Control, tmp_path: Path) -> Ctl:
     """Two nodes, `web` with a replica on each, and `db` with one."""
     made = Ctl(control, tmp_path)
     control.add_node("desk", zone="a")
     control.add_node("laptop", zone="b")
+    control.advance(59 * 60_000)
     for name, count in (("web", 2), ("db", 1)):
-        assert made("apply", "-f", "-", stdin=(WEB % (name, count)).encode()).code == 0
-    control.calls.clear()
+        control.apply(WEB % (name, count))
+    control.advance(60_000)
     return made
-
-
-def sent(control: FakeControl, method: str) -> list[object]:
-    return [request for called, request, _ in control.calls if called == method]
 
 
 # viewing
 
 
-async def test_every_list_has_its_columns_and_counts(ctl: Ctl, control: FakeControl) -> None:
-    control.nodes["laptop"].usage.battery_percent = 84
-    control.nodes["laptop"].usage.power_source = "battery"
+async def test_every_list_has_its_columns_and_counts(ctl: Ctl, control: Control) -> None:
+    with control.node("laptop") as agent:
+        agent.usage.battery_percent, agent.usage.power_source = 84, "battery"
     async with shown(ctl.app()) as screen:
         await screen.until("1 nodes 2/2", "2 workloads 2/2", "3 replicas 3/3", "2/2    Available")
         assert screen.lines[2].split()[:3] == ["db", "1/1", "Available"]
         await screen.press("1")
         await screen.until("84%")
         assert "  ".join(screen.lines[1].split()) == "NAME  STATUS  CLASS  CPU  MEMORY  BATTERY  REPLICAS  AGE  ZONE"
-        assert screen.lines[2].split() == ["desk", "Ready", "server", "500m/4", "1Gi/8Gi", "0", "1h", "a"]
+        assert screen.lines[2].split() == ["desk", "Ready", "server", "500m/4", "1Gi/8Gi", "2", "1h", "a"]
         await screen.press("tab", "right")
         await screen.until("web-00001  Ready   laptop")
         await screen.press("4")
         await screen.until("workload.created", "workload/default/web")
 
 
-async def test_lists_update_automatically(ctl: Ctl, control: FakeControl) -> None:
+async def test_lists_update_automatically(ctl: Ctl, control: Control) -> None:
     async with shown(ctl.app()) as screen:
         await screen.until("2/2    Available")
-        replica = control.replicas["web-00001"]
-        replica.status.phase, replica.status.reason = types_pb2.REPLICA_PHASE_FAILED, "OOMKilled"
-        control.put("replica", replica.id, replica)
-        control.refresh("default", "web")
-        await screen.until("1/2    Progressing", "3 replicas 2/3")
+        with control.replica("web-00001") as status:
+            status.phase, status.reason = types_pb2.REPLICA_PHASE_STARTING, "OOMKilled"
+        await screen.until("1/2    Degraded", "3 replicas 2/3")
         await screen.press("3")
-        await screen.until("Failed (OOMKilled)")
+        await screen.until("Starting (OOMKilled)")
         assert ctl("delete", "workload/db").code == 0
         await screen.until("3 replicas 1/2", gone="db-00000")
-        node = control.nodes["desk"]
-        node.node.state = types_pb2.NODE_STATE_UNREACHABLE
-        control.put("node", "desk", node)
+        control.disconnect("desk")
         await screen.until("Unknown (node unreachable)")
 
 
@@ -113,7 +106,7 @@ async def test_filter_move_and_command(ctl: Ctl) -> None:
         assert not screen.dashboard.is_running or screen.dashboard._exit
 
 
-async def test_namespace_key_toggles_the_scope(ctl: Ctl, control: FakeControl) -> None:
+async def test_namespace_key_toggles_the_scope(ctl: Ctl, control: Control) -> None:
     assert ctl("apply", "-n", "shop", "-f", "-", stdin=(WEB % ("till", 1)).encode()).code == 0
     async with shown(ctl.app()) as screen:
         await screen.until("2 workloads 2/2", gone="till")
@@ -124,26 +117,27 @@ async def test_namespace_key_toggles_the_scope(ctl: Ctl, control: FakeControl) -
 
 
 @pytest.mark.slow
-async def test_details_of_a_workload_a_node_and_a_replica(ctl: Ctl, control: FakeControl) -> None:
-    control.auto_ready = False
-    assert ctl("apply", "-f", "-", stdin=(WEB % ("big", 2)).encode()).code == 0
-    control.remedies.append(control_pb2.Remedy(change="lower cpu to 250m", node_id="desk"))
+async def test_details_of_a_workload_a_node_and_a_replica(ctl: Ctl, control: Control) -> None:
+    control.apply((WEB % ("big", 2)).replace("nginx", "nginx, resources: {requests: {cpu: 64}}"))
     async with shown(ctl.app(), size=(100, 40)) as screen:
         await screen.until("big")
         await screen.press("enter")
         await screen.until(
-            "big-00001", "Pending (Unplaceable)", "Placement of one more replica of big", "lower cpu to 250m"
+            "big-00001",
+            "Pending (Unplaceable)",
+            "Placement of one more replica of big",
+            "lower the cpu request from 64 to 3950m",
         )
         await screen.press("down", "enter")
         await screen.until("replica/big-00001", "ruled out", "insufficient cpu")
         await screen.press("q", "q", "1", "enter")
-        await screen.until("node/desk  Ready", "web-00000", "schedulable:     yes", "default/big (2): no node fits")
+        await screen.until("node/desk  Ready", "web-00000", "schedulable:     yes", "default/big (2): insufficient cpu")
         await screen.press("escape", "4", "enter")
-        await screen.until("event/", "workload/default/big")
+        await screen.until("event/", "replica/big-00001")
 
 
-async def test_response_for_a_closed_detail_screen_is_ignored(ctl: Ctl, control: FakeControl) -> None:
-    answer = control.stall("ExplainPlacement")
+async def test_response_for_a_closed_detail_screen_is_ignored(ctl: Ctl, control: Control) -> None:
+    answer = control.proxy.stall("ExplainPlacement")
     async with shown(ctl.app()) as screen:
         await screen.until("2/2    Available")
         await screen.press("enter")
@@ -151,30 +145,31 @@ async def test_response_for_a_closed_detail_screen_is_ignored(ctl: Ctl, control:
         await screen.press("q")
         await screen.until("2 workloads 2/2")
         answer.set()
-        await screen.become(lambda: sent(control, "ListEvents")[1:])  # the last call made for this text
+        await eventually(lambda: control.proxy.requests("ListEvents")[1:])  # the last call made for this text
         await screen.press("4")
         await screen.until("workload.created")
 
 
-async def test_node_details_explain_why_no_more_replicas_fit(ctl: Ctl, control: FakeControl) -> None:
-    control.nodes["laptop"].node.cordoned = True
-    control.nodes["laptop"].usage.pressure.append("memory")
+async def test_node_details_explain_why_no_more_replicas_fit(ctl: Ctl, control: Control) -> None:
+    assert ctl("cordon", "laptop").code == 0
+    with control.node("laptop") as agent:
+        agent.usage.pressure.append("memory")
     async with shown(ctl.app(), first=NODE) as screen:
         await screen.until("Ready,Cordoned")
         await screen.press("j", "enter")
         await screen.until("no: it is cordoned; no: it is low on memory", "none: every replica is placed")
 
 
-async def test_log_screen_streams_replica_logs(ctl: Ctl, control: FakeControl) -> None:
-    control.logs["web-00000"] = b"\x1b[31mred\x1b[0m\n\tlast \x07\x9b2J"
+async def test_log_screen_streams_replica_logs(ctl: Ctl, control: Control) -> None:
+    control.script.logs["web-00000"] = b"\x1b[31mred\x1b[0m\n\tlast \x07\x9b2J"
     async with shown(ctl.app(), first=REPLICA) as screen:
         await screen.until("web-00001")
         await screen.press("j", "l")
         await screen.until("Logs of replica/web-00000", "red", "        last", "-- end of log")
         await screen.press("q", "j", "l")
-        await screen.until("error: node of web-00001 is not connected")
+        await screen.until("error: the log of web-00001 cannot be read")
         await screen.press("q", "2", "j", "l")
-        await screen.until("Logs of workload/web", "[web-00000] red", "[web-00001] error: node of web-00001")
+        await screen.until("Logs of workload/web", "[web-00000] red", "[web-00001] error: the log of web-00001")
 
 
 def test_log_lines_are_stripped_of_control_sequences() -> None:
@@ -190,14 +185,14 @@ def test_error_lines_are_stripped_of_control_characters() -> None:
 
 
 @pytest.mark.slow
-async def test_scale_and_restart_prompt_first(ctl: Ctl, control: FakeControl) -> None:
+async def test_scale_and_restart_prompt_first(ctl: Ctl, control: Control) -> None:
     async with shown(ctl.app()) as screen:
         await screen.until("2/2    Available")
         await screen.press("j", "r")
         await screen.until("Restart default/web?", "2 running")
         await screen.press("enter", "n")
         await screen.until(gone="Restart default/web?")
-        assert not sent(control, "RestartWorkload")
+        assert not control.proxy.requests("RestartWorkload")
         await screen.press("r", "y")
         await screen.until("restart workload/web: done")
         await screen.press("s")
@@ -206,10 +201,10 @@ async def test_scale_and_restart_prompt_first(ctl: Ctl, control: FakeControl) ->
         await screen.until("a number from 0 to 10000")
         await screen.press(*["backspace"] * 5, "3", "enter")
         await screen.until("scale workload/web to 3: done", "3/3")
-        assert [request.replicas for request in sent(control, "ScaleWorkload")] == [3]
+        assert [request.replicas for request in control.proxy.requests("ScaleWorkload")] == [3]
 
 
-async def test_nodes_are_drained_and_uncordoned(ctl: Ctl, control: FakeControl) -> None:
+async def test_nodes_are_drained_and_uncordoned(ctl: Ctl, control: Control) -> None:
     async with shown(ctl.app(), first=NODE) as screen:
         await screen.until("laptop")
         await screen.press("s", "l")  # these keys do not apply to a node
@@ -225,9 +220,9 @@ async def test_nodes_are_drained_and_uncordoned(ctl: Ctl, control: FakeControl) 
 
 
 @pytest.mark.slow
-async def test_rejected_action_shows_the_error(ctl: Ctl, control: FakeControl) -> None:
+async def test_rejected_action_shows_the_error(ctl: Ctl, control: Control) -> None:
     why = "user/eve needs role operator or higher in namespace default"
-    control.fail("RestartWorkload", PermissionDenied(why, reason="RoleRequired", remedy="ask an admin"))
+    control.proxy.fail("RestartWorkload", PermissionDenied(why, reason="RoleRequired", remedy="ask an admin"))
     async with shown(ctl.app()) as screen:
         await screen.until("2/2    Available")
         await screen.press("r", "y")
@@ -236,9 +231,9 @@ async def test_rejected_action_shows_the_error(ctl: Ctl, control: FakeControl) -
         await screen.until("Available", gone="db: failed")
 
 
-async def test_other_lists_work_without_permission_to_list_nodes(ctl: Ctl, control: FakeControl) -> None:
+async def test_other_lists_work_without_permission_to_list_nodes(ctl: Ctl, control: Control) -> None:
     for method in ("WatchNodes", "ListNodes"):
-        control.fail(method, PermissionDenied("needs role viewer everywhere", reason="RoleRequired"), times=50)
+        control.proxy.fail(method, PermissionDenied("needs role viewer everywhere", reason="RoleRequired"), times=50)
     async with shown(ctl.app(), first=NODE) as screen:
         await screen.until("error: needs role viewer everywhere", "2 workloads 2/2")
         assert "STALE" not in screen.text
@@ -248,44 +243,35 @@ async def test_other_lists_work_without_permission_to_list_nodes(ctl: Ctl, contr
 
 
 @pytest.mark.slow
-async def test_the_last_state_stays_while_no_coordinator_answers(ctl: Ctl, tmp_path: Path) -> None:
-    with FakeControl() as away:
-        away.add_node("desk")
-        other = Ctl(away, tmp_path)
-        assert other("apply", "-f", "-", stdin=(WEB % ("web", 1)).encode()).code == 0
-        async with shown(other.app()) as screen:
-            await screen.until("1/1    Available")
-            await asyncio.to_thread(away.stop)
-            await screen.until("STALE: last contact", "no coordinator answers", "1/1    Available")
-            away.start(away.address)
-            await screen.until("1/1    Available", gone="STALE")
-            assert other("scale", "web", "--replicas", "2").code == 0
-            await screen.until("2/2    Available")
+async def test_the_last_state_stays_while_no_coordinator_answers(ctl: Ctl, control: Control) -> None:
+    async with shown(ctl.app()) as screen:
+        await screen.until("2/2    Available")
+        await asyncio.to_thread(control.proxy.stop)
+        await screen.until("STALE: last contact", "no coordinator answers", "2/2    Available")
+        control.proxy.start()
+        await screen.until("2/2    Available", gone="STALE")
+        assert ctl("scale", "web", "--replicas", "3").code == 0
+        await screen.until("3/3    Available")
 
 
-async def test_another_coordinator_takes_over(ctl: Ctl, control: FakeControl, tmp_path: Path) -> None:
-    with FakeControl() as second:
-        second.add_node("desk")
-        assert Ctl(second, tmp_path)("apply", "-f", "-", stdin=(WEB % ("of-the-second", 1)).encode()).code == 0
-        second.revision = control.revision = 1000
-        pair = Ctl(control, tmp_path)
-        channels = {address: grpc.insecure_channel(address) for address in (control.address, second.address)}
-        app = pair.app(lambda address: channels[address])
-        app.client.addresses = tuple(channels)
-        async with shown(app) as screen:
-            await screen.until("2/2    Available")
-            await asyncio.to_thread(control.stop)
-            second.refresh("default", "of-the-second")
-            await screen.until("of-the-second")
+async def test_another_coordinator_takes_over(ctl: Ctl, control: Control) -> None:
+    app = ctl.app()
+    app.client.addresses = (control.address, control.add_proxy("second").address)
+    async with shown(app) as screen:
+        await screen.until("2/2    Available")
+        await asyncio.to_thread(control.proxy.stop)
+        control.apply(WEB % ("of-the-second", 1))
+        await screen.until("of-the-second")
 
 
-async def test_items_deleted_during_a_disconnect_are_dropped(ctl: Ctl, control: FakeControl) -> None:
+async def test_items_deleted_during_a_disconnect_are_dropped(ctl: Ctl, control: Control) -> None:
     async with shown(ctl.app()) as screen:
         await screen.until("2 workloads 2/2", "db")
-        with control.lock:  # the watch ends, and resumes after its revision was compacted
-            control.fail("WatchWorkloads", Compacted("too old"))
-            control.end_watches()
-            del control.workloads["default", "db"]
+        resumed = control.proxy.stall("WatchWorkloads")
+        control.proxy.fail("WatchWorkloads", Compacted("too old"))
+        control.proxy.end_watches()
+        control.call("Workload", "DeleteWorkload", name="db")
+        resumed.set()
         await screen.until("2 workloads 1/1", gone="db ")
 
 
@@ -293,7 +279,10 @@ async def test_items_deleted_during_a_disconnect_are_dropped(ctl: Ctl, control: 
 
 
 @pytest.mark.slow
-async def test_burst_of_replica_changes_causes_one_repaint(ctl: Ctl, control: FakeControl) -> None:
+async def test_burst_of_replica_changes_causes_one_repaint(ctl: Ctl, control: Control) -> None:
+    for name in ("desk", "laptop"):
+        with control.node(name) as agent:
+            agent.device.capacity.cpu_millis, agent.device.capacity.memory_bytes = 256_000, 2**40
     assert ctl("scale", "web", "--replicas", "1000").code == 0
     async with shown(ctl.app(), first=REPLICA) as screen:
         await screen.until("3 replicas 1001/1001")
@@ -320,7 +309,7 @@ async def test_burst_of_replica_changes_causes_one_repaint(ctl: Ctl, control: Fa
 async def test_column_widens_with_its_content(ctl: Ctl) -> None:
     class Later(SystemClock):
         def now_ms(self) -> int:
-            return NOW_MS + 65 * 60_000
+            return ctl.control.clock.now_ms() + 65 * 60_000
 
     app = ctl.app()
     async with shown(app) as screen:
@@ -332,15 +321,15 @@ async def test_column_widens_with_its_content(ctl: Ctl) -> None:
         assert screen.listing.rebuilt == rebuilt
 
 
-async def test_idle_dashboard_makes_few_calls(ctl: Ctl, control: FakeControl) -> None:
+async def test_idle_dashboard_makes_few_calls(ctl: Ctl, control: Control) -> None:
     async with shown(ctl.app()) as screen:
         await screen.until("2/2    Available")
-        await screen.become(lambda: sent(control, "ListNodes"))
+        await eventually(lambda: control.proxy.requests("ListNodes"))
         for _ in range(40):
             screen.dashboard.tick()
-        watches = [method for method, _, _ in control.calls if method.startswith("Watch")]
+        watches = [method for method, _, _ in control.proxy.calls if method.startswith("Watch")]
         assert sorted(watches) == ["WatchEvents", "WatchNodes", "WatchReplicas", "WatchWorkloads"]
-        assert [request.options.page_size for request in sent(control, "ListNodes")][:1] == [1]
+        assert [request.options.page_size for request in control.proxy.requests("ListNodes")][:1] == [1]
 
 
 # narrow terminals, no colours, and no terminal
@@ -353,7 +342,7 @@ async def test_layout_fits_forty_columns(ctl: Ctl) -> None:
         await screen.press("3")
         await screen.until("web-00001  Ready   laptop")
         await screen.press("4")
-        await screen.until("5s   workload/default/web  created")
+        await screen.until("1m   workload/default/…  created")
 
 
 def test_fit_drops_and_truncates_columns_by_rank() -> None:
@@ -407,13 +396,13 @@ def test_textual_is_imported_lazily() -> None:
     assert done.stdout == "[]\n"
 
 
-async def test_exception_in_a_feed_is_reported(ctl: Ctl, control: FakeControl) -> None:
+async def test_exception_in_a_feed_is_reported(ctl: Ctl, control: Control) -> None:
     async def run() -> None:
         async with shown(ctl.app()) as screen:
             await screen.until("2/2    Available")
             screen.dashboard.cache.drop = None  # type: ignore[assignment,method-assign]
-            control.put("replica", "web-00000", None)
-            await screen.become(lambda: screen.dashboard.crash)
+            control.call("Workload", "ScaleWorkload", name="web", replicas=1)
+            await eventually(lambda: screen.dashboard.crash)
 
     with pytest.raises(TypeError):
         await run()
@@ -429,9 +418,7 @@ async def test_crash_exits_without_a_traceback(ctl: Ctl, capfd: pytest.CaptureFi
     async def run() -> None:
         async with dashboard.run_test():
             dashboard.background(fail, print)
-            async with asyncio.timeout(PATIENCE_S):
-                while dashboard.crash is None:
-                    await asyncio.sleep(0.02)
+            await eventually(lambda: dashboard.crash)
 
     with pytest.raises(ZeroDivisionError):
         await run()

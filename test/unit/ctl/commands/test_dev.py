@@ -13,22 +13,22 @@ from cloudless.ctl.commands import dev
 from cloudless.dev import demo
 from cloudless.dev.fabric import LocalFabric
 from cloudless.errors import FailedPrecondition
+from cloudless.testing.control import Control
 from cloudless.testing.ctl import Ctl
-from cloudless.testing.fake_control import FakeControl
 
 
 def test_dev_execs_the_demo_program(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """Signals therefore reach the demo program directly."""
     ran = []
     monkeypatch.setattr(os, "execv", lambda program, line: ran.append((program, line)))
-    with FakeControl() as control:
+    with Control() as control:
         Ctl(control, tmp_path)("dev", "up", "--coordinators", "3")
     assert ran == [(sys.executable, [sys.executable, "-m", "cloudless.dev.demo", "up", "--coordinators", "3"])]
 
 
 def test_dev_without_the_daemons_explains_how_to_install_them(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(dev, "find_spec", lambda package: None if package == "psutil" else object())
-    with FakeControl() as control:
+    with Control() as control:
         shown = Ctl(control, tmp_path)("dev", "up")
     assert "this installation has no agent" in shown.err
     assert "pip install 'cloudless[coordinator,agent,ctl]'" in shown.err

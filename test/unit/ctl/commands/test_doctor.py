@@ -10,14 +10,14 @@ from pathlib import Path
 import pytest
 
 from cloudless.agent.cli import doctor
-from cloudless.api.v1 import types_pb2 as t
 from cloudless.config import AgentConfig, AgentMetricsConfig, PressureConfig
+from cloudless.coordinator.core.health.liveness import LEFT
 from cloudless.core.model import Feature, RuntimeInfo
 from cloudless.errors import FailedPrecondition, PermissionDenied
 from cloudless.findings import missed
 from cloudless.identity.spiffe import NODE
+from cloudless.testing.control import Control
 from cloudless.testing.ctl import Ctl
-from cloudless.testing.fake_control import NOW_MS, FakeControl
 from cloudless.testing.identity import Fabric
 
 
@@ -32,9 +32,8 @@ def test_only_relevant_missing_features_are_reported() -> None:
     assert missed([Feature("tun", True), RuntimeInfo("containerd", "1", True)]) == []
 
 
-def test_doctor_passes_a_healthy_fabric(control: FakeControl, tmp_path: Path) -> None:
+def test_doctor_passes_a_healthy_fabric(control: Control, tmp_path: Path) -> None:
     control.add_node("n1")
-    control.cluster.roles = {control.cluster.asked: "leader"}
     shown = Ctl(control, tmp_path)("doctor")
     assert shown.code == 0
     assert "ok:       own clock: agrees with the coordinators\n" in shown.out
@@ -42,20 +41,26 @@ def test_doctor_passes_a_healthy_fabric(control: FakeControl, tmp_path: Path) ->
     assert "node n1" not in shown.out
 
 
-def test_doctor_reports_node_problems(control: FakeControl, tmp_path: Path) -> None:
-    control.add_node("away", state=t.NODE_STATE_UNREACHABLE)
-    control.add_node("late").clock_skew_ms = -65_000
-    control.add_node("full").usage.pressure.append("disk")
-    control.add_node("old").node.certificate_expires_at_ms = NOW_MS - 1
-    control.add_node("pi").node.device.features.add(name="containerd.memory-limit", detail="no memory controller")
-    control.cluster.clock_offset_ms = 60_000
+def test_doctor_reports_node_problems(control: Control, tmp_path: Path) -> None:
+    control.settings["identity__node_readmission_window_ms"] = 0
+    for name in ("away", "full", "pi"):
+        control.add_node(name)
+    control.add_node("late", skew_ms=-65_000)
+    control.add_node("old", certificate_ttl_ms=1)
+    control.disconnect("away")
+    with control.node("full") as agent:
+        agent.usage.pressure.append("disk")
+    with control.node("pi") as agent:
+        agent.device.features.add(name="containerd.memory-limit", detail="no memory controller")
+    control.advance(60_000)
+    control.proxy.alter("GetStatus", lambda status: setattr(status, "wall_clock_ms", status.wall_clock_ms + 60_000))
     shown = Ctl(control, tmp_path)("doctor", "-o", "json")
     assert shown.code == 1
     found = {finding["check"]: finding for finding in json.loads(shown.out)}
     assert found["own clock"]["text"] == "this machine is 1m behind the coordinators"
     texts = {name: found[f"node {name}"]["text"] for name in ("away", "late", "full", "old", "pi")}
     assert texts == {
-        "away": "is Unreachable",
+        "away": f"is Unreachable: {LEFT}",
         "late": "its clock is 1m5s behind",
         "full": "is low on disk",
         "old": "its certificate has expired",
@@ -65,17 +70,16 @@ def test_doctor_reports_node_problems(control: FakeControl, tmp_path: Path) -> N
     assert found["node old"]["level"] == "problem"
 
 
-def test_doctor_reports_the_rest_when_nodes_cannot_be_listed(control: FakeControl, tmp_path: Path) -> None:
-    control.fail("ListNodes", FailedPrecondition("broken"))
+def test_doctor_reports_the_rest_when_nodes_cannot_be_listed(control: Control, tmp_path: Path) -> None:
+    control.proxy.fail("ListNodes", FailedPrecondition("broken"))
     shown = Ctl(control, tmp_path)("doctor")
     assert shown.code == 1
     assert "ok:       reachable: c1 answers\n" in shown.out
     assert "problem:  nodes: cannot be listed: broken\n" in shown.out
 
 
-def test_a_role_in_one_namespace_does_not_fail_doctor(control: FakeControl, tmp_path: Path) -> None:
-    control.cluster.roles = {control.cluster.asked: "leader"}
-    control.fail("ListNodes", PermissionDenied("viewers only", reason="RoleRequired"))
+def test_a_role_in_one_namespace_does_not_fail_doctor(control: Control, tmp_path: Path) -> None:
+    control.proxy.fail("ListNodes", PermissionDenied("viewers only", reason="RoleRequired"))
     shown = Ctl(control, tmp_path)("doctor")
     assert shown.code == 0
     assert "warning:  nodes: not checked: viewers only\n" in shown.out

@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
+from cloudless.testing.control import Control
 from cloudless.testing.ctl import Ctl
-from cloudless.testing.fake_control import FakeControl
 
 WEB = """\
 apiVersion: cloudless.dev/v1
@@ -21,13 +21,13 @@ spec:
 
 
 @pytest.fixture
-def fabric(control: FakeControl) -> FakeControl:
+def fabric(control: Control) -> Control:
     control.add_node("n1", zone="a", labels={"disk": "hdd"})
     return control
 
 
 @pytest.fixture
-def ctl(fabric: FakeControl, tmp_path: Path) -> Ctl:
+def ctl(fabric: Control, tmp_path: Path) -> Ctl:
     ctl = Ctl(fabric, tmp_path)
     assert ctl("apply", "-f", "-", stdin=WEB.encode()).code == 0
     return ctl
@@ -52,8 +52,9 @@ def test_diff_shows_what_an_apply_would_change(ctl: Ctl) -> None:
     assert all(line.startswith("+") for line in new.out.splitlines()[3:])
 
 
-def test_diff_ignores_the_earlier_default_of_offline_grace(ctl: Ctl, fabric: FakeControl) -> None:
-    fabric.workloads["default", "web"].spec.disruption.offline_grace_ms = 30_000
+def test_diff_ignores_the_earlier_default_of_offline_grace(ctl: Ctl, fabric: Control) -> None:
+    fabric.apply(WEB + "  disruption: {offlineGrace: 30s}\n")
+    assert fabric.workloads["default", "web"].spec.disruption.offline_grace_ms == 30_000
     same = ctl("diff", "-f", "-", stdin=WEB.encode())
     assert (same.code, same.out) == (0, "")
 
@@ -67,7 +68,7 @@ def test_diff_ignores_label_order(ctl: Ctl) -> None:
             assert (same.code, same.out) == (0, "")
 
 
-def test_edit_writes_back_what_was_saved(ctl: Ctl, fabric: FakeControl, tmp_path: Path) -> None:
+def test_edit_writes_back_what_was_saved(ctl: Ctl, fabric: Control, tmp_path: Path) -> None:
     editor(ctl, tmp_path, "pass")
     assert ctl("edit", "workload/web").out == "workload/web unchanged\n"
     editor(ctl, tmp_path, "text = text.replace('replicas: 2', 'replicas: 5')")
@@ -83,7 +84,7 @@ def test_edit_leaves_interrupts_to_the_editor(ctl: Ctl, tmp_path: Path) -> None:
     assert (edited.code, edited.out) == (0, "workload/web configured\n")
 
 
-def test_edit_saves_rejected_changes_to_a_file(ctl: Ctl, fabric: FakeControl, tmp_path: Path) -> None:
+def test_edit_saves_rejected_changes_to_a_file(ctl: Ctl, fabric: Control, tmp_path: Path) -> None:
     editor(ctl, tmp_path, "text = text.replace('replicas: 2', 'replicas: many')")
     refused = ctl("edit", "workload/web")
     assert refused.code == 2
@@ -99,7 +100,7 @@ def test_edit_saves_rejected_changes_to_a_file(ctl: Ctl, fabric: FakeControl, tm
 
 
 @pytest.mark.parametrize("kind", ["Node", "Namespace", "Service"])
-def test_edit_rejects_additional_documents(ctl: Ctl, fabric: FakeControl, tmp_path: Path, kind: str) -> None:
+def test_edit_rejects_additional_documents(ctl: Ctl, fabric: Control, tmp_path: Path, kind: str) -> None:
     more = f"---\napiVersion: cloudless.dev/v1\nkind: {kind}\nmetadata: {{name: n1, labels: {{disk: ssd}}}}\n"
     more += "spec: {workload: web, ports: [{port: 80}]}\n" if kind == "Service" else ""
     editor(ctl, tmp_path, f"text = text.replace('replicas: 2', 'replicas: 5') + {more!r}")
@@ -111,19 +112,20 @@ def test_edit_rejects_additional_documents(ctl: Ctl, fabric: FakeControl, tmp_pa
 
 
 def test_edit_does_not_overwrite_a_concurrent_change(
-    ctl: Ctl, fabric: FakeControl, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+    ctl: Ctl, fabric: Control, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     def changes(text: str, _environment: object, *, suffix: str) -> str:
-        fabric.workloads["default", "web"].revision += 1
+        fabric.apply(WEB.replace("nginx", "nginx:2"))
         return text.replace("replicas: 2", "replicas: 5")
 
     monkeypatch.setattr("cloudless.ctl.terminal.editor.edit", changes)
     refused = ctl("edit", "workload/web")
-    assert "has changed since" in refused.err
+    assert "hint: read it again and repeat the change" in refused.err
+    assert fabric.workloads["default", "web"].spec.replicas == 2
     Path(next(line.split()[-1] for line in refused.err.splitlines() if "your changes are in" in line)).unlink()
 
 
-def test_labels_are_set_and_removed(ctl: Ctl, fabric: FakeControl) -> None:
+def test_labels_are_set_and_removed(ctl: Ctl, fabric: Control) -> None:
     assert ctl("label", "workload/web", "tier=front", "app-").out == "workload/web labelled\n"
     assert dict(fabric.workloads["default", "web"].metadata.labels) == {"tier": "front"}
     assert ctl("label", "node", "n1", "disk=ssd").out == "node/n1 labelled\n"

@@ -25,14 +25,14 @@ def test_watch_shows_events_missed_during_a_disconnect(
 
     def happen(*names: str) -> None:
         for name in names:
-            control.emit("node.ready", f"node/{name}", "connected")
+            control.emit("cluster.found", f"node/{name}", "connected")
 
     def follow(
         client: object, service: str, method: str, request: Any, *, on_relist: Any = int, **_: Any
     ) -> Iterator[Any]:
         yield control_pb2.WatchEventsResponse(event=control.events[-1])
         happen("n2", "n3")
-        control.fail("ListEvents", Unavailable("no connection"))
+        control.proxy.fail("ListEvents", Unavailable("no connection"))
         on_relist()
         asked.append((request(0).from_index, control.events[-3].index))  # nothing is skipped
         on_relist()
@@ -45,7 +45,7 @@ def test_watch_shows_events_missed_during_a_disconnect(
     happen("n0", "n1")
     watch_events(ctl.app(), Query(namespace="", all_namespaces=True), control.revision, shown=(), format="name")
     shown = capsys.readouterr()
-    assert [line.split("/")[-1] for line in shown.out.splitlines()] == [f"{e.index}.0" for e in control.events[1:]]
+    assert [line.split("/")[-1] for line in shown.out.splitlines()] == [f"{e.index}.0" for e in control.events[-4:]]
     assert [from_index for from_index, _ in asked] == [expected for _, expected in asked]
     assert shown.err == ""
 
@@ -55,9 +55,9 @@ def test_watch_warns_when_missed_events_are_no_longer_retained(
 ) -> None:
     def follow(*_: object, on_relist: Any = int, **__: Any) -> Iterator[Any]:
         yield from ()
-        ctl.control.emit("node.ready", "node/n9", "connected")
+        ctl.control.emit("cluster.found", "node/n9", "connected")
         on_relist()
 
     monkeypatch.setattr(watch, "follow", follow)
-    watch_events(ctl.app(), Query(namespace="", all_namespaces=True), 1, shown=(), format="name")
+    watch_events(ctl.app(), Query(namespace="default"), 1, shown=(), format="name")
     assert "may be missing" in capsys.readouterr().err

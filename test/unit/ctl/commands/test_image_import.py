@@ -16,8 +16,8 @@ import pytest
 
 from cloudless.ctl.commands.image import source as image_source
 from cloudless.errors import InvalidArgument
+from cloudless.testing.control import Control
 from cloudless.testing.ctl import Ctl
-from cloudless.testing.fake_control import FakeControl
 from cloudless.testing.missing import missing
 
 CONTENT = random.Random(1).randbytes(600_000) + bytes(1_000_000)
@@ -31,8 +31,8 @@ def compressed(command: str, content: bytes = CONTENT) -> bytes:
     return subprocess.run([*command.split(), "-c"], input=content, capture_output=True, check=True).stdout
 
 
-def imported(control: FakeControl) -> dict[str, list[str]]:
-    return dict(control.uploads)
+def imported(control: Control) -> dict[str, list[str]]:
+    return dict(control.script.uploads)
 
 
 def on_both(content: bytes = CONTENT) -> dict[str, list[str]]:
@@ -40,33 +40,33 @@ def on_both(content: bytes = CONTENT) -> dict[str, list[str]]:
 
 
 @pytest.fixture(autouse=True)
-def _two_nodes(control: FakeControl, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def _two_nodes(control: Control, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     control.add_node("n1")
     control.add_node("n2")
     monkeypatch.chdir(tmp_path)
 
 
 @pytest.mark.parametrize("command", ["gzip", "xz -1", "zstd", "zstd --long", "pzstd -p2", "xz -1 -T2 --block-size=64k"])
-def test_the_format_is_recognised_by_content(ctl: Ctl, control: FakeControl, command: str) -> None:
+def test_the_format_is_recognised_by_content(ctl: Ctl, control: Control, command: str) -> None:
     Path("web.tar").write_bytes(compressed(command))
     assert ctl("image", "import", "web.tar").code == 0
     assert imported(control) == on_both()
 
 
 @pytest.mark.parametrize(("command", "padding"), [("gzip", b""), ("xz", b""), ("xz", bytes(8)), ("zstd", b"")])
-def test_concatenated_streams_are_one_file(ctl: Ctl, control: FakeControl, command: str, padding: bytes) -> None:
+def test_concatenated_streams_are_one_file(ctl: Ctl, control: Control, command: str, padding: bytes) -> None:
     Path("web").write_bytes(b"".join(compressed(command, part) + padding for part in (b"one", b"", b"two")))
     assert ctl("image", "import", "web").code == 0
     assert imported(control) == on_both(b"onetwo")
 
 
 @pytest.mark.parametrize("command", ["", *FORMATS])
-def test_standard_input_goes_to_several_nodes(ctl: Ctl, control: FakeControl, command: str) -> None:
+def test_standard_input_goes_to_several_nodes(ctl: Ctl, control: Control, command: str) -> None:
     assert ctl("image", "import", "-", stdin=compressed(command) if command else CONTENT).code == 0
     assert imported(control) == on_both()
 
 
-def test_a_named_pipe_goes_to_several_nodes(ctl: Ctl, control: FakeControl) -> None:
+def test_a_named_pipe_goes_to_several_nodes(ctl: Ctl, control: Control) -> None:
     os.mkfifo("pipe")
     threading.Thread(target=Path("pipe").write_bytes, args=(compressed("zstd"),), daemon=True).start()
     assert ctl("image", "import", "pipe").code == 0
@@ -80,7 +80,7 @@ def test_a_compressed_module_is_a_module(ctl: Ctl) -> None:
 
 @pytest.mark.parametrize("command", FORMATS)
 @pytest.mark.parametrize("end", [8, 590_000, -1])
-def test_a_truncated_file_is_refused(ctl: Ctl, control: FakeControl, command: str, end: int) -> None:
+def test_a_truncated_file_is_refused(ctl: Ctl, control: Control, command: str, end: int) -> None:
     Path("web.cut").write_bytes(compressed(command)[:end])
     refused = ctl("image", "import", "web.cut")
     assert refused.code == 2
@@ -89,7 +89,7 @@ def test_a_truncated_file_is_refused(ctl: Ctl, control: FakeControl, command: st
 
 
 @pytest.mark.parametrize("command", FORMATS)
-def test_a_damaged_file_is_refused(ctl: Ctl, control: FakeControl, command: str) -> None:
+def test_a_damaged_file_is_refused(ctl: Ctl, control: Control, command: str) -> None:
     data = bytearray(compressed(command))
     data[300_000] ^= 1
     refused = ctl("image", "import", "-", stdin=bytes(data))
@@ -106,7 +106,7 @@ def test_the_memory_of_the_decoder_is_bounded(ctl: Ctl, command: str) -> None:
 
 
 @pytest.mark.parametrize("command", ["", *FORMATS])
-def test_the_size_is_bounded(ctl: Ctl, control: FakeControl, monkeypatch: pytest.MonkeyPatch, command: str) -> None:
+def test_the_size_is_bounded(ctl: Ctl, control: Control, monkeypatch: pytest.MonkeyPatch, command: str) -> None:
     monkeypatch.setattr(image_source, "SIZE_BYTES_MAX", 2**20)
     refused = ctl("image", "import", "-", stdin=compressed(command) if command else CONTENT)
     assert refused.code == 2
@@ -122,10 +122,10 @@ def test_content_is_decompressed_in_bounded_chunks(command: str) -> None:
     assert (sum(sizes), max(sizes)) == (2**24, image_source.CHUNK_BYTES)
 
 
-def test_errors_name_the_file(ctl: Ctl, control: FakeControl, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_errors_name_the_file(ctl: Ctl, control: Control, monkeypatch: pytest.MonkeyPatch) -> None:
     assert "standard input is empty" in ctl("image", "import", "-").err
     Path("notes.txt").write_text("no image")
-    control.fail("ImportImage", InvalidArgument("the file is not an image archive"))
+    control.proxy.fail("ImportImage", InvalidArgument("the file is not an image archive"))
     refused = ctl("image", "import", "notes.txt", "--node", "n1")
     assert refused.err.splitlines()[0] == "error: node/n1: cannot import notes.txt: the file is not an image archive"
     monkeypatch.setattr(tempfile, "tempdir", "/nonexistent")

@@ -10,8 +10,8 @@ from hypothesis import strategies as st
 
 from cloudless.ctl.commands.logs.resume import OverlapFilter
 from cloudless.errors import Unavailable
+from cloudless.testing.control import Control
 from cloudless.testing.ctl import Ctl
-from cloudless.testing.fake_control import FakeControl
 
 LINES = [b"line %d\n" % number for number in range(20)]
 
@@ -86,7 +86,12 @@ def test_resume_never_drops_new_lines(before: list[bytes], after: list[bytes], o
     assert shown.endswith(b"".join(new))
 
 
-def _ctl(control: FakeControl, tmp_path: Path) -> Ctl:
+def break_after(control: Control, lines: int) -> None:
+    """A scripted agent sends each line in two messages."""
+    control.proxy.fail("Logs", Unavailable("the coordinator stops", reason="ShuttingDown"), after=2 * lines)
+
+
+def _ctl(control: Control, tmp_path: Path) -> Ctl:
     ctl = Ctl(control, tmp_path)
     control.add_node("n1")
     manifest = (
@@ -94,25 +99,26 @@ def _ctl(control: FakeControl, tmp_path: Path) -> Ctl:
         "spec: {containers: [{name: web, image: nginx}]}\n"
     )
     assert ctl("apply", "-f", "-", stdin=manifest.encode()).code == 0
-    control.logs["web-00000"] = b"".join(LINES)
+    control.script.logs["web-00000"] = b"".join(LINES)
     return ctl
 
 
 @pytest.mark.parametrize("arguments", [(), ("--prefix",)])
-def test_follow_resumes_after_disconnects(control: FakeControl, tmp_path: Path, arguments: tuple[str, ...]) -> None:
+def test_follow_resumes_after_disconnects(control: Control, tmp_path: Path, arguments: tuple[str, ...]) -> None:
     ctl = _ctl(control, tmp_path)
-    control.log_breaks.extend([5, 0, 12])
+    for lines in (5, 0, 12):
+        break_after(control, lines)
     done = ctl("logs", "-f", "web-00000", *arguments)
     assert done.code == 0, done.err
     prefix = "[web-00000] " if arguments else ""
     assert done.out == "".join(prefix + line.decode() for line in LINES)
-    requests = [request for name, request, _ in control.calls if name == "Logs"]
+    requests = [request for name, request, _ in control.proxy.calls if name == "Logs"]
     assert [request.since_ms > 0 for request in requests] == [False, True, True, True]
 
 
-def test_logs_without_follow_are_not_resumed(control: FakeControl, tmp_path: Path) -> None:
+def test_logs_without_follow_are_not_resumed(control: Control, tmp_path: Path) -> None:
     ctl = _ctl(control, tmp_path)
-    control.log_breaks.append(5)
+    break_after(control, 5)
     assert ctl("logs", "web-00000").code == Unavailable.exit_code
-    control.fail("Logs", Unavailable("node n1 is not connected", reason="NodeUnreachable"))
+    control.proxy.fail("Logs", Unavailable("node n1 is not connected", reason="NodeUnreachable"))
     assert ctl("logs", "-f", "web-00000").code == Unavailable.exit_code

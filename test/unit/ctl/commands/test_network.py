@@ -6,16 +6,27 @@ import pytest
 
 from cloudless.api.v1.session_pb2 import NetworkFinding
 
+WEB = b"""\
+apiVersion: cloudless.dev/v1
+kind: Workload
+metadata: {name: web}
+spec: {containers: [{name: web, image: nginx, ports: [{name: http, containerPort: 80}]}]}
+---
+apiVersion: cloudless.dev/v1
+kind: Service
+metadata: {name: web}
+spec: {workload: web, ports: [{port: 80}]}
+"""
+
 
 @pytest.fixture
-def control(control):
+def nodes(control):
     control.add_node("n1")
     control.add_node("n2")
-    control.pongs = [("", 1_500), ("nothing came back", 0), ("", 2_500), ("", 500)]
-    return control
+    control.script.pongs = [("", 1_500), ("nothing came back", 0), ("", 2_500), ("", 500)]
 
 
-def test_ping_prints_each_reply_and_a_summary(ctl):
+def test_ping_prints_each_reply_and_a_summary(ctl, nodes):
     shown = ctl("network", "ping", "n1", "n2")
     assert shown.code == 0
     assert shown.out.splitlines() == [
@@ -31,8 +42,8 @@ def test_ping_prints_each_reply_and_a_summary(ctl):
     assert found["pongs"][0]["path"]["kind"] == "direct"
 
 
-def test_ping_exits_1_without_replies(ctl, control):
-    control.pongs = [("no way: none of 192.0.2.7:8445 answers", 0)]
+def test_ping_exits_1_without_replies(ctl, nodes, control):
+    control.script.pongs = [("no way: none of 192.0.2.7:8445 answers", 0)]
     shown = ctl("network", "ping", "n1", "n2")
     assert (shown.code, shown.out.splitlines()[-1]) == (1, "1 sent, 0 answered, 100 % lost")
 
@@ -45,12 +56,13 @@ def test_ping_exits_1_without_replies(ctl, control):
         ("default/web", "name", "web", "default"),
         ("svc/web", "service", "web", "team"),
         ("service/default/web", "service", "web", "default"),
-        ("replica/web-12345", "replica", "web-12345", "team"),
+        ("replica/web-00000", "replica", "web-00000", "team"),
     ],
 )
-def test_ping_parses_targets(ctl, control, target, kind, name, namespace):
+def test_ping_parses_targets(ctl, nodes, control, target, kind, name, namespace):
+    assert ctl("apply", "-n", namespace or "team", "-f", "-", stdin=WEB).code == 0
     assert ctl("network", "ping", "n1", target, "-n", "team", "--interval", "100ms").code == 0
-    request = control.calls[-1][1]
+    request = control.proxy.calls[-1][1]
     assert (request.WhichOneof("target"), getattr(request, kind)) == (kind, name)
     assert (request.namespace, request.interval_ms) == (namespace, 100)
 
@@ -60,15 +72,21 @@ def test_ping_rejects_invalid_targets(ctl, target):
     assert ctl("network", "ping", "n1", target).code == 2
 
 
-def test_doctor_shows_problems_of_all_nodes_and_every_check_of_one(ctl, control):
+def test_doctor_shows_problems_of_all_nodes_and_every_check_of_one(ctl, nodes, control):
     assert ctl("network", "doctor").out == "n1: no problems\nn2: no problems\n"
-    control.findings["n2"] = [
+    control.script.findings["n2"] = [
         NetworkFinding(level="problem", check="peers", text="no way to n1: silence", remedy="let UDP in"),
     ]
     shown = ctl("network", "doctor")
     assert shown.code == 1
     assert shown.out.splitlines()[1:] == ["n2:", "  problem:  peers: no way to n1: silence", "            let UDP in"]
     one = ctl("network", "doctor", "n1")
-    assert (one.code, one.out) == (0, "n1:\n  ok:       nat: none\n")
+    assert (one.code, one.out) == (0, "n1:\n  ok:       nat: none\n  ok:       clock: in sync with the coordinators\n")
     found = json.loads(ctl("network", "doctor", "-o", "json").out)
-    assert [(each["node"], each["level"]) for each in found] == [("n1", "ok"), ("n2", "ok"), ("n2", "problem")]
+    assert [(each["node"], each["level"]) for each in found] == [
+        ("n1", "ok"),
+        ("n1", "ok"),
+        ("n2", "ok"),
+        ("n2", "problem"),
+        ("n2", "ok"),
+    ]

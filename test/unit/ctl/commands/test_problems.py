@@ -4,15 +4,14 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable
-from typing import Any
 
 import pytest
 
 from cloudless.api.v1 import repair_pb2, types_pb2
 from cloudless.ctl.commands.storage import _bucket_row
 from cloudless.ctl.resources.workload import wait
+from cloudless.testing.control import NOW_MS, Control
 from cloudless.testing.ctl import Ctl
-from cloudless.testing.fake_control import NOW_MS, FakeControl
 
 WEB = b"""\
 apiVersion: cloudless.dev/v1
@@ -23,13 +22,13 @@ spec: {replicas: 1, containers: [{name: web, image: nginx}]}
 
 
 @pytest.fixture
-def replica(control: FakeControl, ctl: Ctl) -> Any:
+def replica(control: Control, ctl: Ctl) -> str:
     """That of `web`. It is ready, and its container has just started."""
     control.add_node("n1")
-    control.cluster.roles = {control.cluster.asked: "leader"}
     assert ctl("apply", "-f", "-", stdin=WEB).code == 0
-    (made,) = control.replicas.values()
-    made.status.containers.add(name="web", state="running", started_at_ms=NOW_MS)
+    (made,) = control.replicas
+    with control.replica(made) as status:
+        status.containers[0].started_at_ms = NOW_MS
     return made
 
 
@@ -48,28 +47,39 @@ def during_the_hold(monkeypatch: pytest.MonkeyPatch, action: Callable[[], None])
     return holds
 
 
-@pytest.mark.usefixtures("replica")
-def test_a_crash_loop_is_shown_everywhere_and_does_not_fail_doctor(control: FakeControl, ctl: Ctl) -> None:
-    workload = control.workloads["default", "web"]
-    workload.rollout.generation, workload.rollout.phase = workload.generation, types_pb2.ROLLOUT_PHASE_COMPLETE
-    workload.status.phase, workload.status.reason = types_pb2.WORKLOAD_PHASE_DEGRADED, "CrashLoopBackOff"
-    workload.status.message = "exited 9 times in a row"
+@pytest.mark.parametrize("older", [False, True])
+def test_a_crash_loop_is_shown_everywhere_and_does_not_fail_doctor(
+    control: Control, ctl: Ctl, replica: str, older: bool
+) -> None:
+    if older:
+        control.proxy.unimplement("ListProblems")
+    with control.replica(replica) as status:
+        status.phase, status.reason = types_pb2.REPLICA_PHASE_STARTING, "CrashLoopBackOff"
+        status.message, status.restart_count = "exited 9 times in a row", 9
+        container = status.containers[0]
+        container.state, container.reason, container.message = "waiting", status.reason, status.message
+        container.ready, container.restart_count = False, 9
+    assert control.workloads["default", "web"].rollout.phase == types_pb2.ROLLOUT_PHASE_COMPLETE
     assert "Complete" not in ctl("describe", "workload", "web").out
     assert "is degraded: " in ctl("rollout", "status", "web", "--no-wait").out
-    # The fake, like a coordinator of release 0.1, has no ListProblems.
-    listed = ctl("get", "problems", "--no-headers").out
-    assert listed.split(maxsplit=3) == ["error", "workload/web", "CrashLoop", "exited 9 times in a row\n"]
+    rows = ctl("get", "problems", "--no-headers").out.splitlines()
+    (listed,) = (row for row in rows if not row.split()[1].startswith("backup"))  # a new fabric has no remote backup
+    assert listed.split(maxsplit=3) == ["error", "workload/web", "CrashLoop", "web-00000: web: exited 9 times in a row"]
     examined = ctl("doctor")
-    assert (examined.code, "warning:  workload: default/web: exited 9 times in a row\n" in examined.out) == (0, True)
+    assert (
+        examined.code,
+        "warning:  workload: default/web: web-00000: web: exited 9 times in a row\n" in examined.out,
+    ) == (0, True)
     waited = ctl("wait", "workload/web", "--for", "available", "--timeout", "200ms")
     assert (waited.code, "cloudlessctl logs workload/web" in waited.err) == (6, True)
 
 
 def test_wait_fails_for_a_container_that_is_ready_between_crashes(
-    ctl: Ctl, replica: Any, monkeypatch: pytest.MonkeyPatch
+    ctl: Ctl, control: Control, replica: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     def crash() -> None:
-        replica.status.restart_count += 1
+        with control.replica(replica) as status:
+            status.restart_count += 1
 
     during_the_hold(monkeypatch, crash)
     ctl.environment["CLOUDLESS_WAIT_STABLE"] = "10m"
@@ -79,9 +89,10 @@ def test_wait_fails_for_a_container_that_is_ready_between_crashes(
 
 @pytest.mark.parametrize(("age_ms", "holds"), [(600_000, False), (0, True), (-600_000, True)])
 def test_wait_succeeds_for_a_container_that_stays_up(
-    ctl: Ctl, replica: Any, monkeypatch: pytest.MonkeyPatch, age_ms: int, holds: bool
+    ctl: Ctl, control: Control, replica: str, monkeypatch: pytest.MonkeyPatch, age_ms: int, holds: bool
 ) -> None:
-    replica.status.containers[-1].started_at_ms = NOW_MS - age_ms
+    with control.replica(replica) as status:
+        status.containers[0].started_at_ms = NOW_MS - age_ms
     seen = during_the_hold(monkeypatch, lambda: None)
     ctl.environment["CLOUDLESS_WAIT_STABLE"] = "100ms"
     assert ctl("wait", "workload/web", "--for", "available").out == "workload/web is available\n"

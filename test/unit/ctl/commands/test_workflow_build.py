@@ -86,7 +86,7 @@ def test_image_is_imported_on_the_named_nodes(ctl, control):
     control.add_node("n1")
     control.add_node("n2")
     assert build(ctl, "--node", "n2").out.endswith("imported on n2\n")
-    assert list(control.uploads) == ["n2"]
+    assert list(control.script.uploads) == ["n2"]
 
 
 def test_refusals_name_their_cause_and_write_nothing(ctl):

@@ -4,29 +4,29 @@ from __future__ import annotations
 
 import json
 from pathlib import Path
+from unittest import mock
 
 import pytest
 
-from cloudless.api.v1 import types_pb2
+from cloudless.testing.control import Control
 from cloudless.testing.ctl import Ctl
-from cloudless.testing.fake_control import FakeControl
 
 SHOP = b"name: shop\nservices:\n  db: {image: 'postgres:16'}\n"
 WIKI = b"name: wiki\nservices:\n  db: {image: 'mariadb:11'}\n"
 
 
 @pytest.fixture
-def control(control: FakeControl) -> FakeControl:
+def control(control: Control) -> Control:
     control.add_node("n1")
     return control
 
 
-def images(control: FakeControl) -> dict[str, str]:
+def images(control: Control) -> dict[str, str]:
     return {"/".join(key): each.spec.containers[0].image for key, each in control.workloads.items()}
 
 
 @pytest.mark.parametrize("words", [["apply"], ["apply", "--dry-run=server"], ["delete"]])
-def test_the_workload_of_another_project_is_left_alone(control: FakeControl, ctl: Ctl, words: list[str]) -> None:
+def test_the_workload_of_another_project_is_left_alone(control: Control, ctl: Ctl, words: list[str]) -> None:
     assert ctl("apply", "-f", "-", stdin=SHOP).code == 0
     outcome = ctl(*words, "-f", "-", stdin=WIKI)
     assert (outcome.code, outcome.out) == (1, "")
@@ -39,15 +39,17 @@ def test_the_workload_of_another_project_is_left_alone(control: FakeControl, ctl
     assert images(control) == {"default/db": "postgres:16"}
 
 
-def test_waiting_reports_an_image_volume_that_is_not_persistent(control: FakeControl, ctl: Ctl) -> None:
+def test_waiting_reports_an_image_volume_that_is_not_persistent(control: Control, ctl: Ctl) -> None:
     assert "VOLUME" not in ctl("apply", "-f", "-", "--wait", stdin=SHOP).err
-    message = "the image's VOLUME /data is erased with its replica, because no node has 1Gi free"
-    control.emit("workload.updated", "workload/default/db", message, severity=types_pb2.SEVERITY_WARNING)
+    message = "the image's VOLUME /data is erased with its replica, "
+    message += "because no node that suits the workload has 1Gi of lent disk space free"
+    with control.replica("db-00000") as status:
+        status.containers[0].requested_volumes.append("/data")
     assert f"warning: workload/db: {message}" in ctl("apply", "-f", "-", "--wait", stdin=SHOP).err
     assert "VOLUME" not in ctl("apply", "-f", "-", "--wait", stdin=SHOP.replace(b":16", b":17")).err
 
 
-def test_project_can_be_updated_or_applied_to_another_namespace(control: FakeControl, ctl: Ctl) -> None:
+def test_project_can_be_updated_or_applied_to_another_namespace(control: Control, ctl: Ctl) -> None:
     assert ctl("apply", "-f", "-", stdin=SHOP).code == 0
     assert ctl("apply", "-f", "-", stdin=SHOP.replace(b":16", b":17")).out.endswith("workload/db configured\n")
     assert ctl("-n", "wiki", "apply", "-f", "-", stdin=WIKI).code == 0
@@ -127,7 +129,7 @@ def directory(path: Path, image: str = "db:1") -> str:
 @pytest.mark.parametrize(("other", "name"), [("a/photos", "wiki"), ("b/wiki", "wiki")])
 @pytest.mark.parametrize("verb", ["apply", "delete"])
 def test_projects_in_two_directories_are_kept_apart(
-    control: FakeControl, ctl: Ctl, tmp_path: Path, other: str, name: str, verb: str
+    control: Control, ctl: Ctl, tmp_path: Path, other: str, name: str, verb: str
 ) -> None:
     assert ctl("apply", "-f", directory(tmp_path / "a/wiki")).code == 0
     outcome = ctl(verb, "-f", directory(tmp_path / other, "db:2"))
@@ -168,7 +170,9 @@ def test_the_user_is_told_that_a_service_keeps_the_defaults_of_an_earlier_releas
       spec: {volumes: [{name: volume-0, ephemeral: {fromImage: true}}],
              containers: [{name: main, image: 'db:1', volumeMounts: [{name: volume-0, mountPath: /data}]}]}}"""
     text = b"services: {db: {image: 'db:1', volumes: [/data]}}"
-    assert ctl("apply", "-f", "-", stdin=released).code == 0
+    # The earlier release did not mark a Compose service to keep its image's volumes.
+    with mock.patch("cloudless.coordinator.rpc.services.workloads._gets_image_volumes", return_value=False):
+        assert ctl("apply", "-f", "-", stdin=released).code == 0
     assert "defaults of an earlier release" in ctl("apply", "-f", "-", "--dry-run=server", stdin=text).err
     assert "earlier release" not in ctl("apply", "-f", "-", stdin=text.replace(b":1", b":2")).err
 

@@ -7,8 +7,8 @@ import json
 import pytest
 import yaml
 
+from cloudless.testing.control import Control
 from cloudless.testing.ctl import Ctl
-from cloudless.testing.fake_control import FakeControl
 
 SHOP = b"""\
 apiVersion: cloudless.dev/v1
@@ -29,7 +29,7 @@ spec: {replicas: 1, containers: [{name: main, image: postgres}]}
 
 
 @pytest.fixture(autouse=True)
-def _shop(ctl: Ctl, control: FakeControl) -> None:
+def _shop(ctl: Ctl, control: Control) -> None:
     control.add_node("n1")
     assert ctl("apply", "-f", "-", stdin=SHOP).code == 0
 
@@ -70,7 +70,7 @@ def test_all_combines_with_other_types_without_repeating_one(ctl: Ctl) -> None:
 
 
 @pytest.mark.parametrize("words", ["get all -w", "get all web", "delete all --all", "describe all"])
-def test_type_all_is_only_for_listing(ctl: Ctl, control: FakeControl, words: str) -> None:
+def test_type_all_is_only_for_listing(ctl: Ctl, control: Control, words: str) -> None:
     assert ctl(*words.split()).code == 2
     assert len(control.workloads) == 2
 
@@ -95,8 +95,8 @@ def test_aliases_are_completed(ctl: Ctl) -> None:
     assert ctl.complete("delete", "al") == []
 
 
-def test_other_commands_accept_the_aliases(ctl: Ctl, control: FakeControl) -> None:
-    control.logs["web-00000"] = b"hello\n"
+def test_other_commands_accept_the_aliases(ctl: Ctl, control: Control) -> None:
+    control.script.logs["web-00000"] = b"hello\n"
     assert "hello" in ctl("logs", "deploy/web").out
     assert "hello" in ctl("logs", "pod/web-00000").out
     assert ctl("scale", "deployment", "web", "--replicas", "2").out == "workload/web scaled to 2\n"

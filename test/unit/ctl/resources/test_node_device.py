@@ -5,9 +5,11 @@ from __future__ import annotations
 import pytest
 
 from cloudless.api.v1 import types_pb2 as t
+from cloudless.coordinator.core.commands import ReportNetwork, ReportNode
+from cloudless.core.model import NodeReliability
 from cloudless.ctl.resources.node import device
+from cloudless.testing.control import NOW_MS, Control
 from cloudless.testing.ctl import Ctl
-from cloudless.testing.fake_control import NOW_MS, FakeControl
 
 WEB = b"""\
 apiVersion: cloudless.dev/v1
@@ -15,12 +17,6 @@ kind: Workload
 metadata: {name: web}
 spec: {replicas: 1, containers: [{name: main, image: nginx}]}
 """
-
-
-@pytest.fixture
-def control(control: FakeControl) -> FakeControl:
-    control.add_node("n1")
-    return control
 
 
 def week(*spans: tuple[range, range], rest: int = 0) -> t.Node:
@@ -56,26 +52,29 @@ def test_presence_summarises_online_hours(node: t.Node, words: str) -> None:
     assert device.presence(node) == words
 
 
-def test_describe_node_whose_owner_accepts_no_work(ctl: Ctl, control: FakeControl) -> None:
-    view = control.nodes["n1"]
-    owner = view.node.device.owner
-    owner.share_percent, owner.battery_floor_percent, owner.battery_resume_percent = 40, 20, 50
-    owner.hours.extend(["Mon-Fri 22:00-06:00", "Sat 00:00-24:00"])
-    owner.namespaces.append("shop")
-    owner.not_accepting_reason, owner.evicting = "OutsideHours", True
-    view.node.reliability.CopyFrom(
-        t.NodeReliability(available_permille=985, losses_milli=300, failed_starts_milli=1200,
-                          first_ready_at_ms=NOW_MS - 3 * 86_400_000)
-    )  # fmt: skip
-    view.usage.pressure.append("memory")
-    view.clock_skew_ms = -65_000
-    control.put("node", "n1", view)
+def test_describe_node_whose_owner_accepts_no_work(ctl: Ctl, control: Control) -> None:
+    control.add_node("n1", skew_ms=-65_000)
+    with control.node("n1") as agent:
+        agent.usage.pressure.append("memory")
+        owner = agent.device.owner
+        owner.share_percent, owner.battery_floor_percent, owner.battery_resume_percent = 40, 20, 50
+        owner.hours.extend(["Mon-Fri 22:00-06:00", "Sat 00:00-24:00"])
+        owner.namespaces.append("shop")
+        owner.not_accepting_reason, owner.evicting = "OutsideHours", True
+    history = NodeReliability(
+        updated_at_ms=NOW_MS,
+        available_permille=985,
+        losses_milli=300,
+        failed_starts_milli=1200,
+        first_ready_at_ms=NOW_MS - 3 * 86_400_000,
+    )
+    control.propose(ReportNode("n1", reliability=history))
     assert ctl("get", "nodes").out.splitlines()[1].split()[1] == "Ready,NotAccepting"
     wide = ctl("get", "nodes", "-o", "wide").out.splitlines()
     assert wide[1][wide[0].index("RELIABILITY") :].split()[0] == "98.5%"
     out = ctl("describe", "node", "n1").out
     for line in (
-        "Status:          Ready,NotAccepting",
+        "Status:          Ready,NotAccepting (connected)",
         "Clock skew:      -1m5s",
         "Pressure:        memory",
         "Reliability:     98.5% available, 0.3 losses, 1.2 failed starts (halved weekly); first ready 3d ago",
@@ -91,13 +90,13 @@ def test_describe_node_whose_owner_accepts_no_work(ctl: Ctl, control: FakeContro
         assert line in out.splitlines(), out
 
 
-def test_describe_node_without_owner_terms(ctl: Ctl, control: FakeControl) -> None:
+def test_describe_node_without_owner_terms(ctl: Ctl, control: Control) -> None:
+    control.add_node("n1")
     assert ctl("get", "nodes").out.splitlines()[1].split()[1] == "Ready"
     assert "  accepting:       yes; its agent reports no terms" in ctl("describe", "node", "n1").out
-    view = control.nodes["n1"]
-    view.node.device.owner.accepting = True
-    view.node.cordoned = True
-    control.put("node", "n1", view)
+    with control.node("n1") as agent:
+        agent.device.owner.accepting = True
+    assert ctl("cordon", "n1").code == 0
     assert ctl("get", "nodes").out.splitlines()[1].split()[1] == "Ready,Cordoned"
     out = ctl("describe", "node", "n1").out
     assert "  accepting:       yes\n" in out
@@ -105,36 +104,35 @@ def test_describe_node_without_owner_terms(ctl: Ctl, control: FakeControl) -> No
     assert "Pressure:        none\n" in out
 
 
-def test_describe_node_reports_an_identity_conflict(ctl: Ctl, control: FakeControl) -> None:
+def test_describe_node_reports_an_identity_conflict(ctl: Ctl, control: Control) -> None:
+    control.add_node("n1")
     told = "a second agent with the identity of n1 was refused: it came from 192.0.2.2"
-    control.emit("security.identity_conflict", "node/n1", told)
+    control.emit("security.identity_conflict", "node/n1", told, namespace="")
     out = ctl("describe", "node", "n1").out
     (line,) = [line for line in out.splitlines() if line.startswith("Identity:")]
     assert told in line
 
 
-def test_describe_replica_shows_the_next_start_after_a_backoff(ctl: Ctl, control: FakeControl) -> None:
+def test_describe_replica_shows_the_next_start_after_a_backoff(ctl: Ctl, control: Control) -> None:
+    control.add_node("n1")
     assert ctl("apply", "-f", "-", stdin=WEB).code == 0
-    replica = control.replicas["web-00000"]
-    status = replica.status.containers[0]
-    status.state, status.reason, status.ready = "waiting", "CrashLoopBackOff", False
-    status.message, status.retry_at_ms = "ended 5 times with exit code 1", NOW_MS + 83_000
-    control.put("replica", "web-00000", replica)
+    with control.replica("web-00000") as replica:
+        status = replica.containers[0]
+        status.state, status.reason, status.ready = "waiting", "CrashLoopBackOff", False
+        status.message, status.retry_at_ms = "ended 5 times with exit code 1", NOW_MS + 83_000
     out = ctl("describe", "replica", "web-00000").out
     assert "    state:         waiting (CrashLoopBackOff)\n" in out
     assert "    message:       ended 5 times with exit code 1\n" in out
     assert "    next start:    in 1m23s\n" in out
-    status.retry_at_ms = NOW_MS - 5
-    control.put("replica", "web-00000", replica)
+    control.advance(83_005)
     assert "    next start:    now\n" in ctl("describe", "replica", "web-00000").out
 
 
-def test_describe_node_network_and_path_to_a_peer(ctl: Ctl, control: FakeControl) -> None:
+def test_describe_node_network_and_path_to_a_peer(ctl: Ctl, control: Control) -> None:
+    control.add_node("n1")
     control.add_node("n2")
-    view = control.nodes["n1"]
-    view.node.network.subnets.append("10.160.0.0/24")
-    view.node.network.refused = "10.88.0.0/24 overlaps with the subnet of node n2"
-    control.put("node", "n1", view)
+    for name in ("n2", "n1"):
+        control.propose(ReportNetwork(name, replicas="10.160.0.0/12", subnet="10.88.0.0/24"))
     out = ctl("describe", "node", "n1").out
     assert "  subnets:         10.160.0.0/24" in out
     assert "  refused:         10.88.0.0/24 overlaps with the subnet of node n2" in out

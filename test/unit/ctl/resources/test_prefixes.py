@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
+from cloudless.testing.control import Control
 from cloudless.testing.ctl import Ctl
-from cloudless.testing.fake_control import FakeControl
 
 WEB = b"""\
 apiVersion: cloudless.dev/v1
@@ -16,13 +16,13 @@ spec: {replicas: 1, containers: [{name: main, image: nginx}]}
 
 
 @pytest.fixture
-def control(control: FakeControl) -> FakeControl:
+def control(control: Control) -> Control:
     control.add_node("pi-1")
     control.add_node("pi-10")
     return control
 
 
-def test_removing_a_node_a_second_time_removes_no_other(ctl: Ctl, control: FakeControl) -> None:
+def test_removing_a_node_a_second_time_removes_no_other(ctl: Ctl, control: Control) -> None:
     assert ctl("node", "remove", "pi-1", "--force").out == "node/pi-1 removed\n"
     again = ctl("node", "remove", "pi-1", "--force")
     assert (again.code, again.out) == (3, "")
@@ -34,11 +34,11 @@ def test_removing_a_node_a_second_time_removes_no_other(ctl: Ctl, control: FakeC
     assert not control.nodes["pi-10"].node.cordoned
 
 
-def test_exec_with_an_id_prefix_prints_the_full_id(ctl: Ctl, control: FakeControl) -> None:
+def test_exec_with_an_id_prefix_prints_the_full_id(ctl: Ctl, control: Control) -> None:
     assert ctl("apply", "-f", "-", stdin=WEB).code == 0
     (replica,) = control.replicas
     whole = ctl("exec", replica, "--", "true").err
     assert ctl("exec", replica[:-2], "--", "true").err == f"in replica {replica}\n{whole}"
     assert ctl("exec", f"replica/{replica[:-2]}", "--", "true").err == f"in replica {replica}\n{whole}"
     assert ctl("exec", "web", "--", "true").err == whole, "a workload name is not an id prefix, so no id is printed"
-    assert control.executed[-1].start.replica_id == replica
+    assert control.script.executed[-1].replica_id == replica

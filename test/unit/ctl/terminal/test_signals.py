@@ -6,15 +6,15 @@ import os
 import signal
 import subprocess
 import sys
-from collections.abc import Iterator
+from collections.abc import AsyncIterator
 from pathlib import Path
 from typing import Any
 
 import pytest
 
-from cloudless.api.v1 import control_pb2
+from cloudless.api.v1 import session_pb2
+from cloudless.testing.control import Control
 from cloudless.testing.ctl import Ctl
-from cloudless.testing.fake_control import FakeControl
 
 # Disables the fallback that would terminate the program later anyway.
 PATIENT = "from cloudless.ctl.terminal import signals\nsignals.GRACE_S = 600\n"
@@ -113,7 +113,7 @@ def test_dropped_interrupt_is_raised_again(prepared: str, dropping: str) -> None
     ],
 )
 def test_one_interrupt_ends_a_command_at_any_point(
-    control: FakeControl, tmp_path: Path, line: str, at: tuple[str, ...]
+    control: Control, tmp_path: Path, line: str, at: tuple[str, ...]
 ) -> None:
     control.add_node("n1")
     ctl = Ctl(control, tmp_path)
@@ -167,17 +167,18 @@ def test_signals_ignored_at_startup_stay_ignored() -> None:
     assert ended(start(code)) == (0, "goes on\n", "")
 
 
-def test_exec_forwards_the_first_signal_and_exits_on_the_second(control: FakeControl, tmp_path: Path) -> None:
+def test_exec_forwards_the_first_signal_and_exits_on_the_second(control: Control, tmp_path: Path) -> None:
     """The two signals may differ: a user who tries another signal also wants the program to exit."""
+    control.add_node("n1")
     ctl = Ctl(control, tmp_path)
     assert ctl("apply", "-f", "-", stdin=MANIFEST.encode()).code == 0
 
-    def deaf(_start: Any, requests: Iterator[Any]) -> Iterator[Any]:
-        yield control_pb2.ExecResponse(stdout=b"ready\n")
-        for request in requests:
-            yield control_pb2.ExecResponse(stdout=b"heard %d\n" % request.signal)
+    async def deaf(_start: Any, requests: AsyncIterator[Any]) -> AsyncIterator[Any]:
+        yield session_pb2.ChannelRequest(stdout=b"ready\n")
+        async for request in requests:
+            yield session_pb2.ChannelRequest(stdout=b"heard %d\n" % request.signal)
 
-    control.program = deaf
+    control.script.program = deaf
     code = f"{PATIENT}signals._SAME_WITHIN_S = 0\n{WHOLE}"
     process = start(code, "exec", "web-00000", "--", "sh", CLOUDLESS_CONFIG=str(ctl.config))
     assert process.stdout is not None

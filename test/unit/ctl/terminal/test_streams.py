@@ -9,7 +9,6 @@ import os
 import subprocess
 import sys
 import termios
-import time
 from pathlib import Path
 from typing import Any
 
@@ -17,6 +16,7 @@ import pytest
 
 from cloudless.contexts import Context, Contexts
 from cloudless.ctl.terminal import streams
+from cloudless.testing.waiting import until
 
 MANIFEST = """\
 apiVersion: cloudless.dev/v1
@@ -137,8 +137,7 @@ def test_slow_reader_receives_all_output(
     process = subprocess.Popen([*PROGRAM, *arguments], env=environment, **{stream: writing})  # type: ignore[call-overload]
     os.close(writing)
     with open(reading, "rb") as reader:
-        while process.poll() is None and _waiting(reading) < size:
-            time.sleep(0.01)
+        until(lambda: process.poll() is not None or _waiting(reading) >= size)
         text = reader.read()
     assert process.wait(timeout=60) == code
     assert len(text) > 4 * size

@@ -11,21 +11,21 @@ import struct
 import subprocess
 import sys
 import termios
-import time
-from collections.abc import Iterator
+from collections.abc import AsyncIterator
 from pathlib import Path
 from typing import Any
 
 import pytest
 
-from cloudless.api.v1 import control_pb2
+from cloudless.api.v1 import session_pb2
 from cloudless.archive.tarstream import END, Entry, Kind, header
 from cloudless.ctl.app import App
 from cloudless.ctl.output import table
 from cloudless.ctl.terminal.terminal import raw, sanitize_lines
 from cloudless.errors import PermissionDenied
+from cloudless.testing.control import Control
 from cloudless.testing.ctl import Ctl
-from cloudless.testing.fake_control import FakeControl
+from cloudless.testing.waiting import until
 
 PROGRAM = """\
 from functools import partial
@@ -43,7 +43,7 @@ spec: {containers: [{name: web, image: nginx}]}
 
 
 @pytest.fixture
-def control(control: FakeControl) -> FakeControl:
+def control(control: Control) -> Control:
     control.add_node("n1")
     return control
 
@@ -67,12 +67,13 @@ class Terminal:
         self.slave = slave
         self.seen = b""
 
-    def read_until(self, text: bytes, timeout_s: float = 60) -> None:
-        deadline = time.monotonic() + timeout_s
-        while text not in self.seen:
-            ready, _, _ = select.select([self.master], [], [], max(deadline - time.monotonic(), 0))
-            assert ready, f"no {text!r} in {self.seen!r}"
+    def read_until(self, text: bytes) -> None:
+        until(self._read, lambda seen: text in seen, what=repr(text))
+
+    def _read(self) -> bytes:
+        while select.select([self.master], [], [], 0)[0]:
             self.seen += os.read(self.master, 4096)
+        return self.seen
 
     def resize(self, columns: int, rows: int) -> None:
         fcntl.ioctl(self.master, termios.TIOCSWINSZ, struct.pack("HHHH", rows, columns, 0, 0))
@@ -88,25 +89,25 @@ class Terminal:
         return code
 
 
-def test_exec_on_a_terminal(control: FakeControl, tmp_path: Path) -> None:
+def test_exec_on_a_terminal(control: Control, tmp_path: Path) -> None:
     """Keys arrive raw (including Ctrl-C), resizes and the exit code are forwarded, and the terminal is restored."""
     ctl = Ctl(control, tmp_path)
     assert ctl("apply", "-f", "-", stdin=MANIFEST.encode()).code == 0
 
-    def shell(start: Any, requests: Iterator[Any]) -> Iterator[Any]:
-        yield control_pb2.ExecResponse(stdout=f"size {start.size.columns}x{start.size.rows}\r\n".encode())
-        for request in requests:
-            kind = request.WhichOneof("message")
+    async def shell(start: Any, requests: AsyncIterator[Any]) -> AsyncIterator[Any]:
+        yield session_pb2.ChannelRequest(stdout=f"size {start.size.columns}x{start.size.rows}\r\n".encode())
+        async for request in requests:
+            kind = request.WhichOneof("frame")
             if kind == "resize":
                 size = request.resize
-                yield control_pb2.ExecResponse(stdout=f"resized {size.columns}x{size.rows}\r\n".encode())
+                yield session_pb2.ChannelRequest(stdout=f"resized {size.columns}x{size.rows}\r\n".encode())
             elif kind == "stdin":
-                yield control_pb2.ExecResponse(stdout=repr(request.stdin).encode() + b"\r\n")
+                yield session_pb2.ChannelRequest(stdout=repr(request.stdin).encode() + b"\r\n")
                 if b"\x04" in request.stdin:
                     break
-        yield control_pb2.ExecResponse(exit_code=42)
+        yield session_pb2.ChannelRequest(end={"exit_code": 42})
 
-    control.program = shell
+    control.script.program = shell
     terminal = Terminal(ctl, "exec", "-it", "web-00000", "--", "sh")
     terminal.read_until(b"size 100x30")
     terminal.type(b"\x03")
@@ -118,22 +119,21 @@ def test_exec_on_a_terminal(control: FakeControl, tmp_path: Path) -> None:
     assert terminal.process.wait(60) == 42
     assert termios.tcgetattr(terminal.slave) == terminal.before
     terminal.close()
-    start = control.executed[0].start
+    start = control.script.executed[0]
     assert (start.tty, start.stdin) == (True, True)
 
 
 @pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGHUP])
-def test_exec_restores_the_terminal_when_terminated(
-    control: FakeControl, tmp_path: Path, number: signal.Signals
-) -> None:
+def test_exec_restores_the_terminal_when_terminated(control: Control, tmp_path: Path, number: signal.Signals) -> None:
     ctl = Ctl(control, tmp_path)
     assert ctl("apply", "-f", "-", stdin=MANIFEST.encode()).code == 0
 
-    def shell(_start: Any, requests: Iterator[Any]) -> Iterator[Any]:
-        yield control_pb2.ExecResponse(stdout=b"$ ")
-        yield from (control_pb2.ExecResponse(stdout=request.stdin) for request in requests)
+    async def shell(_start: Any, requests: AsyncIterator[Any]) -> AsyncIterator[Any]:
+        yield session_pb2.ChannelRequest(stdout=b"$ ")
+        async for request in requests:
+            yield session_pb2.ChannelRequest(stdout=request.stdin)
 
-    control.program = shell
+    control.script.program = shell
     terminal = Terminal(ctl, "exec", "-it", "web-00000", "--", "sh")
     terminal.read_until(b"$ ")
     assert termios.tcgetattr(terminal.slave) != terminal.before
@@ -159,25 +159,26 @@ def test_raw_mode_keeps_typed_ahead_input() -> None:
         os.close(master)
 
 
-def test_remote_text_is_stripped_of_control_characters(control: FakeControl, tmp_path: Path) -> None:
+def test_remote_text_is_stripped_of_control_characters(control: Control, tmp_path: Path) -> None:
     """Covers errors, node names and raw output. Output that goes to another program is unchanged."""
     ctl = Ctl(control, tmp_path)
     assert ctl("apply", "-f", "-", stdin=MANIFEST.encode()).code == 0
     evil = "\x1b]52;c;Y3VybCBldmls\x07\x1b[2K\rall is well\x9b2J"
-    control.fail("ListNodes", PermissionDenied(f"no{evil}", remedy=f"wait{evil}"))
+    control.proxy.fail("ListNodes", PermissionDenied(f"no{evil}", remedy=f"wait{evil}"))
     refused = ctl("get", "nodes")
     assert refused.err == "error: no ]52;c;Y3VybCBldmls  [2K all is well 2J\n" + (
         "hint: wait ]52;c;Y3VybCBldmls  [2K all is well 2J\n"
     )
-    control.archives["web-00000"] = header(Entry("data/", Kind.DIRECTORY)) + END
-    control.left_out = [f"data/x{evil}\nerror: a line of its own: not a file, directory or link"]
+    control.script.archives["web-00000"] = header(Entry("data/", Kind.DIRECTORY)) + END
+    control.script.left_out = [f"data/x{evil}\nerror: a line of its own: not a file, directory or link"]
     (tmp_path / "into").mkdir()
     left_out = ctl("cp", "web-00000:/data", str(tmp_path / "into"))
     assert left_out.err.count("\n") == 2
     assert left_out.err.replace("\n", "").isprintable()
 
-    control.nodes["n1"].node.zone = f"a{evil}"
-    template = "jsonpath={.node.zone}END"
+    with control.node("n1") as agent:
+        agent.device.kernel = f"a{evil}"
+    template = "jsonpath={.node.device.kernel}END"
     assert ctl("get", "node", "n1", "-o", template).out == f"a{evil}END\n"
     terminal = Terminal(ctl, "get", "node", "n1", "-o", template)
     terminal.read_until(b"END\r\n")
@@ -185,13 +186,15 @@ def test_remote_text_is_stripped_of_control_characters(control: FakeControl, tmp
     assert terminal.seen == b"a ]52;c;Y3VybCBldmls  [2K all is well 2JEND\r\n"
 
 
-def test_merged_logs_isolate_the_control_sequences_of_replicas(control: FakeControl, tmp_path: Path) -> None:
+def test_merged_logs_isolate_the_control_sequences_of_replicas(control: Control, tmp_path: Path) -> None:
     ctl = Ctl(control, tmp_path)
     assert ctl("apply", "-f", "-", stdin=MANIFEST.replace("containers", "replicas: 2, containers").encode()).code == 0
-    control.logs["web-00000"] = b"\x1b[8mhidden\n\x1b[1Aup\r\x1b]0;title\n\x1bP never ended\n"
-    control.logs["web-00001"] = b"\x1b[32mgreen\x1b[0m \xc3\x9b\xc2\x9b2J\tdone\n"
+    control.script.logs["web-00000"] = b"\x1b[8mhidden\n\x1b[1Aup\r\x1b]0;title\n\x1bP never ended\n"
+    control.script.logs["web-00001"] = b"\x1b[32mgreen\x1b[0m \xc3\x9b\xc2\x9b2J\tdone\n"
     raw = ctl("logs", "workload/web").out.encode()
-    assert all(line in raw for log in control.logs.values() for line in log.split(b"\n")), "piped output is unchanged"
+    assert all(line in raw for log in control.script.logs.values() for line in log.split(b"\n")), (
+        "piped output is unchanged"
+    )
     terminal = Terminal(ctl, "logs", "workload/web")
     assert terminal.process.wait(60) == 0
     terminal.read_until(b"done")
@@ -212,7 +215,7 @@ def test_stripping_creates_no_new_control_sequence(sequence: bytes, split: bytes
         assert shown.removesuffix("\n").isprintable(), shown
 
 
-def test_tables_are_coloured_on_a_terminal_only_if_wanted(control: FakeControl, tmp_path: Path) -> None:
+def test_tables_are_coloured_on_a_terminal_only_if_wanted(control: Control, tmp_path: Path) -> None:
     ctl = Ctl(control, tmp_path)
     coloured = Terminal(ctl, "get", "nodes")
     coloured.read_until(b"n1")
@@ -226,7 +229,7 @@ def test_tables_are_coloured_on_a_terminal_only_if_wanted(control: FakeControl, 
 
 
 def test_a_wide_line_makes_no_other_line_wider(
-    control: FakeControl, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+    control: Control, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     """Trailing spaces would make a terminal show an empty line."""
     monkeypatch.setattr(App, "colour", lambda *_: True)

@@ -3,14 +3,12 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 
 from cloudless.manifest import Source, parse
 from cloudless.testing.ctl import Ctl
-from cloudless.testing.fake_control import FakeControl
 
 OURS = "apiVersion: cloudless.dev/v1\nkind: Namespace\n"
 THEIRS = "apiVersion: v1\nkind: Namespace\n"
@@ -21,12 +19,6 @@ kind: Workload
 metadata: {name: web, namespace: team}
 spec: {containers: [{name: web, image: nginx}]}
 """
-
-
-@pytest.fixture
-def ctl(tmp_path: Path) -> Iterator[Ctl]:
-    with FakeControl() as control:
-        yield Ctl(control, tmp_path)
 
 
 @pytest.mark.parametrize("head", [OURS, THEIRS])
@@ -70,7 +62,7 @@ def test_many_files_may_declare_the_same_namespace() -> None:
 def test_a_file_with_only_a_namespace_is_valid(ctl: Ctl, head: str, line: tuple[str, ...]) -> None:
     outcome = ctl(*line, "-f", "-", stdin=f"{head}metadata: {{name: team}}\n".encode())
     assert (outcome.code, outcome.err) == (0, f"{NOTE}\n")
-    assert ctl.control.calls == []
+    assert ctl.control.proxy.calls == []
 
 
 def test_a_file_without_a_document_is_an_error(ctl: Ctl) -> None:

@@ -13,8 +13,8 @@ from cloudless.core.model import Role
 from cloudless.errors import PermissionDenied
 from cloudless.manifest import Source, parse
 from cloudless.manifest.encode import node_manifest, to_yaml
+from cloudless.testing.control import Control
 from cloudless.testing.ctl import Ctl
-from cloudless.testing.fake_control import FakeControl
 
 EXAMPLE = Path(__file__).parents[4] / "config" / "examples" / "nodes" / "pi-1.yaml"
 HEAD = "apiVersion: cloudless.dev/v1\nkind: Node\n"
@@ -57,7 +57,7 @@ def test_a_namespace_need_not_be_created() -> None:
     assert (parsed.problems, parsed.manifests, parsed.others) == ((), (), ())
 
 
-def test_apply_changes_only_the_listed_labels_and_taints(ctl: Ctl, control: FakeControl) -> None:
+def test_apply_changes_only_the_listed_labels_and_taints(ctl: Ctl, control: Control) -> None:
     battery = types_pb2.Taint(key="battery", effect=spec_pb2.TAINT_EFFECT_NO_SCHEDULE)
     control.add_node("pi-1", labels={"room": "cellar", "rack": "r1"}, taints=[battery])
     shown = ctl("diff", "-f", str(EXAMPLE))
@@ -74,7 +74,7 @@ def test_apply_changes_only_the_listed_labels_and_taints(ctl: Ctl, control: Fake
     assert ctl("diff", "-f", str(EXAMPLE)).code == 0
 
 
-def test_a_manifest_for_an_unknown_node_is_refused(ctl: Ctl, control: FakeControl, tmp_path: Path) -> None:
+def test_a_manifest_for_an_unknown_node_is_refused(ctl: Ctl, control: Control, tmp_path: Path) -> None:
     """A node whose name merely has this prefix does not match, and nothing else in the files is applied."""
     control.add_node("pi-10")
     both = tmp_path / "both.yaml"
@@ -83,11 +83,11 @@ def test_a_manifest_for_an_unknown_node_is_refused(ctl: Ctl, control: FakeContro
     assert refused.code == 3
     assert f"{both}:5: there is no node pi-1; nothing was applied" in refused.err
     assert "cloudlessctl join" in refused.err
-    assert not any(method.startswith(("Put", "Update")) for method, _, _ in control.calls)
+    assert not any(method.startswith(("Put", "Update")) for method, _, _ in control.proxy.calls)
 
 
 @pytest.mark.parametrize("others", [["ab-1"], ["ab-1", "ab-2"]])
-def test_a_manifest_names_a_node_exactly(ctl: Ctl, control: FakeControl, others: list[str]) -> None:
+def test_a_manifest_names_a_node_exactly(ctl: Ctl, control: Control, others: list[str]) -> None:
     """This holds however many names share the prefix."""
     for name in others:
         control.add_node(name)
@@ -101,7 +101,7 @@ def test_a_manifest_names_a_node_exactly(ctl: Ctl, control: FakeControl, others:
     assert not any(control.nodes[name].node.labels for name in others)
 
 
-def test_the_order_of_taints_is_ignored(ctl: Ctl, control: FakeControl) -> None:
+def test_the_order_of_taints_is_ignored(ctl: Ctl, control: Control) -> None:
     """The fabric sorts them, a manifest does not."""
     control.add_node("pi-1")
     taints = "[{key: slow, effect: PreferNoSchedule}, {key: battery, effect: NoSchedule}]"
@@ -127,20 +127,21 @@ spec: {{taints: [{{key: maintenance, effect: NoExecute}}, {{key: slow, effect: N
 {WORKLOAD}"""
 
 
-def test_tolerations_are_applied_before_an_evicting_taint(ctl: Ctl, control: FakeControl) -> None:
+def test_tolerations_are_applied_before_an_evicting_taint(ctl: Ctl, control: Control) -> None:
     """Taints that only keep new replicas away are applied before the workloads."""
     control.add_node("pi-1")
     assert ctl("apply", "-f", "-", stdin=TAINTED.encode()).out == "node/pi-1 configured\nworkload/web created\n"
-    writes = [(method, request) for method, request, _ in control.calls if method.startswith(("Update", "Apply"))]
+    writes = [(method, request) for method, request, _ in control.proxy.calls if method.startswith(("Update", "Apply"))]
     assert [method for method, _ in writes] == ["UpdateNode", "ApplyWorkloads", "UpdateNode"]
     first, last = writes[0][1], writes[2][1]
     assert (dict(first.set_labels), [taint.key for taint in first.set_taints]) == ({"room": "attic"}, ["slow"])
     assert (dict(last.set_labels), [taint.key for taint in last.set_taints]) == ({}, ["maintenance"])
 
 
-def test_no_replica_is_evicted_if_a_workload_is_refused(ctl: Ctl, control: FakeControl) -> None:
+def test_no_replica_is_evicted_if_a_workload_is_refused(ctl: Ctl, control: Control) -> None:
     control.add_node("pi-1", labels={"room": "attic"})
-    control.refused["default", "web"] = PermissionDenied("denied by policy mine")
+    policy = "kind: Policy, metadata: {name: mine}, spec: {rules: [{name: a, effect: deny, images: {tags: [latest]}}]}"
+    assert ctl("apply", "-f", "-", stdin=f"{{apiVersion: cloudless.dev/v1, {policy}}}".encode()).code == 0
     refused = ctl("apply", "-f", "-", stdin=TAINTED.encode())
     assert (refused.code, refused.out) == (4, "node/pi-1 configured\n")
     assert (
@@ -149,10 +150,10 @@ def test_no_replica_is_evicted_if_a_workload_is_refused(ctl: Ctl, control: FakeC
     assert [taint.key for taint in control.nodes["pi-1"].node.taints] == ["slow"]
 
 
-def test_workload_results_are_reported_when_the_node_is_then_refused(ctl: Ctl, control: FakeControl) -> None:
+def test_workload_results_are_reported_when_the_node_is_then_refused(ctl: Ctl, control: Control) -> None:
     control.add_node("pi-1")
     text = f"{HEAD}metadata: {{name: pi-1}}\nspec: {{taints: [{{key: maintenance, effect: NoExecute}}]}}\n{WORKLOAD}"
-    control.fail("UpdateNode", PermissionDenied("user/ann needs role admin", remedy="ask an administrator"))
+    control.proxy.fail("UpdateNode", PermissionDenied("user/ann needs role admin", remedy="ask an administrator"))
     refused = ctl("apply", "-f", "-", stdin=text.encode())
     assert (refused.code, refused.out) == (4, "workload/web created\n")
     assert refused.err == "error: node/pi-1: user/ann needs role admin\nhint: ask an administrator\n"
@@ -160,20 +161,20 @@ def test_workload_results_are_reported_when_the_node_is_then_refused(ctl: Ctl, c
 
 @pytest.mark.parametrize(
     ("role", "namespace"),
-    [(types_pb2.ROLE_VIEWER, "*"), (types_pb2.ROLE_OPERATOR, "*"), (types_pb2.ROLE_ADMIN, "shop")],
+    [(Role.VIEWER, "*"), (Role.OPERATOR, "*"), (Role.ADMIN, "shop")],
 )
 def test_a_server_dry_run_checks_permissions_as_apply_does(
-    ctl: Ctl, control: FakeControl, role: types_pb2.Role, namespace: str
+    ctl: Ctl, control: Control, role: Role, namespace: str
 ) -> None:
     control.add_node("pi-1")
-    control.bindings = [types_pb2.RoleBinding(role=role, namespace=namespace)]
+    control.act_as("ann", (role, namespace), (Role.VIEWER, "*"))
     refused = ctl("apply", "-f", str(EXAMPLE), "--dry-run=server")
     assert (refused.code, refused.out) == (4, "")
     assert refused.err == (
         "error: changing nodes needs role admin in every namespace (*)\nhint: ask an administrator for the role\n"
     )
-    control.nodes["pi-1"].node.labels.update({"disk": "ssd", "room": "attic"})
-    control.nodes["pi-1"].node.taints.add(key="slow", effect=spec_pb2.TAINT_EFFECT_PREFER_NO_SCHEDULE)
+    slow = types_pb2.Taint(key="slow", effect=spec_pb2.TAINT_EFFECT_PREFER_NO_SCHEDULE)
+    control.call("Node", "UpdateNode", id="pi-1", set_labels={"disk": "ssd", "room": "attic"}, set_taints=[slow])
     assert ctl("apply", "-f", str(EXAMPLE), "--dry-run=server").out == "node/pi-1 unchanged (server dry run)\n"
 
 
@@ -182,8 +183,7 @@ def test_the_roles_that_may_change_nodes_match_the_coordinators() -> None:
     assert (rule.role, rule.scope) == (Role.ADMIN, Scope.CLUSTER)
 
 
-def test_a_taint_replaces_the_one_of_its_key_and_effect(ctl: Ctl, control: FakeControl) -> None:
-    """The fake behaves like the coordinator."""
+def test_a_taint_replaces_the_one_of_its_key_and_effect(ctl: Ctl, control: Control) -> None:
     control.add_node("pi-1", taints=[types_pb2.Taint(key="slow", effect=spec_pb2.TAINT_EFFECT_NO_SCHEDULE)])
     taints = (
         "[{key: slow, effect: NoExecute}, {key: slow, value: very, effect: NoSchedule}, {key: a, effect: NoExecute}]"
@@ -196,7 +196,7 @@ def test_a_taint_replaces_the_one_of_its_key_and_effect(ctl: Ctl, control: FakeC
     ]
 
 
-def test_deleting_a_manifest_does_not_remove_the_node(ctl: Ctl, control: FakeControl) -> None:
+def test_deleting_a_manifest_does_not_remove_the_node(ctl: Ctl, control: Control) -> None:
     control.add_node("pi-1")
     answer = ctl("delete", "-f", str(EXAMPLE))
     assert (answer.code, answer.out) == (0, "")
