@@ -33,6 +33,10 @@ class Release:
         """As `programs`, with complete bytecode for both the release and this tree, which benchmarks need: compiling
         at start-up costs time and memory. Run them outside the checkout, where `python -m` would import this tree."""
         venv = self._installed(f"{self.commit}-compiled")
+        (package,) = venv.glob("lib/*/site-packages/cloudless")
+        if not (package / "testing").exists():  # the release's own benchmarks import it, but its wheel leaves it out
+            self.extract(venv, "test/support")
+            (venv / "test/support").rename(package / "testing")
         trees = [venv / "lib", *(_ROOT / name for name in ("agent", "cloudless", "coordinator", "ctl"))]
         subprocess.run([sys.executable, "-m", "compileall", "-q", *trees], check=True)
         return venv / "bin"
