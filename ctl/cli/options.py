@@ -37,8 +37,9 @@ def path(*flags: str, help: str, metavar: str = "FILE", **kinds: bool) -> Any:
     return typer.Option(*flags, metavar=metavar, click_type=PathType(**kinds), help=help)  # type: ignore[arg-type]
 
 
-def directory(flag: str, help: str) -> Any:
-    return path(flag, metavar="DIR", file_okay=False, help=help)
+def directory(flag: str, help: str, *, readable: bool = True) -> Any:
+    """Without `readable`, the command itself reports a missing permission, with a hint."""
+    return path(flag, metavar="DIR", file_okay=False, readable=readable, help=help)
 
 
 def manifests(help: str) -> Any:

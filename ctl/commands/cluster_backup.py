@@ -92,7 +92,7 @@ def _newest(app: App) -> Client:
 def restore(
     app: App,
     *,
-    path: Annotated[Path, typer.Argument(metavar="FILE", click_type=options.PathType(dir_okay=False))],
+    path: Annotated[Path, typer.Argument(metavar="FILE", click_type=options.PathType(dir_okay=False, readable=False))],
     directory: Annotated[
         Path | None, options.directory("--data-dir", "The new coordinator's data directory; must be empty or absent.")
     ] = None,
@@ -129,7 +129,9 @@ def restore(
 def recover(
     app: App,
     *,
-    directory: Annotated[Path, options.directory("--data-dir", "The surviving coordinator's data directory.")],
+    directory: Annotated[
+        Path, options.directory("--data-dir", "The surviving coordinator's data directory.", readable=False)
+    ],
     format: options.DataOutput = "table",
 ) -> None:
     """Recover from permanent quorum loss with one surviving coordinator.
