@@ -4,18 +4,21 @@ from __future__ import annotations
 
 from collections.abc import Callable, Generator, Iterator
 from contextlib import AbstractContextManager, ExitStack
+from typing import Any
 
+import httpx
 import pytest
 
 from cloudless.dev.fabric import AgentPlan, LocalFabric
+from cloudless.testing.airflow.fabric import dag_fabric
 from cloudless.testing.fabric import containers_fabric, running_fabric
 
 # Not session fixtures: an idle fabric would use CPU for all the tests that follow its group.
-_running: dict[str, LocalFabric] = {}
+_running: dict[str, Any] = {}
 _stack = ExitStack()
 
 
-def _shared(name: str, start: Callable[[], AbstractContextManager[LocalFabric]]) -> LocalFabric:
+def _shared(name: str, start: Callable[[], AbstractContextManager[Any]]) -> Any:
     if name not in _running:
         _running[name] = _stack.enter_context(start())
         _stack.callback(_running.pop, name)
@@ -65,3 +68,9 @@ def container_fabric(tmp_path_factory: pytest.TempPathFactory) -> LocalFabric:
     """A coordinator and three nodes with containers: see `containers_fabric`. Group `containerd-fabric`; each file
     removes its own workloads, and leaves everything running."""
     return _shared("containers", lambda: containers_fabric(tmp_path_factory.mktemp("fabric")))
+
+
+@pytest.fixture(scope="module")
+def airflow_fabric(tmp_path_factory: pytest.TempPathFactory) -> tuple[LocalFabric, httpx.Client]:
+    """One node with Airflow's image: see `dag_fabric`. Group `dags`; each file has its own DAG ids."""
+    return _shared("dags", lambda: dag_fabric(tmp_path_factory.mktemp("dags"), tag="tdags"))

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from cloudless.testing.airflow.fabric import dag_fabric, result
+from cloudless.testing.airflow.fabric import result
 from cloudless.testing.airflow.server import ENDED, PYTHON
 
 pytestmark = [pytest.mark.containerd, pytest.mark.xdist_group("dags"), pytest.mark.timeout(900)]
@@ -19,21 +19,21 @@ PATIENCE_S = 400
 
 
 @pytest.fixture(scope="module")
-def work(tmp_path_factory):
-    return tmp_path_factory.mktemp("dags")
+def work(airflow_fabric):
+    return airflow_fabric[0].directory.parent
 
 
 @pytest.fixture(scope="module")
-def running(work):
-    with dag_fabric(work, tag="tdags") as (fabric, api):
-        secret = ("secret", "create", "generic", "airflow-connections", "--from-file", "shop=-")
-        fabric.ctl(*secret, stdin="postgres://ann:heron-1234@db.shop/orders")
-        api.post("/connections", json={"connection_id": "beside", "conn_type": "http"}).raise_for_status()
-        api.post("/variables", json={"key": "region", "value": "north"}).raise_for_status()
-        fabric.ctl("apply", "-f", DAGS)
-        body = {"dag_run_id": "first", "logical_date": "2026-03-01T00:00:00Z", "conf": {"factor": 10}}
-        api.post("/dags/Daily_Orders/dagRuns", json=body).raise_for_status()
-        yield fabric, api
+def running(airflow_fabric):
+    fabric, api = airflow_fabric
+    secret = ("secret", "create", "generic", "airflow-connections", "--from-file", "shop=-")
+    fabric.ctl(*secret, stdin="postgres://ann:heron-1234@db.shop/orders")
+    api.post("/connections", json={"connection_id": "beside", "conn_type": "http"}).raise_for_status()
+    api.post("/variables", json={"key": "region", "value": "north"}).raise_for_status()
+    fabric.ctl("apply", "-f", DAGS)
+    body = {"dag_run_id": "first", "logical_date": "2026-03-01T00:00:00Z", "conf": {"factor": 10}}
+    api.post("/dags/Daily_Orders/dagRuns", json=body).raise_for_status()
+    return fabric, api
 
 
 def ended(running, dag_id):

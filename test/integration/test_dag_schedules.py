@@ -8,18 +8,18 @@ from pathlib import Path
 import pytest
 
 from cloudless.testing import waiting
-from cloudless.testing.airflow.fabric import dag_fabric, result
+from cloudless.testing.airflow.fabric import result
 from cloudless.testing.airflow.server import ENDED
 
 pytestmark = [pytest.mark.containerd, pytest.mark.xdist_group("dags"), pytest.mark.timeout(900)]
 
 
 @pytest.fixture(scope="module")
-def running(tmp_path_factory):
-    with dag_fabric(tmp_path_factory.mktemp("dags"), tag="tdagp") as (fabric, api):
-        fabric.ctl("apply", "-f", str(Path(__file__).with_name("scheduled_dags")))
-        api.post("/dags/review/dagRuns", json={"dag_run_id": "first"}).raise_for_status()
-        yield fabric, api
+def running(airflow_fabric):
+    fabric, api = airflow_fabric
+    fabric.ctl("apply", "-f", str(Path(__file__).with_name("scheduled_dags")))
+    api.post("/dags/review/dagRuns", json={"dag_run_id": "first"}).raise_for_status()
+    return fabric, api
 
 
 until = partial(waiting.until, timeout_s=400, poll_s=1)

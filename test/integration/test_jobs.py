@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from pathlib import Path
 from typing import Any
 
 import pytest
@@ -10,10 +9,9 @@ import pytest
 from cloudless.api.v1 import control_pb2 as pb
 from cloudless.api.v1.convert import from_proto
 from cloudless.core.model import JobRun, RunPhase, Workload, WorkloadPhase
-from cloudless.dev.fabric import AgentPlan, LocalFabric
-from cloudless.testing.fabric import running_fabric
+from cloudless.dev.fabric import LocalFabric
 
-pytestmark = pytest.mark.xdist_group("jobs")
+pytestmark = pytest.mark.xdist_group("inside")
 
 MANIFEST = """
 apiVersion: cloudless.dev/v1
@@ -28,11 +26,10 @@ spec:
 
 
 @pytest.fixture(scope="module")
-def fabric(tmp_path_factory: pytest.TempPathFactory):
-    agents = [AgentPlan("one", 1, runtimes=("process",))]
-    directory: Path = tmp_path_factory.mktemp("fabric")
-    with running_fabric(directory, tag="tjobs", agents=agents, with_containerd=False) as fabric:
-        yield fabric
+def fabric(inside_fabric: LocalFabric):
+    yield inside_fabric
+    for workload in inside_fabric.get("workloads"):
+        inside_fabric.ctl("delete", f"workload/{workload['metadata']['name']}", "--ignore-not-found", "--wait")
 
 
 def apply(
