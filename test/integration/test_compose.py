@@ -127,6 +127,7 @@ def test_an_ingress_answers_at_its_address_with_nothing_configured(cluster, hell
     assert "node: " in cluster.docker.fetch(f"http://{address}")
 
 
+@pytest.mark.soak
 def test_replicas_spread_over_the_devices_and_leave_a_lost_one(cluster, hello):
     assert cluster.pages() == ["gateway", "laptop", "vps"], cluster.ctl("explain", "placement", "hello")
     assert "node: vps" in cluster.docker.fetch("http://127.0.0.1:8080")
@@ -184,6 +185,7 @@ def test_an_s3_client_stores_on_three_devices_with_default_settings(cluster, tmp
     )
 
 
+@pytest.mark.soak
 def test_one_coordinator_becomes_three_and_each_may_be_lost(cluster, hello):
     cluster.compose("up", "-d", files=THREE)
     cluster.import_context(*PORTS)

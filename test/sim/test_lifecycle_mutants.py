@@ -8,12 +8,13 @@ import pytest
 
 from cloudless.testing.sim.mutants import MUTANTS, Mutant, hunt
 from cloudless.testing.sim.scenario import run_seed
+from cloudless.testing.soak import variations
 
 SEEDS_MAX = 12
 run_unchanged = functools.cache(run_seed)  # many mutants share their seed and profile
 
 
-@pytest.mark.parametrize("mutant", MUTANTS, ids=lambda mutant: mutant.name.replace(" ", "-"))
+@pytest.mark.parametrize("mutant", variations(MUTANTS, gate=2), ids=lambda mutant: mutant.name.replace(" ", "-"))
 def test_lifecycle_mutant_is_caught(mutant: Mutant) -> None:
     seed, text = hunt(mutant, seeds_max=SEEDS_MAX)
     assert mutant.found in text, f"not caught within {SEEDS_MAX} seeds: {text}"

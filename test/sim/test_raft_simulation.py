@@ -15,7 +15,7 @@ from cloudless.testing.sim_raft.profile import EVERY_WRITE
 from cloudless.testing.sim_raft.scenario import run_seed
 from cloudless.testing.soak import repetitions
 
-SEEDS = int(os.environ.get("SIM_RAFT_SEEDS", 100))
+SEEDS = int(os.environ.get("SIM_RAFT_SEEDS", repetitions(100)))
 CHUNK = 50  # seeds per test, so that the workers can share them
 
 # Regression seeds. 258: a retry was refused although its first attempt was accepted. 8683: a snapshot finished while a

@@ -17,8 +17,9 @@ from cloudless.testing.sim import checks
 from cloudless.testing.sim.mutants import FAILOVERS, MOVES, RESTORES, STANDBYS
 from cloudless.testing.sim.profile import Profile
 from cloudless.testing.sim.scenario import SimulationFailed, run_seed
+from cloudless.testing.soak import repetitions, variations
 
-SEEDS = int(os.environ.get("SIM_SEEDS", 20))
+SEEDS = int(os.environ.get("SIM_SEEDS", repetitions(20, at_least=6)))
 CHUNK = min(SEEDS, 20)  # seeds per test, so that the workers can share them
 
 # Events that must occur in each chunk of seeds, or the chunk proves nothing.
@@ -36,7 +37,7 @@ def test_invariants_hold_and_the_fabric_converges(first):
     assert counts["faults"] > 5 * CHUNK
 
 
-@pytest.mark.parametrize("seed", [1, 4])
+@pytest.mark.parametrize("seed", variations([1, 4]))
 def test_volumes_have_one_writer_and_are_not_lost(seed):
     """Seed 1 once started an ordinal's successor while the evicted replica still had its grace period."""
     counts = dict(run_seed(seed, volumes=True).counts)
@@ -142,6 +143,7 @@ def test_plans_without_a_term_are_detected(monkeypatch):
     assert "without a term" in _found(range(3))
 
 
+@pytest.mark.soak
 def test_assignments_from_a_lagging_coordinator_are_detected(monkeypatch):
     async def at_once(session):
         session._current.set()
@@ -151,6 +153,7 @@ def test_assignments_from_a_lagging_coordinator_are_detected(monkeypatch):
     assert "went back from revision" in _found(range(6, 40), LAGGING)
 
 
+@pytest.mark.soak
 def test_premature_node_loss_is_detected(monkeypatch):
     terms = failure_detector.FailureDetector._terms
 

@@ -11,11 +11,12 @@ from cloudless.testing.sim_storage.mutants import MUTANTS, hunt
 from cloudless.testing.sim_storage.oracle import Oracle
 from cloudless.testing.sim_storage.profile import Profile
 from cloudless.testing.sim_storage.scenario import run_seed
+from cloudless.testing.soak import variations
 
 REPAIR_TRAFFIC = "repair requests to other holders"
 
 
-@pytest.mark.parametrize("seed", range(8))
+@pytest.mark.parametrize("seed", variations(range(8), gate=2))
 def test_no_acknowledged_object_is_lost_and_histories_are_linearizable(seed):
     outcome = run_seed(seed)
     assert outcome.violation == ""
@@ -26,7 +27,7 @@ def test_same_seed_gives_the_same_run():
     assert run_seed(2) == run_seed(2)
 
 
-@pytest.mark.parametrize("mutant", MUTANTS, ids=lambda mutant: mutant.name.replace(" ", "-"))
+@pytest.mark.parametrize("mutant", variations(MUTANTS, gate=2), ids=lambda mutant: mutant.name.replace(" ", "-"))
 def test_a_known_bug_is_caught(mutant):
     assert mutant.found in hunt(mutant, seeds_max=30).violation
 

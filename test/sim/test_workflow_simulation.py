@@ -12,6 +12,7 @@ from cloudless.testing.sim_workflow.fabric import NAMESPACE
 from cloudless.testing.sim_workflow.mutants import MUTANTS, hunt
 from cloudless.testing.sim_workflow.profile import Profile
 from cloudless.testing.sim_workflow.scenario import run_seed
+from cloudless.testing.soak import variations
 from cloudless.testing.waiting import eventually
 from cloudless.testing.workflow import bpmn
 from cloudless.testing.workflow.manifests import spec_of
@@ -21,7 +22,7 @@ from cloudless.workflow.engine.variables import timestamp
 CALM = Profile(faults=(), stalls=0.0, short_turns=True)
 
 
-@pytest.mark.parametrize("seed", range(3))
+@pytest.mark.parametrize("seed", variations(range(3)))
 def test_no_run_is_lost_or_stuck_and_no_step_completes_twice(seed):
     outcome = run_seed(seed)
     assert outcome.violation == ""
@@ -72,7 +73,7 @@ def test_only_greedy_and_quota_limited_namespaces_are_refused():
     assert {"starts refused: TooManyRuns", "starts refused: QuotaExceeded"} <= set(dict(outcome.counts))
 
 
-@pytest.mark.parametrize("mutant", MUTANTS, ids=lambda mutant: mutant.name.replace(" ", "-"))
+@pytest.mark.parametrize("mutant", variations(MUTANTS, gate=2), ids=lambda mutant: mutant.name.replace(" ", "-"))
 def test_a_known_bug_is_caught(mutant):
     assert mutant.found in hunt(mutant, seeds_max=30).violation
 

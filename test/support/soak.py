@@ -8,7 +8,10 @@ from __future__ import annotations
 
 import os
 import random
-from typing import Final
+from collections.abc import Iterable
+from typing import Any, Final
+
+import pytest
 
 _DIVISOR: Final = 5
 _GATE_SEED: Final = 1  # with it, the single round of a partition and of a full disk hits the leader
@@ -19,6 +22,11 @@ def repetitions(full: int, *, at_least: int = 1) -> int:
     if os.environ.get("SOAK"):
         return full
     return min(full, max(at_least, full // _DIVISOR))
+
+
+def variations(values: Iterable[Any], *, gate: int = 1) -> list[Any]:
+    """Values for `parametrize`. The gate runs the first `gate` of them, and the soak all."""
+    return [pytest.param(value, marks=pytest.mark.soak if at >= gate else ()) for at, value in enumerate(values)]
 
 
 def chaos_seed() -> int:

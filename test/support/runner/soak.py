@@ -20,14 +20,14 @@ _FUZZ_CPU_S: Final = LIMIT_S
 _SHARDS: Final = {"unit": 2, "scenarios": 4, "fabrics": 8}
 # By name: the module and its flags, the variable for the number of seeds, its default, and the seeds of one part.
 _SIMULATIONS: Final = {
-    "sim-raft": (("sim_raft",), "SOAK_RAFT_SEEDS", 20_000, 4000),
-    "sim-tables": (("sim_raft", "--tables"), "SOAK_TABLE_SEEDS", 5000, 1250),
-    "sim-fabric": (("sim", "--keep-going"), "SOAK_SEEDS", 5200, 520),
+    "sim-raft": (("sim_raft",), "SOAK_RAFT_SEEDS", 20_000, 2500),
+    "sim-tables": (("sim_raft", "--tables"), "SOAK_TABLE_SEEDS", 5000, 1000),
+    "sim-fabric": (("sim", "--keep-going"), "SOAK_SEEDS", 5200, 500),
     "sim-volumes": (("sim", "--volumes", "--keep-going"), "SOAK_VOLUME_SEEDS", 1000, 250),
-    "sim-apps": (("sim", "--apps", "--keep-going"), "SOAK_APP_SEEDS", 500, 250),
-    "sim-storage": (("sim_storage",), "SOAK_STORAGE_SEEDS", 2000, 500),
-    "sim-workflows": (("sim_workflow",), "SOAK_WORKFLOW_SEEDS", 2000, 500),
-    "sim-year": (("sim_year",), "SOAK_YEAR_SEEDS", 100, 50),
+    "sim-apps": (("sim", "--apps", "--keep-going"), "SOAK_APP_SEEDS", 500, 170),
+    "sim-storage": (("sim_storage",), "SOAK_STORAGE_SEEDS", 2000, 400),
+    "sim-workflows": (("sim_workflow",), "SOAK_WORKFLOW_SEEDS", 2000, 400),
+    "sim-year": (("sim_year",), "SOAK_YEAR_SEEDS", 100, 100),
 }
 _ROOT: Final = Path(__file__).resolve().parents[3]
 _SOAK: Final = {"SOAK": "1"}

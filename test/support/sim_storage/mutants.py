@@ -7,7 +7,8 @@ source of functions, as in `cloudless.testing.sim_raft.mutants`.
 from __future__ import annotations
 
 import sys
-from contextlib import ExitStack
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass, replace
 from typing import Final
 
@@ -28,11 +29,17 @@ class Mutant:
     first: int = 0
 
 
-def hunt(mutant: Mutant, *, seeds_max: int) -> Outcome:
-    """The first run that has the expected violation, or else the last."""
+@contextmanager
+def applied(mutant: Mutant) -> Iterator[None]:
     with ExitStack() as stack:
         for function, old, new in mutant.edits:
             stack.enter_context(texts.applied(texts.Mutant(mutant.name, function, ((old, new),))))
+        yield
+
+
+def hunt(mutant: Mutant, *, seeds_max: int) -> Outcome:
+    """The first run that has the expected violation, or else the last."""
+    with applied(mutant):
         for seed in range(mutant.first, mutant.first + seeds_max):
             outcome = run_seed(seed, profile=mutant.profile)
             if mutant.found in outcome.violation:

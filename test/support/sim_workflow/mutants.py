@@ -7,6 +7,7 @@ the source of a function, as in `cloudless.testing.sim_raft.mutants`.
 from __future__ import annotations
 
 import sys
+from contextlib import AbstractContextManager
 from dataclasses import dataclass, replace
 from typing import Final
 
@@ -46,10 +47,14 @@ class Mutant:
     first: int = 0
 
 
+def applied(mutant: Mutant) -> AbstractContextManager[None]:
+    function, old, new = mutant.edit
+    return texts.applied(texts.Mutant(mutant.name, function, ((old, new),)))
+
+
 def hunt(mutant: Mutant, *, seeds_max: int) -> Outcome:
     """The first run that has the expected violation, or else the last."""
-    function, old, new = mutant.edit
-    with texts.applied(texts.Mutant(mutant.name, function, ((old, new),))):
+    with applied(mutant):
         for seed in range(mutant.first, mutant.first + seeds_max):
             outcome = run_seed(seed, profile=mutant.profile)
             if mutant.found in outcome.violation:
