@@ -134,6 +134,9 @@ def fabric_and_address(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tup
         running_fabric(
             directory,
             tag="clingr",
+            # Inside the replica network. These hosts have no /sys of their own, so their agents would take the
+            # overlay's route to any other subnet for a network of the device.
+            subnet_prefix="10.176",
             agents=(VPS, LAPTOP),
             coordinator_settings={"session-silence-misses-min": "60"},
             hosts=net,

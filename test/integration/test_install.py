@@ -133,6 +133,8 @@ def look(machine: Machine) -> set[str]:
 
 def install(machine: Machine) -> None:
     """Installs a coordinator, and then a node with the command that the coordinator prints."""
+    find_tokens = "find", "/etc", "/var", "-name", "join.token"
+    of_the_host = machine.run(*find_tokens).stdout  # the machine is a copy of the host
     refused = machine.run(INSTALL, "--role", "agent", check=False)
     assert refused.returncode == 1
     assert "run the command that `cloudlessctl join` prints" in refused.stderr
@@ -143,7 +145,7 @@ def install(machine: Machine) -> None:
     shown = json.loads(machine.run("cloudlessctl", "join", "pi-1", "-o", "json").stdout)
     assert "this device is enrolled" in machine.run("sh", stdin=f"cd /srv\n{shown['command']}\n").stdout
     machine.run("cloudlessctl", "wait", "node/pi-1", "--for", "ready")
-    assert machine.run("find", "/etc", "/var", "-name", "join.token").stdout == ""
+    assert machine.run(*find_tokens).stdout == of_the_host
     assert "eyJ" not in machine.run("journalctl", "-o", "cat").stdout  # the prefix of every token
 
 
@@ -278,7 +280,7 @@ def test_one_command_makes_the_last_release_from_source_upgradable(machine: Mach
     release = checkout.ensure_release(ROOT, [metadata.this_architecture()])
     there = f"/srv/cloudless/{release.relative_to(ROOT.resolve())}"
     machine.environment |= RESOLVED
-    subprocess.run(["git", "archive", "-o", "build/last-release.tar", last_release.COMMIT], cwd=ROOT, check=True)
+    subprocess.run(["git", "archive", "-o", "build/last-release.tar", last_release.V0_1.commit], cwd=ROOT, check=True)
     machine.run("tar", "-xf", "/srv/cloudless/build/last-release.tar", "--one-top-level=/tmp/cloudless")
     machine.run("/tmp/cloudless/deployments/install", "--role", "coordinator")
     machine.run("cloudlessctl", "config", "import", "/var/lib/cloudless/coordinator/admin.yaml")

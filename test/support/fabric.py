@@ -76,8 +76,8 @@ def running_fabric(
 ) -> Iterator[LocalFabric]:
     """Coordinators and agents as real processes, ready; everything is removed at the end. `isolated`: no agent finds
     another's images in containerd. `in_process_ctl`: see `InProcessCtlFabric`; the set-up always runs that way.
-    `programs`: the directory of another version's programs. `subnet_prefix` is only for a fabric that runs beside
-    another one of this process."""
+    `programs`: the directory of another version's programs. A second fabric of the same process needs its own
+    `subnet_prefix`."""
     if agent_hosts is None:  # no link can fail, so a silent agent is one that a busy machine has stalled
         coordinator_settings = {"session-silence-misses-min": "15", **(coordinator_settings or {})}
     with ExitStack() as stack:

@@ -30,6 +30,7 @@ _UPLINK: Final = (
     "link set eth0 up",
     "route add default via 192.0.2.1",
 )
+_UPLINK_IPV6: Final = ("address add fd00::2/64 dev eth0 nodad", "route add default via fd00::1")
 
 _own_links: set[str] = set()  # empty while this process is in the host's namespaces
 
@@ -50,6 +51,9 @@ def isolate() -> bool:
     # Without these routes, each lookup of a public name would wait for the resolver's timeout.
     refusals = [f"route add unreachable {address}" for address in _remote_name_servers()]
     _run("ip", "-batch", "-", stdin="\n".join((*_UPLINK, *refusals)))
+    disabled = Path("/proc/sys/net/ipv6/conf/eth0/disable_ipv6")
+    if disabled.exists() and not int(disabled.read_text()):
+        _run("ip", "-6", "-batch", "-", stdin="\n".join(_UPLINK_IPV6))
     _own_links.update(_links())
     return True
 

@@ -14,6 +14,7 @@ from typing import Any
 
 from cloudless.agent.runtime.containerd.image_store.images import this_platform
 from cloudless.dev.image import BUSYBOX
+from cloudless.testing.missing import require_program
 
 
 @dataclass(frozen=True, slots=True)
@@ -54,6 +55,7 @@ def write_image(archive: Path, reference: str, *layers: Sequence[Member], config
 
 
 def _busybox() -> list[Member]:
+    require_program("busybox")
     applets = subprocess.run([BUSYBOX, "--list"], capture_output=True, text=True, check=True).stdout.split()
     return [
         directory("bin"),

@@ -14,6 +14,7 @@ import segno
 from cloudless.ctl.commands.join import qr_code
 from cloudless.testing.control import Control
 from cloudless.testing.ctl import Ctl
+from cloudless.testing.missing import require_program
 
 # A stand-in for the installer.
 TELLS = '#!/bin/sh\nprintf "%s|" "$0" "$@"; cat\n'
@@ -58,6 +59,7 @@ def test_join_rejects_an_invalid_node_name(ctl: Ctl, control: Control, name: str
 
 
 def test_join_command_downloads_the_archive(ctl: Ctl, tmp_path: Path) -> None:
+    require_program("curl")
     installer = program(tmp_path / "tree" / "deployments" / "install", TELLS)
     with tarfile.open(tmp_path / "it's.tar.gz", "w:gz") as archive:
         archive.add(installer, "cloudless-0.1.0/deployments/install")

@@ -1,6 +1,8 @@
 """Buckets and access keys through a real coordinator."""
 
+import asyncio
 import base64
+import functools
 import hmac
 import os
 
@@ -207,8 +209,10 @@ async def test_a_coordinator_that_lags_does_not_honour_a_revoked_key(tmp_path, m
         await admin("PutBucket", metadata={"name": "photos"})
         key_id = (await admin("IssueBucketKey", bucket="photos")).key.id
 
-        async def catch_up():
-            await member.store.propose(keys.RemoveBucketKey("default", key_id), actor="user/admin")
+        @functools.cache  # background tasks also call it, and a key can be removed only once
+        def catch_up():
+            removal = member.store.propose(keys.RemoveBucketKey("default", key_id), actor="user/admin")
+            return asyncio.ensure_future(removal)
 
         monkeypatch.setattr(member.store, "read_barrier", catch_up)
         fields = {"access_key_id": key_id}
