@@ -25,6 +25,7 @@ def gateway(fabric: LocalFabric) -> Iterator[None]:
 
 
 @pytest.mark.usefixtures("gateway")
+@pytest.mark.soak
 def test_a_phone_gets_a_configuration_and_is_renewed_and_revoked(
     fabric: LocalFabric, visit: Callable[..., Page]
 ) -> None:

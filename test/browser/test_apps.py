@@ -7,6 +7,7 @@ import re
 from collections.abc import Callable
 from pathlib import Path
 
+import pytest
 from playwright.sync_api import Locator, Page, expect
 
 from cloudless.dev.fabric import LocalFabric
@@ -180,6 +181,7 @@ def do_the_jobs(fabric: LocalFabric, page: Page, directory: Path) -> None:
     assert fabric.ctl("get", "app", "notes", check=False).returncode != 0
 
 
+@pytest.mark.soak
 def test_a_git_url_names_the_app_and_may_have_no_password(fabric: LocalFabric, visit: Visit) -> None:
     page = visit("/deploy?tab=git", user="olga")
     page.get_by_label("Repository").and_(page.locator("input")).fill("https://user:secret@127.0.0.1/team/Blog.git")

@@ -70,6 +70,7 @@ def tenant(fabric: LocalFabric) -> Iterator[None]:
 
 
 @pytest.mark.usefixtures("tenant")
+@pytest.mark.soak
 def test_a_drain_shows_its_forecast_first_and_then_moves_the_replicas(fabric: LocalFabric, visit: Visit) -> None:
     def hosts() -> set[str]:
         return {each.get("nodeId", "") for each in fabric.get("replicas") if each["workload"] == "tenant"}
@@ -104,6 +105,7 @@ def test_a_drain_shows_its_forecast_first_and_then_moves_the_replicas(fabric: Lo
     expect(header).to_contain_text("Ready")
 
 
+@pytest.mark.soak
 def test_a_device_gets_a_command_and_a_qr_code_whose_token_can_be_revoked(visit: Visit) -> None:
     page = visit("/tokens?tab=join")
     dialog = page.get_by_role("dialog")
@@ -125,6 +127,7 @@ def test_a_device_gets_a_command_and_a_qr_code_whose_token_can_be_revoked(visit:
     expect(row(page, "attic").first).to_contain_text("Revoked")
 
 
+@pytest.mark.soak
 def test_a_viewer_is_offered_no_action(visit: Visit) -> None:
     page = visit("/nodes/pi?tab=details", user="victor")
     navigation = page.get_by_role("navigation", name="Main")
@@ -139,6 +142,7 @@ def test_a_viewer_is_offered_no_action(visit: Visit) -> None:
     expect(page.get_by_role("alert")).to_contain_text("You do not have access")
 
 
+@pytest.mark.soak
 def test_a_list_works_by_keyboard_and_keeps_its_state_in_the_url(visit: Visit) -> None:
     page = visit("/nodes?ns=home&sort=-Name")
     links = page.get_by_role("table").get_by_role("link")
@@ -155,6 +159,7 @@ def test_a_list_works_by_keyboard_and_keeps_its_state_in_the_url(visit: Visit) -
     expect(page).to_have_url(re.compile(r"/nodes/laptop\?ns=home$"))
 
 
+@pytest.mark.soak
 def test_the_map_probes_one_page_of_a_large_fabric(visit: Visit) -> None:
     """The nodes and their paths are made up: one machine has neither NATs nor 5,000 agents."""
     nodes = [
@@ -250,6 +255,7 @@ def with_markup(tree: Any) -> Any:
     return tree + MARKUP if isinstance(tree, str) and not re.fullmatch(r"-?\d+|[A-Z]+(_[A-Z]+)+", tree) else tree
 
 
+@pytest.mark.soak
 def test_markup_in_any_field_of_a_response_stays_text(visit: Visit) -> None:
     """Validation keeps markup out of most fields, but the pages must not rely on that."""
 
@@ -274,6 +280,7 @@ def test_markup_in_any_field_of_a_response_stays_text(visit: Visit) -> None:
     page.unroute_all(behavior="ignoreErrors")
 
 
+@pytest.mark.soak
 def test_problems_are_listed_with_their_next_step(visit: Visit) -> None:
     page = visit("/problems")
     problems = page.locator(".problem")
@@ -299,6 +306,7 @@ PAGES = {
 }
 
 
+@pytest.mark.soak
 def test_the_pages_are_accessible_in_both_themes_and_fit_a_phone(visit: Visit) -> None:
     page = visit("/")
     desktop, phone = ({"width": width, "height": height} for width, height in (SIZES["desktop"], SIZES["phone"]))

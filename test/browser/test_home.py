@@ -85,6 +85,7 @@ def test_a_device_is_added_in_three_steps(new: LocalFabric, home: Page) -> None:
         new.stop("agent-attic")
 
 
+@pytest.mark.soak
 def test_a_channel_is_added_in_three_steps_and_a_failed_test_is_shown(new: LocalFabric, home: Page) -> None:
     dialog = home.get_by_role("dialog")
     with web_server() as server:
@@ -136,6 +137,7 @@ def test_a_recovery_key_is_registered_only_after_the_user_has_stored_it(new: Loc
     assert new.status().recovery_key_id == key.id
 
 
+@pytest.mark.soak
 def test_a_problem_is_silenced_from_its_list(home: Page) -> None:
     dialog = home.get_by_role("dialog")
     links(home).get_by_text("Monitoring").click()
@@ -149,6 +151,7 @@ def test_a_problem_is_silenced_from_its_list(home: Page) -> None:
     expect(home.get_by_text("No silences")).to_be_visible()
 
 
+@pytest.mark.soak
 def test_apps_appear_on_the_home_and_reveal_their_pages(
     new: LocalFabric, home: Page, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -178,6 +181,7 @@ def test_apps_appear_on_the_home_and_reveal_their_pages(
     assert not overflows(home)
 
 
+@pytest.mark.soak
 def test_a_card_shows_a_pending_update_and_failing_apps_come_first(visit: Visit) -> None:
     """The apps are made up: a real update needs a registry."""
 
@@ -200,6 +204,7 @@ def test_a_card_shows_a_pending_update_and_failing_apps_come_first(visit: Visit)
     expect(cards).to_contain_text([MARKUP, "Update available", "Update rolled back"])
 
 
+@pytest.mark.soak
 def test_the_search_finds_resources_and_pages_by_keyboard(visit: Visit) -> None:
     page = visit("/?ns=default")
     expect(links(page)).to_have_count(8)
@@ -221,6 +226,7 @@ def test_the_search_finds_resources_and_pages_by_keyboard(visit: Visit) -> None:
     expect(status).to_have_text("Nothing matches.")
 
 
+@pytest.mark.soak
 def test_a_node_shows_its_usage_and_its_part_in_an_upgrade(visit: Visit) -> None:
     """The answers are made up, so that the test need not wait for measurements or a release."""
     start_ms = int(time.time() // 60 - 3) * 60_000

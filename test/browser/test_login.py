@@ -78,6 +78,7 @@ def test_a_viewer_logs_in_with_a_token_cannot_write_and_logs_out(fabric, visits)
     assert axe_violations(page) == []
 
 
+@pytest.mark.soak
 def test_a_user_who_only_answers_tasks_sees_only_those(fabric, visits):
     page = log_in_with_token(fabric, visits, "tasks")
     expect(page.get_by_role("heading", level=1)).to_have_text("Tasks")
@@ -85,6 +86,7 @@ def test_a_user_who_only_answers_tasks_sees_only_those(fabric, visits):
     expect(page.get_by_role("button", name="Search")).to_have_count(0)
 
 
+@pytest.mark.soak
 def test_an_admin_adds_a_device(fabric, visits):
     page = log_in_with_token(fabric, visits, "admin")
     dialog = page.get_by_role("dialog")
@@ -196,6 +198,7 @@ def with_provider(tmp_path):
             yield local, provider, f"https://{address}"
 
 
+@pytest.mark.soak
 def test_a_user_logs_in_at_the_identity_provider_and_logout_revokes_the_token(with_provider, visits):
     local, provider, origin = with_provider
     page = visits.page(origin, also=provider.issuer)

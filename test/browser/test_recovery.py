@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 from collections.abc import Callable
 
+import pytest
 from playwright.sync_api import Page, expect
 
 from cloudless.dev.fabric import LocalFabric
@@ -24,6 +25,7 @@ COUNTER = {
 }
 
 
+@pytest.mark.soak
 def test_lists_events_logs_and_writes_survive_a_leader_kill(fabric: LocalFabric, visit: Callable[..., Page]) -> None:
     def ctl(*arguments: str, stdin: str | None = None) -> str:
         done = fabric.wait_for(

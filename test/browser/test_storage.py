@@ -7,6 +7,7 @@ import re
 from collections.abc import Callable
 from pathlib import Path
 
+import pytest
 from playwright.sync_api import Page, expect
 
 from cloudless.dev.fabric import LocalFabric
@@ -87,6 +88,7 @@ def test_an_object_is_uploaded_replaced_downloaded_and_deleted(
     expect(page.get_by_role("row").filter(has_text="harbour.jpg")).to_be_visible()
 
 
+@pytest.mark.soak
 def test_the_backups_page_shows_what_a_machine_would_cost(visit: Visit) -> None:
     page = visit("/backups")
     expect(page.get_by_role("row", name=re.compile("^Control plane"))).to_contain_text("Unprotected")
@@ -95,6 +97,7 @@ def test_the_backups_page_shows_what_a_machine_would_cost(visit: Visit) -> None:
     expect(page.get_by_role("row").filter(has_text="all machines")).to_contain_text("db-data: all of its files")
 
 
+@pytest.mark.soak
 def test_a_snapshot_is_taken_and_deleted(fabric: LocalFabric, visit: Visit) -> None:
     page = visit("/volumes/default/db-data", user="olga")
     page.get_by_role("button", name="Take snapshot").click()

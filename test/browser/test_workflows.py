@@ -158,6 +158,7 @@ def test_a_run_is_started_answered_on_a_phone_and_finishes(visit, fabric, workfl
     }
 
 
+@pytest.mark.soak
 def test_a_bpmn_diagram_shows_a_token_and_an_incident_that_only_an_operator_resolves(visit, workflows) -> None:
     xml = SHIPPING.replace("Pack the goods", escape(MARKUP)).replace("Use the smallest box", escape(MARKUP))
     workflows.apply("parcel", bpmn={"xml": xml})
@@ -191,6 +192,7 @@ def test_a_bpmn_diagram_shows_a_token_and_an_incident_that_only_an_operator_reso
     assert workflows.output(path) == {"weight": 3, "price": 6}
 
 
+@pytest.mark.soak
 def test_markup_stays_text_and_a_run_is_cancelled_and_rerun(visit, workflows) -> None:
     script = (
         'echo "$TEXT $CLOUDLESS_ATTEMPT"; [ "$CLOUDLESS_ATTEMPT" -gt 1 ] && echo "\\"$TEXT\\"" >"$CLOUDLESS_OUTPUT"'
@@ -250,6 +252,7 @@ def test_markup_stays_text_and_a_run_is_cancelled_and_rerun(visit, workflows) ->
     expect(state(page)).to_have_text("Incident")
 
 
+@pytest.mark.soak
 def test_no_schema_hangs_a_form(visit, workflows) -> None:
     doubling = {f"d{n}": {"properties": {side: {"$ref": f"#/$defs/d{n + 1}"} for side in "ab"}} for n in range(40)}
     tree = {"type": "object", "properties": {"child": {"$ref": "#/$defs/tree"}}}
@@ -295,6 +298,7 @@ def test_no_schema_hangs_a_form(visit, workflows) -> None:
     assert workflows.output(page.url) == {"a": {}}
 
 
+@pytest.mark.soak
 def test_the_api_reference_shows_an_operation_by_its_url(visit) -> None:
     page = visit("/docs?q=executions+resolve&operation=ResolveIncident", user="victor")
     expect(page.get_by_role("main")).to_contain_text("/v1/executions/{id}/resolve")

@@ -8,6 +8,7 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from typing import Any
 
+import pytest
 from playwright.sync_api import Locator, Page, expect
 
 from cloudless.dev.fabric import LocalFabric
@@ -91,6 +92,7 @@ def apply(fabric: LocalFabric, kind: str, name: str, spec: dict[str, Any], **met
     )
 
 
+@pytest.mark.soak
 def test_a_compose_file_is_deployed_and_then_operated(fabric: LocalFabric, visit: Visit) -> None:
     page = visit("/workloads", user="olga")
     page.get_by_role("link", name="Deploy").click()
@@ -185,6 +187,7 @@ def test_logs_are_bounded_and_users_text_stays_text(fabric: LocalFabric, visit: 
         expect_as_text(page.get_by_role("figure", name="environment of first"))
 
 
+@pytest.mark.soak
 def test_a_failed_start_is_explained_as_text_and_can_be_undone(fabric: LocalFabric, visit: Visit) -> None:
     def spec(program: str, replicas: int) -> dict[str, Any]:
         return {"replicas": replicas, "containers": [{"name": "main", "image": IMAGE, "command": [program]}]}
@@ -200,6 +203,7 @@ def test_a_failed_start_is_explained_as_text_and_can_be_undone(fabric: LocalFabr
         expect(rows(page, "revisions").first).to_contain_text("undone to 1")
 
 
+@pytest.mark.soak
 def test_revisions_and_a_plan_show_a_changed_variable(fabric: LocalFabric, visit: Visit) -> None:
     page = visit("/workloads/default/api?tab=revisions")
     expect(rows(page, "revisions").first).to_contain_text("env[RELEASE]: 1.4 → 1.5")
@@ -212,6 +216,7 @@ def test_revisions_and_a_plan_show_a_changed_variable(fabric: LocalFabric, visit
     expect(changed).to_contain_text(['"1.5"', '"1.6"'])
 
 
+@pytest.mark.soak
 def test_placement_shows_the_scores_and_what_would_fit(fabric: LocalFabric, visit: Visit) -> None:
     page = visit("/workloads/default/transcode")
     expect(page.get_by_role("listitem").filter(has_text="lower the memory request").first).to_be_visible()
@@ -254,6 +259,7 @@ def controls(page: Page, names: str) -> Locator:
     return buttons.or_(main.get_by_role("link", name=name)).or_(main.get_by_role("tab", name=name))
 
 
+@pytest.mark.soak
 def test_a_viewer_gets_no_button_that_writes(visit: Visit) -> None:
     pages = {
         "/workloads": ("Deploy", "transcode"),
@@ -291,6 +297,7 @@ PAGES = {
 }
 
 
+@pytest.mark.soak
 def test_pages_are_accessible_in_both_themes_and_fit_a_phone(visit: Visit) -> None:
     found = {}
     for size, theme in (("desktop", "light"), ("phone", "dark")):

@@ -208,6 +208,7 @@ def test_backups_under_load_restore_to_a_new_cluster(fabric, tmp_path):
     assert not sleepers(KEPT)
 
 
+@pytest.mark.soak
 def test_sole_survivor_of_three_recovers_with_all_data(fabric):
     apply(fabric, "kept", KEPT, replicas=2)
     pids = sleepers(KEPT)

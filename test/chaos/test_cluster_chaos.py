@@ -161,6 +161,7 @@ def test_the_leader_is_killed(cluster):
         cluster.fabric.wait_coordinator(leader)
 
 
+@pytest.mark.soak
 def test_random_members_are_killed(cluster):
     for _ in range(ROUNDS):
         cluster.pause()
@@ -186,6 +187,7 @@ def test_all_are_killed_at_once(cluster):
         cluster.writers.wait_for_more()
 
 
+@pytest.mark.soak
 def test_the_leader_is_frozen(cluster):
     for _ in range(max(1, ROUNDS // 2) if ROUNDS < 10 else ROUNDS):
         cluster.pause()
@@ -213,6 +215,7 @@ def test_coordinator_partition(cluster):
         cluster.writers.wait_for_more(10)
 
 
+@pytest.mark.soak
 def test_one_way_partition(cluster):
     for _ in range(ROUNDS):
         cluster.pause()
@@ -226,6 +229,7 @@ def test_one_way_partition(cluster):
         cluster.writers.wait_for_more(10)
 
 
+@pytest.mark.soak
 def test_the_network_flaps(cluster):
     for _ in range(ROUNDS):
         for _ in range(8):

@@ -162,6 +162,7 @@ def test_member_with_a_lost_disk_is_replaced(operator):
         assert len(operator.ids()) == 3
 
 
+@pytest.mark.soak
 def test_cluster_grows_to_five_members_and_shrinks_to_three(operator):
     for _ in range(ROUNDS):
         for _ in range(2):

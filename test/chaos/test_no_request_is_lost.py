@@ -187,6 +187,7 @@ def test_rolling_update_drops_no_request(fabric: LocalFabric, load: Load) -> Non
     served(fabric, load, "v2")
 
 
+@pytest.mark.soak
 def test_a_canary_serves_beside_the_old_version_and_then_alone(fabric: LocalFabric, load: Load) -> None:
     apply(fabric, "v3", "strategy: Canary, canary: {steps: [{weight: 34, pause: manual}]}")
     until_phase(fabric, "AWAITING_PROMOTION")
@@ -197,6 +198,7 @@ def test_a_canary_serves_beside_the_old_version_and_then_alone(fabric: LocalFabr
     served(fabric, load, "v3")
 
 
+@pytest.mark.soak
 def test_blue_green_promotion_switches_traffic(fabric: LocalFabric, load: Load) -> None:
     apply(fabric, "v4", "strategy: BlueGreen")
     until_phase(fabric, "AWAITING_PROMOTION")

@@ -26,7 +26,7 @@ from cloudless.dev.image import build_image
 from cloudless.testing.containers.killing import kill_containers, shims
 from cloudless.testing.fabric import require_containerd, running_fabric
 from cloudless.testing.fixtures.underlay import Underlay
-from cloudless.testing.soak import chaos_seed
+from cloudless.testing.soak import chaos_seed, variations
 
 pytestmark = [pytest.mark.containerd, pytest.mark.xdist_group("chaos"), pytest.mark.timeout(3000)]
 
@@ -188,7 +188,7 @@ def told(what: str, seconds: list[float], *, p50_s: float = 0.0, p95_s: float) -
         assert not p50_s or p50 < p50_s, what
 
 
-@pytest.mark.parametrize("how", ["killed", "powered off"])
+@pytest.mark.parametrize("how", variations(["powered off", "killed"]))
 def test_replicas_of_a_lost_node_are_rescheduled_within_seconds(devices: Devices, how: str) -> None:
     took = []
     for _ in range(ROUNDS):
@@ -223,6 +223,7 @@ def test_disconnected_node_keeps_running_and_one_copy_remains_after_reconnect(de
         assert identities(devices.ready("patient")) == patient
 
 
+@pytest.mark.soak
 def test_flapping_link_causes_no_node_loss(devices: Devices) -> None:
     for _ in range(ROUNDS):
         victim = devices.victim()
@@ -236,6 +237,7 @@ def test_flapping_link_causes_no_node_loss(devices: Devices) -> None:
         assert identities([*devices.ready("hasty"), *devices.ready("patient")]) == everything
 
 
+@pytest.mark.soak
 def test_node_rebooted_offline_restarts_permitted_replicas(devices: Devices) -> None:
     for _ in range(ROUNDS):
         victim = devices.rng.choice(sorted({replica.node_id for replica in devices.ready("patient")}))
@@ -266,6 +268,7 @@ def test_node_keeps_its_identity_after_an_address_change(devices: Devices) -> No
         print(f"\nnew address: ready again {took:.1f} s after 4 s")
 
 
+@pytest.mark.soak
 def test_one_third_packet_loss_causes_no_node_loss(devices: Devices) -> None:
     victim = devices.victim()
     everything = identities([*devices.ready("hasty"), *devices.ready("patient")])
@@ -281,6 +284,7 @@ def test_one_third_packet_loss_causes_no_node_loss(devices: Devices) -> None:
     assert identities([*devices.ready("hasty"), *devices.ready("patient")]) == everything
 
 
+@pytest.mark.soak
 def test_graceful_node_shutdown_is_detected_at_once(devices: Devices) -> None:
     took = []
     for _ in range(ROUNDS):
@@ -293,6 +297,7 @@ def test_graceful_node_shutdown_is_detected_at_once(devices: Devices) -> None:
     told("from the stop request to its detection", took, p95_s=1.0)
 
 
+@pytest.mark.soak
 def test_a_device_that_joins_is_ready_at_once(devices: Devices) -> None:
     took = []
     plan = PLANS[-1]

@@ -377,6 +377,7 @@ async def test_concurrent_calls_above_the_stream_limit(fabric: Fabric) -> None:
     assert await soon(asyncio.gather(*calls)) == [b"%d" % number for number in range(total)]
 
 
+@pytest.mark.soak
 async def test_thousands_of_calls_leave_no_objects(fabric: Fabric) -> None:
     async def fail(request: bytes, context: Any) -> None:
         await context.write(b"")

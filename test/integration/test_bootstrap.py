@@ -291,6 +291,7 @@ async def test_coordinator_logs_its_context_path_serves_and_stops_gracefully(tmp
     assert [line["event"] for line in log][-1] == "coordinator.stopped"
 
 
+@pytest.mark.soak
 async def test_restarted_coordinator_knows_the_free_space_of_its_log(tmp_path: Path) -> None:
     for _ in range(2):
         process = await Process(tmp_path).start()

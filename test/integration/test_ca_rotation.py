@@ -123,6 +123,7 @@ def test_no_call_fails_and_the_offline_agent_and_user_return(fabric):
     fabric.ctl("audit", "verify")
 
 
+@pytest.mark.soak
 def test_a_leader_kill_in_the_middle_loses_nothing(fabric):
     old = identity(fabric, "one")
     with calling(fabric):

@@ -336,6 +336,7 @@ async def test_the_defaults_of_the_javascript_sdk_work_with_a_token_as_the_passw
                 assert response.status == status, await response.text()
 
 
+@pytest.mark.soak
 def test_the_coordinator_of_the_demo_serves_the_api_at_one_port_across_a_restart(tmp_path, monkeypatch):
     monkeypatch.setattr(demo, "DIRECTORY", tmp_path)
     local, ports = demo.fabric(), []

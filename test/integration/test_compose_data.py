@@ -23,7 +23,7 @@ from cloudless.errors import CloudlessError
 from cloudless.testing.fabric import require_containerd, running_fabric
 from cloudless.testing.images.layered_image import directory, write_image
 from cloudless.testing.missing import missing
-from cloudless.testing.soak import chaos_seed, repetitions
+from cloudless.testing.soak import chaos_seed, repetitions, variations
 
 pytestmark = [pytest.mark.containerd, pytest.mark.xdist_group("compose-data"), pytest.mark.timeout(1800)]
 
@@ -35,7 +35,7 @@ MOUNTS = {"/named": "named:/named", "/small": "./small:/small", "/large": "./lar
 PATHS = (*MOUNTS, "/image")
 CONTESTED = ("a", "b", "c", "d")  # files that both the user and the application write
 WAIT = ("--timeout", "300s")
-SEQUENCES = repetitions(10)
+SEQUENCES = 10
 STEPS = repetitions(22, at_least=6)
 
 Facts = dict[str, str | None]  # what the application left in each file; None: it deleted the file
@@ -233,7 +233,7 @@ def steps_of(sequence: int) -> list[Callable[[Project], None]]:
     return steps[sequence * STEPS :][:STEPS]
 
 
-@pytest.mark.parametrize("sequence", range(SEQUENCES))
+@pytest.mark.parametrize("sequence", variations(range(SEQUENCES)))
 def test_application_data_is_kept_unless_a_command_names_it(fabric: LocalFabric, tmp_path: Path, sequence: int) -> None:
     project = Project(fabric, tmp_path / "shop", f"shop-{sequence}", random.Random(f"{SEED} {sequence}"))
     print(f"CHAOS_SEED={SEED}")

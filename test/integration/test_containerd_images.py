@@ -98,6 +98,7 @@ async def test_an_image_that_ctr_imported_is_found_under_every_spelling(place, r
         assert await output_of(runtime, name) == "hello\n"
 
 
+@pytest.mark.soak
 async def test_the_newest_image_counts_however_its_name_is_spelled(runtime, tmp_path):
     """A pulled image has its full name, while `docker save` writes a short one."""
     spellings = ("docker.io/library/spelled:latest", "spelled:latest", "spelled")

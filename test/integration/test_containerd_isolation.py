@@ -169,6 +169,7 @@ async def test_the_cpu_quota_holds_within_a_tenth(runtime, place):
     raise AssertionError(shares)
 
 
+@pytest.mark.soak
 async def test_the_pids_limit_holds_for_execs_as_well(runtime):
     sandbox = make(WAIT, limits=ResourceAmounts(pids=8))
     await start(runtime, sandbox)
@@ -330,6 +331,7 @@ async def test_the_images_stop_signal_is_used(runtime):
     assert (await finished(runtime, sandbox))[0].exit_code == 33
 
 
+@pytest.mark.soak
 async def test_final_output_is_kept_in_both_streams(runtime):
     """A shim that gets one file for both streams loses the end of stderr about once in twenty runs."""
     names = [f"r{n}" for n in range(40)]

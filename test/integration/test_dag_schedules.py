@@ -39,6 +39,7 @@ def ended(running, dag_id):
     return run, tasks
 
 
+@pytest.mark.soak
 def test_a_scheduled_partition_starts_a_run_with_the_mapped_key(running):
     ended(running, "sales")
     run, tasks = ended(running, "month")
@@ -51,6 +52,7 @@ def test_a_scheduled_partition_starts_a_run_with_the_mapped_key(running):
     ]
 
 
+@pytest.mark.soak
 def test_a_custom_timetable_gives_time_and_interval_and_a_failed_task_keeps_its_xcom(running):
     run, tasks = ended(running, "late")
     assert run["dag_run_id"].startswith("scheduled__2025-05-11")
@@ -60,6 +62,7 @@ def test_a_custom_timetable_gives_time_and_interval_and_a_failed_task_keeps_its_
     }
 
 
+@pytest.mark.soak
 def test_a_user_chooses_a_branch_and_is_asked_again_after_a_clear(running):
     fabric, api = running
 
@@ -82,5 +85,6 @@ def test_a_user_chooses_a_branch_and_is_asked_again_after_a_clear(running):
     await_question()
 
 
+@pytest.mark.soak
 def test_an_event_is_a_listed_time(running):
     assert "listed times until 2099-02-03" in running[0].ctl("describe", "workflow/launch").stdout

@@ -19,6 +19,7 @@ from cloudless.dev.image import build_web_image
 from cloudless.testing import fork_server
 from cloudless.testing.fabric import require_containerd, running_fabric
 from cloudless.testing.images.postgres_image import build_postgres_image
+from cloudless.testing.soak import variations
 
 pytestmark = [pytest.mark.containerd, pytest.mark.xdist_group("docs"), pytest.mark.timeout(600)]
 
@@ -92,7 +93,7 @@ def squeezed(line):
     return re.sub(r"\d+", "0", " ".join(line.split()))
 
 
-@pytest.mark.parametrize("document", ["README.md", "docs/tutorial.md", "docs/workflows.md"])
+@pytest.mark.parametrize("document", variations(["README.md", "docs/tutorial.md", "docs/workflows.md"]))
 def test_documented_commands_run_and_match_their_output(checkout, document):
     found = fences(document)
     blocks = [(kind, body) for kind, body in found if kind.startswith("sh run")]

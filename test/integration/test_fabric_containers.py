@@ -422,6 +422,7 @@ spec:
         fabric.ctl("delete", "secret", "db", check=False)
 
 
+@pytest.mark.soak
 def test_thousand_workloads_reach_a_steady_state(fabric, tmp_path):
     folder = tmp_path / "many"
     folder.mkdir()

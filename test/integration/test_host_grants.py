@@ -40,6 +40,7 @@ services:
 """
 
 
+@pytest.mark.soak
 def test_sshd_and_ping_work_and_a_crash_names_its_capability(container_fabric: LocalFabric, tmp_path: Path) -> None:
     ctl, wait_for = partial(container_fabric.ctl, "-n", "forge"), partial(container_fabric.wait_for, timeout_s=60)
     (tmp_path / "compose.yaml").write_text(FORGE)

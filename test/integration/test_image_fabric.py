@@ -148,6 +148,7 @@ def test_a_generation_keeps_its_digest_when_the_tag_moves(fabric, registry, newc
     fabric.ctl("delete", "workload", "moving", "--wait")
 
 
+@pytest.mark.soak
 def test_an_app_switches_images_only_after_a_pull_and_rolls_back_without_the_registry(fabric, registry, tmp_path):
     def compose(*words, **options):
         return fabric.ctl("compose", "-f", str(tmp_path / "compose.yaml"), *words, **options)
@@ -189,6 +190,7 @@ def test_an_app_switches_images_only_after_a_pull_and_rolls_back_without_the_reg
     compose("down")
 
 
+@pytest.mark.soak
 def test_a_replica_waits_for_its_image_until_the_registry_is_back(fabric, registry):
     with running(registry):
         here = registry.push("team/here", "1", app("here"))

@@ -164,6 +164,7 @@ async def test_shared_layer_removed_with_another_image_is_fetched_again(node, re
     assert (await pulling).digest == image.digest
 
 
+@pytest.mark.soak
 async def test_a_pull_may_take_days(node, registry, proxy, monkeypatch):
     """Counting all attempts, a pull can take that long on a slow link or on a laptop that sleeps at night."""
     expiry = client._expiry

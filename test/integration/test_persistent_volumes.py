@@ -156,6 +156,7 @@ def test_a_full_volume_fails_only_its_writer_and_can_grow(fabric: LocalFabric) -
     fabric.ctl("delete", "volumes", "--all", "--yes")
 
 
+@pytest.mark.soak
 def test_a_volume_without_a_size_is_thin_until_it_gets_one(fabric: LocalFabric) -> None:
     apply(fabric, manifest("thin", size=""))
     shell(fabric, "thin", "echo rows >/data/rows; fallocate -l 20m /data/more")
@@ -197,6 +198,7 @@ def test_cp_reaches_a_volume_without_a_replica(fabric: LocalFabric, tmp_path: Pa
     fabric.ctl("volume", "delete", "source", "restored")
 
 
+@pytest.mark.soak
 def test_the_archive_of_a_volume_fits_a_volume_of_the_same_size(fabric: LocalFabric, tmp_path: Path) -> None:
     roots = []
     for name in ("full", "same"):

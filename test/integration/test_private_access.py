@@ -351,6 +351,7 @@ def test_access_continues_without_a_coordinator_and_over_an_agent_restart(world:
     fabric.start_coordinator()
 
 
+@pytest.mark.soak
 def test_a_gateway_goes_with_its_label_and_returns_with_its_key(world: World) -> None:
     fabric = world.fabric
     fabric.wait_for(lambda: not world.listed("gateways")[0].get("problem"), what="the gateway")

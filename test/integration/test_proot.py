@@ -25,6 +25,7 @@ from cloudless.agent.runtime.process import findings, processes
 from cloudless.dev.fabric import LocalFabric
 from cloudless.testing.fabric import running_fabric
 from cloudless.testing.missing import missing
+from cloudless.testing.soak import variations
 
 pytestmark = pytest.mark.xdist_group("proot")
 
@@ -153,7 +154,8 @@ def enrolled(
             print(fabric.log_file(name).read_text())
 
 
-@pytest.mark.parametrize("loader", ["outside", "bound"])  # of the guest's root; Termux's is below its bound prefix
+# Where the loader is, seen from the guest's root. Termux's is below its bound prefix.
+@pytest.mark.parametrize("loader", variations(["bound", "outside"]))
 def test_an_agent_under_proot_enrols_and_runs_a_process_and_a_module(
     fabric: LocalFabric, tmp_path: Path, loader: str
 ) -> None:
@@ -178,6 +180,7 @@ def test_an_agent_under_proot_enrols_and_runs_a_process_and_a_module(
             assert "proot" in detail
 
 
+@pytest.mark.soak
 def test_a_hidden_loader_and_a_pretended_root_are_reported(fabric: LocalFabric) -> None:
     with enrolled(fabric, "phone-hidden", identity="0:0", openat2=False) as phone:
         assert phone.run("process", process=["/bin/sh", "-c", ATTEMPTS]) == [

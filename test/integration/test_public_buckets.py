@@ -244,6 +244,7 @@ def test_the_status_names_missing_and_blocked_buckets(fabric, edge):
     assert {each["reason"] for each in status(fabric, "wrong")["problems"]} >= {"BucketMissing", "BucketNotPublic"}
 
 
+@pytest.mark.soak
 def test_a_browser_uploads_by_a_form_and_across_origins(fabric, s3, edge):
     done = {"success_action_redirect": f"{edge}/done.html"}
     form = client_at(fabric, edge).generate_presigned_post("uploads", "web/${filename}", done, [dict(done)])

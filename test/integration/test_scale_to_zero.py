@@ -199,6 +199,7 @@ def test_requests_that_race_the_going_to_sleep_are_answered(site: Site, delay_s:
         assert len(set(pool.map(site.visit, [INGRESS, PUBLISHED]))) == 2
 
 
+@pytest.mark.soak
 def test_an_open_connection_keeps_awake_and_health_checks_do_not(wiki: Site) -> None:
     with socket.create_connection((wiki.net.address("edge"), PUBLISHED), timeout=180) as idle:
         wiki.until_asleep("wiki")
@@ -208,6 +209,7 @@ def test_an_open_connection_keeps_awake_and_health_checks_do_not(wiki: Site) -> 
         assert idle.recv(12) == b"HTTP/1.0 200"
 
 
+@pytest.mark.soak
 def test_the_commands_of_the_guide(site: Site) -> None:
     printed = {}
     for line in re.findall(r"^cloudlessctl (.*)", GUIDE, re.MULTILINE):

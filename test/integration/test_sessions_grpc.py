@@ -202,6 +202,7 @@ async def test_refused_replaced_and_removed_sessions_get_a_reason(coordinator):
         assert dict(await second.trailing_metadata())["cloudless-reason"] == "NodeRemoved"
 
 
+@pytest.mark.soak
 async def test_ended_channel_leaves_no_reference_cycles(coordinator):
     """gRPC counts a call as an open stream while anything refers to it, and refuses new ones beyond a limit."""
 

@@ -297,6 +297,7 @@ def test_a_user_needs_no_role_and_is_shut_out_when_the_ingress_drops_the_name(wo
 
 
 @pytest.mark.parametrize("style", ["traefik", "nginx"])
+@pytest.mark.soak
 def test_a_browser_logs_in_through_oauth2_proxy(world, page, style):
     forged = {"X-Auth-Request-Email": "forged", "X_Auth_Request_Email": "forged"}
     assert world.get(style, headers=forged).status_code in (302, 403)

@@ -62,6 +62,7 @@ def test_a_read_needs_no_retry(fabric):
     assert s3(fabric, "get_object", https=True, Key="kept") == BODY
 
 
+@pytest.mark.soak
 def test_https_is_answered_while_the_coordinator_is_silent(fabric):
     wait_stopped(fabric)
     context, coordinator = ssl.create_default_context(cafile=fabric.ca_file), fabric.local.pid("coordinator")
@@ -73,6 +74,7 @@ def test_https_is_answered_while_the_coordinator_is_silent(fabric):
         os.kill(coordinator, signal.SIGCONT)
 
 
+@pytest.mark.soak
 def test_a_write_starts_both_holders_whose_counters_continue(fabric):
     wait_stopped(fabric)
     assert fabric.metrics("n2")[WRITTEN] >= len(BODY)
@@ -84,6 +86,7 @@ def test_a_write_starts_both_holders_whose_counters_continue(fabric):
     assert metrics["cloudless_storage_process_failures_total"] == 0
 
 
+@pytest.mark.soak
 def test_a_scrub_finds_damage_on_a_stopped_holder(fabric):
     wait_stopped(fabric)
     for path in fabric.chunk_files("n2"):

@@ -227,6 +227,7 @@ def test_the_dashboard_and_the_alerts_ask_prometheus_for_metrics_that_exist(fabr
             prometheus.query(query.replace("$__rate_interval", "5m"))  # raises if it is invalid
 
 
+@pytest.mark.soak
 def test_full_disks_refuse_clearly_and_collection_frees_an_abandoned_upload(fabric):
     fabric.local.ctl("bucket", "create", "full", "--replication-factor", "6")
     s3 = fabric.client(retries={"total_max_attempts": 1})

@@ -47,6 +47,7 @@ def test_every_node_pair_finds_the_best_path(tmp_path):
             )
 
 
+@pytest.mark.soak
 def test_publicly_reachable_node_relays_when_no_coordinator_does(tmp_path):
     require_containerd()
     kinds = {"n1": CONE, "n2": RESTRICTED, "n3": SYMMETRIC}
@@ -67,6 +68,7 @@ def test_publicly_reachable_node_relays_when_no_coordinator_does(tmp_path):
 @pytest.mark.xdist_group("opening-router")  # both use the only subnet that such a router accepts as public
 @pytest.mark.skipif(not server_program("miniupnpd"), reason="miniupnpd is not installed")
 @pytest.mark.parametrize("upnp", [False, True], ids=["NAT-PMP", "UPnP"])
+@pytest.mark.soak
 def test_router_port_mapping_allows_inbound_connections(tmp_path, upnp):
     require_containerd()
     with fabric_behind_nats(tmp_path, {"n1": RESTRICTED, "n2": SYMMETRIC}, tag="open", opens="n2", upnp=upnp) as fabric:

@@ -188,6 +188,7 @@ def as_user(fabric: LocalFabric, home: Path, docker: Docker, *arguments: str) ->
     return subprocess.run(command, cwd=home, env=environment, input="", capture_output=True, text=True)
 
 
+@pytest.mark.soak
 def test_a_database_that_docker_wrote_is_imported_by_a_user_who_cannot_read_it(fabric: LocalFabric, home: Path) -> None:
     with enterable_directory() as engine, running_docker(engine) as docker:
         os.chown(engine / "docker.sock", 999, 999)
@@ -242,6 +243,7 @@ def test_a_new_volume_suits_the_user_of_its_service(fabric: LocalFabric, tmp_pat
     assert until(lambda: shell(fabric, "psql -U postgres -Atc 'select 1'"), what="initdb") == "1\n"
 
 
+@pytest.mark.soak
 def test_settings_follow_their_source_at_any_size_and_keep_their_owners(fabric: LocalFabric, tmp_path: Path) -> None:
     for name in ("small/gone", "small/edited", "site/gone", "site/deep/gone", "site/edited", "rows/app.db"):
         (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)

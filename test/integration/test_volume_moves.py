@@ -152,6 +152,7 @@ def test_a_failover_continues_from_the_snapshot_and_keeps_the_returning_copy(fab
     fabric.wait_for(lambda: not directory.exists(), what="the deletion of the copy", timeout_s=180)
 
 
+@pytest.mark.soak
 def test_a_volume_is_restored_from_an_external_bucket_and_moved(fabric: LocalFabric, tmp_path: Path) -> None:
     def retried(*words: str) -> str:
         """A stalled node counts as unreachable, which refuses or ends these commands."""
