@@ -29,7 +29,7 @@ from cloudless.testing.checkers.history_clients import Clients
 from cloudless.testing.fabric import running_fabric
 from cloudless.testing.fixtures.underlay import Underlay
 from cloudless.testing.missing import missing
-from cloudless.testing.soak import chaos_seed
+from cloudless.testing.soak import chaos_seed, variations
 
 pytestmark = [pytest.mark.xdist_group("histories"), pytest.mark.timeout(3000)]
 
@@ -180,7 +180,7 @@ FAULTS: dict[str, Callable[[Cluster, Clients], None]] = {
 }
 
 
-@pytest.mark.parametrize("fault", FAULTS)
+@pytest.mark.parametrize("fault", variations(FAULTS, gate=3))
 def test_client_histories_are_linearizable(cluster: Cluster, fault: str) -> None:
     print(f"CHAOS_SEED={SEED}")
     for _ in range(ROUNDS):

@@ -268,7 +268,6 @@ def test_node_keeps_its_identity_after_an_address_change(devices: Devices) -> No
         print(f"\nnew address: ready again {took:.1f} s after 4 s")
 
 
-@pytest.mark.soak
 def test_one_third_packet_loss_causes_no_node_loss(devices: Devices) -> None:
     victim = devices.victim()
     everything = identities([*devices.ready("hasty"), *devices.ready("patient")])

@@ -204,7 +204,6 @@ def script(registry: images.DebianRegistry) -> list[Step]:
     ]
 
 
-@pytest.mark.soak
 def test_each_step_leaves_the_same_services_and_data_as_docker(
     ours: Tool, theirs: Tool, registry: images.DebianRegistry
 ) -> None:

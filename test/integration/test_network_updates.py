@@ -14,6 +14,7 @@ import pytest
 from cloudless.agent.core.backends import Backends
 from cloudless.agent.network import load_balancer, namespaces, nft, ports
 from cloudless.testing.fabric import require_containerd
+from cloudless.testing.soak import variations
 
 pytestmark = pytest.mark.containerd
 
@@ -61,7 +62,7 @@ def outcomes_during(first, *updates):
     return outcomes
 
 
-@pytest.mark.parametrize("scripts", [host_port, service])
+@pytest.mark.parametrize("scripts", variations([service, host_port]))
 def test_a_change_of_backends_refuses_no_connection(scripts, tmp_path):
     require_containerd()
     namespaces.create(tmp_path / "net")

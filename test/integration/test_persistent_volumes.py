@@ -198,7 +198,6 @@ def test_cp_reaches_a_volume_without_a_replica(fabric: LocalFabric, tmp_path: Pa
     fabric.ctl("volume", "delete", "source", "restored")
 
 
-@pytest.mark.soak
 def test_the_archive_of_a_volume_fits_a_volume_of_the_same_size(fabric: LocalFabric, tmp_path: Path) -> None:
     roots = []
     for name in ("full", "same"):

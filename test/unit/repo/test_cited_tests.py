@@ -1,5 +1,6 @@
 """The pages that cite tests as evidence are complete, and the tests exist."""
 
+import ast
 import re
 from functools import cache
 from pathlib import Path
@@ -26,6 +27,27 @@ def test_every_cited_test_exists():
         assert len(cited) > 20, page
         absent += [f"docs/{page}: {path} {name}" for path, name in cited if name not in defined_in(path)]
     assert not absent, "these tests do not exist:\n" + "\n".join(absent)
+
+
+@cache
+def in_the_gate(path):
+    """As `defined_in`, without the tests that run only in the soak."""
+    text = (ROOT / path).read_text()
+    if "mark.soak" not in text:
+        return defined_in(path)
+    tests = [node for node in ast.parse(text).body if getattr(node, "name", "").startswith("test_")]
+    names = {test.name for test in tests if "pytest.mark.soak" not in map(ast.unparse, test.decorator_list)}
+    return {"", *names} if names and not re.search(r"^pytestmark.*mark\.soak", text, re.MULTILINE) else set()
+
+
+def test_a_promise_with_tests_of_real_components_keeps_one_in_the_gate():
+    real = ("test/integration/", "test/chaos/", "test/browser/", "test/conformance/", "test/smoke/")
+    only_in_the_soak = []
+    for row in "\n".join(PAGES.values()).splitlines():
+        cited = [(path, name) for path, name in citations(row) if path.startswith(real)]
+        if cited and not any(name in in_the_gate(path) for path, name in cited):
+            only_in_the_soak.append(row[:80])
+    assert only_in_the_soak == []
 
 
 def test_every_path_to_data_loss_has_a_guard_and_a_test():
