@@ -225,14 +225,15 @@ def test_an_autoscaler_follows_real_load_and_survives_an_apply(fabric: LocalFabr
     scaler = document(
         "Autoscaler", "web", workload="web", maxReplicas=2, metrics=metrics, scaleDown={"stabilizationSeconds": 0}
     )
+    # Two pipes: a second read of one would return at once if its first writer had not closed it yet.
     web = workload(
-        "web", "mkfifo /data/go; read _ < /data/go; (while :; do :; done) & read _ < /data/go; kill $!; sleep 999"
+        "web", "cd /data; mkfifo on off; read _ < on; (while :; do :; done) & read _ < off; kill $!; sleep 999"
     )
     apply(fabric, web)
     (first,) = fabric.get("replicas")
 
-    def toggle_load() -> None:
-        script = "until [ -p /data/go ]; do sleep 0.1; done; echo > /data/go"
+    def switch_load(to: str) -> None:
+        script = f"until [ -p /data/{to} ]; do sleep 0.1; done; echo > /data/{to}"
         fabric.ctl("exec", first["id"], "--", "sh", "-c", script)
 
     def count() -> int:
@@ -241,14 +242,14 @@ def test_an_autoscaler_follows_real_load_and_survives_an_apply(fabric: LocalFabr
     apply(
         fabric, document("Policy", "one", rules=[{"name": "one", "effect": "deny", "cel": "spec.replicas > 1"}]), scaler
     )
-    toggle_load()
+    switch_load("on")
     until(lambda: fabric.ctl("get", "hpa").stdout, lambda stdout: "cannot scale to 2" in stdout, what="the denial")
     assert count() == 1
     fabric.ctl("delete", "policy", "one")
     until(lambda: count() == 2 and "limited by maxReplicas" in fabric.ctl("get", "hpa").stdout, what="the limit")
     assert "workload/web unchanged" in apply(fabric, web).stdout
     assert count() == 2
-    toggle_load()
+    switch_load("off")
     until(count, lambda count: count == 1, what="scaling down")
     until(
         lambda: fabric.ctl("describe", "hpa", "web").stdout,
