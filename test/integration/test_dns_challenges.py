@@ -133,6 +133,7 @@ async def test_a_wrong_key_is_reported_and_its_correction_resumes_the_order_desp
 
 
 @pytest.mark.parametrize("deleted", [False, True])
+@pytest.mark.soak
 async def test_a_new_leader_takes_over_a_record_that_was_never_confirmed(tmp_path, knot, pebble, monkeypatch, deleted):
     run_updater, resume = solver.run_updater, asyncio.Event()
 
@@ -163,6 +164,7 @@ async def test_a_new_leader_takes_over_a_record_that_was_never_confirmed(tmp_pat
         )
 
 
+@pytest.mark.soak
 async def test_a_provider_with_one_value_gets_one_challenge_at_a_time(tmp_path, knot, pebble, monkeypatch):
     run_updater, adds = solver.run_updater, []
     monkeypatch.setattr(solver, "run_updater", lambda change: adds.append(change.add) or run_updater(change))

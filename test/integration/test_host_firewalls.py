@@ -179,6 +179,7 @@ def test_under_ufw_replicas_reach_the_s3_gateway_and_nodes_the_chunks_through_th
             outside.connect((site.net.address("n1"), 8446))
 
 
+@pytest.mark.soak
 def test_where_ufw_rejects_the_doctor_names_the_rules_and_its_command_repairs_them(site):
     site.ufw.run("ufw default reject routed && ufw deny 53")
     assert site.working("n1", timeout_s=0.5) == set()

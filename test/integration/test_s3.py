@@ -24,6 +24,7 @@ from botocore.credentials import Credentials
 from botocore.exceptions import ClientError
 
 from cloudless.testing.missing import missing
+from cloudless.testing.soak import variations
 from cloudless.testing.storage.storage_fabric import storage_fabric
 
 pytestmark = pytest.mark.xdist_group("s3")
@@ -275,7 +276,7 @@ def files(root: Path) -> dict[str, str]:
     return {str(path.relative_to(root)): hashlib.sha256(path.read_bytes()).hexdigest() for path in found}
 
 
-@BOTH
+@pytest.mark.parametrize("https", variations([True, False]), ids=["https", "http"])
 def test_aws_cli(fabric, s3, bucket, tree, tmp_path, https):
     aws = Program("aws", fabric, bucket, https, tmp_path)
     endpoint = ("--endpoint-url", aws.endpoint)  # Debian's is older than AWS_ENDPOINT_URL
