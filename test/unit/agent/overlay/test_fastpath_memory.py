@@ -13,5 +13,6 @@ TESTS = ["test/fuzz/test_fuzz_fastpath.py", "test/unit/agent/overlay/test_fastpa
 
 
 @pytest.mark.timeout(600)
+@pytest.mark.soak
 def test_no_invalid_memory_access(tmp_path):
     sanitized.run("cloudless.agent.overlay.fastpath", SOURCES, TESTS, tmp_path)

@@ -34,6 +34,7 @@ def extension():
 
 
 @pytest.mark.timeout(600)
+@pytest.mark.soak
 def test_no_invalid_memory_access(tmp_path):
     sanitized.run("cloudless.api.v1._codec", SOURCES, TESTS, tmp_path, extension=True)
 

@@ -14,5 +14,6 @@ TESTS = ["test/fuzz/test_fuzz_http2.py", "test/unit/coordinator/rpc/http2/test_s
 
 
 @pytest.mark.timeout(600)
+@pytest.mark.soak
 def test_no_invalid_memory_access(tmp_path):
     sanitized.run(MODULE, SOURCES, TESTS, tmp_path, extension=True)
