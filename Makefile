@@ -21,7 +21,7 @@ export CONTAINERD_SERIES := $(CONTAINERD)
 .PHONY: help demo demo-down test test-hosts test-pipeline test-airflow lint sim fuzz soak chaos bench docs site console proto release clean setup-dev
 
 help: ## Show this list
-	@grep -hE '^[a-z-]+:.*## ' Makefile | sort | awk -F':.*## ' '{printf "  \033[1m%-10s\033[0m %s\n", $$1, $$2}'
+	@grep -hE '^[a-z-]+:.*## ' Makefile | sort | awk -F':.*## ' '{printf "  \033[1m%-14s\033[0m %s\n", $$1, $$2}'
 
 setup-dev:
 	@scripts/setup --dev --system
@@ -35,7 +35,7 @@ demo-down: ## Remove everything that `make demo` made
 	@$(PY) -m cloudless.dev.demo down
 
 test: ## Lint, the fast tests and, as root, one real fabric [ALL=1: the whole gate] [ONLY="lint fast slow fabrics"] [COVERAGE=1] [CONTAINERD=1.6|1.7|2]
-	@scripts/setup --dev --system $(if $(ALL)$(CI)$(filter slow fabrics,$(ONLY)),,--quick)
+	@scripts/setup --dev --system $(if $(filter-out 0,$(ALL))$(CI)$(filter slow fabrics,$(ONLY)),,--quick)
 	@scripts/test $(if $(ONLY),--only $(ONLY))
 
 test-hosts: setup-dev ## Other hosts: QEMU guests, gVisor, booted fleets, the newest Python (root) [ONLY="PART..."; see scripts/test-hosts]

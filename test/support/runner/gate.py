@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import argparse
 import os
+import shlex
 import shutil
 import subprocess
 import sys
@@ -12,7 +13,7 @@ from pathlib import Path
 from typing import Final
 
 from cloudless.dev import containerd
-from cloudless.testing.runner.parts import Part, in_workers, run, select
+from cloudless.testing.runner.parts import Part, in_workers, run, select, stop_on_signals
 from cloudless.testing.scheduling import Capacity
 
 FAST: Final = ("test/smoke", "test/property", "test/unit")
@@ -72,11 +73,16 @@ def command_line(program: str, description: str | None) -> argparse.ArgumentPars
     return parser
 
 
-def prepare_environment() -> None:
+def prepare_process() -> None:
+    stop_on_signals()
     # pytest compiles every test module in every worker unless it may keep the bytecode.
     os.environ.pop("PYTHONDONTWRITEBYTECODE", None)
     if not os.environ.get("CI") and os.geteuid() == 0 and shutil.which("containerd"):
         os.environ["CLOUDLESS_REQUIRE_CONTAINERD"] = "1"
+
+
+def _is_on(variable: str) -> bool:
+    return os.environ.get(variable, "") not in ("", "0")
 
 
 def main() -> int:
@@ -85,18 +91,21 @@ def main() -> int:
     parser.add_argument("--only", nargs="+", metavar="PART", help="default: lint and fast; with $ALL or $CI, all")
     parser.add_argument("--keep-going", action="store_true", help="also run the parts after one that fails")
     given, arguments = parser.parse_known_args()
-    coverage = ("--cov", "--cov-append", "--cov-report=") if os.environ.get("COVERAGE") else ()
+    coverage = ("--cov", "--cov-append", "--cov-report=") if _is_on("COVERAGE") else ()
     chosen = known = parts(given.workers, given.fabrics, os.environ, coverage)
     if given.list:
         print(*(f"{part.name:10}{part.purpose}" for part in known), sep="\n")
         return 0
-    prepare_environment()
+    prepare_process()
     if arguments:
         if given.only:
             parser.error("give either --only or arguments for pytest")
-        command = in_workers(given.fabrics, *coverage, *arguments)
-        chosen = [known[0], Part("chosen", " ".join(arguments), command, all_series(os.environ))]
-    elif given.only or not (os.environ.get("ALL") or os.environ.get("CI")):
+        if arguments[0] in (part.name for part in known):
+            parser.error(f"to run parts, use: scripts/test --only {shlex.join(arguments)}")
+        command = in_workers(min(given.workers, given.fabrics), *coverage, *arguments)
+        repeat = shlex.join(["scripts/test", *arguments])
+        chosen = [known[0], Part("chosen", " ".join(arguments), command, all_series(os.environ), repeat=repeat)]
+    elif given.only or not (_is_on("ALL") or os.environ.get("CI")):
         try:
             chosen = select(known, given.only or _DEFAULT)
         except ValueError as error:

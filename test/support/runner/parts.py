@@ -31,6 +31,26 @@ class Part:
     command: tuple[str, ...]
     environment: Mapping[str, str] = field(default_factory=dict)
     set_up: tuple[tuple[str, ...], ...] = ()  # commands that install what it needs
+    repeat: str = ""  # the command that runs only this part, if its name does not select it
+
+    @property
+    def is_pytest(self) -> bool:
+        return self.command[: len(PYTEST)] == PYTEST
+
+
+class _Terminated(KeyboardInterrupt):
+    """Unlike Ctrl-C, SIGTERM and SIGHUP do not make the running part clean up."""
+
+
+def stop_on_signals() -> None:
+    def stop(*_: object) -> None:
+        raise _Terminated
+
+    for number in (signal.SIGTERM, signal.SIGHUP):
+        if signal.getsignal(number) != signal.SIG_IGN:  # as under nohup
+            signal.signal(number, stop)
+    # A shell's background job ignores SIGINT. Its children would inherit that, and could not be interrupted.
+    signal.signal(signal.SIGINT, signal.default_int_handler)
 
 
 def in_workers(count: int, *arguments: str) -> tuple[str, ...]:
@@ -64,8 +84,10 @@ def run(parts: Sequence[Part], *, repeat: str, keep_going: bool, limit_s: float 
         except KeyboardInterrupt:
             problem, interrupted = "was interrupted", True
         results = Results.load(file) if file.exists() else Results()
-        if problem and not (results.failed and problem == _exited(1)):
-            results.failed[repeat + part.name] = f"{part.name} {problem}"
+        if problem and not (results.failed and problem in (_exited(1), _exited(2))):  # 2: after --exitfirst
+            results.failed[part.repeat or repeat + part.name] = f"{part.name} {problem}"
+        elif not part.is_pytest:
+            results.passed += 1
         total.add(results)
         rows.append(f"{'FAILED' if results.failed else 'ok':8}{part.name:20}{time.monotonic() - began:6.0f} s")
     print("\n== Summary", *rows, *total.summary(), sep="\n")
@@ -79,8 +101,7 @@ def _run_part(part: Part, file: Path, limit_s: float | None) -> str:
     for command in part.set_up:
         if problem := _execute(command, part.environment, None):
             return f"was not set up: {shlex.join(command)} {problem}"
-    is_pytest = part.command[: len(PYTEST)] == PYTEST
-    reports = (f"--results={file}", f"--junit-xml={file.with_suffix('.xml')}") if is_pytest else ()
+    reports = (f"--results={file}", f"--junit-xml={file.with_suffix('.xml')}") if part.is_pytest else ()
     return _execute((*part.command, *reports), part.environment, limit_s)
 
 
@@ -91,8 +112,8 @@ def _execute(command: Sequence[str], environment: Mapping[str, str], limit_s: fl
     except subprocess.TimeoutExpired as expired:
         _end(process, interrupt=True)
         return f"was stopped at its limit of {expired.timeout / 60:g} minutes"
-    except KeyboardInterrupt:
-        _end(process, interrupt=False)  # the terminal has signalled it, too
+    except KeyboardInterrupt as error:
+        _end(process, interrupt=isinstance(error, _Terminated))
         raise
 
 

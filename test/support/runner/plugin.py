@@ -92,11 +92,14 @@ def pytest_xdist_make_scheduler(config: pytest.Config, log: Any) -> scheduling.F
     return scheduling.FileScheduling(config, log) if config.getoption("dist") == "loadgroup" else None
 
 
+def pytest_sessionfinish(session: pytest.Session) -> None:
+    config = session.config
+    reporter = config.pluginmanager.get_plugin("terminalreporter")
+    if (file := config.getoption("results")) and reporter and not hasattr(config, "workerinput"):
+        Results.of(reporter.stats, os.environ, collected=session.testscollected).save(file)
+
+
 def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter, config: pytest.Config) -> None:
-    if hasattr(config, "workerinput"):
-        return
-    if file := config.getoption("results"):
-        Results.of(terminalreporter.stats, os.environ).save(file)
     if config.getoption("durations") is not None:
         _show_slowest_files(terminalreporter)
 

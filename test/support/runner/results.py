@@ -20,34 +20,40 @@ class Results:
     passed: int = 0
     skipped: Counter[str] = field(default_factory=Counter)  # by reason
     failed: dict[str, str] = field(default_factory=dict)  # the cause, by the command that repeats the failure
+    not_run: int = 0  # after a crash or an interruption
 
     @classmethod
-    def of(cls, reports: Mapping[str, list[Any]], environment: Mapping[str, str]) -> Results:
+    def of(cls, reports: Mapping[str, list[Any]], environment: Mapping[str, str], *, collected: int) -> Results:
         """`reports` are pytest's, by outcome."""
         skipped = Counter(report.longrepr[2].removeprefix("Skipped: ") for report in reports.get("skipped", ()))
         failed: dict[str, str] = {}
         for report in (*reports.get("failed", ()), *reports.get("error", ())):
             failed.setdefault(repeat_command(report.nodeid, environment), _cause(report))
-        return cls(len(reports.get("passed", ())), skipped, failed)
+        outcomes = ("passed", "skipped", "failed", "error", "xfailed", "xpassed")
+        ran = {report.nodeid for outcome in outcomes for report in reports.get(outcome, ())}
+        return cls(len(reports.get("passed", ())), skipped, failed, max(0, collected - len(ran)))
 
     @classmethod
     def load(cls, file: Path) -> Results:
-        passed, skipped, failed = json.loads(file.read_text())
-        return cls(passed, Counter(skipped), failed)
+        passed, skipped, failed, not_run = json.loads(file.read_text())
+        return cls(passed, Counter(skipped), failed, not_run)
 
     def save(self, file: Path) -> None:
-        file.write_text(json.dumps([self.passed, self.skipped, self.failed]))
+        file.write_text(json.dumps([self.passed, self.skipped, self.failed, self.not_run]))
 
     def add(self, other: Results) -> None:
         self.passed += other.passed
         self.skipped += other.skipped
         self.failed |= other.failed
+        self.not_run += other.not_run
 
     def summary(self) -> list[str]:
         lines = []
         if self.skipped:
             lines += ["", "Tests left out on this machine:"]
             lines += [f"{count:6} {reason}" for reason, count in self.skipped.most_common()]
+        if self.not_run:
+            lines += ["", f"Tests that did not run, because their part ended early: {self.not_run}"]
         if self.failed:
             lines += ["", "Failed, each with the command that repeats it:"]
             lines += [f"  # {cause}\n  {command}" for command, cause in self.failed.items()]

@@ -136,7 +136,7 @@ def main() -> int:
         return 0
     if not given.names:
         print(f"All {len(known)} parts take many hours. `scripts/soak --list` names them, for `make soak ONLY=PART`.")
-    gate.prepare_environment()
+    gate.prepare_process()
     os.environ.pop("FUZZ_SECONDS", None)  # it is for the sanitizers, and would also prolong every other fuzz test
     return run(chosen, repeat="make soak ONLY=", keep_going=True, limit_s=LIMIT_S)
 

@@ -18,6 +18,7 @@ from cloudless.testing.runner import gate, soak
 from cloudless.testing.runner.parts import Part, in_workers, run, select
 from cloudless.testing.runner.results import repeat_command
 from cloudless.testing.scheduling import Capacity
+from cloudless.testing.waiting import until
 
 ROOT = Path(__file__).parents[3]
 GIB = 2**30
@@ -90,9 +91,31 @@ def test_the_summary_has_the_skips_and_a_command_that_repeats_only_the_failed_te
 @pytest.mark.slow
 def test_a_test_that_kills_its_worker_fails_and_is_not_retried(capfd):
     Path("test_crash.py").write_text("import os\ndef test_crash(): os.system('echo >>runs'); os._exit(1)\n")
+    Path("test_crash.py").write_text(Path("test_crash.py").read_text() + "def test_after(): pass\n")
     assert run_tests(1) == 1
-    assert "pytest test_crash.py::test_crash\n" in capfd.readouterr().out
+    out = capfd.readouterr().out
+    assert "pytest test_crash.py::test_crash\n" in out
+    assert "their part ended early: 1\n" in out
     assert Path("runs").read_text() == "\n"
+
+
+@pytest.mark.slow
+def test_a_terminated_run_lets_its_workers_clean_up():
+    Path("test_endless.py").write_text(
+        "import pathlib, time\n"
+        "def test_endless(request):\n"
+        "    request.addfinalizer(pathlib.Path('cleaned').touch)\n"
+        "    pathlib.Path('began').touch()\n"
+        "    time.sleep(200)\n"
+    )
+    program = (
+        "from cloudless.testing.runner.parts import *; stop_on_signals();"
+        "exit(run([Part('tests', '', in_workers(1))], repeat='', keep_going=False))"
+    )
+    with subprocess.Popen([sys.executable, "-c", program], env=os.environ | PLUGINS) as process:
+        until(Path("began").exists)
+        process.terminate()
+    assert (process.returncode, Path("cleaned").exists()) == (130, True)
 
 
 @pytest.mark.slow
