@@ -147,6 +147,7 @@ class PreemptionSearch:
         highest = self._record.spec.priority - PRIORITY_GAP
         workloads = self._state.workloads
         found = {key for key in self._state.replicas_by_workload if workloads[key].spec.priority <= highest}
+        found.discard(self._me)  # for a suggestion, the record has a higher priority than the stored one
         near = [term for term in self._record.spec.placement.affinity if term.required]
         return {key for key in found if not self._is_wanted(key, near)} if near else found
 

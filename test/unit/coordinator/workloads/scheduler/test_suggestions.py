@@ -157,6 +157,14 @@ def test_suggests_waiting_for_transient_node_conditions(one):
     assert remedies(one, service()) == (Suggestion("wait until a is back", "a"),)
 
 
+def test_a_higher_priority_is_not_suggested_against_the_workloads_own_replicas(one):
+    spec = dataclasses.replace(service(cpu_millis=2000), replicas=3)
+    one.put("web", spec)
+    one.settle()
+    assert [each.node_id for each in one.replicas("web")].count("a") == 2
+    assert "priority" not in str(remedies(one, spec))
+
+
 def test_a_higher_priority(one):
     for name, priority in (("low", 52), ("high", 70)):
         one.put(name, dataclasses.replace(service(cpu_millis=2000), priority=priority))
