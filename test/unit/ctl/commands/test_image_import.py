@@ -27,7 +27,7 @@ FORMATS = ("gzip", "xz", "zstd")
 @functools.cache
 def compressed(command: str, content: bytes = CONTENT) -> bytes:
     if not shutil.which(command.split()[0]):
-        missing(command)
+        missing(f"{command.split()[0]} is not installed")
     return subprocess.run([*command.split(), "-c"], input=content, capture_output=True, check=True).stdout
 
 

@@ -37,7 +37,7 @@ class Certificateless:
 @pytest.fixture(autouse=True)
 def library() -> None:
     if why_not := http2.why_not():
-        missing(why_not)
+        missing(f"the HTTP/2 server in C: {why_not}")
 
 
 async def echo(request: bytes, context: Any) -> bytes:

@@ -27,7 +27,7 @@ class Peer:
 
     def __init__(self, path: str, settings: bytes = b"") -> None:
         if why_not := session.why_not():
-            missing(why_not)
+            missing(f"the HTTP/2 server in C: {why_not}")
         self.socket, self.may_read = Socket(), asyncio.Event()
         self.connection = Connection(self, Limits(received=4 * MIB, sent=MIB), lambda _: None)
         self.connection.connection_made(self.socket)

@@ -25,7 +25,7 @@ HANDLERS = grpc.method_handlers_generic_handler("test.T", {"Echo": grpc.unary_un
 @pytest.fixture
 def server() -> Http2Server:
     if why_not := session.why_not():
-        missing(why_not)
+        missing(f"the HTTP/2 server in C: {why_not}")
     return Http2Server(HANDLERS, None)
 
 

@@ -26,7 +26,7 @@ ENDED = b"grpc-status\x000\x00"
 @pytest.fixture
 def session() -> Session:
     if why_not := http2.why_not():
-        missing(why_not)
+        missing(f"the HTTP/2 server in C: {why_not}")
     session = http2.begin(message_bytes_max=MESSAGE_MAX)
     assert session.receive(HELLO) == []
     return session
