@@ -7,6 +7,7 @@ import os
 import re
 import shutil
 import signal
+import ssl
 import tempfile
 from collections.abc import Callable, Generator, Iterator
 from pathlib import Path
@@ -18,7 +19,7 @@ import structlog
 from hypothesis.internal.conjecture import providers
 
 from cloudless.dev.fabric import LocalFabric
-from cloudless.testing import fork_server
+from cloudless.testing import fork_server, namespaces
 from cloudless.testing.addresses import free_port
 from cloudless.testing.soak import repetitions
 
@@ -140,6 +141,18 @@ def waits_without_hold() -> Iterator[None]:
     """`--wait` watches new containers for 5 s, which hundreds of tests would spend."""
     with pytest.MonkeyPatch.context() as patch:
         patch.setenv("CLOUDLESS_WAIT_STABLE", "0")
+        yield
+
+
+@pytest.fixture(scope="session", autouse=True)
+def small_trust_store() -> Iterator[None]:
+    """Each HTTP client parses the system's bundle of CAs, which takes longer than most tests. So it gets only one of
+    them, except as root on the host's network, where some tests download packages."""
+    directory = ssl.get_default_verify_paths().capath
+    authority = min(Path(directory).glob("*Root*.pem"), default=None) if directory else None
+    with pytest.MonkeyPatch.context() as patch:
+        if authority and (namespaces.is_isolated() or os.geteuid() != 0):
+            patch.setenv("SSL_CERT_FILE", str(authority))
         yield
 
 
