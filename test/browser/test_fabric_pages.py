@@ -185,6 +185,7 @@ def test_the_map_probes_one_page_of_a_large_fabric(visit: Visit) -> None:
     expect(page.locator(".map .edge-relayed")).to_have_count(1)
 
 
+@pytest.mark.soak
 def test_a_list_resumes_its_watch_and_starts_over_if_the_revision_is_compacted(visit: Visit) -> None:
     def state(revision: str, *names: str) -> dict[str, Any]:
         nodes = [{"node": {"node": {"id": name}}, "revision": "0"} for name in names]

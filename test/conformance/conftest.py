@@ -47,10 +47,9 @@ def _marks(provider):
 
 
 def _take_turns(providers, test):
-    """Each test runs on the selected series of containerd and on one of the others; a soak runs it on all."""
+    """The selected series of containerd runs each test, and each other series a fifth of them; in a soak, all."""
     further = [p for p in providers if p.name.startswith("containerd-")]
-    first = zlib.crc32(test.encode())
-    taken = [further[(first + turn) % len(further)] for turn in range(repetitions(len(further)))]
+    taken = [p for at, p in enumerate(further) if (zlib.crc32(test.encode()) + at) % 5 < repetitions(5)]
     return [p for p in providers if p not in further or p in taken]
 
 

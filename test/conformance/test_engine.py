@@ -32,7 +32,13 @@ def on(**wanted):
         if not kinds:
             return None
 
-        @pytest.mark.parametrize("kind", kinds, ids=[kind.name for kind in kinds])
+        # The cluster of three covers the code of a single member on etcd.
+        covered = "etcd-1" if any(kind.name == "etcd-3" for kind in kinds) else ""
+        cases = [
+            pytest.param(kind, id=kind.name, marks=pytest.mark.soak if kind.name == covered else ()) for kind in kinds
+        ]
+
+        @pytest.mark.parametrize("kind", cases)
         @functools.wraps(test)
         def run(kind, tmp_path, request):
             extra = {name: request.getfixturevalue(name) for name in names}

@@ -26,6 +26,7 @@ from cloudless.identity.channel import open_channel
 from cloudless.identity.tokens import TokenSigner
 from cloudless.testing.addresses import free_port
 from cloudless.testing.coordinator import coordinator_config, running_coordinator
+from cloudless.testing.soak import variations
 from cloudless.testing.waiting import eventually
 
 
@@ -267,7 +268,7 @@ class Process:
         return self._process.returncode, out.decode(), lines
 
 
-@pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGINT])
+@pytest.mark.parametrize("number", variations([signal.SIGTERM, signal.SIGINT]))
 async def test_coordinator_logs_its_context_path_serves_and_stops_gracefully(tmp_path: Path, number: int) -> None:
     process = await Process(tmp_path).start()
     ready = await process.until_ready()
@@ -359,7 +360,8 @@ async def test_unusable_file_fails_startup_with_a_clear_error(tmp_path: Path) ->
 
 
 @pytest.mark.parametrize(
-    "argument", ["--listen-api=nonsense", "--session-heartbeat-interval=soon", "--log-level=loud", "--store-engine=x"]
+    "argument",
+    variations(["--listen-api=nonsense", "--session-heartbeat-interval=soon", "--log-level=loud", "--store-engine=x"]),
 )
 async def test_invalid_settings_exit_with_2_and_are_named(tmp_path: Path, argument: str) -> None:
     process = await Process(tmp_path, argument).start()

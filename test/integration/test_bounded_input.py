@@ -24,6 +24,7 @@ from cloudless.identity.tls import MutualTls
 from cloudless.testing.fabric import running_fabric
 from cloudless.testing.network import http2_client as client
 from cloudless.testing.network.http2_raw_client import RawClient
+from cloudless.testing.soak import variations
 
 pytestmark = pytest.mark.xdist_group("bounded-input")
 
@@ -188,7 +189,7 @@ def test_a_workload_of_5_mb_in_cloudlessctl_is_told_the_limit(coordinator: Cappe
     assert not coordinator.fabric.call("WorkloadService", "ListWorkloads", control_pb2.ListWorkloadsRequest()).workloads
 
 
-@pytest.fixture(params=["http2", "grpc"])
+@pytest.fixture(params=variations(["http2", "grpc"]))
 def impatient(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Capped]:
     with capped(tmp_path, ShortTimeouts(request.param)) as running:
         yield running

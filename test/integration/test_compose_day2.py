@@ -28,6 +28,7 @@ from cloudless.testing.fabric import require_containerd, running_fabric
 from cloudless.testing.fixtures import registry as images
 from cloudless.testing.fixtures.docker import ROOT, running_docker
 from cloudless.testing.missing import missing
+from cloudless.testing.soak import variations
 
 pytestmark = [pytest.mark.containerd, pytest.mark.xdist_group("compose-day2"), pytest.mark.timeout(900)]
 
@@ -167,13 +168,14 @@ class Step:
     stdin: str = ""
     prints: str | None = None
     differs: tuple[str, ...] = ()
+    short: bool = False  # also in the short script, which stops and removes services in each way
 
 
 def script(registry: images.DebianRegistry) -> list[Step]:
     restarted = ("web:/data/starts", "web:/image/starts")
     whoami = "sh -c 'echo $(id -u) $(id -G) $HOME $PWD $A $ENTERED'"
     return [
-        Step("up -d"),
+        Step("up -d", short=True),
         Step("up -d"),
         Step("up -d", lambda services: services["web"].update(environment={"MODE": "-edited"})),
         # Compose 2.26 also restarts a dependent without `restart: true`.
@@ -185,30 +187,33 @@ def script(registry: images.DebianRegistry) -> list[Step]:
             stdin="x\n",
             prints="out\n",
         ),
-        Step("stop"),
+        Step("stop", short=True),
         Step("run --rm -T tool sh -c 'wget -q -O- db/migrations > /data/copy; echo $ENTERED'", prints="yes\n"),
-        Step("start"),
-        Step("restart db"),
+        Step("start", short=True),
+        Step("restart db", short=True),
         Step("stop web worker"),
         Step("up -d --no-deps web"),
-        Step("kill db"),
+        Step("kill db", short=True),
         Step("up -d", differs=restarted),  # Compose recreates a service after `--no-deps`
         Step("pull", lambda services: push(registry, "two")),
-        Step("up -d"),
+        Step("up -d", short=True),
         Step("up -d --remove-orphans", lambda services: services.update(jobs=services.pop("worker"))),
         Step("up -d", lambda services: services.pop("jobs")),
         Step("down --remove-orphans"),
         Step("up -d", differs=("db:/anonymous/seen", "db:/image/seen", "web:/image/seen")),
-        Step("down -v"),
-        Step("up -d"),
+        Step("down -v", short=True),
+        Step("up -d", short=True),
     ]
 
 
+@pytest.mark.parametrize("length", variations(["short", "whole"]))
 def test_each_step_leaves_the_same_services_and_data_as_docker(
-    ours: Tool, theirs: Tool, registry: images.DebianRegistry
+    ours: Tool, theirs: Tool, registry: images.DebianRegistry, length: str
 ) -> None:
     content = project(push(registry, "one"))
     for number, step in enumerate(script(registry), 1):
+        if length == "short" and not step.short:
+            continue
         step.edit(content["services"])
         (ours.home / "compose.yaml").write_text(json.dumps(content))
 

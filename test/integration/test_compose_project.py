@@ -40,6 +40,7 @@ secrets: {{password: {{file: password.txt}}}}
 """
 
 
+@pytest.mark.soak
 def test_a_project_runs_and_keeps_its_data(container_fabric: LocalFabric, tmp_path: Path) -> None:
     ctl = partial(container_fabric.ctl, "-n", "notes")
 

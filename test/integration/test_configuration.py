@@ -219,6 +219,7 @@ def test_a_process_gets_config_maps_and_substitution(fabric):
     fabric.ctl("delete", "workload", "process")
 
 
+@pytest.mark.soak
 def test_a_restarted_agent_starts_a_container_with_a_large_config_map_and_no_coordinator(fabric):
     put(fabric, "ConfigMap", "large", spec={"data": {"blob": "x" * 1_000_000, "word": "first"}})
     volumes = [{"name": "large", "configMap": {"name": "large"}}, {"name": "flags", "ephemeral": {}}]

@@ -205,6 +205,7 @@ async def test_a_killed_shim_ends_its_container_and_the_next_attempt_runs(runtim
     assert not socket.exists()
 
 
+@pytest.mark.soak
 async def test_the_next_attempt_runs_when_containerd_failed_to_clean_up_after_a_shim(machine, runtime):
     view = await launch(runtime, make())
     shim = int(Path(f"/proc/{view.pid}/stat").read_text().rpartition(")")[2].split()[1])

@@ -74,6 +74,7 @@ def test_an_asset_starts_a_dag_whose_sensor_fails_and_calls_back(running):
     assert api.get("/variables/failed_task").json()["value"] == "check"
 
 
+@pytest.mark.soak
 def test_unchanged_files_build_and_change_nothing(running):
     done = running[0].ctl("apply", "-f", f"{DAGS}/orders.py")
     assert {line.split()[1] for line in done.stdout.splitlines()} == {"unchanged"}

@@ -116,6 +116,7 @@ async def test_a_wildcard_and_its_apex_are_issued_and_renewed(tmp_path, knot, pe
         assert (knot.values(NAME), knot.values("delegated.challenges.example.org")) == (["foreign"], [])
 
 
+@pytest.mark.soak
 async def test_a_wrong_key_is_reported_and_its_correction_resumes_the_order_despite_split_dns(tmp_path, knot, pebble):
     wrong = base64.b64encode(b"wrong" * 4).decode()
     with running_knot(tmp_path / "internal", "ns2 A 127.0.0.2", "@ NS ns2", host="127.0.0.2", port=knot.port) as view:

@@ -254,6 +254,7 @@ async def test_a_node_renews_for_itself_only(fabric: RunningCoordinator) -> None
         assert (caught.value.code().name, error_from_rpc(caught.value).reason) == ("INVALID_ARGUMENT", "CsrIdMismatch")
 
 
+@pytest.mark.soak
 async def test_a_short_lived_certificate_renews_under_load_with_no_failed_call(tmp_path: Path) -> None:
     """The coordinator's and the node's certificates are valid for 6 s, and the load lasts more than twice that."""
     async with running_coordinator(tmp_path, identity__node_certificate_ttl_ms=6_000) as c:

@@ -26,6 +26,7 @@ def panels():
             yield panel["title"], target["expr"].replace("$__rate_interval", "1m")
 
 
+@pytest.mark.soak
 async def test_metrics_show_the_leader_and_its_absence(tmp_path):
     with running_etcd(tmp_path / "own") as (etcd,):
         settings = {"store__engine": "etcd", "store__etcd__endpoints": (etcd.endpoint,), "store__snapshot_entries": 5}

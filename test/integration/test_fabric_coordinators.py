@@ -48,6 +48,7 @@ def _ready(fabric: LocalFabric) -> bool:
     return fabric.ready_nodes() == ["n1"]
 
 
+@pytest.mark.soak
 def test_coordinators_form_a_cluster_fail_over_and_shut_down(fabric: LocalFabric) -> None:
     assert {view.coordinator.id for view in fabric.status().coordinators} == {"c1", "c2", "c3"}
     fabric.start_agent(AGENT)

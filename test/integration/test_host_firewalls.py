@@ -153,6 +153,7 @@ def test_under_ufw_names_and_traffic_work_and_the_host_stays_closed(site):
     site.fabric.wait_for(lambda: site.working("n1") == ALL, what="traffic after a reload", timeout_s=60)
 
 
+@pytest.mark.soak
 def test_under_ufw_replicas_reach_the_s3_gateway_and_nodes_the_chunks_through_the_overlay(site):
     site.fabric.ctl("bucket", "create", "photos")
     data = site.fabric.directory / "agents" / "n1"

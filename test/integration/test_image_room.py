@@ -149,6 +149,7 @@ async def test_disk_pressure_cancels_pulls_before_evicting_replicas(node, regist
     assert proxy.passed - before < MIB
 
 
+@pytest.mark.soak
 async def test_shared_layer_removed_with_another_image_is_fetched_again(node, registry, proxy):
     base = make_layer({"etc/base": random.Random(2).randbytes(MIB)})
     await node.pull(registry.push("team/other", "1", make_image([base])))

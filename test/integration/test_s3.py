@@ -33,7 +33,7 @@ MIB = 1 << 20
 KEYS = ["a b", "a+b", "100%", "%41", "größe/日本語", "x//y", "x/../y", "/lead", "dir/", "?&=#<>\"'", "line\nfeed"]
 FILES = ["a b.txt", "a+b", "100%", "%41", "größe/日本語"]
 DATA = random.Random(1).randbytes(11 * MIB + 7)
-BOTH = pytest.mark.parametrize("https", [False, True], ids=["http", "https"])
+BOTH = pytest.mark.parametrize("https", variations([True, False]), ids=["https", "http"])
 _numbers = itertools.count()
 
 

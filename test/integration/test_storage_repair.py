@@ -205,6 +205,7 @@ def test_a_drain_moves_the_last_copy_that_a_removal_would_lose(fabric):
     fabric.local.ctl("uncordon", node)
 
 
+@pytest.mark.soak
 def test_the_dashboard_and_the_alerts_ask_prometheus_for_metrics_that_exist(fabric, tmp_path):
     store(fabric, "watched", body(8, 9000), "--replication-factor", "2")
     groups = yaml.safe_load((Path(__file__).parents[2] / "deployments/prometheus/alerts.yml").read_text())["groups"]

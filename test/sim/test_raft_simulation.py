@@ -61,6 +61,7 @@ def test_regression_seeds() -> None:
     hold(FOUND)
 
 
+@pytest.mark.soak
 def test_a_seed_gives_one_history_whatever_the_hash_seed_is() -> None:
     """The digest covers every election, commit, applied entry and answer, and the number of callbacks that ran."""
     code = "from cloudless.testing.sim_raft.scenario import run_seed; print(*(run_seed(s).digest for s in range(6)))"

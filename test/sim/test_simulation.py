@@ -98,6 +98,7 @@ def _history(seed: int, hash_seed: str) -> str:
     return done.stdout
 
 
+@pytest.mark.soak
 def test_seed_is_deterministic_across_hash_seeds():
     assert _history(1001, "1") == _history(1001, "4242")
 

@@ -16,7 +16,7 @@ from cloudless.testing.soak import variations
 REPAIR_TRAFFIC = "repair requests to other holders"
 
 
-@pytest.mark.parametrize("seed", variations(range(8), gate=2))
+@pytest.mark.parametrize("seed", variations(range(8)))
 def test_no_acknowledged_object_is_lost_and_histories_are_linearizable(seed):
     outcome = run_seed(seed)
     assert outcome.violation == ""

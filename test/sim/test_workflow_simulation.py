@@ -46,7 +46,7 @@ def test_each_kind_of_bpmn_event_occurs_under_faults(monkeypatch):
 
 def test_runs_are_migrated_and_fan_outs_resumed_under_faults():
     missing = {"runs migrated", "fan-outs resumed"}
-    for seed in range(30):
+    for seed in (*range(15, 30), *range(15)):  # few seeds resume a fan-out, and 15 does
         outcome = run_seed(seed, profile=Profile(fault_phase_s=15.0, unreliable=0.6))
         assert outcome.violation == ""
         if not (missing := missing - {name for name, count in outcome.counts if count}):

@@ -151,7 +151,7 @@ def kept_fabric(directory: Path) -> LocalFabric:
 
 
 def _settings(subnet_prefix: str) -> dict[str, str]:
-    # Virtual IPs of its own: a node would reach those of another fabric on this machine.
+    # Its own virtual IPs, because `scripts/console fabric` runs on the host's network, possibly beside the demo.
     return {"listen-http": "127.0.0.1:0", "network-services": f"{subnet_prefix}.64.0/24"}
 
 

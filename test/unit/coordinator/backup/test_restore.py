@@ -39,6 +39,7 @@ from cloudless.core.spec import Metadata
 from cloudless.errors import CloudlessError, Corrupt, FailedPrecondition, InvalidArgument, ResourceExhausted
 from cloudless.identity.ca import CertificateAuthority
 from cloudless.identity.tokens import TokenSigner
+from cloudless.testing.soak import variations
 
 DOMAIN = "fabric.example"
 
@@ -373,7 +374,7 @@ async def test_the_root_key_may_be_elsewhere(good: Path, tmp_path: Path) -> None
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("source", ["backup", "survivor"])
+@pytest.mark.parametrize("source", variations(["backup", "survivor"]))
 async def test_a_restore_killed_at_any_step_is_completed_by_the_next_start(
     good: Path, lost: Path, tmp_path: Path, source: str
 ) -> None:
