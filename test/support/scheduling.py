@@ -47,8 +47,8 @@ class Capacity:
 
     @property
     def fabrics(self) -> int:
-        """For tests with real components. Such a test uses about half of a core."""
-        return max(1, min(self.cores * 2, self.memory_bytes // (3 * _GIB), _WORKERS_MAX))
+        """For tests with real components. A fabric waits for about a third of its time."""
+        return max(1, min(self.cores * 3 // 2, self.memory_bytes // (3 * _GIB), _WORKERS_MAX))
 
 
 class FileScheduling(LoadGroupScheduling):  # type: ignore[misc]

@@ -38,7 +38,7 @@ def run_tests(workers, *arguments):
 
 
 @pytest.mark.parametrize(
-    ("cores", "gibibytes", "expected"), [(1, 1, (1, 1)), (2, 24, (3, 4)), (8, 8, (8, 2)), (128, 512, (16, 16))]
+    ("cores", "gibibytes", "expected"), [(1, 1, (1, 1)), (2, 24, (3, 3)), (8, 8, (8, 2)), (128, 512, (16, 16))]
 )
 def test_workers_and_fabrics_follow_the_machine(cores, gibibytes, expected):
     capacity = Capacity(cores, gibibytes * GIB)
