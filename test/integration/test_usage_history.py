@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import json
 from functools import partial
 from pathlib import Path
@@ -11,6 +12,7 @@ import pytest
 from cloudless.api.v1 import types_pb2
 from cloudless.api.v1 import usage_pb2 as pb
 from cloudless.api.v1.usage_pb2_grpc import UsageServiceStub
+from cloudless.coordinator.usage.collector import UsageCollector
 from cloudless.core.model import Role
 from cloudless.testing import ctl, usage_history
 from cloudless.testing.coordinator import RunningCoordinator, failure_of, running_coordinator, running_coordinators
@@ -24,6 +26,16 @@ REPLICAS = (
     usage_history.replica("home", "photos", "server", "server-1", "n1"),
 )
 DAY_MS = 86_400_000
+
+
+@pytest.fixture(autouse=True)
+def no_scheduled_rounds(monkeypatch: pytest.MonkeyPatch) -> None:
+    """The tests run the rounds. If one began on the clock's minute, their own copy would no longer be due."""
+
+    async def idle(_: UsageCollector) -> None:
+        await asyncio.Event().wait()
+
+    monkeypatch.setattr(UsageCollector, "run", idle)
 
 
 async def fill(fabric: RunningCoordinator) -> None:
