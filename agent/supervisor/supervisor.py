@@ -184,6 +184,7 @@ class Supervisor:
                 log.error("journal.write_failed", file="assignments", revision=revision, cause=str(error))
             self.revision = revision
             self._assignments = wanted
+            self.causes.accept()
             self.volumes.assign(granted.volumes if granted else ())
             self.volumes.assign_tasks(granted.volume_tasks if granted else ())
             self._lease_tracker.take(granted.lease if granted else None)

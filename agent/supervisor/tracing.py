@@ -58,10 +58,15 @@ class TraceParents:
     """The traceparents of the newest assignments, kept until the assignments are acted on."""
 
     def __init__(self) -> None:
+        self._announced: Mapping[str, str] | None = None
         self._known: Mapping[str, str] | None = None
 
     def learn(self, traceparents: Mapping[str, str]) -> None:
-        self._known = traceparents
+        self._announced = traceparents
+
+    def accept(self) -> None:
+        """Their assignments are now in force. A resync during the journal's write must not take them earlier."""
+        self._known, self._announced = self._announced, None
 
     def take(self) -> Mapping[str, str] | None:
         """Returns and clears the traceparents; None if none were received."""
