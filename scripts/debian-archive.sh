@@ -18,8 +18,7 @@ debian_unpack() { # SUITE DIRECTORY PACKAGE...: extracts into DIRECTORY/root, an
   # apt verifies the suite's signature and each package's checksum. Its state is separate from the machine's.
   echo "deb [signed-by=$keyring target=Packages] $(mirror) $1 main" >"$work/apt/sources.list"
   local apt=(apt-get -q -o "Dir::Etc::sourcelist=$work/apt/sources.list" -o Dir::Etc::sourceparts=-
-    -o "Dir::State::lists=$work/apt/lists" -o Dir::State::status=/dev/null -o "Dir::Cache=$work/apt" -o Acquire::Retries=3
-    -o Dir::Cache::pkgcache=pkgcache.bin)
+    -o "Dir::State::lists=$work/apt/lists" -o Dir::State::status=/dev/null -o "Dir::Cache=$work/apt" -o Acquire::Retries=3)
   [ -z "${architecture:-}" ] || apt+=(-o "APT::Architecture=$architecture" -o "APT::Architectures=$architecture")
   (cd "$work/apt" && "${apt[@]}" update --error-on=any && "${apt[@]}" "${fetch[@]}" "${@:3}") >"$work/apt.log" 2>&1 || return 1
   for package in "$work"/apt/*.deb; do dpkg -x "$package" "$work/root" || return 1; done
