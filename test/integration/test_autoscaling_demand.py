@@ -105,7 +105,6 @@ def test_requests_in_flight(fabric, net):
         shows(fabric, "web", "Replicas: 1,", "Targets: requests: 0/10")  # the idle connections do not count
 
 
-@pytest.mark.soak
 def test_waiting_and_running_steps(fabric, monkeypatch):
     steps = [{"name": f"s{n}", "needs": [], "worker": {"type": "resize" if n < 12 else "mail"}} for n in range(20)]
     apply(fabric, "Workflow", "photos", steps=steps)

@@ -181,7 +181,6 @@ async def test_basic_auth(node, tmp_path):
         assert refused.reason == "CredentialsExposed"
 
 
-@pytest.mark.soak
 async def test_token_auth_with_a_token_that_expires_during_the_pull(node, tmp_path):
     tokens = TokenServer(tmp_path / "auth")
     try:
@@ -506,7 +505,6 @@ async def test_tls_is_checked(node, tmp_path):
         assert (await refusal(node.pull(name))).reason == "BadSetting"
 
 
-@pytest.mark.soak
 async def test_containerd_that_is_killed_in_the_middle_costs_one_attempt(node, registry, machine):
     image = says("killed", extra=random.Random(5).randbytes(6 * 2**20))
     name = registry.push("team/killed", "1", image)

@@ -63,7 +63,6 @@ def outcomes_during(first, *updates):
 
 
 @pytest.mark.parametrize("scripts", variations([service, host_port]))
-@pytest.mark.soak
 def test_a_change_of_backends_refuses_no_connection(scripts, tmp_path):
     require_containerd()
     namespaces.create(tmp_path / "net")

@@ -175,7 +175,6 @@ def test_a_sleeping_app_is_healthy_and_answers_the_first_request_with_the_client
 
 
 @pytest.mark.parametrize("kills_leader", [pytest.param(False, marks=pytest.mark.soak), True])
-@pytest.mark.soak
 def test_200_requests_that_arrive_together_are_answered(site: Site, kills_leader: bool) -> None:
     site.until_asleep()
     leader = site.fabric.leader()
