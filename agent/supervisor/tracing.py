@@ -65,7 +65,7 @@ class TraceParents:
         self._announced = traceparents
 
     def accept(self) -> None:
-        """Their assignments are now in force. A resync during the journal's write must not take them earlier."""
+        """Called once the assignments are journaled. Until then, a resync must not take their traceparents."""
         self._known, self._announced = self._announced, None
 
     def take(self) -> Mapping[str, str] | None:

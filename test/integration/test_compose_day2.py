@@ -168,7 +168,7 @@ class Step:
     stdin: str = ""
     prints: str | None = None
     differs: tuple[str, ...] = ()
-    short: bool = False  # also in the short script, which stops and removes services in each way
+    short: bool = False  # also in the short script, which the gate runs
 
 
 def script(registry: images.DebianRegistry) -> list[Step]:
