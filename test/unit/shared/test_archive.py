@@ -158,6 +158,8 @@ def test_extraction_cannot_escape_the_target(tmp_path: Path, what: str, data: by
     base.mkdir()
     outside.mkdir()
     (outside / "secret").write_bytes(b"secret")
+    (outside / "secret").chmod(0o640)  # unlike any entry, whatever the umask
+    before = tree(outside)
     (base / "there").symlink_to(outside)
     data = b"".join(header(fixed(item, outside)) if isinstance(item, Entry) else item for item in decoded(data + END))
     if error is not None:
@@ -165,7 +167,7 @@ def test_extraction_cannot_escape_the_target(tmp_path: Path, what: str, data: by
             unpacked(data, base, inward=inward)
     else:
         unpacked(data, base, inward=inward)
-    assert tree(outside) == {"secret": (tree(outside)["secret"][0], 0o644, b"secret")}
+    assert tree(outside) == before
     assert sorted(os.listdir(tmp_path)) == ["base", "outside"]
     assert not any(name.endswith(".cloudless") for name in os.listdir(base))
     if inward:
