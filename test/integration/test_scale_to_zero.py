@@ -223,7 +223,7 @@ def test_the_commands_of_the_guide(site: Site) -> None:
         printed[(words or [first])[0]] = site.compose(*words) if words else site.fabric.ctl(first).stdout
     assert "Sleeping" in printed["ps"]
     assert "workload.woken" in printed["events"]
-    site.visit(PUBLISHED)  # ends the start, which a later test's network policy would cut off from the database
+    site.visit(PUBLISHED)  # a later test's network policy would break an app that is still starting
 
 
 def test_a_network_policy_applies_to_held_connections(wiki: Site) -> None:
