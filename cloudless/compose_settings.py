@@ -19,6 +19,7 @@ class ComposeSettings:
     app: bool = False  # the project becomes an app, whose workloads and Services are named APP-SERVICE
     # For an app: the name that each deployed service has as a resource, by its label com.docker.compose.service.
     adopted: Mapping[str, str] = field(default_factory=dict, hash=False)
+    import_data: bool = False  # --import-data: new writable directories are imported once, whatever they hold
 
 
 def listed_files(variables: Mapping[str, str], directory: Path) -> list[str]:

@@ -17,6 +17,7 @@ from cloudless.core.translated.compose_names import digest
 from cloudless.manifest.foreign.compose.uploads import local_file
 from cloudless.manifest.local_work import Holds
 from cloudless.manifest.workstation import Workstation
+from cloudless.resources.app.git import ENV_FILE
 
 _NAMES_A_FILE: Final = re.compile(r"\.(?!d$)[A-Za-z][A-Za-z0-9]{0,9}$|.file$")  # as nginx.conf and Caddyfile do
 _OMITTED_BYTES: Final = 2**40  # too large for any manifest, so a directory with such a file is never read in part
@@ -118,7 +119,17 @@ class ProjectFiles(Workstation):
         prefix = os.path.join(directory, "")
         below = {path: file for path, file in self.files.items() if file and str(path).startswith(prefix)}
         for path in sorted(below, key=lambda each: (_Walked(each.parent.parts), each.name)):
-            yield path, below[path].status()
+            if not self._is_withheld(path, directory):
+                yield path, below[path].status()
+
+    def _is_withheld(self, path: Path, directory: Path) -> bool:
+        """The variables of `app follow` are in the source, and must not enter a mount when the source is edited."""
+        followed = self.directory / ENV_FILE
+        if path not in (followed, self.directory / ".env"):
+            return False
+        return followed in self.files or (
+            self.mounted.is_directory(self._identity(directory)) and path not in self.restored
+        )
 
     def _file(self, path: Path) -> File:
         if (file := self.files.get(path)) is None:

@@ -6,7 +6,7 @@ import errno
 import os
 import stat
 from collections.abc import Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, Final
 
@@ -20,12 +20,12 @@ ENTRIES_MAX: Final = 100_000
 BYTES_MAX: Final = 2**30
 
 
-def write_tree(repository: Repo, tree_id: Any, root: Path) -> None:
+def write_tree(repository: Repo, tree_id: Any, root: Path) -> tuple[Path, ...]:
     """Creates `root`. Each entry is created exclusively, so none is written through a link. As after `git clone`, a
-    submodule is an empty directory. Raises FailedPrecondition."""
+    submodule is an empty directory. Returns the submodules. Raises FailedPrecondition."""
     root.mkdir(parents=True)
     entries = size_bytes = 0
-    waiting = [(root, tree_id)]
+    waiting, submodules = [(root, tree_id)], list[Path]()
     while waiting:
         directory, tree_id = waiting.pop()
         tree: Any = repository[tree_id]
@@ -41,30 +41,54 @@ def write_tree(repository: Repo, tree_id: Any, root: Path) -> None:
             if is_directory:
                 path.mkdir(0o755)
                 waiting += [(path, object_id)] if stat.S_ISDIR(mode) else []
+                submodules += [path] if S_ISGITLINK(mode) else []
             elif stat.S_ISLNK(mode):
                 path.symlink_to(os.fsdecode(data))
             else:
                 path.touch(0o755 if mode & 0o100 else 0o644, exist_ok=False)
                 path.write_bytes(data)
+    return tuple(submodules)
 
 
 @dataclass(frozen=True, slots=True)
 class Checkout(Workstation):
-    """A workstation that has only the files below `root`, which must be a path without links."""
+    """A workstation that has only the files below `root`, which must be a path without links.
+
+    `variables` extend the project's .env wherever the project names that file. They are never on the disk, so no
+    mounted directory and no build context has them."""
 
     root: Path = Path("/nonexistent")
+    variables: bytes = field(default=b"", repr=False)
 
     def contains(self, path: Path) -> bool:
         return "\0" not in str(path) and Path(os.path.realpath(path)).is_relative_to(self.root)
 
     def status(self, path: Path) -> os.stat_result | None:
+        if self._has_variables(path):
+            return os.stat_result((stat.S_IFREG | 0o644, 0, 0, 1, os.getuid(), 0, len(self.read(path)), 0, 0, 0))
         return Workstation.status(self, self._within(path))
 
     def is_file(self, path: Path) -> bool:
-        return self.contains(path) and Workstation.is_file(self, path)
+        return self._has_variables(path) or self.is_entry(path)
 
     def read(self, path: Path) -> bytes:
+        if not self._has_variables(path):
+            return self.read_entry(path)
+        return (self.read_entry(path) + b"\n" if self.is_entry(path) else b"") + self.variables
+
+    def is_entry(self, path: Path) -> bool:
+        return self.contains(path) and Workstation.is_file(self, path)
+
+    def read_entry(self, path: Path) -> bytes:
         return Workstation.read(self, self._within(path))
+
+    def how_to_fetch(self, command: str) -> str:
+        return "following fetches neither LFS nor submodules: commit the files, or run `compose up` in a full clone"
+
+    def _has_variables(self, path: Path) -> bool:
+        """Whether it is .env or a link to it. The file to which a committed .env links has none."""
+        named = os.path.normpath(path.parent / os.readlink(path)) if os.path.islink(path) else path
+        return bool(self.variables) and self.directory / ".env" in (path, Path(named))
 
     def files_below(self, directory: Path) -> Iterator[tuple[Path, os.stat_result | None]]:
         return Workstation.files_below(self, self._within(directory))

@@ -18,7 +18,7 @@ from cloudless.git_follower import build_script
 from cloudless.git_follower.api import Api
 from cloudless.git_follower.checkout import write_tree
 from cloudless.git_follower.remote import Remote
-from cloudless.git_follower.render import render
+from cloudless.git_follower.render import commit_warnings, render
 from cloudless.manifest.built_images import PinnedImage, using
 from cloudless.manifest.compose_model import ComposeModel
 from cloudless.manifest.local_work import ImageBuild
@@ -41,7 +41,7 @@ def prepare(
     with repository:
         commit.subject = found.message.partition(b"\n")[0][:200].decode(errors="replace")
         commit.author = found.author.partition(b" <")[0][:200].decode(errors="replace")
-        write_tree(repository, found.tree, root)
+        submodules = write_tree(repository, found.tree, root)
     shutil.rmtree(directory / "git")
     deployed = pb.GetGitDeploymentResponse()
 
@@ -50,8 +50,9 @@ def prepare(
         deployed.CopyFrom(call(api, "GetGitDeployment", pb.GetGitDeploymentRequest(app=work.app, services=services)))
         return dict(deployed.adopted)
 
-    parsed, source = render(work, root, secrets.env, app_names)
+    parsed, source = render(work, root, secrets.env, app_names, submodules)
     request = pb.ApplyGitCommitRequest(app=work.app, epoch=work.state.epoch, commit=commit)
+    request.warnings.extend(commit_warnings(parsed))
     unbuilt, pinned = {}, {}
     for build in parsed.builds:
         key = build_script.input_hash(build, root, work.source.builder_image)

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import os
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from contextlib import contextmanager
 from pathlib import Path
 from typing import Final
 
@@ -16,6 +15,7 @@ from cloudless.git_follower.checkout import Checkout
 from cloudless.manifest import Parsed, Source, parse
 from cloudless.manifest.compose_discovery import project_files
 from cloudless.manifest.compose_model import ComposeModel
+from cloudless.manifest.foreign.compose import private_files, unfetched
 from cloudless.resources.app import git
 
 _SUFFIXES: Final = (".yaml", ".yml", ".json")
@@ -23,18 +23,21 @@ _PROBLEMS_SHOWN: Final = 5
 
 
 def render(
-    work: pb.GitWork, root: Path, env: bytes, app_names: Callable[[ComposeModel], Mapping[str, str]]
+    work: pb.GitWork,
+    root: Path,
+    env: bytes,
+    app_names: Callable[[ComposeModel], Mapping[str, str]],
+    submodules: tuple[Path, ...] = (),
 ) -> tuple[Parsed, app_pb2.AppSource]:
     """The files get no variable of this process. Raises FailedPrecondition."""
     source = work.source
     directory = Path(os.path.realpath(root / source.path))
     settings = ComposeSettings(tuple(source.profiles), project_name=work.project, project_directory=str(directory))
-    checkout = Checkout(directory, {}, settings, root=root, app_names=app_names)
+    checkout = Checkout(directory, {}, settings, root=root, variables=env, app_names=app_names, submodules=submodules)
     if not checkout.contains(directory) or not directory.is_dir():
         raise FailedPrecondition(f"the commit has no directory {source.path}")
-    with _with_env(checkout, env):
-        sources = list(_sources(checkout, source.files))
-        parsed = parse(sources, namespace=work.namespace, workstation=checkout)
+    sources = list(_sources(checkout, source.files))
+    parsed = parse(sources, namespace=work.namespace, workstation=checkout)
     if parsed.problems:
         more = len(parsed.problems) - _PROBLEMS_SHOWN
         lines = [*map(str, parsed.problems[:_PROBLEMS_SHOWN]), *([f"... and {more} more"] if more > 0 else [])]
@@ -75,20 +78,8 @@ def _read(checkout: Checkout, path: Path) -> bytes:
         raise FailedPrecondition(f"cannot read {checkout.shown(path)}: {error.strerror}") from None
 
 
-@contextmanager
-def _with_env(checkout: Checkout, env: bytes) -> Iterator[None]:
-    """Appends the app's variables to .env while it is parsed, so that `COPY . .` does not put them into an image."""
-    if not env:
-        yield
-        return
-    path, aside = checkout.directory / ".env", checkout.root.with_name(".env")
-    committed = _read(checkout, path) + b"\n" if checkout.is_file(path) else b""
-    if exists := os.path.lexists(path):
-        path.rename(aside)
-    path.write_bytes(committed + env)
-    try:
-        yield
-    finally:
-        path.unlink()
-        if exists:
-            aside.rename(path)
+def commit_warnings(parsed: Parsed) -> list[str]:
+    """Those that depend on the repository's files. The others would repeat with every commit."""
+    reasons = (unfetched.REASON, private_files.REASON)
+    shown = [str(each) for reason in reasons for each in parsed.warnings if each.reason == reason]
+    return [each.encode(errors="replace").decode() for each in shown[:_PROBLEMS_SHOWN]]  # a name may be any bytes

@@ -43,6 +43,7 @@ class Holds(StrEnum):
     """What the Volume of a local path holds. The values are those of its annotation COMPOSE_CONTENT."""
 
     DATA = "data"  # imported once
+    MERGED = "merged"  # data that gets new and edited files at each apply, and loses none
     SETTINGS = "settings"  # mirrored at each apply
     NOTHING = "undecided"  # the path had no files
     UNRECORDED = ""  # small, and only `copyFrom` follows it, which deletes nothing
@@ -60,6 +61,7 @@ class VolumeUpload:
     is_small: bool = False  # the manifests have its files too
     owner: tuple[int, int] | None = None  # of settings: the `user:` that must be able to write them
     docker_volume: str = ""
+    unfetched: frozenset[Path] = frozenset()  # git's stand-ins, which must not replace the volume's files
 
     @property
     def source(self) -> str:

@@ -34,6 +34,7 @@ class Workstation:
     # What a deployed Volume is recorded to hold (`Holds`), by its name; None if it does not exist. Only a client that
     # can copy into volumes has this. Without it, the manifests carry every directory that is small enough.
     volume_content: Callable[[str], str | None] | None = field(default=None, kw_only=True)
+    submodules: tuple[Path, ...] = field(default=(), kw_only=True)  # besides those that .gitmodules lists
 
     def resolve(self, name: str, base: Path | None = None) -> Path:
         """An absolute path without `..`, with `~` expanded. As in Compose, symbolic links are not resolved."""
@@ -66,6 +67,18 @@ class Workstation:
             raise OSError(errno.EFBIG, f"it is larger than {BYTES_MAX // 2**20} MiB")
         return data
 
+    def is_entry(self, path: Path) -> bool:
+        """Whether a mount of its directory has this file."""
+        return self.is_file(path)
+
+    def read_entry(self, path: Path) -> bytes:
+        """Like `read`, for a file that the project does not name, but that comes with a directory."""
+        return self.read(path)
+
+    def how_to_fetch(self, command: str) -> str:
+        """The remedy for content that this git command would fetch."""
+        return f"run `{command}`"
+
     def files_below(self, directory: Path) -> Iterator[tuple[Path, os.stat_result | None]]:
         """All entries except directories, in a stable order unless there are very many. The status is None for anything
         but a regular file or a link to one within `directory`. Raises OSError."""
@@ -76,7 +89,7 @@ class Workstation:
                 if stat.S_ISDIR(status.st_mode):
                     waiting.append(path)
                 elif stat.S_ISLNK(status.st_mode):
-                    is_within = Path(os.path.realpath(path)).is_relative_to(root) and self.is_file(path)
+                    is_within = Path(os.path.realpath(path)).is_relative_to(root) and self.is_entry(path)
                     yield path, path.stat() if is_within else None
                 else:
                     yield path, status if stat.S_ISREG(status.st_mode) else None

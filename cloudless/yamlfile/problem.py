@@ -15,6 +15,7 @@ class Problem:
     path: str
     message: str
     remedy: str = ""
+    reason: str = ""  # of a warning that a program picks out
 
     def __str__(self) -> str:
         where = f"{self.file}:{self.line}" if self.line else self.file

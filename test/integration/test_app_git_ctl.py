@@ -452,3 +452,15 @@ async def test_the_console_follows_a_repository_and_changes_its_variables(fabric
         source = await console.json("POST", "/console/app:source", named)
     assert "push a commit" in source["readOnly"]
     assert {"name": ".env.follow", "text": "TAG=2"} in source["files"]
+
+
+POINTER = f"version https://git-lfs.github.com/spec/v1\noid sha256:{1:064}\nsize 48213\n"
+
+
+async def test_a_commit_reports_the_content_that_git_lfs_keeps(fabric: Fabric) -> None:
+    await fabric.follow()
+    text = "services:\n  web: {image: 'web:1', volumes: ['%s:/site:ro']}\n"
+    state = await fabric.deploy(text % "./logo", logo=POINTER)
+    assert (state.phase, "Git LFS" in state.message, fabric.images()) == ("Failed", True, {})
+    state = await fabric.deploy(text % ".", logo=POINTER)
+    assert (state.phase, "Git LFS" in state.message) == ("Applied", True)

@@ -138,7 +138,7 @@ class ReportGitProgressResponse(_message.Message):
     def __init__(self, state: _Optional[_Union[_app_git_pb2.AppGitState, _Mapping]] = ...) -> None: ...
 
 class ApplyGitCommitRequest(_message.Message):
-    __slots__ = ("app", "epoch", "commit", "content", "uploads", "images")
+    __slots__ = ("app", "epoch", "commit", "content", "uploads", "images", "warnings")
     class ImagesEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -152,13 +152,15 @@ class ApplyGitCommitRequest(_message.Message):
     CONTENT_FIELD_NUMBER: _ClassVar[int]
     UPLOADS_FIELD_NUMBER: _ClassVar[int]
     IMAGES_FIELD_NUMBER: _ClassVar[int]
+    WARNINGS_FIELD_NUMBER: _ClassVar[int]
     app: str
     epoch: int
     commit: _app_git_pb2.AppCommit
     content: _app_pb2.AppContent
     uploads: _containers.RepeatedCompositeFieldContainer[_configmap_pb2.PutConfigMapRequest]
     images: _containers.ScalarMap[str, str]
-    def __init__(self, app: _Optional[str] = ..., epoch: _Optional[int] = ..., commit: _Optional[_Union[_app_git_pb2.AppCommit, _Mapping]] = ..., content: _Optional[_Union[_app_pb2.AppContent, _Mapping]] = ..., uploads: _Optional[_Iterable[_Union[_configmap_pb2.PutConfigMapRequest, _Mapping]]] = ..., images: _Optional[_Mapping[str, str]] = ...) -> None: ...
+    warnings: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, app: _Optional[str] = ..., epoch: _Optional[int] = ..., commit: _Optional[_Union[_app_git_pb2.AppCommit, _Mapping]] = ..., content: _Optional[_Union[_app_pb2.AppContent, _Mapping]] = ..., uploads: _Optional[_Iterable[_Union[_configmap_pb2.PutConfigMapRequest, _Mapping]]] = ..., images: _Optional[_Mapping[str, str]] = ..., warnings: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class ApplyGitCommitResponse(_message.Message):
     __slots__ = ()

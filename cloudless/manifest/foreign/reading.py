@@ -50,10 +50,10 @@ class Translation:
         self.count(at, path, message, remedy)
         self.problems.append(Problem(file_of(at) or self.file, *at, path, message, remedy))
 
-    def warn(self, at: tuple[int, int], path: str, message: str, remedy: str = "") -> None:
+    def warn(self, at: tuple[int, int], path: str, message: str, remedy: str = "", *, reason: str = "") -> None:
         """For a field that is accepted but ignored or changed. The message states the consequence."""
         self.count(at, path, message, remedy)
-        self.warnings.append(Problem(file_of(at) or self.file, *at, path, message, remedy))
+        self.warnings.append(Problem(file_of(at) or self.file, *at, path, message, remedy, reason))
 
 
 class Reader:

@@ -132,7 +132,9 @@ class CommitApplying:
 
     async def _apply(self, stage: Stage) -> None:
         outcome = await Applying(stage, self._request(erase_data=self._approved)).run()
-        await stage.backend.write(self._settled(stage.state, APPLIED, "\n".join(outcome.warnings)))
+        await stage.backend.write(
+            self._settled(stage.state, APPLIED, "\n".join([*self._given.warnings, *outcome.warnings]))
+        )
 
     def _settled(self, state: State, phase: str, message: str) -> RecordAppGit:
         git = unsettled(find_app(state, *self._key), self._given.epoch, self._commit.id)

@@ -11,7 +11,15 @@ from typing import Final
 from cloudless.core.image_port import IMAGE_PORT, IMAGE_PORT_NUMBER
 from cloudless.core.syntax.labels import COMPOSE_RESTART_WITH, COMPOSE_SERVICE, COMPOSE_UNNAMED
 from cloudless.manifest.compose_files import is_compose
-from cloudless.manifest.foreign.compose import app_names, fields, sharing, sleeping, static_addresses, traefik_defaults
+from cloudless.manifest.foreign.compose import (
+    app_names,
+    fields,
+    private_files,
+    sharing,
+    sleeping,
+    static_addresses,
+    traefik_defaults,
+)
 from cloudless.manifest.foreign.compose.binds import note_local_paths
 from cloudless.manifest.foreign.compose.build import built
 from cloudless.manifest.foreign.compose.configs import granted
@@ -170,6 +178,7 @@ def _enabled(defined: Reader, project: Project) -> Iterator[tuple[str, Reader]]:
         source = defined.inner(name, fields.SERVICE)
         extension = source.inner("x-cloudless")
         note_local_paths(source, extension, project)
+        private_files.note(source, project)
         project.sleep_after[name] = sleeping.sleep_after(extension)
         own = set(strings(source, "profiles"))
         profiles |= own

@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import Final
 
 from cloudless.core.syntax.labels import BIND_DIRECTORY, BIND_FILE, COMPOSE_CONTENT
-from cloudless.manifest.foreign.compose import contents, uploads
+from cloudless.manifest.foreign.compose import contents, private_files, unfetched, uploads
 from cloudless.manifest.foreign.compose.contents import Content
 from cloudless.manifest.foreign.compose.contents import content_of as content_of  # the released name
 from cloudless.manifest.foreign.compose.mounts import Mount, Mounter, clean, mounts_of
@@ -144,11 +144,18 @@ def _local(mounter: Mounter, mount: Mount, project: Project, path: Path) -> None
         content = replace(content, files=[replace(each, mode=each.mode | 0o044) for each in content.files])
     place = _Place(root, _identity(project, root), is_file, status)
     name = _name(project, place)
-    is_kept = project.stated.get(root) == Holds.DATA or contents.recorded(project, name) in (Holds.DATA, Holds.SETTINGS)
+    is_kept = project.stated.get(root) == Holds.DATA or contents.recorded(project, name) in contents.DECIDED
     holds = None
     if is_written or is_kept or content.files is None:
         is_written = is_written or root in project.written
         holds = contents.decide(project, root, content, volume=name, is_file=is_file, is_written=is_written)
+    if not (holds is Holds.DATA and contents.recorded(project, name) == Holds.DATA):  # else the local copy is ignored
+        is_needed = holds is not Holds.DATA and not project.directory.is_relative_to(root)
+        content = replace(content, unfetched=unfetched.check(project, root, mount.at, is_needed=is_needed))
+        private_files.warn(mounter, mount, project, path)
+    if content.files:
+        fetched = [each for each in content.files if root / each.path not in content.unfetched]
+        content = replace(content, files=private_files.as_secrets(project, root, fetched))
     if content.skipped and content.files is not None and holds in (None, Holds.UNRECORDED):
         what = f"{project.shown(content.skipped[0])} is left out: it is not a file, or links to none in the directory"
         mounter.warn(mount.at, what + (f" ({len(content.skipped)} such entries)" if content.skipped[1:] else ""))
@@ -231,7 +238,8 @@ def _upload(mounter: Mounter, mount: Mount, project: Project, place: _Place, con
     is_small = content.files is not None and holds is not Holds.DATA
     if not is_small or project.workstation.volume_content is not None:
         at, owner = f"{scope_of(mount.at).file}:{mount.at[0]}", None if mount.read_only else uploads.user_ids(mounter)
-        project.uploads.append(VolumeUpload(at, "", _name(project, place), place.path, holds, is_small, owner))
+        upload = VolumeUpload(at, "", _name(project, place), place.path, holds, is_small, owner)
+        project.uploads.append(replace(upload, unfetched=content.unfetched))
 
 
 def _outcome(project: Project, mount: Mount, place: _Place, content: Content, holds: Holds) -> tuple[str, str]:
@@ -242,6 +250,9 @@ def _outcome(project: Project, mount: Mount, place: _Place, content: Content, ho
         why = f" because {content.sign}" if content.sign and place.path not in project.stated else ""
         what += f"; it is data{why}, so it is imported once, and the local copy is ignored afterwards"
         return what, "to mirror it instead, " + otherwise % ("settings", mount.target)
+    if holds is Holds.MERGED:
+        what += "; each apply copies new and edited files, nothing is deleted, and nothing is copied back"
+        return what, "to mirror deletions too, " + otherwise % ("settings", mount.target)
     if holds is Holds.SETTINGS:
         what += "; it is settings, so each apply copies changes and deletions, and nothing is copied back"
         return what, "to import it only once, " + otherwise % ("data", mount.target)

@@ -1,12 +1,13 @@
-"""Converts `build` into a description of the build, which `apply` runs. The context is not read here."""
+"""Converts `build` into a description of the build, which `apply` runs."""
 
 from __future__ import annotations
 
 import re
 from collections.abc import Iterator
+from pathlib import Path
 from typing import Final
 
-from cloudless.manifest.foreign.compose import fields
+from cloudless.manifest.foreign.compose import fields, unfetched
 from cloudless.manifest.foreign.compose.container import ulimits
 from cloudless.manifest.foreign.compose.files.merging import hosts_as_list
 from cloudless.manifest.foreign.compose.origins import At, scope_of
@@ -36,7 +37,7 @@ def built(source: Reader, service: str, container: Writer, project: Project) -> 
     image = image or f"{LOCAL_REGISTRY}/{dns_label(project.scoped(service))}:latest"
     container.text("image", image, at)
     container.text("imagePullPolicy", "IfNotPresent" if may_pull else "Never", at)
-    context = _located(project, build.word("context") or ".", build.place("context"))
+    context = _context(project, build.word("context") or ".", build.place("context"))
     dockerfile = build.word("dockerfile")
     if dockerfile and project.workstation is not None and not _REMOTE.match(context):
         dockerfile = str(project.workstation.resolve(dockerfile, project.workstation.resolve(context)))
@@ -66,6 +67,12 @@ def _located(project: Project, name: str, at: At) -> str:
     return name if _REMOTE.match(name) else str(project.path(name, at) or "")
 
 
+def _context(project: Project, name: str, at: At) -> str:
+    if (found := _located(project, name, at)) and not _REMOTE.match(name):
+        unfetched.check(project, Path(found), at, is_needed=False)
+    return found
+
+
 def _options(build: Reader, service: Reader, project: Project) -> Iterator[str]:
     for key in ("target", "network"):
         if text := build.word(key):
@@ -92,7 +99,7 @@ def _options(build: Reader, service: Reader, project: Project) -> Iterator[str]:
             what = "the image of another service cannot be a build context"
             build.translation.report(at, "", what, "give that service an image, and write docker-image://NAME")
         else:
-            yield f"--build-context={name}={_located(project, value or '', at)}"
+            yield f"--build-context={name}={_context(project, value or '', at)}"
     yield from _secrets(build, project)
 
 

@@ -8,7 +8,7 @@ import stat
 from dataclasses import replace
 from typing import Any, Final
 
-from cloudless.manifest.foreign.compose import fields, uploads
+from cloudless.manifest.foreign.compose import fields, unfetched, uploads
 from cloudless.manifest.foreign.compose.contents import content_of
 from cloudless.manifest.foreign.compose.mounts import Mount, Mounter, clean
 from cloudless.manifest.foreign.compose.origins import scope_of
@@ -97,6 +97,7 @@ def _files(definition: Reader, project: Project, key: str, *, is_secret: bool) -
     except OSError as error:
         project.unreadable(path, error, at)
         return None
+    unfetched.check(project, path, at, is_needed=True)
     if content.files is None:
         definition.refuse("file", f"{project.shown(path)} is too large", "bind it under volumes instead")
     elif status is None or not content.files:

@@ -1,6 +1,7 @@
-"""Decides whether a mounted local path holds data, which is imported once, or settings, which follow their source.
+"""Decides whether a mounted local path holds data or settings. Only settings lose the files that leave their source.
 
-Only the first entries of a directory are looked at. The answer is recorded on the Volume, and stays.
+A path is settings only if the user says so, with `:ro` or in `x-cloudless`. The first entries of any other directory
+decide merely whether later edits are merged into it. That answer is recorded on the Volume, and stays.
 """
 
 from __future__ import annotations
@@ -20,6 +21,7 @@ from cloudless.manifest.local_work import Holds
 
 SETTINGS_FILES_MAX: Final = 2_000  # of a writable directory, when it is first applied
 SETTINGS_BYTES_MAX: Final = 100 * 2**20
+DECIDED: Final = (Holds.DATA, Holds.MERGED, Holds.SETTINGS)
 
 _DATA_DIRECTORY: Final = re.compile(r"(data|db|database)$", re.IGNORECASE)
 _DATABASE: Final = re.compile(r"\.(db|sqlite3?|duckdb|rdb|aof|wt)$|^(PG_VERSION|ibdata1)$")
@@ -33,6 +35,7 @@ class Content:
     skipped: list[Path] = field(default_factory=list)
     sign: str = ""  # why it looks like data; empty: it does not
     is_unreadable: bool = False
+    unfetched: frozenset[Path] = frozenset()
 
 
 UNREADABLE: Final = Content(None, sign="you cannot read it", is_unreadable=True)
@@ -60,7 +63,7 @@ def content_of(project: Project, path: Path, status: os.stat_result | None) -> C
     content = Content(None, skipped, _sign(project, [(path, status), *entries]) if status else "")
     if len(entries) > uploads.FILES_MAX or size_bytes > uploads.BYTES_MAX:
         return content
-    base, read = path if is_directory else path.parent, project.workstation.read
+    base, read = (path, project.workstation.read_entry) if is_directory else (path.parent, project.workstation.read)
     files = [
         uploads.local_file(each.relative_to(base).as_posix(), read(each), portable.mode_of(own))
         for each, own in entries
@@ -88,23 +91,28 @@ def is_foreign(project: Project, status: os.stat_result) -> bool:
 
 def decide(project: Project, path: Path, content: Content, *, volume: str, is_file: bool, is_written: bool) -> Holds:
     """For a path that is in the Volume `volume`."""
-    if (known := project.stated.get(path) or recorded(project, volume)) in (Holds.DATA, Holds.SETTINGS):
-        return Holds(known)
-    if content.is_unreadable:
+    assert project.workstation is not None
+    if path in project.stated:
+        return Holds(project.stated[path])
+    known, settings = recorded(project, volume), project.workstation.settings
+    if known == Holds.DATA or (content.is_unreadable and known not in DECIDED):
         return Holds.DATA
     if not is_written:
         return Holds.SETTINGS
+    if known in DECIDED:  # release 0.2 recorded its guesses as settings
+        return Holds.MERGED
     is_older = known == Holds.UNRECORDED  # its workloads keep what earlier applies gave them, and so do not restart
+    is_code = project.directory.is_relative_to(path)
+    is_imported = settings.import_data and known is None and not is_code
     if content.files is None:
-        return Holds.DATA if content.sign or is_file or is_older else Holds.SETTINGS
-    assert project.workstation is not None
+        return Holds.DATA if content.sign or is_file or is_older or is_imported else Holds.MERGED
     if project.workstation.volume_content is None or is_file:
         return Holds.UNRECORDED
     if not content.files:
         return Holds.NOTHING
-    if not content.sign:
-        return Holds.SETTINGS
-    return Holds.DATA if project.workstation.settings.app and not is_older else Holds.UNRECORDED
+    if is_imported or (content.sign and settings.app and not is_older):
+        return Holds.DATA
+    return Holds.UNRECORDED if content.sign else Holds.MERGED
 
 
 def recorded(project: Project, volume: str) -> str | None:

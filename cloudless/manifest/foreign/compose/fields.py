@@ -39,7 +39,7 @@ OWN_VOLUME: Final = Table(
     {
         "size": honoured("a fixed size, such as 10Gi"),
         "node": honoured(),
-        **dict.fromkeys(("standby", "failover"), honoured("as in a Volume manifest")),
+        **dict.fromkeys(("snapshots", "standby", "failover"), honoured("as in a Volume manifest")),
     },
 )
 OWN_PROJECT: Final = Table(

@@ -149,8 +149,8 @@ class Mounter:
         self.source.translation.count(mount.at, mount.target, values=10)
         append(self.container, "volumeMounts", row | {"subPath": mount.sub_path or None}, mount.at)
 
-    def warn(self, at: At, message: str, remedy: str = "") -> None:
-        self.source.translation.warn(at, self.source.below("volumes"), message, remedy)
+    def warn(self, at: At, message: str, remedy: str = "", *, reason: str = "") -> None:
+        self.source.translation.warn(at, self.source.below("volumes"), message, remedy, reason=reason)
 
     def refuse(self, at: At, message: str, remedy: str) -> None:
         self.source.translation.report(at, self.source.below("volumes"), message, remedy)

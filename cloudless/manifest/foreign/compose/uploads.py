@@ -37,9 +37,9 @@ class File:
 
 
 def local_file(path: str, data: bytes, mode: int) -> File:
-    """A file is secret if others may not read it, or if its name or content suggests so."""
+    """A file is secret if others may not read it, or if its path or content suggests so."""
     is_secret = not mode & stat.S_IROTH or _SECRET_NAME.search(path.rpartition("/")[2]) or b"PRIVATE KEY" in data
-    return File(path, data, mode & 0o777, bool(is_secret))
+    return File(path, data, mode & 0o777, bool(is_secret) or ".git" in path.split("/"))
 
 
 def fits(files: list[File]) -> bool:

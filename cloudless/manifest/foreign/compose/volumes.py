@@ -129,6 +129,6 @@ def _describe(volume: Writer, definition: Reader, options: Reader, flags: str) -
     own = definition.inner("x-cloudless")
     for key in ("size", "node"):
         put(volume, f"spec.{key}", own.word(key), own.place(key))
-    for key in ("standby", "failover"):
+    for key in ("snapshots", "standby", "failover"):
         volume.put(f"spec.{key}", own.take(key), own.place(key))
     annotate(volume, {name: (value or "", place) for name, value, place in pairs(definition, "labels")})

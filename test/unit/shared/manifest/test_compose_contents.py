@@ -50,7 +50,11 @@ def read(
         (directory / file).write_text(text)
     service = {"image": "a", "volumes": [f"./{mount}"], "x-cloudless": own}
     ask = None if command == "offline" else lambda name: recorded
-    machine = Machine(home, settings=ComposeSettings(app=command == "up"), volume_content=ask)
+    machine = Machine(
+        home,
+        settings=ComposeSettings(app=command.startswith("up"), import_data="--import-data" in command),
+        volume_content=ask,
+    )
     source = Source("compose.yaml", json.dumps({"name": "shop", "services": {"web": service}}))
     return parse([source], namespace="default", workstation=machine)
 
@@ -68,13 +72,14 @@ DATA, LARGE_SETTINGS, SETTINGS = (
     ("settings", ["settings"], False),
     ("settings", ["settings"], True),
 )
+LARGE_MERGED, MERGED = ("merged", ["merged"], False), ("merged", ["merged"], True)
 
 
 @pytest.mark.parametrize(
     ("mount", "file", "text", "wanted"),
     [
-        ("conf:/c", "a", "1", SETTINGS),
-        ("conf:/c", "a", LARGE, LARGE_SETTINGS),
+        ("conf:/c", "a", "1", MERGED),
+        ("conf:/c", "a", LARGE, LARGE_MERGED),
         ("data:/c:ro", "a.db", LARGE, LARGE_SETTINGS),
         ("endless:/c:ro", "a", "1", LARGE_SETTINGS),
         ("endless:/c", "a", "1", DATA),
@@ -97,7 +102,7 @@ def test_the_first_answer_stays_until_the_file_states_another(tmp_path: Path) ->
     assert outcome(read(tmp_path, "conf:/c:ro", "a", "1", command="up", recorded="settings")) == SETTINGS
     assert outcome(read(tmp_path, "conf:/c", "a", "1", command="apply", recorded="data")) == DATA
     assert outcome(read(tmp_path, "conf:/c", "a", "1", command="up", recorded="settings", data=["/c/"])) == DATA
-    assert outcome(read(tmp_path, "conf:/c", "a.db", LARGE, command="up", recorded="settings")) == LARGE_SETTINGS
+    assert outcome(read(tmp_path, "conf:/c", "a.db", LARGE, command="up", recorded="merged")) == LARGE_MERGED
     assert outcome(read(tmp_path, "conf:/c", "a", "1", command="up", recorded="data", settings="/c")) == LARGE_SETTINGS
 
 
@@ -128,3 +133,18 @@ def test_apply_follows_a_small_data_directory_without_deletions(tmp_path: Path) 
 def test_a_wrong_override_is_refused(tmp_path: Path, own: dict[str, Any], message: str) -> None:
     (problem,) = read(tmp_path, "conf:/c", "a", "1", command="up", **own).problems
     assert message in str(problem)
+
+
+@pytest.mark.parametrize("recorded", [None, "", "undecided", "merged", "settings", "data"])
+@pytest.mark.parametrize("command", ["up", "up --import-data", "apply", "offline"])
+def test_a_writable_directory_is_never_settings_on_a_guess(tmp_path: Path, command: str, recorded: str | None) -> None:
+    for text in ("1", LARGE):
+        record, copies, _ = outcome(read(tmp_path, "uploads:/c", "a", text, command=command, recorded=recorded))
+        assert "settings" not in (record, *copies)
+
+
+@pytest.mark.parametrize("command", ["up --import-data", "apply --import-data"])
+def test_import_data_covers_every_new_writable_directory_but_the_project(tmp_path: Path, command: str) -> None:
+    assert outcome(read(tmp_path, "uploads:/c", "a", "1", command=command)) == DATA
+    assert outcome(read(tmp_path, "uploads:/c", "a", "1", command=command, recorded="settings")) == MERGED
+    assert outcome(read(tmp_path, ":/c", "a", "1", command=command)) == MERGED

@@ -135,6 +135,7 @@ class _Loader:
     def variables(self, environment: Variables[str, str], paths: Many[Path], at: At) -> Variables[str, str]:
         """The environment takes precedence over the files, and a later file over an earlier one."""
         found: dict[str, str] = {}
+        self._project.private.update(paths)
         for path in paths:
             data = self._project.read(path, at) or b""
             entries = dotenv_entries(self._project, path, data, layered(environment, found).get) or {}
