@@ -12,6 +12,7 @@ from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
 from cloudless.api.v1 import control_pb2
+from cloudless.client._calls import rpc
 from cloudless.ctl.app import App
 from cloudless.ctl.output.times import instant
 from cloudless.errors import CloudlessError
@@ -156,7 +157,7 @@ def _renewed(app: App, now_ms: int) -> Context | None:
     present = context.credentials()
     key = keys.load_key_pem(present.key_pem)
     request = control_pb2.RenewUserCertificateRequest(csr_der=csr.make_csr(key, present.spiffe_id))
-    answer = app.client.call("User", "RenewUserCertificate", request, timeout_ms=TIMEOUT_MS)
+    answer = rpc.RenewUserCertificate(app.client, request, timeout_ms=TIMEOUT_MS)
     renewed = present.renewed(answer.certificate_chain_pem.encode())
     if app.settings.verbose:
         app.note(f"# the certificate was renewed until {instant(renewed.expires_at_ms)}")

@@ -41,7 +41,7 @@ def call(service: str, name: str, /, **fields: Any) -> Any:
     """The call must be repeatable. Raises LookupError if its subject does not exist, Conflict, and RuntimeError."""
     pool, channel = _connection()
     method = pool.FindMethodByName(f"cloudless.api.v1.{service}Service.{name}")
-    request = message_factory.GetMessageClass(method.input_type)(**fields)
+    request: Any = message_factory.GetMessageClass(method.input_type)(**fields)
     getattr(request, "metadata", request).namespace = os.environ["CLOUDLESS_NAMESPACE"]
     send = channel.unary_unary(f"/{method.containing_service.full_name}/{name}")
     for left in reversed(range(_TRIES)):

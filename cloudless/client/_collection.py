@@ -112,7 +112,9 @@ class Collection(Generic[T]):
         scope = {"namespace": self.namespace_of(namespace)} if self.kind.namespaced else {}
         return {"id" if self._has_ids else "name": name, **scope}
 
-    def _query(self, rpc: Rpc, namespace: str | None, all_namespaces: bool, selector: str, **fields: Any) -> Any:
+    def _query(
+        self, rpc: Rpc[Any, Any], namespace: str | None, all_namespaces: bool, selector: str, **fields: Any
+    ) -> Any:
         if namespace and all_namespaces:
             raise InvalidArgument("both namespace and all_namespaces are given", remedy="leave out one of them")
         request = rpc.request(**fields)

@@ -68,7 +68,8 @@ class Api:
     def method(self, route_method: str) -> MethodDescriptor:
         """The descriptor of a gRPC method path, `/package.Service/Method`."""
         service, _, name = route_method.lstrip("/").partition("/")
-        return self._pool.FindServiceByName(service).methods_by_name[name]
+        method: MethodDescriptor = self._pool.FindServiceByName(service).methods_by_name[name]
+        return method
 
     def _read_comments(self, file: Any) -> None:
         names: dict[tuple[int, ...], str] = {}

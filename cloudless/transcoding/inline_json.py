@@ -47,7 +47,7 @@ def _objects(message: Descriptor, tree: Any) -> Iterator[tuple[Descriptor, dict[
         if not isinstance(tree, dict) or not has_inline(message):
             continue
         for name, value in tree.items():
-            field = message.fields_by_camelcase_name.get(name) or message.fields_by_name.get(name)
+            field = field_named(message, name)
             if field is None or (inner := field.message_type) is None:
                 continue
             if inner.GetOptions().map_entry:
@@ -57,7 +57,7 @@ def _objects(message: Descriptor, tree: Any) -> Iterator[tuple[Descriptor, dict[
         yield message, tree
 
 
-def to_text(message: Descriptor, tree: dict[str, Any]) -> None:
+def to_text(message: Any, tree: dict[str, Any]) -> None:
     """Changes a request's tree to protobuf's mapping. Raises InvalidArgument (BadValue)."""
     for kind, each in _objects(message, tree):
         for field in filter(is_inline, kind.fields):
@@ -70,9 +70,14 @@ def to_text(message: Descriptor, tree: dict[str, Any]) -> None:
                     each[field.camelcase_name] = bounded_json.dumps(_ENCODER, each.pop(name))
 
 
-def to_values(message: Descriptor, tree: dict[str, Any]) -> None:
+def to_values(message: Any, tree: dict[str, Any]) -> None:
     """Changes a response's tree from protobuf's mapping. An empty field is left out: it differs from null."""
     for kind, each in _objects(message, tree):
         for field in filter(is_inline, kind.fields):
             if text := each.pop(field.camelcase_name, ""):
                 each[name_of(field)] = json.loads(text)
+
+
+def field_named(descriptor: Any, name: str) -> Any:
+    """The field with this name in JSON or in the .proto file, or None."""
+    return descriptor.fields_by_camelcase_name.get(name) or descriptor.fields_by_name.get(name)

@@ -71,7 +71,7 @@ def _check_bytes(message: Message, tree: Mapping[str, Any]) -> None:
     """protobuf's parser skips characters that are not base64, which would silently alter a secret sent as plain text.
     Only top-level fields of requests have bytes."""
     for name, value in tree.items():
-        field = message.DESCRIPTOR.fields_by_camelcase_name.get(name) or message.DESCRIPTOR.fields_by_name.get(name)
+        field = inline_json.field_named(message.DESCRIPTOR, name)
         if field is None or value is None:
             continue
         of_map = field.message_type is not None and field.message_type.GetOptions().map_entry

@@ -95,7 +95,7 @@ class KindHandlers(BaseHandlers, Generic[R, S]):
         self._collection = Collection.of(self.table, derived=self.derived)
         self.kind = self._kind()
         one, many = self.kind.name, self.kind.plural_name
-        self._responses: dict[str, Any] = {
+        self._responses: dict[str, type[Message]] = {
             verb: GetMessageClass(self.service.methods_by_name[verb + name].output_type)
             for verb, name in (("Put", one), ("Get", one), ("List", many), ("Watch", many), ("Delete", one))
         }
@@ -105,7 +105,8 @@ class KindHandlers(BaseHandlers, Generic[R, S]):
     async def put(self, request: PutRequest, context: Any) -> Message:
         metadata, spec = await read(request, self.parse)
         result, state = await self.write(request, metadata, spec)
-        return await self.put_response(metadata, spec, result, state)
+        response: Message = await self.put_response(metadata, spec, result, state)
+        return response
 
     async def get(self, request: access.Named, context: Any) -> Message:
         state = self._backend.state

@@ -52,6 +52,7 @@ class Method:
     handler: str = ""  # the handler's name; by default the RPC's name
     audit: Audit | None = None  # by default CALLS for a WRITE, and DENIALS for other methods
     own_barrier: bool = False  # a READ whose handler itself waits for the leader, even for a stale read
+    at_most_once: bool = False  # each call has an effect that no request ID deduplicates, so clients do not hedge it
     # If set, HTTP sends the `data` of each streamed message with this content type, instead of JSON.
     http_content_type: str = ""
     # Query parameters that HTTP assumes where the request has none.

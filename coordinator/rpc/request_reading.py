@@ -18,7 +18,7 @@ SMALL_BYTES: Final = 1024  # a part can be as small as two bytes, yet take 30 mi
 PARTS_MAX: Final = 200_000  # each part takes hundreds of bytes once it is converted
 
 
-async def read(request: Message, function: Callable[..., T], *args: Any) -> T:
+async def read(request: Any, function: Callable[..., T], *args: Any) -> T:
     """Calls `function(request, *args)`, which must be pure. Raises ResourceExhausted (TooLarge, SlowDown)."""
     if (size_bytes := request.ByteSize()) <= SMALL_BYTES:
         return function(request, *args)
@@ -30,7 +30,7 @@ async def read(request: Message, function: Callable[..., T], *args: Any) -> T:
     return await work_pool.run(current().caller.share, counted, size_bytes=size_bytes)
 
 
-def expected_revision(request: Message) -> int | None:
+def expected_revision(request: Any) -> int | None:
     return request.expected_revision if request.HasField("expected_revision") else None
 
 

@@ -11,6 +11,7 @@ from typing import Annotated, Any
 import typer
 
 from cloudless.api.v1 import access_pb2 as pb
+from cloudless.client._calls import rpc
 from cloudless.core.syntax.quantity import parse_age
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import positive, usage
@@ -165,7 +166,7 @@ def revoke(
     owner = owner if "/" in owner or not owner else f"user/{owner}"
     for name in names:
         request = pb.RevokeAccessDeviceRequest(name=name, owner=owner)
-        app.client.call("AccessDevice", "RevokeAccessDevice", request, write=True)
+        rpc.RevokeAccessDevice(app.client, request)
         app.print(f"device {name} revoked")
 
 
@@ -187,11 +188,11 @@ def _print_configuration(app: App, format: str, added: dict[str, Any], text: str
 def _add(app: App, ttl: str, **fields: Any) -> Any:
     ttl_ms = 0 if ttl in ("", "max") else positive(parse_age, ttl, "--ttl")
     request = pb.AddAccessDeviceRequest(ttl_ms=ttl_ms, **fields)
-    return app.client.call("AccessDevice", "AddAccessDevice", request, write=True)
+    return rpc.AddAccessDevice(app.client, request)
 
 
 def _listed(app: App) -> Any:
-    return app.client.call("AccessDevice", "ListAccessDevices", pb.ListAccessDevicesRequest())
+    return rpc.ListAccessDevices(app.client, pb.ListAccessDevicesRequest())
 
 
 def _summary(device: pb.AccessDevice) -> str:

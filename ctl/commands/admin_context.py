@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Annotated, Final
 import typer
 
 from cloudless.api.v1 import control_pb2
+from cloudless.client._calls import rpc
 from cloudless.config import kinds
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import positive_duration_ms, usage
@@ -108,7 +109,7 @@ def _checked(app: App, context: Context, *, keep: bool) -> Context:
     app.settings.update({"stale": True})
     try:
         with closing(app.client_at(context.coordinators, timeout_ms=ASK_TIMEOUT_MS)) as client:
-            answer = client.call("Cluster", "GetStatus", control_pb2.GetStatusRequest())
+            answer = rpc.GetStatus(client, control_pb2.GetStatusRequest())
     except CloudlessError as error:
         if error.reason in _LOCKED_OUT:
             raise type(error)(

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Annotated, Any, Final, Literal
 import typer
 
 from cloudless.api.v1 import control_pb2
+from cloudless.client._calls import rpc
 from cloudless.client._manifests import workload_batches
 from cloudless.compose_settings import ComposeSettings
 from cloudless.core.syntax.labels import COMPOSE_SERVICE
@@ -158,9 +159,7 @@ def apply(
     of_apps = [outcome for each in apps for outcome in _outcomes(app, each.send(), dry_run=server)]
     before += [each for each in of_apps if each.kind not in ("Workload", "Ingress")]
     outcomes = [each.outcome for each in of_apps if each.kind == "Workload"] + [
-        outcome
-        for batch in batches
-        for outcome in app.client.call("Workload", "ApplyWorkloads", batch, write=True).outcomes
+        outcome for batch in batches for outcome in rpc.ApplyWorkloads(app.client, batch).outcomes
     ]
     accepted = not any(outcome.error_code for outcome in outcomes)
     for change in changes:
@@ -248,7 +247,7 @@ def _refuse_in_advance(app: App, read: Parsed, *, erase_data: bool) -> None:
     refused = [
         outcome
         for batch in workload_batches(workloads, dry_run=True, erase_data=erase_data)
-        for outcome in app.client.call("Workload", "ApplyWorkloads", batch, write=True).outcomes
+        for outcome in rpc.ApplyWorkloads(app.client, batch).outcomes
         if outcome.error_reason == "DataAtStake" or (outcome.error_reason == "PolicyDenied" and not may_allow)
     ]
     if refused:

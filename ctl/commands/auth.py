@@ -8,6 +8,7 @@ from typing import Annotated, Any, Final
 import typer
 
 from cloudless.api.v1 import auth_pb2
+from cloudless.client._calls import rpc
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import duration_ms, usage
 from cloudless.ctl.cli import options
@@ -84,7 +85,7 @@ def can_i(
     cloudlessctl auth can-i RotateMasterKey
     """
     request = auth_pb2.CanIRequest(method=_method(verb, type_name), namespace="*" if all_namespaces else app.namespace)
-    answer = app.client.call("Access", "CanI", request)
+    answer = rpc.CanI(app.client, request)
     value = formats.plain(answer) | {"allowed": answer.allowed}
     formats.print_result(app, format, value, "yes" if answer.allowed else "no")
     if format == "table" and not answer.allowed:
@@ -126,7 +127,7 @@ def create(
     request = auth_pb2.CreateApiTokenRequest(
         bindings=role_bindings(app, bindings), ttl_ms=_ttl_ms(ttl), description=description
     )
-    answer = app.client.call("ApiToken", "CreateApiToken", request, write=True)
+    answer = rpc.CreateApiToken(app.client, request)
     if format != "table":
         formats.print_data(app, format, {"bearerToken": answer.bearer_token, "token": _plain(answer.token)})
         return
@@ -142,7 +143,7 @@ def list_(app: App, *, format: options.DataOutput = "table", no_headers: options
     \b
     cloudlessctl auth token list
     """
-    tokens, _ = app.client.pages("ApiToken", "ListApiTokens", auth_pb2.ListApiTokensRequest(), "tokens")
+    tokens, _ = rpc.ListApiTokens.pages(app.client, auth_pb2.ListApiTokensRequest())
     tokens.sort(key=lambda each: each.created_at_ms)
     header, empty = ("ID", "OWNER", "ROLES", "EXPIRES", "DESCRIPTION"), "No API tokens found."
     rows = [(t.id, t.owner, roles(t.bindings), instant(t.expires_at_ms), t.description) for t in tokens]
@@ -159,7 +160,7 @@ def revoke(app: App, *, ids: Annotated[tuple[str, ...], typer.Argument(metavar="
     cloudlessctl auth token revoke 3f9a1c07b2e4
     """
     for token_id in ids:
-        app.client.call("ApiToken", "RevokeApiToken", auth_pb2.RevokeApiTokenRequest(id=token_id), write=True)
+        rpc.RevokeApiToken(app.client, auth_pb2.RevokeApiTokenRequest(id=token_id))
         app.print(f"API token {token_id} revoked")
 
 

@@ -7,6 +7,7 @@ from typing import Annotated, Any
 import typer
 
 from cloudless.api.v1 import authority_pb2 as pb
+from cloudless.client._calls import rpc
 from cloudless.ctl.app import App
 from cloudless.ctl.cli import options
 from cloudless.ctl.cli.tree import command, group
@@ -18,7 +19,7 @@ ca = group("ca", "Rotate the root certificate and the issuing CA.")
 
 
 def _status(app: App) -> Any:
-    return app.client.call("Authority", "GetAuthorityStatus", pb.GetAuthorityStatusRequest()).status
+    return rpc.GetAuthorityStatus(app.client, pb.GetAuthorityStatusRequest()).status
 
 
 def _next_step(status: Any) -> str:
@@ -79,7 +80,7 @@ def rotate(
     """
     signing = next(root.sha256 for root in _status(app).roots if root.role == "signing")
     request = pb.RotateAuthorityRequest(current_root_sha256=signing, force=force)
-    _show(app, app.client.call("Authority", "RotateAuthority", request).status, format)
+    _show(app, rpc.RotateAuthority(app.client, request).status, format)
 
 
 @command("finish")
@@ -99,7 +100,7 @@ def finish(
     """
     _status(app)  # any call moves this context to the signing root, so that the caller does not block the step
     request = pb.FinishAuthorityRotationRequest(force=force)
-    _show(app, app.client.call("Authority", "FinishAuthorityRotation", request).status, format)
+    _show(app, rpc.FinishAuthorityRotation(app.client, request).status, format)
 
 
 @command("abort")
@@ -113,7 +114,7 @@ def abort(app: App, *, format: options.DataOutput = "table") -> None:
     cloudlessctl cluster ca abort
     """
     request = pb.AbortAuthorityRotationRequest()
-    _show(app, app.client.call("Authority", "AbortAuthorityRotation", request).status, format)
+    _show(app, rpc.AbortAuthorityRotation(app.client, request).status, format)
 
 
 ca.add(status, rotate, finish, abort)

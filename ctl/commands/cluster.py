@@ -8,6 +8,7 @@ from typing import Annotated, Any, Final
 import typer
 
 from cloudless.api.v1 import control_pb2
+from cloudless.client._calls import rpc
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import positive_duration_ms
 from cloudless.ctl.cli import options
@@ -38,7 +39,7 @@ def status(app: App, *, format: options.DataOutput = "table") -> None:
     \b
     cloudlessctl cluster status
     """
-    answer: Any = app.client.call("Cluster", "GetStatus", control_pb2.GetStatusRequest())
+    answer: Any = rpc.GetStatus(app.client, control_pb2.GetStatusRequest())
     if answer.leader_id not in ("", answer.coordinator_id) and not app.stale:
         answer = _of_leader(app, answer)
     if format != "table":
@@ -86,7 +87,7 @@ def _of_leader(app: App, answer: Any) -> Any:
     if not addresses:
         return answer
     with closing(app.client_at(addresses, timeout_ms=LEADER_TIMEOUT_MS)) as client, suppress(CloudlessError):
-        return client.call("Cluster", "GetStatus", control_pb2.GetStatusRequest())
+        return rpc.GetStatus(client, control_pb2.GetStatusRequest())
     return answer
 
 
@@ -127,14 +128,14 @@ def add(
     cloudlessctl cluster add c2 > join.token
     """
     request = control_pb2.AddCoordinatorRequest(id=id, ttl_ms=positive_duration_ms(ttl, "--ttl"))
-    answer = app.client.call("Cluster", "AddCoordinator", request, write=True)
+    answer = rpc.AddCoordinator(app.client, request)
     if format != "table":
         formats.print_data(app, format, {"jwt": answer.jwt, "token": formats.plain(answer.token)})
         return
     app.note(f"# token {answer.token.id}: admits coordinator {id}, once, until {instant(answer.token.expires_at_ms)}")
     app.note(f"# on its machine: deployments/install --role coordinator --name {id} --join-token-file FILE")
     with suppress(CloudlessError):  # the token must be printed in any case
-        source = app.client.call("Cluster", "GetStatus", control_pb2.GetStatusRequest()).master_key_source
+        source = rpc.GetStatus(app.client, control_pb2.GetStatusRequest()).master_key_source
         if source not in ("", "derived"):
             app.note(f"# to serve secrets, it needs the fabric's external master key ({source}) in master_key.source")
     app.print(answer.jwt)
@@ -149,7 +150,7 @@ def remove(app: App, *, id: _Id, format: options.DataOutput = "table") -> None:
     \b
     cloudlessctl cluster remove c2
     """
-    app.client.call("Cluster", "RemoveCoordinator", control_pb2.RemoveCoordinatorRequest(id=id), write=True)
+    rpc.RemoveCoordinator(app.client, control_pb2.RemoveCoordinatorRequest(id=id))
     formats.print_result(app, format, {"id": id, "role": "removed"}, f"coordinator/{id} removed")
 
 
@@ -162,7 +163,7 @@ def promote(app: App, *, id: _Id, format: options.DataOutput = "table") -> None:
     \b
     cloudlessctl cluster promote c2
     """
-    app.client.call("Cluster", "PromoteCoordinator", control_pb2.PromoteCoordinatorRequest(id=id), write=True)
+    rpc.PromoteCoordinator(app.client, control_pb2.PromoteCoordinatorRequest(id=id))
     formats.print_result(app, format, {"id": id, "role": "voter"}, f"coordinator/{id} is a voter")
 
 
@@ -183,7 +184,7 @@ def transfer_leader(
     """
     request = control_pb2.TransferLeadershipRequest(id=id)
     # Coordinators do not deduplicate it: without a target, a hedged copy would move the leadership again.
-    leader = app.client.call("Cluster", "TransferLeadership", request, write=True, at_most_once=not id).leader_id
+    leader = rpc.TransferLeadership(app.client, request, at_most_once=not id).leader_id
     formats.print_result(app, format, {"id": leader, "role": "leader"}, f"coordinator/{leader} is the leader")
 
 

@@ -10,6 +10,7 @@ import typer
 from cloudless.api.v1 import control_pb2
 from cloudless.backups import file_format as file
 from cloudless.backups import recovery
+from cloudless.client._calls import rpc
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import usage
 from cloudless.ctl.cli import options
@@ -48,7 +49,7 @@ def backup(
     check_target(path, force=force)
     client = _newest(app) if app.stale else app.client
     request = control_pb2.BackupRequest(format_max=file.FORMAT, machine_id=machine_id())
-    answers, cancel = client.stream("Cluster", "Backup", request, timeout_ms=_BACKUP_TIMEOUT_MS)
+    answers, cancel = rpc.Backup(client, request, timeout_ms=_BACKUP_TIMEOUT_MS)
     try:
         with file.BackupWriter(path) as writer, Progress(app) as progress:
             received = 0

@@ -19,6 +19,7 @@ from urllib.parse import quote
 import typer
 
 from cloudless.api.v1 import control_pb2
+from cloudless.client._calls import rpc
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import usage
 from cloudless.ctl.cli.tree import command
@@ -46,7 +47,7 @@ def console(
     ssh -t -L 8080:127.0.0.1:8080 pi cloudlessctl console --no-browser --port 8080
     """
     path = path_of(page)
-    user = app.client.call("User", "WhoAmI", control_pb2.WhoAmIRequest()).actor
+    user = rpc.WhoAmI(app.client, control_pb2.WhoAmIRequest()).actor
     with contextlib.ExitStack() as stack, contextlib.suppress(KeyboardInterrupt):
         opens = not no_browser and has_display(app)
         directory = Path(stack.enter_context(_private_directory())) if opens else None

@@ -8,6 +8,7 @@ from typing import Annotated, Any, Final
 import typer
 
 from cloudless.api.v1 import control_pb2
+from cloudless.client._calls import rpc
 from cloudless.ctl import resources
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import usage
@@ -67,7 +68,7 @@ def events(
     request = control_pb2.ListEventsRequest(
         namespace=query.namespace, all_namespaces=everywhere, limit=limit, **filters
     )
-    answer = app.client.call("Event", "ListEvents", request)
+    answer = rpc.ListEvents(app.client, request)
     if watch:
         app.flush_lines()
         _begin(app, answer.events, query, format, no_headers)
@@ -144,7 +145,7 @@ def watch_events(
         """Lists the retained events since the last one shown, because the watch cannot resume there."""
         nonlocal place
         try:
-            answer = app.client.call("Event", "ListEvents", control_pb2.ListEventsRequest(limit=LIMIT_MAX, **asked))
+            answer = rpc.ListEvents(app.client, control_pb2.ListEventsRequest(limit=LIMIT_MAX, **asked))
         except (Unavailable, DeadlineExceeded):
             return  # the reopened watch fails again and retries this
         missed = [event for event in answer.events if (event.index, event.sequence) > place]
@@ -156,8 +157,7 @@ def watch_events(
 
     for message in watching.follow(
         app.client,
-        "Event",
-        "WatchEvents",
+        rpc.WatchEvents,
         request,
         from_revision=revision,
         revision_of=lambda message: int(message.event.index),

@@ -12,6 +12,7 @@ from typing import Annotated, Any, Final
 import typer
 
 from cloudless.api.v1 import control_pb2, session_pb2
+from cloudless.client._calls import rpc
 from cloudless.ctl.app import App
 from cloudless.ctl.cli import options
 from cloudless.ctl.cli.tree import Command, command
@@ -91,7 +92,7 @@ def execute(
             stack.enter_context(terminal.on_resize(session.resize))
         else:
             stack.enter_context(terminal.on_signals(session.signal))
-        messages, _ = app.client.stream("Workload", "Exec", session.requests())
+        messages, _ = rpc.Exec(app.client, session.requests())
         if interactive:
             threading.Thread(target=session.read_stdin, daemon=True).start()
         try:

@@ -248,7 +248,7 @@ def _watch(app: App, resource: Resource, query: Query, items: list[Any], revisio
     if (spec := resource.watch) is None:
         raise usage(f"{resource.plural} cannot be watched", "leave out -w")
     for message in watching.follow(
-        app.client, spec.service, spec.method, lambda from_: spec.request(query, from_), from_revision=revision
+        app.client, spec.method, lambda from_: spec.request(query, from_), from_revision=revision
     ):
         if message.HasField(spec.item):
             show(getattr(message, spec.item))

@@ -8,6 +8,7 @@ from typing import Annotated, Any
 import typer
 
 from cloudless.api.v1 import lineage_pb2 as pb
+from cloudless.client._calls import rpc
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import usage
 from cloudless.ctl.cli import options
@@ -43,7 +44,7 @@ def lineage(
         _list(app, pb.ListDatasetsRequest(namespace=app.namespace, all_namespaces=all_namespaces), format)
         return
     request = pb.GetLineageRequest(namespace=app.namespace, all_namespaces=all_namespaces, dataset=dataset, depth=depth)
-    response = app.client.call("Lineage", "GetLineage", request)
+    response = rpc.GetLineage(app.client, request)
     if format != "table":
         formats.print_data(app, format, formats.plain(response))
         return
@@ -55,7 +56,7 @@ def lineage(
 def _list(app: App, request: Any, format: str) -> None:
     datasets: list[Any] = []
     while True:
-        response = app.client.call("Lineage", "ListDatasets", request)
+        response = rpc.ListDatasets(app.client, request)
         datasets += response.datasets
         if not response.next_page_token:
             break

@@ -7,6 +7,7 @@ from typing import Annotated, Any
 import typer
 
 from cloudless.api.v1 import replica_log_pb2 as pb
+from cloudless.client._calls import rpc
 from cloudless.core.syntax import quantity
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import positive
@@ -47,7 +48,7 @@ def enable(
         retention_ms=positive(quantity.parse_age, retention, "--retention"),
         quota_bytes=positive(quantity.parse_bytes, quota, "--quota"),
     )
-    _show(app, app.client.call("Log", "SetLogArchive", request, write=True).archive, format)
+    _show(app, rpc.SetLogArchive(app.client, request).archive, format)
 
 
 @command("disable")
@@ -60,7 +61,7 @@ def disable(app: App, *, format: options.DataOutput = "table") -> None:
     cloudlessctl log-archive disable
     cloudlessctl bucket delete cloudless-logs -n cloudless-system --destroy-objects
     """
-    _show(app, app.client.call("Log", "SetLogArchive", pb.SetLogArchiveRequest(), write=True).archive, format)
+    _show(app, rpc.SetLogArchive(app.client, pb.SetLogArchiveRequest()).archive, format)
 
 
 @command("status")
@@ -70,7 +71,7 @@ def status(app: App, *, format: options.DataOutput = "table") -> None:
     \b
     cloudlessctl log-archive status
     """
-    _show(app, app.client.call("Log", "GetLogArchive", pb.GetLogArchiveRequest()).archive, format)
+    _show(app, rpc.GetLogArchive(app.client, pb.GetLogArchiveRequest()).archive, format)
 
 
 def _show(app: App, archive: Any, format: str) -> None:

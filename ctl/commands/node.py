@@ -13,6 +13,7 @@ from typing import Annotated, Any, Final
 import typer
 
 from cloudless.api.v1 import control_pb2, spec_pb2, types_pb2
+from cloudless.client._calls import rpc
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import duration_ms, label_changes, usage
 from cloudless.ctl.cli import options
@@ -39,7 +40,7 @@ _EFFECTS: Final = {
 def update(app: App, name: str, **changes: Any) -> Any:
     """Updates a node and returns it. `changes` are fields of UpdateNodeRequest."""
     request = control_pb2.UpdateNodeRequest(id=_bare(name), **changes)
-    return app.client.call("Node", "UpdateNode", request, write=True).node
+    return rpc.UpdateNode(app.client, request).node
 
 
 def _bare(name: str) -> str:
@@ -284,7 +285,7 @@ def _remove(app: App, name: str, *, force: bool, abandon: bool, abandon_objects:
     try:
         if not abandon_objects:
             refuse_last_copy(name, chunks)
-        app.client.call("Node", "RemoveNode", request, write=True)
+        rpc.RemoveNode(app.client, request)
     except CloudlessError as error:
         return _Removal(name, volumes, error, chunks)
     return _Removal(name, volumes, None, chunks)

@@ -6,6 +6,7 @@ from collections.abc import Iterator
 from typing import Any
 
 from cloudless.api.v1 import control_pb2
+from cloudless.client._calls import rpc
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import usage
 from cloudless.ctl.output import formats, table
@@ -25,7 +26,7 @@ def explain_placement(app: App, words: tuple[str, ...], format: str) -> None:
 def ask(app: App, namespace: str, name: str, replica: str = "") -> Any:
     """Asks where another replica of the workload would be placed now, and why `replica` is on its node."""
     request = control_pb2.ExplainPlacementRequest(namespace=namespace, name=name, replica_id=replica)
-    return app.client.call("Planning", "ExplainPlacement", request)
+    return rpc.ExplainPlacement(app.client, request)
 
 
 def _named(words: tuple[str, ...]) -> tuple[str, str]:

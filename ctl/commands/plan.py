@@ -11,6 +11,7 @@ from typing import Annotated, Any, Final
 import typer
 
 from cloudless.api.v1 import control_pb2
+from cloudless.client._calls import rpc
 from cloudless.compose_settings import ComposeSettings
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import duration_ms, usage
@@ -73,7 +74,7 @@ def plan(
         convert.fill(
             volume.metadata, request.volumes.add(size_bytes=volume.spec.size_bytes, node=volume.spec.node).metadata
         )
-    _print(app, app.client.call("Planning", "PlanWorkloads", request), format)
+    _print(app, rpc.PlanWorkloads(app.client, request), format)
 
 
 @command("simulate")
@@ -113,7 +114,7 @@ def simulate(
     request = control_pb2.SimulateRequest(drop_nodes=_split(nodes), drop_zones=_split(zones), at_ms=at_ms)
     if not (request.drop_nodes or request.drop_zones or at_ms):
         raise usage("nothing to simulate", "give --drop-node, --drop-zone or --at")
-    answer = app.client.call("Planning", "Simulate", request)
+    answer = rpc.Simulate(app.client, request)
     if format == "table":
         when = f" at {instant(at_ms)}" if at_ms else ""
         app.print(f"away{when}: {', '.join(answer.nodes_away) or 'no node'}")

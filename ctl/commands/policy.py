@@ -7,6 +7,7 @@ from typing import Annotated, Any
 import typer
 
 from cloudless.api.v1 import policy_pb2
+from cloudless.client._calls import rpc
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import usage
 from cloudless.ctl.cli import options
@@ -85,7 +86,7 @@ def evaluate(
             fill_spec(manifest, request.policies.add())
         for workload in found.manifests[at : at + TESTED_MAX]:
             fill_spec(workload, request.workloads.add())
-        answer = app.client.call("Policy", "TestPolicies", request)
+        answer = rpc.TestPolicies(app.client, request)
         verdicts += answer.verdicts
         count = answer.policies
     _show(app, verdicts, count, format)

@@ -7,6 +7,7 @@ from typing import Annotated, Any, Final
 import typer
 
 from cloudless.api.v1 import control_pb2
+from cloudless.client._calls import rpc
 from cloudless.ctl import resources
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import duration_ms, usage
@@ -48,7 +49,7 @@ def restart(app: App, *, names: _Names, erase_data: options.EraseData = False) -
     """
     for namespace, name in _keys(app, names):
         request = control_pb2.RestartWorkloadRequest(namespace=namespace, name=name, erase_data=erase_data)
-        app.client.call("Workload", "RestartWorkload", request, write=True)
+        rpc.RestartWorkload(app.client, request)
         app.print(f"workload/{name} restarted")
 
 
@@ -118,7 +119,7 @@ def history(
     """
     ((namespace, name),) = _keys(app, (name,))
     request = control_pb2.ListRevisionsRequest(namespace=namespace, name=name)
-    revisions = list(app.client.call("Workload", "ListRevisions", request).revisions)
+    revisions = list(rpc.ListRevisions(app.client, request).revisions)
     if revision is not None:
         revisions = [kept for kept in revisions if kept.generation == revision]
         if not revisions:
@@ -175,7 +176,7 @@ def _control(
             to_generation=to_generation,
             erase_data=erase_data,
         )
-        workload = app.client.call("Workload", "ControlRollout", request, write=True).workload
+        workload = rpc.ControlRollout(app.client, request).workload
         how = f" as generation {workload.generation}" if action == "Undo" else ""
         app.print(f"workload/{name} {_DONE[action]}{how}")
         changed.append(workload)

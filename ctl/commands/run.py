@@ -8,6 +8,7 @@ from typing import Annotated, Any
 import typer
 
 from cloudless.api.v1 import control_pb2
+from cloudless.client._calls import rpc
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import usage
 from cloudless.ctl.cli import options, run_options
@@ -62,7 +63,7 @@ def run(
         return
 
     from cloudless.api.v1 import run_pb2
-    from cloudless.ctl.resources.run import calls, values
+    from cloudless.ctl.resources.run import values
     from cloudless.ctl.resources.run import wait as waiting
     from cloudless.workflow.engine.values import json_values
 
@@ -73,7 +74,7 @@ def run(
     )
     if date:
         _set_date(app, request, date, has_input=bool(sets or file or input))
-    response = app.client.call(calls.SERVICE, "StartWorkflowRun", request, write=True)
+    response = rpc.StartWorkflowRun(app.client, request)
     what = "started" if response.created or not key else "already has this key"
     waiting.report(app, response.run, what, format, wait=wait, timeout_ms=timeout_ms)
 
@@ -93,7 +94,7 @@ def _get_workflow(app: App, name: str) -> Any:
     from cloudless.api.v1 import workflow_pb2
 
     request = workflow_pb2.GetWorkflowRequest(namespace=app.namespace, name=name)
-    return app.client.call("Workflow", "GetWorkflow", request).workflow
+    return rpc.GetWorkflow(app.client, request).workflow
 
 
 def _input_schema(app: App, name: str) -> Any:
@@ -105,7 +106,7 @@ def _run_workload(app: App, name: str) -> None:
     name = rest if slash and kind in WORKLOAD.names else name
     request = control_pb2.StartRunRequest(namespace=app.namespace, name=name)
     try:
-        started = app.client.call("Workload", "StartRun", request, write=True).run
+        started = rpc.StartRun(app.client, request).run
     except NotFound as missing:
         try:
             _get_workflow(app, name)

@@ -7,6 +7,7 @@ from typing import Annotated
 import typer
 
 from cloudless.api.v1 import control_pb2
+from cloudless.client._calls import rpc
 from cloudless.ctl import resources
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import duration_ms, usage
@@ -45,7 +46,7 @@ def scale(
         request = control_pb2.ScaleWorkloadRequest(
             namespace=app.namespace, name=name, replicas=replicas, erase_data=erase_data
         )
-        app.client.call("Workload", "ScaleWorkload", request, write=True)
+        rpc.ScaleWorkload(app.client, request)
         app.print(f"workload/{name} scaled to {replicas}")
         keys.append((app.namespace, name))
     if wait:

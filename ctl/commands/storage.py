@@ -8,6 +8,7 @@ from typing import Annotated, Any, Final
 import typer
 
 from cloudless.api.v1 import repair_pb2
+from cloudless.client._calls import rpc
 from cloudless.ctl.app import App
 from cloudless.ctl.cli import options
 from cloudless.ctl.cli.tree import command, group
@@ -43,7 +44,7 @@ def status(app: App, *, format: options.DataOutput = "table") -> None:
     cloudlessctl storage status
     cloudlessctl storage status -o json
     """
-    answer = app.client.call("Repair", "GetStorageStatus", repair_pb2.GetStorageStatusRequest())
+    answer = rpc.GetStorageStatus(app.client, repair_pb2.GetStorageStatusRequest())
     statuses = [one.status for one in ask_all(app) if one.status is not None] if answer.buckets else []
     limit = metadata_survives(statuses)
     if format != "table":
@@ -147,7 +148,7 @@ def scrub(app: App, *, format: options.DataOutput = "table") -> None:
     \b
     cloudlessctl storage scrub
     """
-    answer = _start(app, "StartScrub")
+    answer = rpc.StartScrub(app.client, repair_pb2.StartScrubRequest())
     formats.print_result(app, format, formats.plain(answer), f"scrub requested of {counted(answer.holders, 'holder')}")
 
 
@@ -161,7 +162,7 @@ def collect(app: App, *, format: options.DataOutput = "table") -> None:
     \b
     cloudlessctl storage collect
     """
-    answer = _start(app, "StartCollection")
+    answer = rpc.StartCollection(app.client, repair_pb2.StartCollectionRequest())
     formats.print_result(
         app, format, formats.plain(answer), f"collection requested of {counted(answer.holders, 'holder')}"
     )
@@ -190,7 +191,9 @@ def resume(
     cloudlessctl storage resume
     cloudlessctl storage resume --delete-newer-snapshots
     """
-    answer = _start(app, "ResumeCollection", delete_newer_snapshots=delete_newer_snapshots)
+    answer = rpc.ResumeCollection(
+        app.client, repair_pb2.ResumeCollectionRequest(delete_newer_snapshots=delete_newer_snapshots)
+    )
     lines = ["collection resumed" if answer.was_suspended else "collection was not suspended"]
     if answer.unsealed_repositories:
         lines.append(f"newer snapshots are being deleted from {_repositories(answer.unsealed_repositories)}")
@@ -208,10 +211,6 @@ def _sealed(answer: Any) -> str:
         f"since a restore, nothing is deleted from {_repositories(answer.sealed_repositories)}; to give up the "
         "snapshots that the backup does not know, run `cloudlessctl storage resume --delete-newer-snapshots`"
     )
-
-
-def _start(app: App, method: str, **fields: bool) -> Any:
-    return app.client.call("Repair", method, getattr(repair_pb2, f"{method}Request")(**fields), write=True)
 
 
 storage.add(status, scrub, collect, resume)

@@ -8,6 +8,7 @@ from typing import Annotated, Any
 import typer
 
 from cloudless.api.v1 import control_pb2
+from cloudless.client._calls import rpc
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import pairs, positive_duration_ms
 from cloudless.ctl.cli import options
@@ -36,7 +37,7 @@ def make(app: App, pattern: str, *, region: str, zone: str, labels: Sequence[str
         ttl_ms=positive_duration_ms(ttl, "--ttl"),
         max_uses=uses,
     )
-    return app.client.call("Token", "CreateToken", request, write=True)
+    return rpc.CreateToken(app.client, request)
 
 
 @command("create")

@@ -9,6 +9,7 @@ from typing import Annotated, Any, Final, Literal
 import typer
 
 from cloudless.api.v1 import control_pb2
+from cloudless.client._calls import rpc
 from cloudless.ctl import resources
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import usage
@@ -129,7 +130,7 @@ def replicas_(
     chosen = lookup.of(app, what, verb="top replicas")[0] if what else REPLICA.items(app, query)[0]
     found = {replica.id: replica for replica in chosen}
     request = control_pb2.GetUsageRequest(options=query.options(), replica_ids=list(found) if what else [])
-    answer = app.client.call("Workload", "GetUsage", request)
+    answer = rpc.GetUsage(app.client, request)
     rows = _rows(answer.containers, found, by_container=containers)
     rows.sort(key=_ORDERS[sort_by])
     header = ["REPLICA", "NODE", "CPU", "MEMORY", "PIDS"]

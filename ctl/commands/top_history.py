@@ -6,6 +6,7 @@ from collections.abc import Sequence
 from typing import Any, Final
 
 from cloudless.api.v1 import usage_pb2 as pb
+from cloudless.client._calls import rpc
 from cloudless.core.syntax import quantity
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import usage
@@ -60,10 +61,10 @@ def show(
     points = _POINTS_MAX if not drawn else _BARS if detailed else _BARS_SIDE_BY_SIDE
     fields: dict[str, Any] = {"names": names, "since_ms": since_ms, "points": points}
     if kind == "node":
-        history = app.client.call("Usage", "GetNodeUsageHistory", pb.GetNodeUsageHistoryRequest(**fields)).history
+        history = rpc.GetNodeUsageHistory(app.client, pb.GetNodeUsageHistoryRequest(**fields)).history
     else:
         fields |= {"kind": kind, "namespace": app.namespace, "all_namespaces": all_namespaces, **filters}
-        history = app.client.call("Usage", "GetUsageHistory", pb.GetUsageHistoryRequest(**fields)).history
+        history = rpc.GetUsageHistory(app.client, pb.GetUsageHistoryRequest(**fields)).history
     found = list(history.series)
     if field := {metric.title: metric.mean_field for metric in _METRICS}.get(sort_by):
         found.sort(key=lambda series: -(usage_history.mean(series, field) or 0))

@@ -11,6 +11,7 @@ from typing import Annotated, Any, Final
 import typer
 
 from cloudless.api.v1 import control_pb2, types_pb2
+from cloudless.client._calls import rpc
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import positive_duration_ms, usage
 from cloudless.ctl.cli import options
@@ -96,7 +97,7 @@ def put(
     if out and pem:
         raise usage("--out and --pem are mutually exclusive", "omit one of them")
     if not (out or pem):
-        answer = app.client.call("User", "PutUser", request, write=True)
+        answer = rpc.PutUser(app.client, request)
         app.print(f"user/{name} has {roles(answer.user.bindings)}")
         return
     path = Path(out or pem).expanduser()
@@ -115,7 +116,7 @@ def _put_with_key(app: App, name: str, request: Any, path: Path, *, pem: bool) -
     key = keys.new_private_key()
     request.csr_der = csr.make_csr(key, SpiffeId(mine.trust_domain, USER, name))
     with _written_first(path, keys.key_pem(key), pem=pem):
-        answer = app.client.call("User", "PutUser", request, write=True)
+        answer = rpc.PutUser(app.client, request)
         if pem:
             write_private(path / "ca.pem", answer.trust_bundle_pem.encode())
             write_private(path / "certificate.pem", answer.certificate_chain_pem.encode())
@@ -188,7 +189,7 @@ def whoami(app: App, *, format: options.DataOutput = "table") -> None:
     cloudlessctl auth whoami
     cloudlessctl user whoami
     """
-    answer = app.client.call("User", "WhoAmI", control_pb2.WhoAmIRequest())
+    answer = rpc.WhoAmI(app.client, control_pb2.WhoAmIRequest())
     if format != "table":
         formats.print_data(app, format, formats.plain(answer))
         return

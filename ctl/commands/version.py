@@ -8,6 +8,7 @@ import typer
 
 from cloudless import build
 from cloudless.api.v1 import control_pb2
+from cloudless.client._calls import rpc
 from cloudless.ctl.app import App
 from cloudless.ctl.cli import options
 from cloudless.ctl.cli.tree import command
@@ -32,7 +33,7 @@ def version(
         app.print(f"cloudlessctl {build.version()}")
     server = ""
     if not only_client:
-        server = app.client.call("Cluster", "GetStatus", control_pb2.GetStatusRequest()).version
+        server = rpc.GetStatus(app.client, control_pb2.GetStatusRequest()).version
     if format != "table":
         formats.print_data(app, format, {"client": build.version()} | ({"server": server} if server else {}))
     elif server:

@@ -6,6 +6,7 @@ from collections.abc import Iterable
 from typing import TYPE_CHECKING
 
 from cloudless.api.v1 import control_pb2
+from cloudless.client._calls import rpc
 from cloudless.client._manifests import check_schemas
 from cloudless.ctl.app import App
 
@@ -17,5 +18,5 @@ def check_coordinators(app: App, documents: Iterable[Document], *, consequence: 
     """Raises FailedPrecondition (UpgradeNotFinished). Asks a coordinator only if a document needs a recent one."""
     demanding = [document for document in documents if document.required_schema()]
     if demanding:
-        members = app.client.call("Cluster", "ListCoordinators", control_pb2.ListCoordinatorsRequest()).coordinators
+        members = rpc.ListCoordinators(app.client, control_pb2.ListCoordinatorsRequest()).coordinators
         check_schemas(members, demanding, consequence=consequence, program="cloudlessctl")

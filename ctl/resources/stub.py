@@ -9,10 +9,11 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from dataclasses import dataclass
-from types import ModuleType
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from cloudless.api.v1 import control_pb2
+from cloudless.client._calls import rpc
+from cloudless.client._calls.methods import Paged, Rpc, Streaming, Unary
 from cloudless.ctl.app import App
 from cloudless.resources import Kind
 
@@ -38,8 +39,7 @@ class Watch(NamedTuple):
     """A watch RPC. `request` takes a query and the revision to start from. `item` is the response field with the
     changed record, and `deleted` returns the name of a deleted one."""
 
-    service: str
-    method: str
+    method: Streaming[Any, Any]
     request: Callable[[Query, int], Any]
     item: str
     deleted: Callable[[Any], str]
@@ -58,64 +58,60 @@ class Stub:
     """Every method raises CloudlessError if the coordinator refuses the call."""
 
     kind: Kind
-    service: str  # without the suffix "Service"
-    messages: ModuleType  # the generated _pb2 module
     fill: Callable[[Any, Any], None] = fill_spec  # copies a document into a put request
     put_verb: str = "Put"
 
     def items(self, app: App, query: Query) -> tuple[list[Any], int]:
         """All matching records, and the revision to watch from."""
-        method = f"List{self.kind.plural_name}"
-        return app.client.pages(self.service, method, self._query(method, query), self.kind.plural)
+        method: Paged[Any, Any, Any] = getattr(rpc, f"List{self.kind.plural_name}")
+        return method.pages(app.client, self._query(method, query))
 
     def get(self, app: App, namespace: str, name: str) -> Any:
-        method = f"Get{self.kind.name}"
-        return getattr(app.client.call(self.service, method, self._named(method, namespace, name)), self.kind.singular)
+        method = self._method("Get")
+        return getattr(method(app.client, self._named(method, namespace, name)), self.kind.singular)
 
     def put(self, app: App, document: Document, *, dry_run: bool = False, expected_revision: int | None = None) -> Any:
         """Returns the response. Raises Conflict if the record's revision is not `expected_revision`."""
-        request = self._request(self._put_method)
+        method = self._method(self.put_verb)
+        request = method.request()
         self.fill(document, request)
         if dry_run:
             request.dry_run = True
         if expected_revision is not None:
             request.expected_revision = expected_revision
-        return app.client.call(self.service, self._put_method, request, write=not dry_run)
+        return method(app.client, request)
 
     def put_metadata(self, app: App, item: Any, metadata: Any) -> None:
         """Replaces a record's metadata. Raises Conflict if the record has changed since it was read."""
-        request = self._request(self._put_method, metadata=metadata, spec=item.spec, expected_revision=item.revision)
-        app.client.call(self.service, self._put_method, request, write=True)
+        method = self._method(self.put_verb)
+        request = method.request(metadata=metadata, spec=item.spec, expected_revision=item.revision)
+        method(app.client, request)
 
     def delete(self, app: App, namespace: str, name: str) -> None:
-        method = f"Delete{self.kind.name}"
-        app.client.call(self.service, method, self._named(method, namespace, name), write=True)
+        method = self._method("Delete")
+        method(app.client, self._named(method, namespace, name))
 
     def watch(self) -> Watch | None:
-        method = f"Watch{self.kind.plural_name}"
-        if method not in self.messages.DESCRIPTOR.services_by_name[f"{self.service}Service"].methods_by_name:
+        method = getattr(rpc, f"Watch{self.kind.plural_name}", None)
+        if method is None:
             return None
         return Watch(
-            self.service,
             method,
             lambda query, revision: self._query(method, query, from_revision=revision),
             self.kind.singular,
             lambda message: message.deleted_name,
         )
 
-    @property
-    def _put_method(self) -> str:
-        return f"{self.put_verb}{self.kind.name}"
+    def _method(self, verb: str) -> Unary[Any, Any]:
+        method: Unary[Any, Any] = getattr(rpc, f"{verb}{self.kind.name}")
+        return method
 
-    def _request(self, method: str, **fields: Any) -> Any:
-        return getattr(self.messages, f"{method}Request")(**fields)
+    def _named(self, method: Rpc[Any, Any], namespace: str, name: str) -> Any:
+        return method.request(name=name, **({"namespace": namespace} if self.kind.namespaced else {}))
 
-    def _named(self, method: str, namespace: str, name: str) -> Any:
-        return self._request(method, name=name, **({"namespace": namespace} if self.kind.namespaced else {}))
-
-    def _query(self, method: str, query: Query, **fields: Any) -> Any:
+    def _query(self, method: Rpc[Any, Any], query: Query, **fields: Any) -> Any:
         """A request takes its filter either as `options` or as fields of its own."""
-        request = self._request(method, **fields)
+        request = method.request(**fields)
         target = request.options if "options" in request.DESCRIPTOR.fields_by_name else request
         for field, value in query.options().ListFields():
             setattr(target, field.name, value)

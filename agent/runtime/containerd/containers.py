@@ -6,7 +6,7 @@ import asyncio
 import contextlib
 import json
 import re
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
 from typing import Final
@@ -165,14 +165,14 @@ class Containers:
         if task.status == process_pb2.CREATED:  # never ran: an agent may have been killed before starting it
             return labels.container_view(record.labels, starting=True)
         if task.status == process_pb2.STOPPED:
-            written = record.labels
+            written: Mapping[str, str] = record.labels
             if labels.read_exit(written) is None:
                 ended = await self._end_of(record.id, task)
                 written = {**written, **labels.exit_labels(ended)}
                 if settle:
                     await self._settle(record.id, ended)
                     if ended.code and not ended.oom_killed:
-                        written |= await self._diagnose(record)
+                        written = {**written, **await self._diagnose(record)}
             elif settle:
                 await self._tasks.delete_task(record.id)
             return labels.container_view(written)

@@ -51,9 +51,9 @@ async def purge_namespace(client: Client) -> bool:
     for snapshotter in await client.snapshotters():
         await _remove_snapshots(client, tasks, snapshotter)
     await _remove_content(client)
-    request = namespaces_pb2.DeleteNamespaceRequest(name=client.namespace)
+    deletion = namespaces_pb2.DeleteNamespaceRequest(name=client.namespace)
     with contextlib.suppress(NotFound):
-        await client.call(client.namespaces.Delete, request, timeout=TASK_TIMEOUT_S)
+        await client.call(client.namespaces.Delete, deletion, timeout=TASK_TIMEOUT_S)
     return True
 
 

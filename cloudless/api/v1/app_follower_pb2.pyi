@@ -1,3 +1,4 @@
+# mypy: ignore-errors
 from cloudless.api.v1 import app_pb2 as _app_pb2
 from cloudless.api.v1 import app_git_pb2 as _app_git_pb2
 from cloudless.api.v1 import configmap_pb2 as _configmap_pb2

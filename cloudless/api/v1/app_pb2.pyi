@@ -1,3 +1,4 @@
+# mypy: ignore-errors
 from cloudless.api.v1 import app_git_pb2 as _app_git_pb2
 from cloudless.api.v1 import app_update_pb2 as _app_update_pb2
 from cloudless.api.v1 import autoscaler_pb2 as _autoscaler_pb2

@@ -1,3 +1,4 @@
+# mypy: ignore-errors
 from cloudless.api.v1 import bucket_pb2 as _bucket_pb2
 from cloudless.api.v1 import volume_task_pb2 as _volume_task_pb2
 from google.protobuf.internal import enum_type_wrapper as _enum_type_wrapper

@@ -1,3 +1,4 @@
+# mypy: ignore-errors
 from cloudless.api.v1 import control_pb2 as _control_pb2
 from cloudless.api.v1 import spec_pb2 as _spec_pb2
 from google.protobuf.internal import containers as _containers

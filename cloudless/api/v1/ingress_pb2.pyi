@@ -1,3 +1,4 @@
+# mypy: ignore-errors
 from cloudless.api.v1 import certificate_pb2 as _certificate_pb2
 from cloudless.api.v1 import control_pb2 as _control_pb2
 from cloudless.api.v1 import ingress_auth_pb2 as _ingress_auth_pb2

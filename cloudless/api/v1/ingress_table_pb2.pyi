@@ -1,3 +1,4 @@
+# mypy: ignore-errors
 from cloudless.api.v1 import ingress_auth_pb2 as _ingress_auth_pb2
 from cloudless.api.v1 import ingress_options_pb2 as _ingress_options_pb2
 from google.protobuf.internal import containers as _containers

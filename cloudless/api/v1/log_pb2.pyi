@@ -1,3 +1,4 @@
+# mypy: ignore-errors
 from cloudless.api.v1 import access_pb2 as _access_pb2
 from cloudless.api.v1 import alert_pb2 as _alert_pb2
 from cloudless.api.v1 import app_pb2 as _app_pb2

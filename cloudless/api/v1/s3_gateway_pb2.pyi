@@ -1,3 +1,4 @@
+# mypy: ignore-errors
 from cloudless.api.v1 import bucket_pb2 as _bucket_pb2
 from google.protobuf.internal import containers as _containers
 from google.protobuf import descriptor as _descriptor

@@ -1,3 +1,4 @@
+# mypy: ignore-errors
 from cloudless.api.v1 import access_pb2 as _access_pb2
 from cloudless.api.v1 import ingress_table_pb2 as _ingress_table_pb2
 from cloudless.api.v1 import recovery_copy_pb2 as _recovery_copy_pb2

@@ -1,3 +1,4 @@
+# mypy: ignore-errors
 from cloudless.api.v1 import spec_pb2 as _spec_pb2
 from cloudless.api.v1 import volume_pb2 as _volume_pb2
 from cloudless.api.v1 import volumesnapshot_pb2 as _volumesnapshot_pb2

@@ -165,7 +165,7 @@ SERVICER: Final = Servicer(
         Method("ListAccessTokens", operate(in_namespace), READ, "GET /v1/secrets/{name}/tokens"),
         Method("RevokeAccessToken", operate(in_namespace), WRITE, "POST /v1/secrets/{name}/tokens:revoke"),
         Method("ValidateAccessToken", _BEARER, READ, "GET /v1/secrets/{name}/access", audit=Audit.CALLS),
-        Method("GetSecretValue", _BEARER, READ, "GET /v1/secrets/{name}/value", audit=Audit.SECRET),
+        Method("GetSecretValue", _BEARER, READ, "GET /v1/secrets/{name}/value", audit=Audit.SECRET, at_most_once=True),
     ),
     verifier=_verifier,
 )

@@ -140,7 +140,14 @@ SERVICERS: Final = (
             Method("PutNotificationChannel", CLUSTER_ADMIN, WRITE, f"PUT {_PATH}/{{name}}"),
             Method("ListNotificationChannels", CLUSTER_VIEWER, READ, f"GET {_PATH}"),
             Method("DeleteNotificationChannel", CLUSTER_ADMIN, WRITE, f"DELETE {_PATH}/{{name}}"),
-            Method("TestNotificationChannel", CLUSTER_ADMIN, READ, f"POST {_PATH}/{{name}}:test", audit=Audit.CALLS),
+            Method(
+                "TestNotificationChannel",
+                CLUSTER_ADMIN,
+                READ,
+                f"POST {_PATH}/{{name}}:test",
+                audit=Audit.CALLS,
+                at_most_once=True,
+            ),
         ),
     ),
 )

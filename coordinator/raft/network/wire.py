@@ -69,7 +69,7 @@ def decode(data: bytes | memoryview) -> AnyMessage:
 def decode_any(data: bytes | memoryview) -> AnyMessage:
     """Like `decode`, but always uses protobuf."""
     try:
-        outer = pb.RaftMessage.FromString(data)
+        outer = pb.RaftMessage.FromString(data)  # type: ignore[arg-type]  # it takes any buffer
     except DecodeError:
         raise ValueError("not a Raft message") from None
     kind = outer.WhichOneof("message")

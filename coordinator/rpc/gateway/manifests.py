@@ -72,8 +72,8 @@ def fill_workloads(
         each for each in parsed.others if not (isinstance(each, ConfigMapManifest) or _only_names_a_workload(each))
     ]
     if lines := [other.line for other in (*others, *inliner.unused.values(), *inliner.incomplete.values())]:
-        message, remedy = "only workloads are accepted here", "send it to its own route, or use `cloudlessctl apply`"
-        raise InvalidArgument(f"body:{min(lines)}: {message}", reason="BadManifest", remedy=remedy)
+        problem, remedy = "only workloads are accepted here", "send it to its own route, or use `cloudlessctl apply`"
+        raise InvalidArgument(f"body:{min(lines)}: {problem}", reason="BadManifest", remedy=remedy)
     if not parsed.manifests:
         raise InvalidArgument("the body contains no manifest", reason="BadManifest")
     rows: Any = getattr(message, _FIELD)

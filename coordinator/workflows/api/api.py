@@ -58,7 +58,7 @@ SERVICERS: Final = (
         task_pb2.DESCRIPTOR.services_by_name["WorkerService"],
         WorkerService,
         tuple(
-            Method(name, _OPERATE, WRITE, f"POST /v1/tasks:{verb}", audit=Audit.DENIALS)
+            Method(name, _OPERATE, WRITE, f"POST /v1/tasks:{verb}", audit=Audit.DENIALS, at_most_once=verb == "poll")
             for name, verb in (
                 ("PollTasks", "poll"),
                 ("RenewTask", "renew"),

@@ -45,7 +45,7 @@ class Workflows(KindHandlers[StoredWorkflow, bytes]):
     async def put(self, request: PutRequest, context: Any) -> Message:
         put, warnings = await self._admission.command(request)
         result, state = await self._backend.write_or_dry_run(put, dry_run=request.dry_run)
-        response = await self.put_response(put.metadata, put.spec, result, state)
+        response: pb.PutWorkflowResponse = await self.put_response(put.metadata, put.spec, result, state)
         response.warnings.extend(warnings)
         return response
 

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Annotated, Any
 import typer
 
 from cloudless.api.v1 import app_pb2
+from cloudless.client._calls import rpc
 from cloudless.compose_settings import ComposeSettings
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import duration_ms, usage
@@ -111,9 +112,9 @@ def _send(app: App, request: Any, uploads: Sequence[Any], *, dry_run: bool) -> A
     if uploads and not dry_run:
         _send(app, request, (), dry_run=True)
         for upload in uploads:
-            app.client.call("ConfigMap", "PutConfigMap", upload, write=True)
+            rpc.PutConfigMap(app.client, upload)
     request.dry_run = dry_run
-    return app.client.call("App", "ApplyApp", request, write=True)
+    return rpc.ApplyApp(app.client, request)
 
 
 @command("delete")
@@ -138,7 +139,7 @@ def delete(
     deployed = DeployedResources(app)
     present = [each.metadata.name for each in deployed.listed("Volume", [(app.namespace, "")], "") if not each.deleting]
     anonymous = compose_apps.anonymous_volumes_of(STUB.get(app, app.namespace, name), present)
-    answer = app.client.call("App", "DeleteApp", request, write=True)
+    answer = rpc.DeleteApp(app.client, request)
     # Once a workload is gone, only their names tie its anonymous volumes to the app: too little to destroy them.
     left = sorted(anonymous - {each.name for each in answer.changes if each.kind == "Volume"})
     answer.changes.extend(app_pb2.AppChange(kind="Volume", name=each, changed="kept") for each in left)

@@ -14,6 +14,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 from cloudless.api.v1 import app_pb2
+from cloudless.client._calls import rpc
 from cloudless.ctl.app import App
 from cloudless.ctl.resources.secret.resource import STUB as SECRETS
 from cloudless.errors import FailedPrecondition, InvalidArgument, NotFound
@@ -98,7 +99,7 @@ def _template(app: App, arguments: Sequence[str], *, quiet: bool) -> str:
 def _previous(app: App, name: str) -> str:
     request = app_pb2.GetAppContentRequest(namespace=app.namespace, name=name)
     try:
-        source = app.client.call("App", "GetAppContent", request).content.source
+        source = rpc.GetAppContent(app.client, request).content.source
     except NotFound:
         return ""
     except FailedPrecondition as error:

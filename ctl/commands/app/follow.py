@@ -9,6 +9,7 @@ from typing import Annotated, Any, Final
 import typer
 
 from cloudless.api.v1 import app_git_pb2, app_pb2, secret_pb2
+from cloudless.client._calls import rpc
 from cloudless.core.syntax.labels import GIT_OF
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import positive_duration_ms, read_input, usage
@@ -92,7 +93,7 @@ def follow(
     _write(app, item, request, written)
     if source == item.spec.git:
         sync = app_git_pb2.SyncAppRequest(namespace=app.namespace, name=name, take_over=True)
-        app.client.call("AppGit", "SyncApp", sync, write=True)
+        rpc.SyncApp(app.client, sync)
     tell = app.print if format == "table" else app.note
     tell(f"app/{name} follows {source.url}")
     if webhook:
@@ -141,16 +142,16 @@ def _put_request(item: Any) -> Any:
 def _write(app: App, item: Any, request: Any, written: dict[str, dict[str, bytes]]) -> None:
     """Writes the secrets and the app, and deletes the secrets that it no longer names."""
     name = item.metadata.name
-    app.client.call("App", "PutApp", app_pb2.PutAppRequest(metadata=item.metadata, spec=request.spec, dry_run=True))
+    rpc.PutApp(app.client, app_pb2.PutAppRequest(metadata=item.metadata, spec=request.spec, dry_run=True))
     if foreign := [each for each in written if _is_own(app, name, each) is False]:
         raise usage(f"secret {foreign[0]} exists, and `app follow` did not create it", "rename it, or the app")
     for secret, data in written.items():
-        app.client.call("Secret", "PutSecret", app_git.secret_request(item.metadata, secret, data), write=True)
-    app.client.call("App", "PutApp", request, write=True)
+        rpc.PutSecret(app.client, app_git.secret_request(item.metadata, secret, data))
+    rpc.PutApp(app.client, request)
     for secret in _secrets(item.spec.git) - _secrets(request.spec.git):
         if _is_own(app, name, secret):
             delete = secret_pb2.DeleteSecretRequest(namespace=app.namespace, name=secret)
-            app.client.call("Secret", "DeleteSecret", delete, write=True)
+            rpc.DeleteSecret(app.client, delete)
 
 
 def _secrets(source: Any) -> set[str]:
@@ -160,9 +161,7 @@ def _secrets(source: Any) -> set[str]:
 def _is_own(app: App, name: str, secret: str) -> bool | None:
     """None if it does not exist."""
     with suppress(NotFound):
-        found = app.client.call(
-            "Secret", "GetSecret", secret_pb2.GetSecretRequest(namespace=app.namespace, name=secret)
-        )
+        found = rpc.GetSecret(app.client, secret_pb2.GetSecretRequest(namespace=app.namespace, name=secret))
         return bool(found.secret.metadata.labels.get(GIT_OF) == name)
     return None
 

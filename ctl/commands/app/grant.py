@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Annotated, Any, Final
 import typer
 
 from cloudless.api.v1 import control_pb2, hostgrant_pb2, types_pb2
+from cloudless.client._calls import rpc
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import usage
 from cloudless.ctl.cli import options
@@ -132,12 +133,12 @@ def _put(app: App, stored: Any, entries: Iterable[NodeGrant]) -> Any:
 
     spec = hostgrant_pb2.HostGrantSpec(nodes=[to_proto(each, types_pb2.NodeGrant) for each in entries])
     request = hostgrant_pb2.PutHostGrantRequest(metadata=stored.metadata, spec=spec, expected_revision=stored.revision)
-    return app.client.call("HostGrant", "PutHostGrant", request, write=True)
+    return rpc.PutHostGrant(app.client, request)
 
 
 def _device(app: App, name: str) -> Any:
     """Raises NotFound. Other commands accept the start of a name, which here could mean the wrong machine."""
-    node = app.client.call("Node", "GetNode", control_pb2.GetNodeRequest(id=name)).node.node
+    node = rpc.GetNode(app.client, control_pb2.GetNodeRequest(id=name)).node.node
     if node.id != name:
         raise NotFound(f"node {name!r} was not found", reason="NodeNotFound", remedy=f"did you mean {node.id}?")
     return node.device

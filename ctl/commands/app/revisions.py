@@ -9,6 +9,7 @@ from typing import Annotated, Any
 import typer
 
 from cloudless.api.v1 import app_pb2
+from cloudless.client._calls import rpc
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import duration_ms, usage
 from cloudless.ctl.cli import options
@@ -123,7 +124,7 @@ def rollback(
     request = app_pb2.RollbackAppRequest(
         namespace=app.namespace, name=name, number=revision, dry_run=dry_run, erase_data=erase_data
     )
-    answer = app.client.call("App", "RollbackApp", request, write=True)
+    answer = rpc.RollbackApp(app.client, request)
     changes.report(app, answer, format, dry_run=dry_run)
     if wait and not dry_run:
         changes.await_workloads(app, answer.app, timeout_ms=timeout_ms)

@@ -9,6 +9,7 @@ from typing import Annotated, Final
 import typer
 
 from cloudless.api.v1 import app_git_pb2
+from cloudless.client._calls import rpc
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import positive_duration_ms
 from cloudless.ctl.cli import options
@@ -44,7 +45,7 @@ def sync(
     """
     timeout_ms = positive_duration_ms(timeout, "--timeout")
     request = app_git_pb2.SyncAppRequest(namespace=app.namespace, name=name, rebuild=rebuild)
-    app.client.call("AppGit", "SyncApp", request, write=True)
+    rpc.SyncApp(app.client, request)
     settle(app, name, format, timeout_ms=timeout_ms if wait else 0)
 
 
@@ -67,7 +68,7 @@ def approve(
     """
     timeout_ms = positive_duration_ms(timeout, "--timeout")
     request = app_git_pb2.ApproveAppCommitRequest(namespace=app.namespace, name=name, commit=commit)
-    app.client.call("AppGit", "ApproveAppCommit", request, write=True)
+    rpc.ApproveAppCommit(app.client, request)
     settle(app, name, format, timeout_ms=timeout_ms if wait else 0)
 
 

@@ -8,6 +8,7 @@ import typer
 
 from cloudless.api.v1 import app_pb2
 from cloudless.api.v1 import app_update_pb2 as pb
+from cloudless.client._calls import rpc
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import duration_ms, usage
 from cloudless.ctl.cli import options
@@ -59,15 +60,15 @@ def update(
     if check + cancel + (restore_data is not None) > 1:
         raise usage("give only one of --check, --cancel and --restore-data")
     if cancel:
-        request = pb.CancelAppUpdateRequest(namespace=app.namespace, name=name)
-        begun = app.client.call("AppUpdate", "CancelAppUpdate", request, write=True).update
+        cancellation = pb.CancelAppUpdateRequest(namespace=app.namespace, name=name)
+        begun = rpc.CancelAppUpdate(app.client, cancellation).update
         wanted = (pb.APP_UPDATE_PHASE_ABORTED, pb.APP_UPDATE_PHASE_ROLLED_BACK)
         _conclude(app, name, begun, wanted, timeout_ms=timeout_ms if wait else 0, format=format)
         return
     request = pb.UpdateAppRequest(namespace=app.namespace, name=name, check=check, erase_data=erase_data)
     if restore_data is not None:
         request.restore_data = restore_data
-    answer = app.client.call("AppUpdate", "UpdateApp", request, write=True, timeout_ms=_CHECK_MS)
+    answer = rpc.UpdateApp(app.client, request, timeout_ms=_CHECK_MS)
     if not answer.number:
         _report_check(app, name, answer.state, format)
         return
@@ -96,7 +97,7 @@ def undo(app: App, name: str, *, yes: bool, dry_run: bool, erase_data: bool, tim
     """Returns to the images and data from before the latest update. `timeout_ms` 0: does not wait."""
     confirmed = yes and not dry_run
     request = pb.UndoAppUpdateRequest(namespace=app.namespace, name=name, dry_run=not confirmed, erase_data=erase_data)
-    begun = app.client.call("AppUpdate", "UndoAppUpdate", request, write=confirmed, timeout_ms=_CHECK_MS).update
+    begun = rpc.UndoAppUpdate(app.client, request, timeout_ms=_CHECK_MS).update
     if confirmed:
         _conclude(app, name, begun, (pb.APP_UPDATE_PHASE_ROLLED_BACK,), timeout_ms=timeout_ms, format=format)
         return
@@ -202,7 +203,7 @@ def update_policy(
     if exclude or include:
         policy.exclude_volumes[:] = sorted({*policy.exclude_volumes, *exclude} - set(include))
     if policy != item.spec.updates:
-        app.client.call("App", "PutApp", request, write=True)
+        rpc.PutApp(app.client, request)
     present = DeployedResources(app).listed("Volume", [(app.namespace, name)], "") if exclude else ()
     for each in sorted({*exclude} - {*include} - {volume.metadata.name for volume in present}):
         app.note(f"warning: volume/{each} does not exist, so updates are refused; undo with --include-volume {each}")

@@ -15,6 +15,7 @@ import typer
 
 from cloudless.api.v1 import audit_pb2
 from cloudless.api.v1.convert import from_proto
+from cloudless.client._calls import rpc
 from cloudless.core.access.audit import OUTCOMES, AuditCheckpoint, AuditRecord
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import duration_ms, usage
@@ -83,7 +84,7 @@ def list_(
     records: list[AuditRecord] = []
     while len(records) < limit:
         request.page_size = min(_PAGE_SIZE, limit - len(records))
-        answer = app.client.call("Audit", "ListAuditRecords", request)
+        answer = rpc.ListAuditRecords(app.client, request)
         records.extend(from_proto(record, AuditRecord) for record in answer.records)
         request.page_token = answer.next_page_token
         if not request.page_token:
@@ -180,7 +181,7 @@ def reset(
     """
     if not yes:
         raise usage("this deletes all audit records", "export them first, then add --yes")
-    app.client.call("Audit", "ResetAuditLog", audit_pb2.ResetAuditLogRequest(), write=True)
+    rpc.ResetAuditLog(app.client, audit_pb2.ResetAuditLogRequest())
     app.print("audit log reset")
 
 
@@ -190,7 +191,7 @@ def _fetch(app: App, address: str) -> Iterator[Item]:
 
 
 def _items(client: Client) -> Iterator[Item]:
-    messages, end = client.stream("Audit", "ExportAuditLog", audit_pb2.ExportAuditLogRequest())
+    messages, end = rpc.ExportAuditLog(client, audit_pb2.ExportAuditLogRequest())
     try:
         first = next(messages, None)
         if first is None:

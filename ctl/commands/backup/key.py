@@ -11,6 +11,7 @@ from cloudless.api.v1 import auth_pb2, control_pb2
 from cloudless.api.v1 import recovery_copy_pb2 as pb
 from cloudless.api.v1.convert import to_proto
 from cloudless.backups.recovery_key import RecoveryKey
+from cloudless.client._calls import rpc
 from cloudless.ctl.app import App
 from cloudless.ctl.cli import options
 from cloudless.ctl.cli.tree import command
@@ -49,7 +50,7 @@ def key(
             reason="RecoveryKeyExists",
             remedy=f"{where}to get a new one, add --replace",
         )
-    answer = app.client.call("Access", "CanI", auth_pb2.CanIRequest(method="PutRecoveryKey", namespace="*"))
+    answer = rpc.CanI(app.client, auth_pb2.CanIRequest(method=rpc.PutRecoveryKey.name, namespace="*"))
     if not answer.allowed:  # asked first, because the key is printed before it is registered
         raise PermissionDenied(answer.explanation, remedy="ask an administrator")
     print_and_register(app, format, {}, replaces=status.recovery_key_id)
@@ -70,7 +71,7 @@ def print_and_register(app: App, format: str, result: dict[str, str], *lines: st
     sys.stdout.flush()
     request = pb.PutRecoveryKeyRequest(key=to_proto(new.sealing, pb.SealingKey), replaces=replaces)
     try:
-        app.client.call("RecoveryKey", "PutRecoveryKey", request, write=True)
+        rpc.PutRecoveryKey(app.client, request)
     except (CloudlessError, KeyboardInterrupt):
         app.note("warning: the fabric has not confirmed this key; keep any earlier key, and run `backup key` again")
         raise
@@ -78,4 +79,4 @@ def print_and_register(app: App, format: str, result: dict[str, str], *lines: st
 
 
 def _status(app: App) -> Any:
-    return app.client.call("Cluster", "GetStatus", control_pb2.GetStatusRequest(omit_state_hash=True))
+    return rpc.GetStatus(app.client, control_pb2.GetStatusRequest(omit_state_hash=True))

@@ -7,6 +7,7 @@ from typing import Annotated, Final
 import typer
 
 from cloudless.api.v1 import snapshotschedule_pb2 as pb
+from cloudless.client._calls import rpc
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import usage
 from cloudless.ctl.cli.tree import command
@@ -68,7 +69,7 @@ def schedule(
             where.bucket, _, where.prefix = to.removeprefix("s3://").partition("/")
         if not (where.bucket and where.endpoint and where.secret):
             raise usage("an external bucket needs --to, --endpoint and --secret", "see `backup schedule --help`")
-    answer = app.client.call("SnapshotSchedule", "PutSnapshotSchedule", request, write=True)
+    answer = rpc.PutSnapshotSchedule(app.client, request)
     app.print(f"snapshotschedule/{request.metadata.name} {answer.changed}")
     if volumes := answer.snapshotschedule.volumes:
         app.print(f"It covers {counted(len(volumes), 'volume')}: {listed(volumes)}. See `cloudlessctl backup status`.")

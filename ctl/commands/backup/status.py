@@ -9,6 +9,7 @@ from typing import Annotated, Any
 import typer
 
 from cloudless.api.v1 import backup_status_pb2 as pb
+from cloudless.client._calls import rpc
 from cloudless.ctl.app import App
 from cloudless.ctl.cli import options
 from cloudless.ctl.cli.tree import command
@@ -38,7 +39,7 @@ def status(
     cloudlessctl backup status --check -o json
     """
     request = pb.GetBackupStatusRequest(namespace=app.explicit_namespace, all_namespaces=not app.explicit_namespace)
-    answer = app.client.call("BackupStatus", "GetBackupStatus", request)
+    answer = rpc.GetBackupStatus(app.client, request)
     if format != "table":
         formats.print_data(app, format, formats.plain(answer))
     elif not answer.data:

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from cloudless.api.v1 import snapshot_import_pb2 as pb
 from cloudless.api.v1 import spec_pb2, volume_pb2, volumesnapshot_pb2
+from cloudless.client._calls import rpc
 from cloudless.core.secret import OPAQUE
 from cloudless.core.spec import Metadata
 from cloudless.core.syntax.quantity import format_bytes
@@ -142,7 +143,7 @@ class VolumeRestore:
         app, location = self.app, self.at.location
         metadata = spec_pb2.Metadata(name=self.record, namespace=app.namespace)
         request = pb.ImportVolumeSnapshotRequest(metadata=metadata, snapshot=external)
-        app.client.call("SnapshotImport", "ImportVolumeSnapshot", request, write=True)
+        rpc.ImportVolumeSnapshot(app.client, request)
         values = {
             "AWS_ACCESS_KEY_ID": location.access_key_id,
             "AWS_SECRET_ACCESS_KEY": location.secret_access_key,
@@ -166,7 +167,7 @@ class VolumeRestore:
             node = planned_node(app, users, [planned], key)
         request.spec.node, request.spec.source.snapshot = node, self.record
         request.spec.size_bytes = size_bytes or request.spec.size_bytes
-        app.client.call("Volume", "PutVolume", request, write=True)
+        rpc.PutVolume(app.client, request)
 
     def _replace(self, node: str) -> Any:
         request = volumesnapshot_pb2.TransferVolumeRequest(
@@ -176,7 +177,7 @@ class VolumeRestore:
             to_node=node,
             snapshot=self.record,
         )
-        members = self.app.client.call("VolumeTransfer", "TransferVolume", request, write=True).volumes
+        members = rpc.TransferVolume(self.app.client, request).volumes
         return next(each for each in members if each.metadata.name == self.name)
 
     def _forget(self) -> None:

@@ -8,6 +8,7 @@ from typing import Annotated
 import typer
 
 from cloudless.api.v1 import bucket_pb2
+from cloudless.client._calls import rpc
 from cloudless.core.syntax import quantity
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import pairs, positive
@@ -105,7 +106,7 @@ def delete(
     for name in names:
         request = bucket_pb2.DeleteBucketRequest(namespace=app.namespace, name=name, destroy_objects=True)
         with contextlib.suppress(*([NotFound] if ignore_not_found else [])):
-            app.client.call("Bucket", "DeleteBucket", request, write=True)
+            rpc.DeleteBucket(app.client, request)
             app.print(f"bucket/{name} deleted")
     return 0
 

@@ -10,6 +10,7 @@ from typing import Annotated, Any
 import typer
 
 from cloudless.api.v1 import bucket_pb2
+from cloudless.client._calls import rpc
 from cloudless.core.storage.bucket_access import REGION
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import usage
@@ -112,7 +113,7 @@ def keys(
     cloudlessctl bucket keys photos
     """
     request = bucket_pb2.ListBucketKeysRequest(namespace=app.namespace, bucket=bucket)
-    answer, now_ms = app.client.call("Bucket", "ListBucketKeys", request), app.clock.now_ms()
+    answer, now_ms = rpc.ListBucketKeys(app.client, request), app.clock.now_ms()
     found, inactive = answer.keys, set(answer.inactive_ids)
     values = (_plain(key) | {"active": key.id not in inactive} for key in found)
     header = ("ID", "BUCKET", "ACCESS", "NAME", "OWNER", "EXPIRES", "AGE")
@@ -129,7 +130,7 @@ def revoke(app: App, *, ids: Annotated[tuple[str, ...], typer.Argument(metavar="
     """
     for key_id in ids:
         request = bucket_pb2.RevokeBucketKeyRequest(namespace=app.namespace, id=key_id)
-        app.client.call("Bucket", "RevokeBucketKey", request, write=True)
+        rpc.RevokeBucketKey(app.client, request)
         app.print(f"access key {key_id} revoked")
 
 

@@ -12,6 +12,7 @@ from urllib.parse import urlsplit
 import typer
 
 from cloudless.api.v1 import bucket_pb2
+from cloudless.client._calls import rpc
 from cloudless.core.storage.bucket_access import GATEWAY_LABEL
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import usage
@@ -49,7 +50,7 @@ def obtain(app: App, request: Any, *, endpoint: str) -> GatewayAccess:
             f"{GATEWAY_LABEL}=true",
         )
     # The key comes first: gateways start with the fabric's first bucket or key.
-    answer = app.client.call("Bucket", "IssueBucketKey", request, write=True)
+    answer = rpc.IssueBucketKey(app.client, request)
     bundle = app.context.bundle if app.rotated is None else app.rotated.bundle_pem.decode()
     endpoint = endpoint or _reachable_endpoint(app, bundle)
     if urlsplit(endpoint).scheme == "http" or _handshake(endpoint, bundle) is None:
@@ -69,7 +70,7 @@ def _check(endpoint: str) -> None:
 
 
 def _gateways(app: App) -> Any:
-    return app.client.call("Bucket", "ListS3Endpoints", bucket_pb2.ListS3EndpointsRequest(namespace=app.namespace))
+    return rpc.ListS3Endpoints(app.client, bucket_pb2.ListS3EndpointsRequest(namespace=app.namespace))
 
 
 def _ingress_endpoint(app: App, bucket: str) -> str:

@@ -8,6 +8,7 @@ from typing import Annotated
 import typer
 
 from cloudless.api.v1 import bucket_snapshot_pb2
+from cloudless.client._calls import rpc
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import duration_ms
 from cloudless.ctl.cli import options
@@ -45,7 +46,7 @@ def snapshot(
     """
     timeout_ms, shown = duration_ms(timeout, "--timeout"), f"bucket/{name}"
     request = bucket_snapshot_pb2.RequestBucketSnapshotRequest(namespace=app.namespace, name=name)
-    app.client.call("BucketSnapshot", "RequestBucketSnapshot", request, write=True)
+    rpc.RequestBucketSnapshot(app.client, request)
 
     read = functools.partial(STUB.get, app, app.namespace, name)
     bucket = follow(app, shown, read=read, doing=snapshots.activity, timeout_ms=timeout_ms) if wait else read()

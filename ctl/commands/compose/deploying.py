@@ -6,6 +6,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Final
 
+from cloudless.client._calls import rpc
 from cloudless.compose_settings import ComposeSettings
 from cloudless.ctl.app import App
 from cloudless.ctl.commands.cp import changed_files
@@ -93,7 +94,7 @@ class AppApply:
             self._call(dry_run=True)
             upload(app, self._read, options)
             for request in self._large:
-                app.client.call("ConfigMap", "PutConfigMap", request, write=True)
+                rpc.PutConfigMap(app.client, request)
             for each in self._joined:  # the coordinator would keep it as an orphan, beside its successor
                 assert WORKLOAD.delete is not None
                 WORKLOAD.delete(app, each.metadata.namespace, each.metadata.name, False)
@@ -106,4 +107,4 @@ class AppApply:
 
     def _call(self, *, dry_run: bool) -> Any:
         self._request.dry_run = dry_run
-        return self._app.client.call("App", "ApplyApp", self._request, write=True)
+        return rpc.ApplyApp(self._app.client, self._request)

@@ -9,6 +9,7 @@ from typing import Annotated, Any, Final
 import typer
 
 from cloudless.api.v1 import app_pb2, spec_pb2
+from cloudless.client._calls import rpc
 from cloudless.core.syntax.labels import COMPOSE_PROJECT
 from cloudless.core.translated.compose_names import dns_label, label_value
 from cloudless.ctl import resources
@@ -100,7 +101,7 @@ def down(
     code = 0
     if compose_apps.is_app_of(record, project.name) and not staying and not names:
         request = app_pb2.DeleteAppRequest(namespace=namespace, name=name, keep_record=True)
-        changes = app.client.call("App", "DeleteApp", request, write=True).changes
+        changes = rpc.DeleteApp(app.client, request).changes
         app.print_lines(f"{each.kind.lower()}/{each.name} deleted" for each in changes if each.changed == "deleted")
     else:
         code = delete.delete_all(app, targets, force=False, ignore_not_found=True, notes=data.destroyed)

@@ -8,6 +8,7 @@ from typing import Annotated, Any
 import typer
 
 from cloudless.api.v1 import app_pb2
+from cloudless.client._calls import rpc
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import usage
 from cloudless.ctl.cli.tree import command
@@ -50,7 +51,7 @@ def pull(
     if not request.workloads:
         app.note("note: none of these services has an image to pull")
         return 0
-    messages, cancel = app.client.stream("App", "PullAppImages", request)
+    messages, cancel = rpc.PullAppImages(app.client, request)
     failed = False
     try:
         with Progress(app) as progress:

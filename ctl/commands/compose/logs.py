@@ -12,6 +12,7 @@ from typing import Annotated, Any, Final
 import typer
 
 from cloudless.api.v1 import control_pb2, types_pb2
+from cloudless.client._calls import rpc
 from cloudless.client._workload_status import is_sleeping, is_stopped
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import ago_ms, usage
@@ -93,7 +94,7 @@ class ServiceLogs:
         """The last replicas of stopped services. Only events name them, and their nodes keep their logs for a while."""
         stopped = [each for each in services if each.workload.stopped_by]
         request = control_pb2.ListEventsRequest(namespace=self._app.namespace, type_prefix="replica.stopped")
-        events = self._app.client.call("Event", "ListEvents", request).events if stopped else []
+        events = rpc.ListEvents(self._app.client, request).events if stopped else []
         ids = [each.resource.removeprefix("replica/") for each in sorted(events, key=lambda each: each.index)]
         for service in stopped:
             ordinal = r"-\d+" if service.workload.spec.HasField("ordinals") else ""

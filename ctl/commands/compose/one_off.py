@@ -10,9 +10,11 @@ import threading
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, replace
-from typing import Final
+from typing import Any, Final
 
 from cloudless.api.v1 import control_pb2, convert
+from cloudless.client._calls import rpc
+from cloudless.client._calls.methods import Unary
 from cloudless.core import spec as s
 from cloudless.core.rules.exec_user import user_fields
 from cloudless.core.syntax.labels import APP, COMPOSE_ADDRESSES, COMPOSE_ONE_OFF, NAME_LENGTH_MAX
@@ -106,7 +108,7 @@ def with_lease(spec: s.WorkloadSpec, elapsed_ms: int) -> s.WorkloadSpec:
 
 
 def create(app: App, metadata: s.Metadata, spec: s.WorkloadSpec) -> None:
-    _write(app, "CreateWorkload", metadata, spec)
+    _write(app, rpc.CreateWorkload, metadata, spec)
 
 
 @contextmanager
@@ -120,7 +122,7 @@ def leased(app: App, metadata: s.Metadata, spec: s.WorkloadSpec) -> Iterator[Non
     def renew() -> None:
         while not done.wait(_RENEWAL_S):
             with suppress(CloudlessError):  # the next attempts are in time too
-                _write(app, "UpdateWorkload", metadata, extended())
+                _write(app, rpc.UpdateWorkload, metadata, extended())
 
     create(app, metadata, extended())
     try:
@@ -131,13 +133,13 @@ def leased(app: App, metadata: s.Metadata, spec: s.WorkloadSpec) -> Iterator[Non
         request = control_pb2.DeleteWorkloadRequest(namespace=metadata.namespace, name=metadata.name)
         try:
             with suppress(NotFound):
-                app.client.call("Workload", "DeleteWorkload", request, write=True)
+                rpc.DeleteWorkload(app.client, request)
         except CloudlessError as error:  # the command's result matters more
             app.note(f"warning: workload/{metadata.name} is deleted within 3 minutes, not now: {error.message}")
 
 
-def _write(app: App, method: str, metadata: s.Metadata, spec: s.WorkloadSpec) -> None:
-    request = getattr(control_pb2, f"{method}Request")()
+def _write(app: App, method: Unary[Any, Any], metadata: s.Metadata, spec: s.WorkloadSpec) -> None:
+    request = method.request()
     convert.fill(metadata, request.metadata)
     convert.fill(spec, request.spec)
-    app.client.call("Workload", method, request, write=True)
+    method(app.client, request)

@@ -8,6 +8,7 @@ from typing import Annotated, Any, Final
 import typer
 
 from cloudless.api.v1 import control_pb2, session_pb2
+from cloudless.client._calls import rpc
 from cloudless.core.syntax.labels import COMPOSE_RESTART_WITH
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import usage
@@ -126,7 +127,7 @@ def stop_services(app: App, services: Sequence[Service], *, grace_ms: int = 0, e
     request = control_pb2.StopWorkloadsRequest(
         namespace=app.namespace, names=[name for _, name in workloads], grace_ms=grace_ms, erase_data=erase_data
     )
-    app.client.call("Workload", "StopWorkloads", request, write=True)
+    rpc.StopWorkloads(app.client, request)
     graces_ms = sum(grace_ms or each.spec.termination.grace_period_ms for each in workloads.values())
     waiting.stopped(app, workloads, timeout_ms=graces_ms + _STOP_MARGIN_MS, done=_report(app, "stopped"))
 
@@ -136,7 +137,7 @@ def _start(app: App, project: Project, services: Sequence[Service], request: Any
 
     before = {each.key[1]: each.workload.revision for each in services}
     request.MergeFrom(control_pb2.StartWorkloadsRequest(namespace=app.namespace, names=list(before)))
-    workloads = app.client.call("Workload", "StartWorkloads", request, write=True).workloads
+    workloads = rpc.StartWorkloads(app.client, request).workloads
     for each in (each for each in workloads if each.stopped_by):
         what = f"workload/{each.metadata.name} is still stopped by {', '.join(each.stopped_by)}"
         raise FailedPrecondition(what, reason="WorkloadStopped", remedy="it starts when that has ended")

@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Annotated, Any, Final, Literal
 import typer
 
 from cloudless.api.v1 import control_pb2
+from cloudless.client._calls import rpc
 from cloudless.core.syntax.labels import COMPOSE_PROJECT
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import usage
@@ -138,7 +139,7 @@ def up(
             namespace=app.namespace, names=due, restart=True, erase_data=erase_data
         )
         if due:
-            app.client.call("Workload", "StartWorkloads", restart, write=True)
+            rpc.StartWorkloads(app.client, restart)
             app.print_lines(f"workload/{name} restarted" for name in sorted(due))
     keys = {each.key for each in services}
     if not (detach or wait):

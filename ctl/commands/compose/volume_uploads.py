@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
 from cloudless.api.v1 import control_pb2, session_pb2, volume_pb2
+from cloudless.client._calls import rpc
 from cloudless.core.syntax.labels import COMPOSE_CONTENT, COMPOSE_SERVICE
 from cloudless.core.translated.compose_names import dns_label
 from cloudless.ctl.app import App
@@ -245,7 +246,7 @@ class _Uploads:
                 continue
             request = control_pb2.StartWorkloadsRequest(namespace=each.namespace, names=[name], restart=True)
             try:
-                self._app.client.call("Workload", "StartWorkloads", request, write=True)
+                rpc.StartWorkloads(self._app.client, request)
                 self._app.note(f"workload/{name} restarted")
             except FailedPrecondition as error:
                 self._app.note(f"warning: workload/{name} has the new files, but was not restarted: {error.message}")

@@ -18,6 +18,7 @@ from cloudless.archive.packing import Packer
 from cloudless.archive.report import Report
 from cloudless.archive.tarstream import BadArchive, last_name
 from cloudless.archive.unpacking import Unpacker
+from cloudless.client._calls import rpc
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import usage
 from cloudless.ctl.commands.cp import by_path
@@ -153,7 +154,7 @@ def _answers(app: App, start: Any) -> Generator[Any, None, None]:
     """Yields the responses to a download, without acknowledging them."""
     outgoing: queue.SimpleQueue[Any] = queue.SimpleQueue()
     outgoing.put(control_pb2.CopyRequest(start=start))
-    messages, cancel = app.client.stream("Workload", "Copy", iter(outgoing.get, None))
+    messages, cancel = rpc.Copy(app.client, iter(outgoing.get, None))
     try:
         yield from messages
     finally:
@@ -207,7 +208,7 @@ class CopyCall:
             yield control_pb2.CopyRequest(data_end=True)
 
         report = None
-        messages, cancel = self._app.client.stream("Workload", "Copy", requests())
+        messages, cancel = rpc.Copy(self._app.client, requests())
         try:
             for message in messages:
                 kind = message.WhichOneof("message")
@@ -245,7 +246,7 @@ class CopyCall:
         outgoing: queue.SimpleQueue[Any] = queue.SimpleQueue()
         outgoing.put(control_pb2.CopyRequest(start=self._start))
         receipts = Receipts()
-        messages, cancel = self._app.client.stream("Workload", "Copy", iter(outgoing.get, None))
+        messages, cancel = rpc.Copy(self._app.client, iter(outgoing.get, None))
         try:
             for message in messages:
                 kind = message.WhichOneof("message")

@@ -9,6 +9,8 @@ from textual.screen import Screen
 from textual.widgets import Static
 
 from cloudless.api.v1 import control_pb2
+from cloudless.client._calls import rpc
+from cloudless.client._calls.methods import Request, Unary
 from cloudless.ctl.commands.dashboard.dialogs import Confirm, CountPrompt, MessageDialog
 from cloudless.ctl.commands.dashboard.logs import LogScreen
 from cloudless.ctl.output.times import span
@@ -100,7 +102,7 @@ class ActionScreen(Screen[None]):
         def scale(count: int | None) -> None:
             if count is not None:
                 request = control_pb2.ScaleWorkloadRequest(namespace=namespace, name=name, replicas=count)
-                self._write(f"scale workload/{name} to {count}", "Workload", "ScaleWorkload", request)
+                self._write(f"scale workload/{name} to {count}", rpc.ScaleWorkload, request)
 
         question = f"Scale {namespace}/{name} to how many replicas? It has {workload.spec.replicas}."
         self.app.push_screen(CountPrompt(question, workload.spec.replicas, most=REPLICAS_MAX), scale)
@@ -113,7 +115,7 @@ class ActionScreen(Screen[None]):
             f"Restart {namespace}/{name}?",
             f"Every replica ({workload.status.running} running) is replaced, {what}.",
             f"restart workload/{name}",
-            ("Workload", "RestartWorkload", control_pb2.RestartWorkloadRequest(namespace=namespace, name=name)),
+            (rpc.RestartWorkload, control_pb2.RestartWorkloadRequest(namespace=namespace, name=name)),
         )
 
     def action_drain(self) -> None:
@@ -123,34 +125,34 @@ class ActionScreen(Screen[None]):
             f"It becomes unschedulable, and its {view.replicas} replicas move to other nodes, keeping each workload's "
             "minAvailable. `u` uncordons it.",
             f"drain node/{view.node.id}",
-            ("Node", "UpdateNode", control_pb2.UpdateNodeRequest(id=view.node.id, cordoned=True, draining=True)),
+            (rpc.UpdateNode, control_pb2.UpdateNodeRequest(id=view.node.id, cordoned=True, draining=True)),
         )
 
     def action_cordon(self) -> None:
         name = self._target_item().node.id
         request = control_pb2.UpdateNodeRequest(id=name, cordoned=True)
-        self._write(f"cordon node/{name}", "Node", "UpdateNode", request)
+        self._write(f"cordon node/{name}", rpc.UpdateNode, request)
 
     def action_uncordon(self) -> None:
         name = self._target_item().node.id
         request = control_pb2.UpdateNodeRequest(id=name, cordoned=False, draining=False)
-        self._write(f"uncordon node/{name}", "Node", "UpdateNode", request)
+        self._write(f"uncordon node/{name}", rpc.UpdateNode, request)
 
     def _target_item(self) -> Any:
         assert self.target is not None, "check_action requires a target"
         return self.target[1]
 
-    def _confirm(self, question: str, consequence: str, what: str, call: tuple[str, str, Any]) -> None:
+    def _confirm(self, question: str, consequence: str, what: str, call: tuple[Unary[Request, Any], Request]) -> None:
         self.app.push_screen(
             Confirm(question, consequence, what), lambda yes: self._write(what, *call) if yes else None
         )
 
-    def _write(self, what: str, service: str, method: str, request: Any) -> None:
+    def _write(self, what: str, method: Unary[Request, Any], request: Request) -> None:
         """Makes a write call and reports the result. An error stays on the screen until it is dismissed."""
 
         def ask() -> CloudlessError | None:
             try:
-                self.app.ctl.client.call(service, method, request, write=True)
+                method(self.app.ctl.client, request)
             except CloudlessError as error:
                 return error
             return None

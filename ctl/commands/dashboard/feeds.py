@@ -9,11 +9,13 @@ from __future__ import annotations
 
 import threading
 from collections.abc import Callable, Iterator
-from typing import Any, Final
+from typing import Final
 
 from cloudless.aio.backoff import exponential_delay
 from cloudless.aio.clock import Clock
 from cloudless.api.v1 import control_pb2
+from cloudless.client._calls import rpc
+from cloudless.client._calls.methods import Request, Response, Streaming
 from cloudless.ctl.client.client import Client
 from cloudless.ctl.commands.dashboard.cache import Outage, ResourceCache
 from cloudless.ctl.resources import Query, Resource
@@ -112,9 +114,9 @@ class Feeds:
 
     def _ask(self) -> None:
         request = control_pb2.ListNodesRequest(options=control_pb2.ListOptions(page_size=1))
-        self._client.call("Node", "ListNodes", request, timeout_ms=PULSE_TIMEOUT_MS)
+        rpc.ListNodes(self._client, request, timeout_ms=PULSE_TIMEOUT_MS)
         if self.shows_nodes:
-            self._cache.measure(self._client.pages("Node", "ListNodes", control_pb2.ListNodesRequest(), "nodes")[0])
+            self._cache.measure(rpc.ListNodes.pages(self._client, control_pb2.ListNodesRequest())[0])
 
 
 class _Watch:
@@ -149,8 +151,8 @@ class _Watch:
     def _follow(self) -> None:
         raise NotImplementedError
 
-    def _messages(self, service: str, method: str, request: Any) -> Iterator[Any]:
-        messages, self.cancel = self._client.stream(service, method, request)
+    def _messages(self, method: Streaming[Request, Response], request: Request) -> Iterator[Response]:
+        messages, self.cancel = method(self._client, request)
         if self._feeds.stopped:
             self.cancel()
         for message in messages:
@@ -168,7 +170,7 @@ class _ResourceWatch(_Watch):
         if not self._revision:
             cache.begin(resource)
         whole = bool(self._revision)  # an incomplete listing gives no revision to resume from
-        for message in self._messages(watch.service, watch.method, watch.request(EVERYTHING, self._revision)):
+        for message in self._messages(watch.method, watch.request(EVERYTHING, self._revision)):
             if message.HasField(watch.item):
                 cache.put(resource, getattr(message, watch.item))
             elif message.synced:
@@ -188,7 +190,7 @@ class _EventWatch(_Watch):
     def _follow(self) -> None:
         if not self._revision:
             request = control_pb2.ListEventsRequest(all_namespaces=True, limit=EVENTS_FIRST)
-            answer = self._client.call("Event", "ListEvents", request)
+            answer = rpc.ListEvents(self._client, request)
             self._cache.begin(EVENT)
             for event in answer.events:
                 self._cache.put(EVENT, event)
@@ -197,6 +199,6 @@ class _EventWatch(_Watch):
         follow = control_pb2.WatchEventsRequest(
             all_namespaces=True, from_index=self._revision, from_sequence=self._sequence
         )
-        for message in self._messages("Event", "WatchEvents", follow):
+        for message in self._messages(rpc.WatchEvents, follow):
             self._cache.put(EVENT, message.event)
             self._revision, self._sequence = message.event.index, message.event.sequence

@@ -10,6 +10,7 @@ from typing import Any, Final
 
 from cloudless import build
 from cloudless.api.v1 import control_pb2
+from cloudless.client._calls import rpc
 from cloudless.ctl import renewal
 from cloudless.ctl.app import App
 from cloudless.ctl.cli import options
@@ -177,7 +178,7 @@ def _addresses(app: App) -> tuple[str, ...]:
     if not app.client.moved_from:
         return app.context.coordinators
     with contextlib.suppress(CloudlessError):  # any response names the current addresses
-        app.client.call("Cluster", "ListCoordinators", control_pb2.ListCoordinatorsRequest())
+        rpc.ListCoordinators(app.client, control_pb2.ListCoordinatorsRequest())
     return app.client.addresses
 
 
@@ -185,7 +186,7 @@ def _ask(app: App, address: str) -> StatusReply:
     client = app.client_at((address,), timeout_ms=ASK_TIMEOUT_MS)
     try:
         before_ms = app.clock.now_ms()
-        status = client.call("Cluster", "GetStatus", control_pb2.GetStatusRequest())
+        status = rpc.GetStatus(client, control_pb2.GetStatusRequest())
         return StatusReply(address, status, skew_ms=status.wall_clock_ms - (before_ms + app.clock.now_ms()) // 2)
     except CloudlessError as error:
         return StatusReply(address, error=error)
@@ -286,7 +287,7 @@ def _log_rollback(app: App, asked: list[StatusReply]) -> list[Finding]:
         return []
     request = control_pb2.ListEventsRequest(all_namespaces=True, type_prefix="cluster.set_back")
     try:
-        events = app.client.call("Event", "ListEvents", request).events
+        events = rpc.ListEvents(app.client, request).events
     except CloudlessError:
         return []  # the user may not list events, or the fabric has other problems
     newest = max(status.applied_index for status in led)

@@ -9,6 +9,7 @@ from typing import Annotated, Any, Final
 import typer
 
 from cloudless.api.v1 import control_pb2
+from cloudless.client._calls import rpc
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import duration_ms, usage
 from cloudless.ctl.cli import options
@@ -99,7 +100,7 @@ def prune(
 
     def pruner(node: str) -> Callable[[], Sequence[Any]]:
         request = control_pb2.PruneImagesRequest(node_id=node, unused_for_ms=unused_for_ms)
-        return lambda: list(app.client.call("Image", "PruneImages", request).images)
+        return lambda: list(rpc.PruneImages(app.client, request).images)
 
     code = 0
     for node, outcome in zip(wanted, gather(map(pruner, wanted), threads=NODES_AT_ONCE), strict=True):
@@ -168,7 +169,7 @@ class _PullProgress:
 def _puller(app: App, node: str, image: str, pulls: _PullProgress) -> Callable[[], Any]:
     def run() -> Any:
         request = control_pb2.PullImageRequest(node_id=node, image=image)
-        messages, cancel = app.client.stream("Image", "PullImage", request)
+        messages, cancel = rpc.PullImage(app.client, request)
         found = None
         try:
             for message in messages:

@@ -7,6 +7,7 @@ from collections.abc import Callable, Iterator, Sequence
 from typing import TYPE_CHECKING, Any, Final
 
 from cloudless.api.v1 import control_pb2
+from cloudless.client._calls import rpc
 from cloudless.ctl.app import App
 from cloudless.ctl.client.client import gather
 from cloudless.ctl.output.formats import field_word
@@ -97,7 +98,7 @@ def _importer(
     def run() -> list[Any]:
         if unreadable:
             return []
-        messages, cancel = app.client.stream("Image", "ImportImage", requests())
+        messages, cancel = rpc.ImportImage(app.client, requests())
         found: list[Any] = []
         try:
             for message in messages:
@@ -111,4 +112,4 @@ def _importer(
 
 def lister(app: App, node: str) -> Callable[[], list[Any]]:
     request = control_pb2.ListImagesRequest(node_id=node)
-    return lambda: list(app.client.call("Image", "ListImages", request).images)
+    return lambda: list(rpc.ListImages(app.client, request).images)

@@ -8,6 +8,7 @@ from typing import Annotated, Any
 import typer
 
 from cloudless.api.v1 import auth_pb2
+from cloudless.client._calls import rpc
 from cloudless.contexts import Context, Contexts
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import usage
@@ -102,7 +103,7 @@ def logout(app: App) -> None:
     if context.token:
         request = auth_pb2.RevokeApiTokenRequest(id=context.token.partition("_")[2].partition("_")[0])
         try:
-            app.client.call("ApiToken", "RevokeApiToken", request, write=True)
+            rpc.RevokeApiToken(app.client, request)
         except (Unauthenticated, NotFound) as error:
             if error.reason not in ("TokenUnknown", "TokenExpired", "ApiTokenNotFound"):
                 raise

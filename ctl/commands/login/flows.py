@@ -11,6 +11,8 @@ from urllib.parse import parse_qsl, urlsplit
 import grpc
 
 from cloudless.api.v1 import login_pb2, login_pb2_grpc
+from cloudless.client._calls import rpc
+from cloudless.client._calls.methods import Request, Response, Unary
 from cloudless.contexts import Context
 from cloudless.ctl.app import App
 from cloudless.errors import DeadlineExceeded, FailedPrecondition, ResourceExhausted, Unauthenticated, Unavailable
@@ -20,15 +22,15 @@ _SLOW_DOWN_MS: Final = 5_000  # RFC 8628, section 3.5
 _FAILURES_MAX: Final = 5  # consecutive failed polls
 
 
-def by_device_code(app: App, context: Context) -> Any:
-    started = _call(app, context, "StartDeviceLogin", login_pb2.StartDeviceLoginRequest())
+def by_device_code(app: App, context: Context) -> login_pb2.LoginResult:
+    started = _call(app, context, rpc.StartDeviceLogin, login_pb2.StartDeviceLoginRequest())
     link = started.verification_uri_complete or started.verification_uri
     app.note(f"Open {link} in a browser, and confirm the code {started.user_code}")
     poll, interval_ms, failures = login_pb2.PollDeviceLoginRequest(login=started.login), started.interval_ms, 0
     while True:  # until the coordinator reports that the login has expired
         time.sleep(interval_ms / 1000)
         try:
-            answer = _call(app, context, "PollDeviceLogin", poll)
+            answer = _call(app, context, rpc.PollDeviceLogin, poll)
         except (Unavailable, DeadlineExceeded, ResourceExhausted):
             failures += 1
             if failures == _FAILURES_MAX:
@@ -39,7 +41,7 @@ def by_device_code(app: App, context: Context) -> Any:
         interval_ms, failures = interval_ms + answer.slow_down * _SLOW_DOWN_MS, 0
 
 
-def by_browser(app: App, context: Context, *, port: int) -> Any:
+def by_browser(app: App, context: Context, *, port: int) -> login_pb2.LoginResult:
     try:
         listener = _Listener(("127.0.0.1", port), _Redirect)
     except OSError as error:
@@ -48,7 +50,7 @@ def by_browser(app: App, context: Context, *, port: int) -> Any:
         ) from None
     with listener:
         request = login_pb2.StartBrowserLoginRequest(redirect_uri=f"http://127.0.0.1:{listener.server_port}/callback")
-        started = _call(app, context, "StartBrowserLogin", request)
+        started = _call(app, context, rpc.StartBrowserLogin, request)
         listener.state = started.state
         app.note(f"Open {started.authorization_url} in a browser on this machine")
         # Without a display, Python would run a text browser in the foreground, and nothing would receive its redirect.
@@ -63,11 +65,11 @@ def by_browser(app: App, context: Context, *, port: int) -> Any:
         raise Unauthenticated(f"the identity provider answered {error_code[:80]!r}", reason="LoginDeclined")
     given = {name: listener.received.get(name, "") for name in ("code", "state", "iss")}
     finish = login_pb2.FinishBrowserLoginRequest(login=started.login, **given)
-    return _call(app, context, "FinishBrowserLogin", finish).result
+    return _call(app, context, rpc.FinishBrowserLogin, finish).result
 
 
-def by_ci_token(app: App, context: Context, id_token: str) -> Any:
-    return _call(app, context, "ExchangeCiToken", login_pb2.ExchangeCiTokenRequest(id_token=id_token)).result
+def by_ci_token(app: App, context: Context, id_token: str) -> login_pb2.LoginResult:
+    return _call(app, context, rpc.ExchangeCiToken, login_pb2.ExchangeCiTokenRequest(id_token=id_token)).result
 
 
 def has_display(app: App) -> bool:
@@ -100,13 +102,14 @@ class _Redirect(BaseHTTPRequestHandler):
         """Logs nothing, because the request line contains the authorization code."""
 
 
-def _call(app: App, context: Context, method: str, request: Any) -> Any:
+def _call(app: App, context: Context, method: Unary[Request, Response], request: Request) -> Response:
     """Asks one coordinator at a time. `app.client` may ask two at once, and a code can be used only once."""
     for position, address in enumerate(context.coordinators, 1):
         try:
             with open_sync_channel(address, context.anonymous_credentials()) as channel:
-                rpc = getattr(login_pb2_grpc.LoginServiceStub(channel), method)  # type: ignore[no-untyped-call]
-                return rpc(request, timeout=app.settings.request_timeout_ms / 1000)
+                invoke = getattr(login_pb2_grpc.LoginServiceStub(channel), method.name)  # type: ignore[no-untyped-call]
+                response: Response = invoke(request, timeout=app.settings.request_timeout_ms / 1000)
+                return response
         except grpc.RpcError as failure:
             error = explain_distrust(failure, context.trust_domain) or error_from_rpc(failure)
             if position == len(context.coordinators) or not isinstance(error, Unavailable | DeadlineExceeded):

@@ -12,6 +12,7 @@ import typer
 
 from cloudless.api.v1 import control_pb2, types_pb2
 from cloudless.api.v1.replica_log_pb2 import ReadLogsRequest
+from cloudless.client._calls import rpc
 from cloudless.client._calls.resuming import RECONNECT_ATTEMPTS_MAX, log_may_return, reconnect_delay_ms
 from cloudless.ctl import resources
 from cloudless.ctl.app import App
@@ -310,7 +311,7 @@ class LogReader:
             since_time_ms=request.since_ms and self._app.clock.now_ms() - request.since_ms,
             tail_lines=request.tail_lines if 0 <= request.tail_lines <= search.TAIL_LINES_MAX else None,
         )
-        messages, self._cancel = self._app.client.stream("Log", "ReadLogs", asked)
+        messages, self._cancel = rpc.ReadLogs(self._app.client, asked)
         for message in messages:
             gaps += message.gaps
             if message.lines:
@@ -369,7 +370,7 @@ class LogReader:
             tail.resume()
 
     def _open(self, request: Any) -> Iterator[Any]:
-        messages, self._cancel = self._app.client.stream("Workload", "Logs", request)
+        messages, self._cancel = rpc.Logs(self._app.client, request)
         if self._stopped:
             self._cancel()
         return messages

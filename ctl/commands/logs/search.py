@@ -11,6 +11,7 @@ from datetime import UTC, datetime
 from typing import Any, Final
 
 from cloudless.api.v1 import replica_log_pb2 as pb
+from cloudless.client._calls import rpc
 from cloudless.client._calls.resuming import RECONNECT_ATTEMPTS_MAX, log_may_return, reconnect_delay_ms
 from cloudless.ctl.app import App
 from cloudless.ctl.terminal import terminal
@@ -23,7 +24,7 @@ _SAME_WITHIN_MS: Final = 2_000
 
 def has_archive(app: App) -> bool:
     try:
-        return bool(app.client.call("Log", "GetLogArchive", pb.GetLogArchiveRequest()).archive.bucket)
+        return bool(rpc.GetLogArchive(app.client, pb.GetLogArchiveRequest()).archive.bucket)
     except CloudlessError:  # an older coordinator has none, and the next call reports any other cause
         return False
 
@@ -63,7 +64,7 @@ class Search:
         request, began_ms, failures, heard = self.request, self.app.clock.now_ms(), 0, False
         while True:
             before, caught_up = dict(self.printed), False
-            messages, cancel = self.app.client.stream("Log", "ReadLogs", request)
+            messages, cancel = rpc.ReadLogs(self.app.client, request)
             try:
                 for message in messages:
                     failures, heard, caught_up = 0, True, caught_up or message.caught_up

@@ -10,6 +10,7 @@ from dataclasses import dataclass
 from typing import Any, Final
 
 from cloudless.api.v1 import step_job_pb2
+from cloudless.client._calls import rpc
 from cloudless.client._calls.resuming import RECONNECT_ATTEMPTS_MAX, log_may_return, reconnect_delay_ms
 from cloudless.ctl.app import App
 from cloudless.ctl.output.table import safe
@@ -169,7 +170,7 @@ class StepLogs:
         had = failures = 0
         while True:
             position, notes = 0, _DelayedNote(self._app, delay_s=_NOTE_DELAY_S if self._follow else 0)
-            messages, cancel = self._app.client.stream("StepJob", "GetStepLogs", request)
+            messages, cancel = rpc.GetStepLogs(self._app.client, request)
             try:
                 for message in messages:
                     request.token, request.attempt, failures = message.token, message.attempt, 0

@@ -14,6 +14,7 @@ from typing import Any, Final
 from cloudless import contexts
 from cloudless.api.v1 import control_pb2
 from cloudless.backups.recovery_key import RecoveryKey
+from cloudless.client._calls import rpc
 from cloudless.core.rules.validation import validate_name
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import usage
@@ -51,7 +52,7 @@ class Recovery:
 
 def members(app: App) -> list[Any]:
     """The CoordinatorView of each coordinator, with the removed ones."""
-    return list(app.client.call("Cluster", "GetStatus", control_pb2.GetStatusRequest()).coordinators)
+    return list(rpc.GetStatus(app.client, control_pb2.GetStatusRequest()).coordinators)
 
 
 def listeners(views: Sequence[Any]) -> list[list[str]]:
@@ -156,7 +157,7 @@ def add_coordinator(app: App, target: Installation, *, name: str, advertise: Seq
         free = next(each for number in itertools.count(2) if (each := f"c{number}") not in taken)
         name = name or free
         request = control_pb2.AddCoordinatorRequest(id=name, ttl_ms=_TOKEN_TTL_MS)
-        made = app.client.call("Cluster", "AddCoordinator", request, write=True)
+        made = rpc.AddCoordinator(app.client, request)
         target.install("coordinator", "--name", name, *_advertising(target, advertise), token=made.jwt)
     end_ms = app.clock.monotonic_ms() + _READY_MS
     while not any(view.coordinator.id == name and view.role not in ("learner", "removed") for view in members(app)):

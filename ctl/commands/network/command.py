@@ -7,6 +7,7 @@ from typing import Annotated, Final
 import typer
 
 from cloudless.api.v1 import control_pb2
+from cloudless.client._calls import rpc
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import positive_duration_ms
 from cloudless.ctl.cli import options
@@ -34,7 +35,7 @@ def path(
     cloudlessctl network path pi-1 laptop
     """
     request = control_pb2.GetPathRequest(source=source, target=target)
-    answer = app.client.call("Node", "GetPath", request)
+    answer = rpc.GetPath(app.client, request)
     found = answer.path
     trip = f"{found.rtt_us / 1000:.1f} ms round trip (session opened by {found.begun_by})"
     text = f"{answer.source} reaches {answer.target} {describe_path(found)}, {trip}"
@@ -94,7 +95,7 @@ def doctor(
     cloudlessctl network doctor
     cloudlessctl network doctor pi-1
     """
-    answers, _ = app.client.stream("Node", "DiagnoseNetwork", control_pb2.DiagnoseNetworkRequest(id=node))
+    answers, _ = rpc.DiagnoseNetwork(app.client, control_pb2.DiagnoseNetworkRequest(id=node))
     every: list[tuple[str, Finding]] = []
     for answer in answers:
         findings = [Finding(each.level, each.check, each.text, each.remedy) for each in answer.findings]

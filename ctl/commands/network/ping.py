@@ -5,6 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from typing import Any, Final
 
+from cloudless.client._calls import rpc
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import usage
 from cloudless.ctl.output.formats import plain
@@ -68,7 +69,7 @@ class PingSummary:
 
 def run_ping(app: App, request: Any, *, quiet: bool) -> PingSummary:
     """Runs the ping, printing each reply unless `quiet`. Ctrl-C ends it early."""
-    answers, cancel = app.client.stream("Node", "Ping", request)
+    answers, cancel = rpc.Ping(app.client, request)
     summary = PingSummary()
     app.flush_lines()
     try:

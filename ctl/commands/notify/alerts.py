@@ -7,6 +7,7 @@ from typing import Annotated, Any
 import typer
 
 from cloudless.api.v1 import alert_pb2 as pb
+from cloudless.client._calls import rpc
 from cloudless.core.syntax.quantity import parse_age
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import positive, usage
@@ -26,7 +27,7 @@ def status(app: App, *, format: options.DataOutput = "table") -> None:
     \b
     cloudlessctl notify status
     """
-    found, now_ms = app.client.call("Alert", "GetAlertStatus", pb.GetAlertStatusRequest()), app.clock.now_ms()
+    found, now_ms = rpc.GetAlertStatus(app.client, pb.GetAlertStatusRequest()), app.clock.now_ms()
     if format != "table":
         formats.print_data(app, format, formats.plain(found))
         return
@@ -94,7 +95,7 @@ def silence(
         comment=comment,
         duration_ms=positive(parse_age, duration, "--for"),
     )
-    made = app.client.call("Alert", "CreateSilence", request, write=True).silence
+    made = rpc.CreateSilence(app.client, request).silence
     line = f"silence/{made.id} covers {_matches(made)} until {instant(made.ends_at_ms)}"
     formats.print_result(app, format, formats.plain(made), line)
 
@@ -107,7 +108,7 @@ def unsilence(app: App, *, ids: Annotated[tuple[str, ...], typer.Argument(metava
     cloudlessctl notify unsilence s-1a2b3c4d
     """
     for each in (each.removeprefix("silence/") for each in ids):
-        app.client.call("Alert", "DeleteSilence", pb.DeleteSilenceRequest(id=each), write=True)
+        rpc.DeleteSilence(app.client, pb.DeleteSilenceRequest(id=each))
         app.print(f"silence/{each} deleted")
 
 

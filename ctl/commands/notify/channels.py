@@ -10,6 +10,7 @@ from typing import Annotated, Any, Final
 import typer
 
 from cloudless.api.v1 import notification_pb2 as pb
+from cloudless.client._calls import rpc
 from cloudless.core.syntax.quantity import format_duration
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import positive_duration_ms, usage
@@ -19,7 +20,6 @@ from cloudless.ctl.output import formats
 from cloudless.ctl.resources.namespace.typos import warn_of_unknown
 from cloudless.errors import FailedPrecondition, NotFound
 
-_SERVICE: Final = "NotificationChannel"
 _TIMEOUT_MS: Final = 60_000  # a coordinator gives up on a channel after 45 s
 _URL_CHARS_READ: Final = 10_000
 _FABRIC: Final = "/fabric"  # no namespace has this name
@@ -140,7 +140,7 @@ def send_test(
         app.note(f"# sending a test to {name}")
         request = pb.TestNotificationChannelRequest(name=name)
         try:
-            app.client.call(_SERVICE, "TestNotificationChannel", request, timeout_ms=_TIMEOUT_MS, at_most_once=True)
+            rpc.TestNotificationChannel(app.client, request, timeout_ms=_TIMEOUT_MS)
         except FailedPrecondition as error:
             causes[name] = error.message
             app.note_error(error)
@@ -179,12 +179,12 @@ def remove(app: App, *, names: Annotated[tuple[str, ...], typer.Argument(metavar
     """
     for name in names:
         request = pb.DeleteNotificationChannelRequest(name=name)
-        app.client.call(_SERVICE, "DeleteNotificationChannel", request, write=True)
+        rpc.DeleteNotificationChannel(app.client, request)
         app.print(f"channel/{name} deleted")
 
 
 def _channels(app: App) -> Sequence[Any]:
-    return list(app.client.call(_SERVICE, "ListNotificationChannels", pb.ListNotificationChannelsRequest()).channels)
+    return list(rpc.ListNotificationChannels(app.client, pb.ListNotificationChannelsRequest()).channels)
 
 
 def _read(url: str) -> str:
@@ -207,7 +207,7 @@ def _changed(spec: Any, severity: str, only: Sequence[str], workflows: Sequence[
 
 
 def _put(app: App, format: str, request: pb.PutNotificationChannelRequest) -> None:
-    answer = app.client.call(_SERVICE, "PutNotificationChannel", request, write=True, timeout_ms=_TIMEOUT_MS)
+    answer = rpc.PutNotificationChannel(app.client, request, timeout_ms=_TIMEOUT_MS)
     channel = answer.channel
     lines = [f"channel/{request.name} {answer.changed}: {channel.service}, sends {_sends(channel)}"]
     if answer.signing_secret:

@@ -18,6 +18,7 @@ from typing import Any, Final
 
 from cloudless.aio.flow import Receipts, Window
 from cloudless.api.v1 import control_pb2
+from cloudless.client._calls import rpc
 from cloudless.ctl import resources
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import usage
@@ -230,7 +231,7 @@ class Connection:
         self._outgoing = outgoing
         self._over = threading.Event()
         outgoing.put(control_pb2.PortForwardRequest(start=start))
-        self._messages, self._cancel = self._app.client.stream("Workload", "PortForward", iter(outgoing.get, None))
+        self._messages, self._cancel = rpc.PortForward(self._app.client, iter(outgoing.get, None))
         for message in self._messages:
             if message.WhichOneof("message") == "connected":
                 return

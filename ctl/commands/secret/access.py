@@ -9,6 +9,7 @@ from typing import Annotated, Any, Final
 import typer
 
 from cloudless.api.v1 import secret_pb2
+from cloudless.client._calls import rpc
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import positive_duration_ms, usage
 from cloudless.ctl.cli import options
@@ -47,7 +48,7 @@ def token(
     request = secret_pb2.GenerateAccessTokenRequest(
         namespace=app.namespace, name=name, audience=audience, ttl_ms=ttl_ms, max_uses=max_uses
     )
-    answer = app.client.call("Secret", "GenerateAccessToken", request, write=True)
+    answer = rpc.GenerateAccessToken(app.client, request)
     formats.print_result(app, format, {"token": answer.token, **formats.plain(answer.record)}, answer.token)
 
 
@@ -59,7 +60,7 @@ def tokens(app: App, *, name: Name, format: options.DataOutput = "table") -> Non
     cloudlessctl secret tokens db
     """
     request = secret_pb2.ListAccessTokensRequest(namespace=app.namespace, name=name)
-    found, now_ms = app.client.call("Secret", "ListAccessTokens", request).tokens, app.clock.now_ms()
+    found, now_ms = rpc.ListAccessTokens(app.client, request).tokens, app.clock.now_ms()
     rows = [
         (
             each.id,
@@ -95,7 +96,7 @@ def revoke(
     if bool(token_id) == every:
         raise usage("give either a token's id or --all", f"`cloudlessctl secret tokens {name}` lists the ids")
     request = secret_pb2.RevokeAccessTokenRequest(namespace=app.namespace, name=name, token_id=token_id, all=every)
-    answer = app.client.call("Secret", "RevokeAccessToken", request, write=True)
+    answer = rpc.RevokeAccessToken(app.client, request)
     app.print(
         f"{token_id or 'all tokens'} of secret/{name} {'revoked' if answer.changed == 'updated' else 'unchanged'}"
     )
@@ -130,7 +131,7 @@ def get(
         raise usage("no key was given", "give --key, or -o json for all values")
     request = secret_pb2.GetSecretValueRequest(namespace=app.explicit_namespace, name=name, audience=audience, key=key)
     try:
-        answer = app.client.call("Secret", "GetSecretValue", request, at_most_once=True)
+        answer = rpc.GetSecretValue(app.client, request)
     except PermissionDenied as error:
         raise _token_required(name) if error.reason == "NotForThisCaller" else error from None
     if format:

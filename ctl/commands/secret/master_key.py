@@ -8,6 +8,7 @@ from typing import Annotated, Any, Final
 import typer
 
 from cloudless.api.v1 import secret_pb2
+from cloudless.client._calls import rpc
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import duration_ms
 from cloudless.ctl.cli import options
@@ -57,7 +58,7 @@ def rotate(app: App) -> None:
     \b
     cloudlessctl secret rotate-master-key
     """
-    answer = app.client.call("Secret", "RotateMasterKey", secret_pb2.RotateMasterKeyRequest(), write=True)
+    answer = rpc.RotateMasterKey(app.client, secret_pb2.RotateMasterKeyRequest())
     app.print(f"master key {answer.master_key} protects {answer.secrets} secrets")
 
 
@@ -85,7 +86,7 @@ def migrate(
     """
     deadline_ms = app.clock.monotonic_ms() + duration_ms(wait, "--wait")
     request = secret_pb2.MigrateMasterKeyRequest(delete_backups=delete_backups)
-    begun = app.client.call("Secret", "MigrateMasterKey", request, write=True, timeout_ms=_SLOW_CALL_MS).begun
+    begun = rpc.MigrateMasterKey(app.client, request, timeout_ms=_SLOW_CALL_MS).begun
     app.note("# every coordinator has the key; re-encrypting" if begun else "# the fabric already uses this key")
     while progress := _progress(info := _info(app)):
         if app.clock.monotonic_ms() >= deadline_ms:
@@ -105,7 +106,7 @@ def migrate(
 
 
 def _info(app: App) -> Any:
-    return app.client.call("Secret", "GetMasterKeyInfo", secret_pb2.GetMasterKeyInfoRequest())
+    return rpc.GetMasterKeyInfo(app.client, secret_pb2.GetMasterKeyInfoRequest())
 
 
 def _progress(info: Any) -> str:

@@ -8,6 +8,7 @@ from typing import Annotated, Final
 import typer
 
 from cloudless.api.v1 import secret_pb2
+from cloudless.client._calls import rpc
 from cloudless.core.syntax import quantity
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import label_changes, usage
@@ -60,7 +61,7 @@ def update(
         immutable=immutable,
         expires_at_ms=expiry_ms(app, expires) if expires else None,
     )
-    answer = app.client.call("Secret", "UpdateSecret", request, write=True)
+    answer = rpc.UpdateSecret(app.client, request)
     app.print(f"secret/{name} {'configured' if answer.changed == 'updated' else answer.changed}")
 
 
@@ -72,7 +73,7 @@ def history(app: App, *, name: Name, format: options.DataOutput = "table") -> No
     cloudlessctl secret history db
     """
     request = secret_pb2.ListSecretVersionsRequest(namespace=app.namespace, name=name)
-    versions, now_ms = app.client.call("Secret", "ListSecretVersions", request).versions, app.clock.now_ms()
+    versions, now_ms = rpc.ListSecretVersions(app.client, request).versions, app.clock.now_ms()
     rows = [
         (
             each.version,
@@ -107,7 +108,7 @@ def rollback(
     cloudlessctl secret rollback db --to-version 3
     """
     request = secret_pb2.RollbackSecretRequest(namespace=app.namespace, name=name, version=version)
-    secret = app.client.call("Secret", "RollbackSecret", request, write=True).secret
+    secret = rpc.RollbackSecret(app.client, request).secret
     app.print(f"secret/{name} rolled back: version {secret.version} restores version {secret.restored_version}")
 
 

@@ -9,6 +9,8 @@ from typing import Annotated, Any
 import typer
 
 from cloudless.api.v1 import task_pb2
+from cloudless.client._calls import rpc
+from cloudless.client._calls.methods import Response, Unary
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import usage
 from cloudless.ctl.cli import options, run_options
@@ -61,7 +63,7 @@ def list_(
         run_id=calls.id_of(run) if run else 0,
         mine=mine,
     )
-    found, _ = app.client.pages("HumanTask", "ListHumanTasks", request, "tasks")
+    found, _ = rpc.ListHumanTasks.pages(app.client, request)
     first, now_ms = 0 if all_namespaces else 1, app.clock.now_ms()
     header = ["NAMESPACE", "RUN", "STEP", "TOKEN", "TYPE", "WORKFLOW", "FOR", "AGE", "DUE IN", "TITLE"][first:]
     cells = [_cells(each, now_ms)[first:] for each in found]
@@ -99,7 +101,7 @@ def show(
     cloudlessctl task show run/12
     cloudlessctl task show run/12 review -o json
     """
-    found = _call(app, "GetHumanTask", run, step, token).task
+    found = _call(app, rpc.GetHumanTask, run, step, token).task
     if format != "table":
         formats.print_data(app, format, calls.data(found))
         return
@@ -149,7 +151,7 @@ def claim(
     cloudlessctl task claim run/12 review
     cloudlessctl task claim run/12 review --for user/alice --force
     """
-    found = _call(app, "ClaimHumanTask", run, step, token, assignee=assignee, force=force).task
+    found = _call(app, rpc.ClaimHumanTask, run, step, token, assignee=assignee, force=force).task
     _report(app, run, found, f"is assigned to {found.assignee}", format)
 
 
@@ -167,7 +169,7 @@ def release(
     \b
     cloudlessctl task release run/12 review
     """
-    _report(app, run, _call(app, "ReleaseHumanTask", run, step, token).task, "released", format)
+    _report(app, run, _call(app, rpc.ReleaseHumanTask, run, step, token).task, "released", format)
 
 
 @command("complete")
@@ -192,7 +194,7 @@ def complete(
     cloudlessctl task complete run/12 address --set city=Turku --set floor=3
     cloudlessctl task complete run/12 -f answer.json
     """
-    found = _call(app, "GetHumanTask", run, step, token).task
+    found = _call(app, rpc.GetHumanTask, run, step, token).task
     schema = _schema(found)
     if sets or file:
         answer = values.build("the answer", file=file, sets=sets, schema=lambda: schema)
@@ -213,7 +215,7 @@ def complete(
     text = json_values.checked(answer, "the answer")
     # Use the task's key: while the user typed, a loop may have opened another task at the same step.
     try:
-        done = _call(app, "CompleteHumanTask", run, "", found.token, key=found.key, output_json=text, comment=comment)
+        done = _call(app, rpc.CompleteHumanTask, run, "", found.token, key=found.key, output_json=text, comment=comment)
     except InvalidArgument as error:
         if error.reason != "InvalidOutput" or error.remedy or not form.fields(schema):
             raise
@@ -239,7 +241,7 @@ def approve(
     \b
     cloudlessctl task approve run/12 -m "within budget"
     """
-    done = _call(app, "DecideHumanTask", run, step, token, approved=True, comment=comment)
+    done = _call(app, rpc.DecideHumanTask, run, step, token, approved=True, comment=comment)
     _report(app, run, done, "approved", format)
 
 
@@ -258,14 +260,13 @@ def reject(
     \b
     cloudlessctl task reject run/12 review -m "the figures are last month's"
     """
-    done = _call(app, "DecideHumanTask", run, step, token, approved=False, comment=comment)
+    done = _call(app, rpc.DecideHumanTask, run, step, token, approved=False, comment=comment)
     _report(app, run, done, "rejected", format)
 
 
-def _call(app: App, method: str, run: str, step: str, token: int, **fields: Any) -> Any:
+def _call(app: App, method: Unary[Any, Response], run: str, step: str, token: int, **fields: Any) -> Response:
     named = {"namespace": app.namespace, "run_id": calls.id_of(run), "step": step, "token": token}
-    request = getattr(task_pb2, f"{method}Request")(**named, **fields)
-    return app.client.call("HumanTask", method, request, write=method != "GetHumanTask")
+    return method(app.client, method.request(**named, **fields))
 
 
 def _report(app: App, run: str, result: Any, what: str, format: str) -> None:

@@ -9,6 +9,7 @@ from typing import Annotated, Any
 import typer
 
 from cloudless.api.v1 import upgrade_pb2 as pb
+from cloudless.client._calls import rpc
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import duration_ms, usage
 from cloudless.ctl.cli import options
@@ -59,7 +60,7 @@ def upgrade(
     if directory is not None and not directory.is_dir():
         raise usage(f"{directory} is not a directory", "give the directory that holds the release's targets.json")
     if cancel:
-        found = app.client.call("Upgrade", "CancelUpgrade", pb.CancelUpgradeRequest(), write=True).status
+        found = rpc.CancelUpgrade(app.client, pb.CancelUpgradeRequest()).status
         report.show(app, found, format, *report.summary(found))
         return
     if status:
@@ -92,7 +93,7 @@ def _start(app: App, directory: Path | None, skip: list[str], *, yes: bool, dry_
     else:
         release = checked(directory)
         request = pb.PlanUpgradeRequest(root=release.root, targets=release.targets, skip=skip)
-    plan = app.client.call("Upgrade", "PlanUpgrade", request)
+    plan = rpc.PlanUpgrade(app.client, request)
     if dry_run or (format == "table" and not plan.attaches):
         report.show(app, plan.status, format, *report.steps(plan.status))
     if dry_run:
@@ -102,7 +103,7 @@ def _start(app: App, directory: Path | None, skip: list[str], *, yes: bool, dry_
     if directory is not None:
         upload(app, directory)
     start = pb.StartUpgradeRequest(release=plan.status.upgrade.release, skip=skip)
-    return app.client.call("Upgrade", "StartUpgrade", start, write=True).status
+    return rpc.StartUpgrade(app.client, start).status
 
 
 def _confirm(app: App, format: str) -> None:
@@ -119,5 +120,5 @@ def _build(app: App) -> Path:
     if (root := checkout.find()) is None:
         raise usage("this cloudlessctl does not run from a checkout, so it cannot build a release", "give RELEASE")
     require_key(app)
-    used = app.client.call("Upgrade", "GetUpgrade", pb.GetUpgradeRequest(omit_machines=True)).architectures
+    used = rpc.GetUpgrade(app.client, pb.GetUpgradeRequest(omit_machines=True)).architectures
     return checkout.ensure_release(root, used or metadata.ARCHITECTURES, app.note)

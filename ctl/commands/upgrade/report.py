@@ -7,6 +7,7 @@ from collections import Counter
 from typing import Any, Final
 
 from cloudless.api.v1 import upgrade_pb2 as pb
+from cloudless.client._calls import rpc
 from cloudless.ctl.app import App
 from cloudless.ctl.output import formats
 from cloudless.ctl.output.progress import Progress
@@ -19,7 +20,7 @@ _BUSY: Final = ("Transferring", "Installing")
 
 def read(app: App) -> Any:
     """None if there was no upgrade."""
-    answer = app.client.call("Upgrade", "GetUpgrade", pb.GetUpgradeRequest())
+    answer = rpc.GetUpgrade(app.client, pb.GetUpgradeRequest())
     return answer.status if answer.HasField("status") else None
 
 

@@ -8,6 +8,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from cloudless.api.v1 import release_pb2 as pb
+from cloudless.client._calls import rpc
 from cloudless.ctl.app import App
 from cloudless.ctl.output.progress import Progress
 from cloudless.errors import CloudlessError, FailedPrecondition
@@ -48,7 +49,7 @@ def upload(app: App, directory: Path, *, current: bool = False) -> pb.Release:
             unreadable.append(error)
 
     with Progress(app) as progress:
-        messages, cancel = app.client.stream("Release", "UploadRelease", requests(progress))
+        messages, cancel = rpc.UploadRelease(app.client, requests(progress))
         try:
             wanted.put(next(messages).missing)
             stored: pb.Release = list(messages)[-1].release
@@ -66,7 +67,7 @@ def download(app: App, release: pb.Release, directory: Path, architecture: str) 
     with Progress(app) as progress:
         for name in (metadata.ROOT, metadata.TARGETS, metadata.INSTALLER, bundle):
             request = pb.DownloadReleaseRequest(release=release.metadata.name, file=name)
-            messages, cancel = app.client.stream("Release", "DownloadRelease", request)
+            messages, cancel = rpc.DownloadRelease(app.client, request)
             try:
                 with (directory / name).open("wb") as file:
                     for message in messages:
@@ -79,7 +80,7 @@ def download(app: App, release: pb.Release, directory: Path, architecture: str) 
 def current_releases(app: App) -> list[Any]:
     """The releases that new devices may install, the preferred one first."""
     try:
-        listed = app.client.call("Release", "ListReleases", pb.ListReleasesRequest())
+        listed = rpc.ListReleases(app.client, pb.ListReleasesRequest())
     except CloudlessError as error:
         if error.reason == "UpgradeNotFinished":  # coordinators of an earlier version
             return []

@@ -7,6 +7,7 @@ from typing import Annotated
 import typer
 
 from cloudless.api.v1 import volume_pb2
+from cloudless.client._calls import rpc
 from cloudless.core.syntax import quantity
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import pairs, positive
@@ -86,7 +87,7 @@ def resize(
     # No expected revision: every usage report changes it.
     request = volume_pb2.PutVolumeRequest(metadata=record.metadata, spec=record.spec)
     request.spec.size_bytes = size_bytes
-    app.client.call("Volume", "PutVolume", request, write=True)
+    rpc.PutVolume(app.client, request)
     app.print(f"volume/{name} resized to {quantity.format_bytes(size_bytes)}")
     if record.status.node_id:
         app.note(f"{record.status.node_id} grows it in the background: see `cloudlessctl describe volume {name}`")

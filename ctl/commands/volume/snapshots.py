@@ -9,6 +9,7 @@ from typing import Annotated, Any
 import typer
 
 from cloudless.api.v1 import spec_pb2, volume_pb2, volumesnapshot_pb2
+from cloudless.client._calls import rpc
 from cloudless.core.syntax.quantity import parse_bytes
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import duration_ms, pairs, positive
@@ -121,7 +122,7 @@ def clone(
         expected_revision=0,
     )
     try:
-        record = app.client.call("Volume", "PutVolume", request, write=True).volume
+        record = rpc.PutVolume(app.client, request).volume
     except (AlreadyExists, Conflict):
         raise AlreadyExists(
             f"volume {name!r} already exists in namespace {app.namespace}",
@@ -147,7 +148,7 @@ def _ask(app: App, volume: str, name: str, labels: dict[str, str]) -> Any:
             expected_revision=0,
         )
         try:
-            return app.client.call("VolumeSnapshot", "PutVolumeSnapshot", request, write=True).volumesnapshot
+            return rpc.PutVolumeSnapshot(app.client, request).volumesnapshot
         except (AlreadyExists, Conflict):
             if name:
                 break

@@ -9,6 +9,7 @@ from dataclasses import dataclass
 from typing import Any, Final, TypeVar
 
 from cloudless.api.v1 import control_pb2, volume_pb2
+from cloudless.client._calls import rpc
 from cloudless.core.syntax.labels import AWAITS_IMPORT
 from cloudless.core.syntax.quantity import format_bytes
 from cloudless.ctl.app import App
@@ -42,7 +43,7 @@ def planned_node(app: App, workloads: Sequence[Any], volumes: Sequence[Any], key
         stand_in = request.workloads.add(metadata={"namespace": key[0], "name": "volume-import"}, spec={"replicas": 1})
         stand_in.spec.volumes.add(name="data", persistent={"name": key[1]})
         stand_in.spec.containers.add(name="main", image="none", volume_mounts=[{"name": "data", "mount_path": "/data"}])
-    answer = app.client.call("Planning", "PlanWorkloads", request)
+    answer = rpc.PlanWorkloads(app.client, request)
     for data in answer.data:
         if (data.namespace, data.name) == key and data.node_id:
             return str(data.node_id)
@@ -78,16 +79,16 @@ class Target:
             first.metadata.annotations[AWAITS_IMPORT] = "true"
         if first.spec.size_bytes != wanted.spec.size_bytes and self._would_be_thin(first):
             first.spec.size_bytes = 0
-        self.app.client.call("Volume", "PutVolume", first, write=True)
+        rpc.PutVolume(self.app.client, first)
         if first.spec.size_bytes != wanted.spec.size_bytes:  # it keeps the room, and grows by itself from there
             self.put(first, size_bytes=0)
 
     def _would_be_thin(self, sized: Any) -> bool:
         """Raises unless the node has the room."""
         trial = volume_pb2.PutVolumeRequest(metadata=sized.metadata, spec=sized.spec, dry_run=True)
-        self.app.client.call("Volume", "PutVolume", trial, write=True)
+        rpc.PutVolume(self.app.client, trial)
         trial.spec.size_bytes = 0
-        return bool(self.app.client.call("Volume", "PutVolume", trial, write=True).volume.status.thin)
+        return bool(rpc.PutVolume(self.app.client, trial).volume.status.thin)
 
     def ready(self) -> Any:
         volume = wait.created(self.app, self.namespace, self.name, timeout_ms=self.timeout_ms, bound=True)
@@ -99,7 +100,7 @@ class Target:
     def put(self, volume: Any, *, size_bytes: int) -> None:
         request = volume_pb2.PutVolumeRequest(metadata=volume.metadata, spec=volume.spec)
         request.spec.size_bytes = size_bytes
-        self.app.client.call("Volume", "PutVolume", request, write=True)
+        rpc.PutVolume(self.app.client, request)
 
     def start(self, **fields: Any) -> Any:
         return control_pb2.CopyStart(namespace=self.namespace, volume=self.name, path="/", contents=True, **fields)

@@ -8,6 +8,7 @@ import typer
 
 from cloudless.api.v1 import volume_pb2
 from cloudless.api.v1 import volumesnapshot_pb2 as pb
+from cloudless.client._calls import rpc
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import duration_ms, usage
 from cloudless.ctl.cli import options
@@ -115,14 +116,14 @@ def cancel(app: App, *, name: Volume) -> None:
     cloudlessctl volume cancel pgdata
     """
     request = pb.CancelVolumeTransferRequest(namespace=app.namespace, name=name)
-    app.client.call("VolumeTransfer", "CancelVolumeTransfer", request, write=True)
+    rpc.CancelVolumeTransfer(app.client, request)
     app.print(f"volume/{name} unchanged: its transfer was cancelled")
 
 
 def _run(app: App, request: Any, *, confirmed: bool, wait: bool, timeout: str, format: str) -> None:
     timeout_ms = duration_ms(timeout, "--timeout")
     request.namespace, request.dry_run = app.namespace, not confirmed
-    members = list(app.client.call("VolumeTransfer", "TransferVolume", request, write=confirmed).volumes)
+    members = list(rpc.TransferVolume(app.client, request).volumes)
     now_ms = app.clock.now_ms()
     losses = [_loss(app, each, now_ms) for each in members if each.status.transfer.snapshot_at_ms]
     if not confirmed:
@@ -135,10 +136,10 @@ def _run(app: App, request: Any, *, confirmed: bool, wait: bool, timeout: str, f
     if format != "table":
         formats.print_data(app, format, {"volumes": [VOLUME.data(each) for each in members]})
         return
-    for each in members:
-        transfer = each.status.transfer
+    for member in members:
+        transfer = member.status.transfer
         text = activity(transfer, now_ms) if is_running(transfer) else outcome(transfer)
-        app.print(f"volume/{each.metadata.name} {text}")
+        app.print(f"volume/{member.metadata.name} {text}")
         if wait and kind_of(transfer) == "failover" and transfer.copy:
             app.note(f"note: the copy on {transfer.from_node} is kept as volume/{transfer.copy} until you delete it")
 

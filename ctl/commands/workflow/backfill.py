@@ -9,6 +9,7 @@ from typing import Annotated, Any, Final, Literal
 import typer
 
 from cloudless.api.v1 import trigger_pb2 as pb
+from cloudless.client._calls import rpc
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import usage
 from cloudless.ctl.cli import options, run_options
@@ -68,7 +69,7 @@ def backfill(
         return
     if cancel:
         wanted = pb.CancelBackfillRequest(namespace=app.namespace, workflow=name, id=cancel)
-        _report(app, app.client.call("Trigger", "CancelBackfill", wanted, write=True).backfill, format)
+        _report(app, rpc.CancelBackfill(app.client, wanted).backfill, format)
         return
     run_input = json_values.checked(values.build("the input", file=file, sets=sets, schema=lambda: None), "the input")
     request = pb.CreateBackfillRequest(
@@ -81,7 +82,7 @@ def backfill(
         input_json=run_input,
         dry_run=dry_run,
     )
-    response = app.client.call("Trigger", "CreateBackfill", request, write=True)
+    response = rpc.CreateBackfill(app.client, request)
     if dry_run and format != "table":
         formats.print_data(app, format, formats.plain(response))
     elif dry_run:
@@ -96,7 +97,7 @@ def backfill(
 
 def _listed(app: App, name: str) -> Sequence[Any]:
     request = pb.ListBackfillsRequest(namespace=app.namespace, workflow=name)
-    return list(app.client.call("Trigger", "ListBackfills", request).backfills)
+    return list(rpc.ListBackfills(app.client, request).backfills)
 
 
 def _show(app: App, backfills: Sequence[Any], format: str) -> None:

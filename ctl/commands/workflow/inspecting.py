@@ -9,6 +9,7 @@ from typing import Annotated, Any, Final
 import typer
 
 from cloudless.api.v1 import run_pb2
+from cloudless.client._calls import rpc
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import duration_ms, usage
 from cloudless.ctl.cli import options, run_options
@@ -109,7 +110,7 @@ def context(
     cloudlessctl workflow context run/12
     cloudlessctl workflow context run/12 -o json
     """
-    response = calls.call(app, "GetWorkflowRunContext", calls.id_of(run), token=token)
+    response = calls.call(app, rpc.GetWorkflowRunContext, calls.id_of(run), token=token)
     formats.print_data(app, "json" if format == "json" else "yaml", calls.data(response))
 
 
@@ -133,7 +134,7 @@ def incidents(
         all_namespaces=all_namespaces,
         workflow=run_options.workflow_name(workflow),
     )
-    found, _ = app.client.pages(calls.SERVICE, "ListIncidents", request, "incidents")
+    found, _ = rpc.ListIncidents.pages(app.client, request)
     first = 0 if all_namespaces else 1
 
     def cells(each: Any) -> Sequence[object]:
@@ -168,7 +169,7 @@ def versions(
         formats.print_data(app, "json" if format == "json" else "yaml", _manifest(app, name, generation))
         return
     request = workflow_pb2.ListWorkflowVersionsRequest(namespace=app.namespace, name=name)
-    found, _ = app.client.pages("Workflow", "ListWorkflowVersions", request, "versions")
+    found, _ = rpc.ListWorkflowVersions.pages(app.client, request)
     now_ms = app.clock.now_ms()
 
     def cells(each: Any) -> Sequence[object]:
@@ -185,7 +186,7 @@ def _manifest(app: App, name: str, generation: int) -> dict[str, Any]:
 
     resource = resources.find("workflow")
     request = workflow_pb2.GetWorkflowVersionRequest(namespace=app.namespace, name=name, generation=generation)
-    version = app.client.call("Workflow", "GetWorkflowVersion", request).version
+    version = rpc.GetWorkflowVersion(app.client, request).version
     current = resource.get(app, name)
     current.spec.CopyFrom(version.spec)
     assert resource.to_manifest is not None

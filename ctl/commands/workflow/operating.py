@@ -8,6 +8,7 @@ from typing import Annotated, Any, Literal
 import typer
 
 from cloudless.api.v1 import workflow_pb2
+from cloudless.client._calls import rpc
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import usage
 from cloudless.ctl.cli import options, run_options
@@ -35,7 +36,7 @@ def cancel(
     \b
     cloudlessctl workflow cancel run/12 --reason "ordered twice"
     """
-    response = calls.call(app, "CancelWorkflowRun", calls.id_of(run), write=True, reason=reason)
+    response = calls.call(app, rpc.CancelWorkflowRun, calls.id_of(run), reason=reason)
     waiting.report(app, response.run, "cancelled", format)
 
 
@@ -62,7 +63,7 @@ def rerun(
     cloudlessctl workflow rerun run/12 --latest
     """
     timeout_ms = run_options.timeout_ms(timeout, wait=wait)
-    response = calls.call(app, "RerunWorkflowRun", calls.id_of(run), write=True, steps=steps, only=only, latest=latest)
+    response = calls.call(app, rpc.RerunWorkflowRun, calls.id_of(run), steps=steps, only=only, latest=latest)
     said = f"runs again on version {response.run.generation}" if latest else "runs again"
     if not latest:
         _note_newer_version(app, response.run)
@@ -72,7 +73,7 @@ def rerun(
 def _note_newer_version(app: App, run: Any) -> None:
     with suppress(CloudlessError):  # the rerun has begun, so the command must not fail
         request = workflow_pb2.GetWorkflowRequest(namespace=run.namespace, name=run.workflow)
-        current = app.client.call("Workflow", "GetWorkflow", request).workflow.generation
+        current = rpc.GetWorkflow(app.client, request).workflow.generation
         if current > run.generation:
             app.note(f"note: run/{run.id} stays on version {run.generation}; version {current} needs --latest")
 
@@ -88,7 +89,7 @@ def migrate(app: App, *, run: run_options.Run, format: options.Output = "table")
     cloudlessctl apply -f orders.yaml
     cloudlessctl workflow migrate run/12
     """
-    moved = calls.call(app, "MigrateWorkflowRun", calls.id_of(run), write=True).run
+    moved = calls.call(app, rpc.MigrateWorkflowRun, calls.id_of(run)).run
     advice = "; retry its incidents with `workflow resolve`" if moved.incidents else ""
     waiting.report(app, moved, f"is on version {moved.generation}{advice}", format)
 
@@ -117,7 +118,7 @@ def resolve(
     cloudlessctl workflow resolve run/12 notify --action skip
     """
     timeout_ms = run_options.timeout_ms(timeout, wait=wait)
-    response = calls.call(app, "ResolveIncident", calls.id_of(run), write=True, step=step, token=token, action=action)
+    response = calls.call(app, rpc.ResolveIncident, calls.id_of(run), step=step, token=token, action=action)
     said = f"had {response.resolved} incident{'s' * (response.resolved != 1)} resolved"
     if left := response.run.incidents:
         said += f", and has {left} open"
@@ -149,7 +150,7 @@ def set_(
         raise usage("no variable was given", "write NAME=VALUE, or give a file with -f")
     text = _variables(variables, file)
     response = calls.call(
-        app, "SetWorkflowRunVariables", calls.id_of(run), write=True, variables_json=text, token=token, local=local
+        app, rpc.SetWorkflowRunVariables, calls.id_of(run), variables_json=text, token=token, local=local
     )
     waiting.report(app, response.run, "variables set", format)
 
@@ -179,9 +180,8 @@ def move(
         raise usage("nothing to move", "name steps with --from and --to")
     response = calls.call(
         app,
-        "MoveWorkflowRun",
+        rpc.MoveWorkflowRun,
         calls.id_of(run),
-        write=True,
         cancel_steps=sources,
         cancel_tokens=tokens,
         start_steps=targets,

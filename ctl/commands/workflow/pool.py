@@ -7,6 +7,7 @@ from typing import Annotated
 import typer
 
 from cloudless.api.v1 import trigger_pb2 as pb
+from cloudless.client._calls import rpc
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import usage
 from cloudless.ctl.cli import options
@@ -45,10 +46,10 @@ def pool(
         raise usage("give a name and either --slots or --delete", "as in: cloudlessctl workflow pool db --slots 4")
     if slots is None:
         removal = pb.DeletePoolRequest(namespace=app.namespace, name=name)
-        response = app.client.call("Trigger", "DeletePool", removal, write=True)
+        response: pb.DeletePoolResponse | pb.PutPoolResponse = rpc.DeletePool(app.client, removal)
     else:
         request = pb.PutPoolRequest(namespace=app.namespace, name=name, slots=slots)
-        response = app.client.call("Trigger", "PutPool", request, write=True)
+        response = rpc.PutPool(app.client, request)
     if format != "table":
         formats.print_data(app, format, formats.plain(response))
     else:
@@ -57,7 +58,7 @@ def pool(
 
 
 def _list(app: App, name: str, format: str) -> None:
-    response = app.client.call("Trigger", "ListPools", pb.ListPoolsRequest(namespace=app.namespace))
+    response = rpc.ListPools(app.client, pb.ListPoolsRequest(namespace=app.namespace))
     pools = [each for each in response.pools if name in ("", each.name)]
     if name and not pools:
         raise NotFound(f"pool {name!r} has no size and no task", reason="PoolNotFound", remedy="create it with --slots")

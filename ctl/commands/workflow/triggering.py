@@ -7,6 +7,8 @@ from typing import Annotated, Any
 import typer
 
 from cloudless.api.v1 import trigger_pb2 as pb
+from cloudless.client._calls import rpc
+from cloudless.client._calls.methods import Response, Unary
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import duration_ms, usage
 from cloudless.ctl.cli import options, run_options
@@ -28,7 +30,7 @@ def pause(app: App, *, workflow: Workflow, format: options.DataOutput = "table")
     \b
     cloudlessctl workflow pause orders
     """
-    name, response = _call(app, "PauseWorkflow", workflow, format)
+    name, response = _call(app, rpc.PauseWorkflow, workflow, format)
     if format == "table":
         by = response.triggers.paused_by
         app.print(f"workflow/{name} paused" if response.changed else f"workflow/{name} is already paused by {by}")
@@ -41,7 +43,7 @@ def resume(app: App, *, workflow: Workflow, format: options.DataOutput = "table"
     \b
     cloudlessctl workflow resume orders
     """
-    name, response = _call(app, "ResumeWorkflow", workflow, format)
+    name, response = _call(app, rpc.ResumeWorkflow, workflow, format)
     if format == "table":
         next_ms = response.triggers.next_due_ms
         said = f"workflow/{name} {'resumed' if response.changed else 'is not paused'}"
@@ -50,10 +52,10 @@ def resume(app: App, *, workflow: Workflow, format: options.DataOutput = "table"
         app.note("its manifest sets schedule.suspend, so the schedule stays off until you apply it without that")
 
 
-def _call(app: App, method: str, workflow: str, format: str) -> tuple[str, Any]:
+def _call(app: App, method: Unary[Any, Response], workflow: str, format: str) -> tuple[str, Response]:
     name = run_options.workflow_name(workflow)
-    request = getattr(pb, f"{method}Request")(namespace=app.namespace, workflow=name)
-    response = app.client.call("Trigger", method, request, write=True)
+    request = method.request(namespace=app.namespace, workflow=name)
+    response = method(app.client, request)
     if format != "table":
         formats.print_data(app, format, formats.plain(response))
     return name, response
@@ -88,21 +90,23 @@ def send(
         raise usage("--id needs --ttl", "the id is remembered while the message is kept")
     payload = json_values.checked(value, "the payload")
     fields: Any = {"namespace": app.namespace, "name": name, "correlation_key": key, "payload_json": payload}
+    response: pb.PublishMessageResponse | pb.CorrelateMessageResponse
+    published = pb.PublishMessageResponse()
     if ttl_ms or signal:
         request = pb.PublishMessageRequest(**fields, ttl_ms=ttl_ms, id=id, signal=signal)
-        response = app.client.call("Trigger", "PublishMessage", request, write=True)
+        response = published = rpc.PublishMessage(app.client, request)
     else:
-        response = app.client.call("Trigger", "CorrelateMessage", pb.CorrelateMessageRequest(**fields), write=True)
+        response = rpc.CorrelateMessage(app.client, pb.CorrelateMessageRequest(**fields))
     if format != "table":
         formats.print_data(app, format, formats.plain(response))
-    elif ttl_ms and response.duplicate and not response.retried:
+    elif ttl_ms and published.duplicate and not published.retried:
         app.print(f"message {name} with this id was sent before; nothing changed")
     else:
         for each in response.receivers:
             app.print(f"run/{each.run} of workflow/{each.workflow} {'started' if each.started else 'received it'}")
         if ttl_ms:
             app.print(f"message {name} is kept for {ttl}")
-        elif signal and response.buffered:
+        elif signal and published.buffered:
             app.print(f"signal {name} is on its way to further runs")
         elif not response.receivers:
             app.print(f"nothing waits for signal {name}")

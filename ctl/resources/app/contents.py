@@ -7,6 +7,7 @@ from contextlib import suppress
 from typing import Any
 
 from cloudless.api.v1 import app_pb2
+from cloudless.client._calls import rpc
 from cloudless.ctl.app import App
 from cloudless.ctl.resources.configmap.resource import CONFIGMAP
 from cloudless.ctl.resources.standard import to_manifest
@@ -17,7 +18,7 @@ from cloudless.resources import KINDS, WORKLOAD
 def fetch(app: App, name: str, number: int) -> Any:
     """The GetAppContentResponse of a revision; 0 is the current one."""
     request = app_pb2.GetAppContentRequest(namespace=app.namespace, name=name, number=number)
-    return app.client.call("App", "GetAppContent", request)
+    return rpc.GetAppContent(app.client, request)
 
 
 def manifests(app: App, content: Any) -> dict[str, dict[str, Any]]:

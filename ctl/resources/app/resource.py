@@ -70,5 +70,5 @@ _COLUMNS: Final = (
     Column("ORIGIN", lambda item, _: current(item).origin or "-", wide=True),
     Column("COMMIT", lambda item, _: current(item).commit.id[:8] or "-", wide=True),
 )
-STUB: Final = Stub(registered("App"), "App", app_pb2)
+STUB: Final = Stub(registered("App"))
 APP: Final = standard(STUB, _COLUMNS, describe=_describe, status=_status)

@@ -6,7 +6,6 @@ from collections.abc import Iterator
 from itertools import chain, repeat
 from typing import Any, Final
 
-from cloudless.api.v1 import autoscaler_pb2
 from cloudless.ctl.app import App
 from cloudless.ctl.output.formats import plain
 from cloudless.ctl.output.times import age, span
@@ -57,7 +56,7 @@ def _describe(app: App, autoscaler: Any) -> Iterator[str]:
 
 
 AUTOSCALER: Final = standard(
-    Stub(registered("Autoscaler"), "Autoscaler", autoscaler_pb2),
+    Stub(registered("Autoscaler")),
     (
         NAME_COLUMN,
         Column("WORKLOAD", lambda autoscaler, _: autoscaler.spec.workload),

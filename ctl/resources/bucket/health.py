@@ -6,6 +6,7 @@ from collections.abc import Iterator
 from typing import Any
 
 from cloudless.api.v1 import control_pb2, repair_pb2
+from cloudless.client._calls import rpc
 from cloudless.ctl.app import App
 from cloudless.ctl.output.times import age
 from cloudless.ctl.resources.describe import pair
@@ -22,11 +23,11 @@ def condition(health: Any) -> str:
 
 def describe_health(app: App, namespace: str, name: str) -> Iterator[str]:
     request = repair_pb2.GetBucketHealthRequest(namespace=namespace, name=name)
-    answer = app.client.call("Repair", "GetBucketHealth", request)
+    answer = rpc.GetBucketHealth(app.client, request)
     health, too_few = answer.health, answer.holders < answer.replication_factor
     word = condition(health)
     yield pair("Health", f"{'Degraded' if too_few and word == 'Healthy' else word}: {survival(health)}")
-    status = app.client.call("Cluster", "GetStatus", control_pb2.GetStatusRequest(omit_state_hash=True))
+    status = rpc.GetStatus(app.client, control_pb2.GetStatusRequest(omit_state_hash=True))
     if len(status.coordinators) == 1 and status.store_engine != "etcd":
         yield pair(
             "", "but not the loss of the only coordinator: objects written since its last backup are lost with it"

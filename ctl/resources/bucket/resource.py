@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Any, Final
 
-from cloudless.api.v1 import bucket_pb2
 from cloudless.core.syntax.quantity import format_age
 from cloudless.ctl.app import App
 from cloudless.ctl.output.table import safe
@@ -19,7 +18,7 @@ from cloudless.ctl.resources.standard import AGE_COLUMN, NAME_COLUMN, standard
 from cloudless.ctl.resources.stub import Stub
 from cloudless.resources import registered
 
-STUB: Final = Stub(registered("Bucket"), "Bucket", bucket_pb2)
+STUB: Final = Stub(registered("Bucket"))
 
 
 def _is_degraded(bucket: Any) -> bool:

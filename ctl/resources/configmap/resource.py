@@ -6,7 +6,6 @@ import base64
 from collections.abc import Iterator
 from typing import Any, Final
 
-from cloudless.api.v1 import configmap_pb2
 from cloudless.ctl.app import App
 from cloudless.ctl.output.times import age
 from cloudless.ctl.resources import cells
@@ -39,7 +38,7 @@ def _size(size_bytes: int) -> str:
     return f"{size_bytes}B" if size_bytes < 2**10 else f"{size_bytes / 2**10:.0f}Ki"
 
 
-STUB: Final = Stub(registered("ConfigMap"), "ConfigMap", configmap_pb2)
+STUB: Final = Stub(registered("ConfigMap"))
 CONFIGMAP: Final = standard(
     STUB,
     (

@@ -14,6 +14,7 @@ from dataclasses import dataclass
 from typing import IO, Any, Final
 
 from cloudless.api.v1 import control_pb2
+from cloudless.client._calls import rpc
 from cloudless.client._manifests import workload_batches
 from cloudless.ctl.app import App
 from cloudless.errors import CloudlessError, FailedPrecondition
@@ -52,7 +53,7 @@ class Job:
             yield control_pb2.ExecRequest(stdin_closed=True)
             ended.wait()
 
-        messages, cancel = self.app.client.stream("Workload", "Exec", requests())
+        messages, cancel = rpc.Exec(self.app.client, requests())
         try:
             for message in messages:
                 (output or sys.stderr.buffer).write(message.stdout)
@@ -92,14 +93,14 @@ def running(app: App, purpose: str, container: Mapping[str, Any], architecture: 
     app.note(f"starting workload/{name} to {purpose}")
     try:
         request = next(workload_batches(parsed.manifests, dry_run=False))
-        (outcome,) = app.client.call("Workload", "ApplyWorkloads", request, write=True).outcomes
+        (outcome,) = rpc.ApplyWorkloads(app.client, request).outcomes
         if outcome.error_code:
             raise _failed(purpose, outcome.error_message, outcome.error_remedy)
         yield Job(app, _started(app, name, purpose), purpose)
     finally:
         with suppress(CloudlessError):
             removal = control_pb2.DeleteWorkloadRequest(namespace=app.namespace, name=name)
-            app.client.call("Workload", "DeleteWorkload", removal, write=True)
+            rpc.DeleteWorkload(app.client, removal)
 
 
 def _started(app: App, name: str, purpose: str) -> str:
@@ -108,8 +109,8 @@ def _started(app: App, name: str, purpose: str) -> str:
     request = control_pb2.ListReplicasRequest(options={"namespace": app.namespace}, workload=name)
     patient_ms = app.clock.monotonic_ms() + _STUCK_MS
     while True:
-        status = app.client.call("Workload", "GetWorkload", workload).workload.status
-        for replica in app.client.call("Workload", "ListReplicas", request).replicas:
+        status = rpc.GetWorkload(app.client, workload).workload.status
+        for replica in rpc.ListReplicas(app.client, request).replicas:
             if any(each.state == "running" for each in replica.status.containers):
                 return str(replica.id)
             cause = status.reason and (replica.status.message or status.message or status.reason)

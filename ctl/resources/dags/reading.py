@@ -15,6 +15,7 @@ from typing import Any, Final
 
 from cloudless.airflow_runtime import PYTHON_MAX, VARIABLES
 from cloudless.api.v1 import configmap_pb2
+from cloudless.client._calls import rpc
 from cloudless.core.rules.image import BUILT_REGISTRY, is_image_reference
 from cloudless.ctl.app import App
 from cloudless.ctl.resources.dags import interpreter, jobs
@@ -111,7 +112,7 @@ def _variables(app: App) -> dict[str, str]:
     """For files that read a variable while they are imported."""
     request = configmap_pb2.GetConfigMapRequest(namespace=app.namespace, name=VARIABLES)
     try:
-        data = app.client.call("ConfigMap", "GetConfigMap", request).configmap.spec.data
+        data = rpc.GetConfigMap(app.client, request).configmap.spec.data
     except NotFound:
         return {}
     return dict(data)

@@ -7,6 +7,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from cloudless.api.v1 import airflow_pb2, trigger_pb2, workflow_pb2
+from cloudless.client._calls import rpc
 from cloudless.ctl.app import App
 from cloudless.ctl.output import table
 from cloudless.manifest import Parsed
@@ -23,7 +24,7 @@ class Removed:
 def find(app: App, parsed: Parsed) -> list[Removed]:
     """Call it before the files are applied: DAGs of one directory are recognised by their common image."""
     names = {each.metadata.name for each in parsed.of(WorkflowManifest)}
-    listed = app.client.call("Airflow", "ListDags", airflow_pb2.ListDagsRequest(namespace=app.namespace)).dags
+    listed = rpc.ListDags(app.client, airflow_pb2.ListDagsRequest(namespace=app.namespace)).dags
     kept = [each for each in listed if each.file and each.name in names]
     if paused := ", ".join(each.name for each in kept if each.paused):
         app.note(f"note: paused until `cloudlessctl workflow resume NAME`: {paused}")
@@ -37,7 +38,7 @@ def find(app: App, parsed: Parsed) -> list[Removed]:
 
 def _images(app: App, dag: Any) -> set[str]:
     request = workflow_pb2.GetWorkflowRequest(namespace=app.namespace, name=dag.name)
-    steps = app.client.call("Workflow", "GetWorkflow", request).workflow.spec.steps
+    steps = rpc.GetWorkflow(app.client, request).workflow.spec.steps
     return {each.image for step in steps for each in step.job.containers}
 
 
@@ -45,7 +46,7 @@ def pause(app: App, removed: Sequence[Removed], *, dry_run: bool) -> None:
     for each in (each for each in removed if each.is_certain):
         if not dry_run:
             request = trigger_pb2.PauseWorkflowRequest(namespace=app.namespace, workflow=each.name)
-            app.client.call("Trigger", "PauseWorkflow", request, write=True)
+            rpc.PauseWorkflow(app.client, request)
         what = f"{'would pause' if dry_run else 'paused'} workflow/{each.name}, which {each.file} no longer defines"
         app.note(table.safe(f"note: {what}; `cloudlessctl delete workflow {each.name}` removes it"))
     if others := ", ".join(each.name for each in removed if not each.is_certain):

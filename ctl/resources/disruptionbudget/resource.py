@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Any, Final
 
-from cloudless.api.v1 import disruptionbudget_pb2
 from cloudless.ctl.app import App
 from cloudless.ctl.output.formats import plain
 from cloudless.ctl.resources.describe import metadata_lines, pair, selector
@@ -34,7 +33,7 @@ def _describe(_app: App, budget: Any) -> Iterator[str]:
 
 
 DISRUPTIONBUDGET: Final = standard(
-    Stub(registered("DisruptionBudget"), "DisruptionBudget", disruptionbudget_pb2),
+    Stub(registered("DisruptionBudget")),
     (
         NAME_COLUMN,
         Column("MIN AVAILABLE", lambda budget, _: budget.spec.min_available),

@@ -6,6 +6,7 @@ from collections.abc import Sequence
 from typing import Any, Final
 
 from cloudless.api.v1 import control_pb2
+from cloudless.client._calls import rpc
 from cloudless.ctl.app import App
 from cloudless.ctl.output.times import age
 from cloudless.ctl.resources.describe import rows
@@ -17,7 +18,7 @@ def recent_events(app: App, namespace: str, resource: str, limit: int = EVENTS_S
     request = control_pb2.ListEventsRequest(
         namespace=namespace, all_namespaces=not namespace, resource=resource, limit=limit
     )
-    return list(app.client.call("Event", "ListEvents", request).events)
+    return list(rpc.ListEvents(app.client, request).events)
 
 
 def event_lines(events: Sequence[Any], now_ms: int) -> list[str]:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import Any, Final
 
 from cloudless.api.v1 import control_pb2
+from cloudless.client._calls import rpc
 from cloudless.ctl.app import App
 from cloudless.ctl.output.formats import field_word, plain
 from cloudless.ctl.output.times import age
@@ -19,7 +20,7 @@ def _list_events(app: App, query: Query) -> tuple[list[Any], int]:
     request = control_pb2.ListEventsRequest(
         namespace=query.namespace, all_namespaces=query.all_namespaces, limit=EVENTS_MAX
     )
-    answer = app.client.call("Event", "ListEvents", request)
+    answer = rpc.ListEvents(app.client, request)
     return list(answer.events), answer.revision
 
 

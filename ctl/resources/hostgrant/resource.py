@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from typing import Any, Final
 
-from cloudless.api.v1 import hostgrant_pb2
 from cloudless.ctl.resources.resource import Column
 from cloudless.ctl.resources.standard import AGE_COLUMN, NAME_COLUMN, standard
 from cloudless.ctl.resources.stub import Stub
@@ -19,5 +18,5 @@ def _access(grant: Any) -> str:
     return "; ".join(f"{each.node}: {' '.join(flags_of(from_proto(each, NodeGrant)))}" for each in grant.spec.nodes)
 
 
-STUB: Final = Stub(registered("HostGrant"), "HostGrant", hostgrant_pb2)
+STUB: Final = Stub(registered("HostGrant"))
 HOSTGRANT: Final = standard(STUB, (NAME_COLUMN, AGE_COLUMN, Column("ACCESS", lambda grant, _: _access(grant))))

@@ -8,7 +8,6 @@ from functools import partial
 from itertools import groupby
 from typing import TYPE_CHECKING, Any, Final
 
-from cloudless.api.v1 import ingress_pb2
 from cloudless.ctl.app import App
 from cloudless.ctl.client.client import gather_all
 from cloudless.ctl.output.formats import plain
@@ -22,7 +21,7 @@ from cloudless.resources import registered
 if TYPE_CHECKING:
     from cloudless.resources.document import Document
 
-STUB: Final = Stub(registered("Ingress"), "Ingress", ingress_pb2)
+STUB: Final = Stub(registered("Ingress"))
 _LISTED_MAX: Final = 3
 # up to this many are written in order, so that one can take over a route that an earlier one releases
 _IN_ORDER_MAX: Final = 32

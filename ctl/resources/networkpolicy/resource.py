@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Any, Final
 
-from cloudless.api.v1 import networkpolicy_pb2
 from cloudless.ctl.app import App
 from cloudless.ctl.output.formats import field_word
 from cloudless.ctl.output.times import age
@@ -63,7 +62,7 @@ def _describe(app: App, policy: Any) -> Iterator[str]:
 
 
 NETWORKPOLICY: Final = standard(
-    Stub(registered("NetworkPolicy"), "NetworkPolicy", networkpolicy_pb2),
+    Stub(registered("NetworkPolicy")),
     (
         NAME_COLUMN,
         Column("SELECTOR", lambda policy, _: _selector(policy.spec.selector)),

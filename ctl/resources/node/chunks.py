@@ -6,6 +6,7 @@ import time
 from typing import Any, Final
 
 from cloudless.api.v1 import repair_pb2
+from cloudless.client._calls import rpc
 from cloudless.core.storage.storage_node import STORAGE_FEATURE
 from cloudless.ctl.app import App
 from cloudless.ctl.output.progress import Progress
@@ -18,7 +19,7 @@ _SURVEY_WAIT_MS: Final = 15_000
 def storage_status(app: App) -> Any:
     """None if the coordinators have no object store, or the user may not see it."""
     try:
-        return app.client.call("Repair", "GetStorageStatus", repair_pb2.GetStorageStatusRequest())
+        return rpc.GetStorageStatus(app.client, repair_pb2.GetStorageStatusRequest())
     except CloudlessError as error:
         if error.retryable:
             raise

@@ -7,6 +7,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from cloudless.api.v1 import control_pb2
+from cloudless.client._calls import rpc
 from cloudless.ctl.app import App
 from cloudless.ctl.resources.cells import rough_bytes
 from cloudless.ctl.resources.describe import rows
@@ -90,7 +91,7 @@ def erased_with_replicas(app: App, node: str) -> list[Any]:
     """The ephemeral and image volumes that are erased when the node's replicas move, as `DataAtStake`. Advisory: empty
     if the coordinator cannot predict it."""
     try:
-        data = app.client.call("Planning", "Simulate", control_pb2.SimulateRequest(drop_nodes=[node])).data
+        data = rpc.Simulate(app.client, control_pb2.SimulateRequest(drop_nodes=[node])).data
     except CloudlessError:
         return []
     return [each for each in data if each.effect == "erased" and each.node_id == node and each.name]

@@ -6,6 +6,7 @@ from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING, Any, Final
 
 from cloudless.api.v1 import control_pb2, types_pb2
+from cloudless.client._calls import rpc
 from cloudless.ctl.app import App
 from cloudless.ctl.client.client import gather
 from cloudless.errors import CloudlessError, NotFound, PermissionDenied
@@ -70,7 +71,7 @@ class NodeChange:
         if not (request.set_labels or request.set_taints):
             return
         if not dry_run:
-            self.revision = self._app.client.call("Node", "UpdateNode", request, write=True).node.node.revision
+            self.revision = rpc.UpdateNode(self._app.client, request).node.node.revision
         self.changed = "updated"
 
     def before(self) -> tuple[Metadata, NodeSpec]:
@@ -91,7 +92,7 @@ def changes(app: App, manifests: Sequence[NodeManifest], *, consequence: str = "
 
     def job(manifest: NodeManifest) -> Callable[[], Any]:
         request = control_pb2.GetNodeRequest(id=manifest.metadata.name)
-        return lambda: app.client.call("Node", "GetNode", request)
+        return lambda: rpc.GetNode(app.client, request)
 
     found = []
     for manifest, answer in zip(manifests, gather(list(map(job, manifests))), strict=True):
@@ -113,7 +114,7 @@ def changes(app: App, manifests: Sequence[NodeManifest], *, consequence: str = "
 
 def check_role(app: App) -> None:
     """Raises PermissionDenied if the user may not change nodes. Node updates have no server-side dry run."""
-    answer = app.client.call("User", "WhoAmI", control_pb2.WhoAmIRequest())
+    answer = rpc.WhoAmI(app.client, control_pb2.WhoAmIRequest())
     if not any(b.role == types_pb2.ROLE_ADMIN and b.namespace == _EVERYWHERE for b in answer.bindings):
         raise PermissionDenied(
             f"changing nodes needs role admin in every namespace ({_EVERYWHERE})",

@@ -7,6 +7,7 @@ from contextlib import suppress
 from typing import Any, Final
 
 from cloudless.api.v1 import control_pb2
+from cloudless.client._calls import rpc
 from cloudless.ctl.app import App
 from cloudless.ctl.output.formats import field_word
 from cloudless.ctl.output.times import age
@@ -20,11 +21,11 @@ from cloudless.errors import NotFound
 
 def _list_nodes(app: App, query: Query) -> tuple[list[Any], int]:
     request = control_pb2.ListNodesRequest(options=control_pb2.ListOptions(label_selector=query.selector))
-    return app.client.pages("Node", "ListNodes", request, "nodes")
+    return rpc.ListNodes.pages(app.client, request)
 
 
 def _get_node(app: App, name: str) -> Any:
-    return app.client.call("Node", "GetNode", control_pb2.GetNodeRequest(id=name)).node
+    return rpc.GetNode(app.client, control_pb2.GetNodeRequest(id=name)).node
 
 
 def _remove_node(app: App, _namespace: str, name: str, force: bool) -> None:
@@ -32,7 +33,7 @@ def _remove_node(app: App, _namespace: str, name: str, force: bool) -> None:
 
     with suppress(NotFound):  # the removal reports that
         chunks.refuse_last_copy(name, chunks.held_chunks(app, exact_node(app, name).node, current=True))
-    app.client.call("Node", "RemoveNode", control_pb2.RemoveNodeRequest(id=name, force=force), write=True)
+    rpc.RemoveNode(app.client, control_pb2.RemoveNodeRequest(id=name, force=force))
 
 
 def exact_node(app: App, name: str) -> Any:
@@ -89,8 +90,7 @@ NODE: Final = Resource(
     delete=_remove_node,
     deleted_word="removed",
     watch=Watch(
-        "Node",
-        "WatchNodes",
+        rpc.WatchNodes,
         lambda query, revision: control_pb2.WatchNodesRequest(
             options=control_pb2.ListOptions(label_selector=query.selector), from_revision=revision
         ),

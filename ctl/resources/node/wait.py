@@ -7,6 +7,7 @@ from collections.abc import Mapping
 from typing import Any, Final
 
 from cloudless.api.v1 import control_pb2
+from cloudless.client._calls import rpc
 from cloudless.ctl.app import App
 from cloudless.ctl.client.client import deadline
 from cloudless.ctl.client.watch import follow
@@ -55,9 +56,7 @@ def node_empty(app: App, node: str, *, timeout_ms: int, left: dict[str, Key] | N
     with Progress(app) as progress:
         try:
             left_ms = deadline(app.clock, timeout_ms)
-            for message in follow(
-                app.client, "Workload", "WatchReplicas", request, left_ms=left_ms, on_relist=there.forget
-            ):
+            for message in follow(app.client, rpc.WatchReplicas, request, left_ms=left_ms, on_relist=there.forget):
                 if message.HasField("replica"):
                     replica = message.replica
                     if replica.node_id == node and field_word(replica.status, "phase") not in ENDED:
@@ -100,7 +99,7 @@ def node_ready(app: App, name: str, *, timeout_ms: int) -> None:
 
     with Progress(app) as progress:
         try:
-            for message in follow(app.client, "Node", "WatchNodes", request, left_ms=deadline(app.clock, timeout_ms)):
+            for message in follow(app.client, rpc.WatchNodes, request, left_ms=deadline(app.clock, timeout_ms)):
                 if message.HasField("node") and message.node.node.id == name:
                     state = field_word(message.node.node, "state")
                     if state == "Ready":

@@ -6,7 +6,6 @@ from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any, Final
 
-from cloudless.api.v1 import policy_pb2
 from cloudless.ctl.app import App
 from cloudless.ctl.output.formats import field_word, to_yaml
 from cloudless.ctl.output.times import age
@@ -20,7 +19,7 @@ if TYPE_CHECKING:
     from cloudless.resources.document import Document
 
 
-_STUB: Final = Stub(registered("Policy"), "Policy", policy_pb2)
+_STUB: Final = Stub(registered("Policy"))
 
 
 def _put(app: App, documents: Sequence[Document], *, dry_run: bool) -> list[Any]:

@@ -5,7 +5,8 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Any, Final
 
-from cloudless.client._calls.rpcs import rpcs
+from cloudless.client._calls import rpc
+from cloudless.client._calls.methods import Unary
 from cloudless.ctl.app import App
 from cloudless.errors import CloudlessError, PermissionDenied
 from cloudless.problems.model import SOURCES, Facts, Source
@@ -35,11 +36,10 @@ def is_expected(error: CloudlessError) -> bool:
 def _read(app: App, source: Source, namespace: str | None) -> Any:
     items: list[Any] = []
     token, pages = "", 0
+    method: Unary[Any, Any] = getattr(rpc, source.method)
     while True:
-        request = source.request(
-            rpcs()[source.method].request, namespace=namespace, page_size=_PAGE_SIZE, page_token=token
-        )
-        response = app.client.call(source.service, source.method, request)
+        request = source.request(method.request, namespace=namespace, page_size=_PAGE_SIZE, page_token=token)
+        response = method(app.client, request)
         if not source.items:
             return response
         items += getattr(response, source.items)

@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import Any, Final
 
 from cloudless.api.v1 import control_pb2, problem_pb2
+from cloudless.client._calls import rpc
 from cloudless.ctl.app import App
 from cloudless.ctl.output.formats import plain
 from cloudless.ctl.resources import kinds
@@ -19,7 +20,7 @@ from cloudless.problems.messages import to_message
 def _list(app: App, query: Query) -> tuple[list[Any], int]:
     request = problem_pb2.ListProblemsRequest(namespace=query.namespace, all_namespaces=query.all_namespaces)
     try:
-        answer = app.client.call("Problem", "ListProblems", request)
+        answer = rpc.ListProblems(app.client, request)
     except FailedPrecondition as error:
         if error.reason != "UpgradeNotFinished":
             raise
@@ -30,7 +31,7 @@ def _list(app: App, query: Query) -> tuple[list[Any], int]:
 
 
 def _found_here(app: App, namespace: str | None) -> list[Any]:
-    status = app.client.call("Cluster", "GetStatus", control_pb2.GetStatusRequest(omit_state_hash=True))
+    status = rpc.GetStatus(app.client, control_pb2.GetStatusRequest(omit_state_hash=True))
     facts, unread = read_facts(app, [status], namespace)
     for error in unread.values():
         if not is_expected(error):

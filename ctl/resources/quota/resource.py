@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Any, Final
 
-from cloudless.api.v1 import quota_pb2
 from cloudless.ctl.app import App
 from cloudless.ctl.output.formats import plain
 from cloudless.ctl.resources.describe import metadata_lines, rows
@@ -25,7 +24,7 @@ def _describe(_app: App, quota: Any) -> Iterator[str]:
 
 
 QUOTA: Final = standard(
-    Stub(registered("Quota"), "Quota", quota_pb2),
+    Stub(registered("Quota")),
     (
         NAME_COLUMN,
         AGE_COLUMN,

@@ -6,6 +6,7 @@ from collections.abc import Collection
 from typing import Any
 
 from cloudless.api.v1 import control_pb2
+from cloudless.client._calls import rpc
 from cloudless.ctl.app import App
 from cloudless.ctl.output.formats import field_word
 from cloudless.errors import CloudlessError
@@ -14,18 +15,18 @@ from cloudless.errors import CloudlessError
 def list_replicas(app: App, *, namespace: str = "", workload: str = "", node: str = "") -> list[Any]:
     query = control_pb2.ListOptions(namespace=namespace, all_namespaces=not namespace)
     request = control_pb2.ListReplicasRequest(options=query, workload=workload, node_id=node)
-    return app.client.pages("Workload", "ListReplicas", request, "replicas")[0]
+    return rpc.ListReplicas.pages(app.client, request)[0]
 
 
 def list_workloads(app: App, namespace: str) -> list[Any]:
     request = control_pb2.ListWorkloadsRequest(options=control_pb2.ListOptions(namespace=namespace))
-    return app.client.pages("Workload", "ListWorkloads", request, "workloads")[0]
+    return rpc.ListWorkloads.pages(app.client, request)[0]
 
 
 def unready_nodes(app: App, names: Collection[str]) -> dict[str, str]:
     """The state of each of these nodes that is not ready. Empty if the nodes cannot be listed."""
     try:
-        views = app.client.pages("Node", "ListNodes", control_pb2.ListNodesRequest(), "nodes")[0] if names else []
+        views = rpc.ListNodes.pages(app.client, control_pb2.ListNodesRequest())[0] if names else []
     except CloudlessError:
         return {}
     states = {view.node.id: field_word(view.node, "state") for view in views}
@@ -35,7 +36,7 @@ def unready_nodes(app: App, names: Collection[str]) -> dict[str, str]:
 def get_workload(app: App, namespace: str, name: str) -> Any:
     """Raises NotFound."""
     request = control_pb2.GetWorkloadRequest(namespace=namespace, name=name)
-    return app.client.call("Workload", "GetWorkload", request).workload
+    return rpc.GetWorkload(app.client, request).workload
 
 
 class WatchedReplicas:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Any
 
+from cloudless.client._calls import rpc
 from cloudless.ctl.app import App
 from cloudless.ctl.output import table
 from cloudless.ctl.output.times import age
@@ -18,7 +19,7 @@ def fetch(app: App, namespace: str, *, replica_id: str = "", workload: str = "")
     from cloudless.api.v1 import last_lines_pb2
 
     request = last_lines_pb2.GetLastLinesRequest(namespace=namespace, replica_id=replica_id, workload=workload)
-    return [each for each in app.client.call("LastLines", "GetLastLines", request).items if each.text]
+    return [each for each in rpc.GetLastLines(app.client, request).items if each.text]
 
 
 def has_failed(replica: Any) -> bool:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import Any, Final
 
 from cloudless.api.v1 import control_pb2
+from cloudless.client._calls import rpc
 from cloudless.ctl.app import App
 from cloudless.ctl.output.times import age
 from cloudless.ctl.resources import kinds
@@ -14,18 +15,16 @@ from cloudless.ctl.resources.resource import Column, Query, Resource, Watch, des
 
 def _list_replicas(app: App, query: Query) -> tuple[list[Any], int]:
     request = control_pb2.ListReplicasRequest(options=query.options())
-    return app.client.pages("Workload", "ListReplicas", request, "replicas")
+    return rpc.ListReplicas.pages(app.client, request)
 
 
 def _get_replica(app: App, name: str) -> Any:
     request = control_pb2.GetReplicaRequest(namespace=app.namespace, id=name)
-    return app.client.call("Workload", "GetReplica", request).replica
+    return rpc.GetReplica(app.client, request).replica
 
 
 def _delete_replica(app: App, namespace: str, name: str, _force: bool) -> None:
-    app.client.call(
-        "Workload", "DeleteReplica", control_pb2.DeleteReplicaRequest(namespace=namespace, id=name), write=True
-    )
+    rpc.DeleteReplica(app.client, control_pb2.DeleteReplicaRequest(namespace=namespace, id=name))
 
 
 REPLICA: Final = Resource(
@@ -51,8 +50,7 @@ REPLICA: Final = Resource(
     unreachable_nodes=away,
     delete=_delete_replica,
     watch=Watch(
-        "Workload",
-        "WatchReplicas",
+        rpc.WatchReplicas,
         lambda query, revision: control_pb2.WatchReplicasRequest(options=query.options(), from_revision=revision),
         "replica",
         lambda message: message.deleted_id,

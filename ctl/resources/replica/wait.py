@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 from cloudless.api.v1 import control_pb2
+from cloudless.client._calls import rpc
 from cloudless.ctl.app import App
 from cloudless.ctl.client.client import deadline
 from cloudless.ctl.client.watch import follow
@@ -21,9 +22,7 @@ def gone(app: App, namespace: str, name: str, *, timeout_ms: int) -> None:
 
     there, left_ms = WatchedReplicas(), deadline(app.clock, timeout_ms)
     try:
-        for message in follow(
-            app.client, "Workload", "WatchReplicas", request, left_ms=left_ms, on_relist=there.forget
-        ):
+        for message in follow(app.client, rpc.WatchReplicas, request, left_ms=left_ms, on_relist=there.forget):
             if message.replica.id == name:
                 there.replicas[name] = message.replica
             there.take(message)

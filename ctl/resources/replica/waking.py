@@ -6,6 +6,7 @@ import time
 from typing import Any, Final
 
 from cloudless.api.v1 import control_pb2
+from cloudless.client._calls import rpc
 from cloudless.client._workload_status import failure, is_available, is_sleeping
 from cloudless.ctl.app import App
 from cloudless.ctl.resources.replica.calls import get_workload
@@ -22,7 +23,7 @@ def wake(app: App, workload: Any) -> bool:
     namespace, name = workload.metadata.namespace, workload.metadata.name
     app.note(f"note: waking workload/{name}")
     request = control_pb2.StartWorkloadsRequest(namespace=namespace, names=[name], reason=SLEEP)
-    app.client.call("Workload", "StartWorkloads", request, write=True)
+    rpc.StartWorkloads(app.client, request)
     for _ in range(round(WAKE_TIMEOUT_S / _POLL_S)):
         workload = get_workload(app, namespace, name)
         if is_available(workload) or failure(workload):

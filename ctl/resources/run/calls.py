@@ -8,6 +8,8 @@ from collections.abc import Callable, Iterator
 from typing import TYPE_CHECKING, Any, Final
 
 from cloudless.api.v1 import run_pb2
+from cloudless.client._calls import rpc
+from cloudless.client._calls.methods import Response, Unary
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import usage
 from cloudless.ctl.client import watch
@@ -18,7 +20,6 @@ from cloudless.errors import NotFound
 if TYPE_CHECKING:
     from cloudless.workflow.engine.graph import Graph
 
-SERVICE: Final = "WorkflowRun"
 FINISHED: Final = ("Succeeded", "Failed", "Cancelled")
 _ID_DIGITS_MAX: Final = 18
 
@@ -32,13 +33,13 @@ def id_of(text: str) -> int:
     return int(name)
 
 
-def call(app: App, method: str, id: int, *, write: bool = False, **fields: Any) -> Any:
-    request = getattr(run_pb2, f"{method}Request")(namespace=app.namespace, id=id, **fields)
-    return app.client.call(SERVICE, method, request, write=write)
+def call(app: App, method: Unary[Any, Response], id: int, **fields: Any) -> Response:
+    request = method.request(namespace=app.namespace, id=id, **fields)
+    return method(app.client, request)
 
 
 def get(app: App, name: str) -> Any:
-    return call(app, "GetWorkflowRun", id_of(name)).run
+    return call(app, rpc.GetWorkflowRun, id_of(name)).run
 
 
 def newest(app: App, request: Any, limit: int) -> tuple[list[Any], bool]:
@@ -46,7 +47,7 @@ def newest(app: App, request: Any, limit: int) -> tuple[list[Any], bool]:
     runs: list[Any] = []
     while len(runs) < limit:
         request.page_size = min(limit - len(runs), 1000)
-        response = app.client.call(SERVICE, "ListWorkflowRuns", request)
+        response = rpc.ListWorkflowRuns(app.client, request)
         runs += response.runs
         request.page_token = response.next_page_token
         if not request.page_token:
@@ -56,7 +57,7 @@ def newest(app: App, request: Any, limit: int) -> tuple[list[Any], bool]:
 
 def history(app: App, id: int, step: str = "") -> list[Any]:
     request = run_pb2.ListWorkflowRunHistoryRequest(namespace=app.namespace, id=id, step=step)
-    return app.client.pages(SERVICE, "ListWorkflowRunHistory", request, "records")[0]
+    return rpc.ListWorkflowRunHistory.pages(app.client, request)[0]
 
 
 def changes(app: App, id: int, left_ms: Callable[[], int] | None = None) -> Iterator[Any]:
@@ -65,7 +66,7 @@ def changes(app: App, id: int, left_ms: Callable[[], int] | None = None) -> Iter
     uid = ""
     # Each stream begins with the whole run, so there is no revision to resume from.
     for message in watch.follow(
-        app.client, SERVICE, "WatchWorkflowRun", lambda _: request, revision_of=lambda _: 1, left_ms=left_ms
+        app.client, rpc.WatchWorkflowRun, lambda _: request, revision_of=lambda _: 1, left_ms=left_ms
     ):
         uid = uid or message.run.uid
         if message.run.uid != uid:
@@ -80,7 +81,7 @@ def graph_of(app: App, namespace: str, workflow: str, version: int) -> Graph:
     from cloudless.workflow.engine import graph
 
     request = workflow_pb2.GetWorkflowVersionRequest(namespace=namespace, name=workflow, version=version)
-    return graph.decode(app.client.call("Workflow", "GetWorkflowVersion", request).version.graph)
+    return graph.decode(rpc.GetWorkflowVersion(app.client, request).version.graph)
 
 
 def data(message: Any) -> dict[str, Any]:

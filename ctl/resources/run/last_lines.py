@@ -6,6 +6,7 @@ import contextlib
 from typing import Any, Final
 
 from cloudless.api.v1 import step_job_pb2
+from cloudless.client._calls import rpc
 from cloudless.ctl.app import App
 from cloudless.ctl.output.table import safe
 from cloudless.ctl.resources.run import calls
@@ -35,7 +36,7 @@ def _log(app: App, run: Any) -> bytes:
     request = step_job_pb2.GetStepLogsRequest(
         namespace=run.namespace, run=run.id, step=run.error.step, token=failed[-1] if failed else 0, tail_lines=_LINES
     )
-    messages, cancel = app.client.stream("StepJob", "GetStepLogs", request)
+    messages, cancel = rpc.GetStepLogs(app.client, request)
     try:
         return b"".join(each.data for each in messages)
     finally:

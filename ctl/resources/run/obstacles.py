@@ -7,6 +7,7 @@ import itertools
 from typing import Any, Final
 
 from cloudless.api.v1 import control_pb2, trigger_pb2, workflow_pb2
+from cloudless.client._calls import rpc
 from cloudless.ctl.app import App
 from cloudless.ctl.resources.replica.status import away, replica_status
 from cloudless.ctl.resources.run import calls, status
@@ -24,7 +25,7 @@ def of(app: App, run: Any) -> list[str]:
         found += _of_jobs(app, run)
         called = _called(run)
         for id in itertools.islice(called, _CALLED_RUNS_MAX):
-            child = calls.call(app, "GetWorkflowRun", id).run
+            child = calls.call(app, rpc.GetWorkflowRun, id).run
             found += (f"in run/{id}, {each}" for each in (*status.hints(app, child), *_of_jobs(app, child)))
             called += _called(child)
     return found[:_SHOWN]
@@ -34,9 +35,9 @@ def is_behind_others(app: App, run: Any) -> bool:
     """Under `maxActiveRuns`, each run is queued for a moment, also below the limit."""
     with contextlib.suppress(CloudlessError):
         workflow = workflow_pb2.GetWorkflowRequest(namespace=run.namespace, name=run.workflow)
-        limit = app.client.call("Workflow", "GetWorkflow", workflow).workflow.spec.max_active_runs
+        limit = rpc.GetWorkflow(app.client, workflow).workflow.spec.max_active_runs
         triggers = trigger_pb2.GetTriggersRequest(namespace=run.namespace, workflow=run.workflow)
-        found = app.client.call("Trigger", "GetTriggers", triggers).triggers
+        found = rpc.GetTriggers(app.client, triggers).triggers
         return bool(found.active_runs + found.queued_runs > limit)
     return False
 
@@ -55,7 +56,7 @@ def _of_jobs(app: App, run: Any) -> list[str]:
         return []
     options = control_pb2.ListOptions(namespace=run.namespace, label_selector=f"cloudless.dev/run={run.id}")
     request = control_pb2.ListReplicasRequest(options=options)
-    replicas, _ = app.client.pages("Workload", "ListReplicas", request, "replicas")
+    replicas, _ = rpc.ListReplicas.pages(app.client, request)
     found, unreachable = {}, away(app, replicas)
     for replica in replicas:
         step = steps.get("-".join(replica.workload.split("-")[-3:]))  # a job's name ends with these numbers

@@ -8,6 +8,7 @@ from collections.abc import Iterator, Sequence
 from typing import Any, Final
 
 from cloudless.api.v1 import run_pb2
+from cloudless.client._calls import rpc
 from cloudless.ctl.app import App
 from cloudless.ctl.output import table
 from cloudless.ctl.output.times import age, instant
@@ -46,7 +47,7 @@ def changed(app: App, query: Query, shown: Sequence[Any]) -> Iterator[Any]:
 
 def _delete(app: App, namespace: str, name: str, _force: bool) -> None:
     request = run_pb2.DeleteWorkflowRunRequest(namespace=namespace, id=calls.id_of(name))
-    app.client.call(calls.SERVICE, "DeleteWorkflowRun", request, write=True)
+    rpc.DeleteWorkflowRun(app.client, request)
 
 
 def _describe(app: App, run: Any) -> Iterator[str]:

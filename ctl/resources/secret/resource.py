@@ -6,7 +6,6 @@ from collections.abc import Iterator
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any, Final
 
-from cloudless.api.v1 import secret_pb2
 from cloudless.ctl.app import App
 from cloudless.ctl.output.times import age, instant, span
 from cloudless.ctl.resources import cells
@@ -77,5 +76,5 @@ _COLUMNS: Final = (
     Column("SIZE", lambda s, _: size(s), wide=True),
     Column("IMMUTABLE", lambda s, _: "yes" if s.immutable else "no", wide=True),
 )
-STUB: Final = Stub(registered("Secret"), "Secret", secret_pb2, fill=_fill)
+STUB: Final = Stub(registered("Secret"), fill=_fill)
 SECRET: Final = replace(standard(STUB, _COLUMNS, describe=_describe), data=_data, to_manifest=None)

@@ -9,6 +9,7 @@ from itertools import islice
 from typing import Any, Final
 
 from cloudless.api.v1 import control_pb2, discovery_pb2
+from cloudless.client._calls import rpc
 from cloudless.ctl.app import App
 from cloudless.ctl.output.formats import field_word
 from cloudless.errors import FailedPrecondition, PermissionDenied
@@ -68,7 +69,7 @@ def require_open(app: App, services: Sequence[Any]) -> None:
 
 def _read(app: App, service: Any) -> Any:
     request = discovery_pb2.GetServiceRequest(namespace=service.metadata.namespace, name=service.metadata.name)
-    return app.client.call("Discovery", "GetService", request).service
+    return rpc.GetService(app.client, request).service
 
 
 def published_ports(app: App, services: Sequence[Any]) -> list[PublishedPort]:
@@ -111,7 +112,7 @@ def _where(place: PublishedPort) -> str:
 def _nodes(app: App) -> dict[str, Any]:
     """Nodes by id; empty if the user may not list nodes."""
     try:
-        views, _ = app.client.pages("Node", "ListNodes", control_pb2.ListNodesRequest(), "nodes")
+        views, _ = rpc.ListNodes.pages(app.client, control_pb2.ListNodesRequest())
     except PermissionDenied:
         return {}
     return {view.node.id: view.node for view in views}

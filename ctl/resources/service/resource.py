@@ -7,7 +7,6 @@ from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
-from cloudless.api.v1 import discovery_pb2
 from cloudless.ctl.app import App
 from cloudless.ctl.client.client import gather_all
 from cloudless.ctl.output.formats import field_word
@@ -25,7 +24,7 @@ if TYPE_CHECKING:
 
 
 _PORTS_SHOWN: Final = 4
-_STUB: Final = Stub(registered("Service"), "Discovery", discovery_pb2)
+_STUB: Final = Stub(registered("Service"))
 
 
 def _put(app: App, documents: Sequence[Document], *, dry_run: bool) -> list[Any]:

@@ -4,14 +4,13 @@ from __future__ import annotations
 
 from typing import Final
 
-from cloudless.api.v1 import serviceaccount_pb2
 from cloudless.ctl.resources.resource import Column
 from cloudless.ctl.resources.standard import AGE_COLUMN, NAME_COLUMN, standard
 from cloudless.ctl.resources.stub import Stub
 from cloudless.resources import registered
 
 SERVICEACCOUNT: Final = standard(
-    Stub(registered("ServiceAccount"), "ServiceAccount", serviceaccount_pb2),
+    Stub(registered("ServiceAccount")),
     (
         NAME_COLUMN,
         Column("ROLE", lambda account, _: account.spec.role),

@@ -4,13 +4,12 @@ from __future__ import annotations
 
 from typing import Final
 
-from cloudless.api.v1 import snapshotschedule_pb2
 from cloudless.ctl.resources.resource import Column
 from cloudless.ctl.resources.standard import AGE_COLUMN, NAME_COLUMN, standard
 from cloudless.ctl.resources.stub import Stub
 from cloudless.resources import registered
 
-STUB: Final = Stub(registered("SnapshotSchedule"), "SnapshotSchedule", snapshotschedule_pb2)
+STUB: Final = Stub(registered("SnapshotSchedule"))
 SNAPSHOTSCHEDULE: Final = standard(
     STUB,
     (

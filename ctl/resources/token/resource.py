@@ -6,6 +6,7 @@ from collections.abc import Iterator
 from typing import Any, Final
 
 from cloudless.api.v1 import control_pb2
+from cloudless.client._calls import rpc
 from cloudless.ctl.app import App
 from cloudless.ctl.output.times import age, instant, span
 from cloudless.ctl.resources import cells, kinds
@@ -22,7 +23,7 @@ def token_status(token: Any, now_ms: int) -> str:
 
 
 def _list_tokens(app: App, _query: Query) -> tuple[list[Any], int]:
-    return app.client.pages("Token", "ListTokens", control_pb2.ListTokensRequest(), "tokens")
+    return rpc.ListTokens.pages(app.client, control_pb2.ListTokensRequest())
 
 
 def _get_token(app: App, name: str) -> Any:
@@ -30,7 +31,7 @@ def _get_token(app: App, name: str) -> Any:
 
 
 def _revoke_token(app: App, _namespace: str, name: str, _force: bool) -> None:
-    app.client.call("Token", "RevokeToken", control_pb2.RevokeTokenRequest(id=name), write=True)
+    rpc.RevokeToken(app.client, control_pb2.RevokeTokenRequest(id=name))
 
 
 def _describe(app: App, item: Any) -> Iterator[str]:

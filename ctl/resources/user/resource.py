@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import Any, Final
 
 from cloudless.api.v1 import control_pb2
+from cloudless.client._calls import rpc
 from cloudless.ctl.app import App
 from cloudless.ctl.output.formats import field_word, plain
 from cloudless.ctl.output.times import age
@@ -23,7 +24,7 @@ def roles(bindings: Any) -> str:
 
 
 def _list_users(app: App, _query: Query) -> tuple[list[Any], int]:
-    return list(app.client.call("User", "ListUsers", control_pb2.ListUsersRequest()).users), 0
+    return list(rpc.ListUsers(app.client, control_pb2.ListUsersRequest()).users), 0
 
 
 def _get_user(app: App, name: str) -> Any:
@@ -31,7 +32,7 @@ def _get_user(app: App, name: str) -> Any:
 
 
 def _revoke_user(app: App, _namespace: str, name: str, _force: bool) -> None:
-    app.client.call("User", "RevokeUser", control_pb2.RevokeUserRequest(name=name), write=True)
+    rpc.RevokeUser(app.client, control_pb2.RevokeUserRequest(name=name))
 
 
 USER: Final = Resource(

@@ -6,7 +6,6 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 from typing import Any, Final
 
-from cloudless.api.v1 import volume_pb2
 from cloudless.core.syntax.quantity import format_bytes
 from cloudless.ctl.app import App
 from cloudless.ctl.output.formats import field_word, plain
@@ -28,7 +27,7 @@ from cloudless.ctl.resources.volume.protection import (
 from cloudless.ctl.resources.volume.transfer import is_running
 from cloudless.resources import registered
 
-STUB: Final = Stub(registered("Volume"), "Volume", volume_pb2)
+STUB: Final = Stub(registered("Volume"))
 _OF_TRANSFERS: Final = ("transfer", "fill", "copyOf", "keptFrom", "standby", "sync")
 
 

@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Any, Final
 
-from cloudless.api.v1 import volumesnapshot_pb2
 from cloudless.core.syntax.quantity import format_duration
 from cloudless.ctl.app import App
 from cloudless.ctl.output.formats import field_word, plain
@@ -17,7 +16,7 @@ from cloudless.ctl.resources.standard import NAME_COLUMN, standard
 from cloudless.ctl.resources.stub import Query, Stub
 from cloudless.resources import registered
 
-STUB: Final = Stub(registered("VolumeSnapshot"), "VolumeSnapshot", volumesnapshot_pb2)
+STUB: Final = Stub(registered("VolumeSnapshot"))
 
 
 def phase(snapshot: Any) -> str:

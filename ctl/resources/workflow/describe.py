@@ -6,6 +6,7 @@ import json
 from collections.abc import Iterator
 from typing import Any, Final
 
+from cloudless.client._calls import rpc
 from cloudless.core.syntax.quantity import format_duration
 from cloudless.ctl.app import App
 from cloudless.ctl.output import table
@@ -37,7 +38,7 @@ def describe(app: App, workflow: Any) -> Iterator[str]:
     yield from metadata_lines(workflow)
     yield pair("Generation", f"{workflow.generation}, updated {instant(workflow.updated_at_ms)}")
     wanted = trigger_pb2.GetTriggersRequest(namespace=metadata.namespace, workflow=metadata.name)
-    triggers = app.client.call("Trigger", "GetTriggers", wanted).triggers
+    triggers = rpc.GetTriggers(app.client, wanted).triggers
     optional = {
         "Description": spec.description,
         "Process": spec.bpmn.process_id,

@@ -6,7 +6,6 @@ import dataclasses
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, Any, Final
 
-from cloudless.api.v1 import workflow_pb2
 from cloudless.ctl.app import App
 from cloudless.ctl.resources.resource import Column
 from cloudless.ctl.resources.standard import AGE_COLUMN, NAME_COLUMN, standard
@@ -17,7 +16,7 @@ from cloudless.resources import registered
 if TYPE_CHECKING:
     from cloudless.resources.document import Document
 
-_STUB: Final = Stub(registered("Workflow"), "Workflow", workflow_pb2)
+_STUB: Final = Stub(registered("Workflow"))
 
 
 def _put(app: App, documents: Sequence[Document], *, dry_run: bool) -> list[Any]:

@@ -10,6 +10,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
 from cloudless.api.v1 import control_pb2
+from cloudless.client._calls import rpc
 from cloudless.client._workload_status import is_stopped
 from cloudless.core.syntax.labels import COMPOSE_DIRECTORY, COMPOSE_SERVICE
 from cloudless.ctl import resources
@@ -109,7 +110,7 @@ class DeployedResources:
                 update = request.workloads.add(metadata=there.metadata, spec=there.spec)
                 update.spec.replica_annotations[_REPLACED] = "true"
                 requests.append(request)
-        call = partial(self._app.client.call, "Workload", "ApplyWorkloads", write=True)
+        call = partial(rpc.ApplyWorkloads, self._app.client)
         refused = [each for one in requests for each in call(one).outcomes if each.error_reason == "DataAtStake"]
         if refused:
             message = "; ".join(f"workload/{each.name}: {each.error_message}" for each in refused)

@@ -6,6 +6,7 @@ from __future__ import annotations
 from collections.abc import Collection
 
 from cloudless.api.v1 import control_pb2, types_pb2
+from cloudless.client._calls import rpc
 from cloudless.ctl.app import App
 
 
@@ -13,7 +14,7 @@ def warn_of_ephemeral(app: App, keys: Collection[tuple[str, str]]) -> None:
     """Reads the coordinator's event about them, which is valid until the workload changes again."""
     for namespace in sorted({namespace for namespace, _ in keys}):
         request = control_pb2.ListEventsRequest(namespace=namespace, type_prefix="workload.")
-        events = app.client.call("Event", "ListEvents", request).events
+        events = rpc.ListEvents(app.client, request).events
         latest = {each.resource: each for each in events if each.type in ("workload.created", "workload.updated")}
         for name in sorted(name for own, name in keys if own == namespace):
             event = latest.get(f"workload/{namespace}/{name}")

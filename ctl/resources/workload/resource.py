@@ -5,7 +5,6 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import Any, Final
 
-from cloudless.api.v1 import control_pb2
 from cloudless.ctl.app import App
 from cloudless.ctl.output.formats import field_word, plain
 from cloudless.ctl.resources import kinds
@@ -14,7 +13,7 @@ from cloudless.ctl.resources.standard import AGE_COLUMN, NAME_COLUMN, standard, 
 from cloudless.ctl.resources.stub import Stub
 from cloudless.ctl.resources.workload import status
 
-_STUB: Final = Stub(kinds.WORKLOAD, "Workload", control_pb2, put_verb="Update")
+_STUB: Final = Stub(kinds.WORKLOAD, put_verb="Update")
 
 
 def source(container: Any) -> str:

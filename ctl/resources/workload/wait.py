@@ -7,6 +7,7 @@ from collections.abc import Callable, Collection, Iterator
 from typing import Any, Final
 
 from cloudless.api.v1 import control_pb2
+from cloudless.client._calls import rpc
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import duration_ms
 from cloudless.ctl.client.client import deadline
@@ -194,7 +195,7 @@ def _workloads(app: App, keys: Collection[Key], timeout_ms: int, *, on_relist: C
         return control_pb2.WatchWorkloadsRequest(options=options, name=name, from_revision=revision)
 
     left_ms = deadline(app.clock, timeout_ms)
-    return follow(app.client, "Workload", "WatchWorkloads", request, left_ms=left_ms, on_relist=on_relist)
+    return follow(app.client, rpc.WatchWorkloads, request, left_ms=left_ms, on_relist=on_relist)
 
 
 def _summary(left: Collection[Key], latest: dict[Key, Any]) -> str:
@@ -282,9 +283,7 @@ def gone(app: App, key: Key, *, timeout_ms: int) -> None:
         progress.show(f"waiting for workload/{name} to be gone")
         try:
             present: set[str] = set()
-            for message in follow(
-                app.client, "Workload", "WatchWorkloads", request, left_ms=left_ms, on_relist=present.clear
-            ):
+            for message in follow(app.client, rpc.WatchWorkloads, request, left_ms=left_ms, on_relist=present.clear):
                 if message.HasField("workload"):
                     present.add(name)
                     deleting = message.workload.deleting
@@ -292,12 +291,10 @@ def gone(app: App, key: Key, *, timeout_ms: int) -> None:
                     break
             deleting = True
             there = WatchedReplicas()
-            for message in follow(
-                app.client, "Workload", "WatchReplicas", replicas, left_ms=left_ms, on_relist=there.forget
-            ):
-                if message.HasField("replica"):
-                    there.replicas[message.replica.id] = message.replica
-                there.take(message)
+            for change in follow(app.client, rpc.WatchReplicas, replicas, left_ms=left_ms, on_relist=there.forget):
+                if change.HasField("replica"):
+                    there.replicas[change.replica.id] = change.replica
+                there.take(change)
                 if there.is_empty:
                     return
                 progress.show(f"workload/{name}: {len(there.replicas)} replicas are stopping")

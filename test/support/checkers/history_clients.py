@@ -151,6 +151,7 @@ class _Client:
     def _write(self, name: str, kind: str) -> None:
         value, request_id = f"{self.name}-{uuid.uuid4().hex[:8]}", str(uuid.uuid4())
         call: tuple[Any, ...] = (kind, value)
+        request: Any
         if kind == "delete":
             call, method, request = (kind,), "DeleteWorkload", control_pb2.DeleteWorkloadRequest(name=name)
         elif kind == "apply":

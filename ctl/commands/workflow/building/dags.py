@@ -16,6 +16,7 @@ from typing import Any, Final
 
 from cloudless.airflow_runtime import AIRFLOW_VERSION
 from cloudless.api.v1 import bucket_pb2, run_pb2, trigger_pb2, workflow_pb2
+from cloudless.client._calls import rpc
 from cloudless.core.quick import replace
 from cloudless.ctl.app import App
 from cloudless.ctl.commands.image import builder as builders
@@ -78,17 +79,17 @@ def begin(app: App, images: Iterable[DagImage], created: Collection[str]) -> Non
     for image in images:
         for name in (each for each in image.paused if each in created):
             pause = trigger_pb2.PauseWorkflowRequest(namespace=app.namespace, workflow=name)
-            app.client.call("Trigger", "PauseWorkflow", pause, write=True)
+            rpc.PauseWorkflow(app.client, pause)
         for name in (each for each in image.once if each in created):
             start = run_pb2.StartWorkflowRunRequest(namespace=app.namespace, workflow=name)
-            run = app.client.call("WorkflowRun", "StartWorkflowRun", start, write=True).run
+            run = rpc.StartWorkflowRun(app.client, start).run
             app.note(f"note: started run/{run.id} of workflow/{name}, whose schedule is @once")
 
 
 def _bucket(app: App) -> str:
     """The bucket for large XComs and whole logs, if the namespace has it."""
     try:
-        app.client.call("Bucket", "GetBucket", bucket_pb2.GetBucketRequest(namespace=app.namespace, name=_BUCKET))
+        rpc.GetBucket(app.client, bucket_pb2.GetBucketRequest(namespace=app.namespace, name=_BUCKET))
     except NotFound:
         return ""
     return _BUCKET
@@ -133,7 +134,7 @@ def _deployed(app: App, parsed: Parsed, image: DagImage) -> PinnedImage | None:
     for document in (each for each in parsed.of(WorkflowManifest) if image.reference in _images(each)):
         request = workflow_pb2.GetWorkflowRequest(namespace=app.namespace, name=document.metadata.name)
         try:
-            stored = app.client.call("Workflow", "GetWorkflow", request).workflow
+            stored = rpc.GetWorkflow(app.client, request).workflow
         except NotFound:
             continue
         if stored.metadata.annotations.get(_TAG) == image.reference:

@@ -590,7 +590,7 @@ def test_drain_reports_replicas_that_were_not_rescheduled(ctl: Ctl, control: Con
 def test_events_watch_resumes_in_the_middle_of_a_log_entry(ctl: Ctl, monkeypatch: pytest.MonkeyPatch) -> None:
     asked = []
 
-    def follow(client: object, service: str, method: str, request: Any, **more: object) -> Iterator[Any]:
+    def follow(client: object, method: object, request: Any, **more: object) -> Iterator[Any]:
         for sequence in (0, 1):
             event = types_pb2.Event(index=60, sequence=sequence, type="node.ready", resource="node/n7")
             yield control_pb2.WatchEventsResponse(event=event)

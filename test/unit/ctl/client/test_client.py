@@ -14,6 +14,7 @@ import pytest
 
 from cloudless.aio.clock import Clock, SystemClock
 from cloudless.api.v1 import control_pb2
+from cloudless.client._calls import rpc
 from cloudless.client._calls.retries import Attempts
 from cloudless.coordinator.rpc import listing
 from cloudless.ctl.client import watch
@@ -246,7 +247,7 @@ def follow_nodes(client: Client, **options):
     def request(revision: int):
         return control_pb2.WatchNodesRequest(from_revision=revision)
 
-    return watch.follow(client, "Node", "WatchNodes", request, sleep=lambda seconds: None, **options)
+    return watch.follow(client, rpc.WatchNodes, request, sleep=lambda seconds: None, **options)
 
 
 @pytest.mark.parametrize("error", [Unavailable("gone"), WatchLagged("slow"), Compacted("old")])

@@ -15,7 +15,7 @@ import pytest
 from cloudless import contexts
 from cloudless.aio.clock import SystemClock
 from cloudless.api.v1 import control_pb2, session_pb2
-from cloudless.client._calls import routing
+from cloudless.client._calls import routing, rpc
 from cloudless.contexts import Context, Contexts
 from cloudless.ctl.client import watch
 from cloudless.ctl.client.client import Client
@@ -250,7 +250,7 @@ def test_watch_starts_and_resumes_on_another_coordinator(
     def request(revision: int):
         return control_pb2.WatchNodesRequest(from_revision=revision)
 
-    messages = watch.follow(client, "Node", "WatchNodes", request, sleep=pauses.append)
+    messages = watch.follow(client, rpc.WatchNodes, request, sleep=pauses.append)
     assert next(messages).node.node.id == "n1"
     assert next(messages).synced
     control.call("Node", "UpdateNode", id="n1", cordoned=True)

@@ -27,9 +27,7 @@ def test_watch_shows_events_missed_during_a_disconnect(
         for name in names:
             control.emit("cluster.found", f"node/{name}", "connected")
 
-    def follow(
-        client: object, service: str, method: str, request: Any, *, on_relist: Any = int, **_: Any
-    ) -> Iterator[Any]:
+    def follow(client: object, method: object, request: Any, *, on_relist: Any = int, **_: Any) -> Iterator[Any]:
         yield control_pb2.WatchEventsResponse(event=control.events[-1])
         happen("n2", "n3")
         control.proxy.fail("ListEvents", Unavailable("no connection"))

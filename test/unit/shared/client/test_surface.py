@@ -12,6 +12,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from google.protobuf.message_factory import GetMessageClass
 
 import cloudless.client
 from cloudless.api.v1 import control_pb2, secret_pb2
@@ -87,7 +88,7 @@ for name in "jwt OpenSSL numpy aiohttp httpx psutil opentelemetry prometheus_cli
     sys.modules[name] = None
 from cloudless.client import AsyncClient, Client, FakeTasks, Worker, _writes
 from cloudless.client._calls import rpcs
-rpcs.rpcs()
+[each.descriptor for each in rpcs.rpcs().values()]
 _writes.read(["{apiVersion: v1, kind: ConfigMap, metadata: {name: a}, data: {b: c}}"], "default")
 assert not [name for name in sys.modules if name.startswith(("cloudless.coordinator", "cloudless.agent"))]
 """
@@ -115,7 +116,7 @@ def test_every_kind_has_a_domain_class_and_its_requests(kind: Kind) -> None:
     cls = getattr(module, response.name)
     assert kind_of(cls) is kind
     collection = Collection(kind, cls, "default")
-    assert isinstance(collection.decode(_rpcs.GetMessageClass(response)()), cls)
+    assert isinstance(collection.decode(GetMessageClass(response)()), cls)
     for steps, verb in (
         (collection.get("a"), "Get"),
         (collection.delete("a", None), "Delete"),

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from typing import Final
 
-from cloudless.api.v1 import note_pb2
 from cloudless.ctl.output.times import age
 from cloudless.ctl.resources.resource import Column
 from cloudless.ctl.resources.standard import standard
@@ -12,7 +11,7 @@ from cloudless.ctl.resources.stub import Stub
 from cloudless.resources import registered
 
 NOTE: Final = standard(
-    Stub(registered("Note"), "Note", note_pb2),
+    Stub(registered("Note")),
     (
         Column("NAME", lambda note, _: note.metadata.name),
         Column("TEXT", lambda note, _: note.spec.text),

@@ -1,0 +1,93 @@
+"""The kinds of RPC, typed by their messages. The generated module `rpc` has an instance for each RPC.
+
+    node = rpc.GetNode(transport, request).node
+    nodes, revision = rpc.ListNodes.pages(transport, request)
+    messages, cancel = rpc.WatchNodes(transport, request)
+    response = yield from rpc.GetNode.steps(request)
+
+Importing it loads neither gRPC nor a message class.
+"""
+
+from __future__ import annotations
+
+import importlib
+from collections.abc import Callable, Iterator
+from typing import TYPE_CHECKING, Any, Generic, TypedDict, TypeVar, Unpack, cast
+
+if TYPE_CHECKING:
+    from cloudless.client._calls.steps import Call, Steps
+    from cloudless.client._calls.transport import Transport
+
+Request = TypeVar("Request")
+Response = TypeVar("Response")
+Item = TypeVar("Item")
+
+
+class _Options(TypedDict, total=False):
+    timeout_ms: int | None
+
+
+class Rpc(Generic[Request, Response]):
+    """`service` lacks the suffix "Service". `module` is the module of `cloudless.api.v1` that defines it."""
+
+    def __init__(self, module: str, service: str, name: str, *, write: bool = False, at_most_once: bool = False):
+        self._module, self.service, self.name = module, service, name
+        self._write, self._at_most_once = write, at_most_once
+
+    @property
+    def descriptor(self) -> Any:
+        file = importlib.import_module(f"cloudless.api.v1.{self._module}").DESCRIPTOR
+        return file.services_by_name[f"{self.service}Service"].methods_by_name[self.name]
+
+    def request(self, **fields: Any) -> Request:
+        """For code that serves several RPCs. mypy checks the fields only in the message's own constructor."""
+        from google.protobuf.message_factory import GetMessageClass
+
+        return cast(Request, GetMessageClass(self.descriptor.input_type)(**fields))
+
+    def call(self, request: Request) -> Call:
+        """The step that makes a unary call."""
+        from cloudless.client._calls.steps import Call
+
+        return Call(self.service, self.name, request, write=self._writes(request), at_most_once=self._at_most_once)
+
+    def _writes(self, request: Request) -> bool:
+        return self._write and not getattr(request, "dry_run", False)
+
+
+class Unary(Rpc[Request, Response]):
+    def __call__(
+        self, transport: Transport, request: Request, *, at_most_once: bool = False, **options: Unpack[_Options]
+    ) -> Response:
+        """See `Transport.call`. `at_most_once` is for a request that, unlike others of its RPC, cannot be repeated."""
+        write, once = self._writes(request), at_most_once or self._at_most_once
+        response: Response = transport.call(self.service, self.name, request, write=write, at_most_once=once, **options)
+        return response
+
+    def steps(self, request: Request) -> Steps[Response]:
+        return cast(Response, (yield self.call(request)))
+
+
+class Paged(Unary[Request, Response], Generic[Request, Response, Item]):
+    """A list. Each response has one page of it in the field `items`."""
+
+    def __init__(self, module: str, service: str, name: str, *, items: str) -> None:
+        super().__init__(module, service, name)
+        self._items = items
+
+    def pages(self, transport: Transport, request: Request) -> tuple[list[Item], int]:
+        """See `Transport.pages`."""
+        return transport.pages(self.service, self.name, request, self._items)
+
+    def page_steps(self, request: Request) -> Steps[list[Item]]:
+        from cloudless.client._calls.steps import all_pages
+
+        return all_pages(self.service, self.name, request, self._items)
+
+
+class Streaming(Rpc[Request, Response]):
+    def __call__(
+        self, transport: Transport, request: Request | Iterator[Request], **options: Unpack[_Options]
+    ) -> tuple[Iterator[Response], Callable[[], None]]:
+        """See `Transport.stream`."""
+        return transport.stream(self.service, self.name, request, **options)
