@@ -11,8 +11,8 @@ import os
 from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
+from cloudless.api import rpc
 from cloudless.api.v1 import control_pb2
-from cloudless.client._calls import rpc
 from cloudless.ctl.app import App
 from cloudless.ctl.output.times import instant
 from cloudless.errors import CloudlessError

@@ -1,4 +1,4 @@
-"""Generates `cloudless/client/_calls/rpc.py` from the coordinator's `Method` declarations. `scripts/proto` runs it."""
+"""Generates `cloudless/api/rpc.py` from the coordinator's `Method` declarations. `scripts/proto` runs it."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from cloudless.client._calls.methods import Paged, Streaming, Unary
+from cloudless.api.methods import Paged, Streaming, Unary
 
 if TYPE_CHECKING:
 '''

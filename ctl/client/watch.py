@@ -6,7 +6,7 @@ import time
 from collections.abc import Callable, Iterator
 from typing import Any
 
-from cloudless.client._calls.methods import Request, Response, Streaming
+from cloudless.api.methods import Request, Response, Streaming
 from cloudless.client._calls.resuming import Cursor
 from cloudless.ctl.client.client import Client
 from cloudless.errors import CloudlessError

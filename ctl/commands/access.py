@@ -10,8 +10,8 @@ from typing import Annotated, Any
 
 import typer
 
+from cloudless.api import rpc
 from cloudless.api.v1 import access_pb2 as pb
-from cloudless.client._calls import rpc
 from cloudless.core.syntax.quantity import parse_age
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import positive, usage

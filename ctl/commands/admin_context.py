@@ -9,8 +9,8 @@ from typing import TYPE_CHECKING, Annotated, Final
 
 import typer
 
+from cloudless.api import rpc
 from cloudless.api.v1 import control_pb2
-from cloudless.client._calls import rpc
 from cloudless.config import kinds
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import positive_duration_ms, usage

@@ -10,8 +10,8 @@ from typing import TYPE_CHECKING, Annotated, Any, Final, Literal
 
 import typer
 
+from cloudless.api import rpc
 from cloudless.api.v1 import control_pb2
-from cloudless.client._calls import rpc
 from cloudless.client._manifests import workload_batches
 from cloudless.compose_settings import ComposeSettings
 from cloudless.core.syntax.labels import COMPOSE_SERVICE

@@ -7,10 +7,10 @@ from typing import Annotated, Any
 
 import typer
 
+from cloudless.api import rpc
 from cloudless.api.v1 import control_pb2
 from cloudless.backups import file_format as file
 from cloudless.backups import recovery
-from cloudless.client._calls import rpc
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import usage
 from cloudless.ctl.cli import options

@@ -11,8 +11,8 @@ from typing import Annotated, Any, Final
 
 import typer
 
+from cloudless.api import rpc
 from cloudless.api.v1 import control_pb2, session_pb2
-from cloudless.client._calls import rpc
 from cloudless.ctl.app import App
 from cloudless.ctl.cli import options
 from cloudless.ctl.cli.tree import Command, command

@@ -12,8 +12,8 @@ from typing import Annotated, Any, Final
 
 import typer
 
+from cloudless.api import rpc
 from cloudless.api.v1 import control_pb2, spec_pb2, types_pb2
-from cloudless.client._calls import rpc
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import duration_ms, label_changes, usage
 from cloudless.ctl.cli import options

@@ -6,8 +6,8 @@ from typing import Annotated, Any
 
 import typer
 
+from cloudless.api import rpc
 from cloudless.api.v1 import policy_pb2
-from cloudless.client._calls import rpc
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import usage
 from cloudless.ctl.cli import options

@@ -11,9 +11,9 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, NamedTuple
 
+from cloudless.api import rpc
+from cloudless.api.methods import Paged, Rpc, Streaming, Unary
 from cloudless.api.v1 import control_pb2
-from cloudless.client._calls import rpc
-from cloudless.client._calls.methods import Paged, Rpc, Streaming, Unary
 from cloudless.ctl.app import App
 from cloudless.resources import Kind
 

@@ -6,8 +6,8 @@ from collections.abc import Mapping
 from functools import cache
 from typing import Any
 
-from cloudless.client._calls import rpc as _generated
-from cloudless.client._calls.methods import Rpc as Rpc
+from cloudless.api import rpc as _generated
+from cloudless.api.methods import Rpc as Rpc
 from cloudless.client._calls.steps import Call, Emit, Open, Receive, Steps, milliseconds
 from cloudless.errors import InvalidArgument
 

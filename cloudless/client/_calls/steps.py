@@ -10,6 +10,7 @@ from dataclasses import dataclass
 from typing import Any, TypeAlias, TypeVar
 
 from cloudless.aio.clock import SystemClock
+from cloudless.api.methods import Call as Call
 from cloudless.client._calls.resuming import Cursor, Pages
 from cloudless.client._calls.retries import deadline
 from cloudless.errors import CloudlessError, InvalidArgument
@@ -17,17 +18,6 @@ from cloudless.errors import CloudlessError, InvalidArgument
 T = TypeVar("T")
 
 _TIMEOUT_S_MAX = 365 * 24 * 3600
-
-
-@dataclass(frozen=True, slots=True, repr=False)  # a request may hold secret values
-class Call:
-    """A unary call, with retries. Results in the response."""
-
-    service: str
-    method: str
-    request: Any
-    write: bool = False
-    at_most_once: bool = False
 
 
 @dataclass(frozen=True, slots=True, repr=False)

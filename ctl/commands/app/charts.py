@@ -13,8 +13,8 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
+from cloudless.api import rpc
 from cloudless.api.v1 import app_pb2
-from cloudless.client._calls import rpc
 from cloudless.ctl.app import App
 from cloudless.ctl.resources.secret.resource import STUB as SECRETS
 from cloudless.errors import FailedPrecondition, InvalidArgument, NotFound

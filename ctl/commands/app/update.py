@@ -6,9 +6,9 @@ from typing import Annotated, Any, Final
 
 import typer
 
+from cloudless.api import rpc
 from cloudless.api.v1 import app_pb2
 from cloudless.api.v1 import app_update_pb2 as pb
-from cloudless.client._calls import rpc
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import duration_ms, usage
 from cloudless.ctl.cli import options

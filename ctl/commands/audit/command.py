@@ -13,9 +13,9 @@ from typing import Annotated, Any, Final
 
 import typer
 
+from cloudless.api import rpc
 from cloudless.api.v1 import audit_pb2
 from cloudless.api.v1.convert import from_proto
-from cloudless.client._calls import rpc
 from cloudless.core.access.audit import OUTCOMES, AuditCheckpoint, AuditRecord
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import duration_ms, usage

@@ -7,9 +7,9 @@ import hashlib
 from dataclasses import KW_ONLY, dataclass
 from typing import TYPE_CHECKING, Any, Final
 
+from cloudless.api import rpc
 from cloudless.api.v1 import snapshot_import_pb2 as pb
 from cloudless.api.v1 import spec_pb2, volume_pb2, volumesnapshot_pb2
-from cloudless.client._calls import rpc
 from cloudless.core.secret import OPAQUE
 from cloudless.core.spec import Metadata
 from cloudless.core.syntax.quantity import format_bytes

@@ -9,8 +9,8 @@ from typing import Annotated, Any
 
 import typer
 
+from cloudless.api import rpc
 from cloudless.api.v1 import bucket_pb2
-from cloudless.client._calls import rpc
 from cloudless.core.storage.bucket_access import REGION
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import usage

@@ -11,8 +11,8 @@ from urllib.parse import urlsplit
 
 import typer
 
+from cloudless.api import rpc
 from cloudless.api.v1 import bucket_pb2
-from cloudless.client._calls import rpc
 from cloudless.core.storage.bucket_access import GATEWAY_LABEL
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import usage

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Final
 
-from cloudless.client._calls import rpc
+from cloudless.api import rpc
 from cloudless.compose_settings import ComposeSettings
 from cloudless.ctl.app import App
 from cloudless.ctl.commands.cp import changed_files

@@ -8,8 +8,8 @@ from typing import Annotated, Any, Final
 
 import typer
 
+from cloudless.api import rpc
 from cloudless.api.v1 import app_pb2, spec_pb2
-from cloudless.client._calls import rpc
 from cloudless.core.syntax.labels import COMPOSE_PROJECT
 from cloudless.core.translated.compose_names import dns_label, label_value
 from cloudless.ctl import resources

@@ -11,8 +11,8 @@ from typing import Annotated, Any, Final
 
 import typer
 
+from cloudless.api import rpc
 from cloudless.api.v1 import control_pb2, types_pb2
-from cloudless.client._calls import rpc
 from cloudless.client._workload_status import is_sleeping, is_stopped
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import ago_ms, usage

@@ -12,9 +12,9 @@ from contextlib import contextmanager, suppress
 from dataclasses import dataclass, replace
 from typing import Any, Final
 
+from cloudless.api import rpc
+from cloudless.api.methods import Unary
 from cloudless.api.v1 import control_pb2, convert
-from cloudless.client._calls import rpc
-from cloudless.client._calls.methods import Unary
 from cloudless.core import spec as s
 from cloudless.core.rules.exec_user import user_fields
 from cloudless.core.syntax.labels import APP, COMPOSE_ADDRESSES, COMPOSE_ONE_OFF, NAME_LENGTH_MAX

@@ -7,8 +7,8 @@ from typing import Annotated, Any, Final
 
 import typer
 
+from cloudless.api import rpc
 from cloudless.api.v1 import control_pb2, session_pb2
-from cloudless.client._calls import rpc
 from cloudless.core.syntax.labels import COMPOSE_RESTART_WITH
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import usage

@@ -12,8 +12,8 @@ from typing import TYPE_CHECKING, Annotated, Any, Final, Literal
 
 import typer
 
+from cloudless.api import rpc
 from cloudless.api.v1 import control_pb2
-from cloudless.client._calls import rpc
 from cloudless.core.syntax.labels import COMPOSE_PROJECT
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import usage

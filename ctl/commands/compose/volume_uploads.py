@@ -8,8 +8,8 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
+from cloudless.api import rpc
 from cloudless.api.v1 import control_pb2, session_pb2, volume_pb2
-from cloudless.client._calls import rpc
 from cloudless.core.syntax.labels import COMPOSE_CONTENT, COMPOSE_SERVICE
 from cloudless.core.translated.compose_names import dns_label
 from cloudless.ctl.app import App

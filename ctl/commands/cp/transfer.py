@@ -13,12 +13,12 @@ from pathlib import Path
 from typing import Any, Final
 
 from cloudless.aio.flow import Receipts, Window
+from cloudless.api import rpc
 from cloudless.api.v1 import control_pb2
 from cloudless.archive.packing import Packer
 from cloudless.archive.report import Report
 from cloudless.archive.tarstream import BadArchive, last_name
 from cloudless.archive.unpacking import Unpacker
-from cloudless.client._calls import rpc
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import usage
 from cloudless.ctl.commands.cp import by_path

@@ -8,9 +8,9 @@ from textual.binding import Binding, BindingType
 from textual.screen import Screen
 from textual.widgets import Static
 
+from cloudless.api import rpc
+from cloudless.api.methods import Request, Unary
 from cloudless.api.v1 import control_pb2
-from cloudless.client._calls import rpc
-from cloudless.client._calls.methods import Request, Unary
 from cloudless.ctl.commands.dashboard.dialogs import Confirm, CountPrompt, MessageDialog
 from cloudless.ctl.commands.dashboard.logs import LogScreen
 from cloudless.ctl.output.times import span

@@ -13,9 +13,9 @@ from typing import Final
 
 from cloudless.aio.backoff import exponential_delay
 from cloudless.aio.clock import Clock
+from cloudless.api import rpc
+from cloudless.api.methods import Request, Response, Streaming
 from cloudless.api.v1 import control_pb2
-from cloudless.client._calls import rpc
-from cloudless.client._calls.methods import Request, Response, Streaming
 from cloudless.ctl.client.client import Client
 from cloudless.ctl.commands.dashboard.cache import Outage, ResourceCache
 from cloudless.ctl.resources import Query, Resource

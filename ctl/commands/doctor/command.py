@@ -9,8 +9,8 @@ from functools import partial
 from typing import Any, Final
 
 from cloudless import build
+from cloudless.api import rpc
 from cloudless.api.v1 import control_pb2
-from cloudless.client._calls import rpc
 from cloudless.ctl import renewal
 from cloudless.ctl.app import App
 from cloudless.ctl.cli import options

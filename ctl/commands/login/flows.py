@@ -10,9 +10,9 @@ from urllib.parse import parse_qsl, urlsplit
 
 import grpc
 
+from cloudless.api import rpc
+from cloudless.api.methods import Request, Response, Unary
 from cloudless.api.v1 import login_pb2, login_pb2_grpc
-from cloudless.client._calls import rpc
-from cloudless.client._calls.methods import Request, Response, Unary
 from cloudless.contexts import Context
 from cloudless.ctl.app import App
 from cloudless.errors import DeadlineExceeded, FailedPrecondition, ResourceExhausted, Unauthenticated, Unavailable

@@ -10,9 +10,9 @@ from typing import Annotated, Any, Final
 
 import typer
 
+from cloudless.api import rpc
 from cloudless.api.v1 import control_pb2, types_pb2
 from cloudless.api.v1.replica_log_pb2 import ReadLogsRequest
-from cloudless.client._calls import rpc
 from cloudless.client._calls.resuming import RECONNECT_ATTEMPTS_MAX, log_may_return, reconnect_delay_ms
 from cloudless.ctl import resources
 from cloudless.ctl.app import App

@@ -10,8 +10,8 @@ from dataclasses import KW_ONLY, dataclass
 from datetime import UTC, datetime
 from typing import Any, Final
 
+from cloudless.api import rpc
 from cloudless.api.v1 import replica_log_pb2 as pb
-from cloudless.client._calls import rpc
 from cloudless.client._calls.resuming import RECONNECT_ATTEMPTS_MAX, log_may_return, reconnect_delay_ms
 from cloudless.ctl.app import App
 from cloudless.ctl.terminal import terminal

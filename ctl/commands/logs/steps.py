@@ -9,8 +9,8 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import Any, Final
 
+from cloudless.api import rpc
 from cloudless.api.v1 import step_job_pb2
-from cloudless.client._calls import rpc
 from cloudless.client._calls.resuming import RECONNECT_ATTEMPTS_MAX, log_may_return, reconnect_delay_ms
 from cloudless.ctl.app import App
 from cloudless.ctl.output.table import safe

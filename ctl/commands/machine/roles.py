@@ -12,9 +12,9 @@ from pathlib import Path
 from typing import Any, Final
 
 from cloudless import contexts
+from cloudless.api import rpc
 from cloudless.api.v1 import control_pb2
 from cloudless.backups.recovery_key import RecoveryKey
-from cloudless.client._calls import rpc
 from cloudless.core.rules.validation import validate_name
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import usage

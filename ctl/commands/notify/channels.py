@@ -9,8 +9,8 @@ from typing import Annotated, Any, Final
 
 import typer
 
+from cloudless.api import rpc
 from cloudless.api.v1 import notification_pb2 as pb
-from cloudless.client._calls import rpc
 from cloudless.core.syntax.quantity import format_duration
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import positive_duration_ms, usage

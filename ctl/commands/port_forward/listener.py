@@ -17,8 +17,8 @@ from collections.abc import Iterator
 from typing import Any, Final
 
 from cloudless.aio.flow import Receipts, Window
+from cloudless.api import rpc
 from cloudless.api.v1 import control_pb2
-from cloudless.client._calls import rpc
 from cloudless.ctl import resources
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import usage

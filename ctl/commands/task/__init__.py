@@ -8,9 +8,9 @@ from typing import Annotated, Any
 
 import typer
 
+from cloudless.api import rpc
+from cloudless.api.methods import Response, Unary
 from cloudless.api.v1 import task_pb2
-from cloudless.client._calls import rpc
-from cloudless.client._calls.methods import Response, Unary
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import usage
 from cloudless.ctl.cli import options, run_options

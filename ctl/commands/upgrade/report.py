@@ -6,8 +6,8 @@ import time
 from collections import Counter
 from typing import Any, Final
 
+from cloudless.api import rpc
 from cloudless.api.v1 import upgrade_pb2 as pb
-from cloudless.client._calls import rpc
 from cloudless.ctl.app import App
 from cloudless.ctl.output import formats
 from cloudless.ctl.output.progress import Progress

@@ -7,8 +7,8 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import Any, Final
 
+from cloudless.api import rpc
 from cloudless.api.v1 import release_pb2 as pb
-from cloudless.client._calls import rpc
 from cloudless.ctl.app import App
 from cloudless.ctl.output.progress import Progress
 from cloudless.errors import CloudlessError, FailedPrecondition

@@ -8,8 +8,8 @@ from typing import Annotated, Any
 
 import typer
 
+from cloudless.api import rpc
 from cloudless.api.v1 import spec_pb2, volume_pb2, volumesnapshot_pb2
-from cloudless.client._calls import rpc
 from cloudless.core.syntax.quantity import parse_bytes
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import duration_ms, pairs, positive

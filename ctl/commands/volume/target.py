@@ -8,8 +8,8 @@ from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
 from typing import Any, Final, TypeVar
 
+from cloudless.api import rpc
 from cloudless.api.v1 import control_pb2, volume_pb2
-from cloudless.client._calls import rpc
 from cloudless.core.syntax.labels import AWAITS_IMPORT
 from cloudless.core.syntax.quantity import format_bytes
 from cloudless.ctl.app import App

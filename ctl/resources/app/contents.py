@@ -6,8 +6,8 @@ import base64
 from contextlib import suppress
 from typing import Any
 
+from cloudless.api import rpc
 from cloudless.api.v1 import app_pb2
-from cloudless.client._calls import rpc
 from cloudless.ctl.app import App
 from cloudless.ctl.resources.configmap.resource import CONFIGMAP
 from cloudless.ctl.resources.standard import to_manifest

@@ -13,8 +13,8 @@ from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from typing import IO, Any, Final
 
+from cloudless.api import rpc
 from cloudless.api.v1 import control_pb2
-from cloudless.client._calls import rpc
 from cloudless.client._manifests import workload_batches
 from cloudless.ctl.app import App
 from cloudless.errors import CloudlessError, FailedPrecondition

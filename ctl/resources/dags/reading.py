@@ -14,8 +14,8 @@ from pathlib import Path
 from typing import Any, Final
 
 from cloudless.airflow_runtime import PYTHON_MAX, VARIABLES
+from cloudless.api import rpc
 from cloudless.api.v1 import configmap_pb2
-from cloudless.client._calls import rpc
 from cloudless.core.rules.image import BUILT_REGISTRY, is_image_reference
 from cloudless.ctl.app import App
 from cloudless.ctl.resources.dags import interpreter, jobs

@@ -6,8 +6,8 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Any
 
+from cloudless.api import rpc
 from cloudless.api.v1 import airflow_pb2, trigger_pb2, workflow_pb2
-from cloudless.client._calls import rpc
 from cloudless.ctl.app import App
 from cloudless.ctl.output import table
 from cloudless.manifest import Parsed

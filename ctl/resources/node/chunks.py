@@ -5,8 +5,8 @@ from __future__ import annotations
 import time
 from typing import Any, Final
 
+from cloudless.api import rpc
 from cloudless.api.v1 import repair_pb2
-from cloudless.client._calls import rpc
 from cloudless.core.storage.storage_node import STORAGE_FEATURE
 from cloudless.ctl.app import App
 from cloudless.ctl.output.progress import Progress

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING, Any, Final
 
+from cloudless.api import rpc
 from cloudless.api.v1 import control_pb2, types_pb2
-from cloudless.client._calls import rpc
 from cloudless.ctl.app import App
 from cloudless.ctl.client.client import gather
 from cloudless.errors import CloudlessError, NotFound, PermissionDenied

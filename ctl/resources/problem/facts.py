@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Any, Final
 
-from cloudless.client._calls import rpc
-from cloudless.client._calls.methods import Unary
+from cloudless.api import rpc
+from cloudless.api.methods import Unary
 from cloudless.ctl.app import App
 from cloudless.errors import CloudlessError, PermissionDenied
 from cloudless.problems.model import SOURCES, Facts, Source

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import Any
 
+from cloudless.api import rpc
 from cloudless.api.v1 import control_pb2
-from cloudless.client._calls import rpc
 from cloudless.ctl.app import App
 from cloudless.ctl.client.client import deadline
 from cloudless.ctl.client.watch import follow

@@ -5,8 +5,8 @@ from __future__ import annotations
 import time
 from typing import Any, Final
 
+from cloudless.api import rpc
 from cloudless.api.v1 import control_pb2
-from cloudless.client._calls import rpc
 from cloudless.client._workload_status import failure, is_available, is_sleeping
 from cloudless.ctl.app import App
 from cloudless.ctl.resources.replica.calls import get_workload

@@ -7,9 +7,9 @@ import shlex
 from collections.abc import Callable, Iterator
 from typing import TYPE_CHECKING, Any, Final
 
+from cloudless.api import rpc
+from cloudless.api.methods import Response, Unary
 from cloudless.api.v1 import run_pb2
-from cloudless.client._calls import rpc
-from cloudless.client._calls.methods import Response, Unary
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import usage
 from cloudless.ctl.client import watch

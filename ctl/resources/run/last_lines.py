@@ -5,8 +5,8 @@ from __future__ import annotations
 import contextlib
 from typing import Any, Final
 
+from cloudless.api import rpc
 from cloudless.api.v1 import step_job_pb2
-from cloudless.client._calls import rpc
 from cloudless.ctl.app import App
 from cloudless.ctl.output.table import safe
 from cloudless.ctl.resources.run import calls

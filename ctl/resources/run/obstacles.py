@@ -6,8 +6,8 @@ import contextlib
 import itertools
 from typing import Any, Final
 
+from cloudless.api import rpc
 from cloudless.api.v1 import control_pb2, trigger_pb2, workflow_pb2
-from cloudless.client._calls import rpc
 from cloudless.ctl.app import App
 from cloudless.ctl.resources.replica.status import away, replica_status
 from cloudless.ctl.resources.run import calls, status

@@ -7,8 +7,8 @@ import time
 from collections.abc import Iterator, Sequence
 from typing import Any, Final
 
+from cloudless.api import rpc
 from cloudless.api.v1 import run_pb2
-from cloudless.client._calls import rpc
 from cloudless.ctl.app import App
 from cloudless.ctl.output import table
 from cloudless.ctl.output.times import age, instant

@@ -8,8 +8,8 @@ from dataclasses import dataclass
 from itertools import islice
 from typing import Any, Final
 
+from cloudless.api import rpc
 from cloudless.api.v1 import control_pb2, discovery_pb2
-from cloudless.client._calls import rpc
 from cloudless.ctl.app import App
 from cloudless.ctl.output.formats import field_word
 from cloudless.errors import FailedPrecondition, PermissionDenied

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Any, Final
 
+from cloudless.api import rpc
 from cloudless.api.v1 import control_pb2
-from cloudless.client._calls import rpc
 from cloudless.ctl.app import App
 from cloudless.ctl.output.times import age, instant, span
 from cloudless.ctl.resources import cells, kinds

@@ -9,8 +9,8 @@ from dataclasses import dataclass
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
+from cloudless.api import rpc
 from cloudless.api.v1 import control_pb2
-from cloudless.client._calls import rpc
 from cloudless.client._workload_status import is_stopped
 from cloudless.core.syntax.labels import COMPOSE_DIRECTORY, COMPOSE_SERVICE
 from cloudless.ctl import resources

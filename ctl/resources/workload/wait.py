@@ -6,8 +6,8 @@ import time
 from collections.abc import Callable, Collection, Iterator
 from typing import Any, Final
 
+from cloudless.api import rpc
 from cloudless.api.v1 import control_pb2
-from cloudless.client._calls import rpc
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import duration_ms
 from cloudless.ctl.client.client import deadline

@@ -8,8 +8,8 @@ from types import SimpleNamespace
 
 import pytest
 
-from cloudless.client._calls import rpc
-from cloudless.client._calls.methods import Unary
+from cloudless.api import rpc
+from cloudless.api.methods import Unary
 from cloudless.client._calls.rpcs import rpcs
 from cloudless.coordinator.rpc.method import WRITE
 from cloudless.coordinator.rpc.registry import METHODS
@@ -43,7 +43,7 @@ def test_no_command_names_an_rpc_by_a_string():
 
 
 def test_the_calls_load_no_messages():
-    program = "import sys, cloudless.client._calls.rpc; print(*sys.modules)"
+    program = "import sys, cloudless.api.rpc; print(*sys.modules)"
     loaded = subprocess.check_output([sys.executable, "-c", program], text=True).split()
     assert [name for name in loaded if "_pb2" in name or name.startswith(("grpc", "google.protobuf"))] == []
 
@@ -52,7 +52,7 @@ def test_the_calls_load_no_messages():
 def test_mypy_rejects_a_misspelt_field_and_the_wrong_request():
     program = """
 from cloudless.api.v1 import control_pb2 as pb
-from cloudless.client._calls import rpc
+from cloudless.api import rpc
 from cloudless.ctl.app import App
 
 def command(app: App) -> None:

@@ -15,8 +15,8 @@ from pathlib import Path
 from typing import Any, Final
 
 from cloudless.airflow_runtime import AIRFLOW_VERSION
+from cloudless.api import rpc
 from cloudless.api.v1 import bucket_pb2, run_pb2, trigger_pb2, workflow_pb2
-from cloudless.client._calls import rpc
 from cloudless.core.quick import replace
 from cloudless.ctl.app import App
 from cloudless.ctl.commands.image import builder as builders

@@ -13,8 +13,8 @@ from pathlib import Path
 import pytest
 
 from cloudless.aio.clock import Clock, SystemClock
+from cloudless.api import rpc
 from cloudless.api.v1 import control_pb2
-from cloudless.client._calls import rpc
 from cloudless.client._calls.retries import Attempts
 from cloudless.coordinator.rpc import listing
 from cloudless.ctl.client import watch

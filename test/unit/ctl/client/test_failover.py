@@ -14,8 +14,9 @@ import pytest
 
 from cloudless import contexts
 from cloudless.aio.clock import SystemClock
+from cloudless.api import rpc
 from cloudless.api.v1 import control_pb2, session_pb2
-from cloudless.client._calls import routing, rpc
+from cloudless.client._calls import routing
 from cloudless.contexts import Context, Contexts
 from cloudless.ctl.client import watch
 from cloudless.ctl.client.client import Client

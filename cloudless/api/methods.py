@@ -11,16 +11,38 @@ Importing it loads neither gRPC nor a message class.
 from __future__ import annotations
 
 import importlib
-from collections.abc import Callable, Iterator
-from typing import TYPE_CHECKING, Any, Generic, TypedDict, TypeVar, Unpack, cast
-
-if TYPE_CHECKING:
-    from cloudless.client._calls.steps import Call, Steps
-    from cloudless.client._calls.transport import Transport
+from collections.abc import Callable, Generator, Iterator
+from dataclasses import dataclass
+from typing import Any, Generic, Protocol, TypedDict, TypeVar, Unpack, cast
 
 Request = TypeVar("Request")
 Response = TypeVar("Response")
 Item = TypeVar("Item")
+
+
+@dataclass(frozen=True, slots=True, repr=False)  # a request may hold secret values
+class Call:
+    """A unary call, with retries. Results in the response."""
+
+    service: str
+    method: str
+    request: Any
+    write: bool = False
+    at_most_once: bool = False
+
+
+class Transport(Protocol):
+    """The blocking transport of `cloudless.client`, which documents these methods."""
+
+    def call(
+        self, service: str, method: str, request: Any, *, write: bool, at_most_once: bool, timeout_ms: int | None = None
+    ) -> Any: ...
+
+    def pages(self, service: str, method: str, request: Any, field: str) -> tuple[list[Any], int]: ...
+
+    def stream(
+        self, service: str, method: str, request: Any, *, timeout_ms: int | None = None
+    ) -> tuple[Iterator[Any], Callable[[], None]]: ...
 
 
 class _Options(TypedDict, total=False):
@@ -47,8 +69,6 @@ class Rpc(Generic[Request, Response]):
 
     def call(self, request: Request) -> Call:
         """The step that makes a unary call."""
-        from cloudless.client._calls.steps import Call
-
         return Call(self.service, self.name, request, write=self._writes(request), at_most_once=self._at_most_once)
 
     def _writes(self, request: Request) -> bool:
@@ -64,7 +84,7 @@ class Unary(Rpc[Request, Response]):
         response: Response = transport.call(self.service, self.name, request, write=write, at_most_once=once, **options)
         return response
 
-    def steps(self, request: Request) -> Steps[Response]:
+    def steps(self, request: Request) -> Generator[Call, Any, Response]:
         return cast(Response, (yield self.call(request)))
 
 
@@ -78,11 +98,6 @@ class Paged(Unary[Request, Response], Generic[Request, Response, Item]):
     def pages(self, transport: Transport, request: Request) -> tuple[list[Item], int]:
         """See `Transport.pages`."""
         return transport.pages(self.service, self.name, request, self._items)
-
-    def page_steps(self, request: Request) -> Steps[list[Item]]:
-        from cloudless.client._calls.steps import all_pages
-
-        return all_pages(self.service, self.name, request, self._items)
 
 
 class Streaming(Rpc[Request, Response]):

@@ -6,7 +6,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from cloudless.client._calls.methods import Paged, Streaming, Unary
+from cloudless.api.methods import Paged, Streaming, Unary
 
 if TYPE_CHECKING:
     from cloudless.api.v1 import access_pb2
