@@ -41,11 +41,8 @@ def check(deployed: Deployed, read: Parsed, *, consequence: str, orphans_stay: b
             _check_binds(mine, stored, consequence)
             _note_unmounted(deployed, mine, stored)
             _note_upgrade(deployed, mine, stored)
-        elif (project := there.metadata.labels.get(COMPOSE_PROJECT), service_of(there)) not in defined:
-            if orphans_stay:
-                _note_renamed(deployed, there, stored, added)
-            elif any(project == name for name, _ in defined) and not there.deleting:
-                _note_removed(deployed, there, stored)
+        elif orphans_stay and (there.metadata.labels.get(COMPOSE_PROJECT), service_of(there)) not in defined:
+            _note_renamed(deployed, there, stored, added)
 
 
 def _key(resource: Any) -> tuple[str, str]:
@@ -124,17 +121,6 @@ def _note_renamed(deployed: Deployed, there: Any, stored: WorkloadSpec, added: S
             f"cloudlessctl -n {namespace} delete workload/{old} service/{old}"
         )
         return
-
-
-def _note_removed(deployed: Deployed, there: Any, stored: WorkloadSpec) -> None:
-    """Anonymous volumes are named after their service, so a renamed one starts without its data."""
-    workload, named = there.metadata.name, {each.persistent.name for each in stored.volumes if each.persistent}
-    for volume, path in _volumes(workload, stored).items():
-        if volume not in named:
-            deployed.note(
-                f"warning: volume/{volume} has the data of {path} of the orphan workload/{workload}, and is kept; to "
-                f"use that data in another service, mount a volume with {{external: true, name: {volume}}}"
-            )
 
 
 def _note_upgrade(deployed: Deployed, mine: Manifest, stored: WorkloadSpec) -> None:

@@ -39,6 +39,7 @@ _NEVER = 2**31 - 1  # gRPC's value for "never"
 ERROR_TRAILER = "cloudless-error"
 REASON_TRAILER = "cloudless-reason"
 REMEDY_TRAILER = "cloudless-remedy-bin"
+FINDINGS_TRAILER = "cloudless-findings-bin"  # of a successful write: a ChangePlan
 REQUEST_ID_METADATA = "cloudless-request-id"
 IDEMPOTENCY_KEY_METADATA = "idempotency-key"  # deduplicates workflow starts; over HTTP, it is also the request id
 # On a write retried under its request id: the ms since it was first sent.

@@ -6,9 +6,11 @@ import hashlib
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Any, Final
+from typing import Any, Final, TypeVar
 
 from cloudless.aio.clock import Clock
+from cloudless.changes import planner
+from cloudless.changes.change import Intent, Resource
 from cloudless.config import CoordinatorConfig
 from cloudless.coordinator.access.audit.checkpoints import Checkpoints
 from cloudless.coordinator.access.audit.recorder import Recorder
@@ -22,17 +24,22 @@ from cloudless.coordinator.core.outcome import ApplyResult
 from cloudless.coordinator.core.preconditions import DECIDED_BEFORE
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.fsm import log_entry, machine
+from cloudless.coordinator.fsm.changes import StoredState
 from cloudless.coordinator.releases.files import ReleaseFiles
 from cloudless.coordinator.rpc.call import Call, current
 from cloudless.coordinator.rpc.peers import GrpcPeers
+from cloudless.coordinator.rpc.review import intent_of, review
 from cloudless.coordinator.sessions.hub import SessionHub
 from cloudless.coordinator.store.store import Store
 from cloudless.coordinator.usage.history import UsageHistory
+from cloudless.core.spec import Metadata
 from cloudless.core.violations import Violation
 from cloudless.errors import Conflict, InvalidArgument, from_code
 from cloudless.identity.ca import CertificateAuthority
 from cloudless.identity.tokens import TokenSigner
 from cloudless.release.staging import Staging
+
+S = TypeVar("S")
 
 _ATTEMPTS: Final = 5
 
@@ -70,6 +77,8 @@ class Backend:
     worker_steps: Callable[[Iterable[tuple[str, str]]], dict[tuple[str, str], int]] = field(kw_only=True)
     audit_recorder: Recorder = field(kw_only=True)
     audit_checkpoints: Checkpoints = field(kw_only=True)
+    # Set on a `Stage`, which plans its writes as one change.
+    staged: Callable[[], Intent] | None = field(default=None, kw_only=True)
 
     @property
     def api_addresses(self) -> tuple[str, ...]:
@@ -95,10 +104,19 @@ class Backend:
 
     def write(self, command: Any, *, suffix: str = "") -> Awaitable[ApplyResult]:
         """Proposes a command for the current caller under the call's request id, and returns once it is durable and
-        applied. Raises the error of a refused command, or of a retry whose first result may have been evicted."""
+        applied. Raises the planner's refusal, the error of a refused command, or that of a retry whose first result may
+        have been evicted."""
         call = current()
         actor, request_id = call.caller.actor, write_id(call, suffix)
+        if self.staged is None and request_id not in self.store.snapshot.state.results:
+            review(call, self.store, command)
         return self.store.propose(command, actor=actor, request_id=request_id, sent_s=call.sent_s)
+
+    def merged(self, kind: str, metadata: Metadata, spec: S) -> tuple[Metadata, S]:
+        """What a put stores: see `planner.merged`. Call it before the policies are asked."""
+        intent = intent_of(current().request) if self.staged is None else self.staged()
+        resource = planner.merged(StoredState(self.state), Resource(kind, metadata, spec), intent)
+        return resource.metadata, resource.spec
 
     async def write_prepared(self, prepare: Callable[[State], Command]) -> ApplyResult:
         """Writes the command that `prepare` builds from the current state, and builds it again if apply finds that the
@@ -118,6 +136,8 @@ class Backend:
     def dry_run(self, command: Command) -> tuple[ApplyResult, State]:
         """Applies the command to the current state without storing anything. Returns the result and the state that it
         would produce; a rejected command raises its error."""
+        if self.staged is None:
+            review(current(), self.store, command)
         snapshot = self.store.snapshot
         entry = log_entry.Entry(schemas.SCHEMA, "", self.clock.now_ms(), current().caller.actor, command)
         applied = machine.apply(snapshot.state, log_entry.encode(entry), index=snapshot.index + 1, term=snapshot.term)

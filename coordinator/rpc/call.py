@@ -86,6 +86,8 @@ class Call(msgspec.Struct, weakref=True):  # takes half as long to construct as 
     request: Any = None  # the request message, or a stream's first message, once it was read
     audit: Any = None  # private to the audit interceptor
     audit_notes: dict[str, str] | None = None  # see `note_for_audit`
+    hints: tuple[tuple[str, str], ...] = ()  # the trailers of `MemberHints`
+    findings: bytes = b""  # the trailer of `review.report`
 
     @property
     def streaming(self) -> bool:

@@ -15,6 +15,7 @@ from google.protobuf.message_factory import GetMessageClass
 
 from cloudless.api.v1 import control_pb2, spec_pb2
 from cloudless.api.v1.convert import from_proto, to_proto
+from cloudless.changes import protection
 from cloudless.coordinator.core.commands import Command
 from cloudless.coordinator.core.outcome import ApplyResult
 from cloudless.coordinator.core.state import State
@@ -104,6 +105,9 @@ class KindHandlers(BaseHandlers, Generic[R, S]):
 
     async def put(self, request: PutRequest, context: Any) -> Message:
         metadata, spec = await read(request, self.parse)
+        if self.kind.name in protection.KINDS and self._backend.staged is None:
+            await self._backend.store.read_barrier()  # a schedule may just have been set through another coordinator
+        metadata, spec = self._backend.merged(self.kind.name, metadata, spec)
         result, state = await self.write(request, metadata, spec)
         response: Message = await self.put_response(metadata, spec, result, state)
         return response

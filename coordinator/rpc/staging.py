@@ -1,6 +1,7 @@
 """Runs the handlers of several writes on a copy of the state, and commits their commands as one `Batch`.
 
-The handlers validate and admit each write as they would alone, and see the effects of the earlier ones.
+The handlers validate and admit each write as they would alone, and see the effects of the earlier ones. The planner
+sees them as one change.
 """
 
 from __future__ import annotations
@@ -13,15 +14,20 @@ from typing import Any, Final, TypeVar, cast
 
 from google.protobuf.message_factory import GetMessageClass
 
+from cloudless.changes import planner
+from cloudless.changes.change import Change, Intent, Key, Resource
+from cloudless.changes.finding import Finding
 from cloudless.coordinator.core import subsystems
 from cloudless.coordinator.core.commands import Command, NoOp, RecordEvent
 from cloudless.coordinator.core.outcome import ApplyResult
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.core.transition import Transition
+from cloudless.coordinator.fsm.changes import StoredState, changed_in, put_by
 from cloudless.coordinator.fsm.registry import COMMANDS, Batch
 from cloudless.coordinator.rpc.backend import Backend, write_id
 from cloudless.coordinator.rpc.call import current
 from cloudless.coordinator.rpc.method import Method, Servicer
+from cloudless.coordinator.rpc.review import accepted, intent_of, report
 from cloudless.coordinator.store.store import Store
 from cloudless.errors import Conflict, NotFound
 
@@ -37,6 +43,7 @@ class _StagedStore:
         self._store, self._records_events = store, records_events
         self.snapshot = store.snapshot
         self.commands: list[Command] = []
+        self.written: dict[Key, Resource | None] = {}
 
     def __getattr__(self, name: str) -> Any:
         return getattr(self._store, name)
@@ -47,6 +54,9 @@ class _StagedStore:
         before = self.snapshot
         t = Transition(before.state, index=before.index + 1, now_ms=self._store.now_ms(), actor=actor, request_id="")
         result = COMMANDS[type(command)].apply(t, command)
+        if (put := put_by(command)) is not None:  # also if it changes nothing: it is part of what the user states
+            self.written[put.key] = put
+        self.written |= changed_in(before.state, t)
         if t.state is not before.state:
             self.snapshot = dataclasses.replace(before, state=t.state)
             self.commands.append(command)
@@ -59,8 +69,10 @@ class Stage:
     def __init__(self, backend: Backend, *, dry_run: bool) -> None:
         self._store = _StagedStore(backend.store, records_events=not dry_run)
         self._handlers: dict[Callable[[Backend], object], object] = {}
-        self.backend = dataclasses.replace(backend, store=cast("Store[State]", self._store))
+        self.backend = dataclasses.replace(backend, store=cast("Store[State]", self._store), staged=lambda: self.intent)
         self.before = backend.state
+        self.intent = intent_of(current().request)
+        self._planned: dict[Key, Resource | None] = {}
 
     @property
     def state(self) -> State:
@@ -70,6 +82,15 @@ class Stage:
     def commands(self) -> list[Command]:
         """Those that changed something."""
         return self._store.commands
+
+    def plan(self) -> list[Finding]:
+        """The findings on all writes so far. Raises the planner's refusal."""
+        self._planned = dict(self._store.written)
+        return accepted(planner.plan(Change(StoredState(self.before), self._planned, self.intent)))
+
+    @property
+    def is_planned(self) -> bool:
+        return self._planned == self._store.written
 
     def request(self, rpc: str, **fields: object) -> Any:
         servicer, _ = _methods()[rpc]
@@ -102,6 +123,7 @@ async def transact(
 
     The commands in `alone` use their log index as an id, so each gets an entry of its own, before the batch.
     """
+    planned = dataclasses.replace(backend, staged=Intent)  # its writes have passed the planner as a whole
     for attempt in range(_ATTEMPTS):
         suffix = f"#{attempt}"
         is_retry = write_id(current(), suffix) in backend.state.results
@@ -110,17 +132,19 @@ async def transact(
             await backend.store.read_barrier()
             stage = Stage(backend, dry_run=dry_run)
             result, commands = await write(stage), stage.commands
+            if not stage.is_planned:
+                report(current(), stage.plan())
             if not commands:
                 return result, stage.state
             if dry_run or any(isinstance(each, alone) for each in commands):
-                _, state = backend.dry_run(Batch.of(commands))  # the quotas apply to the whole
+                _, state = planned.dry_run(Batch.of(commands))  # the quotas apply to the whole
                 if dry_run:
                     return result, state
         try:
             for number, command in enumerate(each for each in commands if isinstance(each, alone)):
-                await backend.write(command, suffix=f"{suffix}/{number}")
+                await planned.write(command, suffix=f"{suffix}/{number}")
             batch = Batch.of(each for each in commands if not isinstance(each, alone))
-            await backend.write(NoOp() if is_retry else batch, suffix=suffix)
+            await planned.write(NoOp() if is_retry else batch, suffix=suffix)
         except (Conflict, NotFound):
             if attempt == _ATTEMPTS - 1:
                 raise

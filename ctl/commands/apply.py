@@ -142,6 +142,7 @@ def apply(
     apps = [deploying.AppApply(app, own, model, wanted) for own, model in projects]
     batches = list(workload_batches(read.manifests, dry_run=server, erase_data=erase_data))
     for batch in batches:  # before the first write
+        batch.take_over = take_over
         check_request_size(batch)
     if not server:
         _refuse_in_advance(app, read, erase_data=erase_data)

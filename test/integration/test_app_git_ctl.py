@@ -190,8 +190,8 @@ async def test_a_broken_commit_changes_nothing_and_is_reported_once(fabric: Fabr
 @pytest.mark.parametrize(
     ("text", "cause"),
     [
-        (WEB, "volume/shop-data leaves the source"),
-        (DB.replace("data:", "other:"), "/data of workload/shop-db would have volume/shop-other instead"),
+        (WEB, "volume/shop-data has the data of /data of the orphan workload/shop-db"),
+        (DB.replace("data:", "other:"), "is kept: /data gets volume/shop-other instead"),
     ],
 )
 async def test_a_commit_that_loses_data_waits_for_approval(fabric: Fabric, text: str, cause: str) -> None:

@@ -192,13 +192,17 @@ async def test_resources_of_others_need_take_over_and_a_compose_project_is_adopt
     deployed = workload("web", labels=project) + workload("old", labels=project) + workload("cache")
     (batch,) = workload_batches(documents(deployed), dry_run=False)
     await control_pb2_grpc.WorkloadServiceStub(apps.channel).ApplyWorkloads(batch)
-    assert "workload/cache (of no app)" in await refusal(apps.apply(workload("cache")))
+    assert "workload/cache in namespace default does not belong to app shop" in await refusal(
+        apps.apply(workload("cache"))
+    )
     adopted = await apps.apply(workload("web", labels=project), type="compose")
     assert changes(adopted) == {"workload/web": "updated", "workload/old": "deleted"}
     assert apps.state.workloads["default", "web"].generation == 1
-    assert "workload/web (of app shop)" in await refusal(apps.apply(workload("web"), "blog"))
+    assert "workload/web in namespace default belongs to the Compose project 'shop'" in await refusal(
+        apps.apply(workload("web"), "blog")
+    )
     assert (await apps.apply(workload("web"), "blog", take_over=True)).warnings == [
-        "takes over workload/web (of app shop)"
+        "workload/web belongs to the Compose project 'shop'; it is taken over"
     ]
 
 

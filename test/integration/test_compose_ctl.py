@@ -167,7 +167,10 @@ async def test_a_project_of_the_first_release_is_adopted_without_a_rollout(shop:
     shop.file.write_text("services: {db: {image: 'db:1', volumes: [/data]}}")
     Path("../released.yaml").write_text(RELEASED)
     await shop.ctl("apply -f ../released.yaml")
-    assert "takes over workload/db" in (await shop.ctl("compose up -d")).err
+    assert (
+        "workload/db does not belong to the Compose project 'shop'; it is taken over"
+        in (await shop.ctl("compose up -d")).err
+    )
     assert (shop.generations(), shop.names("Service")) == ({"db": 1}, ["db"])
 
 

@@ -27,7 +27,7 @@ from cloudless.api.v1 import control_pb2 as cloudless_dot_api_dot_v1_dot_control
 from cloudless.api.v1 import spec_pb2 as cloudless_dot_api_dot_v1_dot_spec__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n!cloudless/api/v1/autoscaler.proto\x12\x10\x63loudless.api.v1\x1a\x1e\x63loudless/api/v1/control.proto\x1a\x1b\x63loudless/api/v1/spec.proto\"r\n\x10\x41utoscalerMetric\x12\x10\n\x08resource\x18\x01 \x01(\t\x12\x11\n\tcontainer\x18\x02 \x01(\t\x12\x13\n\x0butilization\x18\x03 \x01(\x05\x12\x0f\n\x07\x61verage\x18\x04 \x01(\t\x12\x13\n\x0bworker_type\x18\x05 \x01(\t\"E\n\rScalingPolicy\x12\x10\n\x08replicas\x18\x01 \x01(\x05\x12\x0f\n\x07percent\x18\x02 \x01(\x05\x12\x11\n\tperiod_ms\x18\x03 \x01(\x03\"\x8f\x01\n\x0cScalingRules\x12\"\n\x15stabilization_seconds\x18\x01 \x01(\x05H\x00\x88\x01\x01\x12\x31\n\x08policies\x18\x02 \x03(\x0b\x32\x1f.cloudless.api.v1.ScalingPolicy\x12\x0e\n\x06select\x18\x03 \x01(\tB\x18\n\x16_stabilization_seconds\"\x81\x02\n\x0e\x41utoscalerSpec\x12\x10\n\x08workload\x18\x01 \x01(\t\x12\x14\n\x0cmin_replicas\x18\x02 \x01(\x05\x12\x14\n\x0cmax_replicas\x18\x03 \x01(\x05\x12\x33\n\x07metrics\x18\x04 \x03(\x0b\x32\".cloudless.api.v1.AutoscalerMetric\x12\x30\n\x08scale_up\x18\x05 \x01(\x0b\x32\x1e.cloudless.api.v1.ScalingRules\x12\x32\n\nscale_down\x18\x06 \x01(\x0b\x32\x1e.cloudless.api.v1.ScalingRules\x12\x16\n\x0esleep_after_ms\x18\x07 \x01(\x03\"\xde\x01\n\nAutoscaler\x12,\n\x08metadata\x18\x01 \x01(\x0b\x32\x1a.cloudless.api.v1.Metadata\x12.\n\x04spec\x18\x02 \x01(\x0b\x32 .cloudless.api.v1.AutoscalerSpec\x12\x10\n\x08revision\x18\x03 \x01(\x03\x12\x15\n\rcreated_at_ms\x18\x04 \x01(\x03\x12\x15\n\rupdated_at_ms\x18\x05 \x01(\x03\x12\x32\n\x06status\x18\x06 \x01(\x0b\x32\".cloudless.api.v1.AutoscalerStatus\"t\n\x10\x41utoscalerStatus\x12\x10\n\x08replicas\x18\x01 \x01(\x05\x12\x0f\n\x07\x63urrent\x18\x02 \x03(\x03\x12\x0f\n\x07message\x18\x03 \x01(\t\x12\x16\n\x0eobserved_at_ms\x18\x04 \x01(\x03\x12\x14\n\x0cscaled_at_ms\x18\x05 \x01(\x03\"\xbb\x01\n\x14PutAutoscalerRequest\x12,\n\x08metadata\x18\x01 \x01(\x0b\x32\x1a.cloudless.api.v1.Metadata\x12.\n\x04spec\x18\x02 \x01(\x0b\x32 .cloudless.api.v1.AutoscalerSpec\x12\x1e\n\x11\x65xpected_revision\x18\x03 \x01(\x03H\x00\x88\x01\x01\x12\x0f\n\x07\x64ry_run\x18\x04 \x01(\x08\x42\x14\n\x12_expected_revision\"Z\n\x15PutAutoscalerResponse\x12\x30\n\nautoscaler\x18\x01 \x01(\x0b\x32\x1c.cloudless.api.v1.Autoscaler\x12\x0f\n\x07\x63hanged\x18\x02 \x01(\t\"7\n\x14GetAutoscalerRequest\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\"I\n\x15GetAutoscalerResponse\x12\x30\n\nautoscaler\x18\x01 \x01(\x0b\x32\x1c.cloudless.api.v1.Autoscaler\"H\n\x16ListAutoscalersRequest\x12.\n\x07options\x18\x01 \x01(\x0b\x32\x1d.cloudless.api.v1.ListOptions\"w\n\x17ListAutoscalersResponse\x12\x31\n\x0b\x61utoscalers\x18\x01 \x03(\x0b\x32\x1c.cloudless.api.v1.Autoscaler\x12\x17\n\x0fnext_page_token\x18\x02 \x01(\t\x12\x10\n\x08revision\x18\x03 \x01(\x03\"`\n\x17WatchAutoscalersRequest\x12.\n\x07options\x18\x01 \x01(\x0b\x32\x1d.cloudless.api.v1.ListOptions\x12\x15\n\rfrom_revision\x18\x02 \x01(\x03\"\x9f\x01\n\x18WatchAutoscalersResponse\x12\x30\n\nautoscaler\x18\x01 \x01(\x0b\x32\x1c.cloudless.api.v1.Autoscaler\x12\x19\n\x11\x64\x65leted_namespace\x18\x02 \x01(\t\x12\x14\n\x0c\x64\x65leted_name\x18\x03 \x01(\t\x12\x10\n\x08revision\x18\x04 \x01(\x03\x12\x0e\n\x06synced\x18\x05 \x01(\x08\":\n\x17\x44\x65leteAutoscalerRequest\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\"\x1a\n\x18\x44\x65leteAutoscalerResponse\"\xa3\x01\n\rPutAutoscaler\x12,\n\x08metadata\x18\x01 \x01(\x0b\x32\x1a.cloudless.api.v1.Metadata\x12.\n\x04spec\x18\x02 \x01(\x0b\x32 .cloudless.api.v1.AutoscalerSpec\x12\x1e\n\x11\x65xpected_revision\x18\x03 \x01(\x03H\x00\x88\x01\x01\x42\x14\n\x12_expected_revision\"\x9c\x01\n\x10ReportAutoscaler\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12\x1b\n\x13\x64\x65\x63ided_on_revision\x18\x03 \x01(\x03\x12\x32\n\x06status\x18\x04 \x01(\x0b\x32\".cloudless.api.v1.AutoscalerStatus\x12\x16\n\x0escaled_because\x18\x05 \x01(\t\"3\n\x10\x44\x65leteAutoscaler\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t2\x97\x04\n\x11\x41utoscalerService\x12`\n\rPutAutoscaler\x12&.cloudless.api.v1.PutAutoscalerRequest\x1a\'.cloudless.api.v1.PutAutoscalerResponse\x12`\n\rGetAutoscaler\x12&.cloudless.api.v1.GetAutoscalerRequest\x1a\'.cloudless.api.v1.GetAutoscalerResponse\x12\x66\n\x0fListAutoscalers\x12(.cloudless.api.v1.ListAutoscalersRequest\x1a).cloudless.api.v1.ListAutoscalersResponse\x12k\n\x10WatchAutoscalers\x12).cloudless.api.v1.WatchAutoscalersRequest\x1a*.cloudless.api.v1.WatchAutoscalersResponse0\x01\x12i\n\x10\x44\x65leteAutoscaler\x12).cloudless.api.v1.DeleteAutoscalerRequest\x1a*.cloudless.api.v1.DeleteAutoscalerResponseb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n!cloudless/api/v1/autoscaler.proto\x12\x10\x63loudless.api.v1\x1a\x1e\x63loudless/api/v1/control.proto\x1a\x1b\x63loudless/api/v1/spec.proto\"r\n\x10\x41utoscalerMetric\x12\x10\n\x08resource\x18\x01 \x01(\t\x12\x11\n\tcontainer\x18\x02 \x01(\t\x12\x13\n\x0butilization\x18\x03 \x01(\x05\x12\x0f\n\x07\x61verage\x18\x04 \x01(\t\x12\x13\n\x0bworker_type\x18\x05 \x01(\t\"E\n\rScalingPolicy\x12\x10\n\x08replicas\x18\x01 \x01(\x05\x12\x0f\n\x07percent\x18\x02 \x01(\x05\x12\x11\n\tperiod_ms\x18\x03 \x01(\x03\"\x8f\x01\n\x0cScalingRules\x12\"\n\x15stabilization_seconds\x18\x01 \x01(\x05H\x00\x88\x01\x01\x12\x31\n\x08policies\x18\x02 \x03(\x0b\x32\x1f.cloudless.api.v1.ScalingPolicy\x12\x0e\n\x06select\x18\x03 \x01(\tB\x18\n\x16_stabilization_seconds\"\x81\x02\n\x0e\x41utoscalerSpec\x12\x10\n\x08workload\x18\x01 \x01(\t\x12\x14\n\x0cmin_replicas\x18\x02 \x01(\x05\x12\x14\n\x0cmax_replicas\x18\x03 \x01(\x05\x12\x33\n\x07metrics\x18\x04 \x03(\x0b\x32\".cloudless.api.v1.AutoscalerMetric\x12\x30\n\x08scale_up\x18\x05 \x01(\x0b\x32\x1e.cloudless.api.v1.ScalingRules\x12\x32\n\nscale_down\x18\x06 \x01(\x0b\x32\x1e.cloudless.api.v1.ScalingRules\x12\x16\n\x0esleep_after_ms\x18\x07 \x01(\x03\"\xde\x01\n\nAutoscaler\x12,\n\x08metadata\x18\x01 \x01(\x0b\x32\x1a.cloudless.api.v1.Metadata\x12.\n\x04spec\x18\x02 \x01(\x0b\x32 .cloudless.api.v1.AutoscalerSpec\x12\x10\n\x08revision\x18\x03 \x01(\x03\x12\x15\n\rcreated_at_ms\x18\x04 \x01(\x03\x12\x15\n\rupdated_at_ms\x18\x05 \x01(\x03\x12\x32\n\x06status\x18\x06 \x01(\x0b\x32\".cloudless.api.v1.AutoscalerStatus\"t\n\x10\x41utoscalerStatus\x12\x10\n\x08replicas\x18\x01 \x01(\x05\x12\x0f\n\x07\x63urrent\x18\x02 \x03(\x03\x12\x0f\n\x07message\x18\x03 \x01(\t\x12\x16\n\x0eobserved_at_ms\x18\x04 \x01(\x03\x12\x14\n\x0cscaled_at_ms\x18\x05 \x01(\x03\"\xce\x01\n\x14PutAutoscalerRequest\x12,\n\x08metadata\x18\x01 \x01(\x0b\x32\x1a.cloudless.api.v1.Metadata\x12.\n\x04spec\x18\x02 \x01(\x0b\x32 .cloudless.api.v1.AutoscalerSpec\x12\x1e\n\x11\x65xpected_revision\x18\x03 \x01(\x03H\x00\x88\x01\x01\x12\x0f\n\x07\x64ry_run\x18\x04 \x01(\x08\x12\x11\n\ttake_over\x18\x0f \x01(\x08\x42\x14\n\x12_expected_revision\"Z\n\x15PutAutoscalerResponse\x12\x30\n\nautoscaler\x18\x01 \x01(\x0b\x32\x1c.cloudless.api.v1.Autoscaler\x12\x0f\n\x07\x63hanged\x18\x02 \x01(\t\"7\n\x14GetAutoscalerRequest\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\"I\n\x15GetAutoscalerResponse\x12\x30\n\nautoscaler\x18\x01 \x01(\x0b\x32\x1c.cloudless.api.v1.Autoscaler\"H\n\x16ListAutoscalersRequest\x12.\n\x07options\x18\x01 \x01(\x0b\x32\x1d.cloudless.api.v1.ListOptions\"w\n\x17ListAutoscalersResponse\x12\x31\n\x0b\x61utoscalers\x18\x01 \x03(\x0b\x32\x1c.cloudless.api.v1.Autoscaler\x12\x17\n\x0fnext_page_token\x18\x02 \x01(\t\x12\x10\n\x08revision\x18\x03 \x01(\x03\"`\n\x17WatchAutoscalersRequest\x12.\n\x07options\x18\x01 \x01(\x0b\x32\x1d.cloudless.api.v1.ListOptions\x12\x15\n\rfrom_revision\x18\x02 \x01(\x03\"\x9f\x01\n\x18WatchAutoscalersResponse\x12\x30\n\nautoscaler\x18\x01 \x01(\x0b\x32\x1c.cloudless.api.v1.Autoscaler\x12\x19\n\x11\x64\x65leted_namespace\x18\x02 \x01(\t\x12\x14\n\x0c\x64\x65leted_name\x18\x03 \x01(\t\x12\x10\n\x08revision\x18\x04 \x01(\x03\x12\x0e\n\x06synced\x18\x05 \x01(\x08\":\n\x17\x44\x65leteAutoscalerRequest\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\"\x1a\n\x18\x44\x65leteAutoscalerResponse\"\xa3\x01\n\rPutAutoscaler\x12,\n\x08metadata\x18\x01 \x01(\x0b\x32\x1a.cloudless.api.v1.Metadata\x12.\n\x04spec\x18\x02 \x01(\x0b\x32 .cloudless.api.v1.AutoscalerSpec\x12\x1e\n\x11\x65xpected_revision\x18\x03 \x01(\x03H\x00\x88\x01\x01\x42\x14\n\x12_expected_revision\"\x9c\x01\n\x10ReportAutoscaler\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12\x1b\n\x13\x64\x65\x63ided_on_revision\x18\x03 \x01(\x03\x12\x32\n\x06status\x18\x04 \x01(\x0b\x32\".cloudless.api.v1.AutoscalerStatus\x12\x16\n\x0escaled_because\x18\x05 \x01(\t\"3\n\x10\x44\x65leteAutoscaler\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t2\x97\x04\n\x11\x41utoscalerService\x12`\n\rPutAutoscaler\x12&.cloudless.api.v1.PutAutoscalerRequest\x1a\'.cloudless.api.v1.PutAutoscalerResponse\x12`\n\rGetAutoscaler\x12&.cloudless.api.v1.GetAutoscalerRequest\x1a\'.cloudless.api.v1.GetAutoscalerResponse\x12\x66\n\x0fListAutoscalers\x12(.cloudless.api.v1.ListAutoscalersRequest\x1a).cloudless.api.v1.ListAutoscalersResponse\x12k\n\x10WatchAutoscalers\x12).cloudless.api.v1.WatchAutoscalersRequest\x1a*.cloudless.api.v1.WatchAutoscalersResponse0\x01\x12i\n\x10\x44\x65leteAutoscaler\x12).cloudless.api.v1.DeleteAutoscalerRequest\x1a*.cloudless.api.v1.DeleteAutoscalerResponseb\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -47,31 +47,31 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_AUTOSCALERSTATUS']._serialized_start=934
   _globals['_AUTOSCALERSTATUS']._serialized_end=1050
   _globals['_PUTAUTOSCALERREQUEST']._serialized_start=1053
-  _globals['_PUTAUTOSCALERREQUEST']._serialized_end=1240
-  _globals['_PUTAUTOSCALERRESPONSE']._serialized_start=1242
-  _globals['_PUTAUTOSCALERRESPONSE']._serialized_end=1332
-  _globals['_GETAUTOSCALERREQUEST']._serialized_start=1334
-  _globals['_GETAUTOSCALERREQUEST']._serialized_end=1389
-  _globals['_GETAUTOSCALERRESPONSE']._serialized_start=1391
-  _globals['_GETAUTOSCALERRESPONSE']._serialized_end=1464
-  _globals['_LISTAUTOSCALERSREQUEST']._serialized_start=1466
-  _globals['_LISTAUTOSCALERSREQUEST']._serialized_end=1538
-  _globals['_LISTAUTOSCALERSRESPONSE']._serialized_start=1540
-  _globals['_LISTAUTOSCALERSRESPONSE']._serialized_end=1659
-  _globals['_WATCHAUTOSCALERSREQUEST']._serialized_start=1661
-  _globals['_WATCHAUTOSCALERSREQUEST']._serialized_end=1757
-  _globals['_WATCHAUTOSCALERSRESPONSE']._serialized_start=1760
-  _globals['_WATCHAUTOSCALERSRESPONSE']._serialized_end=1919
-  _globals['_DELETEAUTOSCALERREQUEST']._serialized_start=1921
-  _globals['_DELETEAUTOSCALERREQUEST']._serialized_end=1979
-  _globals['_DELETEAUTOSCALERRESPONSE']._serialized_start=1981
-  _globals['_DELETEAUTOSCALERRESPONSE']._serialized_end=2007
-  _globals['_PUTAUTOSCALER']._serialized_start=2010
-  _globals['_PUTAUTOSCALER']._serialized_end=2173
-  _globals['_REPORTAUTOSCALER']._serialized_start=2176
-  _globals['_REPORTAUTOSCALER']._serialized_end=2332
-  _globals['_DELETEAUTOSCALER']._serialized_start=2334
-  _globals['_DELETEAUTOSCALER']._serialized_end=2385
-  _globals['_AUTOSCALERSERVICE']._serialized_start=2388
-  _globals['_AUTOSCALERSERVICE']._serialized_end=2923
+  _globals['_PUTAUTOSCALERREQUEST']._serialized_end=1259
+  _globals['_PUTAUTOSCALERRESPONSE']._serialized_start=1261
+  _globals['_PUTAUTOSCALERRESPONSE']._serialized_end=1351
+  _globals['_GETAUTOSCALERREQUEST']._serialized_start=1353
+  _globals['_GETAUTOSCALERREQUEST']._serialized_end=1408
+  _globals['_GETAUTOSCALERRESPONSE']._serialized_start=1410
+  _globals['_GETAUTOSCALERRESPONSE']._serialized_end=1483
+  _globals['_LISTAUTOSCALERSREQUEST']._serialized_start=1485
+  _globals['_LISTAUTOSCALERSREQUEST']._serialized_end=1557
+  _globals['_LISTAUTOSCALERSRESPONSE']._serialized_start=1559
+  _globals['_LISTAUTOSCALERSRESPONSE']._serialized_end=1678
+  _globals['_WATCHAUTOSCALERSREQUEST']._serialized_start=1680
+  _globals['_WATCHAUTOSCALERSREQUEST']._serialized_end=1776
+  _globals['_WATCHAUTOSCALERSRESPONSE']._serialized_start=1779
+  _globals['_WATCHAUTOSCALERSRESPONSE']._serialized_end=1938
+  _globals['_DELETEAUTOSCALERREQUEST']._serialized_start=1940
+  _globals['_DELETEAUTOSCALERREQUEST']._serialized_end=1998
+  _globals['_DELETEAUTOSCALERRESPONSE']._serialized_start=2000
+  _globals['_DELETEAUTOSCALERRESPONSE']._serialized_end=2026
+  _globals['_PUTAUTOSCALER']._serialized_start=2029
+  _globals['_PUTAUTOSCALER']._serialized_end=2192
+  _globals['_REPORTAUTOSCALER']._serialized_start=2195
+  _globals['_REPORTAUTOSCALER']._serialized_end=2351
+  _globals['_DELETEAUTOSCALER']._serialized_start=2353
+  _globals['_DELETEAUTOSCALER']._serialized_end=2404
+  _globals['_AUTOSCALERSERVICE']._serialized_start=2407
+  _globals['_AUTOSCALERSERVICE']._serialized_end=2942
 # @@protoc_insertion_point(module_scope)

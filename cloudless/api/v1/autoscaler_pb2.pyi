@@ -92,16 +92,18 @@ class AutoscalerStatus(_message.Message):
     def __init__(self, replicas: _Optional[int] = ..., current: _Optional[_Iterable[int]] = ..., message: _Optional[str] = ..., observed_at_ms: _Optional[int] = ..., scaled_at_ms: _Optional[int] = ...) -> None: ...
 
 class PutAutoscalerRequest(_message.Message):
-    __slots__ = ("metadata", "spec", "expected_revision", "dry_run")
+    __slots__ = ("metadata", "spec", "expected_revision", "dry_run", "take_over")
     METADATA_FIELD_NUMBER: _ClassVar[int]
     SPEC_FIELD_NUMBER: _ClassVar[int]
     EXPECTED_REVISION_FIELD_NUMBER: _ClassVar[int]
     DRY_RUN_FIELD_NUMBER: _ClassVar[int]
+    TAKE_OVER_FIELD_NUMBER: _ClassVar[int]
     metadata: _spec_pb2.Metadata
     spec: AutoscalerSpec
     expected_revision: int
     dry_run: bool
-    def __init__(self, metadata: _Optional[_Union[_spec_pb2.Metadata, _Mapping]] = ..., spec: _Optional[_Union[AutoscalerSpec, _Mapping]] = ..., expected_revision: _Optional[int] = ..., dry_run: bool = ...) -> None: ...
+    take_over: bool
+    def __init__(self, metadata: _Optional[_Union[_spec_pb2.Metadata, _Mapping]] = ..., spec: _Optional[_Union[AutoscalerSpec, _Mapping]] = ..., expected_revision: _Optional[int] = ..., dry_run: bool = ..., take_over: bool = ...) -> None: ...
 
 class PutAutoscalerResponse(_message.Message):
     __slots__ = ("autoscaler", "changed")

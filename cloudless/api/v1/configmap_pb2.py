@@ -27,7 +27,7 @@ from cloudless.api.v1 import control_pb2 as cloudless_dot_api_dot_v1_dot_control
 from cloudless.api.v1 import spec_pb2 as cloudless_dot_api_dot_v1_dot_spec__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n cloudless/api/v1/configmap.proto\x12\x10\x63loudless.api.v1\x1a\x1e\x63loudless/api/v1/control.proto\x1a\x1b\x63loudless/api/v1/spec.proto\"\x81\x02\n\rConfigMapSpec\x12\x37\n\x04\x64\x61ta\x18\x01 \x03(\x0b\x32).cloudless.api.v1.ConfigMapSpec.DataEntry\x12\x44\n\x0b\x62inary_data\x18\x02 \x03(\x0b\x32/.cloudless.api.v1.ConfigMapSpec.BinaryDataEntry\x12\x11\n\timmutable\x18\x03 \x01(\x08\x1a+\n\tDataEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\x1a\x31\n\x0f\x42inaryDataEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\"\xbc\x01\n\tConfigMap\x12,\n\x08metadata\x18\x01 \x01(\x0b\x32\x1a.cloudless.api.v1.Metadata\x12-\n\x04spec\x18\x02 \x01(\x0b\x32\x1f.cloudless.api.v1.ConfigMapSpec\x12\x10\n\x08revision\x18\x03 \x01(\x03\x12\x15\n\rcreated_at_ms\x18\x04 \x01(\x03\x12\x15\n\rupdated_at_ms\x18\x05 \x01(\x03\x12\x12\n\nsize_bytes\x18\x06 \x01(\x03\"\xb9\x01\n\x13PutConfigMapRequest\x12,\n\x08metadata\x18\x01 \x01(\x0b\x32\x1a.cloudless.api.v1.Metadata\x12-\n\x04spec\x18\x02 \x01(\x0b\x32\x1f.cloudless.api.v1.ConfigMapSpec\x12\x1e\n\x11\x65xpected_revision\x18\x03 \x01(\x03H\x00\x88\x01\x01\x12\x0f\n\x07\x64ry_run\x18\x04 \x01(\x08\x42\x14\n\x12_expected_revision\"W\n\x14PutConfigMapResponse\x12.\n\tconfigmap\x18\x01 \x01(\x0b\x32\x1b.cloudless.api.v1.ConfigMap\x12\x0f\n\x07\x63hanged\x18\x02 \x01(\t\"6\n\x13GetConfigMapRequest\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\"F\n\x14GetConfigMapResponse\x12.\n\tconfigmap\x18\x01 \x01(\x0b\x32\x1b.cloudless.api.v1.ConfigMap\"G\n\x15ListConfigMapsRequest\x12.\n\x07options\x18\x01 \x01(\x0b\x32\x1d.cloudless.api.v1.ListOptions\"t\n\x16ListConfigMapsResponse\x12/\n\nconfigmaps\x18\x01 \x03(\x0b\x32\x1b.cloudless.api.v1.ConfigMap\x12\x17\n\x0fnext_page_token\x18\x02 \x01(\t\x12\x10\n\x08revision\x18\x03 \x01(\x03\"_\n\x16WatchConfigMapsRequest\x12.\n\x07options\x18\x01 \x01(\x0b\x32\x1d.cloudless.api.v1.ListOptions\x12\x15\n\rfrom_revision\x18\x02 \x01(\x03\"\x9c\x01\n\x17WatchConfigMapsResponse\x12.\n\tconfigmap\x18\x01 \x01(\x0b\x32\x1b.cloudless.api.v1.ConfigMap\x12\x19\n\x11\x64\x65leted_namespace\x18\x02 \x01(\t\x12\x14\n\x0c\x64\x65leted_name\x18\x03 \x01(\t\x12\x10\n\x08revision\x18\x04 \x01(\x03\x12\x0e\n\x06synced\x18\x05 \x01(\x08\"9\n\x16\x44\x65leteConfigMapRequest\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\"\x19\n\x17\x44\x65leteConfigMapResponse\"\xa1\x01\n\x0cPutConfigMap\x12,\n\x08metadata\x18\x01 \x01(\x0b\x32\x1a.cloudless.api.v1.Metadata\x12-\n\x04spec\x18\x02 \x01(\x0b\x32\x1f.cloudless.api.v1.ConfigMapSpec\x12\x1e\n\x11\x65xpected_revision\x18\x03 \x01(\x03H\x00\x88\x01\x01\x42\x14\n\x12_expected_revision\"2\n\x0f\x44\x65leteConfigMap\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t2\x87\x04\n\x10\x43onfigMapService\x12]\n\x0cPutConfigMap\x12%.cloudless.api.v1.PutConfigMapRequest\x1a&.cloudless.api.v1.PutConfigMapResponse\x12]\n\x0cGetConfigMap\x12%.cloudless.api.v1.GetConfigMapRequest\x1a&.cloudless.api.v1.GetConfigMapResponse\x12\x63\n\x0eListConfigMaps\x12\'.cloudless.api.v1.ListConfigMapsRequest\x1a(.cloudless.api.v1.ListConfigMapsResponse\x12h\n\x0fWatchConfigMaps\x12(.cloudless.api.v1.WatchConfigMapsRequest\x1a).cloudless.api.v1.WatchConfigMapsResponse0\x01\x12\x66\n\x0f\x44\x65leteConfigMap\x12(.cloudless.api.v1.DeleteConfigMapRequest\x1a).cloudless.api.v1.DeleteConfigMapResponseb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n cloudless/api/v1/configmap.proto\x12\x10\x63loudless.api.v1\x1a\x1e\x63loudless/api/v1/control.proto\x1a\x1b\x63loudless/api/v1/spec.proto\"\x81\x02\n\rConfigMapSpec\x12\x37\n\x04\x64\x61ta\x18\x01 \x03(\x0b\x32).cloudless.api.v1.ConfigMapSpec.DataEntry\x12\x44\n\x0b\x62inary_data\x18\x02 \x03(\x0b\x32/.cloudless.api.v1.ConfigMapSpec.BinaryDataEntry\x12\x11\n\timmutable\x18\x03 \x01(\x08\x1a+\n\tDataEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\x1a\x31\n\x0f\x42inaryDataEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\"\xbc\x01\n\tConfigMap\x12,\n\x08metadata\x18\x01 \x01(\x0b\x32\x1a.cloudless.api.v1.Metadata\x12-\n\x04spec\x18\x02 \x01(\x0b\x32\x1f.cloudless.api.v1.ConfigMapSpec\x12\x10\n\x08revision\x18\x03 \x01(\x03\x12\x15\n\rcreated_at_ms\x18\x04 \x01(\x03\x12\x15\n\rupdated_at_ms\x18\x05 \x01(\x03\x12\x12\n\nsize_bytes\x18\x06 \x01(\x03\"\xcc\x01\n\x13PutConfigMapRequest\x12,\n\x08metadata\x18\x01 \x01(\x0b\x32\x1a.cloudless.api.v1.Metadata\x12-\n\x04spec\x18\x02 \x01(\x0b\x32\x1f.cloudless.api.v1.ConfigMapSpec\x12\x1e\n\x11\x65xpected_revision\x18\x03 \x01(\x03H\x00\x88\x01\x01\x12\x0f\n\x07\x64ry_run\x18\x04 \x01(\x08\x12\x11\n\ttake_over\x18\x0f \x01(\x08\x42\x14\n\x12_expected_revision\"W\n\x14PutConfigMapResponse\x12.\n\tconfigmap\x18\x01 \x01(\x0b\x32\x1b.cloudless.api.v1.ConfigMap\x12\x0f\n\x07\x63hanged\x18\x02 \x01(\t\"6\n\x13GetConfigMapRequest\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\"F\n\x14GetConfigMapResponse\x12.\n\tconfigmap\x18\x01 \x01(\x0b\x32\x1b.cloudless.api.v1.ConfigMap\"G\n\x15ListConfigMapsRequest\x12.\n\x07options\x18\x01 \x01(\x0b\x32\x1d.cloudless.api.v1.ListOptions\"t\n\x16ListConfigMapsResponse\x12/\n\nconfigmaps\x18\x01 \x03(\x0b\x32\x1b.cloudless.api.v1.ConfigMap\x12\x17\n\x0fnext_page_token\x18\x02 \x01(\t\x12\x10\n\x08revision\x18\x03 \x01(\x03\"_\n\x16WatchConfigMapsRequest\x12.\n\x07options\x18\x01 \x01(\x0b\x32\x1d.cloudless.api.v1.ListOptions\x12\x15\n\rfrom_revision\x18\x02 \x01(\x03\"\x9c\x01\n\x17WatchConfigMapsResponse\x12.\n\tconfigmap\x18\x01 \x01(\x0b\x32\x1b.cloudless.api.v1.ConfigMap\x12\x19\n\x11\x64\x65leted_namespace\x18\x02 \x01(\t\x12\x14\n\x0c\x64\x65leted_name\x18\x03 \x01(\t\x12\x10\n\x08revision\x18\x04 \x01(\x03\x12\x0e\n\x06synced\x18\x05 \x01(\x08\"9\n\x16\x44\x65leteConfigMapRequest\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\"\x19\n\x17\x44\x65leteConfigMapResponse\"\xa1\x01\n\x0cPutConfigMap\x12,\n\x08metadata\x18\x01 \x01(\x0b\x32\x1a.cloudless.api.v1.Metadata\x12-\n\x04spec\x18\x02 \x01(\x0b\x32\x1f.cloudless.api.v1.ConfigMapSpec\x12\x1e\n\x11\x65xpected_revision\x18\x03 \x01(\x03H\x00\x88\x01\x01\x42\x14\n\x12_expected_revision\"2\n\x0f\x44\x65leteConfigMap\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t2\x87\x04\n\x10\x43onfigMapService\x12]\n\x0cPutConfigMap\x12%.cloudless.api.v1.PutConfigMapRequest\x1a&.cloudless.api.v1.PutConfigMapResponse\x12]\n\x0cGetConfigMap\x12%.cloudless.api.v1.GetConfigMapRequest\x1a&.cloudless.api.v1.GetConfigMapResponse\x12\x63\n\x0eListConfigMaps\x12\'.cloudless.api.v1.ListConfigMapsRequest\x1a(.cloudless.api.v1.ListConfigMapsResponse\x12h\n\x0fWatchConfigMaps\x12(.cloudless.api.v1.WatchConfigMapsRequest\x1a).cloudless.api.v1.WatchConfigMapsResponse0\x01\x12\x66\n\x0f\x44\x65leteConfigMap\x12(.cloudless.api.v1.DeleteConfigMapRequest\x1a).cloudless.api.v1.DeleteConfigMapResponseb\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -47,29 +47,29 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_CONFIGMAP']._serialized_start=376
   _globals['_CONFIGMAP']._serialized_end=564
   _globals['_PUTCONFIGMAPREQUEST']._serialized_start=567
-  _globals['_PUTCONFIGMAPREQUEST']._serialized_end=752
-  _globals['_PUTCONFIGMAPRESPONSE']._serialized_start=754
-  _globals['_PUTCONFIGMAPRESPONSE']._serialized_end=841
-  _globals['_GETCONFIGMAPREQUEST']._serialized_start=843
-  _globals['_GETCONFIGMAPREQUEST']._serialized_end=897
-  _globals['_GETCONFIGMAPRESPONSE']._serialized_start=899
-  _globals['_GETCONFIGMAPRESPONSE']._serialized_end=969
-  _globals['_LISTCONFIGMAPSREQUEST']._serialized_start=971
-  _globals['_LISTCONFIGMAPSREQUEST']._serialized_end=1042
-  _globals['_LISTCONFIGMAPSRESPONSE']._serialized_start=1044
-  _globals['_LISTCONFIGMAPSRESPONSE']._serialized_end=1160
-  _globals['_WATCHCONFIGMAPSREQUEST']._serialized_start=1162
-  _globals['_WATCHCONFIGMAPSREQUEST']._serialized_end=1257
-  _globals['_WATCHCONFIGMAPSRESPONSE']._serialized_start=1260
-  _globals['_WATCHCONFIGMAPSRESPONSE']._serialized_end=1416
-  _globals['_DELETECONFIGMAPREQUEST']._serialized_start=1418
-  _globals['_DELETECONFIGMAPREQUEST']._serialized_end=1475
-  _globals['_DELETECONFIGMAPRESPONSE']._serialized_start=1477
-  _globals['_DELETECONFIGMAPRESPONSE']._serialized_end=1502
-  _globals['_PUTCONFIGMAP']._serialized_start=1505
-  _globals['_PUTCONFIGMAP']._serialized_end=1666
-  _globals['_DELETECONFIGMAP']._serialized_start=1668
-  _globals['_DELETECONFIGMAP']._serialized_end=1718
-  _globals['_CONFIGMAPSERVICE']._serialized_start=1721
-  _globals['_CONFIGMAPSERVICE']._serialized_end=2240
+  _globals['_PUTCONFIGMAPREQUEST']._serialized_end=771
+  _globals['_PUTCONFIGMAPRESPONSE']._serialized_start=773
+  _globals['_PUTCONFIGMAPRESPONSE']._serialized_end=860
+  _globals['_GETCONFIGMAPREQUEST']._serialized_start=862
+  _globals['_GETCONFIGMAPREQUEST']._serialized_end=916
+  _globals['_GETCONFIGMAPRESPONSE']._serialized_start=918
+  _globals['_GETCONFIGMAPRESPONSE']._serialized_end=988
+  _globals['_LISTCONFIGMAPSREQUEST']._serialized_start=990
+  _globals['_LISTCONFIGMAPSREQUEST']._serialized_end=1061
+  _globals['_LISTCONFIGMAPSRESPONSE']._serialized_start=1063
+  _globals['_LISTCONFIGMAPSRESPONSE']._serialized_end=1179
+  _globals['_WATCHCONFIGMAPSREQUEST']._serialized_start=1181
+  _globals['_WATCHCONFIGMAPSREQUEST']._serialized_end=1276
+  _globals['_WATCHCONFIGMAPSRESPONSE']._serialized_start=1279
+  _globals['_WATCHCONFIGMAPSRESPONSE']._serialized_end=1435
+  _globals['_DELETECONFIGMAPREQUEST']._serialized_start=1437
+  _globals['_DELETECONFIGMAPREQUEST']._serialized_end=1494
+  _globals['_DELETECONFIGMAPRESPONSE']._serialized_start=1496
+  _globals['_DELETECONFIGMAPRESPONSE']._serialized_end=1521
+  _globals['_PUTCONFIGMAP']._serialized_start=1524
+  _globals['_PUTCONFIGMAP']._serialized_end=1685
+  _globals['_DELETECONFIGMAP']._serialized_start=1687
+  _globals['_DELETECONFIGMAP']._serialized_end=1737
+  _globals['_CONFIGMAPSERVICE']._serialized_start=1740
+  _globals['_CONFIGMAPSERVICE']._serialized_end=2259
 # @@protoc_insertion_point(module_scope)

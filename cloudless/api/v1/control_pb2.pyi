@@ -403,14 +403,16 @@ class WorkloadManifest(_message.Message):
     def __init__(self, metadata: _Optional[_Union[_spec_pb2.Metadata, _Mapping]] = ..., spec: _Optional[_Union[_spec_pb2.WorkloadSpec, _Mapping]] = ...) -> None: ...
 
 class ApplyWorkloadsRequest(_message.Message):
-    __slots__ = ("workloads", "dry_run", "erase_data")
+    __slots__ = ("workloads", "dry_run", "erase_data", "take_over")
     WORKLOADS_FIELD_NUMBER: _ClassVar[int]
     DRY_RUN_FIELD_NUMBER: _ClassVar[int]
     ERASE_DATA_FIELD_NUMBER: _ClassVar[int]
+    TAKE_OVER_FIELD_NUMBER: _ClassVar[int]
     workloads: _containers.RepeatedCompositeFieldContainer[WorkloadManifest]
     dry_run: bool
     erase_data: bool
-    def __init__(self, workloads: _Optional[_Iterable[_Union[WorkloadManifest, _Mapping]]] = ..., dry_run: bool = ..., erase_data: bool = ...) -> None: ...
+    take_over: bool
+    def __init__(self, workloads: _Optional[_Iterable[_Union[WorkloadManifest, _Mapping]]] = ..., dry_run: bool = ..., erase_data: bool = ..., take_over: bool = ...) -> None: ...
 
 class ApplyOutcome(_message.Message):
     __slots__ = ("namespace", "name", "changed", "error_code", "error_message", "revision", "error_reason", "error_remedy")

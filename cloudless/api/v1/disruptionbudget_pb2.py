@@ -27,7 +27,7 @@ from cloudless.api.v1 import control_pb2 as cloudless_dot_api_dot_v1_dot_control
 from cloudless.api.v1 import spec_pb2 as cloudless_dot_api_dot_v1_dot_spec__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\'cloudless/api/v1/disruptionbudget.proto\x12\x10\x63loudless.api.v1\x1a\x1e\x63loudless/api/v1/control.proto\x1a\x1b\x63loudless/api/v1/spec.proto\"y\n\x14\x44isruptionBudgetSpec\x12\x31\n\x08selector\x18\x01 \x01(\x0b\x32\x1f.cloudless.api.v1.LabelSelector\x12\x15\n\rmin_available\x18\x02 \x01(\t\x12\x17\n\x0fmax_unavailable\x18\x03 \x01(\t\"\xf0\x01\n\x10\x44isruptionBudget\x12,\n\x08metadata\x18\x01 \x01(\x0b\x32\x1a.cloudless.api.v1.Metadata\x12\x34\n\x04spec\x18\x02 \x01(\x0b\x32&.cloudless.api.v1.DisruptionBudgetSpec\x12\x10\n\x08revision\x18\x03 \x01(\x03\x12\x15\n\rcreated_at_ms\x18\x04 \x01(\x03\x12\x15\n\rupdated_at_ms\x18\x05 \x01(\x03\x12\x38\n\x06status\x18\x06 \x01(\x0b\x32(.cloudless.api.v1.DisruptionBudgetStatus\"l\n\x16\x44isruptionBudgetStatus\x12\x10\n\x08\x65xpected\x18\x01 \x01(\x05\x12\x0f\n\x07healthy\x18\x02 \x01(\x05\x12\x10\n\x08required\x18\x03 \x01(\x05\x12\x0f\n\x07\x61llowed\x18\x04 \x01(\x05\x12\x0c\n\x04held\x18\x05 \x03(\t\"\xc7\x01\n\x1aPutDisruptionBudgetRequest\x12,\n\x08metadata\x18\x01 \x01(\x0b\x32\x1a.cloudless.api.v1.Metadata\x12\x34\n\x04spec\x18\x02 \x01(\x0b\x32&.cloudless.api.v1.DisruptionBudgetSpec\x12\x1e\n\x11\x65xpected_revision\x18\x03 \x01(\x03H\x00\x88\x01\x01\x12\x0f\n\x07\x64ry_run\x18\x04 \x01(\x08\x42\x14\n\x12_expected_revision\"l\n\x1bPutDisruptionBudgetResponse\x12<\n\x10\x64isruptionbudget\x18\x01 \x01(\x0b\x32\".cloudless.api.v1.DisruptionBudget\x12\x0f\n\x07\x63hanged\x18\x02 \x01(\t\"=\n\x1aGetDisruptionBudgetRequest\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\"[\n\x1bGetDisruptionBudgetResponse\x12<\n\x10\x64isruptionbudget\x18\x01 \x01(\x0b\x32\".cloudless.api.v1.DisruptionBudget\"N\n\x1cListDisruptionBudgetsRequest\x12.\n\x07options\x18\x01 \x01(\x0b\x32\x1d.cloudless.api.v1.ListOptions\"\x89\x01\n\x1dListDisruptionBudgetsResponse\x12=\n\x11\x64isruptionbudgets\x18\x01 \x03(\x0b\x32\".cloudless.api.v1.DisruptionBudget\x12\x17\n\x0fnext_page_token\x18\x02 \x01(\t\x12\x10\n\x08revision\x18\x03 \x01(\x03\"f\n\x1dWatchDisruptionBudgetsRequest\x12.\n\x07options\x18\x01 \x01(\x0b\x32\x1d.cloudless.api.v1.ListOptions\x12\x15\n\rfrom_revision\x18\x02 \x01(\x03\"\xb1\x01\n\x1eWatchDisruptionBudgetsResponse\x12<\n\x10\x64isruptionbudget\x18\x01 \x01(\x0b\x32\".cloudless.api.v1.DisruptionBudget\x12\x19\n\x11\x64\x65leted_namespace\x18\x02 \x01(\t\x12\x14\n\x0c\x64\x65leted_name\x18\x03 \x01(\t\x12\x10\n\x08revision\x18\x04 \x01(\x03\x12\x0e\n\x06synced\x18\x05 \x01(\x08\"@\n\x1d\x44\x65leteDisruptionBudgetRequest\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\" \n\x1e\x44\x65leteDisruptionBudgetResponse\"\xaf\x01\n\x13PutDisruptionBudget\x12,\n\x08metadata\x18\x01 \x01(\x0b\x32\x1a.cloudless.api.v1.Metadata\x12\x34\n\x04spec\x18\x02 \x01(\x0b\x32&.cloudless.api.v1.DisruptionBudgetSpec\x12\x1e\n\x11\x65xpected_revision\x18\x03 \x01(\x03H\x00\x88\x01\x01\x42\x14\n\x12_expected_revision\"9\n\x16\x44\x65leteDisruptionBudget\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t2\xf7\x04\n\x17\x44isruptionBudgetService\x12r\n\x13PutDisruptionBudget\x12,.cloudless.api.v1.PutDisruptionBudgetRequest\x1a-.cloudless.api.v1.PutDisruptionBudgetResponse\x12r\n\x13GetDisruptionBudget\x12,.cloudless.api.v1.GetDisruptionBudgetRequest\x1a-.cloudless.api.v1.GetDisruptionBudgetResponse\x12x\n\x15ListDisruptionBudgets\x12..cloudless.api.v1.ListDisruptionBudgetsRequest\x1a/.cloudless.api.v1.ListDisruptionBudgetsResponse\x12}\n\x16WatchDisruptionBudgets\x12/.cloudless.api.v1.WatchDisruptionBudgetsRequest\x1a\x30.cloudless.api.v1.WatchDisruptionBudgetsResponse0\x01\x12{\n\x16\x44\x65leteDisruptionBudget\x12/.cloudless.api.v1.DeleteDisruptionBudgetRequest\x1a\x30.cloudless.api.v1.DeleteDisruptionBudgetResponseb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\'cloudless/api/v1/disruptionbudget.proto\x12\x10\x63loudless.api.v1\x1a\x1e\x63loudless/api/v1/control.proto\x1a\x1b\x63loudless/api/v1/spec.proto\"y\n\x14\x44isruptionBudgetSpec\x12\x31\n\x08selector\x18\x01 \x01(\x0b\x32\x1f.cloudless.api.v1.LabelSelector\x12\x15\n\rmin_available\x18\x02 \x01(\t\x12\x17\n\x0fmax_unavailable\x18\x03 \x01(\t\"\xf0\x01\n\x10\x44isruptionBudget\x12,\n\x08metadata\x18\x01 \x01(\x0b\x32\x1a.cloudless.api.v1.Metadata\x12\x34\n\x04spec\x18\x02 \x01(\x0b\x32&.cloudless.api.v1.DisruptionBudgetSpec\x12\x10\n\x08revision\x18\x03 \x01(\x03\x12\x15\n\rcreated_at_ms\x18\x04 \x01(\x03\x12\x15\n\rupdated_at_ms\x18\x05 \x01(\x03\x12\x38\n\x06status\x18\x06 \x01(\x0b\x32(.cloudless.api.v1.DisruptionBudgetStatus\"l\n\x16\x44isruptionBudgetStatus\x12\x10\n\x08\x65xpected\x18\x01 \x01(\x05\x12\x0f\n\x07healthy\x18\x02 \x01(\x05\x12\x10\n\x08required\x18\x03 \x01(\x05\x12\x0f\n\x07\x61llowed\x18\x04 \x01(\x05\x12\x0c\n\x04held\x18\x05 \x03(\t\"\xda\x01\n\x1aPutDisruptionBudgetRequest\x12,\n\x08metadata\x18\x01 \x01(\x0b\x32\x1a.cloudless.api.v1.Metadata\x12\x34\n\x04spec\x18\x02 \x01(\x0b\x32&.cloudless.api.v1.DisruptionBudgetSpec\x12\x1e\n\x11\x65xpected_revision\x18\x03 \x01(\x03H\x00\x88\x01\x01\x12\x0f\n\x07\x64ry_run\x18\x04 \x01(\x08\x12\x11\n\ttake_over\x18\x0f \x01(\x08\x42\x14\n\x12_expected_revision\"l\n\x1bPutDisruptionBudgetResponse\x12<\n\x10\x64isruptionbudget\x18\x01 \x01(\x0b\x32\".cloudless.api.v1.DisruptionBudget\x12\x0f\n\x07\x63hanged\x18\x02 \x01(\t\"=\n\x1aGetDisruptionBudgetRequest\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\"[\n\x1bGetDisruptionBudgetResponse\x12<\n\x10\x64isruptionbudget\x18\x01 \x01(\x0b\x32\".cloudless.api.v1.DisruptionBudget\"N\n\x1cListDisruptionBudgetsRequest\x12.\n\x07options\x18\x01 \x01(\x0b\x32\x1d.cloudless.api.v1.ListOptions\"\x89\x01\n\x1dListDisruptionBudgetsResponse\x12=\n\x11\x64isruptionbudgets\x18\x01 \x03(\x0b\x32\".cloudless.api.v1.DisruptionBudget\x12\x17\n\x0fnext_page_token\x18\x02 \x01(\t\x12\x10\n\x08revision\x18\x03 \x01(\x03\"f\n\x1dWatchDisruptionBudgetsRequest\x12.\n\x07options\x18\x01 \x01(\x0b\x32\x1d.cloudless.api.v1.ListOptions\x12\x15\n\rfrom_revision\x18\x02 \x01(\x03\"\xb1\x01\n\x1eWatchDisruptionBudgetsResponse\x12<\n\x10\x64isruptionbudget\x18\x01 \x01(\x0b\x32\".cloudless.api.v1.DisruptionBudget\x12\x19\n\x11\x64\x65leted_namespace\x18\x02 \x01(\t\x12\x14\n\x0c\x64\x65leted_name\x18\x03 \x01(\t\x12\x10\n\x08revision\x18\x04 \x01(\x03\x12\x0e\n\x06synced\x18\x05 \x01(\x08\"@\n\x1d\x44\x65leteDisruptionBudgetRequest\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\" \n\x1e\x44\x65leteDisruptionBudgetResponse\"\xaf\x01\n\x13PutDisruptionBudget\x12,\n\x08metadata\x18\x01 \x01(\x0b\x32\x1a.cloudless.api.v1.Metadata\x12\x34\n\x04spec\x18\x02 \x01(\x0b\x32&.cloudless.api.v1.DisruptionBudgetSpec\x12\x1e\n\x11\x65xpected_revision\x18\x03 \x01(\x03H\x00\x88\x01\x01\x42\x14\n\x12_expected_revision\"9\n\x16\x44\x65leteDisruptionBudget\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t2\xf7\x04\n\x17\x44isruptionBudgetService\x12r\n\x13PutDisruptionBudget\x12,.cloudless.api.v1.PutDisruptionBudgetRequest\x1a-.cloudless.api.v1.PutDisruptionBudgetResponse\x12r\n\x13GetDisruptionBudget\x12,.cloudless.api.v1.GetDisruptionBudgetRequest\x1a-.cloudless.api.v1.GetDisruptionBudgetResponse\x12x\n\x15ListDisruptionBudgets\x12..cloudless.api.v1.ListDisruptionBudgetsRequest\x1a/.cloudless.api.v1.ListDisruptionBudgetsResponse\x12}\n\x16WatchDisruptionBudgets\x12/.cloudless.api.v1.WatchDisruptionBudgetsRequest\x1a\x30.cloudless.api.v1.WatchDisruptionBudgetsResponse0\x01\x12{\n\x16\x44\x65leteDisruptionBudget\x12/.cloudless.api.v1.DeleteDisruptionBudgetRequest\x1a\x30.cloudless.api.v1.DeleteDisruptionBudgetResponseb\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -41,29 +41,29 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_DISRUPTIONBUDGETSTATUS']._serialized_start=488
   _globals['_DISRUPTIONBUDGETSTATUS']._serialized_end=596
   _globals['_PUTDISRUPTIONBUDGETREQUEST']._serialized_start=599
-  _globals['_PUTDISRUPTIONBUDGETREQUEST']._serialized_end=798
-  _globals['_PUTDISRUPTIONBUDGETRESPONSE']._serialized_start=800
-  _globals['_PUTDISRUPTIONBUDGETRESPONSE']._serialized_end=908
-  _globals['_GETDISRUPTIONBUDGETREQUEST']._serialized_start=910
-  _globals['_GETDISRUPTIONBUDGETREQUEST']._serialized_end=971
-  _globals['_GETDISRUPTIONBUDGETRESPONSE']._serialized_start=973
-  _globals['_GETDISRUPTIONBUDGETRESPONSE']._serialized_end=1064
-  _globals['_LISTDISRUPTIONBUDGETSREQUEST']._serialized_start=1066
-  _globals['_LISTDISRUPTIONBUDGETSREQUEST']._serialized_end=1144
-  _globals['_LISTDISRUPTIONBUDGETSRESPONSE']._serialized_start=1147
-  _globals['_LISTDISRUPTIONBUDGETSRESPONSE']._serialized_end=1284
-  _globals['_WATCHDISRUPTIONBUDGETSREQUEST']._serialized_start=1286
-  _globals['_WATCHDISRUPTIONBUDGETSREQUEST']._serialized_end=1388
-  _globals['_WATCHDISRUPTIONBUDGETSRESPONSE']._serialized_start=1391
-  _globals['_WATCHDISRUPTIONBUDGETSRESPONSE']._serialized_end=1568
-  _globals['_DELETEDISRUPTIONBUDGETREQUEST']._serialized_start=1570
-  _globals['_DELETEDISRUPTIONBUDGETREQUEST']._serialized_end=1634
-  _globals['_DELETEDISRUPTIONBUDGETRESPONSE']._serialized_start=1636
-  _globals['_DELETEDISRUPTIONBUDGETRESPONSE']._serialized_end=1668
-  _globals['_PUTDISRUPTIONBUDGET']._serialized_start=1671
-  _globals['_PUTDISRUPTIONBUDGET']._serialized_end=1846
-  _globals['_DELETEDISRUPTIONBUDGET']._serialized_start=1848
-  _globals['_DELETEDISRUPTIONBUDGET']._serialized_end=1905
-  _globals['_DISRUPTIONBUDGETSERVICE']._serialized_start=1908
-  _globals['_DISRUPTIONBUDGETSERVICE']._serialized_end=2539
+  _globals['_PUTDISRUPTIONBUDGETREQUEST']._serialized_end=817
+  _globals['_PUTDISRUPTIONBUDGETRESPONSE']._serialized_start=819
+  _globals['_PUTDISRUPTIONBUDGETRESPONSE']._serialized_end=927
+  _globals['_GETDISRUPTIONBUDGETREQUEST']._serialized_start=929
+  _globals['_GETDISRUPTIONBUDGETREQUEST']._serialized_end=990
+  _globals['_GETDISRUPTIONBUDGETRESPONSE']._serialized_start=992
+  _globals['_GETDISRUPTIONBUDGETRESPONSE']._serialized_end=1083
+  _globals['_LISTDISRUPTIONBUDGETSREQUEST']._serialized_start=1085
+  _globals['_LISTDISRUPTIONBUDGETSREQUEST']._serialized_end=1163
+  _globals['_LISTDISRUPTIONBUDGETSRESPONSE']._serialized_start=1166
+  _globals['_LISTDISRUPTIONBUDGETSRESPONSE']._serialized_end=1303
+  _globals['_WATCHDISRUPTIONBUDGETSREQUEST']._serialized_start=1305
+  _globals['_WATCHDISRUPTIONBUDGETSREQUEST']._serialized_end=1407
+  _globals['_WATCHDISRUPTIONBUDGETSRESPONSE']._serialized_start=1410
+  _globals['_WATCHDISRUPTIONBUDGETSRESPONSE']._serialized_end=1587
+  _globals['_DELETEDISRUPTIONBUDGETREQUEST']._serialized_start=1589
+  _globals['_DELETEDISRUPTIONBUDGETREQUEST']._serialized_end=1653
+  _globals['_DELETEDISRUPTIONBUDGETRESPONSE']._serialized_start=1655
+  _globals['_DELETEDISRUPTIONBUDGETRESPONSE']._serialized_end=1687
+  _globals['_PUTDISRUPTIONBUDGET']._serialized_start=1690
+  _globals['_PUTDISRUPTIONBUDGET']._serialized_end=1865
+  _globals['_DELETEDISRUPTIONBUDGET']._serialized_start=1867
+  _globals['_DELETEDISRUPTIONBUDGET']._serialized_end=1924
+  _globals['_DISRUPTIONBUDGETSERVICE']._serialized_start=1927
+  _globals['_DISRUPTIONBUDGETSERVICE']._serialized_end=2558
 # @@protoc_insertion_point(module_scope)

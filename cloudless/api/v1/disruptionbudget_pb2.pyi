@@ -50,16 +50,18 @@ class DisruptionBudgetStatus(_message.Message):
     def __init__(self, expected: _Optional[int] = ..., healthy: _Optional[int] = ..., required: _Optional[int] = ..., allowed: _Optional[int] = ..., held: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class PutDisruptionBudgetRequest(_message.Message):
-    __slots__ = ("metadata", "spec", "expected_revision", "dry_run")
+    __slots__ = ("metadata", "spec", "expected_revision", "dry_run", "take_over")
     METADATA_FIELD_NUMBER: _ClassVar[int]
     SPEC_FIELD_NUMBER: _ClassVar[int]
     EXPECTED_REVISION_FIELD_NUMBER: _ClassVar[int]
     DRY_RUN_FIELD_NUMBER: _ClassVar[int]
+    TAKE_OVER_FIELD_NUMBER: _ClassVar[int]
     metadata: _spec_pb2.Metadata
     spec: DisruptionBudgetSpec
     expected_revision: int
     dry_run: bool
-    def __init__(self, metadata: _Optional[_Union[_spec_pb2.Metadata, _Mapping]] = ..., spec: _Optional[_Union[DisruptionBudgetSpec, _Mapping]] = ..., expected_revision: _Optional[int] = ..., dry_run: bool = ...) -> None: ...
+    take_over: bool
+    def __init__(self, metadata: _Optional[_Union[_spec_pb2.Metadata, _Mapping]] = ..., spec: _Optional[_Union[DisruptionBudgetSpec, _Mapping]] = ..., expected_revision: _Optional[int] = ..., dry_run: bool = ..., take_over: bool = ...) -> None: ...
 
 class PutDisruptionBudgetResponse(_message.Message):
     __slots__ = ("disruptionbudget", "changed")

@@ -28,7 +28,7 @@ from cloudless.api.v1 import service_pb2 as cloudless_dot_api_dot_v1_dot_service
 from cloudless.api.v1 import spec_pb2 as cloudless_dot_api_dot_v1_dot_spec__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n$cloudless/api/v1/networkpolicy.proto\x12\x10\x63loudless.api.v1\x1a\x1e\x63loudless/api/v1/control.proto\x1a\x1e\x63loudless/api/v1/service.proto\x1a\x1b\x63loudless/api/v1/spec.proto\"\x95\x02\n\rNetworkPolicy\x12,\n\x08metadata\x18\x01 \x01(\x0b\x32\x1a.cloudless.api.v1.Metadata\x12\x31\n\x04spec\x18\x02 \x01(\x0b\x32#.cloudless.api.v1.NetworkPolicySpec\x12\x10\n\x08revision\x18\x03 \x01(\x03\x12\x15\n\rcreated_at_ms\x18\x04 \x01(\x03\x12\x15\n\rupdated_at_ms\x18\x05 \x01(\x03\x12\x10\n\x08selected\x18\x06 \x01(\x05\x12\x18\n\x10unenforced_count\x18\x07 \x01(\x05\x12\x37\n\nunenforced\x18\x08 \x03(\x0b\x32#.cloudless.api.v1.UnenforcedReplica\"H\n\x11UnenforcedReplica\x12\x12\n\nreplica_id\x18\x01 \x01(\t\x12\x0f\n\x07node_id\x18\x02 \x01(\t\x12\x0e\n\x06reason\x18\x03 \x01(\t\"\xc1\x01\n\x17PutNetworkPolicyRequest\x12,\n\x08metadata\x18\x01 \x01(\x0b\x32\x1a.cloudless.api.v1.Metadata\x12\x31\n\x04spec\x18\x02 \x01(\x0b\x32#.cloudless.api.v1.NetworkPolicySpec\x12\x1e\n\x11\x65xpected_revision\x18\x03 \x01(\x03H\x00\x88\x01\x01\x12\x0f\n\x07\x64ry_run\x18\x04 \x01(\x08\x42\x14\n\x12_expected_revision\"c\n\x18PutNetworkPolicyResponse\x12\x36\n\rnetworkpolicy\x18\x01 \x01(\x0b\x32\x1f.cloudless.api.v1.NetworkPolicy\x12\x0f\n\x07\x63hanged\x18\x02 \x01(\t\":\n\x17GetNetworkPolicyRequest\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\"R\n\x18GetNetworkPolicyResponse\x12\x36\n\rnetworkpolicy\x18\x01 \x01(\x0b\x32\x1f.cloudless.api.v1.NetworkPolicy\"L\n\x1aListNetworkPoliciesRequest\x12.\n\x07options\x18\x01 \x01(\x0b\x32\x1d.cloudless.api.v1.ListOptions\"\x82\x01\n\x1bListNetworkPoliciesResponse\x12\x38\n\x0fnetworkpolicies\x18\x01 \x03(\x0b\x32\x1f.cloudless.api.v1.NetworkPolicy\x12\x17\n\x0fnext_page_token\x18\x02 \x01(\t\x12\x10\n\x08revision\x18\x03 \x01(\x03\"d\n\x1bWatchNetworkPoliciesRequest\x12.\n\x07options\x18\x01 \x01(\x0b\x32\x1d.cloudless.api.v1.ListOptions\x12\x15\n\rfrom_revision\x18\x02 \x01(\x03\"\xa9\x01\n\x1cWatchNetworkPoliciesResponse\x12\x36\n\rnetworkpolicy\x18\x01 \x01(\x0b\x32\x1f.cloudless.api.v1.NetworkPolicy\x12\x19\n\x11\x64\x65leted_namespace\x18\x02 \x01(\t\x12\x14\n\x0c\x64\x65leted_name\x18\x03 \x01(\t\x12\x10\n\x08revision\x18\x04 \x01(\x03\x12\x0e\n\x06synced\x18\x05 \x01(\x08\"=\n\x1a\x44\x65leteNetworkPolicyRequest\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\"\x1d\n\x1b\x44\x65leteNetworkPolicyResponse\"\xa9\x01\n\x10PutNetworkPolicy\x12,\n\x08metadata\x18\x01 \x01(\x0b\x32\x1a.cloudless.api.v1.Metadata\x12\x31\n\x04spec\x18\x02 \x01(\x0b\x32#.cloudless.api.v1.NetworkPolicySpec\x12\x1e\n\x11\x65xpected_revision\x18\x03 \x01(\x03H\x00\x88\x01\x01\x42\x14\n\x12_expected_revision\"6\n\x13\x44\x65leteNetworkPolicy\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t2\xcd\x04\n\x14NetworkPolicyService\x12i\n\x10PutNetworkPolicy\x12).cloudless.api.v1.PutNetworkPolicyRequest\x1a*.cloudless.api.v1.PutNetworkPolicyResponse\x12i\n\x10GetNetworkPolicy\x12).cloudless.api.v1.GetNetworkPolicyRequest\x1a*.cloudless.api.v1.GetNetworkPolicyResponse\x12r\n\x13ListNetworkPolicies\x12,.cloudless.api.v1.ListNetworkPoliciesRequest\x1a-.cloudless.api.v1.ListNetworkPoliciesResponse\x12w\n\x14WatchNetworkPolicies\x12-.cloudless.api.v1.WatchNetworkPoliciesRequest\x1a..cloudless.api.v1.WatchNetworkPoliciesResponse0\x01\x12r\n\x13\x44\x65leteNetworkPolicy\x12,.cloudless.api.v1.DeleteNetworkPolicyRequest\x1a-.cloudless.api.v1.DeleteNetworkPolicyResponseb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n$cloudless/api/v1/networkpolicy.proto\x12\x10\x63loudless.api.v1\x1a\x1e\x63loudless/api/v1/control.proto\x1a\x1e\x63loudless/api/v1/service.proto\x1a\x1b\x63loudless/api/v1/spec.proto\"\x95\x02\n\rNetworkPolicy\x12,\n\x08metadata\x18\x01 \x01(\x0b\x32\x1a.cloudless.api.v1.Metadata\x12\x31\n\x04spec\x18\x02 \x01(\x0b\x32#.cloudless.api.v1.NetworkPolicySpec\x12\x10\n\x08revision\x18\x03 \x01(\x03\x12\x15\n\rcreated_at_ms\x18\x04 \x01(\x03\x12\x15\n\rupdated_at_ms\x18\x05 \x01(\x03\x12\x10\n\x08selected\x18\x06 \x01(\x05\x12\x18\n\x10unenforced_count\x18\x07 \x01(\x05\x12\x37\n\nunenforced\x18\x08 \x03(\x0b\x32#.cloudless.api.v1.UnenforcedReplica\"H\n\x11UnenforcedReplica\x12\x12\n\nreplica_id\x18\x01 \x01(\t\x12\x0f\n\x07node_id\x18\x02 \x01(\t\x12\x0e\n\x06reason\x18\x03 \x01(\t\"\xd4\x01\n\x17PutNetworkPolicyRequest\x12,\n\x08metadata\x18\x01 \x01(\x0b\x32\x1a.cloudless.api.v1.Metadata\x12\x31\n\x04spec\x18\x02 \x01(\x0b\x32#.cloudless.api.v1.NetworkPolicySpec\x12\x1e\n\x11\x65xpected_revision\x18\x03 \x01(\x03H\x00\x88\x01\x01\x12\x0f\n\x07\x64ry_run\x18\x04 \x01(\x08\x12\x11\n\ttake_over\x18\x0f \x01(\x08\x42\x14\n\x12_expected_revision\"c\n\x18PutNetworkPolicyResponse\x12\x36\n\rnetworkpolicy\x18\x01 \x01(\x0b\x32\x1f.cloudless.api.v1.NetworkPolicy\x12\x0f\n\x07\x63hanged\x18\x02 \x01(\t\":\n\x17GetNetworkPolicyRequest\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\"R\n\x18GetNetworkPolicyResponse\x12\x36\n\rnetworkpolicy\x18\x01 \x01(\x0b\x32\x1f.cloudless.api.v1.NetworkPolicy\"L\n\x1aListNetworkPoliciesRequest\x12.\n\x07options\x18\x01 \x01(\x0b\x32\x1d.cloudless.api.v1.ListOptions\"\x82\x01\n\x1bListNetworkPoliciesResponse\x12\x38\n\x0fnetworkpolicies\x18\x01 \x03(\x0b\x32\x1f.cloudless.api.v1.NetworkPolicy\x12\x17\n\x0fnext_page_token\x18\x02 \x01(\t\x12\x10\n\x08revision\x18\x03 \x01(\x03\"d\n\x1bWatchNetworkPoliciesRequest\x12.\n\x07options\x18\x01 \x01(\x0b\x32\x1d.cloudless.api.v1.ListOptions\x12\x15\n\rfrom_revision\x18\x02 \x01(\x03\"\xa9\x01\n\x1cWatchNetworkPoliciesResponse\x12\x36\n\rnetworkpolicy\x18\x01 \x01(\x0b\x32\x1f.cloudless.api.v1.NetworkPolicy\x12\x19\n\x11\x64\x65leted_namespace\x18\x02 \x01(\t\x12\x14\n\x0c\x64\x65leted_name\x18\x03 \x01(\t\x12\x10\n\x08revision\x18\x04 \x01(\x03\x12\x0e\n\x06synced\x18\x05 \x01(\x08\"=\n\x1a\x44\x65leteNetworkPolicyRequest\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\"\x1d\n\x1b\x44\x65leteNetworkPolicyResponse\"\xa9\x01\n\x10PutNetworkPolicy\x12,\n\x08metadata\x18\x01 \x01(\x0b\x32\x1a.cloudless.api.v1.Metadata\x12\x31\n\x04spec\x18\x02 \x01(\x0b\x32#.cloudless.api.v1.NetworkPolicySpec\x12\x1e\n\x11\x65xpected_revision\x18\x03 \x01(\x03H\x00\x88\x01\x01\x42\x14\n\x12_expected_revision\"6\n\x13\x44\x65leteNetworkPolicy\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t2\xcd\x04\n\x14NetworkPolicyService\x12i\n\x10PutNetworkPolicy\x12).cloudless.api.v1.PutNetworkPolicyRequest\x1a*.cloudless.api.v1.PutNetworkPolicyResponse\x12i\n\x10GetNetworkPolicy\x12).cloudless.api.v1.GetNetworkPolicyRequest\x1a*.cloudless.api.v1.GetNetworkPolicyResponse\x12r\n\x13ListNetworkPolicies\x12,.cloudless.api.v1.ListNetworkPoliciesRequest\x1a-.cloudless.api.v1.ListNetworkPoliciesResponse\x12w\n\x14WatchNetworkPolicies\x12-.cloudless.api.v1.WatchNetworkPoliciesRequest\x1a..cloudless.api.v1.WatchNetworkPoliciesResponse0\x01\x12r\n\x13\x44\x65leteNetworkPolicy\x12,.cloudless.api.v1.DeleteNetworkPolicyRequest\x1a-.cloudless.api.v1.DeleteNetworkPolicyResponseb\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -40,29 +40,29 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_UNENFORCEDREPLICA']._serialized_start=431
   _globals['_UNENFORCEDREPLICA']._serialized_end=503
   _globals['_PUTNETWORKPOLICYREQUEST']._serialized_start=506
-  _globals['_PUTNETWORKPOLICYREQUEST']._serialized_end=699
-  _globals['_PUTNETWORKPOLICYRESPONSE']._serialized_start=701
-  _globals['_PUTNETWORKPOLICYRESPONSE']._serialized_end=800
-  _globals['_GETNETWORKPOLICYREQUEST']._serialized_start=802
-  _globals['_GETNETWORKPOLICYREQUEST']._serialized_end=860
-  _globals['_GETNETWORKPOLICYRESPONSE']._serialized_start=862
-  _globals['_GETNETWORKPOLICYRESPONSE']._serialized_end=944
-  _globals['_LISTNETWORKPOLICIESREQUEST']._serialized_start=946
-  _globals['_LISTNETWORKPOLICIESREQUEST']._serialized_end=1022
-  _globals['_LISTNETWORKPOLICIESRESPONSE']._serialized_start=1025
-  _globals['_LISTNETWORKPOLICIESRESPONSE']._serialized_end=1155
-  _globals['_WATCHNETWORKPOLICIESREQUEST']._serialized_start=1157
-  _globals['_WATCHNETWORKPOLICIESREQUEST']._serialized_end=1257
-  _globals['_WATCHNETWORKPOLICIESRESPONSE']._serialized_start=1260
-  _globals['_WATCHNETWORKPOLICIESRESPONSE']._serialized_end=1429
-  _globals['_DELETENETWORKPOLICYREQUEST']._serialized_start=1431
-  _globals['_DELETENETWORKPOLICYREQUEST']._serialized_end=1492
-  _globals['_DELETENETWORKPOLICYRESPONSE']._serialized_start=1494
-  _globals['_DELETENETWORKPOLICYRESPONSE']._serialized_end=1523
-  _globals['_PUTNETWORKPOLICY']._serialized_start=1526
-  _globals['_PUTNETWORKPOLICY']._serialized_end=1695
-  _globals['_DELETENETWORKPOLICY']._serialized_start=1697
-  _globals['_DELETENETWORKPOLICY']._serialized_end=1751
-  _globals['_NETWORKPOLICYSERVICE']._serialized_start=1754
-  _globals['_NETWORKPOLICYSERVICE']._serialized_end=2343
+  _globals['_PUTNETWORKPOLICYREQUEST']._serialized_end=718
+  _globals['_PUTNETWORKPOLICYRESPONSE']._serialized_start=720
+  _globals['_PUTNETWORKPOLICYRESPONSE']._serialized_end=819
+  _globals['_GETNETWORKPOLICYREQUEST']._serialized_start=821
+  _globals['_GETNETWORKPOLICYREQUEST']._serialized_end=879
+  _globals['_GETNETWORKPOLICYRESPONSE']._serialized_start=881
+  _globals['_GETNETWORKPOLICYRESPONSE']._serialized_end=963
+  _globals['_LISTNETWORKPOLICIESREQUEST']._serialized_start=965
+  _globals['_LISTNETWORKPOLICIESREQUEST']._serialized_end=1041
+  _globals['_LISTNETWORKPOLICIESRESPONSE']._serialized_start=1044
+  _globals['_LISTNETWORKPOLICIESRESPONSE']._serialized_end=1174
+  _globals['_WATCHNETWORKPOLICIESREQUEST']._serialized_start=1176
+  _globals['_WATCHNETWORKPOLICIESREQUEST']._serialized_end=1276
+  _globals['_WATCHNETWORKPOLICIESRESPONSE']._serialized_start=1279
+  _globals['_WATCHNETWORKPOLICIESRESPONSE']._serialized_end=1448
+  _globals['_DELETENETWORKPOLICYREQUEST']._serialized_start=1450
+  _globals['_DELETENETWORKPOLICYREQUEST']._serialized_end=1511
+  _globals['_DELETENETWORKPOLICYRESPONSE']._serialized_start=1513
+  _globals['_DELETENETWORKPOLICYRESPONSE']._serialized_end=1542
+  _globals['_PUTNETWORKPOLICY']._serialized_start=1545
+  _globals['_PUTNETWORKPOLICY']._serialized_end=1714
+  _globals['_DELETENETWORKPOLICY']._serialized_start=1716
+  _globals['_DELETENETWORKPOLICY']._serialized_end=1770
+  _globals['_NETWORKPOLICYSERVICE']._serialized_start=1773
+  _globals['_NETWORKPOLICYSERVICE']._serialized_end=2362
 # @@protoc_insertion_point(module_scope)

@@ -64,7 +64,7 @@ class AccessToken(_message.Message):
     def __init__(self, id: _Optional[str] = ..., audience: _Optional[str] = ..., expires_at_ms: _Optional[int] = ..., max_uses: _Optional[int] = ..., uses: _Optional[int] = ..., revoked: bool = ..., created_by: _Optional[str] = ..., created_at_ms: _Optional[int] = ...) -> None: ...
 
 class PutSecretRequest(_message.Message):
-    __slots__ = ("metadata", "type", "data", "dry_run", "audiences", "immutable", "expires_at_ms")
+    __slots__ = ("metadata", "type", "data", "dry_run", "audiences", "immutable", "expires_at_ms", "take_over")
     class DataEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -79,6 +79,7 @@ class PutSecretRequest(_message.Message):
     AUDIENCES_FIELD_NUMBER: _ClassVar[int]
     IMMUTABLE_FIELD_NUMBER: _ClassVar[int]
     EXPIRES_AT_MS_FIELD_NUMBER: _ClassVar[int]
+    TAKE_OVER_FIELD_NUMBER: _ClassVar[int]
     metadata: _spec_pb2.Metadata
     type: str
     data: _containers.ScalarMap[str, bytes]
@@ -86,7 +87,8 @@ class PutSecretRequest(_message.Message):
     audiences: _containers.RepeatedScalarFieldContainer[str]
     immutable: bool
     expires_at_ms: int
-    def __init__(self, metadata: _Optional[_Union[_spec_pb2.Metadata, _Mapping]] = ..., type: _Optional[str] = ..., data: _Optional[_Mapping[str, bytes]] = ..., dry_run: bool = ..., audiences: _Optional[_Iterable[str]] = ..., immutable: bool = ..., expires_at_ms: _Optional[int] = ...) -> None: ...
+    take_over: bool
+    def __init__(self, metadata: _Optional[_Union[_spec_pb2.Metadata, _Mapping]] = ..., type: _Optional[str] = ..., data: _Optional[_Mapping[str, bytes]] = ..., dry_run: bool = ..., audiences: _Optional[_Iterable[str]] = ..., immutable: bool = ..., expires_at_ms: _Optional[int] = ..., take_over: bool = ...) -> None: ...
 
 class PutSecretResponse(_message.Message):
     __slots__ = ("secret", "changed", "removed_audiences")

@@ -27,7 +27,7 @@ from cloudless.api.v1 import control_pb2 as cloudless_dot_api_dot_v1_dot_control
 from cloudless.api.v1 import spec_pb2 as cloudless_dot_api_dot_v1_dot_spec__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n%cloudless/api/v1/serviceaccount.proto\x12\x10\x63loudless.api.v1\x1a\x1e\x63loudless/api/v1/control.proto\x1a\x1b\x63loudless/api/v1/spec.proto\"\"\n\x12ServiceAccountSpec\x12\x0c\n\x04role\x18\x01 \x01(\t\"\xb2\x01\n\x0eServiceAccount\x12,\n\x08metadata\x18\x01 \x01(\x0b\x32\x1a.cloudless.api.v1.Metadata\x12\x32\n\x04spec\x18\x02 \x01(\x0b\x32$.cloudless.api.v1.ServiceAccountSpec\x12\x10\n\x08revision\x18\x03 \x01(\x03\x12\x15\n\rcreated_at_ms\x18\x04 \x01(\x03\x12\x15\n\rupdated_at_ms\x18\x05 \x01(\x03\"\xc3\x01\n\x18PutServiceAccountRequest\x12,\n\x08metadata\x18\x01 \x01(\x0b\x32\x1a.cloudless.api.v1.Metadata\x12\x32\n\x04spec\x18\x02 \x01(\x0b\x32$.cloudless.api.v1.ServiceAccountSpec\x12\x1e\n\x11\x65xpected_revision\x18\x03 \x01(\x03H\x00\x88\x01\x01\x12\x0f\n\x07\x64ry_run\x18\x04 \x01(\x08\x42\x14\n\x12_expected_revision\"f\n\x19PutServiceAccountResponse\x12\x38\n\x0eserviceaccount\x18\x01 \x01(\x0b\x32 .cloudless.api.v1.ServiceAccount\x12\x0f\n\x07\x63hanged\x18\x02 \x01(\t\";\n\x18GetServiceAccountRequest\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\"U\n\x19GetServiceAccountResponse\x12\x38\n\x0eserviceaccount\x18\x01 \x01(\x0b\x32 .cloudless.api.v1.ServiceAccount\"L\n\x1aListServiceAccountsRequest\x12.\n\x07options\x18\x01 \x01(\x0b\x32\x1d.cloudless.api.v1.ListOptions\"\x83\x01\n\x1bListServiceAccountsResponse\x12\x39\n\x0fserviceaccounts\x18\x01 \x03(\x0b\x32 .cloudless.api.v1.ServiceAccount\x12\x17\n\x0fnext_page_token\x18\x02 \x01(\t\x12\x10\n\x08revision\x18\x03 \x01(\x03\"d\n\x1bWatchServiceAccountsRequest\x12.\n\x07options\x18\x01 \x01(\x0b\x32\x1d.cloudless.api.v1.ListOptions\x12\x15\n\rfrom_revision\x18\x02 \x01(\x03\"\xab\x01\n\x1cWatchServiceAccountsResponse\x12\x38\n\x0eserviceaccount\x18\x01 \x01(\x0b\x32 .cloudless.api.v1.ServiceAccount\x12\x19\n\x11\x64\x65leted_namespace\x18\x02 \x01(\t\x12\x14\n\x0c\x64\x65leted_name\x18\x03 \x01(\t\x12\x10\n\x08revision\x18\x04 \x01(\x03\x12\x0e\n\x06synced\x18\x05 \x01(\x08\">\n\x1b\x44\x65leteServiceAccountRequest\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\"\x1e\n\x1c\x44\x65leteServiceAccountResponse\"\xab\x01\n\x11PutServiceAccount\x12,\n\x08metadata\x18\x01 \x01(\x0b\x32\x1a.cloudless.api.v1.Metadata\x12\x32\n\x04spec\x18\x02 \x01(\x0b\x32$.cloudless.api.v1.ServiceAccountSpec\x12\x1e\n\x11\x65xpected_revision\x18\x03 \x01(\x03H\x00\x88\x01\x01\x42\x14\n\x12_expected_revision\"7\n\x14\x44\x65leteServiceAccount\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t2\xd7\x04\n\x15ServiceAccountService\x12l\n\x11PutServiceAccount\x12*.cloudless.api.v1.PutServiceAccountRequest\x1a+.cloudless.api.v1.PutServiceAccountResponse\x12l\n\x11GetServiceAccount\x12*.cloudless.api.v1.GetServiceAccountRequest\x1a+.cloudless.api.v1.GetServiceAccountResponse\x12r\n\x13ListServiceAccounts\x12,.cloudless.api.v1.ListServiceAccountsRequest\x1a-.cloudless.api.v1.ListServiceAccountsResponse\x12w\n\x14WatchServiceAccounts\x12-.cloudless.api.v1.WatchServiceAccountsRequest\x1a..cloudless.api.v1.WatchServiceAccountsResponse0\x01\x12u\n\x14\x44\x65leteServiceAccount\x12-.cloudless.api.v1.DeleteServiceAccountRequest\x1a..cloudless.api.v1.DeleteServiceAccountResponseb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n%cloudless/api/v1/serviceaccount.proto\x12\x10\x63loudless.api.v1\x1a\x1e\x63loudless/api/v1/control.proto\x1a\x1b\x63loudless/api/v1/spec.proto\"\"\n\x12ServiceAccountSpec\x12\x0c\n\x04role\x18\x01 \x01(\t\"\xb2\x01\n\x0eServiceAccount\x12,\n\x08metadata\x18\x01 \x01(\x0b\x32\x1a.cloudless.api.v1.Metadata\x12\x32\n\x04spec\x18\x02 \x01(\x0b\x32$.cloudless.api.v1.ServiceAccountSpec\x12\x10\n\x08revision\x18\x03 \x01(\x03\x12\x15\n\rcreated_at_ms\x18\x04 \x01(\x03\x12\x15\n\rupdated_at_ms\x18\x05 \x01(\x03\"\xd6\x01\n\x18PutServiceAccountRequest\x12,\n\x08metadata\x18\x01 \x01(\x0b\x32\x1a.cloudless.api.v1.Metadata\x12\x32\n\x04spec\x18\x02 \x01(\x0b\x32$.cloudless.api.v1.ServiceAccountSpec\x12\x1e\n\x11\x65xpected_revision\x18\x03 \x01(\x03H\x00\x88\x01\x01\x12\x0f\n\x07\x64ry_run\x18\x04 \x01(\x08\x12\x11\n\ttake_over\x18\x0f \x01(\x08\x42\x14\n\x12_expected_revision\"f\n\x19PutServiceAccountResponse\x12\x38\n\x0eserviceaccount\x18\x01 \x01(\x0b\x32 .cloudless.api.v1.ServiceAccount\x12\x0f\n\x07\x63hanged\x18\x02 \x01(\t\";\n\x18GetServiceAccountRequest\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\"U\n\x19GetServiceAccountResponse\x12\x38\n\x0eserviceaccount\x18\x01 \x01(\x0b\x32 .cloudless.api.v1.ServiceAccount\"L\n\x1aListServiceAccountsRequest\x12.\n\x07options\x18\x01 \x01(\x0b\x32\x1d.cloudless.api.v1.ListOptions\"\x83\x01\n\x1bListServiceAccountsResponse\x12\x39\n\x0fserviceaccounts\x18\x01 \x03(\x0b\x32 .cloudless.api.v1.ServiceAccount\x12\x17\n\x0fnext_page_token\x18\x02 \x01(\t\x12\x10\n\x08revision\x18\x03 \x01(\x03\"d\n\x1bWatchServiceAccountsRequest\x12.\n\x07options\x18\x01 \x01(\x0b\x32\x1d.cloudless.api.v1.ListOptions\x12\x15\n\rfrom_revision\x18\x02 \x01(\x03\"\xab\x01\n\x1cWatchServiceAccountsResponse\x12\x38\n\x0eserviceaccount\x18\x01 \x01(\x0b\x32 .cloudless.api.v1.ServiceAccount\x12\x19\n\x11\x64\x65leted_namespace\x18\x02 \x01(\t\x12\x14\n\x0c\x64\x65leted_name\x18\x03 \x01(\t\x12\x10\n\x08revision\x18\x04 \x01(\x03\x12\x0e\n\x06synced\x18\x05 \x01(\x08\">\n\x1b\x44\x65leteServiceAccountRequest\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\"\x1e\n\x1c\x44\x65leteServiceAccountResponse\"\xab\x01\n\x11PutServiceAccount\x12,\n\x08metadata\x18\x01 \x01(\x0b\x32\x1a.cloudless.api.v1.Metadata\x12\x32\n\x04spec\x18\x02 \x01(\x0b\x32$.cloudless.api.v1.ServiceAccountSpec\x12\x1e\n\x11\x65xpected_revision\x18\x03 \x01(\x03H\x00\x88\x01\x01\x42\x14\n\x12_expected_revision\"7\n\x14\x44\x65leteServiceAccount\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t2\xd7\x04\n\x15ServiceAccountService\x12l\n\x11PutServiceAccount\x12*.cloudless.api.v1.PutServiceAccountRequest\x1a+.cloudless.api.v1.PutServiceAccountResponse\x12l\n\x11GetServiceAccount\x12*.cloudless.api.v1.GetServiceAccountRequest\x1a+.cloudless.api.v1.GetServiceAccountResponse\x12r\n\x13ListServiceAccounts\x12,.cloudless.api.v1.ListServiceAccountsRequest\x1a-.cloudless.api.v1.ListServiceAccountsResponse\x12w\n\x14WatchServiceAccounts\x12-.cloudless.api.v1.WatchServiceAccountsRequest\x1a..cloudless.api.v1.WatchServiceAccountsResponse0\x01\x12u\n\x14\x44\x65leteServiceAccount\x12-.cloudless.api.v1.DeleteServiceAccountRequest\x1a..cloudless.api.v1.DeleteServiceAccountResponseb\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -39,29 +39,29 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_SERVICEACCOUNT']._serialized_start=157
   _globals['_SERVICEACCOUNT']._serialized_end=335
   _globals['_PUTSERVICEACCOUNTREQUEST']._serialized_start=338
-  _globals['_PUTSERVICEACCOUNTREQUEST']._serialized_end=533
-  _globals['_PUTSERVICEACCOUNTRESPONSE']._serialized_start=535
-  _globals['_PUTSERVICEACCOUNTRESPONSE']._serialized_end=637
-  _globals['_GETSERVICEACCOUNTREQUEST']._serialized_start=639
-  _globals['_GETSERVICEACCOUNTREQUEST']._serialized_end=698
-  _globals['_GETSERVICEACCOUNTRESPONSE']._serialized_start=700
-  _globals['_GETSERVICEACCOUNTRESPONSE']._serialized_end=785
-  _globals['_LISTSERVICEACCOUNTSREQUEST']._serialized_start=787
-  _globals['_LISTSERVICEACCOUNTSREQUEST']._serialized_end=863
-  _globals['_LISTSERVICEACCOUNTSRESPONSE']._serialized_start=866
-  _globals['_LISTSERVICEACCOUNTSRESPONSE']._serialized_end=997
-  _globals['_WATCHSERVICEACCOUNTSREQUEST']._serialized_start=999
-  _globals['_WATCHSERVICEACCOUNTSREQUEST']._serialized_end=1099
-  _globals['_WATCHSERVICEACCOUNTSRESPONSE']._serialized_start=1102
-  _globals['_WATCHSERVICEACCOUNTSRESPONSE']._serialized_end=1273
-  _globals['_DELETESERVICEACCOUNTREQUEST']._serialized_start=1275
-  _globals['_DELETESERVICEACCOUNTREQUEST']._serialized_end=1337
-  _globals['_DELETESERVICEACCOUNTRESPONSE']._serialized_start=1339
-  _globals['_DELETESERVICEACCOUNTRESPONSE']._serialized_end=1369
-  _globals['_PUTSERVICEACCOUNT']._serialized_start=1372
-  _globals['_PUTSERVICEACCOUNT']._serialized_end=1543
-  _globals['_DELETESERVICEACCOUNT']._serialized_start=1545
-  _globals['_DELETESERVICEACCOUNT']._serialized_end=1600
-  _globals['_SERVICEACCOUNTSERVICE']._serialized_start=1603
-  _globals['_SERVICEACCOUNTSERVICE']._serialized_end=2202
+  _globals['_PUTSERVICEACCOUNTREQUEST']._serialized_end=552
+  _globals['_PUTSERVICEACCOUNTRESPONSE']._serialized_start=554
+  _globals['_PUTSERVICEACCOUNTRESPONSE']._serialized_end=656
+  _globals['_GETSERVICEACCOUNTREQUEST']._serialized_start=658
+  _globals['_GETSERVICEACCOUNTREQUEST']._serialized_end=717
+  _globals['_GETSERVICEACCOUNTRESPONSE']._serialized_start=719
+  _globals['_GETSERVICEACCOUNTRESPONSE']._serialized_end=804
+  _globals['_LISTSERVICEACCOUNTSREQUEST']._serialized_start=806
+  _globals['_LISTSERVICEACCOUNTSREQUEST']._serialized_end=882
+  _globals['_LISTSERVICEACCOUNTSRESPONSE']._serialized_start=885
+  _globals['_LISTSERVICEACCOUNTSRESPONSE']._serialized_end=1016
+  _globals['_WATCHSERVICEACCOUNTSREQUEST']._serialized_start=1018
+  _globals['_WATCHSERVICEACCOUNTSREQUEST']._serialized_end=1118
+  _globals['_WATCHSERVICEACCOUNTSRESPONSE']._serialized_start=1121
+  _globals['_WATCHSERVICEACCOUNTSRESPONSE']._serialized_end=1292
+  _globals['_DELETESERVICEACCOUNTREQUEST']._serialized_start=1294
+  _globals['_DELETESERVICEACCOUNTREQUEST']._serialized_end=1356
+  _globals['_DELETESERVICEACCOUNTRESPONSE']._serialized_start=1358
+  _globals['_DELETESERVICEACCOUNTRESPONSE']._serialized_end=1388
+  _globals['_PUTSERVICEACCOUNT']._serialized_start=1391
+  _globals['_PUTSERVICEACCOUNT']._serialized_end=1562
+  _globals['_DELETESERVICEACCOUNT']._serialized_start=1564
+  _globals['_DELETESERVICEACCOUNT']._serialized_end=1619
+  _globals['_SERVICEACCOUNTSERVICE']._serialized_start=1622
+  _globals['_SERVICEACCOUNTSERVICE']._serialized_end=2221
 # @@protoc_insertion_point(module_scope)

@@ -20,6 +20,7 @@ COMPOSE_ADDRESSES: Final = "compose.cloudless.dev/addresses"  # annotation: ADDR
 COMPOSE_UPLOAD: Final = "compose.cloudless.dev/upload"  # label: config maps that are versions of one directory
 COMPOSE_CONTENT: Final = "compose.cloudless.dev/content"  # annotation: whether a Volume has data or settings
 AWAITS_IMPORT: Final = "cloudless.dev/awaits-import"  # annotation: replicas wait for an import into the new Volume
+DECLARED: Final = "cloudless.dev/declared-protection"  # annotation: the protective settings that the source states
 GIT_OF: Final = "cloudless.dev/git-of"  # label: the app for which `app follow` created a secret
 # The name prefixes of a workload's volumes for a local directory or file.
 BIND_DIRECTORY: Final = "bind-directory-"

@@ -44,3 +44,8 @@ def anonymous_volume_name(*, project: str, service: str, workload: str, path: st
     """The name does not depend on whether the file or the image declares the path, so the data survives a switch."""
     length_max = NAME_LENGTH_MAX - _ORDINAL_LENGTH - len(workload)
     return dns_label(posixpath.basename(path), unique_by=f"{project} {service} {path}", length_max=length_max)
+
+
+def repository(image: str) -> str:
+    """The last part of an image's name, which a new version or a mirror keeps."""
+    return image.partition("@")[0].rpartition("/")[2].partition(":")[0]

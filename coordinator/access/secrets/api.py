@@ -51,7 +51,8 @@ class Secrets:
     async def PutSecret(self, request: pb.PutSecretRequest, context: Any) -> pb.PutSecretResponse:
         check_parts(request, _PARTS_MAX)
         wanted, data = _wanted(request, request.type), dict(request.data)
-        metadata = wanted.metadata
+        metadata, _ = self._backend.merged("Secret", wanted.metadata, wanted.audiences)
+        wanted = replace(wanted, metadata=metadata)
         # A secret is read without its values, so writing it back must not erase them.
         before = self._backend.state.table(SecretRecord).get((metadata.namespace, metadata.name))
         if not data and before is not None and before.secret.entries:

@@ -5,12 +5,13 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from typing import Any, Final, TypeAlias
 
+from cloudless.changes.owners import belongs as belongs
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.volumes.core import inventory
 from cloudless.core.model import WorkloadRecord
 from cloudless.core.replacing import replace
 from cloudless.core.spec import Metadata
-from cloudless.core.syntax.labels import APP, COMPOSE_ONE_OFF, COMPOSE_PROJECT
+from cloudless.core.syntax.labels import COMPOSE_ONE_OFF
 from cloudless.resources.app.model import MEMBER_KINDS
 from cloudless.resources.volume.model import PersistentVolume
 
@@ -35,13 +36,6 @@ def _resources_in(state: State, namespace: str) -> Iterator[tuple[Name, Any]]:
     for kind, records in (("Workload", state.workloads), *tables):
         if kind is not None:
             yield from (((kind, key[1]), record) for key, record in records.items() if key[0] == namespace)
-
-
-def belongs(resource: Metadata, app: Metadata) -> bool:
-    """An app also owns what `apply -f` created for its Compose project."""
-    if APP in resource.labels:
-        return resource.labels[APP] == app.name
-    return COMPOSE_PROJECT in app.labels and resource.labels.get(COMPOSE_PROJECT) == app.labels[COMPOSE_PROJECT]
 
 
 def owned(resources: Members, app: Metadata) -> dict[Name, Any]:

@@ -112,7 +112,8 @@ class Apps(KindHandlers[App, AppSpec]):
         outcome, state = await transact(self._backend, write, dry_run=dry_run, alone=(PutBucket, PutWorkflow))
         outcome = outcome or Outcome("updated")
         app = self.renderer(state)(find_app(state, *key))
-        return {"app": app, "changed": outcome.changed, "changes": outcome.messages(), "warnings": outcome.warnings}
+        fields = {"app": app, "changed": outcome.changed, "changes": outcome.messages()}
+        return fields | {"warnings": outcome.warnings}
 
 
 # The put and delete of every kind that an app can own need the same role.

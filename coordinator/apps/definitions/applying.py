@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import dataclasses
 from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import partial
@@ -9,6 +10,9 @@ from typing import Any, Final
 
 from cloudless.api.v1 import app_pb2 as pb
 from cloudless.api.v1.convert import from_proto
+from cloudless.changes import owners
+from cloudless.changes.change import Change, Intent, Resource
+from cloudless.changes.finding import Finding
 from cloudless.coordinator.access.secrets.encryption import Envelope
 from cloudless.coordinator.apps.core import leftovers, members
 from cloudless.coordinator.apps.core.history import find_app, require_no_update
@@ -19,9 +23,11 @@ from cloudless.coordinator.apps.definitions.images import with_digests
 from cloudless.coordinator.apps.definitions.resources import request_of, shown
 from cloudless.coordinator.apps.definitions.state import AddAppRevision, PutApp
 from cloudless.coordinator.core.commands import StartWorkloads
+from cloudless.coordinator.fsm.changes import StoredState
 from cloudless.coordinator.network.core.app_networks import lone_networks
 from cloudless.coordinator.rpc.backend import refuse_violations
 from cloudless.coordinator.rpc.call import current as current_call
+from cloudless.coordinator.rpc.review import accepted
 from cloudless.coordinator.rpc.services.admission import role_in
 from cloudless.coordinator.rpc.staging import Stage
 from cloudless.coordinator.workloads.core import stops
@@ -37,7 +43,6 @@ from cloudless.resources.app.model import SOURCE_TYPES, App, AppMember, AppRevis
 from cloudless.resources.app.updates import AppUpdatePolicy
 
 _TEXT_MAX: Final = 300  # of each text that a revision keeps
-_NAMED_MAX: Final = 5
 
 
 @dataclass(slots=True)
@@ -45,6 +50,7 @@ class Outcome:
     changed: str = "unchanged"
     changes: dict[Name, str] = field(default_factory=dict)
     warnings: list[str] = field(default_factory=list)
+    findings: list[Finding] = field(default_factory=list)
 
     def messages(self) -> list[pb.AppChange]:
         return [pb.AppChange(kind=kind, name=name, changed=changed) for (kind, name), changed in self.changes.items()]
@@ -62,6 +68,12 @@ class Applying:
         self._wanted = resources.by_name(request.content, asked)
         self._metadata = self._merged(asked)
         self._existing = members.resources_in(stage.state, asked.namespace)
+        stage.intent = Intent(
+            app=self._metadata,
+            is_rollback=earlier is not None,
+            take_over=request.take_over,
+            accepts_loss=request.erase_data,
+        )
 
     async def run(self) -> Outcome:
         request, outcome = self._request, self._outcome
@@ -82,6 +94,7 @@ class Applying:
         await self._start()
         await self._add_revision()
         await self._remove_configuration(left)
+        self._plan()
         may_see = partial(current_call().caller.may, Role.VIEWER)
         outcome.warnings += lone_networks(self._stage.state, self._metadata.namespace, self._metadata.name, may_see)
         if self._stage.commands:
@@ -102,10 +115,12 @@ class Applying:
 
     async def _put_app(self) -> None:
         request, before = self._request, self._before or App()
-        spec = from_proto(request.spec, AppSpec) if request.HasField("spec") else before.spec
+        asked = from_proto(request.spec, AppSpec)
+        # What was set outside the source survives a deployment that does not mention it.
+        spec = replace(asked, updates=asked.updates or before.spec.updates, git=asked.git or before.spec.git)
         if request.content.HasField("updates"):
             spec = replace(spec, updates=from_proto(request.content.updates, AppUpdatePolicy))
-        elif before.history and not request.HasField("spec") and self._current_content().HasField("updates"):
+        elif before.history and asked.updates is None and self._current_content().HasField("updates"):
             spec = replace(spec, updates=None)  # they have left the source
         violations = list(validate_app(self._metadata, spec))
         if request.content.source.type not in SOURCE_TYPES:
@@ -132,28 +147,26 @@ class Applying:
         is_named = resource.HasField("volume") and COMPOSE_PROJECT not in resource.volume.metadata.labels
         return self._request.content.source.type == "compose" and is_named and self._is_foreign(name)
 
-    def _check_owners(self) -> None:
-        foreign = [
-            name
-            for name, resource in self._wanted.items()
-            if self._is_foreign(name) and not self._is_shared(name) and not resource.HasField("stored")
-        ]
-        described = [f"{shown(name)} ({self._owner(name)})" for name in foreign]
-        if self._request.take_over:
-            self._outcome.warnings += [f"takes over {each}" for each in described]
-        elif foreign:
-            more = f" and {len(foreign) - _NAMED_MAX} more" if foreign[_NAMED_MAX:] else ""
-            raise Conflict(
-                f"app {self._metadata.name} would replace {', '.join(described[:_NAMED_MAX])}{more}",
-                reason="OwnedByAnother",
-                remedy="use another name or namespace, or add --take-over",
-            )
+    def _stated(self, name: Name) -> Resource:
+        """Without its spec."""
+        return Resource(name[0], defaults.metadata_of(from_proto(request_of(self._wanted[name]).metadata, Metadata)))
 
-    def _owner(self, name: Name) -> str:
-        labels = members.metadata_of(self._existing[name]).labels
-        if APP in labels:
-            return f"of app {labels[APP]}"
-        return f"of Compose project {labels[COMPOSE_PROJECT]}" if COMPOSE_PROJECT in labels else "of no app"
+    def _check_owners(self) -> None:
+        """Before the writes, whose errors would mislead if they are about another's resource."""
+        written = (
+            name for name, each in self._wanted.items() if not (each.HasField("stored") or self._is_shared(name))
+        )
+        stated = {each.key: each for each in map(self._stated, written)}
+        accepted(owners.conflicts(Change(StoredState(self._stage.before), stated, self._stage.intent)))
+
+    def _plan(self) -> None:
+        stage, outcome, namespace = self._stage, self._outcome, self._metadata.namespace
+        left = [(kind, namespace, name) for (kind, name), to in outcome.changes.items() if to in ("kept", "orphaned")]
+        shared = [(kind, namespace, name) for kind, name in self._wanted if self._is_shared((kind, name))]
+        uploaded = {(kind, namespace, name) for (kind, name), each in self._wanted.items() if each.HasField("stored")}
+        stage.intent = dataclasses.replace(stage.intent, left_behind=left, shared=shared, uploaded=uploaded)
+        outcome.findings = stage.plan()
+        outcome.warnings += map(str, outcome.findings)  # for a client that knows no findings
 
     async def _remove(self, left: Members, orphans: set[Name]) -> None:
         current = {(each.kind, each.name) for each in self._app.current.members}

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from cloudless.api.v1 import app_pb2 as pb
+from cloudless.changes.change import Intent
 from cloudless.coordinator.access.host_grants.state import DeleteHostGrant
 from cloudless.coordinator.apps.core import leftovers, members
 from cloudless.coordinator.apps.core.history import find_app, require_no_update
@@ -19,6 +20,7 @@ from cloudless.resources.hostgrant.model import HostGrant
 async def delete_app(stage: Stage, namespace: str, request: pb.DeleteAppRequest) -> Outcome:
     app, changes = find_app(stage.state, namespace, request.name), {}
     require_no_update(app)
+    stage.intent = Intent(app=app.metadata, removes_app=True)
     keeps_record = request.keep_record or request.keep_orphans
     volumes = members.volumes_of(stage.state, app.metadata)
     own = members.owned(members.resources_in(stage.state, namespace), app.metadata)

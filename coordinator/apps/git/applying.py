@@ -7,9 +7,10 @@ from typing import Any, Final
 
 from cloudless.api.v1 import app_follower_pb2 as pb
 from cloudless.api.v1 import app_pb2
+from cloudless.changes.finding import NEEDS_APPROVAL, Reason
 from cloudless.coordinator.apps.core.history import find_app
 from cloudless.coordinator.apps.definitions.applying import Applying, Outcome
-from cloudless.coordinator.apps.git import losses, rights
+from cloudless.coordinator.apps.git import rights
 from cloudless.coordinator.apps.git.state import RecordAppGit, followed
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.rpc.backend import Backend
@@ -76,21 +77,21 @@ class CommitApplying:
         except CloudlessError as error:
             if error.code in _TRANSIENT or error.reason in _PASSING:
                 raise
-            outcome = WAITING if error.reason == "DataAtStake" else FAILED, str(error)
+            outcome = WAITING if error.reason in NEEDS_APPROVAL else FAILED, str(error)
         if outcome is not None:
             await self._backend.write_prepared(lambda state: self._settled(state, *outcome))
 
     async def _planned_and_applied(self) -> tuple[str, str] | None:
         """Returns the phase and the message if nothing was applied."""
-        before, lost = self._backend.state, []
+        lost = []
         try:
             outcome, after = await self._plan(erase_data=self._approved)
-        except FailedPrecondition as error:
-            if error.reason != "DataAtStake":
+        except CloudlessError as error:
+            if error.reason not in NEEDS_APPROVAL:
                 raise
-            lost.append(error.message)
+            lost += [error.message] if error.reason == Reason.DATA_AT_STAKE else []  # the others recur as warnings
             outcome, after = await self._plan(erase_data=True)  # an approval covers everything, so list everything
-        lost += losses.detached(before, after, self._app.metadata, outcome.changes)
+        lost += (each.message for each in outcome.findings if each.reason in NEEDS_APPROVAL)
         if lost and not self._approved:
             return WAITING, "; ".join(lost)
         old, new = self._app.current, find_app(after, *self._key).current

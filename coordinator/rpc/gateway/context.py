@@ -8,7 +8,15 @@ from typing import Any
 
 import grpc
 
-from cloudless.identity.channel import ERROR_TRAILER, REASON_TRAILER, REMEDY_TRAILER, REQUEST_ID_METADATA
+from cloudless.api.v1 import change_pb2
+from cloudless.changes.finding import Finding
+from cloudless.identity.channel import (
+    ERROR_TRAILER,
+    FINDINGS_TRAILER,
+    REASON_TRAILER,
+    REMEDY_TRAILER,
+    REQUEST_ID_METADATA,
+)
 from cloudless.transcoding.statuses import HTTP_STATUS, TOO_LARGE
 
 
@@ -84,6 +92,12 @@ class HttpContext:
         if self._trailers.get(REASON_TRAILER) == TOO_LARGE:
             return HTTPStatus.REQUEST_ENTITY_TOO_LARGE
         return HTTP_STATUS.get(self._code, 200 if self._code is grpc.StatusCode.OK else 500)
+
+    def findings(self) -> list[str]:
+        """The planner's findings on a successful write, each after its reason."""
+        data = self._trailers.get(FINDINGS_TRAILER)
+        found = change_pb2.ChangePlan.FromString(data).findings if isinstance(data, bytes) else ()
+        return [f"{each.reason}: {Finding.of(each)}" for each in found]
 
     def refusal(self) -> dict[str, str]:
         """The fields of the call's error, from the trailers; empty if it succeeded."""

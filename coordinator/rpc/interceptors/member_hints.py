@@ -44,6 +44,7 @@ class MemberHints:
                 if self._authority is not None and self._authority.rotation.step:
                     trailers = (*trailers, (TRUST_TRAILER, self._trust(self._authority, call.context)))
                 if trailers:
+                    call.hints = trailers
                     call.context.set_trailing_metadata(trailers)  # an error's trailers replace these
             return proceed(call, request)
 

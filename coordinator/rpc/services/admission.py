@@ -20,7 +20,7 @@ from cloudless.coordinator.access.core.rbac import EVERYWHERE, highest
 from cloudless.coordinator.core.commands import PutWorkload, RecordEvent
 from cloudless.coordinator.core.preconditions import DECIDED_BEFORE
 from cloudless.coordinator.core.state import State
-from cloudless.coordinator.rpc.backend import Backend, write_id
+from cloudless.coordinator.rpc.backend import Backend
 from cloudless.coordinator.rpc.call import Principal, current
 from cloudless.coordinator.rpc.services.stakes import refuse_erasure
 from cloudless.core.model import Severity
@@ -62,12 +62,10 @@ class Admissions:
     ) -> Any:
         """As `Backend.write`. Raises PermissionDenied (PolicyDenied) where policies deny it, and without `erase_data`
         FailedPrecondition (DataAtStake)."""
-        call, store = current(), self._backend.store
-        actor, first_id = call.caller.actor, write_id(call, suffix)
+        backend = self._backend
         for attempt in range(_ATTEMPTS):
-            request_id = f"{first_id}#{attempt}" if attempt else first_id
-            state, decided = store.snapshot.state, command
-            if state.results.get(request_id) is None:
+            state, decided, numbered = backend.state, command, f"{suffix}#{attempt}" if attempt else suffix
+            if not backend.remembers(numbered):
                 try:
                     decided = await self.decided(state, command, namespace, beside)
                 except Denied as denial:
@@ -76,7 +74,7 @@ class Admissions:
                 if not erase_data:
                     await refuse_erasure(self._backend, decided)
             try:
-                return await store.propose(decided, actor=actor, request_id=request_id, sent_s=call.sent_s)
+                return await backend.write(decided, suffix=numbered)
             except Conflict as error:
                 if error.reason != DECIDED_BEFORE or attempt == _ATTEMPTS - 1:
                     raise

@@ -11,11 +11,11 @@ from typing import Any, Final
 from cloudless.api.v1 import control_pb2 as pb
 from cloudless.api.v1 import spec_pb2, types_pb2
 from cloudless.api.v1.convert import decode, encode, fill, from_proto, to_proto
+from cloudless.changes.owners import is_owned
 from cloudless.coordinator.core import schemas, versions
 from cloudless.coordinator.core.commands import EXISTS, DeleteWorkload, PutWorkload, RestartWorkload, ScaleWorkload
 from cloudless.coordinator.core.outcome import ApplyResult
 from cloudless.coordinator.core.state import State
-from cloudless.coordinator.fsm import log_entry, machine
 from cloudless.coordinator.rpc import listing, watching
 from cloudless.coordinator.rpc.access import Named
 from cloudless.coordinator.rpc.backend import Backend, BaseHandlers, refuse_violations
@@ -33,13 +33,14 @@ from cloudless.coordinator.workloads.core.views import workload_view
 from cloudless.core import stored_defaults
 from cloudless.core.model import Workload, WorkloadRecord
 from cloudless.core.quick import quick_frozen
+from cloudless.core.replacing import replace
 from cloudless.core.rules import defaults, validation
 from cloudless.core.rules.stateful import ordinal_name_violations
 from cloudless.core.spec import Metadata, WorkloadSpec, WorkloadType
 from cloudless.core.syntax.labels import COMPOSE_SERVICE
 from cloudless.core.translated import image_volumes
 from cloudless.core.violations import Violation
-from cloudless.errors import AlreadyExists, CloudlessError, Conflict, InvalidArgument, NotFound, Unavailable, from_code
+from cloudless.errors import AlreadyExists, CloudlessError, Conflict, InvalidArgument, NotFound, Unavailable
 from cloudless.request_size import WORKLOAD_BYTES_MAX
 
 BATCH_MAX: Final = 500
@@ -105,7 +106,7 @@ class Workloads(BaseHandlers):
         expected = (
             self._default_expected_revision(state, key) if asked.expected_revision is None else asked.expected_revision
         )
-        put = PutWorkload(metadata, spec, expected)
+        put = _merged(self._backend, PutWorkload(metadata, spec, expected))
         try:
             result = await self._admissions.write(put, metadata.namespace, erase_data=asked.erase_data)
         except NotFound:
@@ -128,7 +129,7 @@ class Workloads(BaseHandlers):
         return None
 
     async def ApplyWorkloads(self, request: pb.ApplyWorkloadsRequest, context: Any) -> pb.ApplyWorkloadsResponse:
-        puts = await read(request, puts_of, self._backend.state)
+        puts = [_merged(self._backend, put) for put in await read(request, puts_of, self._backend.state)]
         if request.dry_run:
             outcomes = await _dry_run(self._backend, self._admissions, puts, erase_data=request.erase_data)
         else:
@@ -215,6 +216,13 @@ class Workloads(BaseHandlers):
             record_refusal(put, error)
             return _refused(put, error)
         return _accepted(put, result)
+
+
+def _merged(backend: Backend, put: PutWorkload) -> PutWorkload:
+    stored = backend.state.workloads.get((put.metadata.namespace, put.metadata.name))
+    if stored is None or not is_owned(stored.metadata):
+        return put
+    return replace(put, metadata=backend.merged("Workload", put.metadata, put.spec)[0])
 
 
 def changed(state: State, key: tuple[str, str], result: ApplyResult) -> ChangeResponse:
@@ -353,22 +361,15 @@ def puts_of(request: pb.ApplyWorkloadsRequest | pb.PlanWorkloadsRequest, state: 
 
 async def _dry_run(backend: Backend, admissions: Admissions, puts: list[PutWorkload], *, erase_data: bool) -> list[Any]:
     """Applies each put to the current state without storing it, and returns the outcomes."""
-    snapshot = backend.store.snapshot
-    now_ms, actor = backend.clock.now_ms(), current().caller.actor
 
     async def outcome(put: PutWorkload) -> pb.ApplyOutcome:
         try:
-            put = await admissions.decided(snapshot.state, put, put.metadata.namespace, puts)
+            put = await admissions.decided(backend.state, put, put.metadata.namespace, puts)
             if not erase_data:
                 await refuse_erasure(backend, put)
+            return _accepted(put, backend.dry_run(put)[0])
         except CloudlessError as error:
             return _refused(put, error)
-        entry = log_entry.Entry(schemas.SCHEMA, "", now_ms, actor, put)
-        applied = machine.apply(snapshot.state, log_entry.encode(entry), index=snapshot.index + 1, term=snapshot.term)
-        result = applied.result
-        if result.accepted:
-            return _accepted(put, result)
-        return _refused(put, from_code(result.code, result.message, reason=result.reason, remedy=result.remedy))
 
     return list(await asyncio.gather(*await _start_tasks(map(outcome, puts))))
 

@@ -21,6 +21,7 @@ from cloudless.coordinator.workflows.definitions.state import TABLE, DeleteWorkf
 from cloudless.coordinator.workflows.runs.decoding import graph_of
 from cloudless.coordinator.workflows.runs.starts import version_in
 from cloudless.coordinator.workflows.triggers.schedules import stored_state
+from cloudless.core.replacing import replace
 from cloudless.errors import InvalidArgument, NotFound
 
 _VERSIONS_PER_PAGE: Final = 500
@@ -44,6 +45,7 @@ class Workflows(KindHandlers[StoredWorkflow, bytes]):
 
     async def put(self, request: PutRequest, context: Any) -> Message:
         put, warnings = await self._admission.command(request)
+        put = replace(put, metadata=self._backend.merged("Workflow", put.metadata, put.spec)[0])
         result, state = await self._backend.write_or_dry_run(put, dry_run=request.dry_run)
         response: pb.PutWorkflowResponse = await self.put_response(put.metadata, put.spec, result, state)
         response.warnings.extend(warnings)

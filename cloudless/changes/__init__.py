@@ -1,0 +1,13 @@
+"""The planner: what a change of resources puts at risk. It is pure.
+
+The coordinator runs it on every write (`coordinator.rpc.review`). A client runs it on listed records to preview a
+change that takes several writes (`cloudless.deploy`).
+
+planner       `merged` makes a write safe where it can, and `plan` returns the findings on what remains
+change        its input: the stored resources, the written ones, and what the user asked for
+finding       its output
+owners        which app or Compose project a resource belongs to, and its Kubernetes kind
+data          volumes that a workload would lose or share
+protection    snapshots, standbys and access restrictions
+dependencies  resources that a workload or a backup needs
+"""

@@ -1,0 +1,94 @@
+"""The planner's input."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
+from dataclasses import dataclass, field
+from typing import Any, NamedTuple, Protocol, TypeAlias
+
+from cloudless.changes.finding import Finding, Level, Reason
+from cloudless.core.spec import Metadata
+from cloudless.core.syntax.labels import APP, COMPOSE_PROJECT
+
+Key: TypeAlias = tuple[str, str, str]  # a kind as in a manifest, a namespace and a name
+
+
+class Resource(NamedTuple):
+    kind: str
+    metadata: Metadata
+    spec: Any = None  # with its defaults; of a secret, its audiences; of an app, the members of its current revision
+    is_recovered: bool = False  # a volume that a node reported after the restore of a backup; it has lost its labels
+
+    @property
+    def key(self) -> Key:
+        return self.kind, self.metadata.namespace, self.metadata.name
+
+    @property
+    def app(self) -> str:
+        return self.metadata.labels.get(APP, "")
+
+    @property
+    def project(self) -> str:
+        return self.metadata.labels.get(COMPOSE_PROJECT, "")
+
+    def __str__(self) -> str:
+        return f"{self.kind.lower()}/{self.metadata.name}"
+
+    def finding(self, reason: Reason, message: str, remedy: str = "", level: Level = Level.WARNING) -> Finding:
+        return Finding(reason.value, level.value, *self.key, message, remedy)
+
+
+class Stored(Protocol):
+    """The state before a change, without the resources that are being deleted."""
+
+    def get(self, key: Key) -> Resource | None: ...
+
+    def all(self, kind: str, namespace: str) -> Iterable[Resource]:
+        """Expensive, so a rule calls it only once it has a suspicion."""
+        ...
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Intent:
+    """What the user asked for."""
+
+    app: Metadata | None = None  # the change deploys this app
+    removes_app: bool = False  # or it takes that app down
+    from_files: bool = False  # it applies or deletes whole manifests, whose labels state their owner
+    is_edit: bool = False  # it names the stored revision, so what it leaves out is removed on purpose
+    is_rollback: bool = False
+    take_over: bool = False
+    accepts_loss: bool = False  # --erase-data, or an approval
+    left_behind: Collection[Key] = ()  # resources that have left the source, and stay
+    shared: Collection[Key] = ()  # volumes that the source names, and uses as they are
+    uploaded: Collection[Key] = ()  # resources that a dry run does not find, but the real change will
+    # Whether both paths exist on the user's machine, and differ. None: the caller is not on that machine.
+    are_two_directories: Callable[[str, str], bool] | None = None
+
+
+@dataclass(frozen=True, slots=True)
+class Change:
+    before: Stored
+    written: Mapping[Key, Resource | None]  # None: deleted
+    intent: Intent = Intent()
+    _listed: dict[tuple[str, str], list[Resource]] = field(default_factory=dict)
+
+    def after(self, key: Key) -> Resource | None:
+        return self.written[key] if key in self.written else self.before.get(key)
+
+    def all_after(self, kind: str, namespace: str) -> list[Resource]:
+        """In the order of their names."""
+        if (kind, namespace) not in self._listed:
+            staying = (each for each in self.before.all(kind, namespace) if each.key not in self.written)
+            put = (each for each in self.puts(kind) if each.metadata.namespace == namespace)
+            self._listed[kind, namespace] = sorted((*staying, *put), key=lambda each: each.key)
+        return self._listed[kind, namespace]
+
+    def puts(self, *kinds: str) -> Iterator[Resource]:
+        return (new for new in self.written.values() if new is not None and new.kind in kinds)
+
+    def replaced(self, *kinds: str) -> Iterator[tuple[Resource, Resource | None]]:
+        """Each stored resource of these kinds that is written, with its successor."""
+        for key, new in self.written.items():
+            if key[0] in kinds and (old := self.before.get(key)) is not None:
+                yield old, new

@@ -1,0 +1,150 @@
+"""Finds the data that a workload would lose or share. No change deletes a volume, but an application that starts on an
+empty one looks as if it had lost its data, and then writes new data that cannot be merged with the old."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Final, NamedTuple
+
+from cloudless.changes.change import Change, Resource
+from cloudless.changes.finding import Finding, Level, Reason
+from cloudless.core.spec import all_containers
+from cloudless.core.syntax.labels import BIND_DIRECTORY, BIND_FILE
+
+# By the prefix of a mount's name: the mounts that the same line of a Compose file can turn into.
+_SAME_SOURCE: Final = {
+    BIND_DIRECTORY: (BIND_DIRECTORY, "directory-", "host-"),
+    BIND_FILE: (BIND_FILE, "file-", "host-"),
+}
+
+
+class _Data(NamedTuple):
+    volume: str  # empty: a path on the node
+    path: str  # in the volume, or on the node
+
+    def __str__(self) -> str:
+        if not self.volume:
+            return f"{self.path} of its node"
+        return f"volume/{self.volume}" + (f":/{self.path}" if self.path else "")
+
+
+class _Mount(NamedTuple):
+    name: str
+    data: _Data | None  # None: it holds nothing that outlasts a replica
+
+
+def findings(change: Change) -> Iterator[Finding]:
+    named, is_deployment = set[str](), change.intent.app is not None and not change.intent.removes_app
+    for old, new in change.replaced("Workload"):
+        if new is not None or is_deployment:  # otherwise its deletion is what the user asked for
+            for data, finding in _detached(change, old, new):
+                named.add(data.volume)
+                yield finding
+    for left in filter(None, map(change.before.get, sorted(change.intent.left_behind))):
+        name = left.metadata.name
+        if left.kind == "Workload":
+            yield from _succeeded(change, left)
+        elif left.kind == "Bucket" or (left.kind == "Volume" and name not in named and not _users(change, left)):
+            yield left.finding(Reason.DATA_DETACHED, f"{left} leaves the source, and is kept with its data")
+    yield from _shared(change)
+
+
+def _mounts(workload: Resource | None) -> dict[tuple[str, str], _Mount]:
+    """By container and path. The first replica's volume stands for a `perReplica` template."""
+    if workload is None or not workload.spec.volumes:
+        return {}
+    volumes, found = {each.name: each for each in workload.spec.volumes}, {}
+    for container in all_containers(workload.spec):
+        for mount in container.volume_mounts:
+            volume, below, data = volumes[mount.name], mount.sub_path or mount.sub_path_expr, None
+            if volume.persistent is not None:
+                data = _Data(volume.persistent.name or f"{volume.name}-{workload.metadata.name}-0", below)
+            elif volume.host_path is not None:
+                data = _Data("", f"{volume.host_path.path}/{below}" if below else volume.host_path.path)
+            is_data = data is not None and bool(data.volume or not mount.read_only)
+            found[container.name, mount.mount_path] = _Mount(mount.name, data if is_data else None)
+    return found
+
+
+def _volumes(workload: Resource) -> set[str]:
+    return {each.data.volume for each in _mounts(workload).values() if each.data} - {""}
+
+
+def _users(change: Change, volume: Resource) -> list[Resource]:
+    workloads = change.all_after("Workload", volume.metadata.namespace)
+    return [each for each in workloads if volume.metadata.name in _volumes(each)]
+
+
+def _detached(change: Change, old: Resource, new: Resource | None) -> Iterator[tuple[_Data, Finding]]:
+    """A volume may move to another path or service, as long as no other data takes its place."""
+    now, intent = _mounts(new), change.intent
+    for place, (name, data) in _mounts(old).items():
+        after = now.get(place, _Mount("", None))
+        if data is None or after.data == data:
+            continue
+        # The user never named the Volume of a local path, and would not notice that an edit elsewhere changes it.
+        is_unnoticed = any(name.startswith(k) and after.name.startswith(v) for k, v in _SAME_SOURCE.items())
+        if after.data is None and not is_unnoticed and (not data.volume or _has_moved(change, old, data)):
+            continue
+        if new is None:
+            message = f"{data} has the data of {place[1]} of the orphan {old}, and is kept"
+        else:
+            message = f"{old} no longer mounts {data}, which has the data of {place[1]} and is kept"
+            message += f": {place[1]} gets {after.data} instead" if after.data else ""
+        remedy, level = _remedy(old, data), Level.WARNING
+        if is_unnoticed and not (intent.accepts_loss or intent.is_rollback or intent.is_edit):
+            remedy, level = f"{remedy}; to continue without it, add --erase-data", Level.REFUSAL
+        yield data, old.finding(Reason.DATA_DETACHED, message, remedy, level)
+
+
+def _has_moved(change: Change, old: Resource, data: _Data) -> bool:
+    """Whether the data is still in use. A backup service that has always mounted it does not count, unless the workload
+    itself is removed."""
+    new = change.written[old.key]
+    if any(each.data == data for each in _mounts(new).values()):
+        return True
+    for other in change.puts("Workload") if new else change.all_after("Workload", old.metadata.namespace):
+        if other.key[1] == old.key[1] and any(each.data == data for each in _mounts(other).values()):
+            before = _mounts(change.before.get(other.key)).values()
+            if (new is None and other.app == old.app) or all(each.data != data for each in before):
+                return True
+    return False
+
+
+def _remedy(workload: Resource, data: _Data) -> str:
+    if not data.volume:
+        return "to keep using that data, restore the mount, or copy the files first"
+    if not workload.project:
+        return f"to keep using that data, mount {data} again"
+    below = f" and the subpath {data.path}" if data.path else ""
+    return f"to keep using that data, mount a volume with {{external: true, name: {data.volume}}}{below}"
+
+
+def _succeeded(change: Change, orphan: Resource) -> Iterator[Finding]:
+    """If a new service succeeds an orphan that keeps running, two databases may write one volume."""
+    _, namespace, name = orphan.key
+    volumes = _volumes(orphan)
+    for new in change.puts("Workload") if volumes and orphan.spec.replicas else ():
+        if (new.metadata.namespace, new.project) != (namespace, orphan.project) or change.before.get(new.key):
+            continue
+        if shared := volumes & _volumes(new):
+            reason, effect = Reason.DATA_SHARED, f"it and the new {new} both use volume/{min(shared)}"
+        elif new.spec.containers[0].image == orphan.spec.containers[0].image:
+            reason, effect = Reason.DATA_DETACHED, f"the new {new} does not get its data, as in volume/{min(volumes)}"
+        else:
+            continue
+        remedy = f"if you renamed the service: cloudlessctl -n {namespace} delete {orphan} service/{name}"
+        yield orphan.finding(reason, f"{orphan} is not in these files and stays, and {effect}", remedy)
+        return
+
+
+def _shared(change: Change) -> Iterator[Finding]:
+    """As in Compose, a volume with `name:` belongs to no project, so two projects may use the same name."""
+    projects = {each.project for each in change.puts("Workload")} - {""}
+    volumes = (*change.puts("Volume"), *filter(None, map(change.before.get, change.intent.shared)))
+    for volume in volumes if projects else ():
+        for user in _users(change, volume) if volume.project not in projects else ():
+            if user.project not in projects and user.key not in change.written:
+                message = f"{volume} also holds the data of {user}, which is not in this project"
+                remedy = "rename the volume, or write external: true to share it"
+                yield volume.finding(Reason.DATA_SHARED, message, remedy)

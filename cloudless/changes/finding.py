@@ -1,0 +1,83 @@
+"""What the planner reports. `Finding` has the fields of its message in change.proto."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from dataclasses import dataclass
+from enum import StrEnum
+from typing import Any, Final
+
+from cloudless.errors import CloudlessError, Conflict, FailedPrecondition
+
+_NAMED_MAX: Final = 10
+
+
+class Reason(StrEnum):
+    """docs/guarantees.md describes each."""
+
+    OWNED_BY_ANOTHER = "OwnedByAnother"
+    TAKEN_OVER = "TakenOver"
+    PROJECT_MOVED = "ProjectMoved"
+    CHANGED_OUTSIDE_APP = "ChangedOutsideApp"
+    OTHER_KIND = "OtherKind"
+    DATA_AT_STAKE = "DataAtStake"
+    DATA_DETACHED = "DataDetached"
+    DATA_SHARED = "DataShared"
+    PROTECTION_KEPT = "ProtectionKept"
+    PROTECTION_REDUCED = "ProtectionReduced"
+    REACH_WIDENED = "ReachWidened"
+    DEPENDENCY_MISSING = "DependencyMissing"
+
+
+class Level(StrEnum):
+    NOTE = "note"
+    WARNING = "warning"
+    REFUSAL = "refusal"
+
+
+# After these an app runs without its data, so a change that nobody watches waits for approval.
+NEEDS_APPROVAL: Final = frozenset({Reason.DATA_AT_STAKE, Reason.DATA_DETACHED})
+
+
+@dataclass(frozen=True, slots=True)
+class Finding:
+    """`reason` is a `Reason` and `level` a `Level`; a newer coordinator may send others. `kind` is as in a manifest."""
+
+    reason: str
+    level: str
+    kind: str
+    namespace: str
+    name: str
+    message: str
+    remedy: str = ""
+
+    @classmethod
+    def of(cls, message: Any) -> Finding:
+        """From the API's message."""
+        return cls(*(getattr(message, name) for name in cls.__dataclass_fields__))
+
+    @property
+    def resource(self) -> str:
+        return f"{self.kind.lower()}/{self.name}"
+
+    def __str__(self) -> str:
+        return f"{self.message}; {self.remedy}" if self.remedy else self.message
+
+    def line(self) -> str:
+        """For a terminal. A refusal is shown like this only in a preview."""
+        if self.level == Level.REFUSAL:
+            return f"warning: {self.message}, so `apply` will refuse; {self.remedy}"
+        return f"{self.level}: {self}"
+
+
+def refusal(findings: Iterable[Finding], consequence: str = "") -> CloudlessError | None:
+    """The error for the first refusal, which names the other resources that have its reason."""
+    refused = [each for each in findings if each.level == Level.REFUSAL]
+    if not refused:
+        return None
+    first = refused[0]
+    others = list(dict.fromkeys(each.resource for each in refused if each.reason == first.reason))[1:]
+    more = ", ".join(others[:_NAMED_MAX]) + (" and more" if others[_NAMED_MAX:] else "")
+    message = first.message + (f" (also in conflict: {more})" if more else "") + consequence
+    error = FailedPrecondition if first.reason == Reason.DATA_AT_STAKE else Conflict
+    return error(message, reason=str(first.reason), remedy=first.remedy)

@@ -1,0 +1,34 @@
+"""The two steps of every write: merge it with what is stored, and plan the result."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from cloudless.changes import data, dependencies, owners, protection
+from cloudless.changes.change import Change, Intent, Resource, Stored
+from cloudless.changes.finding import Finding
+from cloudless.core.spec import Metadata, WorkloadSpec
+
+KINDS: Final = owners.KINDS  # the written kinds that a rule reads
+
+
+def merged(before: Stored, wanted: Resource, intent: Intent) -> Resource:
+    """The resource to store: `wanted`, with the owner and the protection that its writer did not ask to remove."""
+    if wanted.kind not in KINDS:
+        return wanted
+    stored = before.get(wanted.key)
+    if stored is not None:
+        wanted = owners.merged(before, stored, wanted, intent)
+    is_source = intent.app is not None or not (intent.is_edit or owners.has_app(before, wanted))
+    return protection.merged(stored, wanted, intent, is_source=is_source)
+
+
+def plan(change: Change) -> list[Finding]:
+    """The findings on a change whose resources are `merged`. It must not be made if one of them is a refusal."""
+    rules = (owners.findings, data.findings, protection.findings, dependencies.findings)
+    return list(dict.fromkeys(finding for rule in rules for finding in rule(change)))
+
+
+def is_trivial(metadata: Metadata, spec: WorkloadSpec, new_metadata: Metadata, new_spec: WorkloadSpec) -> bool:
+    """A fast test that this update of one workload has no finding."""
+    return not owners.is_owned(metadata) and not owners.is_owned(new_metadata) and spec == new_spec

@@ -1,0 +1,68 @@
+"""Presents the state, and the effect of a command on it, as the planner's input."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from typing import Any, Final
+
+from cloudless.changes import planner
+from cloudless.changes.change import Key, Resource
+from cloudless.coordinator.core.commands import Command
+from cloudless.coordinator.core.state import State
+from cloudless.coordinator.core.transition import Transition
+from cloudless.coordinator.fsm.registry import COMMANDS, TABLES
+from cloudless.errors import CloudlessError
+
+_RECORDS: Final = {table.kind: table.record for table in TABLES}
+_KINDS: Final = {kind.lower(): kind for kind in planner.KINDS}
+_PUTS: Final = {cls: kind for cls in COMMANDS for kind in planner.KINDS if cls.__name__ == f"Put{kind}"}
+
+
+class StoredState:
+    """`changes.change.Stored`."""
+
+    def __init__(self, state: State) -> None:
+        self._state = state
+
+    def get(self, key: Key) -> Resource | None:
+        return _resource(key[0], self._records(key[0]).get(key[1:]))
+
+    def all(self, kind: str, namespace: str) -> Iterator[Resource]:
+        return filter(None, (_resource(kind, each) for key, each in self._records(kind).items() if key[0] == namespace))
+
+    def _records(self, kind: str) -> Mapping[tuple[str, str], Any]:
+        return self._state.workloads if kind == "Workload" else self._state.table(_RECORDS[kind.lower()])
+
+
+def _resource(kind: str, record: Any) -> Resource | None:
+    """Takes a record, or the command that puts one."""
+    if record is None or getattr(record, "deleting", False):
+        return None
+    if kind == "Secret":
+        return Resource(kind, record.secret.metadata, record.secret.audiences)
+    if kind == "App":
+        return Resource(kind, record.metadata, record.current.members)
+    return Resource(kind, record.metadata, record.spec, kind == "Volume" and not getattr(record, "updated_at_ms", 1))
+
+
+def put_by(command: Command) -> Resource | None:
+    """The resource that the command states as a whole, if it does."""
+    kind = _PUTS.get(type(command))
+    return None if kind is None else _resource(kind, command)
+
+
+def changed_in(before: State, t: Transition) -> dict[Key, Resource | None]:
+    """The resources whose metadata or spec the transition has changed."""
+    old, new = StoredState(before), StoredState(t.state)
+    keys = ((_KINDS[each.kind], each.namespace, each.key) for each in t.changes if each.kind in _KINDS)
+    return {key: after for key in keys if (after := new.get(key)) != old.get(key)}
+
+
+def effect_of(command: Command, state: State, *, index: int, now_ms: int) -> dict[Key, Resource | None]:
+    """Tries the command, so that a new one needs no declaration. Empty if the log would refuse it."""
+    t = Transition(state, index=index, now_ms=now_ms, actor="", request_id="")
+    try:
+        COMMANDS[type(command)].apply(t, command)
+    except CloudlessError:
+        return {}
+    return changed_in(state, t)
