@@ -16,9 +16,9 @@ import structlog
 
 from cloudless.aio.clock import Clock
 from cloudless.aio.tasks import cancel_all
-from cloudless.backups import recovered
-from cloudless.backups.file_format import BackupInfo
-from cloudless.backups.recovery_key import RecoveryKey
+from cloudless.backups.control_plane import recovered
+from cloudless.backups.control_plane.file_format import BackupInfo
+from cloudless.backups.control_plane.recovery_key import RecoveryKey
 from cloudless.config import CoordinatorConfig, MetricsConfig
 from cloudless.coordinator import bootstrap, engine_factory
 from cloudless.coordinator.access.audit.checkpoints import Checkpoints

@@ -34,7 +34,7 @@ with extras.required("coordinator"), extras.hidden("rich"):
     import structlog
 
     from cloudless.aio.clock import Clock, SystemClock
-    from cloudless.backups.recovery_key import FILE as KEY_FILE
+    from cloudless.backups.control_plane.recovery_key import FILE as KEY_FILE
     from cloudless.build import version
     from cloudless.config import CoordinatorConfig, load
     from cloudless.coordinator.assembly import Coordinator

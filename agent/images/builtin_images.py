@@ -31,7 +31,7 @@ from cloudless.agent.runtime_api import Image
 from cloudless.errors import FailedPrecondition
 from cloudless.git_follower import names as git_follower
 from cloudless.host.deferred_imports import deferred
-from cloudless.workflow.engine import builtin
+from cloudless.workflow.engine.model import builtin
 
 with deferred("tarfile"):  # every agent asks `why_unavailable`, and few build the image
     import tarfile

@@ -7,7 +7,7 @@ from collections.abc import Callable, Sequence
 from cloudless.agent.logs.compose_passwords import passwords_in
 from cloudless.core.model import Assignment
 from cloudless.observe import redaction
-from cloudless.workflow.engine.redaction import redact
+from cloudless.workflow.engine.payloads.redaction import redact
 
 
 def patterns_of(assignment: Assignment | None) -> tuple[str, ...]:

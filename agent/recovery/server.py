@@ -1,4 +1,4 @@
-"""Hands out the node's recovery copy to the holder of the recovery key (`cloudless.backups.handout`)."""
+"""Hands out the node's recovery copy to the holder of the recovery key (`cloudless.backups.control_plane.handout`)."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Final
 import structlog
 
 from cloudless.agent.recovery.store import RecoveryStore
-from cloudless.backups import parts
+from cloudless.backups.control_plane import parts
 from cloudless.discovery.choice import host_of
 from cloudless.identity.credentials import Credentials
 
@@ -89,7 +89,7 @@ class RecoveryServer:
 
     def _serve(self, client: socket.socket, own: Credentials, revision: int, coordinator: str) -> None:
         from cloudless.api.v1.recovery_offer_pb2 import RecoveryOffer  # most agents never need these modules
-        from cloudless.backups import handout
+        from cloudless.backups.control_plane import handout
 
         def offer() -> RecoveryOffer:
             log.warning("recovery.copy_offered", peer=self._clients[client])

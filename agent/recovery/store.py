@@ -1,4 +1,4 @@
-"""Stores the files of recovery copies (`cloudless.backups.parts`). The leader decides which ones the node keeps."""
+"""Stores the files of recovery copies (`control_plane.parts`). The leader decides which ones the node keeps."""
 
 from __future__ import annotations
 
@@ -13,8 +13,8 @@ from typing import Final
 from google.protobuf.message import DecodeError
 
 from cloudless.api.v1 import recovery_copy_pb2 as pb
-from cloudless.backups import parts
-from cloudless.backups.recovery_key import key_id
+from cloudless.backups.control_plane import parts
+from cloudless.backups.control_plane.recovery_key import key_id
 from cloudless.core.syntax.quantity import format_bytes
 from cloudless.errors import Corrupt, DiskFull, InvalidArgument
 from cloudless.host import disk_room

@@ -24,7 +24,7 @@ from cloudless.agent.runtime_discovery import Runtimes
 from cloudless.agent.session.client import Session
 from cloudless.agent.volumes.filesystems import FEATURE
 from cloudless.aio.clock import Clock
-from cloudless.backups import parts
+from cloudless.backups.control_plane import parts
 from cloudless.config import AgentConfig
 from cloudless.core.gpus import is_lent
 from cloudless.core.model import DeviceClass, DeviceInfo, Feature, NodeUsage, ReleaseStatus

@@ -31,7 +31,7 @@ from cloudless.api.v1.access_pb2 import AccessReport, AccessTable
 from cloudless.api.v1.convert import from_proto, to_proto
 from cloudless.api.v1.ingress_table_pb2 import IngressReport, IngressTable
 from cloudless.api.v1.service_pb2 import NodePortReport
-from cloudless.backups.histories import RECOVERED_MIN
+from cloudless.backups.control_plane.histories import RECOVERED_MIN
 from cloudless.core.model import Assignment, DeviceInfo, NodeUsage
 from cloudless.errors import Corrupt, Unauthenticated, Unavailable
 

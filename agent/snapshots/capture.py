@@ -25,11 +25,11 @@ from cloudless.agent.snapshots.file_cache import FileCache, file_clock_ns, is_be
 from cloudless.agent.snapshots.freezer import Freezer, turn
 from cloudless.agent.snapshots.staging import ROUNDS_MAX, SMALL_BYTES, Segment
 from cloudless.agent.snapshots.tree import CHANGED, Found, Tree, allocated, data_ranges
+from cloudless.backups.repository.about import INCOMPLETE, About
+from cloudless.backups.repository.manifest import Entry, Parents, Piece
+from cloudless.backups.repository.progress import Progress
+from cloudless.backups.repository.repository import Reference, Repository, SnapshotWriter
 from cloudless.errors import Corrupt, FailedPrecondition
-from cloudless.repository.about import INCOMPLETE, About
-from cloudless.repository.manifest import Entry, Parents, Piece
-from cloudless.repository.progress import Progress
-from cloudless.repository.repository import Reference, Repository, SnapshotWriter
 
 CACHE_FILE: Final = "snapshot-cache.json"
 

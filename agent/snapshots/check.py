@@ -17,9 +17,9 @@ from cloudless.agent.snapshots import notes
 from cloudless.agent.snapshots.capture import CACHE_FILE
 from cloudless.agent.snapshots.file_cache import FileCache
 from cloudless.agent.snapshots.tree import CHANGED, Tree
-from cloudless.repository.manifest import Entry, Piece, damaged
-from cloudless.repository.progress import Progress
-from cloudless.repository.repository import PACKS, Reference, Repository
+from cloudless.backups.repository.manifest import Entry, Piece, damaged
+from cloudless.backups.repository.progress import Progress
+from cloudless.backups.repository.repository import PACKS, Reference, Repository
 
 SAMPLE_CHUNKS: Final = 128  # each has at most 1Mi, and costs at most one request
 _PATH_LENGTH_MAX: Final = 200

@@ -18,8 +18,8 @@ from collections.abc import Iterable, Sequence
 from pathlib import Path
 from typing import Final
 
+from cloudless.backups.repository.manifest import Piece
 from cloudless.host.files import write_private
-from cloudless.repository.manifest import Piece
 
 _FORMAT: Final = 1
 _CLOCK_REALTIME_COARSE: Final = 5

@@ -13,9 +13,9 @@ from pathlib import Path
 from typing import Final
 
 from cloudless.agent.snapshots import freezer
+from cloudless.backups.repository.progress import Progress
 from cloudless.core.storage.volume_tasks import VolumeTask
 from cloudless.errors import FailedPrecondition
-from cloudless.repository.progress import Progress
 from cloudless.s3.endpoint import S3Location
 
 INTERRUPTED: Final = "SnapshotInterrupted"

@@ -11,8 +11,8 @@ from typing import Final
 
 from cloudless.agent.snapshots.tree import Tree
 from cloudless.agent.volumes.images import IMPORTING
-from cloudless.repository.about import INCOMPLETE
-from cloudless.repository.manifest import damaged
+from cloudless.backups.repository.about import INCOMPLETE
+from cloudless.backups.repository.manifest import damaged
 
 _SEEDED, _LEDGER = "seeded", "copied.json"
 _NAMES: Final = (_SEEDED, _LEDGER, INCOMPLETE, IMPORTING)

@@ -20,8 +20,8 @@ from pathlib import Path
 from typing import Any, Final
 
 from cloudless.agent.snapshots import freeze_guard
+from cloudless.backups.repository.progress import Progress
 from cloudless.errors import CloudlessError
-from cloudless.repository.progress import Progress
 
 _REPORT_INTERVAL_S: Final = 1.0
 _DESCRIPTORS: Final = 16384

@@ -23,10 +23,10 @@ from cloudless.agent.snapshots.capture import CACHE_FILE
 from cloudless.agent.snapshots.file_cache import FileCache, file_clock_ns
 from cloudless.agent.snapshots.tree import Tree, data_ranges, punch_hole, without, write_all
 from cloudless.agent.volumes import reserve
+from cloudless.backups.repository.manifest import Entry, Parents, Piece, damaged
+from cloudless.backups.repository.progress import Progress
+from cloudless.backups.repository.repository import OtherKey, Reference, Repository
 from cloudless.host import linux
-from cloudless.repository.manifest import Entry, Parents, Piece, damaged
-from cloudless.repository.progress import Progress
-from cloudless.repository.repository import OtherKey, Reference, Repository
 
 _SPARE: Final = b"restore.spare"  # a directory beside the data, for files that the snapshot has under another name
 _TICK_S: Final = 0.02

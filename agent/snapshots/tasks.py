@@ -23,9 +23,9 @@ from cloudless.agent.volumes.store import VolumeStore
 from cloudless.aio.waiting import run_to_completion
 from cloudless.api.v1 import volume_task_pb2 as pb
 from cloudless.api.v1.convert import to_proto
+from cloudless.backups.repository.progress import Progress
 from cloudless.core.storage.volume_tasks import VolumeTask, VolumeTaskState, VolumeTaskStatus
 from cloudless.errors import CloudlessError, FailedPrecondition
-from cloudless.repository.progress import Progress
 from cloudless.s3.endpoint import S3Location
 
 log = structlog.get_logger(__name__)

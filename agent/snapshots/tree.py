@@ -13,10 +13,10 @@ from collections.abc import Iterator
 from typing import Final
 
 from cloudless.archive import metadata
+from cloudless.backups.repository import manifest
+from cloudless.backups.repository.manifest import Parents
 from cloudless.errors import FailedPrecondition
 from cloudless.host import linux
-from cloudless.repository import manifest
-from cloudless.repository.manifest import Parents
 
 _SAFELY: Final = os.O_NOFOLLOW | os.O_NONBLOCK | os.O_NOATIME | os.O_NOCTTY
 # The file was deleted, replaced by another kind of file, or has a lease.

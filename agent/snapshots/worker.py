@@ -14,11 +14,11 @@ from cloudless.agent.snapshots.capture import capture
 from cloudless.agent.snapshots.check import check
 from cloudless.agent.snapshots.freezer import PAUSE_MS_MAX
 from cloudless.agent.snapshots.restore import restore
-from cloudless.repository.about import About
-from cloudless.repository.progress import Progress
-from cloudless.repository.prune import prune
-from cloudless.repository.repository import Reference, Repository
-from cloudless.repository.retries import RetryingObjects
+from cloudless.backups.repository.about import About
+from cloudless.backups.repository.progress import Progress
+from cloudless.backups.repository.prune import prune
+from cloudless.backups.repository.repository import Reference, Repository
+from cloudless.backups.repository.retries import RetryingObjects
 from cloudless.s3.endpoint import S3Location
 from cloudless.s3.versions import open_directory
 

@@ -23,7 +23,8 @@ from cloudless.agent.steps.uploads import in_process
 from cloudless.errors import CloudlessError, InvalidArgument, NotFound
 from cloudless.host.files import write_atomic
 from cloudless.s3.endpoint import S3Directory, S3Location
-from cloudless.workflow.engine import large_inputs, limits
+from cloudless.workflow.engine import limits
+from cloudless.workflow.engine.payloads import large_inputs
 from cloudless.workflow.engine.values import large
 
 _AT_ONCE: Final = 4

@@ -33,7 +33,7 @@ from cloudless.agent.supervisor.resync import Resyncer
 from cloudless.agent.supervisor.tracing import TraceParents
 from cloudless.agent.supervisor.volumes import VolumeDisk, Volumes
 from cloudless.aio.clock import Clock
-from cloudless.backups import histories
+from cloudless.backups.control_plane import histories
 from cloudless.core.model import Assignment, ReplicaPhase
 from cloudless.core.spec import WorkloadSpec, all_containers
 

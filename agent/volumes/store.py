@@ -36,13 +36,13 @@ import structlog
 
 from cloudless.agent.core.volumes import VOLUME_MISSING, VOLUME_RESTORING, VOLUME_UNAVAILABLE, StoredVolume
 from cloudless.agent.volumes import filesystems, images, loop, pool, pool_usage
+from cloudless.backups.repository import about
 from cloudless.core.model import AssignedVolume
 from cloudless.core.syntax.quantity import format_bytes
 from cloudless.errors import FailedPrecondition
 from cloudless.host import linux
 from cloudless.host.commands import run_command
 from cloudless.host.files import make_private_directory, sync_directory, write_private
-from cloudless.repository import about
 from cloudless.resources.volume.thin import thin_size
 
 log = structlog.get_logger(__name__)

@@ -1,2 +1,6 @@
-"""Coordinator backups: the file format, copies in an external bucket, recovery copies and their key, and requests for
-quorum recovery."""
+"""The copies that protect a fabric's data.
+
+control_plane  backups and recovery copies of the coordinators' state
+repository     the stored format of the snapshots of volumes and buckets
+protection     which data has copies, and what the loss of each machine would cost
+"""

@@ -11,7 +11,7 @@ from typing import Any, Final
 
 from cloudless.builtin_worker.exchange import JSON, OutboundClient, Response, headers_of
 from cloudless.builtin_worker.task import Failed, Task
-from cloudless.workflow.engine import inference
+from cloudless.workflow.engine.ai import inference
 from cloudless.workflow.engine.values import json_values
 
 RESPONSE_BYTES_MAX: Final = 2**20

@@ -22,7 +22,7 @@ import httpx
 from cloudless import __version__
 from cloudless.builtin_worker.task import INVALID_REQUEST, Failed, Task
 from cloudless.host.tls_clients import client_context
-from cloudless.workflow.engine.inference import as_text
+from cloudless.workflow.engine.ai.inference import as_text
 
 REDIRECTS_MAX: Final = 5
 CONNECT_TIMEOUT_S: Final = 15.0

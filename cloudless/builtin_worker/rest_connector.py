@@ -19,7 +19,7 @@ from cloudless.builtin_worker.exchange import JSON, OutboundClient, Response, he
 from cloudless.builtin_worker.task import INVALID_REQUEST, Failed, Task
 from cloudless.errors import InvalidArgument
 from cloudless.workflow import connectors
-from cloudless.workflow.engine.inference import as_text
+from cloudless.workflow.engine.ai.inference import as_text
 from cloudless.workflow.engine.limits import VALUE_BYTES_MAX
 from cloudless.workflow.engine.values import json_values
 from cloudless.workflow.expressions.context import ExpressionError

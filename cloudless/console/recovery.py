@@ -8,7 +8,7 @@ from aiohttp import web
 
 from cloudless.api.v1 import recovery_copy_pb2
 from cloudless.api.v1.convert import to_proto
-from cloudless.backups.recovery_key import RecoveryKey
+from cloudless.backups.control_plane.recovery_key import RecoveryKey
 from cloudless.console.account import admit
 from cloudless.console.exchange import Exchange, answer
 from cloudless.transcoding.messages import to_json

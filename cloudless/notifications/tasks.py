@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any, NamedTuple
 
-from cloudless.workflow.engine.inference import as_text
+from cloudless.workflow.engine.ai.inference import as_text
 
 
 class TaskMessage(NamedTuple):

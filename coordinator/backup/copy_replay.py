@@ -8,8 +8,8 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 
 from cloudless.api.v1.recovery_copy_pb2 import RecoverySegment
-from cloudless.backups import recovered
-from cloudless.backups.file_format import BackupInfo
+from cloudless.backups.control_plane import recovered
+from cloudless.backups.control_plane.file_format import BackupInfo
 from cloudless.coordinator.cluster.join import IDENTITY_FILES, IDENTITY_OPTIONAL
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.fsm import snapshot as states

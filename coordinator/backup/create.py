@@ -1,4 +1,4 @@
-"""Creates a backup of the running fabric: state, on-disk tables and identity, in the `cloudless.backups.file_format`
+"""Creates a backup of the running fabric: state, on-disk tables and identity, in the `control_plane.file_format`
 format.
 
 The coordinator keeps serving: the state is immutable, and is encoded, hashed and chunked in threads. The tables are
@@ -22,8 +22,8 @@ from prometheus_client import Counter, Gauge, Histogram
 
 from cloudless import __version__
 from cloudless.aio.clock import Clock
-from cloudless.backups import file_format as backup
-from cloudless.backups.file_format import BackupInfo
+from cloudless.backups.control_plane import file_format as backup
+from cloudless.backups.control_plane.file_format import BackupInfo
 from cloudless.coordinator.core import versions
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.fsm import snapshot as states

@@ -18,8 +18,8 @@ from typing import Final
 
 from cryptography import x509
 
-from cloudless.backups import file_format as backup
-from cloudless.backups.file_format import BackupWriter
+from cloudless.backups.control_plane import file_format as backup
+from cloudless.backups.control_plane.file_format import BackupWriter
 from cloudless.coordinator.backup.create import Contents
 from cloudless.coordinator.wal.files import OsFilesystem
 from cloudless.errors import Corrupt, DiskFull

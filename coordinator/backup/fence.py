@@ -1,6 +1,6 @@
 """Stops a coordinator whose fabric was recovered elsewhere, so that two histories never continue side by side.
 
-The proof is an index of the later history (`cloudless.backups.histories`), from either of two witnesses:
+The proof is an index of the later history (`cloudless.backups.control_plane.histories`), from either of two witnesses:
 
 - The recovered coordinator calls the addresses of its predecessors (`fence_former`).
 - A node shows the lease that the recovered coordinator signed. Without a valid signature, only its session is refused.
@@ -20,8 +20,8 @@ from google.protobuf.message import DecodeError
 
 from cloudless.aio.clock import Clock
 from cloudless.api.v1 import member_pb2, member_pb2_grpc, session_pb2
-from cloudless.backups import histories
-from cloudless.backups.recovered import Recovered
+from cloudless.backups.control_plane import histories
+from cloudless.backups.control_plane.recovered import Recovered
 from cloudless.coordinator.core.commands import RecordEvent
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.store.store import Store

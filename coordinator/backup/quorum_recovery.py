@@ -2,7 +2,7 @@
 
 Without a quorum, the survivor cannot know which of its last entries are committed, and serves only its last snapshot.
 Recovery applies every entry, which includes all acknowledged writes that reached this member. It turns the log into a
-backup and restores that in place. `cloudless.backups.recovery` writes the request; the files appear in this order:
+backup and restores that in place. `control_plane.recovery` writes the request; the files appear in this order:
 
     DATA_DIR/
       recover.request          the request
@@ -23,9 +23,9 @@ from typing import Final
 import structlog
 
 from cloudless import __version__
-from cloudless.backups import file_format as backup
-from cloudless.backups import recovery, recovery_key
-from cloudless.backups.file_format import BackupInfo, BackupWriter
+from cloudless.backups.control_plane import file_format as backup
+from cloudless.backups.control_plane import recovery, recovery_key
+from cloudless.backups.control_plane.file_format import BackupInfo, BackupWriter
 from cloudless.config import CoordinatorConfig
 from cloudless.coordinator.backup import fence, schedule
 from cloudless.coordinator.cluster import join, stale_members

@@ -19,7 +19,7 @@ from prometheus_client import Counter
 
 from cloudless.aio.backoff import Backoff
 from cloudless.aio.clock import Clock
-from cloudless.backups import remote as remote_backup
+from cloudless.backups.control_plane import remote as remote_backup
 from cloudless.config import BackupConfig, BackupS3Config
 from cloudless.coordinator.backup.directory import BackupDirectory
 from cloudless.errors import CloudlessError, InvalidArgument

@@ -13,7 +13,7 @@ from typing import Final
 
 import structlog
 
-from cloudless.backups.file_format import FORCE_FILE
+from cloudless.backups.control_plane.file_format import FORCE_FILE
 from cloudless.coordinator.core.state import State
 from cloudless.discovery.probe import coordinator_at
 from cloudless.errors import FailedPrecondition

@@ -19,7 +19,7 @@ from cloudless.coordinator.workloads.core.image_nodes import nodes_needing, reso
 from cloudless.core.rules.image import is_digest, pinnable_tags
 from cloudless.core.spec import WorkloadSpec
 from cloudless.errors import CloudlessError, Unavailable
-from cloudless.workflow.engine import builtin
+from cloudless.workflow.engine.model import builtin
 
 if TYPE_CHECKING:
     from cloudless.coordinator.rpc.backend import Backend

@@ -9,8 +9,8 @@ import typer
 
 from cloudless.api import rpc
 from cloudless.api.v1 import control_pb2
-from cloudless.backups import file_format as file
-from cloudless.backups import recovery
+from cloudless.backups.control_plane import file_format as file
+from cloudless.backups.control_plane import recovery
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import usage
 from cloudless.ctl.cli import options

@@ -8,7 +8,7 @@ from typing import Annotated
 
 import typer
 
-from cloudless.backups import file_format as file
+from cloudless.backups.control_plane import file_format as file
 from cloudless.core.syntax.quantity import format_bytes
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import usage
@@ -54,7 +54,7 @@ def fetch_backup(
     cloudlessctl cluster fetch-backup s3://backups/home --endpoint https://s3.example --credentials-file s3.env
     cloudlessctl cluster fetch-backup s3://backups last.backup --endpoint https://s3.example --credentials-file s3.env
     """
-    from cloudless.backups import remote as remote_backup
+    from cloudless.backups.control_plane import remote as remote_backup
     from cloudless.s3.endpoint import S3Directory
 
     bucket, _, prefix = source.removeprefix("s3://").partition("/")

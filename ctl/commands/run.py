@@ -82,7 +82,7 @@ def run(
 def _set_date(app: App, request: Any, date: str, *, has_input: bool) -> None:
     """Gives the run the time, and by default the input, that the schedule would give it."""
     from cloudless.ctl.resources.run import calls
-    from cloudless.workflow.engine import timetable
+    from cloudless.workflow.engine.schedules import timetable
 
     schedule = calls.graph_of(app, app.namespace, request.workflow, 0).definition.schedule
     request.date_ms = timetable.run_time(schedule, date)

@@ -13,7 +13,7 @@ from typing import Any
 import pytest
 from playwright.sync_api import Browser, Locator, Page, expect
 
-from cloudless.backups.recovery_key import RecoveryKey
+from cloudless.backups.control_plane.recovery_key import RecoveryKey
 from cloudless.dev.fabric import AgentPlan, LocalFabric
 from cloudless.testing.browser.console_browser import Logins, Visits, fake_watch, overflows, violations_in_both_themes
 from cloudless.testing.fabric import running_fabric

@@ -16,8 +16,8 @@ from pathlib import Path
 import pytest
 
 from cloudless.api.v1 import control_pb2
-from cloudless.backups import file_format as backup
-from cloudless.backups.file_format import BackupInfo
+from cloudless.backups.control_plane import file_format as backup
+from cloudless.backups.control_plane.file_format import BackupInfo
 from cloudless.coordinator.backup.restore import REVISION_GAP
 from cloudless.coordinator.fsm import snapshot as states
 from cloudless.coordinator.wal.inspect import Inspector

@@ -13,7 +13,7 @@ import pytest
 
 from cloudless.testing.missing import missing
 from cloudless.testing.workflow.expressions import DATA, FEEL, evaluated, generate
-from cloudless.workflow.engine.graph import Language
+from cloudless.workflow.engine.model.graph import Language
 
 ROOT = Path(__file__).parents[2]
 COUNT = 1500

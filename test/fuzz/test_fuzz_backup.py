@@ -9,7 +9,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from cloudless.backups import file_format as backup
+from cloudless.backups.control_plane import file_format as backup
 from cloudless.errors import Corrupt
 
 STATE = b"a small state"

@@ -14,8 +14,8 @@ from cloudless.manifest import Source, parse
 from cloudless.resources.workflow.compiler import compile_workflow
 from cloudless.testing.workflow import bpmn
 from cloudless.testing.workflow.workflows import Runs
-from cloudless.workflow.engine import graph
-from cloudless.workflow.engine.run import Status
+from cloudless.workflow.engine.model import graph
+from cloudless.workflow.engine.model.run import Status
 
 SETTINGS = settings(max_examples=300, deadline=None, suppress_health_check=list(HealthCheck))
 TAGS = """task userTask receiveTask sendTask scriptTask businessRuleTask callActivity subProcess startEvent endEvent

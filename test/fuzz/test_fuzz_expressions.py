@@ -9,8 +9,8 @@ from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
 from cloudless.testing.workflow.expressions import CEL, FEEL, evaluated, generate
-from cloudless.workflow.engine import timers
-from cloudless.workflow.engine.graph import Language, Timer
+from cloudless.workflow.engine.model.graph import Language, Timer
+from cloudless.workflow.engine.schedules import timers
 from cloudless.workflow.engine.values import json_values, schemas
 from cloudless.workflow.expressions.cel.functions import ARITIES
 from cloudless.workflow.expressions.context import ExpressionError

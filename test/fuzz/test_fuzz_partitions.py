@@ -7,7 +7,7 @@ import msgspec
 from hypothesis import example, given
 from hypothesis import strategies as st
 
-from cloudless.workflow.engine import partition_mappers
+from cloudless.workflow.engine.schedules import partition_mappers
 
 PERIODS = st.sampled_from(["hour", "day", "week", "month", "quarter", "year"])
 KEYS = st.text(max_size=9) | st.datetimes().map(lambda time: time.isoformat(timespec="seconds"))

@@ -12,8 +12,8 @@ from hypothesis import strategies as st
 
 from cloudless.agent.snapshots import notes
 from cloudless.agent.snapshots.tree import without
+from cloudless.backups.repository import manifest
 from cloudless.errors import Corrupt
-from cloudless.repository import manifest
 
 SETTINGS = settings(max_examples=500, deadline=None)
 OWNED = {"u": 0, "g": 0, "t": 0, "a": 0}

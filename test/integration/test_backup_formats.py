@@ -6,7 +6,7 @@ import io
 from pathlib import Path
 
 from cloudless.api.v1 import control_pb2, control_pb2_grpc
-from cloudless.backups import file_format as backup
+from cloudless.backups.control_plane import file_format as backup
 from cloudless.testing.coordinator import running_coordinator
 
 

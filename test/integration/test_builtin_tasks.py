@@ -36,7 +36,7 @@ from cloudless.testing.network.web_server import Reply, WebServer, web_server
 from cloudless.testing.waiting import eventually
 from cloudless.testing.workflow import bpmn
 from cloudless.testing.workflow.workflow_api import workflow_api
-from cloudless.workflow.engine import builtin
+from cloudless.workflow.engine.model import builtin
 
 MOCK_STEP = {"name": "ask", "ai": {"provider": "mock", "prompt": "hello"}}
 WORKER = ("default", builtin.NAME)

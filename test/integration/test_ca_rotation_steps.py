@@ -15,7 +15,7 @@ from cloudless import contexts
 from cloudless.aio.clock import SystemClock
 from cloudless.api.v1 import authority_pb2 as pb
 from cloudless.api.v1 import authority_pb2_grpc, control_pb2, control_pb2_grpc
-from cloudless.backups import file_format as backup
+from cloudless.backups.control_plane import file_format as backup
 from cloudless.client._calls.async_transport import AsyncTransport, OpenStream
 from cloudless.coordinator.backup.create import Backups
 from cloudless.coordinator.cluster import ca_rotation

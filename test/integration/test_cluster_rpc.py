@@ -10,8 +10,8 @@ from typing import Any
 import pytest
 
 from cloudless.api.v1 import control_pb2, control_pb2_grpc
-from cloudless.backups import file_format as backup
-from cloudless.backups.file_format import BackupInfo, BackupWriter
+from cloudless.backups.control_plane import file_format as backup
+from cloudless.backups.control_plane.file_format import BackupInfo, BackupWriter
 from cloudless.coordinator.backup.restore import PENDING_FILE, REVISION_GAP
 from cloudless.coordinator.core.commands import AnnounceCoordinator, RemoveCoordinator
 from cloudless.coordinator.core.schemas import SCHEMA

@@ -9,7 +9,7 @@ import shutil
 import pytest
 
 from cloudless.aio.clock import SystemClock
-from cloudless.backups import file_format as backup
+from cloudless.backups.control_plane import file_format as backup
 from cloudless.config import EtcdConfig, StoreConfig
 from cloudless.coordinator.core.commands import PutUser
 from cloudless.coordinator.etcd.client import EtcdClient, after_prefix

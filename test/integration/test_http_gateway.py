@@ -10,7 +10,7 @@ import aiohttp
 import pytest
 from structlog.testing import capture_logs
 
-from cloudless.backups import file_format as backup
+from cloudless.backups.control_plane import file_format as backup
 from cloudless.core.model import Role
 from cloudless.identity.spiffe import USER
 from cloudless.identity.tls import MutualTls

@@ -21,7 +21,7 @@ from cloudless.resources.ingress.model import INGRESS_LABEL, IngressRule, Ingres
 from cloudless.testing.coordinator import running_coordinator
 from cloudless.testing.waiting import eventually
 from cloudless.testing.workflow.workflow_api import workflow_api
-from cloudless.workflow.engine.masking import Mask
+from cloudless.workflow.engine.payloads.masking import Mask
 
 MASKED = """
     mask: [email]

@@ -11,8 +11,8 @@ import pytest
 
 from cloudless.api.v1 import session_pb2, session_pb2_grpc, types_pb2
 from cloudless.api.v1.convert import to_proto
-from cloudless.backups import file_format as backup
-from cloudless.backups import recovery
+from cloudless.backups.control_plane import file_format as backup
+from cloudless.backups.control_plane import recovery
 from cloudless.coordinator.backup import quorum_recovery
 from cloudless.coordinator.backup.restore import REVISION_GAP
 from cloudless.coordinator.cluster import join, membership

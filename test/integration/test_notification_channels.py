@@ -28,7 +28,7 @@ from cloudless.testing.ctl import here
 from cloudless.testing.network.receivers import Receivers, receivers
 from cloudless.testing.network.web_server import Reply
 from cloudless.testing.waiting import eventually
-from cloudless.workflow.engine.graph import Retry
+from cloudless.workflow.engine.model.graph import Retry
 
 pytestmark = pytest.mark.filterwarnings("ignore::DeprecationWarning:aiosmtpd")
 

@@ -9,7 +9,7 @@ import pytest
 
 from cloudless.api.v1 import object_pb2 as pb
 from cloudless.api.v1.object_pb2_grpc import ObjectServiceStub
-from cloudless.backups import file_format as backup
+from cloudless.backups.control_plane import file_format as backup
 from cloudless.coordinator.backup.create import Backups
 from cloudless.coordinator.cluster import join
 from cloudless.coordinator.core.commands import UpdateNode

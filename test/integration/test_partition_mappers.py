@@ -8,7 +8,7 @@ from pathlib import Path
 from cloudless import airflow_runtime
 from cloudless.testing.airflow.fabric import require_airflow
 from cloudless.testing.airflow.server import PYTHON
-from cloudless.workflow.engine import partition_mappers
+from cloudless.workflow.engine.schedules import partition_mappers
 
 
 def outcome(described, key):

@@ -8,7 +8,7 @@ import shutil
 
 import pytest
 
-from cloudless.backups.recovery_key import FILE, RecoveryKey
+from cloudless.backups.control_plane.recovery_key import FILE, RecoveryKey
 from cloudless.core.storage.bucket_access import GATEWAY_LABEL
 from cloudless.dev.fabric import AgentPlan
 from cloudless.dev.image import build_web_image

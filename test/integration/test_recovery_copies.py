@@ -14,9 +14,9 @@ from cloudless.agent.recovery.receiver import RecoveryReceiver
 from cloudless.agent.recovery.store import RecoveryStore
 from cloudless.api.v1 import recovery_copy_pb2 as pb
 from cloudless.api.v1 import session_pb2
-from cloudless.backups import file_format, parts
-from cloudless.backups.recovery_key import FILE, RecoveryKey
-from cloudless.backups.sealing import unseal
+from cloudless.backups.control_plane import file_format, parts
+from cloudless.backups.control_plane.recovery_key import FILE, RecoveryKey
+from cloudless.backups.control_plane.sealing import unseal
 from cloudless.coordinator.core.commands import RemoveNode, ReportNode
 from cloudless.coordinator.fsm import snapshot
 from cloudless.coordinator.recovery.copies import chain, holders, mirror, places, shipper

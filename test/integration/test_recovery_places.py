@@ -10,9 +10,9 @@ from pathlib import Path
 import pytest
 
 from cloudless.agent.recovery.store import RecoveryStore
-from cloudless.backups import parts
-from cloudless.backups.recovery_key import FILE, RecoveryKey
-from cloudless.backups.sealing import unseal
+from cloudless.backups.control_plane import parts
+from cloudless.backups.control_plane.recovery_key import FILE, RecoveryKey
+from cloudless.backups.control_plane.sealing import unseal
 from cloudless.dev.fabric import AgentPlan
 from cloudless.errors import Unavailable
 from cloudless.s3.endpoint import S3Directory

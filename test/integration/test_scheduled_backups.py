@@ -9,8 +9,8 @@ from typing import Any
 import pytest
 
 from cloudless.api.v1 import control_pb2, control_pb2_grpc, problem_pb2, problem_pb2_grpc
-from cloudless.backups import file_format as backup
-from cloudless.backups import recovery_key
+from cloudless.backups.control_plane import file_format as backup
+from cloudless.backups.control_plane import recovery_key
 from cloudless.coordinator import assembly
 from cloudless.coordinator.fsm.snapshot import state_hash
 from cloudless.core.model import Role

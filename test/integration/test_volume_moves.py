@@ -17,10 +17,10 @@ import pytest
 
 from cloudless.agent.runtime.containerd.oci import idmap
 from cloudless.agent.volumes import filesystems
+from cloudless.backups.repository import catalog
 from cloudless.dev import mounts
 from cloudless.dev.fabric import AgentPlan, LocalFabric
 from cloudless.errors import CloudlessError
-from cloudless.repository import catalog
 from cloudless.s3.endpoint import S3Directory
 from cloudless.testing.containers.killing import kill_containers
 from cloudless.testing.fabric import require_containerd, running_fabric

@@ -20,7 +20,8 @@ from cloudless.core.model import Role, RoleBinding
 from cloudless.testing.coordinator import running_coordinator
 from cloudless.testing.waiting import eventually
 from cloudless.testing.workflow.workflow_api import manifest, workflow_api
-from cloudless.workflow.engine import limits, masking
+from cloudless.workflow.engine import limits
+from cloudless.workflow.engine.payloads import masking
 
 CHAIN = """
     steps:

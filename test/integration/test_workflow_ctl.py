@@ -30,7 +30,7 @@ from cloudless.testing.ctl import Outcome, in_thread
 from cloudless.testing.waiting import eventually
 from cloudless.testing.workflow import dmn
 from cloudless.testing.workflow.workflows import dag, task
-from cloudless.workflow.engine.graph import Graph
+from cloudless.workflow.engine.model.graph import Graph
 
 HEAD = "apiVersion: cloudless.dev/v1\nkind: Workflow\nmetadata: {name: w}\nspec:\n"
 ORDER = """

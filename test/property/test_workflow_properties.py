@@ -11,9 +11,9 @@ from cloudless.testing.soak import repetitions
 from cloudless.testing.workflow import bpmn
 from cloudless.testing.workflow.random_workflows import BUSINESS_ERROR, TECHNICAL_ERROR, compiled, random_spec, revised
 from cloudless.testing.workflow.workflows import Runs
-from cloudless.workflow.engine import events
-from cloudless.workflow.engine import run as runs
-from cloudless.workflow.engine.run import Failure, Role, Status
+from cloudless.workflow.engine.model import events
+from cloudless.workflow.engine.model import run as runs
+from cloudless.workflow.engine.model.run import Failure, Role, Status
 
 
 def any_event(rng, run):

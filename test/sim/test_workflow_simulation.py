@@ -16,8 +16,9 @@ from cloudless.testing.soak import variations
 from cloudless.testing.waiting import eventually
 from cloudless.testing.workflow import bpmn
 from cloudless.testing.workflow.manifests import spec_of
-from cloudless.workflow.engine import events, limits
-from cloudless.workflow.engine.variables import timestamp
+from cloudless.workflow.engine import limits
+from cloudless.workflow.engine.model import events
+from cloudless.workflow.engine.tokens.variables import timestamp
 
 CALM = Profile(faults=(), stalls=0.0, short_turns=True)
 

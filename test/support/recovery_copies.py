@@ -7,9 +7,9 @@ from dataclasses import dataclass, field
 
 from cloudless.api.v1.recovery_copy_pb2 import RecoveryCard, RecoveryEntry, RecoverySegment
 from cloudless.api.v1.recovery_offer_pb2 import RecoveryOffer
-from cloudless.backups import sealing
-from cloudless.backups.parts import Part
-from cloudless.backups.recovery_key import RecoveryKey
+from cloudless.backups.control_plane import sealing
+from cloudless.backups.control_plane.parts import Part
+from cloudless.backups.control_plane.recovery_key import RecoveryKey
 
 
 @dataclass

@@ -19,8 +19,8 @@ from cloudless.agent.snapshots.sync.plan import Plan
 from cloudless.agent.snapshots.sync.wire import Kind, Record
 from cloudless.agent.snapshots.tree import Tree, punch_hole, write_all
 from cloudless.agent.volumes import reserve
+from cloudless.backups.repository.manifest import Entry, Parents
 from cloudless.host import linux
-from cloudless.repository.manifest import Entry, Parents
 
 _SPARE: Final = b"moved."  # with a number: a second name, beside the data, for a file that loses its own
 _GONE: Final = (errno.ENOENT, errno.ENOTDIR, errno.ELOOP)

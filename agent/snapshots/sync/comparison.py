@@ -16,9 +16,9 @@ from cloudless.agent.snapshots.sync.link import Link
 from cloudless.agent.snapshots.sync.plan import Known
 from cloudless.agent.snapshots.sync.wire import FrameKind, Kind, Record
 from cloudless.agent.snapshots.tree import Tree, without
-from cloudless.repository import manifest
-from cloudless.repository.manifest import Entry
-from cloudless.repository.progress import Progress
+from cloudless.backups.repository import manifest
+from cloudless.backups.repository.manifest import Entry
+from cloudless.backups.repository.progress import Progress
 
 
 class Comparison:

@@ -12,8 +12,8 @@ from dataclasses import dataclass, field
 from typing import NamedTuple
 
 from cloudless.agent.snapshots.sync.wire import Kind, Record, malformed
-from cloudless.repository import manifest
-from cloudless.repository.manifest import Entry, Parents
+from cloudless.backups.repository import manifest
+from cloudless.backups.repository.manifest import Entry, Parents
 
 
 class Known(NamedTuple):

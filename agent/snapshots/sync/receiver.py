@@ -26,9 +26,9 @@ from cloudless.agent.snapshots.sync.link import Link
 from cloudless.agent.snapshots.sync.state import CopyState
 from cloudless.agent.snapshots.sync.wire import Frame, FrameKind, Kind, Record
 from cloudless.agent.snapshots.tree import Tree
+from cloudless.backups.repository import manifest
+from cloudless.backups.repository.manifest import Entry
 from cloudless.errors import FailedPrecondition, Unavailable
-from cloudless.repository import manifest
-from cloudless.repository.manifest import Entry
 
 _SLACK_BYTES: Final = 16 * 2**20  # a volume's size in bytes is only an estimate of the blocks that it needs
 _STATE: Final = {field.name: type(field.default) for field in dataclasses.fields(CopyState)}

@@ -18,9 +18,9 @@ from cloudless.agent.volumes.store import VolumeStore
 from cloudless.aio.backoff import Backoff
 from cloudless.aio.tasks import cancel_all
 from cloudless.aio.waiting import first_done, run_to_completion
+from cloudless.backups.repository.progress import Progress
 from cloudless.core.storage.volume_tasks import ReceiveTask, SendTask
 from cloudless.errors import CloudlessError, FailedPrecondition, Unavailable
-from cloudless.repository.progress import Progress
 
 PATIENCE_S: Final = 90.0  # for which the source retries without progress
 _PROGRESS_BYTES: Final = 2**20

@@ -29,10 +29,10 @@ from cloudless.agent.snapshots.sync.link import Link
 from cloudless.agent.snapshots.sync.plan import Known, Plan
 from cloudless.agent.snapshots.sync.state import CopyState
 from cloudless.agent.snapshots.tree import CHANGED, Tree, allocated
+from cloudless.backups.repository.manifest import Entry, Parents
+from cloudless.backups.repository.progress import Progress
 from cloudless.core.storage.volume_tasks import SendTask
 from cloudless.errors import FailedPrecondition
-from cloudless.repository.manifest import Entry, Parents
-from cloudless.repository.progress import Progress
 
 _BUSY_NS: Final = 10 * 10**9  # a large file that changed this recently would change again while it is read
 

@@ -16,8 +16,8 @@ from cloudless.agent.snapshots.sync.journal import Journal
 from cloudless.agent.snapshots.sync.receiver import Receiver
 from cloudless.agent.snapshots.sync.sender import Sender
 from cloudless.agent.snapshots.tree import Tree
+from cloudless.backups.repository.progress import Progress
 from cloudless.core.storage.volume_tasks import SendTask
-from cloudless.repository.progress import Progress
 
 
 def run(job: dict[str, Any], progress: Progress) -> None:

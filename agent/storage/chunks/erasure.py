@@ -12,8 +12,8 @@ from typing import Final
 
 from pyeclib.ec_iface import ECDriver, ECDriverError
 
+from cloudless.backups.repository.cipher import name_of
 from cloudless.errors import Corrupt
-from cloudless.repository.cipher import name_of
 
 DATA_SHARDS: Final = 4
 SHARDS: Final = 6

@@ -15,8 +15,8 @@ from cloudless.agent.storage.chunks.window import TransferWindow
 from cloudless.agent.storage.interfaces import Holders, StorageView
 from cloudless.aio.tasks import cancel_all
 from cloudless.api.v1.object_pb2 import Extent
+from cloudless.backups.repository.cipher import ChunkCipher
 from cloudless.errors import CloudlessError, Corrupt, Unavailable
-from cloudless.repository.cipher import ChunkCipher
 
 SPARE_AFTER_S: Final = 2.0  # the wait for an answer before one more holder is asked
 _SLOW_FOR_S: Final = 30.0  # how long a slow holder is tried last

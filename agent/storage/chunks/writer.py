@@ -17,9 +17,9 @@ from cloudless.agent.storage.chunks.tasks import compute
 from cloudless.agent.storage.interfaces import Holders, StorageView
 from cloudless.aio.tasks import cancel_all
 from cloudless.api.v1.object_pb2 import Blob, Extent
+from cloudless.backups.repository.cipher import CHUNK_BYTES, ChunkCipher, name_of
 from cloudless.core.storage.chunk_placement import ranked, wanted_copies, write_quorum
 from cloudless.errors import CloudlessError, DiskFull, Unavailable
-from cloudless.repository.cipher import CHUNK_BYTES, ChunkCipher, name_of
 
 T = TypeVar("T")
 

@@ -8,9 +8,9 @@ from cloudless.agent.storage.chunks.tasks import compute
 from cloudless.agent.storage.holder import protocol
 from cloudless.agent.storage.holder.peers import Peers
 from cloudless.agent.storage.interfaces import ChunkStore, StorageView
+from cloudless.backups.repository.cipher import name_of
 from cloudless.errors import Corrupt, Unavailable
 from cloudless.identity.credentials import Credentials
-from cloudless.repository.cipher import name_of
 
 
 class HolderClient(Peers):

@@ -16,9 +16,9 @@ from cloudless.agent.storage.chunks.tasks import compute
 from cloudless.agent.storage.interfaces import ChunkStore, Holders, StorageView, Terms
 from cloudless.agent.storage.repair.pacing import Pacer
 from cloudless.api.v1.repair_pb2 import ChunkCopy, PollRepairResponse, RepairTask
+from cloudless.backups.repository.cipher import name_of
 from cloudless.errors import CloudlessError, Corrupt, DeadlineExceeded, NotFound, Unavailable
 from cloudless.observe.counters import from_zero
-from cloudless.repository.cipher import name_of
 
 log = structlog.get_logger(__name__)
 

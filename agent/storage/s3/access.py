@@ -16,9 +16,9 @@ from cloudless.agent.storage.interfaces import Coordinators
 from cloudless.agent.storage.s3.errors import S3Error, translate
 from cloudless.api.v1 import s3_gateway_pb2 as pb
 from cloudless.api.v1.bucket_pb2 import Bucket, CorsRule
+from cloudless.backups.repository.cipher import ChunkCipher
 from cloudless.core.storage.bucket_access import UNSIGNED_KEYS
 from cloudless.errors import CloudlessError
-from cloudless.repository.cipher import ChunkCipher
 from cloudless.resources.bucket.public import not_public
 
 V = TypeVar("V")

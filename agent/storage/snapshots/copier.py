@@ -14,13 +14,13 @@ from typing import Final, NamedTuple, Protocol
 
 from msgspec.structs import replace
 
+from cloudless.backups.repository import manifest, object_list
+from cloudless.backups.repository.about import About
+from cloudless.backups.repository.manifest import Piece
+from cloudless.backups.repository.object_list import Listed, Version
+from cloudless.backups.repository.progress import Progress
+from cloudless.backups.repository.repository import Reference, Repository, SnapshotWriter
 from cloudless.errors import CloudlessError, Corrupt, FailedPrecondition
-from cloudless.repository import manifest, object_list
-from cloudless.repository.about import About
-from cloudless.repository.manifest import Piece
-from cloudless.repository.object_list import Listed, Version
-from cloudless.repository.progress import Progress
-from cloudless.repository.repository import Reference, Repository, SnapshotWriter
 
 GONE, UNREADABLE = "gone", "unreadable"  # why a range cannot be read: its object was deleted, or its chunks are away
 SOURCE_FAILED: Final = "BucketUnavailable"  # the reason of a source's errors

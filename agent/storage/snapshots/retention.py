@@ -7,10 +7,10 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
+from cloudless.backups.repository.about import About
+from cloudless.backups.repository.prune import prune
+from cloudless.backups.repository.repository import Reference, Repository
 from cloudless.errors import Corrupt
-from cloudless.repository.about import About
-from cloudless.repository.prune import prune
-from cloudless.repository.repository import Reference, Repository
 
 
 def kept(snapshots: Mapping[Reference, About | None], *, keep: int, expire_before_ms: int) -> list[Reference]:

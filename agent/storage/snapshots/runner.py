@@ -21,12 +21,12 @@ from cloudless.agent.storage.snapshots.copier import GONE, UNREADABLE, Position,
 from cloudless.agent.storage.snapshots.worker import Job, Request, frame
 from cloudless.api.v1 import bucket_snapshot_pb2 as pb
 from cloudless.api.v1 import object_pb2, s3_gateway_pb2
+from cloudless.backups.repository.about import BUCKET, About
+from cloudless.backups.repository.cipher import ChunkCipher
+from cloudless.backups.repository.object_list import Version
+from cloudless.backups.repository.progress import Progress
 from cloudless.core.storage.bucket_access import SNAPSHOT_KEY_PREFIX
 from cloudless.errors import CloudlessError, FailedPrecondition, Unavailable
-from cloudless.repository.about import BUCKET, About
-from cloudless.repository.cipher import ChunkCipher
-from cloudless.repository.object_list import Version
-from cloudless.repository.progress import Progress
 from cloudless.resources.bucket.snapshots import snapshot_name
 from cloudless.s3.endpoint import S3Location
 

@@ -20,13 +20,13 @@ import msgspec
 
 from cloudless.agent.storage.snapshots import retention
 from cloudless.agent.storage.snapshots.copier import SOURCE_FAILED, Copier, Position, Range
+from cloudless.backups.repository import object_list
+from cloudless.backups.repository.about import About
+from cloudless.backups.repository.object_list import Version
+from cloudless.backups.repository.progress import Progress
+from cloudless.backups.repository.repository import Repository
+from cloudless.backups.repository.retries import RetryingObjects
 from cloudless.errors import CloudlessError, Unavailable
-from cloudless.repository import object_list
-from cloudless.repository.about import About
-from cloudless.repository.object_list import Version
-from cloudless.repository.progress import Progress
-from cloudless.repository.repository import Repository
-from cloudless.repository.retries import RetryingObjects
 from cloudless.s3.endpoint import S3Directory, S3Location
 
 T = TypeVar("T")

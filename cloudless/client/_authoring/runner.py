@@ -16,11 +16,11 @@ from cloudless.client._authoring.stubs import ACTOR, Stubs
 from cloudless.core.syntax import cron
 from cloudless.errors import CloudlessError, InvalidArgument
 from cloudless.resources.workflow.bpmn.names import workflow_name
-from cloudless.workflow.engine import calls, events, large_inputs, timers, timetable
 from cloudless.workflow.engine.advance import advance
-from cloudless.workflow.engine.graph import Executor, Graph, Timer
-from cloudless.workflow.engine.history import HistoryRecord, Type
-from cloudless.workflow.engine.run import (
+from cloudless.workflow.engine.model import events
+from cloudless.workflow.engine.model.graph import Executor, Graph, Timer
+from cloudless.workflow.engine.model.history import HistoryRecord, Type
+from cloudless.workflow.engine.model.run import (
     CancelChild,
     Effect,
     Failure,
@@ -36,6 +36,9 @@ from cloudless.workflow.engine.run import (
     task_input,
     visible_variables,
 )
+from cloudless.workflow.engine.payloads import large_inputs
+from cloudless.workflow.engine.schedules import timers, timetable
+from cloudless.workflow.engine.tokens import calls
 from cloudless.workflow.engine.values import json_values
 from cloudless.workflow.engine.values.large import Reference
 

@@ -10,8 +10,10 @@ import msgspec
 from msgspec import UNSET
 
 from cloudless.errors import InvalidArgument
-from cloudless.workflow.engine import evaluation, mock_ai, timers
-from cloudless.workflow.engine.graph import Timer
+from cloudless.workflow.engine.ai import mock_ai
+from cloudless.workflow.engine.model.graph import Timer
+from cloudless.workflow.engine.payloads import evaluation
+from cloudless.workflow.engine.schedules import timers
 from cloudless.workflow.engine.values import json_values
 from cloudless.workflow.expressions.context import ExpressionError
 from cloudless.yamlfile import loader

@@ -10,9 +10,12 @@ from typing import Any, Final
 from cloudless.client._authoring.scenario import Answer, Scenario
 from cloudless.client._workers.handlers import BusinessError, TaskError
 from cloudless.errors import InvalidArgument
-from cloudless.workflow.engine import evaluation, events, inference, timers
-from cloudless.workflow.engine.graph import Executor, Node
-from cloudless.workflow.engine.run import Failure, Token
+from cloudless.workflow.engine.ai import inference
+from cloudless.workflow.engine.model import events
+from cloudless.workflow.engine.model.graph import Executor, Node
+from cloudless.workflow.engine.model.run import Failure, Token
+from cloudless.workflow.engine.payloads import evaluation
+from cloudless.workflow.engine.schedules import timers
 from cloudless.workflow.engine.values import json_values
 from cloudless.workflow.expressions.context import ExpressionError
 

@@ -18,7 +18,7 @@ from cloudless.errors import InvalidArgument
 from cloudless.manifest import Source, parse
 from cloudless.resources.workflow.compiler import compile_workflow
 from cloudless.resources.workflow.manifest import WorkflowManifest
-from cloudless.workflow.engine.graph import Executor, Graph, Language
+from cloudless.workflow.engine.model.graph import Executor, Graph, Language
 from cloudless.workflow.engine.values import json_values
 
 

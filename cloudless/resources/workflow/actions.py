@@ -12,8 +12,19 @@ from cloudless.resources.workflow import builtin_steps
 from cloudless.resources.workflow.checker import Checker
 from cloudless.resources.workflow.job_rules import job_work
 from cloudless.resources.workflow.model import StepInterrupt, WaitStep, WorkflowSpec, WorkflowStep
-from cloudless.workflow.engine import limits, timers
-from cloudless.workflow.engine.graph import Assignment, Executor, Kind, Language, Publish, Timer, Value, Wait, Work
+from cloudless.workflow.engine import limits
+from cloudless.workflow.engine.model.graph import (
+    Assignment,
+    Executor,
+    Kind,
+    Language,
+    Publish,
+    Timer,
+    Value,
+    Wait,
+    Work,
+)
+from cloudless.workflow.engine.schedules import timers
 from cloudless.workflow.engine.values import json_values, templates
 from cloudless.workflow.expressions.context import ExpressionError
 

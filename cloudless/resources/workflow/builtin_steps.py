@@ -24,9 +24,9 @@ from cloudless.resources.workflow.model import (
     WorkflowProvider,
     WorkflowSpec,
 )
-from cloudless.workflow.engine import mock_ai
-from cloudless.workflow.engine.builtin import CHANNEL_TASK
-from cloudless.workflow.engine.graph import Executor, Kind, Node, Retry, Work
+from cloudless.workflow.engine.ai import mock_ai
+from cloudless.workflow.engine.model.builtin import CHANNEL_TASK
+from cloudless.workflow.engine.model.graph import Executor, Kind, Node, Retry, Work
 from cloudless.workflow.engine.values import json_values, templates
 from cloudless.workflow.expressions.context import ExpressionError
 

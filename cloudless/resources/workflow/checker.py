@@ -7,8 +7,10 @@ from typing import Any, Final
 
 from cloudless.core.violations import Violation, duration
 from cloudless.errors import InvalidArgument
-from cloudless.workflow.engine import evaluation, limits, timers
-from cloudless.workflow.engine.graph import Language, Timer, Value
+from cloudless.workflow.engine import limits
+from cloudless.workflow.engine.model.graph import Language, Timer, Value
+from cloudless.workflow.engine.payloads import evaluation
+from cloudless.workflow.engine.schedules import timers
 from cloudless.workflow.engine.values import json_values, schemas, templates
 from cloudless.workflow.engine.values.budget import Budget
 from cloudless.workflow.expressions.context import ExpressionError, References

@@ -24,8 +24,9 @@ from cloudless.resources.workflow.model import (
 )
 from cloudless.resources.workflow.steps import StepCompiler, assignments
 from cloudless.resources.workflow.triggers import with_triggers
-from cloudless.workflow.engine import limits, redaction
-from cloudless.workflow.engine.graph import ROOT, Definition, Hook, Node, OnError
+from cloudless.workflow.engine import limits
+from cloudless.workflow.engine.model.graph import ROOT, Definition, Hook, Node, OnError
+from cloudless.workflow.engine.payloads import redaction
 from cloudless.workflow.engine.values.budget import OverBudget
 
 DATASETS_MAX: Final = 1000

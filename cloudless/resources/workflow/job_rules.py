@@ -13,7 +13,7 @@ from cloudless.core.rules import validation
 from cloudless.core.spec import Container, RestartPolicy, Substitution, WorkloadSpec, WorkloadType, containers_by_path
 from cloudless.resources.workflow.checker import Checker
 from cloudless.workflow import step_jobs
-from cloudless.workflow.engine.graph import Executor, Work
+from cloudless.workflow.engine.model.graph import Executor, Work
 from cloudless.workflow.engine.values import templates
 
 

@@ -7,8 +7,9 @@ from typing import Final
 
 from cloudless.resources.workflow.checker import Checker
 from cloudless.resources.workflow.model import WorkflowStep
-from cloudless.workflow.engine import limits, sensors
-from cloudless.workflow.engine.graph import Pool, Sensor
+from cloudless.workflow.engine import limits
+from cloudless.workflow.engine.model.graph import Pool, Sensor
+from cloudless.workflow.engine.tokens import sensors
 
 _AGE_MS_MAX: Final = 3660 * 86_400_000
 

@@ -16,7 +16,7 @@ from cloudless.resources.workflow.checker import DEPTH_MAX, GRAPH_BYTES_MAX, Che
 from cloudless.resources.workflow.model import StepLoop, StepOnLost, StepRetry, WorkflowSpec, WorkflowStep
 from cloudless.resources.workflow.ordering import Ordering, suggestion
 from cloudless.workflow.engine import limits
-from cloudless.workflow.engine.graph import (
+from cloudless.workflow.engine.model.graph import (
     ANY_CODE,
     EXIT,
     ROOT,

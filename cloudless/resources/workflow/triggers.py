@@ -13,8 +13,10 @@ from cloudless.core.rules import job as job_rules
 from cloudless.errors import InvalidArgument
 from cloudless.resources.workflow.checker import Checker, TooLarge
 from cloudless.resources.workflow.model import WorkflowSchedule, WorkflowSpec
-from cloudless.workflow.engine import inputs, limits, partition_mappers, timetable
-from cloudless.workflow.engine.graph import Definition, Schedule, StartEvent, Wait
+from cloudless.workflow.engine import limits
+from cloudless.workflow.engine.model.graph import Definition, Schedule, StartEvent, Wait
+from cloudless.workflow.engine.payloads import inputs
+from cloudless.workflow.engine.schedules import partition_mappers, timetable
 from cloudless.workflow.engine.values import json_values, schemas, templates
 
 _DATASETS_MAX: Final = 100

@@ -5,10 +5,13 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from typing import Any, Final
 
-from cloudless.workflow.engine import escalations, events, handlers, interventions, limits, migration, moves, outcomes
-from cloudless.workflow.engine.draft import Advanced, RunDraft
-from cloudless.workflow.engine.graph import Graph, Join
-from cloudless.workflow.engine.run import Failure, Header, Role, Run, Stage, Status, Token
+from cloudless.workflow.engine import limits
+from cloudless.workflow.engine.model import events
+from cloudless.workflow.engine.model.graph import Graph, Join
+from cloudless.workflow.engine.model.run import Failure, Header, Role, Run, Stage, Status, Token
+from cloudless.workflow.engine.tokens import escalations, moves, outcomes
+from cloudless.workflow.engine.tokens.draft import Advanced, RunDraft
+from cloudless.workflow.engine.transitions import handlers, interventions, migration
 
 _HANDLERS: Final[Mapping[type[events.Event], Callable[[RunDraft, Any], None]]] = {
     events.Start: handlers.start,

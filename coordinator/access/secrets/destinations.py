@@ -7,14 +7,14 @@ from collections.abc import Mapping
 from typing import Final
 
 from cloudless.api.v1.volume_task_pb2 import OpenVolumeTaskResponse
-from cloudless.backups.remote import PASSWORD_LENGTH_MIN
+from cloudless.backups.control_plane.remote import PASSWORD_LENGTH_MIN
+from cloudless.backups.repository.about import external_key
 from cloudless.coordinator.access.secrets.access_tokens import refuse_expired
 from cloudless.coordinator.access.secrets.encryption import Envelope
 from cloudless.coordinator.core.state import State
 from cloudless.core.secret import SecretRecord
 from cloudless.core.storage.bucket_access import REGION
 from cloudless.errors import FailedPrecondition
-from cloudless.repository.about import external_key
 from cloudless.resources.volume.policy import SnapshotDestination
 
 _REQUIRED: Final = ("AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY", "PASSWORD")

@@ -21,7 +21,7 @@ from cloudless.errors import NotFound, PermissionDenied, Unauthenticated
 from cloudless.git_follower import names as git_follower
 from cloudless.identity.spiffe import USER
 from cloudless.resources.serviceaccount.model import ROLES, ServiceAccount
-from cloudless.workflow.engine import builtin
+from cloudless.workflow.engine.model import builtin
 
 PREFIX: Final = "cls_"
 _OVER: Final = (ReplicaPhase.SUCCEEDED, ReplicaPhase.FAILED, ReplicaPhase.LOST)

@@ -23,8 +23,8 @@ from cloudless.coordinator.workflows.runs.index import CHANNEL, Entry
 from cloudless.coordinator.workflows.runs.polling import Leased, Poll
 from cloudless.errors import CloudlessError
 from cloudless.notifications.tasks import task_message
-from cloudless.workflow.engine import events
-from cloudless.workflow.engine.run import Failure, task_input
+from cloudless.workflow.engine.model import events
+from cloudless.workflow.engine.model.run import Failure, task_input
 from cloudless.workflow.engine.values import json_values
 
 log = structlog.get_logger(__name__)

@@ -1,4 +1,4 @@
-"""Writes one chain of encrypted bases and segments (`cloudless.backups.parts`) to the outbox.
+"""Writes one chain of encrypted bases and segments (`cloudless.backups.control_plane.parts`) to the outbox.
 
 The outbox is a cache: each term starts a new chain, so nothing in it is synced or read after a restart.
 """
@@ -15,9 +15,9 @@ from typing import Final
 
 from cloudless.aio.clock import Clock
 from cloudless.api.v1 import recovery_copy_pb2 as pb
-from cloudless.backups import sealing
-from cloudless.backups.parts import Part
-from cloudless.backups.recovery_key import SealingKey
+from cloudless.backups.control_plane import sealing
+from cloudless.backups.control_plane.parts import Part
+from cloudless.backups.control_plane.recovery_key import SealingKey
 from cloudless.coordinator.backup.create import ReadIdentity, read_contents
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.store.store import Store

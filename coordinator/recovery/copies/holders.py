@@ -11,7 +11,7 @@ import structlog
 
 from cloudless.aio.clock import Clock
 from cloudless.api.v1 import recovery_copy_pb2 as pb
-from cloudless.backups import parts
+from cloudless.backups.control_plane import parts
 from cloudless.coordinator.recovery.copies import plan
 from cloudless.coordinator.recovery.copies.mirror import PATIENCE_MS, Mirror
 from cloudless.coordinator.recovery.copies.places import NodePlace

@@ -12,7 +12,7 @@ import structlog
 from cloudless.aio.backoff import Backoff
 from cloudless.aio.clock import Clock
 from cloudless.aio.waiting import wait_for_event
-from cloudless.backups.parts import Part, RecoveryCopy
+from cloudless.backups.control_plane.parts import Part, RecoveryCopy
 from cloudless.coordinator.recovery.copies import plan
 from cloudless.coordinator.recovery.copies.chain import Chain
 from cloudless.coordinator.recovery.copies.places import Place

@@ -12,8 +12,8 @@ from typing import Final, Protocol
 
 from cloudless.api.v1 import recovery_copy_pb2 as pb
 from cloudless.api.v1 import session_pb2
-from cloudless.backups import parts
-from cloudless.backups.remote import BLOCK_BYTES
+from cloudless.backups.control_plane import parts
+from cloudless.backups.control_plane.remote import BLOCK_BYTES
 from cloudless.config import BackupS3Config
 from cloudless.coordinator.backup import upload
 from cloudless.coordinator.rpc.services.channels import raise_failure, received

@@ -7,9 +7,9 @@ from collections.abc import Collection, Iterable
 from dataclasses import dataclass
 from typing import Final
 
-from cloudless.backups import parts
-from cloudless.backups.histories import REVISION_GAP
-from cloudless.backups.parts import Part, RecoveryCopy
+from cloudless.backups.control_plane import parts
+from cloudless.backups.control_plane.histories import REVISION_GAP
+from cloudless.backups.control_plane.parts import Part, RecoveryCopy
 
 OTHER_HISTORY_KEPT_MS: Final = 7 * 24 * 3_600_000
 

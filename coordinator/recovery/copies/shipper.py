@@ -14,7 +14,7 @@ from prometheus_client import Gauge
 
 from cloudless.aio.backoff import Backoff
 from cloudless.api.v1 import recovery_copy_pb2 as pb
-from cloudless.backups.parts import OUTBOX
+from cloudless.backups.control_plane.parts import OUTBOX
 from cloudless.coordinator.backup.coverage import BackupCopy, RecoveryStatus
 from cloudless.coordinator.cluster.join import read_identity
 from cloudless.coordinator.core import versions

@@ -6,8 +6,8 @@ from typing import Any, Final
 
 from cloudless.api.v1 import recovery_copy_pb2 as pb
 from cloudless.api.v1.convert import from_proto
-from cloudless.backups import sealing
-from cloudless.backups.recovery_key import KEY_BYTES, SealingKey
+from cloudless.backups.control_plane import sealing
+from cloudless.backups.control_plane.recovery_key import KEY_BYTES, SealingKey
 from cloudless.coordinator.recovery.keys.state import SetRecoveryKey
 from cloudless.coordinator.rpc.access import CERTIFIED_ADMIN
 from cloudless.coordinator.rpc.backend import BaseHandlers

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import structlog
 
-from cloudless.backups.recovery_key import FILE, RecoveryKey
+from cloudless.backups.control_plane.recovery_key import FILE, RecoveryKey
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.recovery.keys.state import SetRecoveryKey, recovery_key_of
 from cloudless.coordinator.store.store import Store

@@ -1,4 +1,4 @@
-"""BackupStatusService: serves `cloudless.protection`, from the same facts as the problems."""
+"""BackupStatusService: serves `cloudless.backups.protection`, from the same facts as the problems."""
 
 from __future__ import annotations
 
@@ -6,6 +6,7 @@ from collections.abc import Callable, Sequence
 from typing import Any, Final
 
 from cloudless.api.v1 import backup_status_pb2 as pb
+from cloudless.backups.protection.report import backup_status
 from cloudless.coordinator.access.core.rbac import EVERYWHERE
 from cloudless.coordinator.rpc.access import in_filter, namespace_or_default, view_visible
 from cloudless.coordinator.rpc.call import current
@@ -13,7 +14,6 @@ from cloudless.coordinator.rpc.method import READ, Method, Servicer
 from cloudless.coordinator.rpc.services.problems import FactReader
 from cloudless.core.model import Role
 from cloudless.problems.model import SOURCES
-from cloudless.protection.report import backup_status
 
 _SOURCES: Final = [each for each in SOURCES if each.field in ("nodes", "volumes", "snapshots", "buckets", "storage")]
 

@@ -14,6 +14,7 @@ from msgspec.structs import replace
 
 from cloudless.aio import work_pool
 from cloudless.api.v1 import object_pb2 as pb
+from cloudless.backups.repository.cipher import ChunkCipher
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.storage.core import log_archive, object_store
 from cloudless.coordinator.storage.logs import segments
@@ -26,7 +27,6 @@ from cloudless.coordinator.storage.objects.listing import END
 from cloudless.coordinator.store.store import Store
 from cloudless.coordinator.tables.view import View
 from cloudless.errors import CloudlessError, Corrupt, FailedPrecondition, Unavailable
-from cloudless.repository.cipher import ChunkCipher
 from cloudless.resources.bucket.model import Bucket
 
 SHARE: Final = "_logs"  # of the work pool

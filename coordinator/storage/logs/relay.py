@@ -11,13 +11,13 @@ from google.protobuf.message import DecodeError
 from cloudless.api.v1 import session_pb2
 from cloudless.api.v1.object_pb2 import Blob, Extent
 from cloudless.api.v1.replica_log_pb2 import ChunkAnswer, ChunkCall
+from cloudless.backups.repository.cipher import STORED_BYTES_MAX, name_of
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.rpc.services.channels import frames
 from cloudless.coordinator.sessions.hub import SessionHub
 from cloudless.coordinator.storage.core.storage_nodes import holders
 from cloudless.coordinator.store.store import Store
 from cloudless.errors import CloudlessError, Corrupt, Unavailable
-from cloudless.repository.cipher import STORED_BYTES_MAX, name_of
 
 _SCHEMA: Final = 17
 _NODES_TRIED: Final = 3

@@ -15,8 +15,8 @@ from typing import Final, NamedTuple
 
 import msgspec
 
+from cloudless.backups.repository.cipher import CHUNK_BYTES
 from cloudless.errors import Corrupt
-from cloudless.repository.cipher import CHUNK_BYTES
 
 if sys.version_info >= (3, 14):
     from compression import zstd

@@ -11,6 +11,7 @@ from prometheus_client import Counter
 
 from cloudless.api.v1 import volume_task_pb2 as pb
 from cloudless.api.v1.convert import from_proto
+from cloudless.backups.repository.about import About
 from cloudless.coordinator.access.secrets import destinations
 from cloudless.coordinator.access.secrets.encryption import Envelope
 from cloudless.coordinator.core.state import State
@@ -26,7 +27,6 @@ from cloudless.coordinator.volumes.snapshots.commands import RecordVolumeTask
 from cloudless.core.replacing import replace
 from cloudless.core.storage.volume_tasks import VolumeTaskState, VolumeTaskStatus
 from cloudless.errors import FailedPrecondition
-from cloudless.repository.about import About
 from cloudless.resources.volume.model import PersistentVolume
 from cloudless.resources.volumesnapshot.model import VolumeRepository, VolumeSnapshot
 

@@ -17,8 +17,8 @@ from cloudless.coordinator.workflows.runs.commands import StoredRun
 from cloudless.coordinator.workflows.runs.decoding import graph_of
 from cloudless.coordinator.workflows.runs.engine import RunEngine
 from cloudless.errors import InvalidArgument
-from cloudless.workflow.engine.graph import Graph
-from cloudless.workflow.engine.run import Phase, Run, Token
+from cloudless.workflow.engine.model.graph import Graph
+from cloudless.workflow.engine.model.run import Phase, Run, Token
 
 PAGE_SIZE_MAX: Final = 1000
 COUNT_MAX: Final = 10_000

@@ -7,7 +7,7 @@ from cloudless.coordinator.workflows.jobs.jobs import changed_jobs
 from cloudless.coordinator.workflows.runs.decoding import graph_of
 from cloudless.coordinator.workflows.runs.transaction import Transaction
 from cloudless.errors import FailedPrecondition
-from cloudless.workflow.engine import events
+from cloudless.workflow.engine.model import events
 
 
 def to_current(

@@ -14,9 +14,9 @@ from cloudless.coordinator.workflows.runs.decoding import graph_of
 from cloudless.coordinator.workflows.runs.engine import RunEngine
 from cloudless.coordinator.workflows.runs.transaction import Outdated, Transaction
 from cloudless.errors import FailedPrecondition, InvalidArgument, NotFound
-from cloudless.workflow.engine import events
-from cloudless.workflow.engine.graph import Graph
-from cloudless.workflow.engine.run import Role, Run, Status
+from cloudless.workflow.engine.model import events
+from cloudless.workflow.engine.model.graph import Graph
+from cloudless.workflow.engine.model.run import Role, Run, Status
 
 
 @dataclass(frozen=True, slots=True)

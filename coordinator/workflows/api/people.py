@@ -15,9 +15,10 @@ from cloudless.coordinator.workflows.runs.transaction import Transaction
 from cloudless.core import allowance
 from cloudless.errors import FailedPrecondition, InvalidArgument, NotFound, PermissionDenied
 from cloudless.resources.workflow.model import WorkflowSpec
-from cloudless.workflow.engine import events, limits
-from cloudless.workflow.engine.graph import Executor, Graph
-from cloudless.workflow.engine.run import Run, Status, Token, task_input
+from cloudless.workflow.engine import limits
+from cloudless.workflow.engine.model import events
+from cloudless.workflow.engine.model.graph import Executor, Graph
+from cloudless.workflow.engine.model.run import Run, Status, Token, task_input
 from cloudless.workflow.engine.values import json_values
 
 APPROVAL: Final = "approval"

@@ -7,10 +7,10 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import Any, Final
 
-from cloudless.workflow.engine import sensors
-from cloudless.workflow.engine.graph import EXIT, ROOT, Graph, Node
-from cloudless.workflow.engine.history import HistoryRecord, Type
-from cloudless.workflow.engine.run import Failure, Role, Run, Status, StepState, Token
+from cloudless.workflow.engine.model.graph import EXIT, ROOT, Graph, Node
+from cloudless.workflow.engine.model.history import HistoryRecord, Type
+from cloudless.workflow.engine.model.run import Failure, Role, Run, Status, StepState, Token
+from cloudless.workflow.engine.tokens import sensors
 from cloudless.workflow.engine.values import json_values
 
 _ENDED: Final[dict[str, str]] = {

@@ -18,9 +18,9 @@ from cloudless.coordinator.workflows.runs.engine import RunEngine
 from cloudless.core import allowance
 from cloudless.core.syntax.bounded_json import CHARS_PER_UNIT
 from cloudless.errors import NotFound
-from cloudless.workflow.engine import run as runs
-from cloudless.workflow.engine.history import HistoryRecord
-from cloudless.workflow.engine.run import Run
+from cloudless.workflow.engine.model import run as runs
+from cloudless.workflow.engine.model.history import HistoryRecord
+from cloudless.workflow.engine.model.run import Run
 
 _PAGE_BYTES_MAX: Final = 2**20  # the record that crosses it is the last
 _FOLDED_AT_ONCE: Final = 2000

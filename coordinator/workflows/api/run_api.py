@@ -23,8 +23,9 @@ from cloudless.core.model import Role
 from cloudless.errors import InvalidArgument
 from cloudless.identity.channel import IDEMPOTENCY_KEY_METADATA
 from cloudless.observe import tracing
-from cloudless.workflow.engine import events, limits
-from cloudless.workflow.engine.run import ROOT_TOKEN, Phase
+from cloudless.workflow.engine import limits
+from cloudless.workflow.engine.model import events
+from cloudless.workflow.engine.model.run import ROOT_TOKEN, Phase
 
 _DATE_MS_MAX: Final = 253_402_214_400_000  # in the year 9999
 _PHASES: Final = {phase.value.lower(): phase for phase in Phase}

@@ -25,11 +25,11 @@ from cloudless.coordinator.workflows.runs.polling import Leased, Poll
 from cloudless.core.model import Role
 from cloudless.errors import InvalidArgument
 from cloudless.resources.workflow.model import WorkflowSpec
-from cloudless.workflow.engine import events
-from cloudless.workflow.engine.graph import Graph
-from cloudless.workflow.engine.masking import Mask, mask_of
-from cloudless.workflow.engine.run import Failure, Run, Token
-from cloudless.workflow.engine.sensors import NOT_READY
+from cloudless.workflow.engine.model import events
+from cloudless.workflow.engine.model.graph import Graph
+from cloudless.workflow.engine.model.run import Failure, Run, Token
+from cloudless.workflow.engine.payloads.masking import Mask, mask_of
+from cloudless.workflow.engine.tokens.sensors import NOT_READY
 from cloudless.workflow.engine.values import json_values
 
 LEASE_MS: Final = 30_000

@@ -20,8 +20,8 @@ from cloudless.coordinator.workflows.runs.transaction import PendingRun
 from cloudless.observe import tracing
 from cloudless.observe.counters import LoopCounter
 from cloudless.observe.histograms import LoopHistogram
-from cloudless.workflow.engine.history import HistoryRecord, Type
-from cloudless.workflow.engine.run import Origin, Phase
+from cloudless.workflow.engine.model.history import HistoryRecord, Type
+from cloudless.workflow.engine.model.run import Origin, Phase
 from cloudless.workflow.engine.values import json_values
 
 INTERVAL_S: Final = 5.0  # of the gauges

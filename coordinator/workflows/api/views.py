@@ -13,10 +13,9 @@ from cloudless.coordinator.workflows.runs.polling import Leased
 from cloudless.coordinator.workflows.runs.summaries import NOT_DELIVERED, summary
 from cloudless.core import allowance
 from cloudless.errors import NotFound
-from cloudless.workflow.engine.graph import ROOT, Graph, Node
-from cloudless.workflow.engine.history import HistoryRecord
-from cloudless.workflow.engine.masking import Mask, mask_of
-from cloudless.workflow.engine.run import (
+from cloudless.workflow.engine.model.graph import ROOT, Graph, Node
+from cloudless.workflow.engine.model.history import HistoryRecord
+from cloudless.workflow.engine.model.run import (
     INPUT,
     ROOT_TOKEN,
     STEP_ERROR,
@@ -34,8 +33,9 @@ from cloudless.workflow.engine.run import (
     task_input,
     visible_variables,
 )
+from cloudless.workflow.engine.payloads.masking import Mask, mask_of
+from cloudless.workflow.engine.tokens.variables import run_facts
 from cloudless.workflow.engine.values import json_values
-from cloudless.workflow.engine.variables import run_facts
 
 _TITLE_CHARS_MAX: Final = 500
 _LISTED_MESSAGE_CHARS_MAX: Final = 500  # a run may show a thousand errors; the history has them whole

@@ -14,8 +14,8 @@ from cloudless.coordinator.workflows.runs.decoding import graph_of
 from cloudless.coordinator.workflows.runs.engine import RunEngine
 from cloudless.coordinator.workflows.runs.index import Entry
 from cloudless.coordinator.workflows.runs.transaction import PendingRun
-from cloudless.workflow.engine.graph import Graph
-from cloudless.workflow.engine.run import Run
+from cloudless.workflow.engine.model.graph import Graph
+from cloudless.workflow.engine.model.run import Run
 
 PAUSE_S: Final = 0.1  # between two states of one watch
 

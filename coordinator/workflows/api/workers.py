@@ -13,11 +13,11 @@ from cloudless.coordinator.workflows.runs.engine import RunEngine
 from cloudless.coordinator.workflows.runs.polling import Leased, Poll
 from cloudless.coordinator.workflows.runs.transaction import Transaction
 from cloudless.errors import CloudlessError, FailedPrecondition, NotFound
-from cloudless.workflow.engine import events
-from cloudless.workflow.engine.graph import Executor, Node
-from cloudless.workflow.engine.history import HistoryRecord, Type
-from cloudless.workflow.engine.run import Failure, Role, Token
-from cloudless.workflow.engine.sensors import NOT_READY
+from cloudless.workflow.engine.model import events
+from cloudless.workflow.engine.model.graph import Executor, Node
+from cloudless.workflow.engine.model.history import HistoryRecord, Type
+from cloudless.workflow.engine.model.run import Failure, Role, Token
+from cloudless.workflow.engine.tokens.sensors import NOT_READY
 from cloudless.workflow.engine.values import json_values
 
 _TOO_LATE: Final = frozenset({"TaskNotFound", "AttemptEnded"})

@@ -26,9 +26,9 @@ from cloudless.core import spec as s
 from cloudless.core.model import ReplicaPhase, Role, WorkloadRecord
 from cloudless.core.rules import defaults
 from cloudless.errors import CloudlessError, PermissionDenied
-from cloudless.workflow.engine import builtin, events
-from cloudless.workflow.engine.graph import Executor
-from cloudless.workflow.engine.run import Failure
+from cloudless.workflow.engine.model import builtin, events
+from cloudless.workflow.engine.model.graph import Executor
+from cloudless.workflow.engine.model.run import Failure
 
 log = structlog.get_logger(__name__)
 

@@ -19,9 +19,10 @@ from cloudless.coordinator.workflows.runs.engine import engine_of
 from cloudless.coordinator.workflows.runs.starts import StartRequest
 from cloudless.errors import FailedPrecondition, InvalidArgument, NotFound
 from cloudless.observe import tracing
-from cloudless.workflow.engine import events, mock_ai
-from cloudless.workflow.engine.graph import Graph
-from cloudless.workflow.engine.run import Phase, output_of
+from cloudless.workflow.engine.ai import mock_ai
+from cloudless.workflow.engine.model import events
+from cloudless.workflow.engine.model.graph import Graph
+from cloudless.workflow.engine.model.run import Phase, output_of
 from cloudless.workflow.engine.values import json_values, schemas
 from cloudless.workflow.expressions.context import ExpressionError
 

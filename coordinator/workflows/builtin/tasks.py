@@ -22,9 +22,9 @@ from cloudless.coordinator.workflows.runs.polling import Leased, Poll
 from cloudless.coordinator.workflows.runs.transaction import Transaction
 from cloudless.core.secret import SecretRecord
 from cloudless.errors import FailedPrecondition, InvalidArgument, NotFound
-from cloudless.workflow.engine import builtin, events
-from cloudless.workflow.engine.graph import Executor, Graph, Work
-from cloudless.workflow.engine.run import Failure, Run, Status, Token, task_input
+from cloudless.workflow.engine.model import builtin, events
+from cloudless.workflow.engine.model.graph import Executor, Graph, Work
+from cloudless.workflow.engine.model.run import Failure, Run, Status, Token, task_input
 from cloudless.workflow.engine.values import json_values
 
 LEASE_MS: Final = 30_000

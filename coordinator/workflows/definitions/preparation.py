@@ -33,7 +33,8 @@ from cloudless.resources.workflow.bpmn.names import workflow_name
 from cloudless.resources.workflow.job_steps import all_steps
 from cloudless.resources.workflow.model import WorkflowSpec
 from cloudless.workflow import step_jobs
-from cloudless.workflow.engine import graph, limits
+from cloudless.workflow.engine import limits
+from cloudless.workflow.engine.model import graph
 
 
 class WorkflowAdmission:

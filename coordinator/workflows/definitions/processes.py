@@ -19,7 +19,7 @@ from cloudless.errors import FailedPrecondition
 from cloudless.resources.workflow.bpmn.migration import secret_keys
 from cloudless.resources.workflow.model import WorkflowSpec
 from cloudless.workflow import connectors
-from cloudless.workflow.engine.graph import Definition, Executor, Node, Webhook
+from cloudless.workflow.engine.model.graph import Definition, Executor, Node, Webhook
 
 _EVENTS_SCHEMA: Final = 17
 _KEYS_CHECKED_MAX: Final = 100

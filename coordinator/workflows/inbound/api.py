@@ -22,7 +22,7 @@ from cloudless.coordinator.workflows.triggers import loop
 from cloudless.coordinator.workflows.triggers.messages import Message
 from cloudless.errors import FailedPrecondition, InvalidArgument, NotFound
 from cloudless.workflow import connectors
-from cloudless.workflow.engine.graph import Webhook
+from cloudless.workflow.engine.model.graph import Webhook
 from cloudless.workflow.expressions.context import ExpressionError
 
 BODY_BYTES_MAX: Final = 60 * 1024  # a connection without a credential may send 64 KiB

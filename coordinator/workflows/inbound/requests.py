@@ -12,10 +12,10 @@ from urllib.parse import parse_qsl
 from cloudless.api.v1 import webhook_pb2 as pb
 from cloudless.errors import InvalidArgument
 from cloudless.workflow import connectors
-from cloudless.workflow.engine.draft import Blocked
-from cloudless.workflow.engine.graph import Webhook
+from cloudless.workflow.engine.model.graph import Webhook
+from cloudless.workflow.engine.tokens.draft import Blocked
+from cloudless.workflow.engine.tokens.variables import as_name
 from cloudless.workflow.engine.values import json_values
-from cloudless.workflow.engine.variables import as_name
 from cloudless.workflow.expressions.context import ExpressionError
 
 _CREDENTIALS: Final = ("authorization", "proxy-authorization", "cookie")

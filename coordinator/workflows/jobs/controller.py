@@ -37,8 +37,8 @@ from cloudless.errors import (
     PermissionDenied,
     WatchLagged,
 )
-from cloudless.workflow.engine import events
-from cloudless.workflow.engine.run import Failure
+from cloudless.workflow.engine.model import events
+from cloudless.workflow.engine.model.run import Failure
 from cloudless.workflow.engine.values import json_values
 
 log = structlog.get_logger(__name__)

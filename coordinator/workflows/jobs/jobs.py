@@ -22,7 +22,7 @@ from cloudless.request_size import WORKLOAD_BYTES_MAX
 from cloudless.resources.workflow import job_steps
 from cloudless.resources.workflow.model import WorkflowSpec
 from cloudless.workflow import step_jobs
-from cloudless.workflow.engine.run import Run, Token, task_input
+from cloudless.workflow.engine.model.run import Run, Token, task_input
 from cloudless.workflow.engine.values import json_values, large
 
 WORKFLOW_LABEL: Final = "cloudless.dev/workflow"

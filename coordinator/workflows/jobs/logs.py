@@ -24,10 +24,10 @@ from cloudless.coordinator.workflows.runs.decoding import graph_of
 from cloudless.coordinator.workflows.runs.engine import engine_of
 from cloudless.core.model import NodeState, Replica
 from cloudless.errors import FailedPrecondition, InvalidArgument, NotFound, Unavailable
-from cloudless.workflow.engine.graph import Executor
-from cloudless.workflow.engine.history import Type
-from cloudless.workflow.engine.redaction import LogRedactor
-from cloudless.workflow.engine.run import Status
+from cloudless.workflow.engine.model.graph import Executor
+from cloudless.workflow.engine.model.history import Type
+from cloudless.workflow.engine.model.run import Status
+from cloudless.workflow.engine.payloads.redaction import LogRedactor
 
 _POLL_S: Final = 0.25
 _LATEST: Final = (

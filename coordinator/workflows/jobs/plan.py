@@ -10,9 +10,9 @@ from cloudless.coordinator.core.state import State
 from cloudless.coordinator.workflows.jobs.jobs import name_of
 from cloudless.coordinator.workflows.runs.index import JOB, bucket_of
 from cloudless.core.model import Replica, ReplicaPhase, RunPhase, WorkloadRecord
-from cloudless.workflow.engine import events
-from cloudless.workflow.engine.graph import Graph
-from cloudless.workflow.engine.run import Run, Token
+from cloudless.workflow.engine.model import events
+from cloudless.workflow.engine.model.graph import Graph
+from cloudless.workflow.engine.model.run import Run, Token
 from cloudless.workflow.engine.values import json_values
 
 

@@ -18,8 +18,8 @@ from cloudless.coordinator.workflows.runs.transaction import UPGRADED_SCHEMA
 from cloudless.core.quick import replace
 from cloudless.errors import FailedPrecondition, InvalidArgument, NotFound
 from cloudless.workflow import step_jobs
-from cloudless.workflow.engine import events
-from cloudless.workflow.engine.run import Failure
+from cloudless.workflow.engine.model import events
+from cloudless.workflow.engine.model.run import Failure
 
 JOBS = Counter("cloudless_workflow_jobs_total", "Attempts of job steps that have ended, by result.", ["result"])
 _RESULTS: Final = {events.Complete: "succeeded", events.Fail: "failed", events.Lose: "lost"}

@@ -11,8 +11,8 @@ from cloudless.core.quick import quick_frozen
 from cloudless.core.spec import StepAttempt
 from cloudless.errors import InvalidArgument, NotFound
 from cloudless.workflow import step_jobs
-from cloudless.workflow.engine import events
-from cloudless.workflow.engine.run import Failure
+from cloudless.workflow.engine.model import events
+from cloudless.workflow.engine.model.run import Failure
 from cloudless.workflow.engine.values import json_values, large
 
 _DETAILS_BYTES_MAX: Final = 16 * 2**10

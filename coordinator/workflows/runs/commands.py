@@ -10,7 +10,7 @@ from cloudless.coordinator.core.commands import Command
 from cloudless.coordinator.workflows.core.records import WorkflowVersion
 from cloudless.core.quick import quick_frozen
 from cloudless.core.since import Since
-from cloudless.workflow.engine.history import HistoryRecord
+from cloudless.workflow.engine.model.history import HistoryRecord
 
 ANY_REVISION: Final = -1
 # `ApplyResult.changed` has one of these for each transaction.

@@ -8,9 +8,9 @@ from typing import Final
 
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.workflows.core.records import LiveRun, WorkflowVersion, find_version
-from cloudless.workflow.engine import graph, run
-from cloudless.workflow.engine.graph import Graph
-from cloudless.workflow.engine.run import Run
+from cloudless.workflow.engine.model import graph, run
+from cloudless.workflow.engine.model.graph import Graph
+from cloudless.workflow.engine.model.run import Run
 
 _RUNS_KEPT: Final = 4096
 _decode_graph: Final = lru_cache(1024)(graph.decode)

@@ -9,8 +9,9 @@ from cloudless.coordinator.workflows.runs import starts
 from cloudless.coordinator.workflows.runs.transaction import Transaction
 from cloudless.errors import CloudlessError
 from cloudless.resources.workflow.bpmn.names import workflow_name
-from cloudless.workflow.engine import calls, events
-from cloudless.workflow.engine.run import CancelChild, NotifyParent, PublishMessage, Run, StartChild
+from cloudless.workflow.engine.model import events
+from cloudless.workflow.engine.model.run import CancelChild, NotifyParent, PublishMessage, Run, StartChild
+from cloudless.workflow.engine.tokens import calls
 
 # Publishes a message of a run. It raises ResourceExhausted if the message must stay in the outbox for now.
 Publisher: TypeAlias = Callable[[Transaction, Run, PublishMessage], None]

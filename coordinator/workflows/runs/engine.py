@@ -21,8 +21,8 @@ from cloudless.coordinator.workflows.runs.index import RunIndex
 from cloudless.coordinator.workflows.runs.polling import Polls
 from cloudless.coordinator.workflows.runs.transaction import Observer, Outdated, Transaction
 from cloudless.errors import Internal
-from cloudless.workflow.engine import events
-from cloudless.workflow.engine.run import Run
+from cloudless.workflow.engine.model import events
+from cloudless.workflow.engine.model.run import Run
 
 T = TypeVar("T")
 L = TypeVar("L")

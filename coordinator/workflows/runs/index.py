@@ -16,9 +16,9 @@ from cloudless.coordinator.workflows.core.records import RECORDS, RUNS, VERSIONS
 from cloudless.coordinator.workflows.runs.admission import RunCounts
 from cloudless.coordinator.workflows.runs.decoding import RunCache, graph_of, version_of
 from cloudless.errors import Compacted, WatchLagged
-from cloudless.workflow.engine.builtin import CHANNEL_TASK
-from cloudless.workflow.engine.graph import Executor, Graph
-from cloudless.workflow.engine.run import Run, Status, Token
+from cloudless.workflow.engine.model.builtin import CHANNEL_TASK
+from cloudless.workflow.engine.model.graph import Executor, Graph
+from cloudless.workflow.engine.model.run import Run, Status, Token
 
 # The first element of a bucket; the comments give the others.
 WORKER: Final = "worker"  # namespace, task type: queued tasks

@@ -14,10 +14,11 @@ from cloudless.coordinator.workflows.runs.decoding import graph_of
 from cloudless.coordinator.workflows.runs.engine import RunEngine
 from cloudless.core.spec import StepAttempt
 from cloudless.errors import FailedPrecondition, InvalidArgument, NotFound
-from cloudless.workflow.engine import events, large_inputs
-from cloudless.workflow.engine.graph import Graph
-from cloudless.workflow.engine.history import Type
-from cloudless.workflow.engine.run import Failure, Role, Run, Token, ancestry, task_input
+from cloudless.workflow.engine.model import events
+from cloudless.workflow.engine.model.graph import Graph
+from cloudless.workflow.engine.model.history import Type
+from cloudless.workflow.engine.model.run import Failure, Role, Run, Token, ancestry, task_input
+from cloudless.workflow.engine.payloads import large_inputs
 from cloudless.workflow.engine.values import json_values, large
 
 _PAGE: Final = 200

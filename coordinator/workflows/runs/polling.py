@@ -14,8 +14,9 @@ from cloudless.coordinator.workflows.runs.index import Bucket, Entry, RunIndex, 
 from cloudless.coordinator.workflows.runs.transaction import Transaction
 from cloudless.core import shares
 from cloudless.errors import ResourceExhausted
-from cloudless.workflow.engine import events, limits
-from cloudless.workflow.engine.run import INPUT, Run, Status, Token
+from cloudless.workflow.engine import limits
+from cloudless.workflow.engine.model import events
+from cloudless.workflow.engine.model.run import INPUT, Run, Status, Token
 from cloudless.workflow.engine.values import large
 
 POLLS_MAX: Final = 10_000  # that wait on one coordinator

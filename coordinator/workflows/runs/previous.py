@@ -8,10 +8,10 @@ from typing import Final
 from cloudless.coordinator.workflows.core.records import WorkflowVersion, record_name, successor
 from cloudless.coordinator.workflows.runs.decoding import graph_of
 from cloudless.coordinator.workflows.runs.transaction import Transaction
-from cloudless.workflow.engine.draft import Advanced
-from cloudless.workflow.engine.graph import Graph
-from cloudless.workflow.engine.history import Type
-from cloudless.workflow.engine.run import Role, Run
+from cloudless.workflow.engine.model.graph import Graph
+from cloudless.workflow.engine.model.history import Type
+from cloudless.workflow.engine.model.run import Role, Run
+from cloudless.workflow.engine.tokens.draft import Advanced
 from cloudless.workflow.engine.values import json_values
 
 KIND: Final = "previous"  # followed by a node's id; the data is the output

@@ -22,8 +22,8 @@ from cloudless.coordinator.workflows.runs.transaction import Transaction
 from cloudless.core import shares
 from cloudless.core.shares import FairQueue
 from cloudless.errors import CloudlessError
-from cloudless.workflow.engine import events
-from cloudless.workflow.engine.handlers import is_due
+from cloudless.workflow.engine.model import events
+from cloudless.workflow.engine.transitions.handlers import is_due
 
 log = structlog.get_logger(__name__)
 

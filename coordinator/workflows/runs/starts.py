@@ -14,8 +14,9 @@ from cloudless.coordinator.workflows.runs.decoding import graph_of
 from cloudless.coordinator.workflows.runs.transaction import Transaction
 from cloudless.core.syntax import cron
 from cloudless.errors import NotFound
-from cloudless.workflow.engine import events, timetable
-from cloudless.workflow.engine.run import Origin, Parent, Run
+from cloudless.workflow.engine.model import events
+from cloudless.workflow.engine.model.run import Origin, Parent, Run
+from cloudless.workflow.engine.schedules import timetable
 from cloudless.workflow.engine.values import json_values
 
 _LOCAL_DATE_SCHEMA: Final = 17

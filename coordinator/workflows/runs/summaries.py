@@ -7,10 +7,10 @@ from itertools import islice
 from typing import Final
 
 from cloudless.coordinator.workflows.runs.commands import RunEvent, StoredRun
-from cloudless.workflow.engine import sensors
-from cloudless.workflow.engine.graph import Graph
-from cloudless.workflow.engine.history import HistoryRecord, Type
-from cloudless.workflow.engine.run import Role, Run, Status
+from cloudless.workflow.engine.model.graph import Graph
+from cloudless.workflow.engine.model.history import HistoryRecord, Type
+from cloudless.workflow.engine.model.run import Role, Run, Status
+from cloudless.workflow.engine.tokens import sensors
 from cloudless.workflow.engine.values import json_values
 
 NOT_DELIVERED: Final = "NotDelivered"  # in a row, as the error code of a run that has no error of its own

@@ -8,7 +8,7 @@ from typing import Final
 
 from cloudless.coordinator.core.disk_table import DiskTable, columns_of
 from cloudless.coordinator.workflows.runs.commands import StoredRun
-from cloudless.workflow.engine.history import HistoryRecord
+from cloudless.workflow.engine.model.history import HistoryRecord
 
 # Every run, live or finished. `StoredRun(*row)` reads a row.
 RUNS: Final = DiskTable(

@@ -35,13 +35,14 @@ from cloudless.coordinator.workflows.runs.deferral import Deferred, Held, Memo, 
 from cloudless.core.allowance import Allowance, Exceeded
 from cloudless.core.quick import replace
 from cloudless.errors import NotFound, ResourceExhausted
-from cloudless.workflow.engine import events, limits
-from cloudless.workflow.engine import run as runs
+from cloudless.workflow.engine import limits
 from cloudless.workflow.engine.advance import advance
-from cloudless.workflow.engine.draft import Advanced
-from cloudless.workflow.engine.graph import Graph
-from cloudless.workflow.engine.history import HistoryRecord, Type
-from cloudless.workflow.engine.run import Run
+from cloudless.workflow.engine.model import events
+from cloudless.workflow.engine.model import run as runs
+from cloudless.workflow.engine.model.graph import Graph
+from cloudless.workflow.engine.model.history import HistoryRecord, Type
+from cloudless.workflow.engine.model.run import Run
+from cloudless.workflow.engine.tokens.draft import Advanced
 from cloudless.workflow.engine.values import json_values
 
 T = TypeVar("T")

@@ -6,7 +6,7 @@ from collections.abc import Iterable
 
 from cloudless.coordinator.workflows.runs.engine import RunEngine
 from cloudless.coordinator.workflows.runs.index import LEASED, WORKER
-from cloudless.workflow.engine.graph import Executor
+from cloudless.workflow.engine.model.graph import Executor
 
 
 def count_steps(engine: RunEngine, keys: Iterable[tuple[str, str]]) -> dict[tuple[str, str], int]:

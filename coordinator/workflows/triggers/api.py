@@ -45,7 +45,8 @@ from cloudless.core.rules.validation import validate_metadata
 from cloudless.core.spec import Metadata
 from cloudless.errors import InvalidArgument, NotFound
 from cloudless.observe import tracing
-from cloudless.workflow.engine import inputs, timetable
+from cloudless.workflow.engine.payloads import inputs
+from cloudless.workflow.engine.schedules import timetable
 from cloudless.workflow.engine.values import json_values, schemas
 
 _DATASETS_BYTES_MAX: Final = 2 * 2**20  # in one response

@@ -27,9 +27,10 @@ from cloudless.coordinator.workflows.triggers.records import (
     Reprocess,
 )
 from cloudless.errors import FailedPrecondition, InvalidArgument, NotFound, ResourceExhausted
-from cloudless.workflow.engine import events, timetable
-from cloudless.workflow.engine.graph import Schedule
-from cloudless.workflow.engine.run import Phase
+from cloudless.workflow.engine.model import events
+from cloudless.workflow.engine.model.graph import Schedule
+from cloudless.workflow.engine.model.run import Phase
+from cloudless.workflow.engine.schedules import timetable
 
 DATES_MAX: Final = 10_000
 ACTIVE_RUNS_MAX: Final = 100

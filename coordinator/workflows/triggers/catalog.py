@@ -25,7 +25,7 @@ from cloudless.coordinator.workflows.triggers import metrics, records
 from cloudless.coordinator.workflows.triggers.agenda import CLEANUP, EXPIRY, FRESHNESS, TOPIC, Agenda, Subject
 from cloudless.coordinator.workflows.triggers.buffer import FABRIC, Buffer
 from cloudless.coordinator.workflows.triggers.declarations import Declarations, declared
-from cloudless.workflow.engine.run import Phase
+from cloudless.workflow.engine.model.run import Phase
 
 K = TypeVar("K")
 V = TypeVar("V")

@@ -26,10 +26,10 @@ from cloudless.coordinator.workflows.triggers.declarations import declared
 from cloudless.coordinator.workflows.triggers.records import KEY, Envelope, Receiver, Records
 from cloudless.coordinator.workflows.triggers.signals import Broadcaster
 from cloudless.errors import CloudlessError, FailedPrecondition, InvalidArgument
-from cloudless.workflow.engine import events
-from cloudless.workflow.engine.draft import Advanced
-from cloudless.workflow.engine.graph import Graph
-from cloudless.workflow.engine.run import Run, Status
+from cloudless.workflow.engine.model import events
+from cloudless.workflow.engine.model.graph import Graph
+from cloudless.workflow.engine.model.run import Run, Status
+from cloudless.workflow.engine.tokens.draft import Advanced
 
 RETRY_MS: Final = 5000  # after a run has refused a message, for lack of room
 

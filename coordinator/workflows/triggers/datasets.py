@@ -25,13 +25,13 @@ from cloudless.coordinator.workflows.triggers.records import (
     data_of,
     decode,
 )
-from cloudless.workflow.engine import hooks
-from cloudless.workflow.engine.draft import Advanced
-from cloudless.workflow.engine.graph import Graph
-from cloudless.workflow.engine.history import Type
-from cloudless.workflow.engine.run import Role, Run
+from cloudless.workflow.engine.model.graph import Graph
+from cloudless.workflow.engine.model.history import Type
+from cloudless.workflow.engine.model.run import Role, Run
+from cloudless.workflow.engine.tokens import hooks
+from cloudless.workflow.engine.tokens.draft import Advanced
+from cloudless.workflow.engine.tokens.variables import timestamp
 from cloudless.workflow.engine.values import json_values
-from cloudless.workflow.engine.variables import timestamp
 
 _NOTED = (Type.CHECKS_EVALUATED, Type.STEP_SUCCEEDED, Type.STEP_FAILED)
 

@@ -9,7 +9,7 @@ from typing import TypeAlias
 from cloudless.coordinator.tables.view import View
 from cloudless.coordinator.workflows.core.records import WorkflowVersion
 from cloudless.coordinator.workflows.runs.transaction import Transaction
-from cloudless.workflow.engine.run import Phase
+from cloudless.workflow.engine.model.run import Phase
 
 Dates: TypeAlias = Mapping[int, set[Phase]]  # each date that was looked up, with the phases of its runs
 

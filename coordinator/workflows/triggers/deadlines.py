@@ -6,10 +6,10 @@ from cloudless.coordinator.workflows.core.records import WorkflowVersion, curren
 from cloudless.coordinator.workflows.runs.transaction import Transaction
 from cloudless.coordinator.workflows.triggers.agenda import Subject
 from cloudless.coordinator.workflows.triggers.records import DUE, OVERDUE, Records
-from cloudless.workflow.engine.draft import Advanced
-from cloudless.workflow.engine.graph import Graph
-from cloudless.workflow.engine.run import Run
-from cloudless.workflow.engine.variables import timestamp
+from cloudless.workflow.engine.model.graph import Graph
+from cloudless.workflow.engine.model.run import Run
+from cloudless.workflow.engine.tokens.draft import Advanced
+from cloudless.workflow.engine.tokens.variables import timestamp
 
 
 def observe(transaction: Transaction, graph: Graph, before: Run | None, advanced: Advanced) -> None:

@@ -10,8 +10,8 @@ from typing import Any
 from cloudless.coordinator.workflows.core.records import WorkflowVersion
 from cloudless.coordinator.workflows.runs.decoding import graph_of
 from cloudless.coordinator.workflows.runs.index import SIGNAL
-from cloudless.workflow.engine import evaluation
-from cloudless.workflow.engine.graph import Graph, Node, StartEvent, Value
+from cloudless.workflow.engine.model.graph import Graph, Node, StartEvent, Value
+from cloudless.workflow.engine.payloads import evaluation
 from cloudless.workflow.engine.values import json_values, schemas
 from cloudless.workflow.expressions.context import Detached, ExpressionError
 

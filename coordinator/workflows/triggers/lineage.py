@@ -15,7 +15,7 @@ from cloudless.coordinator.workflows.runs.decoding import graph_of
 from cloudless.coordinator.workflows.triggers import datasets, records
 from cloudless.coordinator.workflows.triggers.catalog import Catalog
 from cloudless.coordinator.workflows.triggers.declarations import declared
-from cloudless.workflow.engine.graph import Node
+from cloudless.workflow.engine.model.graph import Node
 
 EDGES_MAX: Final = 1000  # in each direction
 STEPS_MAX: Final = 100  # readers of a dataset in a response, and writers

@@ -35,7 +35,7 @@ from cloudless.coordinator.workflows.triggers.agenda import Subject
 from cloudless.coordinator.workflows.triggers.catalog import Catalog, clean_up
 from cloudless.core import shares
 from cloudless.errors import CloudlessError
-from cloudless.workflow.engine.run import PublishMessage, Run
+from cloudless.workflow.engine.model.run import PublishMessage, Run
 
 log = structlog.get_logger(__name__)
 

@@ -21,7 +21,7 @@ from cloudless.core import shares
 from cloudless.core.syntax.labels import is_dns_label
 from cloudless.errors import InvalidArgument, NotFound, ResourceExhausted
 from cloudless.workflow.engine import limits
-from cloudless.workflow.engine.run import PublishMessage, Run
+from cloudless.workflow.engine.model.run import PublishMessage, Run
 from cloudless.workflow.engine.values import json_values
 
 TTL_MAX_MS: Final = 30 * 86_400_000

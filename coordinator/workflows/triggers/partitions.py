@@ -28,9 +28,10 @@ from cloudless.coordinator.workflows.triggers.records import (
     Records,
     encode,
 )
-from cloudless.workflow.engine import limits, partition_mappers
-from cloudless.workflow.engine.history import HistoryRecord
-from cloudless.workflow.engine.partition_mappers import KEY_CHARS_MAX, KEYS_MAX, Key, Mapper
+from cloudless.workflow.engine import limits
+from cloudless.workflow.engine.model.history import HistoryRecord
+from cloudless.workflow.engine.schedules import partition_mappers
+from cloudless.workflow.engine.schedules.partition_mappers import KEY_CHARS_MAX, KEYS_MAX, Key, Mapper
 from cloudless.workflow.engine.values import json_values
 
 PENDING_MAX: Final = 5000  # incomplete partitions of a workflow, and ready ones

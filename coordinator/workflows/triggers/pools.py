@@ -22,9 +22,10 @@ from cloudless.coordinator.workflows.triggers.catalog import Catalog
 from cloudless.coordinator.workflows.triggers.records import POOL
 from cloudless.errors import InvalidArgument, ResourceExhausted
 from cloudless.wording import span
-from cloudless.workflow.engine import events, limits
-from cloudless.workflow.engine.graph import Graph
-from cloudless.workflow.engine.run import Run, Status, Token
+from cloudless.workflow.engine import limits
+from cloudless.workflow.engine.model import events
+from cloudless.workflow.engine.model.graph import Graph
+from cloudless.workflow.engine.model.run import Run, Status, Token
 
 POOLS_MAX: Final = 1000  # of one namespace
 _REPORTED: Final = "pool-reported/"  # with the pool: when a long wait for it was last reported

@@ -9,8 +9,8 @@ from cloudless.coordinator.workflows.runs.transaction import Transaction
 from cloudless.coordinator.workflows.triggers.agenda import Subject
 from cloudless.coordinator.workflows.triggers.catalog import Catalog
 from cloudless.coordinator.workflows.triggers.records import QUEUE, Records
-from cloudless.workflow.engine import events
-from cloudless.workflow.engine.run import Phase
+from cloudless.workflow.engine.model import events
+from cloudless.workflow.engine.model.run import Phase
 
 
 def decide(transaction: Transaction, catalog: Catalog, subject: Subject) -> int | None:

@@ -19,7 +19,7 @@ from cloudless.coordinator.core.state import State
 from cloudless.coordinator.workflows.core.records import EngineRecord, WorkflowVersion, record_name
 from cloudless.coordinator.workflows.runs.transaction import Transaction
 from cloudless.core.since import Since
-from cloudless.workflow.engine.graph import Stored
+from cloudless.workflow.engine.model.graph import Stored
 
 S = TypeVar("S", bound=Stored)
 

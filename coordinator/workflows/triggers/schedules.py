@@ -29,8 +29,9 @@ from cloudless.coordinator.workloads.core.reconcile import cron as rules
 from cloudless.coordinator.workloads.core.records.runs import UNFINISHED_MAX
 from cloudless.core.spec import ConcurrencyPolicy, MissedRuns
 from cloudless.errors import FailedPrecondition, InvalidArgument
-from cloudless.workflow.engine import events, timetable
-from cloudless.workflow.engine.graph import Schedule
+from cloudless.workflow.engine.model import events
+from cloudless.workflow.engine.model.graph import Schedule
+from cloudless.workflow.engine.schedules import timetable
 
 ACTOR: Final = "system/schedule"
 RECHECK_MS: Final = 60_000  # while a stored time is so far ahead that a clock must be wrong

@@ -21,8 +21,8 @@ from cloudless.coordinator.workflows.triggers.catalog import Catalog
 from cloudless.coordinator.workflows.triggers.declarations import declared
 from cloudless.coordinator.workflows.triggers.records import Broadcast, Envelope, Receiver
 from cloudless.errors import CloudlessError, FailedPrecondition, InvalidArgument
-from cloudless.workflow.engine import events
-from cloudless.workflow.engine.run import Run, Token
+from cloudless.workflow.engine.model import events
+from cloudless.workflow.engine.model.run import Run, Token
 
 KEPT_MS: Final = 7 * 86_400_000  # an unfinished broadcast outlasts an outage
 _PAST_ALL_RUNS: Final = 2**63 - 1

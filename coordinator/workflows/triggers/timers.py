@@ -14,8 +14,8 @@ from cloudless.coordinator.workflows.triggers.agenda import Subject
 from cloudless.coordinator.workflows.triggers.declarations import constant, declared, entry_of
 from cloudless.coordinator.workflows.triggers.records import TIMERS, Records, TimerState, TimerStates
 from cloudless.errors import FailedPrecondition, InvalidArgument
-from cloudless.workflow.engine import timers
-from cloudless.workflow.engine.graph import StartEvent
+from cloudless.workflow.engine.model.graph import StartEvent
+from cloudless.workflow.engine.schedules import timers
 from cloudless.workflow.expressions.context import ExpressionError
 
 INTERVAL_MIN_MS: Final = 1000  # between two runs of one timer

@@ -14,6 +14,10 @@ from google.protobuf import json_format
 
 from cloudless.api.v1 import bucket_pb2
 from cloudless.api.v1.convert import from_proto
+from cloudless.backups.repository import object_list
+from cloudless.backups.repository.catalog import Stored
+from cloudless.backups.repository.manifest import damaged
+from cloudless.backups.repository.object_list import Listed, Version
 from cloudless.ctl.app import App
 from cloudless.ctl.commands.bucket import s3_client
 from cloudless.ctl.output.progress import Progress
@@ -21,10 +25,6 @@ from cloudless.ctl.resources.bucket.resource import STUB
 from cloudless.ctl.resources.cells import rough_bytes
 from cloudless.errors import CloudlessError, FailedPrecondition, NotFound
 from cloudless.manifest.encode import encode
-from cloudless.repository import object_list
-from cloudless.repository.catalog import Stored
-from cloudless.repository.manifest import damaged
-from cloudless.repository.object_list import Listed, Version
 from cloudless.resources.bucket.model import ENABLED, BucketSpec
 from cloudless.resources.bucket.public import is_open
 

@@ -19,8 +19,8 @@ from cloudless.errors import Corrupt, FailedPrecondition, InvalidArgument, NotFo
 from cloudless.wording import counted
 
 if TYPE_CHECKING:
-    from cloudless.backups.remote import Destination
-    from cloudless.repository.catalog import Stored
+    from cloudless.backups.control_plane.remote import Destination
+    from cloudless.backups.repository.catalog import Stored
 
 _FILE = options.PathType(dir_okay=False)
 _UNREADABLE_REMEDY = "use the PASSWORD that the destination's secret had when the snapshots were taken"
@@ -49,7 +49,7 @@ IncludeDeleted = Annotated[
 
 def destination(url: str, endpoint: str, credentials_file: Path, region: str, ca_file: Path | None) -> Destination:
     """Raises InvalidArgument."""
-    from cloudless.backups import remote
+    from cloudless.backups.control_plane import remote
 
     bucket, _, prefix = url.removeprefix("s3://").partition("/")
     if not url.startswith("s3://") or not bucket:
@@ -73,7 +73,7 @@ def destination(url: str, endpoint: str, credentials_file: Path, region: str, ca
 def snapshots(app: App, at: Destination, *, include_deleted: bool) -> Iterator[list[Stored]]:
     """Oldest first, and at least one is readable. They can be read until the block ends."""
     try:
-        from cloudless.repository import catalog
+        from cloudless.backups.repository import catalog
     except ModuleNotFoundError as error:
         raise FailedPrecondition(
             f"reading snapshots needs the package {error.name}", reason="FeatureMissing", remedy="use a 64-bit machine"
@@ -99,7 +99,7 @@ def snapshots(app: App, at: Destination, *, include_deleted: bool) -> Iterator[l
 
 def chosen(app: App, found: list[Stored], wanted: str) -> Stored:
     """Also tells the user which one it is, and how old."""
-    from cloudless.repository import catalog
+    from cloudless.backups.repository import catalog
 
     stored = catalog.choose(found, wanted)
     taken = instant_and_age(stored.about.taken_at_ms, app.clock.now_ms())

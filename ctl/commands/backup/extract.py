@@ -25,9 +25,9 @@ from cloudless.errors import CloudlessError, FailedPrecondition, NotFound
 from cloudless.wording import counted
 
 if TYPE_CHECKING:
-    from cloudless.repository.catalog import Stored
-    from cloudless.repository.manifest import Entry
-    from cloudless.repository.repository import Root
+    from cloudless.backups.repository.catalog import Stored
+    from cloudless.backups.repository.manifest import Entry
+    from cloudless.backups.repository.repository import Root
 
 _STDOUT: Final = "-"
 
@@ -93,8 +93,8 @@ def extract(
 
 
 def _bucket(app: App, stored: Stored, directory: str, prefix: str) -> Report | None:
+    from cloudless.backups.repository import object_files, object_list
     from cloudless.ctl.commands.backup.bucket_restore import refuse_incomplete
-    from cloudless.repository import object_files, object_list
 
     root, other = stored.root(), object_files.OTHER_KEYS
     objects = object_files.current(object_list.read(stored.repository, root), prefix)
@@ -109,7 +109,7 @@ def _bucket(app: App, stored: Stored, directory: str, prefix: str) -> Report | N
 
 
 def _write(app: App, stored: Stored, root: Root, entries: Sequence[Entry], directory: str) -> Report | None:
-    from cloudless.repository.tar_export import tar_stream
+    from cloudless.backups.repository.tar_export import tar_stream
 
     total_bytes = sum(piece.size for entry in entries for piece in entry.pieces)
     with Progress(app) as line:

@@ -11,7 +11,7 @@ from cloudless.api import rpc
 from cloudless.api.v1 import auth_pb2, control_pb2
 from cloudless.api.v1 import recovery_copy_pb2 as pb
 from cloudless.api.v1.convert import to_proto
-from cloudless.backups.recovery_key import RecoveryKey
+from cloudless.backups.control_plane.recovery_key import RecoveryKey
 from cloudless.ctl.app import App
 from cloudless.ctl.cli import options
 from cloudless.ctl.cli.tree import command

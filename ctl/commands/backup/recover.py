@@ -21,8 +21,8 @@ from cloudless.ctl.output.times import instant_and_age
 from cloudless.errors import CloudlessError, FailedPrecondition
 
 if TYPE_CHECKING:
-    from cloudless.backups.recovery_key import RecoveryKey
-    from cloudless.backups.retrieval import Retrieval, Source, Verified
+    from cloudless.backups.control_plane.recovery_key import RecoveryKey
+    from cloudless.backups.control_plane.retrieval import Retrieval, Source, Verified
 
 _FILE: Final = options.PathType(dir_okay=False)
 _KEY_FILE_BYTES_MAX: Final = 4096
@@ -77,8 +77,8 @@ def recover(
     cloudlessctl backup recover 192.168.1.20 --data-dir /var/lib/cloudless/coordinator
     cloudlessctl backup recover s3://backups/home --check --endpoint https://s3.example --credentials-file s3.env
     """
-    from cloudless.backups import histories, recovered, remote
-    from cloudless.backups.retrieval import Retrieval
+    from cloudless.backups.control_plane import histories, recovered, remote
+    from cloudless.backups.control_plane.retrieval import Retrieval
     from cloudless.ctl.commands.backup import recovery_sources as places
     from cloudless.s3.endpoint import S3Directory
 
@@ -154,7 +154,7 @@ def check_sources(sources: Sequence[str], *, endpoint: str, credentials_file: Pa
 
 def read_key(file: str) -> RecoveryKey:
     """From a file, standard input (`-`), or the terminal (empty). Raises InvalidArgument, OSError."""
-    from cloudless.backups.recovery_key import RecoveryKey
+    from cloudless.backups.control_plane.recovery_key import RecoveryKey
 
     _refuse_key(file)
     if file not in ("", "-"):

@@ -12,8 +12,8 @@ from typing import Final
 from google.protobuf.message import DecodeError
 
 from cloudless.api.v1.recovery_offer_pb2 import RecoveryOffer
-from cloudless.backups import handout, parts
-from cloudless.backups.recovery_key import RecoveryKey
+from cloudless.backups.control_plane import handout, parts
+from cloudless.backups.control_plane.recovery_key import RecoveryKey
 from cloudless.ctl.arguments import usage
 from cloudless.errors import CloudlessError, NotFound, Unavailable
 from cloudless.s3.endpoint import S3Directory

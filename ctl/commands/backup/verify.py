@@ -42,8 +42,8 @@ def verify(
     """
     at = external.destination(url, endpoint, credentials_file, region, ca_file)
     with external.snapshots(app, at, include_deleted=include_deleted) as found, Progress(app) as line:
-        from cloudless.repository import catalog
-        from cloudless.repository.verification import Verifier
+        from cloudless.backups.repository import catalog
+        from cloudless.backups.repository.verification import Verifier
 
         def show(number: int, done_bytes: int, total_bytes: int) -> None:
             line.show(f"snapshot {number} of {len(wanted)}: {rough_bytes(done_bytes)} of {rough_bytes(total_bytes)}")

@@ -29,8 +29,8 @@ from cloudless.resources.secret.manifest import SecretManifest
 from cloudless.resources.volume.thin import size_for
 
 if TYPE_CHECKING:
-    from cloudless.backups.remote import Destination
-    from cloudless.repository.catalog import Stored
+    from cloudless.backups.control_plane.remote import Destination
+    from cloudless.backups.repository.catalog import Stored
 
 _FILE_BYTES: Final = 4096  # that a file system needs for each entry, beside its data
 

@@ -14,7 +14,7 @@ from typing import Any, Final
 from cloudless import contexts
 from cloudless.api import rpc
 from cloudless.api.v1 import control_pb2
-from cloudless.backups.recovery_key import RecoveryKey
+from cloudless.backups.control_plane.recovery_key import RecoveryKey
 from cloudless.core.rules.validation import validate_name
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import usage

@@ -44,7 +44,7 @@ def validate(
     from cloudless.resources.workflow.bpmn.migration import requirements
     from cloudless.resources.workflow.compiler import compile_workflow
     from cloudless.resources.workflow.manifest import WorkflowManifest
-    from cloudless.workflow.engine.graph import Graph
+    from cloudless.workflow.engine.model.graph import Graph
 
     if not paths and not files:
         raise usage("no file was given", "name files or directories, or - for stdin")

@@ -18,7 +18,7 @@ from cloudless.ctl.resources import kinds
 from cloudless.errors import NotFound
 
 if TYPE_CHECKING:
-    from cloudless.workflow.engine.graph import Graph
+    from cloudless.workflow.engine.model.graph import Graph
 
 FINISHED: Final = ("Succeeded", "Failed", "Cancelled")
 _ID_DIGITS_MAX: Final = 18
@@ -78,7 +78,7 @@ def changes(app: App, id: int, left_ms: Callable[[], int] | None = None) -> Iter
 
 def graph_of(app: App, namespace: str, workflow: str, version: int) -> Graph:
     from cloudless.api.v1 import workflow_pb2
-    from cloudless.workflow.engine import graph
+    from cloudless.workflow.engine.model import graph
 
     request = workflow_pb2.GetWorkflowVersionRequest(namespace=namespace, name=workflow, version=version)
     return graph.decode(rpc.GetWorkflowVersion(app.client, request).version.graph)

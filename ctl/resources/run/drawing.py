@@ -11,7 +11,7 @@ from cloudless.core.syntax.quantity import format_duration
 from cloudless.ctl.output import rails, table
 from cloudless.ctl.resources.run import status
 from cloudless.wording import counted, listed
-from cloudless.workflow.engine.graph import (
+from cloudless.workflow.engine.model.graph import (
     EXIT,
     ROOT,
     Executor,

@@ -8,9 +8,9 @@ from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, Final
 
-from cloudless.workflow.engine import timers
-from cloudless.workflow.engine.graph import EXIT, Definition, Executor, Join, Language, Node, Timer
-from cloudless.workflow.engine.history import HistoryRecord
+from cloudless.workflow.engine.model.graph import EXIT, Definition, Executor, Join, Language, Node, Timer
+from cloudless.workflow.engine.model.history import HistoryRecord
+from cloudless.workflow.engine.schedules import timers
 
 _FAILED: Final = {"failed", "upstreamFailed"}
 

@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Mapping
 
-from cloudless.workflow.engine import run as runs
-from cloudless.workflow.engine.graph import Graph
 from cloudless.workflow.engine.limits import PAUSE_MS
-from cloudless.workflow.engine.run import ROOT_TOKEN, Phase, Role, Run, Status, Token
+from cloudless.workflow.engine.model import run as runs
+from cloudless.workflow.engine.model.graph import Graph
+from cloudless.workflow.engine.model.run import ROOT_TOKEN, Phase, Role, Run, Status, Token
 
 _COUNTED = (runs.VARIABLE, runs.STEP_OUTPUT, runs.ITEM_OUTPUT)
 

@@ -16,8 +16,8 @@ import shutil
 import sys
 from pathlib import Path
 
-from cloudless.backups import file_format as backup
-from cloudless.backups import recovery
+from cloudless.backups.control_plane import file_format as backup
+from cloudless.backups.control_plane import recovery
 from cloudless.config import CoordinatorConfig, IdentityConfig
 from cloudless.coordinator.backup import quorum_recovery, restore
 from cloudless.coordinator.fsm import snapshot as states

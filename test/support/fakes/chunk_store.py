@@ -6,8 +6,8 @@ import asyncio
 from collections.abc import Sequence
 
 from cloudless.agent.storage.interfaces import StoredChunk
+from cloudless.backups.repository.cipher import name_of
 from cloudless.errors import Corrupt, DiskFull, InvalidArgument, NotFound
-from cloudless.repository.cipher import name_of
 
 
 class MemoryChunkStore:

@@ -16,6 +16,7 @@ from cloudless.agent.storage.repair.worker import RepairWorker
 from cloudless.aio.tasks import cancel_all
 from cloudless.api.v1 import object_pb2 as pb
 from cloudless.api.v1.s3_gateway_pb2 import BucketAccess
+from cloudless.backups.repository.cipher import ChunkCipher
 from cloudless.config.repair import RepairConfig
 from cloudless.coordinator.core import commands
 from cloudless.coordinator.core.state import State
@@ -38,7 +39,6 @@ from cloudless.core.model import JoinToken
 from cloudless.core.storage.chunk_placement import Holder
 from cloudless.core.storage.storage_node import StorageNode
 from cloudless.errors import Unavailable
-from cloudless.repository.cipher import ChunkCipher
 from cloudless.resources.bucket.model import BucketSpec, with_defaults
 from cloudless.testing import buckets
 from cloudless.testing.fakes.chunk_store import MemoryChunkStore

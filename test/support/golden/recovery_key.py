@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from cloudless.backups.recovery_key import SealingKey
+from cloudless.backups.control_plane.recovery_key import SealingKey
 from cloudless.coordinator.core.commands import Command
 from cloudless.coordinator.recovery.keys.state import SetRecoveryKey
 

@@ -24,7 +24,7 @@ from cloudless.coordinator.fsm import log_entry, snapshot
 from cloudless.coordinator.fsm.registry import COMMANDS, TABLES
 from cloudless.core.since import Since, member_schema, type_parts
 from cloudless.resources.workflow.model import WorkflowSpec
-from cloudless.workflow.engine.graph import Stored
+from cloudless.workflow.engine.model.graph import Stored
 
 
 @dataclasses.dataclass(frozen=True, slots=True)

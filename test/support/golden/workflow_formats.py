@@ -10,7 +10,8 @@ from typing import Final
 from cloudless.coordinator.workflows.triggers.records import Backfill, Consumed, Envelope, Outbox, Partition
 from cloudless.core import spec as s
 from cloudless.resources.workflow import model as m
-from cloudless.workflow.engine import graph, items, run
+from cloudless.workflow.engine.model import graph, run
+from cloudless.workflow.engine.tokens import items
 from cloudless.workflow.engine.values.large import Reference
 
 _TRIGGERS: Final = (

@@ -13,7 +13,7 @@ from cloudless.coordinator.workflows.definitions.state import PutWorkflow
 from cloudless.coordinator.workflows.runs import commands as c
 from cloudless.core.quick import replace
 from cloudless.core.spec import Metadata
-from cloudless.workflow.engine.history import HistoryRecord
+from cloudless.workflow.engine.model.history import HistoryRecord
 
 _NODES: Final = (
     '{"id":"","kind":"scope","dag":true,"keeps_steps":true,"result":{"language":"cel","text":"steps.b.output"}}',

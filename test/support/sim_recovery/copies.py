@@ -10,9 +10,9 @@ from pathlib import Path
 from typing import Final
 
 from cloudless.api.v1.recovery_copy_pb2 import RecoveryEntry
-from cloudless.backups import file_format, histories, parts, recovered
-from cloudless.backups.recovery_key import RecoveryKey
-from cloudless.backups.retrieval import Retrieval
+from cloudless.backups.control_plane import file_format, histories, parts, recovered
+from cloudless.backups.control_plane.recovery_key import RecoveryKey
+from cloudless.backups.control_plane.retrieval import Retrieval
 from cloudless.coordinator.backup.copy_replay import Position
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.fsm import snapshot

@@ -7,7 +7,7 @@ from collections import defaultdict
 from collections.abc import Awaitable, Callable, Sequence
 from typing import Any, Final
 
-from cloudless.backups.recovered import Recovered
+from cloudless.backups.control_plane.recovered import Recovered
 from cloudless.coordinator.backup import fence
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.store.store import Store

@@ -7,7 +7,7 @@ from typing import Final
 from cloudless.testing.sim.mutants import Mutant, applied
 from cloudless.testing.sim_recovery.scenario import run_seed
 
-_RETRIEVAL: Final = "backups.retrieval:"
+_RETRIEVAL: Final = "backups.control_plane.retrieval:"
 _FENCE: Final = "coordinator.backup.fence:"
 
 MUTANTS: Final = (
@@ -32,7 +32,7 @@ MUTANTS: Final = (
     Mutant(
         "a recovery ignores the indexes that nodes have seen",
         "not after 60 s",
-        "backups.histories:first_index",
+        "backups.control_plane.histories:first_index",
         (("(seen + _LAG_MAX) // REVISION_GAP", "0"),),
         first=3,
     ),

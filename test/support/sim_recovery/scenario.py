@@ -19,7 +19,7 @@ from functools import partial
 from pathlib import Path
 from typing import Final
 
-from cloudless.backups.histories import REVISION_GAP
+from cloudless.backups.control_plane.histories import REVISION_GAP
 from cloudless.coordinator.core import commands
 from cloudless.coordinator.volumes.persistent.state import PutVolume
 from cloudless.core import spec as s

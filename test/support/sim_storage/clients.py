@@ -13,9 +13,9 @@ from typing import Any, Final
 
 from cloudless.agent.storage.chunks.writer import WriteTarget
 from cloudless.api.v1 import object_pb2 as pb
+from cloudless.backups.repository.cipher import CHUNK_BYTES, ChunkCipher
 from cloudless.coordinator.storage.repair.planning import RECODE_BYTES_MIN
 from cloudless.errors import CloudlessError
-from cloudless.repository.cipher import CHUNK_BYTES, ChunkCipher
 from cloudless.testing.checkers.linearizability import Operation
 from cloudless.testing.sim_storage.fabric import ACCESS, ANONYMOUS, REPLICATION_FACTOR, Fabric
 from cloudless.testing.sim_storage.nodes import SimNode

@@ -8,11 +8,11 @@ from typing import Final
 
 from cloudless.agent.storage.chunks import erasure
 from cloudless.api.v1.object_pb2 import Blob
+from cloudless.backups.repository.cipher import name_of
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.storage.objects.tables import WHOLE
 from cloudless.coordinator.storage.repair import queries
 from cloudless.coordinator.store.store import Store
-from cloudless.repository.cipher import name_of
 from cloudless.testing.checkers import linearizability
 from cloudless.testing.checkers.linearizability import Operation, Register
 from cloudless.testing.sim_storage.fabric import REPLICATION_FACTOR, Fabric

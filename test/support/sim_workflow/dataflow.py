@@ -23,10 +23,11 @@ from cloudless.testing import buckets
 from cloudless.testing.sim_workflow.fabric import NAMESPACE, Fabric
 from cloudless.testing.workflow.manifests import JOB, spec_of
 from cloudless.workflow import step_jobs
-from cloudless.workflow.engine import events, limits
-from cloudless.workflow.engine.history import HistoryRecord, Type
+from cloudless.workflow.engine import limits
+from cloudless.workflow.engine.model import events
+from cloudless.workflow.engine.model.history import HistoryRecord, Type
+from cloudless.workflow.engine.tokens.variables import timestamp
 from cloudless.workflow.engine.values import large
-from cloudless.workflow.engine.variables import timestamp
 
 _NAME: Final = "merger"
 _BUCKET: Final = "data"

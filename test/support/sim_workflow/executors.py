@@ -17,9 +17,9 @@ from cloudless.errors import FailedPrecondition, NotFound
 from cloudless.testing.sim_workflow.dataflow import Dataflow
 from cloudless.testing.sim_workflow.fabric import NAMESPACE, Fabric
 from cloudless.testing.workflow.random_workflows import BUSINESS_ERROR, TECHNICAL_ERROR
-from cloudless.workflow.engine import events
-from cloudless.workflow.engine.graph import Executor
-from cloudless.workflow.engine.run import Failure, Status
+from cloudless.workflow.engine.model import events
+from cloudless.workflow.engine.model.graph import Executor
+from cloudless.workflow.engine.model.run import Failure, Status
 
 AttemptId: TypeAlias = tuple[int, int, int]  # run, token, attempt
 

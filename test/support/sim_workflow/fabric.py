@@ -21,9 +21,9 @@ from cloudless.testing.sim_workflow.coordinators import SimCoordinator
 from cloudless.testing.sim_workflow.ledger import Ledger
 from cloudless.testing.sim_workflow.profile import Profile
 from cloudless.testing.workflow.random_workflows import compiled
-from cloudless.workflow.engine import graph
-from cloudless.workflow.engine.graph import Node
-from cloudless.workflow.engine.run import Run, Token
+from cloudless.workflow.engine.model import graph
+from cloudless.workflow.engine.model.graph import Node
+from cloudless.workflow.engine.model.run import Run, Token
 
 T = TypeVar("T")
 

@@ -15,7 +15,7 @@ from cloudless.coordinator.workflows.runs import tables
 from cloudless.coordinator.workflows.runs.commands import StoredRun
 from cloudless.coordinator.workflows.runs.decoding import RunCache, graph_of, version_of
 from cloudless.testing.checkers.run_invariants import validate
-from cloudless.workflow.engine.history import HistoryRecord
+from cloudless.workflow.engine.model.history import HistoryRecord
 
 TRUST_DOMAIN: Final = "sim.local"
 _HASH_EVERY: Final = 50  # entries

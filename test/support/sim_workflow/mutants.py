@@ -68,37 +68,37 @@ _RUN: Final = "coordinator.workflows.runs."
 MUTANTS: Final = (
     Mutant(
         "one success meets allSucceeded",
-        (_CORE + "joins:triggered", "succeeded == len(states)", "succeeded"),
+        (_CORE + "tokens.joins:triggered", "succeeded == len(states)", "succeeded"),
         "starts against its trigger rule",
         first=4,
     ),
     Mutant(
         "a trigger rule does not wait for running steps",
-        (_CORE + "joins:triggered", "(None, StepState.RUNNING)", "(None,)"),
+        (_CORE + "tokens.joins:triggered", "(None, StepState.RUNNING)", "(None,)"),
         "skipped too soon",
         first=1,
     ),
     Mutant(
         "a parallel join does not wait",
-        (_CORE + "joins:joined", "return []\n    # BPMN", "missing = []\n    # BPMN"),
+        (_CORE + "tokens.joins:joined", "return []\n    # BPMN", "missing = []\n    # BPMN"),
         "a join passes without",
         _BPMN,
     ),
     Mutant(
         "an inclusive join does not wait",
-        (_CORE + "joins:joined", "siblings if missing else ()", "()"),
+        (_CORE + "tokens.joins:joined", "siblings if missing else ()", "()"),
         "a join passes without",
     ),
     Mutant(
         "a rerun repeats finished items",
-        (_CORE + "repetition:_fan_out", "done >> body.count", "0"),
+        (_CORE + "tokens.repetition:_fan_out", "done >> body.count", "0"),
         "an item that has succeeded runs again",
         _OPERATED,
         first=1,
     ),
     Mutant(
         "a failed run leaves out its exit steps",
-        (_CORE + "outcomes:end_run", "if ending is None and", "if ending is None and not failure and"),
+        (_CORE + "tokens.outcomes:end_run", "if ending is None and", "if ending is None and not failure and"),
         "without its exit steps",
     ),
     Mutant(
@@ -110,27 +110,27 @@ MUTANTS: Final = (
     ),
     Mutant(
         "a retry is not counted",
-        (_CORE + "outcomes:fail_attempt", "token.retries - 1", "token.retries"),
+        (_CORE + "tokens.outcomes:fail_attempt", "token.retries - 1", "token.retries"),
         "retried too often",
     ),
     Mutant(
         "the last retry is left out",
-        (_CORE + "outcomes:may_retry", "token.retries > 0", "token.retries > 1"),
+        (_CORE + "tokens.outcomes:may_retry", "token.retries > 0", "token.retries > 1"),
         "gives up with retries left",
     ),
     Mutant(
         "the backoff does not grow",
-        (_CORE + "outcomes:backoff_ms", "min(failures - 1, 64)", "0"),
+        (_CORE + "tokens.outcomes:backoff_ms", "min(failures - 1, 64)", "0"),
         "before its backoff",
     ),
     Mutant(
         "a tick fires timers that are not due",
-        (_CORE + "handlers:tick", "is_due(time_ms, draft.now_ms)", "is_due(time_ms, draft.now_ms + 5000)"),
+        (_CORE + "transitions.handlers:tick", "is_due(time_ms, draft.now_ms)", "is_due(time_ms, draft.now_ms + 5000)"),
         "a timer fires early",
     ),
     Mutant(
         "a timeout does not wake its run",
-        (_CORE + "draft:Draft.finish", "(token.due_ms, token.deadline_ms)", "(token.due_ms,)"),
+        (_CORE + "tokens.draft:Draft.finish", "(token.due_ms, token.deadline_ms)", "(token.due_ms,)"),
         "a timer would be",
     ),
     Mutant(
@@ -177,7 +177,7 @@ MUTANTS: Final = (
     ),
     Mutant(
         "a large list lacks the items from before a rerun",
-        (_CORE + "items:reference", "(*tally.earlier, body.id)", "(body.id,)"),
+        (_CORE + "tokens.items:reference", "(*tally.earlier, body.id)", "(body.id,)"),
         "a job gets wrong outputs",
         _DATAFLOW,
     ),

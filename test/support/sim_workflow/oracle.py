@@ -19,8 +19,8 @@ from cloudless.testing.sim_workflow.executors import Executors
 from cloudless.testing.sim_workflow.fabric import Fabric
 from cloudless.testing.sim_workflow.users import BRIEF, Users
 from cloudless.testing.workflow.random_workflows import TECHNICAL_ERROR
-from cloudless.workflow.engine.graph import Definition
-from cloudless.workflow.engine.history import HistoryRecord, Type
+from cloudless.workflow.engine.model.graph import Definition
+from cloudless.workflow.engine.model.history import HistoryRecord, Type
 
 LATE_MS: Final = 2000
 _RUN_EVENTS: Final[dict[str, str]] = {

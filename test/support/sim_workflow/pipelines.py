@@ -13,8 +13,8 @@ from cloudless.coordinator.workflows.runs.starts import StartRequest
 from cloudless.coordinator.workflows.triggers import loop, pools
 from cloudless.testing.sim_workflow.fabric import NAMESPACE, Fabric
 from cloudless.testing.workflow.manifests import JOB, spec_of
-from cloudless.workflow.engine.history import HistoryRecord, Type
-from cloudless.workflow.engine.run import Status
+from cloudless.workflow.engine.model.history import HistoryRecord, Type
+from cloudless.workflow.engine.model.run import Status
 
 _SLOTS: Final = 2
 _START_PAUSE_S: Final = 5.0

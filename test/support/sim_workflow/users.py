@@ -21,8 +21,8 @@ from cloudless.resources.workflow.model import WorkflowSchedule, WorkflowSpec, W
 from cloudless.testing.sim_workflow.fabric import NAMESPACE, Fabric
 from cloudless.testing.workflow import bpmn, dmn
 from cloudless.testing.workflow.random_workflows import MESSAGES, random_spec, revised
-from cloudless.workflow.engine import events
-from cloudless.workflow.engine.run import Role, Status
+from cloudless.workflow.engine.model import events
+from cloudless.workflow.engine.model.run import Role, Status
 from cloudless.workflow.engine.values.json_values import encode
 
 BRIEF: Final = "brief"  # the workflow whose runs retention soon deletes, which frees their keys

@@ -17,9 +17,9 @@ from cloudless.agent.snapshots.check import check
 from cloudless.agent.snapshots.restore import restore
 from cloudless.agent.volumes import filesystems
 from cloudless.agent.volumes.store import VolumeStore
+from cloudless.backups.repository.progress import Progress
+from cloudless.backups.repository.repository import Reference, Repository
 from cloudless.core.model import AssignedVolume
-from cloudless.repository.progress import Progress
-from cloudless.repository.repository import Reference, Repository
 from cloudless.testing.fakes.s3 import MemoryObjects
 from cloudless.testing.missing import missing
 

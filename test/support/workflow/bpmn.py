@@ -10,7 +10,7 @@ from typing import Any, Final
 from xml.sax.saxutils import escape, quoteattr
 
 from cloudless.resources.workflow.bpmn.process import compile_process
-from cloudless.workflow.engine.graph import Definition
+from cloudless.workflow.engine.model.graph import Definition
 
 PROCESS: Final = "main"
 

@@ -8,8 +8,8 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, Final
 
-from cloudless.workflow.engine import evaluation
-from cloudless.workflow.engine.graph import Language, Value
+from cloudless.workflow.engine.model.graph import Language, Value
+from cloudless.workflow.engine.payloads import evaluation
 
 DATA: Final[dict[str, Any]] = {
     "n": 7, "f": 2.5, "s": "Hello world", "t": True, "z": None, "nums": [3, 1, 2, 3], "words": ["b", "a"],

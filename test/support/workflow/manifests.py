@@ -9,7 +9,7 @@ from cloudless.manifest import Source, parse
 from cloudless.resources.workflow.manifest import WorkflowManifest
 from cloudless.resources.workflow.model import WorkflowSpec
 from cloudless.testing.workflow.random_workflows import compiled
-from cloudless.workflow.engine.graph import Definition
+from cloudless.workflow.engine.model.graph import Definition
 
 _HEAD: Final = "apiVersion: cloudless.dev/v1\nkind: Workflow\nmetadata: {name: main}\nspec:\n"
 WORKER: Final = "worker: {type: t}"

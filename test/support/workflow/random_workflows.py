@@ -14,7 +14,7 @@ from cloudless.core.spec import Container, Metadata, WorkloadSpec
 from cloudless.resources.workflow import model as m
 from cloudless.resources.workflow.compiler import compile_workflow
 from cloudless.resources.workflow.ordering import targets
-from cloudless.workflow.engine.graph import Definition
+from cloudless.workflow.engine.model.graph import Definition
 from cloudless.workflow.engine.values.json_values import encode
 
 TASK_TYPES: Final = ("t0", "t1")

@@ -27,9 +27,9 @@ from cloudless.core.spec import Metadata
 from cloudless.testing import simloop
 from cloudless.testing.fakes.disk import SimDisk
 from cloudless.testing.workflow.workflows import NAMESPACE
-from cloudless.workflow.engine import events, graph
-from cloudless.workflow.engine.graph import Definition
-from cloudless.workflow.engine.run import Failure, Run
+from cloudless.workflow.engine.model import events, graph
+from cloudless.workflow.engine.model.graph import Definition
+from cloudless.workflow.engine.model.run import Failure, Run
 from cloudless.workflow.engine.values.json_values import encode
 
 

@@ -24,11 +24,10 @@ from cloudless.coordinator.workflows.runs.commands import APPLIED, ChangeRuns, R
 from cloudless.coordinator.workflows.runs.decoding import RunCache
 from cloudless.coordinator.workflows.runs.transaction import Batch, Transaction
 from cloudless.testing.checkers.run_invariants import validate
-from cloudless.workflow.engine import events, graph
-from cloudless.workflow.engine.draft import Advanced
-from cloudless.workflow.engine.graph import Definition, Edge, Executor, Graph, Kind, Language, Node, Value, Work
-from cloudless.workflow.engine.history import HistoryRecord, Type
-from cloudless.workflow.engine.run import (
+from cloudless.workflow.engine.model import events, graph
+from cloudless.workflow.engine.model.graph import Definition, Edge, Executor, Graph, Kind, Language, Node, Value, Work
+from cloudless.workflow.engine.model.history import HistoryRecord, Type
+from cloudless.workflow.engine.model.run import (
     Failure,
     Phase,
     PublishMessage,
@@ -40,6 +39,7 @@ from cloudless.workflow.engine.run import (
     task_input,
     visible_variables,
 )
+from cloudless.workflow.engine.tokens.draft import Advanced
 from cloudless.workflow.engine.values import json_values
 from cloudless.workflow.engine.values.json_values import encode
 

@@ -37,7 +37,7 @@ def imported(program: str, *packages: str) -> list[str]:
 def test_the_agent_imports_no_unused_feature():
     features = (
         "agent.ingress agent.storage.s3 agent.storage.chunks agent.storage.repair agent.snapshots.worker "
-        "workflow.expressions workflow.engine.advance workflow.engine.graph resources.workflow builtin_worker "
+        "workflow.expressions workflow.engine.advance workflow.engine.model.graph resources.workflow builtin_worker "
         "manifest client console coordinator ctl"
     )
     packages = (*LIBRARIES.split(), "yaml", "psutil", "tarfile", *(f"cloudless.{name}" for name in features.split()))

@@ -15,8 +15,8 @@ from pathlib import Path
 
 import pytest
 
-from cloudless.backups import file_format as backup
-from cloudless.backups.file_format import BackupInfo, BackupWriter
+from cloudless.backups.control_plane import file_format as backup
+from cloudless.backups.control_plane.file_format import BackupInfo, BackupWriter
 from cloudless.errors import Corrupt, DiskFull, FailedPrecondition, NotFound
 from cloudless.testing.missing import missing
 

@@ -16,13 +16,13 @@ def test_every_form_of_import_works():
     import cloudless.core.workflow.graph
     from cloudless import backup
     from cloudless.core.workflow.schemas import violation
-    from cloudless.workflow.engine import graph
+    from cloudless.workflow.engine.model import graph
     from cloudless.workflow.engine.values import schemas
 
     assert cloudless.core.workflow.graph is graph
-    assert graph.__spec__.name == "cloudless.workflow.engine.graph"
+    assert graph.__spec__.name == "cloudless.workflow.engine.model.graph"
     assert violation is schemas.violation
-    assert backup.__name__ == "cloudless.backups.file_format"
+    assert backup.__name__ == "cloudless.backups.control_plane.file_format"
 
 
 def test_a_module_that_never_existed_is_not_found():

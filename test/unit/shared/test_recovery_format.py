@@ -5,9 +5,9 @@ import os
 
 import pytest
 
-from cloudless.backups import parts
-from cloudless.backups.recovery_key import RecoveryKey, SealingKey
-from cloudless.backups.sealing import seal, unseal
+from cloudless.backups.control_plane import parts
+from cloudless.backups.control_plane.recovery_key import RecoveryKey, SealingKey
+from cloudless.backups.control_plane.sealing import seal, unseal
 from cloudless.errors import Corrupt, InvalidArgument
 
 KEY = RecoveryKey(bytes(range(22)))

@@ -9,9 +9,9 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from cloudless.api.v1.recovery_copy_pb2 import RecoveryEntry
-from cloudless.backups import histories, recovered
-from cloudless.backups.recovery_key import RecoveryKey
-from cloudless.backups.retrieval import Retrieval
+from cloudless.backups.control_plane import histories, recovered
+from cloudless.backups.control_plane.recovery_key import RecoveryKey
+from cloudless.backups.control_plane.retrieval import Retrieval
 from cloudless.errors import NotFound
 from cloudless.testing.recovery_copies import ChainWriter, MemorySource, card_of
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from cloudless.workflow.engine.graph import Graph, Language, Node
+from cloudless.workflow.engine.model.graph import Graph, Language, Node
 from cloudless.workflow.engine.values import json_values
 
 VARIABLE: Final = "_airflow"

@@ -9,8 +9,8 @@ import msgspec
 
 from cloudless.resources.workflow.bpmn import document
 from cloudless.resources.workflow.bpmn.document import Element, Unreadable
-from cloudless.workflow.engine import evaluation
-from cloudless.workflow.engine.graph import Language, Value
+from cloudless.workflow.engine.model.graph import Language, Value
+from cloudless.workflow.engine.payloads import evaluation
 from cloudless.workflow.engine.values.budget import Budget
 from cloudless.workflow.expressions.context import ExpressionError
 from cloudless.workflow.expressions.feel import decisions

@@ -7,8 +7,9 @@ from typing import Any, Final
 from cloudless.resources.workflow.bpmn import mappings, tasks
 from cloudless.resources.workflow.bpmn.document import Element
 from cloudless.resources.workflow.bpmn.source import Source, constant
-from cloudless.workflow.engine import limits, timers
-from cloudless.workflow.engine.graph import ANY_CODE, Kind, Language, Publish, StartEvent, Timer, Value, Wait
+from cloudless.workflow.engine import limits
+from cloudless.workflow.engine.model.graph import ANY_CODE, Kind, Language, Publish, StartEvent, Timer, Value, Wait
+from cloudless.workflow.engine.schedules import timers
 from cloudless.workflow.engine.values import json_values
 from cloudless.workflow.expressions.context import ExpressionError
 

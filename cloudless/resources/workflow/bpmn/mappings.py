@@ -10,7 +10,7 @@ from cloudless.resources.workflow.bpmn import rest_connector
 from cloudless.resources.workflow.bpmn.document import Element
 from cloudless.resources.workflow.bpmn.source import Source, constant
 from cloudless.workflow.engine import limits
-from cloudless.workflow.engine.graph import Assignment, Each, Language, Loop, Value
+from cloudless.workflow.engine.model.graph import Assignment, Each, Language, Loop, Value
 from cloudless.workflow.engine.values import json_values
 
 _COUNTER: Final = "loopCounter"

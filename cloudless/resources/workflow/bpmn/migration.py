@@ -6,7 +6,7 @@ from collections.abc import Iterator
 
 from cloudless.resources.workflow.bpmn.names import workflow_name
 from cloudless.workflow import connectors
-from cloudless.workflow.engine.graph import Definition, Executor, Language, Value
+from cloudless.workflow.engine.model.graph import Definition, Executor, Language, Value
 from cloudless.workflow.engine.values import json_values
 
 

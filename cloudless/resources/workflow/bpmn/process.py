@@ -16,7 +16,7 @@ from cloudless.resources.workflow.bpmn.document import Element, Finding, Unreada
 from cloudless.resources.workflow.bpmn.source import Source
 from cloudless.resources.workflow.checker import DEPTH_MAX, GRAPH_BYTES_MAX
 from cloudless.workflow.engine import limits
-from cloudless.workflow.engine.graph import (
+from cloudless.workflow.engine.model.graph import (
     ROOT,
     Catch,
     Definition,

@@ -9,8 +9,10 @@ from typing import Final
 from cloudless.resources.workflow.bpmn.document import Element
 from cloudless.resources.workflow.bpmn.source import Source, constant
 from cloudless.workflow import connectors
-from cloudless.workflow.engine import builtin, evaluation, timers
-from cloudless.workflow.engine.graph import Executor, Work
+from cloudless.workflow.engine.model import builtin
+from cloudless.workflow.engine.model.graph import Executor, Work
+from cloudless.workflow.engine.payloads import evaluation
+from cloudless.workflow.engine.schedules import timers
 from cloudless.workflow.engine.values import templates
 from cloudless.workflow.expressions.context import ExpressionError
 

@@ -8,8 +8,9 @@ from typing import Any, Final
 
 from cloudless.resources.workflow.bpmn.dmn import DecisionFile
 from cloudless.resources.workflow.bpmn.document import Element, Finding, Unreadable
-from cloudless.workflow.engine import evaluation, limits
-from cloudless.workflow.engine.graph import Language, Value
+from cloudless.workflow.engine import limits
+from cloudless.workflow.engine.model.graph import Language, Value
+from cloudless.workflow.engine.payloads import evaluation
 from cloudless.workflow.engine.values import json_values
 from cloudless.workflow.engine.values.budget import Budget
 from cloudless.workflow.expressions.context import ExpressionError

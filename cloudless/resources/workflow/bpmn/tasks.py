@@ -9,8 +9,19 @@ from typing import Any, Final
 from cloudless.resources.workflow.bpmn import mappings, rest_connector
 from cloudless.resources.workflow.bpmn.document import Element
 from cloudless.resources.workflow.bpmn.source import Source, constant
-from cloudless.workflow.engine import limits, timers
-from cloudless.workflow.engine.graph import Assignment, Executor, Kind, Language, Publish, Retry, Value, Wait, Work
+from cloudless.workflow.engine import limits
+from cloudless.workflow.engine.model.graph import (
+    Assignment,
+    Executor,
+    Kind,
+    Language,
+    Publish,
+    Retry,
+    Value,
+    Wait,
+    Work,
+)
+from cloudless.workflow.engine.schedules import timers
 from cloudless.workflow.engine.values import json_values
 from cloudless.workflow.expressions.context import ExpressionError
 

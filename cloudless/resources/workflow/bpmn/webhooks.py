@@ -10,8 +10,8 @@ from cloudless.resources.workflow.bpmn import events, tasks
 from cloudless.resources.workflow.bpmn.document import Element
 from cloudless.resources.workflow.bpmn.source import Source
 from cloudless.workflow import connectors
-from cloudless.workflow.engine import timers
-from cloudless.workflow.engine.graph import ROOT, Node, Webhook
+from cloudless.workflow.engine.model.graph import ROOT, Node, Webhook
+from cloudless.workflow.engine.schedules import timers
 from cloudless.workflow.expressions.context import ExpressionError
 
 _TYPE: Final = "io.camunda:webhook:1"

@@ -26,9 +26,9 @@ from cloudless.core import allowance
 from cloudless.errors import InvalidArgument, NotFound
 from cloudless.resources.workflow.airflow import identity
 from cloudless.resources.workflow.bpmn.names import workflow_name
-from cloudless.workflow.engine.graph import Executor, Graph
-from cloudless.workflow.engine.masking import mask_of
-from cloudless.workflow.engine.run import INPUT, ROOT_TOKEN, Run
+from cloudless.workflow.engine.model.graph import Executor, Graph
+from cloudless.workflow.engine.model.run import INPUT, ROOT_TOKEN, Run
+from cloudless.workflow.engine.payloads.masking import mask_of
 from cloudless.workflow.engine.values import json_values
 
 INSTANCES_MAX: Final = 20_000  # of one run

@@ -12,7 +12,7 @@ from cloudless.coordinator.workflows.compat.airflow import dag_runs, dags, param
 from cloudless.coordinator.workflows.compat.airflow.parameters import ALL, Condition
 from cloudless.coordinator.workflows.compat.airflow.refusals import Refusal, unsupported
 from cloudless.resources.workflow.airflow import identity
-from cloudless.workflow.engine.graph import ROOT, Graph
+from cloudless.workflow.engine.model.graph import ROOT, Graph
 
 _FAILED: Final = ("failed", "upstream_failed")
 _UNSUPPORTED: Final = {"note": None}

@@ -21,7 +21,7 @@ from cloudless.coordinator.workflows.compat.airflow.parameters import (
 )
 from cloudless.coordinator.workflows.compat.airflow.refusals import Refusal, invalid, unsupported
 from cloudless.coordinator.workflows.triggers.dates import start_key
-from cloudless.workflow.engine.partition_mappers import KEY_CHARS_MAX
+from cloudless.workflow.engine.schedules.partition_mappers import KEY_CHARS_MAX
 from cloudless.workflow.engine.values import json_values
 
 _TYPES: Final = ("backfill", "scheduled", "manual", "operator_triggered", "asset_triggered", "asset_materialization")

@@ -12,8 +12,8 @@ from cloudless.coordinator.workflows.compat.airflow.refusals import Refusal
 from cloudless.errors import NotFound
 from cloudless.resources.workflow.airflow import identity
 from cloudless.resources.workflow.bpmn.names import workflow_name
-from cloudless.workflow.engine import graph
-from cloudless.workflow.engine.graph import Graph
+from cloudless.workflow.engine.model import graph
+from cloudless.workflow.engine.model.graph import Graph
 
 RUN_STATES: Final = one_of("queued", "running", "success", "failed")
 DAGS: Final = Listing(

@@ -8,10 +8,10 @@ from typing import Final
 
 from cloudless.coordinator.workflows.api.progress import Progress, Step
 from cloudless.resources.workflow.airflow import identity
-from cloudless.workflow.engine import sensors
-from cloudless.workflow.engine.graph import Executor, Graph, Node, Trigger
-from cloudless.workflow.engine.history import HistoryRecord, Type
-from cloudless.workflow.engine.run import Failure, Role, Run, Status
+from cloudless.workflow.engine.model.graph import Executor, Graph, Node, Trigger
+from cloudless.workflow.engine.model.history import HistoryRecord, Type
+from cloudless.workflow.engine.model.run import Failure, Role, Run, Status
+from cloudless.workflow.engine.tokens import sensors
 from cloudless.workflow.engine.values import json_values
 
 UNMAPPED: Final = -1

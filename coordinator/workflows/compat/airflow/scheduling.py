@@ -13,7 +13,7 @@ from cloudless.coordinator.workflows.compat.airflow.parameters import PAGING, pa
 from cloudless.coordinator.workflows.compat.airflow.refusals import Refusal, invalid
 from cloudless.resources.workflow.airflow import identity
 from cloudless.resources.workflow.bpmn.names import workflow_name
-from cloudless.workflow.engine import graph
+from cloudless.workflow.engine.model import graph
 from cloudless.workflow.engine.values import json_values
 
 _TRIGGERS: Final = "TriggerService/"

@@ -8,7 +8,7 @@ from typing import Any, Final
 
 from cloudless.resources.workflow.airflow import identity
 from cloudless.workflow.engine import limits
-from cloudless.workflow.engine.graph import Graph, Node, Trigger
+from cloudless.workflow.engine.model.graph import Graph, Node, Trigger
 from cloudless.workflow.engine.values import json_values
 from cloudless.workflow.expressions.iso8601 import EPOCH
 

@@ -12,7 +12,7 @@ from cloudless.coordinator.workflows.compat.camunda import keys, searching
 from cloudless.coordinator.workflows.compat.camunda.fields import TENANT
 from cloudless.coordinator.workflows.compat.camunda.searching import Item
 from cloudless.resources.workflow.bpmn.names import workflow_name
-from cloudless.workflow.engine import graph
+from cloudless.workflow.engine.model import graph
 
 
 @dataclass(frozen=True, slots=True)

@@ -10,7 +10,7 @@ import hashlib
 from typing import Final
 
 from cloudless.errors import FailedPrecondition, InvalidArgument, NotFound
-from cloudless.workflow.engine.run import ROOT_TOKEN
+from cloudless.workflow.engine.model.run import ROOT_TOKEN
 
 _INNER: Final = 2**62  # set in the key of something within a run
 _NUMBER_BITS: Final = 26

@@ -36,7 +36,7 @@ from cloudless.core.syntax import quantity
 from cloudless.git_follower import names as git_follower
 from cloudless.resources.networkpolicy.model import FEATURE as NETWORK_POLICY_FEATURE
 from cloudless.resources.service.networks import FEATURE as APP_NETWORKS_FEATURE
-from cloudless.workflow.engine import builtin
+from cloudless.workflow.engine.model import builtin
 
 _RUNTIMES_FOR: Final = {
     Source.IMAGE: ("containerd", "fake"),

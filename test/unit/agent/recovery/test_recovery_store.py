@@ -8,8 +8,8 @@ import pytest
 
 from cloudless.agent.recovery.store import RecoveryStore
 from cloudless.api.v1 import recovery_copy_pb2 as pb
-from cloudless.backups.parts import Part
-from cloudless.backups.recovery_key import key_id
+from cloudless.backups.control_plane.parts import Part
+from cloudless.backups.control_plane.recovery_key import key_id
 from cloudless.errors import Corrupt, DiskFull, InvalidArgument
 
 DATA = b"0123456789"

@@ -18,11 +18,11 @@ import pytest
 from cloudless.agent.snapshots import capture, reflinks, staging
 from cloudless.agent.volumes import filesystems
 from cloudless.agent.volumes.store import VolumeStore
+from cloudless.backups.repository.prune import prune
+from cloudless.backups.repository.repository import Reference
+from cloudless.backups.repository.tar_export import tar_stream
 from cloudless.ctl.commands.backup.extract import unpack
 from cloudless.errors import Corrupt, FailedPrecondition, Unavailable
-from cloudless.repository.prune import prune
-from cloudless.repository.repository import Reference
-from cloudless.repository.tar_export import tar_stream
 from cloudless.testing.missing import missing
 from cloudless.testing.soak import repetitions
 from cloudless.testing.storage.snapshot_volumes import MIB, Snapshots, described, new_volume, volume_store

@@ -12,8 +12,8 @@ import pytest
 
 from cloudless.agent.snapshots import check
 from cloudless.agent.snapshots.capture import CACHE_FILE
+from cloudless.backups.repository.repository import Repository
 from cloudless.errors import Corrupt
-from cloudless.repository.repository import Repository
 from cloudless.testing.storage.snapshot_volumes import MIB, Snapshots, new_volume, volume_store
 
 

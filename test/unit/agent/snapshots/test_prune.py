@@ -8,10 +8,10 @@ import stat
 
 import pytest
 
+from cloudless.backups.repository.manifest import ROOT, Entry
+from cloudless.backups.repository.prune import prune
+from cloudless.backups.repository.repository import Reference, Repository, SnapshotWriter
 from cloudless.errors import Corrupt
-from cloudless.repository.manifest import ROOT, Entry
-from cloudless.repository.prune import prune
-from cloudless.repository.repository import Reference, Repository, SnapshotWriter
 from cloudless.testing.fakes.s3 import MemoryObjects
 from cloudless.testing.soak import repetitions
 

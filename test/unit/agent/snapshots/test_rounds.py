@@ -28,12 +28,12 @@ from cloudless.agent.snapshots.sync.receiver import Receiver
 from cloudless.agent.volumes import filesystems
 from cloudless.agent.volumes.images import IMAGE
 from cloudless.agent.volumes.store import VolumeStore
+from cloudless.backups.repository.progress import Progress
 from cloudless.core.model import AssignedVolume
 from cloudless.core.storage.volume_tasks import SendTask
 from cloudless.errors import Corrupt, FailedPrecondition, Unavailable
 from cloudless.host import linux
 from cloudless.host.files import opened
-from cloudless.repository.progress import Progress
 from cloudless.testing.soak import repetitions
 from cloudless.testing.storage.snapshot_volumes import MIB, Snapshots, described, new_volume, volume_store
 from cloudless.testing.storage.volume_contents import WRITER, change_something, fill_with_every_kind, noise, overwrite

@@ -26,12 +26,12 @@ from cloudless.agent.volumes.store import VolumeStore
 from cloudless.aio.tasks import TaskSet
 from cloudless.api.v1 import volume_task_pb2 as pb
 from cloudless.api.v1.session_pb2 import ChannelResponse, ReachVolumeCopyResponse, VolumeRoundOpen
+from cloudless.backups.repository.progress import Progress
+from cloudless.backups.repository.retries import RetryingObjects
 from cloudless.core.model import AssignedVolume
 from cloudless.core.replacing import replace
 from cloudless.core.storage.volume_tasks import CaptureTask, ReceiveTask, RestoreTask, SendTask, SnapshotRef, VolumeTask
 from cloudless.errors import FailedPrecondition, Unavailable
-from cloudless.repository.progress import Progress
-from cloudless.repository.retries import RetryingObjects
 from cloudless.s3.endpoint import S3Location
 from cloudless.testing import waiting
 from cloudless.testing.fakes import s3, streams

@@ -14,9 +14,9 @@ from typing import Any
 import pytest
 
 from cloudless.aio.clock import SystemClock
-from cloudless.backups import file_format as backup
-from cloudless.backups import recovery
-from cloudless.backups.file_format import BackupWriter
+from cloudless.backups.control_plane import file_format as backup
+from cloudless.backups.control_plane import recovery
+from cloudless.backups.control_plane.file_format import BackupWriter
 from cloudless.config import CoordinatorConfig, StoreConfig
 from cloudless.coordinator.backup import restore
 from cloudless.coordinator.backup.create import Backups

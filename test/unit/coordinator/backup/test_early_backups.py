@@ -7,7 +7,7 @@ from collections.abc import Awaitable, Callable
 from pathlib import Path
 
 from cloudless.aio.clock import SystemClock
-from cloudless.backups import file_format as backup
+from cloudless.backups.control_plane import file_format as backup
 from cloudless.config import CoordinatorConfig, StoreConfig
 from cloudless.coordinator.backup.coverage import GAP_MS_MAX, GAP_MS_MIN, BackupThrottle, fabric_changed_at_ms
 from cloudless.coordinator.backup.directory import BackupDirectory

@@ -12,8 +12,8 @@ import pytest
 from cloudless.aio.clock import SystemClock
 from cloudless.api.v1 import session_pb2
 from cloudless.api.v1.recovery_copy_pb2 import RecoveryEntry
-from cloudless.backups import file_format, histories, parts, recovered, recovery
-from cloudless.backups.recovery_key import RecoveryKey
+from cloudless.backups.control_plane import file_format, histories, parts, recovered, recovery
+from cloudless.backups.control_plane.recovery_key import RecoveryKey
 from cloudless.config import CoordinatorConfig, StoreConfig
 from cloudless.coordinator.backup import fence, restore
 from cloudless.coordinator.backup.create import Backups

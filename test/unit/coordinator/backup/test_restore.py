@@ -17,9 +17,9 @@ from typing import Any
 import pytest
 
 from cloudless.aio.clock import SystemClock
-from cloudless.backups import file_format as backup
-from cloudless.backups import recovery
-from cloudless.backups.file_format import BackupInfo, BackupWriter
+from cloudless.backups.control_plane import file_format as backup
+from cloudless.backups.control_plane import recovery
+from cloudless.backups.control_plane.file_format import BackupInfo, BackupWriter
 from cloudless.config import CoordinatorConfig, IdentityConfig, StoreConfig
 from cloudless.coordinator.access.secrets import proposals
 from cloudless.coordinator.access.secrets.encryption import Envelope

@@ -15,7 +15,7 @@ import pytest
 from prometheus_client import REGISTRY
 
 from cloudless.aio.clock import SystemClock
-from cloudless.backups import file_format as backup
+from cloudless.backups.control_plane import file_format as backup
 from cloudless.config import BackupConfig, CoordinatorConfig, StoreConfig
 from cloudless.coordinator.backup import schedule
 from cloudless.coordinator.backup.directory import BackupDirectory

@@ -18,8 +18,8 @@ from typing import Any
 import pytest
 
 from cloudless.aio.clock import SystemClock
-from cloudless.backups import file_format as backup
-from cloudless.backups import remote as remote_backup
+from cloudless.backups.control_plane import file_format as backup
+from cloudless.backups.control_plane import remote as remote_backup
 from cloudless.config import BackupConfig, BackupS3Config, CoordinatorConfig, StoreConfig
 from cloudless.coordinator.backup import upload
 from cloudless.coordinator.backup.directory import RESTORED_FILE

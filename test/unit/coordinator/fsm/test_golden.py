@@ -19,7 +19,7 @@ from cloudless.coordinator.fsm.snapshot import state_hash
 from cloudless.core.since import LAST_BY_FUNCTION, declared_fields
 from cloudless.testing.golden import logs as golden_log
 from cloudless.testing.golden import schema_17, stored_fields, workflow_formats
-from cloudless.workflow.engine import run as runs
+from cloudless.workflow.engine.model import run as runs
 
 GOLDEN = Path(__file__).parents[3] / "golden" / "core"
 LOGS = {

@@ -6,8 +6,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from cloudless.backups import parts
-from cloudless.backups.histories import REVISION_GAP
+from cloudless.backups.control_plane import parts
+from cloudless.backups.control_plane.histories import REVISION_GAP
 from cloudless.coordinator.recovery.copies import plan
 from cloudless.coordinator.recovery.copies.plan import Candidate
 

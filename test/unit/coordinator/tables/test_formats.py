@@ -14,7 +14,7 @@ from pathlib import Path
 
 import pytest
 
-from cloudless.backups import file_format as backup
+from cloudless.backups.control_plane import file_format as backup
 from cloudless.coordinator.core.disk_table import AppendRow
 from cloudless.coordinator.etcd.layout import SnapshotPointer
 from cloudless.coordinator.raft import bundle

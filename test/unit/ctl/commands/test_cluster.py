@@ -19,8 +19,8 @@ import jwt
 import pytest
 
 from cloudless import build
-from cloudless.backups import file_format as backup
-from cloudless.backups import recovery
+from cloudless.backups.control_plane import file_format as backup
+from cloudless.backups.control_plane import recovery
 from cloudless.contexts import Contexts
 from cloudless.errors import Unavailable
 from cloudless.testing.control import NOW_MS, Control

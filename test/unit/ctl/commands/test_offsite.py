@@ -13,9 +13,9 @@ from pathlib import Path
 
 import pytest
 
-from cloudless.repository.about import About, external_key
-from cloudless.repository.manifest import Entry
-from cloudless.repository.repository import Repository, SnapshotWriter
+from cloudless.backups.repository.about import About, external_key
+from cloudless.backups.repository.manifest import Entry
+from cloudless.backups.repository.repository import Repository, SnapshotWriter
 from cloudless.s3.endpoint import PART_BYTES, S3Directory
 from cloudless.testing.fakes import s3
 
@@ -186,7 +186,7 @@ def test_a_reader_is_not_told_to_create_a_bucket_or_a_password(backup):
 
 
 def test_a_file_of_several_windows_is_extracted(backup, bucket, tmp_path, monkeypatch):
-    monkeypatch.setattr("cloudless.repository.repository._WINDOW_BYTES", 2**20)
+    monkeypatch.setattr("cloudless.backups.repository.repository._WINDOW_BYTES", 2**20)
     content = random.Random(1).randbytes(2**21) * 2
     assert backup("extract", add_snapshot(bucket, content), tmp_path / "out").code == 0
     assert (tmp_path / "out/note").read_bytes() == content

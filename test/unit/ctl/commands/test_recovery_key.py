@@ -2,7 +2,7 @@
 
 import pytest
 
-from cloudless.backups.recovery_key import RecoveryKey
+from cloudless.backups.control_plane.recovery_key import RecoveryKey
 from cloudless.ctl.commands.backup.recover import read_key
 from cloudless.errors import InvalidArgument
 from cloudless.testing.coordinator import running_coordinator

@@ -12,7 +12,7 @@ from cloudless.builtin_worker.exchange import OutboundClient
 from cloudless.builtin_worker.task import Failed, Task
 from cloudless.builtin_worker.worker import outcome
 from cloudless.testing.network.web_server import Reply, completion, web_server
-from cloudless.workflow.engine import inference, mock_ai
+from cloudless.workflow.engine.ai import inference, mock_ai
 
 SCHEMA = {"type": "object", "required": ["n"], "properties": {"n": {"type": "integer"}}}
 MOCK = {"name": "mock", "type": "mock"}

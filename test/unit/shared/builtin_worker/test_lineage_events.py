@@ -13,7 +13,7 @@ from cloudless.resources.workflow.compiler import compile_workflow
 from cloudless.resources.workflow.manifest import WorkflowManifest
 from cloudless.testing.workflow.openlineage import check_run_event
 from cloudless.testing.workflow.workflows import drive
-from cloudless.workflow.engine import events
+from cloudless.workflow.engine.model import events
 
 WORKFLOW = b"""
 apiVersion: cloudless.dev/v1

@@ -5,9 +5,9 @@ from dataclasses import replace
 import pytest
 
 from cloudless.api.v1 import bucket_pb2, control_pb2, repair_pb2, volume_pb2, volumesnapshot_pb2
+from cloudless.backups.protection.report import backup_status
 from cloudless.problems.model import Facts
 from cloudless.problems.rules import protection
-from cloudless.protection.report import backup_status
 
 MINUTE, HOUR, DAY = 60_000, 3_600_000, 86_400_000
 NOW = 1_700_000_000_000

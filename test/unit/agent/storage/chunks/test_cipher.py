@@ -8,8 +8,8 @@ from pathlib import Path
 import pytest
 
 from cloudless.agent.storage.chunks import erasure
+from cloudless.backups.repository.cipher import CHUNK_BYTES, STORED_BYTES_MAX, ChunkCipher, name_of
 from cloudless.errors import Corrupt
-from cloudless.repository.cipher import CHUNK_BYTES, STORED_BYTES_MAX, ChunkCipher, name_of
 
 GOLDEN = json.loads((Path(__file__).parents[4] / "golden" / "chunks" / "format-1.json").read_text())
 CIPHER = ChunkCipher(bytes.fromhex(GOLDEN["data_key"]))

@@ -12,9 +12,9 @@ from cloudless.agent.storage.chunks.reader import ChunkReader
 from cloudless.agent.storage.chunks.window import WINDOW_MAX
 from cloudless.agent.storage.chunks.writer import BlobWriter, WriteTarget
 from cloudless.api.v1.object_pb2 import Extent, Shard
+from cloudless.backups.repository.cipher import CHUNK_BYTES, ChunkCipher, name_of
 from cloudless.core.storage.chunk_placement import Holder
 from cloudless.errors import DiskFull, FailedPrecondition, NotFound, Unavailable
-from cloudless.repository.cipher import CHUNK_BYTES, ChunkCipher, name_of
 from cloudless.testing import simloop
 
 TARGET = WriteTarget(ChunkCipher(bytes(32)), 3)

@@ -14,8 +14,8 @@ import pytest
 
 from cloudless.agent.storage.holder import chunk_file, layout
 from cloudless.agent.storage.holder.directory import ChunkDirectory
+from cloudless.backups.repository.cipher import STORED_BYTES_MAX, name_of
 from cloudless.errors import Corrupt, DiskFull, FailedPrecondition, InvalidArgument, NotFound
-from cloudless.repository.cipher import STORED_BYTES_MAX, name_of
 
 GOLDEN = Path(__file__).parents[4] / "golden" / "chunks" / "directory-1.json"
 MIB, HOUR_MS = 2**20, 3_600_000

@@ -20,6 +20,7 @@ from cloudless.agent.storage.holder.directory import ChunkDirectory
 from cloudless.agent.storage.holder.server import ChunkServer
 from cloudless.agent.storage.holder.store import TICKET_LEAD_MAX, LocalStore
 from cloudless.api.v1 import storage_pb2 as pb
+from cloudless.backups.repository.cipher import STORED_BYTES_MAX, name_of
 from cloudless.errors import (
     Corrupt,
     DiskFull,
@@ -32,7 +33,6 @@ from cloudless.errors import (
 from cloudless.identity import tls
 from cloudless.identity.csr import read_certificate
 from cloudless.identity.spiffe import NODE
-from cloudless.repository.cipher import STORED_BYTES_MAX, name_of
 from cloudless.testing.identity import Fabric
 from cloudless.testing.waiting import eventually
 

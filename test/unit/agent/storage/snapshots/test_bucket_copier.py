@@ -7,12 +7,12 @@ import pytest
 
 from cloudless.agent.storage.snapshots import copier, retention
 from cloudless.agent.storage.snapshots.copier import GONE, SOURCE_FAILED, UNREADABLE, Copier
+from cloudless.backups.repository import object_files, object_list
+from cloudless.backups.repository.about import BUCKET, About
+from cloudless.backups.repository.object_list import Listed, Version
+from cloudless.backups.repository.progress import Progress
+from cloudless.backups.repository.repository import Reference, Repository
 from cloudless.errors import Corrupt, Unavailable
-from cloudless.repository import object_files, object_list
-from cloudless.repository.about import BUCKET, About
-from cloudless.repository.object_list import Listed, Version
-from cloudless.repository.progress import Progress
-from cloudless.repository.repository import Reference, Repository
 from cloudless.testing.fakes.s3 import MemoryObjects
 
 KIB = 1024

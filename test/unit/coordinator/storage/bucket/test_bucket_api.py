@@ -20,7 +20,7 @@ from cloudless.api.v1 import (
     secret_pb2,
     secret_pb2_grpc,
 )
-from cloudless.backups import file_format as backup
+from cloudless.backups.control_plane import file_format as backup
 from cloudless.coordinator.access.secrets import resealing
 from cloudless.coordinator.access.secrets.encryption import Envelope
 from cloudless.coordinator.access.secrets.master_keys import keys_of

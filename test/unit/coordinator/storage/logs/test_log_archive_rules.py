@@ -16,6 +16,7 @@ from hypothesis import strategies as st
 from cloudless.agent.logs.files import stamp
 from cloudless.api.v1 import object_pb2, repair_pb2, session_pb2
 from cloudless.api.v1.replica_log_pb2 import LogBlock, ReadLogsRequest
+from cloudless.backups.repository.cipher import name_of
 from cloudless.coordinator.apps.definitions.state import TABLE as APPS
 from cloudless.coordinator.core.persistent import Map
 from cloudless.coordinator.core.state import State
@@ -34,7 +35,6 @@ from cloudless.core.syntax.labels import APP
 from cloudless.errors import CloudlessError, Corrupt, FailedPrecondition, InvalidArgument, NotFound, Unavailable
 from cloudless.problems.model import Facts
 from cloudless.problems.rules.storage import problems
-from cloudless.repository.cipher import name_of
 from cloudless.resources.app.model import App
 from cloudless.resources.bucket.model import BucketSpec, ExpiryRule
 from cloudless.testing import buckets

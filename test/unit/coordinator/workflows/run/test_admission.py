@@ -16,9 +16,10 @@ from cloudless.errors import ResourceExhausted
 from cloudless.resources.quota.model import QuotaSpec
 from cloudless.testing.workflow.triggers import triggered
 from cloudless.testing.workflow.workflows import NAMESPACE, cel, const, dag, drive, task
-from cloudless.workflow.engine import events, limits
-from cloudless.workflow.engine.graph import Each, Executor, Schedule, Work
-from cloudless.workflow.engine.run import Phase, Status
+from cloudless.workflow.engine import limits
+from cloudless.workflow.engine.model import events
+from cloudless.workflow.engine.model.graph import Each, Executor, Schedule, Work
+from cloudless.workflow.engine.model.run import Phase, Status
 from cloudless.workflow.engine.values.json_values import encode
 
 WAITS = dag(task("a"))

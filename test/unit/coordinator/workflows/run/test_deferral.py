@@ -14,9 +14,9 @@ from cloudless.core import allowance
 from cloudless.errors import InvalidArgument
 from cloudless.testing.workflow.triggers import Triggered, triggered
 from cloudless.testing.workflow.workflows import NAMESPACE, cel, flow, step, task
-from cloudless.workflow.engine import events
-from cloudless.workflow.engine.graph import Assignment, Kind, Language, Value
-from cloudless.workflow.engine.run import Status, visible_variables
+from cloudless.workflow.engine.model import events
+from cloudless.workflow.engine.model.graph import Assignment, Kind, Language, Value
+from cloudless.workflow.engine.model.run import Status, visible_variables
 from cloudless.workflow.expressions.meter import Meter
 
 THREAD_S = 5

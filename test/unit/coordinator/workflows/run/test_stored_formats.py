@@ -8,9 +8,9 @@ from cloudless.coordinator.core.disk_table import PutRow
 from cloudless.coordinator.fsm import machine, snapshot
 from cloudless.testing.golden import logs as golden_log
 from cloudless.testing.golden.workflow_runs import GRAPH, PARTS
-from cloudless.workflow.engine import events, graph
-from cloudless.workflow.engine import run as runs
 from cloudless.workflow.engine.advance import advance
+from cloudless.workflow.engine.model import events, graph
+from cloudless.workflow.engine.model import run as runs
 
 LOG = golden_log.LOGS["workflow_runs"]()
 

@@ -22,7 +22,7 @@ from cloudless.errors import InvalidArgument, NotFound
 from cloudless.testing.fakes.fabric_model import device
 from cloudless.testing.fakes.job_fabric import JobFabric, job
 from cloudless.workflow import step_jobs
-from cloudless.workflow.engine import events
+from cloudless.workflow.engine.model import events
 
 STEP = StepAttempt(run=5, token=2, attempt=3, bucket="lake", prefix="w/5/a/1/")
 SUCCEEDED = ReplicaStatus(ReplicaPhase.SUCCEEDED, "Completed")

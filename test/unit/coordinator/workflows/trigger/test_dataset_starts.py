@@ -9,7 +9,7 @@ from cloudless.coordinator.workflows.triggers.lineage import Lineage
 from cloudless.testing.workflow.manifests import from_yaml
 from cloudless.testing.workflow.triggers import Triggered, triggered
 from cloudless.testing.workflow.workflows import NAMESPACE
-from cloudless.workflow.engine import events
+from cloudless.workflow.engine.model import events
 
 ON_A = "startOn: [{datasets: [a]}]\nsteps: [{name: s, worker: {type: t}, writes: [a]}]"
 

@@ -12,8 +12,8 @@ from cloudless.coordinator.workflows.triggers import loop, pipelines
 from cloudless.coordinator.workflows.triggers.lineage import Lineage
 from cloudless.testing.workflow.triggers import Triggered, triggered
 from cloudless.testing.workflow.workflows import NAMESPACE, cel, dag, task
-from cloudless.workflow.engine.graph import Check, Schedule
-from cloudless.workflow.engine.run import PREVIOUS, ROOT_TOKEN
+from cloudless.workflow.engine.model.graph import Check, Schedule
+from cloudless.workflow.engine.model.run import PREVIOUS, ROOT_TOKEN
 
 CHECKS = (Check("stable", cel("output >= previous"), needs_previous=True), Check("small", cel("output < 5"), warn=True))
 LOAD = dag(task("load", checks=CHECKS, reads=("raw",), writes=("s3://lake/orders",)))

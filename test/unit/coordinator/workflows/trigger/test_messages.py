@@ -13,9 +13,10 @@ from cloudless.coordinator.workflows.triggers.messages import Message
 from cloudless.errors import FailedPrecondition, InvalidArgument, NotFound, ResourceExhausted
 from cloudless.testing.workflow.triggers import Triggered, triggered
 from cloudless.testing.workflow.workflows import NAMESPACE, cel, const, dag, flow, step, task
-from cloudless.workflow.engine import events, limits
-from cloudless.workflow.engine.graph import Kind, Node, Publish, StartEvent, Wait
-from cloudless.workflow.engine.run import INPUT, ROOT_TOKEN, STEP_OUTPUT
+from cloudless.workflow.engine import limits
+from cloudless.workflow.engine.model import events
+from cloudless.workflow.engine.model.graph import Kind, Node, Publish, StartEvent, Wait
+from cloudless.workflow.engine.model.run import INPUT, ROOT_TOKEN, STEP_OUTPUT
 
 HOUR_MS = 3_600_000
 

@@ -11,8 +11,9 @@ from cloudless.coordinator.workflows.triggers import partitions, schedules
 from cloudless.testing.workflow.manifests import from_yaml, problems
 from cloudless.testing.workflow.triggers import triggered
 from cloudless.testing.workflow.workflows import NAMESPACE
-from cloudless.workflow.engine import events, limits
-from cloudless.workflow.engine.run import INPUT, ROOT_TOKEN
+from cloudless.workflow.engine import limits
+from cloudless.workflow.engine.model import events
+from cloudless.workflow.engine.model.run import INPUT, ROOT_TOKEN
 
 STEPS = "steps: [{name: s, worker: {type: t}}]"
 

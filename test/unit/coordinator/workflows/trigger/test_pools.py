@@ -11,9 +11,9 @@ from cloudless.errors import InvalidArgument
 from cloudless.testing.workflow.manifests import from_yaml
 from cloudless.testing.workflow.triggers import Triggered, triggered
 from cloudless.testing.workflow.workflows import NAMESPACE
-from cloudless.workflow.engine import events
-from cloudless.workflow.engine.graph import Definition
-from cloudless.workflow.engine.run import Status
+from cloudless.workflow.engine.model import events
+from cloudless.workflow.engine.model.graph import Definition
+from cloudless.workflow.engine.model.run import Status
 
 
 def pooled(more: str = "") -> Definition:

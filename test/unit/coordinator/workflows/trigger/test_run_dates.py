@@ -14,7 +14,7 @@ from cloudless.coordinator.workflows.api import views
 from cloudless.coordinator.workflows.runs.decoding import graph_of
 from cloudless.testing.workflow.triggers import Triggered, triggered
 from cloudless.testing.workflow.workflows import NAMESPACE, cel, const, dag, task
-from cloudless.workflow.engine.graph import Assignment, Definition, Executor, Schedule, Work
+from cloudless.workflow.engine.model.graph import Assignment, Definition, Executor, Schedule, Work
 
 _DATED = dag(task("a", inputs=(Assignment(cel("run.date"), ("day",)),)))
 

@@ -18,9 +18,9 @@ from cloudless.resources.workflow.model import WorkflowSchedule, WorkflowSpec, W
 from cloudless.testing.workflow.manifests import from_yaml
 from cloudless.testing.workflow.triggers import Triggered, triggered
 from cloudless.testing.workflow.workflows import NAMESPACE, const, dag, flow, step, task
-from cloudless.workflow.engine.graph import Definition, Kind, Schedule, StartEvent, Timer, Wait
-from cloudless.workflow.engine.run import INPUT, ROOT_TOKEN
-from cloudless.workflow.engine.variables import timestamp
+from cloudless.workflow.engine.model.graph import Definition, Kind, Schedule, StartEvent, Timer, Wait
+from cloudless.workflow.engine.model.run import INPUT, ROOT_TOKEN
+from cloudless.workflow.engine.tokens.variables import timestamp
 
 INSTANT, SLOW = dag(step("a", Kind.SET)), dag(task("a"))
 

@@ -9,7 +9,7 @@ from cloudless.coordinator.workflows.runs.decoding import graph_of
 from cloudless.ctl.resources.run import status
 from cloudless.testing.workflow.triggers import Triggered, triggered
 from cloudless.testing.workflow.workflows import NAMESPACE, cel, const, dag, task
-from cloudless.workflow.engine.graph import Executor, Hook, Retry, Work
+from cloudless.workflow.engine.model.graph import Executor, Hook, Retry, Work
 
 
 def notifying(message: str = "'hello'"):

@@ -10,9 +10,9 @@ import pytest
 from cloudless.errors import FailedPrecondition
 from cloudless.testing.workflow.bpmn import compiled, definitions, element, flow, flows, service, text, timer
 from cloudless.testing.workflow.workflows import DrivenRun, drive
-from cloudless.workflow.engine import events
-from cloudless.workflow.engine.graph import Timer
-from cloudless.workflow.engine.run import Phase
+from cloudless.workflow.engine.model import events
+from cloudless.workflow.engine.model.graph import Timer
+from cloudless.workflow.engine.model.run import Phase
 from cloudless.workflow.engine.values import json_values
 
 MINUTE_MS = 60_000

@@ -10,9 +10,10 @@ from cloudless.resources.workflow.bpmn.process import compile_process
 from cloudless.testing.workflow.bpmn import compiled, definitions, element, flows, service, text, timer, undone
 from cloudless.testing.workflow.triggers import Triggered, triggered
 from cloudless.testing.workflow.workflows import drive
-from cloudless.workflow.engine import events, limits
-from cloudless.workflow.engine.graph import Definition, OnError
-from cloudless.workflow.engine.run import Phase, Status, visible_variables
+from cloudless.workflow.engine import limits
+from cloudless.workflow.engine.model import events
+from cloudless.workflow.engine.model.graph import Definition, OnError
+from cloudless.workflow.engine.model.run import Phase, Status, visible_variables
 
 ROOTS = (
     element("error", "error", errorCode="E"),

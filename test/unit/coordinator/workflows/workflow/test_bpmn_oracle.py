@@ -13,9 +13,9 @@ from SpiffWorkflow.util.task import TaskState
 from cloudless.testing.soak import repetitions
 from cloudless.testing.workflow import bpmn
 from cloudless.testing.workflow.workflows import drive
-from cloudless.workflow.engine.graph import Kind
-from cloudless.workflow.engine.history import Type
-from cloudless.workflow.engine.run import Phase
+from cloudless.workflow.engine.model.graph import Kind
+from cloudless.workflow.engine.model.history import Type
+from cloudless.workflow.engine.model.run import Phase
 
 
 def result_of(task: str) -> dict[str, int]:

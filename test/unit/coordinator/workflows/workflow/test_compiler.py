@@ -15,8 +15,8 @@ from cloudless.resources.workflow.compiler import compile_workflow
 from cloudless.resources.workflow.manifest import WorkflowManifest
 from cloudless.resources.workflow.model import WorkflowSpec
 from cloudless.testing.workflow.workflows import drive
-from cloudless.workflow.engine.graph import Definition
-from cloudless.workflow.engine.run import Phase
+from cloudless.workflow.engine.model.graph import Definition
+from cloudless.workflow.engine.model.run import Phase
 
 EXAMPLES = Path(__file__).parents[5] / "config" / "examples" / "workflows"
 HEADER = "apiVersion: cloudless.dev/v1\nkind: Workflow\nmetadata: {name: w, namespace: shop}\nspec:\n"

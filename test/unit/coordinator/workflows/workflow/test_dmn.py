@@ -10,7 +10,7 @@ from cloudless.testing.workflow.bpmn import element, generate
 from cloudless.testing.workflow.dmn import cell, decision, file, literal, process, table, with_decisions
 from cloudless.testing.workflow.expressions import evaluated
 from cloudless.testing.workflow.workflows import drive
-from cloudless.workflow.engine.graph import Language
+from cloudless.workflow.engine.model.graph import Language
 
 OVERLAPPING = (("> 0", "20"), ("> 1", "10"), ("> 2", "30"), ("> 9", "40"))
 RANKED = element("output", "", cell("outputValues", "40, 30, 10, 20"))

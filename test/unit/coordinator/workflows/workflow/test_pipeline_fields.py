@@ -12,9 +12,10 @@ from cloudless.coordinator.workflows.api import views
 from cloudless.core.syntax import cron
 from cloudless.testing.workflow.manifests import from_yaml, problems
 from cloudless.testing.workflow.workflows import START_MS, drive
-from cloudless.workflow.engine import redaction, timetable
-from cloudless.workflow.engine.graph import Schedule
-from cloudless.workflow.engine.run import Phase
+from cloudless.workflow.engine.model.graph import Schedule
+from cloudless.workflow.engine.model.run import Phase
+from cloudless.workflow.engine.payloads import redaction
+from cloudless.workflow.engine.schedules import timetable
 
 
 def one_step(fields: str = "") -> str:

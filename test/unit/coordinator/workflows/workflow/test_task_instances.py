@@ -6,10 +6,10 @@ from cloudless.coordinator.workflows.compat.airflow.instances import Instances
 from cloudless.resources.workflow.airflow.dags import compile_dags
 from cloudless.resources.workflow.airflow.description import Dag, Description, Findings, Question, Task
 from cloudless.testing.workflow.manifests import from_yaml
-from cloudless.workflow.engine import events
 from cloudless.workflow.engine.advance import advance
-from cloudless.workflow.engine.graph import Graph
-from cloudless.workflow.engine.run import Failure, Origin
+from cloudless.workflow.engine.model import events
+from cloudless.workflow.engine.model.graph import Graph
+from cloudless.workflow.engine.model.run import Failure, Origin
 
 AT = ("dags/a.py", 1)
 

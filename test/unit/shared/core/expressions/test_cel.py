@@ -7,8 +7,8 @@ from typing import Any
 import pytest
 
 from cloudless.testing.workflow.expressions import CEL, DATA, FixedContext, evaluated, generate
-from cloudless.workflow.engine import evaluation
-from cloudless.workflow.engine.graph import Language, Value
+from cloudless.workflow.engine.model.graph import Language, Value
+from cloudless.workflow.engine.payloads import evaluation
 from cloudless.workflow.engine.values import templates
 from cloudless.workflow.expressions.cel import syntax
 from cloudless.workflow.expressions.context import ExpressionError, References

@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from cloudless.testing.workflow.expressions import evaluated
-from cloudless.workflow.engine.graph import Language
+from cloudless.workflow.engine.model.graph import Language
 from cloudless.workflow.expressions.context import ExpressionError
 from cloudless.workflow.expressions.meter import LimitExceeded
 

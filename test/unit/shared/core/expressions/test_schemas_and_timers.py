@@ -7,8 +7,8 @@ from typing import Any
 
 import pytest
 
-from cloudless.workflow.engine import timers
-from cloudless.workflow.engine.graph import Timer
+from cloudless.workflow.engine.model.graph import Timer
+from cloudless.workflow.engine.schedules import timers
 from cloudless.workflow.engine.values import json_values, schemas
 from cloudless.workflow.expressions.context import ExpressionError
 

@@ -4,10 +4,11 @@ import pytest
 
 from cloudless.errors import FailedPrecondition, InvalidArgument, NotFound
 from cloudless.testing.workflow.workflows import cel, const, dag, drive, flow, step, task
-from cloudless.workflow.engine import events, limits
-from cloudless.workflow.engine.graph import Catch, Check, Executor, Hook, Kind, OnError, Retry, Timer, Wait, Work
-from cloudless.workflow.engine.history import Type
-from cloudless.workflow.engine.run import Phase, Status
+from cloudless.workflow.engine import limits
+from cloudless.workflow.engine.model import events
+from cloudless.workflow.engine.model.graph import Catch, Check, Executor, Hook, Kind, OnError, Retry, Timer, Wait, Work
+from cloudless.workflow.engine.model.history import Type
+from cloudless.workflow.engine.model.run import Phase, Status
 
 CALL, INCIDENT = Executor.CALL, OnError.INCIDENT
 POSITIVE = (Check("positive", cel("output > 0")),)

@@ -6,8 +6,8 @@ from cloudless.errors import FailedPrecondition
 from cloudless.notifications.tasks import task_message
 from cloudless.testing.workflow.manifests import JOB, WORKER, listed, parsed, workflow
 from cloudless.testing.workflow.workflows import drive
-from cloudless.workflow.engine import events
 from cloudless.workflow.engine.advance import advance
+from cloudless.workflow.engine.model import events
 
 TIDY = listed(
     f"tidy, {WORKER}, input: " + '"${{ [run.phase, run.error == null ? 0 : run.error.code, steps.a.state] }}"'

@@ -4,9 +4,9 @@ import pytest
 
 from cloudless.errors import FailedPrecondition, InvalidArgument, NotFound
 from cloudless.testing.workflow.workflows import cel, const, dag, drive, flow, step, task
-from cloudless.workflow.engine import events
-from cloudless.workflow.engine.graph import Assignment, Executor, Kind, OnError, Timer, Wait, Work
-from cloudless.workflow.engine.run import Phase
+from cloudless.workflow.engine.model import events
+from cloudless.workflow.engine.model.graph import Assignment, Executor, Kind, OnError, Timer, Wait, Work
+from cloudless.workflow.engine.model.run import Phase
 
 CHAIN = dag(task("a"), task("b", needs=("a",)), task("c", needs=("b",)), task("d"))
 NESTED = flow(step("s", Kind.SCOPE, "b", starts=("a",)), task("a", scope="s"), task("b"))

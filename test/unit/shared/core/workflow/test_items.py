@@ -7,10 +7,12 @@ import pytest
 from cloudless.errors import InvalidArgument
 from cloudless.testing.workflow.manifests import JOB, WORKER, parsed, workflow
 from cloudless.testing.workflow.workflows import drive
-from cloudless.workflow.engine import events, large_inputs, limits
+from cloudless.workflow.engine import limits
 from cloudless.workflow.engine.advance import advance
-from cloudless.workflow.engine.history import Type
-from cloudless.workflow.engine.run import Failure, Role, task_input
+from cloudless.workflow.engine.model import events
+from cloudless.workflow.engine.model.history import Type
+from cloudless.workflow.engine.model.run import Failure, Role, task_input
+from cloudless.workflow.engine.payloads import large_inputs
 from cloudless.workflow.engine.values.large import Reference
 
 THREE = f"a, {WORKER}, forEach: {{items: 3}}"

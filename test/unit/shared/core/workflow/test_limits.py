@@ -5,10 +5,22 @@ import pytest
 from cloudless.coordinator.etcd.layout import ENTRY_BYTES_MAX
 from cloudless.errors import InvalidArgument, ResourceExhausted
 from cloudless.testing.workflow.workflows import Runs, cel, const, dag, drive, flow, step, task
-from cloudless.workflow.engine import events, limits
-from cloudless.workflow.engine.graph import Assignment, Each, Executor, Hook, Kind, Loop, Publish, Timer, Wait, Work
-from cloudless.workflow.engine.history import Type
-from cloudless.workflow.engine.run import Phase
+from cloudless.workflow.engine import limits
+from cloudless.workflow.engine.model import events
+from cloudless.workflow.engine.model.graph import (
+    Assignment,
+    Each,
+    Executor,
+    Hook,
+    Kind,
+    Loop,
+    Publish,
+    Timer,
+    Wait,
+    Work,
+)
+from cloudless.workflow.engine.model.history import Type
+from cloudless.workflow.engine.model.run import Phase
 from cloudless.workflow.engine.values import json_values
 
 LARGE = "x" * (limits.VALUE_BYTES_MAX - 1000)

@@ -6,8 +6,8 @@ import pytest
 
 from cloudless.errors import FailedPrecondition, NotFound
 from cloudless.testing.workflow.workflows import cel, const, dag, drive, flow, step, task
-from cloudless.workflow.engine import events
-from cloudless.workflow.engine.graph import (
+from cloudless.workflow.engine.model import events
+from cloudless.workflow.engine.model.graph import (
     Assignment,
     Catch,
     Edge,
@@ -20,8 +20,8 @@ from cloudless.workflow.engine.graph import (
     Trigger,
     Wait,
 )
-from cloudless.workflow.engine.history import Type
-from cloudless.workflow.engine.run import Phase
+from cloudless.workflow.engine.model.history import Type
+from cloudless.workflow.engine.model.run import Phase
 
 ROUTE, WAIT = Kind.ROUTE, Kind.WAIT
 BROKEN = Wait(Timer.AFTER, cel("vars.missing"))

@@ -3,9 +3,10 @@
 import pytest
 
 from cloudless.testing.workflow.workflows import cel, const, dag, drive, flow, step, task
-from cloudless.workflow.engine import events, limits
-from cloudless.workflow.engine.graph import Catch, Each, Executor, Hook, Kind, Loop, OnError, Retry, Work
-from cloudless.workflow.engine.run import Phase, Role
+from cloudless.workflow.engine import limits
+from cloudless.workflow.engine.model import events
+from cloudless.workflow.engine.model.graph import Catch, Each, Executor, Hook, Kind, Loop, OnError, Retry, Work
+from cloudless.workflow.engine.model.run import Phase, Role
 
 
 def fan(each, **fields):

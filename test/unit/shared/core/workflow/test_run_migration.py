@@ -6,7 +6,7 @@ from cloudless.coordinator.workflows.core.records import WorkflowVersion
 from cloudless.errors import FailedPrecondition
 from cloudless.testing.workflow.manifests import WORKER, workflow
 from cloudless.testing.workflow.workflows import drive
-from cloudless.workflow.engine.events import Lease, Rerun
+from cloudless.workflow.engine.model.events import Lease, Rerun
 
 A, B = f"a, {WORKER}", f"b, {WORKER}, needs: [a]"
 FIXED = B + ', input: "${{ steps.a.output }}"'

@@ -6,8 +6,8 @@ from cloudless.errors import FailedPrecondition
 from cloudless.testing.workflow import bpmn
 from cloudless.testing.workflow.manifests import WORKER, workflow
 from cloudless.testing.workflow.workflows import drive
-from cloudless.workflow.engine.events import Cancel, Rerun
-from cloudless.workflow.engine.run import Phase
+from cloudless.workflow.engine.model.events import Cancel, Rerun
+from cloudless.workflow.engine.model.run import Phase
 
 FORK = "fork, set: {x: 1}, next: [a, b]", f"a, {WORKER}, next: last", f"b, {WORKER}, next: last", f"last, {WORKER}"
 PROCESS = bpmn.definitions(

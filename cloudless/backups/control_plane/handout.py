@@ -1,0 +1,184 @@
+"""The connection on which a node hands out its recovery copy. All functions block.
+
+It is TLS 1.3 on the TCP port with the number of the node's overlay port. The node accepts only a client certificate
+that a recovery key has signed. The client has no CA yet, so it accepts any node: the files authenticate themselves.
+
+    node:    a `RecoveryOffer`
+    client:  a `RecoveryWanted`, or it closes
+    node:    each wanted file
+
+Each item follows its length, in 8 bytes.
+"""
+
+from __future__ import annotations
+
+import datetime
+import os
+import socket
+import ssl
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from contextlib import contextmanager
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Final
+
+from cryptography import x509
+from cryptography.hazmat.primitives import serialization
+from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey, Ed25519PublicKey
+from google.protobuf.message import DecodeError
+
+from cloudless.api.v1.recovery_offer_pb2 import RecoveryOffer, RecoveryWanted
+from cloudless.backups.control_plane import parts
+from cloudless.backups.control_plane.recovery_key import RecoveryKey, key_id
+from cloudless.discovery.choice import at_host, host_of
+from cloudless.errors import PermissionDenied, Unavailable
+from cloudless.identity.tls import load_pem
+
+PORT: Final = 8445
+_HANDSHAKE_S: Final = 10.0
+_SILENCE_S: Final = 60.0
+_MESSAGE_BYTES_MAX: Final = 16 * 2**20  # the names of 150,000 files
+_PIECE_BYTES: Final = 2**18
+_PEM: Final = serialization.Encoding.PEM
+
+
+def accepting(chain_and_key_pem: bytes, verify_keys: Iterable[bytes]) -> ssl.SSLContext:
+    """Raises ValueError, ssl.SSLError for unusable keys."""
+    context = _context(ssl.PROTOCOL_TLS_SERVER, chain_and_key_pem)
+    context.verify_mode, context.num_tickets = ssl.CERT_REQUIRED, 0
+    # TLS wants a trust anchor as a certificate. Only its name and key count, so any key may sign it.
+    context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
+    for each in verify_keys:
+        public = Ed25519PublicKey.from_public_bytes(each)
+        anchor = _certificate(key_id(each), public, issuer="anchor", signer=Ed25519PrivateKey.generate(), ca=True)
+        context.load_verify_locations(cadata=anchor.decode())
+    return context
+
+
+def serve(
+    plain: socket.socket, context: ssl.SSLContext, offer: Callable[[], RecoveryOffer], path: Callable[[str], Path]
+) -> None:
+    """Serves one client, and closes the socket. It gets only the files of its own key. Raises OSError, ValueError."""
+    plain.settimeout(_HANDSHAKE_S)
+    with plain, context.wrap_socket(plain, server_side=True) as link:
+        link.settimeout(_SILENCE_S)
+        issuer = x509.load_der_x509_certificate(link.getpeercert(binary_form=True) or b"").issuer
+        made = offer()
+        names = {name for name in made.names if (part := parts.parse(name)) and _name(part.key_id) == issuer}
+        made.names[:] = sorted(names)
+        _send(link, made.SerializeToString())
+        try:
+            wanted = RecoveryWanted.FromString(_message(link))
+        except (DecodeError, EOFError):
+            return
+        for name in wanted.names:
+            if name not in names:
+                return
+            with path(name).open("rb") as file:
+                link.sendall(os.fstat(file.fileno()).st_size.to_bytes(8))
+                while piece := file.read(_PIECE_BYTES):
+                    link.sendall(piece)
+
+
+@dataclass(frozen=True)
+class NodeSource:
+    """A `retrieval.Source`. `address` is the IP address and port at which the node answered."""
+
+    address: str
+    offer: RecoveryOffer
+    key: RecoveryKey
+
+    @classmethod
+    def ask(cls, address: str, key: RecoveryKey) -> NodeSource:
+        """Raises Unavailable, PermissionDenied (WrongRecoveryKey)."""
+        with _connected(address, key) as (link, offer):
+            return cls(at_host(address, link.getpeername()[0]), offer, key)
+
+    @property
+    def label(self) -> str:
+        return f"node/{self.offer.node_id[:63]} at {self.address}"
+
+    def fetch(self, names: Sequence[str]) -> Iterator[Iterator[bytes]]:
+        with _connected(self.address, self.key) as (link, _):
+            _send(link, RecoveryWanted(names=names).SerializeToString())
+            for _name in names:
+                yield self._file(link)
+
+    def _file(self, link: ssl.SSLSocket) -> Iterator[bytes]:
+        with _translated(self.address):
+            yield from _pieces(link, _length(link))
+
+
+@contextmanager
+def _connected(address: str, key: RecoveryKey) -> Iterator[tuple[ssl.SSLSocket, RecoveryOffer]]:
+    own = Ed25519PrivateKey.generate()
+    pem = own.private_bytes(_PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption())
+    pem += _certificate("recovery", own.public_key(), issuer=key.id, signer=key.signing_key, ca=False)
+    context = _context(ssl.PROTOCOL_TLS_CLIENT, pem)
+    context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
+    with (
+        _translated(address),
+        socket.create_connection((host_of(address), int(address.rpartition(":")[2])), _HANDSHAKE_S) as plain,
+        context.wrap_socket(plain) as link,
+    ):
+        link.settimeout(_SILENCE_S)
+        yield link, RecoveryOffer.FromString(_message(link))
+
+
+@contextmanager
+def _translated(address: str) -> Iterator[None]:
+    try:
+        yield
+    except (OSError, EOFError, ValueError, OverflowError, DecodeError) as error:
+        if isinstance(error, ssl.SSLError) and "UNKNOWN_CA" in (error.reason or ""):
+            raise PermissionDenied(
+                f"the node at {address} does not know this recovery key",
+                reason="WrongRecoveryKey",
+                remedy="use the fabric's latest recovery key; if the node was away when it was created, name another",
+            ) from None
+        raise Unavailable(
+            f"no recovery copy from {address}: {getattr(error, 'strerror', None) or error}",
+            reason="NodeUnreachable",
+            remedy=f"check that its agent runs and that its TCP port (by default {PORT}) is open, or name another node",
+        ) from None
+
+
+def _context(protocol: ssl._SSLMethod, chain_and_key_pem: bytes) -> ssl.SSLContext:
+    context = ssl.SSLContext(protocol)
+    context.minimum_version = ssl.TLSVersion.TLSv1_3
+    load_pem(context, chain_and_key_pem)
+    return context
+
+
+def _certificate(subject: str, key: Ed25519PublicKey, *, issuer: str, signer: Ed25519PrivateKey, ca: bool) -> bytes:
+    """Valid at any time, because clocks may be wrong after a disaster."""
+    always = datetime.datetime(1960, 1, 1, tzinfo=datetime.UTC), datetime.datetime(9999, 1, 1, tzinfo=datetime.UTC)
+    builder = x509.CertificateBuilder(_name(issuer), _name(subject), key, x509.random_serial_number())
+    builder = builder.not_valid_before(always[0]).not_valid_after(always[1])
+    return builder.add_extension(x509.BasicConstraints(ca, None), critical=True).sign(signer, None).public_bytes(_PEM)
+
+
+def _name(text: str) -> x509.Name:
+    return x509.Name([x509.NameAttribute(x509.NameOID.COMMON_NAME, text)])
+
+
+def _send(link: ssl.SSLSocket, message: bytes) -> None:
+    link.sendall(len(message).to_bytes(8) + message)
+
+
+def _message(link: ssl.SSLSocket) -> bytes:
+    if (length := _length(link)) > _MESSAGE_BYTES_MAX:
+        raise ValueError("its message is too long")
+    return b"".join(_pieces(link, length))
+
+
+def _length(link: ssl.SSLSocket) -> int:
+    return int.from_bytes(b"".join(_pieces(link, 8)))
+
+
+def _pieces(link: ssl.SSLSocket, length: int) -> Iterator[bytes]:
+    while length:
+        if not (piece := link.recv(min(length, _PIECE_BYTES))):
+            raise EOFError("it closed the connection")
+        length -= len(piece)
+        yield piece

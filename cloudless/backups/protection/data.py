@@ -1,0 +1,216 @@
+"""The copies of the control plane, of a volume and of a bucket, and which of them outlive some machines."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass, field
+from typing import Any, Final, NamedTuple
+
+from cloudless.api.v1 import backup_status_pb2 as pb
+from cloudless.api.v1 import volume_pb2, volumesnapshot_pb2
+from cloudless.backups.protection.machines import Machines
+from cloudless.problems.model import Facts
+from cloudless.resources.bucket.snapshots import SCHEDULE
+from cloudless.wording import counted, listed
+
+CONTROL_PLANE: Final = "control plane"
+_PLACES: Final = {"bucket": "external bucket", "download": "another machine"}
+_IN_FABRIC: Final = "fabric"  # the `location` of a snapshot
+_SNAPSHOT_BUCKET: Final = "volume-"  # followed by a repository's id
+
+
+class Loss(NamedTuple):
+    copy: Any = None  # the newest DataCopy that is left
+    cause: str = ""  # without one: what is lost
+
+
+@dataclass(slots=True)
+class Data:
+    message: Any  # ProtectedData, without `protection`
+
+    def loss(self, lost: Machines) -> Loss | None:
+        """None: no write is lost."""
+        raise NotImplementedError
+
+
+def _newest(copies: Iterable[Any], cause: str) -> Loss:
+    copy = max(copies, key=lambda each: each.current_at_ms, default=None)
+    return Loss(copy, "" if copy else cause)
+
+
+class ControlPlane(Data):
+    """The coordinators' state: resources, secrets, runs, and the metadata and keys of all objects."""
+
+    def __init__(self, statuses: Sequence[Any]) -> None:
+        self._coordinators = {each.coordinator_id for each in statuses}
+        self._in_etcd = any(each.store_engine == "etcd" for each in statuses)
+        self._copies = [_backup(status, copy, statuses) for status in statuses for copy in status.backup_copies]
+        self._copies.sort(key=lambda each: (-each[0].current_at_ms, each[0].place))
+        failures = [*(text for each in statuses for text in (each.backup_failure, *each.recovery_failures) if text)]
+        self.message = pb.ProtectedData(
+            kind=CONTROL_PLANE,
+            location="etcd" if self._in_etcd else listed(sorted(self._coordinators)),
+            copies=[copy for copy, _ in self._copies],
+            warning="; ".join(failures),
+            next_step=_control_plane_step(statuses),
+        )
+
+    def loss(self, lost: Machines) -> Loss | None:
+        if not self._coordinators or self._coordinators - lost.coordinators:
+            return None
+        left = (c for c, on in self._copies if not (on.nodes & lost.nodes or on.coordinators & lost.coordinators))
+        return _newest(left, "its CA and keys" if self._in_etcd else "every resource, secret and run")
+
+
+def _backup(status: Any, copy: Any, statuses: Sequence[Any]) -> tuple[Any, Machines]:
+    """The copy, and the machines whose loss makes it useless."""
+    needs, place = Machines(), _PLACES.get(copy.place, copy.place)
+    if copy.place == "node":  # its id is empty for a user who may not list nodes
+        beside = {each.coordinator_id for each in statuses if each.machine_id == copy.machine_id}
+        needs, place = Machines({copy.node_id}, beside), copy.node_id
+    elif copy.place == "disk":
+        needs, place = Machines(coordinators={status.coordinator_id}), f"coordinator {status.coordinator_id}"
+    if copy.continuous:  # the user may not have its key yet
+        needs.coordinators.update(each.coordinator_id for each in statuses if each.recovery_key_file)
+    kind = "recovery copy" if copy.continuous else "backup"
+    return pb.DataCopy(kind=kind, place=place, current_at_ms=copy.current_at_ms, external=needs == Machines()), needs
+
+
+def _control_plane_step(statuses: Sequence[Any]) -> str:
+    for each in statuses:
+        if each.recovery_key_file:
+            return f"store the recovery key elsewhere, then delete {each.recovery_key_file} on {each.coordinator_id}"
+        if each.HasField("recovery_key_id") and not each.recovery_key_id:
+            return "run `cloudlessctl backup key`"
+    return "add a node on another machine, or set backup.s3"
+
+
+@dataclass(slots=True)
+class ObjectStore:
+    control_plane: ControlPlane
+    holders: dict[str, Any] = field(default_factory=dict)  # HolderStatus, by node
+    health: dict[tuple[str, str], Any] = field(default_factory=dict)  # BucketHealth
+
+    @classmethod
+    def of(cls, facts: Facts, control_plane: ControlPlane) -> ObjectStore:
+        if facts.storage is None:
+            return cls(control_plane)
+        holders = {each.node_id: each for each in facts.storage.holders}
+        return cls(control_plane, holders, {(each.namespace, each.name): each for each in facts.storage.buckets})
+
+    def loses_chunks(self, namespace: str, bucket: str, lost: Machines) -> bool:
+        """The survey counts copies without naming their nodes, so this errs towards True."""
+        health = self.health.get((namespace, bucket))
+        gone = [self.holders[each] for each in lost.nodes if each in self.holders]
+        if health is None:  # not surveyed yet
+            return bool(gone) and len(gone) == len(self.holders)
+        gone = [each for each in gone if each.health.chunks]
+        if len(gone) == 1 and gone[0].state == "Online" and not gone[0].health.sole:
+            return False
+        return bool(health.chunks and gone) and len(gone) > health.survives_with_absent
+
+
+class Volume(Data):
+    def __init__(self, volume: Any, snapshots: Sequence[Any], store: ObjectStore) -> None:
+        """`snapshots`: those of any volume with its name."""
+        status, self._store = volume.status, store
+        self._is_lost, self._node = status.phase == volume_pb2.VOLUME_PHASE_LOST, status.node_id
+        self._snapshots = sorted(_usable(volume, snapshots), key=lambda each: -each.status.started_at_ms)
+        self._standby = pb.DataCopy(
+            kind="standby", place=status.standby.node_id, current_at_ms=status.standby.synced_at_ms
+        )
+        newest = {_snapshot(each).place: _snapshot(each) for each in reversed(self._snapshots)}
+        copies = [each for each in (self._standby, *newest.values()) if each.current_at_ms]
+        copies.sort(key=lambda each: -each.current_at_ms)
+        namespace, schedule = volume.metadata.namespace, status.snapshots.schedule or volume.spec.snapshots.schedule
+        if self._is_lost:
+            step = f"see `cloudlessctl describe volume {volume.metadata.name} -n {namespace}`"
+        elif self._snapshots:
+            step = "take its snapshots off-site, or give it a standby on another machine"
+        elif schedule:
+            step = f"see `cloudlessctl volume snapshots {volume.metadata.name} -n {namespace}`"
+        else:
+            step = f"run `cloudlessctl backup schedule @daily -n {namespace}`"
+        last = max(snapshots, key=lambda each: each.status.finished_at_ms, default=None)
+        failed = last is not None and last.status.phase == volumesnapshot_pb2.SNAPSHOT_PHASE_FAILED
+        failure = f"its last snapshot failed: {last.status.message}" if last and failed else ""
+        self.message = pb.ProtectedData(
+            kind="volume",
+            namespace=namespace,
+            name=volume.metadata.name,
+            location="lost" if self._is_lost else status.node_id,
+            size_bytes=status.used_bytes,
+            copies=copies,
+            schedule=schedule,
+            checked_at_ms=0 if status.check.failure else status.check.finished_at_ms,
+            warning="; ".join(filter(None, (failure, status.check.failure, status.standby.message))),
+            next_step=step,
+        )
+
+    def loss(self, lost: Machines) -> Loss | None:
+        if not self._is_lost and self._node not in lost.nodes:
+            return None
+        left = [_snapshot(each) for each in self._snapshots if self._outlives(each, lost)]
+        if self._standby.current_at_ms and self._standby.place not in lost.nodes:
+            left.append(self._standby)
+        return _newest(left, "all of its files")
+
+    def _outlives(self, snapshot: Any, lost: Machines) -> bool:
+        """One in the object store needs its chunks, and a control plane that is recent enough to know them."""
+        status, records = snapshot.status, self._store.control_plane.loss(lost)
+        if status.location != _IN_FABRIC:
+            return True
+        if records is not None and (records.copy is None or records.copy.current_at_ms < status.finished_at_ms):
+            return False
+        return not self._store.loses_chunks(snapshot.metadata.namespace, _SNAPSHOT_BUCKET + status.repository, lost)
+
+
+def _usable(volume: Any, snapshots: Sequence[Any]) -> Iterable[Any]:
+    """Those that its contents descend from. A ready snapshot has a message only if it may be damaged."""
+    history = volume.status.history or volume.status.uid
+    for each in snapshots:
+        status = each.status
+        ready = status.phase == volumesnapshot_pb2.SNAPSHOT_PHASE_READY and not status.message and not each.deleting
+        descends = status.history == history or status.id == volume.status.fill.snapshot_id
+        if ready and descends and status.trigger != volumesnapshot_pb2.SNAPSHOT_TRIGGER_MOVE:
+            yield each
+
+
+def _snapshot(snapshot: Any) -> Any:
+    status = snapshot.status
+    external = status.location != _IN_FABRIC
+    place = status.location.rpartition("/")[0] if external else "object store"
+    return pb.DataCopy(kind="snapshot", place=place, current_at_ms=status.started_at_ms, external=external)
+
+
+class Bucket(Data):
+    def __init__(self, bucket: Any, store: ObjectStore) -> None:
+        self._store, taken, policy = store, bucket.snapshots, bucket.spec.snapshots
+        self._is_empty = not (bucket.status.objects or bucket.status.versions)
+        namespace, name = bucket.metadata.namespace, bucket.metadata.name
+        health = store.health.get((namespace, name))
+        copy = pb.DataCopy(kind="snapshot", place=taken.location, current_at_ms=taken.taken_at_ms, external=True)
+        spread = health is not None and health.chunks and health.survives_with_absent >= 0
+        self.message = pb.ProtectedData(
+            kind="bucket",
+            namespace=namespace,
+            name=name,
+            location=counted(health.survives_with_absent + 1, "node") if health and spread else "object store",
+            size_bytes=bucket.status.size_bytes,
+            copies=[copy] if taken.taken_at_ms else [],
+            schedule=policy.schedule or (SCHEDULE if bucket.spec.HasField("snapshots") else ""),
+            checked_at_ms=taken.taken_at_ms,  # each snapshot ends with a check
+            warning=taken.message,
+            next_step="set its spec.snapshots, or keep its objects and the control plane on several machines",
+        )
+
+    def loss(self, lost: Machines) -> Loss | None:
+        if self._is_empty:
+            return None
+        own, records = self.message, self._store.control_plane.loss(lost)
+        if records is not None and records.copy is None:
+            return _newest(own.copies, "all of its objects")
+        if self._store.loses_chunks(own.namespace, own.name, lost):
+            everywhere = self._store.holders.keys() <= lost.nodes
+            return _newest(own.copies, "all of its objects" if everywhere else "the objects that no other node has")
+        return None if records is None else _newest([records.copy, *own.copies], "")

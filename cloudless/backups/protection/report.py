@@ -1,0 +1,102 @@
+"""The one function behind `cloudlessctl backup status` and the console's Backups page."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Callable, Iterable, Iterator
+from typing import Any, Final
+
+from cloudless.api.v1 import backup_status_pb2 as pb
+from cloudless.api.v1 import volume_pb2
+from cloudless.backups.protection.data import CONTROL_PLANE, Bucket, ControlPlane, Data, Loss, ObjectStore, Volume
+from cloudless.backups.protection.machines import Machines, machines_of, together
+from cloudless.core.storage.bucket_access import LOG_ARCHIVE
+from cloudless.problems.model import Facts
+from cloudless.wording import span
+
+UNPROTECTED, IN_FABRIC, EXTERNAL = _LEVELS = ("Unprotected", "InFabric", "External")
+DATA_MAX: Final = 2000
+MACHINES_MAX: Final = 200
+LOSSES_MAX: Final = 50
+_EMPTY: Final = (volume_pb2.VOLUME_PHASE_PENDING, volume_pb2.VOLUME_PHASE_CREATING, volume_pb2.VOLUME_PHASE_RESTORING)
+
+
+def backup_status(facts: Facts, visible: Callable[[str], bool] = lambda namespace: True) -> Any:
+    """A GetBackupStatusResponse. `visible` selects the namespaces to report; the empty one stands for the control
+    plane and the machines."""
+    control_plane, machines = ControlPlane(facts.coordinators), machines_of(facts)
+    store = ObjectStore.of(facts, control_plane)
+    shared: list[Data] = [control_plane, *(Bucket(each, store) for each in facts.buckets if _needs_copies(each))]
+    on_node: dict[str, list[Data]] = defaultdict(list)
+    for node_id, volume in _volumes(facts, store):
+        on_node[node_id].append(volume)
+    data = [*shared, *(volume for each in on_node.values() for volume in each)]
+    # A volume that is lost already counts against no machine.
+    exposed = {id(each) for each in on_node[""] if not each.message.copies}
+    costs = []
+    for machine in machines:
+        has_shared = machine.coordinators or not machine.nodes.isdisjoint(store.holders)
+        held = [*(shared if has_shared else ()), *(each for node in machine.nodes for each in on_node[node])]
+        losses = _losses(held, machine)
+        exposed.update(id(each) for each, loss in losses if loss.copy is None)
+        costs.append(_cost(machine.name, losses, facts.now_ms))
+    for each in data:
+        external = any(copy.external for copy in each.message.copies)
+        each.message.protection = EXTERNAL if external else UNPROTECTED if id(each) in exposed else IN_FABRIC
+        if each.message.protection != UNPROTECTED:
+            each.message.next_step = ""
+    shown = sorted((each.message for each in data if visible(each.message.namespace)), key=_rank)
+    response = pb.GetBackupStatusResponse(data=shown[:DATA_MAX], omitted_data=len(shown[DATA_MAX:]))
+    if visible(""):
+        costs.sort(key=lambda each: (not each.losses, [loss.since_ms for loss in each.losses[:1]], -len(each.losses)))
+        response.machines.extend(costs[:MACHINES_MAX])
+        response.omitted_machines = len(costs[MACHINES_MAX:])
+        response.all_machines.CopyFrom(_cost("all machines", _losses(data, together(machines)), facts.now_ms))
+    return response
+
+
+def _needs_copies(bucket: Any) -> bool:
+    """The log archive counts only if an administrator has asked for its snapshots."""
+    return (bucket.metadata.namespace, bucket.metadata.name) != LOG_ARCHIVE or bool(bucket.spec.HasField("snapshots"))
+
+
+def _volumes(facts: Facts, store: ObjectStore) -> Iterator[tuple[str, Volume]]:
+    """Those that hold a user's data, each with its node; none if it is lost."""
+    by_volume, by_name = defaultdict(list), {}
+    for snapshot in facts.snapshots:
+        by_volume[snapshot.metadata.namespace, snapshot.spec.volume].append(snapshot)
+        by_name[snapshot.metadata.namespace, snapshot.metadata.name] = snapshot
+    for volume in facts.volumes:
+        namespace, status = volume.metadata.namespace, volume.status
+        if not (volume.deleting or status.copy_of or status.kept_from or status.phase in _EMPTY):
+            base = by_name.get((namespace, status.fill.snapshot))  # of a clone
+            snapshots = [*by_volume[namespace, volume.metadata.name], *([base] if base else [])]
+            node_id = "" if status.phase == volume_pb2.VOLUME_PHASE_LOST else status.node_id
+            yield node_id, Volume(volume, snapshots, store)
+
+
+def _losses(data: Iterable[Data], lost: Machines) -> list[tuple[Data, Loss]]:
+    return [(each, loss) for each in data if (loss := each.loss(lost)) is not None]
+
+
+def _cost(name: str, losses: list[tuple[Data, Loss]], now_ms: int) -> Any:
+    found = [
+        pb.DataLoss(
+            kind=each.message.kind,
+            namespace=each.message.namespace,
+            name=each.message.name,
+            since_ms=loss.copy.current_at_ms if loss.copy else 0,
+            description=loss.cause or _since(loss.copy, now_ms),
+        )
+        for each, loss in losses
+    ]
+    found.sort(key=lambda each: (each.since_ms, each.namespace, each.name))
+    return pb.MachineLoss(name=name, losses=found[:LOSSES_MAX], omitted_losses=len(found[LOSSES_MAX:]))
+
+
+def _since(copy: Any, now_ms: int) -> str:
+    return f"the writes of the last {span(max(1000, now_ms - copy.current_at_ms))} ({copy.kind}: {copy.place})"
+
+
+def _rank(data: Any) -> tuple[bool, int, str, str, str]:
+    return data.kind != CONTROL_PLANE, _LEVELS.index(data.protection), data.namespace, data.kind, data.name

@@ -1,0 +1,174 @@
+"""Finds the snapshots in an external bucket with only its password, and picks one by name."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable, Iterator, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from dataclasses import dataclass, replace
+from typing import Final
+
+import msgspec
+
+from cloudless.backups.repository.about import INCOMPLETE, About, external_key
+from cloudless.backups.repository.progress import Progress
+from cloudless.backups.repository.repository import ROOTS, Reference, Repository, Root
+from cloudless.backups.repository.retries import RetryingObjects
+from cloudless.errors import CloudlessError, Corrupt, FailedPrecondition, NotFound
+from cloudless.s3.endpoint import S3Directory
+
+REPOSITORY: Final = re.compile(r"[0-9a-f]{32}")
+DIRECTORIES_MAX: Final = 1000  # that are searched for repositories
+ID_CHARS: Final = 12
+_ID: Final = re.compile(r"[0-9a-f]{8,64}")
+_READERS: Final = 8
+_NAMED_MAX: Final = 10
+
+
+@dataclass(frozen=True, slots=True)
+class Stored:
+    """A snapshot in a bucket."""
+
+    directory: str  # of its repository, below the searched prefix; empty, or ends with a slash
+    repository_id: str
+    repository: Repository
+    reference: Reference
+    about: About  # without `described`, only what the bucket and later snapshots reveal
+    described: bool = False
+    problem: str = ""  # why its root is unreadable
+
+    @property
+    def id(self) -> str:
+        return self.reference.root[:ID_CHARS]
+
+    @property
+    def source(self) -> str:
+        """Such as volume/default/pgdata; empty if it is unknown."""
+        return f"{self.about.kind}/{self.about.namespace}/{self.about.source}" if self.about.source else ""
+
+    @property
+    def history(self) -> object:
+        """Equal for the snapshots of one volume or bucket, which may be in several repositories."""
+        created_at_ms = self.about.source_created_at_ms
+        return (self.about.fabric, self.source, created_at_ms) if created_at_ms else self.repository_id
+
+    def root(self) -> Root:
+        """Raises Corrupt."""
+        return self.repository.root(self.reference)
+
+
+@dataclass(frozen=True, slots=True)
+class _Below:
+    """The objects of one repository, for reading."""
+
+    objects: S3Directory
+    directory: str
+
+    def get(self, name: str, *, bytes_max: int, offset: int | None = None) -> bytes:
+        return self.objects.get(self.directory + name, bytes_max=bytes_max, offset=offset)
+
+    def sizes(self, prefix: str = "") -> dict[str, int]:
+        found = self.objects.sizes(self.directory + prefix)
+        return {name.removeprefix(self.directory): size for name, size in found.items()}
+
+    def put(self, name: str, data: bytes = b"") -> None:
+        raise FailedPrecondition("the catalog does not change a bucket")
+
+    delete = put
+
+
+def find(objects: S3Directory, password: str, *, on_found: Callable[[int], object] = int) -> list[Stored]:
+    """The snapshots at any depth below `objects`, oldest first. `on_found` gets their number so far. Blocks. Raises the
+    errors of S3Directory."""
+    found: list[Stored] = []
+    for directory, name in _repositories(objects):
+        found += _snapshots(objects, directory, name, external_key(password.encode().strip(), name))
+        on_found(len(found))
+    return sorted(found, key=lambda each: (each.about.taken_at_ms, each.reference))
+
+
+def _repositories(objects: S3Directory) -> Iterator[tuple[str, str]]:
+    if REPOSITORY.fullmatch(name := objects.url.split("/")[-2]) and ROOTS in objects.directories():
+        yield "", name
+        return
+    waiting = [""]
+    for searched, above in enumerate(waiting):
+        if searched == DIRECTORIES_MAX:
+            raise FailedPrecondition(
+                f"{objects.url} has more than {DIRECTORIES_MAX} directories",
+                reason="TooManyObjects",
+                remedy="add the prefix of the snapshots, as in s3://BUCKET/PREFIX",
+            )
+        for directory in objects.directories(above):
+            name = directory.rstrip("/").rpartition("/")[2]
+            if REPOSITORY.fullmatch(name) and directory + ROOTS in objects.directories(directory):
+                yield directory, name
+            else:
+                waiting.append(directory)
+
+
+def _snapshots(objects: S3Directory, directory: str, name: str, key: bytes) -> list[Stored]:
+    repository = Repository(RetryingObjects(_Below(objects, directory), Progress(), reading=True), key)
+    written_at_ms = objects.times(directory + ROOTS)
+
+    def read(reference: Reference) -> Stored | None:
+        about = About(id=reference.id, taken_at_ms=written_at_ms.get(directory + reference.object_name, 0))
+        stored = Stored(directory, name, repository, reference, about)
+        try:
+            root = stored.root()
+        except CloudlessError as error:
+            if not isinstance(error, Corrupt) and error.reason != "SnapshotTooNew":
+                raise
+            # A node may have pruned it since the listing.
+            return replace(stored, problem=error.message) if repository.objects.sizes(reference.object_name) else None
+        if INCOMPLETE in root.notes or (root.about and root.about.partial):
+            return None
+        return replace(stored, about=root.about, described=True) if root.about else stored
+
+    with ThreadPoolExecutor(_READERS) as threads:
+        found = [each for each in threads.map(read, repository.references()) if each]
+    # A repository has one source, so any description names the source of the snapshots without one.
+    known = next((each.about for each in reversed(found) if each.described), About())
+    fields = ("kind", "fabric", "namespace", "source", "source_created_at_ms")
+    source = {field: getattr(known, field) for field in fields}
+    return [one if one.described else replace(one, about=msgspec.structs.replace(one.about, **source)) for one in found]
+
+
+def matching(snapshots: Sequence[Stored], wanted: str) -> list[Stored]:
+    """`wanted` is an id, a snapshot's name, KIND/NAME or KIND/NAMESPACE/NAME. Raises NotFound."""
+
+    def matches(each: Stored) -> bool:
+        if "/" in wanted:
+            return wanted in (each.source, f"{each.about.kind}/{each.about.source}")
+        return wanted == each.about.name != "" or bool(_ID.fullmatch(wanted) and each.reference.root.startswith(wanted))
+
+    if found := list(filter(matches, snapshots)):
+        return found
+    raise NotFound(
+        f"the bucket has no snapshot {wanted[:300]!r}",
+        reason="SnapshotNotFound",
+        remedy="use an ID, a NAME or a SOURCE from `cloudlessctl backup list`",
+    )
+
+
+def choose(snapshots: Sequence[Stored], wanted: str) -> Stored:
+    """The latest that matches. Raises NotFound, FailedPrecondition (SnapshotAmbiguous), Corrupt.
+
+    It never chooses between histories: the newer one may be of an empty volume that a new fabric has created under
+    the same name. Nor does it pass over a damaged snapshot for an older one."""
+    found = matching(snapshots, wanted)
+    latest = {each.history: each for each in sorted(found, key=lambda each: each.reference)}
+    if len(latest) > 1:
+        choices = ", ".join(
+            f"{each.id} ({each.source or 'unknown source'})" for each in [*latest.values()][:_NAMED_MAX]
+        )
+        raise FailedPrecondition(
+            f"{wanted!r} matches snapshots with different histories; the latest of each: {choices}",
+            reason="SnapshotAmbiguous",
+            remedy="compare them in `cloudlessctl backup list`, and use an ID",
+        )
+    (chosen,) = latest.values()
+    if chosen.problem:
+        remedy = "use the ID of another snapshot from `cloudlessctl backup list`"
+        raise Corrupt(f"cannot read snapshot {chosen.id}: {chosen.problem}", reason="SnapshotCorrupt", remedy=remedy)
+    return chosen

@@ -1,0 +1,1 @@
+"""The conversation of an `ai` step, and its mock provider."""

@@ -1,0 +1,106 @@
+"""The due times and data intervals of a workflow's schedule: a cron expression, a period or a list, within bounds."""
+
+from __future__ import annotations
+
+from bisect import bisect_right
+from collections.abc import Iterator
+from datetime import date, datetime, time, timedelta
+from typing import Final
+
+from cloudless.core import spec
+from cloudless.core.syntax import cron
+from cloudless.errors import InvalidArgument
+from cloudless.workflow.engine.model.graph import Schedule
+
+_MINUTE_MS: Final = 60_000
+
+
+def as_cron(schedule: Schedule) -> spec.Schedule:
+    """The part that workflows share with cron workloads."""
+    concurrency, missed = spec.ConcurrencyPolicy(schedule.concurrency), spec.MissedRuns(schedule.missed)
+    return spec.Schedule(schedule.cron, schedule.time_zone, concurrency, missed, suspend=schedule.suspend)
+
+
+def in_words(schedule: Schedule, at_ms: int) -> str:
+    return cron.in_words(as_cron(schedule), at_ms)
+
+
+def next_due(schedule: Schedule, after_ms: int) -> int | None:
+    after_ms = max(after_ms, schedule.start_ms - 1)
+    due_ms: int | None
+    if schedule.every_ms:
+        due_ms = _period_start(schedule, after_ms) + schedule.every_ms
+    elif times := schedule.times_ms:
+        due_ms = times[bisect_right(times, after_ms)] if after_ms < times[-1] else None
+    else:
+        due_ms = cron.next_due(as_cron(schedule), after_ms)
+    return None if due_ms is None or 0 < schedule.end_ms < due_ms else due_ms
+
+
+def due_times(schedule: Schedule, *, after_ms: int, until_ms: int) -> Iterator[int]:
+    """Oldest first, up to and including `until_ms`."""
+    while (due_ms := next_due(schedule, after_ms)) is not None and due_ms <= until_ms:
+        yield (after_ms := due_ms)
+
+
+def newest_due(schedule: Schedule, *, after_ms: int, until_ms: int, limit: int) -> tuple[int, ...]:
+    """The last `limit` of `due_times`, at a cost that does not depend on the length of the range."""
+    after_ms, until_ms = max(after_ms, schedule.start_ms - 1), min(until_ms, schedule.end_ms or until_ms)
+    if times := schedule.times_ms:
+        end = bisect_right(times, until_ms)
+        return times[max(bisect_right(times, after_ms), end - limit) : end]
+    if not schedule.every_ms:
+        return cron.due_between(as_cron(schedule), after_ms, until_ms, limit)
+    return tuple(due_times(schedule, after_ms=max(after_ms, until_ms - limit * schedule.every_ms), until_ms=until_ms))
+
+
+def interval(schedule: Schedule, at_ms: int) -> tuple[int, int]:
+    """The last two due times up to `at_ms`. It ignores the bounds, so that the first run has a whole interval too."""
+    end_ms = _last_due(schedule, at_ms)
+    return _last_due(schedule, end_ms - 1), end_ms
+
+
+def _period_start(schedule: Schedule, at_ms: int) -> int:
+    return at_ms - (at_ms - schedule.start_ms) % schedule.every_ms
+
+
+def _last_due(schedule: Schedule, at_ms: int) -> int:
+    """0 if there is none. It bisects, because an expression can have a month of due minutes before a long gap."""
+    if schedule.every_ms:
+        return max(_period_start(schedule, at_ms), 0)
+    if times := schedule.times_ms:
+        return times[bisect_right(times, at_ms) - 1] if at_ms >= times[0] else 0
+    expression, found_ms, high_ms = as_cron(schedule), 0, at_ms  # nothing is due in (high_ms, at_ms]
+    reach_ms = _MINUTE_MS
+    while found_ms < high_ms - 1000 or (not found_ms and high_ms > 0):
+        probe_ms = (found_ms + high_ms) // 2 if found_ms else max(high_ms - reach_ms, 0)
+        due_ms = cron.next_due(expression, probe_ms)
+        if due_ms is not None and due_ms <= at_ms:
+            found_ms = due_ms
+        else:
+            high_ms, reach_ms = probe_ms, 4 * reach_ms
+    return found_ms
+
+
+def instant(text: str, time_zone: str, *, last: bool = False) -> int:
+    """A time, or the first or `last` millisecond of a day. Raises InvalidArgument."""
+    try:
+        whole_day = len(text) <= len("2026-01-31")
+        found = datetime.combine(date.fromisoformat(text), time()) if whole_day else datetime.fromisoformat(text)
+        found += timedelta(days=whole_day and last)
+        found = found if found.tzinfo else found.replace(tzinfo=cron.zone_of(time_zone or "UTC"))
+        time_ms = round(found.timestamp() * 1000) - (whole_day and last)
+    except (ValueError, OverflowError):
+        time_ms = 0
+    if time_ms <= 0:
+        cause = f"{text[:40]!r} is not a date or a time after 1970-01-01"
+        raise InvalidArgument(cause, reason="InvalidRange", remedy="write 2026-01-31 or 2026-01-31T03:00:00Z")
+    return time_ms
+
+
+def run_time(schedule: Schedule | None, text: str) -> int:
+    """The time of a run for a date: a day means its first due time, or else its start. Raises InvalidArgument."""
+    if schedule is None:
+        return instant(text, "UTC")
+    first_ms, last_ms = (instant(text, schedule.time_zone, last=last) for last in (False, True))
+    return next(due_times(schedule, after_ms=first_ms - 1, until_ms=last_ms), first_ms)

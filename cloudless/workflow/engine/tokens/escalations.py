@@ -1,0 +1,66 @@
+"""Escalations. The nearest catch event takes one, also in a calling run. One that nothing catches has no effect."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from itertools import pairwise
+
+from cloudless.workflow.engine.model import events
+from cloudless.workflow.engine.model.graph import ANY_CODE, Graph, Node
+from cloudless.workflow.engine.model.run import Failure, NotifyParent, Phase, Role, Stage, StepState, Token, ancestry
+from cloudless.workflow.engine.tokens import outcomes
+from cloudless.workflow.engine.tokens.draft import Blocked, RunDraft
+from cloudless.workflow.engine.tokens.variables import Scope
+from cloudless.workflow.engine.values.json_values import NULL
+
+
+def catchers(graph: Graph, tokens: Mapping[int, Token], token_id: int) -> Iterator[tuple[Token, Node]]:
+    """The catch events around a token in order of precedence, each with the token of its scope or activity."""
+    chain = [tokens[each] for each in ancestry(tokens, token_id)]
+    for inner, outer in pairwise((chain[0], *chain)):
+        starts = graph.event_starts.get(outer.node, []) if outer.role is not Role.BODY else []
+        interrupted = any(each.interrupting and each.scope == inner.node for each in starts)
+        inside = [] if interrupted else [each for each in starts if each.scope != inner.node]
+        attached = graph.boundaries.get(outer.node, []) if outer.role is not Role.ITEM else []
+        for group in (inside, attached):
+            ordered = sorted(group, key=lambda each: each.caught_escalation == ANY_CODE)
+            yield from ((outer, each) for each in ordered if each.caught_escalation)
+
+
+def throw(draft: RunDraft, token: Token) -> None:
+    """The throw event goes on, unless the catch event interrupts it."""
+    _escalate(draft, token, Scope(draft, token).name(draft.node(token).escalation, "escalation code") or token.node)
+    if token.id in draft.tokens:
+        draft.update(token, stage=Stage.COMPLETE)
+
+
+def from_child(draft: RunDraft, event: events.Escalate) -> None:
+    token = draft.tokens[event.token]
+    try:
+        _escalate(draft, token, event.code)
+    except Blocked as cause:
+        outcomes.blocked(draft, outcomes.stop_attempt(draft, token), cause)
+
+
+def _escalate(draft: RunDraft, token: Token, code: str) -> None:
+    for owner, event in catchers(draft.graph, draft.tokens, token.id):
+        if event.caught_escalation in (code, ANY_CODE):
+            _catch(draft, owner, event)
+            return
+    above = draft.origin.parent.escalations if draft.origin.parent else ()
+    interrupting = next((interrupts for caught, interrupts in above if caught in (code, ANY_CODE)), None)
+    if interrupting is not None:
+        draft.send(NotifyParent(escalation=code))
+    if interrupting:  # the caller's cancellation would come only after further steps had started
+        outcomes.end_run(draft, Phase.CANCELLED, Failure("Cancelled", f"a caller catches the escalation {code}"))
+
+
+def _catch(draft: RunDraft, owner: Token, event: Node) -> None:
+    if not event.interrupting:
+        draft.require_tokens(1)
+    if event.opens_scope:
+        outcomes.start_event_subprocess(draft, owner, event, NULL)
+        return
+    if event.interrupting:
+        outcomes.discard(draft, owner, StepState.CANCELLED)
+    draft.spawn(event.id, owner.parent)
