@@ -29,6 +29,7 @@ from cloudless.agent.channels.image_blobs import NOT_SERVING, BlobServer
 from cloudless.agent.channels.requests_in_flight import InFlight, averaged
 from cloudless.agent.channels.usage_samples import UsageSamples
 from cloudless.agent.channels.volume_copies import VolumeCopies
+from cloudless.agent.images import ahead
 from cloudless.agent.images.archive_import import receive_archive
 from cloudless.agent.images.pins import pinning
 from cloudless.agent.images.reference import PullSecrets
@@ -403,7 +404,11 @@ class ChannelServer:
 
         reporting = asyncio.ensure_future(report())
         try:
-            if asked.digest:
+            if asked.HasField("container"):
+                image = Image(
+                    asked.reference, await ahead.fetch_ahead(self.runtime, ahead.sandbox_of(asked), tell=tell), 0
+                )
+            elif asked.digest:
                 secrets = _pull_secrets(asked.pull_secrets)
                 await pinning(self.runtime).pull_digest(asked.reference, asked.digest, tell=tell, secrets=secrets)
                 image = Image(asked.reference, asked.digest, 0)

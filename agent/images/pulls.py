@@ -18,7 +18,7 @@ import structlog
 from prometheus_client import Counter, Histogram
 
 from cloudless.agent.images.progress import PULLING, Progress
-from cloudless.agent.images.reference import Reference
+from cloudless.agent.images.reference import Reference, parse
 from cloudless.agent.runtime_api import Image
 from cloudless.aio.backoff import exponential_delay
 from cloudless.errors import CloudlessError, Internal
@@ -123,6 +123,13 @@ class Pulls:
             flight.task.cancel()
         await asyncio.gather(*(flight.task for flight in running), return_exceptions=True)
         return bool(running)
+
+    def end_backoff(self, name: str) -> None:
+        """Lets the next pull from this image's repository begin at once."""
+        wanted = parse(name)
+        for reference, failed in self._failed.items():
+            if (reference.registry, reference.repository) == (wanted.registry, wanted.repository):
+                failed.until_s = min(failed.until_s, self._now_s())
 
     async def get(
         self, reference: Reference, *, tell: Tell, every_s: float = NEXT_REPORT_S, backs_off: bool = True

@@ -12,6 +12,7 @@ import contextlib
 from collections.abc import AsyncIterator, Callable, Iterator, Sequence
 from pathlib import Path
 
+from cloudless.agent.images import ahead
 from cloudless.agent.images.pins import pinning
 from cloudless.agent.images.reference import PullSecrets
 from cloudless.agent.runtime import bucket_variables, step_variables
@@ -267,6 +268,10 @@ class RouterRuntime:
     async def pull_image(self, reference: str, *, tell: Callable[[str, str], None]) -> Image:
         with _redacted_errors(replica=""):
             return await self._pull(reference, tell=tell)
+
+    async def fetch_ahead(self, sandbox: Sandbox, *, tell: Callable[[str, str], None]) -> str:
+        with _redacted_errors(replica=""):
+            return await ahead.fetch_ahead(self._for(sandbox.spec), sandbox, tell=tell)
 
     async def resolve_tag(self, reference: str, *, cached: bool, secrets: PullSecrets | None) -> str:
         with _redacted_errors(replica=""):

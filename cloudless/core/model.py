@@ -424,6 +424,21 @@ class RolloutProgress:
     available: int = 0  # the peak number of this generation's available replicas
     moves_failed: int = 0  # consecutive failed moves to a better node
     move_failed_at_ms: int = 0  # when the last failed move ended; 0: none
+    reason: Annotated[str, Since(18)] = ""  # why it waits: Dependency, OnDelete or Preparing
+
+
+@quick_frozen
+class Preparation:
+    """What precedes the rollout of a workload's newest generation. Until it has ended, no replica is replaced."""
+
+    id: int = 0  # the log index at which it began; the workloads of one revision of an app share it
+    step: str = ""  # Pulling, then Snapshotting, or Waiting if only its siblings have new images
+    since_ms: int = 0  # when the step began
+    previous: int = 0  # the generation that ran before; 0: the workload is new
+    serves: bool = False  # that generation keeps running meanwhile
+    restarts_dependents: bool = False  # when it ends
+    reason: str = ""  # why the generation cannot start; empty while nothing is known against it
+    message: str = ""
 
 
 @quick_frozen
@@ -474,6 +489,8 @@ class Workload:
     next_run_at_ms: int = 0
     stopped_by: tuple[str, ...] = ()
     image_digests: Mapping[str, str] = dataclasses.field(default_factory=dict)
+    preparation: Preparation | None = None
+    warning: str = ""
 
 
 @quick_frozen
@@ -484,6 +501,8 @@ class WorkloadRevision:
     change_cause: str = ""
     completed_at_ms: int = 0  # when its rollout first completed; 0: never, or before this was recorded
     image_digests: Annotated[Mapping[str, str], Since(17)] = dataclasses.field(default_factory=dict)  # by tag
+    failure: Annotated[str, Since(18)] = ""  # why it did not work when it was replaced
+    warning: Annotated[str, Since(18)] = ""  # from its preparation
 
 
 @quick_frozen
@@ -507,6 +526,7 @@ class WorkloadRecord:
     stopped_by: Annotated[tuple[str, ...], Since(17)] = ()  # the reasons for which it is stopped, sorted
     stop_grace_ms: Annotated[int, Since(17)] = 0  # for the replicas of its latest stop; 0: that of their spec
     sleep: Annotated[WorkloadSleep | None, Since(17)] = None  # None: it never sleeps
+    preparation: Annotated[Preparation | None, Since(18)] = None  # None: the newest generation may start
 
 
 @quick_frozen

@@ -6,6 +6,7 @@ from collections.abc import Iterator
 
 from cloudless.core.remembered import remembered
 from cloudless.core.spec import (
+    ConfigMapKeyReference,
     ConfigMapVolume,
     Container,
     EnvReference,
@@ -37,21 +38,28 @@ def environment_secrets(container: Container) -> Iterator[EnvReference | SecretK
             yield variable.value_from.secret_key_ref
 
 
+def secret_uses(spec: WorkloadSpec) -> Iterator[SecretVolume | EnvReference | SecretKeyReference]:
+    yield from (source for volume in spec.volumes for source in secret_sources(volume))
+    yield from (each for container in all_containers(spec) for each in environment_secrets(container))
+
+
+def config_map_uses(spec: WorkloadSpec) -> Iterator[ConfigMapVolume | EnvReference | ConfigMapKeyReference]:
+    yield from (source for volume in spec.volumes for source in config_map_sources(volume))
+    for container in all_containers(spec):
+        yield from (source.config_map_ref for source in container.env_from if source.config_map_ref is not None)
+        sources = (variable.value_from for variable in container.env if variable.value_from is not None)
+        yield from (source.config_map_key_ref for source in sources if source.config_map_key_ref is not None)
+
+
 def secret_names(spec: WorkloadSpec) -> set[str]:
     """The secrets in volumes and environments, without image pull secrets."""
-    names = {source.name for volume in spec.volumes for source in secret_sources(volume)}
-    return names | {each.name for container in all_containers(spec) for each in environment_secrets(container)}
+    return {each.name for each in secret_uses(spec)}
 
 
 @remembered
 def config_map_names(spec: WorkloadSpec) -> tuple[str, ...]:
     """The names are sorted."""
-    names = {source.name for volume in spec.volumes for source in config_map_sources(volume)}
-    for container in all_containers(spec):
-        names.update(source.config_map_ref.name for source in container.env_from if source.config_map_ref is not None)
-        sources = (variable.value_from for variable in container.env if variable.value_from is not None)
-        names.update(source.config_map_key_ref.name for source in sources if source.config_map_key_ref is not None)
-    return tuple(sorted(names))
+    return tuple(sorted({each.name for each in config_map_uses(spec)}))
 
 
 def shows_labels(volume: Volume) -> bool:

@@ -11,6 +11,7 @@ Clients render an app's source into native resources. The coordinator reads no s
 from __future__ import annotations
 
 import random
+from functools import partial
 from typing import TYPE_CHECKING, Final
 
 from cloudless.coordinator.core.subsystems import Loop, Subsystem
@@ -23,9 +24,15 @@ def _loops(backend: Backend) -> list[Loop]:
     from cloudless.coordinator.apps.git.controller import GitController
     from cloudless.coordinator.apps.updates.controller import UpdateLoop
     from cloudless.coordinator.apps.updates.images import NodeImages
+    from cloudless.coordinator.apps.updates.preparation_loop import PreparationLoop
+    from cloudless.coordinator.workloads.image_fetching import fetch_images
 
-    updates = UpdateLoop(backend.store, NodeImages(backend), rng=random.Random())  # noqa: S311
-    return [GitController(backend.store), updates]
+    store, rng = backend.store, random.Random()  # noqa: S311
+    return [
+        GitController(store),
+        UpdateLoop(store, NodeImages(backend), rng=rng),
+        PreparationLoop(store, partial(fetch_images, backend.hub), rng=rng),
+    ]
 
 
 SUBSYSTEM: Final = Subsystem(

@@ -48,6 +48,8 @@ RECOUNTED_SCHEMA: Final = 12
 
 # As for KEPT_RUNS_SCHEMA. Apply writes the reworded texts of some events and refusals (`versions.reworded`).
 REWORDED_SCHEMA: Final = 17
+# As for KEPT_RUNS_SCHEMA. Apply prepares new generations, and remembers which revisions have failed.
+REVISIONS_SCHEMA: Final = 18
 
 # The commands that form a cluster. Every member of a cluster supports them, because a schema 1 coordinator always runs
 # alone. `versions` relies on these commands, so it never blocks them.

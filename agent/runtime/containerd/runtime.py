@@ -427,6 +427,13 @@ class ContainerdRuntime:
     async def pull_image(self, reference: str, *, tell: Callable[[str, str], None]) -> Image:
         return await self._images.manager.pull(reference, tell=tell, every_s=_PULL_PROGRESS_S)
 
+    async def fetch_ahead(self, sandbox: Sandbox, *, tell: Callable[[str, str], None]) -> str:
+        (container,) = sandbox.spec.containers
+        self._images.manager.pulls.end_backoff(container.image)
+        await self.prepare_image(sandbox, container, tell=tell)
+        name = await self._images.pins.local_name(container, sandbox.image_digests.get(container.image, ""))
+        return await self._images.store.manifest_digest(name)
+
     async def resolve_tag(self, reference: str, *, cached: bool, secrets: PullSecrets | None) -> str:
         return await self._images.pins.resolve(reference, cached=cached, secrets=secrets)
 

@@ -104,7 +104,7 @@ class AppUpdateVolume(_message.Message):
     def __init__(self, name: _Optional[str] = ..., shared: bool = ..., copy: _Optional[str] = ..., before: _Optional[str] = ..., kept: _Optional[str] = ..., epoch: _Optional[int] = ..., restored: bool = ...) -> None: ...
 
 class AppUpdate(_message.Message):
-    __slots__ = ("number", "id", "phase", "actor", "restore_data", "undoes", "revision", "images", "workloads", "volumes", "cause", "message", "started_at_ms", "phase_since_ms", "restarts", "restarted_at_ms", "retries", "replica")
+    __slots__ = ("number", "id", "phase", "actor", "restore_data", "undoes", "revision", "images", "workloads", "volumes", "cause", "message", "started_at_ms", "phase_since_ms", "restarts", "restarted_at_ms", "retries", "replica", "undoes_revision")
     NUMBER_FIELD_NUMBER: _ClassVar[int]
     ID_FIELD_NUMBER: _ClassVar[int]
     PHASE_FIELD_NUMBER: _ClassVar[int]
@@ -123,6 +123,7 @@ class AppUpdate(_message.Message):
     RESTARTED_AT_MS_FIELD_NUMBER: _ClassVar[int]
     RETRIES_FIELD_NUMBER: _ClassVar[int]
     REPLICA_FIELD_NUMBER: _ClassVar[int]
+    UNDOES_REVISION_FIELD_NUMBER: _ClassVar[int]
     number: int
     id: int
     phase: AppUpdatePhase
@@ -141,7 +142,8 @@ class AppUpdate(_message.Message):
     restarted_at_ms: int
     retries: int
     replica: str
-    def __init__(self, number: _Optional[int] = ..., id: _Optional[int] = ..., phase: _Optional[_Union[AppUpdatePhase, str]] = ..., actor: _Optional[str] = ..., restore_data: bool = ..., undoes: _Optional[int] = ..., revision: _Optional[int] = ..., images: _Optional[_Iterable[_Union[AppImageChange, _Mapping]]] = ..., workloads: _Optional[_Iterable[_Union[AppUpdateWorkload, _Mapping]]] = ..., volumes: _Optional[_Iterable[_Union[AppUpdateVolume, _Mapping]]] = ..., cause: _Optional[str] = ..., message: _Optional[str] = ..., started_at_ms: _Optional[int] = ..., phase_since_ms: _Optional[int] = ..., restarts: _Optional[int] = ..., restarted_at_ms: _Optional[int] = ..., retries: _Optional[int] = ..., replica: _Optional[str] = ...) -> None: ...
+    undoes_revision: int
+    def __init__(self, number: _Optional[int] = ..., id: _Optional[int] = ..., phase: _Optional[_Union[AppUpdatePhase, str]] = ..., actor: _Optional[str] = ..., restore_data: bool = ..., undoes: _Optional[int] = ..., revision: _Optional[int] = ..., images: _Optional[_Iterable[_Union[AppImageChange, _Mapping]]] = ..., workloads: _Optional[_Iterable[_Union[AppUpdateWorkload, _Mapping]]] = ..., volumes: _Optional[_Iterable[_Union[AppUpdateVolume, _Mapping]]] = ..., cause: _Optional[str] = ..., message: _Optional[str] = ..., started_at_ms: _Optional[int] = ..., phase_since_ms: _Optional[int] = ..., restarts: _Optional[int] = ..., restarted_at_ms: _Optional[int] = ..., retries: _Optional[int] = ..., replica: _Optional[str] = ..., undoes_revision: _Optional[int] = ...) -> None: ...
 
 class AppUpdateState(_message.Message):
     __slots__ = ("updates", "checked_at_ms", "available", "unchecked", "obstacle", "failed_digests", "scheduled_until_ms", "schedule")
@@ -185,12 +187,14 @@ class UpdateAppRequest(_message.Message):
     def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ..., check: bool = ..., restore_data: bool = ..., erase_data: bool = ...) -> None: ...
 
 class UpdateAppResponse(_message.Message):
-    __slots__ = ("state", "number")
+    __slots__ = ("state", "number", "unprotected")
     STATE_FIELD_NUMBER: _ClassVar[int]
     NUMBER_FIELD_NUMBER: _ClassVar[int]
+    UNPROTECTED_FIELD_NUMBER: _ClassVar[int]
     state: AppUpdateState
     number: int
-    def __init__(self, state: _Optional[_Union[AppUpdateState, _Mapping]] = ..., number: _Optional[int] = ...) -> None: ...
+    unprotected: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, state: _Optional[_Union[AppUpdateState, _Mapping]] = ..., number: _Optional[int] = ..., unprotected: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class UndoAppUpdateRequest(_message.Message):
     __slots__ = ("namespace", "name", "dry_run", "erase_data")
@@ -205,10 +209,12 @@ class UndoAppUpdateRequest(_message.Message):
     def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ..., dry_run: bool = ..., erase_data: bool = ...) -> None: ...
 
 class UndoAppUpdateResponse(_message.Message):
-    __slots__ = ("update",)
+    __slots__ = ("update", "unprotected")
     UPDATE_FIELD_NUMBER: _ClassVar[int]
+    UNPROTECTED_FIELD_NUMBER: _ClassVar[int]
     update: AppUpdate
-    def __init__(self, update: _Optional[_Union[AppUpdate, _Mapping]] = ...) -> None: ...
+    unprotected: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, update: _Optional[_Union[AppUpdate, _Mapping]] = ..., unprotected: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class CancelAppUpdateRequest(_message.Message):
     __slots__ = ("namespace", "name")
@@ -250,3 +256,33 @@ class AdvanceAppUpdate(_message.Message):
     cause: str
     events: _containers.RepeatedCompositeFieldContainer[_types_pb2.Event]
     def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ..., planned_at_index: _Optional[int] = ..., state: _Optional[_Union[AppUpdateState, _Mapping]] = ..., workloads: _Optional[_Iterable[_Union[AppUpdateWorkload, _Mapping]]] = ..., images: _Optional[_Mapping[str, str]] = ..., cause: _Optional[str] = ..., events: _Optional[_Iterable[_Union[_types_pb2.Event, _Mapping]]] = ...) -> None: ...
+
+class AdvancePreparation(_message.Message):
+    __slots__ = ("namespace", "name", "generation", "before", "after", "warning")
+    NAMESPACE_FIELD_NUMBER: _ClassVar[int]
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    GENERATION_FIELD_NUMBER: _ClassVar[int]
+    BEFORE_FIELD_NUMBER: _ClassVar[int]
+    AFTER_FIELD_NUMBER: _ClassVar[int]
+    WARNING_FIELD_NUMBER: _ClassVar[int]
+    namespace: str
+    name: str
+    generation: int
+    before: _types_pb2.Preparation
+    after: _types_pb2.Preparation
+    warning: str
+    def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ..., generation: _Optional[int] = ..., before: _Optional[_Union[_types_pb2.Preparation, _Mapping]] = ..., after: _Optional[_Union[_types_pb2.Preparation, _Mapping]] = ..., warning: _Optional[str] = ...) -> None: ...
+
+class JudgeAppRevision(_message.Message):
+    __slots__ = ("namespace", "name", "number", "outcome", "failure")
+    NAMESPACE_FIELD_NUMBER: _ClassVar[int]
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    NUMBER_FIELD_NUMBER: _ClassVar[int]
+    OUTCOME_FIELD_NUMBER: _ClassVar[int]
+    FAILURE_FIELD_NUMBER: _ClassVar[int]
+    namespace: str
+    name: str
+    number: int
+    outcome: str
+    failure: str
+    def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ..., number: _Optional[int] = ..., outcome: _Optional[str] = ..., failure: _Optional[str] = ...) -> None: ...

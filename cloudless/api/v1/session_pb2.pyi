@@ -1040,14 +1040,18 @@ class ImageInfo(_message.Message):
     def __init__(self, reference: _Optional[str] = ..., digest: _Optional[str] = ..., size_bytes: _Optional[int] = ..., used_at_ms: _Optional[int] = ..., pinned: bool = ..., from_nodes: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class PullImageOpen(_message.Message):
-    __slots__ = ("reference", "digest", "pull_secrets")
+    __slots__ = ("reference", "digest", "pull_secrets", "container", "signatures")
     REFERENCE_FIELD_NUMBER: _ClassVar[int]
     DIGEST_FIELD_NUMBER: _ClassVar[int]
     PULL_SECRETS_FIELD_NUMBER: _ClassVar[int]
+    CONTAINER_FIELD_NUMBER: _ClassVar[int]
+    SIGNATURES_FIELD_NUMBER: _ClassVar[int]
     reference: str
     digest: str
     pull_secrets: PullSecretNames
-    def __init__(self, reference: _Optional[str] = ..., digest: _Optional[str] = ..., pull_secrets: _Optional[_Union[PullSecretNames, _Mapping]] = ...) -> None: ...
+    container: _spec_pb2.Container
+    signatures: _containers.RepeatedCompositeFieldContainer[_types_pb2.SignatureDemand]
+    def __init__(self, reference: _Optional[str] = ..., digest: _Optional[str] = ..., pull_secrets: _Optional[_Union[PullSecretNames, _Mapping]] = ..., container: _Optional[_Union[_spec_pb2.Container, _Mapping]] = ..., signatures: _Optional[_Iterable[_Union[_types_pb2.SignatureDemand, _Mapping]]] = ...) -> None: ...
 
 class ResolveImageOpen(_message.Message):
     __slots__ = ("reference", "cached", "pull_secrets")
@@ -1058,6 +1062,18 @@ class ResolveImageOpen(_message.Message):
     cached: bool
     pull_secrets: PullSecretNames
     def __init__(self, reference: _Optional[str] = ..., cached: bool = ..., pull_secrets: _Optional[_Union[PullSecretNames, _Mapping]] = ...) -> None: ...
+
+class ListHeldImagesRequest(_message.Message):
+    __slots__ = ("references",)
+    REFERENCES_FIELD_NUMBER: _ClassVar[int]
+    references: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, references: _Optional[_Iterable[str]] = ...) -> None: ...
+
+class ListHeldImagesResponse(_message.Message):
+    __slots__ = ("held",)
+    HELD_FIELD_NUMBER: _ClassVar[int]
+    held: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, held: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class PullSecretNames(_message.Message):
     __slots__ = ("namespace", "names")
@@ -1076,10 +1092,12 @@ class PullProgress(_message.Message):
     def __init__(self, reason: _Optional[str] = ..., message: _Optional[str] = ...) -> None: ...
 
 class PruneImagesOpen(_message.Message):
-    __slots__ = ("unused_for_ms",)
+    __slots__ = ("unused_for_ms", "held")
     UNUSED_FOR_MS_FIELD_NUMBER: _ClassVar[int]
+    HELD_FIELD_NUMBER: _ClassVar[int]
     unused_for_ms: int
-    def __init__(self, unused_for_ms: _Optional[int] = ...) -> None: ...
+    held: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, unused_for_ms: _Optional[int] = ..., held: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class ServeBlobOpen(_message.Message):
     __slots__ = ("repository", "digest", "offset")

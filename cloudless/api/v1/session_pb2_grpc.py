@@ -55,6 +55,11 @@ class SessionServiceStub(object):
                 request_serializer=cloudless_dot_api_dot_v1_dot_session__pb2.GetPullCredentialsRequest.SerializeToString,
                 response_deserializer=cloudless_dot_api_dot_v1_dot_session__pb2.GetPullCredentialsResponse.FromString,
                 _registered_method=True)
+        self.ListHeldImages = channel.unary_unary(
+                '/cloudless.api.v1.SessionService/ListHeldImages',
+                request_serializer=cloudless_dot_api_dot_v1_dot_session__pb2.ListHeldImagesRequest.SerializeToString,
+                response_deserializer=cloudless_dot_api_dot_v1_dot_session__pb2.ListHeldImagesResponse.FromString,
+                _registered_method=True)
         self.GetSecretData = channel.unary_unary(
                 '/cloudless.api.v1.SessionService/GetSecretData',
                 request_serializer=cloudless_dot_api_dot_v1_dot_session__pb2.GetSecretDataRequest.SerializeToString,
@@ -103,6 +108,13 @@ class SessionServiceServicer(object):
 
     def GetPullCredentials(self, request, context):
         """Returns the registry credentials of a workload assigned to the caller, which keeps them only in memory.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def ListHeldImages(self, request, context):
+        """Which of a node's images a kept revision or a workflow needs. The node asks before it frees disk space.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -160,6 +172,11 @@ def add_SessionServiceServicer_to_server(servicer, server):
                     servicer.GetPullCredentials,
                     request_deserializer=cloudless_dot_api_dot_v1_dot_session__pb2.GetPullCredentialsRequest.FromString,
                     response_serializer=cloudless_dot_api_dot_v1_dot_session__pb2.GetPullCredentialsResponse.SerializeToString,
+            ),
+            'ListHeldImages': grpc.unary_unary_rpc_method_handler(
+                    servicer.ListHeldImages,
+                    request_deserializer=cloudless_dot_api_dot_v1_dot_session__pb2.ListHeldImagesRequest.FromString,
+                    response_serializer=cloudless_dot_api_dot_v1_dot_session__pb2.ListHeldImagesResponse.SerializeToString,
             ),
             'GetSecretData': grpc.unary_unary_rpc_method_handler(
                     servicer.GetSecretData,
@@ -290,6 +307,33 @@ class SessionService(object):
             '/cloudless.api.v1.SessionService/GetPullCredentials',
             cloudless_dot_api_dot_v1_dot_session__pb2.GetPullCredentialsRequest.SerializeToString,
             cloudless_dot_api_dot_v1_dot_session__pb2.GetPullCredentialsResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def ListHeldImages(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/cloudless.api.v1.SessionService/ListHeldImages',
+            cloudless_dot_api_dot_v1_dot_session__pb2.ListHeldImagesRequest.SerializeToString,
+            cloudless_dot_api_dot_v1_dot_session__pb2.ListHeldImagesResponse.FromString,
             options,
             channel_credentials,
             insecure,

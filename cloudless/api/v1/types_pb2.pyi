@@ -668,7 +668,7 @@ class Replica(_message.Message):
     def __init__(self, id: _Optional[str] = ..., workload: _Optional[str] = ..., namespace: _Optional[str] = ..., generation: _Optional[int] = ..., node_id: _Optional[str] = ..., stopping: bool = ..., stop_reason: _Optional[str] = ..., status: _Optional[_Union[ReplicaStatus, _Mapping]] = ..., placement: _Optional[_Union[PlacementDecision, _Mapping]] = ..., fragment: _Optional[_Union[_spec_pb2.ResourceAmounts, _Mapping]] = ..., created_at_ms: _Optional[int] = ..., assigned_at_ms: _Optional[int] = ..., revision: _Optional[int] = ..., phase_since_ms: _Optional[int] = ..., attempt: _Optional[int] = ..., run: _Optional[int] = ..., replaces: _Optional[str] = ..., ordinal: _Optional[int] = ..., volumes: _Optional[_Iterable[_Union[VolumeAttachment, _Mapping]]] = ..., finished: bool = ...) -> None: ...
 
 class WorkloadRevision(_message.Message):
-    __slots__ = ("generation", "spec", "created_at_ms", "change_cause", "completed_at_ms", "image_digests")
+    __slots__ = ("generation", "spec", "created_at_ms", "change_cause", "completed_at_ms", "image_digests", "failure", "warning")
     class ImageDigestsEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -682,16 +682,40 @@ class WorkloadRevision(_message.Message):
     CHANGE_CAUSE_FIELD_NUMBER: _ClassVar[int]
     COMPLETED_AT_MS_FIELD_NUMBER: _ClassVar[int]
     IMAGE_DIGESTS_FIELD_NUMBER: _ClassVar[int]
+    FAILURE_FIELD_NUMBER: _ClassVar[int]
+    WARNING_FIELD_NUMBER: _ClassVar[int]
     generation: int
     spec: _spec_pb2.WorkloadSpec
     created_at_ms: int
     change_cause: str
     completed_at_ms: int
     image_digests: _containers.ScalarMap[str, str]
-    def __init__(self, generation: _Optional[int] = ..., spec: _Optional[_Union[_spec_pb2.WorkloadSpec, _Mapping]] = ..., created_at_ms: _Optional[int] = ..., change_cause: _Optional[str] = ..., completed_at_ms: _Optional[int] = ..., image_digests: _Optional[_Mapping[str, str]] = ...) -> None: ...
+    failure: str
+    warning: str
+    def __init__(self, generation: _Optional[int] = ..., spec: _Optional[_Union[_spec_pb2.WorkloadSpec, _Mapping]] = ..., created_at_ms: _Optional[int] = ..., change_cause: _Optional[str] = ..., completed_at_ms: _Optional[int] = ..., image_digests: _Optional[_Mapping[str, str]] = ..., failure: _Optional[str] = ..., warning: _Optional[str] = ...) -> None: ...
+
+class Preparation(_message.Message):
+    __slots__ = ("id", "step", "since_ms", "previous", "serves", "restarts_dependents", "reason", "message")
+    ID_FIELD_NUMBER: _ClassVar[int]
+    STEP_FIELD_NUMBER: _ClassVar[int]
+    SINCE_MS_FIELD_NUMBER: _ClassVar[int]
+    PREVIOUS_FIELD_NUMBER: _ClassVar[int]
+    SERVES_FIELD_NUMBER: _ClassVar[int]
+    RESTARTS_DEPENDENTS_FIELD_NUMBER: _ClassVar[int]
+    REASON_FIELD_NUMBER: _ClassVar[int]
+    MESSAGE_FIELD_NUMBER: _ClassVar[int]
+    id: int
+    step: str
+    since_ms: int
+    previous: int
+    serves: bool
+    restarts_dependents: bool
+    reason: str
+    message: str
+    def __init__(self, id: _Optional[int] = ..., step: _Optional[str] = ..., since_ms: _Optional[int] = ..., previous: _Optional[int] = ..., serves: bool = ..., restarts_dependents: bool = ..., reason: _Optional[str] = ..., message: _Optional[str] = ...) -> None: ...
 
 class RolloutProgress(_message.Message):
-    __slots__ = ("generation", "stable_generation", "phase", "started_at_ms", "progressed_at_ms", "step", "step_since_ms", "paused", "promoted", "message", "available", "moves_failed", "move_failed_at_ms")
+    __slots__ = ("generation", "stable_generation", "phase", "started_at_ms", "progressed_at_ms", "step", "step_since_ms", "paused", "promoted", "message", "available", "moves_failed", "move_failed_at_ms", "reason")
     GENERATION_FIELD_NUMBER: _ClassVar[int]
     STABLE_GENERATION_FIELD_NUMBER: _ClassVar[int]
     PHASE_FIELD_NUMBER: _ClassVar[int]
@@ -705,6 +729,7 @@ class RolloutProgress(_message.Message):
     AVAILABLE_FIELD_NUMBER: _ClassVar[int]
     MOVES_FAILED_FIELD_NUMBER: _ClassVar[int]
     MOVE_FAILED_AT_MS_FIELD_NUMBER: _ClassVar[int]
+    REASON_FIELD_NUMBER: _ClassVar[int]
     generation: int
     stable_generation: int
     phase: RolloutPhase
@@ -718,7 +743,8 @@ class RolloutProgress(_message.Message):
     available: int
     moves_failed: int
     move_failed_at_ms: int
-    def __init__(self, generation: _Optional[int] = ..., stable_generation: _Optional[int] = ..., phase: _Optional[_Union[RolloutPhase, str]] = ..., started_at_ms: _Optional[int] = ..., progressed_at_ms: _Optional[int] = ..., step: _Optional[int] = ..., step_since_ms: _Optional[int] = ..., paused: bool = ..., promoted: bool = ..., message: _Optional[str] = ..., available: _Optional[int] = ..., moves_failed: _Optional[int] = ..., move_failed_at_ms: _Optional[int] = ...) -> None: ...
+    reason: str
+    def __init__(self, generation: _Optional[int] = ..., stable_generation: _Optional[int] = ..., phase: _Optional[_Union[RolloutPhase, str]] = ..., started_at_ms: _Optional[int] = ..., progressed_at_ms: _Optional[int] = ..., step: _Optional[int] = ..., step_since_ms: _Optional[int] = ..., paused: bool = ..., promoted: bool = ..., message: _Optional[str] = ..., available: _Optional[int] = ..., moves_failed: _Optional[int] = ..., move_failed_at_ms: _Optional[int] = ..., reason: _Optional[str] = ...) -> None: ...
 
 class JobRun(_message.Message):
     __slots__ = ("number", "generation", "scheduled_at_ms", "started_at_ms", "finished_at_ms", "phase", "succeeded", "failed", "reason", "manual")
@@ -745,7 +771,7 @@ class JobRun(_message.Message):
     def __init__(self, number: _Optional[int] = ..., generation: _Optional[int] = ..., scheduled_at_ms: _Optional[int] = ..., started_at_ms: _Optional[int] = ..., finished_at_ms: _Optional[int] = ..., phase: _Optional[_Union[RunPhase, str]] = ..., succeeded: _Optional[int] = ..., failed: _Optional[int] = ..., reason: _Optional[str] = ..., manual: bool = ...) -> None: ...
 
 class Workload(_message.Message):
-    __slots__ = ("metadata", "spec", "generation", "revision", "created_at_ms", "updated_at_ms", "deleting", "status", "rollout", "runs", "next_run_at_ms", "stopped_by", "image_digests")
+    __slots__ = ("metadata", "spec", "generation", "revision", "created_at_ms", "updated_at_ms", "deleting", "status", "rollout", "runs", "next_run_at_ms", "stopped_by", "image_digests", "preparation", "warning")
     class ImageDigestsEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -766,6 +792,8 @@ class Workload(_message.Message):
     NEXT_RUN_AT_MS_FIELD_NUMBER: _ClassVar[int]
     STOPPED_BY_FIELD_NUMBER: _ClassVar[int]
     IMAGE_DIGESTS_FIELD_NUMBER: _ClassVar[int]
+    PREPARATION_FIELD_NUMBER: _ClassVar[int]
+    WARNING_FIELD_NUMBER: _ClassVar[int]
     metadata: _spec_pb2.Metadata
     spec: _spec_pb2.WorkloadSpec
     generation: int
@@ -779,7 +807,9 @@ class Workload(_message.Message):
     next_run_at_ms: int
     stopped_by: _containers.RepeatedScalarFieldContainer[str]
     image_digests: _containers.ScalarMap[str, str]
-    def __init__(self, metadata: _Optional[_Union[_spec_pb2.Metadata, _Mapping]] = ..., spec: _Optional[_Union[_spec_pb2.WorkloadSpec, _Mapping]] = ..., generation: _Optional[int] = ..., revision: _Optional[int] = ..., created_at_ms: _Optional[int] = ..., updated_at_ms: _Optional[int] = ..., deleting: bool = ..., status: _Optional[_Union[WorkloadStatus, _Mapping]] = ..., rollout: _Optional[_Union[RolloutProgress, _Mapping]] = ..., runs: _Optional[_Iterable[_Union[JobRun, _Mapping]]] = ..., next_run_at_ms: _Optional[int] = ..., stopped_by: _Optional[_Iterable[str]] = ..., image_digests: _Optional[_Mapping[str, str]] = ...) -> None: ...
+    preparation: Preparation
+    warning: str
+    def __init__(self, metadata: _Optional[_Union[_spec_pb2.Metadata, _Mapping]] = ..., spec: _Optional[_Union[_spec_pb2.WorkloadSpec, _Mapping]] = ..., generation: _Optional[int] = ..., revision: _Optional[int] = ..., created_at_ms: _Optional[int] = ..., updated_at_ms: _Optional[int] = ..., deleting: bool = ..., status: _Optional[_Union[WorkloadStatus, _Mapping]] = ..., rollout: _Optional[_Union[RolloutProgress, _Mapping]] = ..., runs: _Optional[_Iterable[_Union[JobRun, _Mapping]]] = ..., next_run_at_ms: _Optional[int] = ..., stopped_by: _Optional[_Iterable[str]] = ..., image_digests: _Optional[_Mapping[str, str]] = ..., preparation: _Optional[_Union[Preparation, _Mapping]] = ..., warning: _Optional[str] = ...) -> None: ...
 
 class WorkloadStatus(_message.Message):
     __slots__ = ("phase", "desired", "ready", "running", "pending", "updated", "message", "completed", "failed", "exit_code", "reason")

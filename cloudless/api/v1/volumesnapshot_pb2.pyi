@@ -83,7 +83,7 @@ class VolumeSnapshotSpec(_message.Message):
     def __init__(self, volume: _Optional[str] = ...) -> None: ...
 
 class VolumeSnapshotStatus(_message.Message):
-    __slots__ = ("phase", "trigger", "id", "repository", "root", "parent", "node_id", "volume_uid", "history", "volume_created_at_ms", "volume_size_bytes", "stopped", "started_at_ms", "finished_at_ms", "size_bytes", "files", "transferred_bytes", "pause_ms", "message", "progress", "location")
+    __slots__ = ("phase", "trigger", "id", "repository", "root", "parent", "node_id", "volume_uid", "history", "volume_created_at_ms", "volume_size_bytes", "stopped", "started_at_ms", "finished_at_ms", "size_bytes", "files", "transferred_bytes", "pause_ms", "message", "progress", "location", "reason")
     PHASE_FIELD_NUMBER: _ClassVar[int]
     TRIGGER_FIELD_NUMBER: _ClassVar[int]
     ID_FIELD_NUMBER: _ClassVar[int]
@@ -105,6 +105,7 @@ class VolumeSnapshotStatus(_message.Message):
     MESSAGE_FIELD_NUMBER: _ClassVar[int]
     PROGRESS_FIELD_NUMBER: _ClassVar[int]
     LOCATION_FIELD_NUMBER: _ClassVar[int]
+    REASON_FIELD_NUMBER: _ClassVar[int]
     phase: SnapshotPhase
     trigger: SnapshotTrigger
     id: int
@@ -126,7 +127,8 @@ class VolumeSnapshotStatus(_message.Message):
     message: str
     progress: _volume_pb2.TaskProgress
     location: str
-    def __init__(self, phase: _Optional[_Union[SnapshotPhase, str]] = ..., trigger: _Optional[_Union[SnapshotTrigger, str]] = ..., id: _Optional[int] = ..., repository: _Optional[str] = ..., root: _Optional[str] = ..., parent: _Optional[str] = ..., node_id: _Optional[str] = ..., volume_uid: _Optional[str] = ..., history: _Optional[str] = ..., volume_created_at_ms: _Optional[int] = ..., volume_size_bytes: _Optional[int] = ..., stopped: bool = ..., started_at_ms: _Optional[int] = ..., finished_at_ms: _Optional[int] = ..., size_bytes: _Optional[int] = ..., files: _Optional[int] = ..., transferred_bytes: _Optional[int] = ..., pause_ms: _Optional[int] = ..., message: _Optional[str] = ..., progress: _Optional[_Union[_volume_pb2.TaskProgress, _Mapping]] = ..., location: _Optional[str] = ...) -> None: ...
+    reason: str
+    def __init__(self, phase: _Optional[_Union[SnapshotPhase, str]] = ..., trigger: _Optional[_Union[SnapshotTrigger, str]] = ..., id: _Optional[int] = ..., repository: _Optional[str] = ..., root: _Optional[str] = ..., parent: _Optional[str] = ..., node_id: _Optional[str] = ..., volume_uid: _Optional[str] = ..., history: _Optional[str] = ..., volume_created_at_ms: _Optional[int] = ..., volume_size_bytes: _Optional[int] = ..., stopped: bool = ..., started_at_ms: _Optional[int] = ..., finished_at_ms: _Optional[int] = ..., size_bytes: _Optional[int] = ..., files: _Optional[int] = ..., transferred_bytes: _Optional[int] = ..., pause_ms: _Optional[int] = ..., message: _Optional[str] = ..., progress: _Optional[_Union[_volume_pb2.TaskProgress, _Mapping]] = ..., location: _Optional[str] = ..., reason: _Optional[str] = ...) -> None: ...
 
 class VolumeSnapshot(_message.Message):
     __slots__ = ("metadata", "spec", "revision", "created_at_ms", "updated_at_ms", "status", "deleting")

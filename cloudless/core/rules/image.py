@@ -84,6 +84,11 @@ def pinnable_tags(spec: WorkloadSpec) -> list[str]:
     return sorted({each.image for each in all_containers(spec) if is_pinnable(each)})
 
 
+def references_of(spec: WorkloadSpec) -> set[str]:
+    """The images and modules of the spec, as written."""
+    return {name for each in all_containers(spec) for name in (each.image, each.module) if name}
+
+
 def _module_violations(container: Container, path: str) -> Iterator[Violation]:
     """A module gets only arguments, an environment and a directory. Fields that need more are rejected."""
     if not is_image_reference(container.module):

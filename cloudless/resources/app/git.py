@@ -6,11 +6,12 @@ import dataclasses
 import posixpath
 import re
 from collections.abc import Iterator, Mapping
-from typing import Any, Final, NamedTuple
+from typing import Annotated, Any, Final, NamedTuple
 
 from cloudless.core.fields import quantity
 from cloudless.core.quick import quick_frozen
 from cloudless.core.rules.image import is_image_reference
+from cloudless.core.since import Since
 from cloudless.core.syntax.labels import is_dns_name
 from cloudless.core.violations import Violation
 from cloudless.errors import InvalidArgument
@@ -83,6 +84,7 @@ class AppGitState:
     host_key: str = ""
     notified_at_ms: int = 0
     images: Mapping[str, str] = dataclasses.field(default_factory=dict)
+    pushed: Annotated[bool, Since(18)] = False
 
 
 NOT_PUSHED: Final = "is not in its registry, so the commit waits"

@@ -4,10 +4,11 @@ from __future__ import annotations
 
 import dataclasses
 from collections.abc import Iterator, Mapping
-from typing import Final
+from typing import Annotated, Final
 
 from cloudless.core.quick import quick_frozen
 from cloudless.core.rules.validation import validate_metadata
+from cloudless.core.since import Since
 from cloudless.core.spec import Metadata
 from cloudless.core.violations import Violation
 from cloudless.resources.app.git import AppCommit, AppGitSource, AppGitState, git_violations
@@ -15,6 +16,7 @@ from cloudless.resources.app.updates import AppUpdatePolicy, AppUpdateState, upd
 
 REVISIONS_MAX: Final = 10
 MEMBERS_MAX: Final = 1000  # one log entry writes them all
+VERIFYING, HEALTHY, FAILED = "Verifying", "Healthy", "Failed"  # the outcomes of a revision
 SOURCE_TYPES: Final = ("compose", "helm", "manifests")
 # Each has a field in `AppResource`, named in lower case.
 MEMBER_KINDS: Final = (
@@ -53,6 +55,12 @@ class AppRevision:
     images: Mapping[str, str] = dataclasses.field(default_factory=dict)
     commit: AppCommit | None = None
     content_digest: str = ""
+    outcome: Annotated[str, Since(18)] = ""  # empty: unknown
+    failure: Annotated[str, Since(18)] = ""
+    watched: Annotated[tuple[str, ...], Since(18)] = ()
+    references: Annotated[tuple[str, ...], Since(18)] = ()
+    unattended: Annotated[bool, Since(18)] = False
+    returns_to: Annotated[int, Since(18)] = 0
 
 
 @quick_frozen

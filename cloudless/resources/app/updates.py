@@ -5,10 +5,11 @@ from __future__ import annotations
 import dataclasses
 from collections.abc import Iterator, Mapping
 from enum import StrEnum
-from typing import Any, Final
+from typing import Annotated, Any, Final
 
 from cloudless.core.fields import quantity
 from cloudless.core.quick import quick_frozen
+from cloudless.core.since import Since
 from cloudless.core.syntax.labels import is_dns_name
 from cloudless.core.violations import Violation
 from cloudless.errors import FailedPrecondition
@@ -119,6 +120,7 @@ class AppUpdate:
     restarted_at_ms: int = 0
     retries: int = 0
     replica: str = ""
+    undoes_revision: Annotated[int, Since(18)] = 0
 
 
 @quick_frozen

@@ -60,6 +60,7 @@ class VolumeSnapshotStatus:
     message: str = ""  # why it failed; while pending, what it waits for (computed when read)
     progress: TaskProgress | None = None  # while it is captured
     location: str = ""  # where it is stored; computed when read
+    reason: Annotated[str, Since(18)] = ""  # why its node failed to capture it
 
 
 @quick_frozen

@@ -17,6 +17,7 @@ from cloudless.coordinator.rpc.backend import Backend
 from cloudless.coordinator.rpc.call import current, note_for_audit
 from cloudless.coordinator.rpc.method import LOCAL, Audit, Method, Servicer
 from cloudless.coordinator.workloads.core.assignments import may_have_data, may_have_secrets
+from cloudless.coordinator.workloads.core.start_obstacles import pulls_ahead_with
 from cloudless.core.references import secret_names
 from cloudless.core.secret import REGISTRY, Secret, SecretRecord
 from cloudless.core.syntax import registry_credentials
@@ -35,12 +36,12 @@ class Delivery:
     async def GetPullCredentials(
         self, request: pb.GetPullCredentialsRequest, context: Any
     ) -> pb.GetPullCredentialsResponse:
-        """Serves only secrets that a replica assigned to the calling node lists in `imagePullSecrets`. Raises
+        """Serves only secrets that a present or next replica of the calling node lists in `imagePullSecrets`. Raises
         PermissionDenied (SecretNotAssigned, SecretWrongAudience), NotFound (SecretMissing), FailedPrecondition
         (SecretExpired), Corrupt (SecretUnreadable)."""
         backend, node = self._backend, current().caller.name
         state, namespace, names = backend.state, request.namespace, tuple(request.secrets)
-        if not may_have_secrets(state, node, namespace=namespace, names=names):
+        if not any(may(state, node, namespace=namespace, names=names) for may in (may_have_secrets, pulls_ahead_with)):
             GIVEN.labels("denied").inc()
             raise PermissionDenied(f"no replica assigned to node {node} uses these secrets", reason="SecretNotAssigned")
         answer = pb.GetPullCredentialsResponse()

@@ -10,9 +10,9 @@ from cloudless.coordinator.core.table import Table
 from cloudless.coordinator.core.transition import Transition
 from cloudless.core.model import Severity
 from cloudless.core.replacing import replace
-from cloudless.errors import Conflict, NotFound
-from cloudless.resources.app.model import REVISIONS_MAX, App, AppRevision
-from cloudless.resources.app.updates import describe_step, in_progress
+from cloudless.errors import Conflict, FailedPrecondition, NotFound
+from cloudless.resources.app.model import FAILED, HEALTHY, REVISIONS_MAX, App, AppRevision
+from cloudless.resources.app.updates import AppUpdatePhase, describe_step, in_progress
 
 TABLE: Final = Table(kind="app", record=App, field="apps", since=11)
 ROLLBACK: Final = "rollback to "  # how the cause of a revision from `app rollback` begins
@@ -35,6 +35,53 @@ def find_revision(app: App, number: int) -> AppRevision:
     raise NotFound(f"app {app.metadata.name} has no {what}", reason="RevisionNotKept", remedy=f"its revisions: {kept}")
 
 
+def unjudged(revision: AppRevision) -> AppRevision:
+    """Without what describes only the change that made it."""
+    return replace(revision, outcome="", failure="", watched=(), unattended=False, returns_to=0)
+
+
+def judged_history(app: App) -> tuple[AppRevision, ...]:
+    """The revisions, with the verdicts of the updates that made or undid them."""
+    updates = app.update.updates if app.update else ()
+    made = {each.number: each.revision for each in updates}
+    healthy = {each.revision for each in updates if each.phase is AppUpdatePhase.SUCCEEDED}
+    failed = {
+        each.revision or each.undoes_revision or made.get(each.undoes): each.cause
+        for each in reversed(updates)
+        if each.cause
+    }
+
+    def judged(revision: AppRevision) -> AppRevision:
+        if revision.number in failed and revision.outcome != FAILED:
+            return replace(revision, outcome=FAILED, failure=failed[revision.number])
+        return replace(revision, outcome=revision.outcome or HEALTHY) if revision.number in healthy else revision
+
+    return tuple(map(judged, app.history))
+
+
+def rollback_target(app: App, *, before: int = 0) -> AppRevision:
+    """The newest revision that has not failed, before this number or else the current one. Raises NotFound
+    (RevisionNotKept) and FailedPrecondition (RevisionFailed)."""
+    earlier = [each for each in judged_history(app) if each.number < (before or app.current.number)]
+    for revision in reversed(earlier):
+        if revision.outcome != FAILED:
+            return revision
+    last = earlier[-1] if earlier else find_revision(app, 0)
+    raise FailedPrecondition(
+        f"every earlier revision of app {app.metadata.name} has failed; revision {last.number}: {last.failure}",
+        reason="RevisionFailed",
+        remedy=f"apply a fix, or run it anyway: cloudlessctl app rollback {app.metadata.name} {last.number}",
+    )
+
+
+def _retained(revisions: tuple[AppRevision, ...]) -> tuple[AppRevision, ...]:
+    """Failures do not displace the target of a rollback, nor changes by hand the last commit."""
+    earlier = revisions[:-1]
+    needed = [each for each in earlier if each.outcome != FAILED][-1:] + [e for e in revisions if e.unattended][-1:]
+    dropped = [each for each in earlier if each not in needed][: max(0, len(revisions) - REVISIONS_MAX)]
+    return tuple(each for each in revisions if each not in dropped)
+
+
 def add_revision(t: Transition, app: App, revision: AppRevision) -> App:
     """Stores the app with a new current revision. Raises Conflict (DecidedBefore) unless its number is the next one.
 
@@ -46,7 +93,7 @@ def add_revision(t: Transition, app: App, revision: AppRevision) -> App:
     before = app.current.images
     # A pulled image waits only while the revisions keep the digest that it is newer than.
     pulled = {tag: each for tag, each in app.pulled_images.items() if added.images.get(tag) in (None, before.get(tag))}
-    app = replace(app, history=(*app.history, added)[-REVISIONS_MAX:], pulled_images=pulled, updated_at_ms=t.now_ms)
+    app = replace(app, history=_retained((*app.history, added)), pulled_images=pulled, updated_at_ms=t.now_ms)
     t.put(TABLE, app)
     emit(t, app, "applied", f"revision {added.number}" + (f": {added.cause}" if added.cause else ""))
     return app

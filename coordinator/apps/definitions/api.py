@@ -13,6 +13,7 @@ from cloudless.api.v1 import app_git_pb2
 from cloudless.api.v1 import app_pb2 as pb
 from cloudless.api.v1.convert import fill, to_proto
 from cloudless.coordinator.access.secrets.encryption import Envelope
+from cloudless.coordinator.apps.core import history
 from cloudless.coordinator.apps.core.history import ROLLBACK, TABLE, find_app, find_revision
 from cloudless.coordinator.apps.core.members import resources_in
 from cloudless.coordinator.apps.core.status import app_status, apps_touched
@@ -58,7 +59,7 @@ class Apps(KindHandlers[App, AppSpec]):
         resources = cache(partial(resources_in, state))
 
         def render(app: App) -> Message:
-            message = to_proto(app, pb.App)
+            message = to_proto(replace(app, history=history.judged_history(app)), pb.App)
             fill(app_status(state, app, resources(app.metadata.namespace)), message.status)
             return message
 
@@ -74,7 +75,7 @@ class Apps(KindHandlers[App, AppSpec]):
 
         async def roll_back(stage: Stage) -> Outcome:
             app = find_app(stage.state, *key)
-            earlier = find_revision(app, request.number or app.current.number - 1)
+            earlier = find_revision(app, request.number) if request.number else history.rollback_target(app)
             apply = pb.ApplyAppRequest(
                 metadata={"namespace": key[0], "name": key[1]},
                 content=contents.opened(stage.state, Envelope.of(self._backend.keyring), app, earlier),

@@ -31,8 +31,8 @@ def advance(draft: Draft, *, pull_problems: Mapping[str, str] | None, leading_si
     elif phase in _UNCHANGED:
         try:
             why = _prepare(draft, pull_problems) or draft.refusal()
-        except FailedPrecondition as error:
-            why = starting.cause_of(error)
+        except starting.UpdateImpossible as error:
+            why = error.why
         if why:
             draft.reset()
             _abort(draft, why)
@@ -75,6 +75,13 @@ def _prepare(draft: Draft, pull_problems: Mapping[str, str] | None) -> str:
     for each in draft.update.workloads:
         if each.images and (each.name not in draft.records or _deviates(draft, each.name, each.images)):
             return f"workload {each.name} was changed meanwhile"
+    for name, record in draft.records.items():
+        if record.preparation is not None and draft.update.phase is Phase.PULLING:
+            draft.wait(f"waits for the new version of workload {name}")
+            is_stuck = record.preparation.reason or draft.is_overdue()
+            return (
+                f"workload {name} has a change that has not started: {record.preparation.message}" if is_stuck else ""
+            )
     match draft.update.phase:
         case Phase.PULLING if pull_problems:
             return "cannot pull {}: {}".format(*min(pull_problems.items()))
@@ -109,7 +116,7 @@ def _awaited(draft: Draft, purpose: str) -> tuple[bool, str]:
         if (snapshot := draft.snapshot(getattr(each, purpose))) is None:
             return False, f"the snapshot of volume {each.name} was deleted"
         status = snapshot.status
-        is_harmless = purpose == volumes.COPY and not each.shared and status.message.startswith(_ONLY_WHILE_RUNNING)
+        is_harmless = purpose == volumes.COPY and not each.shared and status.reason in _ONLY_WHILE_RUNNING
         if status.phase is SnapshotPhase.FAILED and not is_harmless:
             return False, f"the snapshot of volume {each.name} failed: {status.message}"
         if status.phase is SnapshotPhase.PENDING and draft.is_overdue():
@@ -148,10 +155,10 @@ def _stopping(draft: Draft) -> str:
     if why := _unavailable(draft):
         return why
     draft.stop()  # also a workload that was added meanwhile
-    if running := health.still_running(draft.state, draft.records.values()):
-        draft.wait(running)
+    if replica := health.still_running(draft.state, draft.records.values()):
+        draft.wait(running := health.not_stopped(draft.state, replica))
         grace_ms = sum(each.spec.termination.grace_period_ms for each in draft.records.values())
-        return running if running.endswith(health.UNREACHABLE) or draft.is_overdue(more_ms=grace_ms) else ""
+        return running if not draft.state.is_ready(replica.node_id) or draft.is_overdue(more_ms=grace_ms) else ""
     if not draft.commands:
         _take_snapshots(draft, volumes.BEFORE, Phase.SNAPSHOTTING)
     return ""

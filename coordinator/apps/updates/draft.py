@@ -42,6 +42,16 @@ FAILED_KEPT: Final = 50
 _SEVERITIES: Final = {AppUpdatePhase.SUCCEEDED: Severity.INFO, AppUpdatePhase.FAILED: Severity.ERROR}
 
 
+def refusal_of(state: State, entry: Batch, *, index: int, now_ms: int) -> str:
+    t = Transition(state, index=index + 1, now_ms=now_ms, actor="", request_id="")
+    try:
+        COMMANDS[Batch].apply(t, entry)
+        check_quotas(state, t, entry)
+    except CloudlessError as error:
+        return error.message
+    return ""
+
+
 class Draft:
     """`index` is the log index of `state`. `stored` and `update` are the app's next values."""
 
@@ -65,14 +75,8 @@ class Draft:
 
     def refusal(self) -> str:
         """Why the log would refuse the entry, as for a quota; empty if it would not."""
-        if (entry := self.entry()) is not None:
-            t = Transition(self.state, index=self.index + 1, now_ms=self.deadlines.now_ms, actor="", request_id="")
-            try:
-                COMMANDS[Batch].apply(t, entry)
-                check_quotas(self.state, t, entry)
-            except CloudlessError as error:
-                return error.message
-        return ""
+        entry = self.entry()
+        return "" if entry is None else refusal_of(self.state, entry, index=self.index, now_ms=self.deadlines.now_ms)
 
     # The update
 
@@ -84,7 +88,7 @@ class Draft:
         number, now_ms = self.update.number + 1 if self.stored.updates else 1, self.deadlines.now_ms
         update = replace(update, number=number, id=self.index, started_at_ms=now_ms, phase_since_ms=now_ms)
         # Aborted updates go first, so that they do not displace the one that an undo needs.
-        earlier = [each for each in self.stored.updates if each.revision or each.undoes]
+        earlier = [each for each in self.stored.updates if each.revision or each.undoes or each.undoes_revision]
         self.stored = replace(self.stored, updates=(*earlier, update)[-_UPDATES_KEPT:], obstacle="")
 
     def change(self, **fields: Any) -> None:

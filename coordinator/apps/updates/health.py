@@ -16,7 +16,6 @@ from cloudless.core.spec import DependencyCondition, WorkloadType
 from cloudless.resources.app.updates import AppUpdateWorkload
 
 RUNNING, COMPLETED, STOPPED = "Running", "Completed", "Stopped"  # the conditions of a workload before an update
-UNREACHABLE: Final = ", which is unreachable"
 _CRASHES: Final = 3
 
 
@@ -33,13 +32,17 @@ def replicas_of(state: State, records: Iterable[WorkloadRecord]) -> list[Replica
     return [each for record in records for each in state.replicas_of(record.metadata.namespace, record.metadata.name)]
 
 
-def still_running(state: State, records: Iterable[WorkloadRecord]) -> str:
+def still_running(state: State, records: Iterable[WorkloadRecord]) -> Replica | None:
     """A replica that may still write. One on a lost node counts only if it holds a volume."""
     for each in replicas_of(state, records):
         if may_run(each) and (each.volumes or each.status.phase is not ReplicaPhase.LOST):
-            away = "" if state.is_ready(each.node_id) else UNREACHABLE
-            return f"{each.id} has not stopped on node {each.node_id}{away}"
-    return ""
+            return each
+    return None
+
+
+def not_stopped(state: State, replica: Replica) -> str:
+    away = "" if state.is_ready(replica.node_id) else ", which is unreachable"
+    return f"{replica.id} has not stopped on node {replica.node_id}{away}"
 
 
 def condition_of(state: State, record: WorkloadRecord, peers: Iterable[WorkloadRecord]) -> str:

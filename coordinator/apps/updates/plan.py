@@ -13,7 +13,6 @@ from cloudless.core.model import Severity
 from cloudless.core.replacing import replace
 from cloudless.core.spec import Schedule
 from cloudless.core.syntax import cron
-from cloudless.errors import FailedPrecondition
 from cloudless.resources.app.updates import AppUpdatePhase
 
 ACTOR: Final = "system/updates"
@@ -98,10 +97,12 @@ def _begin(draft: Draft, answer: Answer) -> str:
     for each in draft.stored.available:
         if each.after in draft.stored.failed_digests:
             return f"the new {each.reference} has failed or was rolled back before"
+        if each.after == draft.app.current.images.get(each.reference):  # as after `rollout undo` of one workload
+            return f"a workload was given another {each.reference} by hand"
     if problems := [each for each in answer.problems.items() if each[0] in draft.app.current.images]:
         return "cannot check {}: {}".format(*min(problems))
     try:
         starting.begin(draft, actor=ACTOR, restore_data=draft.policy.restore_data)
-    except FailedPrecondition as error:
-        return starting.cause_of(error)
+    except starting.UpdateImpossible as error:
+        return error.why
     return ""

@@ -47,7 +47,7 @@ def restore(draft: Draft) -> None:
     if draft.commands:
         return
     if running := health.still_running(draft.state, draft.records.values()):
-        draft.wait(running)
+        draft.wait(health.not_stopped(draft.state, running))
     elif draft.update.restore_data and draft.update.phase is Phase.REVERTING:
         draft.enter(Phase.RESTORING)
     elif draft.update.restore_data and (waiting := _restore_volumes(draft)):
@@ -161,8 +161,15 @@ def abandon(draft: Draft, why: str) -> None:
 def _summary(draft: Draft) -> str:
     update = draft.update
     restored = [each.name for each in update.volumes if each.restored]
-    data = " on the data that the new ones left" if update.volumes else ""
-    if restored:
+    outside = volumes.unprotected(draft.state, draft.app, (each.name for each in update.volumes))
+    data = " on the data that the new ones left" if update.volumes or outside else ""
+    if restored and outside:
+        data = f", and only volume {', '.join(restored)} was restored"
+    elif restored:
         data = " and the old data" + ("" if len(restored) == len(update.volumes) else f" of only {', '.join(restored)}")
-    lead = update.cause if update.undoes else f"update {update.number} failed ({update.cause})"
+    if outside and update.restore_data:
+        data += f"; not restored, because no snapshot has it: {', '.join(outside)[:TEXT_MAX]}"
+    lead = (
+        update.cause if update.undoes or update.undoes_revision else f"update {update.number} failed ({update.cause})"
+    )
     return f"{lead}; the app has the old images{data}"

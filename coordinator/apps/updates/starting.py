@@ -25,6 +25,10 @@ from cloudless.resources.app.updates import (
 )
 
 
+class UpdateImpossible(FailedPrecondition):
+    why = ""  # the cause alone
+
+
 class Found(NamedTuple):
     """The registries' digests, and why the others are unknown; by reference."""
 
@@ -161,16 +165,14 @@ def _has_same_tags(draft: Draft, update: AppUpdate) -> bool:
     return earlier is not None and others(earlier.images) == others(draft.app.current.images)
 
 
-def cause_of(refusal: FailedPrecondition) -> str:
-    return refusal.message.partition(": ")[2]
-
-
 def _named(changes: Iterable[AppImageChange]) -> str:
     return ", ".join(each.reference for each in changes)[:TEXT_MAX]
 
 
 def _impossible(draft: Draft, why: str, remedy: str) -> FailedPrecondition:
-    return FailedPrecondition(f"app {draft.name} cannot be updated: {why}", reason="UpdateImpossible", remedy=remedy)
+    error = UpdateImpossible(f"app {draft.name} cannot be updated: {why}", reason="UpdateImpossible", remedy=remedy)
+    error.why = why
+    return error
 
 
 def _no_undo(why: str, remedy: str, draft: Draft) -> FailedPrecondition:

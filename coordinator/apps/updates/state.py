@@ -8,16 +8,20 @@ from typing import Final
 
 from cloudless.coordinator.apps.core import history
 from cloudless.coordinator.apps.core.members import workloads_of
+from cloudless.coordinator.core import versions
 from cloudless.coordinator.core.command_type import CommandType
 from cloudless.coordinator.core.commands import Command
 from cloudless.coordinator.core.outcome import ApplyResult
 from cloudless.coordinator.core.preconditions import DECIDED_BEFORE
+from cloudless.coordinator.core.schemas import REVISIONS_SCHEMA
 from cloudless.coordinator.core.transition import Transition
 from cloudless.coordinator.workloads.core.image_digests import set_digests
-from cloudless.core.model import Event, Severity
+from cloudless.coordinator.workloads.core.stops import restart_dependents
+from cloudless.core.model import Event, Preparation, Severity
 from cloudless.core.quick import quick_frozen
 from cloudless.core.replacing import replace
 from cloudless.errors import Conflict
+from cloudless.resources.app.model import FAILED
 from cloudless.resources.app.updates import AppUpdateState, AppUpdateWorkload
 from cloudless.resources.volume.model import PersistentVolume
 
@@ -34,19 +38,41 @@ class AdvanceAppUpdate(Command):
     events: tuple[Event, ...] = ()
 
 
+@quick_frozen
+class AdvancePreparation(Command):
+    namespace: str = ""
+    name: str = ""
+    generation: int = 0
+    before: Preparation | None = None
+    after: Preparation | None = None
+    warning: str = ""
+
+
+@quick_frozen
+class JudgeAppRevision(Command):
+    namespace: str = ""
+    name: str = ""
+    number: int = 0
+    outcome: str = ""
+    failure: str = ""
+
+
 def advance_update(t: Transition, command: AdvanceAppUpdate) -> ApplyResult:
     app, running = history.find_app(t.state, command.namespace, command.name), command.state.running
     names = [each.name for each in running.volumes] if running else []
     volumes = (t.state.table(PersistentVolume).get((command.namespace, name)) for name in names)
     revisions = [each.revision for each in workloads_of(t.state, app.metadata)] + [v.revision for v in volumes if v]
-    if max((app.revision, *revisions)) > command.planned_at_index:
+    if any(command.planned_at_index < each != t.index for each in (app.revision, *revisions)):
         raise Conflict(f"app {command.name} has changed meanwhile", reason=DECIDED_BEFORE, remedy="try again")
     for each in command.workloads:
         set_digests(t, command.namespace, each.name, each.images, cause=command.cause)
     app = replace(app, update=command.state)
+    if versions.level(t.state) >= REVISIONS_SCHEMA:  # a revision outlives the record of its update
+        app = replace(app, history=history.judged_history(app))
     if command.images:
         actor = running.actor if running else ""
         revision = replace(app.current, number=app.current.number + 1, images=command.images)
+        revision = history.unjudged(revision)  # the update gives the verdict
         history.add_revision(t, app, replace(revision, cause=command.cause, actor=actor))
     else:
         t.put(history.TABLE, app)
@@ -55,4 +81,42 @@ def advance_update(t: Transition, command: AdvanceAppUpdate) -> ApplyResult:
     return t.accepted("updated")
 
 
-COMMANDS: Final = (CommandType(AdvanceAppUpdate, advance_update, since=17),)
+def advance_preparation(t: Transition, command: AdvancePreparation) -> ApplyResult:
+    record, after = t.workload(command.namespace, command.name), command.after
+    if record.generation != command.generation or command.before not in (None, record.preparation):
+        raise Conflict(f"workload {command.name} has changed meanwhile", reason=DECIDED_BEFORE, remedy="try again")
+    before = record.preparation or Preparation()
+    if after is not None and not after.id:
+        after = replace(after, id=t.index, since_ms=t.now_ms)
+    newest = replace(record.history[-1], warning=command.warning)
+    t.note_workload(replace(record, preparation=after, history=(*record.history[:-1], newest)))
+    if command.warning:
+        t.emit_workload("workload.updated", record.metadata, command.warning, Severity.WARNING)
+    if after is not None and after.reason and not before.reason:
+        generation = str(record.generation)
+        t.emit_workload(
+            "workload.rollout_failed", record.metadata, after.message, Severity.ERROR, generation=generation
+        )
+    if after is None and before.restarts_dependents and not record.stopped_by:
+        restart_dependents(t, command.namespace, command.name)
+    return t.accepted("updated")
+
+
+def judge_revision(t: Transition, command: JudgeAppRevision) -> ApplyResult:
+    """A failed revision stays watched, because it may still recover."""
+    app = history.find_app(t.state, command.namespace, command.name)
+    before, has_failed = history.find_revision(app, command.number), command.outcome == FAILED
+    after = replace(before, outcome=command.outcome, failure=command.failure, watched=before.watched * has_failed)
+    if after == before:
+        return t.accepted("unchanged", revision=app.revision)
+    t.put(history.TABLE, replace(app, history=tuple(after if each is before else each for each in app.history)))
+    if has_failed and before.outcome != FAILED:
+        history.emit(t, app, "revision_failed", f"revision {after.number}: {after.failure}", Severity.WARNING)
+    return t.accepted("updated")
+
+
+COMMANDS: Final = (
+    CommandType(AdvanceAppUpdate, advance_update, since=17),
+    CommandType(AdvancePreparation, advance_preparation, since=REVISIONS_SCHEMA),
+    CommandType(JudgeAppRevision, judge_revision, since=REVISIONS_SCHEMA),
+)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from typing import Final
 
 from cloudless.coordinator.apps.core.members import workloads_of
@@ -22,6 +22,9 @@ from cloudless.resources.volumesnapshot.model import VolumeSnapshot
 OF_APP: Final = "cloudless.dev/update-of"
 PURPOSE: Final = "cloudless.dev/update-snapshot"
 COPY, BEFORE, KEPT = "copy", "before", "kept"
+# Before a revision with other images. INTERIM: the outgoing version had failed, so it must not displace the others.
+REVISION, INTERIM = "revision", "interim"
+BEFORE_REVISION: Final = "cloudless.dev/before-revision"  # the number of the app's revision
 
 
 def policy_of(app: App) -> AppUpdatePolicy:
@@ -30,15 +33,15 @@ def policy_of(app: App) -> AppUpdatePolicy:
 
 def written_volumes(state: State, app: App) -> list[PersistentVolume]:
     """The volumes with data that the app's workloads can write, whoever owns them; by name."""
-    writers = [
-        (each.metadata.name, _writable(each.spec))
-        for each in workloads_of(state, app.metadata)
-        if has_volumes(each.spec)
-    ]
+    return written_by(state, app.metadata.namespace, workloads_of(state, app.metadata))
+
+
+def written_by(state: State, namespace: str, records: Iterable[WorkloadRecord]) -> list[PersistentVolume]:
+    writers = [(each.metadata.name, _writable(each.spec)) for each in records if has_volumes(each.spec)]
     volumes = state.table(PersistentVolume)
     return [
         volumes[key]
-        for key in sorted(key for key in volumes if key[0] == app.metadata.namespace)
+        for key in sorted(key for key in volumes if key[0] == namespace)
         if volumes[key].status.node_id and any(may_mount(*each, key[1]) for each in writers)
     ]
 
@@ -50,6 +53,17 @@ def _writable(spec: WorkloadSpec) -> WorkloadSpec:
 
 def protected_volumes(state: State, app: App) -> list[PersistentVolume]:
     return [each for each in written_volumes(state, app) if each.metadata.name not in policy_of(app).exclude_volumes]
+
+
+def unprotected(state: State, app: App, covered: Iterable[str]) -> list[str]:
+    """Describes the data that the app can write, apart from the `covered` volumes."""
+    names = {each.metadata.name for each in written_volumes(state, app)}.difference(covered)
+    found = {f"volume {name}" for name in names}
+    for spec in (_writable(each.spec) for each in workloads_of(state, app.metadata)):
+        found.update(f"host path {each.host_path.path}" for each in spec.volumes if each.host_path)
+        if spec.bucket is not None and not spec.bucket.read_only:
+            found.add(f"bucket {spec.bucket.name}")
+    return sorted(found.union(f"bucket {each.name}" for each in app.current.members if each.kind == "Bucket"))
 
 
 def outside_users(state: State, app: App, volume: str) -> list[WorkloadRecord]:

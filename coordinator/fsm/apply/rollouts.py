@@ -15,6 +15,7 @@ from cloudless.coordinator.core.outcome import ApplyResult
 from cloudless.coordinator.core.transition import Transition
 from cloudless.coordinator.fsm.apply.admission import check_admission
 from cloudless.coordinator.fsm.apply.workloads import revert_workload
+from cloudless.coordinator.workloads.core.generations import with_failure
 from cloudless.coordinator.workloads.core.records import rollouts
 from cloudless.core.model import (
     RolloutAction,
@@ -70,6 +71,8 @@ def roll_back(t: Transition, record: WorkloadRecord, progress: RolloutProgress) 
     if stable is None or (record.rollout is not None and record.rollout.generation != record.generation):
         return
     cause = f"rolled back to {stable.generation}: {progress.message}"
+    if versions.level(t.state) >= schemas.REVISIONS_SCHEMA:
+        record = with_failure(record, progress.message)
     after = _reverted(t, record, stable, progress, phase=RolloutPhase.ROLLED_BACK, cause=cause)
     _emit(
         t,

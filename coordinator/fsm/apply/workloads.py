@@ -7,6 +7,7 @@ priority, rollout, disruption, labels, annotations) take effect without replacin
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from typing import Final
 
 from cloudless.coordinator.core import schemas, versions
@@ -25,7 +26,7 @@ from cloudless.coordinator.core.outcome import ApplyResult
 from cloudless.coordinator.core.preconditions import expect_revision
 from cloudless.coordinator.core.transition import Transition
 from cloudless.coordinator.fsm.apply.admission import check_admission
-from cloudless.coordinator.workloads.core import image_digests, stops
+from cloudless.coordinator.workloads.core import image_digests, preparation, stops
 from cloudless.coordinator.workloads.core.generations import announce_rollout, next_generation
 from cloudless.coordinator.workloads.core.records import resources, rollouts, runs
 from cloudless.core.model import ReplicaPhase, Severity, WorkloadRecord, WorkloadRevision
@@ -72,23 +73,48 @@ def put_workload(t: Transition, command: PutWorkload) -> ApplyResult:
     elif given and not restarts:
         image_digests.set_digests(t, metadata.namespace, metadata.name, given)
         before = t.workload(metadata.namespace, metadata.name)
+    if before.preparation is not None and before.preparation.reason and not restarts:
+        # Its cause may be gone, so whoever waits for this write must not see the earlier failure.
+        before = replace(before, preparation=preparation.restarted(t, before.preparation))
+        t.note_workload(before)
     if same_spec and not restarts and before.metadata == metadata:
         return t.accepted("unchanged", revision=before.revision)
     record = replace(before, metadata=metadata, updated_at_ms=t.now_ms)
-    if same_spec and not restarts:
+    if restarts and (serving := _still_serving(before, spec, given)) is not None:
+        t.put_workload(replace(next_generation(t, record, spec, image_digests=serving.image_digests), preparation=None))
+        _adopt(t, metadata, serving, before.generation + 1)
+        restarts = False
+    elif same_spec and not restarts:
         t.put_workload(record, metadata_only=True)
     else:
         if restarts:
             record = next_generation(t, record, spec, image_digests=image_digests.inherited(record, spec) | given)
+            record = preparation.prepared(t, before, record)
+            if record.preparation is not None and not before.stopped_by:
+                record = replace(record, preparation=replace(record.preparation, restarts_dependents=True))
         else:
             record = _same_generation(record, spec)
         t.put_workload(runs.scheduled_from(before, record, t.now_ms))
     t.emit_workload("workload.updated", metadata, "its replicas are replaced" if restarts else "updated in place")
     if restarts:
         announce_rollout(t, metadata, before.generation + 1)
-        if not before.stopped_by and versions.level(t.state) >= _STOPS_SCHEMA:
+        if not before.stopped_by and record.preparation is None and versions.level(t.state) >= _STOPS_SCHEMA:
             stops.restart_dependents(t, metadata.namespace, metadata.name)
     return t.accepted("updated")
+
+
+def _still_serving(record: WorkloadRecord, spec: WorkloadSpec, digests: Mapping[str, str]) -> WorkloadRevision | None:
+    """The running revision, if this write only takes back a change that has not begun."""
+    serving = preparation.serving_revision(record)
+    if serving is None or rollouts.images_differ(serving.image_digests, digests):
+        return None
+    return serving if resources.template_of(serving.spec) == resources.template_of(spec) else None
+
+
+def _adopt(t: Transition, workload: Metadata, revision: WorkloadRevision, generation: int) -> None:
+    for replica in t.state.replicas_of(workload.namespace, workload.name):
+        if replica.generation == revision.generation and not replica.stopping:
+            t.put_replica(replace(replica, generation=generation))
 
 
 def _check_host_ports(t: Transition, spec: WorkloadSpec) -> None:
@@ -132,7 +158,8 @@ def restart_workload(t: Transition, command: RestartWorkload) -> ApplyResult:
     before = t.workload(command.namespace, command.name)
     check_admission(t, command.admission, before, before.metadata)
     record = replace(before, updated_at_ms=t.now_ms)
-    t.put_workload(next_generation(t, record, before.spec, image_digests=image_digests.inherited(record, before.spec)))
+    record = next_generation(t, record, before.spec, image_digests=image_digests.inherited(record, before.spec))
+    t.put_workload(preparation.prepared(t, before, record))
     announce_rollout(t, before.metadata, before.generation + 1)
     return t.accepted("updated")
 
@@ -241,10 +268,9 @@ def revert_workload(t: Transition, record: WorkloadRecord, to: WorkloadRevision,
     after = next_generation(
         t, replace(record, updated_at_ms=t.now_ms), spec, image_digests=to.image_digests, cause=cause
     )
+    after = replace(after, preparation=None) if runs_still else preparation.prepared(t, record, after)
     t.put_workload(after)
-    for replica in replicas:
-        if replica.generation == to.generation and not replica.stopping:
-            t.put_replica(replace(replica, generation=after.generation))
+    _adopt(t, record.metadata, to, after.generation)
     return after
 
 

@@ -14,6 +14,7 @@ from cloudless.coordinator.rpc.backend import BaseHandlers
 from cloudless.coordinator.rpc.services import compose_values
 from cloudless.coordinator.rpc.services.admission import Admissions
 from cloudless.coordinator.rpc.services.workloads import changed, find_workload
+from cloudless.coordinator.workloads.core.generations import failure_of, with_failure
 from cloudless.core.model import JobRun, RolloutAction, RunPhase, WorkloadRecord
 from cloudless.core.spec import Metadata
 from cloudless.errors import InvalidArgument
@@ -44,6 +45,7 @@ class Rollouts(BaseHandlers):
 
     async def ListRevisions(self, request: pb.ListRevisionsRequest, context: Any) -> pb.ListRevisionsResponse:
         record = find_workload(self._backend.state, request)
+        record = with_failure(record, failure_of(self._backend.state, record))
         revisions = [to_proto(revision, types_pb2.WorkloadRevision) for revision in record.history]
         if compose_values.are_hidden(record.metadata):
             for revision in revisions:

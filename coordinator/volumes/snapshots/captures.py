@@ -14,6 +14,7 @@ from cloudless.coordinator.access.core.quotas.writes import REASON
 from cloudless.coordinator.core import versions
 from cloudless.coordinator.core.outcome import ApplyResult
 from cloudless.coordinator.core.preconditions import expect_revision
+from cloudless.coordinator.core.schemas import REVISIONS_SCHEMA
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.core.table import Key
 from cloudless.coordinator.core.transition import Transition
@@ -163,10 +164,12 @@ def begin(t: Transition, snapshot: VolumeSnapshot, volume: PersistentVolume) -> 
     t.put(SNAPSHOTS, replace(snapshot, status=status))
 
 
-def fail(t: Transition, snapshot: VolumeSnapshot, message: str) -> None:
+def fail(t: Transition, snapshot: VolumeSnapshot, message: str, *, reason: str = "") -> None:
     status = replace(
         snapshot.status, phase=SnapshotPhase.FAILED, message=message, finished_at_ms=t.now_ms, parent="", progress=None
     )
+    if versions.level(t.state) >= REVISIONS_SCHEMA:
+        status = replace(status, reason=reason)
     t.put(SNAPSHOTS, replace(snapshot, status=status))
     _release_data(t, snapshot)
     emit(t, snapshot, "snapshot_failed", f"snapshot {snapshot.metadata.name} failed: {message}", Severity.WARNING)

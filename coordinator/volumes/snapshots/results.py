@@ -85,7 +85,7 @@ def record_task(t: Transition, command: c.RecordVolumeTask) -> ApplyResult:
 def _captured(t: Transition, assigned: BoundTask, status: VolumeTaskStatus) -> None:
     snapshot = t.state.table(VolumeSnapshot)[assigned.key]
     if status.state is VolumeTaskState.FAILED:
-        captures.fail(t, snapshot, _cause(status))
+        captures.fail(t, snapshot, _cause(status), reason=status.reason[:LABEL_MAX])
     elif status.state is VolumeTaskState.RUNNING:
         snapshot = replace(snapshot, status=replace(snapshot.status, progress=_progress(t, assigned, status)))
         t.rewrite(SNAPSHOTS, t.state.table(VolumeSnapshot).set(assigned.key, snapshot))

@@ -5,12 +5,16 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Final
 
+from cloudless.coordinator.core import failing, versions
+from cloudless.coordinator.core.schemas import REVISIONS_SCHEMA
+from cloudless.coordinator.core.state import State
 from cloudless.coordinator.core.transition import Transition
-from cloudless.core.model import WorkloadRecord, WorkloadRevision
+from cloudless.core.model import ReplicaPhase, RolloutPhase, RunPhase, WorkloadRecord, WorkloadRevision
 from cloudless.core.quick import replace
-from cloudless.core.spec import Metadata, WorkloadSpec
+from cloudless.core.spec import Metadata, WorkloadSpec, WorkloadType
 
 HISTORY_KEPT: Final = 10
+_FAILURE_MAX: Final = 300  # characters
 
 
 def next_generation(
@@ -22,6 +26,10 @@ def next_generation(
     in_use = {replica.generation for replica in t.state.replicas_of(record.metadata.namespace, record.metadata.name)}
     if record.rollout is not None:
         in_use.add(record.rollout.stable_generation)
+    if record.preparation is not None:
+        in_use.add(record.preparation.previous)
+    if versions.level(t.state) >= REVISIONS_SCHEMA:
+        record = with_failure(record, failure_of(t.state, record))
     recent = {revision.generation for revision in record.history[-(HISTORY_KEPT - 1) :]}
     kept = tuple(r for r in record.history if r.generation in in_use or r.generation in recent)
     return replace(
@@ -30,6 +38,36 @@ def next_generation(
         generation=generation,
         history=(*kept, WorkloadRevision(generation, spec, t.now_ms, cause, image_digests=image_digests)),
     )
+
+
+def with_failure(record: WorkloadRecord, failure: str) -> WorkloadRecord:
+    """The record, with its newest revision marked as failed if there is a `failure`."""
+    if not failure:
+        return record
+    return replace(record, history=(*record.history[:-1], replace(record.history[-1], failure=failure[:_FAILURE_MAX])))
+
+
+def failure_of(state: State, record: WorkloadRecord) -> str:
+    """Why the newest generation does not work; empty if it does, or may still. A completed rollout proves little: a
+    container without a probe is ready until it exits."""
+    if record.preparation is not None:
+        return record.preparation.message if record.preparation.reason else ""
+    if record.spec.type in (WorkloadType.JOB, WorkloadType.CRON):
+        phases = {run.phase for run in record.runs if run.generation == record.generation}
+        return "its run failed" if RunPhase.FAILED in phases and RunPhase.SUCCEEDED not in phases else ""
+    progress = record.rollout
+    if progress is not None and (progress.generation, progress.phase) == (record.generation, RolloutPhase.FAILED):
+        return progress.message
+    why = ""
+    for each in state.replicas_of(record.metadata.namespace, record.metadata.name):
+        if each.generation == record.generation and not each.stopping:
+            phase = each.status.phase
+            has_crashed = phase is not ReplicaPhase.READY and any(c.exit_code for c in each.status.containers)
+            if phase is ReplicaPhase.FAILED or failing.failing_reason(each) or has_crashed:
+                why = why or failing.describe_failure(each)
+            elif phase in (ReplicaPhase.READY, ReplicaPhase.SUCCEEDED):
+                return ""
+    return why
 
 
 def announce_rollout(t: Transition, metadata: Metadata, generation: int) -> None:

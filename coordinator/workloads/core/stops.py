@@ -86,7 +86,8 @@ def start_workloads(
 def restart_dependents(t: Transition, namespace: str, name: str) -> None:
     """Replaces the running replicas of the workloads that restart with this one, once it meets their condition."""
     for record in restarting_with(t.state, namespace, name):
-        if _end_replicas(t, record, exited=False, running=True):
+        # One that is being prepared restarts with its own rollout.
+        if record.preparation is None and _end_replicas(t, record, exited=False, running=True):
             t.put_workload(replace(_resumed(t, record, waits=True), stop_grace_ms=0, updated_at_ms=t.now_ms))
             t.emit_workload("workload.started", record.metadata, f"restarts with its dependency {name}")
 

@@ -6,8 +6,8 @@ from collections.abc import Mapping, Sequence
 
 from cloudless.coordinator.core import failing
 from cloudless.coordinator.core.state import State
-from cloudless.coordinator.workloads.core import run_views
-from cloudless.coordinator.workloads.core.records import resources
+from cloudless.coordinator.workloads.core import preparation, run_views
+from cloudless.coordinator.workloads.core.records import resources, rollouts
 from cloudless.coordinator.workloads.core.records.runs import RUN_TYPES, is_result
 from cloudless.coordinator.workloads.core.scheduler.eligibility import eligible_nodes, matching_nodes
 from cloudless.coordinator.workloads.core.steady_replicas import SteadyIndex
@@ -15,11 +15,14 @@ from cloudless.coordinator.workloads.core.stops import has_stopped
 from cloudless.core.model import (
     Replica,
     ReplicaPhase,
+    RolloutPhase,
+    RolloutProgress,
     Workload,
     WorkloadPhase,
     WorkloadRecord,
     WorkloadStatus,
 )
+from cloudless.core.replacing import replace
 from cloudless.core.sleep import SleepPhase
 from cloudless.core.spec import ResourceAmounts, WorkloadType
 
@@ -39,12 +42,24 @@ def workload_view(state: State, record: WorkloadRecord) -> Workload:
         updated_at_ms=record.updated_at_ms,
         deleting=record.deleting,
         status=workload_status(state, record),
-        rollout=record.rollout,
+        rollout=_rollout_view(state, record),
         runs=run_views.runs_view(state, record) if record.runs else (),
         next_run_at_ms=run_views.next_run_at_ms(record) if record.spec.schedule else 0,
         stopped_by=record.stopped_by,
         image_digests=record.history[-1].image_digests if record.history else {},
+        preparation=record.preparation,
+        warning=record.history[-1].warning if record.history else "",
     )
+
+
+def _rollout_view(state: State, record: WorkloadRecord) -> RolloutProgress | None:
+    """A generation that cannot start is shown as a failed rollout, which ends the wait of every client."""
+    pending = record.preparation
+    if pending is None or record.spec.type in RUN_TYPES:
+        return record.rollout
+    progress = rollouts.progress_of(record, (), now_ms=pending.since_ms)
+    phase = RolloutPhase.FAILED if pending.reason else progress.phase
+    return replace(progress, phase=phase, message=preparation.describe(state, record, pending))
 
 
 def node_reserved(state: State, node_id: str) -> ResourceAmounts:
@@ -69,6 +84,14 @@ def workload_status(state: State, record: WorkloadRecord) -> WorkloadStatus:
     not as ready, because its status is unknown."""
     if record.stopped_by and not record.deleting:
         return _stopped_status(state, record)
+    status, pending = _active_status(state, record), record.preparation
+    if pending is None or record.deleting or status.phase is WorkloadPhase.AVAILABLE:
+        return status
+    phase = WorkloadPhase.DEGRADED if pending.reason else WorkloadPhase.PROGRESSING
+    return replace(status, phase=phase, reason=pending.reason, message=preparation.describe(state, record, pending))
+
+
+def _active_status(state: State, record: WorkloadRecord) -> WorkloadStatus:
     if record.spec.type in RUN_TYPES:
         return run_views.run_status(state, record)
     desired, key = wanted(state, record), (record.metadata.namespace, record.metadata.name)

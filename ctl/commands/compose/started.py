@@ -53,6 +53,9 @@ class Watch:
             if is_stopped(workload):
                 what = f"the service {service_of(workload)} is stopped by {', '.join(workload.stopped_by)}"
                 raise FailedPrecondition(what, reason="WorkloadStopped", remedy="it starts when that stop is lifted")
+            if workload.HasField("preparation") and not workload.preparation.reason:
+                lines.append(f"{service_of(workload)}: {workload.status.message}")
+                continue
             own = [each for each in replicas if each.workload == name and not each.stopping]
             if verdicts.is_complete(workload) if name in must_complete else has_started(workload, own):
                 continue
@@ -79,6 +82,8 @@ def wait(app: App, project: Project, names: Collection[str], *, timeout_ms: int,
             progress.show("; ".join(pending))
             time.sleep(POLL_S)
     for each in workloads if warn else ():
+        if each.metadata.name in names and each.warning:
+            app.note(f"warning: {service_of(each)}: {each.warning}")
         if each.metadata.name in names and (each.status.failed or each.status.reason):
             app.note(f"warning: {service_of(each)}: {each.status.message}; {_see_logs(each)}")
 

@@ -125,6 +125,8 @@ def _until_stable(
             if hold.until_ms > now_ms and (now_ms < end_ms or hold.disturbed):
                 held[key] = workload
                 return
+        if workload.warning:
+            app.note(f"warning: workload/{key[1]}: {workload.warning}")
         done(workload)
 
     _until(app, keys, condition, timeout_ms=timeout_ms, done=reached, since=since)

@@ -189,7 +189,9 @@ class Control:
         state, reconciler, now_ms = self.first.state, self._reconcilers[0], self.first.store.now_ms()
         if behind := [name for name, agent in self._agents.items() if not agent.is_settled(state)]:
             return [*behind]
-        for key in state.workloads:
+        for key, record in state.workloads.items():
+            if record.preparation is not None and not (record.preparation.message or record.deleting):
+                return [record.preparation]
             if commands := reconciler._reconcile(state, key, now_ms, 0).commands:
                 reconciler.mark(key)  # its timers do not follow the frozen clock
                 return [*commands]

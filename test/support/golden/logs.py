@@ -94,6 +94,7 @@ from cloudless.testing.golden import recovery_key as golden_recovery_key
 from cloudless.testing.golden import releases as golden_releases
 from cloudless.testing.golden import repair as golden_repair
 from cloudless.testing.golden import schema_17 as golden_schema_17
+from cloudless.testing.golden import schema_18 as golden_schema_18
 from cloudless.testing.golden import secret_versions as golden_secret_versions
 from cloudless.testing.golden import snapshot_imports as golden_snapshot_imports
 from cloudless.testing.golden import standbys as golden_standbys
@@ -227,6 +228,7 @@ LOGS: Final[Mapping[str, Callable[[], list[bytes]]]] = {
     "repair": lambda: _encoded(golden_repair.commands()),
     "objects": lambda: _encoded(golden_objects.commands()),
     "schema_17": lambda: _encoded(golden_schema_17.commands()),
+    "schema_18": lambda: _encoded(golden_schema_18.commands()),
     **{kind.plural: partial(kind_entries, kind) for kind in KINDS},
 }
 

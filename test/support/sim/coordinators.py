@@ -12,6 +12,7 @@ from cloudless.api.v1 import member_pb2
 from cloudless.config import SchedulerConfig
 from cloudless.config.coordinator import NetworkConfig
 from cloudless.coordinator.apps.updates.controller import UpdateLoop
+from cloudless.coordinator.apps.updates.preparation_loop import PreparationLoop
 from cloudless.coordinator.cluster.addresses import Directory
 from cloudless.coordinator.cluster.readiness import Readiness
 from cloudless.coordinator.controllers.runner import ReconcileLoop
@@ -40,7 +41,7 @@ from cloudless.testing.sim import authority
 from cloudless.testing.sim.authority import TRUST_DOMAIN
 from cloudless.testing.sim.hosts import Host
 from cloudless.testing.sim.networks import VIRTUAL_IPS
-from cloudless.testing.sim.persistent.updates import UpdateChecks
+from cloudless.testing.sim.persistent.updates import UpdateChecks, fetch_images
 from cloudless.testing.sim_raft import backups
 from cloudless.testing.sim_raft.process_transport import ProcessTransport
 
@@ -129,6 +130,7 @@ class SimCoordinator(Host):
         reconciler = workload_loop(store, usages=hub.usages, scheduler=SchedulerConfig(), rng=rng)
         reconciler.start()
         self._reconciler = reconciler
+        PreparationLoop(store, fetch_images, rng=random.Random(0)).start()  # it draws only the jitter of its retries
         if world.profile.transfers:
             volume_loop(store, rng=rng).start()
         if isinstance(world.volumes, UpdateChecks):

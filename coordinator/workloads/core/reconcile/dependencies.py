@@ -11,9 +11,11 @@ from collections.abc import Sequence
 from typing import Final
 
 from cloudless.coordinator.core.state import State
+from cloudless.coordinator.workloads.core.preparation import serving_revision
 from cloudless.coordinator.workloads.core.records.runs import RUN_TYPES
 from cloudless.coordinator.workloads.core.records.start_order import STOPPED
 from cloudless.core.model import NodeState, Replica, ReplicaPhase, RolloutPhase, RunPhase, WorkloadRecord
+from cloudless.core.replacing import replace
 from cloudless.core.spec import Dependency, DependencyCondition, RestartPolicyKind, WorkloadType
 
 WAITS: Final = "waits for dependency "  # the prefix of every reason
@@ -64,7 +66,11 @@ def _all(state: State, record: WorkloadRecord) -> list[Replica]:
 
 def _target(state: State, record: WorkloadRecord, dependency: Dependency) -> WorkloadRecord | None:
     found = state.workloads.get((record.metadata.namespace, dependency.workload))
-    return None if found is None or found.deleting else found
+    if found is None or found.deleting:
+        return None
+    if record.history[-1].completed_at_ms and (serving := serving_revision(found)) is not None:
+        return replace(found, generation=serving.generation)  # the dependent only starts again, and is not updated
+    return found
 
 
 def _unmet(state: State, record: WorkloadRecord) -> list[Dependency]:

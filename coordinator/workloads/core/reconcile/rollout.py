@@ -6,7 +6,7 @@
     Progressing -> RolledBack                   the same with autoRollback: the stable spec becomes a new generation
 
 Only a new maximum of available replicas counts as progress, so flapping replicas do not extend the deadline. Time spent
-waiting for a user, for a dependency or in a canary step's pause does not count.
+waiting for a user, for a dependency, for a preparation or in a canary step's pause does not count.
 """
 
 from __future__ import annotations
@@ -15,17 +15,27 @@ from dataclasses import dataclass
 from typing import Final
 
 from cloudless.coordinator.core import versions
+from cloudless.coordinator.core.schemas import REVISIONS_SCHEMA
+from cloudless.coordinator.workloads.core.preparation import serving_revision
 from cloudless.coordinator.workloads.core.reconcile.dependencies import WAITS
 from cloudless.coordinator.workloads.core.reconcile.plan_builder import PlanBuilder
 from cloudless.coordinator.workloads.core.reconcile.replica_groups import Deadlines
 from cloudless.coordinator.workloads.core.records import rollouts
-from cloudless.core.model import ReplicaPhase, RolloutPhase, RolloutProgress, WorkloadRecord, WorkloadRevision
+from cloudless.core.model import (
+    Preparation,
+    ReplicaPhase,
+    RolloutPhase,
+    RolloutProgress,
+    WorkloadRecord,
+    WorkloadRevision,
+)
 from cloudless.core.replacing import replace
 from cloudless.core.spec import MANUAL, CanaryStep, Rollout, RolloutStrategy
 
 SCHEMA: Final = 3  # the log schema that introduced rollouts
 _NOTED_EVERY_MS: Final = 1_000  # progress is recorded at most this often
-_ON_DELETE: Final = "onDelete: "
+_DEPENDENCY, _ON_DELETE, _PREPARING = "Dependency", "OnDelete", "Preparing"  # the reasons for which a rollout waits
+_BEFORE_REASONS: Final = {WAITS: _DEPENDENCY, "onDelete: ": _ON_DELETE}
 _REASON_MAX: Final = 200  # characters
 _WAITING: Final = (RolloutPhase.PAUSED, RolloutPhase.AWAITING_PROMOTION)
 
@@ -38,7 +48,7 @@ class RolloutPosition:
     progress: RolloutProgress
     stable: WorkloadRevision | None = None
     rolls_back: bool = False
-    waits: bool = False  # the rollout waits for a dependency
+    waits: bool = False  # the rollout waits for a dependency or its preparation
 
     @property
     def holds(self) -> bool:
@@ -63,19 +73,21 @@ def advance_rollout(
     before = rollouts.progress_of(record, replicas, now_ms=builder.now_ms)
     if unknown and desired == 0 and not replicas:
         return RolloutPosition(before)  # a workload that never ran needs no record
+    if record.preparation is not None and desired:
+        return _preparing(builder, deadlines, before, record.preparation)
     if builder.waits and desired:
-        waiting = before if before.paused else replace(before, message=builder.waits)
+        waiting = _waiting(builder, before, _DEPENDENCY, builder.waits)
         builder.note_rollout(waiting)
         return RolloutPosition(waiting, rollouts.stable_revision(record, waiting), waits=True)
     if record.spec.rollout.on_delete and outdated and not before.paused:  # no deadline: it waits for the user
-        told = f"{_ON_DELETE}{outdated} outdated; `cloudlessctl delete replica` updates one"
-        waiting = replace(before, phase=RolloutPhase.PAUSED, message=told)
+        told = f"onDelete: {outdated} outdated; `cloudlessctl delete replica` updates one"
+        waiting = _waiting(builder, replace(before, phase=RolloutPhase.PAUSED), _ON_DELETE, told)
         builder.note_rollout(waiting)
         return RolloutPosition(waiting, rollouts.stable_revision(record, waiting))
-    if before.message.startswith(_ON_DELETE):
-        before = replace(before, phase=RolloutPhase.PROGRESSING, progressed_at_ms=builder.now_ms, message="")
-    if before.message.startswith(WAITS):
-        before = replace(before, progressed_at_ms=builder.now_ms, message="")  # the deadline starts now
+    if not before.paused and (reason := _reason_of(before)):  # the wait is over, and the deadline starts now
+        phase = RolloutPhase.PROGRESSING if reason == _ON_DELETE else before.phase
+        message = before.message if reason == _PREPARING else ""
+        before = replace(before, phase=phase, progressed_at_ms=builder.now_ms, message=message, reason="")
     available += builder.groups.completed(record.generation)
     progress, rolls_back = _advanced(record, before, deadlines, desired=desired, available=available, outdated=outdated)
     if progress.message != before.message and (rolls_back or progress.phase is RolloutPhase.FAILED):
@@ -87,6 +99,29 @@ def advance_rollout(
             progress, None, rolls_back
         )  # restoring the old version would repeat work that it has finished
     return RolloutPosition(progress, rollouts.stable_revision(record, progress), rolls_back)
+
+
+def _waiting(builder: PlanBuilder, progress: RolloutProgress, reason: str, message: str) -> RolloutProgress:
+    is_stored = versions.schema_of_all(builder.state) >= REVISIONS_SCHEMA
+    return progress if progress.paused else replace(progress, reason=reason if is_stored else "", message=message)
+
+
+def _reason_of(progress: RolloutProgress) -> str:
+    """A record from before log schema 18 has only the message."""
+    return progress.reason or next((v for k, v in _BEFORE_REASONS.items() if progress.message.startswith(k)), "")
+
+
+def _preparing(
+    builder: PlanBuilder, deadlines: Deadlines, before: RolloutProgress, preparation: Preparation
+) -> RolloutPosition:
+    """With autoRollback, a generation that cannot start is given up at the deadline."""
+    record, deadline_ms = builder.record, builder.record.spec.rollout.progress_deadline_ms
+    may_return = _rolls_back(record, before) and before.phase is RolloutPhase.PROGRESSING and before is record.rollout
+    has_failed = bool(preparation.reason and deadline_ms and may_return)
+    rolls_back = has_failed and deadlines.passed(deadlines.since(preparation.since_ms) + deadline_ms)
+    waiting = _waiting(builder, before, _PREPARING, preparation.message if rolls_back else before.message)
+    builder.note_rollout(waiting, roll_back=rolls_back)
+    return RolloutPosition(waiting, serving_revision(record), rolls_back, waits=True)
 
 
 def _unready_suffix(builder: PlanBuilder) -> str:

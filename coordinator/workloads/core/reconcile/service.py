@@ -39,7 +39,9 @@ def plan_service(builder: PlanBuilder, deadlines: Deadlines, *, rebalancing: boo
     position = _position(builder, deadlines)
     if position.rolls_back:
         return  # the next plan handles the generation that this plan creates
-    kept_finished = [r for r in _of_older(groups.succeeded, record.generation) if r.finished and position.holds]
+    prepares = record.preparation is not None
+    exited = _of_older(groups.succeeded, record.generation)
+    kept_finished = [r for r in exited if (r.finished or prepares) and position.holds]
     for replica in (*_of_older(groups.succeeded, record.generation), *_of_older(groups.away, record.generation)):
         if replica not in kept_finished:  # otherwise a held rollout would replace it with the old version
             builder.stop(replica, "Replaced")
@@ -47,7 +49,9 @@ def plan_service(builder: PlanBuilder, deadlines: Deadlines, *, rebalancing: boo
         builder.stop(replica, "Failed")
     note_failures(builder, deadlines)
     if record.spec.rollout.strategy is RolloutStrategy.RECREATE:
-        if not _outdated(groups) and not kept_finished:  # all old replicas are stopped, so none is left to keep running
+        if prepares and any(map(_still_runs, groups.stopping)):
+            return  # the previous version is restored, but not beside its own replica
+        if not (_outdated(groups) or kept_finished or prepares):  # no old replica is left to keep running
             position = replace(position, stable=None)
         if not position.holds and _recreate(builder):
             return  # never two copies of one replica: the new ones wait until the last old one is gone

@@ -9,6 +9,7 @@ from typing import Final
 from cloudless.coordinator.core.commands import ApplyPlan, Command
 from cloudless.coordinator.core.fabric_time import ClockStability
 from cloudless.coordinator.core.state import State
+from cloudless.coordinator.workloads.core.preparation import serving_revision
 from cloudless.coordinator.workloads.core.reconcile import replica_groups
 from cloudless.coordinator.workloads.core.reconcile.dependencies import waits_for
 from cloudless.coordinator.workloads.core.reconcile.image_volumes import amendment
@@ -20,7 +21,8 @@ from cloudless.coordinator.workloads.core.reconcile.stopped import plan_stopped
 from cloudless.coordinator.workloads.core.reconcile.system import plan_system
 from cloudless.coordinator.workloads.core.records.runs import is_result
 from cloudless.coordinator.workloads.core.scheduler.score import Weights
-from cloudless.core.model import NodeUsage
+from cloudless.core.model import NodeUsage, WorkloadRecord
+from cloudless.core.replacing import replace
 from cloudless.core.spec import WorkloadType
 
 # A replica that waits for a device's memory or disk pressure to end is retried after this fraction (1/n) of its wait so
@@ -28,6 +30,7 @@ from cloudless.core.spec import WorkloadType
 _PRESSURE_POLL_DIVISOR: Final = 4
 _PRESSURE_POLL_MS_MIN: Final = 5_000
 _PRESSURE_POLL_MS_MAX: Final = 60_000
+_PREPARING: Final = "waits for the images and snapshots of its new version"
 _BUDGET_POLL_MS: Final = 1_000  # a budget also counts other workloads, whose changes do not mark this one dirty
 
 
@@ -60,7 +63,7 @@ def reconcile(
     `now_ms` is wall clock time, as in log entries, and `clock_stability` describes that clock. `usage` is the nodes'
     live usage, where known. `id_seed` names new replicas; use a fresh random number for each call, so that ids are not
     reused. Without `rebalancing`, no move to a better node is started or waited for. A `dry_run` assumes that
-    dependencies succeed, and does not poll disruption budgets.
+    preparations and dependencies succeed, and does not poll disruption budgets.
 
     A plan's size is bounded. If more remains to do, its changes trigger the next plan.
     """
@@ -71,7 +74,9 @@ def reconcile(
         return Plan((amended,))
     deadlines = replica_groups.Deadlines(now_ms, clock_stability)
     groups = replica_groups.group_replicas(state, record, deadlines)
-    waits = waits_for(state, record, assume_success=dry_run)
+    if dry_run and record.preparation is not None:
+        record = replace(record, preparation=None)
+    waits = _PREPARING if record.preparation is not None else waits_for(state, record, assume_success=dry_run)
     builder = PlanBuilder(
         state, record, groups, weights=weights, usage=usage, now_ms=now_ms, id_seed=id_seed, waits=waits
     )
@@ -80,6 +85,8 @@ def reconcile(
         builder.mark_lost(groups.given_up)
     elif record.stopped_by:
         plan_stopped(builder, deadlines, ordered=not dry_run)
+    elif _awaits_other_shape(record):
+        pass
     elif record.spec.type is WorkloadType.SYSTEM:
         plan_system(builder, deadlines)
     elif record.spec.type in (WorkloadType.SERVICE, None) and is_stateful(record):
@@ -95,6 +102,14 @@ def reconcile(
     command = builder.command()
     empty = ApplyPlan(namespace=namespace, workload=name)
     return Plan(() if command == empty else (command,), deadlines.earliest_ms)
+
+
+def _awaits_other_shape(record: WorkloadRecord) -> bool:
+    """Whether the running replicas must stay, although the planner of the new type could only stop them."""
+    serving = serving_revision(record)
+    if serving is None:
+        return False
+    return (serving.spec.type, serving.spec.ordinals is None) != (record.spec.type, record.spec.ordinals is None)
 
 
 def _poll_pressure(groups: replica_groups.ReplicaGroups, deadlines: replica_groups.Deadlines) -> None:

@@ -70,12 +70,13 @@ def images_differ(one: Mapping[str, str], other: Mapping[str, str]) -> bool:
 
 
 def undo_target(record: WorkloadRecord, progress: RolloutProgress) -> WorkloadRevision | None:
-    """The default target of an undo: the last completed revision with a different template or different images.
+    """The default target of an undo: the last completed revision with a different template or different images
+    that has not failed.
 
     If the history predates the recording of completions, every revision counts as completed.
     """
     template = resources.template_of(record.spec)
-    others = [r for r in record.history if r.generation != record.generation]
+    others = [r for r in record.history if r.generation != record.generation and not r.failure]
     digests = record.history[-1].image_digests
     different = [
         r for r in others if resources.template_of(r.spec) != template or images_differ(r.image_digests, digests)

@@ -121,12 +121,13 @@ def _snapshot_schema(data):
     return log_pb2.StateSnapshot.FromString(data).schema
 
 
-def test_the_golden_snapshot_of_schema_11_holds_the_state_of_its_log():
-    data = bytes.fromhex((GOLDEN.parent / "state" / "snapshot-11.hex").read_text())
+@pytest.mark.parametrize(("schema", "log"), [(11, "schema_17"), (12, "schema_18")])
+def test_a_golden_snapshot_holds_the_state_of_its_log(schema, log):
+    data = bytes.fromhex((GOLDEN.parent / "state" / f"snapshot-{schema}.hex").read_text())
     state, index, term = snapshot.decode(data)
     state.validate()
-    assert _snapshot_schema(data) == 11
-    assert state_hash(state) == (GOLDEN / "schema_17.hashes").read_text().splitlines()[index - 1]
+    assert _snapshot_schema(data) == schema
+    assert state_hash(state) == (GOLDEN / f"{log}.hashes").read_text().splitlines()[index - 1]
     assert snapshot.encode(state, index=index, term=term) == data
 
 

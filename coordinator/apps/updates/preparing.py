@@ -1,0 +1,131 @@
+"""Plans the steps between a workload's new generation and its rollout, whichever write made that generation.
+
+    Pulling -> Snapshotting, or Waiting if its own images stay -> the rollout
+
+The workloads of one revision of an app take each step together. Nothing is stopped, and a later write is never
+refused: it begins the preparation again.
+"""
+
+from __future__ import annotations
+
+from typing import Any, Final
+
+from cloudless.coordinator.apps.core.members import workloads_of
+from cloudless.coordinator.apps.updates.draft import TEXT_MAX
+from cloudless.coordinator.apps.updates.revision_snapshots import RevisionSnapshots
+from cloudless.coordinator.apps.updates.state import AdvancePreparation
+from cloudless.coordinator.core.commands import Command
+from cloudless.coordinator.core.state import State
+from cloudless.coordinator.volumes.core.inventory import claims
+from cloudless.coordinator.workloads.core import preparation
+from cloudless.coordinator.workloads.core.preparation import PULLING, SNAPSHOTTING, WAITING
+from cloudless.coordinator.workloads.core.reconcile.replica_groups import Deadlines
+from cloudless.coordinator.workloads.core.records.rollouts import revision_of
+from cloudless.coordinator.workloads.core.start_obstacles import UNPLACEABLE, Fetched, Obstacle, start_obstacle
+from cloudless.core.model import Preparation, WorkloadRecord
+from cloudless.core.replacing import replace
+from cloudless.core.spec import WorkloadType
+from cloudless.core.syntax.labels import APP, COMPOSE_PROJECT
+from cloudless.resources.app.model import App
+from cloudless.resources.volume.model import PersistentVolume, VolumePhase
+
+_GRACE_MS: Final = 2_000  # for the other writes of the same command, such as a secret that follows its workload
+
+
+class Preparing:
+    """One step of one workload. `index` is the log index of `state`."""
+
+    def __init__(self, state: State, record: WorkloadRecord, *, index: int, deadlines: Deadlines) -> None:
+        assert record.preparation is not None
+        self._state, self._record, self._index, self._deadlines = state, record, index, deadlines
+        self._stored, self._namespace = record.preparation, record.metadata.namespace
+        self._app = state.table(App).get((self._namespace, record.metadata.labels.get(APP, "")))
+        is_scaled_to_zero = record.spec.type in (WorkloadType.SERVICE, None) and not record.spec.replicas
+        self._guards = self._stored.step == PULLING and self._stored.serves and not is_scaled_to_zero
+        self._obstacle = (
+            start_obstacle(state, record) if self._guards and preparation.stops_first(record.spec) else None
+        )
+
+    @property
+    def needs_images(self) -> bool:
+        """Whether `plan` needs the answer of the nodes. If nothing runs, the new replicas pull for themselves."""
+        return self._guards and self._obstacle is None
+
+    def plan(self, fetched: Fetched | None, *, progress: str = "") -> list[Command]:
+        if self._stored.step != WAITING and (away := self._absent_node()):
+            return self._change(reason="", message=f"waits for node {away}, which is unreachable")
+        if self._stored.step == PULLING:
+            return self._pulling(fetched if self.needs_images else Fetched(), progress)
+        group = self._group()
+        for name, other in self._siblings(group):
+            if other.step == PULLING or (other.step, self._stored.step) == (SNAPSHOTTING, WAITING):
+                return self._change(message=f"waits for the new version of workload {name}")
+        if self._stored.step == WAITING:
+            return [self._advance(None)]
+        step = RevisionSnapshots(self._state, self._record, group, self._app).plan(self._index, self._deadlines)
+        last = self._change(message=step.waiting) if step.waiting else [self._advance(None, step.warning)]
+        return [*step.commands, *last]
+
+    def _pulling(self, fetched: Fetched | None, progress: str) -> list[Command]:
+        if self._obstacle is not None:
+            is_certain = self._deadlines.passed(self._deadlines.since(self._stored.since_ms) + _GRACE_MS)
+            return self._fail(self._obstacle) if is_certain else self._change(message=self._obstacle.message)
+        if fetched is None:
+            return self._change(reason="", message=progress[:TEXT_MAX]) if progress else []
+        if fetched.obstacle is not None:
+            return self._fail(fetched.obstacle)
+        if fetched.unanswered:
+            return self._change(reason="", message=fetched.unanswered[:TEXT_MAX])
+        group = self._group()
+        saves = (
+            self._has_other_images(fetched) and RevisionSnapshots(self._state, self._record, group, self._app).volumes
+        )
+        if not saves and all(other.step == WAITING for _, other in self._siblings(group)):
+            return [self._advance(None)]
+        return self._change(
+            step=SNAPSHOTTING if saves else WAITING, since_ms=self._deadlines.now_ms, reason="", message=""
+        )
+
+    def _has_other_images(self, fetched: Fetched) -> bool:
+        """Only the nodes know whether a tag has moved, or was imported again."""
+        record, new = self._record, self._record.history[-1]
+        if preparation.has_other_images(revision_of(record, self._stored.previous), new):
+            return True
+        replicas = preparation.live_replicas(self._state, record)
+        running = {each.image_digest for replica in replicas for each in replica.status.containers} - {""}
+        return not fetched.digests <= running if running and fetched.digests else bool(preparation.moving_tags(new))
+
+    def _absent_node(self) -> str:
+        """A node that the workload cannot do without. Its replica must not be told to stop when it returns."""
+        state, record = self._state, self._record
+        names = (name for _, name in claims(record.metadata.name, record.spec, None))
+        held = (state.table(PersistentVolume).get((self._namespace, name)) for name in names)
+        nodes = [each.status.node_id for each in held if each and each.status.phase is VolumePhase.READY]
+        if self._obstacle is not None and self._obstacle.reason == UNPLACEABLE:
+            nodes += [each.node_id for each in preparation.live_replicas(state, record)]
+        return next((each for each in nodes if not state.is_ready(each)), "")
+
+    def _group(self) -> list[WorkloadRecord]:
+        """The workloads whose data a new image can change, as a migration changes that of its database."""
+        if self._app is not None:
+            return workloads_of(self._state, self._app.metadata)
+        if (project := self._record.metadata.labels.get(COMPOSE_PROJECT)) is None:
+            return [self._record]
+        keys = sorted(key for key in self._state.workloads if key[0] == self._namespace)
+        records = (self._state.workloads[key] for key in keys)
+        return [each for each in records if each.metadata.labels.get(COMPOSE_PROJECT) == project and not each.deleting]
+
+    def _siblings(self, group: list[WorkloadRecord]) -> list[tuple[str, Preparation]]:
+        others = ((each.metadata.name, each.preparation) for each in group if each is not self._record)
+        return [(name, each) for name, each in others if each is not None and each.id == self._stored.id]
+
+    def _fail(self, obstacle: Obstacle) -> list[Command]:
+        return self._change(reason=obstacle.reason[:63], message=obstacle.message[:TEXT_MAX])
+
+    def _change(self, **fields: Any) -> list[Command]:
+        after = replace(self._stored, **fields)
+        return [] if after == self._stored else [self._advance(after)]
+
+    def _advance(self, after: Preparation | None, warning: str = "") -> AdvancePreparation:
+        name, generation = self._record.metadata.name, self._record.generation
+        return AdvancePreparation(self._namespace, name, generation, self._stored, after, warning[:TEXT_MAX])

@@ -1,0 +1,126 @@
+"""Plans the snapshots that precede a revision with other images, and their retention.
+
+They are taken while the previous version runs. One that cannot be taken becomes a warning, because a full object store
+must not keep a fix from being deployed.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass, field
+
+from cloudless.coordinator.apps.updates import volumes
+from cloudless.coordinator.apps.updates.draft import refusal_of
+from cloudless.coordinator.core.commands import Command
+from cloudless.coordinator.core.state import State
+from cloudless.coordinator.fsm.registry import Batch
+from cloudless.coordinator.volumes.core.snapshots import is_usable, own_snapshots
+from cloudless.coordinator.volumes.snapshots.captures import free_name
+from cloudless.coordinator.volumes.snapshots.commands import DeleteVolumeSnapshot, FailVolumeSnapshot, PutVolumeSnapshot
+from cloudless.coordinator.workloads.core.reconcile.replica_groups import Deadlines
+from cloudless.coordinator.workloads.core.records.rollouts import revision_of
+from cloudless.core.model import WorkloadRecord
+from cloudless.core.replacing import replace
+from cloudless.core.syntax.quantity import format_duration
+from cloudless.resources.app.model import FAILED, App
+from cloudless.resources.app.updates import KEEP, TIMEOUT_MS
+from cloudless.resources.volume.model import PersistentVolume, VolumePhase
+from cloudless.resources.volumesnapshot.model import SnapshotPhase, VolumeSnapshot, VolumeSnapshotSpec
+
+SKIP = "cloudless.dev/snapshot-before-change"  # an annotation of a volume; "false" leaves it out
+
+
+@dataclass(slots=True)
+class Step:
+    commands: list[Command] = field(default_factory=list)
+    waiting: str = ""  # empty: the rollout may begin
+    warning: str = ""
+
+
+class RevisionSnapshots:
+    """For the preparation of `record`. The volumes are those that its `group` can write."""
+
+    def __init__(self, state: State, record: WorkloadRecord, group: Sequence[WorkloadRecord], app: App | None) -> None:
+        assert record.preparation is not None
+        self._state, self._record, self._preparation, self._app = state, record, record.preparation, app or App()
+        self._namespace, self._policy = record.metadata.namespace, volumes.policy_of(self._app)
+        self.volumes = [
+            each
+            for each in volumes.written_by(state, self._namespace, group)
+            if each.status.phase is VolumePhase.READY and each.created_at_ms < record.history[-1].created_at_ms
+            if each.metadata.name not in self._policy.exclude_volumes and each.metadata.annotations.get(SKIP) != "false"
+        ]
+
+    def plan(self, index: int, deadlines: Deadlines) -> Step:
+        step, missed = Step(), []
+        for volume in self.volumes:
+            name, put = volume.metadata.name, self._request(volume)
+            snapshot = self._state.table(VolumeSnapshot).get((self._namespace, put.metadata.name))
+            if snapshot is not None and snapshot.status.phase is SnapshotPhase.READY:
+                continue
+            why = volumes.snapshot_obstacle(self._state, volume)
+            if snapshot is not None:
+                why = self._failure(snapshot, deadlines) or why
+            elif not (why := why or refusal_of(self._state, Batch.of((put,)), index=index, now_ms=deadlines.now_ms)):
+                step.commands.append(put)
+            if why and snapshot is not None and snapshot.status.phase is not SnapshotPhase.FAILED:
+                step.commands += self._give_up(snapshot, why)
+            if why:
+                missed.append(f"volume {name} got no snapshot before the new image: {why}")
+            else:
+                step.waiting = step.waiting or f"takes a snapshot of volume {name}"
+        if not step.waiting:
+            expired = (each for volume in self.volumes for each in self._expired(volume))
+            step.commands += [DeleteVolumeSnapshot(self._namespace, each.metadata.name) for each in expired]
+            step.warning = "; ".join(missed)
+        return step
+
+    def _request(self, volume: PersistentVolume) -> PutVolumeSnapshot:
+        """The workloads of one revision arrive at the same name, and so share the snapshot."""
+        app, name = self._app, volume.metadata.name
+        outgoing = revision_of(self._record, self._preparation.previous)
+        has_failed = bool(outgoing and outgoing.failure)
+        labels = {volumes.OF_APP: app.metadata.name or self._record.metadata.name}
+        if app.current.created_at_ms == self._record.history[-1].created_at_ms:
+            labels[volumes.BEFORE_REVISION] = str(app.current.number)
+            has_failed |= outgoing is None and any(each.outcome == FAILED for each in app.history[-2:-1])
+        labels[volumes.PURPOSE] = volumes.INTERIM if has_failed else volumes.REVISION
+        metadata = free_name((), (self._namespace, name), f"before-{self._preparation.id}")
+        return PutVolumeSnapshot(replace(metadata, labels=labels), VolumeSnapshotSpec(name))
+
+    def _failure(self, snapshot: VolumeSnapshot, deadlines: Deadlines) -> str:
+        if snapshot.status.phase is SnapshotPhase.FAILED:
+            return snapshot.status.message
+        timeout_ms = self._policy.timeout_ms or TIMEOUT_MS
+        is_late = deadlines.passed(deadlines.since(snapshot.created_at_ms) + timeout_ms)
+        return f"it took longer than {format_duration(timeout_ms)}" if is_late else ""
+
+    def _give_up(self, snapshot: VolumeSnapshot, why: str) -> list[Command]:
+        """If it went on, it would hold what the new image writes."""
+        if snapshot.status.phase is SnapshotPhase.CAPTURING:
+            return [FailVolumeSnapshot(self._namespace, snapshot.metadata.name, snapshot.status.id, why)]
+        return [DeleteVolumeSnapshot(self._namespace, snapshot.metadata.name)]
+
+    def _expired(self, volume: PersistentVolume) -> Iterator[VolumeSnapshot]:
+        """A failed snapshot stays until the next revision, or a sibling would ask for it again."""
+        own = self._request(volume).metadata.name
+        for purpose, keep in ((volumes.REVISION, self._policy.keep or KEEP), (volumes.INTERIM, 1)):
+            taken = [each for each in own_snapshots(self._state, volume) if _purpose(each) == purpose]
+            yield from [each for each in taken if is_usable(each)][:-keep]
+            yield from (e for e in taken if e.status.phase is SnapshotPhase.FAILED and e.metadata.name != own)
+
+
+def taken_before(state: State, app: App, number: int, volume: PersistentVolume) -> VolumeSnapshot | None:
+    """The snapshot of the volume's data from before a revision of the app, unless a failed version had left it."""
+    wanted = {
+        volumes.OF_APP: app.metadata.name,
+        volumes.BEFORE_REVISION: str(number),
+        volumes.PURPOSE: volumes.REVISION,
+    }
+    found = (each for each in own_snapshots(state, volume) if wanted.items() <= each.metadata.labels.items())
+    return next((each for each in found if is_usable(each) and each.created_at_ms >= app.created_at_ms), None)
+
+
+def _purpose(snapshot: VolumeSnapshot) -> str:
+    labels = snapshot.metadata.labels
+    return labels.get(volumes.PURPOSE, "") if volumes.OF_APP in labels else ""

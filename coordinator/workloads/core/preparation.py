@@ -1,0 +1,92 @@
+"""Decides, in apply, whether a new generation is prepared before its rollout.
+
+While a workload has a `Preparation`, the reconciler starts no replica of its newest generation, and keeps the previous
+one running. `apps.updates.preparing` takes the steps, and ends it.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from cloudless.coordinator.core import versions
+from cloudless.coordinator.core.schemas import REVISIONS_SCHEMA
+from cloudless.coordinator.core.state import State
+from cloudless.coordinator.core.transition import Transition
+from cloudless.coordinator.volumes.core.inventory import has_volumes
+from cloudless.coordinator.workloads.core.records import rollouts
+from cloudless.core.model import Preparation, Replica, ReplicaPhase, WorkloadRecord, WorkloadRevision
+from cloudless.core.replacing import replace
+from cloudless.core.rules.image import is_pinnable, pull_policy, references_of
+from cloudless.core.sleep import SLEEP
+from cloudless.core.spec import ImagePullPolicy, RolloutStrategy, WorkloadSpec, WorkloadType, all_containers
+from cloudless.core.syntax.labels import APP
+
+PULLING, SNAPSHOTTING, WAITING = "Pulling", "Snapshotting", "Waiting"
+_RUNS: Final = (ReplicaPhase.RUNNING, ReplicaPhase.READY)
+
+
+def prepared(t: Transition, before: WorkloadRecord, after: WorkloadRecord) -> WorkloadRecord:
+    """`after`, which has a new generation, with the preparation that it needs."""
+    pending, keeps_data = before.preparation, has_volumes(after.spec) or APP in after.metadata.labels
+    running = running_generation(t.state, before)
+    is_asleep = before.stopped_by == (SLEEP,)
+    if not (pending or running or is_asleep or keeps_data) or versions.level(t.state) < REVISIONS_SCHEMA:
+        return after
+    preparation = pending or Preparation(previous=running or before.generation, serves=bool(running) or is_asleep)
+    old, new = rollouts.revision_of(after, preparation.previous), after.history[-1]
+    interrupts = running and old is not None and (stops_first(after.spec) or has_volumes(old.spec))
+    if not (pending or interrupts or has_other_images(old, new) or moving_tags(new)):
+        return after
+    serves = preparation.serves and before.stopped_by in ((), (SLEEP,))
+    return replace(after, preparation=restarted(t, replace(preparation, id=t.index, serves=serves)))
+
+
+def restarted(t: Transition, preparation: Preparation) -> Preparation:
+    return replace(preparation, step=PULLING, since_ms=t.now_ms, reason="", message="")
+
+
+def live_replicas(state: State, record: WorkloadRecord) -> list[Replica]:
+    replicas = state.replicas_of(record.metadata.namespace, record.metadata.name)
+    return [each for each in replicas if each.node_id and not (each.stopping or each.finished)]
+
+
+def running_generation(state: State, record: WorkloadRecord) -> int:
+    """The generation of a service that a rollout would interrupt, preferably the stable one; 0 if there is none."""
+    if record.stopped_by or record.spec.type not in rollouts.ROLLED:
+        return 0
+    stable, replicas = record.rollout.stable_generation if record.rollout else 0, live_replicas(state, record)
+    if any(each.generation == stable for each in replicas):
+        return stable
+    return max((each.generation for each in replicas if each.status.phase in _RUNS), default=0)
+
+
+def stops_first(spec: WorkloadSpec) -> bool:
+    """Whether a rollout to this spec stops a replica before its successor is available."""
+    if spec.type not in (WorkloadType.SERVICE, None) or spec.ordinals is not None or has_volumes(spec):
+        return True
+    return spec.rollout.strategy is RolloutStrategy.RECREATE or spec.rollout.max_unavailable > 0
+
+
+def has_other_images(old: WorkloadRevision | None, new: WorkloadRevision) -> bool:
+    if old is None:
+        return True
+    is_named_anew = not references_of(new.spec) <= references_of(old.spec)
+    return is_named_anew or rollouts.images_differ(old.image_digests, new.image_digests)
+
+
+def moving_tags(revision: WorkloadRevision) -> set[str]:
+    """The tags that a start resolves at their registry."""
+    always = (each for each in all_containers(revision.spec) if pull_policy(each) is ImagePullPolicy.ALWAYS)
+    return {each.image for each in always if is_pinnable(each)} - revision.image_digests.keys()
+
+
+def serving_revision(record: WorkloadRecord) -> WorkloadRevision | None:
+    """The revision that runs in place of the newest one, while that is prepared."""
+    pending = record.preparation
+    return rollouts.revision_of(record, pending.previous) if pending is not None and pending.serves else None
+
+
+def describe(state: State, record: WorkloadRecord, preparation: Preparation) -> str:
+    text = preparation.message or "prepares its new version"
+    runs = any(each.status.phase in _RUNS and state.is_ready(each.node_id) for each in live_replicas(state, record))
+    return f"{text}; the previous version still runs" if runs else text

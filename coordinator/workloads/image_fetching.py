@@ -1,0 +1,115 @@
+"""Has nodes get the images of a workload's newest generation as a start would, before any replica stops for it."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+from contextlib import suppress
+from typing import TYPE_CHECKING, Final
+
+from cloudless.api.v1 import session_pb2 as pb
+from cloudless.api.v1.convert import fill
+from cloudless.coordinator.access.core.policy.placement import policies_of
+from cloudless.coordinator.access.core.policy.signing import signatures_of
+from cloudless.coordinator.core.schemas import REVISIONS_SCHEMA
+from cloudless.coordinator.core.state import State
+from cloudless.coordinator.rpc.services.channels import frames
+from cloudless.coordinator.workloads.core.image_digests import digests_of
+from cloudless.coordinator.workloads.core.preparation import stops_first
+from cloudless.coordinator.workloads.core.start_obstacles import Fetched, Obstacle, pulling_nodes
+from cloudless.core.model import WorkloadRecord
+from cloudless.core.rules.image import DIGESTS_SCHEMA, pull_policy
+from cloudless.core.spec import Container, ImagePullPolicy, all_containers
+from cloudless.errors import CloudlessError
+
+if TYPE_CHECKING:
+    from cloudless.coordinator.sessions.hub import SessionHub
+
+_NODES_AT_ONCE: Final = 16
+_BUILT_IN: Final = "builtin.cloudless.invalid/"
+# These say nothing about the image. A node's coordinator may not have applied the entry that grants the secrets yet.
+_PASSING: Final = ("SecretNotAssigned", "CredentialsUnavailable", "TooManyChannels", "PullCancelled")
+
+
+async def fetch_images(
+    hub: SessionHub, state: State, record: WorkloadRecord, tell: Callable[[str], None] = lambda _: None
+) -> Fetched:
+    """Has no time limit, and may be cancelled: a repeated pull resumes. `tell` gets the progress.
+
+    If the rollout stops nothing before its successor is available, one node that gets the images is enough."""
+    slots = asyncio.Semaphore(_NODES_AT_ONCE)
+
+    async def on(node_id: str) -> Fetched:
+        async with slots:
+            return await _Node(hub, state, node_id, record, tell).fetch()
+
+    answers = await asyncio.gather(*map(on, pulling_nodes(state, record)))
+    bad = [each for each in answers if each.obstacle or each.unanswered]
+    if bad and (stops_first(record.spec) or len(bad) == len(answers)):
+        return min(bad, key=lambda each: each.obstacle is None)
+    return Fetched(digests=frozenset(digest for each in answers for digest in each.digests))
+
+
+class _Node:
+    def __init__(
+        self, hub: SessionHub, state: State, node_id: str, record: WorkloadRecord, tell: Callable[[str], None]
+    ) -> None:
+        self._hub, self._state, self._id, self._record, self._tell = hub, state, node_id, record, tell
+        self._device = state.nodes[node_id].device
+
+    async def fetch(self) -> Fetched:
+        digests = set()
+        for container in dict.fromkeys(filter(None, map(self._source, all_containers(self._record.spec)))):
+            name = container.image or container.module
+            try:
+                digests.add(await self._fetch(name, container))
+            except CloudlessError as error:
+                if error.reason in _PASSING or (error.code == "unavailable" and error.reason != "RegistryUnavailable"):
+                    return Fetched(unanswered=f"waits for node {self._id} to get {name}: {error.message}")
+                why = f"node {self._id} cannot get {name}: {error.message}"
+                return Fetched(Obstacle(error.reason or "ImagePullFailed", why))
+        return Fetched(digests=frozenset(digests - {""}))
+
+    def _source(self, container: Container) -> Container | None:
+        """The image or module that this node would run, without the container's variables."""
+        runs_images = any(each.available and each.name == "containerd" for each in self._device.runtimes)
+        if container.image and (runs_images or not (container.module or container.process)):
+            return Container("main", image=container.image, image_pull_policy=container.image_pull_policy)
+        if container.module and not container.process:
+            return Container("main", module=container.module, image_pull_policy=container.image_pull_policy)
+        return None
+
+    async def _fetch(self, name: str, container: Container) -> str:
+        record = self._record
+        request = pb.PullImageOpen(reference=name, digest=digests_of(record).get(name, ""))
+        request.pull_secrets.namespace = record.metadata.namespace
+        request.pull_secrets.names.extend(each.name for each in record.spec.image_pull_secrets)
+        if self._device.spec_schema < REVISIONS_SCHEMA:
+            if self._device.spec_schema >= DIGESTS_SCHEMA and container.image and not name.startswith(_BUILT_IN):
+                await self._fetch_on_older_agent(request, container)
+            return ""
+        fill(container, request.container)
+        for demand in signatures_of(policies_of(self._state), record.metadata, record.spec):
+            fill(demand, request.signatures.add())
+        return await self._ask(pb.OpenChannel(pull_image=request))
+
+    async def _fetch_on_older_agent(self, request: pb.PullImageOpen, container: Container) -> None:
+        """It ignores the pull policy, and uses pull secrets only for a resolved tag."""
+        lookup = pb.ResolveImageOpen(reference=request.reference, cached=True, pull_secrets=request.pull_secrets)
+        with suppress(*(() if pull_policy(container) is ImagePullPolicy.NEVER else (CloudlessError,))):
+            if not await self._ask(pb.OpenChannel(resolve_image=lookup)) or not request.digest:
+                return
+        if "@" not in request.reference and not request.digest:
+            lookup.cached = False
+            request.digest = await self._ask(pb.OpenChannel(resolve_image=lookup))
+        if request.digest or not request.pull_secrets.names:
+            await self._ask(pb.OpenChannel(pull_image=request))
+
+    async def _ask(self, order: pb.OpenChannel) -> str:
+        digest = ""
+        async with await self._hub.open_channel(self._id, order) as channel:
+            async for frame in frames(channel):
+                if frame.HasField("pulling"):
+                    self._tell(f"node {self._id} pulls {order.pull_image.reference}: {frame.pulling.message}")
+                digest = frame.image.digest or digest
+        return digest

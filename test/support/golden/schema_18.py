@@ -1,0 +1,70 @@
+"""The golden log of schema 18: its entries set, or make `apply` set, every field that the schema introduced."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Final
+
+from cloudless.coordinator.apps.definitions.state import AddAppRevision, PutApp
+from cloudless.coordinator.apps.git.state import RecordAppGit
+from cloudless.coordinator.apps.updates.state import AdvanceAppUpdate, AdvancePreparation, JudgeAppRevision
+from cloudless.coordinator.core import commands as c
+from cloudless.coordinator.volumes.persistent.state import PutVolume
+from cloudless.coordinator.volumes.snapshots.commands import BeginVolumeSnapshot, PutVolumeSnapshot, RecordVolumeTask
+from cloudless.core import model as m
+from cloudless.core import spec as s
+from cloudless.core.replacing import replace
+from cloudless.core.storage.volume_tasks import FEATURE, VolumeTaskState, VolumeTaskStatus
+from cloudless.resources.app.git import AppGitState
+from cloudless.resources.app.model import AppRevision
+from cloudless.resources.app.updates import AppUpdate, AppUpdatePhase, AppUpdateState
+from cloudless.resources.volume.model import VolumeSpec
+from cloudless.resources.volumesnapshot.model import VolumeSnapshotSpec
+
+_DATA: Final = "99f92e21478066fcde99f7f3fce76b78"  # what entry 20 derives
+
+
+def commands() -> Iterator[tuple[str, c.Command]]:
+    """The actor and command of each entry, from index 1. Append only."""
+    admin, node, system = "user/admin", "node/a", "system/updates"
+    yield "coordinator/c1", c.AnnounceCoordinator("c1", "0.3.0", 18)
+    yield admin, c.CreateToken(m.JoinToken("join", "*", max_uses=1, expires_at_ms=2**60))
+    yield node, c.EnrollNode("join", "a", "key")
+    owner, features = m.OwnerTerms(accepting=True, volume_bytes=2**32), (m.Feature(FEATURE, True),)
+    device = m.DeviceInfo(capacity=s.ResourceAmounts(4000, 2**30), features=features, owner=owner, spec_schema=18)
+    yield node, c.ReportNode("a", m.NodeState.READY, "connected", device)
+
+    yield admin, _db("postgres:16")
+    yield system, c.ApplyPlan("shop", "db", replicas=(c.PlannedReplica("db-aaaaa", 1, m.PlacementDecision("a")),))
+    yield node, c.ReportReplicas("a", (c.ReportedReplica("db-aaaaa", m.ReplicaStatus(m.ReplicaPhase.READY)),))
+    yield admin, _db("postgres:71")  # 8
+    yield system, c.ApplyPlan("shop", "db", rollout=m.RolloutProgress(2, 1, reason="Preparing"))
+    pulling = m.Preparation(8, "Pulling", 1, 1, serves=True, restarts_dependents=True)
+    yield system, AdvancePreparation("shop", "db", 2, None, pulling)
+    yield (
+        system,
+        AdvancePreparation("shop", "db", 2, pulling, replace(pulling, reason="ImageNotFound", message="no tag")),
+    )
+    yield admin, _db("postgres:17")
+    yield system, AdvancePreparation("shop", "db", 3, warning="no snapshot")
+
+    yield admin, PutApp(s.Metadata("shop", "shop"))
+    revision = AppRevision(1, outcome="Verifying", watched=("db",), references=("postgres:17",), unattended=True)
+    yield admin, AddAppRevision("shop", "shop", revision)
+    yield system, JudgeAppRevision("shop", "shop", 1, "Failed", "it crashes")
+    yield admin, AddAppRevision("shop", "shop", AppRevision(2, returns_to=1))  # 17
+    undo = AppUpdate(1, phase=AppUpdatePhase.ROLLED_BACK, cause="undone", undoes_revision=2)
+    yield admin, AdvanceAppUpdate("shop", "shop", 17, AppUpdateState((undo,)))
+    yield admin, RecordAppGit("shop", "shop", AppGitState(), AppGitState(pushed=True))  # refused: it follows nothing
+
+    yield admin, PutVolume(s.Metadata("data", "shop"), VolumeSpec(2**30, "a"))  # 20
+    yield node, c.ReportVolumes("a", (m.VolumeObservation(_DATA, "shop", "data", m.VolumePresence.PRESENT, 2**30),))
+    yield admin, PutVolumeSnapshot(s.Metadata("first", "shop"), VolumeSnapshotSpec("data"))
+    yield "system/volumes", BeginVolumeSnapshot("shop", "first")
+    failed = VolumeTaskStatus(f"capture-{_DATA}-23", VolumeTaskState.FAILED, reason="PauseExceeded")
+    yield node, RecordVolumeTask("a", failed)
+
+
+def _db(image: str) -> c.PutWorkload:
+    spec = s.WorkloadSpec(s.WorkloadType.SERVICE, 1, containers=(s.Container("db", image),))
+    return c.PutWorkload(s.Metadata("db", "shop"), spec)
