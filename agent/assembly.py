@@ -23,6 +23,7 @@ from cloudless.agent.channels.volume_copies import VolumeCopies
 from cloudless.agent.identity import enrollment, renewal
 from cloudless.agent.identity.trust import TrustFollower
 from cloudless.agent.identity.tunnel import SkewTunnel
+from cloudless.agent.images import holds
 from cloudless.agent.images.archive_import import empty_spool
 from cloudless.agent.images.peers import Neighbours
 from cloudless.agent.ingress_role import IngressRole
@@ -265,7 +266,7 @@ class Agent:
 
         async def reclaim(enough: Callable[[], bool]) -> int:
             unused_for_ms = config.registries.keep_unused_ms
-            needed = supervisor.images() | network.sleep.images()
+            needed = await holds.irreplaceable(router, calls.held_images) | supervisor.images() | network.sleep.images()
             return len(await router.prune_images(needed, unused_for_ms=unused_for_ms, enough=enough))
 
         pressure = PressureWatch(
@@ -402,6 +403,7 @@ class Agent:
             volumes=VolumeCopies(open_volume, supervisor.volumes.exclusively, runtimes.host_access),
             admit_round=rounds.admit,
             access_log=self._ingress.access_log,
+            ask_held=calls.held_images,
             chunk_call=self._storage.chunk_call,
             receive_release=upgrades.receive,
             receive_recovery_copy=RecoveryReceiver(

@@ -29,7 +29,7 @@ from cloudless.agent.channels.image_blobs import NOT_SERVING, BlobServer
 from cloudless.agent.channels.requests_in_flight import InFlight, averaged
 from cloudless.agent.channels.usage_samples import UsageSamples
 from cloudless.agent.channels.volume_copies import VolumeCopies
-from cloudless.agent.images import ahead
+from cloudless.agent.images import ahead, holds
 from cloudless.agent.images.archive_import import receive_archive
 from cloudless.agent.images.pins import pinning
 from cloudless.agent.images.reference import PullSecrets
@@ -108,6 +108,7 @@ class ChannelServer:
     access_log: Callable[[pb.AccessLogOpen], AsyncGenerator[bytes, None]] | None = None
     receive_release: Callable[[pb.ReleaseOpen, Stream], Awaitable[None]] | None = None
     receive_recovery_copy: Callable[[RecoveryCopyOpen, Stream], Awaitable[None]] | None = None
+    ask_held: holds.AskHeld | None = None
     chunk_call: Callable[[bytes], Awaitable[bytes]] | None = None
 
     def __post_init__(self) -> None:
@@ -202,8 +203,9 @@ class ChannelServer:
                 case "resolve_image":
                     await until_disconnected(self._resolve(order.resolve_image, stream), stream)
                 case "prune_images":
+                    held = await holds.irreplaceable(self.runtime, self.ask_held) if self.ask_held else ()
                     for image in await self.runtime.prune_images(
-                        self.replicas.images().union(self.sleep.images() if self.sleep else ()),
+                        self.replicas.images().union(held, self.sleep.images() if self.sleep else ()),
                         unused_for_ms=max(0, order.prune_images.unused_for_ms),
                     ):
                         await _send_image(stream, image)

@@ -12,7 +12,7 @@ import contextlib
 from collections.abc import AsyncIterator, Callable, Iterator, Sequence
 from pathlib import Path
 
-from cloudless.agent.images import ahead
+from cloudless.agent.images import ahead, holds
 from cloudless.agent.images.pins import pinning
 from cloudless.agent.images.reference import PullSecrets
 from cloudless.agent.runtime import bucket_variables, step_variables
@@ -272,6 +272,9 @@ class RouterRuntime:
     async def fetch_ahead(self, sandbox: Sandbox, *, tell: Callable[[str, str], None]) -> str:
         with _redacted_errors(replica=""):
             return await ahead.fetch_ahead(self._for(sandbox.spec), sandbox, tell=tell)
+
+    async def was_pulled(self, reference: str) -> bool:
+        return await holds.was_pulled(self._runtime_of(Source.IMAGE), reference)
 
     async def resolve_tag(self, reference: str, *, cached: bool, secrets: PullSecrets | None) -> str:
         with _redacted_errors(replica=""):

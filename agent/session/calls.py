@@ -33,6 +33,10 @@ class CoordinatorCalls:
             return tuple(dict.fromkeys([self.connection().address, *addresses]))
         return tuple(addresses)
 
+    async def held_images(self, references: Sequence[str]) -> Sequence[str]:
+        """Implements `AskHeld`."""
+        return await self.connection().held_images(references)
+
     async def pull_credentials(self, secrets: PullSecrets) -> Mapping[str, Credential]:
         """Implements `AskSecrets`. The credentials are fetched on every call, and never stored."""
         try:

@@ -83,6 +83,9 @@ class Connection:
         answer = await self._ask(self._stub.RenewCertificate, request, timeout_s=_RENEWAL_TIMEOUT_S)
         return answer.certificate_chain_pem.encode(), answer.expires_at_ms, tuple(answer.enroll_addresses)
 
+    async def held_images(self, references: Sequence[str]) -> Sequence[str]:
+        return list((await self._ask(self._stub.ListHeldImages, pb.ListHeldImagesRequest(references=references))).held)
+
     async def pull_credentials(self, secrets: PullSecrets) -> Mapping[str, Credential]:
         """The credentials in these secrets, by registry. Raises the coordinator's error: NotFound (SecretMissing),
         PermissionDenied."""

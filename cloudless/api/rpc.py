@@ -229,6 +229,7 @@ ListDatasets: Paged[lineage_pb2.ListDatasetsRequest, lineage_pb2.ListDatasetsRes
 ListDisruptionBudgets: Paged[disruptionbudget_pb2.ListDisruptionBudgetsRequest, disruptionbudget_pb2.ListDisruptionBudgetsResponse, disruptionbudget_pb2.DisruptionBudget] = Paged("disruptionbudget_pb2", "DisruptionBudget", "ListDisruptionBudgets", items="disruptionbudgets")
 ListEvents: Unary[control_pb2.ListEventsRequest, control_pb2.ListEventsResponse] = Unary("control_pb2", "Event", "ListEvents")
 ListExtents: Unary[object_pb2.ListExtentsRequest, object_pb2.ListExtentsResponse] = Unary("object_pb2", "Object", "ListExtents")
+ListHeldImages: Unary[session_pb2.ListHeldImagesRequest, session_pb2.ListHeldImagesResponse] = Unary("session_pb2", "Session", "ListHeldImages")
 ListHostGrants: Paged[hostgrant_pb2.ListHostGrantsRequest, hostgrant_pb2.ListHostGrantsResponse, hostgrant_pb2.HostGrant] = Paged("hostgrant_pb2", "HostGrant", "ListHostGrants", items="hostgrants")
 ListHumanTasks: Paged[task_pb2.ListHumanTasksRequest, task_pb2.ListHumanTasksResponse, task_pb2.HumanTask] = Paged("task_pb2", "HumanTask", "ListHumanTasks", items="tasks")
 ListImages: Unary[control_pb2.ListImagesRequest, control_pb2.ListImagesResponse] = Unary("control_pb2", "Image", "ListImages")

@@ -22,6 +22,7 @@ from opentelemetry import trace
 
 from cloudless.agent.images.credentials import AskSecrets
 from cloudless.agent.images.peers import Neighbours
+from cloudless.agent.images.pins import Origin
 from cloudless.agent.images.reference import PullSecrets
 from cloudless.agent.network.addresses import ServerFor
 from cloudless.agent.network.isolation import Isolation
@@ -433,6 +434,9 @@ class ContainerdRuntime:
         await self.prepare_image(sandbox, container, tell=tell)
         name = await self._images.pins.local_name(container, sandbox.image_digests.get(container.image, ""))
         return await self._images.store.manifest_digest(name)
+
+    async def was_pulled(self, reference: str) -> bool:
+        return await self._images.store.origin(reference) is Origin.PULLED
 
     async def resolve_tag(self, reference: str, *, cached: bool, secrets: PullSecrets | None) -> str:
         return await self._images.pins.resolve(reference, cached=cached, secrets=secrets)

@@ -1092,12 +1092,10 @@ class PullProgress(_message.Message):
     def __init__(self, reason: _Optional[str] = ..., message: _Optional[str] = ...) -> None: ...
 
 class PruneImagesOpen(_message.Message):
-    __slots__ = ("unused_for_ms", "held")
+    __slots__ = ("unused_for_ms",)
     UNUSED_FOR_MS_FIELD_NUMBER: _ClassVar[int]
-    HELD_FIELD_NUMBER: _ClassVar[int]
     unused_for_ms: int
-    held: _containers.RepeatedScalarFieldContainer[str]
-    def __init__(self, unused_for_ms: _Optional[int] = ..., held: _Optional[_Iterable[str]] = ...) -> None: ...
+    def __init__(self, unused_for_ms: _Optional[int] = ...) -> None: ...
 
 class ServeBlobOpen(_message.Message):
     __slots__ = ("repository", "digest", "offset")

@@ -114,7 +114,7 @@ class SessionServiceServicer(object):
         raise NotImplementedError('Method not implemented!')
 
     def ListHeldImages(self, request, context):
-        """Which of a node's images a kept revision or a workflow needs. The node asks before it frees disk space.
+        """Which of a node's images a kept revision or a workflow needs. The node asks before it prunes.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

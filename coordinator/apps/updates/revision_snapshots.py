@@ -47,7 +47,7 @@ class RevisionSnapshots:
         self.volumes = [
             each
             for each in volumes.written_by(state, self._namespace, group)
-            if each.status.phase is VolumePhase.READY and each.created_at_ms < record.history[-1].created_at_ms
+            if each.status.phase is VolumePhase.READY
             if each.metadata.name not in self._policy.exclude_volumes and each.metadata.annotations.get(SKIP) != "false"
         ]
 

@@ -42,7 +42,9 @@ def prepared(t: Transition, before: WorkloadRecord, after: WorkloadRecord) -> Wo
 
 
 def restarted(t: Transition, preparation: Preparation) -> Preparation:
-    return replace(preparation, step=PULLING, since_ms=t.now_ms, reason="", message="")
+    """`since_ms` always changes, which makes the leader ask the nodes again."""
+    since_ms = t.now_ms + (t.now_ms == preparation.since_ms)
+    return replace(preparation, step=PULLING, since_ms=since_ms, reason="", message="")
 
 
 def live_replicas(state: State, record: WorkloadRecord) -> list[Replica]:

@@ -10,6 +10,7 @@ from __future__ import annotations
 import dataclasses
 from collections.abc import Callable, Iterable
 
+from cloudless.coordinator.apps.updates.preparing import Preparing
 from cloudless.coordinator.core.commands import (
     ApplyPlan,
     Command,
@@ -29,7 +30,9 @@ from cloudless.coordinator.fsm.machine import Applied
 from cloudless.coordinator.storage.core.object_store import RESTORE_GAP
 from cloudless.coordinator.workloads.core.assignments import assignments_for
 from cloudless.coordinator.workloads.core.reconcile import dirty_keys, in_order, reconcile
+from cloudless.coordinator.workloads.core.reconcile.replica_groups import Deadlines
 from cloudless.coordinator.workloads.core.scheduler import Weights
+from cloudless.coordinator.workloads.core.start_obstacles import Fetched
 from cloudless.core.model import (
     DeviceClass,
     DeviceInfo,
@@ -41,6 +44,7 @@ from cloudless.core.model import (
     ReplicaPhase,
     ReplicaStatus,
     RuntimeInfo,
+    WorkloadRecord,
 )
 from cloudless.core.spec import (
     Container,
@@ -113,6 +117,7 @@ class Fabric:
         self.fails: Callable[[Replica], bool] = lambda replica: False
         # whether a replica keeps running after it is told to stop
         self.lingers: Callable[[Replica], bool] = lambda replica: False
+        self.fetch: Callable[[WorkloadRecord], Fetched | None] = lambda record: Fetched()  # None: the nodes still pull
         self.observers: list[Callable[[Applied], None]] = []
         self._seed = 0
         self._skipped = 0  # log indexes that restores have skipped
@@ -211,7 +216,18 @@ class Fabric:
     def reconcile_dirty(self) -> int:
         """Reconciles each dirty workload once, and returns the number of plans."""
         keys, self.dirty = in_order(self.dirty, self.state), set()
-        return sum(self.reconcile_one(key) for key in keys)
+        return sum(self.reconcile_one(key) for key in keys) + self._prepare()
+
+    def _prepare(self) -> int:
+        before = self.index
+        for key in sorted(key for key, each in self.state.workloads.items() if each.preparation and not each.deleting):
+            record, deadlines = self.state.workloads[key], Deadlines(self.now_ms, self.clock_stability)
+            for command in Preparing(self.state, record, index=self.index, deadlines=deadlines).plan(
+                self.fetch(record)
+            ):
+                result = self.apply(command, actor="system/updates").result
+                assert result.accepted, result.message
+        return self.index - before
 
     def agents_step(self, only: Iterable[str] | None = None) -> bool:
         """Each reachable agent advances each of its replicas by one phase. Returns whether anything changed."""

@@ -21,7 +21,7 @@ import msgspec
 
 from cloudless.coordinator import assembly  # noqa: F401 - imports every subclass of `Stored`
 from cloudless.coordinator.fsm import log_entry, snapshot
-from cloudless.coordinator.fsm.registry import COMMANDS, TABLES
+from cloudless.coordinator.fsm.registry import COMMANDS, TABLES, Step
 from cloudless.core.since import Since, member_schema, type_parts
 from cloudless.resources.workflow.model import WorkflowSpec
 from cloudless.workflow.engine.model.graph import Stored
@@ -68,7 +68,7 @@ def walk(roots: dict[type, int], prefix: str = "") -> dict[str, StoredField]:
         for name, declared, parts in _fields(cls):
             found[f"{prefix}{cls.__name__}.{name}"] = StoredField(cls, name, declared, inherited)
             for part in parts:
-                if not (cls is log_entry.Entry and part in COMMANDS):  # a command has a schema of its own
+                if not (cls in (log_entry.Entry, Step) and part in COMMANDS):  # a command has a schema of its own
                     heapq.heappush(pending, (max(inherited, declared), next(order), part))
     return found
 

@@ -1,0 +1,38 @@
+"""Finds the images that no replica uses and that must not be pruned, because no registry could bring them back."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Sequence
+from typing import Protocol, TypeAlias, runtime_checkable
+
+import structlog
+
+from cloudless.agent.runtime_api import Runtime
+from cloudless.core.rules.image import BUILT_REGISTRY
+from cloudless.errors import CloudlessError
+
+log = structlog.get_logger(__name__)
+
+AskHeld: TypeAlias = Callable[[Sequence[str]], Awaitable[Sequence[str]]]
+
+
+@runtime_checkable
+class KnowsOrigins(Protocol):
+    async def was_pulled(self, reference: str) -> bool:
+        """False if the image was imported, is absent, or is of unknown origin."""
+        ...
+
+
+async def was_pulled(runtime: object, reference: str) -> bool:
+    return isinstance(runtime, KnowsOrigins) and await runtime.was_pulled(reference)
+
+
+async def irreplaceable(runtime: Runtime, ask: AskHeld) -> frozenset[str]:
+    """Those that a kept revision or a workflow needs. If no coordinator answers, any of them may be needed."""
+    held: Sequence[str] = [each.reference for each in await runtime.images()]
+    try:
+        held = await ask(held)
+    except CloudlessError as error:
+        log.info("image.holds_unknown", cause=error.message)
+    # A built image is pulled from other nodes, which may leave.
+    return frozenset([e for e in held if e.startswith(f"{BUILT_REGISTRY}/") or not await was_pulled(runtime, e)])
