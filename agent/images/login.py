@@ -191,8 +191,8 @@ def _unauthorized(host: Host, repository: str, credential: Credential | None, te
         return FailedPrecondition(
             f"{host.address} requires credentials for {repository}{text}",
             reason=UNAUTHORIZED,
-            remedy="name a secret in the workload's imagePullSecrets, or give the node credentials "
-            "(registries.credentials_file); or check the image's name",
+            remedy="name a secret in the workload's imagePullSecrets (in Compose: `up --with-registry-auth`), or give "
+            "the node credentials (registries.credentials_file); or check the image's name",
         )
     name = credential.username or "the identity token"
     return FailedPrecondition(

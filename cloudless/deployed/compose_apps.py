@@ -191,5 +191,6 @@ def _mounted(given: Any) -> set[Name]:
     return {
         *(("ConfigMap", each) for each in references.config_map_names(spec)),
         *(("Secret", each) for each in references.secret_names(spec)),
+        *(("Secret", each.name) for each in spec.image_pull_secrets),
         *(("Volume", each.persistent.name) for each in spec.volumes if each.persistent),
     }

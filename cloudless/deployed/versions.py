@@ -41,9 +41,11 @@ def _workload(document: Manifest, stored: Any | None) -> Manifest:
     from cloudless.core import stored_defaults
     from cloudless.core.rules import defaults
     from cloudless.core.spec import Metadata, WorkloadSpec
+    from cloudless.core.translated.registry_logins import with_logins
 
     metadata, spec = defaults.apply(document.metadata, document.spec)
     if stored is not None:
         before, its_metadata = from_proto(stored.spec, WorkloadSpec), from_proto(stored.metadata, Metadata)
+        spec = with_logins(metadata, spec, {each.name for each in before.image_pull_secrets}.__contains__)
         spec = stored_defaults.kept(metadata, spec, asked=document.spec, stored=before, stored_metadata=its_metadata)
     return replace(document, metadata=metadata, spec=spec)

@@ -76,6 +76,14 @@ ImportData = Annotated[
         "volumes.",
     ),
 ]
+RegistryAuth = Annotated[
+    bool | None,
+    typer.Option(
+        "--with-registry-auth/--no-registry-auth",
+        show_default=False,
+        help="Whether the fabric gets and keeps your Docker logins for the registries of a Compose project's images.",
+    ),
+]
 ReadWith = Annotated[
     Literal["docker", "sudo"] | None,
     typer.Option("--read-with", help="Read a data directory with this command, if you cannot read it yourself."),

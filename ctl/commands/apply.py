@@ -77,6 +77,7 @@ def apply(
         ),
     ] = False,
     erase_data: options.EraseData = False,
+    registry_auth: options.RegistryAuth = None,
     import_data: options.ImportData = None,
     read_with: options.ReadWith = None,
     format: Annotated[str, options.output("table", "name", "json", "yaml")] = "table",
@@ -102,7 +103,7 @@ def apply(
     generate | cloudlessctl apply -f -
     """
     timeout_ms = duration_ms(timeout, "--timeout")
-    compose = ComposeSettings(profiles, env_files, project_name, project_directory)
+    compose = ComposeSettings(profiles, env_files, project_name, project_directory, import_data=bool(import_data))
     read = manifests.read_all(
         app,
         files,
@@ -127,6 +128,7 @@ def apply(
         take_over=take_over,
         erase_data=erase_data,
         import_data=import_data,
+        registry_auth=registry_auth,
         read_with=read_with or "",
     )
     deployed = DeployedResources(app)

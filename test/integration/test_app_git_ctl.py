@@ -27,6 +27,7 @@ from cloudless.core.replacing import replace
 from cloudless.core.rules.validation import validate_spec
 from cloudless.core.secret import SecretRecord
 from cloudless.core.spec import Metadata, ResourceAmounts
+from cloudless.core.translated.registry_logins import secret_name
 from cloudless.errors import CloudlessError, NotFound
 from cloudless.git_follower import deploy, follower, names
 from cloudless.git_follower.api import Api
@@ -464,3 +465,12 @@ async def test_a_commit_reports_the_content_that_git_lfs_keeps(fabric: Fabric) -
     assert (state.phase, "Git LFS" in state.message, fabric.images()) == ("Failed", True, {})
     state = await fabric.deploy(text % ".", logo=POINTER)
     assert (state.phase, "Git LFS" in state.message) == ("Applied", True)
+
+
+async def test_a_commit_keeps_the_registry_login_of_its_project(fabric: Fabric) -> None:
+    (config := fabric.directory / "config.json").write_text('{"auths": {"ghcr.io": {"auth": "YTpi"}}}')
+    name = secret_name(project="shop", registry="ghcr.io")
+    await fabric.ctl("secret", "create", "registry", name, "--from-file", str(config))
+    await fabric.follow()
+    await fabric.deploy(WEB.replace("web:1", "ghcr.io/team/web:1"))
+    assert [each.name for each in fabric.c.state.workloads["default", "shop-web"].spec.image_pull_secrets] == [name]

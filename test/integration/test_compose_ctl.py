@@ -10,7 +10,8 @@ import pytest
 
 from cloudless.api.v1 import app_pb2, app_pb2_grpc
 from cloudless.coordinator.apps.core.members import resources_in
-from cloudless.ctl.commands.compose import started
+from cloudless.ctl.commands.compose import docker_logins, started
+from cloudless.ctl.commands.volume import sources
 from cloudless.resources.app.model import App
 from cloudless.testing.coordinator import running_coordinator
 from cloudless.testing.ctl import Outcome, in_thread
@@ -280,3 +281,51 @@ async def test_a_renamed_directory_is_told_of_its_earlier_project(shop: Shop) ->
     Path("compose.yaml").write_text("name: shop" + SHOP)
     await shop.ctl("compose up -d")
     assert shop.generations() == {"shop-db": 1, "shop-web": 1}
+
+
+async def test_a_grant_is_asked_for_only_while_it_is_missing(shop):
+    await shop.coordinator.node("n1")
+    shop.edit("volumes: ['data:/data']", "volumes: ['/srv/media:/media'], devices: [/dev/dri]")
+    assert "app grant shop" in (await in_thread(shop.coordinator.admin_context, "compose", "up", "-d")).err
+    await shop.ctl("app grant shop --node n1 --host-path /srv/media --device /dev/dri")
+    assert "grant" not in (await shop.ctl("compose up -d")).err
+
+
+def pull_secrets(shop: Shop) -> dict[str, list[str]]:
+    specs = {name: shop.state.workloads["default", name].spec for name in shop.names("Workload")}
+    return {name: [each.name for each in spec.image_pull_secrets] for name, spec in specs.items()}
+
+
+@pytest.mark.parametrize("answer", ["", "no", "yes"])
+async def test_a_docker_login_is_sent_only_with_consent_and_then_stays(shop, tmp_path, monkeypatch, answer):
+    (tmp_path / "config.json").write_text('{"auths": {"ghcr.io": {"auth": "YTpi"}, "docker.io": {"auth": "YTpi"}}}')
+    find = docker_logins.find
+    monkeypatch.setattr(docker_logins, "find", lambda _, registry: find({"DOCKER_CONFIG": str(tmp_path)}, registry))
+    monkeypatch.setattr(sources, "ask", lambda question, answers: answer)
+    shop.edit("'web:", "'ghcr.io/team/web:")
+    await shop.ctl("compose up -d --with-registry-auth --dry-run")
+    assert ("--with-registry-auth" in (await shop.ctl("compose up -d")).err) == (answer == "")
+    assert any("ghcr" in name for name in shop.names("Secret")) == (answer == "yes")
+    await shop.ctl("compose up -d --with-registry-auth")
+    (tmp_path / "config.json").unlink()
+    wanted = {"shop-web": [name for name in shop.names("Secret") if "ghcr" in name], "shop-db": []}
+    assert wanted["shop-web"]
+    await shop.ctl("diff -f compose.yaml")
+    shop.edit("TAG:-1", "TAG:-2")
+    for line in ("compose up -d", "app rollback shop --no-wait", "apply -f compose.yaml"):
+        await shop.ctl(line)
+        assert pull_secrets(shop) == wanted, line
+
+
+async def test_the_credentials_of_a_file_reach_only_the_services_of_their_registry(shop):
+    shop.edit("'web:", "'ghcr.io/team/web:")
+    shop.edit("\nvolumes:", "\nx-cloudless: {registries: {ghcr.io: {username: bot, password: 0123}}}\nvolumes:")
+    for line in ("compose up -d web", "compose up -d db"):
+        await shop.ctl(line)
+        (secret,) = (name for name in shop.names("Secret") if "ghcr" in name)
+        assert pull_secrets(shop) == {"shop-web": [secret], "shop-db": []}
+    shop.edit("{username: bot, password: 0123}", "{secret: own}")
+    await shop.ctl("compose up -d")
+    assert pull_secrets(shop)["shop-web"] == ["own"]
+    shop.edit("{secret: own}", "hunter3")
+    assert "hunter3" not in (await shop.ctl("compose up -d", 2)).err

@@ -124,13 +124,20 @@ def registry(tmp_path_factory: pytest.TempPathFactory) -> Iterator[images.Debian
 
 
 @pytest.fixture(scope="module")
-def fabric(registry: images.DebianRegistry) -> Iterator[LocalFabric]:
+def private(tmp_path_factory: pytest.TempPathFactory) -> Iterator[images.DebianRegistry]:
+    directory = tmp_path_factory.mktemp("private")
+    with images.running(images.DebianRegistry(directory, auth=images.basic_auth(directory))) as running:
+        yield running
+
+
+@pytest.fixture(scope="module")
+def fabric(registry: images.DebianRegistry, private: images.DebianRegistry) -> Iterator[LocalFabric]:
     require_containerd()
     if why := filesystems.why_unavailable():
         missing(f"volumes: {why}")
     root = Path(tempfile.mkdtemp(prefix="cloudless-day2-"))
     root.chmod(0o711)
-    settings = {"owner-disk": "32Gi", "device-class": "server", "registries-insecure": f"http://{registry.address}"}
+    settings = {"owner-disk": "32Gi", "device-class": "server", "registries-insecure": f"{registry.url},{private.url}"}
     plans = [AgentPlan("n1", 1, runtimes=("containerd",), settings=settings)]
     with running_fabric(root, tag="clday2", agents=plans, in_process_ctl=True) as local:
         yield local
@@ -276,3 +283,25 @@ def test_exec_run_and_kill_keep_their_promises(
     assert "shop-db is stopped" in fabric.ctl("apply", "-f", str(file)).stderr
     assert "Stopped" in fabric.ctl("get", "app", "shop").stdout
     assert "shop" not in fabric.ctl("doctor", check=False).stdout
+
+
+@pytest.mark.parametrize("way", variations(["login", "field"]))
+def test_a_private_registry_needs_one_command(ours: Tool, private: images.DebianRegistry, way: str) -> None:
+    ours.environment |= {"DOCKER_CONFIG": str(ours.home), "TOKEN": images.PASSWORD}
+    field = {"registries": {private.address: {"username": images.USER, "password": "${TOKEN}"}}}
+
+    def up(version: str, flags: str = "") -> str:
+        layers = [images.shell_layer(), images.make_layer({"version": version.encode()})]
+        image = private.push(
+            way, version, images.make_image(layers, command=["sleep", "1000"]), headers=images.basic_header()
+        )
+        services = {"web": {"image": image, "stop_grace_period": "0s", "volumes": ["data:/data"]}}
+        content = {"name": way, "services": services, "volumes": {"data": None}}
+        (ours.home / "compose.yaml").write_text(json.dumps(content | {"x-cloudless": field if way == "field" else {}}))
+        ours(f"up -d {flags}")
+        return ours("exec -T web cat /version")
+
+    (config := ours.home / "config.json").write_text(images.docker_config(private.address))
+    assert up("1", "--with-registry-auth" * (way == "login")) == "1"
+    config.unlink()
+    assert up("2") == "2"

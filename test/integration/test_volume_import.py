@@ -253,7 +253,8 @@ def test_settings_follow_their_source_at_any_size_and_keep_their_owners(fabric: 
     for name in ("rows", "rows/app.db", "empty"):
         os.chown(tmp_path / name, 1234, 1234)
         (tmp_path / name).chmod(0o700)
-    file = project(tmp_path, {"volumes": ["./small:/small", "./site:/site:ro", "./rows:/rows", "./empty:/empty"]})
+    mounts = ["./small:/small", "./site:/site:ro", "./rows:/rows", "./empty:/empty"]
+    file = project(tmp_path, {"volumes": mounts, "x-cloudless": {"settings": ["/small"]}})
 
     def applied() -> list[str]:
         fabric.ctl("apply", "-f", file, "--wait")
@@ -275,3 +276,27 @@ def test_settings_follow_their_source_at_any_size_and_keep_their_owners(fabric: 
     (tmp_path / "small/large").write_bytes(bytes(MIB))
     applied()
     assert shell(fabric, "ls /site; ls /small").split() == ["edited", "edited", "large", "own"]
+
+
+def test_a_second_checkout_deletes_only_settings_and_that_can_be_undone(fabric: LocalFabric, tmp_path: Path) -> None:
+    def apply(checkout: str, files: dict[str, bytes], settings: list[str]) -> str:
+        for directory in ("uploads", "site"):
+            (tmp_path / checkout / directory).mkdir(parents=True)
+            for name, data in files.items():
+                (tmp_path / checkout / directory / name).write_bytes(data)
+        service = {"volumes": ["./uploads:/uploads", "./site:/site"], "x-cloudless": {"settings": settings}}
+        return fabric.ctl("apply", "-f", project(tmp_path / checkout, service)).stderr
+
+    def files(volume: str) -> dict[str, bytes]:
+        return {each.name: each.read_bytes() for each in data_of(fabric, volume).iterdir()}
+
+    old, new = {"scan.pdf": bytes(MIB), "index": b"old"}, {"index": b"new", "large": bytes(MIB)}
+    apply("old", old, ["/uploads", "/site"])  # as release 0.2 recorded its guess
+    said = apply("new", new, ["/site"])
+    (site, _), (uploads, _) = undo = sorted(re.findall(r"volume restore (\S+) (\S+);", said))
+    assert (files(site), files(uploads)) == (new, old | new)
+    assert re.findall(r"deleting from volume/(\S+) .*: (.*)", said) == [(site, "scan.pdf")]
+    assert f"replacing in volume/{uploads}: index" in said
+    for volume, snapshot in undo:
+        fabric.ctl("volume", "restore", volume, snapshot, "--yes")
+        assert files(volume) == old

@@ -8,6 +8,7 @@ from typing import Final
 
 from cloudless.core.spec import Container, ImagePullPolicy, SecretReference, WorkloadSpec, all_containers
 from cloudless.core.syntax.labels import is_dns_name
+from cloudless.core.syntax.registry_credentials import DOCKER_HUB, canonical
 from cloudless.core.violations import Violation, at_most
 
 _DOMAIN: Final = (
@@ -29,6 +30,16 @@ BUILT_REGISTRY: Final = "built.cloudless.invalid"
 def is_image_reference(text: str) -> bool:
     """`[registry[:port]/]name[/name...][:tag][@sha256:digest]`, as the OCI distribution specification writes it."""
     return len(text) <= _IMAGE_LENGTH_MAX and _IMAGE.fullmatch(text) is not None
+
+
+def qualified_name(reference: str) -> str:
+    """REGISTRY/REPOSITORY, by Docker's rules: `redis:7` is docker.io/library/redis."""
+    name = re.sub(r":[^:/]*$", "", reference.partition("@")[0])
+    host, _, path = name.partition("/")
+    if not path or not ("." in host or ":" in host or host == "localhost" or host != host.lower()):
+        host, path = DOCKER_HUB, name
+    host = canonical(host)
+    return f"{host}/library/{path}" if host == DOCKER_HUB and "/" not in path else f"{host}/{path}"
 
 
 def source_violations(container: Container, path: str) -> Iterator[Violation]:

@@ -24,6 +24,7 @@ from cloudless.manifest.foreign import compose, kubernetes
 from cloudless.manifest.foreign.compose.files.loading import load_project
 from cloudless.manifest.foreign.compose.files.model import model_of
 from cloudless.manifest.foreign.compose.origins import located, scope_of
+from cloudless.manifest.foreign.compose.security import NEEDS_GRANT
 from cloudless.manifest.foreign.kubernetes_values import items_below
 from cloudless.manifest.foreign.origins import PlacedMapping, in_source_terms
 from cloudless.manifest.foreign.reading import ExpansionExceeded, Translation, word
@@ -90,7 +91,11 @@ def translated(
         except ExpansionExceeded as exceeded:
             return [(name, [], [*problems, replace(located(exceeded.problem), path="")])]
         if warnings is not None:
-            warnings += sorted(set(map(located, translation.warnings)))
+            # A fabric knows its grants, and refuses a project that lacks one with the command that gives it.
+            has_fabric = workstation is not None and workstation.app_names is not None
+            warnings += sorted(
+                {located(e) for e in translation.warnings if not (has_fabric and e.reason == NEEDS_GRANT)}
+            )
         made.append((name, here, problems + list(dict.fromkeys(map(located, translation.problems)))))
     return made
 

@@ -64,7 +64,8 @@ def in_use(state: State, resources: Members, app: App) -> set[Name]:
             running = {replica.generation for replica in state.replicas_of(app.metadata.namespace, name)}
             for spec in (record.spec, *(each.spec for each in record.history if each.generation in running)):
                 used.update(("ConfigMap", each) for each in references.config_map_names(spec))
-                used.update(("Secret", each) for each in (*references.secret_names(spec), *spec.image_pull_secrets))
+                used.update(("Secret", each) for each in references.secret_names(spec))
+                used.update(("Secret", each.name) for each in spec.image_pull_secrets)
         elif kind == "Ingress":
             used.update(("Secret", each.secret) for each in (*record.spec.tls, record.spec.basic_auth) if each)
         elif kind in ("Volume", "Bucket") and record.spec.snapshots and record.spec.snapshots.destination:

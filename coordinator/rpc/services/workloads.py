@@ -36,9 +36,11 @@ from cloudless.core.quick import quick_frozen
 from cloudless.core.replacing import replace
 from cloudless.core.rules import defaults, validation
 from cloudless.core.rules.stateful import ordinal_name_violations
+from cloudless.core.secret import SecretRecord
 from cloudless.core.spec import Metadata, WorkloadSpec, WorkloadType
-from cloudless.core.syntax.labels import COMPOSE_SERVICE
+from cloudless.core.syntax.labels import COMPOSE_PROJECT, COMPOSE_SERVICE
 from cloudless.core.translated import image_volumes
+from cloudless.core.translated.registry_logins import with_logins
 from cloudless.core.violations import Violation
 from cloudless.errors import AlreadyExists, CloudlessError, Conflict, InvalidArgument, NotFound, Unavailable
 from cloudless.request_size import WORKLOAD_BYTES_MAX
@@ -289,6 +291,8 @@ def _with_defaults(
     if not asked.spec.disruption.offline_grace_ms and versions.schema_of_all(state) < schemas.AUTO_GRACE_SCHEMA:
         # During a rolling upgrade, a default that older coordinators do not know must not make the write fail.
         spec = stored_defaults.with_fixed_grace(spec)
+    if COMPOSE_PROJECT in metadata.labels:
+        spec = with_logins(metadata, spec, lambda name: (metadata.namespace, name) in state.table(SecretRecord))
     stored = state.workloads.get((metadata.namespace, metadata.name))
     if stored is not None:
         spec = stored_defaults.kept(

@@ -39,6 +39,7 @@ class Options:
     pull: str = ""
     import_data: bool | None = None
     read_with: str = ""
+    registry_auth: bool | None = None
 
     @property
     def offers_import(self) -> bool:
@@ -47,12 +48,16 @@ class Options:
 
 
 def prepare(app: App, read: Parsed, options: Options) -> Parsed:
-    """Checks the documents against the deployed resources, and builds their images. Writes no resource. Raises
+    """Checks the documents against the deployed resources, and builds their images. Writes only logins. Raises
     CloudlessError."""
     check_coordinators(app, read.documents, consequence=NOTHING)
     deployed = DeployedResources(app)
     deployed.check_owners(read, consequence=NOTHING, take_over=options.take_over)
     kubernetes_kinds.check_kinds(deployed, read.manifests, consequence=NOTHING, applying=True)
+    if read.projects and not options.dry_run:
+        from cloudless.ctl.commands.compose import registry_auth
+
+        registry_auth.offer(app, read, agreed=options.registry_auth, asks=options.offers_import)
     if read.builds:
         from cloudless.ctl.commands.image import compose_builds
 

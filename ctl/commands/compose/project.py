@@ -47,8 +47,9 @@ class Project:
         self._is_checked = False
 
     @classmethod
-    def of(cls, app: App) -> Project:
-        return cls(app, app.settings.flags["compose_files"], app.settings.flags["compose_settings"])
+    def of(cls, app: App, *, import_data: bool = False) -> Project:
+        settings = replace(app.settings.flags["compose_settings"], import_data=import_data)
+        return cls(app, app.settings.flags["compose_files"], settings)
 
     @cached_property
     def _found(self) -> list[str]:

@@ -70,6 +70,7 @@ def up(
         bool, _flag("--take-over", help="Replace resources of the same name that belong to another project or none.")
     ] = False,
     erase_data: options.EraseData = False,
+    registry_auth: options.RegistryAuth = None,
     import_data: options.ImportData = None,
     read_with: options.ReadWith = None,
     dry_run: DryRun = False,
@@ -93,7 +94,7 @@ def up(
     if (abort or exit_code_from) and (detach or wait):
         raise usage("--abort-on-container-exit and --exit-code-from cannot be used with -d or --wait")
     app.flush_lines()
-    project = Project.of(app)
+    project = Project.of(app, import_data=bool(import_data))
     project.require([exit_code_from] if exit_code_from else [])
     read = project.render(names, more=_scaled(project, scale), consequence=deploying.NOTHING)
     chosen = chosen_workloads(read, names, with_dependencies=not no_deps)
@@ -113,6 +114,7 @@ def up(
         take_over=take_over,
         erase_data=erase_data,
         import_data=import_data,
+        registry_auth=registry_auth,
         read_with=read_with or "",
         remove_orphans=remove_orphans or _is_set(app, "COMPOSE_REMOVE_ORPHANS"),
         pull="always" if pull == "always" else "",

@@ -1,20 +1,21 @@
 """Fills the volumes of a Compose project from this machine before its workloads are applied: imports data once, and
-mirrors settings each time. `apply` and `compose up` both call `upload_all`."""
+sends the changes of other directories each time. `apply` and `compose up` both call `upload_all`."""
 
 from __future__ import annotations
 
 import shlex
+from collections.abc import Collection
 from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
 from cloudless.api import rpc
 from cloudless.api.v1 import control_pb2, session_pb2, volume_pb2
-from cloudless.core.syntax.labels import COMPOSE_CONTENT, COMPOSE_SERVICE
+from cloudless.core.syntax.labels import APP, COMPOSE_CONTENT, COMPOSE_SERVICE
 from cloudless.core.translated.compose_names import dns_label
 from cloudless.ctl.app import App
 from cloudless.ctl.commands.cp import changed_files, transfer
-from cloudless.ctl.commands.volume import importer, mirror, sources
+from cloudless.ctl.commands.volume import importer, mirror, sources, upload_snapshots
 from cloudless.ctl.commands.volume.readers import Docker
 from cloudless.ctl.commands.volume.sources import Source
 from cloudless.ctl.commands.volume.target import Target, planned_node, room_for
@@ -32,6 +33,7 @@ if TYPE_CHECKING:
 
 # Annotation, until `apply` writes the volume's own manifest: a copy to a node of an earlier release is under way.
 _UPLOADING: Final = "compose.cloudless.dev/uploading"
+_NAMED_MAX: Final = 100
 
 
 @dataclass(frozen=True, slots=True)
@@ -203,11 +205,11 @@ class _Uploads:
 
     def mirror(self, each: VolumeUpload) -> None:
         """The manifests carry a small directory too (`copyFrom`), though without owners and deletions."""
-        target, is_settings = self._target(each), each.holds is Holds.SETTINGS
+        target = self._target(each)
         is_new = (before := target.get()) is None or not before.status.node_id
-        if not (is_new or is_settings):
+        if each.holds is Holds.NOTHING and not is_new:
             return
-        listing = mirror.listing_of(each.directory, each.owner)
+        listing = mirror.listing_of(each.directory, each.owner, each.unfetched)
         size_bytes = sum(item.entry.size for item in listing.items.values() if item.entry)
         try:
             volume = self._place(each, holds=False, size_bytes=size_bytes)
@@ -215,7 +217,7 @@ class _Uploads:
         except CloudlessError as error:
             if not each.is_small:
                 raise
-            missed = "their owners" if is_new else "their deletions until the next apply"
+            missed = "their owners" if is_new else "a snapshot before, and none is deleted"
             self._app.note(f"warning: {error.message}; the files of {each.directory} arrive without {missed}")
             return
         if state is None:
@@ -225,7 +227,11 @@ class _Uploads:
                 what = f"node/{volume.status.node_id} or the coordinator runs an earlier release"
                 self._app.note(f"warning: {what}, so changes of {each.directory} are not copied; upgrade it")
             return
-        changed, kept = mirror.mirror(target, listing, deletes=is_settings)
+        plan = mirror.plan(target, listing, deletes=each.holds is Holds.SETTINGS)
+        changes = self._undoable(each, plan)
+        if each.holds is Holds.UNRECORDED and not is_new:  # a database may be running, so it waits for `copyFrom`
+            return
+        changed, kept = mirror.send(target, changes)
         if gone := [name for name, has_left in kept.items() if has_left]:
             names = table.safe(listed(gone))
             self._app.note(f"warning: volume/{each.volume} keeps {names}, which the application may have changed")
@@ -236,6 +242,46 @@ class _Uploads:
             if changed and volume.status.epoch:
                 self._app.note(f"note: volume/{each.volume} follows your change of {table.safe(listed(changed))}")
                 self._restart_users(each)
+
+    def _undoable(self, each: VolumeUpload, plan: mirror.Plan) -> list[tuple[str, mirror.Item]]:
+        """Names what the volume is about to lose, and keeps a copy of it. Returns the changes that may be made."""
+        if not plan.deleted and (not plan.replaced or self._is_in_revision(each, plan.replaced)):
+            return plan.changes
+        target = self._target(each)
+        deleted, replaced = (table.safe(listed(names, _NAMED_MAX)) for names in (plan.deleted, plan.replaced))
+        try:
+            snapshot = upload_snapshots.take(target, deletes=bool(deleted))
+        except CloudlessError as error:
+            if each.holds is not Holds.SETTINGS:
+                raise FailedPrecondition(
+                    f"{each.at}: your files would replace {replaced} in volume/{each.volume}, and no copy can be kept: "
+                    f"{error.message}; no workload was applied",
+                    reason="UploadNotUndoable",
+                    remedy="fix that, or list the mount under x-cloudless.settings to replace them anyway, or under "
+                    "x-cloudless.data to keep them",
+                ) from None
+            effects = [f"it keeps {deleted}"] * bool(deleted) + [f"replacing {replaced} is final"] * bool(replaced)
+            self._app.note(
+                f"warning: volume/{each.volume} has no snapshot, so {' and '.join(effects)}: {error.message}"
+            )
+            staying = {name for name, item in plan.changes if item.entry is None}
+            return [change for change in plan.changes if change[0] not in staying]
+        if deleted:
+            self._app.note(f"warning: deleting from volume/{each.volume} what has left {each.source}: {deleted}")
+        if replaced:
+            self._app.note(f"note: replacing in volume/{each.volume}: {replaced}")
+        self._app.note(upload_snapshots.undo_hint(target, snapshot))
+        return plan.changes
+
+    def _is_in_revision(self, each: VolumeUpload, names: Collection[str]) -> bool:
+        """Whether the app's current revision has these files, so that `app rollback` brings them back."""
+        carried = set[str]()
+        for workload in list_workloads(self._app, each.namespace) if each.is_small else ():
+            volumes = workload.spec.volumes if APP in workload.metadata.labels else ()
+            seeds = {one.persistent.copy_from for one in volumes if one.persistent.name == each.volume}
+            for files in (one.projected for one in volumes if one.name in seeds):
+                carried.update(item.path for source in (*files.config_maps, *files.secrets) for item in source.items)
+        return carried.issuperset(names)
 
     def _restart_users(self, each: VolumeUpload) -> None:
         """Unlike a new rollout, this keeps their images."""

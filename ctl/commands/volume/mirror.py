@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 import os
 import stat
-from collections.abc import Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping
 from dataclasses import dataclass, field, replace
 from functools import partial
 from pathlib import Path
@@ -21,6 +21,7 @@ from cloudless.host import portable
 
 _BATCH_ENTRIES: Final = 2_000
 _BATCH_BYTES: Final = 256 * 2**20
+_PLACEHOLDERS: Final = (".gitkeep", ".keep", ".gitignore", ".DS_Store")  # what an empty directory has in a clone
 
 
 @dataclass(frozen=True, slots=True)
@@ -41,15 +42,15 @@ class Listing:
         """In the order in which they can be made. `copied` is the node's listing.
 
         A source without files deletes nothing: it is more likely a disk that is not mounted, or an incomplete checkout.
-        What left the source while only `copyFrom` followed it stays too, because the user was promised that."""
+        What left the source while it was not mirrored stays too, because the user was promised that."""
         items, is_mirrored = dict(self.items), copied.get(digests.TOP) == digests.MIRRORED
-        has_files = any(each.digest != digests.DIRECTORY for each in items.values())
+        has_files = any(e.digest != digests.DIRECTORY and Path(n).name not in _PLACEHOLDERS for n, e in items.items())
         top = items.pop(digests.TOP, None)
         gone = {name for name in copied if name != digests.TOP and self._has_left(name, copied[name])}
         gone = gone if deletes and (has_files or not is_mirrored) else set()
         leaving = Item(digests.DELETED if is_mirrored else digests.FORGOTTEN)
         changes = [(name, leaving) for name in sorted(gone, reverse=True)]
-        if top is not None and not is_mirrored:
+        if top is not None and not (is_mirrored and deletes):
             changes.append((digests.TOP, replace(top, digest=digests.MIRRORED) if deletes else top))
         return changes + [(name, each) for name, each in sorted(items.items()) if copied.get(name) != each.digest]
 
@@ -59,12 +60,15 @@ class Listing:
         return not self.unknown or self.unknown.isdisjoint([name, *map(str, Path(name).parents)])
 
 
-def listing_of(path: Path, owner: tuple[int, int] | None = None) -> Listing:
-    """`owner` gets the entries that belong to this user or to root."""
+def listing_of(path: Path, owner: tuple[int, int] | None = None, unfetched: Collection[Path] = ()) -> Listing:
+    """`owner` gets the entries that belong to this user or to root. The content of `unfetched` is unknown."""
     listing, root = Listing(), Path(os.path.realpath(path))
     waiting = [(digests.TOP if os.path.isdir(path) else path.name, root)]
     while waiting:
         name, at = waiting.pop()
+        if unfetched and path / name in unfetched:
+            listing.unknown.add(name)
+            continue
         try:
             item = _item(at, root, name)
             below = os.listdir(at) if item.digest == digests.DIRECTORY else []
@@ -100,12 +104,34 @@ def _item(at: Path, root: Path, name: str) -> Item:
     return Item(digest, replace(entry, size=status.st_size))
 
 
-def mirror(target: Target, listing: Listing, *, deletes: bool) -> tuple[list[str], dict[str, bool]]:
-    """Returns the paths that changed in the volume, and for each that stays as the application left it, whether it has
-    left the source. Raises CloudlessError."""
+@dataclass(frozen=True, slots=True)
+class Plan:
+    """`deleted` and `replaced` are the files whose present content the changes may remove."""
+
+    changes: list[tuple[str, Item]]
+    deleted: list[str]
+    replaced: list[str]
+
+
+def plan(target: Target, listing: Listing, *, deletes: bool) -> Plan:
+    """Changes nothing. Raises CloudlessError."""
     call = transfer.CopyCall(target.app, target.start(mirror={}))
     copied = json.loads(target.repeated(lambda: b"".join(call.received())))
     changes = listing.changes(copied, deletes=deletes)
+    deleted = sorted(
+        name for name, each in changes if each.digest == digests.DELETED and copied[name] != digests.DIRECTORY
+    )
+    replaced: list[str] = []
+    for batch in batches([(name, each) for name, each in changes if each.entry and name != digests.TOP and copied]):
+        start = target.start(compare={"digests": {name: each.digest for name, each in batch.items()}})
+        report = target.repeated(partial(transfer.query, target.app, start))
+        replaced += batch if report is None else report.compared.replaced
+    return Plan(changes, deleted, replaced)
+
+
+def send(target: Target, changes: list[tuple[str, Item]]) -> tuple[list[str], dict[str, bool]]:
+    """Returns the paths that changed in the volume, and for each that stays as the application left it, whether it has
+    left the source. Raises CloudlessError."""
     changed, kept, done = list[str](), dict[str, bool](), 0
     with Progress(target.app) as line:
         for batch in batches(changes):

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
 from datetime import UTC, datetime
 from itertools import count
 from typing import Annotated, Any
@@ -30,7 +31,7 @@ from cloudless.ctl.resources.volumesnapshot.resource import (
     progress,
     snapshots_of,
 )
-from cloudless.errors import AlreadyExists, Conflict, FailedPrecondition
+from cloudless.errors import AlreadyExists, CloudlessError, Conflict, FailedPrecondition
 
 
 @command("snapshot")
@@ -134,6 +135,17 @@ def clone(
     formats.print_result(app, format, volumes.VOLUME.data(record), text)
     if not node:
         app.note("note: it is filled on the node of its first replica")
+
+
+def take(app: App, volume: str, labels: dict[str, str], timeout_ms: int) -> str:
+    """For a step of another command. Returns the name of a ready snapshot, or raises CloudlessError and leaves none."""
+    record = _ask(app, volume, "", labels)
+    try:
+        return str(_taken(app, record, timeout_ms).metadata.name)
+    except (CloudlessError, KeyboardInterrupt):
+        with suppress(CloudlessError):
+            STUB.delete(app, app.namespace, record.metadata.name)
+        raise
 
 
 def _ask(app: App, volume: str, name: str, labels: dict[str, str]) -> Any:

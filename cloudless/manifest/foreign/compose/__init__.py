@@ -41,6 +41,7 @@ from cloudless.manifest.foreign.compose.origins import At
 from cloudless.manifest.foreign.compose.ports import Ports, ports_of, service_of
 from cloudless.manifest.foreign.compose.project import Project, dns_label, label_value, short_names
 from cloudless.manifest.foreign.compose.proxies import TRAEFIK, Proxy, behind, take_proxies
+from cloudless.manifest.foreign.compose.registries import add_pull_secrets
 from cloudless.manifest.foreign.compose.routers import FROM_IMAGE, Labelled
 from cloudless.manifest.foreign.compose.routes import routed
 from cloudless.manifest.foreign.compose.security import privileges
@@ -116,6 +117,7 @@ def documents_of(project: Project, tree: Node) -> list[Mapping]:
     own = root.inner("x-cloudless")
     declare_updates(project, own)
     sleep_after = sleeping.sleep_after(own)
+    registries = own.take("registries")
     root.close()
     services: dict[str, _Service] = {}
     short = short_names(list(enabled))
@@ -136,6 +138,7 @@ def documents_of(project: Project, tree: Node) -> list[Mapping]:
         if service.attachment.guest_of:
             host = hosts[project.workloads[service.name]]
             sharing.join(project.translation, service.workload, host.workload, service.attachment.at)
+    add_pull_secrets(project, registries, [each.workload for each in hosts.values()])
     _order(project, services, hosts)
     members = {name: Member(each.name, each.workload, each.attachment, each.ports) for name, each in hosts.items()}
     static_addresses.redirect(project, members)

@@ -14,13 +14,13 @@ from pathlib import Path
 from typing import Final
 
 from cloudless.core.syntax.labels import BIND_DIRECTORY, BIND_FILE, COMPOSE_CONTENT
-from cloudless.manifest.foreign.compose import contents, private_files, unfetched, uploads
+from cloudless.manifest.foreign.compose import contents, fields, private_files, unfetched, uploads, volume_settings
 from cloudless.manifest.foreign.compose.contents import Content
 from cloudless.manifest.foreign.compose.contents import content_of as content_of  # the released name
 from cloudless.manifest.foreign.compose.mounts import Mount, Mounter, clean, mounts_of
 from cloudless.manifest.foreign.compose.origins import scope_of
 from cloudless.manifest.foreign.compose.project import Project, digest, dns_label
-from cloudless.manifest.foreign.compose.security import HOST_ACCESS, add_device
+from cloudless.manifest.foreign.compose.security import HOST_ACCESS, NEEDS_GRANT, add_device
 from cloudless.manifest.foreign.compose.values import put, set_entry, strings
 from cloudless.manifest.foreign.reading import Reader, Translation
 from cloudless.manifest.local_work import Holds, VolumeUpload
@@ -60,6 +60,15 @@ def note_local_paths(source: Reader, own: Reader, project: Project) -> None:
             elif project.stated.setdefault(path, holds) != holds:
                 what = f"{project.shown(path)} is named both as data and as settings"
                 source.translation.report(at, own.below(holds.value), what, "remove one of the two")
+    described = Reader(source.translation, own.take("volumes"), own.below("volumes"))
+    for target in described.names():
+        if (path := paths.get(clean(target))) is None:
+            remedy = "name a path in the container; a named volume has its own x-cloudless"
+            described.refuse(target, f"no local path is mounted at {target[:80]!r}", remedy)
+        elif path in project.volume_settings:
+            described.refuse(target, f"another mount describes {project.shown(path)} too", "remove one of the two")
+        else:
+            project.volume_settings[path] = described.inner(target, fields.OWN_VOLUME)
 
 
 def bind(mounter: Mounter, mount: Mount, project: Project) -> None:
@@ -94,7 +103,7 @@ def _on_node(mounter: Mounter, mount: Mount) -> None:
     kind = {"hostPath": {"path": path, "type": "DirectoryOrCreate" if creates else None}}
     mounter.mount(mounter.volume(f"host-{digest(path)}", kind, mount.at), mount)
     what = f"{path[:200]} is a path on the node: the service runs only where it may use it, and no data moves along"
-    mounter.warn(mount.at, what, f"{HOST_ACCESS}; a named volume or a relative path needs no grant")
+    mounter.warn(mount.at, what, f"{HOST_ACCESS}; a named volume or a relative path needs no grant", reason=NEEDS_GRANT)
 
 
 def _time_zone(mounter: Mounter, mount: Mount, project: Project) -> None:
@@ -131,7 +140,7 @@ def _local(mounter: Mounter, mount: Mount, project: Project, path: Path) -> None
         root, is_written = above[-1] if above else path, bool(above) or path in project.written
         mount = replace(mount, sub_path=path.relative_to(root).as_posix() if above else "")
         status, is_hidden = _status(project, root)
-    if root != path and path in project.stated:
+    if root != path and (path in project.stated or path in project.volume_settings):
         what = f"x-cloudless names {project.shown(path)}, which is part of the mounted {project.shown(root)}"
         mounter.refuse(mount.at, what, "name the mount of that directory instead")
     try:
@@ -146,7 +155,7 @@ def _local(mounter: Mounter, mount: Mount, project: Project, path: Path) -> None
     name = _name(project, place)
     is_kept = project.stated.get(root) == Holds.DATA or contents.recorded(project, name) in contents.DECIDED
     holds = None
-    if is_written or is_kept or content.files is None:
+    if is_written or is_kept or content.files is None or root in project.volume_settings:
         is_written = is_written or root in project.written
         holds = contents.decide(project, root, content, volume=name, is_file=is_file, is_written=is_written)
     if not (holds is Holds.DATA and contents.recorded(project, name) == Holds.DATA):  # else the local copy is ignored
@@ -219,6 +228,9 @@ def _in_volume(mounter: Mounter, mount: Mount, project: Project, place: _Place, 
         kind, _ = uploads.packed(mounter, project, name, content.files, mount.at)
         source = mounter.volume(f"seed-{digest(place.identity)}", kind, mount.at)
     if is_new:
+        if (own := project.volume_settings.get(place.path)) is not None:
+            volume_settings.describe(document, own)
+            own.close()
         if holds:
             set_entry(document, "metadata.annotations", COMPOSE_CONTENT, holds.value, mount.at)
         _upload(mounter, mount, project, place, content, holds)

@@ -26,14 +26,6 @@ EXTENDS: Final = _table("extends", {"file": honoured("local files only")}, "serv
 ENV_FILE: Final = _table("env_file", {}, "path", "format", "required")
 ULIMIT: Final = _table("ulimits", {}, "soft", "hard")
 EXTERNAL: Final = _table("external", {}, "name")
-OWN_SERVICE: Final = Table(
-    "service x-cloudless",
-    {
-        "data": honoured("mount paths whose local directory is imported once"),
-        "settings": honoured("mount paths whose local directory is mirrored at each apply"),
-        "sleepAfter": honoured("replaces the project's; `never` keeps the service awake"),
-    },
-)
 OWN_VOLUME: Final = Table(
     "volume x-cloudless",
     {
@@ -42,9 +34,26 @@ OWN_VOLUME: Final = Table(
         **dict.fromkeys(("snapshots", "standby", "failover"), honoured("as in a Volume manifest")),
     },
 )
+OWN_SERVICE: Final = Table(
+    "service x-cloudless",
+    {
+        "data": honoured("mount paths whose local directory is imported once"),
+        "settings": honoured("mount paths whose local directory is mirrored at each apply"),
+        "volumes": honoured("by mount path, for the Volume of a local directory", of=OWN_VOLUME),
+        "sleepAfter": honoured("replaces the project's; `never` keeps the service awake"),
+    },
+)
+REGISTRY: Final = Table(
+    "x-cloudless.registries",
+    {
+        **dict.fromkeys(("username", "password"), honoured("stored in a secret of the project")),
+        "secret": honoured("a registry secret of the namespace, in place of both"),
+    },
+)
 OWN_PROJECT: Final = Table(
     "x-cloudless",
     {
+        "registries": honoured("credentials, by the host of a registry", of=REGISTRY),
         "updates": honoured("the app's update settings, as in an App manifest"),
         "sleepAfter": honoured("the time without traffic after which the services sleep, such as 15m"),
     },

@@ -39,6 +39,7 @@ class Project:
     volumes: dict[str, str] = field(default_factory=dict)  # Compose's name of each named Volume
     written: set[Path] = field(default_factory=set)  # local paths that some service mounts writable
     stated: dict[Path, str] = field(default_factory=dict)  # local paths that x-cloudless calls data or settings
+    volume_settings: dict[Path, Reader] = field(default_factory=dict)  # from x-cloudless.volumes of a service
     private: set[Path] = field(default_factory=set)  # the files of variables and secrets
     from_home: set[Path] = field(default_factory=set)  # local paths that are written with ~
     sleep_after: dict[str, tuple[str, At] | None] = field(default_factory=dict)  # each service's own setting

@@ -19,7 +19,8 @@ _RUNTIMES: Final = {"runsc": "gvisor", "kata-runtime": "kata", "io.containerd.ru
 }
 _VENDORS: Final = {"": "nvidia.com/gpu", "nvidia": "nvidia.com/gpu", "amd": "amd.com/gpu"}
 _GPUS_MAX: Final = 64
-HOST_ACCESS: Final = "an admin allows that with `cloudlessctl app grant`"
+HOST_ACCESS: Final = "unless it has a grant, an admin allows that with `cloudlessctl app grant`"
+NEEDS_GRANT: Final = "MayNeedGrant"
 
 
 def privileges(source: Reader, target: Writer, container: Writer) -> None:
@@ -115,7 +116,7 @@ def add_device(source: Reader, container: Writer, device: dict[str, Any], at: At
         if isinstance(cdi := row.items.get("cdi"), Scalar) and cdi.text == name:
             return
     what = f"the service runs only on a node where it may use the device {name[:200]}"
-    source.translation.warn(at, "", what, HOST_ACCESS)
+    source.translation.warn(at, "", what, HOST_ACCESS, reason=NEEDS_GRANT)
     append(container, "devices", device, at)
 
 

@@ -9,7 +9,7 @@ from typing import Final
 
 from cloudless.core.rules.volume import SIZE_LIMIT_BYTES_MIN
 from cloudless.core.translated.compose_names import anonymous_volume_name
-from cloudless.manifest.foreign.compose import fields
+from cloudless.manifest.foreign.compose import fields, volume_settings
 from cloudless.manifest.foreign.compose.binds import bind
 from cloudless.manifest.foreign.compose.mounts import Mount, Mounter, mounts_of, with_tmpfs_options
 from cloudless.manifest.foreign.compose.origins import At
@@ -112,6 +112,8 @@ def _named(mounter: Mounter, mount: Mount, project: Project) -> None:
             _describe(volume, definition, options, flags)
         source = {"persistent": {"name": name, "startEmpty": mount.no_copy or None}}
         mounter.mount(mounter.volume(name, source, mount.at), mount)
+    if (external or kind or device) and "x-cloudless" in definition:
+        definition.warn("x-cloudless", "ignored: it applies only to a Volume that this definition creates")
     for key in ("labels", "x-cloudless"):
         definition.take(key)
     if not kind:
@@ -126,9 +128,5 @@ def _describe(volume: Writer, definition: Reader, options: Reader, flags: str) -
         options.warn("o", "ignored, except for size: the node chooses the mount options")
     put(volume, "spec", {}, definition.at)
     put(volume, "spec.size", stated and str(size_bytes(options, "size", stated) or ""), at)
-    own = definition.inner("x-cloudless")
-    for key in ("size", "node"):
-        put(volume, f"spec.{key}", own.word(key), own.place(key))
-    for key in ("snapshots", "standby", "failover"):
-        volume.put(f"spec.{key}", own.take(key), own.place(key))
+    volume_settings.describe(volume, definition.inner("x-cloudless"))
     annotate(volume, {name: (value or "", place) for name, value, place in pairs(definition, "labels")})

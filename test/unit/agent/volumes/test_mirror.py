@@ -143,3 +143,11 @@ def test_a_rollback_brings_a_deleted_file_back(pair: Pair) -> None:
     assert start() == {"a": "1"}
     pair.edit({"b": "1"})
     assert start() == first
+
+
+def test_a_clone_with_only_placeholders_or_git_stand_ins_removes_nothing(pair: Pair) -> None:
+    pair.mirror(before := {".gitkeep": "", "logo": "image", "theme/a": "1"})
+    pair.edit({"logo": "pointer", "theme/a": None, "page": "1"})
+    pair.mirror({}, client.listing_of(pair.source, unfetched={pair.source / "logo", pair.source / "theme"}))
+    pair.mirror({"logo": None, "page": None})
+    assert pair.files() == before | {"page": "1"}

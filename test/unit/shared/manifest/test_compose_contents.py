@@ -148,3 +148,17 @@ def test_import_data_covers_every_new_writable_directory_but_the_project(tmp_pat
     assert outcome(read(tmp_path, "uploads:/c", "a", "1", command=command)) == DATA
     assert outcome(read(tmp_path, "uploads:/c", "a", "1", command=command, recorded="settings")) == MERGED
     assert outcome(read(tmp_path, ":/c", "a", "1", command=command)) == MERGED
+
+
+def test_a_named_volume_and_a_directory_state_their_snapshots(tmp_path: Path) -> None:
+    to = {"endpoint": "https://s3.example.com", "bucket": "backups", "secret": "s3"}
+    own = {"snapshots": {"schedule": "@daily", "keep": 3, "destination": to}}
+    named = {"services": {"db": {"image": "a", "volumes": ["rows:/c"]}}, "volumes": {"rows": {"x-cloudless": own}}}
+    for parsed in (
+        parse([Source("compose.yaml", json.dumps(named))], namespace="default"),
+        read(tmp_path, "data:/c", "", "", command="up", volumes={"/c": own}),
+    ):
+        policy: Any = parsed.of(VolumeManifest)[0].spec.snapshots
+        assert (policy.schedule, policy.keep, policy.destination.bucket) == ("@daily", 3, "backups")
+    for wrong in ({"/typo": own}, {"/c": {"snapshot": {}}}, {"/c": {"snapshots": {"schedule": "often"}}}):
+        assert len(read(tmp_path, "data:/c", "", "", command="up", volumes=wrong).problems) == 1
