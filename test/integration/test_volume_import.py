@@ -25,7 +25,7 @@ from cloudless.errors import CloudlessError, FailedPrecondition
 from cloudless.testing import waiting
 from cloudless.testing.fabric import require_containerd, running_fabric
 from cloudless.testing.fixtures.containerd import enterable_directory
-from cloudless.testing.fixtures.docker import Docker, program, running_docker
+from cloudless.testing.fixtures.docker import ROOT, Docker, program, running_docker
 from cloudless.testing.images.postgres_image import DATA, build_postgres_image
 from cloudless.testing.missing import missing
 
@@ -285,7 +285,7 @@ def test_a_second_checkout_deletes_only_settings_and_that_can_be_undone(fabric: 
             for name, data in files.items():
                 (tmp_path / checkout / directory / name).write_bytes(data)
         service = {"volumes": ["./uploads:/uploads", "./site:/site"], "x-cloudless": {"settings": settings}}
-        return fabric.ctl("apply", "-f", project(tmp_path / checkout, service)).stderr
+        return fabric.ctl("apply", "-f", project(tmp_path / checkout, service, name="wiki")).stderr
 
     def files(volume: str) -> dict[str, bytes]:
         return {each.name: each.read_bytes() for each in data_of(fabric, volume).iterdir()}
@@ -300,3 +300,48 @@ def test_a_second_checkout_deletes_only_settings_and_that_can_be_undone(fabric: 
     for volume, snapshot in undo:
         fabric.ctl("volume", "restore", volume, snapshot, "--yes")
         assert files(volume) == old
+
+
+def test_an_exported_app_runs_in_docker_with_its_files_and_data(fabric: LocalFabric, tmp_path: Path) -> None:
+    home, out = tmp_path / "blog", tmp_path / "my export"
+    mounts = ["files:/files", "./uploads:/uploads", "./conf:/conf:ro", "./motd:/motd:ro", "../shared:/shared:ro"]
+    db = {"image": IMAGE, "user": "999:999", "command": "postgres", "stop_grace_period": "0s", "volumes": mounts}
+    db |= {"environment": ["POSTGRES_PASSWORD=${PASSWORD}"], "secrets": ["key"], "profiles": ["live"]}
+    content = {"services": {"db": db}, "volumes": {"files": None}, "secrets": {"key": {"file": "key.txt"}}}
+    files = {name: f"{name}\n" for name in ("uploads/old", "conf/a", "motd", "../shared/b", "key.txt")}
+    for name, text in (files | {"prod.yaml": json.dumps(content), "prod.env": "PASSWORD='a$b c'"}).items():
+        (home / name).parent.mkdir(parents=True, exist_ok=True)
+        (home / name).write_text(text)
+    flags = ("-f", f"{home}/prod.yaml", "--env-file", f"{home}/prod.env", "--profile", "live")
+    fabric.ctl("compose", *flags, "up", "-d")
+    insert = "create table orders as select generate_series(1, 1000) as id"
+    until(lambda: shell(fabric, f"psql -U postgres -c '{insert}'", "blog-db"), what="the table")
+    shell(fabric, "set -e; echo new >/uploads/new; echo photo >/files/c; chmod 600 /files/c", "blog-db")
+    look = (
+        "set -e; psql -U postgres -Atc 'select count(*) from orders'; echo $POSTGRES_PASSWORD; "
+        "cat /uploads/* /conf/a /motd /shared/b /files/c /run/secrets/key; "
+        f"stat -c %n:%u:%g:%a {DATA} /files/c /uploads"
+    )
+    here, before = shell(fabric, look, "blog-db"), fabric.ctl("get", "volumesnapshots,volumes", "-o", "name").stdout
+    assert here.startswith("1000\na$b c\n")
+    assert "warning" not in fabric.ctl("app", "export", "blog", str(out), "--data").stderr
+    until(lambda: fabric.ctl("get", "volumesnapshots,volumes", "-o", "name").stdout == before, what="the clean-up")
+    fabric.ctl("compose", *flags, "stop")
+    assert "snapshot" not in fabric.ctl("app", "export", "blog", str(tmp_path / "stopped"), "--data").stderr
+    fabric.ctl("delete", "app", "blog")
+    shutil.rmtree(home)
+
+    with enterable_directory() as engine, running_docker(engine) as docker:
+        docker("load", "--input", str(fabric.directory / "postgres.tar"))
+        environment = docker.environment | {"PATH": f"{Path(program('docker')).parent}:{os.environ['PATH']}"}
+        compose = str(ROOT / "build/compose/docker-compose")
+
+        def run(*command: str) -> str:
+            done = subprocess.run(command, cwd=out, env=environment, input="", capture_output=True, text=True)
+            return f"failed: {done.stderr}" if done.returncode else done.stdout
+
+        assert "external volume" in run(compose, "up", "-d"), "nothing starts without its data"
+        assert (said := run("sh", "restore.sh")).count(" loaded") == 3, said
+        assert run(compose, "up", "-d") == ""
+        until(lambda: run("docker", "exec", "blog-db-1", "sh", "-c", look), here.__eq__, what="the same files")
+        assert run("sh", "restore.sh").count("already has its data") == 3

@@ -1,20 +1,36 @@
-"""`app export`: writes the source and the resources of a revision to a directory."""
+"""`app export`: writes the source, the resources and the data of a revision to a directory."""
 
 from __future__ import annotations
 
-import os
+import re
 import shlex
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
+from datetime import UTC, datetime
 from pathlib import Path, PurePosixPath
-from typing import Annotated, Any
+from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
+from cloudless.api import rpc
+from cloudless.api.v1 import app_pb2
+from cloudless.core.syntax.labels import COMPOSE_SERVICE
 from cloudless.ctl.app import App
+from cloudless.ctl.arguments import duration_ms
 from cloudless.ctl.cli import options
+from cloudless.ctl.cli.following import TIMEOUT
 from cloudless.ctl.cli.tree import command
-from cloudless.ctl.output import formats
+from cloudless.ctl.output import formats, table
 from cloudless.ctl.resources.app import contents
+from cloudless.ctl.resources.replica.calls import list_workloads
+from cloudless.ctl.resources.stub import Query
+from cloudless.ctl.resources.volume import resource as volume
 from cloudless.errors import AlreadyExists, FailedPrecondition
+from cloudless.wording import listed
+
+if TYPE_CHECKING:
+    from cloudless.core.model import Workload
+    from cloudless.ctl.commands.app.docker_project import DockerProject, File
 
 
 @command("export")
@@ -24,54 +40,147 @@ def export(
     name: Annotated[str, typer.Argument(metavar="NAME", autocompletion=options.names_of("app"))],
     directory: Annotated[str, typer.Argument(metavar="[DIRECTORY]", help="A new or empty one. Default: NAME.")] = "",
     revision: Annotated[int, options.number("--revision", "Export this revision instead of the current one.")] = 0,
+    data: Annotated[bool, typer.Option("--data", help="Also the present data of the app's volumes.")] = False,
+    timeout: options.Timeout = TIMEOUT,
     format: options.DataOutput = "table",
 ) -> None:
-    """Write an app's source, variables and resources to a directory.
+    """Write an app to a directory, from which Docker Compose or another fabric can run it.
 
     source/ has the files that the app was applied from, variables.env their variables, and resources.yaml the native
-    manifests, with uploaded files and secrets. Only you can read them. The data of volumes is not included.
+    manifests, with uploaded files and secrets. A Compose app also gets its mounted files, and a compose.yaml for
+    Docker. Only you can read the directory.
+
+    With --data, data/ has an archive of each volume, and restore.sh loads them into Docker. A volume that is in use is
+    copied from a snapshot. To move an app, stop it first.
 
     \b
+    cloudlessctl app export shop --data && cd shop && sh restore.sh && docker compose up -d
     cloudlessctl app export shop
     cloudlessctl app apply shop -n staging -f shop/resources.yaml
     """
+    from cloudless.ctl.commands.app import export_data
+    from cloudless.ctl.commands.app.docker_project import VARIABLES, File, inside
     from cloudless.manifest.foreign.compose.files.dotenv import dotenv
 
+    timeout_ms = duration_ms(timeout, "--timeout")
     found, root = contents.fetch(app, name, revision), Path(directory or name)
-    source = found.content.source
-    files = {_inside(path): data for path, data in sorted(source.files.items())}
-    if source.variables:
-        files[PurePosixPath("variables.env")] = dotenv(source.variables)
-    manifests = contents.manifests(app, found.content).values()
-    files[PurePosixPath("resources.yaml")] = "---\n".join(map(formats.to_yaml, manifests)).encode()
-    _write(root, files)
+    source, manifests = found.content.source, contents.manifests(app, found.content)
+    workloads = _workloads(app, found.content)
+    volumes = _volumes(app, manifests, workloads)
+    docker = _docker_project(app, name, source, manifests, workloads, volumes if data else [])
+    files = {inside("source", path): File(content) for path, content in sorted(source.files.items())}
+    if source.variables or docker:
+        files[PurePosixPath(VARIABLES)] = File(dotenv(source.variables))
+    files[PurePosixPath("resources.yaml")] = File("---\n".join(map(formats.to_yaml, manifests.values())).encode())
+    files |= docker.files if docker else {}
+    if docker and data:
+        files[PurePosixPath(export_data.SCRIPT)] = File(export_data.script(docker.destinations), 0o700)
+    try:
+        _create(root)
+        # First, so that an interrupted export has nothing that could be started.
+        archives = [export_data.download(app, each, root, timeout_ms=timeout_ms) for each in volumes if data]
+        _write(root, files)
+    except OSError as error:
+        what = f"cannot write {error.filename or root}: {error.strerror}"
+        raise FailedPrecondition(what, remedy="name another directory") from None
+    warnings = list(docker.warnings) if docker else []
+    if volumes and not data:
+        warnings.append(f"the files in {listed([f'volume/{each}' for each in volumes])} are not exported; add --data")
+    for warning in warnings:
+        app.note(f"warning: {table.safe(warning)}")
     result: dict[str, Any] = {
         "revision": found.revision.number,
-        "files": [str(root / each) for each in files],
+        "files": [*(str(root / each) for each in files), *map(str, archives)],
         "arguments": list(source.arguments),
         "images": dict(found.revision.images),
+        "warnings": warnings,
     }
     said = [f"app/{name} revision {found.revision.number} exported to {root}; the files may hold secrets"]
     if source.arguments and source.type == "compose":  # those of a chart may hold passwords
         said.append(f"it was applied with: {shlex.join(source.arguments)}")
+    if docker:
+        restore = f"sh {export_data.SCRIPT} && " * data
+        said.append(f"to run it in Docker: cd {shlex.quote(str(root))} && {restore}docker compose up -d")
     formats.print_result(app, format, result, *said)
 
 
-def _inside(path: str) -> PurePosixPath:
-    """Another user chose the path, and an included file may lie outside the project."""
-    parts = PurePosixPath(path.replace("\0", "_")).parts
-    return PurePosixPath("source", *("_" if each == ".." or each.startswith("/") else each for each in parts))
+def _workloads(app: App, content: app_pb2.AppContent) -> list[Workload]:
+    """Those of a revision. Only the deployed ones have the volumes of their images."""
+    from cloudless.api.v1.convert import from_proto
+    from cloudless.core.model import Workload
+    from cloudless.core.rules import defaults
+    from cloudless.core.spec import Metadata, WorkloadSpec
+    from cloudless.core.translated import image_volumes
+
+    deployed, found = {each.metadata.name: each for each in list_workloads(app, app.namespace)}, []
+    for resource in content.resources:
+        stored = deployed.get(resource.stored.name) if resource.stored.kind == "Workload" else None
+        if (each := resource.workload if resource.HasField("workload") else stored) is not None:
+            spec = defaults.spec_of(from_proto(each.spec, WorkloadSpec))
+            if (now := deployed.get(each.metadata.name)) is not None:
+                spec = image_volumes.inherited(spec, from_proto(now.spec, WorkloadSpec))
+            found.append(Workload(from_proto(each.metadata, Metadata), spec))
+    return found
 
 
-def _write(root: Path, files: dict[PurePosixPath, bytes]) -> None:
-    try:
-        root.mkdir(mode=0o700, parents=True, exist_ok=True)
-        if any(root.iterdir()):
-            raise AlreadyExists(f"{root} is not empty", remedy="name a new directory")
-        for path, data in files.items():
-            (root / path).parent.mkdir(parents=True, exist_ok=True)
-            with open(root / path, "xb", opener=lambda name, flags: os.open(name, flags, 0o600)) as file:
-                file.write(data)
-    except OSError as error:
-        what = f"cannot write {error.filename or root}: {error.strerror}"
-        raise FailedPrecondition(what, remedy="name another directory") from None
+def _volumes(app: App, manifests: Mapping[str, Any], workloads: Sequence[Workload]) -> list[str]:
+    """Those that may have files. After `compose down`, only its name tells that a volume belonged to an image."""
+    patterns = []
+    for workload in workloads:
+        ordinal = rf"-{workload.metadata.name}-\d+"
+        patterns += [rf"(.*-)?[0-9a-f]{{6}}{ordinal}"] if COMPOSE_SERVICE in workload.metadata.labels else []
+        for each in workload.spec.volumes:
+            patterns += [re.escape(each.persistent.name) or each.name + ordinal] if each.persistent else []
+    present = volume.STUB.items(app, Query(app.namespace))[0]
+    names = (each.metadata.name for each in present if each.status.node_id and not each.deleting)
+    return [each for each in names if f"volume/{each}" in manifests or re.fullmatch("|".join(patterns), each)]
+
+
+def _docker_project(
+    app: App,
+    name: str,
+    source: app_pb2.AppSource,
+    manifests: Mapping[str, Any],
+    workloads: Sequence[Workload],
+    volumes: Sequence[str],
+) -> DockerProject | None:
+    from cloudless.console import app_source
+    from cloudless.ctl.commands.app.docker_project import DockerProject
+    from cloudless.manifest.foreign.compose.files.model import load_model
+
+    if source.type != "compose":
+        return None
+    record = rpc.GetApp(app.client, app_pb2.GetAppRequest(namespace=app.namespace, name=name)).app
+    revision, model = app_source.Revision(record, source=source), None
+    local = app_source.opened(revision, {})
+    with suppress(OSError):
+        if sources := app_source.sources_of(revision, local):
+            model, _ = load_model([(each.name, each.data) for each in sources], local)
+    if model is None:
+        app.note("warning: the revision's source is not a whole Compose project, so nothing is written for Docker")
+        return None
+    # Docker may still have the volumes from before the app moved here. They are neither used nor replaced.
+    stamp = f"{datetime.fromtimestamp(app.clock.now_ms() / 1000, UTC):%Y%m%d-%H%M%S}"
+    project = DockerProject(model, source.files, manifests, {each: f"{each}-{stamp}" for each in volumes})
+    for each in workloads:
+        project.add(each.metadata, each.spec)
+    project.finish()
+    return project
+
+
+def _create(root: Path) -> None:
+    root.mkdir(mode=0o700, parents=True, exist_ok=True)
+    if any(root.iterdir()):
+        raise AlreadyExists(f"{root} is not empty", remedy="name a new directory")
+    root.chmod(0o700)
+
+
+def _write(root: Path, files: Mapping[PurePosixPath, File]) -> None:
+    """The users of containers must be able to read what they mount, whatever the umask."""
+    for directory in sorted({parent for path in files for parent in path.parents[:-1]}):
+        (root / directory).mkdir(exist_ok=True)
+        (root / directory).chmod(0o755)
+    for path, each in files.items():
+        with open(root / path, "xb") as file:
+            file.write(each.data)
+        (root / path).chmod(each.mode)
