@@ -12,6 +12,7 @@ ARCH :=
 ALL ?=
 COVERAGE ?=
 FUZZ_SECONDS ?= 60
+CHANGE_SEEDS ?= 20
 YEAR_SEEDS ?= 10
 COORDINATORS ?= 1
 # 1.6, 1.7 or 2: the containerd that demo, test, chaos and bench run against
@@ -62,6 +63,7 @@ sim: setup-dev ## Deterministic simulation: the replicated log, the fabric and t
 	@$(PY) -m cloudless.testing.sim --jobs $(JOBS) --seeds $(SEEDS) $(if $(SEED),--seed $(SEED))
 	@$(PY) -m cloudless.testing.sim --volumes --jobs $(JOBS) --seeds $(SEEDS) $(if $(SEED),--seed $(SEED))
 	@$(PY) -m cloudless.testing.sim --apps --jobs $(JOBS) --seeds $(SEEDS) $(if $(SEED),--seed $(SEED))
+	@$(PY) -m cloudless.testing.changes --jobs $(JOBS) --seeds $(CHANGE_SEEDS) $(if $(SEED),--seed $(SEED))
 	@$(PY) -m cloudless.testing.sim_storage --jobs $(JOBS) --seeds $(SEEDS) $(if $(SEED),--seed $(SEED))
 	@$(PY) -m cloudless.testing.sim_workflow --jobs $(JOBS) --seeds $(SEEDS) $(if $(SEED),--seed $(SEED))
 	@$(PY) -m cloudless.testing.sim_year --jobs $(JOBS) --seeds $(YEAR_SEEDS) $(if $(SEED),--seed $(SEED))

@@ -15,7 +15,7 @@ jobs:
       matrix:
         series:
           [unit, scenarios, fabrics, installer, docker, chaos, pipeline, airflow, fuzz, sanitizers,
-           sim-raft, sim-tables, sim-fabric, sim-volumes, sim-apps, sim-storage, sim-workflows, sim-year]
+           sim-raft, sim-tables, sim-fabric, sim-volumes, sim-apps, sim-changes, sim-storage, sim-workflows, sim-year]
     uses: ./.github/workflows/debian.yml
     with:
       target: soak

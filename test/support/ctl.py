@@ -106,7 +106,9 @@ class _Fabric(Protocol):
     context_file: Path
 
 
-def here(fabric: _Fabric, *arguments: str, check: bool = True) -> subprocess.CompletedProcess[str]:
+def here(
+    fabric: _Fabric, *arguments: str, check: bool = True, variables: dict[str, str] | None = None
+) -> subprocess.CompletedProcess[str]:
     """Runs a command line against a real fabric inside the test's process, which is much faster than a subprocess.
 
     Run one at a time, because stdout and stderr belong to the process. With `check`, a failure raises
@@ -114,6 +116,7 @@ def here(fabric: _Fabric, *arguments: str, check: bool = True) -> subprocess.Com
     """
     environment = {"CLOUDLESS_CONFIG": str(fabric.context_file), "NO_COLOR": "1", "COLUMNS": "200"}
     environment[STABLE_VARIABLE] = os.environ.get(STABLE_VARIABLE, "")
+    environment |= variables or {}
     out, err = _Text(), _Text()
     with redirect_stdout(out), redirect_stderr(err):
         code = run(list(arguments), App(environment=environment))

@@ -25,6 +25,7 @@ _SIMULATIONS: Final = {
     "sim-fabric": (("sim", "--keep-going"), "SOAK_SEEDS", 5200, 500),
     "sim-volumes": (("sim", "--volumes", "--keep-going"), "SOAK_VOLUME_SEEDS", 1000, 250),
     "sim-apps": (("sim", "--apps", "--keep-going"), "SOAK_APP_SEEDS", 500, 170),
+    "sim-changes": (("changes",), "SOAK_CHANGE_SEEDS", 200, 200),
     "sim-storage": (("sim_storage",), "SOAK_STORAGE_SEEDS", 2000, 400),
     "sim-workflows": (("sim_workflow",), "SOAK_WORKFLOW_SEEDS", 2000, 400),
     "sim-year": (("sim_year",), "SOAK_YEAR_SEEDS", 100, 100),

@@ -6,6 +6,7 @@
     departures   removes nodes and enrols them again
     networks     tracks each node's view of other nodes and of services
     checks       with `ledger`, verifies the invariants at every step and the final state
+    served       adds the whole API, images and files, so that the real clients can use the fabric
 
 `python -m cloudless.testing.sim` runs seeds. The same seed gives the same history, regardless of PYTHONHASHSEED.
 

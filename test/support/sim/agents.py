@@ -182,11 +182,11 @@ class SimAgent(Host):
         if world.profile.network:
             network = self.network = NodeNetwork(self.identity, self._directory)
             network.load()
-            runtime = NetworkRuntime(self.device, network.subnets)
+            runtime = self._network_runtime(network)
         lease_tracker = LeaseTracker(self.clock, boottime=self._boottime_ms, boot_id=self.boot_id)
         disk = self.device.volume_disk if world.profile.volumes else None
         supervisor = _Supervisor(
-            runtime, journal, self.clock, _probe, jitter=rng.random, lease_tracker=lease_tracker, volume_disk=disk
+            runtime, journal, self.clock, self._probe, jitter=rng.random, lease_tracker=lease_tracker, volume_disk=disk
         )
         supervisor.agent = self
         self.supervisor = supervisor
@@ -213,7 +213,7 @@ class SimAgent(Host):
         )
         session = self._session = Session(
             self._dial,
-            services,
+            self._extended(services, runtime),
             addresses=lambda: (*(journal.coordinators or self._enrolled_with), *self.hints),
             jitter=rng.random,
         )
@@ -226,6 +226,17 @@ class SimAgent(Host):
             self.spawn(SimTasks(self, supervisor.volumes, world.volumes, rng).run())
         self.spawn(supervisor.run())
         await world.run_for_ever(session.run())
+
+    def _network_runtime(self, network: NodeNetwork) -> FakeRuntime:
+        return NetworkRuntime(self.device, network.subnets)
+
+    def _extended(self, services: LinkServices, runtime: FakeRuntime) -> LinkServices:
+        """Only the agents of `served` have channels."""
+        return services
+
+    async def _probe(self, replica_id: str, assignment: Assignment, check: m.Check) -> tuple[bool | None, str]:
+        ready = all(container.args[1] != "unready" for container in assignment.spec.containers)
+        return ready, "" if ready else "not ready"
 
     def _boottime_ms(self) -> int:
         return self.clock.monotonic_ms() - self._booted_at_ms
@@ -348,8 +359,3 @@ class SimAgent(Host):
         """Whether the agent has a local reason to stop an assigned replica: a hold, or the replica's termination."""
         held = self.supervisor._replicas.get(replica_id) if self.supervisor is not None else None
         return held is not None and (bool(held.state.held) or held.state.phase in _OVER)
-
-
-async def _probe(_: str, assignment: Assignment, check: m.Check) -> tuple[bool | None, str]:
-    ready = all(container.args[1] != "unready" for container in assignment.spec.containers)
-    return ready, "" if ready else "not ready"

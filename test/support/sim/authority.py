@@ -31,19 +31,19 @@ class _Beginning:
 
 
 @cache
-def _fabric() -> Fabric:
+def fabric() -> Fabric:
     with tempfile.TemporaryDirectory(prefix="sim-ca-") as directory:
         return Fabric(Path(directory) / "ca", trust_domain=TRUST_DOMAIN, clock=_Beginning())
 
 
 @cache
-def _certificate(coordinator: str) -> ServerCertificate:
-    return ServerCertificate(_fabric().member(COORDINATOR, coordinator, ttl_ms=_LIFE_MS))
+def server_certificate(coordinator: str) -> ServerCertificate:
+    return ServerCertificate(fabric().member(COORDINATOR, coordinator, ttl_ms=_LIFE_MS))
 
 
 def signer(coordinator: str) -> Signer:
     """The signer of a coordinator's assignments."""
-    return Signer(_certificate(coordinator))
+    return Signer(server_certificate(coordinator))
 
 
 def certificate(node: str, enrolment: int, *, now_ms: int) -> CertificateInfo:
@@ -57,10 +57,10 @@ def certificate(node: str, enrolment: int, *, now_ms: int) -> CertificateInfo:
 
 @cache
 def verifier() -> Verifier:
-    return Verifier(_fabric().ca.trust_bundle_pem, TRUST_DOMAIN)
+    return Verifier(fabric().ca.trust_bundle_pem, TRUST_DOMAIN)
 
 
 @cache
 def grants(node: str) -> AssignmentVerifier:
     """A node's verifier of signed assignments. Its only state is a cache of valid certificates."""
-    return AssignmentVerifier(_fabric().ca.trust_bundle_pem, SpiffeId(TRUST_DOMAIN, NODE, node))
+    return AssignmentVerifier(fabric().ca.trust_bundle_pem, SpiffeId(TRUST_DOMAIN, NODE, node))

@@ -111,7 +111,7 @@ class SimCoordinator(Host):
             world.session_config,
             directory.api_addresses,
             coordinator_id=self.name,
-            peers=_Peers(self, directory),
+            peers=self._peers(directory),
             signer=authority.signer(self.name),
             services_network=VIRTUAL_IPS,
             network=NetworkConfig(whole_map_nodes_max=world.profile.whole_map_nodes_max),
@@ -127,14 +127,7 @@ class SimCoordinator(Host):
         self._doors = authentication, authorization
         self.store, self.hub = store, hub
         await hub.start()
-        reconciler = workload_loop(store, usages=hub.usages, scheduler=SchedulerConfig(), rng=rng)
-        reconciler.start()
-        self._reconciler = reconciler
-        PreparationLoop(store, fetch_images, rng=random.Random(0)).start()  # it draws only the jitter of its retries
-        if world.profile.transfers:
-            volume_loop(store, rng=rng).start()
-        if isinstance(world.volumes, UpdateChecks):
-            UpdateLoop(store, world.volumes.registry, rng=rng).start()
+        await self._start_loops(store, hub, directory, rng)
         world.on_start(self, store)
 
         async def ready(is_ready: bool) -> None:
@@ -145,6 +138,22 @@ class SimCoordinator(Host):
         )
         self.spawn(presence.run())
         raise await store.wait_failed()
+
+    async def _start_loops(
+        self, store: Store[State], hub: SessionHub, directory: Directory, rng: random.Random
+    ) -> None:
+        world = self.world
+        reconciler = workload_loop(store, usages=hub.usages, scheduler=SchedulerConfig(), rng=rng)
+        reconciler.start()
+        self._reconciler = reconciler
+        PreparationLoop(store, fetch_images, rng=random.Random(0)).start()  # it draws only the jitter of its retries
+        if world.profile.transfers:
+            volume_loop(store, rng=rng).start()
+        if isinstance(world.volumes, UpdateChecks):
+            UpdateLoop(store, world.volumes.registry, rng=rng).start()
+
+    def _peers(self, directory: Directory) -> SimPeers:
+        return SimPeers(self, directory)
 
     def _fence(self, store: Store[State]) -> Callable[[str, Any], Awaitable[None]] | None:
         """Only `sim_recovery` has a fence."""
@@ -278,7 +287,7 @@ class _Call:
         self._closed = True
 
 
-class _Peers:
+class SimPeers:
     """The other coordinators, over the simulated network."""
 
     def __init__(self, owner: SimCoordinator, directory: Directory) -> None:

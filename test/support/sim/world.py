@@ -43,6 +43,9 @@ Answer = Callable[[SimCoordinator, SimStream], Coroutine[Any, Any, None]]
 class World:
     """The state of one run. All randomness comes from `rng`, so the seed determines the run."""
 
+    coordinator_type = SimCoordinator
+    agent_type = SimAgent
+
     def __init__(
         self,
         loop: ProcessLoop,
@@ -81,8 +84,8 @@ class World:
         self.volumes = (UpdateChecks if profile.apps else TransferChecks if profile.transfers else VolumeChecks)(self)
         self._scratch = scratch
         names = [f"c{i + 1}" for i in range(profile.coordinators)]
-        self.coordinators = {name: SimCoordinator(self, name) for name in names}
-        self.agents = [SimAgent(self, f"n{i:02}", scratch=scratch) for i in range(profile.agents)]
+        self.coordinators = {name: self.coordinator_type(self, name) for name in names}
+        self.agents = [self.agent_type(self, f"n{i:02}", scratch=scratch) for i in range(profile.agents)]
         self.twins: dict[str, SimAgent] = {}  # devices with a duplicate identity, by identity
         self.former: list[SimAgent] = []  # removed devices whose names were reused
         loop.set_exception_handler(self._unhandled)

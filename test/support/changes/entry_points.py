@@ -1,0 +1,94 @@
+"""The ways to deploy the project's files. Each uses only what a user has."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+from collections.abc import Callable, Mapping
+from typing import Any, Final
+
+from cloudless import contexts
+from cloudless.aio.clock import SystemClock
+from cloudless.console.local import serving
+from cloudless.testing.changes.project import Form, Project, Result
+from cloudless.testing.changes.source import APP
+from cloudless.testing.console_client import console_client, pasted
+from cloudless.testing.network.git_servers import Repository
+
+EntryPoint = Callable[[Project], Result]
+POLL_S: Final = 20
+
+
+def apply(project: Project) -> Result:
+    return project.ctl("apply", "-f", str(project.file), "--wait", project.timeout)
+
+
+def compose_up(project: Project) -> Result:
+    return project.compose("up", "-d", "--remove-orphans", "--wait", f"--wait-timeout={project.stage.patience_s}")
+
+
+def app_apply(project: Project) -> Result:
+    """It adopts what `apply` has created from the same files."""
+    return project.ctl("app", "apply", APP, "-f", str(project.file), "--take-over", "--wait", project.timeout)
+
+
+def python_client(project: Project) -> Result:
+    return project.call("Client.apply", lambda: project.client.apply(project.file))
+
+
+def console(project: Project) -> Result:
+    app = project.app()
+    return paste(project, project.tracked(), name=APP, revision=app.current.number if app else 0)
+
+
+def git(project: Project) -> Result:
+    if project.repository is None:
+        project.repository = Repository(project.directory / "git")
+        project.git_url = project.stack.enter_context(project.stage.serve_git(project.repository))
+    project.repository.push("Change the project", project.tracked())
+    if is_followed(project):
+        return project.ctl("app", "sync", APP, project.timeout)
+    return project.ctl("app", "follow", APP, project.git_url, f"--interval={POLL_S}s", project.timeout)
+
+
+ALL: Final = (apply, compose_up, app_apply, python_client, console, git)
+WAITING: Final = (apply, compose_up, app_apply)  # their success claims that the services are available
+
+
+def own(project: Project) -> EntryPoint:
+    """The command that the manual gives for this project."""
+    if project.form is Form.MANIFESTS:
+        return app_apply
+    return apply if project.form is Form.PLAIN and project.app() is None else compose_up
+
+
+def any_of(project: Project) -> EntryPoint:
+    if own(project) is apply and project.chance.random() < 0.8:  # the others make it an app
+        return project.chance.choice((apply, python_client))
+    return project.chance.choice(
+        [each for each in ALL if each is not (compose_up if project.form is Form.MANIFESTS else app_apply)]
+    )
+
+
+def is_followed(project: Project) -> bool:
+    return (app := project.app()) is not None and app.spec.git is not None
+
+
+def paste(project: Project, files: Mapping[str, str], **fields: Any) -> Result:
+    """Sends files to the console's server, as its page does."""
+    stage = project.stage
+
+    async def post() -> Any:
+        context = contexts.load(stage.context_file).get()
+        host = stage.console_host(context, namespace=stage.namespace, clock=SystemClock(), timeout_ms=30_000)
+        async with serving(host) as origin, console_client(origin) as page:
+            await page.log_in(key=host.new_key())
+            async with page.request("POST", "/console/manifests:apply", json=pasted(None, files, **fields)) as answer:
+                return await answer.json()
+
+    body = asyncio.run(post())
+    errors = [
+        *(each["error"] for each in (body, *body.get("resources", ())) if "error" in each),
+        *body.get("problems", ()),
+    ]
+    return project.report("the console", Result(not errors, f"error: {errors}" if errors else json.dumps(body)))

@@ -1,0 +1,98 @@
+"""Takes the fixes of known bugs out, to show that random sequences find them.
+
+`python -m cloudless.testing.changes.mutants` reports the first seed that finds each within a few steps.
+"""
+
+from __future__ import annotations
+
+import re
+import sys
+from collections.abc import Iterable, Iterator
+from contextlib import ExitStack, contextmanager
+from typing import Final, NamedTuple
+
+from cloudless.testing.changes.sequence import SequenceFailed
+from cloudless.testing.changes.simulated import run_seed
+from cloudless.testing.sim_raft import mutants as texts
+
+STEPS: Final = 6
+SEEDS_MAX: Final = 60
+
+
+class Mutant(NamedTuple):
+    """`found` matches the failed step and its breach. An edit has a function, a text in it, and the replacement.
+    `first` is a seed that is known to find it."""
+
+    name: str
+    found: str
+    edits: tuple[tuple[str, str, str], ...]
+    first: int = 0
+
+
+_DECIDE: Final = "manifest.foreign.compose.contents:decide"
+MUTANTS: Final = (
+    Mutant(
+        "a fresh clone erases documents",
+        r"Data: volume \S+ has lost or changed \['document-",
+        ((_DECIDE, "if not is_written:", "if True:"),),
+    ),
+    Mutant(
+        "a rollback starts the failed revision",
+        r"\(roll_back\): (Service: db worked|Data: volume \S+ has lost)",
+        (("coordinator.apps.core.history:rollback_target", "revision.outcome != FAILED", "True"),),
+    ),
+    Mutant(
+        "a mistyped tag stops the service",
+        r"\((deploy_what_cannot_start|mistype_tag_by_hand)\): Service: db",
+        (
+            (
+                "coordinator.workloads.core.preparation:prepared",
+                "-> WorkloadRecord:\n",
+                "-> WorkloadRecord:\n    return after\n",
+            ),
+        ),
+    ),
+    Mutant(
+        "a deployment drops protection",
+        r"Data: the (schedule|standby) of \S+ is gone",
+        (("changes.protection:merged", "wanted.kind not in _SETTINGS", "True"),),
+    ),
+    Mutant(
+        "a client replaces an app's workload",
+        r"\(apply_namesake\): Service",
+        (("changes.owners:findings", "yield from conflicts(change)", "return"),),
+    ),
+)
+
+
+@contextmanager
+def applied(mutant: Mutant) -> Iterator[None]:
+    with ExitStack() as stack:
+        for function, old, new in mutant.edits:
+            stack.enter_context(texts.applied(texts.Mutant(mutant.name, function, ((old, new),))))
+        yield
+
+
+def hunt(mutant: Mutant, seeds: Iterable[int]) -> str:
+    """The first line of the first failure that shows the bug; empty if there is none."""
+    with applied(mutant):
+        for seed in seeds:
+            try:
+                run_seed(seed, steps=STEPS)
+            except SequenceFailed as failure:
+                if re.search(mutant.found, line := str(failure).partition("\n")[0]):
+                    return line
+    return ""
+
+
+def main() -> int:
+    missed = 0
+    for mutant in (each for each in MUTANTS if "".join(sys.argv[1:]) in each.name):
+        found = hunt(mutant, range(SEEDS_MAX))
+        missed += not found
+        print(f"{mutant.name}: {found or 'MISSED'}", flush=True)
+    return 1 if missed else 0
+
+
+if __name__ == "__main__":
+    sys.exit(main())

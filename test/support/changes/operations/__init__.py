@@ -1,0 +1,10 @@
+"""The steps of the model test.
+
+An operation is a function of the `Project`, decorated with `operation`. It runs commands as a user would, and notes in
+`project.asked` what it asked for and what the commands claimed. `guarantees` does the checking.
+"""
+
+from cloudless.testing.changes.operations import data, edits, lifecycle
+from cloudless.testing.changes.operations.registry import OPERATIONS, Operation
+
+__all__ = ["OPERATIONS", "Operation", "data", "edits", "lifecycle"]

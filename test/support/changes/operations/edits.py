@@ -1,0 +1,198 @@
+"""Operations that change the project's files, and deploy them through any entry point."""
+
+from __future__ import annotations
+
+import re
+import shutil
+from dataclasses import replace
+from typing import Any
+
+from cloudless.api.v1 import control_pb2 as pb
+from cloudless.testing.changes import entry_points
+from cloudless.testing.changes.entry_points import EntryPoint, is_followed
+from cloudless.testing.changes.guarantees import Breach, deviations, mounts
+from cloudless.testing.changes.operations.registry import is_app, is_compose, operation, works
+from cloudless.testing.changes.project import CONTESTED, DIRECTORIES, UNTRACKED, Project, Result
+from cloudless.testing.changes.source import APP, MOUNTS, Source, manifest
+from cloudless.testing.changes.stage import DB, WEB, Reach
+
+
+def deploy(project: Project, through: EntryPoint | None = None, **changes: Any) -> Result:
+    """Deploys a source that works."""
+    source = project.source = replace(project.source, **changes)
+    result = _send(project, source, through or entry_points.any_of(project))
+    if result.ok:
+        project.asked.deployed = source
+    return result
+
+
+def _send(project: Project, source: Source, through: EntryPoint) -> Result:
+    project.log(f"  {source}")
+    project.save(source)
+    project.reach = max(project.reach, source.reach)
+    if not source.standby:
+        project.asked.may_lose |= {f"the standby of {name}" for name in (source.rows, f"{APP}-{source.rows}")}
+    result = through(project)
+    project.counts[through.__name__] += result.ok
+    if result.ok and through in entry_points.WAITING and not project.asked.disturbed:
+        for deviation in deviations(project, source, project.stage.containers()):
+            raise Breach(deviation)
+        if through is entry_points.compose_up:  # the others leave a stopped workload stopped
+            project.asked.running |= {DB, WEB}
+    project.save(project.source)
+    return result
+
+
+@operation(lambda project: not works(project), weight=12)
+def bring_up(project: Project) -> None:
+    """Whatever happened before, the project's own command must make it work, or name the move that does."""
+    result = deploy(project, entry_points.own(project))
+    for _ in MOUNTS:
+        if not result.ok and (hint := re.search(r"volume move \S+ --to \w+", result.said)):
+            project.ctl(*hint[0].split(), project.timeout)
+            result = deploy(project, entry_points.own(project))
+    if not project.asked.disturbed:
+        if not result.ok:
+            raise Breach(f"Service: a sound project cannot be deployed: {result.said.splitlines()[-2:]}")
+        project.asked.running |= {DB, WEB}
+
+
+@operation(weight=2)
+def deploy_unchanged(project: Project) -> None:
+    deploy(project)
+
+
+@operation(weight=2)
+def edit_setting(project: Project) -> None:
+    deploy(project, release=project.source.release + 1)
+
+
+@operation()
+def edit_tag(project: Project) -> None:
+    deploy(project, tag=project.publish())
+
+
+@operation(weight=2)
+def edit_port(project: Project) -> None:
+    deploy(project, reach=project.chance.choice([each for each in Reach if each != project.source.reach]))
+
+
+@operation()
+def edit_standby(project: Project) -> None:
+    deploy(project, standby=not project.source.standby)
+
+
+@operation()
+def rename_volume(project: Project) -> None:
+    deploy(project, rows="rows" if project.source.rows != "rows" else "tables")
+
+
+@operation(is_app)
+def rename_service(project: Project) -> None:
+    deploy(project, entry_points.own(project), web=WEB if project.source.web != WEB else "front")
+
+
+@operation(is_compose)
+def drop_or_add_mount(project: Project) -> None:
+    deploy(project, without="" if project.source.without else project.chance.choice(list(MOUNTS)))
+
+
+@operation(works, weight=2)
+def deploy_what_cannot_start(project: Project) -> None:
+    flaws = (replace(project.source, tag="mistyped"), replace(project.source, memory_mib=2**20))
+    _send(project, project.chance.choices(flaws, (3, 1))[0], entry_points.any_of(project))
+    project.asked.untouched.add(DB)
+
+
+@operation(works)
+def deploy_breaking_image(project: Project) -> None:
+    """Nobody could know that it fails. Only an unattended change must return by itself."""
+    through = entry_points.any_of(project)
+    _send(project, replace(project.source, tag=project.publish(breaks=True)), through)
+    project.damaged |= {project.source.rows, f"{APP}-{project.source.rows}"}
+    if through is not entry_points.git:
+        project.asked.may_stop.add(DB)
+
+
+@operation(is_compose, works)
+def edit_files(project: Project) -> None:
+    edited = project.chance.sample(CONTESTED, 3)
+    for name in ("users", project.text(UNTRACKED[:-1]), *edited):
+        for directory in DIRECTORIES:
+            (project.home / directory / name).write_text(project.text("user"))
+    through = entry_points.any_of(project)
+    result = deploy(project, through)
+    servers = [each for each in project.stage.containers() if each.role == WEB]
+    if not result.ok or through not in entry_points.WAITING or project.asked.disturbed or len(servers) != 1:
+        return
+    if volume := mounts(project, servers[0]).get("/small"):
+        if project.stage.read(servers[0]).get("/small/users") != (project.home / "small/users").read_text():
+            raise Breach("Truth: an edited file was reported as applied, and has not arrived")
+        kept = {
+            name
+            for part in result.said.split("keeps its version of ")[1:]
+            for name in part.partition(", which")[0].split(", ")
+        }
+        if unnamed := set(edited) & set(project.facts[volume]) - kept:
+            raise Breach(f"Truth: the edits of {sorted(unnamed)} were left out without a word")
+
+
+@operation(is_compose)
+def shrink_or_grow_directory(project: Project) -> None:
+    """The upload then takes the other path."""
+    bulk = project.home / "large/bulk"
+    bulk.write_text("" if bulk.exists() and bulk.stat().st_size else "x" * 2**20)
+    deploy(project, entry_points.own(project))
+
+
+@operation(weight=1.5)
+def second_checkout(project: Project) -> None:
+    """A fresh clone on another machine, without the files that are in no commit."""
+    old, project.home = project.home, project.directory / project.text("clone") / APP
+    shutil.copytree(old, project.home, ignore=shutil.ignore_patterns(f"{UNTRACKED}*"))
+    shutil.rmtree(old)
+    deploy(project)
+
+
+@operation(is_followed, weight=2)
+def commit_elsewhere(project: Project) -> None:
+    """It undoes nothing that the user did since the last commit."""
+    assert project.repository is not None
+    project.repository.push("Edit the notes", {"README": project.text("notes")})
+    project.stage.pause(entry_points.POLL_S + 5)
+    project.asked.untouched |= {DB, WEB}
+
+
+@operation(is_compose, works, weight=1.5)
+def apply_namesake(project: Project) -> None:
+    """An unrelated manifest happens to have the name of one of the project's workloads."""
+    stage, name = project.stage, project.chance.choice(project.serving).workload
+    spec = {"containers": [{"name": "other", "image": f"{stage.registry}/{WEB}:1"}]}
+    file = project.directory / "other.yaml"
+    file.write_text(manifest("Workload", name, spec))
+    request = pb.ApplyWorkloadsRequest(
+        workloads=[{"metadata": {"name": name, "namespace": stage.namespace}, "spec": spec}]
+    )
+    match project.chance.randrange(5):
+        case 0:
+            project.ctl("apply", "-f", str(file))
+        case 1:
+            project.ctl("app", "apply", "other", "-f", str(file))
+        case 2:
+            entry_points.paste(project, {file.name: file.read_text()})
+        case 3:
+            project.call("Client.apply", lambda: project.client.apply(file))
+        case _:
+            project.call("ApplyWorkloads", lambda: project.client.call(request, pb.ApplyWorkloadsResponse))
+    project.asked.untouched |= {DB, WEB}
+
+
+@operation(is_compose, works, lambda project: not is_app(project))
+def apply_another_project(project: Project) -> None:
+    """Its services have the same names."""
+    other = project.directory / project.text("other") / "blog"
+    other.mkdir(parents=True)
+    (other / project.file.name).write_text(project.file.read_text().replace(f'"name": "{APP}",', ""))
+    assert "belongs to the Compose project" in project.ctl("apply", "-f", str(other)).said
+    assert "nothing was deleted" in project.ctl("delete", "-f", str(other), "--volumes").said
+    project.asked.untouched |= {DB, WEB}
