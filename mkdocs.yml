@@ -107,6 +107,7 @@ nav:
       - placement.md
       - runtimes.md
       - network.md
+      - guarantees.md
       - data-safety.md
       - lifetimes.md
       - security.md

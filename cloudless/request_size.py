@@ -5,8 +5,8 @@ from __future__ import annotations
 from typing import Any, Final
 
 from cloudless.errors import ResourceExhausted
-from cloudless.identity.channel import MAX_MESSAGE_BYTES
 
+MAX_MESSAGE_BYTES = 4 * 2**20  # the largest request that a coordinator accepts
 # Per workload. A node receives all its assignments in one message, and ten generations are kept in memory.
 WORKLOAD_BYTES_MAX: Final = 256 * 2**10
 

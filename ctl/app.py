@@ -17,9 +17,11 @@ from cloudless.errors import CloudlessError, InvalidArgument
 if TYPE_CHECKING:
     import grpc
 
+    from cloudless.changes.finding import Finding
     from cloudless.contexts import Context, Contexts
     from cloudless.ctl.client.client import Client
     from cloudless.ctl.client.tracing import Trace
+    from cloudless.deploy.fabric import Fabric
     from cloudless.identity.credentials import Credentials
 
 REQUEST_TIMEOUT_MS: Final = 30_000
@@ -79,6 +81,8 @@ class App:
         self.command = "cloudlessctl"  # with the names of the subcommands, once they are known
         self.rotated: Credentials | None = None  # new credentials obtained after a CA rotation
         self.learnt: tuple[str, ...] = ()  # the coordinators' addresses, if they differ from the context's
+        self.expects: Callable[[Finding], bool] = lambda finding: False  # findings that the command itself asks for
+        self._noted: set[Finding] = set()
 
     def print(self, text: str = "", *, end: str = "\n") -> None:
         """Writes to stdout. Control characters are escaped on a terminal, and passed unchanged otherwise."""
@@ -101,6 +105,12 @@ class App:
         """Writes a message for the user to stderr."""
         sys.stderr.write(sanitize(text) + "\n")
         sys.stderr.flush()
+
+    def note_finding(self, finding: Finding) -> None:
+        """Writes a finding of the planner to stderr, once."""
+        if finding not in self._noted and not self.expects(finding):
+            self._noted.add(finding)
+            self.note(finding.line())
 
     def note_error(self, error: CloudlessError, message: str = "") -> int:
         """Writes an error, or `message` in its place, and its hint to stderr. Returns its exit status."""
@@ -167,6 +177,13 @@ class App:
         return self.client_at(context.coordinators, on_learnt=None if context.name == "environment" else self._learn)
 
     @property
+    def fabric(self) -> Fabric:
+        """For `cloudless.deploy`."""
+        from cloudless.deploy.fabric import Fabric
+
+        return Fabric(send=self.client.send, show=self.note, namespace=self.namespace, program="cloudlessctl")
+
+    @property
     def stale(self) -> bool:
         """Whether stale reads from any coordinator are allowed."""
         return bool(self.settings.flags.get("stale"))
@@ -199,6 +216,7 @@ class App:
             consistency=STALE if self.stale else LINEARIZABLE,
             on_learnt=on_learnt,
             on_rotated=self._rotated,
+            on_finding=self.note_finding,
             traceparent=self.trace.traceparent if self.trace else None,
         )
 

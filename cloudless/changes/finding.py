@@ -81,3 +81,9 @@ def refusal(findings: Iterable[Finding], consequence: str = "") -> CloudlessErro
     message = first.message + (f" (also in conflict: {more})" if more else "") + consequence
     error = FailedPrecondition if first.reason == Reason.DATA_AT_STAKE else Conflict
     return error(message, reason=str(first.reason), remedy=first.remedy)
+
+
+def other_warnings(response: Any) -> list[str]:
+    """Of an ApplyApp or a RollbackApp, whose `warnings` repeat the findings for clients that know none."""
+    repeated = {str(Finding.of(each)) for each in response.plan.findings}
+    return [each for each in response.warnings if each not in repeated]

@@ -59,9 +59,8 @@ def merged(before: Stored, stored: Resource, wanted: Resource, intent: Intent) -
 
 def findings(change: Change) -> Iterator[Finding]:
     yield from conflicts(change)
+    yield from other_kinds(change)
     for old, new in change.replaced(*KINDS):
-        if new is not None and old.kind == "Workload":
-            yield from other_kind(old, new, change.intent)
         if change.intent.app is None and has_app(change.before, old):
             yield from _outside_app(change, old, new)
 
@@ -158,7 +157,13 @@ class _Ownership:
         return self._directories[project] if self._directories[project] in found else max(found, default="")
 
 
-def other_kind(old: Resource, new: Resource, intent: Intent) -> Iterator[Finding]:
+def other_kinds(change: Change) -> Iterator[Finding]:
+    for old, new in change.replaced("Workload"):
+        if new is not None:
+            yield from _other_kind(old, new, change.intent)
+
+
+def _other_kind(old: Resource, new: Resource, intent: Intent) -> Iterator[Finding]:
     """A Pod and a Deployment of one name would be one workload here. In an app, the old one has left the source."""
     theirs, mine = (each.spec.replica_annotations.get(KUBERNETES_KIND) for each in (old, new))
     if not theirs or not mine or theirs == mine:

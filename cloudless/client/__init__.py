@@ -24,6 +24,7 @@ if TYPE_CHECKING:
     from cloudless.client._authoring.results import WorkflowTestResult
     from cloudless.client._authoring.tests import WorkflowTest
     from cloudless.client._calls.async_stream import AsyncStream
+    from cloudless.client._calls.findings import ChangeWarning
     from cloudless.client._calls.stream import Stream
     from cloudless.client._generated_client import Client, Resources
     from cloudless.client._results import Applied, Change, ExecResult
@@ -40,6 +41,7 @@ __all__ = [
     "AsyncWorker",
     "BusinessError",
     "Change",
+    "ChangeWarning",
     "Client",
     "ExecResult",
     "Expression",
@@ -70,6 +72,7 @@ _MODULES = {
     "_authoring.tests": ("WorkflowTest",),
     "_generated_client": ("Client", "Resources"),
     "_results": ("Applied", "Change", "ExecResult"),
+    "_calls.findings": ("ChangeWarning",),
     "_calls.stream": ("Stream",),
     "_workers.fake_tasks": ("FakeTasks", "TaskOutcome"),
     "_workers.handlers": ("BusinessError", "Task", "TaskError"),

@@ -15,7 +15,7 @@ from cloudless.client._calls.async_stream import AsyncStream, run
 from cloudless.client._calls.async_transport import AsyncTransport
 from cloudless.client._calls.connection import TIMEOUT_S, Connection
 from cloudless.client._collection import REPLICA, Collection, kind_of
-from cloudless.client._results import Applied, Change, ExecResult
+from cloudless.client._results import Applied, Change, ExecResult, Manifests
 from cloudless.contexts import Context
 from cloudless.core.model import Event, Node, Replica, Workload
 from cloudless.core.secret import Secret
@@ -58,16 +58,26 @@ class AsyncClient(Connection):
 
     async def apply(
         self,
-        *manifests: _writes.Manifests,
+        *manifests: Manifests,
         namespace: str | None = None,
         dry_run: bool = False,
         erase_data: bool = False,
+        take_over: bool = False,
+        app: str = "",
+        profiles: Sequence[str] = (),
+        remove_orphans: bool = False,
     ) -> list[Applied]:
-        """Creates or updates resources from YAML or JSON text, mappings, or the `Path`s of files. `namespace` is for
-        manifests that name none. If a manifest is invalid, nothing is applied. If a coordinator refuses one, others may
-        have been applied. Without `erase_data`, a change that erases an application's data is refused."""
-        documents = _writes.read(manifests, namespace or self.namespace)
-        return await run(self._transport, _writes.apply(documents, dry_run=dry_run, erase_data=erase_data))
+        """Creates or updates resources from YAML or JSON text, mappings, or the `Path`s of files or of a Compose
+        project. `namespace` is for manifests that name none. `app` makes them an app of this name. The other options
+        are the CLI's flags. Each finding of the planner is a `ChangeWarning`, or the error's `reason`.
+
+        If a manifest is invalid or the planner refuses it, nothing is applied. If a coordinator refuses one that is in
+        no app, others may have been applied."""
+        flags = {"dry_run": dry_run, "erase_data": erase_data, "take_over": take_over, "remove_orphans": remove_orphans}
+        space = namespace or self.namespace
+        return await self._transport.run_blocking(
+            lambda send: _writes.apply(send, manifests, space, app=app, profiles=profiles, **flags)
+        )
 
     async def call(self, request: Message, response: type[M]) -> M:
         """Calls the unary RPC that takes this request, with failover and retries. A write is applied at most once."""

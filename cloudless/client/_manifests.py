@@ -1,48 +1,99 @@
-"""The parts of applying manifests that the CLI shares: batches of workloads, and the check for old coordinators."""
+"""Reads what `apply` is given: text, mappings, files, and the directory of a Compose project."""
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Sequence
-from typing import TYPE_CHECKING, Any, Final
+import json
+import os
+import warnings
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import suppress
+from functools import partial
+from pathlib import Path
+from typing import TYPE_CHECKING, Final
 
-from cloudless.api.v1 import control_pb2
-from cloudless.errors import FailedPrecondition
+from cloudless.compose_settings import ComposeSettings
+from cloudless.deploy import NOTHING
+from cloudless.deploy.fabric import Fabric
+from cloudless.deploy.projects import as_apps
+from cloudless.errors import InvalidArgument
+from cloudless.manifest import Parsed, Source, parse
+from cloudless.manifest.compose_discovery import project_files
+from cloudless.manifest.compose_files import is_compose
+from cloudless.manifest.local_work import Holds
+from cloudless.manifest.workstation import Workstation
+from cloudless.wording import counted
+from cloudless.yamlfile.loader import load
 
 if TYPE_CHECKING:
-    from cloudless.resources.document import Document
+    from cloudless.client._results import Manifests
 
-BATCH_MAX: Final = 500
-BATCH_BYTES_MAX: Final = 3 * 2**20  # below the transport's 4 MiB
-
-
-def workload_batches(documents: Sequence[Any], *, dry_run: bool, erase_data: bool = False) -> Iterator[Any]:
-    """The requests that apply the workloads, in order."""
-    from cloudless.api.v1 import convert
-
-    batch = control_pb2.ApplyWorkloadsRequest(dry_run=dry_run, erase_data=erase_data)
-    size = 0
-    for document in documents:
-        message = control_pb2.WorkloadManifest()
-        convert.fill(document.metadata, message.metadata)
-        convert.fill(document.spec, message.spec)
-        bytes_more = message.ByteSize()
-        if batch.workloads and (len(batch.workloads) >= BATCH_MAX or size + bytes_more > BATCH_BYTES_MAX):
-            yield batch
-            batch, size = control_pb2.ApplyWorkloadsRequest(dry_run=dry_run, erase_data=erase_data), 0
-        batch.workloads.append(message)
-        size += bytes_more
-    if batch.workloads:
-        yield batch
+_PROBLEMS_SHOWN: Final = 20
 
 
-def check_schemas(members: Iterable[Any], documents: Sequence[Document], *, consequence: str, program: str) -> None:
-    """Raises FailedPrecondition (UpgradeNotFinished) if a coordinator would silently drop a field of a document."""
-    document = max(documents, key=lambda each: each.required_schema())
-    for member in members:
-        if 0 < member.schema < document.required_schema():
-            raise FailedPrecondition(
-                f"coordinator {member.id} runs version {member.version or 'unknown'}, which is too old for "
-                f"{document.kind.singular}/{document.metadata.name} in {document.file}{consequence}",
-                reason="UpgradeNotFinished",
-                remedy=f"upgrade the coordinators first, or use the {program} of their version",
-            )
+def sources_of(manifests: Sequence[Manifests]) -> Iterator[Source]:
+    for number, each in enumerate(manifests, 1):
+        if not isinstance(each, os.PathLike):
+            source = Source(*_content(each, number))
+            if _is_compose(source):  # text may come from a program's own users, and could name any file or variable
+                remedy = "pass the pathlib.Path of its file or directory"
+                raise InvalidArgument(f"{source.name} is a Compose file", reason="BadManifest", remedy=remedy)
+            yield source
+        elif files := _project_files(Path(each)):
+            yield from (Source(*_content(file, number), str(each)) for file in files)
+        else:
+            yield Source(*_content(each, number))
+
+
+def _is_compose(source: Source) -> bool:
+    # Without the zero bytes of UTF-16.
+    text = source.data if isinstance(source.data, str) else source.data.replace(b"\0", b"").decode("latin-1")
+    return ("services" in text or "include" in text) and any(map(is_compose, load(source.data, source.name)[0]))
+
+
+def _project_files(directory: Path) -> list[Path]:
+    dotenv = b""
+    with suppress(OSError):
+        dotenv = (directory / ".env").read_bytes()
+    return project_files(os.environ, directory, dotenv)
+
+
+def read(fabric: Fabric, sources: Sequence[Source], settings: ComposeSettings) -> Parsed:
+    """Raises InvalidArgument if any document has a problem."""
+    local = None
+    if any(map(_is_compose, sources)):
+        # This client cannot import data, so the manifests carry a small directory even if it looks like data.
+        names, content = partial(fabric.app_names, adopting=settings.app), fabric.volume_content(Holds.UNRECORDED)
+        local = Workstation(Path.cwd(), os.environ, settings, app_names=names, volume_content=content)
+    parsed = parse(sources, namespace=fabric.namespace, workstation=local)
+    if problems := parsed.problems:
+        lines = "".join(f"\n  {problem}" for problem in problems[:_PROBLEMS_SHOWN])
+        count = counted(len(problems), "problem")
+        raise InvalidArgument(f"{count} in the manifests{NOTHING}:{lines}", reason="BadManifest")
+    for warning in parsed.warnings:
+        warnings.warn(str(warning), stacklevel=6)
+    if not parsed.documents and not parsed.warnings:
+        raise InvalidArgument("there is no manifest to apply", reason="BadManifest")
+    for node in parsed.nodes:
+        message = f"{node.file}:{node.line} is a Node manifest{NOTHING}"
+        raise InvalidArgument(message, reason="BadManifest", remedy="apply it with `cloudlessctl apply -f`")
+    return parsed if local is None else as_apps(parsed, sources, local)
+
+
+def _content(manifests: Manifests, number: int) -> tuple[str, str | bytes]:
+    name = f"<manifest {number}>"
+    if isinstance(manifests, str) and manifests.endswith((".yaml", ".yml", ".json")) and ":" not in manifests:
+        raise InvalidArgument(f"{name} is a file name, but a string is read as YAML", remedy="pass a pathlib.Path")
+    if isinstance(manifests, str | bytes):
+        return name, manifests
+    if isinstance(manifests, Mapping):
+        try:
+            return name, json.dumps(dict(manifests), ensure_ascii=False)
+        except (TypeError, ValueError, RecursionError) as error:
+            raise InvalidArgument(f"{name} is not JSON data: {error}", reason="BadManifest") from None
+    path = Path(manifests)
+    try:
+        return str(path), path.read_bytes()
+    except OSError as error:
+        raise InvalidArgument(
+            f"cannot read {path}: {error.strerror}", remedy="give the path of a file, or of a Compose project"
+        ) from None

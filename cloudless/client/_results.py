@@ -1,11 +1,14 @@
-"""The results that are not domain objects."""
+"""The arguments and results that are not domain objects."""
 
 from __future__ import annotations
 
+import os
+from collections.abc import Mapping
 from dataclasses import dataclass
-from typing import Generic, Literal, TypeVar
+from typing import Any, Generic, Literal, TypeAlias, TypeVar
 
 T_co = TypeVar("T_co", covariant=True)
+Manifests: TypeAlias = "str | bytes | os.PathLike[str] | Mapping[str, Any]"
 
 
 @dataclass(frozen=True)
@@ -18,12 +21,12 @@ class Change(Generic[T_co]):
 
 @dataclass(frozen=True, slots=True)
 class Applied:
-    """What `apply` did with one manifest."""
+    """What `apply` did with one resource."""
 
     kind: str
     namespace: str
     name: str
-    changed: Literal["created", "updated", "unchanged"]
+    changed: Literal["created", "updated", "unchanged", "deleted", "kept", "orphaned"]  # the last three: in an app
 
 
 @dataclass(frozen=True, slots=True)

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 from contextlib import suppress
 from typing import Any, Final
 
@@ -14,7 +13,7 @@ from cloudless.console import app_source, diffs
 from cloudless.console.account import admit, ask
 from cloudless.console.app_source import Revision
 from cloudless.console.exchange import Exchange, Form, answer, read_form
-from cloudless.console.manifests import DeployedResources, shown
+from cloudless.console.manifests import fabric_of, shown
 from cloudless.console.pasted import USE_COMPOSE, Pasted, Reading, read
 from cloudless.core.spec import WorkloadSpec
 from cloudless.core.syntax.labels import GIT_OF
@@ -48,9 +47,9 @@ async def _opened(exchange: Exchange, share: str, asked: _Revisions, number: int
     base = await app_source.fetch(exchange.api, asked.namespace, asked.name, number)
     if base.source.type != "compose":
         return base, Reading(app_source.opened(base, {}))
-    deployed = DeployedResources(exchange.api, asyncio.get_running_loop())
     unchanged = Pasted(name=asked.name, revision=base.record.number)
-    return base, await work_pool.run(share, read, unchanged, asked.namespace, deployed, base)
+    with fabric_of(exchange.api, asked.namespace, []) as fabric:
+        return base, await work_pool.run(share, read, unchanged, asked.namespace, fabric, base)
 
 
 async def source(exchange: Exchange) -> web.Response:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from dataclasses import dataclass, field, replace
-from functools import cache, partial
+from functools import partial
 from typing import Annotated, Any, Final
 
 import msgspec
@@ -15,11 +15,10 @@ from cloudless.console.exchange import Form
 from cloudless.console.project_files import ProjectFiles
 from cloudless.core.syntax.labels import BIND_DIRECTORY, BIND_FILE, COMPOSE_CONTENT, COMPOSE_SERVICE
 from cloudless.core.translated.compose_names import dns_label
-from cloudless.deployed import Deployed, compose_apps
-from cloudless.deployed.compose_requests import as_apps
+from cloudless.deploy.fabric import Fabric
+from cloudless.deploy.projects import as_apps
+from cloudless.deploy.without_builder import deployed_specs, with_deployed_images
 from cloudless.manifest import Parsed, Source, parse
-from cloudless.manifest.built_images import deployed_images, using
-from cloudless.manifest.compose_model import ComposeModel
 from cloudless.manifest.foreign.compose.files.dotenv import DotenvError, dotenv
 from cloudless.manifest.local_work import Holds
 from cloudless.wording import listed
@@ -71,23 +70,15 @@ def _at(place: str, message: str, remedy: str = "") -> Problem:
     return problem(int(line), message, remedy, file)
 
 
-def _asking(local: ProjectFiles, namespace: str, deployed: Deployed | None) -> ProjectFiles:
-    def app_names(model: ComposeModel) -> dict[str, str]:
-        if deployed is None:
-            return {}
-        app = compose_apps.find_app(deployed, namespace, model.name)
-        return compose_apps.adopted_names(deployed, namespace, model, app)
-
-    @cache
-    def recorded() -> dict[str, str]:
-        volumes = deployed.listed("Volume", [(namespace, "")], "") if deployed is not None else ()
-        return {each.metadata.name: each.metadata.annotations.get(COMPOSE_CONTENT, "") for each in volumes}
-
-    # The console cannot import data, so the manifests carry a small directory even if it looks like data.
-    return replace(local, app_names=app_names, volume_content=lambda name: recorded().get(name, Holds.UNRECORDED))
+def _asking(local: ProjectFiles, deployed: Fabric | None) -> ProjectFiles:
+    """The console cannot import data, so the manifests carry a small directory even if it looks like data."""
+    if deployed is None:
+        return replace(local, app_names=lambda _: {}, volume_content=lambda _: Holds.UNRECORDED)
+    names = partial(deployed.app_names, adopting=True)
+    return replace(local, app_names=names, volume_content=deployed.volume_content(Holds.UNRECORDED))
 
 
-def read(pasted: Pasted, namespace: str, deployed: Deployed | None = None, base: Revision | None = None) -> Reading:
+def read(pasted: Pasted, namespace: str, deployed: Fabric | None = None, base: Revision | None = None) -> Reading:
     """Blocks on `deployed`. Raises CloudlessError."""
     base = base or Revision()
     try:
@@ -98,17 +89,13 @@ def read(pasted: Pasted, namespace: str, deployed: Deployed | None = None, base:
         reading.sources = app_source.sources_of(base, reading.local)
     except OSError as error:
         return replace(reading, problems=[problem(0, f"a file of the project cannot be read: {error.strerror}")])
-    reading.parsed = parse(
-        reading.sources, namespace=namespace, workstation=_asking(reading.local, namespace, deployed)
-    )
+    reading.parsed = parse(reading.sources, namespace=namespace, workstation=_asking(reading.local, deployed))
     reading.problems += reading.parsed.problems
     reading.warnings += reading.parsed.warnings
     if not reading.problems:
         reading.problems += _obstacles(reading.parsed, pasted, base)
     if not reading.problems:
-        ours = [each.key for each in reading.parsed.manifests if COMPOSE_SERVICE in each.metadata.labels]
-        records = deployed.listed("Workload", ours, COMPOSE_SERVICE) if deployed is not None else ()
-        stored = {(each.metadata.namespace, each.metadata.name): each.spec for each in records}
+        stored = {} if deployed is None else deployed_specs(deployed, reading.parsed)
         _keep_images(reading, stored)
         _check_uploads(reading, pasted, base)
         _compare(reading, stored, is_edit=bool(pasted.revision))
@@ -138,12 +125,10 @@ def _obstacles(parsed: Parsed, pasted: Pasted, base: Revision) -> Iterator[Probl
 
 
 def _keep_images(reading: Reading, stored: dict[tuple[str, str], Any]) -> None:
-    parsed, names = reading.parsed, {each.image for each in reading.parsed.builds}
-    pinned = {each.key: deployed_images(each, stored.get(each.key), names) for each in parsed.manifests}
-    reading.parsed = replace(parsed, manifests=tuple(using(each, pinned[each.key]) for each in parsed.manifests))
-    for build in parsed.builds:
+    reading.parsed, kept = with_deployed_images(reading.parsed, stored)
+    for build in reading.parsed.builds:
         note = partial(_at, build.at)
-        if any(build.image in each for each in pinned.values()):
+        if build.image in kept:
             reading.warnings.append(note(f"the console builds nothing, so {build.service} keeps its image"))
         elif build.may_pull:
             reading.warnings.append(note(f"the console builds nothing, so nodes pull {build.image}"))

@@ -11,8 +11,8 @@ from typing import Any
 
 from cloudless.api.v1 import app_follower_pb2 as pb
 from cloudless.api.v1 import app_git_pb2
-from cloudless.client._apps import app_request
 from cloudless.core.rules.image import BUILT_REGISTRY
+from cloudless.deploy.requests import app_request
 from cloudless.errors import CloudlessError, Unavailable
 from cloudless.git_follower import build_script
 from cloudless.git_follower.api import Api

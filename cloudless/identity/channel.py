@@ -20,8 +20,8 @@ from cloudless.errors import CloudlessError, Unauthenticated, Unavailable
 from cloudless.identity.bearer import AUTHORIZATION_METADATA
 from cloudless.identity.credentials import NEW_FOR_A_PERSON, Credentials
 from cloudless.identity.spiffe import COORDINATOR, NODE, USER, server_name
+from cloudless.request_size import MAX_MESSAGE_BYTES as MAX_MESSAGE_BYTES
 
-MAX_MESSAGE_BYTES = 4 * 2**20  # the largest request that a coordinator accepts
 # The largest response. A node's assignments are one message, which no single workload may make too large.
 MAX_ANSWER_BYTES = 128 * 2**20
 KEEPALIVE_INTERVAL_MS = 10_000

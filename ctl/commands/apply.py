@@ -3,16 +3,16 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import asdict, dataclass
 from functools import partial
-from itertools import groupby
 from typing import TYPE_CHECKING, Annotated, Any, Final, Literal
 
 import typer
 
-from cloudless.api import rpc
 from cloudless.api.v1 import control_pb2
-from cloudless.client._manifests import workload_batches
+from cloudless.changes.finding import Finding
+from cloudless.client._workload_status import is_stopped
 from cloudless.compose_settings import ComposeSettings
 from cloudless.core.syntax.labels import COMPOSE_SERVICE
 from cloudless.ctl import resources
@@ -20,18 +20,17 @@ from cloudless.ctl.app import App
 from cloudless.ctl.arguments import duration_ms
 from cloudless.ctl.cli import options
 from cloudless.ctl.cli.tree import command
-from cloudless.ctl.commands.compose import deploying
+from cloudless.ctl.commands.compose.front_end import NO_INGRESS_NODE, Terminal
 from cloudless.ctl.commands.dag_image import dag_image
 from cloudless.ctl.output import formats
 from cloudless.ctl.output.errors import naming
 from cloudless.ctl.resources import manifests
 from cloudless.ctl.resources.namespace import manifests as namespaces
 from cloudless.ctl.resources.node import manifests as nodes
-from cloudless.ctl.resources.workload.deployed import DeployedResources
-from cloudless.deployed import compose_updates
-from cloudless.deployed.compose_requests import split_apps
-from cloudless.errors import BY_CODE, CloudlessError, Internal, from_code
-from cloudless.request_size import check_request_size
+from cloudless.deploy import NOTHING, compose_apps
+from cloudless.deploy.projects import split_apps
+from cloudless.deploy.sequence import Options, Result
+from cloudless.deploy.writes import Outcome
 from cloudless.resources import KINDS, NAMESPACE, WORKLOAD
 
 if TYPE_CHECKING:
@@ -39,8 +38,26 @@ if TYPE_CHECKING:
     from cloudless.resources.document import Document
 
 LINES_MAX: Final = 50  # above it a summary is shown instead of a line each
-_NOTHING: Final = deploying.NOTHING
+_ORDER: Final = {kind.name: kind.apply_order for kind in (*KINDS, WORKLOAD) if kind.apply_order >= WORKLOAD.apply_order}
 _WORDS: Final = {"created": "created", "updated": "configured", "unchanged": "unchanged"}
+
+
+@dataclass
+class _WithNodes(Terminal):
+    """Also writes the Node manifests."""
+
+    changes: Sequence[Any] = ()
+
+    def before_writes(self, read: Parsed, options: Options) -> None:
+        super().before_writes(read, options)
+        if options.dry_run and any(change.is_due for change in self.changes):
+            nodes.check_role(self.app)
+        for change in self.changes:
+            change.put_before_workloads(dry_run=options.dry_run)
+
+    def after_workloads(self, options: Options, *, accepted: bool) -> None:
+        for change in self.changes:
+            change.put_after_workloads(accepted=accepted, dry_run=options.dry_run)
 
 
 @command("apply", bare_flags={"--dry-run": "client"})
@@ -72,8 +89,8 @@ def apply(
         bool,
         typer.Option(
             "--take-over",
-            help="Replace resources of the same name that belong to another Compose project, or to none, and use "
-            "their volumes. Without it, the apply is refused and lists them.",
+            help="Replace resources of the same name that belong to another app or Compose project, or to none, and "
+            "use their volumes. Without it, the apply is refused and lists them.",
         ),
     ] = False,
     erase_data: options.EraseData = False,
@@ -110,7 +127,7 @@ def apply(
         recursive=recursive,
         compose=compose,
         build=dag_image,
-        consequence=_NOTHING,
+        consequence=NOTHING,
         offline=dry_run == "client",
     )
     namespaces.note_no_action(app, read.namespaces)
@@ -119,111 +136,84 @@ def apply(
         _print_manifests(app, [each for each in read.documents if each.kind is not NAMESPACE], format, suffix)
         return 0
     server = dry_run == "server"
-    wanted = deploying.Options(
-        settings=compose,
-        timeout_ms=timeout_ms,
-        cause="apply",
-        dry_run=server,
-        build=not no_build,
-        take_over=take_over,
-        erase_data=erase_data,
+    wanted = Options(settings=compose, cause="apply", dry_run=server, take_over=take_over, erase_data=erase_data)
+    front_end = _WithNodes(
+        app,
+        timeout_ms,
+        builds=not (no_build or server),
         import_data=import_data,
         registry_auth=registry_auth,
         read_with=read_with or "",
     )
-    deployed = DeployedResources(app)
     if dag_images := read.dags:
         from cloudless.ctl.commands.workflow.building import dags
         from cloudless.ctl.resources.dags import removed
 
         removed_dags = removed.find(app, read)
         read = dags.with_images(app, read, build=not server)
-    whole = deploying.prepare(app, read, wanted)
-    deployed.note_orphans(whole)
-    read, projects = split_apps(whole)
-    apps = [deploying.AppApply(app, own, model, wanted) for own, model in projects]
-    batches = list(workload_batches(read.manifests, dry_run=server, erase_data=erase_data))
-    for batch in batches:  # before the first write
-        batch.take_over = take_over
-        check_request_size(batch)
-    if not server:
-        _refuse_in_advance(app, read, erase_data=erase_data)
-    superseded = compose_updates.superseded(deployed, read)
-    changes = nodes.changes(app, read.nodes, consequence=_NOTHING)
-    if server and any(change.is_due for change in changes):
-        nodes.check_role(app)
-    for change in changes:
-        change.put_before_workloads(dry_run=server)
-    deploying.upload(app, read, wanted)
-    registered = [each for each in read.documents if each.kind in KINDS]
-    of_helm = _helm_secrets(deployed, registered)
-    before = _put(app, [each for each in registered if each.kind.apply_order < WORKLOAD.apply_order], dry_run=server)
-    _warn_of_new_values(app, of_helm, before, dry_run=server)
-    of_apps = [outcome for each in apps for outcome in _outcomes(app, each.send(), dry_run=server)]
-    before += [each for each in of_apps if each.kind not in ("Workload", "Ingress")]
-    outcomes = [each.outcome for each in of_apps if each.kind == "Workload"] + [
-        outcome for batch in batches for outcome in rpc.ApplyWorkloads(app.client, batch).outcomes
+    read = front_end.prepare(read, wanted)
+    deployment = front_end.deployment(read, wanted)
+    deployment.refuse()
+    for orphan in deployment.orphans:
+        app.note(compose_apps.orphan_warning(orphan))
+    front_end.changes = nodes.changes(app, read.nodes, consequence=NOTHING)
+    of_helm = _helm_secrets(app, read.documents)
+    result = deployment.run()
+    _warn_of_new_values(app, of_helm, result.outcomes, dry_run=server)
+    outcomes = list(_shown(app, result.checked(), dry_run=server))
+    workloads = [each for each in outcomes if each.kind == "Workload"]
+    changed = [
+        Outcome("Node", *each.manifest.key, each.changed, each.revision, each.error) for each in front_end.changes
     ]
-    accepted = not any(outcome.error_code for outcome in outcomes)
-    for change in changes:
-        change.put_after_workloads(accepted=accepted, dry_run=server)
-    after = _put(app, [each for each in registered if each.kind.apply_order >= WORKLOAD.apply_order], dry_run=server)
-    after += [each for each in of_apps if each.kind == "Ingress"]
-    changed = [_ResourceOutcome("Node", each.manifest.key, each.changed, each.revision, each.error) for each in changes]
-    published = _published(app, before) if not server else []
-    failure = _report(app, [*changed, *before, *outcomes, *after], format, suffix)
+    ports, published = _published(app, outcomes) if not server else ([], [])
+    failure = _report(app, [*changed, *outcomes], format, suffix, partial(_data, ports, result.findings))
     if dag_images and not server:
-        created = {each.name for each in (*before, *after) if (each.kind, each.changed) == ("Workflow", "created")}
+        created = {each.name for each in outcomes if (each.kind, each.changed) == ("Workflow", "created")}
         dags.begin(app, dag_images, created)
     if dag_images and not failure:
         removed.pause(app, removed_dags, dry_run=server)
     if format == "table" and not server:
         from cloudless.ctl.resources.workload import pinned_tags
 
-        pinned_tags.note_unchecked(app, read.manifests, outcomes)
-    if any(COMPOSE_SERVICE in each.metadata.labels for each in whole.manifests):
-        deployed.note_idle(outcomes)
-    if accepted and not server:
-        deployed.remove(superseded)
-    if not server:
-        deployed.remove_former_routes(read)
+        pinned_tags.note_unchecked(app, split_apps(read)[0].manifests, workloads)
+    if any(COMPOSE_SERVICE in each.metadata.labels for each in read.manifests):
+        _note_idle(app, workloads)
     if wait and not suffix:
         from cloudless.ctl.resources.workload import image_volumes
         from cloudless.ctl.resources.workload import wait as waiting
 
-        keys = [(outcome.namespace, outcome.name) for outcome in outcomes if not outcome.error_code]
-        if keys:
+        if keys := result.workloads:
             done = partial(waiting.print_available, app) if format == "table" else lambda _: None
             waiting.available(app, keys, timeout_ms=timeout_ms, done=done)
-        if services := {each.key for each in whole.documents if COMPOSE_SERVICE in each.metadata.labels} & set(keys):
+        if services := {each.key for each in read.documents if COMPOSE_SERVICE in each.metadata.labels} & set(keys):
             image_volumes.warn_of_ephemeral(app, services)
-        if ingresses := [(each.namespace, each.name) for each in after if each.kind == "Ingress"]:
+        if ingresses := [(each.namespace, each.name) for each in outcomes if each.kind == "Ingress"]:
             from cloudless.ctl.resources.ingress import wait as serving
 
             for ingress in serving.settled(app, ingresses, timeout_ms=timeout_ms):
                 serving.report(app, ingress, table=format == "table" and len(ingresses) <= LINES_MAX)
-    elif any(each.kind == "Ingress" and each.record and not each.record.status.nodes for each in after):
-        app.note(deploying.NO_INGRESS_NODE)
+    elif any(each.kind == "Ingress" and each.record and not each.record.status.nodes for each in outcomes):
+        app.note(NO_INGRESS_NODE)
     if format == "table":
         app.print_lines(published)
     if wait and published:
         from cloudless.ctl.resources.service.published import require_open
 
-        require_open(app, [each.record for each in before if each.kind == "Service"])
+        require_open(app, [each.record for each in outcomes if each.kind == "Service"])
     return failure
 
 
-def _helm_secrets(deployed: DeployedResources, documents: Sequence[Document]) -> dict[tuple[str, str], int]:
+def _helm_secrets(app: App, documents: Sequence[Document]) -> dict[tuple[str, str], int]:
     """The current version of each stored secret that a chart made, in the namespaces of these secrets."""
     keys = [each.key for each in documents if each.kind.name == "Secret"]
-    stored = deployed.listed("Secret", keys, "app.kubernetes.io/managed-by=Helm")
+    stored = app.fabric.listed("Secret", keys, "app.kubernetes.io/managed-by=Helm")
     return {(each.metadata.namespace, each.metadata.name): each.version for each in stored}
 
 
 def _warn_of_new_values(
-    app: App, versions: dict[tuple[str, str], int], outcomes: Sequence[_ResourceOutcome], *, dry_run: bool
+    app: App, versions: dict[tuple[str, str], int], outcomes: Sequence[Outcome], *, dry_run: bool
 ) -> None:
-    for each in (each for each in outcomes if each.kind == "Secret"):
+    for each in (each for each in outcomes if each.kind == "Secret" and each.record is not None):
         if (old := versions.get((each.namespace, each.name))) and each.record.version != old:
             undo = f"`cloudlessctl -n {each.namespace} secret rollback {each.name} --to-version {old}`"
             app.note(
@@ -233,47 +223,42 @@ def _warn_of_new_values(
             )
 
 
-def _outcomes(app: App, answer: Any, *, dry_run: bool) -> Iterator[_ResourceOutcome]:
-    for change in answer.changes:
-        if change.changed in _WORDS:
-            is_read = not dry_run and change.kind in ("Service", "Ingress")
-            record = resources.find(change.kind.lower()).get(app, change.name) if is_read else None
-            yield _ResourceOutcome(change.kind, (app.namespace, change.name), change.changed, 0, record=record)
-        elif change.changed == "deleted" and change.kind == "Ingress":
-            app.note(f"note: ingress/{change.name} is deleted, because no label defines its route any more")
+def _shown(app: App, result: Result, *, dry_run: bool) -> Iterator[Outcome]:
+    """The written resources, with the workloads before their routes, whether or not they are in an app."""
+    for each in sorted(result.outcomes, key=lambda each: _ORDER.get(each.kind, 0)):
+        if each.changed == "deleted" and each.kind == "Ingress":
+            app.note(f"note: ingress/{each.name} is deleted, because no label defines its route any more")
+        elif each.error or (each.changed in _WORDS and (each.kind != "App" or each.record is not None)):
+            if each.record is None and not dry_run and each.kind in ("Service", "Ingress"):
+                each.record = resources.find(each.kind.lower()).get(app, each.name)
+            yield each
 
 
-def _refuse_in_advance(app: App, read: Parsed, *, erase_data: bool) -> None:
-    """The coordinator would refuse each such workload anyway, but only after the rest of its project was applied."""
-    workloads = [each for each in read.manifests if COMPOSE_SERVICE in each.metadata.labels]
-    may_allow = any(each.kind.name in ("Policy", "HostGrant") for each in read.documents)  # they are applied first
-    refused = [
-        outcome
-        for batch in workload_batches(workloads, dry_run=True, erase_data=erase_data)
-        for outcome in rpc.ApplyWorkloads(app.client, batch).outcomes
-        if outcome.error_reason == "DataAtStake" or (outcome.error_reason == "PolicyDenied" and not may_allow)
-    ]
-    if refused:
-        first = refused[0]
-        message = "; ".join(f"workload/{each.name}: {each.error_message}" for each in refused[:LINES_MAX])
-        raise from_code(first.error_code, message + _NOTHING, reason=first.error_reason, remedy=first.error_remedy)
+def _note_idle(app: App, outcomes: Sequence[Outcome]) -> None:
+    """`apply` starts nothing that was stopped or has exited, because a script that repeats it must not repeat a
+    migration or undo a stop."""
+    changes = {(each.namespace, each.name): each.changed for each in outcomes if not each.error}
+    old = [key for key, changed in changes.items() if changed != "created"]
+    for workload in app.fabric.listed("Workload", old, COMPOSE_SERVICE):
+        key, status = (workload.metadata.namespace, workload.metadata.name), workload.status
+        has_exited = changes.get(key) == "unchanged" and (status.completed or status.failed)
+        if key in changes and (is_stopped(workload) or has_exited):
+            state = "is stopped" if is_stopped(workload) else f"has exited with status {status.exit_code}"
+            state = "has failed" if has_exited and status.failed and not status.exit_code else state
+            app.note(f"note: workload/{key[1]} {state}; to start it, run `cloudlessctl compose start`")
 
 
-def _published(app: App, applied: Sequence[_ResourceOutcome]) -> list[str]:
-    """Records in each service's outcome where its node ports are reachable, and returns summary lines."""
-    services = {(each.namespace, each.name): each for each in applied if each.kind == "Service"}
+def _published(app: App, applied: Sequence[Outcome]) -> tuple[list[Any], list[str]]:
+    """Where the services' node ports are reachable, and summary lines. Refreshes the services' records."""
+    services = [each for each in applied if each.kind == "Service"]
     if not services:
-        return []
+        return [], []
     from cloudless.ctl.resources.service import published
 
-    reported = published.reported(app, [each.record for each in services.values()])
-    for outcome, service in zip(services.values(), reported, strict=True):
+    for outcome, service in zip(services, published.reported(app, [each.record for each in services]), strict=True):
         outcome.record = service
-    ports = published.published_ports(app, [each.record for each in services.values()])
-    for port in (each for each in ports if not each.problem):
-        where = {"node": port.node, "address": port.address, "port": port.port, "protocol": port.protocol}
-        services[port.namespace, port.service].published.append({**where, "targetPort": port.target_port})
-    return list(published.summary(ports))
+    ports = published.published_ports(app, [each.record for each in services])
+    return [each for each in ports if not each.problem], list(published.summary(ports))
 
 
 def _print_manifests(app: App, parsed: Sequence[Document], format: str, suffix: str) -> None:
@@ -291,78 +276,46 @@ def _print_manifests(app: App, parsed: Sequence[Document], format: str, suffix: 
         )
 
 
-def _put(app: App, documents: Sequence[Document], *, dry_run: bool) -> list[_ResourceOutcome]:
-    """Writes documents of registered kinds, in order. Raises the first CloudlessError."""
-    outcomes = []
-    for kind, group in groupby(documents, key=lambda document: document.kind):
-        put, of_kind = resources.load(kind).put, list(group)
-        assert put is not None
-        for document, answer in zip(of_kind, put(app, of_kind, dry_run=dry_run), strict=True):
-            record = getattr(answer, kind.singular)
-            outcomes.append(_ResourceOutcome(kind.name, document.key, answer.changed, record.revision, record=record))
-    return outcomes
+def _full_name(outcome: Outcome) -> str:
+    return f"{outcome.kind.lower()}/{outcome.name}"
 
 
-class _ResourceOutcome:
-    """The outcome of a resource that is not a workload. `kind` is spelled as in the manifest."""
-
-    def __init__(
-        self,
-        kind: str,
-        key: tuple[str, str],
-        changed: str,
-        revision: int,
-        error: CloudlessError | None = None,
-        *,
-        record: Any = None,
-    ) -> None:
-        self.kind, self.record = kind, record
-        self.published: list[dict[str, Any]] = []
-        namespace, name = key
-        self.outcome = control_pb2.ApplyOutcome(namespace=namespace, name=name, changed=changed, revision=revision)
-        if error is not None:
-            self.outcome.error_code, self.outcome.error_reason = error.code, error.reason
-            self.outcome.error_message, self.outcome.error_remedy = error.message, error.remedy
-
-    def __getattr__(self, name: str) -> Any:
-        return getattr(self.outcome, name)
+def _data(ports: Sequence[Any], findings: Sequence[Finding], outcome: Outcome) -> dict[str, Any]:
+    key, error = (outcome.kind, outcome.namespace, outcome.name), outcome.error
+    message = control_pb2.ApplyOutcome(
+        namespace=key[1], name=key[2], changed=outcome.changed, revision=outcome.revision
+    )
+    if error is not None:
+        message.error_code, message.error_reason = error.code, error.reason
+        message.error_message, message.error_remedy = error.message, error.remedy
+    published = [
+        {"node": e.node, "address": e.address, "port": e.port, "protocol": e.protocol, "targetPort": e.target_port}
+        for e in ports
+        if ("Service", e.namespace, e.service) == key
+    ]
+    more = {"published": published, "findings": [asdict(e) for e in findings if (e.kind, e.namespace, e.name) == key]}
+    kind = {} if outcome.kind == "Workload" else {"kind": outcome.kind}
+    return {**kind, **formats.plain(message), **{name: items for name, items in more.items() if items}}
 
 
-def _kind(outcome: Any) -> str:
-    return outcome.kind.lower() if isinstance(outcome, _ResourceOutcome) else "workload"
-
-
-def _full_name(outcome: Any) -> str:
-    return f"{_kind(outcome)}/{outcome.name}"
-
-
-def _data(outcome: Any) -> dict[str, Any]:
-    if isinstance(outcome, _ResourceOutcome):
-        published = {"published": outcome.published} if outcome.published else {}
-        return {"kind": outcome.kind, **formats.plain(outcome.outcome), **published}
-    return formats.plain(outcome)
-
-
-def _report(app: App, outcomes: Sequence[Any], format: str, suffix: str) -> int:
+def _report(
+    app: App, outcomes: Sequence[Outcome], format: str, suffix: str, data: Callable[[Outcome], dict[str, Any]]
+) -> int:
     """Prints each outcome. Returns the exit status of the first failure, or 0."""
-    refused = [outcome for outcome in outcomes if outcome.error_code]
     if format in ("json", "yaml"):
-        formats.print_documents(app, format, [_data(outcome) for outcome in outcomes])
+        formats.print_documents(app, format, list(map(data, outcomes)))
     else:
         _lines(app, outcomes, format, suffix)
-    for outcome in refused:
-        message = outcome.error_message or outcome.error_code
-        app.note(f"error: {naming(_kind(outcome), outcome.namespace, outcome.name, message)}")
-        if outcome.error_remedy:
-            app.note(f"hint: {outcome.error_remedy}")
-    if not refused:
-        return 0
-    cls: type[CloudlessError] = BY_CODE.get(refused[0].error_code, Internal)
-    return cls.exit_code
+    codes = [
+        app.note_error(each.error, naming(each.kind.lower(), each.namespace, each.name, each.error.message))
+        for each in outcomes
+        if each.error
+    ]
+    return codes[0] if codes else 0
 
 
-def _lines(app: App, outcomes: Sequence[Any], format: str, suffix: str) -> None:
-    done = [outcome for outcome in outcomes if not outcome.error_code]
+def _lines(app: App, outcomes: Sequence[Outcome], format: str, suffix: str) -> None:
+    done = [outcome for outcome in outcomes if not outcome.error]
     many = len(outcomes) > LINES_MAX
     for outcome in done:
         if format == "name":

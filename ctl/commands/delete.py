@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Annotated, Final
 
 import typer
 
+from cloudless.changes.finding import Finding, Reason
 from cloudless.compose_settings import ComposeSettings
 from cloudless.ctl import resources
 from cloudless.ctl.app import App
@@ -26,9 +27,9 @@ from cloudless.ctl.resources.targets import targets
 from cloudless.ctl.resources.volume import deletion
 from cloudless.ctl.resources.volume import wait as volume_wait
 from cloudless.ctl.resources.workload import wait as waiting
-from cloudless.ctl.resources.workload.deployed import DeployedResources
 from cloudless.ctl.resources.workload.resource import WORKLOAD
-from cloudless.deployed import compose_updates, kubernetes_kinds
+from cloudless.deploy import compose_apps, leftovers
+from cloudless.deploy.deletion import check_manifests
 from cloudless.errors import CloudlessError, NotFound
 
 if TYPE_CHECKING:
@@ -101,13 +102,10 @@ def run(
         found = manifests.read_all(
             app, files, recursive=recursive, compose=compose, build=dag_image, consequence=_NOTHING
         )
-        deployed = DeployedResources(app)
-        deployed.check_owners(found, consequence=_NOTHING, deleting=True)
-        kubernetes_kinds.check_kinds(deployed, found.manifests, consequence=_NOTHING)
-        if not (volumes or erase_data):
-            deployed.refuse_erasure(found, consequence=_NOTHING)
-        superseded = compose_updates.superseded(deployed, found, keep_used=False)
-        deployed.note_orphans(found)
+        check_manifests(app.fabric, found, consequence=_NOTHING, erase_data=volumes or erase_data)
+        superseded = leftovers.superseded(app.fabric, found, keep_used=False)
+        for orphan in leftovers.orphans_of(app.fabric, found, app.fabric.are_two_directories):
+            app.note(compose_apps.orphan_warning(orphan))
         spaces = found.namespaces
         named = sorted((each for each in found.every if each.kind in kinds.APPLIED), key=lambda each: -each.rank())
         chosen = [(resources.load(each.kind), *each.key) for each in named]
@@ -118,12 +116,15 @@ def run(
     if volumes and (apps := [name for resource, _, name in chosen if resource.kind.name == "App"]):
         raise usage("--volumes does not apply to apps here", f"use `cloudlessctl app delete {apps[0]} --volumes`")
     planned = deletion.plan(app, chosen, from_files=bool(files), by_selector=many, with_volumes=volumes, confirmed=yes)
+    going = {(resource.kind.name, namespace, name) for resource, namespace, name in (*planned.others, *planned.volumes)}
+    app.expects = partial(_is_asked_for, going, from_files=bool(files))
     # A selected resource that is gone by now was deleted concurrently.
     remove = partial(delete_all, app, force=force, ignore_not_found=ignore_not_found or many, notes=planned.destroyed)
     code = remove(planned.others)
     if planned.volumes:
         code = remove(planned.volumes) or code
-    DeployedResources(app).remove(superseded)
+    for key in superseded:
+        app.fabric.delete("ConfigMap", *key)
     for line in planned.kept_notes():
         app.note(line)
     kept = {(volume.metadata.namespace, f"volume/{volume.metadata.name}") for volume in planned.kept}
@@ -150,6 +151,13 @@ def deleter(kind: str, help: str, example: str) -> Command:
         return run(app, tuple(f"{kind}/{name}" for name in names), ignore_not_found=ignore_not_found)
 
     return delete_named
+
+
+def _is_asked_for(going: set[tuple[str, str, str]], finding: Finding, *, from_files: bool) -> bool:
+    """The deletions are concurrent, so a workload may lose its secret just before it goes itself."""
+    if finding.reason == Reason.CHANGED_OUTSIDE_APP:
+        return from_files
+    return finding.reason != Reason.REACH_WIDENED and (finding.kind, finding.namespace, finding.name) in going
 
 
 def _named(app: App, what: tuple[str, ...]) -> list[Target]:

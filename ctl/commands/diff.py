@@ -6,17 +6,21 @@ import difflib
 from collections.abc import Iterator
 from typing import TYPE_CHECKING, Any
 
+from cloudless.api import rpc
+from cloudless.changes.finding import Reason
 from cloudless.compose_settings import ComposeSettings
 from cloudless.ctl import resources
 from cloudless.ctl.app import App
 from cloudless.ctl.cli import options
 from cloudless.ctl.cli.tree import command
+from cloudless.ctl.commands.compose.front_end import preview
 from cloudless.ctl.commands.dag_image import dag_image
 from cloudless.ctl.output import formats
 from cloudless.ctl.resources import Resource, kinds, manifests
 from cloudless.ctl.resources.namespace import manifests as namespaces
 from cloudless.ctl.resources.node import manifests as nodes
-from cloudless.deployed.versions import as_stored
+from cloudless.deploy.requests import put_request
+from cloudless.deploy.versions import as_stored
 from cloudless.errors import NotFound
 
 if TYPE_CHECKING:
@@ -37,7 +41,7 @@ def diff(
     """Show how manifests differ from the stored resources.
 
     Omitted fields are compared as their defaults; for a node, they are ignored. Exits with status 0 if nothing differs,
-    and 1 if something does. `plan` shows the effect on replicas.
+    and 1 if something does. The warnings are those that `apply` would give. `plan` shows the effect on replicas.
 
     \b
     cloudlessctl diff -f web.yaml
@@ -54,6 +58,7 @@ def diff(
     namespaces.note_no_action(app, read.namespaces)
     if read.builds:
         read = compose_builds.without_building(app, read)
+    findings = preview(app, read, compose)
     applied = [(resources.load(each.kind), each) for each in read.documents if each.kind in kinds.APPLIED]
     pairs = [(*_versions(app, resource, each), each) for resource, each in applied if resource.to_manifest]
     for change in nodes.changes(app, read.nodes):
@@ -65,8 +70,11 @@ def diff(
             app.print("\n".join(found))
             differs = 1
     for resource, document in applied:
-        if resource.to_manifest is None and resource.put is not None:  # write-only: ask the coordinator
-            (answer,) = resource.put(app, [document], dry_run=True)
+        if document.kind.name == "Secret":  # write-only: ask the coordinator
+            request = put_request(document)
+            request.dry_run = True
+            request.take_over = any(each.reason == Reason.OWNED_BY_ANOTHER for each in findings)
+            answer = app.fabric.call(rpc.PutSecret, request)
             if answer.changed != "unchanged":
                 name = f"{resource.singular}/{document.metadata.name}"
                 app.print(f"{name} would be {answer.changed}; values are not shown")
@@ -88,4 +96,4 @@ def _versions(app: App, resource: Resource, document: Document) -> tuple[dict[st
         stored = resource.stub.get(app, *document.key)
     except NotFound:
         stored = None
-    return {} if stored is None else resource.to_manifest(stored), as_stored(document, stored)
+    return {} if stored is None else resource.to_manifest(stored), as_stored(app.fabric, document)

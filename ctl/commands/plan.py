@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 from collections import Counter
 from collections.abc import Iterable, Sequence
+from dataclasses import asdict
 from datetime import datetime, timedelta
 from typing import Annotated, Any, Final
 
@@ -12,11 +13,13 @@ import typer
 
 from cloudless.api import rpc
 from cloudless.api.v1 import control_pb2
+from cloudless.changes.finding import Finding, Level
 from cloudless.compose_settings import ComposeSettings
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import duration_ms, usage
 from cloudless.ctl.cli import options
 from cloudless.ctl.cli.tree import command
+from cloudless.ctl.commands.compose.front_end import preview
 from cloudless.ctl.commands.cp import changed_files
 from cloudless.ctl.output import formats, table
 from cloudless.ctl.output.times import instant
@@ -25,8 +28,7 @@ from cloudless.ctl.resources.cells import rough_bytes
 from cloudless.ctl.resources.namespace import manifests as namespaces
 from cloudless.ctl.resources.stub import fill_spec
 from cloudless.ctl.resources.volume.resource import VOLUME
-from cloudless.ctl.resources.workload.deployed import DeployedResources
-from cloudless.errors import Conflict, InvalidArgument, PermissionDenied
+from cloudless.errors import InvalidArgument
 
 LINES_MAX: Final = 200  # changes listed; the rest are only counted
 _VERBS: Final = {
@@ -52,7 +54,7 @@ def plan(
 ) -> None:
     """Show which replicas an apply would start, stop or move, and where.
 
-    Also lists the volumes that would be created, kept or erased.
+    Also lists the volumes that would be created, kept or erased, and gives the warnings that `apply` would give.
 
     Nothing is changed. The coordinator runs its scheduler and reconciler on a copy of the current state. It assumes
     that every replica starts at once, so it cannot predict the effect of a version that fails to start.
@@ -64,9 +66,9 @@ def plan(
 
     request = control_pb2.PlanWorkloadsRequest()
     compose = ComposeSettings(profiles, env_files, project_name, project_directory)
-    workloads, volumes = _read(app, files, compose, recursive=recursive)
+    workloads, volumes, findings = _read(app, files, compose, recursive=recursive)
     if not workloads and not volumes:  # `_read` has already reported any other kinds
-        _print(app, control_pb2.PlanWorkloadsResponse(), format)
+        _print(app, control_pb2.PlanWorkloadsResponse(), format, findings)
         return
     for item in workloads:
         fill_spec(item, request.workloads.add())
@@ -74,7 +76,12 @@ def plan(
         convert.fill(
             volume.metadata, request.volumes.add(size_bytes=volume.spec.size_bytes, node=volume.spec.node).metadata
         )
-    _print(app, rpc.PlanWorkloads(app.client, request), format)
+    answer = rpc.PlanWorkloads(app.client, request)
+    reasons = {(e.namespace, e.name): e.reason for e in findings if e.kind == "Workload" and e.level != Level.NOTE}
+    for each in answer.workloads:
+        if not each.message and (reason := reasons.get((each.namespace, each.name))):
+            each.message = f"{reason}: see the warning"
+    _print(app, answer, format, findings)
 
 
 @command("simulate")
@@ -123,8 +130,8 @@ def simulate(
 
 def _read(
     app: App, files: Sequence[str], compose: ComposeSettings, *, recursive: bool
-) -> tuple[Sequence[Any], Sequence[Any]]:
-    """The workloads and volumes in the files. Raises InvalidArgument for another resource that affects placement."""
+) -> tuple[Sequence[Any], Sequence[Any], list[Finding]]:
+    """The workloads, the volumes and the findings. Raises InvalidArgument for another kind that affects placement."""
     parsed = manifests.read_all(app, files, recursive=recursive, compose=compose)
     namespaces.note_no_action(app, parsed.namespaces)
     if parsed.builds:
@@ -143,14 +150,8 @@ def _read(
         *first, last = sorted({other.kind.plural for other in others}, reverse=True)
         skipped = f"{', '.join(first)} and {last}" if first else last
         app.note(f"{skipped} are skipped because they have no replicas: `cloudlessctl diff` shows what would change")
-    try:
-        DeployedResources(app).check_owners(parsed, consequence=", so `apply` will refuse")
-    except Conflict as conflict:
-        app.note(f"warning: {conflict.message}")
-    except PermissionDenied:  # a viewer may plan, but not list secrets
-        app.note("note: your role cannot check whether the resources belong to another Compose project")
     changed_files.note_changes(app, parsed)
-    return parsed.manifests, volumes
+    return parsed.manifests, volumes, preview(app, parsed, compose)
 
 
 def moment_ms(text: str, now_ms: int) -> int:
@@ -174,9 +175,11 @@ def _split(values: Iterable[str]) -> list[str]:
     return list(dict.fromkeys(part.strip() for value in values for part in value.split(",") if part.strip()))
 
 
-def _print(app: App, answer: Any, format: str) -> None:
+def _print(app: App, answer: Any, format: str, findings: Sequence[Finding] = ()) -> None:
     if format != "table":
-        formats.print_data(app, format, formats.plain(answer))
+        formats.print_data(
+            app, format, formats.plain(answer) | ({"findings": list(map(asdict, findings))} if findings else {})
+        )
     elif not answer.changes and not answer.workloads:
         app.print("no replica would start, stop or move")
     else:

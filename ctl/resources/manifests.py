@@ -5,18 +5,17 @@ from __future__ import annotations
 import os
 import shlex
 import sys
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from functools import cache
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 from cloudless.compose_settings import ComposeSettings
-from cloudless.core.syntax.labels import COMPOSE_CONTENT
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import usage
 from cloudless.ctl.resources import compose_directories
-from cloudless.deployed.compose_requests import as_apps
+from cloudless.deploy.projects import as_apps
 from cloudless.errors import InvalidArgument, NotFound
 from cloudless.wording import counted
 
@@ -54,9 +53,7 @@ def read_all(
         compose_directories.note_overrides(app, files)
     local = workstation(app, compose or ComposeSettings())
     if compose is not None and not offline:
-        from cloudless.ctl.resources.workload.deployed import DeployedResources
-
-        local = replace(local, app_names=DeployedResources(app).app_names, volume_content=volume_content(app))
+        local = connected(app, local)
     offline = offline or compose is None
     return read_sources(app, sources, local, consequence=consequence, bundles=bundles, offline=offline, build=build)
 
@@ -78,17 +75,14 @@ def workstation(app: App, compose: ComposeSettings) -> Workstation:
     return Workstation(working_directory(), app.environment, compose)
 
 
-def volume_content(app: App) -> Callable[[str], str | None]:
-    """`Workstation.volume_content`. Lists the volumes on first use."""
-
-    @cache
-    def recorded() -> dict[str, str]:
-        from cloudless.ctl.resources.workload.deployed import DeployedResources
-
-        volumes = DeployedResources(app).listed("Volume", [(app.namespace, "")], "")
-        return {each.metadata.name: each.metadata.annotations.get(COMPOSE_CONTENT, "") for each in volumes}
-
-    return lambda name: recorded().get(name)
+def connected(app: App, local: Workstation, *, adopting: bool = False) -> Workstation:
+    """Asks the fabric only for a Compose project, so a mistake in a file is reported even without a context."""
+    recorded = cache(lambda: app.fabric.volume_content())
+    return replace(
+        local,
+        app_names=lambda model: app.fabric.app_names(model, adopting=adopting),
+        volume_content=lambda name: recorded()(name),
+    )
 
 
 def read_sources(

@@ -5,7 +5,7 @@ from __future__ import annotations
 import importlib
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import KW_ONLY, dataclass, field
-from typing import TYPE_CHECKING, Any, NamedTuple, Protocol
+from typing import Any, NamedTuple
 
 from cloudless.ctl.app import App
 from cloudless.ctl.output.formats import plain
@@ -14,9 +14,6 @@ from cloudless.ctl.resources.stub import Stub
 from cloudless.ctl.resources.stub import Watch as Watch
 from cloudless.errors import InvalidArgument, NotFound
 from cloudless.resources import Kind
-
-if TYPE_CHECKING:
-    from cloudless.resources.document import Document
 
 
 @dataclass(frozen=True)
@@ -34,11 +31,6 @@ class Column(NamedTuple):
     header: str
     cell: Cell
     wide: bool = False
-
-
-class Put(Protocol):
-    def __call__(self, app: App, documents: Sequence[Document], *, dry_run: bool) -> list[Any]:
-        """Writes documents of one kind and returns the response to each. Raises the first CloudlessError."""
 
 
 @dataclass(frozen=True, eq=False, repr=False)
@@ -61,7 +53,6 @@ class Resource:
     # None: the type does not support the operation.
     watch: Watch | None = None
     stub: Stub | None = None
-    put: Put | None = None
     delete: Callable[[App, str, str, bool], None] | None = None  # takes the namespace, the name and `--force`
     to_manifest: Callable[[Any], dict[str, Any]] | None = None  # for `diff`, `edit` and `label`
 

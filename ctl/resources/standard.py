@@ -6,20 +6,16 @@ these defaults overrides fields of the result with `dataclasses.replace`.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator
 from functools import partial
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 from cloudless.ctl.app import App
 from cloudless.ctl.output.times import age, instant
 from cloudless.ctl.resources.describe import fields
 from cloudless.ctl.resources.resource import Column, Resource, default_namespace
 from cloudless.ctl.resources.stub import Stub
-from cloudless.deployed.versions import to_manifest as to_manifest
-
-if TYPE_CHECKING:
-    from cloudless.resources.document import Document
-
+from cloudless.deploy.versions import to_manifest as to_manifest
 
 NAME_COLUMN: Final = Column("NAME", lambda item, _: item.metadata.name)
 AGE_COLUMN: Final = Column("AGE", lambda item, at: age(item.created_at_ms, at.now_ms))
@@ -38,9 +34,6 @@ def standard(
     def data(item: Any) -> dict[str, Any]:
         return with_revision(to_manifest(kind, item), item) | ({"status": status(item)} if status else {})
 
-    def put(app: App, documents: Sequence[Document], *, dry_run: bool) -> list[Any]:
-        return [stub.put(app, document, dry_run=dry_run) for document in documents]
-
     return Resource(
         kind,
         columns,
@@ -52,7 +45,6 @@ def standard(
         data=data,
         watch=stub.watch(),
         stub=stub,
-        put=put,
         delete=lambda app, namespace, name, _force: stub.delete(app, namespace, name),
         to_manifest=partial(to_manifest, kind),
     )

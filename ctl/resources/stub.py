@@ -58,7 +58,6 @@ class Stub:
     """Every method raises CloudlessError if the coordinator refuses the call."""
 
     kind: Kind
-    fill: Callable[[Any, Any], None] = fill_spec  # copies a document into a put request
     put_verb: str = "Put"
 
     def items(self, app: App, query: Query) -> tuple[list[Any], int]:
@@ -72,9 +71,9 @@ class Stub:
 
     def put(self, app: App, document: Document, *, dry_run: bool = False, expected_revision: int | None = None) -> Any:
         """Returns the response. Raises Conflict if the record's revision is not `expected_revision`."""
-        method = self._method(self.put_verb)
-        request = method.request()
-        self.fill(document, request)
+        from cloudless.deploy.requests import put_request
+
+        method, request = self._method(self.put_verb), put_request(document, verb=self.put_verb)
         if dry_run:
             request.dry_run = True
         if expected_revision is not None:

@@ -20,11 +20,10 @@ from cloudless.api.v1 import (
     secret_pb2_grpc,
 )
 from cloudless.api.v1.secret_pb2 import CreateSecretRequest, DeleteSecretRequest
-from cloudless.client._apps import app_request
-from cloudless.client._manifests import workload_batches
 from cloudless.coordinator.access.policies.state import PutPolicy
 from cloudless.coordinator.apps.core.members import resources_in
 from cloudless.core.syntax.labels import APP, COMPOSE_PROJECT, COMPOSE_UPLOAD
+from cloudless.deploy.requests import app_request, workload_batches
 from cloudless.manifest import Source, parse
 from cloudless.resources.app.model import MEMBER_KINDS, REVISIONS_MAX
 from cloudless.testing.coordinator import running_coordinator

@@ -242,7 +242,7 @@ SHOP_FILES = {
 async def shop(coordinator, tmp_path, monkeypatch):
     """An app from `compose up`, with each kind of mounted file. Returns a function that gives the workloads' specs."""
     monkeypatch.setattr("cloudless.ctl.commands.compose.started.wait", lambda *_, **__: None)  # there is no node
-    monkeypatch.setattr("cloudless.ctl.commands.compose.deploying.upload", lambda *_: None)
+    monkeypatch.setattr("cloudless.ctl.commands.compose.front_end.Terminal.upload", lambda *_: None)
     monkeypatch.setenv("TAG", "7")
     for name, text in SHOP_FILES.items():
         (path := tmp_path / "shop" / name).parent.mkdir(parents=True, exist_ok=True)

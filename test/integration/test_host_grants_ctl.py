@@ -12,8 +12,8 @@ from pathlib import Path
 import pytest
 
 from cloudless.api.v1 import app_pb2, app_pb2_grpc, hostgrant_pb2, hostgrant_pb2_grpc
-from cloudless.client._apps import app_request
 from cloudless.core.model import Role
+from cloudless.deploy.requests import app_request
 from cloudless.manifest import Source, parse
 from cloudless.testing.coordinator import RunningCoordinator, failure_of, running_coordinator
 from cloudless.testing.ctl import in_thread

@@ -3,6 +3,7 @@ from cloudless.api.v1 import app_git_pb2 as _app_git_pb2
 from cloudless.api.v1 import app_update_pb2 as _app_update_pb2
 from cloudless.api.v1 import autoscaler_pb2 as _autoscaler_pb2
 from cloudless.api.v1 import bucket_pb2 as _bucket_pb2
+from cloudless.api.v1 import change_pb2 as _change_pb2
 from cloudless.api.v1 import configmap_pb2 as _configmap_pb2
 from cloudless.api.v1 import control_pb2 as _control_pb2
 from cloudless.api.v1 import discovery_pb2 as _discovery_pb2
@@ -237,16 +238,18 @@ class AppChange(_message.Message):
     def __init__(self, kind: _Optional[str] = ..., name: _Optional[str] = ..., changed: _Optional[str] = ...) -> None: ...
 
 class ApplyAppResponse(_message.Message):
-    __slots__ = ("app", "changed", "changes", "warnings")
+    __slots__ = ("app", "changed", "changes", "warnings", "plan")
     APP_FIELD_NUMBER: _ClassVar[int]
     CHANGED_FIELD_NUMBER: _ClassVar[int]
     CHANGES_FIELD_NUMBER: _ClassVar[int]
     WARNINGS_FIELD_NUMBER: _ClassVar[int]
+    PLAN_FIELD_NUMBER: _ClassVar[int]
     app: App
     changed: str
     changes: _containers.RepeatedCompositeFieldContainer[AppChange]
     warnings: _containers.RepeatedScalarFieldContainer[str]
-    def __init__(self, app: _Optional[_Union[App, _Mapping]] = ..., changed: _Optional[str] = ..., changes: _Optional[_Iterable[_Union[AppChange, _Mapping]]] = ..., warnings: _Optional[_Iterable[str]] = ...) -> None: ...
+    plan: _change_pb2.ChangePlan
+    def __init__(self, app: _Optional[_Union[App, _Mapping]] = ..., changed: _Optional[str] = ..., changes: _Optional[_Iterable[_Union[AppChange, _Mapping]]] = ..., warnings: _Optional[_Iterable[str]] = ..., plan: _Optional[_Union[_change_pb2.ChangePlan, _Mapping]] = ...) -> None: ...
 
 class RollbackAppRequest(_message.Message):
     __slots__ = ("namespace", "name", "number", "dry_run", "erase_data")
@@ -263,16 +266,18 @@ class RollbackAppRequest(_message.Message):
     def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ..., number: _Optional[int] = ..., dry_run: bool = ..., erase_data: bool = ...) -> None: ...
 
 class RollbackAppResponse(_message.Message):
-    __slots__ = ("app", "changed", "changes", "warnings")
+    __slots__ = ("app", "changed", "changes", "warnings", "plan")
     APP_FIELD_NUMBER: _ClassVar[int]
     CHANGED_FIELD_NUMBER: _ClassVar[int]
     CHANGES_FIELD_NUMBER: _ClassVar[int]
     WARNINGS_FIELD_NUMBER: _ClassVar[int]
+    PLAN_FIELD_NUMBER: _ClassVar[int]
     app: App
     changed: str
     changes: _containers.RepeatedCompositeFieldContainer[AppChange]
     warnings: _containers.RepeatedScalarFieldContainer[str]
-    def __init__(self, app: _Optional[_Union[App, _Mapping]] = ..., changed: _Optional[str] = ..., changes: _Optional[_Iterable[_Union[AppChange, _Mapping]]] = ..., warnings: _Optional[_Iterable[str]] = ...) -> None: ...
+    plan: _change_pb2.ChangePlan
+    def __init__(self, app: _Optional[_Union[App, _Mapping]] = ..., changed: _Optional[str] = ..., changes: _Optional[_Iterable[_Union[AppChange, _Mapping]]] = ..., warnings: _Optional[_Iterable[str]] = ..., plan: _Optional[_Union[_change_pb2.ChangePlan, _Mapping]] = ...) -> None: ...
 
 class GetAppContentRequest(_message.Message):
     __slots__ = ("namespace", "name", "number")

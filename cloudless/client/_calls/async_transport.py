@@ -5,19 +5,23 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import weakref
-from collections.abc import AsyncIterator, Sequence
-from typing import TYPE_CHECKING, Any
+from collections.abc import AsyncIterator, Callable, Sequence
+from typing import TYPE_CHECKING, Any, TypeVar
 
 import grpc
 
+from cloudless.aio.from_thread import blocking
+from cloudless.api.methods import Call
 from cloudless.client._calls import routing as _routing
 from cloudless.client._calls.retries import Retries
-from cloudless.client._calls.routing import HEALTH_CHECK, Round, Router, is_response
+from cloudless.client._calls.routing import HEALTH_CHECK, Round, Router, is_response, without_findings
 from cloudless.errors import CloudlessError, DeadlineExceeded
 from cloudless.identity.channel import open_channel, write_to
 
 if TYPE_CHECKING:
     from cloudless.identity.credentials import Credentials
+
+T = TypeVar("T")
 
 
 class AsyncTransport(Router):
@@ -32,6 +36,16 @@ class AsyncTransport(Router):
             call.cancel()
         for channel in self._take_channels():
             await channel.close()
+
+    async def run_blocking(self, work: Callable[[Callable[[Call], Any]], T]) -> T:
+        """Runs a deployment in a thread, because it reads files. It gets a function that makes a call."""
+
+        async def send(call: Call) -> Any:
+            with without_findings():
+                return await self.call(call.service, call.method, call.request, write=call.write)
+
+        with blocking(send) as from_thread:
+            return await asyncio.to_thread(work, from_thread)
 
     async def call(
         self,

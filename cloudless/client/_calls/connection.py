@@ -10,6 +10,7 @@ from typing import Any, Final, Self
 
 from cloudless import contexts
 from cloudless.aio.clock import SystemClock
+from cloudless.client._calls.findings import warn_of
 from cloudless.client._calls.routing import Router, closed_error
 from cloudless.client._calls.steps import milliseconds
 from cloudless.contexts import Context
@@ -100,6 +101,7 @@ class Connection:
             "clock": SystemClock(),
             "timeout_ms": milliseconds(self._timeout_s),
             "on_learnt": None if self._context.name in _FIXED else lambda _: None,
+            "on_finding": warn_of,
         }
 
     def _with_token(self, token: str, router: Router) -> Self:

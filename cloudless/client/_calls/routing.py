@@ -11,7 +11,9 @@ import importlib
 import os
 import threading
 import uuid
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from contextlib import contextmanager
+from contextvars import ContextVar
 from functools import cache
 from typing import TYPE_CHECKING, Any, Final
 
@@ -27,6 +29,7 @@ from cloudless.identity.channel import (
     COORDINATORS_METADATA,
     COORDINATORS_NOW_TRAILER,
     ERROR_TRAILER,
+    FINDINGS_TRAILER,
     LINEARIZABLE,
     TRUST_TRAILER,
     addresses_digest,
@@ -36,12 +39,14 @@ from cloudless.identity.channel import (
 from cloudless.request_size import check_request_size
 
 if TYPE_CHECKING:
+    from cloudless.changes.finding import Finding
     from cloudless.identity.credentials import Credentials
 
 # After this long without a response, the next coordinator is tried as well: the first may have failed silently.
 HEDGE_MS: Final = 1_000
 # A coordinator that was unreachable is tried last for this long.
 AVOIDED_MS: Final = 5_000
+_SHOWS_FINDINGS: Final = ContextVar("shows_findings", default=True)
 HEALTH_CHECK: Final = "/grpc.health.v1.Health/Check"
 
 # A coordinator that starts or stops can break a handshake, so another one is tried before these are reported.
@@ -70,6 +75,16 @@ def closed_error() -> FailedPrecondition:
     return FailedPrecondition(
         "the client is closed", reason="ClientClosed", remedy="a write that was in progress may have been applied"
     )
+
+
+@contextmanager
+def without_findings() -> Iterator[None]:
+    """For the calls of a deployment. A single one may have findings that the whole does not."""
+    token = _SHOWS_FINDINGS.set(False)
+    try:
+        yield
+    finally:
+        _SHOWS_FINDINGS.reset(token)
 
 
 class Round:
@@ -146,7 +161,9 @@ class Router:
         on_learnt: Callable[[tuple[str, ...]], None] | None = None,
         traceparent: str | None = None,
         on_rotated: Callable[[Credentials], None] = lambda credentials: None,
+        on_finding: Callable[[Finding], None] = lambda finding: None,
     ) -> None:
+        self._on_finding = on_finding
         self.addresses = tuple(addresses)
         self.timeout_ms = timeout_ms
         self.consistency = consistency
@@ -215,6 +232,12 @@ class Router:
         for key, value in trailers or ():
             if key == COORDINATORS_NOW_TRAILER and self._on_learnt is not None:
                 self._learn(address, tuple(part for part in str(value).split(",") if part))
+            elif key == FINDINGS_TRAILER and _SHOWS_FINDINGS.get():
+                from cloudless.api.v1.change_pb2 import ChangePlan
+                from cloudless.changes.finding import Finding
+
+                for each in ChangePlan.FromString(value).findings:
+                    self._on_finding(Finding.of(each))
             elif key == TRUST_TRAILER and self._credentials is not None:
                 self._outdated = self._outdated or value != bundle_digest(self._credentials.bundle_pem)
 

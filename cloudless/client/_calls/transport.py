@@ -6,7 +6,7 @@ import queue
 import threading
 import time
 from collections.abc import Callable, Iterator, Sequence
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, TypeVar
 
 import grpc
 
@@ -18,7 +18,10 @@ from cloudless.errors import CloudlessError, DeadlineExceeded
 from cloudless.identity.channel import open_sync_channel
 
 if TYPE_CHECKING:
+    from cloudless.api.methods import Call
     from cloudless.identity.credentials import Credentials
+
+T = TypeVar("T")
 
 
 class Transport(Router):
@@ -61,6 +64,15 @@ class Transport(Router):
             else:
                 self._follow_if_outdated()
                 return answer
+
+    def send(self, call: Call) -> Any:
+        """`deploy.fabric.Fabric.send`."""
+        with _routing.without_findings():
+            return self.call(call.service, call.method, call.request, write=call.write)
+
+    def run_blocking(self, work: Callable[[Callable[[Call], Any]], T]) -> T:
+        """Runs a deployment, which gets `send`."""
+        return work(self.send)
 
     def locate(self, timeout_ms: int | None = None) -> None:
         """Searches for coordinators on a LAN, if none answers at its known address."""

@@ -29,6 +29,7 @@ from cloudless.coordinator.rpc.call import current
 from cloudless.coordinator.rpc.kind import KindHandlers, PutRequest
 from cloudless.coordinator.rpc.method import READ, WRITE, Audit, Method
 from cloudless.coordinator.rpc.request_reading import expected_revision
+from cloudless.coordinator.rpc.review import plan_message
 from cloudless.coordinator.rpc.services.admission import role_in
 from cloudless.coordinator.rpc.staging import Stage, transact
 from cloudless.coordinator.storage.buckets.state import PutBucket
@@ -114,7 +115,7 @@ class Apps(KindHandlers[App, AppSpec]):
         outcome = outcome or Outcome("updated")
         app = self.renderer(state)(find_app(state, *key))
         fields = {"app": app, "changed": outcome.changed, "changes": outcome.messages()}
-        return fields | {"warnings": outcome.warnings}
+        return fields | {"warnings": outcome.warnings, "plan": plan_message(outcome.findings)}
 
 
 # The put and delete of every kind that an app can own need the same role.

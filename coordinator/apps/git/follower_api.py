@@ -108,7 +108,7 @@ class Followers(BaseHandlers):
         return response
 
     async def GetGitDeployment(self, request: pb.GetGitDeploymentRequest, context: Any) -> pb.GetGitDeploymentResponse:
-        from cloudless.deployed import compose_apps  # the parser's packages are slow to import
+        from cloudless.deploy import compose_apps  # the parser's packages are slow to import
         from cloudless.manifest.compose_model import ComposeModel
 
         state = self._backend.state
@@ -208,7 +208,7 @@ def _image_nodes(state: State, own: Node) -> list[str]:
 
 
 class _Deployed:
-    """`cloudless.deployed.Deployed` for one namespace. Stored records have the fields of the API's."""
+    """`cloudless.deploy.Deployed` for one namespace. Stored records have the fields of the API's."""
 
     def __init__(self, state: State, namespace: str) -> None:
         self._resources = members.resources_in(state, namespace)

@@ -2,9 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Any
+from typing import Annotated
 
 import typer
 
@@ -20,15 +19,8 @@ from cloudless.ctl.output import formats
 from cloudless.ctl.resources import manifests
 from cloudless.ctl.resources.app import changes
 from cloudless.ctl.resources.app.resource import STUB
-from cloudless.ctl.resources.schema_check import check_coordinators
-from cloudless.ctl.resources.workload.deployed import DeployedResources
-from cloudless.deployed import compose_apps
-from cloudless.request_size import check_request_size
+from cloudless.deploy import NOTHING, compose_apps
 
-if TYPE_CHECKING:
-    from cloudless.manifest import Source
-
-_NOTHING = "; nothing was applied"
 _Name = Annotated[str, typer.Argument(metavar="NAME", autocompletion=options.names_of("app"))]
 _DryRun = Annotated[bool, typer.Option("--dry-run", help="Only report what would change.")]
 
@@ -68,7 +60,9 @@ def apply(
     cloudlessctl app apply shop -f deploy/ --wait
     cloudlessctl app apply db --chart ./postgresql --values prod.yaml
     """
-    from cloudless.client._apps import app_request
+    from cloudless.ctl.commands.compose.front_end import Terminal
+    from cloudless.deploy import sequence
+    from cloudless.deploy.requests import manifests_source
     from cloudless.manifest import Source
 
     timeout_ms = duration_ms(timeout, "--timeout")
@@ -83,38 +77,22 @@ def apply(
         sources = [Source(charts.RENDERED, source.files[charts.RENDERED])]
     else:
         sources, stored = list(manifests.sources_of(app, files, recursive=recursive)), []
-        source = _source(files, sources)
-    read = manifests.read_sources(app, sources, manifests.workstation(app, ComposeSettings()), consequence=_NOTHING)
+        source = manifests_source("stdin" if files[0] == "-" else str(Path(files[0]).resolve()), sources)
+    read = manifests.read_sources(app, sources, manifests.workstation(app, ComposeSettings()), consequence=NOTHING)
     if read.projects:
         raise usage("this is a Compose project", "run `cloudlessctl compose up -d` in its directory")
-    check_coordinators(app, read.documents, consequence=_NOTHING)
-    request, uploads = app_request(name, app.namespace, read.documents, source, stored=stored)
-    request.MergeFrom(app_pb2.ApplyAppRequest(cause="app apply", take_over=take_over, erase_data=erase_data))
-    check_request_size(request)
-    answer = _send(app, request, uploads, dry_run=dry_run)
-    changes.report(app, answer, format, dry_run=dry_run)
+    wanted = sequence.Options(
+        cause="app apply",
+        app=sequence.ManifestApp(name, source, stored),
+        dry_run=dry_run,
+        take_over=take_over,
+        erase_data=erase_data,
+    )
+    front_end = Terminal(app, timeout_ms)
+    (answer,) = front_end.deployment(front_end.prepare(read, wanted), wanted).run().checked().apps
+    changes.print_changes(app, answer, format, dry_run=dry_run)
     if wait and not dry_run:
         changes.await_workloads(app, answer.app, timeout_ms=timeout_ms)
-
-
-def _source(files: Sequence[str], sources: Sequence[Source]) -> app_pb2.AppSource:
-    def text(path: str) -> str:  # a path need not be UTF-8
-        return path.encode(errors="replace").decode()
-
-    return app_pb2.AppSource(
-        type="manifests",
-        origin="stdin" if files[0] == "-" else text(str(Path(files[0]).resolve())),
-        files={text(each.name): each.data if isinstance(each.data, bytes) else each.data.encode() for each in sources},
-    )
-
-
-def _send(app: App, request: Any, uploads: Sequence[Any], *, dry_run: bool) -> Any:
-    if uploads and not dry_run:
-        _send(app, request, (), dry_run=True)
-        for upload in uploads:
-            rpc.PutConfigMap(app.client, upload)
-    request.dry_run = dry_run
-    return rpc.ApplyApp(app.client, request)
 
 
 @command("delete")
@@ -136,7 +114,7 @@ def delete(
     cloudlessctl app delete shop --volumes --dry-run
     """
     request = app_pb2.DeleteAppRequest(namespace=app.namespace, name=name, volumes=volumes, dry_run=dry_run)
-    deployed = DeployedResources(app)
+    deployed = app.fabric
     present = [each.metadata.name for each in deployed.listed("Volume", [(app.namespace, "")], "") if not each.deleting]
     anonymous = compose_apps.anonymous_volumes_of(STUB.get(app, app.namespace, name), present)
     answer = rpc.DeleteApp(app.client, request)

@@ -18,7 +18,6 @@ from cloudless.ctl.output import formats
 from cloudless.ctl.output.times import span
 from cloudless.ctl.resources.app import updates
 from cloudless.ctl.resources.app.resource import STUB
-from cloudless.ctl.resources.workload.deployed import DeployedResources
 from cloudless.errors import FailedPrecondition
 from cloudless.resources.app.updates import activity, is_running
 
@@ -204,7 +203,7 @@ def update_policy(
         policy.exclude_volumes[:] = sorted({*policy.exclude_volumes, *exclude} - set(include))
     if policy != item.spec.updates:
         rpc.PutApp(app.client, request)
-    present = DeployedResources(app).listed("Volume", [(app.namespace, name)], "") if exclude else ()
+    present = app.fabric.listed("Volume", [(app.namespace, name)], "") if exclude else ()
     for each in sorted({*exclude} - {*include} - {volume.metadata.name for volume in present}):
         app.note(f"warning: volume/{each} does not exist, so updates are refused; undo with --include-volume {each}")
     if format != "table":

@@ -1,7 +1,7 @@
 """`compose`: Docker Compose's commands, on the app of the project in the working directory.
 
 project     finds the project's files and name, and its deployed services; every command starts with `Project.of`
-deploying   checks, builds and applies a project, for `up` and for `apply`
+front_end   builds, uploads and prints for a deployment, also for `apply` and `app apply`
 started     waits until services have started
 
 The other modules have the commands.

@@ -10,6 +10,7 @@ import typer
 
 from cloudless.api import rpc
 from cloudless.api.v1 import app_pb2, spec_pb2
+from cloudless.changes.finding import Reason
 from cloudless.core.syntax.labels import COMPOSE_PROJECT
 from cloudless.core.translated.compose_names import dns_label, label_value
 from cloudless.ctl import resources
@@ -23,9 +24,10 @@ from cloudless.ctl.resources.volume import deletion
 from cloudless.ctl.resources.volume import wait as volume_wait
 from cloudless.ctl.resources.volume.resource import VOLUME, uses
 from cloudless.ctl.resources.workload import wait as waiting
-from cloudless.ctl.resources.workload.deployed import DeployedResources
-from cloudless.deployed import compose_apps
-from cloudless.deployed.compose_apps import Name, service_of
+from cloudless.deploy import compose_apps
+from cloudless.deploy.compose_apps import Name, service_of
+from cloudless.deploy.deletion import refuse_erasure
+from cloudless.deploy.fabric import Fabric
 from cloudless.resources.app import updates
 
 _TIMEOUT_MS: Final = 600_000
@@ -56,7 +58,8 @@ def down(
     cloudlessctl compose down -v --remove-orphans
     """
     app.flush_lines()
-    project, deployed = Project.of(app), DeployedResources(app)
+    app.expects = lambda finding: finding.reason == Reason.CHANGED_OUTSIDE_APP
+    project, deployed = Project.of(app), app.fabric
     namespace, name = project.key
     record = compose_apps.find_app(deployed, namespace, project.name)
     compose_apps.check_app(record, project.name)
@@ -75,7 +78,7 @@ def down(
         going |= {key: each for key, each in workloads.items() if _is_empty(each) and each not in orphans}
     staying = workloads.keys() - going.keys()
     if not (volumes or erase_data):
-        deployed.refuse_deletion({(namespace, each) for each in going}, consequence=_NOTHING)
+        refuse_erasure(deployed, {(namespace, each) for each in going}, consequence=_NOTHING)
     own = compose_apps.needed_by(stored, going) if names else stored.keys()
     gone = [key for key in stored if key in own and key[0] != "Volume"]
     gone = [key for key in gone if key not in compose_apps.needed_by(stored, staying)]
@@ -117,7 +120,7 @@ def down(
 
 def _volumes(
     project: Project,
-    deployed: DeployedResources,
+    deployed: Fabric,
     record: Any | None,
     stored: Mapping[Name, Any],
     going: Mapping[str, Any],

@@ -16,7 +16,6 @@ from cloudless.ctl.commands.compose import Services
 from cloudless.ctl.commands.compose.project import Project, chosen_workloads
 from cloudless.ctl.output.progress import Progress
 from cloudless.ctl.resources.stub import fill_spec
-from cloudless.ctl.resources.workload.deployed import DeployedResources
 
 _Quiet = Annotated[bool, typer.Option("-q", "--quiet", help="Print only errors.")]
 
@@ -42,7 +41,7 @@ def pull(
     """
     project = Project.of(app)
     read = project.render(names)
-    DeployedResources(app).check_directory(project.model)
+    app.fabric.check_directory(project.model)
     chosen, built = chosen_workloads(read, names, with_dependencies=include_deps), {e.image for e in read.builds}
     request = app_pb2.PullAppImagesRequest(namespace=project.key[0], name=project.key[1])
     for manifest in read.manifests:

@@ -25,7 +25,6 @@ from cloudless.ctl.resources.replica.calls import unready_nodes
 from cloudless.ctl.resources.replica.status import ENDED, replica_status
 from cloudless.ctl.resources.service.published import PublishedPort, host_port, published_ports
 from cloudless.ctl.resources.workload import status as verdicts
-from cloudless.ctl.resources.workload.deployed import DeployedResources
 
 Format = Annotated[Literal["table", "json"], typer.Option("--format", "-o", help="Output format.")]
 _PORTS_SHOWN: Final = 6
@@ -87,7 +86,7 @@ def ls(
     \b
     cloudlessctl compose ls -a
     """
-    listed = partial(DeployedResources(app).listed, keys=[(app.namespace, "")], label=COMPOSE_PROJECT)
+    listed = partial(app.fabric.listed, keys=[(app.namespace, "")], label=COMPOSE_PROJECT)
     apps = [each for each in listed("App") if each.history]
     origins = {each.metadata.labels[COMPOSE_PROJECT]: each.history[-1].origin for each in apps}
     states: dict[str, Counter[str]] = {name: Counter() for name in origins}

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass, replace
-from functools import cached_property, partial
+from functools import cached_property
 from graphlib import TopologicalSorter
 from typing import TYPE_CHECKING, Any
 
@@ -16,8 +16,7 @@ from cloudless.ctl.arguments import usage
 from cloudless.ctl.resources import Query, compose_directories, manifests
 from cloudless.ctl.resources.replica.calls import list_replicas
 from cloudless.ctl.resources.replica.resource import REPLICA
-from cloudless.ctl.resources.workload.deployed import DeployedResources
-from cloudless.deployed import compose_apps
+from cloudless.deploy import compose_apps
 from cloudless.errors import NotFound
 from cloudless.wording import listed
 
@@ -94,8 +93,7 @@ class Project:
         profiles = tuple(sorted(self.model.profiles | self.model.profiles_of(names)))
         local = manifests.workstation(self._app, replace(self.settings, profiles=profiles, app=True))
         if not offline:
-            local = replace(local, app_names=partial(DeployedResources(self._app).app_names, adopting=True))
-            local = replace(local, volume_content=manifests.volume_content(self._app))
+            local = manifests.connected(self._app, local, adopting=True)
         read = manifests.read_sources(self._app, [*self.sources, *more], local, consequence=consequence)
         if read.projects[1:]:
             raise usage("these files are separate projects, with different names", "give the files of one project")
@@ -121,7 +119,7 @@ class Project:
 
     def listed(self, kind: str) -> list[Any]:
         """The project's stored resources of a kind, read again on each call."""
-        return compose_apps.of_project(DeployedResources(self._app), kind, self.key[0], self.name)
+        return compose_apps.of_project(self._app.fabric, kind, self.key[0], self.name)
 
     def all_replicas(self) -> list[Any]:
         return REPLICA.items(self._app, Query(self.key[0], selector=f"{COMPOSE_PROJECT}={label_value(self.name)}"))[0]
@@ -130,7 +128,7 @@ class Project:
         """All deployed services, also orphans, each after those that it depends on. Read again on each call."""
         workloads = {w.metadata.name: w for w in self.listed("Workload") if _is_service(w)}
         if self.has_file and not self._is_checked:
-            DeployedResources(self._app).check_directory(self.model)
+            self._app.fabric.check_directory(self.model)
             self._is_checked = True
         found = {
             name: [Service(each.metadata.labels[COMPOSE_SERVICE], each, each.spec.containers[0].name)]

@@ -18,13 +18,15 @@ from cloudless.core.translated.compose_names import label_value
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import usage
 from cloudless.ctl.cli.tree import command
-from cloudless.ctl.commands.compose import deploying, one_off, started, up
 from cloudless.ctl.commands.compose import executing as flags
+from cloudless.ctl.commands.compose import one_off, started, up
+from cloudless.ctl.commands.compose.front_end import Terminal
 from cloudless.ctl.commands.compose.project import Project, chosen_workloads
 from cloudless.ctl.commands.exec import EXIT_CODES, User, execute
 from cloudless.ctl.resources.replica.calls import list_replicas
-from cloudless.deployed import compose_apps
-from cloudless.deployed.compose_requests import only
+from cloudless.deploy import NOTHING, compose_apps
+from cloudless.deploy.projects import only
+from cloudless.deploy.sequence import Options
 from cloudless.errors import CloudlessError, FailedPrecondition
 
 if TYPE_CHECKING:
@@ -107,18 +109,19 @@ def _words(entrypoint: str | None, *, has_program: bool) -> list[str] | None:
 
 def _deploy(app: App, project: Project, name: str, *, with_dependencies: bool, build: bool) -> Any:
     """Applies and starts what the service needs, but not the service. Returns its manifest."""
-    read = project.render([name], consequence=deploying.NOTHING)
+    read = project.render([name], consequence=NOTHING)
     (own,) = chosen_workloads(read, [name], with_dependencies=False)
     needed = chosen_workloads(read, [name], with_dependencies=with_dependencies)
     deployed = {each.key[1] for each in project.deployed()}
-    options = deploying.Options(settings=project.settings, timeout_ms=_TIMEOUT_MS, cause="compose run", build=build)
-    read = deploying.prepare(app, up.restricted(read, needed, deployed=deployed), options)
+    options = Options(settings=project.settings, cause="compose run", whole_project=True)
+    front_end = Terminal(app, _TIMEOUT_MS, builds=build, offers_import=True)
+    read = front_end.prepare(up.restricted(read, needed, deployed=deployed), options)
     service = next(each for each in read.manifests if each.metadata.name == own)
     if (host := compose_apps.service_of(service)) != label_value(name):
         what = f"the service {name!r} shares the network of {host}, so it cannot run alone"
         raise usage(what, f"use `cloudlessctl compose exec {name}`")
     applied = _without(read, host) if own in deployed else _with_placeholder(read, service)
-    deploying.AppApply(app, applied, read.projects[0], options).send(start=sorted(needed - {own}))
+    front_end.deployment(applied, replace(options, start=sorted(needed - {own}))).run().checked()
     started.wait(app, project, needed - {own}, timeout_ms=_TIMEOUT_MS)
     depends_on = tuple(each for each in service.spec.depends_on if each.workload in needed)
     return replace(service, spec=replace(service.spec, depends_on=depends_on))

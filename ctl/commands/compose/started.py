@@ -15,7 +15,7 @@ from cloudless.ctl.output.progress import Progress
 from cloudless.ctl.resources.replica.calls import list_replicas
 from cloudless.ctl.resources.replica.status import replica_status
 from cloudless.ctl.resources.workload import status as verdicts
-from cloudless.deployed.compose_apps import service_of
+from cloudless.deploy.compose_apps import service_of
 from cloudless.errors import CloudlessError, DeadlineExceeded, FailedPrecondition, NotFound, Unplaceable
 from cloudless.wording import span
 

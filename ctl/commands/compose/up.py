@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import os
 import threading
 from collections.abc import Collection, Sequence
 from dataclasses import replace
@@ -14,19 +13,19 @@ import typer
 
 from cloudless.api import rpc
 from cloudless.api.v1 import control_pb2
-from cloudless.core.syntax.labels import COMPOSE_PROJECT
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import usage
 from cloudless.ctl.cli import options
 from cloudless.ctl.cli.tree import command
-from cloudless.ctl.commands.compose import DryRun, RemoveOrphans, Services, deploying, logs, started, stopping
+from cloudless.ctl.commands.compose import DryRun, RemoveOrphans, Services, logs, started, stopping
+from cloudless.ctl.commands.compose.front_end import NO_INGRESS_NODE, Terminal
 from cloudless.ctl.commands.compose.project import Project, chosen_workloads
 from cloudless.ctl.resources.workload import image_volumes
 from cloudless.ctl.resources.workload import wait as waiting
-from cloudless.ctl.resources.workload.deployed import DeployedResources
 from cloudless.ctl.terminal import terminal
-from cloudless.deployed import compose_apps
-from cloudless.deployed.compose_requests import only
+from cloudless.deploy import NOTHING, compose_apps, renamed
+from cloudless.deploy.projects import only
+from cloudless.deploy.sequence import Options
 from cloudless.errors import CloudlessError
 
 if TYPE_CHECKING:
@@ -96,36 +95,45 @@ def up(
     app.flush_lines()
     project = Project.of(app, import_data=bool(import_data))
     project.require([exit_code_from] if exit_code_from else [])
-    read = project.render(names, more=_scaled(project, scale), consequence=deploying.NOTHING)
+    read = project.render(names, more=_scaled(project, scale), consequence=NOTHING)
     chosen = chosen_workloads(read, names, with_dependencies=not no_deps)
     if not chosen:
         raise usage("no service is selected", "enable a profile with --profile, or name a service")
     before = {each.metadata.name: each for each in project.listed("Workload")}
     if not before:
-        _warn_if_renamed(app, project)
+        for warning in renamed.warnings(app.fabric, read):
+            app.note(warning)
     if names or no_recreate:
         read = restricted(read, chosen - before.keys() if no_recreate else chosen, deployed=before.keys())
-    wanted = deploying.Options(
-        settings=project.settings,
-        timeout_ms=1000 * (wait_s or _TIMEOUT_S),
-        cause="compose up",
-        dry_run=dry_run,
-        build=build,
-        take_over=take_over,
-        erase_data=erase_data,
+    timeout_ms = 1000 * (wait_s or _TIMEOUT_S)
+    front_end = Terminal(
+        app,
+        timeout_ms,
+        builds=build and not dry_run,
+        offers_import=True,
         import_data=import_data,
         registry_auth=registry_auth,
         read_with=read_with or "",
+    )
+    wanted = Options(
+        settings=project.settings,
+        cause="compose up",
+        whole_project=True,
+        dry_run=dry_run,
+        take_over=take_over,
+        erase_data=erase_data,
+        start=() if force_recreate else sorted(chosen),
         remove_orphans=remove_orphans or _is_set(app, "COMPOSE_REMOVE_ORPHANS"),
         pull="always" if pull == "always" else "",
     )
-    applying = deploying.AppApply(app, deploying.prepare(app, read, wanted), read.projects[0], wanted)
+    deployment = front_end.deployment(front_end.prepare(read, wanted), wanted)
+    deployment.refuse()
     if not wanted.remove_orphans and not _is_set(app, "COMPOSE_IGNORE_ORPHANS"):
-        for each in applying.orphans:
+        for each in deployment.orphans:
             app.note(compose_apps.orphan_warning(each, "add --remove-orphans"))
     earlier = {each.id for each in project.all_replicas()}
     try:
-        answer = applying.send(start=() if force_recreate else sorted(chosen))
+        (answer,) = deployment.run().checked().apps
     except CloudlessError as error:
         if error.reason == "NodePortInUse" and "nodePort" in error.remedy:  # a Compose file has no such field
             error.remedy = "choose another published port"
@@ -147,26 +155,13 @@ def up(
     if not (detach or wait):
         following = logs.ServiceLogs(app, project, services, prefix=not no_prefix, timestamps=timestamps)
         return _attach(app, project, following, earlier, abort=abort, exit_code_from=exit_code_from)
-    started.wait(app, project, chosen, timeout_ms=wanted.timeout_ms)
+    started.wait(app, project, chosen, timeout_ms=timeout_ms)
     if wait:
         done, check = partial(waiting.print_available, app), partial(started.check_health, app)
-        waiting.available(app, keys, timeout_ms=wanted.timeout_ms, done=done, check=check)
+        waiting.available(app, keys, timeout_ms=timeout_ms, done=done, check=check)
     image_volumes.warn_of_ephemeral(app, keys)
-    _report_addresses(app, project, chosen, wait_ms=wanted.timeout_ms if wait else 0)
+    _report_addresses(app, project, chosen, wait_ms=timeout_ms if wait else 0)
     return 0
-
-
-def _warn_if_renamed(app: App, project: Project) -> None:
-    """A renamed directory is a new project, whose empty volumes look like a loss of data."""
-    if project.model.is_named:
-        return
-    for other in compose_apps.with_same_services(DeployedResources(app), app.namespace, project.model):
-        origin, name = other.history[-1].origin, other.metadata.labels[COMPOSE_PROJECT]
-        if origin.startswith("/") and not os.path.exists(origin):
-            app.note(
-                f"warning: {project.name!r} is a new project, with new volumes. The project {name!r} has the same "
-                f"services, and its directory {origin} is gone; if you renamed it, add `name: {name}` to the file"
-            )
 
 
 def _is_set(app: App, variable: str) -> bool:
@@ -219,7 +214,7 @@ def _report_addresses(app: App, project: Project, workloads: Collection[str], *,
         for ingress in serving.settled(app, keys, timeout_ms=wait_ms):
             serving.report(app, ingress, table=True)
     elif any(not each.status.nodes for each in ingresses):
-        app.note(deploying.NO_INGRESS_NODE)
+        app.note(NO_INGRESS_NODE)
 
 
 def _attach(

@@ -169,13 +169,12 @@ def _put(
     expires: str,
 ) -> None:
     from cloudless.core.spec import Metadata
-    from cloudless.ctl.resources.schema_check import check_coordinators
     from cloudless.resources.secret.manifest import SecretManifest
 
     metadata = Metadata(name, app.namespace, pairs(labels, "--label"))
     expires_at_ms = versions.expiry_ms(app, expires) if expires else 0
     document = SecretManifest("the command", 0, metadata, type, data, audiences, immutable, expires_at_ms)
-    check_coordinators(app, [document])  # an older one would store the secret without its restrictions
+    app.fabric.check_schemas([document])  # an older one would store the secret without its restrictions
     answer = STUB.put(app, document)
     app.print(f"secret/{name} {'configured' if answer.changed == 'updated' else answer.changed}")
     if answer.removed_audiences:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Any, Final
 
+from cloudless.changes.finding import Finding, other_warnings
 from cloudless.ctl.app import App
 from cloudless.ctl.output import formats
 from cloudless.ctl.resources.app.resource import current
@@ -13,10 +14,16 @@ _WORDS: Final = {"updated": "configured", "kept": "kept: it is no longer in the 
 
 
 def report(app: App, answer: Any, format: str, *, dry_run: bool) -> None:
-    """`answer` is the response of ApplyApp or RollbackApp."""
-    app.flush_lines()  # a wait may follow
-    for warning in answer.warnings:
+    """For the response of a RollbackApp."""
+    for each in map(Finding.of, answer.plan.findings):
+        app.note_finding(each)
+    for warning in other_warnings(answer):
         app.note(f"warning: {warning}")
+    print_changes(app, answer, format, dry_run=dry_run)
+
+
+def print_changes(app: App, answer: Any, format: str, *, dry_run: bool) -> None:
+    app.flush_lines()  # a wait may follow
     suffix, number = " (dry run)" if dry_run else "", current(answer.app).number
     lines = [
         f"{each.kind.lower()}/{each.name} {_WORDS.get(each.changed, each.changed)}{suffix}"
@@ -26,6 +33,7 @@ def report(app: App, answer: Any, format: str, *, dry_run: bool) -> None:
     name = answer.app.metadata.name
     lines.append(f"app/{name} {_WORDS.get(answer.changed, answer.changed)}, revision {number}{suffix}")
     result = {"name": name, "changed": answer.changed, "revision": number}
+    result |= formats.plain(answer.plan) if answer.plan.findings else {}
     formats.print_result(app, format, result | {"changes": [formats.plain(each) for each in answer.changes]}, *lines)
 
 

@@ -15,8 +15,8 @@ from typing import IO, Any, Final
 
 from cloudless.api import rpc
 from cloudless.api.v1 import control_pb2
-from cloudless.client._manifests import workload_batches
 from cloudless.ctl.app import App
+from cloudless.deploy.requests import workload_batches
 from cloudless.errors import CloudlessError, FailedPrecondition
 from cloudless.manifest import Source, parse
 

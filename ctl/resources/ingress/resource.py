@@ -3,13 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
-from dataclasses import replace
-from functools import partial
-from itertools import groupby
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 from cloudless.ctl.app import App
-from cloudless.ctl.client.client import gather_all
 from cloudless.ctl.output.formats import plain
 from cloudless.ctl.output.times import instant
 from cloudless.ctl.resources.describe import block, metadata_lines, pair, rows
@@ -18,13 +14,9 @@ from cloudless.ctl.resources.standard import AGE_COLUMN, NAME_COLUMN, standard
 from cloudless.ctl.resources.stub import Stub
 from cloudless.resources import registered
 
-if TYPE_CHECKING:
-    from cloudless.resources.document import Document
-
 STUB: Final = Stub(registered("Ingress"))
 _LISTED_MAX: Final = 3
 # up to this many are written in order, so that one can take over a route that an earlier one releases
-_IN_ORDER_MAX: Final = 32
 
 
 def some(names: Sequence[str]) -> str:
@@ -139,17 +131,7 @@ def _describe(_app: App, ingress: Any) -> Iterator[str]:
     yield from block("Problems", map(safe, problems))
 
 
-def _put(app: App, documents: Sequence[Document], *, dry_run: bool) -> list[Any]:
-    """Writes one rank after another. Many ingresses of one rank are written concurrently, to share the log's syncs."""
-
-    answers = []
-    for _, group in groupby(documents, key=lambda document: document.rank()):
-        puts = [partial(STUB.put, app, document, dry_run=dry_run) for document in group]
-        answers += gather_all(puts) if len(puts) > _IN_ORDER_MAX else [put() for put in puts]
-    return answers
-
-
-_STANDARD: Final = standard(
+INGRESS: Final = standard(
     STUB,
     (
         NAME_COLUMN,
@@ -164,4 +146,3 @@ _STANDARD: Final = standard(
     describe=_describe,
     status=lambda ingress: plain(ingress.status),
 )
-INGRESS: Final = replace(_STANDARD, put=_put)

@@ -2,9 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
-from dataclasses import replace
-from typing import TYPE_CHECKING, Any, Final
+from collections.abc import Iterator
+from typing import Any, Final
 
 from cloudless.ctl.app import App
 from cloudless.ctl.output.formats import field_word, to_yaml
@@ -15,18 +14,7 @@ from cloudless.ctl.resources.standard import AGE_COLUMN, NAME_COLUMN, standard, 
 from cloudless.ctl.resources.stub import Stub
 from cloudless.resources import registered
 
-if TYPE_CHECKING:
-    from cloudless.resources.document import Document
-
-
 _STUB: Final = Stub(registered("Policy"))
-
-
-def _put(app: App, documents: Sequence[Document], *, dry_run: bool) -> list[Any]:
-    """The coordinator checks all policies before the first is written."""
-    if len(documents) > 1 and not dry_run:
-        _put(app, documents, dry_run=True)
-    return [_STUB.put(app, document, dry_run=dry_run) for document in documents]
 
 
 def scope(policy: Any) -> str:
@@ -70,4 +58,4 @@ _COLUMNS: Final = (
     Column("TYPES", lambda p, _: ",".join(sorted({condition(r) for r in p.spec.rules})), wide=True),
     Column("DESCRIPTION", lambda p, _: p.spec.description, wide=True),
 )
-POLICY: Final = replace(standard(_STUB, _COLUMNS, describe=_describe), put=_put)
+POLICY: Final = standard(_STUB, _COLUMNS, describe=_describe)

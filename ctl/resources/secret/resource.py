@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from dataclasses import replace
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 from cloudless.ctl.app import App
 from cloudless.ctl.output.times import age, instant, span
@@ -14,19 +14,6 @@ from cloudless.ctl.resources.resource import Column
 from cloudless.ctl.resources.standard import AGE_COLUMN, NAME_COLUMN, standard, with_revision
 from cloudless.ctl.resources.stub import Stub
 from cloudless.resources import registered
-
-if TYPE_CHECKING:
-    from cloudless.resources.secret.manifest import SecretManifest
-
-
-def _fill(document: SecretManifest, request: Any) -> None:
-    from cloudless.api.v1 import convert
-
-    convert.fill(document.metadata, request.metadata)
-    request.type = document.type
-    request.data.update(document.data)
-    request.audiences.extend(document.audiences)
-    request.immutable, request.expires_at_ms = document.immutable, document.expires_at_ms
 
 
 def _data(secret: Any) -> dict[str, Any]:
@@ -76,5 +63,5 @@ _COLUMNS: Final = (
     Column("SIZE", lambda s, _: size(s), wide=True),
     Column("IMMUTABLE", lambda s, _: "yes" if s.immutable else "no", wide=True),
 )
-STUB: Final = Stub(registered("Secret"), fill=_fill)
+STUB: Final = Stub(registered("Secret"))
 SECRET: Final = replace(standard(STUB, _COLUMNS, describe=_describe), data=_data, to_manifest=None)

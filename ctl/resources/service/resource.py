@@ -2,13 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
-from dataclasses import replace
-from functools import partial
-from typing import TYPE_CHECKING, Any, Final
+from collections.abc import Iterator
+from typing import Any, Final
 
 from cloudless.ctl.app import App
-from cloudless.ctl.client.client import gather_all
 from cloudless.ctl.output.formats import field_word
 from cloudless.ctl.output.times import age
 from cloudless.ctl.resources.describe import block, metadata_lines, pair, rows
@@ -19,17 +16,8 @@ from cloudless.ctl.resources.stub import Stub
 from cloudless.resources import registered
 from cloudless.resources.service.publication import closed_ports, ports_of, summary_of
 
-if TYPE_CHECKING:
-    from cloudless.resources.document import Document
-
-
 _PORTS_SHOWN: Final = 4
 _STUB: Final = Stub(registered("Service"))
-
-
-def _put(app: App, documents: Sequence[Document], *, dry_run: bool) -> list[Any]:
-    """Services do not depend on each other, so they are written concurrently."""
-    return gather_all([partial(_STUB.put, app, document, dry_run=dry_run) for document in documents])
 
 
 def _status(service: Any) -> dict[str, Any]:
@@ -155,4 +143,4 @@ _COLUMNS: Final = (
     Column("SERVES", lambda s, _: selects(s), wide=True),
     Column("DNS NAME", lambda s, _: name(s), wide=True),
 )
-SERVICE: Final = replace(standard(_STUB, _COLUMNS, describe=_describe, status=_status), put=_put)
+SERVICE: Final = standard(_STUB, _COLUMNS, describe=_describe, status=_status)

@@ -2,30 +2,15 @@
 
 from __future__ import annotations
 
-import dataclasses
-from collections.abc import Sequence
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
-from cloudless.ctl.app import App
 from cloudless.ctl.resources.resource import Column
 from cloudless.ctl.resources.standard import AGE_COLUMN, NAME_COLUMN, standard
 from cloudless.ctl.resources.stub import Stub
 from cloudless.ctl.resources.workflow.describe import describe, timing
 from cloudless.resources import registered
 
-if TYPE_CHECKING:
-    from cloudless.resources.document import Document
-
 _STUB: Final = Stub(registered("Workflow"))
-
-
-def _put(app: App, documents: Sequence[Document], *, dry_run: bool) -> list[Any]:
-    answers = []
-    for document in documents:
-        answers.append(_STUB.put(app, document, dry_run=dry_run))
-        for warning in answers[-1].warnings:
-            app.note(f"warning: workflow/{document.metadata.name}: {warning}")
-    return answers
 
 
 def _schedule(workflow: Any) -> str:
@@ -34,18 +19,15 @@ def _schedule(workflow: Any) -> str:
     return f"{timing(schedule) or '-'}{state}"
 
 
-WORKFLOW: Final = dataclasses.replace(
-    standard(
-        _STUB,
-        (
-            NAME_COLUMN,
-            Column("GENERATION", lambda each, _: str(each.generation)),
-            Column("STEPS", lambda each, _: "BPMN" if each.spec.HasField("bpmn") else str(len(each.spec.steps))),
-            Column("SCHEDULE", lambda each, _: _schedule(each)),
-            AGE_COLUMN,
-        ),
-        describe=describe,
-        status=lambda each: {"generation": each.generation, "version": each.version, "paused": each.paused},
+WORKFLOW: Final = standard(
+    _STUB,
+    (
+        NAME_COLUMN,
+        Column("GENERATION", lambda each, _: str(each.generation)),
+        Column("STEPS", lambda each, _: "BPMN" if each.spec.HasField("bpmn") else str(len(each.spec.steps))),
+        Column("SCHEDULE", lambda each, _: _schedule(each)),
+        AGE_COLUMN,
     ),
-    put=_put,
+    describe=describe,
+    status=lambda each: {"generation": each.generation, "version": each.version, "paused": each.paused},
 )

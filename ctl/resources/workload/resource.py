@@ -44,7 +44,7 @@ _COLUMNS: Final = (
 )
 # `apply` writes workloads in batches instead of through `put`.
 _ALL: Final = replace(
-    standard(_STUB, _COLUMNS, describe=described_in("cloudless.ctl.resources.workload.describe")), data=_data, put=None
+    standard(_STUB, _COLUMNS, describe=described_in("cloudless.ctl.resources.workload.describe")), data=_data
 )
 
 

@@ -1,18 +1,19 @@
-"""Builds the ApplyApp request of a Compose project from its documents and its deployed resources."""
+"""Divides documents into Compose projects, and builds the write of a project that is an app."""
 
 from __future__ import annotations
 
 import os
 from collections.abc import Collection, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 
 from cloudless.compose_settings import ComposeSettings
 from cloudless.core.syntax.labels import APP, COMPOSE_PROJECT, COMPOSE_SERVICE
 from cloudless.core.translated.compose_names import dns_label, label_value
-from cloudless.deployed import Deployed, compose_apps
+from cloudless.deploy import Deployed, compose_apps
 
 if TYPE_CHECKING:
+    from cloudless.deploy.app_write import AppWrite
     from cloudless.manifest import Parsed, Source
     from cloudless.manifest.compose_model import ComposeModel
     from cloudless.manifest.workstation import Workstation
@@ -79,21 +80,12 @@ def split_apps(read: Parsed) -> tuple[Parsed, list[tuple[Parsed, ComposeModel]]]
     return read, apps
 
 
-@dataclass(frozen=True, slots=True)
-class ProjectRequest:
-    request: Any  # an ApplyAppRequest that keeps orphans
-    uploads: list[Any]  # see `app_request`
-    orphans: list[Any]
-    # The workloads of services that have joined the replica of another one (`network_mode`). They must stop first.
-    joined: list[Any]
-    is_new: bool
-
-
-def project_request(
+def app_write(
     deployed: Deployed, namespace: str, read: Parsed, model: ComposeModel, settings: ComposeSettings
-) -> ProjectRequest:
-    """The project's other services stay as they are. Call `check_projects` first. Raises CloudlessError."""
-    from cloudless.client._apps import app_request
+) -> AppWrite:
+    """The project's other services and its orphans stay as they are. Raises CloudlessError."""
+    from cloudless.deploy.app_write import AppWrite
+    from cloudless.deploy.requests import app_request
 
     stored = compose_apps.stored_resources(deployed, namespace, model.name)
     workloads = {name: each for (kind, name), each in stored.items() if kind == "Workload"}
@@ -116,13 +108,14 @@ def project_request(
     )
     request.metadata.labels[COMPOSE_PROJECT] = label_value(model.name)
     request.keep_orphans = True
-    # `check_projects` has refused what belongs to others. The rest is from a release that labelled less.
+    # The preview refuses what belongs to others. The rest is from a release that labelled less.
+    labelled = {(e.kind.name, e.metadata.name) for e in read.documents if COMPOSE_PROJECT in e.metadata.labels}
     request.take_over = any(
-        COMPOSE_PROJECT not in each.metadata.labels and (kind, each.metadata.name) in applied
+        COMPOSE_PROJECT not in each.metadata.labels and (kind, each.metadata.name) in labelled
         for kind in ("Workload", "Service", "Volume")
         for each in deployed.listed(kind, [(namespace, "")], "")
     )
-    return ProjectRequest(request, uploads, orphans, joined, is_new=not workloads)
+    return AppWrite(read, request, uploads, orphans, joined, is_new=not workloads)
 
 
 def volumes_of(spec: Any) -> set[str]:

@@ -3,13 +3,12 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Collection, Iterable, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from typing import TYPE_CHECKING, Any, Final
 
 from cloudless.core.syntax.labels import COMPOSE_DIRECTORY, COMPOSE_ONE_OFF, COMPOSE_PROJECT, COMPOSE_SERVICE
-from cloudless.core.translated.compose_names import dns_label, label_value, short_names
-from cloudless.deployed import Deployed
-from cloudless.deployed.compose_projects import AreTwoDirectories, repository
+from cloudless.core.translated.compose_names import dns_label, label_value, repository, short_names
+from cloudless.deploy import Deployed
 from cloudless.errors import Conflict, FailedPrecondition
 
 if TYPE_CHECKING:
@@ -70,7 +69,9 @@ def directories(deployed: Deployed, namespace: str, project: str) -> Iterator[st
             yield app.history[-1].origin
 
 
-def check_directory(deployed: Deployed, namespace: str, model: ComposeModel, are_two: AreTwoDirectories) -> None:
+def check_directory(
+    deployed: Deployed, namespace: str, model: ComposeModel, are_two: Callable[[str, str], bool]
+) -> None:
     """Raises Conflict if the deployed project is from another directory of the same name. The two need no service in
     common: each would take the services of the other for orphans."""
     for recorded in directories(deployed, namespace, model.name) if not model.is_named else ():
@@ -110,19 +111,6 @@ def adopted_names(deployed: Deployed, namespace: str, model: ComposeModel, app: 
     return names
 
 
-def with_same_services(deployed: Deployed, namespace: str, model: ComposeModel) -> list[Any]:
-    """The Compose apps all of whose workloads are services of this project; none if it already has an app."""
-    apps, services = _listed(deployed, "App", namespace, COMPOSE_PROJECT), short_names(list(model.services)).values()
-
-    def matches(app: Any) -> bool:
-        workloads = {each.name for each in app.history[-1].members if each.kind == "Workload"}
-        names = {*services, *(dns_label(f"{app.metadata.name}-{each}") for each in services)}
-        return bool(workloads) and workloads <= names
-
-    is_new = not any(is_app_of(each, model.name) for each in apps)
-    return [each for each in apps if is_new and each.history and matches(each)]
-
-
 def is_one_off(workload: Any) -> bool:
     return bool(workload.metadata.labels.get(COMPOSE_ONE_OFF) == "True")
 
@@ -154,7 +142,9 @@ def orphans(workloads: Iterable[Any], model: ComposeModel) -> list[Any]:
     return [each for each in workloads if service_of(each) not in defined and not is_one_off(each)]
 
 
-def orphan_warning(workload: Any, command: str) -> str:
+def orphan_warning(workload: Any, command: str = "") -> str:
+    namespace, name = workload.metadata.namespace, workload.metadata.name
+    command = command or f"cloudlessctl -n {namespace} delete workload/{name} service/{name}"
     return (
         f"warning: workload/{workload.metadata.name} is an orphan: the service {service_of(workload)} is not in the "
         f"project's files, and keeps its replicas and ports; to remove it: {command}"

@@ -1,22 +1,67 @@
-"""Builds the request that applies an app, for the CLI, the console and the follower of a git repository."""
+"""Builds the requests that write documents: one by one, in batches, or as an app."""
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+import dataclasses
+from collections.abc import Iterable, Iterator, Sequence
 from typing import TYPE_CHECKING, Any, Final
 
-from cloudless.api.v1 import app_pb2, convert
-from cloudless.client._writes import put_call
+from cloudless.api import rpc
+from cloudless.api.v1 import control_pb2, convert
 from cloudless.core.syntax.labels import APP, COMPOSE_UPLOAD
 from cloudless.errors import InvalidArgument
 from cloudless.resources import NAMESPACE, WORKLOAD
-from cloudless.resources.app.model import MEMBER_KINDS
 
 if TYPE_CHECKING:
+    from cloudless.api.v1 import app_pb2
+    from cloudless.manifest import Source
     from cloudless.resources.document import Document
 
 # The log entry has the resources twice, once in the revision's secret, and etcd takes entries of 1.5 MB.
 _INLINE_BYTES_MAX: Final = 512 * 2**10
+BATCH_MAX: Final = 500
+BATCH_BYTES_MAX: Final = 3 * 2**20  # below the transport's 4 MiB
+
+
+def workload_batches(
+    documents: Sequence[Any], *, dry_run: bool, erase_data: bool = False
+) -> Iterator[control_pb2.ApplyWorkloadsRequest]:
+    """The requests that apply the workloads, in order."""
+    batch = control_pb2.ApplyWorkloadsRequest(dry_run=dry_run, erase_data=erase_data)
+    size = 0
+    for document in documents:
+        message = control_pb2.WorkloadManifest()
+        convert.fill(document.metadata, message.metadata)
+        convert.fill(document.spec, message.spec)
+        bytes_more = message.ByteSize()
+        if batch.workloads and (len(batch.workloads) >= BATCH_MAX or size + bytes_more > BATCH_BYTES_MAX):
+            yield batch
+            batch, size = control_pb2.ApplyWorkloadsRequest(dry_run=dry_run, erase_data=erase_data), 0
+        batch.workloads.append(message)
+        size += bytes_more
+    if batch.workloads:
+        yield batch
+
+
+def put_request(document: Document, *, verb: str = "Put") -> Any:
+    """A put request has a field for each field of the document."""
+    values = {field.name: getattr(document, field.name) for field in dataclasses.fields(document)}
+    del values["file"], values["line"]
+    parts = {name: values.pop(name) for name in list(values) if dataclasses.is_dataclass(values[name])}
+    request = getattr(rpc, f"{verb}{document.kind.name}").request(**values)
+    for name, part in parts.items():
+        convert.fill(part, getattr(request, name))
+    return request
+
+
+def manifests_source(origin: str, sources: Sequence[Source]) -> app_pb2.AppSource:
+    from cloudless.api.v1 import app_pb2
+
+    def text(path: str) -> str:  # a path need not be UTF-8
+        return path.encode(errors="replace").decode()
+
+    files = {text(each.name): each.data if isinstance(each.data, bytes) else each.data.encode() for each in sources}
+    return app_pb2.AppSource(type="manifests", origin=text(origin), files=files)
 
 
 def app_request(
@@ -33,6 +78,9 @@ def app_request(
     `stored`: the kind and name of each resource that belongs to the app and stays as it is. An App document with this
     name gives the app's settings. Raises InvalidArgument (BadManifest) for a kind that no app can own.
     """
+    from cloudless.api.v1 import app_pb2  # it loads the messages of every kind
+    from cloudless.resources.app.model import MEMBER_KINDS
+
     request = app_pb2.ApplyAppRequest(metadata={"name": name, "namespace": namespace}, content={"source": source})
     resources = request.content.resources
     for document in documents:
@@ -42,10 +90,10 @@ def app_request(
             convert.fill(document.metadata, workload.metadata)
             convert.fill(document.body()["spec"], workload.spec)
         elif kind.name in MEMBER_KINDS:
-            resources.add(**{kind.singular: put_call(document).request})
+            resources.add(**{kind.singular: put_request(document)})
         elif kind.name == "App" and document.key == (namespace, name):
             convert.fill(document.metadata, request.metadata)
-            spec = put_call(document).request.spec
+            spec = put_request(document).spec
             if spec.HasField("updates"):
                 request.content.updates.CopyFrom(spec.updates)
             if source.type != "compose":  # a Compose file has no other settings, so they stay
@@ -71,5 +119,5 @@ def _take_uploads(request: app_pb2.ApplyAppRequest) -> list[Any]:
         upload.CopyFrom(resource.configmap)
         upload.metadata.labels[APP] = request.metadata.name
         uploads.append(upload)
-        resource.stored.CopyFrom(app_pb2.AppMember(kind="ConfigMap", name=upload.metadata.name))
+        resource.stored.kind, resource.stored.name = "ConfigMap", upload.metadata.name
     return uploads

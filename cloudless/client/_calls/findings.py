@@ -1,0 +1,20 @@
+"""Reports the planner's findings to a program."""
+
+from __future__ import annotations
+
+import warnings
+
+from cloudless.changes.finding import Finding
+
+
+class ChangeWarning(UserWarning):
+    """A write puts something at risk. `finding` has the `reason`, `resource`, `message` and `remedy`."""
+
+    def __init__(self, finding: Finding) -> None:
+        super().__init__(finding)
+        self.finding = finding
+
+
+def warn_of(finding: Finding) -> None:
+    # Python would show a warning once for each place, but the same finding on a later write is news.
+    warnings.warn_explicit(ChangeWarning(finding), ChangeWarning, finding.resource, 0, module="cloudless.client")

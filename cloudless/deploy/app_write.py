@@ -1,0 +1,73 @@
+"""The part of a deployment that is an app: one ApplyApp, after what must exist before it."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass, replace
+from typing import Any
+
+from cloudless.api import rpc
+from cloudless.api.v1 import app_pb2
+from cloudless.changes import owners, planner
+from cloudless.changes.change import Intent
+from cloudless.changes.finding import Finding
+from cloudless.core.spec import Metadata
+from cloudless.core.syntax.labels import APP, COMPOSE_PROJECT
+from cloudless.deploy import preview
+from cloudless.deploy.fabric import Fabric
+from cloudless.manifest import Parsed
+from cloudless.resources.document import Document
+
+
+@dataclass(frozen=True, slots=True)
+class AppWrite:
+    read: Parsed
+    request: app_pb2.ApplyAppRequest
+    uploads: Sequence[Any]  # see `app_request`
+    orphans: Sequence[Any] = ()
+    # The workloads of services that have joined the replica of another one (`network_mode`). They must stop first.
+    joined: Sequence[Any] = ()
+    is_new: bool = False
+
+    def plan(self, before: preview.Listed, intent: Intent) -> list[Finding]:
+        """Of the resources that leave the app, it knows only the orphans. The coordinator's plan has all."""
+        name, namespace = self.request.metadata.name, self.request.metadata.namespace
+        stored = before.get(("App", namespace, name))
+        app = Metadata(name, namespace, {**(stored.metadata.labels if stored else {}), **self.request.metadata.labels})
+        shared = {preview.key_of(each) for each in self.read.documents if self._is_shared(before, each, app)}
+        documents = (
+            replace(each, metadata=replace(each.metadata, labels={**each.metadata.labels, APP: name}))
+            for each in self.read.documents
+            if preview.key_of(each) not in shared
+        )
+        orphans, stay = (
+            [("Workload", namespace, each.metadata.name) for each in self.orphans],
+            self.request.keep_orphans,
+        )
+        intent = replace(intent, app=app, shared=sorted(shared), left_behind=orphans if stay else ())
+        return planner.plan(preview.change_of(before, documents, intent, () if stay else orphans))
+
+    def _is_shared(self, before: preview.Listed, document: Document, app: Metadata) -> bool:
+        """A Compose volume with `name:` that exists is used as it is, whoever created it."""
+        is_named = document.kind.name == "Volume" and COMPOSE_PROJECT not in document.metadata.labels
+        stored = before.get(preview.key_of(document)) if is_named and self.read.projects else None
+        return stored is not None and not owners.belongs(stored.metadata, app)
+
+    def dry_run(self, fabric: Fabric) -> app_pb2.ApplyAppResponse:
+        self.request.dry_run = True
+        return fabric.call(rpc.ApplyApp, self.request)
+
+    def send(self, fabric: Fabric, upload: Callable[[Parsed], None]) -> app_pb2.ApplyAppResponse:
+        """Nothing is uploaded or stopped unless a dry run has passed."""
+        has_volumes = any(volume.persistent for each in self.read.manifests for volume in each.spec.volumes)
+        if self.joined or self.uploads or self.is_new or (has_volumes and self.read.projects):
+            self.dry_run(fabric)
+            upload(self.read)
+            for request in self.uploads:
+                request.take_over = self.request.take_over
+                fabric.call(rpc.PutConfigMap, request)
+            for each in self.joined:  # the coordinator would keep it as an orphan, beside its successor
+                fabric.delete("Workload", each.metadata.namespace, each.metadata.name)
+                fabric.note(f"note: workload/{each.metadata.name} deleted: its service now runs in another's replica")
+        self.request.dry_run = False
+        return fabric.call(rpc.ApplyApp, self.request)

@@ -1,0 +1,114 @@
+"""A fabric, as a deployment calls it. Every method blocks, and may raise CloudlessError."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from dataclasses import dataclass
+from functools import cache
+from typing import TYPE_CHECKING, Any, Final
+
+from cloudless.api import rpc
+from cloudless.api.methods import Call, Request, Response, Unary
+from cloudless.core.syntax.labels import COMPOSE_CONTENT
+from cloudless.deploy import compose_apps
+from cloudless.errors import FailedPrecondition, NotFound
+from cloudless.resources import WORKLOAD, registered
+
+if TYPE_CHECKING:
+    from cloudless.manifest.compose_model import ComposeModel
+    from cloudless.resources.document import Document
+
+_PAGE_SIZE: Final = 1000
+
+
+@dataclass(frozen=True, kw_only=True)
+class Fabric:
+    send: Callable[[Call], Any]  # thread-safe; it shows no findings, because a deployment reports those of the whole
+    show: Callable[[str], None]
+    namespace: str
+    program: str  # the front end's name, for messages
+    is_local: bool = True  # it runs on the machine that has the user's files
+
+    def call(self, method: Unary[Request, Response], request: Request) -> Response:
+        response: Response = self.send(method.call(request))
+        return response
+
+    def note(self, text: str) -> None:
+        self.show(text)
+
+    def listed(self, kind: str, keys: Iterable[tuple[str, str]], label: str) -> Iterator[Any]:
+        names = WORKLOAD if kind == WORKLOAD.name else registered(kind)
+        method = getattr(rpc, f"List{names.plural_name}")
+        for namespace in sorted({namespace for namespace, _ in keys}):
+            request = method.request()
+            options = getattr(request, "options", request)
+            options.namespace, options.label_selector, options.page_size = namespace, label, _PAGE_SIZE
+            while True:
+                page = self.call(method, request)
+                yield from getattr(page, names.plural)
+                if not page.next_page_token:
+                    break
+                options.page_token = page.next_page_token
+
+    def get(self, kind: str, namespace: str, name: str) -> Any | None:
+        method = getattr(rpc, f"Get{kind}")
+        try:
+            return getattr(self.call(method, method.request(namespace=namespace, name=name)), kind.lower())
+        except NotFound:
+            return None
+
+    def delete(self, kind: str, namespace: str, name: str) -> bool:
+        """Whether it existed."""
+        method = getattr(rpc, f"Delete{kind}")
+        try:
+            self.call(method, method.request(namespace=namespace, name=name))
+        except NotFound:
+            return False
+        return True
+
+    def check_schemas(self, documents: Sequence[Document], consequence: str = "") -> None:
+        document = max(documents, key=lambda each: each.required_schema(), default=None)
+        if document is not None and document.required_schema():
+            members = self.call(rpc.ListCoordinators, rpc.ListCoordinators.request()).coordinators
+            check_schemas(members, document, program=self.program, consequence=consequence)
+
+    def are_two_directories(self, one: str, other: str) -> bool:
+        """Whether both paths exist on the user's machine, and differ."""
+        try:
+            return self.is_local and not os.path.samefile(one, other)
+        except (OSError, ValueError):
+            return False
+
+    def check_directory(self, model: ComposeModel) -> None:
+        compose_apps.check_directory(self, self.namespace, model, self.are_two_directories)
+
+    def app_names(self, model: ComposeModel, *, adopting: bool = False) -> dict[str, str] | None:
+        """`Workstation.app_names`. With `adopting`, a project that is no app becomes one."""
+        found = compose_apps.find_app(self, self.namespace, model.name)
+        if not adopting and not compose_apps.is_app_of(found, model.name):
+            return None
+        compose_apps.check_app(found, model.name)
+        return compose_apps.adopted_names(self, self.namespace, model, found)
+
+    def volume_content(self, absent: str | None = None) -> Callable[[str], str | None]:
+        """`Workstation.volume_content`. Lists the volumes on first use."""
+
+        @cache
+        def recorded() -> dict[str, str]:
+            volumes = self.listed("Volume", [(self.namespace, "")], "")
+            return {each.metadata.name: each.metadata.annotations.get(COMPOSE_CONTENT, "") for each in volumes}
+
+        return lambda name: recorded().get(name, absent)
+
+
+def check_schemas(members: Iterable[Any], document: Document, *, program: str, consequence: str = "") -> None:
+    """Raises FailedPrecondition (UpgradeNotFinished) if a coordinator would silently drop a field of the document."""
+    for member in members:
+        if 0 < member.schema < document.required_schema():
+            raise FailedPrecondition(
+                f"coordinator {member.id} runs version {member.version or 'unknown'}, which is too old for "
+                f"{document.kind.singular}/{document.metadata.name} in {document.file}{consequence}",
+                reason="UpgradeNotFinished",
+                remedy=f"upgrade the coordinators first, or use the {program} of their version",
+            )

@@ -1,0 +1,145 @@
+"""Runs the planner on listed records.
+
+The coordinator plans each write. Only the client sees the whole of a change that takes several, knows the files and
+directories that it comes from, and can plan for a coordinator of an earlier release.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from dataclasses import replace
+from typing import Any, Final
+
+from cloudless.api.v1.convert import from_proto
+from cloudless.changes import planner
+from cloudless.changes.change import Change, Intent, Key, Resource
+from cloudless.changes.finding import Finding, Level, Reason, refusal
+from cloudless.core import stored_defaults
+from cloudless.core.rules import defaults
+from cloudless.core.spec import Metadata
+from cloudless.core.syntax.labels import COMPOSE_PROJECT, COMPOSE_SERVICE
+from cloudless.core.translated import compose_upgrade, kubernetes_upgrade
+from cloudless.core.translated.config_digest import KUBERNETES_KIND
+from cloudless.core.translated.registry_logins import with_logins
+from cloudless.deploy import Deployed
+from cloudless.deploy.fabric import Fabric
+from cloudless.errors import FailedPrecondition, InvalidArgument
+from cloudless.manifest import Manifest
+from cloudless.manifest.documents import CLASSES
+from cloudless.resources.document import Document, field_types
+
+_GETS_MAX: Final = 16  # of one kind in one namespace; after these, a list is faster
+
+
+class Listed:
+    """`changes.change.Stored`. It reads each record once."""
+
+    def __init__(self, deployed: Deployed) -> None:
+        self._deployed = deployed
+        self._lists: dict[tuple[str, str], dict[str, Any]] = {}
+        self._gets = Counter[tuple[str, str]]()
+        self._known: dict[Key, Resource | None] = {}
+
+    def get(self, key: Key) -> Resource | None:
+        if key not in self._known:
+            self._known[key] = _stored(key[0], self._record(key))
+        return self._known[key]
+
+    def all(self, kind: str, namespace: str) -> Iterator[Resource]:
+        return filter(None, (self.get((kind, namespace, name)) for name in self._list(kind, namespace)))
+
+    def _record(self, key: Key) -> Any | None:
+        fabric, scope = self._deployed, key[:2]
+        self._gets[scope] += 1
+        if scope in self._lists or self._gets[scope] > _GETS_MAX or not isinstance(fabric, Fabric):
+            return self._list(*scope).get(key[2])
+        return _if_known(lambda: fabric.get(*key))
+
+    def _list(self, kind: str, namespace: str) -> dict[str, Any]:
+        if (kind, namespace) not in self._lists:
+            records = _if_known(lambda: list(self._deployed.listed(kind, [(namespace, "")], ""))) or ()
+            self._lists[kind, namespace] = {each.metadata.name: each for each in records}
+        return self._lists[kind, namespace]
+
+
+def _if_known(read: Callable[[], Any]) -> Any | None:
+    """An older coordinator may lack the kind, and a label may name an app that cannot exist."""
+    try:
+        return read()
+    except (FailedPrecondition, InvalidArgument) as error:
+        if error.reason not in ("UpgradeNotFinished", "InvalidSpec"):
+            raise
+        return None
+
+
+def _stored(kind: str, record: Any | None) -> Resource | None:
+    if record is None or getattr(record, "deleting", False):
+        return None
+    metadata = from_proto(record.metadata, Metadata)
+    if kind == "Secret":
+        return Resource(kind, metadata, tuple(record.audiences))
+    if kind == "App":
+        return Resource(kind, metadata, tuple(record.history[-1].members) if record.history else ())
+    spec = from_proto(record.spec, field_types(CLASSES[kind])["spec"])
+    return Resource(kind, metadata, spec, kind == "Volume" and not record.updated_at_ms)
+
+
+def key_of(document: Document) -> Key:
+    return (document.kind.name, *document.key)
+
+
+def as_stored(before: Listed, document: Document, intent: Intent) -> Resource:
+    """What writing the document would store. A stored workload keeps the defaults that it was created with."""
+    if isinstance(document, Manifest):
+        metadata, spec = defaults.apply(document.metadata, document.spec)
+        if (old := before.get(key_of(document))) is not None:
+            spec = stored_defaults.kept(
+                metadata, spec, asked=document.spec, stored=old.spec, stored_metadata=old.metadata
+            )
+            spec = with_logins(metadata, spec, {each.name for each in old.spec.image_pull_secrets}.__contains__)
+    else:
+        filled: Any = document.with_defaults()
+        metadata, spec = filled.metadata, filled.audiences if document.kind.name == "Secret" else filled.spec
+    return planner.merged(before, Resource(document.kind.name, metadata, spec), intent)
+
+
+def change_of(before: Listed, documents: Iterable[Document], intent: Intent, deleted: Iterable[Key] = ()) -> Change:
+    puts = {key_of(each): as_stored(before, each, intent) for each in documents if each.kind.name in planner.KINDS}
+    return Change(before, dict.fromkeys(deleted) | puts, intent)
+
+
+def refuse(before: Listed, findings: Iterable[Finding], documents: Sequence[Document], consequence: str) -> None:
+    """Raises the refusal among the findings, with the place of its document."""
+    refused = [each for each in findings if each.level == Level.REFUSAL]
+    if not refused:
+        return
+    first = refused[0]
+    key = first.kind, first.namespace, first.name
+    document, stored = next(each for each in documents if key_of(each) == key), before.get(key)
+    refused[0] = replace(first, message=f"{document.file}:{document.line}: {first.message}")
+    error = refusal(refused, consequence)
+    assert error is not None
+    is_of_project = COMPOSE_PROJECT in document.metadata.labels or (stored is not None and stored.project)
+    if first.reason == Reason.OWNED_BY_ANOTHER and is_of_project:
+        error.reason = "OtherProject"  # as released
+    raise error
+
+
+def earlier_defaults(before: Listed, workloads: Iterable[Manifest]) -> Iterator[str]:
+    """A note for each workload that an earlier release translated, and that stays as it is."""
+    for mine in workloads:
+        if (old := before.get(key_of(mine))) is None:
+            continue
+        if KUBERNETES_KIND in mine.spec.replica_annotations and KUBERNETES_KIND not in old.spec.replica_annotations:
+            if kubernetes_upgrade.as_first_translated(
+                mine.metadata, defaults.spec_of(mine.spec), old.spec, old.metadata
+            ):
+                yield f"note: {old} keeps the default limits of an earlier release until its template changes"
+        elif (
+            COMPOSE_SERVICE in mine.metadata.labels
+            and compose_upgrade.is_first_translation(old.spec)
+            and not compose_upgrade.is_first_translation(mine.spec)
+            and compose_upgrade.as_first_translated(defaults.spec_of(mine.spec), old.spec)
+        ):
+            yield f"note: {old} keeps the limits, restarts and other defaults of an earlier release until it changes"

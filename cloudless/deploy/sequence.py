@@ -1,0 +1,276 @@
+"""The order of a deployment: build, plan, upload, write, clean up.
+
+    read = prepare(fabric, parsed, options, front_end)
+    result = Deployment(fabric, read, options, front_end).run()
+
+The front end then prints the result, and waits for `result.workloads` with its own kind of progress.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, field
+from typing import TYPE_CHECKING, Any, Final
+
+from cloudless.changes import planner
+from cloudless.changes.change import Intent
+from cloudless.changes.finding import Finding, Level, Reason, other_warnings
+from cloudless.compose_settings import ComposeSettings
+from cloudless.core.syntax.labels import COMPOSE_SERVICE
+from cloudless.deploy import NOTHING, leftovers, preview, projects, requests
+from cloudless.deploy.fabric import Fabric
+from cloudless.deploy.writes import Outcome, Writes
+from cloudless.errors import CloudlessError, from_code
+from cloudless.manifest import Parsed
+from cloudless.request_size import check_request_size
+
+if TYPE_CHECKING:
+    from cloudless.api.v1 import app_pb2
+    from cloudless.deploy.app_write import AppWrite
+
+_NAMED_MAX: Final = 50
+
+
+@dataclass(frozen=True, slots=True)
+class ManifestApp:
+    """Makes the documents an app. `stored`: the kind and name of each resource that belongs to it, and stays."""
+
+    name: str
+    source: app_pb2.AppSource
+    stored: Sequence[tuple[str, str]] = ()
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Options:
+    """Most are fields of ApplyAppRequest."""
+
+    cause: str
+    settings: ComposeSettings = ComposeSettings()
+    app: ManifestApp | None = None
+    whole_project: bool = False  # all documents belong to the app of the one project, whatever their labels
+    dry_run: bool = False
+    take_over: bool = False
+    erase_data: bool = False
+    remove_orphans: bool = False
+    pull: str = ""
+    start: Sequence[str] = ()
+    expected_number: int | None = None
+
+
+class FrontEnd:
+    """The steps that need the user's machine or terminal. Each may raise CloudlessError."""
+
+    def build(self, read: Parsed) -> Parsed:
+        """Returns `read` with the images of its `builds`."""
+        return read
+
+    def upload(self, read: Parsed) -> None:
+        """Copies `read.uploads` into their volumes."""
+
+    def show(self, finding: Finding) -> None:
+        """Called once for each finding that is no refusal."""
+
+    def before_writes(self, read: Parsed, options: Options) -> None:
+        """The plan has passed."""
+
+    def after_workloads(self, options: Options, *, accepted: bool) -> None:
+        """The workloads are written, and their routes are not yet."""
+
+
+@dataclass(slots=True)
+class Result:
+    outcomes: list[Outcome] = field(default_factory=list)
+    findings: list[Finding] = field(default_factory=list)
+    apps: list[app_pb2.ApplyAppResponse] = field(default_factory=list)
+    error: CloudlessError | None = None  # ended the deployment early; a refused workload does not
+
+    @property
+    def workloads(self) -> list[tuple[str, str]]:
+        """Those that were accepted."""
+        done = (each for each in self.outcomes if each.changed in ("created", "updated", "unchanged", "started"))
+        return [(each.namespace, each.name) for each in done if each.kind == "Workload"]
+
+    def checked(self) -> Result:
+        if self.error is not None:
+            raise self.error
+        return self
+
+
+def prepare(fabric: Fabric, read: Parsed, options: Options, front_end: FrontEnd) -> Parsed:
+    """Returns `read` with its images built. Writes no resource. Raises CloudlessError."""
+    fabric.check_schemas(read.documents, NOTHING)
+    for model in (each for each in read.projects if each.is_app and not options.take_over):
+        fabric.check_directory(model)
+    if not read.builds:
+        return read
+    Deployment(fabric, read, options).refuse()  # a build may take minutes
+    return front_end.build(read)
+
+
+class Deployment:
+    """The constructor reads what is deployed, and plans. It raises CloudlessError, but no refusal of the planner."""
+
+    def __init__(self, fabric: Fabric, read: Parsed, options: Options, front_end: FrontEnd | None = None) -> None:
+        self._fabric, self._read, self._options, self._front_end = fabric, read, options, front_end or FrontEnd()
+        self._before, self._result = preview.Listed(fabric), Result()
+        self._plain, self.apps = self._divided()
+        self._routes = leftovers.former_routes(fabric, self._plain)
+        orphans = leftovers.orphans_of(fabric, self._plain, fabric.are_two_directories)
+        self.orphans: list[Any] = [*orphans, *(orphan for each in self.apps for orphan in each.orphans)]
+        intent = Intent(
+            from_files=True,
+            take_over=options.take_over,
+            accepts_loss=options.erase_data,
+            left_behind=[("Workload", each.metadata.namespace, each.metadata.name) for each in orphans],
+            uploaded={preview.key_of(each) for each in read.documents},
+            are_two_directories=fabric.are_two_directories,
+        )
+        self._of_plain = planner.plan(preview.change_of(self._before, self._plain.documents, intent, self._routes))
+        self._of_apps = [each.plan(self._before, intent) for each in self.apps]
+
+    def _divided(self) -> tuple[Parsed, list[AppWrite]]:
+        fabric, options = self._fabric, self._options
+        plain, parts = projects.split_apps(self._read)
+        if options.whole_project:
+            plain, parts = Parsed.from_documents((), ()), [(self._read, self._read.projects[0])]
+        apps = [projects.app_write(fabric, fabric.namespace, own, model, options.settings) for own, model in parts]
+        if (app := options.app) is not None:
+            from cloudless.deploy.app_write import AppWrite
+
+            made = requests.app_request(app.name, fabric.namespace, plain.documents, app.source, stored=app.stored)
+            plain, apps = Parsed.from_documents((), ()), [*apps, AppWrite(plain, *made)]
+        for request in (each.request for each in apps):
+            request.cause, request.pull, request.erase_data = options.cause, options.pull, options.erase_data
+            request.keep_orphans &= not options.remove_orphans
+            request.take_over |= options.take_over
+            request.start.extend(options.start)
+            if options.expected_number is not None:
+                request.expected_number = options.expected_number
+            check_request_size(request)
+        return plain, apps
+
+    def refuse(self) -> None:
+        """Raises the planner's refusal."""
+        found = [*self._of_plain, *(each for of_app in self._of_apps for each in of_app)]
+        preview.refuse(self._before, found, self._read.documents, NOTHING)
+
+    def findings(self) -> list[Finding]:
+        """What `run` would report or refuse. Writes nothing."""
+        found = list(self._of_plain)
+        for app, previewed in zip(self.apps, self._of_apps, strict=True):
+            with suppress(CloudlessError):  # as for a viewer, who may not try a write
+                previewed = _joined(previewed, app.dry_run(self._fabric))
+            found += previewed
+        with suppress(CloudlessError):
+            existing = [each for each in self._read.manifests if self._before.get(preview.key_of(each))]
+            found += _stakes(self._tried(existing))
+        return list(dict.fromkeys(found))
+
+    def run(self) -> Result:
+        """Raises CloudlessError if it ends before its first write."""
+        options, result = self._options, self._result
+        self.refuse()
+        taken = {(e.kind, e.namespace, e.name) for e in self._of_plain if e.reason == Reason.TAKEN_OVER}
+        writes = Writes(
+            self._fabric, self._plain.documents, dry_run=options.dry_run, erase_data=options.erase_data, taken=taken
+        )
+        if not options.dry_run:
+            self._refuse_in_advance()
+        self._show(self._of_plain)
+        for note in preview.earlier_defaults(self._before, self._read.manifests):
+            self._fabric.note(note)
+        superseded = leftovers.superseded(self._fabric, self._plain)
+        self._front_end.before_writes(self._read, options)
+        if self._plain.documents and not options.dry_run:
+            self._front_end.upload(self._plain)
+        try:
+            self._write(writes)
+            if result.error is None:
+                self._clean_up(superseded)
+        except CloudlessError as error:
+            result.error = result.error or error
+        return result
+
+    def _tried(self, workloads: Sequence[Any]) -> list[Outcome]:
+        return list(Writes(self._fabric, workloads, dry_run=True, erase_data=self._options.erase_data).workloads())
+
+    def _refuse_in_advance(self) -> None:
+        """The coordinator would refuse such a workload anyway, but only after the rest of its project was applied."""
+        may_allow = any(each.kind.name in ("Policy", "HostGrant") for each in self._plain.documents)  # they come first
+        reasons = (Reason.DATA_AT_STAKE,) if may_allow else (Reason.DATA_AT_STAKE, "PolicyDenied")
+        tried = self._tried([each for each in self._plain.manifests if COMPOSE_SERVICE in each.metadata.labels])
+        if error := refusal_of([each for each in tried if each.error and each.error.reason in reasons], NOTHING):
+            raise error
+
+    def _write(self, writes: Writes) -> None:
+        outcomes = self._result.outcomes
+        self._add(writes.others(before_workloads=True))
+        for app, previewed in zip(self.apps, self._of_apps, strict=True):
+            self._add(self._write_app(app, previewed))
+        outcomes += writes.workloads()
+        self._front_end.after_workloads(self._options, accepted=not any(each.error for each in outcomes))
+        self._add(writes.others(before_workloads=False))
+
+    def _add(self, outcomes: Iterable[Outcome]) -> None:
+        """A dry run goes on after an error, to find all of them."""
+        result = self._result
+        for each in outcomes:
+            result.outcomes.append(each)
+            result.error = result.error or each.error
+        if result.error is not None and not self._options.dry_run:
+            raise result.error
+
+    def _write_app(self, app: AppWrite, previewed: list[Finding]) -> list[Outcome]:
+        fabric, namespace, name = self._fabric, app.request.metadata.namespace, app.request.metadata.name
+        try:
+            answer = app.dry_run(fabric) if self._options.dry_run else app.send(fabric, self._front_end.upload)
+        except CloudlessError as error:
+            return [Outcome("App", namespace, name, error=error)]
+        self._result.apps.append(answer)
+        self._show(_joined(previewed, answer))
+        for warning in other_warnings(answer):
+            fabric.note(f"warning: {warning}")
+        members = (Outcome(each.kind, namespace, each.name, each.changed) for each in answer.changes)
+        return [Outcome("App", namespace, name, answer.changed), *members]
+
+    def _show(self, findings: Iterable[Finding]) -> None:
+        for each in dict.fromkeys(findings):
+            self._result.findings.append(each)
+            self._front_end.show(each)
+
+    def _clean_up(self, superseded: Sequence[tuple[str, str]]) -> None:
+        fabric, dry_run = self._fabric, self._options.dry_run
+        for key in superseded if not dry_run and not any(each.error for each in self._result.outcomes) else ():
+            fabric.delete("ConfigMap", *key)
+        for kind, namespace, name in self._routes:
+            if dry_run or fabric.delete(kind, namespace, name):
+                done = "would be" if dry_run else "is"
+                fabric.note(f"note: {kind.lower()}/{name} {done} deleted, because no label defines its route any more")
+
+
+def _joined(previewed: list[Finding], answer: app_pb2.ApplyAppResponse) -> list[Finding]:
+    """The coordinator's findings, if it has a planner, and those on directories, which it cannot see."""
+    if not answer.HasField("plan"):
+        return previewed
+    local = (Reason.PROJECT_MOVED, Reason.OWNED_BY_ANOTHER, Reason.TAKEN_OVER)
+    return [*(each for each in previewed if each.reason in local), *map(Finding.of, answer.plan.findings)]
+
+
+def _stakes(outcomes: Iterable[Outcome]) -> Iterable[Finding]:
+    for each in outcomes:
+        if (error := each.error) and error.reason == Reason.DATA_AT_STAKE:
+            message = f"workload/{each.name}: {error.message}"
+            yield Finding(
+                error.reason, Level.REFUSAL.value, each.kind, each.namespace, each.name, message, error.remedy
+            )
+
+
+def refusal_of(outcomes: Iterable[Outcome], consequence: str = "") -> CloudlessError | None:
+    """The first error of these workloads, with the messages of the others."""
+    refused = [(each.name, each.error) for each in outcomes if each.error]
+    if not refused:
+        return None
+    first = refused[0][1]
+    message = "; ".join(f"workload/{name}: {error.message}" for name, error in refused[:_NAMED_MAX])
+    return from_code(first.code, message + consequence, reason=first.reason, remedy=first.remedy)

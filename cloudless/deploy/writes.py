@@ -1,0 +1,106 @@
+"""Writes documents that belong to no app, each with the call of its kind."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterator, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from dataclasses import dataclass
+from itertools import groupby
+from typing import Any, Final
+
+from cloudless.api import rpc
+from cloudless.deploy.fabric import Fabric
+from cloudless.deploy.requests import put_request, workload_batches
+from cloudless.errors import CloudlessError, from_code
+from cloudless.request_size import check_request_size
+from cloudless.resources import KINDS, WORKLOAD
+from cloudless.resources.document import Document
+
+# From this many on, the writes of a kind are concurrent, to share the log's syncs. They do not depend on each other.
+_CONCURRENT_FROM: Final = {"Service": 2, "Ingress": 33}
+_THREADS: Final = 16
+
+
+@dataclass(slots=True)
+class Outcome:
+    kind: str  # as in a manifest
+    namespace: str
+    name: str
+    changed: str = ""  # as `AppChange.changed`; empty with an error
+    revision: int = 0
+    error: CloudlessError | None = None
+    record: Any = None  # as written, if the response has it
+
+
+class Writes:
+    """`taken`: the kind, namespace and name of each resource that changes its owner. The constructor raises
+    InvalidArgument for a request that is too large."""
+
+    def __init__(
+        self,
+        fabric: Fabric,
+        documents: Sequence[Document],
+        *,
+        dry_run: bool,
+        erase_data: bool,
+        taken: Collection[tuple[str, str, str]] = (),
+    ) -> None:
+        self._fabric, self._dry_run = fabric, dry_run
+        workloads = [each for each in documents if each.kind is WORKLOAD]
+        self._batches = list(workload_batches(workloads, dry_run=dry_run, erase_data=erase_data))
+        for batch in self._batches:
+            batch.take_over = any(kind == WORKLOAD.name for kind, _, _ in taken)
+            check_request_size(batch)
+        self._puts = [(each, put_request(each)) for each in documents if each.kind in KINDS]
+        for document, request in self._puts:
+            if (document.kind.name, *document.key) in taken:
+                request.take_over = True
+            check_request_size(request)
+
+    def workloads(self) -> Iterator[Outcome]:
+        """Raises the error of a whole batch."""
+        for batch in self._batches:
+            for each in self._fabric.call(rpc.ApplyWorkloads, batch).outcomes:
+                outcome = Outcome(WORKLOAD.name, each.namespace, each.name, each.changed, each.revision)
+                if each.error_code:
+                    message = each.error_message or each.error_code
+                    outcome.error = from_code(
+                        each.error_code, message, reason=each.error_reason, remedy=each.error_remedy
+                    )
+                yield outcome
+
+    def others(self, *, before_workloads: bool) -> Iterator[Outcome]:
+        """Ends after an error, because later resources may need the refused one."""
+        due = (each for each in self._puts if (each[0].kind.apply_order < WORKLOAD.apply_order) == before_workloads)
+        for (kind, _), group in groupby(due, key=lambda each: (each[0].kind.name, each[0].rank())):
+            outcomes = self._group(kind, list(group))
+            yield from outcomes
+            if not self._dry_run and any(each.error for each in outcomes):
+                return
+
+    def _group(self, kind: str, puts: Sequence[tuple[Document, Any]]) -> list[Outcome]:
+        if kind == "Policy" and puts[1:] and not self._dry_run:  # half of a set may allow more than the whole
+            tried = (self._put(each, dry_run=True) for each in puts)
+            if refused := [each for each in tried if each.error]:
+                return refused
+        if kind in _CONCURRENT_FROM and len(puts) >= _CONCURRENT_FROM[kind]:
+            with ThreadPoolExecutor(_THREADS) as pool:
+                return list(pool.map(self._put, puts))
+        outcomes = []
+        for each in puts:
+            outcomes.append(self._put(each))
+            if outcomes[-1].error and not self._dry_run:
+                break
+        return outcomes
+
+    def _put(self, put: tuple[Document, Any], *, dry_run: bool = False) -> Outcome:
+        (document, request), kind = put, put[0].kind
+        request.dry_run = dry_run or self._dry_run
+        try:
+            response = self._fabric.call(getattr(rpc, f"Put{kind.name}"), request)
+        except CloudlessError as error:
+            return Outcome(kind.name, *document.key, error=error)
+        for warning in getattr(response, "warnings", ()):
+            self._fabric.note(f"warning: {kind.singular}/{document.metadata.name}: {warning}")
+        record = getattr(response, kind.singular)
+        return Outcome(kind.name, *document.key, response.changed, record.revision, record=record)

@@ -1,0 +1,74 @@
+"""The CLI's part in a deployment: it builds, uploads, asks and prints. `cloudless.deploy.sequence` has the order."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, Final
+
+from cloudless.ctl.app import App
+from cloudless.ctl.commands.cp import changed_files
+from cloudless.deploy import sequence
+from cloudless.errors import PermissionDenied
+
+if TYPE_CHECKING:
+    from cloudless.changes.finding import Finding
+    from cloudless.compose_settings import ComposeSettings
+    from cloudless.manifest import Parsed
+
+NO_INGRESS_NODE: Final = (
+    "warning: no node is labelled for ingress, so no host answers; see `cloudlessctl describe ingress`"
+)
+
+
+@dataclass
+class Terminal(sequence.FrontEnd):
+    app: App
+    timeout_ms: int
+    builds: bool = True
+    # Otherwise it imports directories without asking, and looks for Docker volumes only when it is told to.
+    offers_import: bool = False
+    import_data: bool | None = None
+    read_with: str = ""
+    registry_auth: bool | None = None
+
+    def prepare(self, read: Parsed, options: sequence.Options) -> Parsed:
+        read = sequence.prepare(self.app.fabric, read, options, self)
+        changed_files.note_changes(self.app, read)
+        return read
+
+    def deployment(self, read: Parsed, options: sequence.Options) -> sequence.Deployment:
+        return sequence.Deployment(self.app.fabric, read, options, self)
+
+    def build(self, read: Parsed) -> Parsed:
+        from cloudless.ctl.commands.image import compose_builds
+
+        return (compose_builds.build if self.builds else compose_builds.without_building)(self.app, read)
+
+    def before_writes(self, read: Parsed, options: sequence.Options) -> None:
+        if read.projects and not options.dry_run:
+            from cloudless.ctl.commands.compose import registry_auth
+
+            registry_auth.offer(self.app, read, agreed=self.registry_auth, asks=self.offers_import)
+
+    def upload(self, read: Parsed) -> None:
+        if read.uploads or self.offers_import or self.import_data:
+            from cloudless.ctl.commands.compose import volume_uploads
+
+            choice = volume_uploads.Choice(self.offers_import, self.import_data, self.read_with)
+            volume_uploads.upload_all(self.app, read, timeout_ms=self.timeout_ms, choice=choice)
+
+    def show(self, finding: Finding) -> None:
+        self.app.note_finding(finding)
+
+
+def preview(app: App, read: Parsed, settings: ComposeSettings) -> list[Finding]:
+    """Prints and returns what `apply` would report."""
+    options = sequence.Options(cause="apply", settings=settings, dry_run=True)
+    try:
+        findings = sequence.Deployment(app.fabric, read, options).findings()
+    except PermissionDenied:  # a viewer may not list secrets
+        app.note("note: your role cannot check whether the resources belong to another Compose project")
+        return []
+    for each in findings:
+        app.note_finding(each)
+    return findings

@@ -1,0 +1,399 @@
+"""One table of risky changes, through every entry point, on a coordinator in this process."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import shutil
+import ssl
+import warnings
+from dataclasses import dataclass, field
+from pathlib import Path
+
+import aiohttp
+import pytest
+
+from cloudless.changes.finding import NEEDS_APPROVAL
+from cloudless.client import AsyncClient, ChangeWarning, Client
+from cloudless.core.model import Role
+from cloudless.core.replacing import replace
+from cloudless.core.syntax.labels import APP, COMPOSE_PROJECT
+from cloudless.errors import CloudlessError, Conflict, FailedPrecondition
+from cloudless.resources.app.model import App
+from cloudless.resources.ingress.model import Ingress
+from cloudless.resources.volume.model import PersistentVolume
+from cloudless.resources.volume.policy import SnapshotPolicy
+from cloudless.testing.console_client import console_client, pasted
+from cloudless.testing.ctl import in_thread
+from cloudless.testing.followed_app import following
+
+COMPOSE = """name: shop
+services:
+  db:
+    image: 'db:1'
+    volumes: ['data:/data', 'logs:/logs']
+volumes:
+  data: {}
+  logs: {x-cloudless: {standby: {}}}
+"""
+HEAD = "---\napiVersion: cloudless.dev/v1\n"
+MANIFESTS = f"""{HEAD}kind: Volume
+metadata: {{name: shop-data}}
+spec: {{}}
+{HEAD}kind: Volume
+metadata: {{name: shop-logs}}
+spec: {{standby: {{}}}}
+{HEAD}kind: Workload
+metadata: {{name: shop-db}}
+spec:
+  volumes: [{{name: a, persistent: {{name: shop-data}}}}, {{name: b, persistent: {{name: shop-logs}}}}]
+  containers:
+  - {{name: main, image: 'db:1', volumeMounts: [{{name: a, mountPath: /data}}, {{name: b, mountPath: /logs}}]}}
+"""
+CACHE = HEAD + "kind: Workload\nmetadata: {name: shop-cache}\nspec: {containers: [{name: main, image: 'cache:1'}]}\n"
+ROUTE = HEAD + "kind: Ingress\nmetadata: {name: site}\nspec: {rules: [{host: a.example, service: web, port: 80}]%s}\n"
+OFFICE = ", allowFrom: [10.0.0.0/8]"
+POD = "apiVersion: v1\nkind: Pod\nmetadata: {name: web}\nspec: {containers: [{name: a, image: 'web:1'}]}\n"
+DEPLOYMENT = """apiVersion: apps/v1
+kind: Deployment
+metadata: {name: web}
+spec:
+  selector: {matchLabels: {a: b}}
+  template: {metadata: {labels: {a: b}}, spec: {containers: [{name: a, image: 'web:1'}]}}
+"""
+
+
+def edit(text, *pairs):
+    for old, new in zip(pairs[::2], pairs[1::2], strict=True):
+        assert old in text
+        text = text.replace(old, new)
+    return text
+
+
+async def schedule_by_hand(user):
+    async with AsyncClient.from_context(config_file=user.c.admin_context) as client:
+        volume = await client.resources(PersistentVolume).get("shop-data")
+        await client.resources(PersistentVolume).put(replace(volume, spec=replace(volume.spec, snapshots=SnapshotPolicy("@daily"))))
+
+
+async def another_project(user):
+    text = "name: blog\nservices: {shop-cache: {image: 'cache:1'}}"
+    assert (await in_thread(user.c.admin_context, "apply", "-f", "-", stdin=text)).code == 0
+
+
+@dataclass
+class Risk:
+    compose: str | None
+    manifests: str | None
+    reason: str = ""
+    message: str = ""
+    is_refused: bool = False
+    first: dict = field(default_factory=lambda: {"compose": COMPOSE, "manifests": MANIFESTS})
+    meanwhile: object = None
+
+
+BIND = edit(COMPOSE, "'data:", "'./rows:")
+RISKS = {
+    "another image": Risk(edit(COMPOSE, "db:1", "db:2"), edit(MANIFESTS, "db:1", "db:2")),
+    "a volume at another path": Risk(edit(COMPOSE, "/data", "/rows"), edit(MANIFESTS, "/data", "/rows")),
+    "a renamed volume": Risk(
+        edit(COMPOSE, "data:", "rows:"),
+        edit(MANIFESTS, "shop-data", "shop-rows"),
+        "DataDetached",
+        "workload/shop-db no longer mounts volume/shop-data, which has the data of /data and is kept: /data gets "
+        "volume/shop-rows instead",
+    ),
+    "a removed mount": Risk(
+        edit(COMPOSE, ", 'logs:/logs'", ""),
+        edit(MANIFESTS, ", {name: b, mountPath: /logs}", ""),
+        "DataDetached",
+        "workload/shop-db no longer mounts volume/shop-logs, which has the data of /logs and is kept",
+    ),
+    "a moved directory": Risk(
+        edit(BIND, "./rows", "./moved"),
+        None,
+        "DataDetached",
+        "which has the data of /data and is kept: /data gets volume/shop-moved",
+        is_refused=True,
+        first={"compose": BIND},
+    ),
+    "a removed standby": Risk(
+        edit(COMPOSE, "{x-cloudless: {standby: {}}}", "{}"),
+        edit(MANIFESTS, "standby: {}", ""),
+        "ProtectionReduced",
+        "volume/shop-logs loses protection: its standby is deleted",
+    ),
+    "a schedule that was set by hand": Risk(
+        edit(COMPOSE, "db:1", "db:2"),
+        edit(MANIFESTS, "db:1", "db:2"),
+        "ProtectionKept",
+        "volume/shop-data keeps snapshots.schedule",
+        meanwhile=schedule_by_hand,
+    ),
+    "the name of another's workload": Risk(
+        edit(COMPOSE, "services:\n", "services:\n  cache: {image: 'cache:1'}\n"),
+        MANIFESTS + CACHE,
+        "OwnedByAnother",
+        "workload/shop-cache in namespace default belongs to the Compose project 'blog'",
+        is_refused=True,
+        meanwhile=another_project,
+    ),
+    "a volume that does not exist": Risk(
+        edit(COMPOSE, "'logs:/logs'", "'logs:/logs', 'gone:/gone'") + "  gone: {external: true}\n",
+        edit(MANIFESTS, "volumes: [", "volumes: [{name: c, persistent: {name: gone}}, "),
+        "DependencyMissing",
+        "the new version of workload/shop-db cannot start, because volume/gone does not exist",
+    ),
+    "a route without its restriction": Risk(
+        None,
+        MANIFESTS + ROUTE % "",
+        "ReachWidened",
+        "ingress/site loses allowFrom",
+        first={"manifests": MANIFESTS + ROUTE % OFFICE},
+    ),
+}
+
+
+@dataclass
+class Said:
+    is_applied: bool
+    text: str
+    reasons: set | None = None  # None: the entry point gives only text
+
+
+class User:
+    def __init__(self, fabric):
+        self.fabric, self.c, self.directory = fabric, fabric.c, fabric.directory / "shop"
+        self.directory.mkdir()
+
+    def write(self, text):
+        self.file = self.directory / ("compose.yaml" if "services:" in text else "app.yaml")
+        self.file.write_text(text)
+        return str(self.file)
+
+    @property
+    def revision(self):
+        return self.c.state.table(App).get(("default", "shop"), App()).current.number
+
+    def stored(self):
+        state = self.c.state
+        tables = (state.workloads, state.table(PersistentVolume), state.table(Ingress))
+        return [{key[1]: each.spec for key, each in table.items()} for table in tables]
+
+    def volume(self, name):
+        return self.c.state.table(PersistentVolume)["default", name].spec
+
+    def tls(self):
+        context = ssl.create_default_context(cadata=self.c.admin.bundle_pem.decode())
+        context.check_hostname = False
+        return context
+
+    async def cli(self, *words):
+        done = await in_thread(self.c.admin_context, *words)
+        return Said(done.code == 0, done.err)
+
+    async def apply(self, text):
+        if "services:" in text and not self.revision:  # so that its workloads have the names of an app's
+            return await self.compose_up(text)
+        return await self.cli("apply", "-f", self.write(text))
+
+    async def compose_up(self, text):
+        return await self.cli("compose", "-f", self.write(text), "up", "-d")
+
+    async def app_apply(self, text):
+        return await self.cli("app", "apply", "shop", "-f", self.write(text))
+
+    async def client(self, text, app="shop"):
+        with (
+            Client.from_context(config_file=self.c.admin_context) as client,
+            warnings.catch_warnings(record=True) as got,
+        ):
+            warnings.simplefilter("always")
+            try:
+                await asyncio.to_thread(client.apply, Path(self.write(text)), app=app)
+            except CloudlessError as error:
+                return Said(False, error.message, {error.reason})
+        found = [each.message.finding for each in got if each.category is ChangeWarning]
+        return Said(True, "\n".join(map(str, found)), {each.reason for each in found})
+
+    async def console(self, text):
+        body = pasted(None, {Path(self.write(text)).name: text}, name="shop", revision=self.revision)
+        async with console_client(f"https://{self.c.coordinator.rpc.http_address}", tls=self.tls()) as console:
+            await console.log_in(token=await self.c.api_token((Role.ADMIN, "*")))
+            async with console.request("POST", "/console/manifests:apply", json=body) as response:
+                answer = await response.json()
+        if error := answer.get("error"):
+            return Said(False, error["message"], {error["reason"]})
+        assert not answer["problems"]
+        assert not [each for each in answer["resources"] if "error" in each]
+        text = "\n".join(each["message"] for each in answer["warnings"])
+        return Said(True, text, {each["reason"] for each in answer["findings"]})
+
+    async def git(self, text):
+        if not self.revision:
+            await self.fabric.follow()
+        self.fabric.push("A change", {Path(self.write(text)).name: text})
+        state = await self.fabric.poll()
+        return Said(state.phase == "Applied", state.message)
+
+
+@pytest.fixture
+async def user(tmp_path, monkeypatch):
+    monkeypatch.setattr("cloudless.ctl.commands.compose.started.wait", lambda *_, **__: None)
+    async with following(tmp_path, monkeypatch) as fabric:
+        yield User(fabric)
+
+
+def messages_in(text):
+    return [each.message for each in RISKS.values() if each.message and each.message in text]
+
+
+ENTRY_POINTS = {
+    "compose": ("apply", "compose_up", "client", "console", "git"),
+    "manifests": ("apply", "app_apply", "client", "console", "git"),
+}
+TABLE = [
+    (name, form, entry)
+    for name, risk in RISKS.items()
+    for form, entries in ENTRY_POINTS.items()
+    for entry in entries
+    if getattr(risk, form)
+]
+
+
+@pytest.mark.parametrize(("name", "form", "entry"), TABLE)
+async def test_a_risky_change_has_the_same_findings_through_every_entry_point(user, name, form, entry):
+    risk, deploy = RISKS[name], getattr(user, entry)
+    text, expected = getattr(risk, form), [risk.message] if risk.message else []
+    first = await deploy(risk.first[form])
+    assert (first.is_applied, messages_in(first.text)) == (True, []), first.text
+    if risk.meanwhile:
+        await risk.meanwhile(user)
+    before = user.stored()
+    for words in (["plan"], ["diff"], ["apply", "--dry-run=server"]) if entry == "apply" else ():
+        previewed = await user.cli(*words, "-f", user.write(text))
+        assert (messages_in(previewed.text), user.stored()) == (expected, before), (words, previewed.text)
+    said = await deploy(text)
+    waits = entry == "git" and risk.reason in NEEDS_APPROVAL
+    assert (messages_in(said.text), said.is_applied) == (expected, not (risk.is_refused or waits)), said.text
+    assert (user.stored() != before) == said.is_applied
+    assert not risk.message or said.text.count(risk.message) == 1
+    if said.reasons is not None:
+        assert said.reasons == {risk.reason.replace("OwnedByAnother", "OtherProject")} - {""}
+    if waits:
+        assert user.fabric.app.git.phase == "Waiting"
+    if risk.meanwhile is schedule_by_hand:
+        assert user.volume("shop-data").snapshots.schedule == "@daily"
+
+
+async def test_plan_does_not_call_a_workload_fine_that_loses_its_volume(user):
+    await user.fabric.add_node()
+    await user.apply(MANIFESTS)
+    file = user.write(RISKS["a renamed volume"].manifests)
+    assert "fine" not in await user.fabric.ctl("plan", "-f", file)
+    (finding,) = json.loads((await in_thread(user.c.admin_context, "plan", "-f", file, "-o", "json")).out)["findings"]
+    assert (finding["reason"], finding["kind"], finding["name"]) == ("DataDetached", "Workload", "shop-db")
+
+
+async def test_the_remedy_for_a_moved_directory_keeps_its_data(user):
+    await user.compose_up(BIND)
+    mounted = {each.persistent.name for each in user.stored()[0]["shop-db"].volumes}
+    refused = await user.compose_up(edit(BIND, "./rows", "./moved"))
+    volume = refused.text.partition("mount a volume with ")[2].partition(";")[0]
+    said = await user.compose_up(edit(COMPOSE, "  data: {}", f"  data: {volume}"))
+    assert (said.is_applied, "no longer mounts" in said.text) == (True, False)
+    assert {each.persistent.name for each in user.stored()[0]["shop-db"].volumes} == mounted
+
+
+async def test_a_rollback_keeps_protection_and_names_what_it_opens(user):
+    admin = edit(ROUTE % "", "site", "admin", "a.example", "admin.example")
+    await user.app_apply(edit(MANIFESTS, "standby: {}", "") + ROUTE % "" + admin)
+    await user.app_apply(MANIFESTS + ROUTE % OFFICE)
+    await schedule_by_hand(user)
+    said = await user.fabric.ctl("app", "rollback", "shop", "1", "--no-wait")
+    assert user.volume("shop-logs").standby is not None
+    assert user.volume("shop-data").snapshots.schedule == "@daily"
+    assert user.stored()[2]["site"].allow_from == ("10.0.0.0/8",)
+    assert said.count("note: volume/shop-logs keeps standby") == said.count("keeps standby") == 1
+    assert "warning: the rollback opens the route admin.example" in said
+
+
+async def test_a_direct_write_to_a_resource_of_an_app_keeps_its_owner(user):
+    await user.app_apply(CACHE)
+    said = await user.apply(edit(CACHE, "cache:1", "cache:2"))
+    assert "belongs to app shop, whose next deployment undoes this change" in said.text
+    assert (await user.client(edit(CACHE, "cache:1", "cache:3"), app="")).reasons == {"ChangedOutsideApp"}
+    assert "Down" not in await user.fabric.ctl("get", "apps")
+    assert (await user.app_apply(CACHE)).is_applied
+    assert "whose next deployment creates it again" in await user.fabric.ctl("delete", "workload", "shop-cache")
+    await user.app_apply(CACHE)
+    assert "it is taken over" in await user.fabric.ctl("apply", "-f", user.write(CACHE), "--take-over")
+    assert APP not in user.c.state.workloads["default", "shop-cache"].metadata.labels
+
+
+async def test_the_plain_api_passes_the_planner(user):
+    await another_project(user)
+    await user.apply(MANIFESTS + "---\n" + DEPLOYMENT)
+    url = f"https://{user.c.coordinator.rpc.http_address}/v1/workloads:apply"
+    token = await user.c.api_token((Role.ADMIN, "*"))
+
+    async def post(text, query=""):
+        headers = {"Authorization": f"Bearer {token}", "Content-Type": "application/yaml"}
+        async with (
+            aiohttp.ClientSession() as http,
+            http.post(url + query, data=text, headers=headers, ssl=user.tls()) as got,
+        ):
+            return (await got.json())["outcomes"][0].get("errorReason", ""), got.headers.get("Warning", "")
+
+    assert (await post(CACHE))[0] == "OwnedByAnother"
+    assert (await post(POD))[0] == "OtherKind"
+    assert (await user.client(POD, app="")).reasons == {"OtherKind"}
+    assert "DataDetached: " in (await post(RISKS["a removed mount"].manifests.rpartition("---")[2]))[1]
+    assert "TakenOver: " in (await post(CACHE, "?takeOver=true"))[1]
+
+
+async def test_a_program_changes_a_secret_of_a_project_and_the_project_keeps_it(user):
+    (user.directory / "key").write_text("one")
+    await user.compose_up("name: shop\nservices: {db: {image: 'db:1', secrets: [key]}}\nsecrets: {key: {file: key}}")
+    async with AsyncClient.from_context(config_file=user.c.admin_context) as client:
+        (name,) = (each.metadata.name for each in await client.secrets.list(selector=COMPOSE_PROJECT))
+        assert (await client.secrets.put(name, {"key": "two"})).metadata.labels[APP] == "shop"
+        with pytest.raises(Conflict, match="belongs to the Compose project 'shop'"):
+            await client.apply(edit(CACHE, "shop-cache", "shop-db"))
+        with pytest.warns(ChangeWarning) as got:
+            await client.secrets.delete(name)
+    assert {each.message.finding.reason for each in got} == {"ChangedOutsideApp", "DependencyMissing"}
+
+
+async def test_the_python_client_takes_the_directory_of_a_compose_project(user):
+    user.write("services: {db: {image: 'db:${TAG}'}, tool: {image: t, profiles: [tools]}}")
+    (user.directory / ".env").write_text("TAG=7")
+    (user.directory / "compose.override.yaml").write_text("services: {web: {image: 'web:1'}}")
+    async with AsyncClient.from_context(config_file=user.c.admin_context) as client:
+        await client.apply(user.directory, app="shop")
+        assert user.fabric.images() == {"shop-db": "db:7", "shop-web": "web:1"}
+        assert "configured" not in await user.fabric.ctl(
+            "compose", "--project-directory", str(user.directory), "-p", "shop", "up", "-d"
+        )
+        (user.directory / "compose.override.yaml").unlink()
+        await client.apply(user.directory, profiles=["tools"], remove_orphans=True)
+        assert user.fabric.images() == {"shop-db": "db:7", "shop-tool": "t"}
+        (user.directory / "Dockerfile").write_text("FROM scratch")
+        user.write("services: {new: {build: .}}")
+        with pytest.raises(FailedPrecondition, match="does not build the image of new; nothing was applied"):
+            await client.apply(user.directory)
+
+
+@pytest.mark.parametrize(
+    ("service", "is_told"),
+    [
+        ("{image: 'wiki:2', volumes: ['data:/data']}", True),
+        ("{image: 'photos:1', volumes: ['data:/data']}", False),
+        ("{image: 'wiki:1', volumes: ['data:/photos']}", False),
+    ],
+)
+async def test_only_a_project_like_the_vanished_one_is_told_to_take_its_name(user, service, is_told):
+    text = "services: {app: %s}\nvolumes: {data: {}}"
+    await user.compose_up(text % "{image: 'wiki:1', volumes: ['data:/data']}")
+    user.directory = Path(shutil.move(user.directory, user.directory.with_name("other")))
+    assert ("add `name: shop`" in (await user.compose_up(text % service)).text) == is_told

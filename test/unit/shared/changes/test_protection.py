@@ -1,0 +1,95 @@
+"""The three-way merge of the settings that protect data or restrict access."""
+
+import pytest
+
+from cloudless.changes import planner
+from cloudless.changes.change import Change, Intent, Resource
+from cloudless.core.spec import Metadata
+from cloudless.manifest import Source, parse
+
+APPLY, EDIT = Intent(from_files=True), Intent(is_edit=True)
+ROLLBACK = Intent(app=Metadata("shop", "default"), is_rollback=True)
+OFFSITE = "destination: {endpoint: 'https://s3.example', bucket: backups, secret: keys}"
+DAILY = "snapshots: {schedule: '@daily'}"
+BOTH = f"snapshots: {{schedule: '@daily', {OFFSITE}}}"
+RULE = "rules: [{host: a.example, path: /admin, service: web, port: 80}]"
+LOCKED = RULE + ", basicAuth: {secret: users}"
+
+
+def resource(kind, spec, name="data"):
+    metadata = f"{{name: {name}, labels: {{cloudless.dev/app: shop}}}}"
+    parsed = parse(
+        [Source("-", f"{{apiVersion: cloudless.dev/v1, kind: {kind}, metadata: {metadata}, spec: {{{spec}}}}}")]
+    )
+    assert not parsed.problems
+    return Resource(kind, parsed.documents[0].metadata, parsed.documents[0].spec)
+
+
+class Store(dict):
+    def all(self, kind, namespace):
+        return [each for each in self.values() if each.kind == kind]
+
+    def write(self, intent, *wanted, deleted=()):
+        written = dict.fromkeys(deleted) | {each.key: planner.merged(self, each, intent) for each in wanted}
+        findings = planner.plan(Change(self, written, intent))
+        self.update(written)
+        return [each.reason for each in findings if each.level != "note"]
+
+
+@pytest.mark.parametrize(
+    ("kind", "writes", "result", "reasons"),
+    [
+        ("Volume", [(APPLY, ""), (EDIT, DAILY), (APPLY, ""), (APPLY, "")], DAILY, []),
+        ("Volume", [(APPLY, DAILY), (EDIT, BOTH), (APPLY, DAILY)], BOTH, []),
+        ("Volume", [(APPLY, BOTH), (APPLY, DAILY)], DAILY, ["ProtectionReduced"]),
+        ("Volume", [(APPLY, ""), (EDIT, DAILY), (EDIT, "")], "", ["ProtectionReduced"]),
+        ("Volume", [(APPLY, DAILY), (EDIT, ""), (EDIT, DAILY), (APPLY, "")], DAILY, []),
+        ("Volume", [(APPLY, BOTH), (ROLLBACK, "snapshots: {schedule: '@yearly'}"), (ROLLBACK, "")], BOTH, []),
+        # A failover cannot stand without its standby.
+        (
+            "Volume",
+            [(APPLY, "standby: {}"), (EDIT, "standby: {}, failover: {after: 5m}"), (APPLY, "")],
+            "",
+            ["ProtectionReduced"],
+        ),
+        (
+            "Volume",
+            [(APPLY, DAILY), (APPLY, DAILY[:-1] + ", keep: 2}")],
+            DAILY[:-1] + ", keep: 2}",
+            ["ProtectionReduced"],
+        ),
+        (
+            "Bucket",
+            [(APPLY, ""), (EDIT, BOTH + ", versioning: enabled"), (APPLY, "")],
+            BOTH + ", versioning: enabled",
+            [],
+        ),
+        ("Ingress", [(APPLY, RULE), (EDIT, LOCKED), (APPLY, RULE)], LOCKED, []),
+        ("Ingress", [(APPLY, LOCKED), (ROLLBACK, RULE)], LOCKED, []),
+        ("Ingress", [(APPLY, LOCKED), (APPLY, RULE)], RULE, ["ReachWidened"]),
+    ],
+)
+def test_only_the_source_that_set_a_protection_or_an_edit_removes_it(kind, writes, result, reasons):
+    store = Store()
+    found = [store.write(intent, resource(kind, spec)) for intent, spec in writes]
+    assert (store[kind, "default", "data"].spec, found[-1]) == (resource(kind, result).spec, reasons)
+
+
+def test_what_an_earlier_release_stored_is_kept_because_its_source_is_not_known():
+    old = resource("Volume", BOTH)
+    store = Store({old.key: old})
+    assert (store.write(APPLY, resource("Volume", "")), store[old.key]) == ([], old)
+
+
+@pytest.mark.parametrize(
+    ("other", "reasons"),
+    [(RULE.replace("/admin", "/"), ["ReachWidened"]), (LOCKED, []), (RULE.replace("a.ex", "b.ex"), [])],
+)
+def test_a_deleted_route_is_reported_if_an_open_one_gets_its_requests(other, reasons):
+    old = resource("Ingress", LOCKED)
+    assert Store({old.key: old}).write(APPLY, resource("Ingress", other, "other"), deleted=[old.key]) == reasons
+
+
+def test_deleting_the_secret_of_a_backup_is_reported():
+    secret, volume = Resource("Secret", Metadata("keys", "default"), ()), resource("Volume", BOTH)
+    assert Store({secret.key: secret, volume.key: volume}).write(EDIT, deleted=[secret.key]) == ["ProtectionReduced"]
