@@ -8,6 +8,7 @@ from typing import Any, Final
 from cloudless.agent.core import backoff, probes
 from cloudless.agent.core.model import ContainerFacts, ContainerTrack, Moment, Role, Stage
 from cloudless.agent.runtime_api import ContainerState, ContainerView
+from cloudless.core.container_stops import STOPPED_BY_USER
 from cloudless.core.replacing import replace
 from cloudless.core.rules.defaults import MEMORY_LIMIT_FACTOR
 from cloudless.core.spec import (
@@ -262,7 +263,8 @@ def _ended(
         **_NOT_STOPPING,
     )
     policy = _policy_for(track.role, spec)
-    if track.held and reason == track.stop_cause and policy is not RestartPolicyKind.NEVER:
+    is_stopped = track.stop_cause == STOPPED_BY_USER and spec is not None  # a user starts it whatever the policy
+    if is_stopped or (track.held and reason == track.stop_cause and policy is not RestartPolicyKind.NEVER):
         after = replace(after, stage=Stage.WAITING, failures=track.failures, reason=reason)
         return replace(after, retry_at_ms=now.monotonic_ms, retry_at_wall_ms=now.wall_ms)
     wanted = policy is RestartPolicyKind.ALWAYS or (policy is RestartPolicyKind.ON_FAILURE and not completed)

@@ -220,6 +220,14 @@ def with_track(state: ReplicaState, track: ContainerTrack) -> ReplicaState:
     return state if changed == state.containers else replace(state, containers=changed)
 
 
+def is_stopped(state: ReplicaState, track: ContainerTrack) -> bool:
+    """Whether a user has stopped this container alone. That never holds for the first one."""
+    if (assignment := state.assignment) is None or not assignment.stopped_containers:
+        return False
+    is_named = any(each.name == track.name for each in assignment.stopped_containers)
+    return is_named and track.role is m.Role.MAIN and track.name != assignment.spec.containers[0].name
+
+
 def is_evicted(state: ReplicaState) -> bool:
     return any(track.evicted_reason for track in state.containers)
 

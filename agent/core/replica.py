@@ -11,6 +11,7 @@ therefore harmless: the next resync gives the same result. Invariants:
   run again after a reboot.
 - Init containers run first and in order, and sidecars stop last (`initialization`).
 - A held replica runs nothing and keeps its state. It resumes when released.
+- A container that a user has stopped waits in the same way, and does not count for the replica's phase.
 - Stopping is irreversible: containers get their grace period, then the sandbox is removed, then the replica is gone.
 - An evicted replica keeps its sandbox until the coordinator removes it, unless the node needs the space.
 """
@@ -18,13 +19,24 @@ therefore harmless: the next resync gives the same result. Invariants:
 from __future__ import annotations
 
 from collections.abc import Iterable
+from functools import partial
 from typing import Final
 
 from cloudless.agent.core import backoff, containers, initialization, lifecycle, probes, termination
 from cloudless.agent.core import model as m
 from cloudless.agent.core.model import ContainerTrack, Effect, Event, Moment, ReplicaState, SandboxStage, Stage
-from cloudless.agent.core.reducer import any_busy, container_of, fold, follow, is_evicted, note_failure, with_track
+from cloudless.agent.core.reducer import (
+    any_busy,
+    container_of,
+    fold,
+    follow,
+    is_evicted,
+    is_stopped,
+    note_failure,
+    with_track,
+)
 from cloudless.agent.core.status import phase_of, status_of
+from cloudless.core.container_stops import STOPPED_BY_USER
 from cloudless.core.model import Assignment
 from cloudless.core.replacing import replace
 
@@ -39,8 +51,10 @@ def assigned(
     """A replica's state from its assignment and journaled facts, before the first observation. `rebooted`: the device
     has rebooted since the facts were written."""
     delays = backoff.from_spec(assignment.spec.restart_policy.backoff)
-    grace = termination.grace_ms(assignment)
-    known = {f.name: containers.restored(f, delays, grace_ms=grace, now_ms=now_ms, wall_ms=wall_ms) for f in facts}
+    grace = partial(termination.grace_ms, assignment)
+    known = {
+        f.name: containers.restored(f, delays, grace_ms=grace(f.name), now_ms=now_ms, wall_ms=wall_ms) for f in facts
+    }
     tracks = tuple(
         replace(known.get(name, ContainerTrack(name)), rebooted=rebooted, role=role)
         for name, role in initialization.roles_of(assignment.spec).items()
@@ -94,6 +108,7 @@ def wake_at_ms(state: ReplicaState) -> int | None:
         if _leaves(state) and track.start_failures >= _STOPS_BEFORE_REMOVAL:
             continue
         over = state.stopping or state.failed or bool(state.held) or initialization.is_finished(state)
+        over = over or is_stopped(state, track)
         if (track.stage is Stage.WAITING and initialization.is_blocked(state, track)) or (
             over and _stops_later(state, track)
         ):
@@ -156,7 +171,7 @@ def _decide_run(state: ReplicaState, *, now: Moment) -> tuple[ReplicaState, list
         if track.busy or now.monotonic_ms < track.retry_at_ms:
             continue
         match track.stage:
-            case Stage.WAITING if not initialization.is_blocked(state, track):
+            case Stage.WAITING if not (initialization.is_blocked(state, track) or is_stopped(state, track)):
                 attempt = track.attempt + 1
                 state = with_track(
                     state, replace(track, stage=Stage.STARTING, busy=True, image_reason="", image_message="")
@@ -164,6 +179,9 @@ def _decide_run(state: ReplicaState, *, now: Moment) -> tuple[ReplicaState, list
                 effects.append(m.StartContainer(assignment, track.name, attempt))
             case Stage.STOPPING:
                 state, stop = _stop(state, track, track.stop_cause, now=now)
+                effects += stop
+            case Stage.RUNNING if is_stopped(state, track):
+                state, stop = _stop(state, track, STOPPED_BY_USER, now=now)
                 effects += stop
             case Stage.RUNNING if (kind := probes.failed(track.probes)) is not None:
                 state, stop = _stop(state, track, containers.FAILURE_OF[kind], now=now)

@@ -6,6 +6,8 @@ from cloudless.agent.core import initialization, probes
 from cloudless.agent.core.containers import CRASH_LOOP, instability
 from cloudless.agent.core.health_checks import UNHEALTHY
 from cloudless.agent.core.model import IMAGE_NOTED, ContainerTrack, ReplicaState, Role, SandboxStage, Stage
+from cloudless.agent.core.reducer import is_stopped
+from cloudless.core.container_stops import STOPPED_BY_USER
 from cloudless.core.model import ContainerStatus, ReplicaPhase, ReplicaStatus
 from cloudless.core.translated.image_volumes import REQUESTED
 
@@ -24,6 +26,7 @@ def phase_of(state: ReplicaState) -> ReplicaPhase:
         return ReplicaPhase.PREPARING
     if tracks and initialization.is_finished(state):  # its sidecars are being stopped
         return ReplicaPhase.RUNNING
+    tracks = _wanted(state)
     if not all(track.stage is Stage.EXITED or _started(track) for track in tracks) or initialization.awaited(state):
         return ReplicaPhase.STARTING
     is_ready = all(_ready(track) for track in tracks if track.role is not Role.INIT)
@@ -46,7 +49,13 @@ def status_of(state: ReplicaState) -> ReplicaStatus:
     )
 
 
+def _wanted(state: ReplicaState) -> tuple[ContainerTrack, ...]:
+    return tuple(track for track in state.containers if not is_stopped(state, track))
+
+
 def _blocked(state: ReplicaState, track: ContainerTrack) -> str:
+    if is_stopped(state, track):
+        return STOPPED_BY_USER
     is_blocked = track.stage is Stage.WAITING and initialization.is_blocked(state, track)
     return initialization.INITIALIZING if is_blocked else ""
 
@@ -66,7 +75,7 @@ def _why(state: ReplicaState) -> tuple[str, str]:
         return state.held, state.held_message
     if state.reason:
         return state.reason, state.message
-    for track in state.containers:
+    for track in _wanted(state):
         if _blocked(state, track):
             break
         if _awaits_image(track):

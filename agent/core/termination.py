@@ -22,8 +22,11 @@ DEFAULT_GRACE_MS: Final = 10_000
 LEAST_GRACE_MS: Final = 2_000
 
 
-def grace_ms(assignment: Assignment | None) -> int:
+def grace_ms(assignment: Assignment | None, container: str = "") -> int:
     """The total time from the start of termination until the kill."""
+    for each in assignment.stopped_containers if assignment else ():
+        if each.name == container and each.grace_ms:
+            return each.grace_ms
     return (assignment.spec.termination.grace_period_ms if assignment else 0) or DEFAULT_GRACE_MS
 
 
@@ -55,7 +58,7 @@ def begun(state: m.ReplicaState, track: ContainerTrack, cause: str, *, held: boo
         stop_cause=cause,
         held=held,
         stop_since_wall_ms=max(1, now.wall_ms),
-        stop_until_ms=now.monotonic_ms + grace_ms(state.assignment),
+        stop_until_ms=now.monotonic_ms + grace_ms(state.assignment, track.name),
     )
 
 
@@ -63,7 +66,7 @@ def advance(
     state: m.ReplicaState, track: ContainerTrack, cause: str, *, held: bool, now: Moment
 ) -> tuple[ContainerTrack, m.RunPreStop | m.StopContainer | None]:
     """The next step in terminating a running container; None: wait until `retry_at_ms`. Idempotent."""
-    grace = grace_ms(state.assignment)
+    grace = grace_ms(state.assignment, track.name)
     track = begun(state, track, cause, held=held, now=now)
     left = max(0, track.stop_until_ms - now.monotonic_ms)
     container = container_of(state, track.name)

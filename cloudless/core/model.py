@@ -473,6 +473,14 @@ class WorkloadStatus:
 
 
 @quick_frozen
+class StoppedContainer:
+    """A container that a user has stopped, while the others of its replicas run."""
+
+    name: str = ""
+    grace_ms: int = 0  # 0: the grace period of the spec
+
+
+@quick_frozen
 class Workload:
     """A workload as the API shows it; `status` is computed when read."""
 
@@ -491,6 +499,7 @@ class Workload:
     image_digests: Mapping[str, str] = dataclasses.field(default_factory=dict)
     preparation: Preparation | None = None
     warning: str = ""
+    stopped_containers: tuple[StoppedContainer, ...] = ()
 
 
 @quick_frozen
@@ -527,6 +536,7 @@ class WorkloadRecord:
     stop_grace_ms: Annotated[int, Since(17)] = 0  # for the replicas of its latest stop; 0: that of their spec
     sleep: Annotated[WorkloadSleep | None, Since(17)] = None  # None: it never sleeps
     preparation: Annotated[Preparation | None, Since(18)] = None  # None: the newest generation may start
+    stopped_containers: Annotated[tuple[StoppedContainer, ...], Since(18)] = ()  # by name
 
 
 @quick_frozen
@@ -670,3 +680,4 @@ class Assignment:
     more_capabilities: tuple[str, ...] = ()  # default capabilities beyond those of every container
     image_digests: Mapping[str, str] = dataclasses.field(default_factory=dict)  # the generation's, by tag
     gpus: tuple[GpuAllocation, ...] = ()
+    stopped_containers: tuple[StoppedContainer, ...] = ()

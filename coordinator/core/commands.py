@@ -184,6 +184,7 @@ class StopWorkloads(Command):
     names: tuple[str, ...] = ()
     reason: str = ""
     grace_ms: int = 0
+    containers: Annotated[tuple[str, ...], Since(18)] = ()  # WORKLOAD/CONTAINER
 
 
 @quick_frozen
@@ -208,6 +209,7 @@ class StartWorkloads(Command):
     rerun: bool = False
     restart: bool = False
     grace_ms: int = 0
+    containers: Annotated[tuple[str, ...], Since(18)] = ()  # WORKLOAD/CONTAINER
 
 
 @quick_frozen

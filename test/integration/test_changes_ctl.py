@@ -73,7 +73,9 @@ def edit(text, *pairs):
 async def schedule_by_hand(user):
     async with AsyncClient.from_context(config_file=user.c.admin_context) as client:
         volume = await client.resources(PersistentVolume).get("shop-data")
-        await client.resources(PersistentVolume).put(replace(volume, spec=replace(volume.spec, snapshots=SnapshotPolicy("@daily"))))
+        await client.resources(PersistentVolume).put(
+            replace(volume, spec=replace(volume.spec, snapshots=SnapshotPolicy("@daily")))
+        )
 
 
 async def another_project(user):

@@ -305,3 +305,24 @@ def test_a_private_registry_needs_one_command(ours: Tool, private: images.Debian
     assert up("1", "--with-registry-auth" * (way == "login")) == "1"
     config.unlink()
     assert up("2") == "2"
+
+
+def test_a_service_in_the_network_of_another_stops_and_starts_alone(
+    ours: Tool, registry: images.DebianRegistry
+) -> None:
+    image = registry.push("guest", "1", images.make_image([images.shell_layer()], command=["sleep", "1000"]))
+    vpn = {"image": image, "stop_grace_period": "0s"}
+    services = {"vpn": vpn} | dict.fromkeys("ab", vpn | {"network_mode": "service:vpn"})
+    (ours.home / "compose.yaml").write_text(json.dumps({"name": "media", "services": services}))
+
+    def running_after(line: str) -> str:
+        ours(line)
+        return " ".join(ours("ps --services --status running").split())
+
+    ours("up -d")
+    ours("exec -T vpn sh -c 'echo same >/marker'")
+    steps = {"stop a": "b vpn", "kill b": "vpn", "start a": "a vpn", "restart a": "a vpn", "kill -s CONT a": "a vpn"}
+    steps |= {"up -d": "a b vpn", "down b": "a vpn"}
+    assert {line: running_after(line) for line in steps} == steps
+    assert (ours("exec -T vpn cat /marker"), ours("ps --services --status exited")) == ("same\n", "b\n")
+    assert [running_after(line) for line in ("stop vpn", "start vpn", "start")] == ["", "a vpn", "a b vpn"]

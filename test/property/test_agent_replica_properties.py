@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 
 from cloudless.agent.core import model as m
 from cloudless.agent.runtime_api import ContainerState
-from cloudless.core.model import Assignment, ReplicaPhase
+from cloudless.core.model import Assignment, ReplicaPhase, StoppedContainer
 from cloudless.core.spec import (
     Container,
     ExecProbe,
@@ -74,6 +74,7 @@ ACTIONS = [
     "release",
     "evict",
     "space",
+    "stop one",
 ]
 
 
@@ -109,12 +110,18 @@ def test_nothing_runs_twice_and_all_converges(assignment: Assignment, data, stop
                 h.post(m.Evicted("Evicted", ""))
             case "space":
                 h.post(m.SpaceNeeded())
+            case "stop one":
+                last = StoppedContainer(assignment.spec.containers[-1].name)
+                h.assigned = replace(assignment, stopped_containers=() if h.assigned.stopped_containers else (last,))
+                h.post(m.AssignmentChanged(h.assigned))
             case "release":
                 h.post(m.Released())
             case "hint":
                 h.post(m.MarkedDirty())
             case _:
                 pass
+    h.assigned = assignment
+    h.post(m.AssignmentChanged(assignment))
     h.post(m.Released())
     in_flight = {e.container for e in h.pending if isinstance(e, m.StartContainer)}
     attempts_before = {name: runs[-1] for name, runs in h.world.runs.items()}

@@ -541,18 +541,20 @@ class RestartWorkloadResponse(_message.Message):
     def __init__(self, workload: _Optional[_Union[_types_pb2.Workload, _Mapping]] = ...) -> None: ...
 
 class StopWorkloadsRequest(_message.Message):
-    __slots__ = ("namespace", "names", "reason", "grace_ms", "erase_data")
+    __slots__ = ("namespace", "names", "reason", "grace_ms", "erase_data", "containers")
     NAMESPACE_FIELD_NUMBER: _ClassVar[int]
     NAMES_FIELD_NUMBER: _ClassVar[int]
     REASON_FIELD_NUMBER: _ClassVar[int]
     GRACE_MS_FIELD_NUMBER: _ClassVar[int]
     ERASE_DATA_FIELD_NUMBER: _ClassVar[int]
+    CONTAINERS_FIELD_NUMBER: _ClassVar[int]
     namespace: str
     names: _containers.RepeatedScalarFieldContainer[str]
     reason: str
     grace_ms: int
     erase_data: bool
-    def __init__(self, namespace: _Optional[str] = ..., names: _Optional[_Iterable[str]] = ..., reason: _Optional[str] = ..., grace_ms: _Optional[int] = ..., erase_data: bool = ...) -> None: ...
+    containers: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, namespace: _Optional[str] = ..., names: _Optional[_Iterable[str]] = ..., reason: _Optional[str] = ..., grace_ms: _Optional[int] = ..., erase_data: bool = ..., containers: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class StopWorkloadsResponse(_message.Message):
     __slots__ = ("workloads",)
@@ -561,7 +563,7 @@ class StopWorkloadsResponse(_message.Message):
     def __init__(self, workloads: _Optional[_Iterable[_Union[_types_pb2.Workload, _Mapping]]] = ...) -> None: ...
 
 class StartWorkloadsRequest(_message.Message):
-    __slots__ = ("namespace", "names", "reason", "rerun", "restart", "grace_ms", "erase_data")
+    __slots__ = ("namespace", "names", "reason", "rerun", "restart", "grace_ms", "erase_data", "containers")
     NAMESPACE_FIELD_NUMBER: _ClassVar[int]
     NAMES_FIELD_NUMBER: _ClassVar[int]
     REASON_FIELD_NUMBER: _ClassVar[int]
@@ -569,6 +571,7 @@ class StartWorkloadsRequest(_message.Message):
     RESTART_FIELD_NUMBER: _ClassVar[int]
     GRACE_MS_FIELD_NUMBER: _ClassVar[int]
     ERASE_DATA_FIELD_NUMBER: _ClassVar[int]
+    CONTAINERS_FIELD_NUMBER: _ClassVar[int]
     namespace: str
     names: _containers.RepeatedScalarFieldContainer[str]
     reason: str
@@ -576,7 +579,8 @@ class StartWorkloadsRequest(_message.Message):
     restart: bool
     grace_ms: int
     erase_data: bool
-    def __init__(self, namespace: _Optional[str] = ..., names: _Optional[_Iterable[str]] = ..., reason: _Optional[str] = ..., rerun: bool = ..., restart: bool = ..., grace_ms: _Optional[int] = ..., erase_data: bool = ...) -> None: ...
+    containers: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, namespace: _Optional[str] = ..., names: _Optional[_Iterable[str]] = ..., reason: _Optional[str] = ..., rerun: bool = ..., restart: bool = ..., grace_ms: _Optional[int] = ..., erase_data: bool = ..., containers: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class StartWorkloadsResponse(_message.Message):
     __slots__ = ("workloads",)

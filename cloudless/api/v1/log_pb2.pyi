@@ -526,32 +526,36 @@ class RestartWorkload(_message.Message):
     def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ..., admission: _Optional[_Union[_policy_pb2.Admission, _Mapping]] = ...) -> None: ...
 
 class StopWorkloads(_message.Message):
-    __slots__ = ("namespace", "names", "reason", "grace_ms")
+    __slots__ = ("namespace", "names", "reason", "grace_ms", "containers")
     NAMESPACE_FIELD_NUMBER: _ClassVar[int]
     NAMES_FIELD_NUMBER: _ClassVar[int]
     REASON_FIELD_NUMBER: _ClassVar[int]
     GRACE_MS_FIELD_NUMBER: _ClassVar[int]
+    CONTAINERS_FIELD_NUMBER: _ClassVar[int]
     namespace: str
     names: _containers.RepeatedScalarFieldContainer[str]
     reason: str
     grace_ms: int
-    def __init__(self, namespace: _Optional[str] = ..., names: _Optional[_Iterable[str]] = ..., reason: _Optional[str] = ..., grace_ms: _Optional[int] = ...) -> None: ...
+    containers: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, namespace: _Optional[str] = ..., names: _Optional[_Iterable[str]] = ..., reason: _Optional[str] = ..., grace_ms: _Optional[int] = ..., containers: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class StartWorkloads(_message.Message):
-    __slots__ = ("namespace", "names", "reason", "rerun", "restart", "grace_ms")
+    __slots__ = ("namespace", "names", "reason", "rerun", "restart", "grace_ms", "containers")
     NAMESPACE_FIELD_NUMBER: _ClassVar[int]
     NAMES_FIELD_NUMBER: _ClassVar[int]
     REASON_FIELD_NUMBER: _ClassVar[int]
     RERUN_FIELD_NUMBER: _ClassVar[int]
     RESTART_FIELD_NUMBER: _ClassVar[int]
     GRACE_MS_FIELD_NUMBER: _ClassVar[int]
+    CONTAINERS_FIELD_NUMBER: _ClassVar[int]
     namespace: str
     names: _containers.RepeatedScalarFieldContainer[str]
     reason: str
     rerun: bool
     restart: bool
     grace_ms: int
-    def __init__(self, namespace: _Optional[str] = ..., names: _Optional[_Iterable[str]] = ..., reason: _Optional[str] = ..., rerun: bool = ..., restart: bool = ..., grace_ms: _Optional[int] = ...) -> None: ...
+    containers: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, namespace: _Optional[str] = ..., names: _Optional[_Iterable[str]] = ..., reason: _Optional[str] = ..., rerun: bool = ..., restart: bool = ..., grace_ms: _Optional[int] = ..., containers: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class AmendGeneration(_message.Message):
     __slots__ = ("namespace", "name", "expected_revision", "generation", "spec", "stops", "message", "warning")
@@ -933,7 +937,7 @@ class RememberedResult(_message.Message):
     def __init__(self, request_id: _Optional[str] = ..., index: _Optional[int] = ..., result: _Optional[_Union[ApplyResult, _Mapping]] = ...) -> None: ...
 
 class WorkloadRecord(_message.Message):
-    __slots__ = ("metadata", "spec", "generation", "revision", "created_at_ms", "updated_at_ms", "deleting", "history", "rollout", "runs", "scheduled_until_ms", "last_run", "stopped_by", "stop_grace_ms", "sleep", "preparation")
+    __slots__ = ("metadata", "spec", "generation", "revision", "created_at_ms", "updated_at_ms", "deleting", "history", "rollout", "runs", "scheduled_until_ms", "last_run", "stopped_by", "stop_grace_ms", "sleep", "preparation", "stopped_containers")
     METADATA_FIELD_NUMBER: _ClassVar[int]
     SPEC_FIELD_NUMBER: _ClassVar[int]
     GENERATION_FIELD_NUMBER: _ClassVar[int]
@@ -950,6 +954,7 @@ class WorkloadRecord(_message.Message):
     STOP_GRACE_MS_FIELD_NUMBER: _ClassVar[int]
     SLEEP_FIELD_NUMBER: _ClassVar[int]
     PREPARATION_FIELD_NUMBER: _ClassVar[int]
+    STOPPED_CONTAINERS_FIELD_NUMBER: _ClassVar[int]
     metadata: _spec_pb2.Metadata
     spec: _spec_pb2.WorkloadSpec
     generation: int
@@ -966,7 +971,8 @@ class WorkloadRecord(_message.Message):
     stop_grace_ms: int
     sleep: _sleep_pb2.WorkloadSleep
     preparation: _types_pb2.Preparation
-    def __init__(self, metadata: _Optional[_Union[_spec_pb2.Metadata, _Mapping]] = ..., spec: _Optional[_Union[_spec_pb2.WorkloadSpec, _Mapping]] = ..., generation: _Optional[int] = ..., revision: _Optional[int] = ..., created_at_ms: _Optional[int] = ..., updated_at_ms: _Optional[int] = ..., deleting: bool = ..., history: _Optional[_Iterable[_Union[_types_pb2.WorkloadRevision, _Mapping]]] = ..., rollout: _Optional[_Union[_types_pb2.RolloutProgress, _Mapping]] = ..., runs: _Optional[_Iterable[_Union[_types_pb2.JobRun, _Mapping]]] = ..., scheduled_until_ms: _Optional[int] = ..., last_run: _Optional[int] = ..., stopped_by: _Optional[_Iterable[str]] = ..., stop_grace_ms: _Optional[int] = ..., sleep: _Optional[_Union[_sleep_pb2.WorkloadSleep, _Mapping]] = ..., preparation: _Optional[_Union[_types_pb2.Preparation, _Mapping]] = ...) -> None: ...
+    stopped_containers: _containers.RepeatedCompositeFieldContainer[_types_pb2.StoppedContainer]
+    def __init__(self, metadata: _Optional[_Union[_spec_pb2.Metadata, _Mapping]] = ..., spec: _Optional[_Union[_spec_pb2.WorkloadSpec, _Mapping]] = ..., generation: _Optional[int] = ..., revision: _Optional[int] = ..., created_at_ms: _Optional[int] = ..., updated_at_ms: _Optional[int] = ..., deleting: bool = ..., history: _Optional[_Iterable[_Union[_types_pb2.WorkloadRevision, _Mapping]]] = ..., rollout: _Optional[_Union[_types_pb2.RolloutProgress, _Mapping]] = ..., runs: _Optional[_Iterable[_Union[_types_pb2.JobRun, _Mapping]]] = ..., scheduled_until_ms: _Optional[int] = ..., last_run: _Optional[int] = ..., stopped_by: _Optional[_Iterable[str]] = ..., stop_grace_ms: _Optional[int] = ..., sleep: _Optional[_Union[_sleep_pb2.WorkloadSleep, _Mapping]] = ..., preparation: _Optional[_Union[_types_pb2.Preparation, _Mapping]] = ..., stopped_containers: _Optional[_Iterable[_Union[_types_pb2.StoppedContainer, _Mapping]]] = ...) -> None: ...
 
 class StateSnapshot(_message.Message):
     __slots__ = ("schema", "index", "term", "trust_domain", "nodes", "workloads", "replicas", "tokens", "users", "events", "results", "coordinators", "policies", "policies_revision", "secrets", "master_key", "services", "configmaps", "volumes", "networkpolicies", "hostgrants", "snapshotschedules", "disruptionbudgets", "autoscalers", "rows_index", "audit_sequence", "audit_checkpoint", "secret_tokens", "master_keys", "api_tokens", "serviceaccounts", "quotas", "authorities", "member_certificates", "buckets", "object_ledgers", "bucket_usages", "sealed_keys", "bucket_keys", "repair_batches", "host_certificates", "storage_health", "storage_maintenance", "volume_snapshots", "volume_repositories", "storage_nodes", "workflow_versions", "live_runs", "live_run_bytes", "engine_records", "workflows", "apps", "releases", "upgrades", "coordinator_releases", "recovery_keys", "notification_channels", "alerts", "channel_deliveries", "silences", "access_devices", "access_gateways", "ingresses", "ingress_nodes", "node_ports")

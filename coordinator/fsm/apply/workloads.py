@@ -167,6 +167,7 @@ def restart_workload(t: Transition, command: RestartWorkload) -> ApplyResult:
 def stop_workloads(t: Transition, command: StopWorkloads) -> ApplyResult:
     before = t.state
     stops.stop_workloads(t, command.namespace, command.names, reason=command.reason, grace_ms=command.grace_ms)
+    stops.stop_containers(t, command.namespace, command.containers, grace_ms=command.grace_ms)
     return t.outcome(before, revision=t.index)
 
 
@@ -179,6 +180,7 @@ def start_workloads(t: Transition, command: StartWorkloads) -> ApplyResult:
         reason=command.reason,
         rerun=command.rerun,
         restart=command.restart,
+        containers=command.containers,
         grace_ms=command.grace_ms,
     )
     return t.outcome(before, revision=t.index)

@@ -69,6 +69,7 @@ def assignments_for(state: State, node_id: str) -> tuple[Assignment, ...]:
                 config_maps=config_maps_of(state, replica.namespace, spec),
                 image_digests=digests_of_replica(state, replica),
                 host_grant=grant,
+                stopped_containers=record.stopped_containers if record else (),
                 gpus=replica.placement.gpus,
                 granted_paths=_granted_paths(state, node_id) if grant else (),
                 more_capabilities=_more_capabilities(state, record.metadata, spec) if record else (),
@@ -174,6 +175,8 @@ def same_for_nodes(before: State, after: State, key: WorkloadKey) -> bool:
     """
     old, new = before.workloads.get(key), after.workloads.get(key)
     if old is None or new is None or old.metadata != new.metadata or old.stop_grace_ms != new.stop_grace_ms:
+        return False
+    if old.stopped_containers != new.stopped_containers:
         return False
     if any(
         each.image_digests != digests_of(old, each.generation)

@@ -18,7 +18,8 @@ from cloudless.coordinator.workloads.core.generations import next_generation
 from cloudless.coordinator.workloads.core.image_digests import digests_of
 from cloudless.coordinator.workloads.core.records import rollouts, runs
 from cloudless.coordinator.workloads.core.records.start_order import STOPPED
-from cloudless.core.model import RolloutPhase, RolloutProgress, WorkloadRecord
+from cloudless.core.container_stops import by_workload
+from cloudless.core.model import RolloutPhase, RolloutProgress, StoppedContainer, WorkloadRecord
 from cloudless.core.replacing import replace
 from cloudless.core.sleep import DORMANT, SLEEP, SleepPhase
 from cloudless.core.spec import WorkloadType
@@ -44,6 +45,24 @@ def stop_workloads(t: Transition, namespace: str, names: Collection[str], *, rea
             t.emit_workload("workload.stopped", record.metadata, f"stopped by {reason}", reason=reason)
 
 
+def stop_containers(t: Transition, namespace: str, containers: Collection[str], *, grace_ms: int = 0) -> None:
+    """Stops each WORKLOAD/CONTAINER until a user's start, while its replicas run. Raises as `stop_workloads` does."""
+    named = by_workload(containers)
+    for record in _records(t, namespace, named, USER):
+        own, others = named[record.metadata.name], {each.name for each in record.spec.containers[1:]}
+        if record.spec.type not in rollouts.ROLLED or not own <= others:
+            what = f"workload {namespace}/{record.metadata.name} cannot stop {', '.join(sorted(own))} alone"
+            remedy = "name a container of a service other than its first, or stop the workload"
+            raise InvalidArgument(what, reason="BadContainer", remedy=remedy)
+        graces = {each.name: each.grace_ms for each in record.stopped_containers if each.name in others}
+        stopped = tuple(StoppedContainer(*each) for each in sorted((graces | dict.fromkeys(own, grace_ms)).items()))
+        if stopped != record.stopped_containers:
+            t.put_workload(replace(record, stopped_containers=stopped, updated_at_ms=t.now_ms))
+            t.emit_workload(
+                "workload.stopped", record.metadata, f"{', '.join(sorted(own))} stopped by {USER}", reason=USER
+            )
+
+
 def start_workloads(
     t: Transition,
     namespace: str,
@@ -54,14 +73,22 @@ def start_workloads(
     restart: bool = False,
     grace_ms: int = 0,
     cause: str = "",
+    containers: Collection[str] = (),
 ) -> None:
     """Lifts `reason` from each workload. One that has a dependency among `names` waits for its dependencies again.
 
     `rerun` also runs exited replicas and finished jobs again. `restart` does that and replaces the running replicas,
     with `grace_ms` as in `stop_workloads`. `cause` explains a wake-up. Raises what `stop_workloads` raises.
+
+    A user's start also starts the workload's stopped containers: those in `containers`, or all if that has none of its.
     """
+    named = by_workload(containers)
     for before in _records(t, namespace, names, reason):
         record = replace(before, stopped_by=tuple(each for each in before.stopped_by if each not in (reason, SLEEP)))
+        if reason == USER and record.stopped_containers:
+            own = named.get(record.metadata.name)
+            staying = tuple(each for each in record.stopped_containers if own and each.name not in own)
+            record = replace(record, stopped_containers=staying)
         ended = _end_replicas(t, record, exited=rerun or restart, running=restart)
         if restart:
             record = replace(record, stop_grace_ms=max(0, grace_ms))

@@ -46,6 +46,7 @@ def workload_view(state: State, record: WorkloadRecord) -> Workload:
         runs=run_views.runs_view(state, record) if record.runs else (),
         next_run_at_ms=run_views.next_run_at_ms(record) if record.spec.schedule else 0,
         stopped_by=record.stopped_by,
+        stopped_containers=record.stopped_containers,
         image_digests=record.history[-1].image_digests if record.history else {},
         preparation=record.preparation,
         warning=record.history[-1].warning if record.history else "",

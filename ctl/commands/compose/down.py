@@ -18,7 +18,7 @@ from cloudless.ctl.app import App
 from cloudless.ctl.cli import options
 from cloudless.ctl.cli.tree import command
 from cloudless.ctl.commands import delete
-from cloudless.ctl.commands.compose import DryRun, RemoveOrphans, Services, stopping
+from cloudless.ctl.commands.compose import DryRun, RemoveOrphans, Services, guests, stopping
 from cloudless.ctl.commands.compose.project import Project
 from cloudless.ctl.resources.volume import deletion
 from cloudless.ctl.resources.volume import wait as volume_wait
@@ -91,13 +91,17 @@ def down(
     targets = [(resources.find(kind.lower()), namespace, each) for kind, each in gone]
     data = deletion.Deletion([], [(VOLUME, namespace, each.metadata.name) for each in destroyed], kept)
     data.records = dict(zip(data.volumes, destroyed, strict=True))
+    alone = [each.name for each in guests.without_host(services)]
+    guests.note_others(app, project, [each for each in services if each.name not in alone], "is removed")
+    for guest in alone:
+        app.note(f"note: {guest} shares the replica of another service, so it is stopped instead of removed")
     if dry_run:
         app.print_lines(f"{kind.singular}/{each} deleted (dry run)" for kind, _, each in (*targets, *data.volumes))
         return 0
     # A stop follows the order of the dependencies, which a deletion ignores.
     stopping.stop_services(
         app,
-        [each for each in project.deployed() if each.key[1] in going],
+        [each for each in project.deployed() if each.key[1] in going or each.name in alone],
         grace_ms=0 if grace_s < 0 else max(1, 1000 * grace_s),
         erase_data=True,
     )

@@ -12,6 +12,7 @@ import typer
 
 from cloudless.api.v1 import types_pb2
 from cloudless.client._workload_status import is_sleeping
+from cloudless.core.container_stops import STOPPED_BY_USER
 from cloudless.core.syntax.labels import COMPOSE_DIRECTORY, COMPOSE_PROJECT, COMPOSE_SERVICE
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import usage
@@ -131,7 +132,8 @@ def _rows(app: App, project: Project, services: Sequence[Service]) -> Iterator[d
         if is_sleeping(service.workload) and not (replica.finished and replica.node_id):
             state, status = "sleeping", "Sleeping"
         elif state == "exited":
-            status, published = f"Exited ({container.exit_code})" if replica.node_id else "Stopped", []
+            has_exited = replica.node_id and container.reason != STOPPED_BY_USER
+            status, published = f"Exited ({container.exit_code})" if has_exited else "Stopped", []
         yield {
             "ID": replica.id,
             "Name": replica.id,
@@ -163,7 +165,7 @@ def _state(replica: Any, container: Any) -> str:
         return "removing"
     if container.state == "running":
         return "running"
-    if replica.finished or field_word(replica.status, "phase") in ENDED:
+    if replica.finished or container.reason == STOPPED_BY_USER or field_word(replica.status, "phase") in ENDED:
         return "exited"
     return "restarting" if container.restart_count or container.retry_at_ms else "created"
 

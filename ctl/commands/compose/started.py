@@ -8,6 +8,7 @@ from typing import Any, Final
 
 from cloudless.api.v1 import spec_pb2
 from cloudless.client._workload_status import is_sleeping, is_stopped
+from cloudless.core.container_stops import STOPPED_BY_USER
 from cloudless.ctl.app import App
 from cloudless.ctl.commands.compose.project import Project
 from cloudless.ctl.output.formats import field_word
@@ -107,6 +108,9 @@ def check_health(app: App, workload: Any) -> None:
 
 
 def has_started(workload: Any, replicas: Sequence[Any]) -> bool:
+    stopped = {c.name for each in replicas for c in each.status.containers if c.reason == STOPPED_BY_USER}
+    if stopped - {each.name for each in workload.stopped_containers}:
+        return False
     if verdicts.is_available(workload) or verdicts.pending_command(workload):
         return True
     current = [each for each in replicas if each.generation == workload.generation and _has_run(each)]
@@ -114,7 +118,7 @@ def has_started(workload: Any, replicas: Sequence[Any]) -> bool:
 
 
 def _has_run(replica: Any) -> bool:
-    containers = replica.status.containers
+    containers = [each for each in replica.status.containers if each.reason != STOPPED_BY_USER]
     return replica.finished or (bool(containers) and all(c.started_at_ms or c.restart_count for c in containers))
 
 

@@ -14,7 +14,7 @@ from cloudless.ctl.app import App
 from cloudless.ctl.arguments import usage
 from cloudless.ctl.cli import options
 from cloudless.ctl.cli.tree import command
-from cloudless.ctl.commands.compose import Services
+from cloudless.ctl.commands.compose import Services, guests
 from cloudless.ctl.commands.compose.project import Project, Service
 from cloudless.ctl.resources.workload import wait as waiting
 from cloudless.errors import FailedPrecondition, NotFound
@@ -40,7 +40,8 @@ def stop(app: App, *, names: Services = (), grace_s: Grace = -1, erase_data: opt
     cloudlessctl compose stop
     cloudlessctl compose stop -t 60 db
     """
-    stop_services(app, _selected(Project.of(app), names), grace_ms=_grace_ms(grace_s), erase_data=erase_data)
+    project = Project.of(app)
+    _stop(app, project, project.services(names), grace_ms=_grace_ms(grace_s), erase_data=erase_data)
 
 
 @command("start")
@@ -54,6 +55,7 @@ def start(app: App, *, names: Services = ()) -> None:
     """
     project = Project.of(app)
     services = _with_related(project, _existing(project, names), _depends_on)
+    guests.note_others(app, project, [each for each in services if each.workload.stopped_by], "starts")
     _start(app, project, services, control_pb2.StartWorkloadsRequest(rerun=True), "started")
 
 
@@ -76,6 +78,11 @@ def restart(
     """
     project = Project.of(app)
     services = _existing(project, names)
+    if alone := _stopped_for_restart(app, project, services, _grace_ms(grace_s)):
+        _start(app, project, project.services(alone), control_pb2.StartWorkloadsRequest(), "restarted")
+    if not (services := [each for each in services if each.name not in alone]):
+        return
+    guests.note_others(app, project, services, "restarts")
     services = services if no_deps else _with_related(project, services, _restarts)
     request = control_pb2.StartWorkloadsRequest(restart=True, grace_ms=_grace_ms(grace_s), erase_data=erase_data)
     _start(app, project, services, request, "restarted")
@@ -101,9 +108,9 @@ def kill(
     from cloudless.ctl.commands.exec import execute
 
     number, project = _signal_number(signal_name), Project.of(app)
-    services = project.deployed() if orphans and not names else _selected(project, names)
+    services = project.deployed() if orphans and not names else project.services(names)
     if number == _signal_number("KILL"):
-        stop_services(app, services, grace_ms=1, erase_data=erase_data)
+        _stop(app, project, services, grace_ms=1, erase_data=erase_data)
         return
     running = [(each, replica) for each in services for replica in project.replicas(each) if runs(each, replica)]
     if not running:
@@ -121,7 +128,10 @@ def runs(service: Service, replica: Any) -> bool:
 
 def stop_services(app: App, services: Sequence[Service], *, grace_ms: int = 0, erase_data: bool = False) -> None:
     """Returns once their replicas have ended. Raises CloudlessError."""
-    workloads = {each.key: each.workload for each in services}
+    if alone := guests.without_host(services):
+        _stop_guests(app, alone, grace_ms)
+        app.print_lines(f"{each.name} stopped in workload/{each.key[1]}" for each in alone)
+    workloads = {each.key: each.workload for each in services if each not in alone}
     if not workloads:
         return
     request = control_pb2.StopWorkloadsRequest(
@@ -137,27 +147,48 @@ def _start(app: App, project: Project, services: Sequence[Service], request: Any
 
     before = {each.key[1]: each.workload.revision for each in services}
     request.MergeFrom(control_pb2.StartWorkloadsRequest(namespace=app.namespace, names=list(before)))
+    request.containers.extend(guests.containers([each for each in services if each.workload.stopped_containers]))
     workloads = rpc.StartWorkloads(app.client, request).workloads
     for each in (each for each in workloads if each.stopped_by):
         what = f"workload/{each.metadata.name} is still stopped by {', '.join(each.stopped_by)}"
         raise FailedPrecondition(what, reason="WorkloadStopped", remedy="it starts when that has ended")
     started.wait(app, project, before, timeout_ms=_WAIT_MS)
     for each in workloads:
-        _report(app, word if each.revision != before[each.metadata.name] else "unchanged")(each)
+        name = each.metadata.name
+        alone = ", ".join(one.name for one in guests.without_host(services) if one.key[1] == name)
+        outcome = word if each.revision != before[name] else "unchanged"
+        app.print(f"{alone} {outcome} in workload/{name}" if alone else f"workload/{name} {outcome}")
 
 
 def _report(app: App, word: str) -> Callable[[Any], None]:
     return lambda workload: app.print(f"workload/{workload.metadata.name} {word}")
 
 
-def _selected(project: Project, names: Sequence[str]) -> list[Service]:
-    """Refuses to stop a service that was not named, because it shares a replica with one that was."""
-    services = project.services(names)
-    keys = {each.key for each in services}
-    if names and (others := [each.name for each in project.deployed() if each.key in keys and each.name not in names]):
-        what = f"the service {others[0]} shares its replica with one of these, through network_mode"
-        raise usage(what, f"name both: {' '.join([*names, *others])}")
-    return services
+def _stop(app: App, project: Project, services: Sequence[Service], *, grace_ms: int, erase_data: bool) -> None:
+    guests.note_others(app, project, [each for each in services if each not in guests.without_host(services)], "stops")
+    stop_services(app, services, grace_ms=grace_ms, erase_data=erase_data)
+
+
+def _stop_guests(app: App, services: Sequence[Service], grace_ms: int) -> None:
+    longest_ms = grace_ms or max(each.workload.spec.termination.grace_period_ms for each in services)
+    guests.stop(app, services, grace_ms=grace_ms, timeout_ms=longest_ms + _STOP_MARGIN_MS)
+
+
+def _stopped_for_restart(app: App, project: Project, services: Sequence[Service], grace_ms: int) -> list[str]:
+    """Stops the guests that can restart alone, and returns their names. One that has exited needs a new replica."""
+
+    def is_alive(guest: Service) -> bool:
+        own = [c for each in project.replicas(guest) for c in each.status.containers if c.name == guest.container]
+        return bool(own) and all(each.state != "exited" for each in own)
+
+    if alone := [each for each in guests.without_host(services) if is_alive(each)]:
+        try:
+            _stop_guests(app, alone, grace_ms)
+        except FailedPrecondition as error:
+            if error.reason not in ("FeatureMissing", "UpgradeNotFinished"):
+                raise
+            return []
+    return [each.name for each in alone]
 
 
 def _existing(project: Project, names: Sequence[str]) -> list[Service]:

@@ -56,7 +56,7 @@ def upload_all(app: App, parsed: Parsed, *, timeout_ms: int, choice: Choice = Ch
             work.import_(each, source)
     for each in parsed.uploads:
         if each.holds is not Holds.DATA:
-            work.mirror(each)
+            work.send_changes(each)
     work.place_linked()
 
 
@@ -203,7 +203,7 @@ class _Uploads:
             remedy = "correct or remove them, and apply again; no workload was applied"
             raise FailedPrecondition(what, reason="UploadIncomplete", remedy=remedy)
 
-    def mirror(self, each: VolumeUpload) -> None:
+    def send_changes(self, each: VolumeUpload) -> None:
         """The manifests carry a small directory too (`copyFrom`), though without owners and deletions."""
         target = self._target(each)
         is_new = (before := target.get()) is None or not before.status.node_id

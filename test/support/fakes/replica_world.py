@@ -174,5 +174,7 @@ class Harness:
             self.post(m.TimerFired())
 
     def done(self) -> bool:
-        settled = all(c.ready or c.state == "exited" for c in status_of(self.state).containers)
+        stopped = {(each.name, "waiting") for each in self.assigned.stopped_containers}
+        containers = status_of(self.state).containers
+        settled = all(c.ready or c.state == "exited" or (c.name, c.state) in stopped for c in containers)
         return self.gone or (settled and self.state.phase not in (ReplicaPhase.STOPPING, ReplicaPhase.ASSIGNED))

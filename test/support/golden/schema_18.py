@@ -64,6 +64,12 @@ def commands() -> Iterator[tuple[str, c.Command]]:
     failed = VolumeTaskStatus(f"capture-{_DATA}-23", VolumeTaskState.FAILED, reason="PauseExceeded")
     yield node, RecordVolumeTask("a", failed)
 
+    shared = s.WorkloadSpec(type=s.WorkloadType.SERVICE, containers=tuple(s.Container(name, "a:1") for name in "abc"))
+    yield admin, c.PutWorkload(s.Metadata("vpn", "shop"), shared)
+    yield admin, c.StopWorkloads("shop", reason="user", containers=("vpn/a",))  # rejected: it is the first
+    yield admin, c.StopWorkloads("shop", reason="user", grace_ms=1, containers=("vpn/b", "vpn/c"))
+    yield admin, c.StartWorkloads("shop", ("vpn",), "user", containers=("vpn/b",))
+
 
 def _db(image: str) -> c.PutWorkload:
     spec = s.WorkloadSpec(s.WorkloadType.SERVICE, 1, containers=(s.Container("db", image),))

@@ -10,7 +10,7 @@ import pytest
 from cloudless.agent.core import model as m
 from cloudless.agent.core import replica
 from cloudless.agent.core.status import status_of
-from cloudless.core.model import Assignment, ReplicaPhase
+from cloudless.core.model import Assignment, ReplicaPhase, StoppedContainer
 from cloudless.core.spec import (
     Container,
     ContainerPort,
@@ -437,3 +437,23 @@ def test_failure_message_is_unchanged_after_an_agent_restart(retries: int) -> No
     after = status_of(h.state)
     assert (after.phase, after.reason, after.message) == (before.phase, before.reason, before.message)
     assert after.containers[0].retry_at_ms == before.containers[0].retry_at_ms
+
+
+@pytest.mark.parametrize("policy", [K.ALWAYS, K.NEVER])
+def test_one_container_stops_and_starts_while_its_replica_stays_ready(policy: RestartPolicyKind) -> None:
+    def stopped(*names: str) -> Callable[[Harness], None]:
+        def happen(h: Harness) -> None:
+            h.assigned = replace(h.assigned, stopped_containers=tuple(map(StoppedContainer, names)))
+            h.post(m.AssignmentChanged(h.assigned))
+
+        return happen
+
+    for script, wanted in (
+        ((stopped("c1"),), ("waiting", "StoppedByUser")),
+        ((stopped("c1"), stopped()), ("running", "")),
+    ):
+        story = Story("", assignment(policy, containers=2), script, P.READY, 1)
+        for kill_at in range(1, tell(story, kill_at=None).steps + 2):
+            check(story, h := tell(story, kill_at=kill_at))
+            status = status_of(h.state)
+            assert (status.reason, status.containers[1].state, status.containers[1].reason) == ("", *wanted)

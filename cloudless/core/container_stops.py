@@ -1,0 +1,17 @@
+"""Stops of single containers, for the Compose services that share a replica through `network_mode`."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import Final
+
+SCHEMA: Final = 18  # the schema that coordinators and agents need for them
+STOPPED_BY_USER: Final = "StoppedByUser"  # the reason of such a container
+
+
+def by_workload(containers: Iterable[str]) -> dict[str, set[str]]:
+    """Groups entries of the form WORKLOAD/CONTAINER."""
+    found: dict[str, set[str]] = {}
+    for workload, _, name in (each.partition("/") for each in containers):
+        found.setdefault(workload, set()).add(name)
+    return found
