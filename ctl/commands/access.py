@@ -185,13 +185,13 @@ def _print_configuration(app: App, format: str, added: dict[str, Any], text: str
         ) from error
 
 
-def _add(app: App, ttl: str, **fields: Any) -> Any:
+def _add(app: App, ttl: str, **fields: Any) -> pb.AddAccessDeviceResponse:
     ttl_ms = 0 if ttl in ("", "max") else positive(parse_age, ttl, "--ttl")
     request = pb.AddAccessDeviceRequest(ttl_ms=ttl_ms, **fields)
     return rpc.AddAccessDevice(app.client, request)
 
 
-def _listed(app: App) -> Any:
+def _listed(app: App) -> pb.ListAccessDevicesResponse:
     return rpc.ListAccessDevices(app.client, pb.ListAccessDevicesRequest())
 
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Annotated, Any
+from typing import Annotated
 
 import typer
 
@@ -18,11 +18,11 @@ from cloudless.ctl.resources.describe import pair
 ca = group("ca", "Rotate the root certificate and the issuing CA.")
 
 
-def _status(app: App) -> Any:
+def _status(app: App) -> pb.AuthorityStatus:
     return rpc.GetAuthorityStatus(app.client, pb.GetAuthorityStatusRequest()).status
 
 
-def _next_step(status: Any) -> str:
+def _next_step(status: pb.AuthorityStatus) -> str:
     if status.phase == "stable":
         return ""
     if status.phase == "preparing":
@@ -32,7 +32,7 @@ def _next_step(status: Any) -> str:
     return "run `cloudlessctl cluster ca finish`"
 
 
-def _show(app: App, status: Any, format: str) -> None:
+def _show(app: App, status: pb.AuthorityStatus, format: str) -> None:
     if format != "table":
         formats.print_data(app, format, formats.plain(status))
         return

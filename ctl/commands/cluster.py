@@ -72,7 +72,7 @@ def status(app: App, *, format: options.DataOutput = "table") -> None:
         table.show(app, ("COORDINATOR", "ROLE", "BEHIND", "LAST CONTACT", "ROUND TRIP", "VERSION", "ADDRESS"), rows)
 
 
-def _heartbeats(answer: Any) -> str:
+def _heartbeats(answer: control_pb2.GetStatusResponse) -> str:
     causes = {"nodes": " because of the number of nodes", "load": " because the coordinator is overloaded"}
     text = f"every {answer.heartbeat_interval_ms / 1000:g} s{causes.get(answer.heartbeat_interval_cause, '')}"
     if answer.heartbeat_interval_battery_ms > answer.heartbeat_interval_ms:
@@ -80,7 +80,7 @@ def _heartbeats(answer: Any) -> str:
     return text
 
 
-def _of_leader(app: App, answer: Any) -> Any:
+def _of_leader(app: App, answer: control_pb2.GetStatusResponse) -> Any:
     """Returns the leader's status, or `answer` if the leader is unreachable."""
     views = (view.coordinator for view in answer.coordinators if view.coordinator.id == answer.leader_id)
     addresses = [address for coordinator in views for address in coordinator.api_addresses]
@@ -91,7 +91,7 @@ def _of_leader(app: App, answer: Any) -> Any:
     return answer
 
 
-def _row(view: Any, answer: Any) -> tuple[str, ...]:
+def _row(view: control_pb2.CoordinatorView, answer: Any) -> tuple[str, ...]:
     known = view.coordinator
     behind = str(max(0, answer.last_index - view.match_index)) if view.match_index >= 0 else "-"
     contact = "-" if view.contact_age_ms < 0 or view.asked else f"{span(view.contact_age_ms)} ago"

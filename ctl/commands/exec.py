@@ -7,7 +7,7 @@ import sys
 import threading
 from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, suppress
-from typing import Annotated, Any, Final
+from typing import TYPE_CHECKING, Annotated, Any, Final
 
 import typer
 
@@ -21,6 +21,9 @@ from cloudless.ctl.cli.words import with_separator
 from cloudless.ctl.resources.replica import lookup
 from cloudless.ctl.terminal import terminal
 from cloudless.errors import FailedPrecondition, InvalidArgument
+
+if TYPE_CHECKING:
+    from cloudless.api.v1 import types_pb2
 
 User = Annotated[str, typer.Option("-u", "--user", metavar="USER[:GROUP]", help="Run as this user, by name or number.")]
 _QUEUE_MAX: Final = 64
@@ -67,7 +70,14 @@ def exec_(
 
 
 def execute(
-    app: App, replica: Any, container: str, program: Sequence[str], extras: Any, *, interactive: bool, tty: bool
+    app: App,
+    replica: types_pb2.Replica,
+    container: str,
+    program: Sequence[str],
+    extras: Any,
+    *,
+    interactive: bool,
+    tty: bool,
 ) -> int:
     """Returns the program's exit status. `extras` is an ExecOptions without a command. It is not sent if it is empty,
     so that older coordinators and agents can run the program."""

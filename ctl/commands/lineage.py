@@ -82,7 +82,7 @@ def _status(dataset: Any | None, now_ms: int) -> tuple[str, str]:
     return age(dataset.last_write.time_ms, now_ms), next((word for word, holds in words.items() if holds), "-")
 
 
-def _described(response: Any, namespace: str) -> Iterator[str]:
+def _described(response: pb.GetLineageResponse, namespace: str) -> Iterator[str]:
     dataset, now_ms = response.dataset, response.now_ms
     yield pair("Dataset", dataset.name)
     if dataset.freshness_ms:
@@ -98,7 +98,7 @@ def _described(response: Any, namespace: str) -> Iterator[str]:
     yield from block("Downstream", _edges("READS", downstream, known, namespace, now_ms))
 
 
-def _write(label: str, write: Any, namespace: str, now_ms: int) -> Iterator[str]:
+def _write(label: str, write: pb.DatasetWrite, namespace: str, now_ms: int) -> Iterator[str]:
     by = f"run/{write.run}, step {_step(write.step, namespace)}"
     yield pair(label, f"{instant_and_age(write.time_ms, now_ms)} by {by}")
     results = {"failed": write.failed, "warned": write.warned, "passed": write.passed}

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Annotated, Any
+from typing import Annotated
 
 import typer
 
@@ -74,7 +74,7 @@ def status(app: App, *, format: options.DataOutput = "table") -> None:
     _show(app, rpc.GetLogArchive(app.client, pb.GetLogArchiveRequest()).archive, format)
 
 
-def _show(app: App, archive: Any, format: str) -> None:
+def _show(app: App, archive: pb.LogArchive, format: str) -> None:
     if format != "table":
         formats.print_data(app, format, formats.plain(archive))
         return

@@ -37,7 +37,7 @@ _EFFECTS: Final = {
 }
 
 
-def update(app: App, name: str, **changes: Any) -> Any:
+def update(app: App, name: str, **changes: Any) -> control_pb2.NodeView:
     """Updates a node and returns it. `changes` are fields of UpdateNodeRequest."""
     request = control_pb2.UpdateNodeRequest(id=_bare(name), **changes)
     return rpc.UpdateNode(app.client, request).node

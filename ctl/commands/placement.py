@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from typing import Any
 
 from cloudless.api import rpc
 from cloudless.api.v1 import control_pb2
@@ -23,7 +22,7 @@ def explain_placement(app: App, words: tuple[str, ...], format: str) -> None:
     formats.print_result(app, format, formats.plain(answer), *lines(name, replica, answer))
 
 
-def ask(app: App, namespace: str, name: str, replica: str = "") -> Any:
+def ask(app: App, namespace: str, name: str, replica: str = "") -> control_pb2.ExplainPlacementResponse:
     """Asks where another replica of the workload would be placed now, and why `replica` is on its node."""
     request = control_pb2.ExplainPlacementRequest(namespace=namespace, name=name, replica_id=replica)
     return rpc.ExplainPlacement(app.client, request)
@@ -42,7 +41,7 @@ def _named(words: tuple[str, ...]) -> tuple[str, str]:
     return first, second
 
 
-def lines(name: str, replica: str, answer: Any) -> Iterator[str]:
+def lines(name: str, replica: str, answer: control_pb2.ExplainPlacementResponse) -> Iterator[str]:
     if answer.HasField("recorded"):
         yield from describe.block(f"Recorded placement of replica {replica}", placement(answer.recorded))
         yield ""

@@ -93,13 +93,13 @@ def evaluate(
     return 0 if all(verdict.allowed for verdict in verdicts) else PermissionDenied.exit_code
 
 
-def _finding(finding: Any) -> str:
+def _finding(finding: policy_pb2.PolicyFinding) -> str:
     name = f"{finding.policy_namespace}/{finding.policy}" if finding.policy_namespace else finding.policy
     where = f"{finding.field}: " if finding.field else ""
     return f"policy {name}, rule {finding.rule}: {where}{finding.message}"
 
 
-def _show(app: App, verdicts: list[Any], count: int, format: str) -> None:
+def _show(app: App, verdicts: list[policy_pb2.PolicyVerdict], count: int, format: str) -> None:
     if format in ("json", "yaml"):
         formats.print_data(app, format, {"policies": count, "items": [formats.plain(each) for each in verdicts]})
         return

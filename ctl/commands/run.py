@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import json
-from typing import Annotated, Any
+from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
@@ -15,6 +15,9 @@ from cloudless.ctl.cli import options, run_options
 from cloudless.ctl.cli.tree import command
 from cloudless.errors import CloudlessError, NotFound
 from cloudless.resources import WORKLOAD
+
+if TYPE_CHECKING:
+    from cloudless.api.v1 import workflow_pb2
 
 
 def _complete(ctx: typer.Context, incomplete: str) -> list[str]:
@@ -90,7 +93,7 @@ def _set_date(app: App, request: Any, date: str, *, has_input: bool) -> None:
         request.input_json = schedule.input
 
 
-def _get_workflow(app: App, name: str) -> Any:
+def _get_workflow(app: App, name: str) -> workflow_pb2.Workflow:
     from cloudless.api.v1 import workflow_pb2
 
     request = workflow_pb2.GetWorkflowRequest(namespace=app.namespace, name=name)

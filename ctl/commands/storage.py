@@ -72,7 +72,7 @@ def status(app: App, *, format: options.DataOutput = "table") -> None:
         table.show(app, header, [_holder_row(each, now_ms) for each in answer.holders])
 
 
-def _repair(answer: Any, now_ms: int) -> Iterator[str]:
+def _repair(answer: repair_pb2.GetStorageStatusResponse, now_ms: int) -> Iterator[str]:
     lines = [f"{_WORK.get(each.name, each.name)} {counted(each.chunks, 'chunk')}" for each in answer.work]
     lines += [f"waiting {_WAITING.get(w.name, f'({w.name})')}: {counted(w.chunks, 'chunk')}" for w in answer.waiting]
     if answer.paused:
@@ -85,7 +85,7 @@ def _repair(answer: Any, now_ms: int) -> Iterator[str]:
         yield pair("" if number else "Repair", line)
 
 
-def _collection(answer: Any, now_ms: int) -> str:
+def _collection(answer: repair_pb2.GetStorageStatusResponse, now_ms: int) -> str:
     if answer.collection_suspended:
         return pair("Collection", "suspended after a restore; see `cloudlessctl storage resume --help`")
     last = f"last sweep {age(answer.collected_at_ms, now_ms)} ago" if answer.collected_at_ms else "no sweep yet"
@@ -104,14 +104,14 @@ def _metadata(statuses: list[Any], survives: int) -> Iterator[str]:
         yield pair("", "set backup.s3, or add coordinators on other machines")
 
 
-def _bucket_row(health: Any, limit: int | None) -> list[object]:
+def _bucket_row(health: repair_pb2.BucketHealth, limit: int | None) -> list[object]:
     losses = health.survives if limit is None else min(health.survives, limit)
     survives = counted(losses, "loss", "losses") if health.chunks and health.survives >= 0 else "-"
     counts = (health.chunks, health.degraded, health.recoded, health.pending)
     return [health.namespace, health.name, condition(health), survives, *counts]
 
 
-def _holder_row(holder: Any, now_ms: int) -> list[object]:
+def _holder_row(holder: repair_pb2.HolderStatus, now_ms: int) -> list[object]:
     notes = [holder.refusing] if holder.refusing else []
     if holder.absent_since_ms and holder.refusing != "Starting":
         notes.append(f"absent for {age(holder.absent_since_ms, now_ms)}")

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import Annotated, Any
+from typing import Annotated
 
 import typer
 
@@ -27,7 +27,9 @@ Zone = Annotated[str, typer.Option("--zone", metavar="ZONE", help="Zone of the j
 Labels = Annotated[tuple[str, ...], options.label("joining nodes")]
 
 
-def make(app: App, pattern: str, *, region: str, zone: str, labels: Sequence[str], ttl: str, uses: int) -> Any:
+def make(
+    app: App, pattern: str, *, region: str, zone: str, labels: Sequence[str], ttl: str, uses: int
+) -> control_pb2.CreateTokenResponse:
     """Returns a new token and its text. `pattern` limits node names; an empty `ttl` selects the default."""
     request = control_pb2.CreateTokenRequest(
         node_pattern=pattern,

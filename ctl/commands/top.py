@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Callable, Sequence
-from typing import Annotated, Any, Final, Literal
+from typing import TYPE_CHECKING, Annotated, Any, Final, Literal
 
 import typer
 
@@ -23,6 +23,9 @@ from cloudless.ctl.resources.node.resource import NODE
 from cloudless.ctl.resources.replica import lookup
 from cloudless.ctl.resources.replica.resource import REPLICA
 from cloudless.errors import NotFound
+
+if TYPE_CHECKING:
+    from cloudless.api.v1 import session_pb2
 
 
 class _Top(Group):
@@ -215,7 +218,7 @@ def _past(app: App, what: str) -> tuple[list[str], str]:
     return ([replica.id for replica in found], "") if single or kind else ([], name)
 
 
-def _node(view: Any) -> dict[str, Any]:
+def _node(view: control_pb2.NodeView) -> dict[str, Any]:
     capacity = view.node.device.capacity
     return {
         "name": view.node.id,
@@ -227,7 +230,9 @@ def _node(view: Any) -> dict[str, Any]:
     }
 
 
-def _rows(used: Sequence[Any], found: dict[str, Any], *, by_container: bool) -> list[dict[str, Any]]:
+def _rows(
+    used: Sequence[session_pb2.ContainerUsage], found: dict[str, Any], *, by_container: bool
+) -> list[dict[str, Any]]:
     """A row for each replica, or for each container. Replicas that appeared after the listing are skipped."""
     rows: defaultdict[tuple[str, ...], dict[str, Any]] = defaultdict(dict)
     for each in used:
@@ -243,7 +248,7 @@ def _rows(used: Sequence[Any], found: dict[str, Any], *, by_container: bool) -> 
     return list(rows.values())
 
 
-def _missing(app: App, answer: Any) -> int:
+def _missing(app: App, answer: control_pb2.GetUsageResponse) -> int:
     failed = [each for each in answer.containers if each.error]
     for each in failed:
         app.note(f"error: replica/{each.replica_id}, container {each.container}: {each.error}")

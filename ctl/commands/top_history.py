@@ -99,7 +99,9 @@ def _period_ms(since: str) -> int:
     return since_ms
 
 
-def _missing(app: App, history: Any, kind: str, names: Sequence[str], *, since: str, filters: dict[str, str]) -> int:
+def _missing(
+    app: App, history: pb.UsageHistory, kind: str, names: Sequence[str], *, since: str, filters: dict[str, str]
+) -> int:
     found = {series.name for series in history.series}
     absent = [f"{kind}/{name}" for name in names if name not in found]
     absent += [f"{key}/{name}" for key, name in filters.items() if name and not found]

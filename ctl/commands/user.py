@@ -106,7 +106,7 @@ def put(
     _put_with_key(app, name, request, path, pem=bool(pem))
 
 
-def _put_with_key(app: App, name: str, request: Any, path: Path, *, pem: bool) -> None:
+def _put_with_key(app: App, name: str, request: control_pb2.PutUserRequest, path: Path, *, pem: bool) -> None:
     from cloudless.contexts import Context, Contexts
     from cloudless.host.files import write_private
     from cloudless.identity import csr, keys

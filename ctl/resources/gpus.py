@@ -3,13 +3,16 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
-from typing import Any
+from typing import TYPE_CHECKING
 
 from cloudless.ctl.resources.cells import rough_bytes
 from cloudless.ctl.resources.describe import rows
 
+if TYPE_CHECKING:
+    from cloudless.api.v1 import control_pb2, types_pb2
 
-def gpu_rows(view: Any) -> list[str]:
+
+def gpu_rows(view: control_pb2.NodeView) -> list[str]:
     uses, cells = {each.name: each for each in view.gpu_uses}, []
     for device in view.node.device.cdi_devices:
         use = uses.get(device.name)
@@ -19,5 +22,5 @@ def gpu_rows(view: Any) -> list[str]:
     return rows(["NAME", "MODEL", "MEMORY", "USE"], cells)
 
 
-def with_gpus(reserved: str, allocations: Iterable[Any]) -> str:
+def with_gpus(reserved: str, allocations: Iterable[types_pb2.GpuAllocation]) -> str:
     return ", ".join([reserved, *dict.fromkeys(each.device.name + " (shared)" * each.shared for each in allocations)])

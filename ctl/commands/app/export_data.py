@@ -10,7 +10,7 @@ import tarfile
 from collections.abc import Iterator, Mapping
 from contextlib import ExitStack, contextmanager
 from pathlib import Path, PurePosixPath
-from typing import Any, Final
+from typing import Final
 
 from cloudless.api import rpc
 from cloudless.api.v1 import volume_pb2
@@ -102,7 +102,7 @@ def _at_rest(app: App, name: str, timeout_ms: int) -> Iterator[str]:
         yield clone
 
 
-def _clone(app: App, volume: Any, temporary: ExitStack, timeout_ms: int) -> str:
+def _clone(app: App, volume: volume_pb2.PersistentVolume, temporary: ExitStack, timeout_ms: int) -> str:
     snapshot = snapshots.take(app, volume.metadata.name, {}, timeout_ms)
     temporary.callback(volume_snapshots.STUB.delete, app, app.namespace, snapshot)
     name = dns_label(f"export-{volume.metadata.name}", unique_by=snapshot)

@@ -154,7 +154,7 @@ def _write(app: App, item: Any, request: Any, written: dict[str, dict[str, bytes
             rpc.DeleteSecret(app.client, delete)
 
 
-def _secrets(source: Any) -> set[str]:
+def _secrets(source: app_git_pb2.AppGitSource) -> set[str]:
     return {source.credentials_secret, source.env_secret, source.webhook_secret} - {""}
 
 

@@ -128,7 +128,7 @@ def _stored(app: App, name: str) -> tuple[Any, dict[str, NodeGrant]]:
     return stored, {each.node: from_proto(each, NodeGrant) for each in stored.spec.nodes}
 
 
-def _put(app: App, stored: Any, entries: Iterable[NodeGrant]) -> Any:
+def _put(app: App, stored: Any, entries: Iterable[NodeGrant]) -> hostgrant_pb2.PutHostGrantResponse:
     from cloudless.api.v1.convert import to_proto
 
     spec = hostgrant_pb2.HostGrantSpec(nodes=[to_proto(each, types_pb2.NodeGrant) for each in entries])

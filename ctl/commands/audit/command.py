@@ -9,7 +9,7 @@ from collections.abc import Iterator
 from contextlib import closing, nullcontext
 from datetime import UTC, datetime
 from pathlib import Path
-from typing import Annotated, Any, Final
+from typing import Annotated, Final
 
 import typer
 
@@ -204,7 +204,7 @@ def _items(client: Client) -> Iterator[Item]:
         end()
 
 
-def _contents(message: Any) -> Iterator[Item]:
+def _contents(message: audit_pb2.ExportAuditLogResponse) -> Iterator[Item]:
     yield from (from_proto(checkpoint, AuditCheckpoint) for checkpoint in message.checkpoints)
     yield from (from_proto(record, AuditRecord) for record in message.records)
 

@@ -72,7 +72,7 @@ def restore(app: App, stored: Stored, name: str, *, gateway: str) -> int:
     return len(listed)
 
 
-def omissions(saved: Any, bucket: Any) -> Iterator[str]:
+def omissions(saved: Any, bucket: bucket_pb2.Bucket) -> Iterator[str]:
     """Warnings about what the restored bucket lacks. The settings of an existing bucket are not overwritten: the saved
     ones could make it public, or expire its objects."""
     name, namespace = bucket.metadata.name, bucket.metadata.namespace

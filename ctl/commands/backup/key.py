@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import sys
-from typing import Annotated, Any
+from typing import Annotated
 
 import typer
 
@@ -78,5 +78,5 @@ def print_and_register(app: App, format: str, result: dict[str, str], *lines: st
     app.note("# this is the recovery key; store it outside the fabric now, because it is not shown again")
 
 
-def _status(app: App) -> Any:
+def _status(app: App) -> control_pb2.GetStatusResponse:
     return rpc.GetStatus(app.client, control_pb2.GetStatusRequest(omit_state_hash=True))

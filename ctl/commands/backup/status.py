@@ -49,7 +49,7 @@ def status(
     return int(check and any(each.protection == "Unprotected" for each in answer.data))
 
 
-def _show(app: App, answer: Any) -> None:
+def _show(app: App, answer: pb.GetBackupStatusResponse) -> None:
     header = ("DATA", "PROTECTION", "ON", "SIZE", "SCHEDULE", "CHECKED", "COPY", "AGE")
     table.show(app, header, [row for each in answer.data for row in _data_rows(each, app.clock.now_ms())])
     if answer.omitted_data:
@@ -73,7 +73,7 @@ def _title(data: Any) -> str:
     return f"{data.kind} {data.namespace}/{data.name}" if data.name else str(data.kind)
 
 
-def _data_rows(data: Any, now_ms: int) -> Iterator[tuple[str, ...]]:
+def _data_rows(data: pb.ProtectedData, now_ms: int) -> Iterator[tuple[str, ...]]:
     size = rough_bytes(data.size_bytes) if data.name else "-"
     checked = age(data.checked_at_ms, now_ms) if data.checked_at_ms else "-"
     first = (_title(data), data.protection, data.location, size, data.schedule or "-", checked)
@@ -82,7 +82,7 @@ def _data_rows(data: Any, now_ms: int) -> Iterator[tuple[str, ...]]:
         yield *cells, *copy
 
 
-def _machine_rows(answer: Any) -> Iterator[tuple[str, str, str]]:
+def _machine_rows(answer: pb.GetBackupStatusResponse) -> Iterator[tuple[str, str, str]]:
     for machine in answer.machines:
         yield from _loss_rows(machine)
     if answer.omitted_machines:
@@ -90,7 +90,7 @@ def _machine_rows(answer: Any) -> Iterator[tuple[str, str, str]]:
     yield from _loss_rows(answer.all_machines)
 
 
-def _loss_rows(machine: Any) -> Iterator[tuple[str, str, str]]:
+def _loss_rows(machine: pb.MachineLoss) -> Iterator[tuple[str, str, str]]:
     lines = [(_title(each), each.description) for each in machine.losses] or [("-", "no data")]
     if machine.omitted_losses:
         lines.append((f"and {machine.omitted_losses:,} more", " "))

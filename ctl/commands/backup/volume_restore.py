@@ -91,11 +91,11 @@ class VolumeRestore:
         if not volume.spec.snapshots.HasField("destination"):
             app.note("note: the bucket does not store the volume's snapshot settings; apply its manifest again")
 
-    def _is_replaced(self, volume: Any) -> bool:
+    def _is_replaced(self, volume: volume_pb2.PersistentVolume) -> bool:
         """Whether an interrupted run of this command began a restore in place that is still running."""
         return bool(volume.status.transfer.snapshot == self.record and is_running(volume.status.transfer))
 
-    def _is_filled(self, volume: Any, *, confirmed: bool) -> bool:
+    def _is_filled(self, volume: volume_pb2.PersistentVolume, *, confirmed: bool) -> bool:
         """Whether such a run began to fill it. If that has ended, `--yes` asks for another restore."""
         fill = volume.status.fill
         if fill.snapshot != self.record or (fill.snapshot_id and confirmed):

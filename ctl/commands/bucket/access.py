@@ -134,13 +134,13 @@ def revoke(app: App, *, ids: Annotated[tuple[str, ...], typer.Argument(metavar="
         app.print(f"access key {key_id} revoked")
 
 
-def _row(key: Any, now_ms: int, *, active: bool) -> tuple[str, ...]:
+def _row(key: bucket_pb2.BucketKey, now_ms: int, *, active: bool) -> tuple[str, ...]:
     access = "inactive" if not active else "read-only" if key.read_only else "read-write"
     expires = instant(key.expires_at_ms) if key.expires_at_ms else "never"
     return key.id, key.bucket or "*", access, key.name, key.owner, expires, age(key.created_at_ms, now_ms)
 
 
-def _plain(key: Any) -> dict[str, Any]:
+def _plain(key: bucket_pb2.BucketKey) -> dict[str, Any]:
     return {
         "accessKeyId": key.id,
         "namespace": key.namespace,

@@ -69,7 +69,7 @@ def _check(endpoint: str) -> None:
         raise usage(f"--endpoint: {endpoint[:200]!r} is not a URL", "write it as https://HOST:PORT")
 
 
-def _gateways(app: App) -> Any:
+def _gateways(app: App) -> bucket_pb2.ListS3EndpointsResponse:
     return rpc.ListS3Endpoints(app.client, bucket_pb2.ListS3EndpointsRequest(namespace=app.namespace))
 
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Collection, Mapping, Sequence
-from typing import Annotated, Any, Final
+from typing import TYPE_CHECKING, Annotated, Any, Final
 
 import typer
 
@@ -29,6 +29,9 @@ from cloudless.deploy.compose_apps import Name, service_of
 from cloudless.deploy.deletion import refuse_erasure
 from cloudless.deploy.fabric import Fabric
 from cloudless.resources.app import updates
+
+if TYPE_CHECKING:
+    from cloudless.api.v1 import types_pb2
 
 _TIMEOUT_MS: Final = 600_000
 _NOTHING: Final = "; nothing was deleted"
@@ -164,5 +167,5 @@ def _named(project: Project, names: Sequence[str], labelled: Sequence[str]) -> C
     ]
 
 
-def _is_empty(workload: Any) -> bool:
+def _is_empty(workload: types_pb2.Workload) -> bool:
     return bool(workload.spec.type == spec_pb2.WORKLOAD_TYPE_SERVICE and not workload.spec.replicas)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import replace
-from typing import Annotated, Any
+from typing import Annotated
 
 import typer
 
@@ -62,7 +62,7 @@ def pull(
     return int(failed and not ignore_failures)
 
 
-def _report(app: App, progress: Progress, message: Any, *, quiet: bool) -> None:
+def _report(app: App, progress: Progress, message: app_pb2.PullAppImagesResponse, *, quiet: bool) -> None:
     line = f"{message.reference}{message.node_id and f' on node/{message.node_id}'}: {message.message}"
     progress.clear()
     if message.failed:

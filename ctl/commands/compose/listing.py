@@ -154,13 +154,13 @@ def _rows(app: App, project: Project, services: Sequence[Service]) -> Iterator[d
         }
 
 
-def _placeholder(workload: Any) -> list[Any]:
+def _placeholder(workload: types_pb2.Workload) -> list[Any]:
     """A stopped workload has no replicas, while Docker still lists its container."""
     stopped = types_pb2.Replica(id=workload.metadata.name, created_at_ms=workload.created_at_ms, finished=True)
     return [stopped] if workload.stopped_by else []
 
 
-def _state(replica: Any, container: Any) -> str:
+def _state(replica: types_pb2.Replica, container: types_pb2.ContainerStatus) -> str:
     if replica.stopping:
         return "removing"
     if container.state == "running":

@@ -136,7 +136,7 @@ class ServiceLogs:
             each.stop()
         return code
 
-    def _containers(self, replicas: Sequence[Any]) -> Iterator[tuple[Service, int, Any]]:
+    def _containers(self, replicas: Sequence[types_pb2.Replica]) -> Iterator[tuple[Service, int, Any]]:
         """Those that have a log, each with its number in its service."""
         for service in self.services:
             own = ordered([each for each in replicas if each.workload == service.key[1]])

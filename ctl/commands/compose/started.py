@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import time
 from collections.abc import Collection, Mapping, Sequence
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from cloudless.api.v1 import spec_pb2
 from cloudless.client._workload_status import is_sleeping, is_stopped
@@ -19,6 +19,9 @@ from cloudless.ctl.resources.workload import status as verdicts
 from cloudless.deploy.compose_apps import service_of
 from cloudless.errors import CloudlessError, DeadlineExceeded, FailedPrecondition, NotFound, Unplaceable
 from cloudless.wording import span
+
+if TYPE_CHECKING:
+    from cloudless.api.v1 import types_pb2
 
 POLL_S: Final = 0.2
 BLOCKED_MS: Final = 10_000  # an obstacle may pass, such as a replica that still has the memory of its successor
@@ -89,7 +92,7 @@ def wait(app: App, project: Project, names: Collection[str], *, timeout_ms: int,
             app.note(f"warning: {service_of(each)}: {each.status.message}; {_see_logs(each)}")
 
 
-def check_health(app: App, workload: Any) -> None:
+def check_health(app: App, workload: types_pb2.Workload) -> None:
     """Ends `up --wait`. Raises FailedPrecondition if a current replica is unhealthy or keeps exiting."""
     if workload.status.reason not in ("Unhealthy", "CrashLoopBackOff"):
         return
@@ -107,7 +110,7 @@ def check_health(app: App, workload: Any) -> None:
             )
 
 
-def has_started(workload: Any, replicas: Sequence[Any]) -> bool:
+def has_started(workload: types_pb2.Workload, replicas: Sequence[Any]) -> bool:
     stopped = {c.name for each in replicas for c in each.status.containers if c.reason == STOPPED_BY_USER}
     if stopped - {each.name for each in workload.stopped_containers}:
         return False
@@ -117,12 +120,12 @@ def has_started(workload: Any, replicas: Sequence[Any]) -> bool:
     return len(current) >= max(1, int(workload.status.desired))
 
 
-def _has_run(replica: Any) -> bool:
+def _has_run(replica: types_pb2.Replica) -> bool:
     containers = [each for each in replica.status.containers if each.reason != STOPPED_BY_USER]
     return replica.finished or (bool(containers) and all(c.started_at_ms or c.restart_count for c in containers))
 
 
-def _state(replica: Any) -> str:
+def _state(replica: types_pb2.Replica) -> str:
     why = replica.status.message or ("" if replica.node_id else replica.placement.summary)
     return replica_status(replica) + (f": {why}" if why else "")
 
@@ -131,7 +134,9 @@ def _see_logs(workload: Any) -> str:
     return f"`cloudlessctl compose logs {service_of(workload)}` shows its output"
 
 
-def _obstacle(workload: Any, waiting: Sequence[Any], workloads: Mapping[str, Any]) -> CloudlessError | None:
+def _obstacle(
+    workload: types_pb2.Workload, waiting: Sequence[types_pb2.Replica], workloads: Mapping[str, Any]
+) -> CloudlessError | None:
     cannot, name = f"the service {service_of(workload)} cannot start", workload.metadata.name
     for replica in waiting:
         reasons = {replica.status.reason, *(each.reason for each in replica.status.containers)}

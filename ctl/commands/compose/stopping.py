@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Sequence
-from typing import Annotated, Any, Final
+from typing import TYPE_CHECKING, Annotated, Any, Final
 
 import typer
 
@@ -18,6 +18,9 @@ from cloudless.ctl.commands.compose import Services, guests
 from cloudless.ctl.commands.compose.project import Project, Service
 from cloudless.ctl.resources.workload import wait as waiting
 from cloudless.errors import FailedPrecondition, NotFound
+
+if TYPE_CHECKING:
+    from cloudless.api.v1 import types_pb2
 
 _GRACE: Final = "Seconds until SIGKILL.  [default: stop_grace_period]"
 Grace = Annotated[int, typer.Option("-t", "--timeout", metavar="N", min=-1, max=3600, show_default=False, help=_GRACE)]
@@ -121,7 +124,7 @@ def kill(
         app.print(f"replica/{replica.id} was sent signal {number}")
 
 
-def runs(service: Service, replica: Any) -> bool:
+def runs(service: Service, replica: types_pb2.Replica) -> bool:
     states = {each.name: each.state for each in replica.status.containers}
     return states.get(service.container) == "running" and not replica.stopping
 

@@ -29,6 +29,7 @@ from cloudless.deploy.sequence import Options
 from cloudless.errors import CloudlessError
 
 if TYPE_CHECKING:
+    from cloudless.api.v1 import app_pb2
     from cloudless.manifest import Parsed, Source
 
 _TIMEOUT_S: Final = 1800  # a large image on a slow link
@@ -194,7 +195,7 @@ def restricted(read: Parsed, workloads: Collection[str], *, deployed: Collection
     return replace(read, manifests=tuple(replace(each, spec=startable(each.spec)) for each in read.manifests))
 
 
-def _print_changes(app: App, changes: Sequence[Any], *, dry_run: bool) -> None:
+def _print_changes(app: App, changes: Sequence[app_pb2.AppChange], *, dry_run: bool) -> None:
     for each in changes:
         if each.changed != "orphaned" and (each.changed != "unchanged" or each.kind == "Workload"):
             word = _WORDS.get(each.changed, each.changed)

@@ -6,7 +6,7 @@ import threading
 from collections import defaultdict
 from collections.abc import Sequence
 from dataclasses import dataclass
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from cloudless.ctl.output.formats import field_word
 from cloudless.ctl.resources import Resource
@@ -14,6 +14,9 @@ from cloudless.ctl.resources.event.resource import EVENT
 from cloudless.ctl.resources.node.resource import NODE
 from cloudless.ctl.resources.workload.resource import WORKLOAD
 from cloudless.errors import CloudlessError
+
+if TYPE_CHECKING:
+    from cloudless.api.v1 import control_pb2
 
 EVENTS_KEPT: Final = 1_000
 
@@ -80,7 +83,7 @@ class ResourceCache:
             self.refusals[resource.plural] = error
             self._versions[resource.plural] += 1
 
-    def measure(self, views: Sequence[Any]) -> None:
+    def measure(self, views: Sequence[control_pb2.NodeView]) -> None:
         """Updates the nodes' resource usage. Only the watch adds and removes nodes."""
         with self._lock:
             table = self._tables[NODE.plural]

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Any, ClassVar, Final
+from typing import TYPE_CHECKING, Any, ClassVar, Final
 
 from textual.app import ComposeResult
 from textual.binding import Binding, BindingType
@@ -20,6 +20,9 @@ from cloudless.ctl.resources import Resource, TableContext
 from cloudless.ctl.resources.node.resource import NODE
 from cloudless.ctl.resources.replica.resource import REPLICA
 from cloudless.ctl.resources.workload.resource import WORKLOAD
+
+if TYPE_CHECKING:
+    from cloudless.api.v1 import types_pb2
 
 PAUSE_MS: Final = 2_000  # minimum interval between refreshes of a resource that keeps changing
 
@@ -122,7 +125,7 @@ class DetailScreen(ActionScreen):
         scoped = self._resource is WORKLOAD
         listing.show(REPLICAS, mine, at, words=(), scoped=scoped, empty=REPLICAS.when_empty)
 
-    def _is_mine(self, replica: Any) -> bool:
+    def _is_mine(self, replica: types_pb2.Replica) -> bool:
         if self._resource is NODE:
             return bool(replica.node_id == self._item.node.id)
         return (replica.namespace, replica.workload) == self._key

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 from itertools import groupby
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from cloudless.ctl.app import App
 from cloudless.ctl.commands import placement
@@ -17,6 +17,9 @@ from cloudless.ctl.resources.workload import describe as workloads
 from cloudless.ctl.resources.workload.resource import WORKLOAD
 from cloudless.ctl.terminal.terminal import sanitize
 from cloudless.errors import CloudlessError
+
+if TYPE_CHECKING:
+    from cloudless.api.v1 import control_pb2, types_pb2
 
 
 def text(app: App, resource: Resource, item: Any, replicas: Sequence[Any]) -> str:
@@ -52,7 +55,7 @@ def error_lines(error: CloudlessError) -> Iterator[str]:
         yield sanitize(f"hint: {error.remedy}")
 
 
-def scheduling_lines(view: Any, replicas: Sequence[Any]) -> Iterator[str]:
+def scheduling_lines(view: control_pb2.NodeView, replicas: Sequence[types_pb2.Replica]) -> Iterator[str]:
     """Explains why a node runs no more replicas: whether it accepts work, its free capacity, and the pending replicas
     that do not fit on it."""
     yield describe.pair("schedulable", "; ".join(_obstacles(view)) or "yes")
@@ -73,11 +76,11 @@ def scheduling_lines(view: Any, replicas: Sequence[Any]) -> Iterator[str]:
         )
 
 
-def _workload(replica: Any) -> tuple[str, str]:
+def _workload(replica: types_pb2.Replica) -> tuple[str, str]:
     return replica.namespace, replica.workload
 
 
-def _obstacles(view: Any) -> Iterator[str]:
+def _obstacles(view: control_pb2.NodeView) -> Iterator[str]:
     node = view.node
     if field_word(node, "state") != "Ready":
         yield f"no: it is {field_word(node, 'state').lower()}"
@@ -89,7 +92,7 @@ def _obstacles(view: Any) -> Iterator[str]:
         yield f"no: it is low on {', '.join(view.usage.pressure)}"
 
 
-def _rejection_reasons(node: str, replica: Any) -> str:
+def _rejection_reasons(node: str, replica: types_pb2.Replica) -> str:
     """Why the scheduler rejected this node for the replica."""
     reasons = [rejection.reason for rejection in replica.placement.rejections if node in rejection.node_ids]
     return "; ".join(reasons) or replica.placement.summary or "not scheduled yet"

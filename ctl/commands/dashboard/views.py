@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from cloudless.ctl.commands.dashboard.columns import Field
 from cloudless.ctl.output.formats import field_word
@@ -18,6 +18,9 @@ from cloudless.ctl.resources.replica.resource import REPLICA
 from cloudless.ctl.resources.replica.status import replica_status, restarts
 from cloudless.ctl.resources.workload import status as verdicts
 from cloudless.ctl.resources.workload.resource import WORKLOAD
+
+if TYPE_CHECKING:
+    from cloudless.api.v1 import control_pb2, types_pb2
 
 
 @dataclass(frozen=True)
@@ -34,19 +37,19 @@ class View:
     newest_first: bool = False
 
 
-def battery(view: Any) -> str:
+def battery(view: control_pb2.NodeView) -> str:
     """The battery level: `84%`, or `84%+` on mains power. Empty if there is no battery or no report."""
     if not view.HasField("usage") or view.usage.battery_percent < 0:
         return ""
     return f"{view.usage.battery_percent}%" + ("" if view.usage.power_source == "battery" else "+")
 
 
-def _used(view: Any, amount: str, write: Callable[[int], str]) -> str:
+def _used(view: control_pb2.NodeView, amount: str, write: Callable[[int], str]) -> str:
     used = write(getattr(view.usage, amount)) if view.HasField("usage") else "?"
     return f"{used}/{write(getattr(view.node.device.capacity, amount))}"
 
 
-def rollout(workload: Any) -> str:
+def rollout(workload: types_pb2.Workload) -> str:
     """The progress of the newest generation: `Complete`, `Progressing 1/3`."""
     phase = verdicts.rollout_phase(workload)
     if phase in ("", "Complete", "Degraded"):
@@ -54,7 +57,7 @@ def rollout(workload: Any) -> str:
     return f"{phase} {workload.status.updated}/{workload.status.desired}"
 
 
-def _why(replica: Any) -> str:
+def _why(replica: types_pb2.Replica) -> str:
     waiting = [container.message for container in replica.status.containers if container.message]
     status = replica.status.message or (waiting[0] if waiting else "")
     return str(status or ("" if replica.node_id else replica.placement.summary))

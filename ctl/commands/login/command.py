@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import dataclasses
-from typing import Annotated, Any
+from typing import TYPE_CHECKING, Annotated
 
 import typer
 
@@ -18,6 +18,9 @@ from cloudless.ctl.commands.login import ci_tokens, flows, trust
 from cloudless.ctl.output.times import instant
 from cloudless.ctl.resources.user.resource import roles
 from cloudless.errors import FailedPrecondition, NotFound, Unauthenticated
+
+if TYPE_CHECKING:
+    from cloudless.api.v1 import login_pb2
 
 
 @command("login")
@@ -115,7 +118,7 @@ def _stored(app: App) -> Context:
     return app.contexts.get(app.settings.text("context", "CLOUDLESS_CONTEXT"))
 
 
-def _context_of(fabric: Context, result: Any) -> Context:
+def _context_of(fabric: Context, result: login_pb2.LoginResult) -> Context:
     owner, namespaces = result.token.owner, [binding.namespace for binding in result.token.bindings]
     return Context(
         name=owner.partition("/")[2],

@@ -6,7 +6,7 @@ import contextlib
 import sys
 import time
 from collections.abc import Callable, Iterator
-from typing import Annotated, Any, Final
+from typing import TYPE_CHECKING, Annotated, Any, Final
 
 import typer
 
@@ -28,6 +28,9 @@ from cloudless.ctl.resources.replica.resource import REPLICA
 from cloudless.ctl.resources.workload.resource import WORKLOAD
 from cloudless.ctl.terminal import terminal
 from cloudless.errors import CloudlessError, NotFound
+
+if TYPE_CHECKING:
+    from cloudless.api.v1 import ingress_pb2
 
 REPLICAS_MAX: Final = 100  # logs that are followed or read at once
 _LOST: Final = ("NodeNotConnected", "ChannelNotOpened", "ReplicaNotFound")  # the coordinators may have last lines
@@ -185,7 +188,7 @@ def logs(
     return failures(app, readers, single=single and not several)
 
 
-def _access_logs(app: App, ingress: Any, request: Any, *, prefix: bool | None) -> int:
+def _access_logs(app: App, ingress: ingress_pb2.Ingress, request: Any, *, prefix: bool | None) -> int:
     nodes, readers = [each.node for each in ingress.status.nodes], []
     if not nodes:
         remedy = f"cloudlessctl describe ingress {request.ingress}"
@@ -199,7 +202,7 @@ def _access_logs(app: App, ingress: Any, request: Any, *, prefix: bool | None) -
     return failures(app, readers, single=len(nodes) == 1, noun="nodes")
 
 
-def request_of(replica: Any, *, container: str, follow: bool, tail: int) -> Any:
+def request_of(replica: types_pb2.Replica, *, container: str, follow: bool, tail: int) -> Any:
     return control_pb2.LogsRequest(
         namespace=replica.namespace, replica_id=replica.id, container=container, follow=follow, tail_lines=tail
     )
@@ -220,7 +223,7 @@ def _replicas(app: App, what: str, selector: str, *, all_replicas: bool) -> tupl
     return found, single
 
 
-def _containers(app: App, replica: Any, container: str, all_containers: bool) -> list[str]:
+def _containers(app: App, replica: types_pb2.Replica, container: str, all_containers: bool) -> list[str]:
     """Container names. An empty name selects the replica's first container."""
     if not all_containers:
         return [container]

@@ -95,7 +95,7 @@ class Search:
         return label + text_of(line, timestamps=self.timestamps)
 
 
-def text_of(line: Any, *, timestamps: bool) -> str:
+def text_of(line: pb.ReplicaLogLine, *, timestamps: bool) -> str:
     return f"{f'{_stamp(line.time_ms)} ' if timestamps else ''}{line.text}\n"
 
 
@@ -107,7 +107,7 @@ def _is_new(line: Any, printed: dict[tuple[str, str], tuple[int, int]]) -> bool:
     )
 
 
-def _json(line: Any) -> str:
+def _json(line: pb.ReplicaLogLine) -> str:
     source = {"workload": line.workload, "replica": line.replica_id, "container": line.container, "node": line.node_id}
     return json.dumps({"time": _stamp(line.time_ms), **source, "text": line.text}) + "\n"
 

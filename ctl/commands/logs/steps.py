@@ -7,7 +7,7 @@ import threading
 import time
 from collections.abc import Iterator
 from dataclasses import dataclass
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from cloudless.api import rpc
 from cloudless.api.v1 import step_job_pb2
@@ -17,6 +17,9 @@ from cloudless.ctl.output.table import safe
 from cloudless.ctl.resources.run import calls
 from cloudless.ctl.terminal import terminal
 from cloudless.errors import CloudlessError, NotFound, PermissionDenied
+
+if TYPE_CHECKING:
+    from cloudless.api.v1 import run_pb2
 
 _AT_ONCE: Final = 32  # logs that are followed
 _NOTE_DELAY_S: Final = 3.0
@@ -96,7 +99,7 @@ class StepLogs:
         }
         return list(found.values())
 
-    def _source(self, step: Any, token: int, attempt: int, index: int) -> Source:
+    def _source(self, step: run_pb2.WorkflowRunStep, token: int, attempt: int, index: int) -> Source:
         label = step.id + (f" {index}" if step.items or index else "") + (f", attempt {attempt}" if attempt > 1 else "")
         return Source(step.id, token, attempt, "" if self._prefix is False else label)
 

@@ -55,7 +55,7 @@ def members(app: App) -> list[Any]:
     return list(rpc.GetStatus(app.client, control_pb2.GetStatusRequest()).coordinators)
 
 
-def listeners(views: Sequence[Any]) -> list[list[str]]:
+def listeners(views: Sequence[control_pb2.CoordinatorView]) -> list[list[str]]:
     """The addresses of the API, and those for enrolment."""
     known = [view.coordinator for view in views if view.role != "removed"]
     api = [address for each in known for address in each.api_addresses]

@@ -3,18 +3,21 @@
 from __future__ import annotations
 
 from dataclasses import dataclass, field
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from cloudless.api import rpc
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import usage
 from cloudless.ctl.output.formats import plain
 
+if TYPE_CHECKING:
+    from cloudless.api.v1 import session_pb2
+
 _KINDS: Final = ("node", "service", "replica", "name")
 _WORDS: Final = {"direct": "directly at", "punched": "through NAT traversal at", "relayed": "through the relay at"}
 
 
-def describe_path(path: Any) -> str:
+def describe_path(path: session_pb2.NetworkPath) -> str:
     return f"{_WORDS.get(path.kind, 'at')} {path.relay or path.endpoint}"
 
 
@@ -86,7 +89,7 @@ def run_ping(app: App, request: Any, *, quiet: bool) -> PingSummary:
     return summary
 
 
-def _line(pong: Any) -> str:
+def _line(pong: session_pb2.Pong) -> str:
     if pong.lost:
         return str(pong.lost)
     return f"{pong.rtt_us / 1000:.1f} ms" + (f", {describe_path(pong.path)}" if pong.HasField("path") else "")

@@ -195,7 +195,9 @@ def _read(url: str) -> str:
     return url.strip()
 
 
-def _changed(spec: Any, severity: str, only: Sequence[str], workflows: Sequence[str], heartbeat: str) -> Any:
+def _changed(
+    spec: pb.NotificationChannelSpec, severity: str, only: Sequence[str], workflows: Sequence[str], heartbeat: str
+) -> Any:
     spec.severity = severity or spec.severity
     spec.heartbeat_interval_ms = positive_duration_ms(heartbeat, "--heartbeat") or spec.heartbeat_interval_ms
     if only:
@@ -219,7 +221,7 @@ def _put(app: App, format: str, request: pb.PutNotificationChannelRequest) -> No
         app.note(f"# try it: cloudlessctl notify test {request.name}")
 
 
-def _sends(channel: Any) -> str:
+def _sends(channel: pb.NotificationChannel) -> str:
     spec = channel.spec
     if spec.heartbeat_interval_ms:
         failing = f" (failing: {channel.heartbeat_failure})" if channel.heartbeat_failure else ""

@@ -14,7 +14,7 @@ import struct
 import threading
 import time
 from collections.abc import Iterator
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from cloudless.aio.flow import Receipts, Window
 from cloudless.api import rpc
@@ -26,6 +26,9 @@ from cloudless.ctl.output.formats import field_word
 from cloudless.ctl.resources.replica import lookup
 from cloudless.ctl.resources.workload.resource import WORKLOAD
 from cloudless.errors import CloudlessError, FailedPrecondition, InvalidArgument, NotFound, Unavailable
+
+if TYPE_CHECKING:
+    from cloudless.api.v1 import types_pb2
 
 CONNECTIONS_MAX: Final = 120  # concurrent connections; a node serves 128 channels
 RETRY_MS: Final = 10_000  # long enough for a coordinator failover
@@ -225,7 +228,7 @@ class Connection:
                     raise
             time.sleep(_RETRY_DELAY_S)
 
-    def _try(self, replica: Any) -> None:
+    def _try(self, replica: types_pb2.Replica) -> None:
         start = control_pb2.PortForwardStart(namespace=replica.namespace, replica_id=replica.id, port=self._port)
         outgoing: queue.SimpleQueue[Any] = queue.SimpleQueue()
         self._outgoing = outgoing

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import time
-from typing import Annotated, Any, Final
+from typing import Annotated, Final
 
 import typer
 
@@ -105,11 +105,11 @@ def migrate(
         app.print(f"- {each}")
 
 
-def _info(app: App) -> Any:
+def _info(app: App) -> secret_pb2.GetMasterKeyInfoResponse:
     return rpc.GetMasterKeyInfo(app.client, secret_pb2.GetMasterKeyInfoRequest())
 
 
-def _progress(info: Any) -> str:
+def _progress(info: secret_pb2.GetMasterKeyInfoResponse) -> str:
     if info.rotating:
         return f"{info.stale_versions} versions are still under an earlier master key"
     return f"waiting for {', '.join(info.unpurged_coordinators)} to purge" if info.unpurged_coordinators else ""

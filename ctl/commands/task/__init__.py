@@ -71,7 +71,7 @@ def list_(
     formats.print_list(app, format, map(calls.data, found), header, cells, empty=empty, no_headers=no_headers)
 
 
-def _cells(each: Any, now_ms: int) -> list[object]:
+def _cells(each: task_pb2.HumanTask, now_ms: int) -> list[object]:
     due = span(each.deadline_ms - now_ms) if each.deadline_ms else "-"
     who, title = status.cut(_who(each), 40), status.cut(_title(each), 80) or "-"
     named = [each.namespace, each.run_id, each.step, each.token, each.type, each.workflow]
@@ -82,7 +82,7 @@ def _who(found: Any) -> str:
     return str(found.assignee or ",".join(found.candidates) or "any operator")
 
 
-def _title(found: Any) -> str:
+def _title(found: task_pb2.HumanTask) -> str:
     return str(found.title or (found.name if found.type == "user" else ""))
 
 

@@ -37,7 +37,7 @@ def _note(machine: Any) -> str:
     return f"{machine.reason}: {machine.message.strip().splitlines()[0]}" if machine.message.strip() else machine.reason
 
 
-def steps(status: Any) -> list[str]:
+def steps(status: pb.UpgradeStatus) -> list[str]:
     """The plan in words."""
     kinds = Counter(
         each.machine.partition("/")[0] for each in status.machines if each.state not in ("Done", "Excluded")
@@ -53,7 +53,7 @@ def steps(status: Any) -> list[str]:
     return [f"Plan for release {status.upgrade.release}:", *(f"  {n}. {each}" for n, each in enumerate(found, 1))]
 
 
-def summary(status: Any) -> list[str]:
+def summary(status: pb.UpgradeStatus) -> list[str]:
     upgrade, states = status.upgrade, Counter(each.state.lower() for each in status.machines)
     counts = ", ".join(f"{count} {state}" for state, count in states.items())
     lines = [f"upgrade to {upgrade.release}: {formats.field_word(upgrade, 'phase')} ({counts})"]
@@ -61,7 +61,7 @@ def summary(status: Any) -> list[str]:
     return [*lines, f"backup: {upgrade.backup}"] if upgrade.backup else lines
 
 
-def follow(app: App, status: Any, *, timeout_ms: int) -> Any:
+def follow(app: App, status: pb.UpgradeStatus, *, timeout_ms: int) -> Any:
     """Notes each change, and returns the status when the upgrade is no longer in progress. It outlasts the restarts
     of the coordinators. Raises DeadlineExceeded, and FailedPrecondition if another upgrade replaces it."""
     end_ms, release = app.clock.monotonic_ms() + timeout_ms, status.upgrade.release
@@ -86,7 +86,7 @@ def follow(app: App, status: Any, *, timeout_ms: int) -> Any:
     return status
 
 
-def _note_changes(app: App, status: Any, seen: dict[str, str]) -> None:
+def _note_changes(app: App, status: pb.UpgradeStatus, seen: dict[str, str]) -> None:
     for each in status.machines:
         if seen.get(each.machine) != each.state and each.state in (*_BUSY, "Done"):
             app.note(f"{each.machine}: {each.state.lower()}")
@@ -96,7 +96,7 @@ def _note_changes(app: App, status: Any, seen: dict[str, str]) -> None:
     seen[""] = status.waiting_for
 
 
-def _activity(status: Any) -> str:
+def _activity(status: pb.UpgradeStatus) -> str:
     if status.upgrade.phase == pb.UPGRADE_PHASE_BACKING_UP:
         return "taking a backup"
     busy = ", ".join(f"{each.machine} {each.state.lower()}" for each in status.machines if each.state in _BUSY)

@@ -106,7 +106,7 @@ def _prepare(target: Target, source: Source, node: str, size_bytes: int) -> None
     target.ready()
 
 
-def _best_node(target: Target, volume: Any, room_bytes: int) -> str:
+def _best_node(target: Target, volume: volume_pb2.PersistentVolume, room_bytes: int) -> str:
     from cloudless.ctl.commands.volume.target import planned_node
 
     users = [each for each in list_workloads(target.app, target.namespace) if uses(each, target.name)]

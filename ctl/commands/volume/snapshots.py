@@ -148,7 +148,7 @@ def take(app: App, volume: str, labels: dict[str, str], timeout_ms: int) -> str:
         raise
 
 
-def _ask(app: App, volume: str, name: str, labels: dict[str, str]) -> Any:
+def _ask(app: App, volume: str, name: str, labels: dict[str, str]) -> volumesnapshot_pb2.VolumeSnapshot:
     volumes.STUB.get(app, app.namespace, volume)  # a snapshot of a misspelt volume would wait for it
     stem = f"{volume[:200].rstrip('.-')}.{datetime.fromtimestamp(app.clock.now_ms() / 1000, UTC):%Y%m%d-%H%M%S}"
     for number in count(1):
@@ -169,7 +169,7 @@ def _ask(app: App, volume: str, name: str, labels: dict[str, str]) -> Any:
     )
 
 
-def _taken(app: App, record: Any, timeout_ms: int) -> Any:
+def _taken(app: App, record: volumesnapshot_pb2.VolumeSnapshot, timeout_ms: int) -> Any:
     """Raises FailedPrecondition (SnapshotFailed), DeadlineExceeded."""
     name = record.metadata.name
     if record.status.message:
@@ -194,7 +194,7 @@ def filled(app: App, name: str, timeout_ms: int, *, earlier_id: int = 0) -> Any:
     """If the attempt `earlier_id` fails, it waits for the next. Raises FailedPrecondition (RestoreFailed),
     DeadlineExceeded."""
 
-    def doing(volume: Any) -> str:
+    def doing(volume: volume_pb2.PersistentVolume) -> str:
         fill, busy = volume.status.fill, volumes.phase(volume) in ("Creating", "Restoring")
         if busy and fill.failure and fill.id == earlier_id:
             return "its node tries again within a minute"

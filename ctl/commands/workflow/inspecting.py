@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import Callable, Sequence
-from typing import Annotated, Any, Final
+from typing import TYPE_CHECKING, Annotated, Any, Final
 
 import typer
 
@@ -20,6 +20,9 @@ from cloudless.ctl.output.times import age, instant
 from cloudless.ctl.resources import Query
 from cloudless.ctl.resources.run import calls, status
 from cloudless.ctl.resources.run.resource import LISTED, RUN
+
+if TYPE_CHECKING:
+    from cloudless.api.v1 import workflow_pb2
 
 _PHASES: Final = ("Queued", "Running", *calls.FINISHED)
 _DETAIL_CHARS: Final = 160
@@ -86,7 +89,7 @@ def history(
     _list(app, records, header, _record, format=format, no_headers=no_headers, none="no history")
 
 
-def _record(record: Any) -> Sequence[object]:
+def _record(record: run_pb2.WorkflowRunRecord) -> Sequence[object]:
     detail = json.loads(record.detail_json or "{}")
     step = f"{record.step}[{record.index}]" if detail.pop("role", "") == "item" else status.step_name(record.step)
     if record.type == "step.started":
@@ -137,7 +140,7 @@ def incidents(
     found, _ = rpc.ListIncidents.pages(app.client, request)
     first = 0 if all_namespaces else 1
 
-    def cells(each: Any) -> Sequence[object]:
+    def cells(each: run_pb2.Incident) -> Sequence[object]:
         error = status.cut(status.error(each.error), _DETAIL_CHARS)
         return (each.namespace, each.run_id, each.workflow, each.step, each.token, error)[first:]
 
@@ -172,7 +175,7 @@ def versions(
     found, _ = rpc.ListWorkflowVersions.pages(app.client, request)
     now_ms = app.clock.now_ms()
 
-    def cells(each: Any) -> Sequence[object]:
+    def cells(each: workflow_pb2.WorkflowVersionView) -> Sequence[object]:
         return each.generation, age(each.created_at_ms, now_ms), str(each.live_runs), "yes" if each.current else ""
 
     header = ("GENERATION", "AGE", "LIVE RUNS", "CURRENT")

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from contextlib import suppress
-from typing import Annotated, Any, Literal
+from typing import TYPE_CHECKING, Annotated, Any, Literal
 
 import typer
 
@@ -17,6 +17,9 @@ from cloudless.ctl.resources.run import calls, values
 from cloudless.ctl.resources.run import wait as waiting
 from cloudless.errors import CloudlessError
 from cloudless.workflow.engine.values import json_values
+
+if TYPE_CHECKING:
+    from cloudless.api.v1 import run_pb2
 
 
 def _steps(flag: str, help: str) -> Any:
@@ -70,7 +73,7 @@ def rerun(
     waiting.report(app, response.run, said, format, wait=wait, timeout_ms=timeout_ms)
 
 
-def _note_newer_version(app: App, run: Any) -> None:
+def _note_newer_version(app: App, run: run_pb2.WorkflowRun) -> None:
     with suppress(CloudlessError):  # the rerun has begun, so the command must not fail
         request = workflow_pb2.GetWorkflowRequest(namespace=run.namespace, name=run.workflow)
         current = rpc.GetWorkflow(app.client, request).workflow.generation

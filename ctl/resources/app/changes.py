@@ -2,13 +2,16 @@
 
 from __future__ import annotations
 
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from cloudless.changes.finding import Finding, other_warnings
 from cloudless.ctl.app import App
 from cloudless.ctl.output import formats
 from cloudless.ctl.resources.app.resource import current
 from cloudless.ctl.resources.workload import wait as waiting
+
+if TYPE_CHECKING:
+    from cloudless.api.v1 import types_pb2
 
 _WORDS: Final = {"updated": "configured", "kept": "kept: it is no longer in the app, and may hold data"}
 
@@ -42,7 +45,7 @@ def await_workloads(app: App, item: Any, *, timeout_ms: int) -> None:
     keys = [(item.metadata.namespace, each.name) for each in current(item).members if each.kind == "Workload"]
     reported: set[tuple[str, str]] = set()
 
-    def report_obstacle(workload: Any) -> None:
+    def report_obstacle(workload: types_pb2.Workload) -> None:
         # No error: a workload may crash until the database that it needs has started.
         name, status = workload.metadata.name, workload.status
         if status.reason and (name, status.reason) not in reported:

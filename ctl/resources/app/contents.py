@@ -15,7 +15,7 @@ from cloudless.errors import NotFound
 from cloudless.resources import KINDS, WORKLOAD
 
 
-def fetch(app: App, name: str, number: int) -> Any:
+def fetch(app: App, name: str, number: int) -> app_pb2.GetAppContentResponse:
     """The GetAppContentResponse of a revision; 0 is the current one."""
     request = app_pb2.GetAppContentRequest(namespace=app.namespace, name=name, number=number)
     return rpc.GetAppContent(app.client, request)

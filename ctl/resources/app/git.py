@@ -3,14 +3,17 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from typing import Any
+from typing import TYPE_CHECKING
 
 from cloudless.ctl.output.times import age
 from cloudless.ctl.resources.describe import block, pair
 from cloudless.resources.app.git import APPLIED, troubles
 
+if TYPE_CHECKING:
+    from cloudless.api.v1 import app_pb2
 
-def git_lines(item: Any, now_ms: int) -> Iterator[str]:
+
+def git_lines(item: app_pb2.App, now_ms: int) -> Iterator[str]:
     if not item.spec.HasField("git"):
         return
     source, git, metadata = item.spec.git, item.git, item.metadata

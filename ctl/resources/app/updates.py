@@ -3,25 +3,28 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from typing import Any
+from typing import TYPE_CHECKING
 
 from cloudless.api.v1 import app_update_pb2 as pb
 from cloudless.core.syntax.quantity import format_duration
 from cloudless.ctl.output.times import age
 from cloudless.ctl.resources.describe import block, pair
 
+if TYPE_CHECKING:
+    from cloudless.api.v1 import app_pb2
 
-def change(image: Any) -> str:
+
+def change(image: pb.AppImageChange) -> str:
     return f"{image.reference}: {image.before[7:19]} -> {image.after[7:19]}"
 
 
-def column(state: Any) -> str:
+def column(state: pb.AppUpdateState) -> str:
     if not state.available:
         return "none" if state.checked_at_ms and not state.unchecked else "-"
     return "failed" if any(each.after in state.failed_digests for each in state.available) else "available"
 
 
-def policy_text(policy: Any) -> str:
+def policy_text(policy: pb.AppUpdatePolicy) -> str:
     from cloudless.resources.app.updates import KEEP, SETTLE_MS, TIMEOUT_MS
 
     verb = "reports new images" if policy.report_only else "updates"
@@ -35,7 +38,7 @@ def policy_text(policy: Any) -> str:
     return "; ".join(parts + ([f"excludes {', '.join(policy.exclude_volumes)}"] if policy.exclude_volumes else []))
 
 
-def next_steps(update: Any, name: str, namespace: str) -> Iterator[str]:
+def next_steps(update: pb.AppUpdate, name: str, namespace: str) -> Iterator[str]:
     """The commands that lead from an ended update to the states that it has left."""
     from cloudless.resources.app.updates import is_running
 
@@ -60,7 +63,7 @@ def next_steps(update: Any, name: str, namespace: str) -> Iterator[str]:
         yield f"to see its workloads: cloudlessctl describe app {name}{scope}"
 
 
-def update_lines(item: Any, now_ms: int) -> Iterator[str]:
+def update_lines(item: app_pb2.App, now_ms: int) -> Iterator[str]:
     from cloudless.resources.app.updates import activity
 
     state = item.update

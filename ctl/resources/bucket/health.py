@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from typing import Any
 
 from cloudless.api import rpc
 from cloudless.api.v1 import control_pb2, repair_pb2
@@ -14,7 +13,7 @@ from cloudless.problems.rules.storage import survival
 from cloudless.wording import counted
 
 
-def condition(health: Any) -> str:
+def condition(health: repair_pb2.BucketHealth) -> str:
     """One word for a `BucketHealth`."""
     if health.lost:
         return "DataLost"

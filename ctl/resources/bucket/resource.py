@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from cloudless.core.syntax.quantity import format_age
 from cloudless.ctl.app import App
@@ -18,24 +18,27 @@ from cloudless.ctl.resources.standard import AGE_COLUMN, NAME_COLUMN, standard
 from cloudless.ctl.resources.stub import Stub
 from cloudless.resources import registered
 
+if TYPE_CHECKING:
+    from cloudless.api.v1 import bucket_pb2
+
 STUB: Final = Stub(registered("Bucket"))
 
 
-def _is_degraded(bucket: Any) -> bool:
+def _is_degraded(bucket: bucket_pb2.Bucket) -> bool:
     return bool(bucket.status.storage_nodes < bucket.spec.replication_factor)
 
 
-def _copies(bucket: Any) -> str:
+def _copies(bucket: bucket_pb2.Bucket) -> str:
     factor = bucket.spec.replication_factor
     return f"{bucket.status.storage_nodes}/{factor} (degraded)" if _is_degraded(bucket) else str(factor)
 
 
-def _size(bucket: Any) -> str:
+def _size(bucket: bucket_pb2.Bucket) -> str:
     size, quota = bucket.status.size_bytes, bucket.spec.quota_bytes
     return rough_bytes(size) + (f" of {rough_bytes(quota)}" if quota else "")
 
 
-def _status(bucket: Any) -> dict[str, Any]:
+def _status(bucket: bucket_pb2.Bucket) -> dict[str, Any]:
     status = bucket.status
     return {
         "objects": status.objects,
@@ -47,7 +50,7 @@ def _status(bucket: Any) -> dict[str, Any]:
     } | ({"snapshots": snapshots.data(bucket)} if bucket.HasField("snapshots") else {})
 
 
-def _describe(app: App, bucket: Any) -> Iterator[str]:
+def _describe(app: App, bucket: bucket_pb2.Bucket) -> Iterator[str]:
     from cloudless.ctl.resources.bucket.health import describe_health
 
     namespace, name, spec, status = bucket.metadata.namespace, bucket.metadata.name, bucket.spec, bucket.status
@@ -70,12 +73,12 @@ def _describe(app: App, bucket: Any) -> Iterator[str]:
     yield from block("CORS", (safe(f"{', '.join(rule.methods)} from {', '.join(rule.origins)}") for rule in spec.cors))
 
 
-def _public(bucket: Any) -> str:
+def _public(bucket: bucket_pb2.Bucket) -> str:
     permissions = (("has a policy", bucket.permissions.policy), ("ACL public-read", bucket.permissions.listable))
     return ", ".join((bucket.spec.public_access or "blocked", *(text for text, is_set in permissions if is_set)))
 
 
-def _expiry(rule: Any) -> str:
+def _expiry(rule: bucket_pb2.ExpiryRule) -> str:
     ages = (("objects", rule.after_ms), ("versions", rule.noncurrent_after_ms), ("uploads", rule.uploads_after_ms))
     scope = " ".join((f"{rule.prefix}*", *(f"{tag.key}={tag.value}" for tag in rule.tags)))
     what = ", ".join(f"{noun} after {format_age(age_ms)}" for noun, age_ms in ages if age_ms)

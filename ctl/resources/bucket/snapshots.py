@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from cloudless.core.syntax.quantity import format_age
 from cloudless.ctl.output.table import safe
@@ -11,8 +11,11 @@ from cloudless.ctl.output.times import age
 from cloudless.ctl.resources.cells import rough_bytes
 from cloudless.ctl.resources.describe import pair
 
+if TYPE_CHECKING:
+    from cloudless.api.v1 import bucket_pb2
 
-def activity(bucket: Any) -> str:
+
+def activity(bucket: bucket_pb2.Bucket) -> str:
     """Empty if no snapshot is running or requested."""
     last = bucket.snapshots
     if last.node_id:
@@ -22,7 +25,7 @@ def activity(bucket: Any) -> str:
     return "waiting for a node that may read the bucket" if last.requested else ""
 
 
-def data(bucket: Any) -> dict[str, Any]:
+def data(bucket: bucket_pb2.Bucket) -> dict[str, Any]:
     last = bucket.snapshots
     return {
         "location": last.location,
@@ -38,7 +41,7 @@ def data(bucket: Any) -> dict[str, Any]:
     }
 
 
-def describe_snapshots(bucket: Any, now_ms: int) -> Iterator[str]:
+def describe_snapshots(bucket: bucket_pb2.Bucket, now_ms: int) -> Iterator[str]:
     from cloudless.resources.bucket.snapshots import SCHEDULE
     from cloudless.resources.volume.policy import KEEP
 

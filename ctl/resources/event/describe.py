@@ -3,13 +3,16 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from cloudless.api import rpc
 from cloudless.api.v1 import control_pb2
 from cloudless.ctl.app import App
 from cloudless.ctl.output.times import age
 from cloudless.ctl.resources.describe import rows
+
+if TYPE_CHECKING:
+    from cloudless.api.v1 import types_pb2
 
 EVENTS_SHOWN: Final = 20
 
@@ -21,6 +24,6 @@ def recent_events(app: App, namespace: str, resource: str, limit: int = EVENTS_S
     return list(rpc.ListEvents(app.client, request).events)
 
 
-def event_lines(events: Sequence[Any], now_ms: int) -> list[str]:
+def event_lines(events: Sequence[types_pb2.Event], now_ms: int) -> list[str]:
     cells = [[age(e.time_ms, now_ms), e.type, e.description] for e in events]
     return rows(["AGE", "TYPE", "DESCRIPTION"], cells)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from cloudless.api import rpc
 from cloudless.api.v1 import control_pb2
@@ -12,6 +12,9 @@ from cloudless.ctl.output.times import age
 from cloudless.ctl.resources import kinds
 from cloudless.ctl.resources.describe import fields
 from cloudless.ctl.resources.resource import Column, Query, Resource, by_prefix
+
+if TYPE_CHECKING:
+    from cloudless.api.v1 import types_pb2
 
 EVENTS_MAX: Final = 1000
 
@@ -24,7 +27,7 @@ def _list_events(app: App, query: Query) -> tuple[list[Any], int]:
     return list(answer.events), answer.revision
 
 
-def event_name(event: Any) -> str:
+def event_name(event: types_pb2.Event) -> str:
     return f"{event.index}.{event.sequence}"
 
 

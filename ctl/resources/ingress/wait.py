@@ -4,11 +4,14 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable, Iterable, Iterator
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from cloudless.ctl.app import App
 from cloudless.ctl.resources.ingress.resource import STUB, hosts, some
 from cloudless.errors import DeadlineExceeded
+
+if TYPE_CHECKING:
+    from cloudless.api.v1 import ingress_pb2
 
 _POLL_S: Final = 0.1
 _PASSING: Final = ("NotApplied", "NodeSilent", "CertificatePending")
@@ -24,14 +27,14 @@ def settled(app: App, keys: Iterable[tuple[str, str]], *, timeout_ms: int) -> It
     with an Ingress are also applied to fabrics without an ingress node. Raises DeadlineExceeded, NotFound."""
     end_ms = app.clock.monotonic_ms() + timeout_ms
 
-    def passes(problem: Any) -> bool:
+    def passes(problem: ingress_pb2.IngressProblem) -> bool:
         return problem.reason in _PASSING and (problem.reason == "NotApplied" or not problem.warning)
 
     for key in keys:
         yield _until(app, key, passes, end_ms, needs_address=True)
 
 
-def report(app: App, ingress: Any, *, table: bool) -> None:
+def report(app: App, ingress: ingress_pb2.Ingress, *, table: bool) -> None:
     name, status = ingress.metadata.name, ingress.status
     for problem in status.problems:
         app.note(f"warning: ingress/{name}: {problem.message}")

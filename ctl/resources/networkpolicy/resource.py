@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from cloudless.ctl.app import App
 from cloudless.ctl.output.formats import field_word
@@ -14,6 +14,9 @@ from cloudless.ctl.resources.standard import AGE_COLUMN, NAME_COLUMN, standard
 from cloudless.ctl.resources.stub import Stub
 from cloudless.resources import registered
 
+if TYPE_CHECKING:
+    from cloudless.api.v1 import networkpolicy_pb2, service_pb2
+
 _DIRECTIONS: Final = ("ingress", "egress")
 
 
@@ -21,29 +24,29 @@ def _selector(message: Any) -> str:
     return selector(message) or "all"
 
 
-def _peer(peer: Any) -> str:
+def _peer(peer: service_pb2.NetworkPolicyPeer) -> str:
     if peer.cidr:
         return f"{peer.cidr} except {' '.join(peer.except_cidrs)}" if peer.except_cidrs else str(peer.cidr)
     namespaces = f" in namespaces: {_selector(peer.namespaces)}" if peer.HasField("namespaces") else ""
     return f"replicas: {_selector(peer.replicas)}{namespaces}"
 
 
-def _port(port: Any) -> str:
+def _port(port: service_pb2.NetworkPolicyPort) -> str:
     last = f"-{port.end_port}" if port.end_port else ""
     return f"{port.port or 'all'}{last}/{field_word(port, 'protocol').upper() if port.protocol else 'TCP'}"
 
 
-def _enforced(policy: Any) -> str:
+def _enforced(policy: networkpolicy_pb2.NetworkPolicy) -> str:
     """`3/4`: enforced on three of the four selected replicas."""
     return f"{policy.selected - policy.unenforced_count}/{policy.selected}"
 
 
-def _status(policy: Any) -> dict[str, Any]:
+def _status(policy: networkpolicy_pb2.NetworkPolicy) -> dict[str, Any]:
     gaps = [{"replica": each.replica_id, "node": each.node_id, "reason": each.reason} for each in policy.unenforced]
     return {"selected": policy.selected, "enforced": policy.selected - policy.unenforced_count, "notEnforced": gaps}
 
 
-def _describe(app: App, policy: Any) -> Iterator[str]:
+def _describe(app: App, policy: networkpolicy_pb2.NetworkPolicy) -> Iterator[str]:
     yield from metadata_lines(policy)
     yield pair("Selector", _selector(policy.spec.selector))
     yield pair("Enforced on", f"{_enforced(policy)} replicas")

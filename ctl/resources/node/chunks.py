@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import time
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from cloudless.api import rpc
 from cloudless.api.v1 import repair_pb2
@@ -11,6 +11,9 @@ from cloudless.core.storage.storage_node import STORAGE_FEATURE
 from cloudless.ctl.app import App
 from cloudless.ctl.output.progress import Progress
 from cloudless.errors import CloudlessError, DeadlineExceeded, FailedPrecondition
+
+if TYPE_CHECKING:
+    from cloudless.api.v1 import types_pb2
 
 _POLL_S: Final = 0.5
 _SURVEY_WAIT_MS: Final = 15_000
@@ -26,7 +29,7 @@ def storage_status(app: App) -> Any:
         return None
 
 
-def held_chunks(app: App, node: Any, *, current: bool = False) -> Any:
+def held_chunks(app: App, node: types_pb2.Node, *, current: bool = False) -> Any:
     """The node's `HolderHealth`; None if it is not a holder. `current` waits briefly for a survey of recent changes."""
     if not any(feature.name == STORAGE_FEATURE for feature in node.device.features):
         return None
@@ -41,7 +44,7 @@ def held_chunks(app: App, node: Any, *, current: bool = False) -> Any:
     return None
 
 
-def wait_until_moved(app: App, node: Any, *, timeout_ms: int) -> Any:
+def wait_until_moved(app: App, node: types_pb2.Node, *, timeout_ms: int) -> Any:
     """Waits until repair has moved all movable chunks. Returns as `held_chunks`. Raises DeadlineExceeded."""
     end_ms = app.clock.monotonic_ms() + timeout_ms
     with Progress(app) as progress:
@@ -58,7 +61,7 @@ def wait_until_moved(app: App, node: Any, *, timeout_ms: int) -> Any:
     return health
 
 
-def describe_chunks(health: Any) -> str:
+def describe_chunks(health: repair_pb2.HolderHealth) -> str:
     """Describes the effect of losing the node on the object store."""
     sole = f", of which {health.sole:,} cannot be read without it" if health.sole else ""
     return f"copies of {health.chunks:,} chunks of the object store{sole}"

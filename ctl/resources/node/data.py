@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import dataclass
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from cloudless.api import rpc
 from cloudless.api.v1 import control_pb2
@@ -16,6 +16,9 @@ from cloudless.ctl.resources.replica.calls import list_replicas, list_workloads
 from cloudless.ctl.resources.resource import Query, Resource
 from cloudless.ctl.resources.volume import resource as volumes
 from cloudless.errors import CloudlessError
+
+if TYPE_CHECKING:
+    from cloudless.api.v1 import types_pb2
 
 
 @dataclass(frozen=True, slots=True)
@@ -45,7 +48,7 @@ class HeldVolume:
         }
 
 
-def volumes_on(app: App, node: Any) -> list[HeldVolume]:
+def volumes_on(app: App, node: types_pb2.Node) -> list[HeldVolume]:
     """The volumes that reserve space on the node."""
     found = [
         each
@@ -75,7 +78,7 @@ def volume_rows(held: Sequence[HeldVolume]) -> list[str]:
     return rows(["NAMESPACE", "NAME", "PHASE", "SIZE", "USED", "WORKLOADS"], cells)
 
 
-def budget_holds(app: App, node: Any) -> list[str]:
+def budget_holds(app: App, node: types_pb2.Node) -> list[str]:
     """A sentence for each disruption budget that keeps replicas on the draining node."""
     holding = [budget for budget in _all(app, DISRUPTIONBUDGET, node) if budget.status.held]
     here = {replica.id for replica in list_replicas(app, node=node.id)} if holding else set()
@@ -97,6 +100,6 @@ def erased_with_replicas(app: App, node: str) -> list[Any]:
     return [each for each in data if each.effect == "erased" and each.node_id == node and each.name]
 
 
-def _all(app: App, resource: Resource, node: Any) -> list[Any]:
+def _all(app: App, resource: Resource, node: types_pb2.Node) -> list[Any]:
     """Empty unless the node was recorded with the newer schema: the coordinators may not know the kind yet."""
     return resource.items(app, Query(all_namespaces=True))[0] if node.device.spec_schema else []

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from cloudless.core.syntax import quantity
 from cloudless.ctl.app import App
@@ -19,10 +19,13 @@ from cloudless.ctl.resources.node.device import node_status
 from cloudless.ctl.resources.replica.calls import list_replicas
 from cloudless.ctl.resources.replica.status import replica_status
 
+if TYPE_CHECKING:
+    from cloudless.api.v1 import control_pb2, types_pb2
+
 _CONFLICT: Final = "security.identity_conflict"
 
 
-def describe(app: App, view: Any) -> Iterator[str]:
+def describe(app: App, view: control_pb2.NodeView) -> Iterator[str]:
     item, device, now_ms = view.node, view.node.device, app.clock.now_ms()
     replicas, events = list_replicas(app, node=item.id), recent_events(app, "", f"node/{item.id}")
     volumes = volumes_on(app, item)
@@ -79,7 +82,7 @@ def describe(app: App, view: Any) -> Iterator[str]:
     yield from block("Events", event_lines(events, now_ms))
 
 
-def network(place: Any) -> Iterator[str]:
+def network(place: types_pb2.NodeNetwork) -> Iterator[str]:
     yield pair("subnets", ", ".join(place.subnets) or "none")
     if place.relays:
         yield pair("relays", "between nodes that have no direct path")
@@ -88,7 +91,7 @@ def network(place: Any) -> Iterator[str]:
         yield pair("refused", place.refused)
 
 
-def _power(view: Any) -> str:
+def _power(view: control_pb2.NodeView) -> str:
     usage, device = view.usage, view.node.device
     text = usage.power_source or device.power_source or "unknown"
     if view.HasField("usage") and usage.power_source == "battery" and usage.battery_percent >= 0:
@@ -96,7 +99,7 @@ def _power(view: Any) -> str:
     return text + (", metered link" if usage.metered or device.metered else "")
 
 
-def _resources(view: Any) -> list[str]:
+def _resources(view: control_pb2.NodeView) -> list[str]:
     capacity, reserved, used = view.node.device.capacity, view.reserved, view.usage
     live = view.HasField("usage")
     cells = []
@@ -119,7 +122,7 @@ def _resources(view: Any) -> list[str]:
     return rows(["", "CAPACITY", "RESERVED", "DEVICE IN USE"], cells)
 
 
-def _runtimes(items: Sequence[Any]) -> list[str]:
+def _runtimes(items: Sequence[types_pb2.RuntimeInfo]) -> list[str]:
     cells = []
     for item in items:
         lacking = item.detail.removeprefix("without ")

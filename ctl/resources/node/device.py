@@ -3,11 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from cloudless.core.syntax.hours import DAYS
 from cloudless.ctl.output.formats import field_word
 from cloudless.ctl.output.times import age
+
+if TYPE_CHECKING:
+    from cloudless.api.v1 import types_pb2
 
 DAY_HOURS: Final = 24
 WEEK_HOURS: Final = len(DAYS) * DAY_HOURS
@@ -22,7 +25,7 @@ def accepts(device: Any) -> bool:
     return not device.HasField("owner") or bool(device.owner.accepting)
 
 
-def node_status(node: Any) -> str:
+def node_status(node: types_pb2.Node) -> str:
     """`Ready`, `Ready,Cordoned`, `Unreachable,Draining`, or `Ready,NotAccepting` if its owner refuses work now."""
     words = [field_word(node, "state")]
     if node.draining:
@@ -34,7 +37,7 @@ def node_status(node: Any) -> str:
     return ",".join(words)
 
 
-def owner(device: Any) -> Pairs:
+def owner(device: types_pb2.DeviceInfo) -> Pairs:
     """The owner's terms as (label, text) pairs."""
     if not device.HasField("owner"):
         yield "accepting", "yes; its agent reports no terms"
@@ -65,7 +68,7 @@ def percent(permille: int) -> str:
     return f"{permille / 10:.1f}".removesuffix(".0") + "%"
 
 
-def reliability(node: Any, now_ms: int) -> str:
+def reliability(node: types_pb2.Node, now_ms: int) -> str:
     if not node.HasField("reliability"):
         return "no data yet"
     seen = node.reliability
@@ -77,7 +80,7 @@ def reliability(node: Any, now_ms: int) -> str:
     return f"{', '.join(words)} (halved weekly){since}"
 
 
-def presence(node: Any) -> str:
+def presence(node: types_pb2.Node) -> str:
     """`Mon-Fri 08-23, Sat-Sun all day (UTC)`: the hours of the week at which it is online more often than not."""
     hours = list(node.presence.online_permille) if node.HasField("presence") else []
     if len(hours) != WEEK_HOURS or max(hours) < 0:

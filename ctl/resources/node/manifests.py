@@ -24,7 +24,7 @@ class NodeChange:
     taints that block new replicas already apply to those workloads, and their tolerations exist before a taint evicts
     replicas."""
 
-    def __init__(self, app: App, manifest: NodeManifest, node: Any) -> None:
+    def __init__(self, app: App, manifest: NodeManifest, node: types_pb2.Node) -> None:
         from cloudless.api.v1.convert import fill, from_proto
         from cloudless.core.model import Taint
         from cloudless.core.spec import TaintEffect
@@ -67,7 +67,7 @@ class NodeChange:
         except CloudlessError as error:
             self.error = error
 
-    def _put(self, request: Any, *, dry_run: bool) -> None:
+    def _put(self, request: control_pb2.UpdateNodeRequest, *, dry_run: bool) -> None:
         if not (request.set_labels or request.set_taints):
             return
         if not dry_run:

@@ -24,7 +24,7 @@ def _list_nodes(app: App, query: Query) -> tuple[list[Any], int]:
     return rpc.ListNodes.pages(app.client, request)
 
 
-def _get_node(app: App, name: str) -> Any:
+def _get_node(app: App, name: str) -> control_pb2.NodeView:
     return rpc.GetNode(app.client, control_pb2.GetNodeRequest(id=name)).node
 
 
@@ -49,16 +49,16 @@ def exact_node(app: App, name: str) -> Any:
     return view
 
 
-def _reliability(view: Any) -> str:
+def _reliability(view: control_pb2.NodeView) -> str:
     node = view.node
     return device.percent(node.reliability.available_permille) if node.HasField("reliability") else ""
 
 
-def _runtimes(view: Any) -> str:
+def _runtimes(view: control_pb2.NodeView) -> str:
     return ",".join(runtime.name for runtime in view.node.device.runtimes if runtime.available)
 
 
-def _reserved(view: Any, amount: str, write: Callable[[int], str]) -> str:
+def _reserved(view: control_pb2.NodeView, amount: str, write: Callable[[int], str]) -> str:
     return f"{write(getattr(view.reserved, amount))}/{write(getattr(view.node.device.capacity, amount))}"
 
 

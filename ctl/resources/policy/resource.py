@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from cloudless.ctl.app import App
 from cloudless.ctl.output.formats import field_word, to_yaml
@@ -13,6 +13,9 @@ from cloudless.ctl.resources.resource import Column
 from cloudless.ctl.resources.standard import AGE_COLUMN, NAME_COLUMN, standard, to_manifest
 from cloudless.ctl.resources.stub import Stub
 from cloudless.resources import registered
+
+if TYPE_CHECKING:
+    from cloudless.api.v1 import policy_pb2
 
 _STUB: Final = Stub(registered("Policy"))
 
@@ -32,7 +35,7 @@ def condition(rule: Any) -> str:
     return ",".join(names)
 
 
-def _describe(app: App, policy: Any) -> Iterator[str]:
+def _describe(app: App, policy: policy_pb2.Policy) -> Iterator[str]:
     yield pair("Name", policy.metadata.name)
     yield pair("Scope", f"namespace {policy.metadata.namespace}" if policy.metadata.namespace else "the whole fabric")
     yield pair("Labels", labels(policy.metadata.labels))

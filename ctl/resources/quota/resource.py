@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from cloudless.ctl.app import App
 from cloudless.ctl.output.formats import plain
@@ -13,8 +13,11 @@ from cloudless.ctl.resources.standard import AGE_COLUMN, NAME_COLUMN, standard
 from cloudless.ctl.resources.stub import Stub
 from cloudless.resources import registered
 
+if TYPE_CHECKING:
+    from cloudless.api.v1 import quota_pb2
 
-def _amounts(quota: Any) -> list[tuple[str, str, str]]:
+
+def _amounts(quota: quota_pb2.Quota) -> list[tuple[str, str, str]]:
     return [(name, quota.status.used.get(name, "0"), hard) for name, hard in sorted(quota.spec.hard.items())]
 
 

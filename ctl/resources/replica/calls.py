@@ -3,13 +3,16 @@
 from __future__ import annotations
 
 from collections.abc import Collection
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from cloudless.api import rpc
 from cloudless.api.v1 import control_pb2
 from cloudless.ctl.app import App
 from cloudless.ctl.output.formats import field_word
 from cloudless.errors import CloudlessError
+
+if TYPE_CHECKING:
+    from cloudless.api.v1 import types_pb2
 
 
 def list_replicas(app: App, *, namespace: str = "", workload: str = "", node: str = "") -> list[Any]:
@@ -33,7 +36,7 @@ def unready_nodes(app: App, names: Collection[str]) -> dict[str, str]:
     return {node: state for node, state in states.items() if node in names and state != "Ready"}
 
 
-def get_workload(app: App, namespace: str, name: str) -> Any:
+def get_workload(app: App, namespace: str, name: str) -> types_pb2.Workload:
     """Raises NotFound."""
     request = control_pb2.GetWorkloadRequest(namespace=namespace, name=name)
     return rpc.GetWorkload(app.client, request).workload

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from cloudless.core.ordinals import ordinal_name
 from cloudless.ctl.app import App
@@ -17,8 +17,11 @@ from cloudless.ctl.resources.replica.placement import placement
 from cloudless.ctl.resources.replica.status import away, port, replica_status, restarts
 from cloudless.errors import NotFound
 
+if TYPE_CHECKING:
+    from cloudless.api.v1 import spec_pb2, types_pb2
 
-def describe(app: App, item: Any) -> Iterator[str]:
+
+def describe(app: App, item: types_pb2.Replica) -> Iterator[str]:
     now_ms = app.clock.now_ms()
     events = recent_events(app, item.namespace, f"replica/{item.id}")
     spec, unreachable, status = _spec(app, item), away(app, [item]), item.status
@@ -56,7 +59,7 @@ def describe(app: App, item: Any) -> Iterator[str]:
     yield from block("Events", event_lines(events, now_ms))
 
 
-def _spec(app: App, replica: Any) -> Any | None:
+def _spec(app: App, replica: types_pb2.Replica) -> Any | None:
     """The workload's spec, if the replica runs its current generation."""
     try:
         workload = get_workload(app, replica.namespace, replica.workload)
@@ -65,7 +68,7 @@ def _spec(app: App, replica: Any) -> Any | None:
     return workload.spec if workload.generation == replica.generation else None
 
 
-def _containers(statuses: Sequence[Any], spec: Any | None, now_ms: int) -> Iterator[str]:
+def _containers(statuses: Sequence[types_pb2.ContainerStatus], spec: Any | None, now_ms: int) -> Iterator[str]:
     images = (
         {container.name: container for container in (*spec.containers, *spec.init_containers)}
         if spec is not None
@@ -99,7 +102,7 @@ def _containers(statuses: Sequence[Any], spec: Any | None, now_ms: int) -> Itera
             yield pair("last exit", f"{status.last_reason}, exit code {status.last_exit_code}", 2)
 
 
-def sources(container: Any) -> Iterator[str]:
+def sources(container: spec_pb2.Container) -> Iterator[str]:
     if container.image:
         yield pair("image", container.image, 2)
     if container.module:

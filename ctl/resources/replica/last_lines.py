@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from cloudless.api import rpc
 from cloudless.ctl.app import App
@@ -12,6 +12,9 @@ from cloudless.ctl.output.times import age
 from cloudless.ctl.resources.describe import block, pair
 from cloudless.ctl.terminal import terminal
 from cloudless.errors import CloudlessError, PermissionDenied
+
+if TYPE_CHECKING:
+    from cloudless.api.v1 import last_lines_pb2, types_pb2
 
 
 def fetch(app: App, namespace: str, *, replica_id: str = "", workload: str = "") -> list[Any]:
@@ -22,7 +25,7 @@ def fetch(app: App, namespace: str, *, replica_id: str = "", workload: str = "")
     return [each for each in rpc.GetLastLines(app.client, request).items if each.text]
 
 
-def has_failed(replica: Any) -> bool:
+def has_failed(replica: types_pb2.Replica) -> bool:
     return any(each.last_reason not in ("", "Completed") for each in replica.status.containers)
 
 
@@ -40,6 +43,6 @@ def described(app: App, namespace: str, *, replica_id: str = "", workload: str =
             yield from block(title(app, each), terminal.plain(each.text).splitlines())
 
 
-def title(app: App, item: Any) -> str:
+def title(app: App, item: last_lines_pb2.LastLines) -> str:
     details = f"{item.reason}, exit code {item.exit_code}; saved {age(item.saved_at_ms, app.clock.now_ms())} ago"
     return table.safe(f"Last lines of {item.replica_id}, container {item.container} ({details})")

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from cloudless.core.ordinals import ordinal_name
 from cloudless.ctl import resources
@@ -14,6 +14,9 @@ from cloudless.ctl.resources.replica.calls import get_workload, list_replicas
 from cloudless.ctl.resources.replica.resource import REPLICA
 from cloudless.ctl.resources.replica.waking import wake
 from cloudless.errors import CloudlessError, FailedPrecondition, InvalidArgument, NotFound
+
+if TYPE_CHECKING:
+    from cloudless.api.v1 import service_pb2
 
 
 def of(app: App, word: str, *, verb: str, selector: str = "") -> tuple[list[Any], bool]:
@@ -109,7 +112,7 @@ def _of_workload(app: App, name: str) -> list[Any]:
     return list_replicas(app, namespace=app.namespace, workload=name)
 
 
-def _of_service(app: App, service: Any) -> list[Any]:
+def _of_service(app: App, service: service_pb2.Service) -> list[Any]:
     """Its endpoints, or while it has none, the replicas of the workload that it names."""
     ids, workload = {each.replica_id for each in service.endpoints}, service.spec.workload
     found = list_replicas(app, namespace=app.namespace, workload=workload) if ids or workload else []

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from cloudless.api import rpc
 from cloudless.api.v1 import control_pb2
@@ -12,13 +12,16 @@ from cloudless.ctl.resources import kinds
 from cloudless.ctl.resources.replica.status import away, port, replica_status, restarts
 from cloudless.ctl.resources.resource import Column, Query, Resource, Watch, described_in
 
+if TYPE_CHECKING:
+    from cloudless.api.v1 import types_pb2
+
 
 def _list_replicas(app: App, query: Query) -> tuple[list[Any], int]:
     request = control_pb2.ListReplicasRequest(options=query.options())
     return rpc.ListReplicas.pages(app.client, request)
 
 
-def _get_replica(app: App, name: str) -> Any:
+def _get_replica(app: App, name: str) -> types_pb2.Replica:
     request = control_pb2.GetReplicaRequest(namespace=app.namespace, id=name)
     return rpc.GetReplica(app.client, request).replica
 

@@ -3,23 +3,26 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from cloudless.ctl.app import App
 from cloudless.ctl.output.formats import field_word
 from cloudless.ctl.resources.replica.calls import unready_nodes
 
+if TYPE_CHECKING:
+    from cloudless.api.v1 import types_pb2
+
 ENDED: Final = ("Succeeded", "Failed", "Lost")
 
 
-def away(app: App, replicas: Sequence[Any]) -> dict[str, str]:
+def away(app: App, replicas: Sequence[types_pb2.Replica]) -> dict[str, str]:
     """The state of each node of these replicas that is not ready. The status of a replica there is only the last one
     reported. Empty if the nodes cannot be listed."""
     used = {r.node_id for r in replicas if r.node_id and field_word(r.status, "phase") not in ENDED}
     return unready_nodes(app, used)
 
 
-def replica_status(replica: Any, away: Mapping[str, str] | None = None) -> str:
+def replica_status(replica: types_pb2.Replica, away: Mapping[str, str] | None = None) -> str:
     """The phase, and in brackets what explains it, as in `Starting (ImageMissing)`. If the replica's node is in `away`
     (see `away()`), it is `Unknown (node unreachable)`."""
     phase = field_word(replica.status, "phase")
@@ -43,7 +46,7 @@ def replica_status(replica: Any, away: Mapping[str, str] | None = None) -> str:
     return f"{phase} ({reason})"
 
 
-def restarts(replica: Any) -> int:
+def restarts(replica: types_pb2.Replica) -> int:
     return int(max(replica.status.restart_count, sum(c.restart_count for c in replica.status.containers)))
 
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import time
-from typing import Any, Final
+from typing import TYPE_CHECKING, Final
 
 from cloudless.api import rpc
 from cloudless.api.v1 import control_pb2
@@ -11,10 +11,13 @@ from cloudless.client._workload_status import failure, is_available, is_sleeping
 from cloudless.ctl.app import App
 from cloudless.ctl.resources.replica.calls import get_workload
 
+if TYPE_CHECKING:
+    from cloudless.api.v1 import types_pb2
+
 _POLL_S: Final = 0.2
 
 
-def wake(app: App, workload: Any) -> bool:
+def wake(app: App, workload: types_pb2.Workload) -> bool:
     """Returns whether it slept. The wait also ends if the start fails; the caller then finds no running replica."""
     if not is_sleeping(workload):
         return False

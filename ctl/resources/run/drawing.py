@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
-from typing import Any, Final
+from typing import TYPE_CHECKING, Final
 
 from cloudless.core.syntax.quantity import format_duration
 from cloudless.ctl.output import rails, table
@@ -24,6 +24,9 @@ from cloudless.workflow.engine.model.graph import (
     Value,
     Wait,
 )
+
+if TYPE_CHECKING:
+    from cloudless.api.v1 import run_pb2
 
 _NAME_CHARS: Final = 48
 _VALUE_CHARS: Final = 60
@@ -53,7 +56,7 @@ def of_workflow(graph: Graph) -> list[str]:
 RUN_HEADER: Final = ("STEP", "TYPE", "STATE", "TOOK", "NOTES")
 
 
-def of_run(drawn: Sequence[Line], run: Any, now_ms: int) -> list[list[str]]:
+def of_run(drawn: Sequence[Line], run: run_pb2.WorkflowRun, now_ms: int) -> list[list[str]]:
     """The cells under `RUN_HEADER`. A step's own state takes precedence over the graph's."""
     steps, tokens = {step.id: step for step in run.steps}, status.tokens_by_step(run)
     rows = []

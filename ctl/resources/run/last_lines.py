@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import contextlib
-from typing import Any, Final
+from typing import TYPE_CHECKING, Final
 
 from cloudless.api import rpc
 from cloudless.api.v1 import step_job_pb2
@@ -12,11 +12,14 @@ from cloudless.ctl.output.table import safe
 from cloudless.ctl.resources.run import calls
 from cloudless.errors import CloudlessError
 
+if TYPE_CHECKING:
+    from cloudless.api.v1 import run_pb2
+
 _LINES: Final = 20
 _LINE_CHARS_MAX: Final = 500
 
 
-def show(app: App, run: Any) -> None:
+def show(app: App, run: run_pb2.WorkflowRun) -> None:
     """API errors are ignored, because this only supplements the run's error. A viewer may not read logs."""
     if run.phase != "Failed" or not any(step.id == run.error.step and step.type == "job" for step in run.steps):
         return
@@ -27,7 +30,7 @@ def show(app: App, run: Any) -> None:
                 app.note(f"  {safe(line[:_LINE_CHARS_MAX])}")
 
 
-def _log(app: App, run: Any) -> bytes:
+def _log(app: App, run: run_pb2.WorkflowRun) -> bytes:
     # The error of a fan-out is that of the first item that failed in its last visit.
     history = calls.history(app, run.id, run.error.step)
     visit = next(step.token for step in run.steps if step.id == run.error.step)

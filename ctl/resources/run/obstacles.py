@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import itertools
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from cloudless.api import rpc
 from cloudless.api.v1 import control_pb2, trigger_pb2, workflow_pb2
@@ -12,6 +12,9 @@ from cloudless.ctl.app import App
 from cloudless.ctl.resources.replica.status import away, replica_status
 from cloudless.ctl.resources.run import calls, status
 from cloudless.errors import CloudlessError
+
+if TYPE_CHECKING:
+    from cloudless.api.v1 import run_pb2, types_pb2
 
 _SHOWN: Final = 5
 _CALLED_RUNS_MAX: Final = 10  # limit on runs read
@@ -31,7 +34,7 @@ def of(app: App, run: Any) -> list[str]:
     return found[:_SHOWN]
 
 
-def is_behind_others(app: App, run: Any) -> bool:
+def is_behind_others(app: App, run: run_pb2.WorkflowRun) -> bool:
     """Under `maxActiveRuns`, each run is queued for a moment, also below the limit."""
     with contextlib.suppress(CloudlessError):
         workflow = workflow_pb2.GetWorkflowRequest(namespace=run.namespace, name=run.workflow)
@@ -42,11 +45,11 @@ def is_behind_others(app: App, run: Any) -> bool:
     return False
 
 
-def _called(run: Any) -> list[int]:
+def _called(run: run_pb2.WorkflowRun) -> list[int]:
     return [token.child for token in run.tokens if token.child]
 
 
-def _of_jobs(app: App, run: Any) -> list[str]:
+def _of_jobs(app: App, run: run_pb2.WorkflowRun) -> list[str]:
     steps = {
         f"{run.id}-{token.id}-{token.attempt}": token.step
         for token in run.tokens
@@ -65,7 +68,7 @@ def _of_jobs(app: App, run: Any) -> list[str]:
     return list(found.values())
 
 
-def _cause(replica: Any, state: str) -> str:
+def _cause(replica: types_pb2.Replica, state: str) -> str:
     if not replica.node_id:
         return replica.placement.summary and f"not placed: {replica.placement.summary}"
     if not (state.startswith(("Pending", "Preparing", "Starting", "Unknown")) and "(" in state):

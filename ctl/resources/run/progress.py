@@ -8,11 +8,14 @@ import os
 import sys
 import threading
 from collections.abc import Sequence
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from cloudless.ctl.app import App
 from cloudless.ctl.output import table
 from cloudless.ctl.resources.run import calls, obstacles, status
+
+if TYPE_CHECKING:
+    from cloudless.api.v1 import run_pb2
 
 _DETAIL_CHARS: Final = 300
 _OBSTACLES_PERIOD_S: Final = 5
@@ -30,7 +33,7 @@ class ProgressView:
         self._closed = threading.Event()
         threading.Thread(target=self._tick, daemon=True).start()
 
-    def show(self, run: Any) -> None:
+    def show(self, run: run_pb2.WorkflowRun) -> None:
         with self._lock:
             if not any(token.executor in ("job", "call") for token in run.tokens):
                 self._obstacles = []
@@ -112,7 +115,7 @@ class LiveView(ProgressView):
 
 
 def frame(
-    app: App, drawn: Sequence[Any], run: Any, hints: list[str], *, columns: int, rows: int
+    app: App, drawn: Sequence[Any], run: run_pb2.WorkflowRun, hints: list[str], *, columns: int, rows: int
 ) -> tuple[list[str], int]:
     """Returns the lines and their height. They must fit the screen, or the cursor cannot return to the first."""
     from cloudless.ctl.resources.run import drawing

@@ -50,7 +50,7 @@ def _delete(app: App, namespace: str, name: str, _force: bool) -> None:
     rpc.DeleteWorkflowRun(app.client, request)
 
 
-def _describe(app: App, run: Any) -> Iterator[str]:
+def _describe(app: App, run: run_pb2.WorkflowRun) -> Iterator[str]:
     from cloudless.ctl.resources.run import drawing, obstacles
 
     run = run if run.uid else calls.get(app, str(run.id))  # list items have no steps

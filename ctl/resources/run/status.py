@@ -4,12 +4,15 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterator
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from cloudless.ctl.app import App
 from cloudless.ctl.output.table import safe
 from cloudless.ctl.output.times import span
 from cloudless.ctl.resources.run import calls
+
+if TYPE_CHECKING:
+    from cloudless.api.v1 import run_pb2
 
 ACTIVE: Final = ("queued", "running", "waiting", "retrying", "incident")
 EXIT: Final = ":exit"  # as in the engine's graph, which is slow to import
@@ -21,7 +24,7 @@ def step_name(id: str) -> str:
     return "onExit" if id == EXIT else id
 
 
-def phase(run: Any) -> str:
+def phase(run: run_pb2.WorkflowRun) -> str:
     return "Incident" if run.incidents and run.phase == "Running" else str(run.phase)
 
 
@@ -29,7 +32,7 @@ def state(run: Any, step: Any) -> str:
     return "NotReached" if _is_not_reached(run, step) else str(step.state[:1].upper() + step.state[1:])
 
 
-def _is_not_reached(run: Any, step: Any) -> bool:
+def _is_not_reached(run: run_pb2.WorkflowRun, step: Any) -> bool:
     return bool(step.state == "pending" and run.phase in calls.FINISHED)
 
 
@@ -52,28 +55,28 @@ def error(failure: Any) -> str:
     return ": ".join(part for part in (failure.code, failure.message) if part)
 
 
-def error_cell(run: Any) -> str:
+def error_cell(run: run_pb2.WorkflowRun) -> str:
     return str(run.error.code) if run.phase == "Failed" else "NotDelivered" if run.undelivered else ""
 
 
-def undelivered(run: Any) -> list[str]:
+def undelivered(run: run_pb2.WorkflowRun) -> list[str]:
     names = (f"the notification of step {each.step}" if each.step else "a lineage event" for each in run.undelivered)
     return [safe(f"{name}: {error(each)}") for name, each in zip(names, run.undelivered, strict=True)]
 
 
-def tally(run: Any) -> str:
+def tally(run: run_pb2.WorkflowRun) -> str:
     states = Counter(
         "not reached" if _is_not_reached(run, step) else step.state for step in run.steps if step.id != EXIT
     )
     return ", ".join(f"{count} {name}" for name, count in states.most_common())
 
 
-def tokens_by_step(run: Any) -> dict[str, Any]:
+def tokens_by_step(run: run_pb2.WorkflowRun) -> dict[str, Any]:
     """For each step, the token that says what it waits for."""
     return {token.step: token for token in reversed(run.tokens) if token.role in ("step", "item", "watch")}
 
 
-def detail(step: Any, token: Any | None, now_ms: int | None) -> str:
+def detail(step: run_pb2.WorkflowRunStep, token: Any | None, now_ms: int | None) -> str:
     """Without `now_ms`, the text omits anything that changes with time."""
     left = f" in {span(step.due_ms - now_ms + 999)}" if now_ms is not None and step.due_ms > now_ms else ""
     parts = []
@@ -98,7 +101,7 @@ def detail(step: Any, token: Any | None, now_ms: int | None) -> str:
     return "; ".join(part for part in parts if part)
 
 
-def _waits_for(token: Any, left: str) -> str:
+def _waits_for(token: run_pb2.WorkflowRunToken, left: str) -> str:
     if token.status == "pooled":
         return f"for a slot of pool {token.task_type}"
     if token.status == "backoff":
@@ -130,7 +133,7 @@ def hints(app: App, run: Any) -> list[str]:
     )
 
 
-def _hints(app: App, run: Any) -> Iterator[str]:
+def _hints(app: App, run: run_pb2.WorkflowRun) -> Iterator[str]:
     def command(*words: object) -> str:
         return calls.command(app, run.namespace, *words)
 
@@ -149,7 +152,7 @@ def _hints(app: App, run: Any) -> Iterator[str]:
                 yield f"{token.step} waits for an answer: {command('task', 'complete', name, *chosen)}"
 
 
-def after_failure(app: App, run: Any) -> str:
+def after_failure(app: App, run: run_pb2.WorkflowRun) -> str:
     name = f"run/{run.id}"
     rerun = calls.command(app, run.namespace, "workflow", "rerun", name)
     if run.error.code == "ExpressionFailed":  # a rerun has the same input and version

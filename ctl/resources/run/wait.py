@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping
 from contextlib import closing
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from cloudless.ctl.app import App
 from cloudless.ctl.client.client import deadline
@@ -12,6 +12,9 @@ from cloudless.ctl.output import formats, table
 from cloudless.ctl.output.times import span
 from cloudless.ctl.resources.run import calls, last_lines, progress, status
 from cloudless.errors import DeadlineExceeded, FailedPrecondition, Unavailable
+
+if TYPE_CHECKING:
+    from cloudless.api.v1 import run_pb2
 
 CONDITIONS: Final[Mapping[str, tuple[str, Callable[[Any], bool]]]] = {
     "task": ("a task", lambda run: any(t.executor == "human" and t.status == "waiting" for t in run.tokens)),
@@ -60,7 +63,9 @@ def outcome(app: App, id: int, timeout_ms: int | None, format: str = "table") ->
         raise _unsuccessful(app, run)
 
 
-def report(app: App, run: Any, what: str, format: str, *, wait: bool = False, timeout_ms: int | None = None) -> None:
+def report(
+    app: App, run: run_pb2.WorkflowRun, what: str, format: str, *, wait: bool = False, timeout_ms: int | None = None
+) -> None:
     """Prints the result of a command on a run or, with `wait`, the run's outcome."""
     if wait:
         app.note(f"run/{run.id} {what}")
@@ -84,7 +89,7 @@ def show(app: App, run: Any, format: str) -> None:
     formats.show_data(app, format, [run], single=True, data=calls.data, name=lambda each: f"run/{each.id}")
 
 
-def _unsuccessful(app: App, run: Any) -> FailedPrecondition:
+def _unsuccessful(app: App, run: run_pb2.WorkflowRun) -> FailedPrecondition:
     if run.phase == "Cancelled":
         reason = f": {table.safe(run.error.message)}" if run.error.message else ""
         return FailedPrecondition(f"run/{run.id} was cancelled{reason}", reason="RunCancelled")

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from dataclasses import replace
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from cloudless.ctl.app import App
 from cloudless.ctl.output.times import age, instant, span
@@ -15,8 +15,11 @@ from cloudless.ctl.resources.standard import AGE_COLUMN, NAME_COLUMN, standard, 
 from cloudless.ctl.resources.stub import Stub
 from cloudless.resources import registered
 
+if TYPE_CHECKING:
+    from cloudless.api.v1 import secret_pb2
 
-def _data(secret: Any) -> dict[str, Any]:
+
+def _data(secret: secret_pb2.Secret) -> dict[str, Any]:
     """Has the shape of a manifest, but cannot be applied: it has no values."""
     from cloudless.api.v1.convert import from_proto
     from cloudless.core.spec import Metadata
@@ -39,7 +42,7 @@ def size(secret: Any) -> str:
     return f"{sum(entry.size_bytes for entry in secret.entries)} bytes"
 
 
-def _describe(app: App, secret: Any) -> Iterator[str]:
+def _describe(app: App, secret: secret_pb2.Secret) -> Iterator[str]:
     yield from metadata_lines(secret)
     yield pair("Type", secret.type)
     yield pair("Version", f"{secret.version}, changed {age(secret.updated_at_ms, app.clock.now_ms())} ago")

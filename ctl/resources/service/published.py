@@ -6,7 +6,7 @@ import time
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from itertools import islice
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from cloudless.api import rpc
 from cloudless.api.v1 import control_pb2, discovery_pb2
@@ -14,6 +14,9 @@ from cloudless.ctl.app import App
 from cloudless.ctl.output.formats import field_word
 from cloudless.errors import FailedPrecondition, PermissionDenied
 from cloudless.resources.service.publication import REMEDY, UNCONFIRMED, closed_ports, ports_of, states_of
+
+if TYPE_CHECKING:
+    from cloudless.api.v1 import service_pb2
 
 _PORTS_SHOWN: Final = 50
 _NODES_SHOWN: Final = 3
@@ -67,12 +70,12 @@ def require_open(app: App, services: Sequence[Any]) -> None:
                 )
 
 
-def _read(app: App, service: Any) -> Any:
+def _read(app: App, service: service_pb2.Service) -> service_pb2.Service:
     request = discovery_pb2.GetServiceRequest(namespace=service.metadata.namespace, name=service.metadata.name)
     return rpc.GetService(app.client, request).service
 
 
-def published_ports(app: App, services: Sequence[Any]) -> list[PublishedPort]:
+def published_ports(app: App, services: Sequence[service_pb2.Service]) -> list[PublishedPort]:
     """For Service messages as the coordinator returns them: by service, then port, then ready node."""
     if not any(number for service in services for _, number in ports_of(service)):
         return []
@@ -118,7 +121,7 @@ def _nodes(app: App) -> dict[str, Any]:
     return {view.node.id: view.node for view in views}
 
 
-def _places(service: Any, at: int, nodes: Mapping[str, Any]) -> Iterator[tuple[str, str, str]]:
+def _places(service: service_pb2.Service, at: int, nodes: Mapping[str, Any]) -> Iterator[tuple[str, str, str]]:
     """Node, address and problem."""
     from cloudless.core.service import WILDCARDS
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from cloudless.api import rpc
 from cloudless.api.v1 import control_pb2
@@ -12,6 +12,9 @@ from cloudless.ctl.output.times import age, instant, span
 from cloudless.ctl.resources import cells, kinds
 from cloudless.ctl.resources.describe import labels, pair
 from cloudless.ctl.resources.resource import Column, Query, Resource, by_prefix
+
+if TYPE_CHECKING:
+    from cloudless.api.v1 import types_pb2
 
 
 def token_status(token: Any, now_ms: int) -> str:
@@ -34,7 +37,7 @@ def _revoke_token(app: App, _namespace: str, name: str, _force: bool) -> None:
     rpc.RevokeToken(app.client, control_pb2.RevokeTokenRequest(id=name))
 
 
-def _describe(app: App, item: Any) -> Iterator[str]:
+def _describe(app: App, item: types_pb2.JoinToken) -> Iterator[str]:
     yield pair("Id", item.id)
     yield pair("Status", token_status(item, app.clock.now_ms()))
     yield pair("Nodes", item.node_pattern)

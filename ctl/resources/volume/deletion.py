@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import usage
@@ -14,6 +14,9 @@ from cloudless.ctl.resources.replica.calls import list_workloads
 from cloudless.ctl.resources.volume.resource import VOLUME, holds_data, uses
 from cloudless.errors import CloudlessError
 from cloudless.wording import listed
+
+if TYPE_CHECKING:
+    from cloudless.api.v1 import volume_pb2
 
 Target = tuple[Resource, str, str]  # type, namespace, name
 _NAMED: Final = 10
@@ -73,5 +76,5 @@ def plan(
     return deletion
 
 
-def _used(volume: Any) -> str:
+def _used(volume: volume_pb2.PersistentVolume) -> str:
     return f"{rough_bytes(volume.status.used_bytes)} used"

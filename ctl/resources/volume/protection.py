@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from typing import Any, Final
+from typing import TYPE_CHECKING, Final
 
 from cloudless.core.syntax.quantity import format_duration
 from cloudless.ctl.app import App
@@ -17,10 +17,13 @@ from cloudless.ctl.resources.volumesnapshot import resource as snapshots
 from cloudless.errors import CloudlessError
 from cloudless.wording import counted
 
+if TYPE_CHECKING:
+    from cloudless.api.v1 import volume_pb2
+
 _SNAPSHOTS_SHOWN: Final = 5
 
 
-def origin(volume: Any) -> str:
+def origin(volume: volume_pb2.PersistentVolume) -> str:
     """The origin of an automatically created volume, or why a clone is not ready."""
     status = volume.status
     if status.sync.standby_for:
@@ -35,7 +38,7 @@ def origin(volume: Any) -> str:
     return ""
 
 
-def how_to_claim(volume: Any) -> str:
+def how_to_claim(volume: volume_pb2.PersistentVolume) -> str:
     """Empty unless it is Unclaimed."""
     if field_word(volume.status, "phase") != "Unclaimed":
         return ""
@@ -43,7 +46,7 @@ def how_to_claim(volume: Any) -> str:
     return f"to use its files, set spec.node to {volume.status.node_id}: cloudlessctl edit volume {name} -n {namespace}"
 
 
-def describe_transfer(volume: Any, now_ms: int) -> Iterator[str]:
+def describe_transfer(volume: volume_pb2.PersistentVolume, now_ms: int) -> Iterator[str]:
     transfer = volume.status.transfer
     if is_running(transfer):
         yield pair("Transfer", activity(transfer, now_ms))
@@ -56,7 +59,7 @@ def describe_transfer(volume: Any, now_ms: int) -> Iterator[str]:
             yield pair("", f"the old copy was kept as volume {transfer.copy}")
 
 
-def describe_standby(volume: Any, now_ms: int) -> Iterator[str]:
+def describe_standby(volume: volume_pb2.PersistentVolume, now_ms: int) -> Iterator[str]:
     from cloudless.resources.volume.standby import INTERVAL_MS
 
     standby = volume.status.standby
@@ -73,7 +76,7 @@ def describe_standby(volume: Any, now_ms: int) -> Iterator[str]:
         yield pair("", detail)
 
 
-def describe_snapshots(app: App, volume: Any) -> Iterator[str]:
+def describe_snapshots(app: App, volume: volume_pb2.PersistentVolume) -> Iterator[str]:
     from cloudless.resources.volume.policy import KEEP
 
     spec, now_ms = volume.spec, app.clock.now_ms()

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from cloudless.core.syntax.quantity import format_bytes
 from cloudless.ctl.app import App
@@ -27,11 +27,14 @@ from cloudless.ctl.resources.volume.protection import (
 from cloudless.ctl.resources.volume.transfer import is_running
 from cloudless.resources import registered
 
+if TYPE_CHECKING:
+    from cloudless.api.v1 import types_pb2, volume_pb2
+
 STUB: Final = Stub(registered("Volume"))
 _OF_TRANSFERS: Final = ("transfer", "fill", "copyOf", "keptFrom", "standby", "sync")
 
 
-def phase(volume: Any) -> str:
+def phase(volume: volume_pb2.PersistentVolume) -> str:
     word = "Deleting" if volume.deleting else field_word(volume.status, "phase")
     return "Standby" if word == "Restoring" and volume.status.sync.standby_for else word
 
@@ -40,7 +43,7 @@ def holds_data(volume: Any) -> bool:
     return phase(volume) in ("Ready", "Unclaimed")
 
 
-def uses(workload: Any, name: str, *, per_replica_only: bool = False) -> bool:
+def uses(workload: types_pb2.Workload, name: str, *, per_replica_only: bool = False) -> bool:
     """Whether a workload names the volume, or has a `perReplica` template that creates it."""
     for each in workload.spec.volumes:
         if each.persistent.HasField("per_replica"):
@@ -52,16 +55,16 @@ def uses(workload: Any, name: str, *, per_replica_only: bool = False) -> bool:
     return False
 
 
-def _unreachable_nodes(app: App, volumes: Sequence[Any]) -> dict[str, str]:
+def _unreachable_nodes(app: App, volumes: Sequence[volume_pb2.PersistentVolume]) -> dict[str, str]:
     return unready_nodes(app, {volume.status.node_id for volume in volumes} - {""})
 
 
-def _node(volume: Any, away: Mapping[str, str]) -> str:
+def _node(volume: volume_pb2.PersistentVolume, away: Mapping[str, str]) -> str:
     node = volume.status.node_id
     return f"{node} ({away[node]})" if node in away else str(node)
 
 
-def _size(volume: Any) -> str:
+def _size(volume: volume_pb2.PersistentVolume) -> str:
     status = volume.status
     if status.thin:
         return "auto"
@@ -70,7 +73,7 @@ def _size(volume: Any) -> str:
     return rough_bytes(status.size_bytes)
 
 
-def _used(volume: Any) -> str:
+def _used(volume: volume_pb2.PersistentVolume) -> str:
     status = volume.status
     if not status.node_size_bytes:
         return ""
@@ -79,7 +82,7 @@ def _used(volume: Any) -> str:
     return f"{rough_bytes(status.used_bytes)} ({100 * status.used_bytes // status.node_size_bytes}%)"
 
 
-def _status(volume: Any) -> dict[str, Any]:
+def _status(volume: volume_pb2.PersistentVolume) -> dict[str, Any]:
     status = volume.status
     return {
         "phase": phase(volume),
@@ -98,12 +101,12 @@ def _status(volume: Any) -> dict[str, Any]:
     }
 
 
-def _shown_phase(volume: Any) -> str:
+def _shown_phase(volume: volume_pb2.PersistentVolume) -> str:
     transfer = volume.status.transfer
     return phase(volume) + (f",{field_word(transfer, 'kind')}" if is_running(transfer) else "")
 
 
-def _describe(app: App, volume: Any) -> Iterator[str]:
+def _describe(app: App, volume: volume_pb2.PersistentVolume) -> Iterator[str]:
     namespace, name, status, now_ms = volume.metadata.namespace, volume.metadata.name, volume.status, app.clock.now_ms()
     yield from metadata_lines(volume)
     yield pair("Phase", phase(volume))

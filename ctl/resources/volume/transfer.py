@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from cloudless.ctl.output.formats import field_word
 from cloudless.ctl.output.times import age, span
 from cloudless.ctl.resources.volumesnapshot.resource import pause, progress
+
+if TYPE_CHECKING:
+    from cloudless.api.v1 import volume_pb2
 
 _DOING = {"Copying": "pre-copying", "Stopping": "stopping its replicas", "Starting": "starting its replicas"}
 
@@ -19,14 +22,14 @@ def is_running(transfer: Any) -> bool:
     return bool(transfer.id) and field_word(transfer, "phase") not in ("Done", "Failed")
 
 
-def loss(transfer: Any, now_ms: int) -> str:
+def loss(transfer: volume_pb2.VolumeTransfer, now_ms: int) -> str:
     if transfer.direct:
         ago = age(transfer.snapshot_at_ms, now_ms)
         return f"everything written after the last update of its standby on {transfer.to_node}, {ago} ago"
     return f"everything written after snapshot {transfer.snapshot}, taken {age(transfer.snapshot_at_ms, now_ms)} ago"
 
 
-def activity(transfer: Any, now_ms: int) -> str:
+def activity(transfer: volume_pb2.VolumeTransfer, now_ms: int) -> str:
     phase, kind = field_word(transfer, "phase"), kind_of(transfer)
     if phase == "Waiting":
         left = span(max(0, transfer.started_at_ms + transfer.wait_ms - now_ms))
@@ -37,7 +40,7 @@ def activity(transfer: Any, now_ms: int) -> str:
     return f"{kind} to {transfer.to_node}: {doing}" + (f" ({detail})" if detail else "")
 
 
-def outcome(transfer: Any) -> str:
+def outcome(transfer: volume_pb2.VolumeTransfer) -> str:
     """The transfer must have ended."""
     kind = kind_of(transfer)
     if field_word(transfer, "phase") == "Failed":

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from cloudless.core.syntax.quantity import format_duration
 from cloudless.ctl.app import App
@@ -16,14 +16,17 @@ from cloudless.ctl.resources.standard import NAME_COLUMN, standard
 from cloudless.ctl.resources.stub import Query, Stub
 from cloudless.resources import registered
 
+if TYPE_CHECKING:
+    from cloudless.api.v1 import volumesnapshot_pb2
+
 STUB: Final = Stub(registered("VolumeSnapshot"))
 
 
-def phase(snapshot: Any) -> str:
+def phase(snapshot: volumesnapshot_pb2.VolumeSnapshot) -> str:
     return "Deleting" if snapshot.deleting else field_word(snapshot.status, "phase")
 
 
-def taken_at_ms(snapshot: Any) -> int:
+def taken_at_ms(snapshot: volumesnapshot_pb2.VolumeSnapshot) -> int:
     return int(snapshot.status.started_at_ms or snapshot.created_at_ms)
 
 
@@ -43,15 +46,15 @@ def pause(ms: int) -> str:
     return f"{ms / 1000:.1f}s" if 1000 <= ms < 60_000 else format_duration(ms if ms < 1000 else ms // 1000 * 1000)
 
 
-def message(snapshot: Any) -> str:
+def message(snapshot: volumesnapshot_pb2.VolumeSnapshot) -> str:
     return str(snapshot.status.message) or progress(snapshot.status.progress)
 
 
-def _if_ready(snapshot: Any, text: str) -> str:
+def _if_ready(snapshot: volumesnapshot_pb2.VolumeSnapshot, text: str) -> str:
     return text if snapshot.status.root else ""
 
 
-def _describe(app: App, snapshot: Any) -> Iterator[str]:
+def _describe(app: App, snapshot: volumesnapshot_pb2.VolumeSnapshot) -> Iterator[str]:
     status = snapshot.status
     yield from metadata_lines(snapshot)
     yield pair("Volume", snapshot.spec.volume)

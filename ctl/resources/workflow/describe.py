@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import Iterator
-from typing import Any, Final
+from typing import TYPE_CHECKING, Final
 
 from cloudless.api import rpc
 from cloudless.core.syntax.quantity import format_duration
@@ -14,22 +14,25 @@ from cloudless.ctl.output.times import instant
 from cloudless.ctl.resources.describe import block, metadata_lines, pair
 from cloudless.ctl.resources.resource import TableContext
 
+if TYPE_CHECKING:
+    from cloudless.api.v1 import workflow_pb2
+
 _RUNS_SHOWN: Final = 5
 
 
-def _start(entry: Any) -> str:
+def _start(entry: workflow_pb2.WorkflowStart) -> str:
     if entry.partitions_json:
         return f"partitions of {' and '.join(json.loads(entry.partitions_json))}"
     return f"message {entry.message}" if entry.message else f"writes of {' and '.join(entry.datasets)}"
 
 
-def timing(schedule: Any) -> str:
+def timing(schedule: workflow_pb2.WorkflowSchedule) -> str:
     if schedule.times:
         return f"listed times until {max(schedule.times)[:10]}"
     return f"every {format_duration(schedule.every_ms)}" if schedule.every_ms else str(schedule.cron)
 
 
-def describe(app: App, workflow: Any) -> Iterator[str]:
+def describe(app: App, workflow: workflow_pb2.Workflow) -> Iterator[str]:
     from cloudless.api.v1 import run_pb2, trigger_pb2
     from cloudless.ctl.resources.run import calls, drawing, status
     from cloudless.ctl.resources.run.resource import RUN

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Any, Final
+from typing import TYPE_CHECKING, Final
 
 from cloudless.ctl.resources.resource import Column
 from cloudless.ctl.resources.standard import AGE_COLUMN, NAME_COLUMN, standard
@@ -10,10 +10,13 @@ from cloudless.ctl.resources.stub import Stub
 from cloudless.ctl.resources.workflow.describe import describe, timing
 from cloudless.resources import registered
 
+if TYPE_CHECKING:
+    from cloudless.api.v1 import workflow_pb2
+
 _STUB: Final = Stub(registered("Workflow"))
 
 
-def _schedule(workflow: Any) -> str:
+def _schedule(workflow: workflow_pb2.Workflow) -> str:
     schedule = workflow.spec.schedule
     state = " (paused)" if workflow.paused else " (suspended)" if schedule.suspend else ""
     return f"{timing(schedule) or '-'}{state}"

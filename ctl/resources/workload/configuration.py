@@ -3,13 +3,16 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from cloudless.core.syntax.quantity import format_bytes
 from cloudless.ctl.resources.describe import block, pair, rows
 
+if TYPE_CHECKING:
+    from cloudless.api.v1 import spec_pb2
 
-def container_configuration(container: Any) -> Iterator[str]:
+
+def container_configuration(container: spec_pb2.Container) -> Iterator[str]:
     if container.env_from:
         yield pair("env from", ", ".join(map(_env_source, container.env_from)), 2)
     if container.env:
@@ -31,7 +34,7 @@ def _named(reference: Any, key: str = "") -> str:
     return str(reference.name) + (f"/{key}" if key else "") + (" (optional)" if reference.optional else "")
 
 
-def _env_source(source: Any) -> str:
+def _env_source(source: spec_pb2.EnvSource) -> str:
     if source.HasField("secret_ref"):
         text = f"secret {_named(source.secret_ref)}"
     else:
@@ -39,7 +42,7 @@ def _env_source(source: Any) -> str:
     return text + (f" with prefix {source.prefix}" if source.prefix else "")
 
 
-def _value(variable: Any) -> str:
+def _value(variable: spec_pb2.EnvVar) -> str:
     source = variable.value_from
     if source.HasField("secret_key_ref"):
         return f"<secret {_named(source.secret_key_ref, source.secret_key_ref.key)}>"
@@ -49,7 +52,7 @@ def _value(variable: Any) -> str:
     return f"<{fact}>" if fact else str(variable.value)
 
 
-def _volume(volume: Any) -> tuple[str, str]:
+def _volume(volume: spec_pb2.Volume) -> tuple[str, str]:
     if volume.HasField("config"):
         return "config", ", ".join(sorted(volume.config.files))
     if volume.HasField("config_map"):

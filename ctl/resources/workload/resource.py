@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import replace
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from cloudless.ctl.app import App
 from cloudless.ctl.output.formats import field_word, plain
@@ -13,15 +13,18 @@ from cloudless.ctl.resources.standard import AGE_COLUMN, NAME_COLUMN, standard, 
 from cloudless.ctl.resources.stub import Stub
 from cloudless.ctl.resources.workload import status
 
+if TYPE_CHECKING:
+    from cloudless.api.v1 import spec_pb2, types_pb2
+
 _STUB: Final = Stub(kinds.WORKLOAD, put_verb="Update")
 
 
-def source(container: Any) -> str:
+def source(container: spec_pb2.Container) -> str:
     """The container's image, module or command line."""
     return str(container.image or container.module or " ".join(container.process))
 
 
-def _data(workload: Any) -> dict[str, Any]:
+def _data(workload: types_pb2.Workload) -> dict[str, Any]:
     manifest = to_manifest(kinds.WORKLOAD, workload)
     manifest["metadata"]["generation"] = workload.generation
     manifest = with_revision(manifest, workload)

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import dataclass
-from typing import Any, Final
+from typing import Final
 
 from cloudless.api.v1 import types_pb2
 
@@ -25,7 +25,7 @@ class StabilityWindow:
 
 
 def hold(
-    before: StabilityWindow | None, replicas: Sequence[Any], *, stable_ms: int, now_ms: int, wall_ms: int
+    before: StabilityWindow | None, replicas: Sequence[types_pb2.Replica], *, stable_ms: int, now_ms: int, wall_ms: int
 ) -> StabilityWindow:
     """Computes how long to keep watching. `before` is the workload's previous result; `now_ms` is monotonic."""
     present = [replica for replica in replicas if not replica.stopping]

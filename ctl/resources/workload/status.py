@@ -14,12 +14,13 @@ from cloudless.client._workload_status import newest_run as newest_run
 from cloudless.ctl.output.formats import field_word
 
 if TYPE_CHECKING:
+    from cloudless.api.v1 import types_pb2
     from cloudless.problems.model import Problem
 
 RUN_TYPES: Final = ("job", "cron")
 
 
-def pending_command(workload: Any) -> str:
+def pending_command(workload: types_pb2.Workload) -> str:
     """The `cloudlessctl` command that the rollout is waiting for; empty if there is none."""
     name, progress = workload.metadata.name, workload.rollout
     if progress.generation != workload.generation or has_runs(workload):
@@ -36,13 +37,13 @@ def problem(workload: Any, now_ms: int) -> Problem | None:
     return next(iter(find_problems(Facts(now_ms, workloads=[workload]))), None)
 
 
-def rollout_phase(workload: Any) -> str:
+def rollout_phase(workload: types_pb2.Workload) -> str:
     """A rollout is not shown as complete or progressing while a replica keeps failing."""
     phase = field_word(workload.rollout, "phase")
     return "Degraded" if workload.status.reason and phase in ("Complete", "Progressing") else phase
 
 
-def status(workload: Any) -> str:
+def status(workload: types_pb2.Workload) -> str:
     """The phase in a word or a few, adapted for jobs and crons."""
     phase = field_word(workload.status, "phase")
     kind = field_word(workload.spec, "type")
@@ -62,7 +63,7 @@ def status(workload: Any) -> str:
     return "Complete" if phase == "Available" else phase
 
 
-def ready(workload: Any) -> str:
+def ready(workload: types_pb2.Workload) -> str:
     """`2/3`: ready and desired replicas. For a job or cron, the newest run's successes and required completions."""
     if not has_runs(workload):
         return f"{workload.status.ready}/{workload.status.desired}"

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable, Collection, Iterator
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from cloudless.api import rpc
 from cloudless.api.v1 import control_pb2
@@ -20,6 +20,9 @@ from cloudless.ctl.resources.workload import stability
 from cloudless.ctl.resources.workload import status as verdicts
 from cloudless.errors import CloudlessError, DeadlineExceeded, FailedPrecondition, NotFound, Unplaceable
 from cloudless.wording import counted
+
+if TYPE_CHECKING:
+    from cloudless.api.v1 import types_pb2
 
 Key = tuple[str, str]  # namespace, name
 EXPLAINED_MAX: Final = 5
@@ -49,7 +52,7 @@ def available(
     _until_stable(app, keys, is_available, timeout_ms=timeout_ms, done=done)
 
 
-def print_available(app: App, workload: Any) -> None:
+def print_available(app: App, workload: types_pb2.Workload) -> None:
     name, status = f"workload/{workload.metadata.name}", workload.status
     if verdicts.has_runs(workload):
         app.print(f"{name} is {verdicts.status(workload).lower()}: {status.message}")
@@ -115,7 +118,7 @@ def _until_stable(
     holds: dict[Key, stability.StabilityWindow] = {}
     held: dict[Key, Any] = {}
 
-    def reached(workload: Any) -> None:
+    def reached(workload: types_pb2.Workload) -> None:
         key = workload.metadata.namespace, workload.metadata.name
         if stable_ms and not verdicts.has_runs(workload) and verdicts.is_available(workload):
             replicas = list_replicas(app, namespace=key[0], workload=key[1])
