@@ -2,7 +2,7 @@
 
 definitions  the App kind, and the RPCs that apply, roll back and delete an app in one log entry
 git          apps that follow a repository: their follower, their builds and their webhook
-updates      new images for an app's tags, with snapshots and a rollback
+updates      the steps of every change: pulls, snapshots, a verdict, and a rollback
 core         pure: which resources an app owns, what a change removes, the history and the status
 
 Clients render an app's source into native resources. The coordinator reads no source, and calls no address.
@@ -22,15 +22,18 @@ if TYPE_CHECKING:
 
 def _loops(backend: Backend) -> list[Loop]:
     from cloudless.coordinator.apps.git.controller import GitController
+    from cloudless.coordinator.apps.git.returning import return_from
     from cloudless.coordinator.apps.updates.controller import UpdateLoop
     from cloudless.coordinator.apps.updates.images import NodeImages
     from cloudless.coordinator.apps.updates.preparation_loop import PreparationLoop
+    from cloudless.coordinator.apps.updates.trial_loop import TrialLoop
     from cloudless.coordinator.workloads.image_fetching import fetch_images
 
     store, rng = backend.store, random.Random()  # noqa: S311
     return [
         GitController(store),
         UpdateLoop(store, NodeImages(backend), rng=rng),
+        TrialLoop(store, partial(return_from, backend), rng=rng),
         PreparationLoop(store, partial(fetch_images, backend.hub), rng=rng),
     ]
 

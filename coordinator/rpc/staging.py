@@ -70,7 +70,7 @@ class Stage:
         self._store = _StagedStore(backend.store, records_events=not dry_run)
         self._handlers: dict[Callable[[Backend], object], object] = {}
         self.backend = dataclasses.replace(backend, store=cast("Store[State]", self._store), staged=lambda: self.intent)
-        self.before = backend.state
+        self.before, self.dry_run = backend.state, dry_run
         self.intent = intent_of(current().request)
         self._planned: dict[Key, Resource | None] = {}
 

@@ -152,6 +152,8 @@ def _print_history(app: App, revisions: list[Any], workload: Any, no_headers: bo
             marks.append("now")
         if kept.generation == workload.rollout.stable_generation:
             marks.append("stable")
+        if kept.failure:
+            marks.append(f"failed: {kept.failure}")
         images = ", ".join(_with_digest(each, kept.image_digests) for each in kept.spec.containers)
         rows.append(
             [str(kept.generation), age(kept.created_at_ms, now_ms), images, kept.change_cause or "-", " ".join(marks)]

@@ -19,10 +19,20 @@ from cloudless.api.v1 import app_follower_pb2 as pb
 from cloudless.api.v1 import app_git_pb2, app_git_pb2_grpc, app_pb2, app_pb2_grpc, auth_pb2, auth_pb2_grpc
 from cloudless.coordinator.access.core.policy.admission import admitted
 from cloudless.coordinator.apps.git import controller, plan, workloads
-from cloudless.coordinator.core.commands import PutWorkload, ReportNode
+from cloudless.coordinator.apps.updates import trial_loop
+from cloudless.coordinator.core.commands import PutWorkload, ReportedReplica, ReportNode, ReportReplicas
 from cloudless.coordinator.core.schemas import SCHEMA
 from cloudless.coordinator.workloads import image_resolution
-from cloudless.core.model import DeviceInfo, Feature, NodeState, Role, RuntimeInfo
+from cloudless.core.model import (
+    ContainerStatus,
+    DeviceInfo,
+    Feature,
+    NodeState,
+    ReplicaPhase,
+    ReplicaStatus,
+    Role,
+    RuntimeInfo,
+)
 from cloudless.core.replacing import replace
 from cloudless.core.rules.validation import validate_spec
 from cloudless.core.secret import SecretRecord
@@ -474,3 +484,49 @@ async def test_a_commit_keeps_the_registry_login_of_its_project(fabric: Fabric) 
     await fabric.follow()
     await fabric.deploy(WEB.replace("web:1", "ghcr.io/team/web:1"))
     assert [each.name for each in fabric.c.state.workloads["default", "shop-web"].spec.image_pull_secrets] == [name]
+
+
+BY_HAND = {
+    "down": ("compose", "-p", "shop", "down"),
+    "scale": ("scale", "shop-web", "--replicas", "3"),
+    "rollback": ("app", "rollback", "shop", "--no-wait"),
+    "edit": ("rollout", "undo", "shop-web"),
+}
+
+
+@pytest.mark.parametrize("action", BY_HAND)
+async def test_a_change_by_hand_stands_until_the_files_of_the_app_change(fabric: Fabric, action: str) -> None:
+    def specs() -> Any:
+        return {key: each.spec for key, each in fabric.c.state.workloads.items()}
+
+    await fabric.follow()
+    await fabric.deploy(WEB)
+    await fabric.deploy(WEB.replace(":1", ":2"))
+    await fabric.ctl(*BY_HAND[action])
+    before = specs()
+    git = await fabric.deploy(WEB.replace(":1", ":2"), README="docs")
+    assert (git.phase, specs()) == ("Applied", before)
+    await fabric.deploy(WEB.replace(":1", ":3"))
+    assert fabric.images() == {"shop-web": "web:3"}
+
+
+async def test_an_app_returns_from_a_commit_that_fails(fabric: Fabric, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(trial_loop, "_POLL_MS", 20)
+    await fabric.follow()
+    await fabric.deploy(WEB)
+    device = replace(fabric.c.state.nodes["n1"].device, capacity=ResourceAmounts(8000, 2**34))
+    device = replace(device, features=(*device.features, Feature(POLICY_FEATURE, True)))
+    await fabric.c.store.propose(ReportNode("n1", NodeState.READY, device=device), actor="test")
+    broken = WEB + "  migrate: {image: 'migrate:2'}\n"
+    await fabric.deploy(broken)
+    placed = lambda found: found and found[0].node_id  # noqa: E731
+    (replica,) = await eventually(lambda: fabric.c.state.replicas_of("default", "shop-migrate"), placed, what="a node")
+    exited = ContainerStatus("migrate", "exited", exit_code=1, started_at_ms=1, finished_at_ms=2)
+    status = ReplicaStatus(ReplicaPhase.FAILED, "Error", "no such column", containers=(exited,))
+    await fabric.c.store.propose(ReportReplicas("n1", (ReportedReplica(replica.id, status),)), actor="node/n1")
+    await eventually(lambda: fabric.app.git, lambda git: git.phase == "Failed", what="the return")
+    assert "no such column), so the app returned to revision 1" in fabric.app.git.message
+    assert "Failed: workload shop-migrate" in await fabric.ctl("app", "history", "shop")
+    assert (await fabric.deploy(broken, README="docs")).phase == "Failed"
+    assert "revision 2 is skipped" in await fabric.ctl("app", "rollback", "shop", "--no-wait")
+    assert fabric.images() == {"shop-web": "web:1"}

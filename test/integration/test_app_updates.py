@@ -64,12 +64,12 @@ class Shop:
         own = {"updates": {"restoreData": True, "settle": "1s"}}
         self.file.write_text(json.dumps({"name": "shop", "services": services, "volumes": volumes, "x-cloudless": own}))
 
-    def publish(self, sql: str, *, status: int = 0) -> str:
+    def publish(self, sql: str, *, status: int = 0, tag: str = "latest") -> str:
         """Moves the server's tag to the next version."""
         self.version += 1
         script = f"#!/bin/sh -e\npsql -h db -c '{sql}'\necho {self.version} >/uploads/v{self.version}\nexit {status}\n"
         own = make_layer({"bin/migrate": script.encode(), "etc/version": str(self.version).encode()})
-        return self.registry.push("shop/server", "latest", make_image([*self.layers, own], compression="none"))
+        return self.registry.push("shop/server", tag, make_image([*self.layers, own], compression="none"))
 
     def compose(self, *words: str, check: bool = True) -> Any:
         return self.fabric.ctl("compose", "-f", str(self.file), *words, check=check)
@@ -158,6 +158,19 @@ def test_a_migration_that_damages_the_database_and_fails_leaves_the_old_version_
     if killed:
         fabric.spawn_coordinator(killed)
         fabric.wait_coordinator(killed)
+
+
+def test_a_mistyped_tag_stops_nothing_and_an_edited_one_is_undone_with_its_data(shop: Shop) -> None:
+    fabric, before, source = shop.fabric, shop.facts(), shop.file.read_text()
+    shop.file.write_text(source.replace("server:latest", "server:next"))
+    assert "the previous version still runs" in shop.compose("up", "-d", check=False).stderr
+    assert shop.facts() == before
+
+    shop.publish(DAMAGE, status=1, tag="next")
+    assert "failed with exit code 1" in shop.compose("up", "-d", check=False).stderr
+    shop.file.write_text(source)
+    assert "the old images and the old data" in fabric.ctl("app", "rollback", "shop", "--restore-data", "--yes").stdout
+    assert shop.facts() == before
 
 
 def test_an_update_that_succeeds_can_be_undone_with_its_data(shop: Shop) -> None:

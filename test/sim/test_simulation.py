@@ -14,7 +14,7 @@ from cloudless.coordinator.controllers import runner
 from cloudless.coordinator.sessions import failure_detector
 from cloudless.coordinator.sessions import session as agent_session
 from cloudless.testing.sim import checks
-from cloudless.testing.sim.mutants import FAILOVERS, MOVES, RESTORES, STANDBYS
+from cloudless.testing.sim.mutants import EDITS, FAILOVERS, MOVES, RESTORES, STANDBYS
 from cloudless.testing.sim.profile import Profile
 from cloudless.testing.sim.scenario import SimulationFailed, run_seed
 from cloudless.testing.soak import repetitions, variations
@@ -65,6 +65,11 @@ def test_the_restore_of_an_older_backup_destroys_nothing_and_finds_the_newest_co
     counts = dict(run_seed(2, profile=RESTORES).counts)
     assert counts["copies that a restored backup did not know"] > 0
     assert counts["snapshots that a restored backup did not know"] > 0
+
+
+def test_an_edited_image_is_pulled_and_gets_a_snapshot_before_anything_stops():
+    counts = dict(run_seed(2, profile=EDITS).counts)
+    assert (counts["mistyped images"] > 0, counts["snapshots before another image"] > 0) == (True, True)
 
 
 def test_updates_end_and_lose_no_write_under_faults():

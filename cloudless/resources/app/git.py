@@ -88,7 +88,12 @@ class AppGitState:
 
 
 NOT_PUSHED: Final = "is not in its registry, so the commit waits"
-_DELAYS: Final = {BUSY: "the commit is applied after the update", NOT_PUSHED: "push the image, or a fix"}
+WOULD_NOT_START: Final = "would not start"
+_DELAYS: Final = {
+    WOULD_NOT_START: "it is tried again; provide what is missing, or push a fix",
+    BUSY: "the commit is applied after the update",
+    NOT_PUSHED: "push the image, or a fix",
+}
 
 SPEC_DOCS: Final = {
     "url": "The repository: https://HOST/PATH, git@HOST:PATH, or a URL with ssh, http or git.",

@@ -32,7 +32,7 @@ def request_poll(t: Transition, app: App, git: AppGitState, role: str) -> None:
         git = replace(git, owner=t.actor, role=role, env_version=secret_version(t.state, namespace, source.env_secret))
         emit(t, app, "followed", f"it follows {source.url} with the rights of {t.actor}")
     git = replace(git, epoch=t.index, phase=FETCHING, message="", fetch_error="", blocked="", changed_at_ms=t.now_ms)
-    t.put(TABLE, replace(app, git=git))
+    t.put(TABLE, replace(app, git=replace(git, pushed=False)))
 
 
 def secret_version(state: State, namespace: str, name: str) -> str:

@@ -11,7 +11,7 @@ from cloudless.coordinator.core.transition import Transition
 from cloudless.core.model import Severity
 from cloudless.core.replacing import replace
 from cloudless.errors import Conflict, FailedPrecondition, NotFound
-from cloudless.resources.app.model import FAILED, HEALTHY, REVISIONS_MAX, App, AppRevision
+from cloudless.resources.app.model import FAILED, HEALTHY, REVISIONS_MAX, VERIFYING, App, AppRevision
 from cloudless.resources.app.updates import AppUpdatePhase, describe_step, in_progress
 
 TABLE: Final = Table(kind="app", record=App, field="apps", since=11)
@@ -54,6 +54,8 @@ def judged_history(app: App) -> tuple[AppRevision, ...]:
     def judged(revision: AppRevision) -> AppRevision:
         if revision.number in failed and revision.outcome != FAILED:
             return replace(revision, outcome=FAILED, failure=failed[revision.number])
+        if revision.outcome == VERIFYING and revision is not app.current:  # an update has ended its trial
+            return replace(revision, outcome="", watched=())
         return replace(revision, outcome=revision.outcome or HEALTHY) if revision.number in healthy else revision
 
     return tuple(map(judged, app.history))

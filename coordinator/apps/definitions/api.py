@@ -9,16 +9,15 @@ from typing import Any, Final
 
 from google.protobuf.message import Message
 
-from cloudless.api.v1 import app_git_pb2
 from cloudless.api.v1 import app_pb2 as pb
 from cloudless.api.v1.convert import fill, to_proto
 from cloudless.coordinator.access.secrets.encryption import Envelope
 from cloudless.coordinator.apps.core import history
-from cloudless.coordinator.apps.core.history import ROLLBACK, TABLE, find_app, find_revision
+from cloudless.coordinator.apps.core.history import TABLE, find_app, find_revision
 from cloudless.coordinator.apps.core.members import resources_in
 from cloudless.coordinator.apps.core.status import app_status, apps_touched
-from cloudless.coordinator.apps.definitions import contents
-from cloudless.coordinator.apps.definitions.applying import Applying, Outcome
+from cloudless.coordinator.apps.definitions import contents, rollback
+from cloudless.coordinator.apps.definitions.applying import ALONE, Applying, Outcome
 from cloudless.coordinator.apps.definitions.deleting import delete_app
 from cloudless.coordinator.apps.definitions.images import pull_app_images
 from cloudless.coordinator.apps.definitions.state import PutApp
@@ -32,8 +31,6 @@ from cloudless.coordinator.rpc.request_reading import expected_revision
 from cloudless.coordinator.rpc.review import plan_message
 from cloudless.coordinator.rpc.services.admission import role_in
 from cloudless.coordinator.rpc.staging import Stage, transact
-from cloudless.coordinator.storage.buckets.state import PutBucket
-from cloudless.coordinator.workflows.definitions.state import PutWorkflow
 from cloudless.core.replacing import replace
 from cloudless.core.spec import Metadata
 from cloudless.core.syntax.labels import COMPOSE_PROJECT
@@ -74,17 +71,8 @@ class Apps(KindHandlers[App, AppSpec]):
     async def RollbackApp(self, request: pb.RollbackAppRequest, context: Any) -> pb.RollbackAppResponse:
         key = self.key(request)
 
-        async def roll_back(stage: Stage) -> Outcome:
-            app = find_app(stage.state, *key)
-            earlier = find_revision(app, request.number) if request.number else history.rollback_target(app)
-            apply = pb.ApplyAppRequest(
-                metadata={"namespace": key[0], "name": key[1]},
-                content=contents.opened(stage.state, Envelope.of(self._backend.keyring), app, earlier),
-                erase_data=request.erase_data,
-                cause=f"{ROLLBACK}{earlier.number}",
-                commit=to_proto(earlier.commit, app_git_pb2.AppCommit) if earlier.commit else None,
-            )
-            return await Applying(stage, apply, earlier=earlier).run()
+        def roll_back(stage: Stage) -> Awaitable[Outcome]:
+            return rollback.roll_back(stage, find_app(stage.state, *key), request.number, erase_data=request.erase_data)
 
         return pb.RollbackAppResponse(**await self._change(key, roll_back, dry_run=request.dry_run))
 
@@ -111,7 +99,7 @@ class Apps(KindHandlers[App, AppSpec]):
         self, key: tuple[str, str], write: Callable[[Stage], Awaitable[Outcome]], *, dry_run: bool
     ) -> dict[str, Any]:
         """The fields of the response. A retry of a call that has committed gets no list of changes."""
-        outcome, state = await transact(self._backend, write, dry_run=dry_run, alone=(PutBucket, PutWorkflow))
+        outcome, state = await transact(self._backend, write, dry_run=dry_run, alone=ALONE)
         outcome = outcome or Outcome("updated")
         app = self.renderer(state)(find_app(state, *key))
         fields = {"app": app, "changed": outcome.changed, "changes": outcome.messages()}

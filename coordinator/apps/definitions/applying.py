@@ -20,9 +20,13 @@ from cloudless.coordinator.apps.core.images import agreed
 from cloudless.coordinator.apps.core.members import Members, Name
 from cloudless.coordinator.apps.definitions import contents, resources
 from cloudless.coordinator.apps.definitions.images import with_digests
+from cloudless.coordinator.apps.definitions.preflight import check_starts
 from cloudless.coordinator.apps.definitions.resources import request_of, shown
 from cloudless.coordinator.apps.definitions.state import AddAppRevision, PutApp
+from cloudless.coordinator.apps.updates import trial
+from cloudless.coordinator.core import versions
 from cloudless.coordinator.core.commands import StartWorkloads
+from cloudless.coordinator.core.schemas import REVISIONS_SCHEMA
 from cloudless.coordinator.fsm.changes import StoredState
 from cloudless.coordinator.network.core.app_networks import lone_networks
 from cloudless.coordinator.rpc.backend import refuse_violations
@@ -30,8 +34,10 @@ from cloudless.coordinator.rpc.call import current as current_call
 from cloudless.coordinator.rpc.review import accepted
 from cloudless.coordinator.rpc.services.admission import role_in
 from cloudless.coordinator.rpc.staging import Stage
+from cloudless.coordinator.storage.buckets.state import PutBucket
+from cloudless.coordinator.workflows.definitions.state import PutWorkflow
 from cloudless.coordinator.workloads.core import stops
-from cloudless.core.model import Role
+from cloudless.core.model import Role, WorkloadRecord
 from cloudless.core.replacing import replace
 from cloudless.core.rules import defaults
 from cloudless.core.spec import Metadata
@@ -42,6 +48,7 @@ from cloudless.resources.app.git import AppCommit
 from cloudless.resources.app.model import SOURCE_TYPES, App, AppMember, AppRevision, AppSpec, validate_app
 from cloudless.resources.app.updates import AppUpdatePolicy
 
+ALONE: Final = (PutBucket, PutWorkflow)  # see `transact`
 _TEXT_MAX: Final = 300  # of each text that a revision keeps
 
 
@@ -57,9 +64,13 @@ class Outcome:
 
 
 class Applying:
-    """One attempt of an ApplyApp. `earlier` is the revision that a rollback returns to."""
+    """One attempt of an ApplyApp. `earlier` is the revision that a rollback returns to. From an `unattended`
+    revision the app returns by itself if it fails."""
 
-    def __init__(self, stage: Stage, request: pb.ApplyAppRequest, *, earlier: AppRevision | None = None) -> None:
+    def __init__(
+        self, stage: Stage, request: pb.ApplyAppRequest, *, earlier: AppRevision | None = None, unattended: bool = False
+    ) -> None:
+        self._unattended = unattended
         self._stage, self._request, self._earlier = stage, request, earlier
         self._envelope = Envelope.of(stage.backend.keyring)
         self._outcome = Outcome()
@@ -95,6 +106,8 @@ class Applying:
         await self._add_revision()
         await self._remove_configuration(left)
         self._plan()
+        if self._before is not None and not self._stage.dry_run:
+            outcome.warnings += await check_starts(self._stage, self._metadata)
         may_see = partial(current_call().caller.may, Role.VIEWER)
         outcome.warnings += lone_networks(self._stage.state, self._metadata.namespace, self._metadata.name, may_see)
         if self._stage.commands:
@@ -241,19 +254,22 @@ class Applying:
         content = pb.AppContent(source=request.content.source, resources=whole.values())
         if request.content.HasField("updates"):
             content.updates.CopyFrom(request.content.updates)
-        deployed = members.workloads_of(self._stage.state, self._metadata)
+        owned = members.workloads_of(self._stage.state, self._metadata)
+        deployed = [each for each in owned if ("Workload", each.metadata.name) in whole]
         revision = replace(
             current,
             source_type=content.source.type,
             origin=content.source.origin[:_TEXT_MAX],
             members=tuple(AppMember(*name, stored=each.HasField("stored")) for name, each in whole.items()),
-            images=agreed(each for each in deployed if ("Workload", each.metadata.name) in whole),
+            images=agreed(deployed),
             commit=self._commit(),
         )
         if revision == current and content == before:
             return
         revision = replace(revision, number=current.number + 1, cause=request.cause[:_TEXT_MAX], actor="")
         backend = self._stage.backend
+        if versions.level(backend.state) >= REVISIONS_SCHEMA:
+            revision = await self._on_trial(revision, deployed)
         if content != before:
             put, digest = contents.seal(backend.state, self._envelope, self._metadata, revision.number, content)
             await backend.write(put)
@@ -261,6 +277,18 @@ class Applying:
         await backend.write(AddAppRevision(self._metadata.namespace, self._metadata.name, revision))
         for command in contents.unused(backend.state, self._metadata):
             await backend.write(command)
+
+    async def _on_trial(self, revision: AppRevision, deployed: list[WorkloadRecord]) -> AppRevision:
+        stage, app = self._stage, self._app
+        for command in (
+            *trial.last_verdict(stage.before, app),
+            *trial.first_starts(stage.before, stage.state, app, deployed),
+        ):
+            await stage.backend.write(command)
+        revision = replace(
+            revision, unattended=self._unattended, returns_to=self._earlier.number if self._earlier else 0
+        )
+        return trial.on_trial(stage.before, revision, deployed)
 
     def _commit(self) -> AppCommit | None:
         if not self._request.HasField("commit"):

@@ -10,6 +10,7 @@ from cloudless.coordinator.apps.core.history import find_app, require_no_update
 from cloudless.coordinator.apps.definitions import contents, resources
 from cloudless.coordinator.apps.definitions.applying import Outcome
 from cloudless.coordinator.apps.definitions.state import DeleteApp
+from cloudless.coordinator.apps.updates.trial import last_verdict
 from cloudless.coordinator.rpc.staging import Stage
 from cloudless.coordinator.volumes.core.inventory import mounting
 from cloudless.core.replacing import replace
@@ -22,6 +23,8 @@ async def delete_app(stage: Stage, namespace: str, request: pb.DeleteAppRequest)
     require_no_update(app)
     stage.intent = Intent(app=app.metadata, removes_app=True)
     keeps_record = request.keep_record or request.keep_orphans
+    for verdict in last_verdict(stage.state, app) if keeps_record else ():
+        await stage.backend.write(verdict)
     volumes = members.volumes_of(stage.state, app.metadata)
     own = members.owned(members.resources_in(stage.state, namespace), app.metadata)
     current = {(each.kind, each.name) for each in app.current.members}

@@ -8,20 +8,21 @@ from typing import Any, Final
 from cloudless.api.v1 import app_follower_pb2 as pb
 from cloudless.api.v1 import app_pb2
 from cloudless.changes.finding import NEEDS_APPROVAL, Reason
+from cloudless.coordinator.access.secrets.encryption import Envelope
 from cloudless.coordinator.apps.core.history import find_app
-from cloudless.coordinator.apps.definitions.applying import Applying, Outcome
-from cloudless.coordinator.apps.git import rights
+from cloudless.coordinator.apps.definitions.applying import ALONE, Applying, Outcome
+from cloudless.coordinator.apps.definitions.preflight import CANNOT_START
+from cloudless.coordinator.apps.git import rights, unrelated
 from cloudless.coordinator.apps.git.state import RecordAppGit, followed
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.rpc.backend import Backend
 from cloudless.coordinator.rpc.call import current
 from cloudless.coordinator.rpc.staging import Stage, transact
-from cloudless.coordinator.storage.buckets.state import PutBucket
-from cloudless.coordinator.workflows.definitions.state import PutWorkflow
 from cloudless.core.replacing import replace
 from cloudless.core.syntax.labels import APP, COMPOSE_UPLOAD
 from cloudless.errors import CloudlessError, FailedPrecondition, InvalidArgument
 from cloudless.identity.spiffe import USER
+from cloudless.resources.app import model
 from cloudless.resources.app.git import APPLIED, BUILDING, FAILED, FETCHING, WAITING, AppCommit, AppGitState
 from cloudless.resources.app.model import App
 from cloudless.resources.configmap.model import ConfigMap
@@ -32,9 +33,8 @@ _TRANSIENT: Final = ("unavailable", "deadline_exceeded", "disk_full")
 # Reasons that are not the commit's fault, and end without a new one.
 _PASSING: Final = (
     *("GitWorkOutdated", "DecidedBefore", "RevisionMismatch", "UpgradeNotFinished", "UpdateInProgress"),
-    *("TransferInProgress", "VolumeDeleting", "WorkloadDeleting", "ImageNotFound"),
+    *("TransferInProgress", "VolumeDeleting", "WorkloadDeleting", "ImageNotFound", CANNOT_START),
 )
-_ALONE: Final = (PutBucket, PutWorkflow)
 
 
 def outdated() -> FailedPrecondition:
@@ -73,13 +73,31 @@ class CommitApplying:
         bindings = rights.owner_bindings(self._backend.state, self._app)
         call.principal = dataclasses.replace(call.caller, kind=USER, actor=git.owner, bindings=bindings)
         try:
-            outcome = await self._planned_and_applied()
+            outcome = await self._left_alone() or await self._planned_and_applied()
         except CloudlessError as error:
             if error.code in _TRANSIENT or error.reason in _PASSING:
                 raise
             outcome = WAITING if error.reason in NEEDS_APPROVAL else FAILED, str(error)
         if outcome is not None:
             await self._backend.write_prepared(lambda state: self._settled(state, *outcome))
+
+    async def _left_alone(self) -> tuple[str, str] | None:
+        """Returns the phase and the message if the commit does not concern the app."""
+        state, app = self._backend.state, self._app
+        if not followed(app)[1].pushed:
+            return None
+        last = unrelated.repeated_revision(state, Envelope.of(self._backend.keyring), app, self._given.content)
+        if last is None:
+            return None
+        has_returned = last.outcome == model.FAILED and last.number != app.current.number
+        if unrelated.may_bring_images(state, app, last, has_returned=has_returned):
+            outcome, after = await self._plan(erase_data=True)
+            is_new = find_app(after, *self._key).current.images != last.images
+            if is_new and (has_returned or unrelated.changes_only_images(state, after, self._key[0], outcome)):
+                return None
+        if has_returned:
+            return FAILED, f"it changes nothing since revision {last.number}, which failed: {last.failure}"
+        return APPLIED, f"it changes nothing since revision {last.number}"
 
     async def _planned_and_applied(self) -> tuple[str, str] | None:
         """Returns the phase and the message if nothing was applied."""
@@ -100,7 +118,7 @@ class CommitApplying:
         if old.commit and is_same and set(outcome.changes.values()) <= {"unchanged"}:
             return APPLIED, f"it changes nothing since revision {old.number}"
         await self._upload()
-        await transact(self._backend, self._apply, dry_run=False, alone=_ALONE)
+        await transact(self._backend, self._apply, dry_run=False, alone=ALONE)
         return None
 
     def _request(self, *, erase_data: bool, dry_run: bool = False) -> app_pb2.ApplyAppRequest:
@@ -132,7 +150,7 @@ class CommitApplying:
                     await self._backend.write(command, suffix=f"/upload/{number}")
 
     async def _apply(self, stage: Stage) -> None:
-        outcome = await Applying(stage, self._request(erase_data=self._approved)).run()
+        outcome = await Applying(stage, self._request(erase_data=self._approved), unattended=True).run()
         await stage.backend.write(
             self._settled(stage.state, APPLIED, "\n".join([*self._given.warnings, *outcome.warnings]))
         )

@@ -20,6 +20,8 @@ from cloudless.coordinator.apps.core import members
 from cloudless.coordinator.apps.git import rights, workloads
 from cloudless.coordinator.apps.git.applying import CommitApplying, commit_of, outdated, printable, unsettled
 from cloudless.coordinator.apps.git.state import RecordAppGit, followed
+from cloudless.coordinator.core import versions
+from cloudless.coordinator.core.schemas import REVISIONS_SCHEMA
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.rpc.access import GIT_FOLLOWER
 from cloudless.coordinator.rpc.backend import Backend, BaseHandlers
@@ -116,8 +118,9 @@ class Followers(BaseHandlers):
         content = {"services": {name: {"image": image} for name, image in request.services.items()}}
         project = ComposeModel(_project(app), True, Path(), frozenset(), content, (), {}, {})
         namespace, git = app.metadata.namespace, followed(app)[1]
-        # Nodes remove images that nothing uses.
+        # Nodes remove the images that nothing uses, and that no kept revision names.
         used = {c.image for each in members.workloads_of(state, app.metadata) for c in all_containers(each.spec)}
+        used.update(name for each in app.history for name in each.references)
         return pb.GetGitDeploymentResponse(
             adopted=compose_apps.adopted_names(_Deployed(state, namespace), namespace, project, app),
             images={key: image for key, image in git.images.items() if git.approved or image.split()[-1] in used},
@@ -130,7 +133,7 @@ class Followers(BaseHandlers):
     ) -> pb.ReportGitProgressResponse:
         def record(state: State) -> RecordAppGit:
             app = self._app(state, request.app)
-            return RecordAppGit(app.metadata.namespace, request.app, followed(app)[1], _after(app, request))
+            return RecordAppGit(app.metadata.namespace, request.app, followed(app)[1], _after(state, app, request))
 
         await self._backend.store.read_barrier()
         await self._backend.write_prepared(record)
@@ -176,7 +179,7 @@ def _work(state: State, app: App, now_ms: int) -> pb.GitWork:
     )
 
 
-def _after(app: App, report: pb.ReportGitProgressRequest) -> AppGitState:
+def _after(state: State, app: App, report: pb.ReportGitProgressRequest) -> AppGitState:
     git, news = followed(app)[1], report.WhichOneof("news")
     if git.epoch != report.epoch:
         raise outdated()
@@ -188,7 +191,10 @@ def _after(app: App, report: pb.ReportGitProgressRequest) -> AppGitState:
     if news == "found" and _HEX.fullmatch(report.found):
         if report.commit.id != git.commit.id:
             raise outdated()
-        return replace(git, commit=AppCommit(report.found), phase=model.FETCHING, message="", approved="")
+        pushed = git.commit.id not in ("", report.found) and versions.level(state) >= REVISIONS_SCHEMA
+        return replace(
+            git, commit=AppCommit(report.found), pushed=pushed, phase=model.FETCHING, message="", approved=""
+        )
     git = replace(unsettled(app, report.epoch, report.commit.id), commit=commit_of(report.commit), fetch_error="")
     if news == "needs_build":
         return replace(git, phase=model.BUILDING)

@@ -14,4 +14,9 @@ draft       collects the commands of one step; `state` applies the one that is s
 volumes     the volumes of an update, and the retention of their snapshots
 plan        chooses between a step, the schedule and retention
 controller  the leader's loop; `images` asks the nodes
+
+Every other change takes the same steps, but stops no more than it replaces, and blocks no later write:
+
+preparing   the pulls before any workload's rollout, also outside apps; `revision_snapshots` follows them
+trial       the verdict on an applied revision. Each of the two has its `_loop`
 """

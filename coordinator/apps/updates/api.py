@@ -8,7 +8,9 @@ from typing import Any, Final
 from cloudless.api.v1 import app_update_pb2 as pb
 from cloudless.api.v1.convert import to_proto
 from cloudless.coordinator.apps.core.history import find_app, require_no_update
-from cloudless.coordinator.apps.updates import advancing, starting
+from cloudless.coordinator.apps.definitions.applying import ALONE
+from cloudless.coordinator.apps.definitions.rollback import undo_revision
+from cloudless.coordinator.apps.updates import advancing, starting, volumes
 from cloudless.coordinator.apps.updates.draft import Draft
 from cloudless.coordinator.apps.updates.images import NodeImages
 from cloudless.coordinator.core.commands import Command, NoOp
@@ -18,6 +20,7 @@ from cloudless.coordinator.rpc.backend import BaseHandlers, refuse_violations
 from cloudless.coordinator.rpc.call import current
 from cloudless.coordinator.rpc.method import WRITE, Method, Servicer
 from cloudless.coordinator.rpc.services.admission import role_in
+from cloudless.coordinator.rpc.staging import Stage, transact
 from cloudless.coordinator.workloads.core.reconcile.replica_groups import Deadlines
 from cloudless.core.rules.validation import validate_metadata
 from cloudless.core.spec import Metadata
@@ -51,17 +54,34 @@ class Updates(BaseHandlers):
 
         stored = (await self._write(request, decide)).stored
         number = stored.updates[-1].number if stored.available and stored.updates and not request.check else 0
-        return pb.UpdateAppResponse(state=to_proto(stored, pb.AppUpdateState), number=number)
+        covered = (each.metadata.name for each in volumes.protected_volumes(before.state, before.app))
+        outside = volumes.unprotected(before.state, before.app, covered) if number else ()
+        return pb.UpdateAppResponse(state=to_proto(stored, pb.AppUpdateState), number=number, unprotected=outside)
 
     async def UndoAppUpdate(self, request: pb.UndoAppUpdateRequest, context: Any) -> pb.UndoAppUpdateResponse:
         draft, actor = await self._read(request), current().caller.actor
-        if not self._backend.remembers():
+        if number := starting.revision_to_undo(draft.state, draft.app):
+            draft = await self._undo_revision(request, draft, number)
+        elif not self._backend.remembers():
             starting.begin_undo(draft, actor=actor)
             if not request.erase_data:
                 await NodeImages(self._backend).refuse_erasure(list(draft.records.values()))
             if not request.dry_run:
                 draft = await self._write(request, lambda draft: starting.begin_undo(draft, actor=actor))
-        return pb.UndoAppUpdateResponse(update=to_proto(draft.update, pb.AppUpdate))
+        outside = volumes.unprotected(draft.state, draft.app, (each.name for each in draft.update.volumes))
+        return pb.UndoAppUpdateResponse(update=to_proto(draft.update, pb.AppUpdate), unprotected=outside)
+
+    async def _undo_revision(self, request: pb.UndoAppUpdateRequest, before: Draft, number: int) -> Draft:
+        key, actor = (before.namespace, before.name), current().caller.actor
+
+        async def write(stage: Stage) -> None:
+            if not request.erase_data:
+                await NodeImages(self._backend).refuse_erasure(list(before.records.values()))
+            app, cause = find_app(stage.state, *key), f"{actor} undid revision {number}"
+            await undo_revision(stage, app, number, actor=actor, cause=cause, erase_data=request.erase_data)
+
+        _, state = await transact(self._backend, write, dry_run=request.dry_run, alone=ALONE)
+        return Draft(state, find_app(state, *key), index=before.index, deadlines=before.deadlines)
 
     async def CancelAppUpdate(self, request: pb.CancelAppUpdateRequest, context: Any) -> pb.CancelAppUpdateResponse:
         await self._read(request)

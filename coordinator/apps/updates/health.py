@@ -16,6 +16,7 @@ from cloudless.core.spec import DependencyCondition, WorkloadType
 from cloudless.resources.app.updates import AppUpdateWorkload
 
 RUNNING, COMPLETED, STOPPED = "Running", "Completed", "Stopped"  # the conditions of a workload before an update
+AVAILABLE: Final = "Available"  # running or completed
 _CRASHES: Final = 3
 
 
@@ -57,6 +58,11 @@ def condition_of(state: State, record: WorkloadRecord, peers: Iterable[WorkloadR
     is_awaited = any(need.condition is DependencyCondition.COMPLETED for need in needs)
     is_one_shot = record.spec.type is WorkloadType.JOB or is_awaited or workload_status(state, record).completed
     return COMPLETED if is_one_shot else RUNNING
+
+
+def expected_of(record: WorkloadRecord) -> str:
+    """The condition of a workload that could not be observed before."""
+    return STOPPED if record.spec.type is WorkloadType.CRON else AVAILABLE
 
 
 def finding_of(state: State, record: WorkloadRecord, condition: str) -> Finding | None:

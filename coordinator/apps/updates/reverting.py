@@ -129,7 +129,7 @@ def _keep(draft: Draft, held: AppUpdateVolume, volume: PersistentVolume) -> str:
 
 def recover(draft: Draft, leading_since_ms: int) -> None:
     active = {name for name, each in draft.records.items() if is_asleep(each) or not each.stopped_by}
-    healthy_before = (health.RUNNING, health.COMPLETED)
+    healthy_before = (health.RUNNING, health.COMPLETED, health.AVAILABLE)
     watched = [each for each in draft.update.workloads if each.condition in healthy_before and each.name in active]
     healthy, failure = judge(draft, watched, leading_since_ms=leading_since_ms)
     if failure is not None:

@@ -8,6 +8,9 @@ from typing import NamedTuple
 from cloudless.coordinator.apps.core.history import ROLLBACK, require_no_update
 from cloudless.coordinator.apps.updates import health, reverting, volumes
 from cloudless.coordinator.apps.updates.draft import FAILED_KEPT, TEXT_MAX, Draft
+from cloudless.coordinator.apps.updates.revision_snapshots import taken_before
+from cloudless.coordinator.apps.updates.state import AdvancePreparation
+from cloudless.coordinator.core.state import State
 from cloudless.coordinator.volumes.core.snapshots import is_usable
 from cloudless.coordinator.workloads.core.image_digests import digests_of
 from cloudless.coordinator.workloads.core.records.rollouts import images_differ
@@ -16,6 +19,7 @@ from cloudless.core.model import WorkloadRecord
 from cloudless.core.replacing import replace
 from cloudless.core.rules.image import pinnable_tags
 from cloudless.errors import FailedPrecondition
+from cloudless.resources.app.model import App
 from cloudless.resources.app.updates import (
     AppImageChange,
     AppUpdate,
@@ -23,6 +27,7 @@ from cloudless.resources.app.updates import (
     AppUpdateVolume,
     AppUpdateWorkload,
 )
+from cloudless.resources.volume.model import PersistentVolume
 
 
 class UpdateImpossible(FailedPrecondition):
@@ -70,7 +75,7 @@ def forget_outdated(draft: Draft) -> None:
 def blame_rolled_back(draft: Draft) -> None:
     """The schedule must not bring back the images that a user has just left with `app rollback`."""
     *earlier, current = draft.app.history or (draft.app.current,)
-    if earlier and current.cause.startswith(ROLLBACK):
+    if earlier and (current.returns_to or current.cause.startswith(ROLLBACK)):  # before log schema 18, only the cause
         left = [
             digest for tag, digest in sorted(earlier[-1].images.items()) if current.images.get(tag, digest) != digest
         ]
@@ -152,6 +157,31 @@ def begin_undo(draft: Draft, *, actor: str) -> None:
     draft.change(workloads=last.workloads, volumes=held)
     draft.blame(each.after for each in last.images)
     reverting.revert(draft, f"{actor} undid update {last.number}")
+
+
+def revision_to_undo(state: State, app: App) -> int:
+    """The latest revision that snapshots preceded, apart from rollbacks; 0 if there is none, or an update is later."""
+    updated = max((each.revision for each in app.update.updates), default=0) if app.update else 0
+    held = [each for key, each in state.table(PersistentVolume).items() if key[0] == app.metadata.namespace]
+    later = (each.number for each in reversed(app.history) if each.number > updated and not each.returns_to)
+    return next((number for number in later if any(taken_before(state, app, number, each) for each in held)), 0)
+
+
+def begin_revision_undo(draft: Draft, number: int, *, actor: str, cause: str) -> None:
+    """Begins the return to the data from before a revision. The app has its earlier resources again. Raises
+    FailedPrecondition."""
+    held = []
+    for volume in volumes.protected_volumes(draft.state, draft.app):
+        if (snapshot := taken_before(draft.state, draft.app, number, volume)) is not None:
+            if why := volumes.restore_obstacle(draft.state, draft.app, volume):
+                raise _no_undo(why, "restore single volumes with `cloudlessctl volume restore`", draft)
+            held.append(AppUpdateVolume(volume.metadata.name, before=snapshot.metadata.name))
+    watched = tuple(AppUpdateWorkload(each.metadata.name, health.expected_of(each)) for each in members(draft))
+    draft.add(AppUpdate(actor=actor, restore_data=True, undoes_revision=number, workloads=watched, volumes=tuple(held)))
+    reverting.revert(draft, cause)
+    for name, record in draft.records.items():
+        if held and record.preparation is not None:  # it would start the outgoing version on the restored data
+            draft.commands.append(AdvancePreparation(draft.namespace, name, record.generation))
 
 
 def _has_same_tags(draft: Draft, update: AppUpdate) -> bool:

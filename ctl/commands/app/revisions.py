@@ -27,7 +27,7 @@ Name = Annotated[str, typer.Argument(metavar="NAME", autocompletion=options.name
 def history(
     app: App, *, name: Name, format: options.DataOutput = "table", no_headers: options.NoHeaders = False
 ) -> None:
-    """List the revisions of an app. The last one is current.
+    """List the revisions of an app. The last one is current. One that has failed shows its cause.
 
     \b
     cloudlessctl app history shop
@@ -92,9 +92,12 @@ def rollback(
     app: App,
     *,
     name: Name,
-    revision: Annotated[int, typer.Argument(metavar="[REVISION]", min=0, help="Default: the previous one.")] = 0,
+    revision: Annotated[
+        int, typer.Argument(metavar="[REVISION]", min=0, help="Default: the last one that has not failed.")
+    ] = 0,
     restore_data: Annotated[
-        bool, typer.Option("--restore-data", help="Undo the latest update: return to its old images and data.")
+        bool,
+        typer.Option("--restore-data", help="Undo the latest change of images: return to its old images and data."),
     ] = False,
     yes: Annotated[bool, typer.Option("-y", "--yes", help="Confirm --restore-data.")] = False,
     dry_run: Annotated[bool, typer.Option("--dry-run", help="Only report what would change.")] = False,
@@ -106,8 +109,8 @@ def rollback(
     """Return to the resources and images of an earlier revision.
 
     The rollback is a new revision. Volumes keep their present data, which an older version may not be able to read.
-    With --restore-data they return to their snapshots from before the latest `app update`, and their present data is
-    kept as snapshots.
+    With --restore-data they return to their snapshots from before the latest change of images, and their present data
+    is kept as snapshots. Host paths, buckets and excluded volumes are never restored.
 
     \b
     cloudlessctl app rollback shop

@@ -74,6 +74,8 @@ def update(
     begun = answer.state.updates[-1]
     for reference, why in sorted(answer.state.unchecked.items()):
         app.note(f"warning: {reference} keeps its image: {why}")
+    for what in answer.unprotected:
+        app.note(f"warning: {what} gets no snapshot, so no rollback can restore it")
     for each in begun.images:
         app.note(updates.change(each))
     _conclude(app, name, begun, (pb.APP_UPDATE_PHASE_SUCCEEDED,), timeout_ms=timeout_ms if wait else 0, format=format)
@@ -96,21 +98,31 @@ def undo(app: App, name: str, *, yes: bool, dry_run: bool, erase_data: bool, tim
     """Returns to the images and data from before the latest update. `timeout_ms` 0: does not wait."""
     confirmed = yes and not dry_run
     request = pb.UndoAppUpdateRequest(namespace=app.namespace, name=name, dry_run=not confirmed, erase_data=erase_data)
-    begun = rpc.UndoAppUpdate(app.client, request, timeout_ms=_CHECK_MS).update
+    answer = rpc.UndoAppUpdate(app.client, request, timeout_ms=_CHECK_MS)
+    begun = answer.update
     if confirmed:
         _conclude(app, name, begun, (pb.APP_UPDATE_PHASE_ROLLED_BACK,), timeout_ms=timeout_ms, format=format)
         return
-    undone = next(each for each in STUB.get(app, app.namespace, name).update.updates if each.number == begun.undoes)
-    when = f"before update {undone.number}, {span(app.clock.now_ms() - undone.started_at_ms)} ago"
+    when = _moment(STUB.get(app, app.namespace, name), begun, app.clock.now_ms())
     data = ", ".join(f"volume/{each.name}" for each in begun.volumes)
     what = f"the images and {data} would return to {when}; later writes remain only in snapshots"
     what = what if data else f"the images would return to {when}"
+    if answer.unprotected:
+        what += f"; not restored, because no snapshot has it: {', '.join(answer.unprotected)}"
     if not dry_run:
         raise usage(f"nothing was changed: {what}", "add --yes to confirm")
     if format != "table":
         formats.print_data(app, format, formats.plain(begun))
     else:
         app.print(f"app/{name}: {what} (dry run)")
+
+
+def _moment(item: app_pb2.App, undo: pb.AppUpdate, now_ms: int) -> str:
+    if number := undo.undoes_revision:
+        at_ms = next(each.created_at_ms for each in item.history if each.number == number)
+        return f"before revision {number}, {span(now_ms - at_ms)} ago"
+    at_ms = next(each.started_at_ms for each in item.update.updates if each.number == undo.undoes)
+    return f"before update {undo.undoes}, {span(now_ms - at_ms)} ago"
 
 
 def _conclude(app: App, name: str, update: Any, wanted: tuple[int, ...], *, timeout_ms: int, format: str) -> None:

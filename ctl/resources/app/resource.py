@@ -16,7 +16,7 @@ from cloudless.ctl.resources.standard import AGE_COLUMN, NAME_COLUMN, standard
 from cloudless.ctl.resources.stub import Stub
 from cloudless.resources import registered
 
-HISTORY_HEADINGS: Final = ("REVISION", "AGE", "BY", "CAUSE", "COMMIT")
+HISTORY_HEADINGS: Final = ("REVISION", "AGE", "BY", "CAUSE", "COMMIT", "OUTCOME")
 
 
 def current(item: Any) -> Any:
@@ -26,9 +26,20 @@ def current(item: Any) -> Any:
 
 def history_rows(item: Any, now_ms: int) -> list[tuple[str, ...]]:
     return [
-        (str(each.number), age(each.created_at_ms, now_ms), each.actor, each.cause or "-", _commit(each.commit))
+        (
+            str(each.number),
+            age(each.created_at_ms, now_ms),
+            each.actor,
+            each.cause or "-",
+            _commit(each.commit),
+            _outcome(each),
+        )
         for each in item.history
     ]
+
+
+def _outcome(revision: app_pb2.AppRevision) -> str:
+    return ": ".join(filter(None, (revision.outcome, revision.failure))) or "-"
 
 
 def _commit(commit: Any) -> str:

@@ -41,7 +41,8 @@ from cloudless.testing.sim import authority
 from cloudless.testing.sim.authority import TRUST_DOMAIN
 from cloudless.testing.sim.hosts import Host
 from cloudless.testing.sim.networks import VIRTUAL_IPS
-from cloudless.testing.sim.persistent.updates import UpdateChecks, fetch_images
+from cloudless.testing.sim.persistent.revisions import fetch_images
+from cloudless.testing.sim.persistent.updates import UpdateChecks
 from cloudless.testing.sim_raft import backups
 from cloudless.testing.sim_raft.process_transport import ProcessTransport
 

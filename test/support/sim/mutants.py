@@ -60,6 +60,7 @@ STANDBYS: Final = replace(FAILOVERS, standbys=True, think_s=1.5, safety_s=60.0, 
 UPDATES: Final = replace(MOVES, apps=True, faults=(("crash", 1.0),), pause_s=15.0, safety_s=30.0, think_s=1.5)
 _GPU_FAULTS: Final = (("kill_agent", 2.0), ("cut_agent", 2.0), ("power_cycle_agent", 0.5), ("pressure", 2.0))
 GPUS: Final = _with(gpus=True, agents=3, faults=_GPU_FAULTS, pause_s=1.0, node_lease_ms=4_000, deletions=0.1)
+EDITS: Final = replace(MOVES, edits=True)
 RESTORES: Final = replace(MOVES, restores=True)
 
 
@@ -416,6 +417,22 @@ MUTANTS: Final = (
             ),
         ),
         profile=UPDATES,
+        first=2,
+    ),
+    Mutant(
+        "a rollout begins although its image cannot be pulled",
+        "an image that cannot be pulled",
+        "coordinator.apps.updates.preparing:Preparing._pulling",
+        (("if fetched.obstacle is not None:", "if False:"),),
+        profile=EDITS,
+        first=2,
+    ),
+    Mutant(
+        "another image starts without a snapshot",
+        "without a snapshot",
+        "coordinator.apps.updates.preparing:Preparing._pulling",
+        (("self._has_other_images(fetched)", "False"),),
+        profile=EDITS,
         first=2,
     ),
 )

@@ -42,9 +42,10 @@ function RollbackDialog({ app, to, onClose }: { app: App; to: Revision; onClose(
       onClose={onClose}
       onConfirm={(eraseData) => call("RollbackApp", { ...target, number: to.number, eraseData })}
     >
+      {to.failure && <Notice>This revision has failed: {to.failure}</Notice>}
       <Changes app={app} from={current} to={to} />
       <p className="muted">Volumes keep their present data, which an older version may not be able to read.</p>
-      {app.spec?.git?.url && <Notice>The next commit to the repository replaces this revision.</Notice>}
+      {app.spec?.git?.url && <Notice>The next commit that changes this app replaces this revision.</Notice>}
     </Confirm>
   );
 }
@@ -66,12 +67,14 @@ export function AppRevisions({ app }: { app: App }) {
           {revisions.map((revision, position) => (
             <li key={revision.number} aria-current={mayRead && revision === selected}>
               <button type="button" className="grow" disabled={!mayRead} onClick={() => select(revision.number)}>
-                <span className="strong">Revision {revision.number}</span> {!position && <Tag>current</Tag>}
+                <span className="strong">Revision {revision.number}</span> {!position && <Tag>current</Tag>}{" "}
+                {revision.failure && <Tag>failed</Tag>}
                 <span className="muted">
                   {revision.commit?.id
                     ? `${revision.commit.id.slice(0, 7)} ${revision.commit.subject}`
                     : revision.cause}
                   , by {revision.actor.replace(/^user\//, "")}, <Time ms={revision.createdAtMs} />
+                  {revision.failure && `: ${revision.failure}`}
                 </span>
               </button>
               {mayReturn && position > 0 && (

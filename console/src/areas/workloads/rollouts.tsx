@@ -77,9 +77,10 @@ export function UndoDialog({ workload, to, onClose }: { workload: Workload; to?:
       }
     >
       <p>
-        {to ? `That spec, with ${sourcesOf(to.spec)},` : "The last spec that was rolled out and differs from this one"}{" "}
+        {to ? `That spec, with ${sourcesOf(to.spec)},` : "The last spec that worked and differs from this one"}{" "}
         is rolled out as a new revision.
       </p>
+      {to?.failure && <Notice>This revision has failed: {to.failure}</Notice>}
     </Confirm>
   );
 }
@@ -128,10 +129,11 @@ export function Revisions({ workload }: { workload: Workload }) {
         value: (revision) => Number(revision.generation),
         cell: (revision) => (
           <>
-            {revision.generation} {revision.generation === generation && <Tag>current</Tag>}
+            {revision.generation} {revision.generation === generation && <Tag>current</Tag>}{" "}
+            {revision.failure && <Tag>failed</Tag>}
           </>
         ),
-        width: 110,
+        width: 150,
       },
       { header: "Image", value: (revision) => sourcesOf(revision.spec), hide: "phone" },
       { header: "Changes", value: (revision) => changesOf(revision, data?.revisions ?? []), wrap: true },

@@ -24,6 +24,7 @@ from cloudless.resources.volume.model import PersistentVolume, VolumePhase
 from cloudless.resources.volume.transfer import TransferKind, TransferPhase
 from cloudless.resources.volumesnapshot.model import SnapshotPhase, SnapshotTrigger, VolumeRepository, VolumeSnapshot
 from cloudless.testing.sim.persistent import standbys
+from cloudless.testing.sim.persistent.revisions import RevisionChecks
 from cloudless.testing.sim.persistent.standbys import Writes
 from cloudless.testing.sim.persistent.volumes import VolumeChecks
 
@@ -37,6 +38,7 @@ _AWAKE_S: Final = 4.0  # an agent needs to notice that a lease has ended, and fo
 class TransferChecks(VolumeChecks):
     def __init__(self, world: World) -> None:
         super().__init__(world)
+        self._revisions = RevisionChecks(self._counts)
         self._files: defaultdict[str, Writes] = defaultdict(tuple)  # of each copy, by uid
         self._writes = 0
         self._stored: dict[str, tuple[str, int, Writes]] = {}  # by root: repository, snapshot id and files
@@ -51,6 +53,8 @@ class TransferChecks(VolumeChecks):
     # The log
 
     def entry(self, index: int, command: commands.Command, before: State, state: State) -> None:
+        if self._world.profile.edits:
+            self._revisions.entry(index, command, before, state)
         volumes, earlier = state.table(PersistentVolume), before.table(PersistentVolume)
         for key in sorted(volumes) if volumes is not earlier else ():
             volume, old = volumes[key], earlier.get(key)

@@ -10,16 +10,14 @@ from __future__ import annotations
 
 import asyncio
 import random
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING, Final
 
 from cloudless.coordinator.apps.updates.plan import ACTOR
 from cloudless.coordinator.apps.updates.starting import Found
 from cloudless.coordinator.core import commands
 from cloudless.coordinator.core.state import State
-from cloudless.coordinator.workloads.core.start_obstacles import Fetched, Obstacle
 from cloudless.core.model import WorkloadRecord
-from cloudless.core.rules.image import references_of
 from cloudless.resources.app.model import App
 from cloudless.resources.app.updates import AppUpdate, AppUpdatePhase, AppUpdateState
 from cloudless.resources.volume.model import PersistentVolume
@@ -35,7 +33,6 @@ if TYPE_CHECKING:
 
 NAMESPACE: Final = "apps"
 DB, SERVER = "example.local/db:1", "example.local/server:1"
-MISTYPED: Final = "example.local/mistyped:1"  # no node can get it
 GOOD, CRASHES, CRASHES_LATE, MIGRATION_FAILS = "0", "1", "2", "3"  # the last digit of a digest
 
 
@@ -48,12 +45,6 @@ def behaviour_of(image_digest: str, *, one_shot: bool) -> Behaviour:
         return Behaviour(exit_after_ms=600, exit_code=int(image_digest.endswith(MIGRATION_FAILS)))
     after_ms = {CRASHES: 200, CRASHES_LATE: 2_000}.get(image_digest[-1])
     return Behaviour(exit_after_ms=after_ms, exit_code=1, term_delay_ms=500)
-
-
-async def fetch_images(state: State, record: WorkloadRecord, tell: Callable[[str], None]) -> Fetched:
-    """Stands in for the pulls ahead of a rollout."""
-    await asyncio.sleep(0.05)
-    return Fetched(Obstacle("ImageNotFound", "no such tag") if MISTYPED in references_of(record.spec) else None)
 
 
 class Registry:

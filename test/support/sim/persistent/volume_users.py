@@ -24,6 +24,7 @@ from cloudless.core.rules.validation import validate_spec
 from cloudless.errors import CloudlessError
 from cloudless.resources.volume.model import PersistentVolume, VolumePhase, VolumeSpec
 from cloudless.testing.sim.clients import REFUSED
+from cloudless.testing.sim.persistent.revisions import IMAGES, MISTYPED
 from cloudless.testing.sim.workloads import is_broken
 from cloudless.testing.sim.world import World
 
@@ -104,7 +105,7 @@ class VolumeUsers:
             volumes = (s.Volume("own", persistent=s.PersistentVolumeSource(per_replica=template)),)
         container = s.Container(
             name="main",
-            image="example.local/app:1",
+            image=rng.choice(IMAGES) if profile.edits else IMAGES[0],
             args=(str(self._count), "done" if job else behaviour, str(rng.choice((300, 1_500)))),
             resources=s.Resources(s.ResourceAmounts(cpu_millis=100, memory_bytes=64 * 2**20)),
             volume_mounts=tuple(s.VolumeMount(each.name, f"/{each.name}") for each in volumes),
@@ -145,7 +146,7 @@ class VolumeUsers:
             name, spec = record.metadata.name, record.spec
             if record.rollout is not None and record.rollout.paused:
                 yield commands.ControlRollout(NAMESPACE, name, RolloutAction.RESUME)
-            elif is_broken(spec):
+            elif is_broken(spec) or spec.containers[0].image == MISTYPED:
                 yield self._workload(name, "ok")
             elif spec.ordinals is not None and spec.ordinals.partition:
                 yield commands.PutWorkload(record.metadata, replace(spec, ordinals=replace(spec.ordinals, partition=0)))

@@ -9,6 +9,7 @@ import pytest
 from cloudless.api.v1 import app_pb2
 from cloudless.api.v1.convert import to_proto
 from cloudless.coordinator.access.quotas.state import PutQuota
+from cloudless.coordinator.apps.core.history import judged_history, rollback_target
 from cloudless.coordinator.apps.definitions.state import AddAppRevision, DeleteApp, PutApp
 from cloudless.coordinator.apps.updates import advancing, starting
 from cloudless.coordinator.apps.updates.draft import Draft
@@ -474,3 +475,32 @@ def test_the_schedule_does_not_bring_back_an_image_that_a_user_has_rolled_back()
     shop.registry["web:1"] = NEWER
     shop.advance(HOUR_MS + SETTLE_MS)
     assert shop.running() == [NEWER]
+
+
+def test_a_failed_update_is_not_the_default_of_a_rollback():
+    shop = Shop()
+    shop.migrate()
+    shop.fail()
+    shop.advance(SETTLE_MS)
+    assert [each.outcome for each in judged_history(shop.app)] == ["", "Failed", ""]
+    assert rollback_target(shop.app).number == 1
+
+
+def test_failed_revisions_do_not_displace_the_last_one_that_worked():
+    shop = Shop()
+    for number in range(2, 20):
+        shop.do(AddAppRevision(*KEY, AppRevision(number, outcome="Failed")))
+    assert (rollback_target(shop.app).number, len(shop.app.history)) == (1, 10)
+
+
+@pytest.mark.parametrize("outside", ["host path /srv/photos", "bucket photos", "volume files"])
+def test_a_restore_names_the_data_that_it_did_not_restore(outside):
+    shop = Shop(restore_data=True, exclude_volumes=("files",) if "volume" in outside else ())
+    on_host = (s.Volume("photos", host_path=s.HostPathVolume("/srv/photos")),)
+    spec = replace(mounting("photos", read_only="host" not in outside), volumes=on_host, replicas=0)
+    shop.add("indexer", replace(spec, bucket=s.BucketUse("photos", read_only="bucket" not in outside)))
+    shop.migrate()
+    shop.fail()
+    shop.advance(SETTLE_MS)
+    assert "the old data" not in shop.last.message
+    assert shop.last.message.endswith(f"rows was restored; not restored, because no snapshot has it: {outside}")

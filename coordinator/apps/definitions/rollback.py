@@ -1,0 +1,46 @@
+"""Stages an app's return to an earlier revision, with or without the data of that time."""
+
+from __future__ import annotations
+
+from cloudless.api.v1 import app_git_pb2
+from cloudless.api.v1 import app_pb2 as pb
+from cloudless.api.v1.convert import to_proto
+from cloudless.coordinator.access.secrets.encryption import Envelope
+from cloudless.coordinator.apps.core import history
+from cloudless.coordinator.apps.definitions import contents
+from cloudless.coordinator.apps.definitions.applying import Applying, Outcome
+from cloudless.coordinator.apps.updates import starting
+from cloudless.coordinator.apps.updates.draft import Draft
+from cloudless.coordinator.rpc.staging import Stage
+from cloudless.coordinator.workloads.core.reconcile.replica_groups import Deadlines
+from cloudless.resources.app.model import FAILED, App
+
+
+async def roll_back(stage: Stage, app: App, number: int = 0, *, erase_data: bool = False) -> Outcome:
+    """Without a `number`, to the newest earlier revision that has not failed."""
+    earlier = history.find_revision(app, number) if number else history.rollback_target(app)
+    request = pb.ApplyAppRequest(
+        metadata={"namespace": app.metadata.namespace, "name": app.metadata.name},
+        content=contents.opened(stage.state, Envelope.of(stage.backend.keyring), app, earlier),
+        erase_data=erase_data,
+        cause=f"{history.ROLLBACK}{earlier.number}",
+        commit=to_proto(earlier.commit, app_git_pb2.AppCommit) if earlier.commit else None,
+    )
+    outcome = await Applying(stage, request, earlier=earlier).run()
+    for each in (each for each in history.judged_history(app)[:-1] if each.outcome == FAILED):
+        if each.number == number:
+            outcome.warnings.append(f"revision {number} has failed before: {each.failure}")
+        elif not number and each.number > earlier.number:
+            outcome.warnings.append(f"revision {each.number} is skipped, because it has failed: {each.failure}")
+    return outcome
+
+
+async def undo_revision(stage: Stage, app: App, number: int, *, actor: str, cause: str, erase_data: bool) -> None:
+    """Returns to the resources and the snapshots from before this revision. The same entry stops the app, so the old
+    images never meet the new data."""
+    await roll_back(stage, app, history.rollback_target(app, before=number).number, erase_data=erase_data)
+    store, app = stage.backend.store, history.find_app(stage.state, app.metadata.namespace, app.metadata.name)
+    draft = Draft(stage.state, app, index=store.snapshot.index, deadlines=Deadlines(store.now_ms()))
+    starting.begin_revision_undo(draft, number, actor=actor, cause=cause)
+    for step in entry.steps if (entry := draft.entry()) else ():
+        await stage.backend.write(step.command)

@@ -1,0 +1,53 @@
+"""Recognises a commit that leaves the app's own files alone. It must not undo what a user has done by hand since."""
+
+from __future__ import annotations
+
+from cloudless.api.v1 import app_pb2 as pb
+from cloudless.coordinator.access.secrets.encryption import Envelope
+from cloudless.coordinator.apps.core.history import judged_history
+from cloudless.coordinator.apps.core.images import always_pulled
+from cloudless.coordinator.apps.core.members import workloads_of
+from cloudless.coordinator.apps.definitions import contents, resources
+from cloudless.coordinator.apps.definitions.applying import Outcome
+from cloudless.coordinator.core.state import State
+from cloudless.errors import FailedPrecondition
+from cloudless.resources.app.model import App, AppRevision
+
+
+def repeated_revision(state: State, envelope: Envelope, app: App, content: pb.AppContent) -> AppRevision | None:
+    """The revision of the last applied commit, if it has this content."""
+    last = next(filter(_is_of_follower, reversed(judged_history(app))), None)
+    try:
+        known = last and contents.opened(state, envelope, app, last)
+    except FailedPrecondition:
+        return None
+    if not known or (known.source, known.updates) != (content.source, content.updates):
+        return None
+    old, new = (resources.by_name(each, app.metadata) for each in (known, content))
+    is_same = old.keys() == new.keys() and all(each.HasField("stored") or each == old[k] for k, each in new.items())
+    return last if is_same else None
+
+
+def _is_of_follower(revision: AppRevision) -> bool:
+    """A revision from before log schema 18 has only its cause."""
+    return revision.unattended or (
+        revision.commit is not None and revision.cause == f"commit {revision.commit.id[:12]}"
+    )
+
+
+def may_bring_images(state: State, app: App, repeated: AppRevision, *, has_returned: bool) -> bool:
+    """With the pull policy Always, each commit looks for new images, unless a user has chosen another revision. After
+    a failure, the fix may be in the image alone."""
+    is_current = app.current.content_secret == repeated.content_secret and not app.current.returns_to
+    return (is_current or has_returned) and any(always_pulled(each.spec) for each in workloads_of(state, app.metadata))
+
+
+def changes_only_images(before: State, after: State, namespace: str, outcome: Outcome) -> bool:
+    def is_as_before(name: str) -> bool:
+        old, new = before.workloads[namespace, name], after.workloads[namespace, name]
+        return (old.metadata, old.spec) == (new.metadata, new.spec)
+
+    return all(
+        changed == "unchanged" or ((kind, changed) == ("Workload", "updated") and is_as_before(name))
+        for (kind, name), changed in outcome.changes.items()
+    )

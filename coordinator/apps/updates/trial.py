@@ -1,0 +1,146 @@
+"""Verifies an applied revision as an update is verified, without keeping anyone from applying the next one."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from typing import Final
+
+from cloudless.coordinator.apps.core.members import workloads_of
+from cloudless.coordinator.apps.updates import health, volumes
+from cloudless.coordinator.apps.updates.draft import TEXT_MAX, Draft
+from cloudless.coordinator.apps.updates.state import AdvancePreparation, JudgeAppRevision
+from cloudless.coordinator.apps.updates.verdict import judge
+from cloudless.coordinator.core.state import State
+from cloudless.coordinator.workloads.core.generations import failure_of
+from cloudless.coordinator.workloads.core.image_digests import digests_of
+from cloudless.coordinator.workloads.core.preparation import SNAPSHOTTING, WAITING
+from cloudless.coordinator.workloads.core.records.resources import template_of
+from cloudless.coordinator.workloads.core.records.rollouts import images_differ
+from cloudless.coordinator.workloads.core.records.runs import is_unfinished
+from cloudless.coordinator.workloads.core.stops import USER
+from cloudless.core.model import Preparation, RolloutPhase, WorkloadRecord, WorkloadRevision
+from cloudless.core.replacing import replace
+from cloudless.core.rules.image import references_of
+from cloudless.core.spec import WorkloadType
+from cloudless.resources.app.model import FAILED, HEALTHY, VERIFYING, App, AppRevision
+from cloudless.resources.app.updates import SETTLE_MS, AppUpdate, AppUpdateState, AppUpdateWorkload
+
+_WAITS_FOR_USER: Final = (RolloutPhase.PAUSED, RolloutPhase.AWAITING_PROMOTION)
+
+
+def on_trial(before: State, revision: AppRevision, records: list[WorkloadRecord]) -> AppRevision:
+    """`records` are its workloads. One that was unhealthy before, and does not change, is not its concern."""
+
+    def counts(record: WorkloadRecord) -> bool:
+        if USER in record.stopped_by or record.spec.type is WorkloadType.CRON:
+            return False
+        old = before.workloads.get((record.metadata.namespace, record.metadata.name))
+        return old is None or old.generation != record.generation or not failure_of(before, old) or is_suspect(old)
+
+    def is_suspect(record: WorkloadRecord) -> bool:
+        return record.metadata.name in revision.watched  # the revision before has not proved it either
+
+    watched = tuple(each.metadata.name for each in records if counts(each))
+    references = tuple(sorted({name for each in records for name in references_of(each.spec)}))
+    return replace(revision, outcome=VERIFYING if watched else "", failure="", watched=watched, references=references)
+
+
+def last_verdict(state: State, app: App) -> Iterator[JudgeAppRevision]:
+    """For a revision that is replaced or taken down before its trial has ended."""
+    if app.current.outcome == VERIFYING:
+        records = (each for each in workloads_of(state, app.metadata) if each.metadata.name in app.current.watched)
+        failures = ((each.metadata.name, _failure_as_applied(state, app, each)) for each in records)
+        name, why = next((each for each in failures if each[1]), ("", ""))
+        yield _judged(app, FAILED, f"workload {name}: {why}") if why else _judged(app, "")
+
+
+def first_starts(before: State, after: State, app: App, records: Iterable[WorkloadRecord]) -> list[AdvancePreparation]:
+    """Snapshots also precede a new workload with a new image, as after `compose down` or a rename. `app` still has the
+    previous revision."""
+    namespace, previous = app.metadata.namespace, app.current
+    created = [each for each in records if (namespace, each.metadata.name) not in before.workloads]
+    if not (created and app.history and volumes.protected_volumes(after, app)):
+        return []
+    known = {*previous.references, *previous.images}
+    is_known = [references_of(e.spec) <= known and not images_differ(previous.images, digests_of(e)) for e in created]
+    return [
+        AdvancePreparation(namespace, each.metadata.name, 1, None, Preparation(step=WAITING if same else SNAPSHOTTING))
+        for each, same in zip(created, is_known, strict=True)
+        if not all(is_known) or any(other.preparation for other in workloads_of(after, app.metadata))
+    ]
+
+
+def is_overtaken(draft: Draft) -> bool:
+    """Whether a user has stopped, deleted or edited a workload since. The fabric then leaves the app to them."""
+    records = [draft.records.get(name) for name in draft.app.current.watched]
+    return any(
+        each is None or USER in each.stopped_by or (_replaced(draft.app, each) and not _was_rolled_back(each))
+        for each in records
+    )
+
+
+class Trial:
+    """The observations of one revision. They are kept in memory, because an election starts all times again."""
+
+    def __init__(self, number: int, *, now_ms: int) -> None:
+        self.number = number
+        self._seen = AppUpdate(phase_since_ms=now_ms)
+
+    def verdict(self, draft: Draft) -> JudgeAppRevision | None:
+        """None while it is open. The app must not be overtaken. `draft` is used up."""
+        app, anew = draft.app, AppUpdate(phase_since_ms=draft.deadlines.now_ms)
+        records = [draft.records[name] for name in app.current.watched]
+        failure = next(_known_failures(draft, records), None)
+        if failure is None and any(_is_delayed(draft.state, each) for each in records):
+            self._seen = anew
+            return None
+        if failure is None:
+            # A job may take as long as it needs, unless another workload waits for it.
+            watched = [
+                AppUpdateWorkload(each.metadata.name) for each in records if not any(map(is_unfinished, each.runs))
+            ]
+            draft.stored = AppUpdateState((self._seen,))
+            healthy, failure = judge(draft, watched, leading_since_ms=0)
+            self._seen = draft.update
+            if failure is None:
+                return _judged(app, HEALTHY) if healthy and len(watched) == len(records) else None
+        self._seen = anew  # it may still recover
+        return _judged(app, FAILED, f"workload {failure.workload}: {failure.message}")
+
+
+def _known_failures(draft: Draft, records: Iterable[WorkloadRecord]) -> Iterator[health.Finding]:
+    deadlines, settle_ms = draft.deadlines, draft.policy.settle_ms or SETTLE_MS
+    for record in records:
+        pending = record.preparation
+        if (applied := _replaced(draft.app, record)) is not None:
+            yield health.Finding(record.metadata.name, applied.failure or "was rolled back")
+        elif pending and pending.reason and deadlines.passed(deadlines.since(pending.since_ms) + settle_ms):
+            yield health.Finding(record.metadata.name, pending.message)
+
+
+def _is_delayed(state: State, record: WorkloadRecord) -> bool:
+    """Whether time passes that says nothing about the revision."""
+    if record.preparation is not None or (record.rollout is not None and record.rollout.phase in _WAITS_FOR_USER):
+        return True
+    replicas = state.replicas_of(record.metadata.namespace, record.metadata.name)
+    is_held_up = any(e.status.reason == "Pulling" or (e.node_id and not state.is_ready(e.node_id)) for e in replicas)
+    return is_held_up and health.finding_of(state, record, "") is not None
+
+
+def _replaced(app: App, record: WorkloadRecord) -> WorkloadRevision | None:
+    """The generation that the app's revision gave the workload, if it has another template by now."""
+    applied = next((e for e in reversed(record.history) if e.created_at_ms <= app.current.created_at_ms), None)
+    return applied if applied is not None and template_of(applied.spec) != template_of(record.spec) else None
+
+
+def _was_rolled_back(record: WorkloadRecord) -> bool:
+    return record.rollout is not None and record.rollout.phase is RolloutPhase.ROLLED_BACK
+
+
+def _failure_as_applied(state: State, app: App, record: WorkloadRecord) -> str:
+    applied = _replaced(app, record)
+    return failure_of(state, record) if applied is None else applied.failure
+
+
+def _judged(app: App, outcome: str, failure: str = "") -> JudgeAppRevision:
+    return JudgeAppRevision(app.metadata.namespace, app.metadata.name, app.current.number, outcome, failure[:TEXT_MAX])

@@ -1,0 +1,252 @@
+"""What precedes a rollout, on a model of the fabric: pulls, checks and snapshots."""
+
+from __future__ import annotations
+
+import pytest
+
+from cloudless.coordinator.apps.definitions.state import PutApp
+from cloudless.coordinator.core import commands as c
+from cloudless.coordinator.core.schemas import SCHEMA
+from cloudless.coordinator.fsm.registry import Batch
+from cloudless.coordinator.workloads.core.start_obstacles import Fetched, Obstacle, pulls_ahead_with
+from cloudless.coordinator.workloads.core.views import workload_view
+from cloudless.core import spec as s
+from cloudless.core.model import ContainerStatus, NodeState, ReplicaPhase, ReplicaStatus, RolloutAction, RolloutPhase
+from cloudless.core.replacing import replace
+from cloudless.core.syntax.labels import APP, COMPOSE_RESTART_WITH
+from cloudless.resources.app.updates import TIMEOUT_MS
+from cloudless.resources.volume.model import VolumeSpec
+from cloudless.testing.fakes.fabric_model import NAMESPACE, service
+from cloudless.testing.fakes.snapshot_fabric import SnapshotFabric
+from cloudless.testing.fakes.volume_fabric import GIB, using
+
+
+def changed(spec, **container):
+    return replace(spec, containers=(replace(spec.containers[0], **container),))
+
+
+RECREATED = service(image="db:1", rollout=s.Rollout(s.RolloutStrategy.RECREATE))
+STATEFUL = changed(using("rows", image="db:1"), volume_mounts=(s.VolumeMount("rows", "/rows"),))
+SHAPES = {
+    "recreated": RECREATED,
+    "with a volume": STATEFUL,
+    "with ordinals": replace(service(image="db:1", replicas=2), ordinals=s.Ordinals()),
+    "system": service(image="db:1", kind=s.WorkloadType.SYSTEM),
+    "with surge": service(image="db:1", replicas=2),
+}
+UNDO = c.ControlRollout(NAMESPACE, "db", RolloutAction.UNDO)
+
+
+class Fabric(SnapshotFabric):
+    def __init__(self, spec=STATEFUL, *, schema=SCHEMA):
+        super().__init__("n1", "n2")
+        self.absent = {"db:typo"}
+        missing = Fetched(Obstacle("ImageNotFound", "no such tag"))
+        self.fetch = lambda record: missing if record.spec.containers[0].image in self.absent else Fetched()
+        self.apply(c.AnnounceCoordinator("c1", "1", schema), actor="coordinator/c1")
+        self.declare("rows", VolumeSpec(GIB, "n1"))
+        self.write("rows", "old")
+        self.deploy(spec)
+
+    def deploy(self, spec, **container):
+        self.do(c.PutWorkload(s.Metadata("db", NAMESPACE), changed(spec, **container)))
+
+    def running(self, name="db"):
+        return {each.id: self.state.spec_of(each).containers[0].image for each in self.ready(name) if not each.stopping}
+
+    def images(self, name="db"):
+        return set(self.running(name).values())
+
+    def view(self):
+        return workload_view(self.state, self.state.workloads[NAMESPACE, "db"])
+
+    def saved(self):
+        ready = sorted(
+            (each.status.id, each.status.repository) for each in self.snapshots().values() if each.status.root
+        )
+        return [self.stored[repository, number] for number, repository in ready]
+
+    def report(self, reason="", **container):
+        (replica,) = self.replicas("db")
+        status = ReplicaStatus(ReplicaPhase.READY, reason, containers=(ContainerStatus("main", **container),))
+        self.do(c.ReportReplicas(replica.node_id, (c.ReportedReplica(replica.id, status),)))
+
+
+@pytest.mark.parametrize("old", ["the same", "recreated"])
+@pytest.mark.parametrize("shape", SHAPES)
+def test_nothing_stops_until_the_image_has_arrived(old, shape):
+    fabric = Fabric(SHAPES.get(old, SHAPES[shape]))
+    before = fabric.running()
+    fabric.deploy(SHAPES[shape], image="db:typo")
+    fabric.advance(3_600_000)
+    view = fabric.view()
+    assert before.items() <= fabric.running().items()
+    assert (view.rollout.phase, view.status.reason) == (RolloutPhase.FAILED, "ImageNotFound")
+    assert view.status.message == "no such tag; the previous version still runs"
+    fabric.absent.clear()
+    fabric.settle()
+    assert (fabric.images(), fabric.view().rollout.phase) == ({"db:typo"}, RolloutPhase.COMPLETE)
+
+
+@pytest.mark.parametrize("shape", SHAPES)
+def test_the_previous_version_starts_again_while_the_new_one_cannot(shape):
+    fabric = Fabric(SHAPES[shape])
+    before = fabric.running()
+    fabric.deploy(SHAPES[shape], image="db:typo")
+    fabric.do(c.StopWorkloads(NAMESPACE, ("db",), "user"))
+    fabric.do(c.StartWorkloads(NAMESPACE, ("db",), "user"))
+    assert list(fabric.running().values()) == list(before.values())
+
+
+@pytest.mark.parametrize("back", [UNDO, c.PutWorkload(s.Metadata("db", NAMESPACE), STATEFUL)])
+def test_taking_back_a_mistyped_image_restarts_nothing(back):
+    fabric = Fabric()
+    before = fabric.running()
+    fabric.deploy(STATEFUL, image="db:typo")
+    fabric.do(back)
+    assert (fabric.running(), fabric.view().rollout.phase, fabric.saved()) == (before, RolloutPhase.COMPLETE, [])
+
+
+def test_auto_rollback_gives_up_at_the_deadline():
+    spec = replace(RECREATED, rollout=replace(RECREATED.rollout, progress_deadline_ms=60_000, auto_rollback=True))
+    fabric = Fabric(spec)
+    before = fabric.running()
+    fabric.deploy(spec, image="db:typo")
+    fabric.advance(60_000)
+    assert (fabric.running(), fabric.view().rollout.message) == (before, "rolled back to 1: no such tag")
+
+
+@pytest.mark.parametrize(("command", "pruned"), [(UNDO, "db:1"), (c.RestartWorkload(NAMESPACE, "db"), "db:2")])
+def test_an_undo_or_a_restart_waits_for_its_image_too(command, pruned):
+    fabric = Fabric()
+    fabric.deploy(STATEFUL, image="db:2")
+    before, fabric.absent = fabric.running(), {pruned}
+    fabric.do(command)
+    assert (fabric.running(), fabric.view().status.reason) == (before, "ImageNotFound")
+
+
+def test_applying_again_forgets_the_earlier_failure():
+    fabric = Fabric()
+    fabric.deploy(STATEFUL, image="db:typo")
+    fabric.fetch = lambda record: None
+    fabric.deploy(STATEFUL, image="db:typo")
+    assert fabric.view().rollout.phase is RolloutPhase.PROGRESSING
+
+
+OBSTACLES = {
+    "secret login does not": changed(STATEFUL, env_from=(s.EnvSource(secret_ref=s.EnvReference("login")),)),
+    "config map site does not": changed(STATEFUL, env_from=(s.EnvSource(config_map_ref=s.EnvReference("site")),)),
+    "volume other does not": using("rows", "other"),
+    "has enough memory": changed(STATEFUL, resources=s.Resources(s.ResourceAmounts(memory_bytes=99 * GIB))),
+    "node n1, which has its volumes": replace(STATEFUL, placement=s.Placement(node_selector={"disk": "ssd"})),
+}
+
+
+@pytest.mark.parametrize("cause", OBSTACLES)
+def test_nothing_stops_for_a_spec_that_could_not_start(cause):
+    fabric = Fabric()
+    before = fabric.running()
+    fabric.deploy(OBSTACLES[cause])
+    fabric.advance(3_000)
+    assert (fabric.running(), fabric.view().rollout.phase) == (before, RolloutPhase.FAILED)
+    assert cause in fabric.view().status.message
+
+
+def test_a_node_that_is_away_is_asked_when_it_returns():
+    fabric = Fabric()
+    before = fabric.running()
+    fabric.set_state("n1", NodeState.UNREACHABLE)
+    fabric.deploy(STATEFUL, image="db:typo")
+    assert fabric.view().status.message == "waits for node n1, which is unreachable"
+    fabric.set_state("n1", NodeState.READY)
+    assert (fabric.running(), fabric.view().status.reason) == (before, "ImageNotFound")
+
+
+def test_a_dependent_restarts_only_when_its_dependency_does():
+    fabric = Fabric()
+    metadata = s.Metadata("web", NAMESPACE, annotations={COMPOSE_RESTART_WITH: "db"})
+    fabric.do(c.PutWorkload(metadata, replace(service(), depends_on=(s.Dependency("db"),))))
+    before = fabric.running("web")
+    fabric.deploy(STATEFUL, image="db:typo")
+    assert fabric.running("web") == before
+    fabric.deploy(STATEFUL, image="db:2")
+    assert len(fabric.running("web").keys() - before) == 1
+
+
+def test_only_the_pulling_node_gets_a_new_pull_secret():
+    fabric = Fabric()
+    fabric.deploy(replace(STATEFUL, image_pull_secrets=(s.SecretReference("login"),)), image="db:typo")
+    asked = [("n1", "login"), ("n2", "login"), ("n1", "other")]
+    assert [e for e in asked if pulls_ahead_with(fabric.state, e[0], namespace=NAMESPACE, names=e[1:])] == asked[:1]
+
+
+def test_nothing_is_prepared_until_every_coordinator_is_upgraded():
+    fabric = Fabric(schema=17)
+    fabric.deploy(STATEFUL, image="db:2")
+    assert (fabric.images(), fabric.saved()) == ({"db:2"}, [])
+
+
+def test_only_another_image_waits_for_a_snapshot():
+    fabric = Fabric()
+    fabric.deploy(STATEFUL, args=("--verbose",))
+    assert fabric.saved() == []
+    fabric.holds = lambda task: task.capture
+    fabric.deploy(STATEFUL, image="db:2")
+    assert fabric.images() == {"db:1"}
+    fabric.holds = lambda task: False
+    fabric.settle()
+    assert (fabric.images(), fabric.saved()) == ({"db:2"}, ["old"])
+
+
+@pytest.mark.parametrize(("digest", "saved"), [("same", []), ("other", ["old"])])
+def test_a_restart_gets_a_snapshot_if_the_name_has_another_image_by_now(digest, saved):
+    fabric = Fabric()
+    fabric.report(image_digest="same")
+    fabric.fetch = lambda record: Fetched(digests=frozenset({digest}))
+    fabric.do(c.RestartWorkload(NAMESPACE, "db"))
+    assert fabric.saved() == saved
+
+
+@pytest.mark.parametrize(("fault", "cause"), [("breaks", "Broken"), ("holds", "node n1 made no progress")])
+def test_a_snapshot_that_cannot_be_taken_is_a_warning(fault, cause):
+    fabric = Fabric()
+    setattr(fabric, fault, lambda task: task.capture)
+    fabric.deploy(STATEFUL, image="db:2")
+    fabric.advance(TIMEOUT_MS)
+    assert fabric.images() == {"db:2"}
+    assert fabric.view().warning.startswith(f"volume rows got no snapshot before the new image: {cause}")
+
+
+def test_snapshots_are_bounded_and_failed_attempts_do_not_displace_the_good_ones():
+    fabric = Fabric()
+    for number in range(2, 12):
+        fabric.deploy(STATEFUL, image=f"db:{number}")
+        fabric.write("rows", f"of {number}")
+        if number > 5:
+            fabric.report("CrashLoopBackOff")
+    assert fabric.saved() == ["of 3", "of 4", "of 5", "of 10"]
+
+
+def test_an_undo_skips_a_version_that_crashed_after_its_rollout():
+    fabric = Fabric()
+    fabric.deploy(STATEFUL, image="db:2")
+    fabric.report("CrashLoopBackOff")
+    fabric.deploy(STATEFUL, image="db:3")
+    fabric.do(UNDO)
+    assert fabric.images() == {"db:1"}
+
+
+def test_the_workloads_of_an_app_wait_for_all_images_and_share_the_snapshot_of_its_database():
+    def revision(**images):
+        specs = {"db": STATEFUL} | {name: changed(RECREATED, image=image) for name, image in images.items()}
+        fabric.do(Batch.of(c.PutWorkload(s.Metadata(k, NAMESPACE, {APP: "shop"}), spec) for k, spec in specs.items()))
+
+    fabric = Fabric()
+    database, fabric.absent = fabric.running(), {"worker:2"}
+    fabric.do(PutApp(s.Metadata("shop", NAMESPACE)))
+    revision(web="web:1", worker="worker:1")
+    revision(web="web:2", worker="worker:2")
+    assert (fabric.images("web"), fabric.saved()) == ({"web:1"}, [])
+    fabric.absent.clear()
+    fabric.settle()
+    assert (fabric.images("web"), fabric.saved(), fabric.running()) == ({"web:2"}, ["old"], database)
