@@ -21,6 +21,7 @@ from cloudless.coordinator.fsm.registry import COMMANDS
 from cloudless.coordinator.workloads.core.reconcile import dirty_keys, in_order, reconcile
 from cloudless.coordinator.workloads.core.records.priority import PREEMPTED
 from cloudless.coordinator.workloads.core.scheduler.score import Weights
+from cloudless.coordinator.workloads.core.stops import restart_dependents
 from cloudless.core.model import NodeState, NodeUsage, Replica, ReplicaPhase, ReplicaStatus
 from cloudless.core.replacing import replace
 from cloudless.core.spec import WorkloadType
@@ -91,6 +92,11 @@ class DryRun:
         t = Transition(self.state, index=self._index, now_ms=self._now_ms, actor="system/what-if", request_id="")
         COMMANDS[type(command)].apply(t, command)
         check_quotas(self.state, t, command)
+        for change in [each for each in t.changes if each.kind == "workload"]:  # every preparation succeeds
+            if (record := t.state.workloads.get((change.namespace, change.key))) and record.preparation:
+                t.note_workload(replace(record, preparation=None))
+                if record.preparation.restarts_dependents and not record.stopped_by:
+                    restart_dependents(t, change.namespace, change.key)
         self.state = t.state
         self._enqueue(in_order(dirty_keys(t.changes, t.state), t.state))
         self._nodes_obey(t.changes)

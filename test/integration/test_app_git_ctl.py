@@ -42,6 +42,7 @@ from cloudless.errors import CloudlessError, NotFound
 from cloudless.git_follower import deploy, follower, names
 from cloudless.git_follower.api import Api
 from cloudless.resources.app.model import App
+from cloudless.resources.service.networks import FEATURE as NETWORKS_FEATURE
 from cloudless.testing.addresses import free_port
 from cloudless.testing.console_client import console_client
 from cloudless.testing.coordinator import running_coordinator
@@ -515,12 +516,13 @@ async def test_an_app_returns_from_a_commit_that_fails(fabric: Fabric, monkeypat
     await fabric.follow()
     await fabric.deploy(WEB)
     device = replace(fabric.c.state.nodes["n1"].device, capacity=ResourceAmounts(8000, 2**34))
-    device = replace(device, features=(*device.features, Feature(POLICY_FEATURE, True)))
+    device = replace(device, features=(*device.features, Feature(NETWORKS_FEATURE, True)))
     await fabric.c.store.propose(ReportNode("n1", NodeState.READY, device=device), actor="test")
     broken = WEB + "  migrate: {image: 'migrate:2'}\n"
     await fabric.deploy(broken)
-    placed = lambda found: found and found[0].node_id  # noqa: E731
-    (replica,) = await eventually(lambda: fabric.c.state.replicas_of("default", "shop-migrate"), placed, what="a node")
+    (replica,) = await eventually(
+        lambda: [each for each in fabric.c.state.replicas_of("default", "shop-migrate") if each.node_id], what="a node"
+    )
     exited = ContainerStatus("migrate", "exited", exit_code=1, started_at_ms=1, finished_at_ms=2)
     status = ReplicaStatus(ReplicaPhase.FAILED, "Error", "no such column", containers=(exited,))
     await fabric.c.store.propose(ReportReplicas("n1", (ReportedReplica(replica.id, status),)), actor="node/n1")
@@ -530,3 +532,15 @@ async def test_an_app_returns_from_a_commit_that_fails(fabric: Fabric, monkeypat
     assert (await fabric.deploy(broken, README="docs")).phase == "Failed"
     assert "revision 2 is skipped" in await fabric.ctl("app", "rollback", "shop", "--no-wait")
     assert fabric.images() == {"shop-web": "web:1"}
+
+
+async def test_files_that_were_not_applied_do_not_undo_a_later_change_by_hand(fabric: Fabric) -> None:
+    await fabric.follow()
+    await fabric.deploy(DB)
+    assert (await fabric.deploy(WEB)).phase == "Waiting"
+    await fabric.ctl("compose", "-p", "shop", "down", "--volumes")
+    for text in ("docs", "more docs"):
+        assert "changed by hand" in (await fabric.deploy(WEB, README=text)).message
+    assert not fabric.images()
+    await fabric.ctl("app", "sync", "shop", "--no-wait")
+    assert (await fabric.poll()).phase == "Applied"

@@ -30,7 +30,7 @@ class Home:
     def push(self, name: str, tag: str, script: str = "", *, private: bool = False) -> str:
         command = ("/bin/busybox", "sh", "-c", f"{script}\nexec {' '.join(SLEEP)}")
         image = make_image([make_layer({"bin/busybox": BUSYBOX.read_bytes()})], command=command, compression="none")
-        return (self.private if private else self.public).push(name, tag, image)
+        return (self.private if private else self.public).push(name, tag, image, headers=registries.basic_header())
 
     def load(self, name: str) -> str:
         reference = f"{self.public.address}/{name}"  # which does not have it
@@ -89,7 +89,6 @@ def test_a_workload_runs_on_until_its_image_can_be_pulled(home: Home, unused_tcp
     log_in("wrong")
     for other in (f"{image}x", f"127.0.0.1:{unused_tcp_port}/plain:2", private):
         refused = home.apply("plain", other, imagePullSecrets=secrets, check=False)
-        print(refused.stderr)
         assert (refused.returncode, f"cannot get {other}" in refused.stderr, STILL_RUNS in refused.stderr) == (
             1,
             True,
@@ -108,7 +107,6 @@ def test_an_app_runs_on_until_its_image_can_be_pulled(home: Home, service: str, 
     before = home.replicas(f"{service}-web")
     for other in (f"{image}x", f"127.0.0.1:{unused_tcp_port}/web:2"):
         refused = home.up(service, other, "--remove-orphans", service=service, check=False)
-        print(refused.stderr)
         assert (refused.returncode, STILL_RUNS in refused.stderr, home.replicas(f"{service}-web")) == (1, True, before)
     home.up(service, home.push(service, "1x"), "--remove-orphans", service=service)
 
@@ -125,14 +123,21 @@ def test_the_data_from_before_another_image_can_be_restored(home: Home, way: str
     assert "before revision 2" in home.ctl("app", "rollback", way, "--restore-data", "--dry-run").stdout
     home.ctl("app", "rollback", way, "--restore-data", "--yes")
     assert home.inside(f"{way}-web", "/bin/busybox cat /data/db") == "rows"
-    print(home.ctl("app", "history", way).stdout, home.ctl("volume", "snapshots").stdout)
 
 
 def test_a_fix_is_accepted_at_once_and_a_rollback_skips_the_failure(home: Home) -> None:
     home.up("fix", home.push("fix", "1"))
-    assert home.up("fix", home.push("fix", "2", "exit 1"), "--wait", check=False).returncode == 1
+    home.up("fix", home.push("fix", "2", "exit 1"))
+    home.fabric.wait_for(lambda: "Failed: workload" in home.ctl("app", "history", "fix").stdout, what="the verdict")
     home.up("fix", home.push("fix", "3"))
     assert "revision 2 is skipped" in home.ctl("app", "rollback", "fix").stderr
+
+
+def test_a_one_off_with_a_new_image_waits_for_a_snapshot(home: Home) -> None:
+    home.up("once", image := home.push("once", "1"))
+    (file := home.root / "compose.yaml").write_text(file.read_text().replace(image, home.push("once", "2", "exit 0")))
+    home.ctl("compose", "-f", str(file), "run", "--rm", "-T", "web")
+    assert "once-data.before-" in home.ctl("volume", "snapshots").stdout
 
 
 def test_pruning_keeps_what_a_revision_needs_and_no_registry_has(home: Home) -> None:

@@ -85,6 +85,8 @@ class AppGitState:
     notified_at_ms: int = 0
     images: Mapping[str, str] = dataclasses.field(default_factory=dict)
     pushed: Annotated[bool, Since(18)] = False
+    unapplied_files: Annotated[str, Since(18)] = ""
+    unapplied_onto: Annotated[str, Since(18)] = ""
 
 
 NOT_PUSHED: Final = "is not in its registry, so the commit waits"

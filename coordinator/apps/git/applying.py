@@ -14,6 +14,8 @@ from cloudless.coordinator.apps.definitions.applying import ALONE, Applying, Out
 from cloudless.coordinator.apps.definitions.preflight import CANNOT_START
 from cloudless.coordinator.apps.git import rights, unrelated
 from cloudless.coordinator.apps.git.state import RecordAppGit, followed
+from cloudless.coordinator.core import versions
+from cloudless.coordinator.core.schemas import REVISIONS_SCHEMA
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.rpc.backend import Backend
 from cloudless.coordinator.rpc.call import current
@@ -117,9 +119,20 @@ class CommitApplying:
         # In a repository of many apps, most commits concern others. They must not push the revisions out.
         if old.commit and is_same and set(outcome.changes.values()) <= {"unchanged"}:
             return APPLIED, f"it changes nothing since revision {old.number}"
+        git = followed(self._app)[1]
+        if self._repeats_unapplied(git) and git.unapplied_onto != unrelated.deployment_digest(
+            self._backend.state, self._app
+        ):
+            return (
+                FAILED,
+                "it has the files of an earlier commit that was not applied, and the app was changed by hand since",
+            )
         await self._upload()
         await transact(self._backend, self._apply, dry_run=False, alone=ALONE)
         return None
+
+    def _repeats_unapplied(self, git: AppGitState) -> bool:
+        return git.pushed and git.unapplied_files == unrelated.files_digest(self._given.content)
 
     def _request(self, *, erase_data: bool, dry_run: bool = False) -> app_pb2.ApplyAppRequest:
         """A repository cannot change what the app follows, or take what belongs to others."""
@@ -159,4 +172,9 @@ class CommitApplying:
         git = unsettled(find_app(state, *self._key), self._given.epoch, self._commit.id)
         images = {key[:64]: value[:400] for key, value in sorted(self._given.images.items())[:_IMAGES_MAX]}
         after = replace(git, commit=self._commit, phase=phase, message=printable(message), approved="", images=images)
+        if phase == APPLIED:
+            after = replace(after, unapplied_files="", unapplied_onto="")
+        elif not self._repeats_unapplied(git) and versions.level(state) >= REVISIONS_SCHEMA:
+            files, onto = unrelated.files_digest(self._given.content), unrelated.deployment_digest(state, self._app)
+            after = replace(after, unapplied_files=files, unapplied_onto=onto)
         return RecordAppGit(*self._key, git, replace(after, fetch_error=""))

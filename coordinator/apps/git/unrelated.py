@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import hashlib
+
 from cloudless.api.v1 import app_pb2 as pb
 from cloudless.coordinator.access.secrets.encryption import Envelope
 from cloudless.coordinator.apps.core.history import judged_history
@@ -11,6 +13,7 @@ from cloudless.coordinator.apps.definitions import contents, resources
 from cloudless.coordinator.apps.definitions.applying import Outcome
 from cloudless.coordinator.core.state import State
 from cloudless.errors import FailedPrecondition
+from cloudless.resources.app.git import ENV_FILE
 from cloudless.resources.app.model import App, AppRevision
 
 
@@ -39,7 +42,9 @@ def may_bring_images(state: State, app: App, repeated: AppRevision, *, has_retur
     """With the pull policy Always, each commit looks for new images, unless a user has chosen another revision. After
     a failure, the fix may be in the image alone."""
     is_current = app.current.content_secret == repeated.content_secret and not app.current.returns_to
-    return (is_current or has_returned) and any(always_pulled(each.spec) for each in workloads_of(state, app.metadata))
+    return (is_current or (has_returned and app.current.returns_to > 0)) and any(
+        always_pulled(each.spec) for each in workloads_of(state, app.metadata)
+    )
 
 
 def changes_only_images(before: State, after: State, namespace: str, outcome: Outcome) -> bool:
@@ -51,3 +56,20 @@ def changes_only_images(before: State, after: State, namespace: str, outcome: Ou
         changed == "unchanged" or ((kind, changed) == ("Workload", "updated") and is_as_before(name))
         for (kind, name), changed in outcome.changes.items()
     )
+
+
+def files_digest(content: pb.AppContent) -> str:
+    """Without the variables, which viewers could guess from it. Mounted files are in the names of their resources."""
+    files = sorted((name, data) for name, data in content.source.files.items() if not name.endswith(ENV_FILE))
+    names = sorted(each.stored.name or each.configmap.metadata.name for each in content.resources)
+    images = sorted(each.image for resource in content.resources for each in resource.workload.spec.containers)
+    return _digest(files, names, images)
+
+
+def deployment_digest(state: State, app: App) -> str:
+    """Changes with whatever a user does to the app or its workloads."""
+    return _digest(app.current.number, [(e.metadata.name, e.revision) for e in workloads_of(state, app.metadata)])
+
+
+def _digest(*parts: object) -> str:
+    return hashlib.sha256(repr(parts).encode()).hexdigest()[:16]

@@ -8,13 +8,14 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
+from typing import Final
 
 from cloudless.coordinator.apps.updates import volumes
 from cloudless.coordinator.apps.updates.draft import refusal_of
 from cloudless.coordinator.core.commands import Command
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.fsm.registry import Batch
-from cloudless.coordinator.volumes.core.snapshots import is_usable, own_snapshots
+from cloudless.coordinator.volumes.core.snapshots import is_usable, own_snapshots, snapshots_of
 from cloudless.coordinator.volumes.snapshots.captures import free_name
 from cloudless.coordinator.volumes.snapshots.commands import DeleteVolumeSnapshot, FailVolumeSnapshot, PutVolumeSnapshot
 from cloudless.coordinator.workloads.core.reconcile.replica_groups import Deadlines
@@ -22,12 +23,13 @@ from cloudless.coordinator.workloads.core.records.rollouts import revision_of
 from cloudless.core.model import WorkloadRecord
 from cloudless.core.replacing import replace
 from cloudless.core.syntax.quantity import format_duration
-from cloudless.resources.app.model import FAILED, App
+from cloudless.resources.app.model import FAILED, HEALTHY, App
 from cloudless.resources.app.updates import KEEP, TIMEOUT_MS
 from cloudless.resources.volume.model import PersistentVolume, VolumePhase
 from cloudless.resources.volumesnapshot.model import SnapshotPhase, VolumeSnapshot, VolumeSnapshotSpec
 
-SKIP = "cloudless.dev/snapshot-before-change"  # an annotation of a volume; "false" leaves it out
+_STUCK_MS: Final = 20_000  # for which a capture may retry an error, as when the object store has too few nodes
+SKIP: Final = "cloudless.dev/snapshot-before-change"  # an annotation of a volume; "false" leaves it out
 
 
 @dataclass(slots=True)
@@ -83,7 +85,8 @@ class RevisionSnapshots:
         labels = {volumes.OF_APP: app.metadata.name or self._record.metadata.name}
         if app.current.created_at_ms == self._record.history[-1].created_at_ms:
             labels[volumes.BEFORE_REVISION] = str(app.current.number)
-            has_failed |= outgoing is None and any(each.outcome == FAILED for each in app.history[-2:-1])
+            outcome = app.history[-2].outcome if app.history[:-1] else ""
+            has_failed = outcome != HEALTHY and (has_failed or (outgoing is None and outcome == FAILED))
         labels[volumes.PURPOSE] = volumes.INTERIM if has_failed else volumes.REVISION
         metadata = free_name((), (self._namespace, name), f"before-{self._preparation.id}")
         return PutVolumeSnapshot(replace(metadata, labels=labels), VolumeSnapshotSpec(name))
@@ -91,6 +94,9 @@ class RevisionSnapshots:
     def _failure(self, snapshot: VolumeSnapshot, deadlines: Deadlines) -> str:
         if snapshot.status.phase is SnapshotPhase.FAILED:
             return snapshot.status.message
+        progress = snapshot.status.progress
+        if progress and progress.message and deadlines.passed(deadlines.since(progress.advanced_at_ms) + _STUCK_MS):
+            return progress.message
         timeout_ms = self._policy.timeout_ms or TIMEOUT_MS
         is_late = deadlines.passed(deadlines.since(snapshot.created_at_ms) + timeout_ms)
         return f"it took longer than {format_duration(timeout_ms)}" if is_late else ""
@@ -104,6 +110,10 @@ class RevisionSnapshots:
     def _expired(self, volume: PersistentVolume) -> Iterator[VolumeSnapshot]:
         """A failed snapshot stays until the next revision, or a sibling would ask for it again."""
         own = self._request(volume).metadata.name
+        named = snapshots_of(self._state, self._namespace, volume.metadata.name)
+        former = (each for each in named if each.status.id and each.status.volume_created_at_ms != volume.created_at_ms)
+        # Of deleted volumes with this name, the newest stay: they may be the only copies.
+        yield from [each for each in former if _purpose(each) in (volumes.REVISION, volumes.INTERIM)][: -KEEP - 1]
         for purpose, keep in ((volumes.REVISION, self._policy.keep or KEEP), (volumes.INTERIM, 1)):
             taken = [each for each in own_snapshots(self._state, volume) if _purpose(each) == purpose]
             yield from [each for each in taken if is_usable(each)][:-keep]

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
+from itertools import pairwise
 from typing import NamedTuple
 
 from cloudless.coordinator.apps.core.history import ROLLBACK, require_no_update
@@ -19,7 +20,7 @@ from cloudless.core.model import WorkloadRecord
 from cloudless.core.replacing import replace
 from cloudless.core.rules.image import pinnable_tags
 from cloudless.errors import FailedPrecondition
-from cloudless.resources.app.model import App
+from cloudless.resources.app.model import FAILED, App
 from cloudless.resources.app.updates import (
     AppImageChange,
     AppUpdate,
@@ -140,7 +141,11 @@ def begin_undo(draft: Draft, *, actor: str) -> None:
     require_no_update(draft.app)
     last = next((each for each in reversed(draft.stored.updates) if each.revision), None)
     if last is None:
-        raise _no_undo("it has had no update", "`cloudlessctl app rollback` returns to an earlier revision", draft)
+        raise _no_undo(
+            "it has had no update, and its latest images have no snapshot from before them",
+            "`cloudlessctl app rollback` returns to an earlier revision",
+            draft,
+        )
     if not _has_same_tags(draft, last):
         remedy = f"first return to revision {last.revision} with `cloudlessctl app rollback`"
         raise _no_undo(f"it has other images than update {last.number} left", remedy, draft)
@@ -163,8 +168,15 @@ def revision_to_undo(state: State, app: App) -> int:
     """The latest revision that snapshots preceded, apart from rollbacks; 0 if there is none, or an update is later."""
     updated = max((each.revision for each in app.update.updates), default=0) if app.update else 0
     held = [each for key, each in state.table(PersistentVolume).items() if key[0] == app.metadata.namespace]
-    later = (each.number for each in reversed(app.history) if each.number > updated and not each.returns_to)
-    return next((number for number in later if any(taken_before(state, app, number, each) for each in held)), 0)
+    for earlier, revision in reversed(list(pairwise(app.history))):
+        if revision.number <= updated or revision.returns_to:
+            continue
+        if any(taken_before(state, app, revision.number, each) for each in held):
+            return revision.number
+        is_new = not {*revision.references} <= {*earlier.references} or images_differ(earlier.images, revision.images)
+        if is_new and earlier.outcome != FAILED:
+            break  # it got none, and older snapshots would take back more than this change
+    return 0
 
 
 def begin_revision_undo(draft: Draft, number: int, *, actor: str, cause: str) -> None:

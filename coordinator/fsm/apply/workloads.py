@@ -58,6 +58,8 @@ def put_workload(t: Transition, command: PutWorkload) -> ApplyResult:
         record = WorkloadRecord(
             metadata, spec, generation=1, created_at_ms=t.now_ms, updated_at_ms=t.now_ms, history=(first,)
         )
+        if (pending := preparation.of_one_off(t, record)) is not None:
+            record = replace(record, preparation=pending)
         t.put_workload(runs.scheduled_from(None, record, t.now_ms))
         t.emit_workload("workload.created", metadata, "created")
         return t.accepted("created")

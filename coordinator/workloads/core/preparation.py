@@ -19,7 +19,7 @@ from cloudless.core.replacing import replace
 from cloudless.core.rules.image import is_pinnable, pull_policy, references_of
 from cloudless.core.sleep import SLEEP
 from cloudless.core.spec import ImagePullPolicy, RolloutStrategy, WorkloadSpec, WorkloadType, all_containers
-from cloudless.core.syntax.labels import APP
+from cloudless.core.syntax.labels import APP, COMPOSE_ONE_OFF
 
 PULLING, SNAPSHOTTING, WAITING = "Pulling", "Snapshotting", "Waiting"
 _RUNS: Final = (ReplicaPhase.RUNNING, ReplicaPhase.READY)
@@ -39,6 +39,17 @@ def prepared(t: Transition, before: WorkloadRecord, after: WorkloadRecord) -> Wo
         return after
     serves = preparation.serves and before.stopped_by in ((), (SLEEP,))
     return replace(after, preparation=restarted(t, replace(preparation, id=t.index, serves=serves)))
+
+
+def of_one_off(t: Transition, job: WorkloadRecord) -> Preparation | None:
+    """`compose run` is how a new image migrates the data before `compose up`, so snapshots precede it too."""
+    labels = job.metadata.labels
+    if labels.get(COMPOSE_ONE_OFF) != "True" or versions.level(t.state) < REVISIONS_SCHEMA:
+        return None
+    service = {key: value for key, value in labels.items() if key != COMPOSE_ONE_OFF}
+    peers = (each for key, each in t.state.workloads.items() if key[0] == job.metadata.namespace)
+    is_new = any(e.metadata.labels == service and has_other_images(e.history[-1], job.history[-1]) for e in peers)
+    return Preparation(t.index, SNAPSHOTTING, t.now_ms) if is_new else None
 
 
 def restarted(t: Transition, preparation: Preparation) -> Preparation:

@@ -63,6 +63,7 @@ def commands() -> Iterator[tuple[str, c.Command]]:
     yield "system/volumes", BeginVolumeSnapshot("shop", "first")
     failed = VolumeTaskStatus(f"capture-{_DATA}-23", VolumeTaskState.FAILED, reason="PauseExceeded")
     yield node, RecordVolumeTask("a", failed)
+    yield admin, RecordAppGit("shop", "shop", AppGitState(), AppGitState(unapplied_files="a", unapplied_onto="b"))
 
     shared = s.WorkloadSpec(type=s.WorkloadType.SERVICE, containers=tuple(s.Container(name, "a:1") for name in "abc"))
     yield admin, c.PutWorkload(s.Metadata("vpn", "shop"), shared)

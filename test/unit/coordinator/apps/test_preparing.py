@@ -7,7 +7,9 @@ import pytest
 from cloudless.coordinator.apps.definitions.state import PutApp
 from cloudless.coordinator.core import commands as c
 from cloudless.coordinator.core.schemas import SCHEMA
+from cloudless.coordinator.fsm.dry_run import DryRun
 from cloudless.coordinator.fsm.registry import Batch
+from cloudless.coordinator.workloads.core.scheduler.score import Weights
 from cloudless.coordinator.workloads.core.start_obstacles import Fetched, Obstacle, pulls_ahead_with
 from cloudless.coordinator.workloads.core.views import workload_view
 from cloudless.core import spec as s
@@ -167,6 +169,9 @@ def test_a_dependent_restarts_only_when_its_dependency_does():
     metadata = s.Metadata("web", NAMESPACE, annotations={COMPOSE_RESTART_WITH: "db"})
     fabric.do(c.PutWorkload(metadata, replace(service(), depends_on=(s.Dependency("db"),))))
     before = fabric.running("web")
+    what_if = DryRun(fabric.state, index=fabric.index, now_ms=fabric.now_ms, weights=Weights(), usage={})
+    what_if.apply(c.PutWorkload(s.Metadata("db", NAMESPACE), changed(STATEFUL, image="db:2")))
+    assert {each.workload for each in what_if.forecast().steps} == {"db", "web"}
     fabric.deploy(STATEFUL, image="db:typo")
     assert fabric.running("web") == before
     fabric.deploy(STATEFUL, image="db:2")
