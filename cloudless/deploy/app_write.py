@@ -60,14 +60,18 @@ class AppWrite:
     def send(self, fabric: Fabric, upload: Callable[[Parsed], None]) -> app_pb2.ApplyAppResponse:
         """Nothing is uploaded or stopped unless a dry run has passed."""
         has_volumes = any(volume.persistent for each in self.read.manifests for volume in each.spec.volumes)
+        self.request.merged[:] = [each.metadata.name for each in self.joined]
         if self.joined or self.uploads or self.is_new or (has_volumes and self.read.projects):
-            self.dry_run(fabric)
+            changes = self.dry_run(fabric).changes
             upload(self.read)
             for request in self.uploads:
                 request.take_over = self.request.take_over
                 fabric.call(rpc.PutConfigMap, request)
-            for each in self.joined:  # the coordinator would keep it as an orphan, beside its successor
-                fabric.delete("Workload", each.metadata.namespace, each.metadata.name)
-                fabric.note(f"note: workload/{each.metadata.name} deleted: its service now runs in another's replica")
+            for each in self.joined:  # an older coordinator would keep it as an orphan, beside its successor
+                if app_pb2.AppChange(kind="Workload", name=each.metadata.name, changed="deleted") not in changes:
+                    fabric.delete("Workload", each.metadata.namespace, each.metadata.name)
         self.request.dry_run = False
-        return fabric.call(rpc.ApplyApp, self.request)
+        answer = fabric.call(rpc.ApplyApp, self.request)
+        for name in self.request.merged:
+            fabric.note(f"note: workload/{name} deleted: its service now runs in another's replica")
+        return answer

@@ -1,6 +1,6 @@
 """Apps: the resources of a Compose project, a Helm chart or a set of manifests, changed as one unit.
 
-definitions  the App kind, and the RPCs that apply, roll back and delete an app in one log entry
+definitions  the App kind, and the RPCs that apply, update, roll back and delete an app in one log entry
 git          apps that follow a repository: their follower, their builds and their webhook
 updates      the steps of every change: pulls, snapshots, a verdict, and a rollback
 core         pure: which resources an app owns, what a change removes, the history and the status
@@ -40,7 +40,7 @@ def _loops(backend: Backend) -> list[Loop]:
 
 SUBSYSTEM: Final = Subsystem(
     state=("definitions", "git", "updates"),
-    api=("definitions", "git", "updates"),
+    api=("definitions", "git"),
     routes=("git",),
     loops=_loops,
 )

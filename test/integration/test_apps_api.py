@@ -287,3 +287,9 @@ async def test_an_update_asks_the_policies_first_and_reports_what_it_cannot_chec
     )
     await apps.coordinator.store.propose(PutPolicy(policy.metadata, policy.spec), actor="user/admin")
     assert "PolicyDenied" in await refusal(stub.UpdateApp(request))
+
+
+async def test_a_merged_workload_goes_in_the_same_entry_although_orphans_stay(apps):
+    await apps.apply(workload("vpn") + workload("torrent") + workload("old"))
+    answer = await apps.apply(workload("vpn"), keep_orphans=True, merged=["torrent"])
+    assert changes(answer) == {"workload/torrent": "deleted", "workload/old": "orphaned"}

@@ -200,7 +200,7 @@ class AppContent(_message.Message):
     def __init__(self, source: _Optional[_Union[AppSource, _Mapping]] = ..., resources: _Optional[_Iterable[_Union[AppResource, _Mapping]]] = ..., updates: _Optional[_Union[_app_update_pb2.AppUpdatePolicy, _Mapping]] = ...) -> None: ...
 
 class ApplyAppRequest(_message.Message):
-    __slots__ = ("metadata", "content", "spec", "dry_run", "keep_orphans", "erase_data", "take_over", "pull", "cause", "commit", "expected_number", "start")
+    __slots__ = ("metadata", "content", "spec", "dry_run", "keep_orphans", "erase_data", "take_over", "pull", "cause", "commit", "expected_number", "start", "merged")
     METADATA_FIELD_NUMBER: _ClassVar[int]
     CONTENT_FIELD_NUMBER: _ClassVar[int]
     SPEC_FIELD_NUMBER: _ClassVar[int]
@@ -213,6 +213,7 @@ class ApplyAppRequest(_message.Message):
     COMMIT_FIELD_NUMBER: _ClassVar[int]
     EXPECTED_NUMBER_FIELD_NUMBER: _ClassVar[int]
     START_FIELD_NUMBER: _ClassVar[int]
+    MERGED_FIELD_NUMBER: _ClassVar[int]
     metadata: _spec_pb2.Metadata
     content: AppContent
     spec: AppSpec
@@ -225,7 +226,8 @@ class ApplyAppRequest(_message.Message):
     commit: _app_git_pb2.AppCommit
     expected_number: int
     start: _containers.RepeatedScalarFieldContainer[str]
-    def __init__(self, metadata: _Optional[_Union[_spec_pb2.Metadata, _Mapping]] = ..., content: _Optional[_Union[AppContent, _Mapping]] = ..., spec: _Optional[_Union[AppSpec, _Mapping]] = ..., dry_run: bool = ..., keep_orphans: bool = ..., erase_data: bool = ..., take_over: bool = ..., pull: _Optional[str] = ..., cause: _Optional[str] = ..., commit: _Optional[_Union[_app_git_pb2.AppCommit, _Mapping]] = ..., expected_number: _Optional[int] = ..., start: _Optional[_Iterable[str]] = ...) -> None: ...
+    merged: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, metadata: _Optional[_Union[_spec_pb2.Metadata, _Mapping]] = ..., content: _Optional[_Union[AppContent, _Mapping]] = ..., spec: _Optional[_Union[AppSpec, _Mapping]] = ..., dry_run: bool = ..., keep_orphans: bool = ..., erase_data: bool = ..., take_over: bool = ..., pull: _Optional[str] = ..., cause: _Optional[str] = ..., commit: _Optional[_Union[_app_git_pb2.AppCommit, _Mapping]] = ..., expected_number: _Optional[int] = ..., start: _Optional[_Iterable[str]] = ..., merged: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class AppChange(_message.Message):
     __slots__ = ("kind", "name", "changed")

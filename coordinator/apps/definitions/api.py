@@ -16,7 +16,7 @@ from cloudless.coordinator.apps.core import history
 from cloudless.coordinator.apps.core.history import TABLE, find_app, find_revision
 from cloudless.coordinator.apps.core.members import resources_in
 from cloudless.coordinator.apps.core.status import app_status, apps_touched
-from cloudless.coordinator.apps.definitions import contents, rollback
+from cloudless.coordinator.apps.definitions import contents, rollback, update_api
 from cloudless.coordinator.apps.definitions.applying import ALONE, Applying, Outcome
 from cloudless.coordinator.apps.definitions.deleting import delete_app
 from cloudless.coordinator.apps.definitions.images import pull_app_images
@@ -114,4 +114,5 @@ SERVICERS: Final = (
         Method("PullAppImages", operate(in_namespace), WRITE, "POST /v1/apps/{name}/images:pull"),
         Method("GetAppContent", operate(in_namespace), READ, "GET /v1/apps/{name}/content", audit=Audit.SECRET),
     ),
+    *update_api.SERVICERS,
 )

@@ -94,7 +94,8 @@ class Applying:
         own = members.without_one_offs(members.owned(self._existing, self._metadata))
         left = {k: v for k, v in own.items() if k not in self._wanted}
         staying = (record for name, record in self._existing.items() if name[0] == "Workload" and name in self._wanted)
-        orphans = leftovers.orphans(left, staying) if request.keep_orphans else set()
+        unmerged = {k: v for k, v in left.items() if k[0] != "Workload" or k[1] not in request.merged}
+        orphans = leftovers.orphans(unmerged, staying) if request.keep_orphans else set()
         await self._remove(left, orphans)  # first, so that a renamed service can have its ports and hosts
         try:
             await self._put_resources()

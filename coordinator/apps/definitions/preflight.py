@@ -41,7 +41,7 @@ async def check_starts(stage: Stage, app: Metadata) -> list[str]:
         elif record.generation != before[name].generation:
             serving = serving_revision(record)
             if serving is not None and has_other_images(serving, record.history[-1]):
-                checks[name] = _of_held(stage, record)
+                checks[name] = (_of_successor if ends_service else _of_held)(stage, record)
     answers = dict(zip(checks, await asyncio.gather(*checks.values()), strict=True))
     for name, answer in answers.items():
         if answer.obstacle is not None:
@@ -66,7 +66,7 @@ async def _of_held(stage: Stage, record: WorkloadRecord) -> Fetched:
 
 
 async def _of_successor(stage: Stage, record: WorkloadRecord) -> Fetched:
-    """A new workload beside a removed one, as when a service is renamed."""
+    """A workload that may take the place of a removed one, as when a service is renamed."""
     if (obstacle := start_obstacle(stage.state, record)) is not None:
         return Fetched(obstacle)
     try:

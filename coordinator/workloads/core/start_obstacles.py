@@ -6,8 +6,9 @@ from collections.abc import Collection, Iterator
 from typing import Final, NamedTuple
 
 from cloudless.coordinator.core.state import State
-from cloudless.coordinator.volumes.core.demand import volume_demand
-from cloudless.coordinator.volumes.core.inventory import claims
+from cloudless.coordinator.volumes.core.demand import VolumeDemand, volume_demand
+from cloudless.coordinator.volumes.core.inventory import claims, free_bytes
+from cloudless.coordinator.volumes.core.transfers import undecided
 from cloudless.coordinator.workloads.core.preparation import live_replicas, stops_first
 from cloudless.coordinator.workloads.core.records import resources
 from cloudless.coordinator.workloads.core.records.priority import PRIORITY_GAP
@@ -71,19 +72,19 @@ def _missing(state: State, record: WorkloadRecord) -> Iterator[Obstacle]:
             yield Obstacle("ConfigMapMissing", f"config map {source.name} does not exist")
         elif isinstance(source, ConfigMapKeyReference) and source.key not in found.spec.data:
             yield Obstacle("ConfigMapKeyMissing", f"config map {source.name} has no key {source.key}")
-    for _, name in claims(record.metadata.name, spec, None):
-        if (namespace, name) not in state.table(PersistentVolume):
-            yield Obstacle("VolumeMissing", f"volume {name} does not exist")
+    held = (
+        state.table(PersistentVolume).get((namespace, name)) for _, name in claims(record.metadata.name, spec, None)
+    )
+    if (why := _demand(state, record).blocked) and not any(each and undecided(each) for each in held):  # a move ends
+        yield Obstacle("VolumeUnavailable", why)
 
 
-def _home(state: State, record: WorkloadRecord) -> str:
-    """The node to which its volumes tie it; empty if there is none."""
-    metadata = record.metadata
-    return volume_demand(state, namespace=metadata.namespace, workload=metadata.name, spec=record.spec).node_id
+def _demand(state: State, record: WorkloadRecord) -> VolumeDemand:
+    return volume_demand(state, namespace=record.metadata.namespace, workload=record.metadata.name, spec=record.spec)
 
 
 def _possible_nodes(state: State, record: WorkloadRecord) -> list[str]:
-    home = _home(state, record)
+    home = _demand(state, record).node_id
     return [each for each in eligible_nodes(state, record.metadata, record.spec) if home in ("", each)]
 
 
@@ -96,12 +97,18 @@ def _no_node(state: State, record: WorkloadRecord) -> Obstacle | None:
             return None
     if lack:
         return Obstacle(UNPLACEABLE, f"no node that suits it has enough {' and '.join(lack)}")
-    where = f"node {home}, which has its volumes, does not" if (home := _home(state, record)) else "no ready node would"
+    where = (
+        f"node {home}, which has its volumes, does not"
+        if (home := _demand(state, record).node_id)
+        else "no ready node would"
+    )
     return Obstacle(UNPLACEABLE, f"{where} accept a new replica; `cloudlessctl plan` shows why")
 
 
 def _lack(state: State, record: WorkloadRecord, node_id: str) -> tuple[str, ...]:
     """Replicas that are about to be replaced, or could be preempted, count as gone."""
+    if _demand(state, record).bytes_on(state, state.nodes[node_id]) > free_bytes(state, state.nodes[node_id]):
+        return ("space for its new volumes",)
     used = resources.fragment_of(record.spec)
     for each in state.replicas_on(node_id):
         other = state.workloads[each.namespace, each.workload]

@@ -139,6 +139,8 @@ OBSTACLES = {
     "secret login does not": changed(STATEFUL, env_from=(s.EnvSource(secret_ref=s.EnvReference("login")),)),
     "config map site does not": changed(STATEFUL, env_from=(s.EnvSource(config_map_ref=s.EnvReference("site")),)),
     "volume other does not": using("rows", "other"),
+    "must be on one node": using("rows", "far"),
+    "space for its new volumes": using("rows", "huge"),
     "has enough memory": changed(STATEFUL, resources=s.Resources(s.ResourceAmounts(memory_bytes=99 * GIB))),
     "node n1, which has its volumes": replace(STATEFUL, placement=s.Placement(node_selector={"disk": "ssd"})),
 }
@@ -148,6 +150,8 @@ OBSTACLES = {
 def test_nothing_stops_for_a_spec_that_could_not_start(cause):
     fabric = Fabric()
     before = fabric.running()
+    fabric.declare("far", VolumeSpec(GIB, "n2"))
+    fabric.declare("huge", VolumeSpec(99 * GIB))
     fabric.deploy(OBSTACLES[cause])
     fabric.advance(3_000)
     assert (fabric.running(), fabric.view().rollout.phase) == (before, RolloutPhase.FAILED)
