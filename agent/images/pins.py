@@ -36,6 +36,8 @@ class Origin(StrEnum):
 class OriginStore(Store, Protocol):
     async def origin(self, reference: str) -> Origin: ...
 
+    async def move_tag(self, tag: str, *, to: str) -> None: ...
+
 
 @runtime_checkable
 class PinsTags(Protocol):
@@ -46,7 +48,7 @@ class PinsTags(Protocol):
         ...
 
     async def pull_digest(self, reference: str, digest: str, *, tell: Tell, secrets: PullSecrets | None) -> None:
-        """Pulls `digest` as the image of the tag `reference`, unless it is cached."""
+        """Makes `digest` the image of the tag `reference`, and pulls it unless it is cached."""
         ...
 
 
@@ -116,9 +118,11 @@ class Pins:
             raise FailedPrecondition(message, reason=UNAVAILABLE) from None
 
     async def pull(self, name: str, digest: str, *, tell: Tell, secrets: PullSecrets | None) -> None:
-        """Pulls the digest as the image of the tag, unless it is cached. Raises CloudlessError."""
+        """Makes the digest the image of the tag, and pulls it unless it is cached. Raises CloudlessError."""
         if not await self.store.present(_by_digest(name, digest)):
             await self.manager.pulls.get(_pinned(name, digest, secrets), tell=tell, every_s=1.0, backs_off=False)
+        elif await self.store.origin(name) is Origin.PULLED:
+            await self.store.move_tag(name, to=_by_digest(name, digest))
 
     async def _applies(self, container: Container, digest: str) -> bool:
         if not digest or not is_pinnable(container):

@@ -412,6 +412,17 @@ async def test_a_pinned_digest_outlasts_its_tag_and_needs_no_registry(node, regi
     assert removed.digest == one.digest
 
 
+async def test_the_pull_of_a_cached_digest_moves_the_tag_back(node, registry):
+    await node.open(insecure=(f"http://{registry.address}",))
+    good, failed = says("good"), says("failed")
+    for image in (good, failed):
+        name = registry.push("team/returned", "1", image)
+        await node.runtime.pull_digest(name, image.digest, tell=node.tell, secrets=None)
+    await node.runtime.pull_digest(name, good.digest, tell=node.tell, secrets=None)
+    assert await node.runtime.resolve_tag(name, cached=True, secrets=None) == good.digest
+    assert await node.pinned(name, failed.digest) == ("failed", failed.digest)
+
+
 async def test_imported_images_and_those_of_an_older_agent_keep_starting(node, registry, tmp_path):
     await node.open(insecure=(f"http://{registry.address}",))
     name, own, elsewhere = f"{registry.address}/team/own:1", says("own"), says("elsewhere").digest

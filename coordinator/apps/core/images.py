@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
 
-from cloudless.coordinator.apps.core.history import TABLE
+from cloudless.coordinator.apps.core.history import TABLE, judged_history
 from cloudless.coordinator.apps.core.members import workloads_of
 from cloudless.coordinator.core.transition import Transition
 from cloudless.coordinator.workloads.core.image_digests import digests_of, set_digests, used_by
@@ -12,7 +12,7 @@ from cloudless.core.model import WorkloadRecord
 from cloudless.core.replacing import replace
 from cloudless.core.spec import ImagePullPolicy, WorkloadSpec, all_containers
 from cloudless.core.syntax.labels import APP
-from cloudless.resources.app.model import App
+from cloudless.resources.app.model import FAILED, App
 
 
 def agreed(records: Iterable[WorkloadRecord]) -> dict[str, str]:
@@ -34,6 +34,15 @@ def kept(app: App, spec: WorkloadSpec, stored: WorkloadRecord | None, shared: Ma
     own = {} if stored is None else digests_of(stored)
     restarted = {tag: own[tag] for tag in always_pulled(spec) & own.keys()}  # a restart may have resolved them again
     return used_by(spec, {**shared, **own, **app.current.images, **restarted, **app.pulled_images})
+
+
+def avoiding_failed(app: App, cached: Mapping[str, str]) -> dict[str, str]:
+    """Replaces each digest that only failed revisions had with that of the newest other revision that has its tag."""
+    history = judged_history(app)
+    failed = {pin for each in history if each.outcome == FAILED for pin in each.images.items()}
+    others = [pin for each in history if each.outcome != FAILED for pin in each.images.items()]
+    avoided, newest = failed.difference(others), dict(others)
+    return {tag: newest.get(tag, digest) if (tag, digest) in avoided else digest for tag, digest in cached.items()}
 
 
 def share(t: Transition, record: WorkloadRecord) -> None:

@@ -79,6 +79,7 @@ async def with_digests(
             reason="ImageNotResolved",
             remedy="try again later, or leave out `--pull always` to keep the current images",
         )
+    cached = images.avoiding_failed(app, cached)
     pinned = [
         replace(put, image_digests=used_by(put.spec, {**cached, **digests[put.metadata.name], **newest}))
         for put in puts

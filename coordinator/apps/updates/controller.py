@@ -4,14 +4,15 @@ from __future__ import annotations
 
 import asyncio
 import random
-from collections.abc import Iterable
+from collections import deque
+from collections.abc import Iterable, Sequence
 from typing import Final
 
 from cloudless.coordinator.apps.core.history import TABLE
 from cloudless.coordinator.apps.updates import starting
 from cloudless.coordinator.apps.updates.draft import Draft
 from cloudless.coordinator.apps.updates.images import Images
-from cloudless.coordinator.apps.updates.plan import ACTOR, Answer, Question, plan, question_of
+from cloudless.coordinator.apps.updates.plan import ACTOR, Answer, Question, just_abandoned, plan, question_of
 from cloudless.coordinator.controllers.runner import ReconcileLoop
 from cloudless.coordinator.core.outcome import Change
 from cloudless.coordinator.core.persistent import Map
@@ -20,10 +21,11 @@ from cloudless.coordinator.core.table import Key
 from cloudless.coordinator.store.store import Store
 from cloudless.coordinator.workloads.core.reconcile import Plan
 from cloudless.coordinator.workloads.core.reconcile.replica_groups import Deadlines
-from cloudless.core.model import Role
+from cloudless.core.model import Role, WorkloadRecord
 from cloudless.core.remembered import remembered
 from cloudless.errors import CloudlessError
 from cloudless.resources.app.model import App
+from cloudless.resources.app.updates import AppUpdate
 
 _CHECKS_MAX: Final = 4  # at a time
 _RECONNECT_S: Final = 5.0  # after an election, until the leader knows which nodes are connected
@@ -48,6 +50,7 @@ class UpdateLoop(ReconcileLoop[State, Key]):
         self._checks = asyncio.Semaphore(_CHECKS_MAX)
         self._asked: dict[Key, tuple[Question, asyncio.Task[None]]] = {}
         self._answers: dict[Key, Answer] = {}
+        self._returned: deque[tuple[Key, int]] = deque(maxlen=1024)  # updates whose tags were pointed back
 
     def begin_term(self) -> None:
         self._asked, self._answers, self._began_s = {}, {}, asyncio.get_running_loop().time()
@@ -62,6 +65,9 @@ class UpdateLoop(ReconcileLoop[State, Key]):
             self._forget(key)
             return Plan()
         draft = Draft(state, app, index=self._store.snapshot.index, deadlines=deadlines)
+        if (update := just_abandoned(draft, now_ms)) is not None and (key, update.id) not in self._returned:
+            self._returned.append((key, update.id))
+            self.spawn(self._return_tags(draft.namespace, starting.members(draft), update))
         question = question_of(draft)
         if key in self._asked and self._asked[key][0] != question:
             self._forget(key)
@@ -91,6 +97,12 @@ class UpdateLoop(ReconcileLoop[State, Key]):
     async def _pull(self, draft: Draft) -> Answer:
         digests = {each.reference: each.after for each in draft.update.images}
         return Answer(problems=await self._images.pull(draft.namespace, starting.members(draft), digests))
+
+    async def _return_tags(self, namespace: str, records: Sequence[WorkloadRecord], update: AppUpdate) -> None:
+        """The pull has moved the nodes' tags, so a later deployment would find the new images in their caches."""
+        await asyncio.sleep(max(0.0, _RECONNECT_S - self._led_s()))
+        digests = {each.reference: each.before for each in update.images if each.before}
+        await self._images.return_tags(namespace, records, digests)
 
     async def _check(self, draft: Draft) -> Answer:
         """The schedule has the rights of an operator, who can set it."""

@@ -25,6 +25,9 @@ class Images(Protocol):
     ) -> Mapping[str, str]:
         """Returns the problem of each reference that a node did not get."""
 
+    async def return_tags(self, namespace: str, records: Sequence[WorkloadRecord], digests: Mapping[str, str]) -> None:
+        """Points the tags to these digests on the nodes that answer."""
+
     async def refuse_erasure(self, records: Sequence[WorkloadRecord]) -> None:
         """Raises FailedPrecondition (DataAtStake) if a restart would erase data that is in no volume."""
 
@@ -46,6 +49,9 @@ class NodeImages:
         self, namespace: str, records: Sequence[WorkloadRecord], digests: Mapping[str, str]
     ) -> Mapping[str, str]:
         return await pull_images(self._backend, namespace, {each.metadata.name: each.spec for each in records}, digests)
+
+    async def return_tags(self, namespace: str, records: Sequence[WorkloadRecord], digests: Mapping[str, str]) -> None:
+        await self.pull(namespace, records, digests)
 
     async def refuse_erasure(self, records: Sequence[WorkloadRecord]) -> None:
         for each in records:

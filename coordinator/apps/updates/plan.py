@@ -13,9 +13,17 @@ from cloudless.core.model import Severity
 from cloudless.core.replacing import replace
 from cloudless.core.spec import Schedule
 from cloudless.core.syntax import cron
-from cloudless.resources.app.updates import AppUpdatePhase
+from cloudless.resources.app.updates import AppUpdate, AppUpdatePhase
 
 ACTOR: Final = "system/updates"
+_ABANDONED: Final = (
+    AppUpdatePhase.REVERTING,
+    AppUpdatePhase.RESTORING,
+    AppUpdatePhase.RECOVERING,
+    AppUpdatePhase.ROLLED_BACK,
+    AppUpdatePhase.ABORTED,
+)
+_RECENT_MS: Final = 60_000  # enough for an election
 
 
 class Question(NamedTuple):
@@ -43,6 +51,12 @@ def question_of(draft: Draft) -> Question | None:
     due_ms = cron.next_due(Schedule(cron=policy.schedule, time_zone=policy.time_zone), stored.scheduled_until_ms)
     is_due = due_ms is not None and deadlines.passed(due_ms)
     return Question(draft.app.current.number, 0, stored.scheduled_until_ms) if is_due else None
+
+
+def just_abandoned(draft: Draft, now_ms: int) -> AppUpdate | None:
+    """The latest update, if it has just given up its new images."""
+    update = draft.stored.running or next(reversed(draft.stored.updates), None)
+    return update if update and update.phase in _ABANDONED and now_ms < update.phase_since_ms + _RECENT_MS else None
 
 
 def plan(draft: Draft, answer: Answer | None, *, leading_since_ms: int) -> None:

@@ -33,7 +33,8 @@ def app_apply(project: Project) -> Result:
 
 
 def python_client(project: Project) -> Result:
-    return project.call("Client.apply", lambda: project.client.apply(project.file))
+    app = APP if own(project) is not apply and project.chance.random() < 0.5 else ""
+    return project.call(f"Client.apply(app={app!r})", lambda: project.client.apply(project.file, app=app))
 
 
 def console(project: Project) -> Result:

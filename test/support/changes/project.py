@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import enum
 import random
+import warnings
 from collections import Counter, defaultdict
 from collections.abc import Callable
 from contextlib import ExitStack
@@ -115,7 +116,9 @@ class Project:
 
     def call(self, what: str, function: Callable[[], object]) -> Result:
         try:
-            return self.report(what, Result(True, str(function())))
+            with warnings.catch_warnings(record=True, action="always") as warned:
+                function()
+            return self.report(what, Result(True, "\n".join(f"warning: {each.message}" for each in warned)))
         except CloudlessError as error:
             return self.report(what, Result(False, f"error: {error}"))
 

@@ -369,6 +369,13 @@ class ImageStore:
                 with contextlib.suppress(NotFound):
                     await self._retarget(images_pb2.Image(name=other.name, target=target, labels=image.labels))
 
+    async def move_tag(self, tag: str, *, to: str) -> None:
+        """Points a pulled tag to another stored image."""
+        old, new = await self._find(tag), await self._find(to)
+        if old is not None and new is not None and old.target.digest != new.target.digest:
+            target = archive.Blob(new.target.media_type, new.target.digest, new.target.size)
+            await self.put_name(old.name, target, Origin.PULLED)
+
     async def _keep_replaced(self, new: images_pb2.Image) -> None:
         """Names the image that a tag is leaving by its digest. A revision may be pinned to it, or be rolled back to."""
         with contextlib.suppress(NotFound, AlreadyExists, InvalidArgument):

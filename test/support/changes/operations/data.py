@@ -27,7 +27,7 @@ def add_standby(project: Project) -> None:
     """To a volume whose source never has one."""
     for volume in (each for name, each in project.volumes().items() if name.endswith("named")):
         wanted = replace(volume, spec=replace(volume.spec, standby=StandbyPolicy()))
-        project.call("PutVolume", lambda: project.client.resources(PersistentVolume).put(wanted).revision)  # noqa: B023
+        project.call("PutVolume", lambda: project.client.resources(PersistentVolume).put(wanted))  # noqa: B023
 
 
 @operation(works, weight=1.5)

@@ -50,7 +50,7 @@ def roll_back_workload(project: Project) -> None:
 @operation(works)
 def restart(project: Project) -> None:
     name = project.chance.choice(project.serving).workload
-    project.call(f"restart {name}", lambda: project.client.workloads.restart(name).generation)
+    project.call(f"restart {name}", lambda: project.client.workloads.restart(name))
 
 
 @operation(works)
@@ -62,7 +62,7 @@ def mistype_tag_by_hand(project: Project) -> None:
     else:
         (container,) = workload.spec.containers
         spec = replace(workload.spec, containers=(replace(container, image=f"{container.image}x"),))
-        project.call("UpdateWorkload", lambda: project.client.workloads.put(replace(workload, spec=spec)).generation)
+        project.call("UpdateWorkload", lambda: project.client.workloads.put(replace(workload, spec=spec)))
     project.asked.untouched.add(DB)
 
 

@@ -65,6 +65,9 @@ class Registry:
         await asyncio.sleep(self._rng.choice((0.1, 0.1, 2.0)))
         return {min(digests): "the registry is unreachable"} if self._rng.random() < 0.05 else {}
 
+    async def return_tags(self, namespace: str, records: Sequence[WorkloadRecord], digests: Mapping[str, str]) -> None:
+        """These simulated nodes have no cache."""
+
     async def refuse_erasure(self, records: Sequence[WorkloadRecord]) -> None:
         """The simulated containers keep all their data in volumes."""
 

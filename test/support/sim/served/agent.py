@@ -131,7 +131,7 @@ class _Runtime(NetworkRuntime):
         return self._agent.images.resolve(reference, cached=cached)
 
     async def pull_digest(self, reference: str, digest: str, **_: Any) -> None:
-        await self._agent.images.pull(reference, digest)
+        await self._agent.images.pull(reference, digest, moves_tag=True)
 
     async def prepare_image(self, sandbox: Sandbox, container: Container, **_: Any) -> str:
         await self._pull(sandbox, container)

@@ -52,8 +52,8 @@ _PROFILE: Final = Profile(
     told=3,
     services=0,
     faults=(),
-    heartbeat_ms=500,
-    election_ms=2_000,
+    heartbeat_ms=1_000,
+    election_ms=4_000,
     snapshot_entries=1_000,
     segment_bytes=2**20,
     network=True,
@@ -95,8 +95,9 @@ class ServedFabric:
             return self.world.loop.run_until_complete(work)
 
     def sleep(self, seconds: float) -> None:
+        """Takes at least half a second, because faster polls would only cost real time."""
         loop = self.world.loop
-        end_s = loop.time() + seconds
+        end_s = loop.time() + max(seconds, 0.5)
         while (left_s := end_s - loop.time()) > 1e-6:
             self.run(asyncio.sleep(min(left_s, 1.0)))
             self._follower.work(loop.time())

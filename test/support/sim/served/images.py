@@ -48,12 +48,14 @@ class ImageStore:
             raise FailedPrecondition(f"the image {tag} is not on this node", reason="ImageMissing")
         return self._tags[tag] if cached else self._registry.digest(tag)
 
-    async def pull(self, tag: str, digest: str = "") -> str:
+    async def pull(self, tag: str, digest: str = "", *, moves_tag: bool = False) -> str:
         digest = digest or self.resolve(tag, cached=tag in self._tags)
         if digest not in self._held:
             self._registry.digest(tag)
             await asyncio.sleep(_PULL_S)
             self._held[digest], self._tags[tag] = tag, digest
+        elif moves_tag:
+            self._tags[tag] = digest
         return digest
 
     def prune(self, keep: frozenset[str]) -> list[Image]:
