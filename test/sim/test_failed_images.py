@@ -1,4 +1,4 @@
-"""An image that has failed does not come back from a node's cache."""
+"""An image that has failed does not come back from a node's cache, and its risk to the data is reported."""
 
 import random
 
@@ -44,3 +44,11 @@ def test_a_tag_that_returns_gets_the_image_that_worked(project):
     assert not project.compose("up", "-d", "--pull=always", "--wait").ok
     assert deployed(project, project.publish()) == [3]
     assert deployed(project, "1") == [1]
+
+
+def test_a_wait_that_fails_names_the_missing_snapshot(project, monkeypatch):
+    monkeypatch.setattr(volume_tasks, "_FAILURES", 1.0)
+    project.save(Source(tag=project.publish(breaks=True)))
+    result = entry_points.apply(project)
+    assert not result.ok
+    assert result.said.count("volume shop-rows got no snapshot") == 1

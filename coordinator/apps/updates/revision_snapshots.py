@@ -29,6 +29,7 @@ from cloudless.resources.volume.model import PersistentVolume, VolumePhase
 from cloudless.resources.volumesnapshot.model import SnapshotPhase, VolumeSnapshot, VolumeSnapshotSpec
 
 _STUCK_MS: Final = 20_000  # for which a capture may retry an error, as when the object store has too few nodes
+_RETRIES: Final = ("-2", "-3")  # the ends of their names
 SKIP: Final = "cloudless.dev/snapshot-before-change"  # an annotation of a volume; "false" leaves it out
 
 
@@ -56,8 +57,7 @@ class RevisionSnapshots:
     def plan(self, index: int, deadlines: Deadlines) -> Step:
         step, missed = Step(), []
         for volume in self.volumes:
-            name, put = volume.metadata.name, self._request(volume)
-            snapshot = self._state.table(VolumeSnapshot).get((self._namespace, put.metadata.name))
+            name, (put, snapshot) = volume.metadata.name, self._attempt(volume, deadlines)
             if snapshot is not None and snapshot.status.phase is SnapshotPhase.READY:
                 continue
             why = volumes.snapshot_obstacle(self._state, volume)
@@ -77,7 +77,23 @@ class RevisionSnapshots:
             step.warning = "; ".join(missed)
         return step
 
-    def _request(self, volume: PersistentVolume) -> PutVolumeSnapshot:
+    def _attempt(
+        self, volume: PersistentVolume, deadlines: Deadlines
+    ) -> tuple[PutVolumeSnapshot, VolumeSnapshot | None]:
+        """The current one, with its snapshot if it has begun. Only an attempt that fails soon is repeated."""
+        snapshots, put = self._state.table(VolumeSnapshot), self._request(volume)
+        snapshot = snapshots.get((self._namespace, put.metadata.name))
+        for suffix in _RETRIES:
+            if snapshot is None or snapshot.status.phase is not SnapshotPhase.FAILED:
+                break
+            again = self._request(volume, suffix)
+            begun = snapshots.get((self._namespace, again.metadata.name))
+            if begun is None and deadlines.passed(deadlines.since(snapshot.created_at_ms) + _STUCK_MS):
+                break
+            put, snapshot = again, begun
+        return put, snapshot
+
+    def _request(self, volume: PersistentVolume, suffix: str = "") -> PutVolumeSnapshot:
         """The workloads of one revision arrive at the same name, and so share the snapshot."""
         app, name = self._app, volume.metadata.name
         outgoing = revision_of(self._record, self._preparation.previous)
@@ -88,7 +104,7 @@ class RevisionSnapshots:
             outcome = app.history[-2].outcome if app.history[:-1] else ""
             has_failed = outcome != HEALTHY and (has_failed or (outgoing is None and outcome == FAILED))
         labels[volumes.PURPOSE] = volumes.INTERIM if has_failed else volumes.REVISION
-        metadata = free_name((), (self._namespace, name), f"before-{self._preparation.id}")
+        metadata = free_name((), (self._namespace, name), f"before-{self._preparation.id}{suffix}")
         return PutVolumeSnapshot(replace(metadata, labels=labels), VolumeSnapshotSpec(name))
 
     def _failure(self, snapshot: VolumeSnapshot, deadlines: Deadlines) -> str:
@@ -109,7 +125,7 @@ class RevisionSnapshots:
 
     def _expired(self, volume: PersistentVolume) -> Iterator[VolumeSnapshot]:
         """A failed snapshot stays until the next revision, or a sibling would ask for it again."""
-        own = self._request(volume).metadata.name
+        own = {self._request(volume, suffix).metadata.name for suffix in ("", *_RETRIES)}
         named = snapshots_of(self._state, self._namespace, volume.metadata.name)
         former = (each for each in named if each.status.id and each.status.volume_created_at_ms != volume.created_at_ms)
         # Of deleted volumes with this name, the newest stay: they may be the only copies.
@@ -117,7 +133,7 @@ class RevisionSnapshots:
         for purpose, keep in ((volumes.REVISION, self._policy.keep or KEEP), (volumes.INTERIM, 1)):
             taken = [each for each in own_snapshots(self._state, volume) if _purpose(each) == purpose]
             yield from [each for each in taken if is_usable(each)][:-keep]
-            yield from (e for e in taken if e.status.phase is SnapshotPhase.FAILED and e.metadata.name != own)
+            yield from (e for e in taken if e.status.phase is SnapshotPhase.FAILED and e.metadata.name not in own)
 
 
 def taken_before(state: State, app: App, number: int, volume: PersistentVolume) -> VolumeSnapshot | None:

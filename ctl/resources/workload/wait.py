@@ -117,6 +117,7 @@ def _until_stable(
     since: dict[Key, int] = {}
     holds: dict[Key, stability.StabilityWindow] = {}
     held: dict[Key, Any] = {}
+    warned: set[Key] = set()
 
     def reached(workload: types_pb2.Workload) -> None:
         key = workload.metadata.namespace, workload.metadata.name
@@ -128,11 +129,9 @@ def _until_stable(
             if hold.until_ms > now_ms and (now_ms < end_ms or hold.disturbed):
                 held[key] = workload
                 return
-        if workload.warning:
-            app.note(f"warning: workload/{key[1]}: {workload.warning}")
         done(workload)
 
-    _until(app, keys, condition, timeout_ms=timeout_ms, done=reached, since=since)
+    _until(app, keys, condition, timeout_ms=timeout_ms, done=reached, since=since, warned=warned)
     while held:
         now_ms = app.clock.monotonic_ms()
         if now_ms >= end_ms and (restarted := [key for key in held if holds[key].disturbed]):
@@ -142,7 +141,7 @@ def _until_stable(
             time.sleep(max(0, min(end_ms, *(holds[key].until_ms for key in held)) - now_ms) / 1000)
         left, left_ms = list(held), max(_LAST_LOOK_MS, end_ms - app.clock.monotonic_ms())
         held.clear()
-        _until(app, left, condition, timeout_ms=timeout_ms, done=reached, since=since, left_ms=left_ms)
+        _until(app, left, condition, timeout_ms=timeout_ms, done=reached, since=since, warned=warned, left_ms=left_ms)
 
 
 def _until(
@@ -154,6 +153,7 @@ def _until(
     done: Callable[[Any], None],
     of_runs: bool = False,
     since: dict[Key, int] | None = None,
+    warned: set[Key] | None = None,
     left_ms: int = 0,
 ) -> None:
     """`since`: the generations at the start of the wait. `left_ms`: the remaining timeout; 0 means all of it."""
@@ -167,6 +167,10 @@ def _until(
                     workload = message.workload
                     key = workload.metadata.namespace, workload.metadata.name
                     latest[key] = workload
+                    if warned is not None and key in left and key not in warned and _warning(workload):
+                        warned.add(key)  # at once, because it matters most if the wait fails
+                        progress.clear()
+                        app.note(f"warning: workload/{key[1]}: {workload.warning}")
                     first = since.setdefault(key, workload.generation)
                     if key in left and (failure := verdicts.failure(workload, since_generation=first, of_runs=of_runs)):
                         progress.clear()
@@ -186,6 +190,11 @@ def _until(
         except DeadlineExceeded:
             progress.clear()
             raise _timeout_error(app, left, latest, timeout_ms) from None
+
+
+def _warning(workload: types_pb2.Workload) -> str:
+    """While a generation is prepared, the warning is that of the previous one."""
+    return "" if workload.HasField("preparation") else workload.warning
 
 
 def _workloads(app: App, keys: Collection[Key], timeout_ms: int, *, on_relist: Callable[[], None]) -> Iterator[Any]:

@@ -226,6 +226,14 @@ def test_a_snapshot_that_cannot_be_taken_is_a_warning(fault, cause):
     assert fabric.view().warning.startswith(f"volume rows got no snapshot before the new image: {cause}")
 
 
+def test_a_snapshot_that_fails_once_is_taken_again():
+    fabric, failures = Fabric(), [True]
+    fabric.breaks = lambda task: task.capture and failures and failures.pop()
+    fabric.deploy(STATEFUL, image="db:2")
+    fabric.advance(TIMEOUT_MS)
+    assert (failures, fabric.images(), fabric.view().warning) == ([], {"db:2"}, "")
+
+
 def test_snapshots_are_bounded_and_failed_attempts_do_not_displace_the_good_ones():
     fabric = Fabric()
     for number in range(2, 12):
