@@ -9,6 +9,7 @@ from typing import Any, Final
 
 from cloudless import contexts
 from cloudless.aio.clock import SystemClock
+from cloudless.api.v1 import app_pb2
 from cloudless.console.local import serving
 from cloudless.testing.changes.project import Form, Project, Result
 from cloudless.testing.changes.source import APP
@@ -38,8 +39,12 @@ def python_client(project: Project) -> Result:
 
 
 def console(project: Project) -> Result:
-    app = project.app()
-    return paste(project, project.tracked(), name=APP, revision=app.current.number if app else 0)
+    app, files = project.app(), project.tracked()
+    if app and project.form is Form.MANIFESTS:  # its editor shows the file under the revision's name for it
+        request = app_pb2.GetAppContentRequest(namespace=project.stage.namespace, name=APP, number=app.current.number)
+        (name,) = project.client.call(request, app_pb2.GetAppContentResponse).content.source.files
+        files = {name: files[project.file.name]}
+    return paste(project, files, name=APP, revision=app.current.number if app else 0)
 
 
 def git(project: Project) -> Result:

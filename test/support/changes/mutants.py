@@ -35,11 +35,13 @@ MUTANTS: Final = (
         "a fresh clone erases documents",
         r"Data: volume \S+ has lost or changed \['document-",
         ((_DECIDE, "if not is_written:", "if True:"),),
+        first=6,
     ),
     Mutant(
         "a rollback starts the failed revision",
-        r"\(roll_back\): (Service: db worked|Data: volume \S+ has lost)",
+        r"\(roll_back\w*\): (Service: db worked|Data: volume \S+ has lost)",
         (("coordinator.apps.core.history:rollback_target", "revision.outcome != FAILED", "True"),),
+        first=24,
     ),
     Mutant(
         "a mistyped tag stops the service",
@@ -50,17 +52,25 @@ MUTANTS: Final = (
                 "-> WorkloadRecord:\n",
                 "-> WorkloadRecord:\n    return after\n",
             ),
+            (
+                "coordinator.apps.definitions.preflight:check_starts",
+                "-> list[str]:\n",
+                "-> list[str]:\n    return []\n",
+            ),
         ),
+        first=3,
     ),
     Mutant(
         "a deployment drops protection",
         r"Data: the (schedule|standby) of \S+ is gone",
         (("changes.protection:merged", "wanted.kind not in _SETTINGS", "True"),),
+        first=1,
     ),
     Mutant(
         "a client replaces an app's workload",
         r"\(apply_namesake\): Service",
         (("changes.owners:findings", "yield from conflicts(change)", "return"),),
+        first=8,
     ),
 )
 

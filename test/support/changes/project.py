@@ -69,6 +69,7 @@ class Project:
         self.damaged: set[str] = set()  # volumes that a breaking image had, since they were last read
         self.reach = Reach.NOBODY  # the widest that may be in effect
         self.tags: dict[int, str] = {}  # of each version of the database's image
+        self.has_failed = False  # an image has broken since the last rollback
         self.counts: Counter[str] = Counter()
         stage.publish(WEB, "1", 0)
         self.publish(self.source.tag)
@@ -102,6 +103,7 @@ class Project:
         version = len(self.tags) + 1
         tag = self.tags[version] = tag or str(version)
         self.log(f"  version {version} gets the tag {tag}" + (", and breaks" if breaks else ""))
+        self.has_failed |= breaks
         self.stage.publish(DB, tag, version, breaks=breaks)
         return tag
 

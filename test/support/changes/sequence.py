@@ -41,7 +41,8 @@ def run(
         seen = guarantees.observe(project)
         for number in range(steps + 2):
             begun, is_random = len(lines), 0 < number <= steps  # the first and the last deployment must work
-            name = _draw(project) if is_random else "bring_up"
+            project.chance.seed(f"{seed} {number}")
+            name = _draw(project, f"{seed} {number}") if is_random else "bring_up"
             try:
                 _step(project, number, name, may_disturb=is_random)
                 seen = guarantees.check(project, seen)
@@ -65,8 +66,7 @@ def _step(project: Project, number: int, name: str, *, may_disturb: bool) -> Non
         project.ctl("app", "update-policy", APP, "--settle=3s", f"--health-timeout={project.stage.patience_s}s")
 
 
-def _draw(project: Project) -> str:
-    while True:
-        (name,) = project.chance.choices(list(OPERATIONS), [each.weight for each in OPERATIONS.values()])
-        if all(holds(project) for holds in OPERATIONS[name].conditions):
-            return name
+def _draw(project: Project, seed: str) -> str:
+    """A weighted choice among the possible operations. Each draws its own lot, so a new one changes few sequences."""
+    lots = sorted((random.Random(f"{seed} {name}").expovariate(each.weight), name) for name, each in OPERATIONS.items())
+    return next(name for _, name in lots if all(holds(project) for holds in OPERATIONS[name].conditions))

@@ -35,8 +35,15 @@ def update(project: Project) -> None:
         project.publish(tag)  # its publisher replaces it
 
 
-@operation(is_app, weight=4)
+@operation(is_app, lambda project: project.has_failed, weight=10)
+def roll_back_after_failure(project: Project) -> None:
+    """Users roll back far more often then."""
+    roll_back(project)
+
+
+@operation(is_app, weight=2)
 def roll_back(project: Project) -> None:
+    project.has_failed = False
     result = project.ctl("app", "rollback", APP, project.timeout)
     if any(line.startswith("warning") and str(project.stage.port) in line for line in result.said.splitlines()):
         project.reach = Reach.EVERYBODY
