@@ -11,7 +11,12 @@ from typing import Final
 
 from cloudless.coordinator.apps.core.members import workloads_of
 from cloudless.coordinator.rpc.staging import Stage
-from cloudless.coordinator.workloads.core.preparation import has_other_images, running_generation, serving_revision
+from cloudless.coordinator.workloads.core.preparation import (
+    has_other_images,
+    is_running,
+    running_generation,
+    serving_revision,
+)
 from cloudless.coordinator.workloads.core.start_obstacles import Fetched, Obstacle, start_obstacle
 from cloudless.coordinator.workloads.core.waking import is_asleep
 from cloudless.coordinator.workloads.image_fetching import fetch_images
@@ -45,9 +50,10 @@ async def check_starts(stage: Stage, app: Metadata) -> list[str]:
     answers = dict(zip(checks, await asyncio.gather(*checks.values()), strict=True))
     for name, answer in answers.items():
         if answer.obstacle is not None:
+            runs = any(is_running(stage.before, each) for each in ([before[name]] if name in before else removed))
             raise FailedPrecondition(
-                f"workload/{name} {WOULD_NOT_START}: {answer.obstacle.message}; app {app.name} stays at its revision, "
-                "and the previous version still runs",
+                f"workload/{name} {WOULD_NOT_START}: {answer.obstacle.message}; app {app.name} stays at its revision"
+                + (", and the previous version still runs" if runs else ""),
                 reason=CANNOT_START,
                 remedy="correct it, or provide what is missing, and try again",
             )

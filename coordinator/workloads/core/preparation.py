@@ -68,7 +68,8 @@ def running_generation(state: State, record: WorkloadRecord) -> int:
     if record.stopped_by or record.spec.type not in rollouts.ROLLED:
         return 0
     stable, replicas = record.rollout.stable_generation if record.rollout else 0, live_replicas(state, record)
-    if any(each.generation == stable for each in replicas):
+    known = state.replicas_of(record.metadata.namespace, record.metadata.name)  # also one that waits for its node
+    if any(each.generation == stable and not (each.stopping or each.finished) for each in known):
         return stable
     return max((each.generation for each in replicas if each.status.phase in _RUNS), default=0)
 
@@ -101,5 +102,8 @@ def serving_revision(record: WorkloadRecord) -> WorkloadRevision | None:
 
 def describe(state: State, record: WorkloadRecord, preparation: Preparation) -> str:
     text = preparation.message or "prepares its new version"
-    runs = any(each.status.phase in _RUNS and state.is_ready(each.node_id) for each in live_replicas(state, record))
-    return f"{text}; the previous version still runs" if runs else text
+    return f"{text}; the previous version still runs" if is_running(state, record) else text
+
+
+def is_running(state: State, record: WorkloadRecord) -> bool:
+    return any(each.status.phase in _RUNS and state.is_ready(each.node_id) for each in live_replicas(state, record))

@@ -16,7 +16,7 @@ from cloudless.coordinator.workloads.core.scheduler.eligibility import eligible_
 from cloudless.core import references
 from cloudless.core.model import WorkloadRecord
 from cloudless.core.secret import SecretRecord
-from cloudless.core.spec import ConfigMapKeyReference, SecretKeyReference, WorkloadType
+from cloudless.core.spec import ConfigMapKeyReference, ConfigMapVolume, SecretKeyReference, SecretVolume, WorkloadType
 from cloudless.resources.configmap.model import ConfigMap
 from cloudless.resources.volume.model import PersistentVolume
 
@@ -65,18 +65,24 @@ def _missing(state: State, record: WorkloadRecord) -> Iterator[Obstacle]:
     for use in (each for each in references.secret_uses(spec) if not each.optional):
         if (stored := state.table(SecretRecord).get((namespace, use.name))) is None:
             yield Obstacle("SecretMissing", f"secret {use.name} does not exist")
-        elif isinstance(use, SecretKeyReference) and all(each.key != use.key for each in stored.secret.entries):
-            yield Obstacle("SecretKeyMissing", f"secret {use.name} has no key {use.key}")
+        elif absent := _keys(use) - {each.key for each in stored.secret.entries}:
+            yield Obstacle("SecretKeyMissing", f"secret {use.name} has no key {min(absent)}")
     for source in (each for each in references.config_map_uses(spec) if not each.optional):
         if (found := state.table(ConfigMap).get((namespace, source.name))) is None:
             yield Obstacle("ConfigMapMissing", f"config map {source.name} does not exist")
-        elif isinstance(source, ConfigMapKeyReference) and source.key not in found.spec.data:
-            yield Obstacle("ConfigMapKeyMissing", f"config map {source.name} has no key {source.key}")
+        elif absent := _keys(source) - {*found.spec.data, *found.spec.binary_data}:
+            yield Obstacle("ConfigMapKeyMissing", f"config map {source.name} has no key {min(absent)}")
     held = (
         state.table(PersistentVolume).get((namespace, name)) for _, name in claims(record.metadata.name, spec, None)
     )
     if (why := _demand(state, record).blocked) and not any(each and undecided(each) for each in held):  # a move ends
         yield Obstacle("VolumeUnavailable", why)
+
+
+def _keys(use: object) -> set[str]:
+    if isinstance(use, SecretVolume | ConfigMapVolume):
+        return {each.key for each in use.items}
+    return {use.key} if isinstance(use, SecretKeyReference | ConfigMapKeyReference) else set()
 
 
 def _demand(state: State, record: WorkloadRecord) -> VolumeDemand:

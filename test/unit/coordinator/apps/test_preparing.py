@@ -9,6 +9,7 @@ from cloudless.coordinator.core import commands as c
 from cloudless.coordinator.core.schemas import SCHEMA
 from cloudless.coordinator.fsm.dry_run import DryRun
 from cloudless.coordinator.fsm.registry import Batch
+from cloudless.coordinator.workloads.config_maps.state import PutConfigMap
 from cloudless.coordinator.workloads.core.scheduler.score import Weights
 from cloudless.coordinator.workloads.core.start_obstacles import Fetched, Obstacle, pulls_ahead_with
 from cloudless.coordinator.workloads.core.views import workload_view
@@ -17,6 +18,7 @@ from cloudless.core.model import ContainerStatus, NodeState, ReplicaPhase, Repli
 from cloudless.core.replacing import replace
 from cloudless.core.syntax.labels import APP, COMPOSE_RESTART_WITH
 from cloudless.resources.app.updates import TIMEOUT_MS
+from cloudless.resources.configmap.model import ConfigMapSpec
 from cloudless.resources.volume.model import VolumeSpec
 from cloudless.testing.fakes.fabric_model import NAMESPACE, service
 from cloudless.testing.fakes.snapshot_fabric import SnapshotFabric
@@ -141,6 +143,10 @@ OBSTACLES = {
     "volume other does not": using("rows", "other"),
     "must be on one node": using("rows", "far"),
     "space for its new volumes": using("rows", "huge"),
+    "files has no key gone": replace(
+        RECREATED,
+        volumes=(s.Volume("files", config_map=s.ConfigMapVolume("files", items=(s.FileItem("gone", "gone"),))),),
+    ),
     "has enough memory": changed(STATEFUL, resources=s.Resources(s.ResourceAmounts(memory_bytes=99 * GIB))),
     "node n1, which has its volumes": replace(STATEFUL, placement=s.Placement(node_selector={"disk": "ssd"})),
 }
@@ -150,6 +156,7 @@ OBSTACLES = {
 def test_nothing_stops_for_a_spec_that_could_not_start(cause):
     fabric = Fabric()
     before = fabric.running()
+    fabric.do(PutConfigMap(s.Metadata("files", NAMESPACE), ConfigMapSpec({"other": ""})))
     fabric.declare("far", VolumeSpec(GIB, "n2"))
     fabric.declare("huge", VolumeSpec(99 * GIB))
     fabric.deploy(OBSTACLES[cause])
@@ -166,6 +173,14 @@ def test_a_node_that_is_away_is_asked_when_it_returns():
     assert fabric.view().status.message == "waits for node n1, which is unreachable"
     fabric.set_state("n1", NodeState.READY)
     assert (fabric.running(), fabric.view().status.reason) == (before, "ImageNotFound")
+
+
+def test_the_previous_version_returns_with_its_lost_node():
+    fabric = Fabric()
+    fabric.set_state("n1", NodeState.LOST)
+    fabric.deploy(STATEFUL, image="db:typo")
+    fabric.set_state("n1", NodeState.READY)
+    assert fabric.images() == {"db:1"}
 
 
 def test_a_dependent_restarts_only_when_its_dependency_does():
