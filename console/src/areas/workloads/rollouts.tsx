@@ -77,8 +77,8 @@ export function UndoDialog({ workload, to, onClose }: { workload: Workload; to?:
       }
     >
       <p>
-        {to ? `That spec, with ${sourcesOf(to.spec)},` : "The last spec that worked and differs from this one"}{" "}
-        is rolled out as a new revision.
+        {to ? `That spec, with ${sourcesOf(to.spec)},` : "The last spec that worked and differs from this one"} is
+        rolled out as a new revision.
       </p>
       {to?.failure && <Notice>This revision has failed: {to.failure}</Notice>}
     </Confirm>
