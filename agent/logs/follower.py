@@ -28,6 +28,7 @@ from cloudless.aio.waiting import run_to_completion
 from cloudless.core.model import Assignment
 from cloudless.core.references import secret_names
 from cloudless.core.spec import all_containers
+from cloudless.core.token_bucket import TokenBucket
 from cloudless.errors import CloudlessError
 from cloudless.host.files import write_private
 from cloudless.observe import redaction
@@ -48,8 +49,7 @@ _SKIPPED: Final = Counter(
 
 @dataclass(slots=True)
 class _Followed:
-    budget_bytes: float
-    refilled_at_ms: int
+    budget: TokenBucket  # of bytes
     seen: tuple[int, int] | None = None  # the watcher's rotations and size at the last read
     unfinished: bool = False
     # The replica's secrets at the last round. Holding them masks a value that a restart has replaced since.
@@ -170,7 +170,9 @@ class LogFollower:
         secrets = _secrets_of(replica_id)
         for container, path in paths.items():
             source = LogSource(assignment.namespace, assignment.workload, replica_id, container, assignment.name)
-            followed = self._followed.setdefault(path, _Followed(self._burst_bytes, self.clock.monotonic_ms()))
+            followed = self._followed.setdefault(
+                path, _Followed(TokenBucket(burst=self._burst_bytes, rate=self.rate_bytes, period=1000))
+            )
             if not self.can_mask(assignment, container):
                 seen = self._state_of(path)
                 if followed.seen in (None, seen):
@@ -198,20 +200,19 @@ class LogFollower:
             if not final and (seen is None or (quiet and not followed.unfinished)):
                 return
             now_ms = self.clock.monotonic_ms()
-            earned = self.rate_bytes * (now_ms - followed.refilled_at_ms) / 1000
-            followed.budget_bytes = min(self._burst_bytes, followed.budget_bytes + earned)
-            followed.seen, followed.refilled_at_ms, followed.unfinished = seen, now_ms, False
+            budget_bytes = followed.budget.left(now_ms)
+            followed.seen, followed.unfinished = seen, False
             increment = await asyncio.to_thread(
                 increments.read,
                 path,
                 source,
                 self._positions.get(str(path), Position()),
                 size=None if final or seen is None else seen[1],  # later bytes have no time in the index yet
-                budget_bytes=max(int(followed.budget_bytes), self.rate_bytes if final else 0),
+                budget_bytes=max(int(budget_bytes), self.rate_bytes if final else 0),
                 flush=final or quiet,
                 mask=masking.masker(assignment, keep_lines=True),
             )
-        followed.budget_bytes = max(0, followed.budget_bytes - increment.cost_bytes)
+        followed.budget.charge(min(budget_bytes, increment.cost_bytes), now_ms)
         followed.unfinished = increment.unfinished
         _SKIPPED.inc(sum(chunk.skipped_bytes for chunk in increment.chunks))
         for outbox in list(self._outboxes.values()):

@@ -18,6 +18,7 @@ from cloudless.api.v1 import s3_gateway_pb2 as pb
 from cloudless.api.v1.bucket_pb2 import Bucket, CorsRule
 from cloudless.backups.repository.cipher import ChunkCipher
 from cloudless.core.storage.bucket_access import UNSIGNED_KEYS
+from cloudless.core.token_bucket import TokenBucket
 from cloudless.errors import CloudlessError
 from cloudless.resources.bucket.public import not_public
 
@@ -55,16 +56,8 @@ class Cache(Generic[V]):
         self._entries.pop(name, None)
 
 
-@dataclass(slots=True)
-class _TokenBucket:
-    burst: int
-    per_s: float
-    used: float = 0.0
-    at_s: float = 0.0
-
-    def available(self, now_s: float) -> bool:
-        self.used, self.at_s = max(0.0, self.used - (now_s - self.at_s) * self.per_s), now_s
-        return self.used + 1 <= self.burst
+def _allowance(burst: int, per_s: float) -> TokenBucket:
+    return TokenBucket(burst=burst, rate=per_s)
 
 
 @dataclass(frozen=True, slots=True)
@@ -87,8 +80,8 @@ class AccessCache:
         self._cors: Cache[Sequence[CorsRule]] = Cache(UNKNOWN_TTL_S, clock)
         self._seen_public: Cache[bool] = Cache(24 * 3600, clock)
         self._not_public: Cache[S3Error] = Cache(NOT_PUBLIC_TTL_S, clock)
-        self._clients: Cache[_TokenBucket] = Cache(60, clock)
-        self._all_clients = _TokenBucket(*MISSES_IN_ALL)
+        self._clients: Cache[TokenBucket] = Cache(60, clock)
+        self._all_clients = _allowance(*MISSES_IN_ALL)
         self._lookups: dict[tuple[str, str], asyncio.Event] = {}
 
     async def key(self, key_id: str, client: str) -> pb.ResolveAccessKeyResponse:
@@ -180,16 +173,16 @@ class AccessCache:
         try:
             if await fetch():
                 for allowance in allowances:
-                    allowance.used -= 1
+                    allowance.charge(-1, self._clock())
         finally:
             del self._lookups[name]
             done.set()
 
-    def _charge(self, client: str) -> list[_TokenBucket]:
-        allowances = [self._clients.get(client) or _TokenBucket(*MISSES_PER_CLIENT), self._all_clients]
+    def _charge(self, client: str) -> list[TokenBucket]:
+        allowances = [self._clients.get(client) or _allowance(*MISSES_PER_CLIENT), self._all_clients]
         self._clients.put(client, allowances[0])
-        if not all(allowance.available(self._clock()) for allowance in allowances):
+        if not all(allowance.left(self._clock()) >= 1 for allowance in allowances):
             raise S3Error("SlowDown", "too many requests have named unknown access keys or buckets; retry later")
         for allowance in allowances:
-            allowance.used += 1
+            allowance.charge(1, self._clock())
         return allowances

@@ -11,7 +11,6 @@ from __future__ import annotations
 
 import hashlib
 import hmac
-import math
 import struct
 from collections.abc import Callable
 from dataclasses import dataclass
@@ -20,6 +19,7 @@ from typing import Final
 from cloudless.core.overlay import stun
 from cloudless.core.overlay.paths import Endpoint
 from cloudless.core.overlay.stun import Message
+from cloudless.core.token_bucket import TokenBucket
 
 RELAYED: Final = b"\x10"  # no STUN message or QUIC packet starts with this byte
 ALIAS_BYTES: Final = 8
@@ -50,22 +50,8 @@ def unwrap(datagram: bytes) -> tuple[bytes, bytes] | None:
     return datagram[1:HEADER_BYTES], datagram[HEADER_BYTES:]
 
 
-class _Allowance:
-    """A token bucket that refills at `per_s` and holds at least `at_once`."""
-
-    def __init__(self, per_s: float, *, at_once: int) -> None:
-        self._per_s = per_s
-        self._at_once = max(per_s * _BURST_S, at_once)
-        self._left, self._at = 0.0, -math.inf
-
-    def take(self, amount: int, now: float) -> bool:
-        """Takes `amount` tokens; False if there are too few."""
-        self._left = min(self._left + (now - self._at) * self._per_s, self._at_once)
-        self._at = now
-        if amount > self._left:
-            return False
-        self._left -= amount
-        return True
+def _allowance(per_s: float, *, at_once: int) -> TokenBucket:
+    return TokenBucket(burst=max(per_s * _BURST_S, at_once), rate=per_s)
 
 
 @dataclass(slots=True)
@@ -73,7 +59,7 @@ class _Member:
     node_id: str
     endpoint: Endpoint
     heard_at: float
-    allowance: _Allowance
+    allowance: TokenBucket
 
 
 class Relay:
@@ -100,8 +86,8 @@ class Relay:
         self._bytes_per_s = bytes_per_s
         self._members: dict[bytes, _Member] = {}  # by alias
         self._at: dict[Endpoint, bytes] = {}  # aliases, by endpoint
-        self._allowance = _Allowance(bytes_per_s, at_once=_BURST_BYTES_MIN)
-        self._proofs = _Allowance(_PROOFS_PER_S, at_once=1)
+        self._allowance = _allowance(bytes_per_s, at_once=_BURST_BYTES_MIN)
+        self._proofs = _allowance(_PROOFS_PER_S, at_once=1)
         self._swept_at = 0.0
 
     def __len__(self) -> int:
@@ -150,7 +136,7 @@ class Relay:
         if not self._proofs.take(1, now) or not self._is_proof(key, proof, cookie):
             return False
         before = self._members.get(name)
-        allowance = before.allowance if before else _Allowance(self._bytes_per_s / 2, at_once=_BURST_BYTES_MIN)
+        allowance = before.allowance if before else _allowance(self._bytes_per_s / 2, at_once=_BURST_BYTES_MIN)
         self._forget(name)
         self._forget(self._at.get(source, b""))
         self._members[name] = _Member(node_id, source, now, allowance)

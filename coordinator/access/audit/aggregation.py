@@ -6,12 +6,12 @@ they continue. No call is lost: one that exceeds a budget is counted in a summar
 
 from __future__ import annotations
 
-from collections import OrderedDict
 from dataclasses import dataclass
 from typing import Final
 
 from cloudless.core.access.audit import DENIED, AuditRecord
 from cloudless.core.quick import replace
+from cloudless.core.token_bucket import TokenBuckets
 
 SUMMARY: Final = "Summary"  # the action of a record that counts calls of different kinds
 DELAY_MS_FIRST: Final = 1000
@@ -35,25 +35,6 @@ class _Group:
     delay_ms: int
     delay_ms_max: int
     count: int = 0
-
-
-class _Budgets:
-    """A token bucket for each key. Only the most recently charged are remembered."""
-
-    def __init__(self, *, burst: int, interval_ms: int) -> None:
-        self._slack_ms = (burst - 1) * interval_ms
-        self._interval_ms = interval_ms
-        self._full_at_ms: OrderedDict[str, int] = OrderedDict()
-
-    def take(self, key: str, now_ms: int) -> bool:
-        full_at_ms = max(self._full_at_ms.get(key, now_ms), now_ms)
-        if full_at_ms - now_ms > self._slack_ms:
-            return False
-        self._full_at_ms[key] = full_at_ms + self._interval_ms
-        self._full_at_ms.move_to_end(key)
-        if len(self._full_at_ms) > _CLIENTS_MAX:
-            self._full_at_ms.popitem(last=False)
-        return True
 
 
 class RepeatCounter:
@@ -106,8 +87,8 @@ class FailureLimiter:
     unauthenticated clients cannot use up the budget of users."""
 
     def __init__(self) -> None:
-        self._clients = _Budgets(burst=CLIENT_BURST, interval_ms=CLIENT_INTERVAL_MS)
-        self._total = _Budgets(burst=TOTAL_BURST, interval_ms=TOTAL_INTERVAL_MS)
+        self._clients = TokenBuckets(burst=CLIENT_BURST, period=CLIENT_INTERVAL_MS, keys_max=_CLIENTS_MAX)
+        self._total = TokenBuckets(burst=TOTAL_BURST, period=TOTAL_INTERVAL_MS, keys_max=_CLIENTS_MAX)
         self._repeats = RepeatCounter(FAILURE_DELAY_MS_MAX)
         self._summaries = RepeatCounter(FAILURE_DELAY_MS_MAX)
         self._rest = RepeatCounter(SUMMARY_DELAY_MS)

@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from collections import OrderedDict
 from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Final
 
 from cloudless.aio.clock import Clock
+from cloudless.core.token_bucket import TokenBuckets
 from cloudless.errors import PermissionDenied, ResourceExhausted, Unauthenticated
 
 BURST: Final = 100  # calls from one address
@@ -18,36 +18,30 @@ SOURCES_MAX: Final = 10_000
 
 
 class LoginLimit:
-    """A leaky bucket for each source address."""
+    """A token bucket for each source address."""
 
     def __init__(self, clock: Clock) -> None:
         self._clock = clock
-        self._empty_at_ms: OrderedDict[str, int] = OrderedDict()  # the source that called last is at the end
+        self._buckets = TokenBuckets(burst=BURST, period=INTERVAL_MS, keys_max=SOURCES_MAX)
         self._running = 0
 
     @contextmanager
     def call(self, source: str) -> Iterator[None]:
         """Raises ResourceExhausted (TooManyLogins)."""
         now_ms = self._clock.monotonic_ms()
-        full = self._empty_at_ms.get(source, now_ms) - now_ms > (BURST - 1) * INTERVAL_MS
+        full = self._buckets.left(source, now_ms) < 1
         if full or self._running >= CONCURRENT_MAX:
             raise ResourceExhausted(
                 f"too many login attempts from {source}" if full else "too many logins are in progress",
                 reason="TooManyLogins",
                 remedy="wait a few seconds, then try again",
             )
-        self._charge(source, 1)
+        self._buckets.charge(source, 1, now_ms)
         self._running += 1
         try:
             yield
         except (Unauthenticated, PermissionDenied):
-            self._charge(source, FAILURE_COST - 1)
+            self._buckets.charge(source, FAILURE_COST - 1, self._clock.monotonic_ms())
             raise
         finally:
             self._running -= 1
-
-    def _charge(self, source: str, calls: int) -> None:
-        now_ms = self._clock.monotonic_ms()
-        self._empty_at_ms[source] = max(self._empty_at_ms.pop(source, now_ms), now_ms) + calls * INTERVAL_MS
-        if len(self._empty_at_ms) > SOURCES_MAX:
-            self._empty_at_ms.popitem(last=False)

@@ -6,7 +6,6 @@ address. Tokens are too long to guess; the limit bounds the work that failures c
 
 from __future__ import annotations
 
-from collections import OrderedDict
 from collections.abc import Awaitable
 from typing import Any, Final
 
@@ -16,6 +15,7 @@ from cloudless.aio.clock import Clock
 from cloudless.coordinator.rpc.call import Call, Signature
 from cloudless.coordinator.rpc.pipeline import Proceed
 from cloudless.coordinator.rpc.sources import source_of
+from cloudless.core.token_bucket import TokenBuckets
 from cloudless.errors import ResourceExhausted, Unauthenticated
 
 TOO_MANY_FAILURES: Final = "TooManyFailures"
@@ -27,12 +27,12 @@ log = structlog.get_logger(__name__)
 
 
 class FailureLimit:
-    """A leaky bucket for each source. As an interceptor, it counts the calls that end with Unauthenticated, except
+    """A token bucket for each source. As an interceptor, it counts the calls that end with Unauthenticated, except
     calls with only a certificate. TLS has verified the certificate, and agents need the refusal's real reason."""
 
     def __init__(self, clock: Clock) -> None:
         self._clock = clock
-        self._empty_at_ms: OrderedDict[str, int] = OrderedDict()  # the source that failed last is at the end
+        self._buckets = TokenBuckets(burst=BURST, period=INTERVAL_MS, keys_max=SOURCES_MAX)
 
     def __call__(self, method: Signature, proceed: Proceed) -> Proceed:
         async def counted(call: Call, request: Any) -> Any:
@@ -51,15 +51,12 @@ class FailureLimit:
 
     def failed(self, peer: str) -> None:
         source, now_ms = source_of(peer), self._clock.monotonic_ms()
-        empty_at_ms = max(self._empty_at_ms.pop(source, now_ms), now_ms) + INTERVAL_MS
-        self._empty_at_ms[source] = min(empty_at_ms, now_ms + BURST * INTERVAL_MS)
-        if len(self._empty_at_ms) > SOURCES_MAX:
-            self._empty_at_ms.popitem(last=False)
+        self._buckets.charge(source, min(1, self._buckets.left(source, now_ms)), now_ms)
 
     def check(self, peer: str) -> None:
         """Raises ResourceExhausted (TooManyFailures) if the peer's address has used up its failures."""
         source, now_ms = source_of(peer), self._clock.monotonic_ms()
-        if self._empty_at_ms.get(source, now_ms) - now_ms > (BURST - 1) * INTERVAL_MS:
+        if self._buckets.left(source, now_ms) < 1:
             raise ResourceExhausted(
                 f"authentication failed, and too many attempts from {source} have failed recently",
                 reason=TOO_MANY_FAILURES,

@@ -1,0 +1,52 @@
+"""Token buckets for rate limits. Times are monotonic, in any one unit."""
+
+from __future__ import annotations
+
+from collections import OrderedDict
+
+
+class TokenBucket:
+    """Starts with `burst` tokens, and regains `rate` of them in each `period`."""
+
+    __slots__ = ("_at", "_burst", "_period", "_rate", "_used")
+
+    def __init__(self, *, burst: float, rate: float = 1, period: float = 1) -> None:
+        self._burst, self._rate, self._period = burst, rate, period
+        self._used = self._at = 0.0
+
+    def left(self, now: float) -> float:
+        """Negative while it is overdrawn."""
+        return self._burst - max(0.0, self._used - max(0.0, now - self._at) * self._rate / self._period)
+
+    def take(self, amount: float, now: float) -> bool:
+        """Takes nothing, and returns False, if there are too few."""
+        if (left := self.left(now)) < amount:
+            return False
+        self._used, self._at = self._burst - left + amount, now
+        return True
+
+    def charge(self, amount: float, now: float) -> None:
+        """May overdraw it. A negative amount is a refund."""
+        self._used, self._at = self._burst - self.left(now) + amount, now
+
+
+class TokenBuckets:
+    """A bucket for each key, which regains one token in each `period`. Only the last `keys_max` charged are kept."""
+
+    def __init__(self, *, burst: int, period: float, keys_max: int) -> None:
+        self._burst, self._period, self._keys_max = burst, period, keys_max
+        self._buckets: OrderedDict[str, TokenBucket] = OrderedDict()
+
+    def left(self, key: str, now: float) -> float:
+        return self._buckets[key].left(now) if key in self._buckets else self._burst
+
+    def take(self, key: str, now: float) -> bool:
+        if has_one := self.left(key, now) >= 1:
+            self.charge(key, 1, now)
+        return has_one
+
+    def charge(self, key: str, amount: float, now: float) -> None:
+        self._buckets[key] = self._buckets.pop(key, None) or TokenBucket(burst=self._burst, period=self._period)
+        self._buckets[key].charge(amount, now)
+        if len(self._buckets) > self._keys_max:
+            self._buckets.popitem(last=False)
