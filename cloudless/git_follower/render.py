@@ -16,6 +16,7 @@ from cloudless.manifest import Parsed, Source, parse
 from cloudless.manifest.compose_discovery import project_files
 from cloudless.manifest.compose_model import ComposeModel
 from cloudless.manifest.foreign.compose import private_files, unfetched
+from cloudless.manifest.local_work import PLACEHOLDERS
 from cloudless.resources.app import git
 
 _SUFFIXES: Final = (".yaml", ".yml", ".json")
@@ -45,7 +46,10 @@ def render(
     if not parsed.every:  # it would remove the whole app
         raise FailedPrecondition(f"there is no service or manifest in {', '.join(each.name for each in sources)}")
     for upload in parsed.uploads:
+        if upload.directory.is_dir() and all(p.name in PLACEHOLDERS for p, _ in checkout.files_below(upload.directory)):
+            continue
         what = f"{upload.at}: {checkout.shown(upload.directory)} is too large to be mounted from a repository"
+        what += ", or is listed as data, which a commit cannot import"
         raise FailedPrecondition(what, remedy="copy it into the image, or import it into a named volume")
     files = {each.name: each.data for each in sources}
     files |= {os.path.relpath(path, directory): data for each in parsed.projects for path, data in each.files.items()}

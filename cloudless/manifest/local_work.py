@@ -6,8 +6,11 @@ from collections.abc import Mapping
 from dataclasses import field
 from enum import StrEnum
 from pathlib import Path
+from typing import Final
 
 from cloudless.core.quick import quick_frozen
+
+PLACEHOLDERS: Final = (".gitkeep", ".keep", ".gitignore", ".DS_Store")  # what an empty directory has in a clone
 
 
 @quick_frozen

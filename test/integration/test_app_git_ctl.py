@@ -544,3 +544,13 @@ async def test_files_that_were_not_applied_do_not_undo_a_later_change_by_hand(fa
     assert not fabric.images()
     await fabric.ctl("app", "sync", "shop", "--no-wait")
     assert (await fabric.poll()).phase == "Applied"
+
+
+async def test_an_export_keeps_the_variables_out_of_the_mounted_repository(fabric: Fabric) -> None:
+    (variables := fabric.directory / "variables").write_text("KEY=private")
+    await fabric.follow("--env-file", str(variables))
+    await fabric.deploy("services:\n  web: {image: 'web:1', env_file: .env, volumes: ['.:/site:ro']}\n", index="hello")
+    await fabric.ctl("app", "export", "shop", str(out := fabric.directory / "out"))
+    project = json.loads(await fabric.ctl("compose", "-f", str(out / "compose.yaml"), "config", "--format", "json"))
+    site = out / "source" / project["services"]["web"]["volumes"][-1]["source"]
+    assert (project["name"], sorted(each.name for each in site.iterdir())) == ("shop", ["compose.yaml", "index"])

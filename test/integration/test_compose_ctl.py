@@ -329,3 +329,14 @@ async def test_the_credentials_of_a_file_reach_only_the_services_of_their_regist
     assert pull_secrets(shop)["shop-web"] == ["own"]
     shop.edit("{secret: own}", "hunter3")
     assert "hunter3" not in (await shop.ctl("compose up -d", 2)).err
+
+
+async def test_a_service_in_the_network_of_another_is_stopped_alone(shop):
+    shop.edit("profiles: [debug]", "network_mode: 'service:db'")
+    alone, running = ((), ["with-debug"]), ((), [])
+    steps = [("up -d", running), ("stop debug", alone), ("start db", alone), ("start debug", running)]
+    for line, wanted in (*steps, ("down debug", alone), ("up -d", running)):
+        await shop.ctl(f"compose {line}")
+        record = shop.state.workloads["default", "shop-db"]
+        assert (record.stopped_by, [each.name for each in record.stopped_containers]) == wanted, line
+    assert "debug stops too" in (await shop.ctl("compose stop db")).err

@@ -307,6 +307,7 @@ def test_a_private_registry_needs_one_command(ours: Tool, private: images.Debian
     assert up("2") == "2"
 
 
+@pytest.mark.soak
 def test_a_service_in_the_network_of_another_stops_and_starts_alone(
     ours: Tool, registry: images.DebianRegistry
 ) -> None:

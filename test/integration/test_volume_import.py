@@ -19,6 +19,7 @@ import pytest
 
 from cloudless.agent.volumes import filesystems
 from cloudless.archive import segments
+from cloudless.ctl.commands.volume import upload_snapshots
 from cloudless.ctl.commands.volume.target import Target
 from cloudless.dev.fabric import AgentPlan, LocalFabric
 from cloudless.errors import CloudlessError, FailedPrecondition
@@ -278,25 +279,37 @@ def test_settings_follow_their_source_at_any_size_and_keep_their_owners(fabric: 
     assert shell(fabric, "ls /site; ls /small").split() == ["edited", "edited", "large", "own"]
 
 
-def test_a_second_checkout_deletes_only_settings_and_that_can_be_undone(fabric: LocalFabric, tmp_path: Path) -> None:
-    def apply(checkout: str, files: dict[str, bytes], settings: list[str]) -> str:
+def test_a_second_checkout_deletes_only_settings_and_that_can_be_undone(
+    fabric: LocalFabric, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def apply(checkout: str, files: dict[str, bytes], settings: list[str], *flags: str) -> str:
         for directory in ("uploads", "site"):
-            (tmp_path / checkout / directory).mkdir(parents=True)
+            (tmp_path / checkout / directory).mkdir(parents=True, exist_ok=True)
             for name, data in files.items():
                 (tmp_path / checkout / directory / name).write_bytes(data)
         service = {"volumes": ["./uploads:/uploads", "./site:/site"], "x-cloudless": {"settings": settings}}
-        return fabric.ctl("apply", "-f", project(tmp_path / checkout, service, name="wiki")).stderr
+        return fabric.ctl("apply", "-f", project(tmp_path / checkout, service, name="wiki"), *flags).stderr
 
     def files(volume: str) -> dict[str, bytes]:
         return {each.name: each.read_bytes() for each in data_of(fabric, volume).iterdir()}
 
     old, new = {"scan.pdf": bytes(MIB), "index": b"old"}, {"index": b"new", "large": bytes(MIB)}
     apply("old", old, ["/uploads", "/site"])  # as release 0.2 recorded its guess
+    assert re.findall("would delete .*: (.*)", apply("new", new, ["/site"], "--dry-run=server")) == ["scan.pdf"]
     said = apply("new", new, ["/site"])
     (site, _), (uploads, _) = undo = sorted(re.findall(r"volume restore (\S+) (\S+);", said))
     assert (files(site), files(uploads)) == (new, old | new)
     assert re.findall(r"deleting from volume/(\S+) .*: (.*)", said) == [(site, "scan.pdf")]
     assert f"replacing in volume/{uploads}: index" in said
+
+    def no_room(*_: Any, **__: Any) -> str:
+        raise FailedPrecondition("no room")
+
+    monkeypatch.setattr(upload_snapshots, "take", no_room)
+    assert "it keeps index" in apply("third", {"other": bytes(MIB)}, ["/site"])
+    with pytest.raises(FailedPrecondition, match="would replace index"):
+        apply("third", {"index": b"stale"}, ["/site"])
+    assert files(site)["index"] == files(uploads)["index"] == b"new"
     for volume, snapshot in undo:
         fabric.ctl("volume", "restore", volume, snapshot, "--yes")
         assert files(volume) == old

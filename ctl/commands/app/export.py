@@ -44,7 +44,7 @@ def export(
     timeout: options.Timeout = TIMEOUT,
     format: options.DataOutput = "table",
 ) -> None:
-    """Write an app to a directory, from which Docker Compose or another fabric can run it.
+    """Write an app to a directory, for Docker Compose or another fabric.
 
     source/ has the files that the app was applied from, variables.env their variables, and resources.yaml the native
     manifests, with uploaded files and secrets. A Compose app also gets its mounted files, and a compose.yaml for

@@ -49,6 +49,8 @@ class Terminal(sequence.FrontEnd):
             from cloudless.ctl.commands.compose import registry_auth
 
             registry_auth.offer(self.app, read, agreed=self.registry_auth, asks=self.offers_import)
+        if options.dry_run:
+            _preview_uploads(self.app, read)
 
     def upload(self, read: Parsed) -> None:
         if read.uploads or self.offers_import or self.import_data:
@@ -71,4 +73,12 @@ def preview(app: App, read: Parsed, settings: ComposeSettings) -> list[Finding]:
         return []
     for each in findings:
         app.note_finding(each)
+    _preview_uploads(app, read)
     return findings
+
+
+def _preview_uploads(app: App, read: Parsed) -> None:
+    if read.uploads:
+        from cloudless.ctl.commands.compose import volume_uploads
+
+        volume_uploads.preview(app, read)

@@ -60,6 +60,24 @@ def upload_all(app: App, parsed: Parsed, *, timeout_ms: int, choice: Choice = Ch
     work.place_linked()
 
 
+def preview(app: App, parsed: Parsed) -> None:
+    """Names the files that `upload_all` would delete or replace. Changes nothing."""
+    for each in (each for each in parsed.uploads if each.holds in (Holds.SETTINGS, Holds.MERGED)):
+        target = Target(app, each.namespace, each.volume, timeout_ms=0)
+        try:
+            if (volume := target.get()) is None or not volume.status.node_id or target.state() is None:
+                continue
+            listing = mirror.listing_of(each.directory, each.owner, each.unfetched)
+            plan = mirror.plan(target, listing, deletes=each.holds is Holds.SETTINGS)
+        except CloudlessError as error:
+            app.note(f"note: cannot tell which files volume/{each.volume} would lose: {error.message}")
+            continue
+        if plan.deleted:
+            app.note(f"warning: would delete in volume/{each.volume}: {table.safe(listed(plan.deleted, _NAMED_MAX))}")
+        if plan.replaced and not each.is_small:  # else `changed_files` names them
+            app.note(f"note: would replace in volume/{each.volume}: {table.safe(listed(plan.replaced, _NAMED_MAX))}")
+
+
 class _Uploads:
     def __init__(self, app: App, parsed: Parsed, timeout_ms: int, choice: Choice) -> None:
         self._app, self._parsed, self._timeout_ms, self._choice = app, parsed, timeout_ms, choice

@@ -18,10 +18,10 @@ from cloudless.ctl.commands.cp import transfer
 from cloudless.ctl.commands.volume.target import Target
 from cloudless.ctl.output.progress import Progress
 from cloudless.host import portable
+from cloudless.manifest.local_work import PLACEHOLDERS
 
 _BATCH_ENTRIES: Final = 2_000
 _BATCH_BYTES: Final = 256 * 2**20
-_PLACEHOLDERS: Final = (".gitkeep", ".keep", ".gitignore", ".DS_Store")  # what an empty directory has in a clone
 
 
 @dataclass(frozen=True, slots=True)
@@ -44,7 +44,7 @@ class Listing:
         A source without files deletes nothing: it is more likely a disk that is not mounted, or an incomplete checkout.
         What left the source while it was not mirrored stays too, because the user was promised that."""
         items, is_mirrored = dict(self.items), copied.get(digests.TOP) == digests.MIRRORED
-        has_files = any(e.digest != digests.DIRECTORY and Path(n).name not in _PLACEHOLDERS for n, e in items.items())
+        has_files = any(e.digest != digests.DIRECTORY and Path(n).name not in PLACEHOLDERS for n, e in items.items())
         top = items.pop(digests.TOP, None)
         gone = {name for name in copied if name != digests.TOP and self._has_left(name, copied[name])}
         gone = gone if deletes and (has_files or not is_mirrored) else set()

@@ -50,7 +50,8 @@ def warn(mounter: Mounter, mount: Mount, project: Project, directory: Path) -> N
     if withheld := [each for each in below if each not in present and project.workstation.is_file(each)]:
         name = withheld[0].relative_to(directory).as_posix()
         remedy = f"if the service reads them there, also mount ./{project.shown(withheld[0])} at {mount.target}/{name}"
-        mounter.warn(mount.at, f"the app's variables are not in {mount.target}", remedy, reason=REASON)
+        remedy += "" if mount.read_only else f"; if release 0.2 deployed it, delete the {name} that it left there"
+        mounter.warn(mount.at, f"the app's variables are not copied to {mount.target}", remedy, reason=REASON)
     if project.workstation.is_entry(directory / ".git/HEAD"):
         present.append(directory / ".git")
     if present:

@@ -97,3 +97,11 @@ def test_a_submodule_that_only_the_commit_lists_is_reported(tmp_path: Path) -> N
     (tmp_path / "theme").mkdir()
     with pytest.raises(FailedPrecondition, match="submodule theme"):
         render(WORK, tmp_path, b"", lambda _: {}, (tmp_path / "theme",))
+
+
+def test_a_data_directory_may_have_a_placeholder_in_the_repository(tmp_path: Path) -> None:
+    write(tmp_path, {"volumes": ["./uploads:/u"], "x-cloudless": {"data": ["/u"]}}, {"uploads/.gitkeep": ""})
+    assert uploaded(render(WORK, tmp_path, b"", lambda _: {})[0]) == "[]"
+    (tmp_path / "uploads/scan.pdf").touch()
+    with pytest.raises(FailedPrecondition, match="listed as data"):
+        render(WORK, tmp_path, b"", lambda _: {})
