@@ -46,7 +46,7 @@ class TokenBuckets:
         return has_one
 
     def charge(self, key: str, amount: float, now: float) -> None:
-        self._buckets[key] = self._buckets.pop(key, None) or TokenBucket(burst=self._burst, period=self._period)
+        self._buckets[key] = self._buckets.pop(key, TokenBucket(burst=self._burst, period=self._period))
         self._buckets[key].charge(amount, now)
         if len(self._buckets) > self._keys_max:
             self._buckets.popitem(last=False)
