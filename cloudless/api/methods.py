@@ -12,41 +12,38 @@ from __future__ import annotations
 
 import importlib
 from collections.abc import Callable, Generator, Iterator
-from dataclasses import dataclass
-from typing import Any, Generic, Protocol, TypedDict, TypeVar, Unpack, cast
+from typing import TYPE_CHECKING, Any, Generic, Protocol, TypedDict, TypeVar, Unpack, cast
 
 Request = TypeVar("Request")
 Response = TypeVar("Response")
 Item = TypeVar("Item")
 
 
-@dataclass(frozen=True, slots=True, repr=False)  # a request may hold secret values
-class Call:
-    """A unary call, with retries. Results in the response."""
+if TYPE_CHECKING:
+    from cloudless.api.call import Call
 
-    service: str
-    method: str
-    request: Any
-    write: bool = False
-    at_most_once: bool = False
+    class Transport(Protocol):
+        """The blocking transport of `cloudless.client`, which documents these methods."""
 
+        def call(
+            self,
+            service: str,
+            method: str,
+            request: Any,
+            *,
+            write: bool,
+            at_most_once: bool,
+            timeout_ms: int | None = None,
+        ) -> Any: ...
 
-class Transport(Protocol):
-    """The blocking transport of `cloudless.client`, which documents these methods."""
+        def pages(self, service: str, method: str, request: Any, field: str) -> tuple[list[Any], int]: ...
 
-    def call(
-        self, service: str, method: str, request: Any, *, write: bool, at_most_once: bool, timeout_ms: int | None = None
-    ) -> Any: ...
+        def stream(
+            self, service: str, method: str, request: Any, *, timeout_ms: int | None = None
+        ) -> tuple[Iterator[Any], Callable[[], None]]: ...
 
-    def pages(self, service: str, method: str, request: Any, field: str) -> tuple[list[Any], int]: ...
-
-    def stream(
-        self, service: str, method: str, request: Any, *, timeout_ms: int | None = None
-    ) -> tuple[Iterator[Any], Callable[[], None]]: ...
-
-
-class _Options(TypedDict, total=False):
-    timeout_ms: int | None
+    class _Options(TypedDict, total=False):
+        timeout_ms: int | None
 
 
 class Rpc(Generic[Request, Response]):
@@ -69,6 +66,8 @@ class Rpc(Generic[Request, Response]):
 
     def call(self, request: Request) -> Call:
         """The step that makes a unary call."""
+        from cloudless.api.call import Call
+
         return Call(self.service, self.name, request, write=self._writes(request), at_most_once=self._at_most_once)
 
     def _writes(self, request: Request) -> bool:

@@ -13,7 +13,7 @@ from aiohttp import web
 
 from cloudless.aio import work_pool
 from cloudless.aio.from_thread import blocking
-from cloudless.api.methods import Call
+from cloudless.api.call import Call
 from cloudless.api.v1 import control_pb2, convert
 from cloudless.console import app_source, diffs
 from cloudless.console.account import admit

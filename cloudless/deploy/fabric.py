@@ -9,7 +9,8 @@ from functools import cache
 from typing import TYPE_CHECKING, Any, Final
 
 from cloudless.api import rpc
-from cloudless.api.methods import Call, Request, Response, Unary
+from cloudless.api.call import Call
+from cloudless.api.methods import Request, Response, Unary
 from cloudless.core.syntax.labels import COMPOSE_CONTENT
 from cloudless.deploy import compose_apps
 from cloudless.errors import FailedPrecondition, NotFound

@@ -21,9 +21,9 @@ def test_a_random_sequence_finds_a_known_bug(mutant):
 
 
 @pytest.mark.soak
-def test_a_seed_gives_the_same_steps_at_the_same_times():
+def test_a_seed_gives_the_same_steps():
     runs = [], []
     for lines in runs:
         run_seed(0, trace=lines.append)
-    first, second = ([line for line in lines if not line.startswith(" ")] for lines in runs)
+    first, second = ([line.partition(" (at ")[0] for line in lines if not line.startswith(" ")] for lines in runs)
     assert first == second

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any, TypeVar
 import grpc
 
 from cloudless.aio.from_thread import blocking
-from cloudless.api.methods import Call
+from cloudless.api.call import Call
 from cloudless.client._calls import routing as _routing
 from cloudless.client._calls.retries import Retries
 from cloudless.client._calls.routing import HEALTH_CHECK, Round, Router, is_response, without_findings

@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from typing import Any, TypeAlias, TypeVar
 
 from cloudless.aio.clock import SystemClock
-from cloudless.api.methods import Call as Call
+from cloudless.api.call import Call as Call
 from cloudless.client._calls.resuming import Cursor, Pages
 from cloudless.client._calls.retries import deadline
 from cloudless.errors import CloudlessError, InvalidArgument

@@ -18,7 +18,7 @@ from cloudless.errors import CloudlessError, DeadlineExceeded
 from cloudless.identity.channel import open_sync_channel
 
 if TYPE_CHECKING:
-    from cloudless.api.methods import Call
+    from cloudless.api.call import Call
     from cloudless.identity.credentials import Credentials
 
 T = TypeVar("T")

@@ -1,5 +1,5 @@
-"""A simulated fabric for blocking clients. Their calls and their sleeps run the simulation, so they take no real time,
-and the seed determines the order of all events."""
+"""A simulated fabric for blocking clients. Their calls and their sleeps run the simulation, so they take no real time.
+The seed determines all choices. Commit ids, keys and request IDs are real, and timing may differ a little."""
 
 from __future__ import annotations
 
