@@ -23,6 +23,7 @@ MOVED: dict[str, str] = {
     "backups.retrieval": "backups.control_plane.retrieval",
     "backups.sealing": "backups.control_plane.sealing",
     "clock": "aio.clock",
+    "compose_settings": "core.translated.compose_settings",
     "core.annotation_rules": "core.rules.annotation",
     "core.audit": "core.access.audit",
     "core.authority": "core.access.authority",

@@ -7,7 +7,7 @@ from typing import Final
 from cloudless.changes import data, dependencies, owners, protection
 from cloudless.changes.change import Change, Intent, Resource, Stored
 from cloudless.changes.finding import Finding
-from cloudless.core.spec import Metadata, WorkloadSpec
+from cloudless.core.spec import Metadata, WorkloadSpec, all_containers
 
 KINDS: Final = owners.KINDS  # the written kinds that a rule reads
 
@@ -31,4 +31,10 @@ def plan(change: Change) -> list[Finding]:
 
 def is_trivial(metadata: Metadata, spec: WorkloadSpec, new_metadata: Metadata, new_spec: WorkloadSpec) -> bool:
     """A fast test that this update of one workload has no finding."""
-    return not owners.is_owned(metadata) and not owners.is_owned(new_metadata) and spec == new_spec
+    if owners.is_owned(metadata) or owners.is_owned(new_metadata):
+        return False
+    return spec == new_spec or (
+        not (spec.volumes or new_spec.volumes)
+        and spec.replica_annotations == new_spec.replica_annotations
+        and not any(each.env_from or any(one.value_from for one in each.env) for each in all_containers(new_spec))
+    )

@@ -10,7 +10,7 @@ from cloudless.changes.finding import Finding
 from cloudless.client import _manifests
 from cloudless.client._calls.findings import warn_of
 from cloudless.client._results import Applied, Manifests
-from cloudless.compose_settings import ComposeSettings
+from cloudless.core.translated.compose_settings import ComposeSettings
 from cloudless.deploy import NOTHING, compose_apps, sequence
 from cloudless.deploy.fabric import Fabric
 from cloudless.deploy.requests import manifests_source

@@ -11,7 +11,7 @@ from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
-from cloudless.compose_settings import ComposeSettings
+from cloudless.core.translated.compose_settings import ComposeSettings
 from cloudless.deploy import NOTHING
 from cloudless.deploy.fabric import Fabric
 from cloudless.deploy.projects import as_apps

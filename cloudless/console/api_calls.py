@@ -13,6 +13,7 @@ from aiohttp import web
 from yarl import URL
 
 from cloudless.aio import work_pool
+from cloudless.changes.finding import Finding
 from cloudless.client._calls.rpcs import rpcs
 from cloudless.console.account import admit
 from cloudless.console.api_table import api_table
@@ -69,8 +70,14 @@ async def serve(exchange: Exchange) -> web.StreamResponse:
     request_id, age = request.headers.get("Idempotency-Key", ""), request.headers.get(REQUEST_AGE_METADATA, "0")
     if not (_REQUEST_ID.fullmatch(request_id) and _AGE.fullmatch(age)):
         raise InvalidArgument("Idempotency-Key or Cloudless-Request-Age is malformed", reason="BadRequestId")
-    response = await exchange.api.call(route.method, message, request_id=request_id, age_ms=int(age))
-    return answer(await json_of(response), status=route.status)
+    found: list[Finding] = []
+    response = await exchange.api.call(
+        route.method, message, request_id=request_id, age_ms=int(age), on_finding=found.append
+    )
+    answered = answer(await json_of(response), status=route.status)
+    if found:
+        answered.headers["Cloudless-Findings"] = json.dumps(list(map(str, found)))
+    return answered
 
 
 async def _stream(exchange: Exchange, route: Route, message: Any) -> web.StreamResponse:

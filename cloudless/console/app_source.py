@@ -11,11 +11,11 @@ from typing import Any, Final
 
 from cloudless.api.v1 import app_pb2
 from cloudless.changes.owners import PASTED_DIRECTORY
-from cloudless.compose_settings import ComposeSettings
 from cloudless.console.account import ask
 from cloudless.console.host import Api
 from cloudless.console.project_files import File, Mounted, ProjectFiles
 from cloudless.core.syntax.labels import COMPOSE_PROJECT
+from cloudless.core.translated.compose_settings import ComposeSettings
 from cloudless.errors import NotFound
 from cloudless.manifest import Source
 from cloudless.manifest.compose_discovery import project_files

@@ -2,16 +2,26 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncGenerator, AsyncIterator
+from collections.abc import AsyncGenerator, AsyncIterator, Callable
 from typing import Any, Protocol
 
 from aiohttp import web
+
+from cloudless.changes.finding import Finding
 
 
 class Api(Protocol):
     """The public API, called as one user. `method` is an RPC's name. Failures are raised as CloudlessError."""
 
-    async def call(self, method: str, request: Any, *, request_id: str = "", age_ms: int = 0) -> Any:
+    async def call(
+        self,
+        method: str,
+        request: Any,
+        *,
+        request_id: str = "",
+        age_ms: int = 0,
+        on_finding: Callable[[Finding], None] = ...,
+    ) -> Any:
         """A page that retries a write repeats its `request_id`, with the time since its first attempt."""
         ...
 

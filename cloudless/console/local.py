@@ -6,14 +6,16 @@ import hashlib
 import logging
 import os
 import secrets
-from collections.abc import AsyncGenerator, AsyncIterator
+from collections.abc import AsyncGenerator, AsyncIterator, Callable
 from contextlib import asynccontextmanager
 from typing import Any, Final
 
 from aiohttp import web
 
 from cloudless.aio.clock import Clock
+from cloudless.changes.finding import Finding
 from cloudless.client._calls.async_transport import AsyncTransport, OpenStream
+from cloudless.client._calls.routing import findings_to
 from cloudless.client._calls.rpcs import rpcs
 from cloudless.console import sessions
 from cloudless.console.host import Api
@@ -90,10 +92,19 @@ class LocalHost:
             raise sessions.not_logged_in()
         return self
 
-    async def call(self, method: str, request: Any, *, request_id: str = "", age_ms: int = 0) -> Any:
+    async def call(
+        self,
+        method: str,
+        request: Any,
+        *,
+        request_id: str = "",
+        age_ms: int = 0,
+        on_finding: Callable[[Finding], None] = lambda _: None,
+    ) -> Any:
         call = rpcs()[method].call(request)
         options = {"write": call.write, "at_most_once": call.at_most_once, "request_id": request_id, "age_ms": age_ms}
-        return await self.transport.call(call.service, method, request, **options)  # type: ignore[arg-type]
+        with findings_to(on_finding):
+            return await self.transport.call(call.service, method, request, **options)  # type: ignore[arg-type]
 
     async def stream(self, method: str, request: Any) -> AsyncGenerator[Any, None]:
         stream = OpenStream(self.transport, rpcs()[method].service, method, request, timeout_ms=None)

@@ -7,9 +7,9 @@ from collections.abc import Collection, Sequence
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 
-from cloudless.compose_settings import ComposeSettings
 from cloudless.core.syntax.labels import APP, COMPOSE_PROJECT, COMPOSE_SERVICE
 from cloudless.core.translated.compose_names import dns_label, label_value
+from cloudless.core.translated.compose_settings import ComposeSettings
 from cloudless.deploy import Deployed, compose_apps
 
 if TYPE_CHECKING:

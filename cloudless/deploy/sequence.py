@@ -16,8 +16,8 @@ from typing import TYPE_CHECKING, Any, Final
 from cloudless.changes import planner
 from cloudless.changes.change import Intent
 from cloudless.changes.finding import Finding, Level, Reason, other_warnings
-from cloudless.compose_settings import ComposeSettings
 from cloudless.core.syntax.labels import COMPOSE_SERVICE
+from cloudless.core.translated.compose_settings import ComposeSettings
 from cloudless.deploy import NOTHING, leftovers, preview, projects, requests
 from cloudless.deploy.fabric import Fabric
 from cloudless.deploy.writes import Outcome, Writes

@@ -9,7 +9,7 @@ from typing import Final
 
 from cloudless.api.v1 import app_follower_pb2 as pb
 from cloudless.api.v1 import app_pb2
-from cloudless.compose_settings import ComposeSettings
+from cloudless.core.translated.compose_settings import ComposeSettings
 from cloudless.errors import FailedPrecondition
 from cloudless.git_follower.checkout import Checkout
 from cloudless.manifest import Parsed, Source, parse

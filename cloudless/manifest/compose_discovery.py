@@ -7,7 +7,6 @@ from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
 
-from cloudless.compose_settings import listed_files
 from cloudless.manifest.compose_files import DEFAULT_NAMES, OVERRIDE_NAMES
 
 
@@ -25,6 +24,12 @@ def project_files(
     return [Path(name) for name in listed_files(variables, home)] or (
         main and main + first_file(home, OVERRIDE_NAMES, is_file)
     )
+
+
+def listed_files(variables: Mapping[str, str], directory: Path) -> list[str]:
+    """The files that COMPOSE_FILE names."""
+    names = variables.get("COMPOSE_FILE", "").split(variables.get("COMPOSE_PATH_SEPARATOR") or os.pathsep)
+    return [str(directory / name) for name in names if name]
 
 
 def first_file(directory: Path, names: Sequence[str], is_file: Callable[[Path], bool] = os.path.isfile) -> list[Path]:

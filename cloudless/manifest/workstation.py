@@ -14,7 +14,7 @@ from itertools import islice
 from pathlib import Path
 from typing import Final
 
-from cloudless.compose_settings import ComposeSettings
+from cloudless.core.translated.compose_settings import ComposeSettings
 from cloudless.host import portable
 from cloudless.manifest.compose_model import ComposeModel
 from cloudless.yamlfile.loader import BYTES_MAX

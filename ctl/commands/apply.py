@@ -13,8 +13,8 @@ import typer
 from cloudless.api.v1 import control_pb2
 from cloudless.changes.finding import Finding
 from cloudless.client._workload_status import is_stopped
-from cloudless.compose_settings import ComposeSettings
 from cloudless.core.syntax.labels import COMPOSE_SERVICE
+from cloudless.core.translated.compose_settings import ComposeSettings
 from cloudless.ctl import resources
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import duration_ms

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any
 
 from cloudless.api import rpc
 from cloudless.changes.finding import Reason
-from cloudless.compose_settings import ComposeSettings
+from cloudless.core.translated.compose_settings import ComposeSettings
 from cloudless.ctl import resources
 from cloudless.ctl.app import App
 from cloudless.ctl.cli import options

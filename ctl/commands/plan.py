@@ -14,7 +14,7 @@ import typer
 from cloudless.api import rpc
 from cloudless.api.v1 import control_pb2
 from cloudless.changes.finding import Finding, Level
-from cloudless.compose_settings import ComposeSettings
+from cloudless.core.translated.compose_settings import ComposeSettings
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import duration_ms, usage
 from cloudless.ctl.cli import options

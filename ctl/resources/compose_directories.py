@@ -9,7 +9,6 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
-from cloudless.compose_settings import listed_files as listed_files
 from cloudless.ctl.app import App
 
 _NATIVE: Final = re.compile(rb"""apiVersion["']?: *["']?cloudless\.dev/""")
@@ -22,7 +21,13 @@ def nearest_project(environment: Mapping[str, str], directory: Path) -> list[str
     """The files of the project in an absolute directory, or else in the nearest parent that has one."""
     directory = Path(os.path.normpath(directory))
     found = (_project_files(environment, home) for home in (directory, *directory.parents))
-    return listed_files(environment, Path()) or [os.path.relpath(each) for each in next(filter(None, found), [])]
+    return listed_files(environment) or [os.path.relpath(each) for each in next(filter(None, found), [])]
+
+
+def listed_files(environment: Mapping[str, str]) -> list[str]:
+    from cloudless.manifest import compose_discovery
+
+    return compose_discovery.listed_files(environment, Path())
 
 
 def divide(app: App, directory: Path, entries: list[Path]) -> tuple[dict[Path, list[Path]], list[Path]]:

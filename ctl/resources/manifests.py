@@ -11,7 +11,7 @@ from functools import cache
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
-from cloudless.compose_settings import ComposeSettings
+from cloudless.core.translated.compose_settings import ComposeSettings
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import usage
 from cloudless.ctl.resources import compose_directories
@@ -44,7 +44,7 @@ def read_all(
 ) -> Parsed:
     """Parses all files. If there are problems, prints them and raises InvalidArgument with `consequence` appended.
     With `compose`, a project that is an app gets the names of that app, unless the fabric must not be asked."""
-    files = files or compose_directories.listed_files(app.environment, Path())
+    files = files or compose_directories.listed_files(app.environment)
     if not files:
         raise usage("no manifest was given", "give files or directories with -f, or - for stdin")
     bundles, files = _dag_bundles(files, recursive=recursive)

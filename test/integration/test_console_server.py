@@ -255,6 +255,12 @@ async def shop(coordinator, tmp_path, monkeypatch):
     return lambda: {name: each.spec for (_, name), each in coordinator.state.workloads.items()}
 
 
+async def test_a_page_gets_the_findings_on_its_write(console, shop):
+    async with console.request("DELETE", "/v1/workloads/shop-web") as answer:
+        (finding,) = json.loads(answer.headers["Cloudless-Findings"])
+    assert finding.startswith("workload/shop-web belongs to app shop, whose next deployment creates it again")
+
+
 async def test_an_app_from_a_directory_is_edited_without_that_directory(console, shop):
     named, before = {"namespace": "default", "name": "shop"}, shop()
 

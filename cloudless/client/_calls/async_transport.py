@@ -14,7 +14,7 @@ from cloudless.aio.from_thread import blocking
 from cloudless.api.call import Call
 from cloudless.client._calls import routing as _routing
 from cloudless.client._calls.retries import Retries
-from cloudless.client._calls.routing import HEALTH_CHECK, Round, Router, is_response, without_findings
+from cloudless.client._calls.routing import HEALTH_CHECK, Round, Router, findings_to, is_response
 from cloudless.errors import CloudlessError, DeadlineExceeded
 from cloudless.identity.channel import open_channel, write_to
 
@@ -41,7 +41,7 @@ class AsyncTransport(Router):
         """Runs a deployment in a thread, because it reads files. It gets a function that makes a call."""
 
         async def send(call: Call) -> Any:
-            with without_findings():
+            with findings_to(lambda _: None):
                 return await self.call(call.service, call.method, call.request, write=call.write)
 
         with blocking(send) as from_thread:

@@ -46,7 +46,7 @@ if TYPE_CHECKING:
 HEDGE_MS: Final = 1_000
 # A coordinator that was unreachable is tried last for this long.
 AVOIDED_MS: Final = 5_000
-_SHOWS_FINDINGS: Final = ContextVar("shows_findings", default=True)
+_RECEIVER: Final[ContextVar[Callable[[Finding], None]]] = ContextVar("receiver of findings")
 HEALTH_CHECK: Final = "/grpc.health.v1.Health/Check"
 
 # A coordinator that starts or stops can break a handshake, so another one is tried before these are reported.
@@ -78,13 +78,13 @@ def closed_error() -> FailedPrecondition:
 
 
 @contextmanager
-def without_findings() -> Iterator[None]:
-    """For the calls of a deployment. A single one may have findings that the whole does not."""
-    token = _SHOWS_FINDINGS.set(False)
+def findings_to(receiver: Callable[[Finding], None]) -> Iterator[None]:
+    """Replaces `on_finding` for the calls of this thread or task."""
+    token = _RECEIVER.set(receiver)
     try:
         yield
     finally:
-        _SHOWS_FINDINGS.reset(token)
+        _RECEIVER.reset(token)
 
 
 class Round:
@@ -232,12 +232,12 @@ class Router:
         for key, value in trailers or ():
             if key == COORDINATORS_NOW_TRAILER and self._on_learnt is not None:
                 self._learn(address, tuple(part for part in str(value).split(",") if part))
-            elif key == FINDINGS_TRAILER and _SHOWS_FINDINGS.get():
+            elif key == FINDINGS_TRAILER:
                 from cloudless.api.v1.change_pb2 import ChangePlan
                 from cloudless.changes.finding import Finding
 
                 for each in ChangePlan.FromString(value).findings:
-                    self._on_finding(Finding.of(each))
+                    _RECEIVER.get(self._on_finding)(Finding.of(each))
             elif key == TRUST_TRAILER and self._credentials is not None:
                 self._outdated = self._outdated or value != bundle_digest(self._credentials.bundle_pem)
 

@@ -67,7 +67,7 @@ class Transport(Router):
 
     def send(self, call: Call) -> Any:
         """`deploy.fabric.Fabric.send`."""
-        with _routing.without_findings():
+        with _routing.findings_to(lambda _: None):
             return self.call(call.service, call.method, call.request, write=call.write)
 
     def run_blocking(self, work: Callable[[Callable[[Call], Any]], T]) -> T:

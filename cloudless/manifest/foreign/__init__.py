@@ -10,7 +10,7 @@ refused.
     compose        converts that tree; `fields` is its table, `deploying` and most other modules convert one topic
                    each; `routes` makes ingresses from what `traefik_*`, `caddy_*` and `virtual_hosts` read
 
-May import: `compose_settings`, `core`, `manifest` and `resources`.
+May import: `core`, `manifest` and `resources`.
 """
 
 from __future__ import annotations

@@ -62,6 +62,9 @@ export function withQuery(path: string, query: Query = {}): string {
   return search.size ? `${path}?${search}` : path;
 }
 
+/** What the planner found in the latest write that had findings. */
+export const findings = new Store<string[]>([]);
+
 interface RequestOptions {
   query?: Query;
   body?: unknown;
@@ -80,6 +83,8 @@ export async function request<T>(verb: string, path: string, options: RequestOpt
   if (body !== undefined) headers["Content-Type"] = "application/json";
   const init = { method: verb, headers, signal, body: JSON.stringify(body) };
   const response = await fetch(withQuery(path, query), init).catch(broken);
+  const found = response.headers.get("Cloudless-Findings");
+  if (found) findings.set(JSON.parse(found));
   if (response.ok) return response.json().catch(broken);
   // A late answer to an earlier session must not end the current one.
   if (response.status === 401 && token && token === csrfToken.get()) setCsrfToken("");

@@ -1,4 +1,5 @@
 import { CircleAlert, CircleCheck, X } from "lucide-react";
+import { findings } from "@/api/client";
 import { Store, useStore } from "@/api/store";
 import { IconButton } from "./button";
 import { ErrorText } from "./states";
@@ -6,6 +7,7 @@ import { ErrorText } from "./states";
 interface Toast {
   id: number;
   text?: string;
+  warning?: string;
   error?: unknown;
 }
 
@@ -31,13 +33,17 @@ export function toastError(error: unknown): void {
   show({ error });
 }
 
+findings.subscribe(() => {
+  for (const warning of findings.get()) show({ warning });
+});
+
 export function Toasts() {
   return (
     <div className="toasts" role="status">
-      {useStore(toasts).map(({ id, text, error }) => (
-        <div key={id} className={`toast ${text ? "tone-ok" : "tone-danger"}`}>
+      {useStore(toasts).map(({ id, text, warning, error }) => (
+        <div key={id} className={`toast ${text ? "tone-ok" : warning ? "tone-warn" : "tone-danger"}`}>
           {text ? <CircleCheck /> : <CircleAlert />}
-          <div className="grow">{text ?? <ErrorText error={error} />}</div>
+          <div className="grow">{text ?? warning ?? <ErrorText error={error} />}</div>
           <IconButton icon={X} label="Dismiss" onClick={() => dismiss(id)} />
         </div>
       ))}

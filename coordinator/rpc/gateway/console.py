@@ -4,7 +4,7 @@ normal pipeline, with the browser's address. A browser's client certificate is n
 from __future__ import annotations
 
 import ipaddress
-from collections.abc import AsyncGenerator, AsyncIterator
+from collections.abc import AsyncGenerator, AsyncIterator, Callable
 from functools import lru_cache
 from typing import Any, Final
 
@@ -12,6 +12,7 @@ from aiohttp import web
 from cryptography import x509
 
 from cloudless.api.v1 import auth_pb2, control_pb2
+from cloudless.changes.finding import Finding
 from cloudless.console.host import Api
 from cloudless.coordinator.core import versions
 from cloudless.coordinator.rpc.access import API, DEFAULT_NAMESPACE
@@ -37,10 +38,21 @@ class _PipelineApi:
         address = request.get_extra_info("peername") or (request.remote, 0)  # a tunnel has no peer
         self.context = HttpContext(certificate=b"", metadata=self._metadata, peer=peer_name(address))
 
-    async def call(self, method: str, request: Any, *, request_id: str = "", age_ms: int = 0) -> Any:
+    async def call(
+        self,
+        method: str,
+        request: Any,
+        *,
+        request_id: str = "",
+        age_ms: int = 0,
+        on_finding: Callable[[Finding], None] = lambda _: None,
+    ) -> Any:
         named = {REQUEST_ID_METADATA: request_id, REQUEST_AGE_METADATA: str(age_ms)} if request_id else {}
         context = self.context.another({**self._metadata, **named})
-        return await inner_calls.call(self._pipeline, _PATHS[method], request, context)
+        response = await inner_calls.call(self._pipeline, _PATHS[method], request, context)
+        for each in context.findings():
+            on_finding(each)
+        return response
 
     def stream(self, method: str, request: Any | AsyncIterator[Any]) -> AsyncGenerator[Any, None]:
         return inner_calls.stream(self._pipeline, _PATHS[method], request, self.context.another(self._metadata))

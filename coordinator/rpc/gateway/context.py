@@ -93,11 +93,11 @@ class HttpContext:
             return HTTPStatus.REQUEST_ENTITY_TOO_LARGE
         return HTTP_STATUS.get(self._code, 200 if self._code is grpc.StatusCode.OK else 500)
 
-    def findings(self) -> list[str]:
-        """The planner's findings on a successful write, each after its reason."""
+    def findings(self) -> list[Finding]:
+        """The planner's findings on a successful write."""
         data = self._trailers.get(FINDINGS_TRAILER)
         found = change_pb2.ChangePlan.FromString(data).findings if isinstance(data, bytes) else ()
-        return [f"{each.reason}: {Finding.of(each)}" for each in found]
+        return list(map(Finding.of, found))
 
     def refusal(self) -> dict[str, str]:
         """The fields of the call's error, from the trailers; empty if it succeeded."""

@@ -183,7 +183,7 @@ class _Response:
             if refusal:
                 return _refused(context.status, refusal)
             if result is not None:
-                headers = warning_headers([*context.findings(), *self.warnings])
+                headers = warning_headers([*(f"{each.reason}: {each}" for each in context.findings()), *self.warnings])
                 text = await _json(result) + "\n"
                 return web.Response(text=text, status=self.status, content_type=_JSON, headers=headers)
             with suppress(asyncio.CancelledError):

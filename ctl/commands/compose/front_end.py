@@ -12,7 +12,7 @@ from cloudless.errors import PermissionDenied
 
 if TYPE_CHECKING:
     from cloudless.changes.finding import Finding
-    from cloudless.compose_settings import ComposeSettings
+    from cloudless.core.translated.compose_settings import ComposeSettings
     from cloudless.manifest import Parsed
 
 NO_INGRESS_NODE: Final = (

@@ -8,9 +8,9 @@ from functools import cached_property
 from graphlib import TopologicalSorter
 from typing import TYPE_CHECKING, Any
 
-from cloudless.compose_settings import ComposeSettings
 from cloudless.core.syntax.labels import COMPOSE_PROJECT, COMPOSE_SERVICE
 from cloudless.core.translated.compose_names import dns_label, label_value
+from cloudless.core.translated.compose_settings import ComposeSettings
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import usage
 from cloudless.ctl.resources import Query, compose_directories, manifests

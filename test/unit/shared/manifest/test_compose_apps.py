@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from cloudless.compose_settings import ComposeSettings
+from cloudless.core.translated.compose_settings import ComposeSettings
 from cloudless.manifest import Source, parse
 from cloudless.manifest.workstation import Workstation
 from cloudless.resources.app.updates import AppUpdatePolicy

@@ -12,8 +12,8 @@ from typing import Any
 
 import pytest
 
-from cloudless.compose_settings import ComposeSettings
 from cloudless.core.syntax.labels import COMPOSE_CONTENT
+from cloudless.core.translated.compose_settings import ComposeSettings
 from cloudless.manifest import Parsed, Source, parse
 from cloudless.manifest.foreign.compose.contents import SETTINGS_FILES_MAX
 from cloudless.manifest.workstation import Workstation

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from cloudless.compose_settings import ComposeSettings
+from cloudless.core.translated.compose_settings import ComposeSettings
 from cloudless.manifest import Source, parse
 from cloudless.manifest.foreign.compose import fields as compose_fields
 from cloudless.manifest.foreign.compose import uploads as compose_uploads

@@ -12,7 +12,7 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Final
 
-from cloudless.compose_settings import ComposeSettings
+from cloudless.core.translated.compose_settings import ComposeSettings
 from cloudless.manifest.compose_files import load_compose
 from cloudless.manifest.foreign.compose import fields
 from cloudless.manifest.foreign.compose.files.dotenv import DotenvError, parse_dotenv

@@ -12,7 +12,6 @@ from cloudless.agent.core.service_dns import Client, ServiceResolver
 from cloudless.agent.network.catalogue import CatalogueCache
 from cloudless.agent.network.isolation import AttachedReplica, Isolation, RemoteFabric, packets
 from cloudless.api.v1 import session_pb2
-from cloudless.compose_settings import ComposeSettings
 from cloudless.coordinator.core.commands import PutWorkload, ReportNetwork
 from cloudless.coordinator.network.core.app_networks import lone_networks
 from cloudless.coordinator.network.core.policies import members_touched
@@ -22,6 +21,7 @@ from cloudless.core.model import Feature
 from cloudless.core.service import Service, ServiceSpec
 from cloudless.core.spec import Metadata, WorkloadType
 from cloudless.core.syntax.labels import APP, COMPOSE_ADDRESSES
+from cloudless.core.translated.compose_settings import ComposeSettings
 from cloudless.manifest import Source, parse
 from cloudless.manifest.workstation import Workstation
 from cloudless.resources.service.networks import FEATURE

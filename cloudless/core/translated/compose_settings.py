@@ -2,10 +2,8 @@
 
 from __future__ import annotations
 
-import os
 from collections.abc import Mapping
 from dataclasses import dataclass, field
-from pathlib import Path
 
 
 @dataclass(frozen=True, slots=True)
@@ -20,9 +18,3 @@ class ComposeSettings:
     # For an app: the name that each deployed service has as a resource, by its label com.docker.compose.service.
     adopted: Mapping[str, str] = field(default_factory=dict, hash=False)
     import_data: bool = False  # --import-data: new writable directories are imported once, whatever they hold
-
-
-def listed_files(variables: Mapping[str, str], directory: Path) -> list[str]:
-    """The files that COMPOSE_FILE names."""
-    names = variables.get("COMPOSE_FILE", "").split(variables.get("COMPOSE_PATH_SEPARATOR") or os.pathsep)
-    return [str(directory / name) for name in names if name]
