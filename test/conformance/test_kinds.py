@@ -30,6 +30,7 @@ from cloudless.coordinator.fsm import snapshot
 from cloudless.coordinator.rpc.method import READ, WRITE
 from cloudless.core import replacing
 from cloudless.core.model import Role
+from cloudless.deploy.requests import put_request
 from cloudless.manifest import Source, parse
 from cloudless.resources import KINDS, Kind
 from cloudless.testing.coordinator import RunningCoordinator, failure_of, running_coordinator
@@ -60,7 +61,6 @@ class Subject:
         self.table = self.declared.TABLE
         servicers = importlib.import_module(f"{self.declared.__package__}.api").SERVICERS
         self.methods = {method.name: (each.service, method) for each in servicers for method in each.methods}
-        self._fill = getattr(kind.load("cloudless.ctl.resources", "resource"), kind.name.upper()).stub.fill
         sample = next(SAMPLES.glob(f"*/{kind.singular}/sample.yaml"), None)
         assert sample, f"the kind {kind.name} has no sample: write {SAMPLES}/SUBSYSTEM/{kind.singular}/sample.yaml"
         self.texts = [yaml.safe_dump(document) for document in yaml.safe_load_all(sample.read_text())]
@@ -88,7 +88,7 @@ class Subject:
 
     def put(self, document: Any, **fields: Any) -> Any:
         request = self.request("Put", **fields)
-        self._fill(document, request)
+        request.MergeFrom(put_request(document))
         return request
 
     def named(self, verb: str) -> Any:

@@ -9,29 +9,25 @@ import json
 import random
 import ssl
 from collections.abc import AsyncIterator
-from functools import partial
 from pathlib import Path
 from typing import Any
 
 import pytest
 
 from cloudless.api.v1 import app_follower_pb2 as pb
-from cloudless.api.v1 import app_git_pb2, app_git_pb2_grpc, app_pb2, app_pb2_grpc, auth_pb2, auth_pb2_grpc
+from cloudless.api.v1 import app_git_pb2, app_git_pb2_grpc, app_pb2, app_pb2_grpc
 from cloudless.coordinator.access.core.policy.admission import admitted
-from cloudless.coordinator.apps.git import controller, plan, workloads
+from cloudless.coordinator.apps.git import plan, workloads
 from cloudless.coordinator.apps.updates import trial_loop
 from cloudless.coordinator.core.commands import PutWorkload, ReportedReplica, ReportNode, ReportReplicas
-from cloudless.coordinator.core.schemas import SCHEMA
 from cloudless.coordinator.workloads import image_resolution
 from cloudless.core.model import (
     ContainerStatus,
-    DeviceInfo,
     Feature,
     NodeState,
     ReplicaPhase,
     ReplicaStatus,
     Role,
-    RuntimeInfo,
 )
 from cloudless.core.replacing import replace
 from cloudless.core.rules.validation import validate_spec
@@ -39,14 +35,13 @@ from cloudless.core.secret import SecretRecord
 from cloudless.core.spec import Metadata, ResourceAmounts
 from cloudless.core.translated.registry_logins import secret_name
 from cloudless.errors import CloudlessError, NotFound
-from cloudless.git_follower import deploy, follower, names
+from cloudless.git_follower import names
 from cloudless.git_follower.api import Api
 from cloudless.resources.app.model import App
 from cloudless.resources.service.networks import FEATURE as NETWORKS_FEATURE
 from cloudless.testing.addresses import free_port
 from cloudless.testing.console_client import console_client
-from cloudless.testing.coordinator import running_coordinator
-from cloudless.testing.ctl import in_thread
+from cloudless.testing.followed_app import Fabric, following
 from cloudless.testing.network import git_servers
 from cloudless.testing.waiting import eventually
 
@@ -57,65 +52,6 @@ NATIVE = """
 DB = "services:\n  db: {image: 'db:1', volumes: ['data:/data']}\nvolumes: {data: {}}\n"
 
 
-class Fabric:
-    def __init__(self, c: Any, directory: Path, repository: git_servers.Repository, url: str) -> None:
-        self.c, self.directory, self.repository, self.url, self.push = c, directory, repository, url, repository.push
-        self.node: Any = None
-        self.poller: follower.Poller | None = None
-
-    @property
-    def app(self) -> Any:
-        return self.c.state.table(App)["default", "shop"]
-
-    def images(self) -> dict[str, str]:
-        records = (each for each in self.c.state.workloads.values() if not each.deleting and not plan.is_managed(each))
-        return {each.metadata.name: each.spec.containers[0].image for each in records}
-
-    async def ctl(self, *arguments: str, code: int = 0) -> str:
-        done = await in_thread(self.c.admin_context, *arguments)
-        assert done.code == code, done
-        return done.out + done.err
-
-    async def add_node(self) -> None:
-        self.node = await self.c.node("n1")
-        device = DeviceInfo(
-            arch="amd64",
-            capacity=ResourceAmounts(cpu_millis=500, memory_bytes=2**30),
-            runtimes=(RuntimeInfo("containerd", available=True),),
-            features=tuple(Feature(name, True) for name in ("seccomp", "containerd.volumes", names.FEATURE)),
-            spec_schema=SCHEMA,
-        )
-        await self.c.store.propose(ReportNode("n1", NodeState.READY, device=device), actor="test")
-
-    async def follow(self, *flags: str, url: str = "") -> str:
-        return await self.ctl("app", "follow", "shop", url or self.url, "--no-wait", *flags)
-
-    async def work(self, workload: str = names.NAME) -> list[Any]:
-        if self.node is None:
-            await self.add_node()
-
-        def placed() -> Any:
-            return next((each for each in self.c.state.replicas_of("default", workload) if each.node_id), None)
-
-        request = auth_pb2.IssueReplicaTokenRequest(replica_id=(await eventually(placed, what="a replica")).id)
-        async with self.c.channel(self.node) as channel:
-            token = (await auth_pb2_grpc.ReplicaTokenServiceStub(channel).IssueReplicaToken(request)).bearer_token
-        (self.directory / "replica-token").write_text(token)
-        return list((await asyncio.to_thread(Api().call, "WaitForGitWork", pb.WaitForGitWorkRequest())).work)
-
-    async def poll(self) -> Any:
-        """Returns the app's git state."""
-        (work,) = await self.work()
-        deploying = partial(deploy.deploy, Api(), directory=self.directory / "commit")
-        self.poller = self.poller or follower.Poller(Api(), work, deploying)
-        await asyncio.to_thread(self.poller.poll, work)
-        return self.app.git
-
-    async def deploy(self, text: str, **files: Any) -> Any:
-        self.push("A change", {"compose.yaml": text, **files})
-        return await self.poll()
-
-
 def recorded_calls(monkeypatch: pytest.MonkeyPatch) -> list[str]:
     calls, call = [], Api.call
     monkeypatch.setattr(Api, "call", lambda api, method, request: calls.append(method) or call(api, method, request))
@@ -124,16 +60,8 @@ def recorded_calls(monkeypatch: pytest.MonkeyPatch) -> list[str]:
 
 @pytest.fixture
 async def fabric(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Fabric]:
-    monkeypatch.setattr(controller, "PERIOD_S", 0.02)
-    repository = git_servers.Repository(tmp_path / "repository")
-    settings = {"listen__http": "127.0.0.1:0", "session__heartbeat_interval_ms": 600_000}
-    async with running_coordinator(tmp_path, **settings) as c:
-        (tmp_path / "ca").write_bytes(c.admin.bundle_pem)
-        variables = {"API": c.api_address, "TRUST_DOMAIN": c.trust_domain}
-        for name, value in (variables | {"TOKEN_FILE": tmp_path / "replica-token", "CA_FILE": tmp_path / "ca"}).items():
-            monkeypatch.setenv(f"CLOUDLESS_{name}", str(value))
-        with git_servers.git_daemon(repository) as url:
-            yield Fabric(c, tmp_path, repository, url)
+    async with following(tmp_path, monkeypatch) as started:
+        yield started
 
 
 async def test_each_commit_is_applied_once_and_idle_polls_write_nothing(

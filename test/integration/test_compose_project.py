@@ -81,7 +81,9 @@ def test_a_project_runs_and_keeps_its_data(container_fabric: LocalFabric, tmp_pa
         assert ctl("get", "configmaps", "-o", "name").stdout.count("notes-site") == 2, "the first version is removed"
 
         (tmp_path / "compose.yaml").write_text(COMPOSE.replace("./data:/data", "./data:/data:ro"))
-        with pytest.raises(CloudlessError, match="/data of workload/the-store is in volume/notes-data"):
+        with pytest.raises(
+            CloudlessError, match="workload/the-store no longer mounts volume/notes-data.* data of /data"
+        ):
             ctl("apply", "-f", str(tmp_path))
     finally:
         (tmp_path / "compose.yaml").write_text(COMPOSE)

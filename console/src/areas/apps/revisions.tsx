@@ -32,17 +32,27 @@ function Changes({ app, from, to }: { app: App; from: Revision; to: Revision }) 
 function RollbackDialog({ app, to, onClose }: { app: App; to: Revision; onClose(): void }) {
   const target = nameOf(app);
   const current = app.history.at(-1) ?? to;
+  const trial = { ...target, number: to.number, dryRun: true, eraseData: true };
+  const planned = useQuery({
+    queryKey: ["session", "rollback plan", trial, current.number],
+    queryFn: ({ signal }) => call("RollbackApp", trial, signal),
+    retry: false,
+    gcTime: 0,
+  });
   return (
     <Confirm
       title={`Roll ${target.name} back to revision ${to.number}?`}
       action="Roll back"
       wide
-      disabled={useDifferences(app, current, to).isPending}
+      disabled={useDifferences(app, current, to).isPending || planned.isPending}
       done={`Rolling ${target.name} back`}
       onClose={onClose}
       onConfirm={(eraseData) => call("RollbackApp", { ...target, number: to.number, eraseData })}
     >
       {to.failure && <Notice>This revision has failed: {to.failure}</Notice>}
+      {planned.data?.plan?.findings.map(({ message, remedy }) => (
+        <Notice key={message}>{remedy ? `${message}; ${remedy}` : message}</Notice>
+      ))}
       <Changes app={app} from={current} to={to} />
       <p className="muted">Volumes keep their present data, which an older version may not be able to read.</p>
       {app.spec?.git?.url && <Notice>The next commit that changes this app replaces this revision.</Notice>}

@@ -269,12 +269,6 @@ def test_cluster_commands_print_json_and_yaml(ctl: Ctl, control: Control, tmp_pa
         assert shown.code == 0, shown.err
         return json.loads(shown.out)
 
-    assert data("promote", "c3") == {"id": "c3", "role": "voter"}
-    assert ctl("cluster", "remove", "c3", "-o", "xml").code == 2
-    assert not control.first.state.coordinators["c3"].removed, "a usage error changes nothing"
-    assert data("remove", "c3") == {"id": "c3", "role": "removed"}
-    assert data("transfer-leader") == {"id": "c2", "role": "leader"}
-
     sent = backup_sent(control)
     path, folder = tmp_path / "fabric.backup", tmp_path / "data"
     info = data("backup", str(path))
@@ -282,6 +276,13 @@ def test_cluster_commands_print_json_and_yaml(ctl: Ctl, control: Control, tmp_pa
     assert info["bytes"] == len(sent)
     assert data("restore", str(path), "--check") == info
     assert data("restore", str(path), "--data-dir", str(folder)) == info | {"dataDir": str(folder)}
+
+    # Last, because a new leader's own writes would come between a backup's event and its snapshot.
+    assert data("promote", "c3") == {"id": "c3", "role": "voter"}
+    assert ctl("cluster", "remove", "c3", "-o", "xml").code == 2
+    assert not control.first.state.coordinators["c3"].removed, "a usage error changes nothing"
+    assert data("remove", "c3") == {"id": "c3", "role": "removed"}
+    assert data("transfer-leader") == {"id": "c2", "role": "leader"}
 
 
 # doctor

@@ -23,7 +23,7 @@ def test_nothing_is_sent_that_an_older_coordinator_would_drop(tmp_path):
 
 def test_a_released_manifest_costs_no_call_about_schemas(tmp_path):
     outcome, calls = apply(tmp_path, WORKLOAD % "", schema=12)
-    assert (outcome.code, calls) == (0, ["ListWorkloads", "ApplyWorkloads"])
+    assert (outcome.code, calls) == (0, ["GetWorkload", "ApplyWorkloads"])
 
 
 def test_a_call_that_the_coordinator_lacks_is_named_as_version_skew(tmp_path):
