@@ -63,10 +63,13 @@ class AppWrite:
         self.request.merged[:] = [each.metadata.name for each in self.joined]
         if self.joined or self.uploads or self.is_new or (has_volumes and self.read.projects):
             changes = self.dry_run(fabric).changes
-            upload(self.read)
             for request in self.uploads:
                 request.take_over = self.request.take_over
                 fabric.call(rpc.PutConfigMap, request)
+            if self.read.uploads and not self.is_new:  # the running version sees those files at once
+                self.request.check_start = True
+                self.dry_run(fabric)
+            upload(self.read)
             for each in self.joined:  # an older coordinator would keep it as an orphan, beside its successor
                 if app_pb2.AppChange(kind="Workload", name=each.metadata.name, changed="deleted") not in changes:
                     fabric.delete("Workload", each.metadata.namespace, each.metadata.name)

@@ -18,6 +18,7 @@ from cloudless.client import AsyncClient, ChangeWarning, Client
 from cloudless.core.model import Role
 from cloudless.core.replacing import replace
 from cloudless.core.syntax.labels import APP, COMPOSE_PROJECT
+from cloudless.ctl.commands.compose.front_end import Terminal
 from cloudless.errors import CloudlessError, Conflict, FailedPrecondition
 from cloudless.resources.app.model import App
 from cloudless.resources.ingress.model import Ingress
@@ -305,6 +306,19 @@ async def test_the_remedy_for_a_moved_directory_keeps_its_data(user):
     said = await user.compose_up(edit(COMPOSE, "  data: {}", f"  data: {volume}"))
     assert (said.is_applied, "no longer mounts" in said.text) == (True, False)
     assert {each.persistent.name for each in user.stored()[0]["shop-db"].volumes} == mounted
+
+
+async def test_the_files_of_a_version_that_cannot_start_are_not_uploaded(user, monkeypatch):
+    async def refuse(*_):
+        raise FailedPrecondition("no such tag", reason="CannotStart")
+
+    uploaded = []
+    monkeypatch.setattr(Terminal, "upload", lambda _, read: uploaded.extend(read.uploads))
+    (user.directory / "rows").mkdir()
+    (user.directory / "rows/index.php").write_text("one")
+    assert ((await user.compose_up(BIND)).is_applied, len(uploaded)) == (True, 1)
+    monkeypatch.setattr("cloudless.coordinator.apps.definitions.applying.check_starts", refuse)
+    assert ((await user.compose_up(edit(BIND, "db:1", "db:2"))).is_applied, len(uploaded)) == (False, 1)
 
 
 async def test_a_rollback_keeps_protection_and_names_what_it_opens(user):

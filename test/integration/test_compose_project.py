@@ -82,7 +82,7 @@ def test_a_project_runs_and_keeps_its_data(container_fabric: LocalFabric, tmp_pa
 
         (tmp_path / "compose.yaml").write_text(COMPOSE.replace("./data:/data", "./data:/data:ro"))
         with pytest.raises(
-            CloudlessError, match="workload/the-store no longer mounts volume/notes-data.* data of /data"
+            CloudlessError, match=r"workload/the-store no longer mounts volume/notes-data.* data of /data"
         ):
             ctl("apply", "-f", str(tmp_path))
     finally:

@@ -200,7 +200,7 @@ class AppContent(_message.Message):
     def __init__(self, source: _Optional[_Union[AppSource, _Mapping]] = ..., resources: _Optional[_Iterable[_Union[AppResource, _Mapping]]] = ..., updates: _Optional[_Union[_app_update_pb2.AppUpdatePolicy, _Mapping]] = ...) -> None: ...
 
 class ApplyAppRequest(_message.Message):
-    __slots__ = ("metadata", "content", "spec", "dry_run", "keep_orphans", "erase_data", "take_over", "pull", "cause", "commit", "expected_number", "start", "merged")
+    __slots__ = ("metadata", "content", "spec", "dry_run", "keep_orphans", "erase_data", "take_over", "pull", "cause", "commit", "expected_number", "check_start", "start", "merged")
     METADATA_FIELD_NUMBER: _ClassVar[int]
     CONTENT_FIELD_NUMBER: _ClassVar[int]
     SPEC_FIELD_NUMBER: _ClassVar[int]
@@ -212,6 +212,7 @@ class ApplyAppRequest(_message.Message):
     CAUSE_FIELD_NUMBER: _ClassVar[int]
     COMMIT_FIELD_NUMBER: _ClassVar[int]
     EXPECTED_NUMBER_FIELD_NUMBER: _ClassVar[int]
+    CHECK_START_FIELD_NUMBER: _ClassVar[int]
     START_FIELD_NUMBER: _ClassVar[int]
     MERGED_FIELD_NUMBER: _ClassVar[int]
     metadata: _spec_pb2.Metadata
@@ -225,9 +226,10 @@ class ApplyAppRequest(_message.Message):
     cause: str
     commit: _app_git_pb2.AppCommit
     expected_number: int
+    check_start: bool
     start: _containers.RepeatedScalarFieldContainer[str]
     merged: _containers.RepeatedScalarFieldContainer[str]
-    def __init__(self, metadata: _Optional[_Union[_spec_pb2.Metadata, _Mapping]] = ..., content: _Optional[_Union[AppContent, _Mapping]] = ..., spec: _Optional[_Union[AppSpec, _Mapping]] = ..., dry_run: bool = ..., keep_orphans: bool = ..., erase_data: bool = ..., take_over: bool = ..., pull: _Optional[str] = ..., cause: _Optional[str] = ..., commit: _Optional[_Union[_app_git_pb2.AppCommit, _Mapping]] = ..., expected_number: _Optional[int] = ..., start: _Optional[_Iterable[str]] = ..., merged: _Optional[_Iterable[str]] = ...) -> None: ...
+    def __init__(self, metadata: _Optional[_Union[_spec_pb2.Metadata, _Mapping]] = ..., content: _Optional[_Union[AppContent, _Mapping]] = ..., spec: _Optional[_Union[AppSpec, _Mapping]] = ..., dry_run: bool = ..., keep_orphans: bool = ..., erase_data: bool = ..., take_over: bool = ..., pull: _Optional[str] = ..., cause: _Optional[str] = ..., commit: _Optional[_Union[_app_git_pb2.AppCommit, _Mapping]] = ..., expected_number: _Optional[int] = ..., check_start: bool = ..., start: _Optional[_Iterable[str]] = ..., merged: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class AppChange(_message.Message):
     __slots__ = ("kind", "name", "changed")
