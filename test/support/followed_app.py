@@ -70,7 +70,8 @@ class Fabric:
 
         request = auth_pb2.IssueReplicaTokenRequest(replica_id=(await eventually(placed, what="a replica")).id)
         async with self.c.channel(self.node) as channel:
-            token = (await auth_pb2_grpc.ReplicaTokenServiceStub(channel).IssueReplicaToken(request)).bearer_token
+            stub = auth_pb2_grpc.ReplicaTokenServiceStub(channel)  # type: ignore[no-untyped-call]
+            token = (await stub.IssueReplicaToken(request)).bearer_token
         (self.directory / "replica-token").write_text(token)
         return list((await asyncio.to_thread(Api().call, "WaitForGitWork", pb.WaitForGitWorkRequest())).work)
 
@@ -91,7 +92,7 @@ class Fabric:
 async def following(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Fabric]:
     monkeypatch.setattr(controller, "PERIOD_S", 0.02)
     repository = git_servers.Repository(tmp_path / "repository")
-    settings = {"listen__http": "127.0.0.1:0", "session__heartbeat_interval_ms": 600_000}
+    settings: dict[str, Any] = {"listen__http": "127.0.0.1:0", "session__heartbeat_interval_ms": 600_000}
     async with running_coordinator(tmp_path, **settings) as c:
         (tmp_path / "ca").write_bytes(c.admin.bundle_pem)
         variables = {"API": c.api_address, "TRUST_DOMAIN": c.trust_domain}
