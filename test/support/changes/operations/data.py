@@ -8,11 +8,19 @@ from cloudless.resources.volume.model import PersistentVolume
 from cloudless.resources.volume.standby import StandbyPolicy
 from cloudless.testing.changes.guarantees import Breach
 from cloudless.testing.changes.operations.registry import has_volumes, operation, works
-from cloudless.testing.changes.project import Project
+from cloudless.testing.changes.project import Project, Result
 
 
 def _any_volume(project: Project) -> PersistentVolume:
     return project.chance.choice(list(project.volumes().values()))
+
+
+def _must(project: Project, *words: str) -> Result:
+    """A command that only a fault may make fail."""
+    result = project.ctl(*words)
+    if not result.ok and works(project) and not project.asked.disturbed:
+        raise Breach(f"Service: `{' '.join(words[:2])}` failed without a fault: {result.said.splitlines()[-2:]}")
+    return result
 
 
 @operation(has_volumes, weight=1.5)
@@ -33,7 +41,10 @@ def add_standby(project: Project) -> None:
 @operation(works, weight=1.5)
 def snapshot(project: Project) -> None:
     volume, name = _any_volume(project).metadata.name, project.text("snapshot")
-    if project.ctl("volume", "snapshot", volume, "--name", name, project.timeout).ok and volume not in project.damaged:
+    if (
+        _must(project, "volume", "snapshot", volume, "--name", name, project.timeout).ok
+        and volume not in project.damaged
+    ):
         project.snapshots[name] = volume, dict(project.facts[volume])
 
 
@@ -44,7 +55,7 @@ def restore(project: Project) -> None:
     if project.chance.random() < 0.3:
         if project.ctl(*words).ok:
             raise Breach("Data: a restore needed no confirmation")
-    elif project.ctl(*words, "--yes").ok:
+    elif _must(project, *words, "--yes").ok:
         project.facts[volume] = dict(facts)
     elif project.asked.disturbed:  # it may still finish
         project.facts[volume] = dict(sorted(facts.items() & project.facts[volume].items()))
@@ -54,7 +65,7 @@ def restore(project: Project) -> None:
 def move(project: Project) -> None:
     volume = _any_volume(project)
     name, target = volume.metadata.name, next(each for each in project.stage.nodes if each != volume.status.node_id)
-    result = project.ctl("volume", "move", name, "--to", target, project.timeout)
+    result = _must(project, "volume", "move", name, "--to", target, project.timeout)
     if result.ok and project.volumes()[name].status.node_id != target:
         raise Breach(f"Truth: volume {name} was reported as moved, and is not on {target}")
 
@@ -62,7 +73,7 @@ def move(project: Project) -> None:
 @operation(has_volumes, weight=1.5)
 def drain(project: Project) -> None:
     node = _any_volume(project).status.node_id or project.stage.nodes[0]
-    result = project.ctl("drain", node, project.timeout)
+    result = _must(project, "drain", node, project.timeout)
     left = [name for name, each in project.volumes().items() if each.status.node_id == node and name not in result.said]
     assert project.ctl("uncordon", node).ok
     if result.ok and left:

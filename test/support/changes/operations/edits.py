@@ -16,14 +16,31 @@ from cloudless.testing.changes.project import CONTESTED, DIRECTORIES, UNTRACKED,
 from cloudless.testing.changes.source import APP, MOUNTS, Source, manifest
 from cloudless.testing.changes.stage import DB, WEB, Reach
 
+_MOVE = re.compile(r"volume move \S+ --to \w+")  # the remedy for volumes on two nodes
+
 
 def deploy(project: Project, through: EntryPoint | None = None, **changes: Any) -> Result:
     """Deploys a source that works."""
     source = project.source = replace(project.source, **changes)
-    result = _send(project, source, through or entry_points.any_of(project))
+    through = through or entry_points.any_of(project)
+    result = _send(project, source, through)
     if result.ok:
         project.asked.deployed = source
+    if through in entry_points.WAITING and not project.asked.disturbed:
+        if result.ok:
+            _check_arrival(project)
+        elif through is entry_points.own(project) and not _MOVE.search(result.said):
+            raise Breach(f"Service: a sound project cannot be deployed: {result.said.splitlines()[-2:]}")
     return result
+
+
+def _check_arrival(project: Project) -> None:
+    """Of the file that only the user changes."""
+    servers = [each for each in project.stage.containers() if each.role == WEB]
+    if len(servers) == 1 and "/small" in mounts(project, servers[0]):
+        found = project.stage.read(servers[0]).get("/small/users")
+        if found != (project.home / "small/users").read_text():
+            raise Breach("Truth: an edited file was reported as applied, and has not arrived")
 
 
 def _send(project: Project, source: Source, through: EntryPoint) -> Result:
@@ -48,7 +65,7 @@ def bring_up(project: Project) -> None:
     """Whatever happened before, the project's own command must make it work, or name the move that does."""
     result = deploy(project, entry_points.own(project))
     for _ in MOUNTS:
-        if not result.ok and (hint := re.search(r"volume move \S+ --to \w+", result.said)):
+        if not result.ok and (hint := _MOVE.search(result.said)):
             project.ctl(*hint[0].split(), project.timeout)
             result = deploy(project, entry_points.own(project))
     if not project.asked.disturbed:
@@ -126,8 +143,6 @@ def edit_files(project: Project) -> None:
     if not result.ok or through not in entry_points.WAITING or project.asked.disturbed or len(servers) != 1:
         return
     if volume := mounts(project, servers[0]).get("/small"):
-        if project.stage.read(servers[0]).get("/small/users") != (project.home / "small/users").read_text():
-            raise Breach("Truth: an edited file was reported as applied, and has not arrived")
         kept = {
             name
             for part in result.said.split("keeps its version of ")[1:]
