@@ -33,6 +33,7 @@ from structlog.testing import capture_logs
 from cloudless.aio.clock import SystemClock
 from cloudless.api.v1 import control_pb2 as pb
 from cloudless.api.v1 import convert, discovery_pb2
+from cloudless.coordinator.apps.updates import preparation_loop
 from cloudless.coordinator.controllers import workloads
 from cloudless.coordinator.core.commands import EnrollNode, RecordEvent
 from cloudless.coordinator.workloads.core.reconcile import plan_builder
@@ -79,6 +80,7 @@ class Control:
         self._agents: dict[str, ScriptedAgent] = {}
         self._own_tokens: set[str] = set()
         self._reconcilers: list[Any] = []
+        self._preparers: list[Any] = []
 
     def __enter__(self) -> Control:
         self.proxy = self.add_proxy("c1")
@@ -141,7 +143,11 @@ class Control:
         )
         stack.enter_context(capture_logs())  # the log would end up in a command's output
         stack.enter_context(mock.patch.object(plan_builder, "new_ids", self._new_ids))
-        stack.enter_context(mock.patch.object(workloads, "workload_loop", partial(self._keep, workloads.workload_loop)))
+        for module, name, kept in (
+            (workloads, "workload_loop", self._reconcilers),
+            (preparation_loop, "PreparationLoop", self._preparers),
+        ):
+            stack.enter_context(mock.patch.object(module, name, partial(self._keep, kept, getattr(module, name))))
         self._loop = stack.enter_context(_background_loop())
         clock = self.clock if self._count == 1 else WallOf(self.clock)  # replication needs its timers
         cluster = Cluster(Path(directory), clock=clock, **self.settings)
@@ -169,9 +175,9 @@ class Control:
         for agent in self._agents.values():
             await agent.close()
 
-    def _keep(self, create: Any, *arguments: Any, **options: Any) -> Any:
-        self._reconcilers.append(create(*arguments, **options))
-        return self._reconcilers[-1]
+    def _keep(self, kept: list[Any], create: Any, *arguments: Any, **options: Any) -> Any:
+        kept.append(create(*arguments, **options))
+        return kept[-1]
 
     def _new_ids(self, taken: Container[str], *, name: str, **_: object) -> Iterator[str]:
         used = [taken, *(agent.statuses for agent in self._agents.values())]
@@ -190,12 +196,17 @@ class Control:
         if behind := [name for name, agent in self._agents.items() if not agent.is_settled(state)]:
             return [*behind]
         for key, record in state.workloads.items():
-            if record.preparation is not None and not (record.preparation.message or record.deleting):
+            if record.preparation is not None and not (self._is_held(key, record) or record.deleting):
                 return [record.preparation]
             if commands := reconciler._reconcile(state, key, now_ms, 0).commands:
                 reconciler.mark(key)  # its timers do not follow the frozen clock
                 return [*commands]
         return []
+
+    def _is_held(self, key: tuple[str, str], record: Any) -> bool:
+        """A preparation that only reports the progress of a pull is about to go on."""
+        pull = self._preparers[0]._pulls.get(key)
+        return bool(record.preparation.message) and (pull is None or record.preparation.message != pull.progress)
 
     def advance(self, ms: int) -> None:
         self.clock.passed_ms += ms
