@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import warnings
 from typing import Any
 
 from cloudless.client import _workload_status as status
@@ -27,6 +28,7 @@ def wait(
         raise InvalidArgument(f"cannot wait until {until!r}", remedy="use 'available' or 'complete'")
     feed = workloads.feed(namespace, False, "", time_limit(timeout_s), name=_required(name))
     latest: Any = None
+    warned = ""
     generation = 0  # when the waiting began
     try:
         while True:
@@ -35,6 +37,10 @@ def wait(
                 latest = None
             elif message.HasField("workload"):
                 latest, generation = message.workload, generation or message.workload.generation
+                # While a generation is prepared, the warning is that of the previous one.
+                if latest.warning not in ("", warned) and not latest.HasField("preparation"):
+                    warned = latest.warning
+                    warnings.warn(f"workload/{name}: {warned}", stacklevel=1)
                 if failure := status.failure(latest, since_generation=generation, of_runs=until == "complete"):
                     raise failure
                 if condition(latest):

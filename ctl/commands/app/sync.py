@@ -74,6 +74,8 @@ def approve(
 
 def settle(app: App, name: str, format: str, *, timeout_ms: int) -> None:
     """Waits for the outcome of the app's commit, unless `timeout_ms` is 0. Raises unless it was applied."""
+    from cloudless.resources.app.model import VERIFYING
+
     end_ms, shown = app.clock.monotonic_ms() + timeout_ms, ""
     read = partial(STUB.get, app, app.namespace, name)
     while (item := read_again(app, f"app/{name}", read, end_ms=end_ms)).git.phase != git.APPLIED and timeout_ms:
@@ -95,3 +97,6 @@ def settle(app: App, name: str, format: str, *, timeout_ms: int) -> None:
         app.print(f"app/{name} is at commit {commit}, revision {current(item).number}")
         for line in item.git.message.splitlines():
             app.note(f"note: {line}")
+        if current(item).outcome == VERIFYING:
+            history = f"cloudlessctl app history {name} -n {app.namespace}"
+            app.note(f"note: the revision is not known to work yet; `{history}` shows its outcome")
