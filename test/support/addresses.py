@@ -14,7 +14,7 @@ from typing import Final
 import psutil
 
 _SLOTS: Final = 32
-_FIRST_PORT: Final = 10_000
+_FIRST_PORT: Final = 10_100  # browsers refuse to connect to 10080
 _PORTS_PER_SLOT: Final = 250
 _FIRST_OCTET: Final = 128
 _FIRST_FABRIC_OCTET: Final = 202  # the demo has 201
