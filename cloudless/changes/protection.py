@@ -62,7 +62,7 @@ def _declared(resource: Resource | None) -> set[str]:
 
 def _declaring(resource: Resource, names: Collection[str]) -> Resource:
     annotations = {key: value for key, value in resource.metadata.annotations.items() if key != DECLARED}
-    annotations |= {DECLARED: ",".join(sorted(names))} if names else {}
+    annotations |= {DECLARED: ",".join(sorted(names))} if _settings(resource) else {}
     return resource._replace(metadata=replace(resource.metadata, annotations=annotations))
 
 
@@ -72,6 +72,11 @@ def _copied(name: str, *, source: Resource, target: Resource) -> Resource:
     if inner:
         value = replace(getattr(target.spec, field) or type(value)(), **{inner: getattr(value, inner)})
     return target._replace(spec=replace(target.spec, **{field: value}))
+
+
+def _as_stored(resource: Resource) -> Any:
+    cls: Any = document_class(registered(resource.kind))
+    return cls("", 0, resource.metadata, resource.spec).with_defaults()
 
 
 def _is_valid(resource: Resource) -> bool:
@@ -96,6 +101,8 @@ def merged(stored: Resource | None, wanted: Resource, intent: Intent, *, is_sour
     had, stated, declared = _settings(stored), _settings(wanted), _declared(stored)
     if stored is None:
         return _declaring(wanted, stated if is_source else ())
+    if DECLARED not in stored.metadata.annotations and _as_stored(wanted) == _as_stored(stored):
+        return wanted  # an unchanged manifest changes nothing after an upgrade
     if intent.is_rollback:  # a volume keeps its data, and so its present protection
         kept = [name for name in had if name not in stated or wanted.kind != "Ingress"]
     else:
@@ -112,7 +119,9 @@ def lasts(old: Resource, new: Resource) -> bool:
     if old.kind == "Volume":  # it neither shrinks nor moves back
         return True
     fields = {path.partition(".")[0] for path in _SETTINGS.get(old.kind, {}).values()}
-    rest = replace(new.spec, **{field: getattr(old.spec, field) for field in fields}) if fields else new.spec
+    rest = (
+        replace(_as_stored(new).spec, **{field: getattr(old.spec, field) for field in fields}) if fields else new.spec
+    )
     return bool(rest == old.spec)
 
 
@@ -125,7 +134,8 @@ def findings(change: Change) -> Iterator[Finding]:
             remedy = "if you did not mean that, restore the setting"
             yield old.finding(Reason.PROTECTION_REDUCED, f"{old} loses protection: {listed(effects)}", remedy)
         is_deployed = intent.app is not None or not (intent.is_edit or old.app)
-        if is_deployed and (kept := (_settings(new).keys() & _settings(old).keys()) - _declared(new)):
+        is_recorded = new is not None and DECLARED in new.metadata.annotations
+        if is_deployed and is_recorded and (kept := (_settings(new).keys() & _settings(old).keys()) - _declared(new)):
             message = f"{old} keeps {listed(sorted(kept))}, which this version of its source does not set"
             remedy = f"to change that: cloudlessctl -n {old.metadata.namespace} edit {old}"
             yield old.finding(Reason.PROTECTION_KEPT, message, remedy, Level.NOTE)
@@ -148,8 +158,8 @@ def _reductions(old: Resource, new: Resource) -> Iterator[str]:
             yield "fewer of its snapshots are kept"
     if had.get("versioning") == "enabled" and has.get("versioning") == "suspended":
         yield "new versions of its objects replace the old ones"
-    if old.kind == "Bucket" and 0 < new.spec.replication_factor < old.spec.replication_factor:
-        yield f"its objects get {new.spec.replication_factor} copies instead of {old.spec.replication_factor}"
+    if old.kind == "Bucket" and (copies := _as_stored(new).spec.replication_factor) < old.spec.replication_factor:
+        yield f"its objects get {copies} copies instead of {old.spec.replication_factor}"
 
 
 def _lifted(old: Resource, new: Resource) -> list[str]:

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from cloudless.resources import registered
-from cloudless.resources.bucket.model import BucketSpec, BucketTag, BucketWebsite, CorsRule, ExpiryRule
+from cloudless.resources.bucket.model import BucketSpec, BucketTag, BucketWebsite, CorsRule, ExpiryRule, with_defaults
 from cloudless.resources.bucket.rules import validate_bucket
 from cloudless.resources.bucket.snapshots import BucketSnapshotPolicy
 from cloudless.resources.document import Document
@@ -82,3 +82,6 @@ class BucketManifest(Document):
             "website": "Index and error pages, for an ingress that serves the bucket as a site.",
         },
     }
+
+    def with_defaults(self) -> BucketManifest:
+        return replace(self, spec=with_defaults(self.spec))

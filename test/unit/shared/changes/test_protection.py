@@ -6,6 +6,7 @@ from cloudless.changes import planner
 from cloudless.changes.change import Change, Intent, Resource
 from cloudless.core.spec import Metadata
 from cloudless.manifest import Source, parse
+from cloudless.resources.bucket.model import with_defaults
 
 APPLY, EDIT = Intent(from_files=True), Intent(is_edit=True)
 ROLLBACK = Intent(app=Metadata("shop", "default"), is_rollback=True)
@@ -78,7 +79,15 @@ def test_only_the_source_that_set_a_protection_or_an_edit_removes_it(kind, write
 def test_what_an_earlier_release_stored_is_kept_because_its_source_is_not_known():
     old = resource("Volume", BOTH)
     store = Store({old.key: old})
-    assert (store.write(APPLY, resource("Volume", "")), store[old.key]) == ([], old)
+    assert (store.write(APPLY, resource("Volume", "")), store[old.key].spec) == ([], old.spec)
+
+
+def test_the_unchanged_manifest_of_an_earlier_release_changes_and_reports_nothing():
+    wanted = resource("Bucket", BOTH)
+    store = Store({wanted.key: wanted._replace(spec=with_defaults(wanted.spec))})
+    intent = Intent(app=Metadata("shop", "default"))
+    assert planner.merged(store, wanted, intent) == wanted
+    assert planner.plan(Change(store, {wanted.key: wanted}, intent)) == []
 
 
 @pytest.mark.parametrize(
