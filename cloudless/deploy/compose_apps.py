@@ -101,11 +101,13 @@ def adopted_names(deployed: Deployed, namespace: str, model: ComposeModel, app: 
         return names
     taken = {each.metadata.name for each in stored if not getattr(each, "deleting", False)}
     members = {each.name for revision in (app.history if app else ()) for each in revision.members}
-    volumes = [each.metadata.name for each in deployed.listed("Volume", here, "")]
+    volumes = [each.metadata.name for each in deployed.listed("Volume", here, "") if not each.deleting]
     for service, short in missing.items():
         prefixed = dns_label(f"{model.name}-{short}")
+        # Volumes under the short name may be another project's, so those under its own name count first.
+        has_data = anonymous_volumes(short, volumes) and not anonymous_volumes(prefixed, volumes)
         if any(_predates_labels(each, service, model) for each in workloads) or (
-            short not in taken and prefixed not in members and (short in members or anonymous_volumes(short, volumes))
+            short not in taken and prefixed not in members and (short in members or has_data)
         ):
             names[label_value(service)] = short
     return names

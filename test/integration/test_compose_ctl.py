@@ -270,6 +270,13 @@ async def test_deleting_an_app_that_is_down_names_its_anonymous_volumes(shop: Sh
     assert deleted.err.endswith("delete volume cache-12ab34-shop-db-0\n")
 
 
+async def test_a_service_returns_to_its_own_anonymous_volumes_and_not_to_those_of_a_namesake(shop: Shop) -> None:
+    for name in ("cache-12ab34-shop-db-0", "cache-56cd78-db-0"):  # of this app before its deletion, and of another
+        await shop.ctl(f"volume create {name}")
+    await shop.ctl("compose up -d")
+    assert shop.names("Workload") == ["shop-db", "shop-web"]
+
+
 async def test_a_renamed_directory_is_told_of_its_earlier_project(shop: Shop) -> None:
     await shop.ctl("compose up -d")
     shutil.copytree(".", "../copy")
