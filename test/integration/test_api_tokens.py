@@ -176,11 +176,15 @@ async def test_a_token_works_at_once_and_its_revocation_ends_streams_on_every_co
         await asyncio.gather(*(channel.close() for channel in channels))
 
 
-async def test_failures_are_limited_and_valid_credentials_from_that_address_are_not(
-    c: RunningCoordinator, monkeypatch: pytest.MonkeyPatch
-) -> None:
+@pytest.fixture
+def _few_failures(monkeypatch: pytest.MonkeyPatch) -> None:
+    """A coordinator reads these when it starts."""
     monkeypatch.setattr(failure_limit, "BURST", 3)
     monkeypatch.setattr(failure_limit, "INTERVAL_MS", 3_600_000)
+
+
+@pytest.mark.usefixtures("_few_failures")
+async def test_failures_are_limited_and_valid_credentials_from_that_address_are_not(c: RunningCoordinator) -> None:
     token = await c.api_token(VIEWER)
     reasons = [(await failure_of(_list(c, each))).reason for each in ("clt_0_0", "other", "", "clt_0_0")]
     assert reasons == ["TokenUnknown", "TokenMalformed", "CertificateMissing", "TooManyFailures"]

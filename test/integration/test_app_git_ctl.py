@@ -14,6 +14,7 @@ from typing import Any
 
 import pytest
 
+from cloudless.api import rpc
 from cloudless.api.v1 import app_follower_pb2 as pb
 from cloudless.api.v1 import app_git_pb2, app_git_pb2_grpc, app_pb2, app_pb2_grpc
 from cloudless.coordinator.access.core.policy.admission import admitted
@@ -448,6 +449,9 @@ async def test_an_app_returns_from_a_commit_that_fails(fabric: Fabric, monkeypat
     await fabric.c.store.propose(ReportNode("n1", NodeState.READY, device=device), actor="test")
     broken = WEB + "  migrate: {image: 'migrate:2'}\n"
     await fabric.deploy(broken)
+    with monkeypatch.context() as patch:
+        patch.setattr(rpc, "SyncApp", lambda *_: None)  # the poll has just happened
+        assert "the revision is not known to work yet" in await fabric.ctl("app", "sync", "shop")
     (replica,) = await eventually(
         lambda: [each for each in fabric.c.state.replicas_of("default", "shop-migrate") if each.node_id], what="a node"
     )

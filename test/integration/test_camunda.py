@@ -389,8 +389,14 @@ async def test_the_tasks_role_sees_and_answers_only_its_own_tasks(c):
         assert [each["elementId"] for each in (await ask(admin, "POST", search, json={}))["items"]] == ["bob"]
 
 
-async def test_each_route_admits_exactly_the_expected_callers(c, monkeypatch):
+@pytest.fixture
+def _many_failures(monkeypatch):
+    """A coordinator reads this when it starts."""
     monkeypatch.setattr(failure_limit, "BURST", 10_000)
+
+
+@pytest.mark.usefixtures("_many_failures")
+async def test_each_route_admits_exactly_the_expected_callers(c):
     needs = dict.fromkeys(VIEWER.split(), "viewer") | dict.fromkeys(OPERATOR.split(), "operator")
     needs |= dict.fromkeys(TASKS.split(), "tasks")
     assert sorted(needs) == sorted(f"{route.verb}:{route.path}" for route in API.routes)

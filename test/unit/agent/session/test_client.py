@@ -379,7 +379,7 @@ def test_ended_links_leave_no_reference_cycles(on_world) -> None:
     agent."""
 
     def links() -> int:
-        return sum(isinstance(each, Link) for each in gc.get_objects())
+        return sum(isinstance(each, Link) and id(each) not in earlier for each in gc.get_objects())
 
     async def story(w: World) -> None:
         async with w.running():
@@ -397,6 +397,8 @@ def test_ended_links_leave_no_reference_cycles(on_world) -> None:
             assert links() == 1
 
     gc.collect()
+    # A simulation that ran in this process may have left one. Holding it keeps its id from being used again.
+    earlier = {id(each): each for each in gc.get_objects() if isinstance(each, Link)}
     gc.disable()
     try:
         on_world(story)
