@@ -195,7 +195,8 @@ def _exposure(resource: Resource | None) -> set[str]:
         return {f"the route {rule.host}{rule.path}" for rule in spec.rules}
     if resource.kind == "Bucket":
         return {f"publicAccess {spec.public_access}"} if spec.public_access not in ("", "blocked") else set()
-    ports = {f"port {e.port} on {e.node_address or 'all addresses'}" for e in spec.ports if e.is_published}
+    published = (each for each in spec.ports if each.is_published)
+    ports = {f"port {each.node_port or each.port} on {each.node_address or 'all addresses'}" for each in published}
     return ports | {f"access from namespace {each}" for each in spec.allow_from}
 
 

@@ -443,7 +443,7 @@ async def test_a_change_by_hand_stands_until_the_files_of_the_app_change(fabric:
 async def test_an_app_returns_from_a_commit_that_fails(fabric: Fabric, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(trial_loop, "_POLL_MS", 20)
     await fabric.follow()
-    await fabric.deploy(WEB)
+    await fabric.deploy(WEB.replace("'}", "', ports: ['8080:80']}"))
     device = replace(fabric.c.state.nodes["n1"].device, capacity=ResourceAmounts(8000, 2**34))
     device = replace(device, features=(*device.features, Feature(NETWORKS_FEATURE, True)))
     await fabric.c.store.propose(ReportNode("n1", NodeState.READY, device=device), actor="test")
@@ -460,6 +460,7 @@ async def test_an_app_returns_from_a_commit_that_fails(fabric: Fabric, monkeypat
     await fabric.c.store.propose(ReportReplicas("n1", (ReportedReplica(replica.id, status),)), actor="node/n1")
     await eventually(lambda: fabric.app.git, lambda git: git.phase == "Failed", what="the return")
     assert "no such column), so the app returned to revision 1" in fabric.app.git.message
+    assert "the rollback opens port 8080 on all addresses" in fabric.app.git.message
     assert "Failed: workload shop-migrate" in await fabric.ctl("app", "history", "shop")
     assert (await fabric.deploy(broken, README="docs")).phase == "Failed"
     assert "revision 2 is skipped" in await fabric.ctl("app", "rollback", "shop", "--no-wait")

@@ -11,6 +11,8 @@ from cloudless.coordinator.apps.definitions import contents
 from cloudless.coordinator.apps.definitions.applying import Applying, Outcome
 from cloudless.coordinator.apps.updates import starting
 from cloudless.coordinator.apps.updates.draft import Draft
+from cloudless.coordinator.rpc.call import current
+from cloudless.coordinator.rpc.review import report
 from cloudless.coordinator.rpc.staging import Stage
 from cloudless.coordinator.workloads.core.reconcile.replica_groups import Deadlines
 from cloudless.resources.app.model import FAILED, App
@@ -35,12 +37,14 @@ async def roll_back(stage: Stage, app: App, number: int = 0, *, erase_data: bool
     return outcome
 
 
-async def undo_revision(stage: Stage, app: App, number: int, *, actor: str, cause: str, erase_data: bool) -> None:
+async def undo_revision(stage: Stage, app: App, number: int, *, actor: str, cause: str, erase_data: bool) -> Outcome:
     """Returns to the resources and the snapshots from before this revision. The same entry stops the app, so the old
     images never meet the new data."""
-    await roll_back(stage, app, history.rollback_target(app, before=number).number, erase_data=erase_data)
+    outcome = await roll_back(stage, app, history.rollback_target(app, before=number).number, erase_data=erase_data)
     store, app = stage.backend.store, history.find_app(stage.state, app.metadata.namespace, app.metadata.name)
     draft = Draft(stage.state, app, index=store.snapshot.index, deadlines=Deadlines(store.now_ms()))
     starting.begin_revision_undo(draft, number, actor=actor, cause=cause)
     for step in entry.steps if (entry := draft.entry()) else ():
         await stage.backend.write(step.command)
+    report(current(), outcome.findings)
+    return outcome

@@ -51,9 +51,10 @@ async def _stage(stage: Stage, verdict: JudgeAppRevision, *, with_data: bool) ->
     git, cause = followed(app)[1], f"revision {verdict.number} failed ({verdict.failure})"
     message = f"{cause}, so the app returned to revision {rollback_target(app).number}"
     if with_data:
-        await undo_revision(stage, app, verdict.number, actor=git.owner, cause=cause, erase_data=False)
+        outcome = await undo_revision(stage, app, verdict.number, actor=git.owner, cause=cause, erase_data=False)
     else:
-        await roll_back(stage, app)
+        outcome = await roll_back(stage, app)
         message += ", on the data that the commit left" if volumes.unprotected(stage.state, app, ()) else ""
+    message = "\n".join((message, *map(str, outcome.findings)))
     if git.phase == APPLIED:  # otherwise a newer commit is on its way
         await stage.backend.write(RecordAppGit(*key, git, replace(git, phase=FAILED, message=printable(message))))
