@@ -7,6 +7,7 @@ from dataclasses import dataclass, field
 from typing import Any, NamedTuple, Protocol, TypeAlias
 
 from cloudless.changes.finding import Finding, Level, Reason
+from cloudless.core.secret import Secret
 from cloudless.core.spec import Metadata
 from cloudless.core.syntax.labels import APP, COMPOSE_PROJECT
 
@@ -18,6 +19,8 @@ class Resource(NamedTuple):
     metadata: Metadata
     spec: Any = None  # with its defaults; of a secret, its audiences; of an app, the members of its current revision
     is_recovered: bool = False  # a volume that a node reported after the restore of a backup; it has lost its labels
+    entries: tuple[str, ...] = ()  # of a secret: its keys, sorted
+    expires_at_ms: int = 0  # of a secret; 0: never
 
     @property
     def key(self) -> Key:
@@ -36,6 +39,11 @@ class Resource(NamedTuple):
 
     def finding(self, reason: Reason, message: str, remedy: str = "", level: Level = Level.WARNING) -> Finding:
         return Finding(reason.value, level.value, *self.key, message, remedy)
+
+
+def secret_resource(secret: Secret) -> Resource:
+    keys = tuple(each.key for each in secret.entries)
+    return Resource("Secret", secret.metadata, secret.audiences, entries=keys, expires_at_ms=secret.expires_at_ms)
 
 
 class Stored(Protocol):
@@ -62,6 +70,7 @@ class Intent:
     left_behind: Collection[Key] = ()  # resources that have left the source, and stay
     shared: Collection[Key] = ()  # volumes that the source names, and uses as they are
     uploaded: Collection[Key] = ()  # resources that a dry run does not find, but the real change will
+    restarted: Collection[Key] = ()  # workloads that keep their spec and get new replicas, as in an update of images
     # Whether both paths exist on the user's machine, and differ. None: the caller is not on that machine.
     are_two_directories: Callable[[str, str], bool] | None = None
 
@@ -71,6 +80,7 @@ class Change:
     before: Stored
     written: Mapping[Key, Resource | None]  # None: deleted
     intent: Intent = Intent()
+    now_ms: int = 0  # 0: nothing counts as expired
     _listed: dict[tuple[str, str], list[Resource]] = field(default_factory=dict)
 
     def after(self, key: Key) -> Resource | None:

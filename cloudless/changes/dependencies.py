@@ -2,50 +2,103 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
-from typing import Any
+from collections.abc import Callable, Iterator
+from typing import Any, Final, NamedTuple
 
 from cloudless.changes.change import Change, Key, Resource
-from cloudless.changes.finding import Finding, Reason
+from cloudless.changes.finding import Finding, Level, Reason
 from cloudless.core import references
-from cloudless.core.spec import all_containers
+from cloudless.core.spec import ConfigMapKeyReference, ConfigMapVolume, SecretKeyReference, SecretVolume
+
+_MISSING: Final = "Missing"
+_REMEDIES: Final = {
+    _MISSING: "create it, or correct its name",
+    "KeyMissing": "add the key, or correct its name",
+    "WrongAudience": "add the workload to its audiences",
+    "Expired": "write it again with a later expiry",
+}
+
+
+class Lack(NamedTuple):
+    """Why a new replica would wait."""
+
+    key: Key
+    cause: str  # after the kind, this is the reason of the waiting replica, as in SecretKeyMissing
+    text: str  # follows the resource's name
+
+    def __str__(self) -> str:
+        return f"{self.key[0].lower()}/{self.key[2]} {self.text}"
+
+
+def lacks(get: Callable[[Key], Resource | None], workload: Resource, *, now_ms: int) -> Iterator[Lack]:
+    """Running replicas keep their copies, so a lack shows only at the next start."""
+    spec, (_, namespace, name) = workload.spec, workload.key
+    uses: list[tuple[str, Any]] = [
+        *(("Secret", each) for each in references.secret_uses(spec)),
+        *(("ConfigMap", each) for each in references.config_map_uses(spec)),
+    ]
+    for kind, use in uses:
+        if (found := get(key := (kind, namespace, use.name))) is None:
+            yield from () if use.optional else [Lack(key, _MISSING, "does not exist")]
+        elif kind == "Secret" and found.spec and name not in found.spec:
+            yield Lack(key, "WrongAudience", "has other audiences")
+        elif 0 < found.expires_at_ms <= now_ms:
+            yield Lack(key, "Expired", "has expired")
+        elif not use.optional and (absent := _keys_used(use) - _keys_of(found)):
+            yield Lack(key, "KeyMissing", f"has no key {min(absent)}")
+    for volume in (each.persistent.name for each in spec.volumes if each.persistent and each.persistent.name):
+        if get(key := ("Volume", namespace, volume)) is None:
+            yield Lack(key, _MISSING, "does not exist")
+
+
+def _keys_used(use: object) -> set[str]:
+    if isinstance(use, SecretVolume | ConfigMapVolume):
+        return {each.key for each in use.items}
+    return {use.key} if isinstance(use, SecretKeyReference | ConfigMapKeyReference) else set()
+
+
+def _keys_of(resource: Resource) -> set[str]:
+    return {*resource.entries} if resource.kind == "Secret" else {*resource.spec.data, *resource.spec.binary_data}
 
 
 def findings(change: Change) -> Iterator[Finding]:
     for old, new in change.replaced("Workload"):
-        for key in sorted(_needs(new) - _needs(old)) if new is not None and new.spec != old.spec else ():
-            if key not in change.intent.uploaded and change.after(key) is None:
-                message = f"the new version of {old} cannot start, because {key[0].lower()}/{key[2]} does not exist"
-                yield old.finding(Reason.DEPENDENCY_MISSING, message, "create it, or correct its name")
+        for lack in _new_lacks(change, old, new) if new is not None and new.spec != old.spec else ():
+            message = f"the new version of {old} cannot start, because {lack}"
+            yield old.finding(Reason.DEPENDENCY_MISSING, message, _REMEDIES[lack.cause])
     for old, new in change.replaced("Secret", "ConfigMap"):
-        if new is None:
-            yield from _deleted(change, old)
+        if new is None or not _keys_of(old) <= _keys_of(new) or (old.kind == "Secret" and new.spec != old.spec):
+            yield from _withdrawn(change, old, is_deleted=new is None)
+    for workload in filter(None, map(change.after, change.intent.restarted)):
+        for lack in lacks(change.after, workload, now_ms=change.now_ms):
+            message = f"{workload} could not start again, because {lack}"
+            yield workload.finding(Reason.DEPENDENCY_MISSING, message, _REMEDIES[lack.cause], Level.REFUSAL)
 
 
-def _deleted(change: Change, old: Resource) -> Iterator[Finding]:
+def _new_lacks(change: Change, old: Resource, new: Resource) -> list[Lack]:
+    known = set(lacks(change.before.get, old, now_ms=change.now_ms))
+    return [
+        each
+        for each in sorted(set(lacks(change.after, new, now_ms=change.now_ms)) - known)
+        if each.key in change.written or each.key not in change.intent.uploaded
+    ]
+
+
+def _withdrawn(change: Change, old: Resource, *, is_deleted: bool) -> Iterator[Finding]:
     namespace, remedy = old.metadata.namespace, f"create {old} again, or remove the reference"
     for workload in change.all_after("Workload", namespace):
-        if old.key in _needs(workload):
-            message = f"{workload} needs {old}, and cannot start another replica without it"
-            yield workload.finding(Reason.DEPENDENCY_MISSING, message, remedy)
-    for kind in ("Volume", "Bucket", "SnapshotSchedule") if old.kind == "Secret" else ():
+        before = change.before.get(workload.key)
+        if before is None or before.spec != workload.spec:
+            continue
+        for lack in (each for each in _new_lacks(change, before, workload) if each.key == old.key):
+            if is_deleted:
+                message = f"{workload} needs {old}, and cannot start another replica without it"
+            else:
+                message = f"{workload} cannot start another replica, because {lack}"
+            yield workload.finding(Reason.DEPENDENCY_MISSING, message, remedy if is_deleted else _REMEDIES[lack.cause])
+    for kind in ("Volume", "Bucket", "SnapshotSchedule") if is_deleted and old.kind == "Secret" else ():
         for each in change.all_after(kind, namespace):
             destination = each.spec.snapshots and each.spec.snapshots.destination
             if destination and destination.secret == old.metadata.name:
                 message = f"the off-site snapshots of {each} need {old}, which has their keys and password"
                 yield each.finding(Reason.PROTECTION_REDUCED, message, remedy)
-
-
-def _needs(workload: Resource) -> set[Key]:
-    spec, namespace = workload.spec, workload.metadata.namespace
-    secrets: list[Any] = [each for volume in spec.volumes for each in references.secret_sources(volume)]
-    maps: list[Any] = [each for volume in spec.volumes for each in references.config_map_sources(volume)]
-    for container in all_containers(spec):
-        secrets += references.environment_secrets(container)
-        maps += (each.config_map_ref for each in container.env_from)
-        maps += (each.value_from.config_map_key_ref for each in container.env if each.value_from)
-    return {
-        *(("Secret", namespace, each.name) for each in secrets if not each.optional),
-        *(("ConfigMap", namespace, each.name) for each in maps if each and not each.optional),
-        *(("Volume", namespace, e.persistent.name) for e in spec.volumes if e.persistent and e.persistent.name),
-    }

@@ -13,10 +13,11 @@ from typing import Any, Final
 
 from cloudless.api.v1.convert import from_proto
 from cloudless.changes import planner
-from cloudless.changes.change import Change, Intent, Key, Resource
+from cloudless.changes.change import Change, Intent, Key, Resource, secret_resource
 from cloudless.changes.finding import Finding, Level, Reason, refusal
 from cloudless.core import stored_defaults
 from cloudless.core.rules import defaults
+from cloudless.core.secret import Secret
 from cloudless.core.spec import Metadata
 from cloudless.core.syntax.labels import COMPOSE_PROJECT, COMPOSE_SERVICE
 from cloudless.core.translated import compose_upgrade, kubernetes_upgrade
@@ -78,7 +79,7 @@ def _stored(kind: str, record: Any | None) -> Resource | None:
         return None
     metadata = from_proto(record.metadata, Metadata)
     if kind == "Secret":
-        return Resource(kind, metadata, tuple(record.audiences))
+        return secret_resource(from_proto(record, Secret))
     if kind == "App":
         return Resource(kind, metadata, tuple(record.history[-1].members) if record.history else ())
     spec = from_proto(record.spec, field_types(CLASSES[kind])["spec"])
@@ -100,7 +101,10 @@ def as_stored(before: Listed, document: Document, intent: Intent) -> Resource:
             spec = with_logins(metadata, spec, {each.name for each in old.spec.image_pull_secrets}.__contains__)
     else:
         filled: Any = document.with_defaults()
-        metadata, spec = filled.metadata, filled.audiences if document.kind.name == "Secret" else filled.spec
+        if document.kind.name == "Secret":
+            wanted = Resource("Secret", filled.metadata, filled.audiences, entries=tuple(sorted(filled.data)))
+            return planner.merged(before, wanted, intent)
+        metadata, spec = filled.metadata, filled.spec
     return planner.merged(before, Resource(document.kind.name, metadata, spec), intent)
 
 

@@ -6,7 +6,7 @@ from collections.abc import Iterator, Mapping
 from typing import Any, Final
 
 from cloudless.changes import planner
-from cloudless.changes.change import Key, Resource
+from cloudless.changes.change import Key, Resource, secret_resource
 from cloudless.coordinator.core.commands import Command
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.core.transition import Transition
@@ -39,7 +39,7 @@ def _resource(kind: str, record: Any) -> Resource | None:
     if record is None or getattr(record, "deleting", False):
         return None
     if kind == "Secret":
-        return Resource(kind, record.secret.metadata, record.secret.audiences)
+        return secret_resource(record.secret)
     if kind == "App":
         return Resource(kind, record.metadata, record.current.members)
     return Resource(kind, record.metadata, record.spec, kind == "Volume" and not getattr(record, "updated_at_ms", 1))

@@ -17,6 +17,7 @@ from cloudless.changes.finding import NEEDS_APPROVAL
 from cloudless.client import AsyncClient, ChangeWarning, Client
 from cloudless.core.model import Role
 from cloudless.core.replacing import replace
+from cloudless.core.secret import SecretRecord
 from cloudless.core.syntax.labels import APP, COMPOSE_PROJECT
 from cloudless.ctl.commands.compose.front_end import Terminal
 from cloudless.errors import CloudlessError, Conflict, FailedPrecondition
@@ -96,6 +97,9 @@ class Risk:
 
 
 BIND = edit(COMPOSE, "'data:", "'./rows:")
+VARIABLE = "env: [{name: P, valueFrom: {secretKeyRef: {name: login, key: password}}}], "
+WITH_SECRET = edit(MANIFESTS, "volumeMounts:", VARIABLE + "volumeMounts:")
+WITH_SECRET += "---\napiVersion: v1\nkind: Secret\nmetadata: {name: login}\nstringData: {password: x}\n"
 RISKS = {
     "another image": Risk(edit(COMPOSE, "db:1", "db:2"), edit(MANIFESTS, "db:1", "db:2")),
     "a volume at another path": Risk(edit(COMPOSE, "/data", "/rows"), edit(MANIFESTS, "/data", "/rows")),
@@ -147,6 +151,20 @@ RISKS = {
         "DependencyMissing",
         "the new version of workload/shop-db cannot start, because volume/gone does not exist",
     ),
+    "a secret without the key that a workload reads": Risk(
+        None,
+        edit(WITH_SECRET, "{password: x}", "{passwort: x}"),
+        "DependencyMissing",
+        "workload/shop-db cannot start another replica, because secret/login has no key password",
+        first={"manifests": WITH_SECRET},
+    ),
+    "a key that a secret lacks": Risk(
+        None,
+        edit(WITH_SECRET, "key: password", "key: passwort"),
+        "DependencyMissing",
+        "the new version of workload/shop-db cannot start, because secret/login has no key passwort",
+        first={"manifests": WITH_SECRET},
+    ),
     "a route without its restriction": Risk(
         None,
         MANIFESTS + ROUTE % "",
@@ -181,7 +199,8 @@ class User:
     def stored(self):
         state = self.c.state
         tables = (state.workloads, state.table(PersistentVolume), state.table(Ingress))
-        return [{key[1]: each.spec for key, each in table.items()} for table in tables]
+        login = state.table(SecretRecord).get(("default", "login"))
+        return [login, *({key[1]: each.spec for key, each in table.items()} for table in tables)]
 
     def volume(self, name):
         return self.c.state.table(PersistentVolume)["default", name].spec

@@ -73,7 +73,7 @@ async def _of_held(stage: Stage, record: WorkloadRecord) -> Fetched:
 
 async def _of_successor(stage: Stage, record: WorkloadRecord) -> Fetched:
     """A workload that may take the place of a removed one, as when a service is renamed."""
-    if (obstacle := start_obstacle(stage.state, record)) is not None:
+    if (obstacle := start_obstacle(stage.state, record, now_ms=stage.backend.store.now_ms())) is not None:
         return Fetched(obstacle)
     try:
         return await asyncio.wait_for(_fetch(stage, record), _UNHELD_S)

@@ -86,6 +86,7 @@ def _prepare(draft: Draft, pull_problems: Mapping[str, str] | None) -> str:
         case Phase.PULLING if pull_problems:
             return "cannot pull {}: {}".format(*min(pull_problems.items()))
         case Phase.PULLING if pull_problems is not None:
+            starting.require_restartable(draft, _new_digests(draft))
             _take_snapshots(draft, volumes.COPY, Phase.COPYING)
         case Phase.COPYING:
             return _copying(draft)
@@ -94,6 +95,10 @@ def _prepare(draft: Draft, pull_problems: Mapping[str, str] | None) -> str:
         case Phase.SNAPSHOTTING:
             return _snapshotting(draft)
     return ""
+
+
+def _new_digests(draft: Draft) -> dict[str, str]:
+    return {each.reference: each.after for each in draft.update.images}
 
 
 def _deviates(draft: Draft, workload: str, digests: Mapping[str, str]) -> bool:
@@ -139,6 +144,7 @@ def _copying(draft: Draft) -> str:
         draft.wait(f"waits for job {busy[0]}")
         return f"job {busy[0]} is still running" if draft.is_overdue() else ""
     starting.volumes_to_protect(draft, restore_data=draft.update.restore_data)
+    starting.require_restartable(draft, _new_digests(draft))
     draft.stop()
     draft.enter(Phase.STOPPING)
     return ""
@@ -183,8 +189,7 @@ def _roll_out(draft: Draft) -> None:
 
 
 def _verify(draft: Draft, leading_since_ms: int) -> None:
-    update = draft.update
-    new = {each.reference: each.after for each in update.images}
+    update, new = draft.update, _new_digests(draft)
     # A workload that was unhealthy before, and keeps its image, is not the update's concern.
     watched = [
         each for each in update.workloads if each.condition != health.STOPPED and (each.condition or each.images)

@@ -42,9 +42,8 @@ class Preparing:
         self._app = state.table(App).get((self._namespace, record.metadata.labels.get(APP, "")))
         is_scaled_to_zero = record.spec.type in (WorkloadType.SERVICE, None) and not record.spec.replicas
         self._guards = self._stored.step == PULLING and self._stored.serves and not is_scaled_to_zero
-        self._obstacle = (
-            start_obstacle(state, record) if self._guards and preparation.stops_first(record.spec) else None
-        )
+        would_stop = self._guards and preparation.stops_first(record.spec)
+        self._obstacle = start_obstacle(state, record, now_ms=deadlines.now_ms) if would_stop else None
 
     @property
     def needs_images(self) -> bool:

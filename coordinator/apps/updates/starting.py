@@ -6,15 +6,21 @@ from collections.abc import Iterable, Mapping
 from itertools import pairwise
 from typing import NamedTuple
 
+from cloudless.changes import planner
+from cloudless.changes.change import Change, Intent
+from cloudless.changes.finding import refusal
 from cloudless.coordinator.apps.core.history import ROLLBACK, require_no_update
 from cloudless.coordinator.apps.updates import health, reverting, volumes
 from cloudless.coordinator.apps.updates.draft import FAILED_KEPT, TEXT_MAX, Draft
 from cloudless.coordinator.apps.updates.revision_snapshots import taken_before
 from cloudless.coordinator.apps.updates.state import AdvancePreparation
 from cloudless.coordinator.core.state import State
+from cloudless.coordinator.fsm.changes import StoredState
 from cloudless.coordinator.volumes.core.snapshots import is_usable
 from cloudless.coordinator.workloads.core.image_digests import digests_of
+from cloudless.coordinator.workloads.core.preparation import running_generation, stops_first
 from cloudless.coordinator.workloads.core.records.rollouts import images_differ
+from cloudless.coordinator.workloads.core.start_obstacles import start_obstacle
 from cloudless.coordinator.workloads.core.waking import is_asleep
 from cloudless.core.model import WorkloadRecord
 from cloudless.core.replacing import replace
@@ -113,8 +119,24 @@ def begin(draft: Draft, *, actor: str, restore_data: bool) -> None:
     )
     update = AppUpdate(phase=AppUpdatePhase.PULLING, actor=actor, restore_data=restore_data, images=images)
     protected = volumes_to_protect(draft, restore_data=restore_data)
+    require_restartable(draft, new)
     draft.add(replace(update, workloads=workloads, volumes=protected))
     draft.emit("update_started", f"update {draft.update.number}: new images for {_named(images)}")
+
+
+def require_restartable(draft: Draft, digests: Mapping[str, str]) -> None:
+    """Passes an update to the planner. Raises FailedPrecondition (UpdateImpossible) if it would end a replica whose
+    successor is known not to start, because the old image would then not start either."""
+    state, now_ms = draft.state, draft.deadlines.now_ms
+    ending = [each for each in interrupted(draft, Found(digests, {})) if running_generation(state, each)]
+    intent = Intent(restarted=[("Workload", draft.namespace, each.metadata.name) for each in ending])
+    if (error := refusal(planner.plan(Change(StoredState(state), {}, intent, now_ms)))) is not None:
+        raise _impossible(draft, error.message, error.remedy)
+    is_stopped = bool(volumes.protected_volumes(state, draft.app))
+    for each in (each for each in ending if is_stopped or stops_first(each.spec)):
+        if (obstacle := start_obstacle(state, each, now_ms=now_ms)) is not None:
+            name = each.metadata.name
+            raise _impossible(draft, f"workload {name} could not start again: {obstacle.message}", "correct that first")
 
 
 def volumes_to_protect(draft: Draft, *, restore_data: bool) -> tuple[AppUpdateVolume, ...]:

@@ -3,8 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Iterator
+from functools import partial
 from typing import Final, NamedTuple
 
+from cloudless.changes import dependencies
+from cloudless.changes.change import Key, Resource, secret_resource
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.volumes.core.demand import VolumeDemand, volume_demand
 from cloudless.coordinator.volumes.core.inventory import claims, free_bytes
@@ -13,14 +16,14 @@ from cloudless.coordinator.workloads.core.preparation import live_replicas, stop
 from cloudless.coordinator.workloads.core.records import resources
 from cloudless.coordinator.workloads.core.records.priority import PRIORITY_GAP
 from cloudless.coordinator.workloads.core.scheduler.eligibility import eligible_nodes
-from cloudless.core import references
 from cloudless.core.model import WorkloadRecord
 from cloudless.core.secret import SecretRecord
-from cloudless.core.spec import ConfigMapKeyReference, ConfigMapVolume, SecretKeyReference, SecretVolume, WorkloadType
+from cloudless.core.spec import WorkloadType
 from cloudless.resources.configmap.model import ConfigMap
 from cloudless.resources.volume.model import PersistentVolume
 
 UNPLACEABLE: Final = "Unplaceable"
+_NOUNS: Final = {"Secret": "secret", "ConfigMap": "config map"}
 _SAMPLE: Final = 3  # nodes that pull ahead of a rollout that stops nothing before its successor is available
 
 
@@ -37,9 +40,9 @@ class Fetched(NamedTuple):
     digests: frozenset[str] = frozenset()  # of the manifests that the nodes would start, where known
 
 
-def start_obstacle(state: State, record: WorkloadRecord) -> Obstacle | None:
+def start_obstacle(state: State, record: WorkloadRecord, *, now_ms: int) -> Obstacle | None:
     """Why no replica could start, even if the present ones stopped."""
-    return next(_missing(state, record), None) or _no_node(state, record)
+    return next(_missing(state, record, now_ms), None) or _no_node(state, record)
 
 
 def pulling_nodes(state: State, record: WorkloadRecord) -> list[str]:
@@ -60,18 +63,12 @@ def pulls_ahead_with(state: State, node_id: str, *, namespace: str, names: Colle
     )
 
 
-def _missing(state: State, record: WorkloadRecord) -> Iterator[Obstacle]:
+def _missing(state: State, record: WorkloadRecord, now_ms: int) -> Iterator[Obstacle]:
     namespace, spec = record.metadata.namespace, record.spec
-    for use in (each for each in references.secret_uses(spec) if not each.optional):
-        if (stored := state.table(SecretRecord).get((namespace, use.name))) is None:
-            yield Obstacle("SecretMissing", f"secret {use.name} does not exist")
-        elif absent := _keys(use) - {each.key for each in stored.secret.entries}:
-            yield Obstacle("SecretKeyMissing", f"secret {use.name} has no key {min(absent)}")
-    for source in (each for each in references.config_map_uses(spec) if not each.optional):
-        if (found := state.table(ConfigMap).get((namespace, source.name))) is None:
-            yield Obstacle("ConfigMapMissing", f"config map {source.name} does not exist")
-        elif absent := _keys(source) - {*found.spec.data, *found.spec.binary_data}:
-            yield Obstacle("ConfigMapKeyMissing", f"config map {source.name} has no key {min(absent)}")
+    workload = Resource("Workload", record.metadata, spec)
+    for lack in dependencies.lacks(partial(_configuration, state), workload, now_ms=now_ms):
+        if (noun := _NOUNS.get(lack.key[0])) is not None:  # the demand for volumes says more about those
+            yield Obstacle(lack.key[0] + lack.cause, f"{noun} {lack.key[2]} {lack.text}")
     held = (
         state.table(PersistentVolume).get((namespace, name)) for _, name in claims(record.metadata.name, spec, None)
     )
@@ -79,10 +76,12 @@ def _missing(state: State, record: WorkloadRecord) -> Iterator[Obstacle]:
         yield Obstacle("VolumeUnavailable", why)
 
 
-def _keys(use: object) -> set[str]:
-    if isinstance(use, SecretVolume | ConfigMapVolume):
-        return {each.key for each in use.items}
-    return {use.key} if isinstance(use, SecretKeyReference | ConfigMapKeyReference) else set()
+def _configuration(state: State, key: Key) -> Resource | None:
+    if key[0] == "Secret" and (record := state.table(SecretRecord).get(key[1:])) is not None:
+        return secret_resource(record.secret)
+    if key[0] == "ConfigMap" and (found := state.table(ConfigMap).get(key[1:])) is not None:
+        return Resource("ConfigMap", found.metadata, found.spec)
+    return None
 
 
 def _demand(state: State, record: WorkloadRecord) -> VolumeDemand:

@@ -9,6 +9,7 @@ import pytest
 from cloudless.api.v1 import app_pb2
 from cloudless.api.v1.convert import to_proto
 from cloudless.coordinator.access.quotas.state import PutQuota
+from cloudless.coordinator.access.secrets.state import DeleteSecret, PutSecret
 from cloudless.coordinator.apps.core.history import judged_history, rollback_target
 from cloudless.coordinator.apps.definitions.state import AddAppRevision, DeleteApp, PutApp
 from cloudless.coordinator.apps.updates import advancing, starting
@@ -19,8 +20,9 @@ from cloudless.coordinator.volumes.snapshots.commands import DeleteVolumeSnapsho
 from cloudless.coordinator.workloads.core.image_digests import digests_of, digests_of_replica
 from cloudless.coordinator.workloads.core.reconcile.replica_groups import Deadlines
 from cloudless.core import spec as s
-from cloudless.core.model import ContainerStatus, NodeState, ReplicaPhase, ReplicaStatus
+from cloudless.core.model import ContainerStatus, Feature, NodeState, ReplicaPhase, ReplicaStatus
 from cloudless.core.replacing import replace
+from cloudless.core.secret import SealedData, Secret, SecretEntry
 from cloudless.core.syntax.labels import APP
 from cloudless.ctl.resources.app.updates import next_steps
 from cloudless.errors import FailedPrecondition
@@ -375,6 +377,61 @@ def test_an_update_is_refused_with_its_cause(prepare, why):
     prepare(shop)
     with pytest.raises(FailedPrecondition, match=why):
         shop.update()
+
+
+def secret(*keys, **settings):
+    entries = tuple(SecretEntry(key, 1) for key in keys)
+    visible = Secret(s.Metadata("login", NAMESPACE), "Opaque", 1, entries, **settings)
+    return PutSecret(visible, SealedData(b"data", b"key"))
+
+
+class ShopWithPassword(Shop):
+    def join(self, name, *, info):
+        super().join(name, info=replace(info, features=(*info.features, Feature("containerd.secret-variables", True))))
+
+    def add(self, name, spec):
+        if name == "db":
+            self.do(secret("password"))
+            variable = s.EnvVar("P", value_from=s.ValueSource(secret_key_ref=s.SecretKeyReference("login", "password")))
+            spec = replace(spec, containers=(replace(spec.containers[0], env=(variable,)),))
+        super().add(name, spec)
+
+
+def replaced_by(command):
+    return lambda shop: [shop.do(DeleteSecret(NAMESPACE, "login")), shop.do(command)]
+
+
+# The running replica outlives each of these, and its successor would not start.
+CANNOT_RESTART = {
+    "secret/login does not exist": lambda shop: shop.do(DeleteSecret(NAMESPACE, "login")),
+    "secret/login has no key password": replaced_by(secret("token")),
+    "secret/login has other audiences": replaced_by(secret("password", audiences=("ci",))),
+    "secret/login has expired": replaced_by(secret("password", expires_at_ms=1)),
+    "node n1, which has its volumes, does not accept": lambda shop: shop.do(c.UpdateNode("n1", cordoned=True)),
+}
+
+
+@pytest.mark.parametrize("cause", CANNOT_RESTART)
+def test_the_schedule_does_not_stop_a_workload_that_could_not_start_again(cause):
+    shop = ShopWithPassword(schedule="@hourly")
+    (running,) = shop.ready("db")
+    CANNOT_RESTART[cause](shop)
+    shop.advance(2 * HOUR_MS)
+    assert (shop.ready("db"), shop.app.update.updates) == ([running], ())
+    assert cause in shop.told("app.update_skipped")[0]
+
+
+@pytest.mark.parametrize("cause", CANNOT_RESTART)
+def test_an_update_checks_that_again_before_it_stops_the_app(cause):
+    shop = ShopWithPassword()
+    (running,) = shop.ready("db")
+    shop.holds = lambda task: task.capture
+    shop.update()
+    CANNOT_RESTART[cause](shop)
+    shop.holds = lambda task: False
+    shop.settle()
+    assert (shop.ready("db"), shop.last.phase) == ([running], Phase.ABORTED)
+    assert cause in shop.last.message
 
 
 def test_an_app_is_neither_applied_nor_deleted_during_its_update():
