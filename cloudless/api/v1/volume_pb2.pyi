@@ -268,8 +268,27 @@ class VolumeTransfer(_message.Message):
     direct: bool
     def __init__(self, id: _Optional[int] = ..., kind: _Optional[_Union[TransferKind, str]] = ..., phase: _Optional[_Union[TransferPhase, str]] = ..., automatic: bool = ..., volumes: _Optional[_Iterable[str]] = ..., from_node: _Optional[str] = ..., to_node: _Optional[str] = ..., copy: _Optional[str] = ..., snapshot: _Optional[str] = ..., snapshot_at_ms: _Optional[int] = ..., rounds: _Optional[int] = ..., failures: _Optional[int] = ..., wait_ms: _Optional[int] = ..., started_at_ms: _Optional[int] = ..., phase_since_ms: _Optional[int] = ..., stopped_at_ms: _Optional[int] = ..., workloads: _Optional[_Iterable[str]] = ..., replicas: _Optional[int] = ..., pause_ms: _Optional[int] = ..., message: _Optional[str] = ..., progress: _Optional[_Union[TaskProgress, _Mapping]] = ..., direct: bool = ...) -> None: ...
 
+class VolumeWriter(_message.Message):
+    __slots__ = ("workload", "references", "image_digests", "failed")
+    class ImageDigestsEntry(_message.Message):
+        __slots__ = ("key", "value")
+        KEY_FIELD_NUMBER: _ClassVar[int]
+        VALUE_FIELD_NUMBER: _ClassVar[int]
+        key: str
+        value: str
+        def __init__(self, key: _Optional[str] = ..., value: _Optional[str] = ...) -> None: ...
+    WORKLOAD_FIELD_NUMBER: _ClassVar[int]
+    REFERENCES_FIELD_NUMBER: _ClassVar[int]
+    IMAGE_DIGESTS_FIELD_NUMBER: _ClassVar[int]
+    FAILED_FIELD_NUMBER: _ClassVar[int]
+    workload: str
+    references: _containers.RepeatedScalarFieldContainer[str]
+    image_digests: _containers.ScalarMap[str, str]
+    failed: bool
+    def __init__(self, workload: _Optional[str] = ..., references: _Optional[_Iterable[str]] = ..., image_digests: _Optional[_Mapping[str, str]] = ..., failed: bool = ...) -> None: ...
+
 class VolumeStatus(_message.Message):
-    __slots__ = ("phase", "node_id", "uid", "epoch", "size_bytes", "node_size_bytes", "used_bytes", "message", "attachments", "transfer", "fill", "history", "copy_of", "kept_from", "scheduled_until_ms", "found_epoch", "thin", "sync", "standby", "schedule", "snapshots", "check")
+    __slots__ = ("phase", "node_id", "uid", "epoch", "size_bytes", "node_size_bytes", "used_bytes", "message", "attachments", "transfer", "fill", "history", "copy_of", "kept_from", "scheduled_until_ms", "found_epoch", "thin", "sync", "standby", "left_by", "schedule", "snapshots", "check")
     PHASE_FIELD_NUMBER: _ClassVar[int]
     NODE_ID_FIELD_NUMBER: _ClassVar[int]
     UID_FIELD_NUMBER: _ClassVar[int]
@@ -289,6 +308,7 @@ class VolumeStatus(_message.Message):
     THIN_FIELD_NUMBER: _ClassVar[int]
     SYNC_FIELD_NUMBER: _ClassVar[int]
     STANDBY_FIELD_NUMBER: _ClassVar[int]
+    LEFT_BY_FIELD_NUMBER: _ClassVar[int]
     SCHEDULE_FIELD_NUMBER: _ClassVar[int]
     SNAPSHOTS_FIELD_NUMBER: _ClassVar[int]
     CHECK_FIELD_NUMBER: _ClassVar[int]
@@ -311,10 +331,11 @@ class VolumeStatus(_message.Message):
     thin: bool
     sync: VolumeSync
     standby: StandbyStatus
+    left_by: _containers.RepeatedCompositeFieldContainer[VolumeWriter]
     schedule: str
     snapshots: SnapshotPolicy
     check: _volume_task_pb2.SnapshotCheck
-    def __init__(self, phase: _Optional[_Union[VolumePhase, str]] = ..., node_id: _Optional[str] = ..., uid: _Optional[str] = ..., epoch: _Optional[int] = ..., size_bytes: _Optional[int] = ..., node_size_bytes: _Optional[int] = ..., used_bytes: _Optional[int] = ..., message: _Optional[str] = ..., attachments: _Optional[_Iterable[str]] = ..., transfer: _Optional[_Union[VolumeTransfer, _Mapping]] = ..., fill: _Optional[_Union[VolumeFill, _Mapping]] = ..., history: _Optional[str] = ..., copy_of: _Optional[str] = ..., kept_from: _Optional[str] = ..., scheduled_until_ms: _Optional[int] = ..., found_epoch: _Optional[int] = ..., thin: bool = ..., sync: _Optional[_Union[VolumeSync, _Mapping]] = ..., standby: _Optional[_Union[StandbyStatus, _Mapping]] = ..., schedule: _Optional[str] = ..., snapshots: _Optional[_Union[SnapshotPolicy, _Mapping]] = ..., check: _Optional[_Union[_volume_task_pb2.SnapshotCheck, _Mapping]] = ...) -> None: ...
+    def __init__(self, phase: _Optional[_Union[VolumePhase, str]] = ..., node_id: _Optional[str] = ..., uid: _Optional[str] = ..., epoch: _Optional[int] = ..., size_bytes: _Optional[int] = ..., node_size_bytes: _Optional[int] = ..., used_bytes: _Optional[int] = ..., message: _Optional[str] = ..., attachments: _Optional[_Iterable[str]] = ..., transfer: _Optional[_Union[VolumeTransfer, _Mapping]] = ..., fill: _Optional[_Union[VolumeFill, _Mapping]] = ..., history: _Optional[str] = ..., copy_of: _Optional[str] = ..., kept_from: _Optional[str] = ..., scheduled_until_ms: _Optional[int] = ..., found_epoch: _Optional[int] = ..., thin: bool = ..., sync: _Optional[_Union[VolumeSync, _Mapping]] = ..., standby: _Optional[_Union[StandbyStatus, _Mapping]] = ..., left_by: _Optional[_Iterable[_Union[VolumeWriter, _Mapping]]] = ..., schedule: _Optional[str] = ..., snapshots: _Optional[_Union[SnapshotPolicy, _Mapping]] = ..., check: _Optional[_Union[_volume_task_pb2.SnapshotCheck, _Mapping]] = ...) -> None: ...
 
 class PersistentVolume(_message.Message):
     __slots__ = ("metadata", "spec", "revision", "created_at_ms", "updated_at_ms", "status", "deleting")

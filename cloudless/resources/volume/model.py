@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+import dataclasses
+from collections.abc import Iterator, Mapping
 from enum import StrEnum
 from typing import Annotated, Any, Final
 
@@ -45,6 +46,16 @@ class VolumePhase(StrEnum):
 
 
 @quick_frozen
+class VolumeWriter:
+    """The images of a workload that could write a volume, itself or through its app."""
+
+    workload: str = ""
+    references: tuple[str, ...] = ()
+    image_digests: Mapping[str, str] = dataclasses.field(default_factory=dict)  # by tag
+    failed: bool = False  # it did not work
+
+
+@quick_frozen
 class VolumeStatus:
     phase: VolumePhase | None = None
     node_id: str = ""  # empty while it is pending
@@ -65,6 +76,7 @@ class VolumeStatus:
     thin: Annotated[bool, Since(17)] = False  # it shares its node's pool; its sizes follow its use
     sync: Annotated[VolumeSync | None, Since(17)] = None  # of a copy that is filled from node to node
     standby: Annotated[StandbyStatus | None, Since(17)] = None
+    left_by: Annotated[tuple[VolumeWriter, ...], Since(18)] = ()  # from a deletion, until another image attaches it
     # Computed when read.
     schedule: Annotated[str, Since(17)] = ""  # the SnapshotSchedule that it follows
     snapshots: Annotated[SnapshotPolicy | None, Since(17)] = None  # with `schedule`: the policy that applies

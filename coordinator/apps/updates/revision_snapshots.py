@@ -103,6 +103,7 @@ class RevisionSnapshots:
             labels[volumes.BEFORE_REVISION] = str(app.current.number)
             outcome = app.history[-2].outcome if app.history[:-1] else ""
             has_failed = outcome != HEALTHY and (has_failed or (outgoing is None and outcome == FAILED))
+        has_failed |= outgoing is None and not app.history[:-1] and any(each.failed for each in volume.status.left_by)
         labels[volumes.PURPOSE] = volumes.INTERIM if has_failed else volumes.REVISION
         metadata = free_name((), (self._namespace, name), f"before-{self._preparation.id}{suffix}")
         return PutVolumeSnapshot(replace(metadata, labels=labels), VolumeSnapshotSpec(name))

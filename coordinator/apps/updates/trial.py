@@ -56,16 +56,20 @@ def last_verdict(state: State, app: App) -> Iterator[JudgeAppRevision]:
 
 def first_starts(before: State, after: State, app: App, records: Iterable[WorkloadRecord]) -> list[AdvancePreparation]:
     """Snapshots also precede a new workload with a new image, as after `compose down` or a rename. `app` still has the
-    previous revision."""
+    previous revision. If it has none, its volumes know the earlier images, and the others wait for that snapshot."""
     namespace, previous = app.metadata.namespace, app.current
     created = [each for each in records if (namespace, each.metadata.name) not in before.workloads]
-    if not (created and app.history and volumes.protected_volumes(after, app)):
+    if not (created and volumes.protected_volumes(after, app)):
         return []
     known = {*previous.references, *previous.images}
-    is_known = [references_of(e.spec) <= known and not images_differ(previous.images, digests_of(e)) for e in created]
+    is_known = [
+        not app.history or (references_of(e.spec) <= known and not images_differ(previous.images, digests_of(e)))
+        for e in created
+    ]
     return [
         AdvancePreparation(namespace, each.metadata.name, 1, None, Preparation(step=WAITING if same else SNAPSHOTTING))
         for each, same in zip(created, is_known, strict=True)
+        if each.preparation is None
         if not all(is_known) or any(other.preparation for other in workloads_of(after, app.metadata))
     ]
 

@@ -9,10 +9,9 @@ from cloudless.coordinator.apps.core.members import workloads_of
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.volumes.core.inventory import has_volumes, is_available, may_mount, takes_snapshots
 from cloudless.coordinator.volumes.core.snapshots import is_usable, own_snapshots, snapshots_of
+from cloudless.coordinator.volumes.core.writers import writable
 from cloudless.coordinator.volumes.snapshots import mounts, starts
 from cloudless.core.model import WorkloadRecord
-from cloudless.core.replacing import replace
-from cloudless.core.spec import WorkloadSpec, all_containers
 from cloudless.resources.app.model import App
 from cloudless.resources.app.updates import KEEP, AppUpdatePolicy
 from cloudless.resources.volume.model import PersistentVolume, VolumePhase
@@ -37,18 +36,13 @@ def written_volumes(state: State, app: App) -> list[PersistentVolume]:
 
 
 def written_by(state: State, namespace: str, records: Iterable[WorkloadRecord]) -> list[PersistentVolume]:
-    writers = [(each.metadata.name, _writable(each.spec)) for each in records if has_volumes(each.spec)]
+    writers = [(each.metadata.name, writable(each.spec)) for each in records if has_volumes(each.spec)]
     volumes = state.table(PersistentVolume)
     return [
         volumes[key]
         for key in sorted(key for key in volumes if key[0] == namespace)
         if volumes[key].status.node_id and any(may_mount(*each, key[1]) for each in writers)
     ]
-
-
-def _writable(spec: WorkloadSpec) -> WorkloadSpec:
-    names = {mount.name for each in all_containers(spec) for mount in each.volume_mounts if not mount.read_only}
-    return replace(spec, volumes=tuple(each for each in spec.volumes if each.name in names))
 
 
 def protected_volumes(state: State, app: App) -> list[PersistentVolume]:
@@ -59,7 +53,7 @@ def unprotected(state: State, app: App, covered: Iterable[str]) -> list[str]:
     """Describes the data that the app can write, apart from the `covered` volumes."""
     names = {each.metadata.name for each in written_volumes(state, app)}.difference(covered)
     found = {f"volume {name}" for name in names}
-    for spec in (_writable(each.spec) for each in workloads_of(state, app.metadata)):
+    for spec in (writable(each.spec) for each in workloads_of(state, app.metadata)):
         found.update(f"host path {each.host_path.path}" for each in spec.volumes if each.host_path)
         if spec.bucket is not None and not spec.bucket.read_only:
             found.add(f"bucket {spec.bucket.name}")

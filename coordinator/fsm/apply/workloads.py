@@ -26,6 +26,7 @@ from cloudless.coordinator.core.outcome import ApplyResult
 from cloudless.coordinator.core.preconditions import expect_revision
 from cloudless.coordinator.core.transition import Transition
 from cloudless.coordinator.fsm.apply.admission import check_admission
+from cloudless.coordinator.volumes.core import writers
 from cloudless.coordinator.workloads.core import image_digests, preparation, stops
 from cloudless.coordinator.workloads.core.generations import announce_rollout, next_generation
 from cloudless.coordinator.workloads.core.records import resources, rollouts, runs
@@ -60,6 +61,8 @@ def put_workload(t: Transition, command: PutWorkload) -> ApplyResult:
         )
         if (pending := preparation.of_one_off(t, record)) is not None:
             record = replace(record, preparation=pending)
+        elif writers.is_new_to_data(t.state, record):
+            record = replace(record, preparation=preparation.of_first_start(t))
         t.put_workload(runs.scheduled_from(None, record, t.now_ms))
         t.emit_workload("workload.created", metadata, "created")
         return t.accepted("created")
@@ -196,7 +199,11 @@ def amend_generation(t: Transition, command: AmendGeneration) -> ApplyResult:
         replace(each, spec=command.spec) if each.generation == command.generation else each for each in record.history
     )
     spec = command.spec if command.generation == record.generation else record.spec
-    t.put_workload(replace(record, spec=spec, history=history))
+    amended, had = replace(record, spec=spec, history=history), {each.name for each in record.spec.volumes}
+    # Only now is it known that a new workload's image uses the volumes that a deleted one has left.
+    if record.generation == 1 and not record.preparation and writers.is_new_to_data(t.state, amended, besides=had):
+        amended = replace(amended, preparation=preparation.of_first_start(t))
+    t.put_workload(amended)
     for replica in t.state.replicas_of(command.namespace, command.name):
         if replica.id in command.stops and replica.node_id and not replica.stopping:
             t.put_replica(replace(replica, stopping=True, stop_reason="Replaced"))
@@ -212,6 +219,7 @@ def delete_workload(t: Transition, command: DeleteWorkload) -> ApplyResult:
     record = t.workload(*key, even_if_deleting=True)
     if record.deleting:
         return t.accepted("unchanged", revision=record.revision)
+    writers.remember(t, record)
     if key not in t.state.replicas_by_workload:
         t.remove_workload(*key)
         return t.accepted("deleted")

@@ -10,7 +10,7 @@ from __future__ import annotations
 from cloudless.coordinator.access.core.quotas.limits import storage_excess
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.core.transition import Transition
-from cloudless.coordinator.volumes.core import table
+from cloudless.coordinator.volumes.core import table, writers
 from cloudless.coordinator.volumes.core.demand import volume_demand
 from cloudless.coordinator.volumes.core.inventory import claims, free_bytes, takes_snapshots, volumes_on
 from cloudless.coordinator.volumes.core.table import TABLE, VOLUMES_MAX
@@ -53,7 +53,8 @@ def attach(t: Transition, replica: Replica, spec: WorkloadSpec, node_id: str) ->
             volume = table.bound(t, volume, node_id)
         # The log index keeps rising when a backup is restored, so no epoch is issued twice.
         epoch = max(volume.status.epoch, t.index)
-        t.put(TABLE, replace(volume, status=replace(volume.status, epoch=epoch)))
+        left_by = writers.after_attaching(t.state.workloads[replica.namespace, replica.workload], spec, volume)
+        t.put(TABLE, replace(volume, status=replace(volume.status, epoch=epoch, left_by=left_by)))
         attachments.append(VolumeAttachment(source.name, name, volume.status.uid, epoch))
     for name, template in templates.items():  # last: the space for the new volumes is promised
         _follow_template(t, t.state.table(PersistentVolume)[replica.namespace, name], template)

@@ -49,7 +49,12 @@ def of_one_off(t: Transition, job: WorkloadRecord) -> Preparation | None:
     service = {key: value for key, value in labels.items() if key != COMPOSE_ONE_OFF}
     peers = (each for key, each in t.state.workloads.items() if key[0] == job.metadata.namespace)
     is_new = any(e.metadata.labels == service and has_other_images(e.history[-1], job.history[-1]) for e in peers)
-    return Preparation(t.index, SNAPSHOTTING, t.now_ms) if is_new else None
+    return of_first_start(t) if is_new else None
+
+
+def of_first_start(t: Transition) -> Preparation:
+    """No replica would stop for a new workload, so it pulls for itself."""
+    return Preparation(t.index, SNAPSHOTTING, t.now_ms)
 
 
 def restarted(t: Transition, preparation: Preparation) -> Preparation:

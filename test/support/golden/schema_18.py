@@ -71,6 +71,15 @@ def commands() -> Iterator[tuple[str, c.Command]]:
     yield admin, c.StopWorkloads("shop", reason="user", grace_ms=1, containers=("vpn/b", "vpn/c"))
     yield admin, c.StartWorkloads("shop", ("vpn",), "user", containers=("vpn/b",))
 
+    mounted = s.Container("db", "postgres:17", volume_mounts=(s.VolumeMount("data", "/data"),))
+    held = s.Volume("data", persistent=s.PersistentVolumeSource("data"))
+    store = s.WorkloadSpec(s.WorkloadType.SERVICE, 1, containers=(mounted,), volumes=(held,))
+    yield admin, c.PutWorkload(s.Metadata("store", "shop"), store, image_digests={"postgres:17": "sha256:" + "1" * 64})
+    yield system, c.ApplyPlan("shop", "store", replicas=(c.PlannedReplica("store-aaaaa", 1, m.PlacementDecision("a")),))
+    yield node, c.ReportReplicas("a", (c.ReportedReplica("store-aaaaa", m.ReplicaStatus(m.ReplicaPhase.FAILED)),))
+    yield admin, c.DeleteWorkload("shop", "store")
+    yield admin, c.PutWorkload(s.Metadata("next", "shop"), replace(store, containers=(replace(mounted, image="a:1"),)))
+
 
 def _db(image: str) -> c.PutWorkload:
     spec = s.WorkloadSpec(s.WorkloadType.SERVICE, 1, containers=(s.Container("db", image),))

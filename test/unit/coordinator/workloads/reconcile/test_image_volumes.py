@@ -90,6 +90,17 @@ def test_each_replica_keeps_its_volume_across_update_restart_undo_and_deletion(r
     assert fabric.mounted() == first
 
 
+@pytest.mark.parametrize(("image", "snapshots"), [("one", 0), ("one-b", 1)])
+def test_another_image_gets_the_volume_of_a_deleted_service_only_after_a_snapshot(image: str, snapshots: int) -> None:
+    fabric = Nodes("a")
+    for each in ("one", image):
+        fabric.up(each)
+        warning = fabric.state.workloads[NAMESPACE, "store"].history[-1].warning
+        assert fabric.mounted()[0]["/data"]
+        fabric.do(c.DeleteWorkload(NAMESPACE, "store"))
+    assert warning.count("cannot take snapshots") == snapshots  # these nodes take none
+
+
 def test_an_image_without_volumes_takes_no_disk() -> None:
     fabric = Nodes("a")
     fabric.up("plain")

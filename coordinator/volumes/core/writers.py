@@ -1,0 +1,158 @@
+"""Knows which images have had a volume's data, also after their workloads are deleted.
+
+Every workload of an app or a Compose project counts for all its volumes, because a migration writes through the
+database.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable, Sequence
+from typing import Final
+
+from cloudless.coordinator.core import versions
+from cloudless.coordinator.core.schemas import REVISIONS_SCHEMA
+from cloudless.coordinator.core.state import State
+from cloudless.coordinator.core.transition import Transition
+from cloudless.coordinator.volumes.core.inventory import claims, has_volumes, may_mount
+from cloudless.coordinator.volumes.core.table import TABLE
+from cloudless.coordinator.workloads.core.generations import failure_of
+from cloudless.coordinator.workloads.core.preparation import moving_tags
+from cloudless.coordinator.workloads.core.records.rollouts import images_differ, revision_of
+from cloudless.core.model import WorkloadRecord
+from cloudless.core.replacing import replace
+from cloudless.core.rules.image import references_of
+from cloudless.core.spec import WorkloadSpec, WorkloadType, all_containers
+from cloudless.core.syntax.labels import APP, COMPOSE_ONE_OFF, COMPOSE_PROJECT
+from cloudless.resources.volume.model import PersistentVolume, VolumeWriter
+
+_WRITERS_MAX: Final = 100  # in the record of one volume
+
+
+def writable(spec: WorkloadSpec) -> WorkloadSpec:
+    """The spec without the volumes that it only reads."""
+    names = {mount.name for each in all_containers(spec) for mount in each.volume_mounts if not mount.read_only}
+    return replace(spec, volumes=tuple(each for each in spec.volumes if each.name in names))
+
+
+def remember(t: Transition, record: WorkloadRecord) -> None:
+    """Notes the images of a workload that is about to be deleted, and of its project, on their volumes."""
+    if not _matters(t.state, record):
+        return
+    group = _group(t.state, record)
+    volumes = _used(t.state, group)
+    # An earlier deletion has noted its workload, which has looked stopped ever since.
+    leaving = _writers(t.state, (each for each in group if volumes and not each.deleting))
+    names = {each.workload for each in leaving}
+    for volume in volumes:
+        if any(each not in volume.status.left_by for each in leaving):
+            earlier = (each for each in volume.status.left_by if each.workload not in names)
+            left_by = (*earlier, *leaving)[-_WRITERS_MAX:]
+            t.put(TABLE, replace(volume, status=replace(volume.status, left_by=left_by)))
+
+
+def after_attaching(record: WorkloadRecord, spec: WorkloadSpec, volume: PersistentVolume) -> tuple[VolumeWriter, ...]:
+    """The volume's `left_by`. Once another image has had the data, the earlier ones are new to it again."""
+    left_by = volume.status.left_by
+    if left_by and _counts(record) and may_mount(record.metadata.name, writable(spec), volume.metadata.name):
+        return left_by if references_of(spec) <= {name for each in left_by for name in each.references} else ()
+    return left_by
+
+
+def is_new_to_data(state: State, record: WorkloadRecord, *, besides: Collection[str] | None = None) -> bool:
+    """Whether a workload that has not started would bring another image to existing data. With `besides`, only the
+    other volumes of its own spec count."""
+    if not _matters(state, record):
+        return False
+    name, group = record.metadata.name, _group(state, record)
+    own = {each.metadata.name for each in _used(state, [record], besides or ())}
+    peers = [each for each in group if each.metadata.name != name and not each.deleting]
+    for volume in _used(state, group):
+        left_by, is_own = volume.status.left_by, volume.metadata.name in own
+        if not is_own and (besides is not None or not left_by):
+            continue
+        sharing = _sharing(state, volume, name) if is_own else []
+        if not is_own or any(map(_has_run, sharing)):
+            known, new = [*left_by, *_writers(state, filter(_has_run, (*sharing, *peers)))], [record]
+        elif sharing and not left_by:
+            continue  # they begin its data together
+        else:  # the peers reach the data only through this workload, so they may be new to it too
+            known, new = [*left_by], [record, *(each for each in peers if not each.preparation)]
+        if not all(_is_known(each, known) for each in new):
+            return True
+    return False
+
+
+def _counts(record: WorkloadRecord) -> bool:
+    """Other jobs are created for each run, and cannot wait for a snapshot every time."""
+    labels = record.metadata.labels
+    if record.spec.step is not None or labels.get(COMPOSE_ONE_OFF) == "True":
+        return False
+    return record.spec.type is not WorkloadType.JOB or _is_member(record)
+
+
+def _is_member(record: WorkloadRecord) -> bool:
+    return APP in record.metadata.labels or COMPOSE_PROJECT in record.metadata.labels
+
+
+def _matters(state: State, record: WorkloadRecord) -> bool:
+    """Spares most writes the search through all workloads."""
+    if not (has_volumes(record.spec) or _is_member(record)) or not _counts(record):
+        return False
+    return bool(state.table(PersistentVolume)) and versions.level(state) >= REVISIONS_SCHEMA
+
+
+def _group(state: State, record: WorkloadRecord) -> list[WorkloadRecord]:
+    """With those that are being deleted, in the order of their names."""
+    if not _is_member(record):
+        return [record]
+    labels = record.metadata.labels
+    label = APP if APP in labels else COMPOSE_PROJECT
+    others = _others(state, record.metadata.namespace, record.metadata.name)
+    members = (each for each in others if each.metadata.labels.get(label) == labels[label])
+    return sorted((record, *members), key=lambda each: each.metadata.name)
+
+
+def _others(state: State, namespace: str, name: str) -> Iterable[WorkloadRecord]:
+    return (each for key, each in state.workloads.items() if key[0] == namespace and key[1] != name and _counts(each))
+
+
+def _sharing(state: State, volume: PersistentVolume, name: str) -> list[WorkloadRecord]:
+    """The workloads that can write the volume, apart from `name`."""
+    others = (e for e in _others(state, volume.metadata.namespace, name) if has_volumes(e.spec) and not e.deleting)
+    return [each for each in others if may_mount(each.metadata.name, writable(each.spec), volume.metadata.name)]
+
+
+def _used(state: State, records: Sequence[WorkloadRecord], besides: Collection[str] = ()) -> list[PersistentVolume]:
+    """The volumes that they can write and that a replica has had, by name. `besides` has names in their specs."""
+    volumes, keys = state.table(PersistentVolume), set[tuple[str, str]]()
+    for record in (each for each in records if has_volumes(each.spec)):
+        namespace, name, spec = record.metadata.namespace, record.metadata.name, writable(record.spec)
+        spec = replace(spec, volumes=tuple(each for each in spec.volumes if each.name not in besides))
+        keys.update((namespace, claimed) for _, claimed in claims(name, spec, None))
+        if any(each.persistent and each.persistent.per_replica for each in spec.volumes):
+            keys.update(key for key in volumes if key[0] == namespace and may_mount(name, spec, key[1]))
+    found = (volumes.get(key) for key in sorted(keys))
+    return [each for each in found if each is not None and each.status.epoch and not each.deleting]
+
+
+def _has_run(record: WorkloadRecord) -> bool:
+    return any(each.completed_at_ms for each in record.history) or any(each.succeeded for each in record.runs)
+
+
+def _writers(state: State, records: Iterable[WorkloadRecord]) -> list[VolumeWriter]:
+    """A generation that is still prepared has not had the data."""
+    found = []
+    for record in records:
+        pending = record.preparation
+        if (revision := revision_of(record, pending.previous if pending else record.generation)) is not None:
+            references = tuple(sorted(references_of(revision.spec)))
+            failed = bool(revision.failure if pending else failure_of(state, record))
+            found.append(VolumeWriter(record.metadata.name, references, revision.image_digests, failed))
+    return found
+
+
+def _is_known(record: WorkloadRecord, writers: Sequence[VolumeWriter]) -> bool:
+    new = record.history[-1]
+    if moving_tags(new) or any(images_differ(each.image_digests, new.image_digests) for each in writers):
+        return False
+    return references_of(new.spec) <= {name for each in writers for name in each.references}
