@@ -82,7 +82,7 @@ class App:
         self.rotated: Credentials | None = None  # new credentials obtained after a CA rotation
         self.learnt: tuple[str, ...] = ()  # the coordinators' addresses, if they differ from the context's
         self.expects: Callable[[Finding], bool] = lambda finding: False  # findings that the command itself asks for
-        self._noted: set[Finding] = set()
+        self._noted: set[Finding | str] = set()
 
     def print(self, text: str = "", *, end: str = "\n") -> None:
         """Writes to stdout. Control characters are escaped on a terminal, and passed unchanged otherwise."""
@@ -105,6 +105,12 @@ class App:
         """Writes a message for the user to stderr."""
         sys.stderr.write(sanitize(text) + "\n")
         sys.stderr.flush()
+
+    def note_once(self, text: str) -> None:
+        """For a message that several steps of one command may find."""
+        if text not in self._noted:
+            self._noted.add(text)
+            self.note(text)
 
     def note_finding(self, finding: Finding) -> None:
         """Writes a finding of the planner to stderr, once."""

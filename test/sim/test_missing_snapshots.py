@@ -4,6 +4,10 @@ import random
 
 import pytest
 
+from cloudless.api.v1 import control_pb2 as pb
+from cloudless.errors import FailedPrecondition
+from cloudless.problems.find import find_problems
+from cloudless.problems.model import Facts
 from cloudless.testing.changes import entry_points
 from cloudless.testing.changes.project import Form, Project
 from cloudless.testing.changes.simulated import SimulatedStage
@@ -11,6 +15,7 @@ from cloudless.testing.changes.source import Source
 from cloudless.testing.changes.stage import DB
 from cloudless.testing.sim.persistent import volume_tasks
 from cloudless.testing.sim.served.fabric import served_fabric
+from cloudless.testing.sim.served.volume_files import VolumeFiles
 
 
 @pytest.fixture
@@ -27,6 +32,15 @@ def databases(project):
     return [each for each in project.stage.containers() if each.role == DB]
 
 
+def problems(project):
+    """Those of workloads, as `get problems`, `doctor` and the console show them."""
+    listed = project.client.call(
+        pb.ListWorkloadsRequest(options={"namespace": "shop"}), pb.ListWorkloadsResponse
+    ).workloads
+    found = find_problems(Facts(max(each.updated_at_ms for each in listed), workloads=listed))
+    return " ".join(each.cause for each in found)
+
+
 def snapshots(project):
     return project.ctl("volume", "snapshots", "shop-rows", "--no-headers").said.count("Ready")
 
@@ -38,3 +52,83 @@ def test_an_app_that_is_created_again_gets_a_snapshot_only_for_another_image(pro
         assert snapshots(project) == expected
         assert project.ctl("app", "delete", "shop").ok
         project.stage.pause(5)
+
+
+@pytest.fixture
+def rows_cannot_be_saved(project, monkeypatch):
+    """The project runs, and its files name another image. The other volumes get their snapshots."""
+    assert entry_points.compose_up(project).ok
+    project.ctl("app", "update-policy", "shop", "--settle=3s", "--restore-data")
+    uid, capture = project.volumes()["shop-rows"].status.uid, VolumeFiles.capture
+
+    def failing(files, task):
+        if task.volume_uid == uid:
+            raise FailedPrecondition("the repository is full", reason="Simulated")
+        return capture(files, task)
+
+    monkeypatch.setattr(VolumeFiles, "capture", failing)
+    project.save(Source(tag=project.publish()))
+
+
+MISSED = "volume shop-rows got no snapshot before the new image"
+
+
+def detached(project):
+    return project.compose("up", "-d")
+
+
+def waiting_client(project):
+    assert project.call("apply", lambda: project.client.apply(project.file)).ok
+    return project.call("wait", lambda: project.client.workloads.wait("shop-db"))
+
+
+@pytest.mark.usefixtures("rows_cannot_be_saved")
+@pytest.mark.parametrize("through", [entry_points.apply, entry_points.compose_up, detached, waiting_client])
+def test_whoever_waits_is_warned(project, through):
+    result = through(project)
+    assert (result.ok, result.said.count(MISSED)) == (True, 1)
+
+
+def test_app_apply_warns_too(project, monkeypatch):
+    project.form = Form.MANIFESTS
+    for tag in ("1", project.publish()):
+        project.save(Source(tag=tag))
+        result = entry_points.app_apply(project)
+        monkeypatch.setattr(volume_tasks, "_FAILURES", 1.0)
+    assert (result.ok, result.said.count("volume rows got no snapshot")) == (True, 1)
+
+
+@pytest.mark.usefixtures("rows_cannot_be_saved")
+def test_whoever_does_not_wait_finds_a_problem(project):
+    assert entry_points.console(project).ok
+    project.stage.pause(30)
+    assert [each.version for each in databases(project)] == [2]
+    assert MISSED in problems(project)
+
+
+@pytest.mark.usefixtures("rows_cannot_be_saved")
+def test_a_commit_keeps_the_previous_version_until_the_volume_is_excluded(project):
+    before = project.stage.containers()
+    entry_points.git(project)
+    project.stage.pause(60)
+    assert project.stage.containers() == before
+    git, remedy = project.app().git, "app update-policy shop -n shop --exclude-volume shop-rows"
+    assert (git.phase, MISSED in git.message, remedy in git.message) == ("Failed", True, True)
+    assert "the data that the commit left" not in git.message
+    assert project.ctl(*remedy.split()).ok
+    assert project.ctl("app", "sync", "shop", project.timeout).ok
+    project.stage.pause(30)
+    assert [each.version for each in databases(project)] == [2]
+
+
+@pytest.mark.usefixtures("rows_cannot_be_saved")
+def test_the_first_commit_of_an_app_waits_until_the_volume_is_excluded(project):
+    assert project.ctl("app", "delete", "shop").ok
+    project.stage.pause(5)
+    entry_points.git(project)
+    project.stage.pause(60)
+    assert not databases(project)
+    assert MISSED in problems(project)
+    assert project.ctl("app", "update-policy", "shop", "--exclude-volume", "shop-rows").ok
+    project.stage.pause(30)
+    assert [each.version for each in databases(project)] == [2]

@@ -12,13 +12,19 @@ from cloudless.wording import counted, span
 
 STARTING_MS_MAX: Final = 10 * 60_000  # without progress, after which a workload that is not ready is stuck
 BLOCKING_MS_MAX: Final = 3_600_000  # after which a run that makes its schedule skip others may be stuck
+WARNED_MS: Final = 86_400_000  # for which a missing snapshot is shown, for whoever did not wait for the change
 _RUN_TYPES: Final = (spec_pb2.WORKLOAD_TYPE_JOB, spec_pb2.WORKLOAD_TYPE_CRON)
 
 
 def problems(facts: Facts) -> Iterator[Problem]:
     for workload in facts.workloads or ():
+        namespace, name = workload.metadata.namespace, workload.metadata.name
+        if workload.warning and not workload.deleting and facts.now_ms - workload.updated_at_ms < WARNED_MS:
+            step = (
+                f"check its data, and fix the cause before the next change: `cloudlessctl backup status -n {namespace}`"
+            )
+            yield Problem(Severity.WARNING, "workload", name, "NoSnapshot", workload.warning, step, namespace)
         if not (workload.deleting or workload.stopped_by) and (found := _of_workload(workload, facts.now_ms)):
-            namespace, name = workload.metadata.namespace, workload.metadata.name
             severity, reason, cause, step = found
             yield Problem(severity, "workload", name, reason, cause, step.format(f"{name} -n {namespace}"), namespace)
 

@@ -15,13 +15,16 @@ from cloudless.coordinator.apps.git.state import RecordAppGit, followed
 from cloudless.coordinator.apps.updates import starting, volumes
 from cloudless.coordinator.apps.updates.images import NodeImages
 from cloudless.coordinator.apps.updates.state import JudgeAppRevision
+from cloudless.coordinator.core.state import State
 from cloudless.coordinator.rpc.backend import Backend
 from cloudless.coordinator.rpc.call import Call, Principal, enter
 from cloudless.coordinator.rpc.staging import Stage, transact
+from cloudless.coordinator.workloads.core.preparation import NO_SNAPSHOT
 from cloudless.core.replacing import replace
 from cloudless.errors import FailedPrecondition
 from cloudless.identity.spiffe import USER
 from cloudless.resources.app.git import APPLIED, FAILED
+from cloudless.resources.app.model import App
 
 
 class _NoClient:
@@ -34,12 +37,19 @@ async def return_from(backend: Backend, verdict: JudgeAppRevision) -> None:
     app = find_app(backend.state, verdict.namespace, verdict.name)
     owner = Principal(USER, "", "", 0, bindings=rights.owner_bindings(backend.state, app), actor=followed(app)[1].owner)
     enter(Call("RollbackApp", _NoClient(), False, False, {}, uuid.uuid4().hex, principal=owner))
-    if volumes.policy_of(app).restore_data and starting.revision_to_undo(backend.state, app) == verdict.number:
+    restores = volumes.policy_of(app).restore_data and not _was_held(backend.state, app)
+    if restores and starting.revision_to_undo(backend.state, app) == verdict.number:
         with suppress(FailedPrecondition):  # the old version on the present data is better than the failed one
             await NodeImages(backend).refuse_erasure(workloads_of(backend.state, app.metadata))
             await transact(backend, lambda stage: _stage(stage, verdict, with_data=True), dry_run=False, alone=ALONE)
             return
     await transact(backend, lambda stage: _stage(stage, verdict, with_data=False), dry_run=False, alone=ALONE)
+
+
+def _was_held(state: State, app: App) -> bool:
+    """Its new images have not started, so a restore could only discard what the previous version has written."""
+    pending = (each.preparation for each in workloads_of(state, app.metadata))
+    return any(each is not None and each.reason == NO_SNAPSHOT for each in pending)
 
 
 async def _stage(stage: Stage, verdict: JudgeAppRevision, *, with_data: bool) -> None:
@@ -53,8 +63,8 @@ async def _stage(stage: Stage, verdict: JudgeAppRevision, *, with_data: bool) ->
     if with_data:
         outcome = await undo_revision(stage, app, verdict.number, actor=git.owner, cause=cause, erase_data=False)
     else:
-        outcome = await roll_back(stage, app)
-        message += ", on the data that the commit left" if volumes.unprotected(stage.state, app, ()) else ""
+        has_run, outcome = not _was_held(stage.state, app), await roll_back(stage, app)
+        message += ", on the data that the commit left" if has_run and volumes.unprotected(stage.state, app, ()) else ""
     message = "\n".join((message, *map(str, outcome.findings)))
     if git.phase == APPLIED:  # otherwise a newer commit is on its way
         await stage.backend.write(RecordAppGit(*key, git, replace(git, phase=FAILED, message=printable(message))))

@@ -12,13 +12,13 @@ from typing import Any, Final
 
 from cloudless.coordinator.apps.core.members import workloads_of
 from cloudless.coordinator.apps.updates.draft import TEXT_MAX
-from cloudless.coordinator.apps.updates.revision_snapshots import RevisionSnapshots
+from cloudless.coordinator.apps.updates.revision_snapshots import RevisionSnapshots, Step
 from cloudless.coordinator.apps.updates.state import AdvancePreparation
 from cloudless.coordinator.core.commands import Command
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.volumes.core.inventory import claims
 from cloudless.coordinator.workloads.core import preparation
-from cloudless.coordinator.workloads.core.preparation import PULLING, SNAPSHOTTING, WAITING
+from cloudless.coordinator.workloads.core.preparation import NO_SNAPSHOT, PULLING, SNAPSHOTTING, WAITING
 from cloudless.coordinator.workloads.core.reconcile.replica_groups import Deadlines
 from cloudless.coordinator.workloads.core.records.rollouts import revision_of
 from cloudless.coordinator.workloads.core.start_obstacles import UNPLACEABLE, Fetched, Obstacle, start_obstacle
@@ -30,6 +30,8 @@ from cloudless.resources.app.model import App
 from cloudless.resources.volume.model import PersistentVolume, VolumePhase
 
 _GRACE_MS: Final = 2_000  # for the other writes of the same command, such as a secret that follows its workload
+_NAMED_MAX: Final = 5
+_CAUSE_MIN: Final = 200  # characters
 
 
 class Preparing:
@@ -62,8 +64,17 @@ class Preparing:
         if self._stored.step == WAITING:
             return [self._advance(None)]
         step = RevisionSnapshots(self._state, self._record, group, self._app).plan(self._index, self._deadlines)
-        last = self._change(message=step.waiting) if step.waiting else [self._advance(None, step.warning)]
-        return [*step.commands, *last]
+        return [*step.commands, *self._after(step)]
+
+    def _after(self, step: Step) -> list[Command]:
+        if step.waiting:  # a failure stands during the next attempt, or the revision would never get its verdict
+            return [] if self._stored.reason else self._change(message=step.waiting)
+        if not step.missed or self._app is None or not _is_unattended(self._app, self._record):
+            return [self._advance(None, step.warning)]
+        flags = " ".join(f"--exclude-volume {name}" for name in list(step.missed)[:_NAMED_MAX])
+        policy = f"cloudlessctl app update-policy {self._app.metadata.name} -n {self._namespace} {flags}"
+        remedy = f"; a commit needs one: fix that or run `{policy}`, and then `app sync`; or deploy it by hand"
+        return self._fail(Obstacle(NO_SNAPSHOT, step.warning[: max(_CAUSE_MIN, TEXT_MAX - len(remedy))] + remedy))
 
     def _pulling(self, fetched: Fetched | None, progress: str) -> list[Command]:
         if self._obstacle is not None:
@@ -128,3 +139,9 @@ class Preparing:
     def _advance(self, after: Preparation | None, warning: str = "") -> AdvancePreparation:
         name, generation = self._record.metadata.name, self._record.generation
         return AdvancePreparation(self._namespace, name, generation, self._stored, after, warning[:TEXT_MAX])
+
+
+def _is_unattended(app: App, record: WorkloadRecord) -> bool:
+    """Whether a commit made the newest generation, and no user has deployed the app since."""
+    made_at_ms = record.history[-1].created_at_ms
+    return app.current.unattended and any(each.unattended and each.created_at_ms == made_at_ms for each in app.history)

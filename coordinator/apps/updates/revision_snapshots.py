@@ -1,7 +1,7 @@
 """Plans the snapshots that precede a revision with other images, and their retention.
 
 They are taken while the previous version runs. One that cannot be taken becomes a warning, because a full object store
-must not keep a fix from being deployed.
+must not keep a user from deploying a fix. Nobody would read that warning of a commit, so `preparing` holds it instead.
 """
 
 from __future__ import annotations
@@ -37,7 +37,13 @@ SKIP: Final = "cloudless.dev/snapshot-before-change"  # an annotation of a volum
 class Step:
     commands: list[Command] = field(default_factory=list)
     waiting: str = ""  # empty: the rollout may begin
-    warning: str = ""
+    missed: dict[str, str] = field(default_factory=dict)  # why, by volume
+
+    @property
+    def warning(self) -> str:
+        return "; ".join(
+            f"volume {name} got no snapshot before the new image: {why}" for name, why in self.missed.items()
+        )
 
 
 class RevisionSnapshots:
@@ -55,7 +61,7 @@ class RevisionSnapshots:
         ]
 
     def plan(self, index: int, deadlines: Deadlines) -> Step:
-        step, missed = Step(), []
+        step = Step()
         for volume in self.volumes:
             name, (put, snapshot) = volume.metadata.name, self._attempt(volume, deadlines)
             if snapshot is not None and snapshot.status.phase is SnapshotPhase.READY:
@@ -68,13 +74,12 @@ class RevisionSnapshots:
             if why and snapshot is not None and snapshot.status.phase is not SnapshotPhase.FAILED:
                 step.commands += self._give_up(snapshot, why)
             if why:
-                missed.append(f"volume {name} got no snapshot before the new image: {why}")
+                step.missed[name] = why
             else:
                 step.waiting = step.waiting or f"takes a snapshot of volume {name}"
         if not step.waiting:
             expired = (each for volume in self.volumes for each in self._expired(volume))
             step.commands += [DeleteVolumeSnapshot(self._namespace, each.metadata.name) for each in expired]
-            step.warning = "; ".join(missed)
         return step
 
     def _attempt(

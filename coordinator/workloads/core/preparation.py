@@ -22,6 +22,7 @@ from cloudless.core.spec import ImagePullPolicy, RolloutStrategy, WorkloadSpec, 
 from cloudless.core.syntax.labels import APP, COMPOSE_ONE_OFF
 
 PULLING, SNAPSHOTTING, WAITING = "Pulling", "Snapshotting", "Waiting"
+NO_SNAPSHOT: Final = "SnapshotFailed"  # the reason of a preparation that a commit cannot pass
 _RUNS: Final = (ReplicaPhase.RUNNING, ReplicaPhase.READY)
 
 

@@ -87,7 +87,7 @@ def wait(app: App, project: Project, names: Collection[str], *, timeout_ms: int,
             time.sleep(POLL_S)
     for each in workloads if warn else ():
         if each.metadata.name in names and each.warning:
-            app.note(f"warning: {service_of(each)}: {each.warning}")
+            app.note_once(f"warning: workload/{each.metadata.name}: {each.warning}")
         if each.metadata.name in names and (each.status.failed or each.status.reason):
             app.note(f"warning: {service_of(each)}: {each.status.message}; {_see_logs(each)}")
 

@@ -19,4 +19,4 @@ def warn_of_ephemeral(app: App, keys: Collection[tuple[str, str]]) -> None:
         for name in sorted(name for own, name in keys if own == namespace):
             event = latest.get(f"workload/{namespace}/{name}")
             if event is not None and event.severity == types_pb2.SEVERITY_WARNING:
-                app.note(f"warning: workload/{name}: {event.description}")
+                app.note_once(f"warning: workload/{name}: {event.description}")

@@ -170,7 +170,7 @@ def _until(
                     if warned is not None and key in left and key not in warned and _warning(workload):
                         warned.add(key)  # at once, because it matters most if the wait fails
                         progress.clear()
-                        app.note(f"warning: workload/{key[1]}: {workload.warning}")
+                        app.note_once(f"warning: workload/{key[1]}: {workload.warning}")
                     first = since.setdefault(key, workload.generation)
                     if key in left and (failure := verdicts.failure(workload, since_generation=first, of_runs=of_runs)):
                         progress.clear()

@@ -64,6 +64,12 @@ def test_workloads(phase: str, status: Any, rollout: str, age_ms: int, expected:
     assert found(workloads=[workload]) == {}
 
 
+@pytest.mark.parametrize(("hours", "expected"), [(23, {"workload/shop/db/NoSnapshot": "warning"}), (25, {})])
+def test_a_missing_snapshot_is_shown_for_a_day(hours: int, expected: dict[str, str]) -> None:
+    workload = types_pb2.Workload(metadata=NAMED, updated_at_ms=NOW_MS - hours * HOUR_MS, warning="got no snapshot")
+    assert found(workloads=[workload]) == expected
+
+
 @pytest.mark.parametrize(
     ("runs", "age_ms", "expected"),
     [
