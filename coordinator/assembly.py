@@ -214,6 +214,7 @@ class Coordinator:
             audit_recorder=recorder,
             audit_checkpoints=checkpoints,
         )
+        stack.push_async_callback(backend.pulls_ahead.close)
         shipper: RecoveryShipper = RecoveryShipper(backend, caller.contacts)
         self.rpc = RpcServer(backend, identity.certificate)
         stack.push_async_callback(self._stop_rpc)

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import asyncio
 import json
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import asdict
-from typing import Any, Final
+from typing import Any, Final, TypeVar
 
 from aiohttp import web
 
@@ -38,9 +38,17 @@ from cloudless.manifest.encode import to_yaml
 from cloudless.transcoding.statuses import words_of
 from cloudless.yamlfile.problem import Problem
 
+T = TypeVar("T")
+
 BODY_BYTES_MAX: Final = 6 * 2**20  # 4 MiB of files in base64
 _SHOWN_MAX: Final = 100
 _COMPARED_MAX: Final = 50  # resources
+
+
+class _Page(sequence.FrontEnd):
+    def awaiting_images(self, write: Callable[[], T]) -> T:
+        """The page shows the progress and repeats its request, because a proxy would end a long one."""
+        return write()
 
 
 @contextmanager
@@ -103,7 +111,7 @@ def _planned(fabric: Fabric, reading: Reading, pasted: Pasted, dry_run: bool) ->
         expected_number=pasted.revision,
     )
     parsed = sequence.prepare(fabric, reading.parsed, options, sequence.FrontEnd())
-    deployment = sequence.Deployment(fabric, parsed, options)
+    deployment = sequence.Deployment(fabric, parsed, options, _Page())
     deployment.refuse()
     for name in (each.request.metadata.name for each in deployment.apps if not pasted.revision):
         if (app := compose_apps.find_app(fabric, fabric.namespace, name)) and app.history:

@@ -8,6 +8,7 @@ preview       runs the planner (`cloudless.changes`) on listed records
 requests      builds the requests of documents and of an app
 writes        writes the documents of no app, in order
 app_write     writes an app
+pulls         waits for the images of a revision
 projects      divides documents into Compose projects, and builds a project's request
 compose_apps  compares a project with its app
 renamed       recognises a project whose directory was renamed

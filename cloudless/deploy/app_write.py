@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
-from typing import Any
+from typing import Any, TypeAlias
 
 from cloudless.api import rpc
 from cloudless.api.v1 import app_pb2
@@ -16,7 +16,10 @@ from cloudless.core.syntax.labels import APP, COMPOSE_PROJECT
 from cloudless.deploy import preview
 from cloudless.deploy.fabric import Fabric
 from cloudless.manifest import Parsed
+from cloudless.manifest.local_work import Holds
 from cloudless.resources.document import Document
+
+_Write: TypeAlias = Callable[[], app_pb2.ApplyAppResponse]
 
 
 @dataclass(frozen=True, slots=True)
@@ -57,8 +60,11 @@ class AppWrite:
         self.request.dry_run = True
         return fabric.call(rpc.ApplyApp, self.request)
 
-    def send(self, fabric: Fabric, upload: Callable[[Parsed], None]) -> app_pb2.ApplyAppResponse:
-        """Nothing is uploaded or stopped unless a dry run has passed."""
+    def send(
+        self, fabric: Fabric, upload: Callable[[Parsed], None], awaiting: Callable[[_Write], app_pb2.ApplyAppResponse]
+    ) -> app_pb2.ApplyAppResponse:
+        """Nothing is uploaded or stopped unless a dry run has passed. `awaiting`: see `pulls.awaiting`."""
+        self.request.await_images = True  # an older coordinator ignores it
         has_volumes = any(volume.persistent for each in self.read.manifests for volume in each.spec.volumes)
         self.request.merged[:] = [each.metadata.name for each in self.joined]
         if self.joined or self.uploads or self.is_new or (has_volumes and self.read.projects):
@@ -68,13 +74,15 @@ class AppWrite:
                 fabric.call(rpc.PutConfigMap, request)
             if self.read.uploads and not self.is_new:  # the running version sees those files at once
                 self.request.check_start = True
-                self.dry_run(fabric)
+                replaced = (each.volume for each in self.read.uploads if each.holds is not Holds.DATA)
+                self.request.uploaded_volumes[:] = replaced
+                awaiting(lambda: self.dry_run(fabric))
             upload(self.read)
             for each in self.joined:  # an older coordinator would keep it as an orphan, beside its successor
                 if app_pb2.AppChange(kind="Workload", name=each.metadata.name, changed="deleted") not in changes:
                     fabric.delete("Workload", each.metadata.namespace, each.metadata.name)
         self.request.dry_run = False
-        answer = fabric.call(rpc.ApplyApp, self.request)
+        answer = awaiting(lambda: fabric.call(rpc.ApplyApp, self.request))
         for name in self.request.merged:
             fabric.note(f"note: workload/{name} deleted: its service now runs in another's replica")
         return answer

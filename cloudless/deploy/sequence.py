@@ -8,10 +8,10 @@ The front end then prints the result, and waits for `result.workloads` with its 
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 from cloudless.changes import planner
 from cloudless.changes.change import Intent
@@ -28,6 +28,8 @@ from cloudless.request_size import check_request_size
 if TYPE_CHECKING:
     from cloudless.api.v1 import app_pb2
     from cloudless.deploy.app_write import AppWrite
+
+T = TypeVar("T")
 
 _NAMED_MAX: Final = 50
 
@@ -67,6 +69,12 @@ class FrontEnd:
 
     def upload(self, read: Parsed) -> None:
         """Copies `read.uploads` into their volumes."""
+
+    def awaiting_images(self, write: Callable[[], T]) -> T:
+        """Runs `pulls.awaiting` with this front end's limit and progress."""
+        from cloudless.deploy import pulls
+
+        return pulls.awaiting(write, limit_ms=pulls.LIMIT_MS, show=lambda _: None)
 
     def show(self, finding: Finding) -> None:
         """Called once for each finding that is no refusal."""
@@ -223,8 +231,9 @@ class Deployment:
 
     def _write_app(self, app: AppWrite, previewed: list[Finding]) -> list[Outcome]:
         fabric, namespace, name = self._fabric, app.request.metadata.namespace, app.request.metadata.name
+        upload, awaiting = self._front_end.upload, self._front_end.awaiting_images
         try:
-            answer = app.dry_run(fabric) if self._options.dry_run else app.send(fabric, self._front_end.upload)
+            answer = app.dry_run(fabric) if self._options.dry_run else app.send(fabric, upload, awaiting)
         except CloudlessError as error:
             return [Outcome("App", namespace, name, error=error)]
         self._result.apps.append(answer)

@@ -51,7 +51,7 @@ def prepare(
         return dict(deployed.adopted)
 
     parsed, source = render(work, root, secrets.env, app_names, submodules)
-    request = pb.ApplyGitCommitRequest(app=work.app, epoch=work.state.epoch, commit=commit)
+    request = pb.ApplyGitCommitRequest(app=work.app, epoch=work.state.epoch, commit=commit, await_images=True)
     request.warnings.extend(commit_warnings(parsed))
     unbuilt, pinned = {}, {}
     for build in parsed.builds:

@@ -11,6 +11,7 @@ from collections.abc import Callable
 from typing import Any, Final
 
 from cloudless.api.v1 import app_follower_pb2 as pb
+from cloudless.deploy.pulls import IMAGES_PENDING
 from cloudless.errors import CloudlessError, FailedPrecondition, Unavailable
 from cloudless.git_follower.api import Api
 from cloudless.git_follower.remote import Remote
@@ -22,6 +23,7 @@ FAILURES_REPORTED: Final = 3  # in a row, so that a link that drops a poll now a
 DEPLOY_S: Final = 900
 RETRY_LATER: Final = 75  # the exit status of `deploy`, as in sysexits.h
 _RETRY_S: Final = 5.0
+_PULL_POLL_S: Final = 15.0  # each poll fetches and renders the commit again
 _ONE_AT_A_TIME: Final = threading.Lock()
 
 Deploy = Callable[[pb.GitWork, pb.GetGitSecretsResponse], None]
@@ -82,6 +84,8 @@ class Poller:
         try:
             self._follow(work)
         except CloudlessError as error:
+            if error.reason == IMAGES_PENDING:  # no failure; the coordinator abandons a pull that nobody asks about
+                return min(interval_s, _PULL_POLL_S)
             self._failed(work, error)
             return min(interval_s, _RETRY_S * 2.0 ** min(self._failures - 1, 16))
         self._failures = 0

@@ -28,6 +28,7 @@ from cloudless.coordinator.fsm.changes import StoredState
 from cloudless.coordinator.releases.files import ReleaseFiles
 from cloudless.coordinator.rpc.call import Call, current
 from cloudless.coordinator.rpc.peers import GrpcPeers
+from cloudless.coordinator.rpc.pulls_ahead import PullsAhead
 from cloudless.coordinator.rpc.review import intent_of, review
 from cloudless.coordinator.sessions.hub import SessionHub
 from cloudless.coordinator.store.store import Store
@@ -77,6 +78,7 @@ class Backend:
     worker_steps: Callable[[Iterable[tuple[str, str]]], dict[tuple[str, str], int]] = field(kw_only=True)
     audit_recorder: Recorder = field(kw_only=True)
     audit_checkpoints: Checkpoints = field(kw_only=True)
+    pulls_ahead: PullsAhead = field(default_factory=PullsAhead, kw_only=True)
     # Set on a `Stage`, which plans its writes as one change.
     staged: Callable[[], Intent] | None = field(default=None, kw_only=True)
 

@@ -72,7 +72,10 @@ class Apps(KindHandlers[App, AppSpec]):
         key = self.key(request)
 
         def roll_back(stage: Stage) -> Awaitable[Outcome]:
-            return rollback.roll_back(stage, find_app(stage.state, *key), request.number, erase_data=request.erase_data)
+            app = find_app(stage.state, *key)
+            return rollback.roll_back(
+                stage, app, request.number, erase_data=request.erase_data, await_images=request.await_images
+            )
 
         return pb.RollbackAppResponse(**await self._change(key, roll_back, dry_run=request.dry_run))
 

@@ -108,7 +108,7 @@ class Applying:
         await self._remove_configuration(left)
         self._plan()
         if self._before is not None and (request.check_start or not self._stage.dry_run):
-            outcome.warnings += await check_starts(self._stage, self._metadata)
+            outcome.warnings += await check_starts(self._stage, self._metadata, outcome.changes, request)
         may_see = partial(current_call().caller.may, Role.VIEWER)
         outcome.warnings += lone_networks(self._stage.state, self._metadata.namespace, self._metadata.name, may_see)
         if self._stage.commands:

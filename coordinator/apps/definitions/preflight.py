@@ -1,54 +1,82 @@
-"""Refuses a revision that would take something that runs out of service, if it is known at once not to start.
+"""Refuses a revision that would take something that runs out of service, if it is known not to start.
 
-A workload's preparation keeps its replicas, but not the ports, routes and other workloads that change with it.
+A workload's preparation keeps its replicas, but not the ports, routes and other workloads that change with it. A
+caller can therefore wait for the images, by repeating its request.
 """
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable
+from collections.abc import Callable, Collection, Iterator, Mapping
 from typing import Final
 
-from cloudless.coordinator.apps.core.members import workloads_of
+from cloudless.api.v1 import app_pb2 as pb
+from cloudless.coordinator.apps.core.members import Name, workloads_of
+from cloudless.coordinator.apps.definitions.resources import shown
+from cloudless.coordinator.core.state import State
 from cloudless.coordinator.rpc.staging import Stage
+from cloudless.coordinator.workloads.core.image_digests import digests_of
 from cloudless.coordinator.workloads.core.preparation import (
+    PULLING,
     has_other_images,
     is_running,
     running_generation,
     serving_revision,
+    stops_first,
 )
-from cloudless.coordinator.workloads.core.start_obstacles import Fetched, Obstacle, start_obstacle
+from cloudless.coordinator.workloads.core.start_obstacles import Fetched, Obstacle, pulling_nodes, start_obstacle
 from cloudless.coordinator.workloads.core.waking import is_asleep
 from cloudless.coordinator.workloads.image_fetching import fetch_images
 from cloudless.coordinator.workloads.image_resolution import resolve_images
 from cloudless.core.model import WorkloadRecord
 from cloudless.core.secret import SecretRecord
-from cloudless.core.spec import Metadata
+from cloudless.core.spec import Metadata, all_containers
+from cloudless.deploy.pulls import IMAGES_PENDING
 from cloudless.errors import FailedPrecondition
 from cloudless.resources.app.git import WOULD_NOT_START
 
 CANNOT_START: Final = "CannotStart"
-_HELD_S: Final = 3.0  # a longer pull resumes in the preparation
+_HELD_S: Final = 3.0  # a longer pull resumes in the preparation, unless the caller waits for it
 _UNHELD_S: Final = 8.0  # with the lookups before and after, it stays within a client's deadline
 _LOOKUP_S: Final = 5.0
+_PULL_S: Final = 3600.0
+_UNUSED_UNTIL_START: Final = ("ConfigMap", "Secret", "Volume")  # a new one of these affects no running replica
+_ROUTES: Final = ("Service", "Ingress")
+_NAMED_MAX: Final = 10
 
 
-async def check_starts(stage: Stage, app: Metadata) -> list[str]:
-    """Returns warnings. Raises FailedPrecondition (CannotStart)."""
+async def check_starts(
+    stage: Stage, app: Metadata, changes: Mapping[Name, str], request: pb.ApplyAppRequest
+) -> list[str]:
+    """Returns warnings. Raises FailedPrecondition: CannotStart, or ImagesPending if the request awaits its images, a
+    node still pulls one, and the revision changes something that no preparation holds back."""
     before = {each.metadata.name: each for each in workloads_of(stage.before, app)}
     after = {each.metadata.name: each for each in workloads_of(stage.state, app)}
     removed = [each for name, each in before.items() if name not in after]
-    ends_service = any(running_generation(stage.before, each) or is_asleep(each) for each in removed)
-    checks: dict[str, Awaitable[Fetched]] = {}
-    for name, record in after.items():
-        if name not in before:
-            checks |= {name: _of_successor(stage, record)} if ends_service else {}
-        elif record.generation != before[name].generation:
-            serving = serving_revision(record)
-            if serving is not None and has_other_images(serving, record.history[-1]):
-                checks[name] = (_of_successor if ends_service else _of_held)(stage, record)
-    answers = dict(zip(checks, await asyncio.gather(*checks.values()), strict=True))
-    for name, answer in answers.items():
+    ends_service = any(_serves(stage.before, each) for each in removed)
+    reroutes = any(kind in _ROUTES and changed in ("updated", "deleted") for (kind, _), changed in changes.items())
+    may_take_over = ends_service or (reroutes and any(_serves(stage.before, each) for each in before.values()))
+    records = [
+        record
+        for name, record in after.items()
+        if (may_take_over if name not in before else record.generation != before[name].generation and _is_ahead(record))
+    ]
+    early = [
+        *_at_once(changes, {*(name for name, each in after.items() if each.preparation), *(after.keys() - before)}),
+        *(f"uploads to {shown(('Volume', name))}" for name in request.uploaded_volumes),
+    ]
+    waits = request.await_images and bool(early)
+    checks = [_Check(stage, each, is_held=not ends_service, waits=waits) for each in records]
+    names = (each.metadata.name for each in records)
+    answers = dict(zip(names, await asyncio.gather(*(each.answer() for each in checks)), strict=True))
+    ended = {name: each for name, each in answers.items() if isinstance(each, Fetched)}
+    if waits and not any(each.obstacle for each in ended.values()):
+        for name in (name for name in answers if name not in ended):
+            progress = answers[name] or "its pull has begun"
+            raise FailedPrecondition(f"workload/{name} waits for its image: {progress}", reason=IMAGES_PENDING)
+    for check in checks:
+        check.release()
+    for name, answer in ended.items():
         if answer.obstacle is not None:
             runs = any(is_running(stage.before, each) for each in ([before[name]] if name in before else removed))
             raise FailedPrecondition(
@@ -57,36 +85,77 @@ async def check_starts(stage: Stage, app: Metadata) -> list[str]:
                 reason=CANNOT_START,
                 remedy="correct it, or provide what is missing, and try again",
             )
+    causes = {name: ended[name].unanswered if name in ended else "its pull continues" for name in answers}
+    for name, record in after.items():  # no refusal: its failure must not block changes to the rest of the app
+        if name not in answers and record.preparation and record.preparation.step == PULLING and _is_ahead(record):
+            causes[name] = record.preparation.message or "its pull continues"
+    what = ", ".join(early[:_NAMED_MAX]) + (f" and {len(early) - _NAMED_MAX} more" if early[_NAMED_MAX:] else "")
     return [
-        f"workload/{removed[0].metadata.name} stops before workload/{name} has its image: {answer.unanswered}"
-        for name, answer in answers.items()
-        if answer.unanswered and name not in before
+        f"these changes take effect before workload/{name} has its image ({cause}), and stay if it gets none: {what}"
+        for name, cause in causes.items()
+        if cause and early
     ]
 
 
-async def _of_held(stage: Stage, record: WorkloadRecord) -> Fetched:
-    try:
-        return await asyncio.wait_for(_fetch(stage, record), _HELD_S)
-    except TimeoutError:
-        return Fetched()
+def _serves(state: State, record: WorkloadRecord) -> bool:
+    return bool(running_generation(state, record)) or is_asleep(record)
 
 
-async def _of_successor(stage: Stage, record: WorkloadRecord) -> Fetched:
-    """A workload that may take the place of a removed one, as when a service is renamed."""
-    if (obstacle := start_obstacle(stage.state, record, now_ms=stage.backend.store.now_ms())) is not None:
-        return Fetched(obstacle)
-    try:
-        return await asyncio.wait_for(_fetch(stage, record), _UNHELD_S)
-    except TimeoutError:  # the image is large, or its registry is silent
+def _is_ahead(record: WorkloadRecord) -> bool:
+    """Whether its newest generation has other images than the one that runs in its place."""
+    serving = serving_revision(record)
+    return serving is not None and has_other_images(serving, record.history[-1])
+
+
+def _at_once(changes: Mapping[Name, str], harmless: Collection[str]) -> Iterator[str]:
+    """The changes that can affect what runs as soon as they are written. `harmless`: the workloads whose own do not."""
+    for (kind, name), changed in changes.items():
+        is_new = changed == "created" and kind not in _UNUSED_UNTIL_START
+        if (is_new or changed in ("updated", "deleted")) and not (kind == "Workload" and name in harmless):
+            yield f"{shown((kind, name))} {changed}"
+
+
+class _Check:
+    """Of one workload. It is not held if the revision removes one that serves, as when a service is renamed."""
+
+    def __init__(self, stage: Stage, record: WorkloadRecord, *, is_held: bool, waits: bool) -> None:
+        self._stage, self._record, self._is_held, self._waits = stage, record, is_held, waits
+        spec, namespace = record.spec, record.metadata.namespace
+        secrets = [(namespace, each.name) for each in spec.image_pull_secrets]
+        stored = [stage.before.table(SecretRecord).get(each) for each in secrets]
+        self._has_new_secret = stored != [stage.state.table(SecretRecord).get(each) for each in secrets]
+        # A call that differs in any of these must not get the result of another.
+        self._key = (
+            (namespace, record.metadata.name, stops_first(spec)),
+            tuple((each.image, each.module, each.image_pull_policy) for each in all_containers(spec)),
+            tuple(sorted(digests_of(record).items())),
+            (*secrets, *(each and each.secret.revision for each in stored)),
+            tuple(pulling_nodes(stage.state, record)),
+        )
+
+    async def answer(self) -> Fetched | str:
+        """The progress, if the pull continues."""
+        stage, record = self._stage, self._record
+        obstacle = None if self._is_held else start_obstacle(stage.state, record, now_ms=stage.backend.store.now_ms())
+        if obstacle is not None:
+            return Fetched(obstacle)
+        if self._has_new_secret:
+            return Fetched(unanswered="no node has its new pull secret yet")
+        timeout_s = _HELD_S if self._is_held else _UNHELD_S
+        answer = await stage.backend.pulls_ahead.wait(self._key, self._fetch, timeout_s=timeout_s)
+        if isinstance(answer, Fetched) or self._is_held or self._waits or record.spec.image_pull_secrets:
+            return answer
+        # The image is large, or its registry is silent. This caller does not stay to learn which.
         namespace = record.metadata.namespace
         _, problems = await resolve_images(stage.backend, namespace, [record.spec], fresh=False, timeout_s=_LOOKUP_S)
-        if problems and not record.spec.image_pull_secrets:
-            return Fetched(Obstacle("ImageNotResolved", "{}: {}".format(*min(problems.items()))))
-        return Fetched(unanswered="its pull continues; `cloudlessctl compose pull` beforehand avoids this gap")
+        return Fetched(Obstacle("ImageNotResolved", "{}: {}".format(*min(problems.items())))) if problems else answer
 
+    def release(self) -> None:
+        self._stage.backend.pulls_ahead.release(self._key)
 
-async def _fetch(stage: Stage, record: WorkloadRecord) -> Fetched:
-    keys = ((record.metadata.namespace, each.name) for each in record.spec.image_pull_secrets)
-    if any(stage.before.table(SecretRecord).get(key) != stage.state.table(SecretRecord).get(key) for key in keys):
-        return Fetched(unanswered="no node has its new pull secret yet")
-    return await fetch_images(stage.backend.hub, stage.state, record)
+    async def _fetch(self, tell: Callable[[str], None]) -> Fetched:
+        try:
+            async with asyncio.timeout(_PULL_S):
+                return await fetch_images(self._stage.backend.hub, self._stage.state, self._record, tell)
+        except TimeoutError:
+            return Fetched(Obstacle("ImagePullFailed", f"its pull took more than {_PULL_S / 60:.0f} minutes"))

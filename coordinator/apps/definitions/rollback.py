@@ -18,13 +18,16 @@ from cloudless.coordinator.workloads.core.reconcile.replica_groups import Deadli
 from cloudless.resources.app.model import FAILED, App
 
 
-async def roll_back(stage: Stage, app: App, number: int = 0, *, erase_data: bool = False) -> Outcome:
+async def roll_back(
+    stage: Stage, app: App, number: int = 0, *, erase_data: bool = False, await_images: bool = False
+) -> Outcome:
     """Without a `number`, to the newest earlier revision that has not failed."""
     earlier = history.find_revision(app, number) if number else history.rollback_target(app)
     request = pb.ApplyAppRequest(
         metadata={"namespace": app.metadata.namespace, "name": app.metadata.name},
         content=contents.opened(stage.state, Envelope.of(stage.backend.keyring), app, earlier),
         erase_data=erase_data,
+        await_images=await_images,
         cause=f"{history.ROLLBACK}{earlier.number}",
         commit=to_proto(earlier.commit, app_git_pb2.AppCommit) if earlier.commit else None,
     )

@@ -22,6 +22,7 @@ from cloudless.coordinator.rpc.call import current
 from cloudless.coordinator.rpc.staging import Stage, transact
 from cloudless.core.replacing import replace
 from cloudless.core.syntax.labels import APP, COMPOSE_UPLOAD
+from cloudless.deploy.pulls import IMAGES_PENDING
 from cloudless.errors import CloudlessError, FailedPrecondition, InvalidArgument
 from cloudless.identity.spiffe import USER
 from cloudless.resources.app import model
@@ -35,7 +36,7 @@ _TRANSIENT: Final = ("unavailable", "deadline_exceeded", "disk_full")
 # Reasons that are not the commit's fault, and end without a new one.
 _PASSING: Final = (
     *("GitWorkOutdated", "DecidedBefore", "RevisionMismatch", "UpgradeNotFinished", "UpdateInProgress"),
-    *("TransferInProgress", "VolumeDeleting", "WorkloadDeleting", "ImageNotFound", CANNOT_START),
+    *("TransferInProgress", "VolumeDeleting", "WorkloadDeleting", "ImageNotFound", CANNOT_START, IMAGES_PENDING),
 )
 
 
@@ -77,11 +78,23 @@ class CommitApplying:
         try:
             outcome = await self._left_alone() or await self._planned_and_applied()
         except CloudlessError as error:
+            if error.reason in (IMAGES_PENDING, CANNOT_START):
+                await self._show(error.message if error.reason == IMAGES_PENDING else "")
             if error.code in _TRANSIENT or error.reason in _PASSING:
                 raise
             outcome = WAITING if error.reason in NEEDS_APPROVAL else FAILED, str(error)
         if outcome is not None:
             await self._backend.write_prepared(lambda state: self._settled(state, *outcome))
+
+    async def _show(self, progress: str) -> None:
+        """The commit stays in its phase, with this message."""
+
+        def record(state: State) -> RecordAppGit:
+            git = unsettled(find_app(state, *self._key), self._given.epoch, self._commit.id)
+            return RecordAppGit(*self._key, git, replace(git, commit=self._commit, message=printable(progress)))
+
+        if followed(self._app)[1].message != printable(progress):
+            await self._backend.write_prepared(record)
 
     async def _left_alone(self) -> tuple[str, str] | None:
         """Returns the phase and the message if the commit does not concern the app."""
@@ -144,6 +157,7 @@ class CommitApplying:
             expected_number=self._app.current.number,
             erase_data=erase_data,
             dry_run=dry_run,
+            await_images=self._given.await_images,
         )
 
     async def _plan(self, *, erase_data: bool) -> tuple[Outcome, State]:

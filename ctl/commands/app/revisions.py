@@ -15,7 +15,7 @@ from cloudless.ctl.arguments import duration_ms, usage
 from cloudless.ctl.cli import options
 from cloudless.ctl.cli.tree import command
 from cloudless.ctl.commands.app.update import undo
-from cloudless.ctl.output import formats, table
+from cloudless.ctl.output import formats, pull_wait, table
 from cloudless.ctl.resources.app import changes, contents
 from cloudless.ctl.resources.app.resource import HISTORY_HEADINGS, STUB, current, history_rows
 from cloudless.errors import NotFound
@@ -125,9 +125,9 @@ def rollback(
         undo(app, name, yes=yes, dry_run=dry_run, erase_data=erase_data, timeout_ms=waits_ms, format=format)
         return
     request = app_pb2.RollbackAppRequest(
-        namespace=app.namespace, name=name, number=revision, dry_run=dry_run, erase_data=erase_data
+        namespace=app.namespace, name=name, number=revision, dry_run=dry_run, erase_data=erase_data, await_images=True
     )
-    answer = rpc.RollbackApp(app.client, request)
+    answer = pull_wait.awaiting(app, lambda: rpc.RollbackApp(app.client, request), limit_ms=timeout_ms)
     changes.report(app, answer, format, dry_run=dry_run)
     if wait and not dry_run:
         changes.await_workloads(app, answer.app, timeout_ms=timeout_ms)

@@ -76,7 +76,7 @@ def settle(app: App, name: str, format: str, *, timeout_ms: int) -> None:
     """Waits for the outcome of the app's commit, unless `timeout_ms` is 0. Raises unless it was applied."""
     from cloudless.resources.app.model import VERIFYING
 
-    end_ms, shown = app.clock.monotonic_ms() + timeout_ms, ""
+    end_ms, shown, progress = app.clock.monotonic_ms() + timeout_ms, "", ""
     read = partial(STUB.get, app, app.namespace, name)
     while (item := read_again(app, f"app/{name}", read, end_ms=end_ms)).git.phase != git.APPLIED and timeout_ms:
         if not item.HasField("git"):
@@ -89,6 +89,8 @@ def settle(app: App, name: str, format: str, *, timeout_ms: int) -> None:
         if item.git.phase != shown:
             shown, log = item.git.phase, f"cloudlessctl logs -f {build_name(name)} -c build -n {app.namespace}"
             app.note(f"building {item.git.commit.id[:12]}; its log: {log}" if shown == git.BUILDING else "fetching")
+        if item.git.message not in ("", progress):
+            app.note(progress := item.git.message)
         time.sleep(_POLL_S)
     if format != "table":
         formats.print_data(app, format, formats.plain(item.git))

@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, TypeVar
 
 from cloudless.ctl.app import App
 from cloudless.ctl.commands.cp import changed_files
@@ -14,6 +15,8 @@ if TYPE_CHECKING:
     from cloudless.changes.finding import Finding
     from cloudless.core.translated.compose_settings import ComposeSettings
     from cloudless.manifest import Parsed
+
+T = TypeVar("T")
 
 NO_INGRESS_NODE: Final = (
     "warning: no node is labelled for ingress, so no host answers; see `cloudlessctl describe ingress`"
@@ -58,6 +61,11 @@ class Terminal(sequence.FrontEnd):
 
             choice = volume_uploads.Choice(self.offers_import, self.import_data, self.read_with)
             volume_uploads.upload_all(self.app, read, timeout_ms=self.timeout_ms, choice=choice)
+
+    def awaiting_images(self, write: Callable[[], T]) -> T:
+        from cloudless.ctl.output import pull_wait
+
+        return pull_wait.awaiting(self.app, write, limit_ms=self.timeout_ms)
 
     def show(self, finding: Finding) -> None:
         self.app.note_finding(finding)

@@ -3,10 +3,12 @@ import { useMutation } from "@tanstack/react-query";
 import { ClipboardList } from "lucide-react";
 import { type ComponentProps, type FormEvent, type ReactNode, useRef, useState } from "react";
 import { refresh, request } from "@/api";
-import { Button, Card, Checkbox, Empty, ErrorNotice, Loading } from "@/ui";
+import { Button, Card, Checkbox, Empty, ErrorNotice, Loading, Notice } from "@/ui";
 import { Applied, isRefused, type Outcome, Plan, type Problem, Problems } from "./deploy-outcome";
 import { ProjectEditor, type ProjectHandle } from "./project-editor";
 import { encoded, type Project } from "./project-files";
+
+const PULL_MINUTES = 30;
 
 export interface Change extends Project {
   namespace: string;
@@ -31,13 +33,22 @@ export function Review({ change, editor, known = [], ready, fields, onDiscard, o
   const project = useRef<ProjectHandle>(null);
   const results = useRef<HTMLDivElement>(null);
   const [erases, setErases] = useState<Change>();
+  const [pulling, setPulling] = useState<string>();
   const erase = erases === change;
   const step = useMutation({
-    mutationFn: (asked: { verb: "plan" | "apply"; change: Change; erase: boolean }) =>
-      request<Outcome>("POST", `/console/manifests:${asked.verb}`, {
-        body: { ...asked.change, ...encoded(asked.change), erase: asked.erase },
-      }),
+    async mutationFn(asked: { verb: "plan" | "apply"; change: Change; erase: boolean }) {
+      const body = { ...asked.change, ...encoded(asked.change), erase: asked.erase };
+      const end = Date.now() + PULL_MINUTES * 60_000;
+      for (;;) {
+        // The coordinator waits for some seconds before it answers that a pull continues.
+        const outcome = await request<Outcome>("POST", `/console/manifests:${asked.verb}`, { body });
+        const pending = outcome.resources.find(({ error }) => error?.reason === "ImagesPending")?.error;
+        if (!pending || !results.current || Date.now() >= end) return outcome;
+        setPulling(pending.message);
+      }
+    },
     onSettled(outcome, _error, { verb }) {
+      setPulling(undefined);
       results.current?.focus();
       if (verb !== "apply") return;
       refresh();
@@ -78,6 +89,12 @@ export function Review({ change, editor, known = [], ready, fields, onDiscard, o
       </div>
       <div ref={results} className="stack deploy-results" tabIndex={-1}>
         {isAnswer && <ErrorNotice error={step.error} />}
+        {pulling && (
+          <Notice title={`Waiting up to ${PULL_MINUTES} minutes for the new images`}>
+            <p>{pulling}</p>
+            <p>Keep this page open. Until the images have arrived, the app is unchanged.</p>
+          </Notice>
+        )}
         {(step.isPending || !isAnswer) && (
           <Card>
             {step.isPending ? (

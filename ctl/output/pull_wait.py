@@ -1,0 +1,28 @@
+"""Shows that a revision waits for its images."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import TypeVar
+
+from cloudless.core.syntax.quantity import format_duration
+from cloudless.ctl.app import App
+from cloudless.ctl.output.progress import Progress
+from cloudless.deploy import pulls
+
+T = TypeVar("T")
+
+
+def awaiting(app: App, write: Callable[[], T], *, limit_ms: int) -> T:
+    """See `pulls.awaiting`."""
+    is_announced = False
+
+    def show(text: str) -> None:
+        nonlocal is_announced
+        if not is_announced:
+            is_announced = True
+            app.note(f"waiting up to {format_duration(limit_ms)} for the new images; until then, the app is unchanged")
+        progress.show(text)
+
+    with Progress(app) as progress:
+        return pulls.awaiting(write, limit_ms=limit_ms, show=show)
