@@ -7,7 +7,7 @@ from cloudless.api.v1 import app_pb2 as pb
 from cloudless.api.v1.convert import to_proto
 from cloudless.coordinator.access.secrets.encryption import Envelope
 from cloudless.coordinator.apps.core import history
-from cloudless.coordinator.apps.definitions import contents
+from cloudless.coordinator.apps.definitions import contents, logins
 from cloudless.coordinator.apps.definitions.applying import Applying, Outcome
 from cloudless.coordinator.apps.updates import starting
 from cloudless.coordinator.apps.updates.draft import Draft
@@ -23,15 +23,19 @@ async def roll_back(
 ) -> Outcome:
     """Without a `number`, to the newest earlier revision that has not failed."""
     earlier = history.find_revision(app, number) if number else history.rollback_target(app)
+    envelope = Envelope.of(stage.backend.keyring)
+    content = contents.opened(stage.state, envelope, app, earlier)
+    of_logins = logins.keep_newest(stage.state, envelope, app, content)
     request = pb.ApplyAppRequest(
         metadata={"namespace": app.metadata.namespace, "name": app.metadata.name},
-        content=contents.opened(stage.state, Envelope.of(stage.backend.keyring), app, earlier),
+        content=content,
         erase_data=erase_data,
         await_images=await_images,
         cause=f"{history.ROLLBACK}{earlier.number}",
         commit=to_proto(earlier.commit, app_git_pb2.AppCommit) if earlier.commit else None,
     )
     outcome = await Applying(stage, request, earlier=earlier).run()
+    outcome.warnings += of_logins
     for each in (each for each in history.judged_history(app)[:-1] if each.outcome == FAILED):
         if each.number == number:
             outcome.warnings.append(f"revision {number} has failed before: {each.failure}")
