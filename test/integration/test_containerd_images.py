@@ -91,6 +91,17 @@ async def test_import_is_repeatable_and_another_name_shares_everything(machine, 
     assert first in await runtime.images()
 
 
+async def test_an_imported_image_is_still_found_by_digest_after_its_tag_has_moved(runtime, tmp_path):
+    held = set()
+    for number, name in enumerate(("built:1", "built:1", "docker.io/library/built:1", "built:1")):
+        build_image(tmp_path / "a.tar", "any:1", cmd=["echo", f"{number}"])
+        (image,) = await runtime.import_image(tmp_path / "a.tar", reference=name)
+        held |= {f"built@{image.digest}"} if number == 1 else set()
+    await runtime.prune_images(frozenset(held), unused_for_ms=0)
+    assert len(await runtime.images()) == 1
+    assert await output_of(runtime, held.pop()) == "1\n"
+
+
 async def test_an_image_that_ctr_imported_is_found_under_every_spelling(place, runtime, tmp_path):
     build_image(tmp_path / "a.tar", "docker.io/library/hello:latest", cmd=["echo", "hello"])
     place.ctr("images", "import", str(tmp_path / "a.tar"))

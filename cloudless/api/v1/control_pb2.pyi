@@ -879,12 +879,14 @@ class PullImageResponse(_message.Message):
     def __init__(self, progress: _Optional[_Union[_session_pb2.PullProgress, _Mapping]] = ..., image: _Optional[_Union[_session_pb2.ImageInfo, _Mapping]] = ...) -> None: ...
 
 class PruneImagesRequest(_message.Message):
-    __slots__ = ("node_id", "unused_for_ms")
+    __slots__ = ("node_id", "unused_for_ms", "force")
     NODE_ID_FIELD_NUMBER: _ClassVar[int]
     UNUSED_FOR_MS_FIELD_NUMBER: _ClassVar[int]
+    FORCE_FIELD_NUMBER: _ClassVar[int]
     node_id: str
     unused_for_ms: int
-    def __init__(self, node_id: _Optional[str] = ..., unused_for_ms: _Optional[int] = ...) -> None: ...
+    force: bool
+    def __init__(self, node_id: _Optional[str] = ..., unused_for_ms: _Optional[int] = ..., force: bool = ...) -> None: ...
 
 class PruneImagesResponse(_message.Message):
     __slots__ = ("images",)
@@ -911,12 +913,14 @@ class ImportStart(_message.Message):
     def __init__(self, node_id: _Optional[str] = ..., reference: _Optional[str] = ...) -> None: ...
 
 class ImportImageResponse(_message.Message):
-    __slots__ = ("received_bytes", "images")
+    __slots__ = ("received_bytes", "images", "warnings")
     RECEIVED_BYTES_FIELD_NUMBER: _ClassVar[int]
     IMAGES_FIELD_NUMBER: _ClassVar[int]
+    WARNINGS_FIELD_NUMBER: _ClassVar[int]
     received_bytes: int
     images: _containers.RepeatedCompositeFieldContainer[_session_pb2.ImageInfo]
-    def __init__(self, received_bytes: _Optional[int] = ..., images: _Optional[_Iterable[_Union[_session_pb2.ImageInfo, _Mapping]]] = ...) -> None: ...
+    warnings: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, received_bytes: _Optional[int] = ..., images: _Optional[_Iterable[_Union[_session_pb2.ImageInfo, _Mapping]]] = ..., warnings: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class ListImagesRequest(_message.Message):
     __slots__ = ("node_id",)

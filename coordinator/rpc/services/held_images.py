@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from functools import lru_cache
 from typing import Any, Final
 
 from cloudless.api.v1 import session_pb2 as pb
 from cloudless.api.v1 import workflow_pb2
 from cloudless.api.v1.convert import decode
+from cloudless.coordinator.access.core.policy.images import ImageName, image_name
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.network.core.image_access import repository
 from cloudless.coordinator.rpc.access import AGENT
@@ -35,12 +36,34 @@ class HeldImages(BaseHandlers):
 
 def held_images(state: State) -> list[str]:
     """Those of the kept revisions of workloads and apps, and of the workflow versions that can still start a job."""
-    held = {name for record in state.workloads.values() for each in record.history for name in references_of(each.spec)}
-    held.update(name for app in state.table(App).values() for each in app.history for name in each.references)
+    return sorted({name for names, _ in _holds(state) for name in names})
+
+
+def holders_of(state: State, images: Iterable[ImageName]) -> dict[ImageName, list[str]]:
+    """Of those images that are held. One with a tag and a digest is held under either."""
+    found: dict[ImageName, set[str]] = {}
+    named: dict[tuple[str, str, str], list[ImageName]] = {}
+    for image in images:
+        for version in filter(None, (image.tag, image.digest)):
+            named.setdefault((image.registry, image.repository, version), []).append(image)
+    for names, holder in _holds(state):
+        for name in map(image_name, names):
+            for image in named.get((name.registry, name.repository, name.digest or name.tag), ()):
+                found.setdefault(image, set()).add(holder)
+    return {image: sorted(holders) for image, holders in found.items()}
+
+
+def _holds(state: State) -> Iterator[tuple[Iterable[str], str]]:
+    """References, and who holds them."""
+    for key, record in state.workloads.items():
+        for each in record.history:
+            yield references_of(each.spec), f"generation {each.generation} of workload {'/'.join(key)}"
+    for key, app in state.table(App).items():
+        for revision in app.history:
+            yield revision.references, f"revision {revision.number} of app {'/'.join(key)}"
     for version in state.table(WorkflowVersion).values():
         if version.live_runs or not version.retired:
-            held |= _of_workflow(version.spec)
-    return sorted(held)
+            yield _of_workflow(version.spec), f"workflow {version.namespace}/{version.name}"
 
 
 @lru_cache(1024)

@@ -87,10 +87,14 @@ def prune(
             help="Keep images used within this time; 0s removes all unused images.",
         ),
     ] = "24h",
+    force: Annotated[
+        bool, typer.Option("--force", help="Prune also where an older agent would remove images that a rollback needs.")
+    ] = False,
 ) -> int:
     """Remove unused images from nodes.
 
-    Images of containers and of assigned workloads are kept. Without --node, every ready node is pruned.
+    Images of containers and of assigned workloads are kept, and so are the imported and built images that a revision
+    or a workflow names. Without --node, every ready node is pruned.
 
     \b
     cloudlessctl image prune --node pi-1 --unused-for 1h
@@ -99,7 +103,7 @@ def prune(
     wanted = _wanted(app, nodes, selector, all_nodes=all_nodes or not (nodes or selector))
 
     def pruner(node: str) -> Callable[[], Sequence[Any]]:
-        request = control_pb2.PruneImagesRequest(node_id=node, unused_for_ms=unused_for_ms)
+        request = control_pb2.PruneImagesRequest(node_id=node, unused_for_ms=unused_for_ms, force=force)
         return lambda: list(rpc.PruneImages(app.client, request).images)
 
     code = 0

@@ -26,10 +26,13 @@ NODES_AT_ONCE: Final = 4
 def send(app: App, source: ImageSource, nodes: Sequence[str], reference: str = "") -> list[list[Any] | CloudlessError]:
     """For each node, the images that it imported, or its error. Raises InvalidArgument if `source` is unreadable."""
     unreadable: list[CloudlessError] = []
+    warnings: list[str] = []
     with Progress(app) as progress:
         meter = _Meter(progress, total=source.size_bytes * len(nodes))
-        importers = [_importer(app, source.chunks(meter.add), node, reference, unreadable) for node in nodes]
+        importers = [_importer(app, source.chunks(meter.add), node, reference, unreadable, warnings) for node in nodes]
         outcomes = gather(importers, threads=NODES_AT_ONCE)
+    for warning in sorted(set(warnings)):
+        app.note(f"warning: {warning}")
     if unreadable:
         raise unreadable[0]
     return outcomes
@@ -80,7 +83,7 @@ class _Meter:
 
 
 def _importer(
-    app: App, chunks: Iterator[bytes], node: str, reference: str, unreadable: list[CloudlessError]
+    app: App, chunks: Iterator[bytes], node: str, reference: str, unreadable: list[CloudlessError], warnings: list[str]
 ) -> Callable[[], list[Any]]:
     """`unreadable` collects the errors of `chunks`: gRPC would only log what a request iterator raises."""
 
@@ -103,6 +106,7 @@ def _importer(
         try:
             for message in messages:
                 found += message.images
+                warnings.extend(message.warnings)
         finally:
             cancel()
         return found

@@ -63,6 +63,7 @@ _CACHE_MAX = 256
 USED_AT = "cloudless.dev/used-at-ms"
 PINNED = "cloudless.dev/pinned"
 _ORIGIN = "cloudless.dev/origin"
+_BUILT_IN = "builtin.cloudless.invalid/"  # each agent builds its own, and no revision returns to an earlier one
 _TOUCH_INTERVAL_MS = 5 * 60_000
 
 
@@ -200,7 +201,8 @@ class ImageStore:
         return next((each for each in Origin if each == label), Origin.UNKNOWN)
 
     async def _find(self, reference: str) -> Any | None:
-        """As in Docker, NAME@DIGEST also finds an image of that name that was imported or pulled under a tag."""
+        """As in Docker, NAME@DIGEST also finds an image of that name that was imported or pulled under a tag, or
+        that is stored under the digest of its index."""
         names = reference_candidates(reference)
         for name in names:
             with contextlib.suppress(NotFound):
@@ -208,7 +210,7 @@ class ImageStore:
         digest = reference.partition("@")[2]
         if not digest:
             return None
-        prefixes = tuple(f"{name.partition('@')[0]}:" for name in names)
+        prefixes = tuple(name.partition("@")[0] + mark for name in names for mark in ":@")
         for image in (await self._client.call(self._client.images.List, images_pb2.ListImagesRequest())).images:
             same_name = image.name.startswith(prefixes) and "/" not in image.name.rpartition(":")[2]
             if same_name and digest in (image.target.digest, (await self._describe(image)).digest):
@@ -366,8 +368,10 @@ class ImageStore:
         listed = await self._client.call(self._client.images.List, images_pb2.ListImagesRequest())
         for other in listed.images:
             if other.name != name and other.target.digest != target.digest and _full(other.name) == _full(name):
+                spelling = images_pb2.Image(name=other.name, target=target, labels=image.labels)
+                await self._keep_replaced(spelling)
                 with contextlib.suppress(NotFound):
-                    await self._retarget(images_pb2.Image(name=other.name, target=target, labels=image.labels))
+                    await self._retarget(spelling)
 
     async def move_tag(self, tag: str, *, to: str) -> None:
         """Points a pulled tag to another stored image."""
@@ -380,7 +384,7 @@ class ImageStore:
         """Names the image that a tag is leaving by its digest. A revision may be pinned to it, or be rolled back to."""
         with contextlib.suppress(NotFound, AlreadyExists, InvalidArgument):
             old = (await self._client.call(self._client.images.Get, images_pb2.GetImageRequest(name=new.name))).image
-            if old.target.digest != new.target.digest and old.labels.get(_ORIGIN) != Origin.IMPORTED:
+            if old.target.digest != new.target.digest and not new.name.startswith(_BUILT_IN):
                 name = str(replace(references.parse(new.name), tag="", digest=old.target.digest))
                 labels = {USED_AT: new.labels[USED_AT], _ORIGIN: old.labels.get(_ORIGIN, "")}
                 kept = images_pb2.Image(name=name, target=old.target, labels=labels)
