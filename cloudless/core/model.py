@@ -439,6 +439,7 @@ class Preparation:
     restarts_dependents: bool = False  # when it ends
     reason: str = ""  # why the generation cannot start; empty while nothing is known against it
     message: str = ""
+    volumes: tuple[str, ...] = ()  # not empty: only these get a snapshot, because uploaded files in them are replaced
 
 
 @quick_frozen

@@ -26,15 +26,15 @@ def _loops(backend: Backend) -> list[Loop]:
     from cloudless.coordinator.apps.updates.controller import UpdateLoop
     from cloudless.coordinator.apps.updates.images import NodeImages
     from cloudless.coordinator.apps.updates.preparation_loop import PreparationLoop
+    from cloudless.coordinator.apps.updates.replaced_uploads import ask_nodes
     from cloudless.coordinator.apps.updates.trial_loop import TrialLoop
-    from cloudless.coordinator.workloads.image_fetching import fetch_images
 
     store, rng = backend.store, random.Random()  # noqa: S311
     return [
         GitController(store),
         UpdateLoop(store, NodeImages(backend), rng=rng),
         TrialLoop(store, partial(return_from, backend), rng=rng),
-        PreparationLoop(store, partial(fetch_images, backend.hub), rng=rng),
+        PreparationLoop(store, partial(ask_nodes, backend), rng=rng),
     ]
 
 

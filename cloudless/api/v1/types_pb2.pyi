@@ -695,7 +695,7 @@ class WorkloadRevision(_message.Message):
     def __init__(self, generation: _Optional[int] = ..., spec: _Optional[_Union[_spec_pb2.WorkloadSpec, _Mapping]] = ..., created_at_ms: _Optional[int] = ..., change_cause: _Optional[str] = ..., completed_at_ms: _Optional[int] = ..., image_digests: _Optional[_Mapping[str, str]] = ..., failure: _Optional[str] = ..., warning: _Optional[str] = ...) -> None: ...
 
 class Preparation(_message.Message):
-    __slots__ = ("id", "step", "since_ms", "previous", "serves", "restarts_dependents", "reason", "message")
+    __slots__ = ("id", "step", "since_ms", "previous", "serves", "restarts_dependents", "reason", "message", "volumes")
     ID_FIELD_NUMBER: _ClassVar[int]
     STEP_FIELD_NUMBER: _ClassVar[int]
     SINCE_MS_FIELD_NUMBER: _ClassVar[int]
@@ -704,6 +704,7 @@ class Preparation(_message.Message):
     RESTARTS_DEPENDENTS_FIELD_NUMBER: _ClassVar[int]
     REASON_FIELD_NUMBER: _ClassVar[int]
     MESSAGE_FIELD_NUMBER: _ClassVar[int]
+    VOLUMES_FIELD_NUMBER: _ClassVar[int]
     id: int
     step: str
     since_ms: int
@@ -712,7 +713,8 @@ class Preparation(_message.Message):
     restarts_dependents: bool
     reason: str
     message: str
-    def __init__(self, id: _Optional[int] = ..., step: _Optional[str] = ..., since_ms: _Optional[int] = ..., previous: _Optional[int] = ..., serves: bool = ..., restarts_dependents: bool = ..., reason: _Optional[str] = ..., message: _Optional[str] = ...) -> None: ...
+    volumes: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, id: _Optional[int] = ..., step: _Optional[str] = ..., since_ms: _Optional[int] = ..., previous: _Optional[int] = ..., serves: bool = ..., restarts_dependents: bool = ..., reason: _Optional[str] = ..., message: _Optional[str] = ..., volumes: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class RolloutProgress(_message.Message):
     __slots__ = ("generation", "stable_generation", "phase", "started_at_ms", "progressed_at_ms", "step", "step_since_ms", "paused", "promoted", "message", "available", "moves_failed", "move_failed_at_ms", "reason")

@@ -19,6 +19,10 @@ COMPOSE_RESTART_WITH: Final = "compose.cloudless.dev/restart-with"  # annotation
 COMPOSE_ADDRESSES: Final = "compose.cloudless.dev/addresses"  # annotation: ADDRESS=SERVICE for each `ipv4_address`
 COMPOSE_UPLOAD: Final = "compose.cloudless.dev/upload"  # label: config maps that are versions of one directory
 COMPOSE_CONTENT: Final = "compose.cloudless.dev/content"  # annotation: whether a Volume has data or settings
+# Label of a snapshot: "deletion" or "replacement" of uploaded files.
+BEFORE_UPLOAD: Final = "compose.cloudless.dev/before-upload"
+# Of each value of that label, so that everyday edits do not push out the copy of a deleted file.
+UPLOAD_SNAPSHOTS_KEPT: Final = 10
 AWAITS_IMPORT: Final = "cloudless.dev/awaits-import"  # annotation: replicas wait for an import into the new Volume
 DECLARED: Final = "cloudless.dev/declared-protection"  # annotation: the protective settings that the source states
 GIT_OF: Final = "cloudless.dev/git-of"  # label: the app for which `app follow` created a secret

@@ -47,9 +47,10 @@ async def return_from(backend: Backend, verdict: JudgeAppRevision) -> None:
 
 
 def _was_held(state: State, app: App) -> bool:
-    """Its new images have not started, so a restore could only discard what the previous version has written."""
+    """Its new images have not started, so a restore could only discard what the previous version has written.
+    Uploaded files are held later, when other workloads may have started."""
     pending = (each.preparation for each in workloads_of(state, app.metadata))
-    return any(each is not None and each.reason == NO_SNAPSHOT for each in pending)
+    return any(each is not None and each.reason == NO_SNAPSHOT and not each.volumes for each in pending)
 
 
 async def _stage(stage: Stage, verdict: JudgeAppRevision, *, with_data: bool) -> None:

@@ -1,4 +1,4 @@
-"""Connects `preparing` to the generic reconcile loop, and has the nodes pull."""
+"""Connects `preparing` to the generic reconcile loop, and has the nodes pull, or compare uploaded files."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ _RETRY_GROWTH: Final = 1.2  # slow, because the image is often pushed or importe
 
 @dataclass(slots=True)
 class _Pull:
-    attempt: tuple[int, int]  # the generation, and when its preparation last began
+    attempt: tuple[int, str, int]  # the generation, the step of its preparation, and when that last began
     task: asyncio.Task[None] = field(init=False)
     answer: Fetched | None = None
     progress: str = ""
@@ -75,11 +75,11 @@ class PreparationLoop(ReconcileLoop[State, WorkloadKey]):
             return Plan()
         deadlines = Deadlines(now_ms, self._store.clock_stability, now_ms + _POLL_MS)
         step = Preparing(state, record, index=self._store.snapshot.index, deadlines=deadlines)
-        attempt = record.generation, record.preparation.since_ms
-        if not step.needs_images:
+        attempt = record.generation, record.preparation.step, record.preparation.since_ms
+        if not (step.needs_images or record.preparation.reason):
+            self._waiting.add(key)
+        if not (step.needs_images or step.needs_comparison):
             self._forget(key)
-            if not record.preparation.reason:
-                self._waiting.add(key)
         elif key not in self._pulls or self._pulls[key].attempt != attempt:
             self._forget(key)
             self._pulls[key] = _Pull(attempt)

@@ -2,6 +2,8 @@
 
     Pulling -> Snapshotting, or Waiting if its own images stay -> the rollout
 
+Waiting is followed by Snapshotting of single volumes if the generation would replace uploaded files in them.
+
 The workloads of one revision of an app take each step together. Nothing is stopped, and a later write is never
 refused: it begins the preparation again.
 """
@@ -52,6 +54,11 @@ class Preparing:
         """Whether `plan` needs the answer of the nodes. If nothing runs, the new replicas pull for themselves."""
         return self._guards and self._obstacle is None
 
+    @property
+    def needs_comparison(self) -> bool:
+        """Whether `plan` needs to know which uploaded files would be replaced."""
+        return self._stored.step == WAITING and bool(preparation.uploads_at_stake(self._state, self._record))
+
     def plan(self, fetched: Fetched | None, *, progress: str = "") -> list[Command]:
         if self._stored.step != WAITING and (away := self._absent_node()):
             return self._change(reason="", message=f"waits for node {away}, which is unreachable")
@@ -62,9 +69,18 @@ class Preparing:
             if other.step == PULLING or (other.step, self._stored.step) == (SNAPSHOTTING, WAITING):
                 return self._change(message=f"waits for the new version of workload {name}")
         if self._stored.step == WAITING:
-            return [self._advance(None)]
+            return self._compared(fetched if self.needs_comparison else Fetched())
         step = RevisionSnapshots(self._state, self._record, group, self._app).plan(self._index, self._deadlines)
         return [*step.commands, *self._after(step)]
+
+    def _compared(self, fetched: Fetched | None) -> list[Command]:
+        if fetched is None:
+            return []
+        if fetched.unanswered:
+            return self._change(message=fetched.unanswered[:TEXT_MAX])
+        if not fetched.replaced:
+            return [self._advance(None)]
+        return self._change(step=SNAPSHOTTING, since_ms=self._deadlines.now_ms, message="", volumes=fetched.replaced)
 
     def _after(self, step: Step) -> list[Command]:
         if step.waiting:  # a failure stands during the next attempt, or the revision would never get its verdict
@@ -90,7 +106,8 @@ class Preparing:
         saves = (
             self._has_other_images(fetched) and RevisionSnapshots(self._state, self._record, group, self._app).volumes
         )
-        if not saves and all(other.step == WAITING for _, other in self._siblings(group)):
+        is_done = not saves and not preparation.uploads_at_stake(self._state, self._record)
+        if is_done and all(other.step == WAITING for _, other in self._siblings(group)):
             return [self._advance(None)]
         return self._change(
             step=SNAPSHOTTING if saves else WAITING, since_ms=self._deadlines.now_ms, reason="", message=""

@@ -1,4 +1,4 @@
-"""Plans the snapshots that precede a revision with other images, and their retention.
+"""Plans the snapshots that precede a revision with other images or uploaded files, and their retention.
 
 They are taken while the previous version runs. One that cannot be taken becomes a warning, because a full object store
 must not keep a user from deploying a fix. Nobody would read that warning of a commit, so `preparing` holds it instead.
@@ -6,7 +6,7 @@ must not keep a user from deploying a fix. Nobody would read that warning of a c
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass, field
 from typing import Final
 
@@ -22,6 +22,7 @@ from cloudless.coordinator.workloads.core.reconcile.replica_groups import Deadli
 from cloudless.coordinator.workloads.core.records.rollouts import revision_of
 from cloudless.core.model import WorkloadRecord
 from cloudless.core.replacing import replace
+from cloudless.core.syntax.labels import BEFORE_UPLOAD, UPLOAD_SNAPSHOTS_KEPT
 from cloudless.core.syntax.quantity import format_duration
 from cloudless.resources.app.model import FAILED, HEALTHY, App
 from cloudless.resources.app.updates import KEEP, TIMEOUT_MS
@@ -30,11 +31,13 @@ from cloudless.resources.volumesnapshot.model import SnapshotPhase, VolumeSnapsh
 
 _STUCK_MS: Final = 20_000  # for which a capture may retry an error, as when the object store has too few nodes
 _RETRIES: Final = ("-2", "-3")  # the ends of their names
+_REPLACEMENT: Final = "replacement"
 SKIP: Final = "cloudless.dev/snapshot-before-change"  # an annotation of a volume; "false" leaves it out
 
 
 @dataclass(slots=True)
 class Step:
+    new: str  # "image" or "files"
     commands: list[Command] = field(default_factory=list)
     waiting: str = ""  # empty: the rollout may begin
     missed: dict[str, str] = field(default_factory=dict)  # why, by volume
@@ -42,7 +45,7 @@ class Step:
     @property
     def warning(self) -> str:
         return "; ".join(
-            f"volume {name} got no snapshot before the new image: {why}" for name, why in self.missed.items()
+            f"volume {name} got no snapshot before the new {self.new}: {why}" for name, why in self.missed.items()
         )
 
 
@@ -57,11 +60,12 @@ class RevisionSnapshots:
             each
             for each in volumes.written_by(state, self._namespace, group)
             if each.status.phase is VolumePhase.READY
+            if not self._preparation.volumes or each.metadata.name in self._preparation.volumes
             if each.metadata.name not in self._policy.exclude_volumes and each.metadata.annotations.get(SKIP) != "false"
         ]
 
     def plan(self, index: int, deadlines: Deadlines) -> Step:
-        step = Step()
+        step = Step("files" if self._preparation.volumes else "image")
         for volume in self.volumes:
             name, (put, snapshot) = volume.metadata.name, self._attempt(volume, deadlines)
             if snapshot is not None and snapshot.status.phase is SnapshotPhase.READY:
@@ -101,6 +105,9 @@ class RevisionSnapshots:
     def _request(self, volume: PersistentVolume, suffix: str = "") -> PutVolumeSnapshot:
         """The workloads of one revision arrive at the same name, and so share the snapshot."""
         app, name = self._app, volume.metadata.name
+        if self._preparation.volumes:
+            metadata = free_name((), (self._namespace, name), f"before-upload-{self._preparation.id}{suffix}")
+            return PutVolumeSnapshot(replace(metadata, labels={BEFORE_UPLOAD: _REPLACEMENT}), VolumeSnapshotSpec(name))
         outgoing = revision_of(self._record, self._preparation.previous)
         has_failed = bool(outgoing and outgoing.failure)
         labels = {volumes.OF_APP: app.metadata.name or self._record.metadata.name}
@@ -132,14 +139,24 @@ class RevisionSnapshots:
     def _expired(self, volume: PersistentVolume) -> Iterator[VolumeSnapshot]:
         """A failed snapshot stays until the next revision, or a sibling would ask for it again."""
         own = {self._request(volume, suffix).metadata.name for suffix in ("", *_RETRIES)}
+        if self._preparation.volumes:
+            taken = [
+                e for e in own_snapshots(self._state, volume) if e.metadata.labels.get(BEFORE_UPLOAD) == _REPLACEMENT
+            ]
+            yield from _beyond(taken, UPLOAD_SNAPSHOTS_KEPT, own)
+            return
         named = snapshots_of(self._state, self._namespace, volume.metadata.name)
         former = (each for each in named if each.status.id and each.status.volume_created_at_ms != volume.created_at_ms)
         # Of deleted volumes with this name, the newest stay: they may be the only copies.
         yield from [each for each in former if _purpose(each) in (volumes.REVISION, volumes.INTERIM)][: -KEEP - 1]
         for purpose, keep in ((volumes.REVISION, self._policy.keep or KEEP), (volumes.INTERIM, 1)):
             taken = [each for each in own_snapshots(self._state, volume) if _purpose(each) == purpose]
-            yield from [each for each in taken if is_usable(each)][:-keep]
-            yield from (e for e in taken if e.status.phase is SnapshotPhase.FAILED and e.metadata.name not in own)
+            yield from _beyond(taken, keep, own)
+
+
+def _beyond(taken: Sequence[VolumeSnapshot], keep: int, own: Collection[str]) -> Iterator[VolumeSnapshot]:
+    yield from [each for each in taken if is_usable(each)][:-keep]
+    yield from (each for each in taken if each.status.phase is SnapshotPhase.FAILED and each.metadata.name not in own)
 
 
 def taken_before(state: State, app: App, number: int, volume: PersistentVolume) -> VolumeSnapshot | None:

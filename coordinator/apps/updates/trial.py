@@ -69,7 +69,7 @@ def first_starts(before: State, after: State, app: App, records: Iterable[Worklo
     return [
         AdvancePreparation(namespace, each.metadata.name, 1, None, Preparation(step=WAITING if same else SNAPSHOTTING))
         for each, same in zip(created, is_known, strict=True)
-        if each.preparation is None
+        if each.preparation is None or each.preparation.step == WAITING
         if not all(is_known) or any(other.preparation for other in workloads_of(after, app.metadata))
     ]
 

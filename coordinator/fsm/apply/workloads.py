@@ -63,6 +63,8 @@ def put_workload(t: Transition, command: PutWorkload) -> ApplyResult:
             record = replace(record, preparation=pending)
         elif writers.is_new_to_data(t.state, record):
             record = replace(record, preparation=preparation.of_first_start(t))
+        elif (pending := preparation.of_uploads(t, record)) is not None:
+            record = replace(record, preparation=pending)
         t.put_workload(runs.scheduled_from(None, record, t.now_ms))
         t.emit_workload("workload.created", metadata, "created")
         return t.accepted("created")

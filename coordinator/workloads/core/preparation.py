@@ -6,7 +6,8 @@ one running. `apps.updates.preparing` takes the steps, and ends it.
 
 from __future__ import annotations
 
-from typing import Final
+from collections.abc import Iterator
+from typing import Final, NamedTuple
 
 from cloudless.coordinator.core import versions
 from cloudless.coordinator.core.schemas import REVISIONS_SCHEMA
@@ -15,15 +16,26 @@ from cloudless.coordinator.core.transition import Transition
 from cloudless.coordinator.volumes.core.inventory import has_volumes
 from cloudless.coordinator.workloads.core.records import rollouts
 from cloudless.core.model import Preparation, Replica, ReplicaPhase, WorkloadRecord, WorkloadRevision
+from cloudless.core.references import config_map_sources, secret_sources
 from cloudless.core.replacing import replace
 from cloudless.core.rules.image import is_pinnable, pull_policy, references_of
 from cloudless.core.sleep import SLEEP
-from cloudless.core.spec import ImagePullPolicy, RolloutStrategy, WorkloadSpec, WorkloadType, all_containers
-from cloudless.core.syntax.labels import APP, COMPOSE_ONE_OFF
+from cloudless.core.spec import ImagePullPolicy, RolloutStrategy, Volume, WorkloadSpec, WorkloadType, all_containers
+from cloudless.core.syntax.labels import APP, COMPOSE_ONE_OFF, COMPOSE_SERVICE
+from cloudless.resources.app.model import App
+from cloudless.resources.volume.model import PersistentVolume, VolumePhase
 
 PULLING, SNAPSHOTTING, WAITING = "Pulling", "Snapshotting", "Waiting"
 NO_SNAPSHOT: Final = "SnapshotFailed"  # the reason of a preparation that a commit cannot pass
 _RUNS: Final = (ReplicaPhase.RUNNING, ReplicaPhase.READY)
+
+
+class Upload(NamedTuple):
+    """A small bind mount of a Compose service."""
+
+    volume: PersistentVolume
+    files: Volume  # of the spec; they are copied into it
+    paths: frozenset[str]
 
 
 def prepared(t: Transition, before: WorkloadRecord, after: WorkloadRecord) -> WorkloadRecord:
@@ -36,7 +48,8 @@ def prepared(t: Transition, before: WorkloadRecord, after: WorkloadRecord) -> Wo
     preparation = pending or Preparation(previous=running or before.generation, serves=bool(running) or is_asleep)
     old, new = rollouts.revision_of(after, preparation.previous), after.history[-1]
     interrupts = running and old is not None and (stops_first(after.spec) or has_volumes(old.spec))
-    if not (pending or interrupts or has_other_images(old, new) or moving_tags(new)):
+    is_due = pending or interrupts or has_other_images(old, new) or moving_tags(new)
+    if not (is_due or uploads_at_stake(t.state, after)):
         return after
     serves = preparation.serves and before.stopped_by in ((), (SLEEP,))
     return replace(after, preparation=restarted(t, replace(preparation, id=t.index, serves=serves)))
@@ -58,10 +71,40 @@ def of_first_start(t: Transition) -> Preparation:
     return Preparation(t.index, SNAPSHOTTING, t.now_ms)
 
 
+def of_uploads(t: Transition, record: WorkloadRecord) -> Preparation | None:
+    """For a new workload whose images need no snapshot."""
+    is_due = uploads_at_stake(t.state, record) and versions.level(t.state) >= REVISIONS_SCHEMA
+    return Preparation(t.index, WAITING, t.now_ms) if is_due else None
+
+
+def uploads_at_stake(state: State, record: WorkloadRecord) -> list[Upload]:
+    """Those whose volume may have other versions of `paths`. A path that the app's previous revision had is left out,
+    because a rollback brings it back."""
+    namespace, labels = record.metadata.namespace, record.metadata.labels
+    if COMPOSE_SERVICE not in labels or labels.get(COMPOSE_ONE_OFF) == "True":
+        return []
+    app, pending = state.table(App).get((namespace, labels.get(APP, ""))), record.preparation
+    old = rollouts.revision_of(record, pending.previous) if pending and app and app.history[:-1] else None
+    kept = {name: paths for name, _, paths in _uploads(old.spec)} if old else {}
+    found = []
+    for name, files, paths in _uploads(record.spec):
+        volume, others = state.table(PersistentVolume).get((namespace, name)), paths - kept.get(name, frozenset())
+        if others and volume is not None and volume.status.epoch and volume.status.phase is VolumePhase.READY:
+            found.append(Upload(volume, files, others))
+    return found
+
+
+def _uploads(spec: WorkloadSpec) -> Iterator[tuple[str, Volume, frozenset[str]]]:
+    for source in (each.persistent for each in spec.volumes if each.persistent and each.persistent.copy_from):
+        for files in (each for each in spec.volumes if each.name == source.copy_from):
+            items = [each.items for each in config_map_sources(files)] + [each.items for each in secret_sources(files)]
+            yield source.name, files, frozenset(one.path for each in items for one in each)
+
+
 def restarted(t: Transition, preparation: Preparation) -> Preparation:
     """`since_ms` always changes, which makes the leader ask the nodes again."""
     since_ms = t.now_ms + (t.now_ms == preparation.since_ms)
-    return replace(preparation, step=PULLING, since_ms=since_ms, reason="", message="")
+    return replace(preparation, step=PULLING, since_ms=since_ms, reason="", message="", volumes=())
 
 
 def live_replicas(state: State, record: WorkloadRecord) -> list[Replica]:

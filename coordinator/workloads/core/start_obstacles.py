@@ -38,6 +38,7 @@ class Fetched(NamedTuple):
     obstacle: Obstacle | None = None
     unanswered: str = ""  # why a node must be asked again
     digests: frozenset[str] = frozenset()  # of the manifests that the nodes would start, where known
+    replaced: tuple[str, ...] = ()  # the answer to a comparison: the volumes in which uploaded files would be replaced
 
 
 def start_obstacle(state: State, record: WorkloadRecord, *, now_ms: int) -> Obstacle | None:

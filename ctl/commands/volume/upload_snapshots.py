@@ -3,24 +3,21 @@
 from __future__ import annotations
 
 from contextlib import suppress
-from typing import Final
 
+from cloudless.core.syntax.labels import BEFORE_UPLOAD, UPLOAD_SNAPSHOTS_KEPT
 from cloudless.ctl.commands.volume import snapshots
 from cloudless.ctl.commands.volume.target import Target
 from cloudless.ctl.resources.stub import Query
 from cloudless.ctl.resources.volumesnapshot.resource import STUB, snapshots_of
 from cloudless.errors import CloudlessError
 
-LABEL: Final = "compose.cloudless.dev/before-upload"
-KEPT: Final = 10  # of each value of the label, so that everyday edits do not push out the copy of a deleted file
-
 
 def take(target: Target, *, deletes: bool) -> str:
     """Returns the name of a ready snapshot. Raises CloudlessError, and then leaves none."""
     app, value = target.app, "deletion" if deletes else "replacement"
-    earlier = snapshots_of(app, Query(target.namespace, selector=f"{LABEL}={value}"), target.name)
-    name = snapshots.take(app, target.name, {LABEL: value}, target.timeout_ms)
-    for each in earlier[: 1 - KEPT]:
+    earlier = snapshots_of(app, Query(target.namespace, selector=f"{BEFORE_UPLOAD}={value}"), target.name)
+    name = snapshots.take(app, target.name, {BEFORE_UPLOAD: value}, target.timeout_ms)
+    for each in earlier[: 1 - UPLOAD_SNAPSHOTS_KEPT]:
         with suppress(CloudlessError):  # such as one that a restore is reading; the next upload tries again
             STUB.delete(app, target.namespace, each.metadata.name)
     return name

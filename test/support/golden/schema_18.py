@@ -79,6 +79,7 @@ def commands() -> Iterator[tuple[str, c.Command]]:
     yield node, c.ReportReplicas("a", (c.ReportedReplica("store-aaaaa", m.ReplicaStatus(m.ReplicaPhase.FAILED)),))
     yield admin, c.DeleteWorkload("shop", "store")
     yield admin, c.PutWorkload(s.Metadata("next", "shop"), replace(store, containers=(replace(mounted, image="a:1"),)))
+    yield system, AdvancePreparation("shop", "next", 1, None, m.Preparation(step="Snapshotting", volumes=("data",)))
 
 
 def _db(image: str) -> c.PutWorkload:
