@@ -61,6 +61,11 @@ MUTANTS: Final = (
         first=3,
     ),
     Mutant(
+        "an app that is created again gets no snapshot",
+        r"Data: another image has damaged volume",
+        (("coordinator.volumes.core.writers:is_new_to_data", "if not _matters(state, record):", "if True:"),),
+    ),
+    Mutant(
         "a deployment drops protection",
         r"Data: the (schedule|standby) of \S+ is gone",
         (("changes.protection:merged", "wanted.kind not in _SETTINGS", "True"),),

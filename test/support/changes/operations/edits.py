@@ -131,6 +131,16 @@ def deploy_breaking_image(project: Project) -> None:
         project.asked.may_stop.add(DB)
 
 
+@operation(works)
+def create_again_with_breaking_image(project: Project) -> None:
+    """Nothing but the volumes is left of the version that wrote the rows."""
+    project.ctl(*(("app", "delete", APP) if is_app(project) else ("delete", "-f", str(project.file))))
+    project.stage.pause(5)
+    _send(project, replace(project.source, tag=project.publish(breaks=True)), entry_points.own(project))
+    project.damaged |= {project.source.rows, f"{APP}-{project.source.rows}"}
+    project.asked.may_stop |= {DB, WEB}
+
+
 @operation(is_compose, works)
 def edit_files(project: Project) -> None:
     edited = project.chance.sample(CONTESTED, 3)
