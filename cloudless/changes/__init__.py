@@ -9,5 +9,7 @@ finding       its output
 owners        which app or Compose project a resource belongs to, and its Kubernetes kind
 data          volumes that a workload would lose or share
 protection    snapshots, standbys and access restrictions
+routes        the restrictions that a new route gets from an earlier one
+reach         routes, ports, buckets and secrets that more clients could reach
 dependencies  resources that a workload or a backup needs
 """

@@ -17,7 +17,7 @@ Key: TypeAlias = tuple[str, str, str]  # a kind as in a manifest, a namespace an
 class Resource(NamedTuple):
     kind: str
     metadata: Metadata
-    spec: Any = None  # with its defaults; of a secret, its audiences; of an app, the members of its current revision
+    spec: Any = None  # with its defaults; of a secret, its audiences; of an app, its whole record
     is_recovered: bool = False  # a volume that a node reported after the restore of a backup; it has lost its labels
     entries: tuple[str, ...] = ()  # of a secret: its keys, sorted
     expires_at_ms: int = 0  # of a secret; 0: never

@@ -4,12 +4,14 @@ empty one looks as if it had lost its data, and then writes new data that cannot
 from __future__ import annotations
 
 from collections.abc import Iterator
+from pathlib import PurePosixPath
 from typing import Final, NamedTuple
 
 from cloudless.changes.change import Change, Resource
 from cloudless.changes.finding import Finding, Level, Reason
 from cloudless.core.spec import all_containers
 from cloudless.core.syntax.labels import BIND_DIRECTORY, BIND_FILE
+from cloudless.core.translated.compose_names import repository
 
 # By the prefix of a mount's name: the mounts that the same line of a Compose file can turn into.
 _SAME_SOURCE: Final = {
@@ -82,6 +84,9 @@ def _detached(change: Change, old: Resource, new: Resource | None) -> Iterator[t
         after = now.get(place, _Mount("", None))
         if data is None or after.data == data:
             continue
+        if (shifted := _shifted(old, place, data, now)) is not None:
+            yield data, shifted
+            continue
         # The user never named the Volume of a local path, and would not notice that an edit elsewhere changes it.
         is_unnoticed = any(name.startswith(k) and after.name.startswith(v) for k, v in _SAME_SOURCE.items())
         if after.data is None and not is_unnoticed and (not data.volume or _has_moved(change, old, data)):
@@ -95,6 +100,24 @@ def _detached(change: Change, old: Resource, new: Resource | None) -> Iterator[t
         if is_unnoticed and not (intent.accepts_loss or intent.is_rollback or intent.is_edit):
             remedy, level = f"{remedy}; to continue without it, add --erase-data", Level.REFUSAL
         yield data, old.finding(Reason.DATA_DETACHED, message, remedy, level)
+
+
+def _shifted(old: Resource, place: tuple[str, str], data: _Data, now: dict[tuple[str, str], _Mount]) -> Finding | None:
+    """A volume that is mounted at or around the same path as before, but shows other files there."""
+    if not data.volume:
+        return None
+    if place in now:
+        if (other := now[place].data) is None or other.volume != data.volume:
+            return None
+        what = f"{other} at {place[1]} instead of {data}"
+    else:
+        was = PurePosixPath(place[1])
+        paths = (PurePosixPath(path) for (name, path), each in now.items() if name == place[0] and each.data == data)
+        if (path := next((each for each in paths if each in was.parents or was in each.parents), None)) is None:
+            return None
+        what = f"{data} at {path} instead of {was}"
+    message = f"{old} mounts {what}, so its files are no longer where they were"
+    return old.finding(Reason.DATA_DETACHED, message, "restore the mount, or move the files within the volume")
 
 
 def _has_moved(change: Change, old: Resource, data: _Data) -> bool:
@@ -127,6 +150,9 @@ def _succeeded(change: Change, orphan: Resource) -> Iterator[Finding]:
     for new in change.puts("Workload") if volumes and orphan.spec.replicas else ():
         if (new.metadata.namespace, new.project) != (namespace, orphan.project) or change.before.get(new.key):
             continue
+        if same := _same_program(orphan, new):
+            yield _runs_twice(change, orphan, new, same)
+            return
         if shared := volumes & _volumes(new):
             reason, effect = Reason.DATA_SHARED, f"it and the new {new} both use volume/{min(shared)}"
         elif new.spec.containers[0].image == orphan.spec.containers[0].image:
@@ -136,6 +162,33 @@ def _succeeded(change: Change, orphan: Resource) -> Iterator[Finding]:
         remedy = f"if you renamed the service: cloudlessctl -n {namespace} delete {orphan} service/{name}"
         yield orphan.finding(reason, f"{orphan} is not in these files and stays, and {effect}", remedy)
         return
+
+
+def _same_program(one: Resource, other: Resource) -> _Data | None:
+    """The data in a volume that both would write with the same image and command, at the same path."""
+
+    def writes(workload: Resource) -> Iterator[tuple[object, _Data]]:
+        mounts = _mounts(workload)
+        for container in workload.spec.containers:
+            program = repository(container.image), container.command, container.args
+            for mount in (each for each in container.volume_mounts if not each.read_only):
+                if (data := mounts[container.name, mount.mount_path].data) and data.volume:
+                    yield (program, mount.mount_path), data
+
+    return min((data for _, data in set(writes(one)) & set(writes(other))), default=None)
+
+
+def _runs_twice(change: Change, orphan: Resource, new: Resource, data: _Data) -> Finding:
+    """The lock file of a database does not stop a second server in another container."""
+    _, namespace, name = orphan.key
+    message = f"{new} would run beside the orphan {orphan} with the same program on {data}, which can damage its data"
+    remedy = (
+        f"if you renamed the service, use `compose up --remove-orphans`, or first run: cloudlessctl -n {namespace} "
+        f"delete {orphan} service/{name}; to run both, add --erase-data"
+    )
+    return new.finding(
+        Reason.DATA_SHARED, message, remedy, Level.WARNING if change.intent.accepts_loss else Level.REFUSAL
+    )
 
 
 def _shared(change: Change) -> Iterator[Finding]:

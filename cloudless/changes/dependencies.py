@@ -1,4 +1,4 @@
-"""Finds the secrets, config maps and volumes that a workload or a backup needs, and would not have."""
+"""Finds the secrets, config maps, volumes and images that a workload, a route or a backup needs, and would not have."""
 
 from __future__ import annotations
 
@@ -8,6 +8,7 @@ from typing import Any, Final, NamedTuple
 from cloudless.changes.change import Change, Key, Resource
 from cloudless.changes.finding import Finding, Level, Reason
 from cloudless.core import references
+from cloudless.core.rules.image import references_of
 from cloudless.core.spec import ConfigMapKeyReference, ConfigMapVolume, SecretKeyReference, SecretVolume
 
 _MISSING: Final = "Missing"
@@ -73,6 +74,28 @@ def findings(change: Change) -> Iterator[Finding]:
         for lack in lacks(change.after, workload, now_ms=change.now_ms):
             message = f"{workload} could not start again, because {lack}"
             yield workload.finding(Reason.DEPENDENCY_MISSING, message, _REMEDIES[lack.cause], Level.REFUSAL)
+    if change.intent.from_files and change.intent.app is None:
+        yield from _ahead_of_images(change)
+
+
+def _ahead_of_images(change: Change) -> Iterator[Finding]:
+    """Only an app's resources are written together, so only they can wait for a pull."""
+    waiting = {
+        old.metadata.namespace: old
+        for old, new in change.replaced("Workload")
+        if new is not None and not references_of(new.spec) <= references_of(old.spec)
+    }
+    for old, new in change.replaced("Service", "Ingress") if waiting else ():
+        if new is not None and old.metadata.namespace in waiting and _targets(old) - _targets(new):
+            workload = waiting[old.metadata.namespace]
+            message = f"{old} changes before {workload} has its new image, and stays changed if the pull fails"
+            yield old.finding(Reason.AHEAD_OF_IMAGE, message, "`app apply` and `compose up` wait for it", Level.NOTE)
+
+
+def _targets(resource: Resource) -> set[tuple[object, ...]]:
+    if resource.kind == "Ingress":
+        return {(each.service, each.port) for each in resource.spec.rules}
+    return {(resource.spec.workload, each.target_port) for each in resource.spec.ports}
 
 
 def _new_lacks(change: Change, old: Resource, new: Resource) -> list[Lack]:

@@ -26,6 +26,8 @@ class Reason(StrEnum):
     PROTECTION_KEPT = "ProtectionKept"
     PROTECTION_REDUCED = "ProtectionReduced"
     REACH_WIDENED = "ReachWidened"
+    SOURCE_DROPPED = "SourceDropped"
+    AHEAD_OF_IMAGE = "AheadOfImage"
     DEPENDENCY_MISSING = "DependencyMissing"
 
 

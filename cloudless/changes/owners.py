@@ -178,7 +178,7 @@ def _other_kind(old: Resource, new: Resource, intent: Intent) -> Iterator[Findin
 
 def _outside_app(change: Change, old: Resource, new: Resource | None) -> Iterator[Finding]:
     app = change.before.get(("App", old.metadata.namespace, old.app))
-    if app is None or all((each.kind, each.name) != (old.kind, old.metadata.name) for each in app.spec):
+    if app is None or all((each.kind, each.name) != (old.kind, old.metadata.name) for each in app.spec.current.members):
         return  # an orphan, or the job of a `compose run`
     if new is None:
         message = f"{old} belongs to app {old.app}, whose next deployment creates it again"

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from cloudless.changes import data, dependencies, owners, protection
+from cloudless.changes import data, dependencies, owners, protection, reach, routes
 from cloudless.changes.change import Change, Intent, Resource, Stored
 from cloudless.changes.finding import Finding
 from cloudless.core.spec import Metadata, WorkloadSpec, all_containers
@@ -20,12 +20,15 @@ def merged(before: Stored, wanted: Resource, intent: Intent) -> Resource:
     if stored is not None:
         wanted = owners.merged(before, stored, wanted, intent)
     is_source = intent.app is not None or not (intent.is_edit or owners.has_app(before, wanted))
-    return protection.merged(stored, wanted, intent, is_source=is_source)
+    if stored is not None:
+        return protection.merged(stored, wanted, intent, is_source=is_source)
+    new = routes.inheriting(before, wanted) if is_source and wanted.kind == "Ingress" else wanted
+    return protection.created(new, stated=wanted if is_source else None)
 
 
 def plan(change: Change) -> list[Finding]:
     """The findings on a change whose resources are `merged`. It must not be made if one of them is a refusal."""
-    rules = (owners.findings, data.findings, protection.findings, dependencies.findings)
+    rules = (owners.findings, data.findings, protection.findings, reach.findings, dependencies.findings)
     return list(dict.fromkeys(finding for rule in rules for finding in rule(change)))
 
 

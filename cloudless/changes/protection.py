@@ -1,4 +1,4 @@
-"""Keeps the settings that protect data or restrict access, and reports the changes that weaken them.
+"""Keeps the settings that protect data or restrict access, and reports the changes that leave data less protected.
 
 As in `kubectl apply`, the merge is three-way. An annotation records which of these settings a resource's source states.
 The source can remove those, and no others.
@@ -8,7 +8,6 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterator, Mapping
 from functools import reduce
-from ipaddress import ip_network
 from typing import Any, Final
 
 from cloudless.changes.change import Change, Intent, Resource
@@ -27,13 +26,13 @@ _SNAPSHOTS: Final = {
     "snapshots.keepFor": "snapshots.keep_for_ms",
     "snapshots.destination": "snapshots.destination",
 }
-_LOGINS: Final = {"basicAuth": "basic_auth", "forwardAuth": "forward_auth", "login": "login"}
+LOGINS: Final = {"basicAuth": "basic_auth", "forwardAuth": "forward_auth", "login": "login"}
 _SETTINGS: Final[Mapping[str, Mapping[str, str]]] = {
     "Volume": _SNAPSHOTS
     | {"snapshots.hook": "snapshots.hook", "snapshots.maxPause": "snapshots.max_pause_ms"}
     | {"standby": "standby", "failover": "failover", "onDrain": "on_drain"},
     "Bucket": _SNAPSHOTS | {"versioning": "versioning"},
-    "Ingress": _LOGINS | {"allowFrom": "allow_from", "denyFrom": "deny_from", "private": "private"},
+    "Ingress": LOGINS | {"allowFrom": "allow_from", "denyFrom": "deny_from", "private": "private"},
 }
 KINDS: Final = tuple(_SETTINGS)
 _EFFECTS: Final = {
@@ -45,7 +44,7 @@ _EFFECTS: Final = {
 }
 
 
-def _settings(resource: Resource | None) -> dict[str, Any]:
+def settings(resource: Resource | None) -> dict[str, Any]:
     """Those that are set."""
     if resource is None:
         return {}
@@ -60,9 +59,14 @@ def _declared(resource: Resource | None) -> set[str]:
     return set(resource.metadata.annotations.get(DECLARED, "").split(",")) - {""} if resource else set()
 
 
+def undeclared(resource: Resource) -> list[str]:
+    """The settings that its source is not known to state."""
+    return [name for name in settings(resource) if name not in _declared(resource)]
+
+
 def _declaring(resource: Resource, names: Collection[str]) -> Resource:
     annotations = {key: value for key, value in resource.metadata.annotations.items() if key != DECLARED}
-    annotations |= {DECLARED: ",".join(sorted(names))} if _settings(resource) else {}
+    annotations |= {DECLARED: ",".join(sorted(names))} if settings(resource) else {}
     return resource._replace(metadata=replace(resource.metadata, annotations=annotations))
 
 
@@ -72,6 +76,10 @@ def _copied(name: str, *, source: Resource, target: Resource) -> Resource:
     if inner:
         value = replace(getattr(target.spec, field) or type(value)(), **{inner: getattr(value, inner)})
     return target._replace(spec=replace(target.spec, **{field: value}))
+
+
+def copied(names: Collection[str], *, source: Resource, target: Resource) -> Resource:
+    return reduce(lambda result, name: _copied(name, source=source, target=result), names, target)
 
 
 def _as_stored(resource: Resource) -> Any:
@@ -84,9 +92,9 @@ def _is_valid(resource: Resource) -> bool:
     return validate is None or not any(validate(resource.metadata, resource.spec))
 
 
-def _keeping(stored: Resource, wanted: Resource, names: Collection[str]) -> Resource:
+def keeping(stored: Resource, wanted: Resource, names: Collection[str]) -> Resource:
     """Leaves out a setting that cannot stand beside the wanted ones, such as a retention without a schedule."""
-    whole = reduce(lambda target, name: _copied(name, source=stored, target=target), names, wanted)
+    whole = copied(names, source=stored, target=wanted)
     if not names or _is_valid(whole):
         return whole
     for name in names:
@@ -94,26 +102,29 @@ def _keeping(stored: Resource, wanted: Resource, names: Collection[str]) -> Reso
     return wanted
 
 
-def merged(stored: Resource | None, wanted: Resource, intent: Intent, *, is_source: bool) -> Resource:
+def created(new: Resource, *, stated: Resource | None) -> Resource:
+    """`stated`: the resource as its own files have it; None if the write does not come from them."""
+    return _declaring(new, settings(stated)) if new.kind in _SETTINGS else new
+
+
+def merged(stored: Resource, wanted: Resource, intent: Intent, *, is_source: bool) -> Resource:
     """`is_source`: the write comes from the resource's own files, and not from an edit beside them."""
     if wanted.kind not in _SETTINGS:
         return wanted
-    had, stated, declared = _settings(stored), _settings(wanted), _declared(stored)
-    if stored is None:
-        return _declaring(wanted, stated if is_source else ())
+    had, stated, declared = settings(stored), settings(wanted), _declared(stored)
     if DECLARED not in stored.metadata.annotations and _as_stored(wanted) == _as_stored(stored):
         return wanted  # an unchanged manifest changes nothing after an upgrade
     if intent.is_rollback:  # a volume keeps its data, and so its present protection
         kept = [name for name in had if name not in stated or wanted.kind != "Ingress"]
     else:
         kept = [name for name in had if name not in stated and not (intent.is_edit or (is_source and name in declared))]
-    result = _keeping(stored, wanted, kept)
-    return _declaring(result, stated if is_source else declared & _settings(result).keys())
+    result = keeping(stored, wanted, kept)
+    return _declaring(result, stated if is_source else declared & settings(result).keys())
 
 
 def lasts(old: Resource, new: Resource) -> bool:
     """Whether applying the unchanged source again leaves this edit in place."""
-    had, has = _settings(old), _settings(new)
+    had, has = settings(old), settings(new)
     if any(had.get(name) != has.get(name) for name in _declared(old)):
         return False
     if old.kind == "Volume":  # it neither shrinks nor moves back
@@ -128,29 +139,44 @@ def lasts(old: Resource, new: Resource) -> bool:
 def findings(change: Change) -> Iterator[Finding]:
     intent = change.intent
     for old, new in change.replaced(*KINDS):
-        if old.kind == "Ingress":
-            yield from _opened(change, old, new)
-        elif new is not None and (effects := list(_reductions(old, new))):
+        if old.kind != "Ingress" and new is not None and (effects := list(_reductions(old, new))):
             remedy = "if you did not mean that, restore the setting"
             yield old.finding(Reason.PROTECTION_REDUCED, f"{old} loses protection: {listed(effects)}", remedy)
         is_deployed = intent.app is not None or not (intent.is_edit or old.app)
         is_recorded = new is not None and DECLARED in new.metadata.annotations
-        if is_deployed and is_recorded and (kept := (_settings(new).keys() & _settings(old).keys()) - _declared(new)):
+        if is_deployed and is_recorded and (kept := (settings(new).keys() & settings(old).keys()) - _declared(new)):
             message = f"{old} keeps {listed(sorted(kept))}, which this version of its source does not set"
             remedy = f"to change that: cloudlessctl -n {old.metadata.namespace} edit {old}"
             yield old.finding(Reason.PROTECTION_KEPT, message, remedy, Level.NOTE)
-    for old, new in change.replaced("Secret"):
-        if new is not None and old.spec and not new.spec and not intent.is_edit:
-            message = f"{old} loses its audiences, so every workload of its namespace may read it"
-            yield old.finding(Reason.REACH_WIDENED, message, f"to restrict it again, set them: {listed(old.spec)}")
-    if intent.is_rollback:
-        yield from _published_again(change)
+    for new in change.puts("Ingress"):
+        is_deployed = intent.app is not None or not (intent.is_edit or new.app)
+        if is_deployed and change.before.get(new.key) is None and (inherited := undeclared(new)):
+            message = f"{new} gets {listed(sorted(inherited))} from an earlier route, on which it was set by hand"
+            remedy = f"to change that: cloudlessctl -n {new.metadata.namespace} edit {new}"
+            yield new.finding(Reason.PROTECTION_KEPT, message, remedy, Level.NOTE)
+    for old, new in change.replaced("App"):
+        yield from _of_app(old, new) if new is not None else ()
+
+
+def _of_app(old: Resource, new: Resource) -> Iterator[Finding]:
+    from cloudless.resources.app.updates import KEEP, AppUpdatePolicy
+
+    remedy = "if you did not mean that, restore the setting"
+    had, has = (each.spec.spec.updates or AppUpdatePolicy() for each in (old, new))
+    effects = ["a failed update no longer restores its data"] * (had.restore_data and not has.restore_data)
+    effects += ["fewer snapshots are kept"] * ((has.keep or KEEP) < (had.keep or KEEP))
+    excluded = (name for name in has.exclude_volumes if name not in had.exclude_volumes)
+    effects += (f"volume {name} gets no snapshot before a new image" for name in excluded)
+    if effects:
+        yield old.finding(Reason.PROTECTION_REDUCED, f"{old} loses protection: {listed(effects)}", remedy)
+    if old.spec.spec.git and not new.spec.spec.git:
+        yield old.finding(Reason.SOURCE_DROPPED, f"{old} no longer follows its repository", remedy)
 
 
 def _reductions(old: Resource, new: Resource) -> Iterator[str]:
     from cloudless.resources.volume.policy import KEEP
 
-    had, has = _settings(old), _settings(new)
+    had, has = settings(old), settings(new)
     yield from (effect for name, effect in _EFFECTS.items() if name in had and name not in has)
     if "snapshots.schedule" in had and "snapshots.schedule" in has:
         limits = (("snapshots.keep", KEEP), ("snapshots.keepFor", float("inf")))
@@ -160,62 +186,3 @@ def _reductions(old: Resource, new: Resource) -> Iterator[str]:
         yield "new versions of its objects replace the old ones"
     if old.kind == "Bucket" and (copies := _as_stored(new).spec.replication_factor) < old.spec.replication_factor:
         yield f"its objects get {copies} copies instead of {old.spec.replication_factor}"
-
-
-def _lifted(old: Resource, new: Resource) -> list[str]:
-    had, has = _settings(old), _settings(new)
-    has_login = any(name in has for name in _LOGINS)
-    return [name for name in had if name not in has and not (name in _LOGINS and has_login)]
-
-
-def _opened(change: Change, old: Resource, new: Resource | None) -> Iterator[Finding]:
-    if not _settings(old):
-        return
-    if new is not None and (lifted := _lifted(old, new)):
-        message = f"{old} loses {listed(lifted)}, so more clients can reach it"
-        yield old.finding(Reason.REACH_WIDENED, message, "if you did not mean that, restore the setting")
-    staying = {(rule.host, rule.path) for rule in new.spec.rules} if new else set()
-    for rule in (each for each in old.spec.rules if (each.host, each.path) not in staying):
-        heirs = [
-            (len(each.path), other)
-            for other in change.all_after("Ingress", old.metadata.namespace)
-            for each in other.spec.rules
-            if (each.host, each.service) == (rule.host, rule.service) and (rule.path or "/").startswith(each.path)
-        ]
-        if heirs and (lifted := _lifted(old, heir := max(heirs, key=lambda each: each[0])[1])):
-            message = f"{heir} gets the requests of {old} for {rule.host}{rule.path}, and lacks its {listed(lifted)}"
-            yield old.finding(Reason.REACH_WIDENED, message, f"add that to {heir}, or restore the route")
-
-
-def _exposure(resource: Resource | None) -> set[str]:
-    if resource is None:
-        return set()
-    spec = resource.spec
-    if resource.kind == "Ingress":
-        return {f"the route {rule.host}{rule.path}" for rule in spec.rules}
-    if resource.kind == "Bucket":
-        return {f"publicAccess {spec.public_access}"} if spec.public_access not in ("", "blocked") else set()
-    published = (each for each in spec.ports if each.is_published)
-    ports = {f"port {each.node_port or each.port} on {each.node_address or 'all addresses'}" for each in published}
-    return ports | {f"access from namespace {each}" for each in spec.allow_from}
-
-
-def _is_within(network: str, others: Collection[str]) -> bool:
-    inner: Any = ip_network(network, strict=False)
-    outer = (ip_network(each, strict=False) for each in others)
-    return any(each.version == inner.version and inner.subnet_of(each) for each in outer)
-
-
-def _published_again(change: Change) -> Iterator[Finding]:
-    """The user of a rollback has no file before them, so they are told what it opens."""
-    remedy = "if you closed it on purpose, deploy the current files with the earlier image instead"
-    for new in change.puts("Service", "Ingress", "Bucket"):
-        old = change.before.get(new.key)
-        opened = _exposure(new) - _exposure(old)
-        if allowed := _settings(old).get("allowFrom"):
-            opened |= {f"access from {each}" for each in new.spec.allow_from if not _is_within(each, allowed)}
-        if opened:
-            yield new.finding(Reason.REACH_WIDENED, f"the rollback opens {listed(sorted(opened))} of {new}", remedy)
-    for old, successor in change.replaced("NetworkPolicy"):
-        if successor is None:
-            yield old.finding(Reason.REACH_WIDENED, f"the rollback deletes {old}, which restricts connections", remedy)

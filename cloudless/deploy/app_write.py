@@ -38,11 +38,11 @@ class AppWrite:
         stored = before.get(("App", namespace, name))
         app = Metadata(name, namespace, {**(stored.metadata.labels if stored else {}), **self.request.metadata.labels})
         shared = {preview.key_of(each) for each in self.read.documents if self._is_shared(before, each, app)}
-        documents = (
+        documents = [
             replace(each, metadata=replace(each.metadata, labels={**each.metadata.labels, APP: name}))
             for each in self.read.documents
             if preview.key_of(each) not in shared
-        )
+        ]
         orphans, stay = (
             [("Workload", namespace, each.metadata.name) for each in self.orphans],
             self.request.keep_orphans,
@@ -67,6 +67,7 @@ class AppWrite:
         self.request.await_images = True  # an older coordinator ignores it
         has_volumes = any(volume.persistent for each in self.read.manifests for volume in each.spec.volumes)
         self.request.merged[:] = [each.metadata.name for each in self.joined]
+        changes: Sequence[app_pb2.AppChange] = ()
         if self.joined or self.uploads or self.is_new or (has_volumes and self.read.projects):
             changes = self.dry_run(fabric).changes
             for request in self.uploads:
@@ -83,6 +84,9 @@ class AppWrite:
                     fabric.delete("Workload", each.metadata.namespace, each.metadata.name)
         self.request.dry_run = False
         answer = awaiting(lambda: fabric.call(rpc.ApplyApp, self.request))
+        new = {(each.kind, each.name) for each in changes if each.changed == "created"}
+        for each in (each for each in answer.changes if (each.kind, each.name) in new):
+            each.changed = "created"  # the upload has created it
         for name in self.request.merged:
             fabric.note(f"note: workload/{name} deleted: its service now runs in another's replica")
         return answer

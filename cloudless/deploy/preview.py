@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import replace
-from typing import Any, Final
+from typing import Any, Final, cast
 
 from cloudless.api.v1.convert import from_proto
 from cloudless.changes import planner
@@ -17,6 +17,7 @@ from cloudless.changes.change import Change, Intent, Key, Resource, secret_resou
 from cloudless.changes.finding import Finding, Level, Reason, refusal
 from cloudless.core import stored_defaults
 from cloudless.core.rules import defaults
+from cloudless.core.rules.image import references_of
 from cloudless.core.secret import Secret
 from cloudless.core.spec import Metadata
 from cloudless.core.syntax.labels import COMPOSE_PROJECT, COMPOSE_SERVICE
@@ -28,7 +29,9 @@ from cloudless.deploy.fabric import Fabric
 from cloudless.errors import FailedPrecondition, InvalidArgument
 from cloudless.manifest import Manifest
 from cloudless.manifest.documents import CLASSES
+from cloudless.resources.app.model import App
 from cloudless.resources.document import Document, field_types
+from cloudless.wording import listed
 
 _GETS_MAX: Final = 16  # of one kind in one namespace; after these, a list is faster
 
@@ -81,7 +84,7 @@ def _stored(kind: str, record: Any | None) -> Resource | None:
     if kind == "Secret":
         return secret_resource(from_proto(record, Secret))
     if kind == "App":
-        return Resource(kind, metadata, tuple(record.history[-1].members) if record.history else ())
+        return Resource(kind, metadata, from_proto(record, App))
     spec = from_proto(record.spec, field_types(CLASSES[kind])["spec"])
     return Resource(kind, metadata, spec, kind == "Volume" and not record.updated_at_ms)
 
@@ -108,8 +111,11 @@ def as_stored(before: Listed, document: Document, intent: Intent) -> Resource:
     return planner.merged(before, Resource(document.kind.name, metadata, spec), intent)
 
 
-def change_of(before: Listed, documents: Iterable[Document], intent: Intent, deleted: Iterable[Key] = ()) -> Change:
+def change_of(before: Listed, documents: Sequence[Document], intent: Intent, deleted: Iterable[Key] = ()) -> Change:
     puts = {key_of(each): as_stored(before, each, intent) for each in documents if each.kind.name in planner.KINDS}
+    for each in (cast(Any, each) for each in documents if each.kind.name == "App" and intent.app is None):
+        if (app := before.get(key_of(each))) is not None:
+            puts[app.key] = app._replace(spec=replace(app.spec, spec=each.spec))
     return Change(before, dict.fromkeys(deleted) | puts, intent)
 
 
@@ -128,6 +134,14 @@ def refuse(before: Listed, findings: Iterable[Finding], documents: Sequence[Docu
     if first.reason == Reason.OWNED_BY_ANOTHER and is_of_project:
         error.reason = "OtherProject"  # as released
     raise error
+
+
+def unpulled(before: Listed, workloads: Iterable[Manifest]) -> Iterator[str]:
+    """A note for a preview, which leaves the nodes alone."""
+    stored = ((each, before.get(key_of(each))) for each in workloads)
+    new = {image for each, old in stored if old for image in references_of(each.spec) - references_of(old.spec)}
+    if new:
+        yield f"note: it is not known whether the nodes can pull {listed(sorted(new))}; a deployment checks that first"
 
 
 def earlier_defaults(before: Listed, workloads: Iterable[Manifest]) -> Iterator[str]:

@@ -166,6 +166,7 @@ class Deployment:
     def findings(self) -> list[Finding]:
         """What `run` would report or refuse. Writes nothing."""
         found = list(self._of_plain)
+        self._note_unpulled()
         for app, previewed in zip(self.apps, self._of_apps, strict=True):
             with suppress(CloudlessError):  # as for a viewer, who may not try a write
                 previewed = _joined(previewed, app.dry_run(self._fabric))
@@ -183,7 +184,9 @@ class Deployment:
         writes = Writes(
             self._fabric, self._plain.documents, dry_run=options.dry_run, erase_data=options.erase_data, taken=taken
         )
-        if not options.dry_run:
+        if options.dry_run:
+            self._note_unpulled()
+        else:
             self._refuse_in_advance()
         self._show(self._of_plain)
         for note in preview.earlier_defaults(self._before, self._read.manifests):
@@ -199,6 +202,10 @@ class Deployment:
         except CloudlessError as error:
             result.error = result.error or error
         return result
+
+    def _note_unpulled(self) -> None:
+        for note in preview.unpulled(self._before, self._read.manifests):
+            self._fabric.note(note)
 
     def _tried(self, workloads: Sequence[Any]) -> list[Outcome]:
         return list(Writes(self._fabric, workloads, dry_run=True, erase_data=self._options.erase_data).workloads())

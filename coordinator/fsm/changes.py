@@ -14,7 +14,7 @@ from cloudless.coordinator.fsm.registry import COMMANDS, TABLES
 from cloudless.errors import CloudlessError
 
 _RECORDS: Final = {table.kind: table.record for table in TABLES}
-_KINDS: Final = {kind.lower(): kind for kind in planner.KINDS}
+_KINDS: Final = {kind.lower(): kind for kind in (*planner.KINDS, "App")}
 _PUTS: Final = {cls: kind for cls in COMMANDS for kind in planner.KINDS if cls.__name__ == f"Put{kind}"}
 
 
@@ -41,7 +41,7 @@ def _resource(kind: str, record: Any) -> Resource | None:
     if kind == "Secret":
         return secret_resource(record.secret)
     if kind == "App":
-        return Resource(kind, record.metadata, record.current.members)
+        return Resource(kind, record.metadata, record)
     return Resource(kind, record.metadata, record.spec, kind == "Volume" and not getattr(record, "updated_at_ms", 1))
 
 

@@ -15,9 +15,11 @@ import pytest
 
 from cloudless.changes.finding import NEEDS_APPROVAL
 from cloudless.client import AsyncClient, ChangeWarning, Client
-from cloudless.core.model import Role
+from cloudless.coordinator.core.commands import ReportNode
+from cloudless.core.model import NodeState, Role
 from cloudless.core.replacing import replace
 from cloudless.core.secret import SecretRecord
+from cloudless.core.service import Service
 from cloudless.core.syntax.labels import APP, COMPOSE_PROJECT
 from cloudless.ctl.commands.compose.front_end import Terminal
 from cloudless.errors import CloudlessError, Conflict, FailedPrecondition
@@ -97,6 +99,7 @@ class Risk:
 
 
 BIND = edit(COMPOSE, "'data:", "'./rows:")
+LOCAL_PORT = edit(COMPOSE, "    volumes:", "    ports: ['127.0.0.1:5432:5432']\n    volumes:")
 VARIABLE = "env: [{name: P, valueFrom: {secretKeyRef: {name: login, key: password}}}], "
 WITH_SECRET = edit(MANIFESTS, "volumeMounts:", VARIABLE + "volumeMounts:")
 WITH_SECRET += "---\napiVersion: v1\nkind: Secret\nmetadata: {name: login}\nstringData: {password: x}\n"
@@ -109,6 +112,26 @@ RISKS = {
         "DataDetached",
         "workload/shop-db no longer mounts volume/shop-data, which has the data of /data and is kept: /data gets "
         "volume/shop-rows instead",
+    ),
+    "a volume above its path": Risk(
+        edit(COMPOSE, ":/data'", ":/var'"),
+        edit(MANIFESTS, "/data", "/var"),
+        "DataDetached",
+        "workload/shop-db mounts volume/shop-data at /var instead of /var/data, so its files are no longer",
+        first={"compose": edit(COMPOSE, ":/data'", ":/var/data'"), "manifests": edit(MANIFESTS, "/data", "/var/data")},
+    ),
+    "a subpath of the same volume": Risk(
+        None,
+        edit(MANIFESTS, "mountPath: /data", "mountPath: /data, subPath: pg"),
+        "DataDetached",
+        "workload/shop-db mounts volume/shop-data:/pg at /data instead of volume/shop-data",
+    ),
+    "update settings that leave the files": Risk(
+        COMPOSE,
+        None,
+        "ProtectionReduced",
+        "app/shop loses protection: a failed update no longer restores its data, fewer snapshots are kept",
+        first={"compose": COMPOSE + "x-cloudless: {updates: {restoreData: true, keep: 10}}\n"},
     ),
     "a removed mount": Risk(
         edit(COMPOSE, ", 'logs:/logs'", ""),
@@ -165,6 +188,13 @@ RISKS = {
         "the new version of workload/shop-db cannot start, because secret/login has no key passwort",
         first={"manifests": WITH_SECRET},
     ),
+    "a port of the loopback address on all addresses": Risk(
+        edit(LOCAL_PORT, "127.0.0.1:", ""),
+        None,
+        "ReachWidened",
+        "service/shop-db opens port 5432 on all addresses, and not only on 127.0.0.1",
+        first={"compose": LOCAL_PORT},
+    ),
     "a route without its restriction": Risk(
         None,
         MANIFESTS + ROUTE % "",
@@ -198,9 +228,9 @@ class User:
 
     def stored(self):
         state = self.c.state
-        tables = (state.workloads, state.table(PersistentVolume), state.table(Ingress))
+        tables = (state.workloads, state.table(PersistentVolume), state.table(Ingress), state.table(Service))
         login = state.table(SecretRecord).get(("default", "login"))
-        return [login, *({key[1]: each.spec for key, each in table.items()} for table in tables)]
+        return [*({key[1]: each.spec for key, each in table.items()} for table in tables), login, self.revision]
 
     def volume(self, name):
         return self.c.state.table(PersistentVolume)["default", name].spec
@@ -351,6 +381,140 @@ async def test_a_rollback_keeps_protection_and_names_what_it_opens(user):
     assert user.stored()[2]["site"].allow_from == ("10.0.0.0/8",)
     assert said.count("note: volume/shop-logs keeps standby") == said.count("keeps standby") == 1
     assert "warning: the rollback opens the route admin.example" in said
+
+
+SITE = "name: shop\nservices: {web: {image: 'web:1', expose: [80], labels: {traefik.http.routers.a.rule: '%s'}}}"
+HOST = "Host(`a.example`)"
+
+
+def restrictions(user):
+    return {each.allow_from for each in user.stored()[2].values()}
+
+
+async def restrict_by_hand(user, networks=("10.0.0.0/8",)):
+    async with AsyncClient.from_context(config_file=user.c.admin_context) as client:
+        for each in await client.resources(Ingress).list():
+            await client.resources(Ingress).put(replace(each, spec=replace(each.spec, allow_from=networks)))
+
+
+@pytest.mark.parametrize("entry", ENTRY_POINTS["compose"])
+@pytest.mark.parametrize("rule", [HOST + " && PathPrefix(`/a`)", "Host(`b.example`)", HOST + " || Host(`b.example`)"])
+async def test_a_restriction_that_was_set_by_hand_follows_its_route(user, entry, rule):
+    await getattr(user, entry)(SITE % HOST)
+    await restrict_by_hand(user)
+    said = await getattr(user, entry)(SITE % rule)
+    assert (said.is_applied, restrictions(user)) == (True, {("10.0.0.0/8",)})
+    assert "gets allowFrom from an earlier route" in said.text
+    await user.fabric.ctl("app", "rollback", "shop", "--no-wait")
+    assert restrictions(user) == {("10.0.0.0/8",)}
+
+
+@pytest.mark.parametrize("words", [["down"], ["down", "web"]])
+async def test_a_restriction_that_was_set_by_hand_returns_with_its_route_until_it_is_lifted(user, words):
+    await user.compose_up(SITE % HOST)
+    await restrict_by_hand(user)
+    await user.compose_up(SITE % "Host(`b.example`)")
+    for expected in (("10.0.0.0/8",), ()):
+        await user.fabric.ctl("compose", "-f", str(user.file), *words)
+        assert restrictions(user) == set()
+        await user.compose_up(SITE % HOST)
+        assert restrictions(user) == {expected}
+        await restrict_by_hand(user, ())
+
+
+@pytest.mark.parametrize("entry", ["apply", "compose_up", "client"])  # the console and git remove orphans
+async def test_a_renamed_database_does_not_start_beside_its_orphan(user, entry):
+    await getattr(user, entry)(COMPOSE)
+    before = user.stored()
+    said = await getattr(user, entry)(edit(COMPOSE, "  db:", "  pg:"))
+    assert (said.is_applied, user.stored()) == (False, before)
+    assert "workload/shop-pg would run beside the orphan workload/shop-db" in said.text
+
+
+@pytest.mark.parametrize(
+    ("other", "flags", "workloads"),
+    [
+        ("  pg:", ["--remove-orphans"], {"shop-pg"}),
+        ("  dump:\n    command: [dump]", [], {"shop-db", "shop-dump"}),
+    ],
+)
+async def test_a_volume_goes_to_a_successor_or_is_shared_with_another_program(user, other, flags, workloads):
+    await user.compose_up(COMPOSE)
+    await user.fabric.ctl("compose", "-f", user.write(edit(COMPOSE, "  db:", other)), "up", "-d", *flags)
+    assert {key[1] for key, each in user.c.state.workloads.items() if not each.deleting} == workloads
+
+
+@pytest.mark.parametrize("is_down", [False, True])
+async def test_deleting_an_app_spares_a_volume_that_has_become_external(user, is_down):
+    await user.compose_up(COMPOSE)
+    await user.compose_up(edit(COMPOSE, "  data: {}", "  data: {external: true, name: shop-data}"))
+    if is_down:
+        await user.fabric.ctl("compose", "-f", str(user.file), "down")
+    said = await user.fabric.ctl("app", "delete", "shop", "--volumes")
+    assert ("volume/shop-data kept" in said, "volume/shop-logs deleted" in said) == (True, True)
+    assert not user.c.state.table(PersistentVolume)["default", "shop-data"].deleting
+
+
+@pytest.mark.parametrize(
+    ("address", "is_applied"), [("192.0.2.99", False), ("192.0.2.1", True), ("127.0.0.2", True), ("10.193.0.1", True)]
+)
+async def test_an_open_port_does_not_move_to_an_address_that_no_node_has(user, address, is_applied):
+    await user.fabric.add_node()
+    device = replace(user.c.state.nodes["n1"].device, addresses=("192.0.2.1",))
+    await user.c.store.propose(ReportNode("n1", NodeState.READY, device=device), actor="test")
+    await user.compose_up(LOCAL_PORT)
+    said = await user.compose_up(edit(LOCAL_PORT, "127.0.0.1", address))
+    assert (said.is_applied, f"no node has the address {address}" in said.text) == (is_applied, not is_applied)
+
+
+async def test_the_first_deployment_reports_an_uploaded_volume_as_created(user, monkeypatch):
+    def create(terminal, read):
+        for each in (each for each in read.documents if each.kind.name == "Volume"):
+            with Client.from_context(config_file=user.c.admin_context) as client:
+                client.resources(PersistentVolume).put(PersistentVolume(each.metadata, each.spec))
+
+    monkeypatch.setattr(Terminal, "upload", create)
+    said = await user.fabric.ctl("compose", "-f", user.write(COMPOSE), "up", "-d")
+    assert "volume/shop-data created" in said
+
+
+@pytest.mark.parametrize("words", [["plan"], ["apply", "--dry-run=server"]])
+async def test_a_preview_says_that_it_has_not_pulled_a_new_image(user, words):
+    await user.compose_up(COMPOSE)
+    for text, is_told in ((edit(COMPOSE, "db:1", "db:typo"), True), (edit(COMPOSE, "/data", "/rows"), False)):
+        said = await user.cli(*words, "-f", user.write(text))
+        assert ("it is not known whether the nodes can pull db:typo" in said.text) == is_told
+        assert ("not known" in said.text) == is_told
+
+
+async def test_a_put_of_an_app_names_the_settings_that_it_drops_and_the_commands_for_them_do_not(user):
+    await user.fabric.follow()
+    await user.fabric.ctl("app", "update-policy", "shop", "--restore-data")
+    assert "warning" not in await user.fabric.ctl("app", "update-policy", "shop", "--keep", "1")
+    said = await user.apply(HEAD + "kind: App\nmetadata: {name: shop}\nspec: {updates: {excludeVolumes: [data]}}")
+    assert "no longer restores its data, volume data gets no snapshot before a new image" in said.text
+    assert "app/shop no longer follows its repository" in said.text
+    await user.fabric.follow()
+    assert "warning" not in await user.fabric.ctl("app", "unfollow", "shop")
+
+
+async def test_a_published_port_moves_to_any_other_service_of_the_app(user):
+    text = "name: shop\nservices: {a: {image: 'a:1', ports: ['%d:80']}, b: {image: 'b:1', ports: ['%d:80']}}"
+    for ports in ((8001, 8002), (8002, 8003), (8001, 8002)):
+        said = await user.compose_up(text % ports)
+        assert said.is_applied, said.text
+    assert (
+        "port 8001/TCP of the nodes belongs to service default/shop-a"
+        in (await user.compose_up(text % (8001, 8001))).text
+    )
+
+
+async def test_outside_an_app_a_route_that_changes_before_the_image_has_arrived_is_named(user):
+    note = "ingress/site changes before workload/shop-db has its new image"
+    await user.apply(MANIFESTS + ROUTE % "")
+    assert note not in (await user.apply(edit(MANIFESTS, "db:1", "db:2") + ROUTE % "")).text
+    assert note not in (await user.apply(edit(MANIFESTS, "db:1", "db:2") + ROUTE % OFFICE)).text
+    assert note in (await user.apply(MANIFESTS + edit(ROUTE % OFFICE, "80", "81"))).text
 
 
 async def test_a_direct_write_to_a_resource_of_an_app_keeps_its_owner(user):

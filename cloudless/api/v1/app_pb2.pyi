@@ -100,8 +100,18 @@ class AppStatus(_message.Message):
     orphans: _containers.RepeatedCompositeFieldContainer[AppMember]
     def __init__(self, phase: _Optional[str] = ..., message: _Optional[str] = ..., workloads: _Optional[int] = ..., ready_workloads: _Optional[int] = ..., orphans: _Optional[_Iterable[_Union[AppMember, _Mapping]]] = ...) -> None: ...
 
+class AppRoute(_message.Message):
+    __slots__ = ("name", "spec", "revision")
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    SPEC_FIELD_NUMBER: _ClassVar[int]
+    REVISION_FIELD_NUMBER: _ClassVar[int]
+    name: str
+    spec: _ingress_pb2.IngressSpec
+    revision: int
+    def __init__(self, name: _Optional[str] = ..., spec: _Optional[_Union[_ingress_pb2.IngressSpec, _Mapping]] = ..., revision: _Optional[int] = ...) -> None: ...
+
 class App(_message.Message):
-    __slots__ = ("metadata", "spec", "revision", "created_at_ms", "updated_at_ms", "history", "update", "git", "status", "pulled_images")
+    __slots__ = ("metadata", "spec", "revision", "created_at_ms", "updated_at_ms", "history", "update", "git", "status", "pulled_images", "former_routes")
     class PulledImagesEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -119,6 +129,7 @@ class App(_message.Message):
     GIT_FIELD_NUMBER: _ClassVar[int]
     STATUS_FIELD_NUMBER: _ClassVar[int]
     PULLED_IMAGES_FIELD_NUMBER: _ClassVar[int]
+    FORMER_ROUTES_FIELD_NUMBER: _ClassVar[int]
     metadata: _spec_pb2.Metadata
     spec: AppSpec
     revision: int
@@ -129,7 +140,8 @@ class App(_message.Message):
     git: _app_git_pb2.AppGitState
     status: AppStatus
     pulled_images: _containers.ScalarMap[str, str]
-    def __init__(self, metadata: _Optional[_Union[_spec_pb2.Metadata, _Mapping]] = ..., spec: _Optional[_Union[AppSpec, _Mapping]] = ..., revision: _Optional[int] = ..., created_at_ms: _Optional[int] = ..., updated_at_ms: _Optional[int] = ..., history: _Optional[_Iterable[_Union[AppRevision, _Mapping]]] = ..., update: _Optional[_Union[_app_update_pb2.AppUpdateState, _Mapping]] = ..., git: _Optional[_Union[_app_git_pb2.AppGitState, _Mapping]] = ..., status: _Optional[_Union[AppStatus, _Mapping]] = ..., pulled_images: _Optional[_Mapping[str, str]] = ...) -> None: ...
+    former_routes: _containers.RepeatedCompositeFieldContainer[AppRoute]
+    def __init__(self, metadata: _Optional[_Union[_spec_pb2.Metadata, _Mapping]] = ..., spec: _Optional[_Union[AppSpec, _Mapping]] = ..., revision: _Optional[int] = ..., created_at_ms: _Optional[int] = ..., updated_at_ms: _Optional[int] = ..., history: _Optional[_Iterable[_Union[AppRevision, _Mapping]]] = ..., update: _Optional[_Union[_app_update_pb2.AppUpdateState, _Mapping]] = ..., git: _Optional[_Union[_app_git_pb2.AppGitState, _Mapping]] = ..., status: _Optional[_Union[AppStatus, _Mapping]] = ..., pulled_images: _Optional[_Mapping[str, str]] = ..., former_routes: _Optional[_Iterable[_Union[AppRoute, _Mapping]]] = ...) -> None: ...
 
 class AppSource(_message.Message):
     __slots__ = ("type", "origin", "files", "variables", "arguments")

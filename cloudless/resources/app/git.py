@@ -147,7 +147,7 @@ def troubles(git: Any, app: str) -> Iterator[tuple[str, str, str]]:
         yield "SyncFailing", git.fetch_error, next((v for k, v in _DELAYS.items() if k in git.fetch_error), step)
     if git.phase == FAILED:
         step = f"push a fix, or try again with `cloudlessctl app sync {app}`"
-        yield "CommitFailed", f"commit {commit} was not applied: {git.message}", step
+        yield "CommitFailed", f"commit {commit} failed: {git.message}", step
     elif git.phase == WAITING:
         step = f"push a fix, or accept that with `cloudlessctl app approve {app} {commit}`"
         yield "CommitWaiting", f"commit {commit} would lose data: {git.message}", step

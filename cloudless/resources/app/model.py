@@ -13,6 +13,7 @@ from cloudless.core.spec import Metadata
 from cloudless.core.violations import Violation
 from cloudless.resources.app.git import AppCommit, AppGitSource, AppGitState, git_violations
 from cloudless.resources.app.updates import AppUpdatePolicy, AppUpdateState, update_violations
+from cloudless.resources.ingress.model import IngressSpec
 
 REVISIONS_MAX: Final = 10
 MEMBERS_MAX: Final = 1000  # one log entry writes them all
@@ -75,6 +76,15 @@ class AppStatus:
 
 
 @quick_frozen
+class AppRoute:
+    """A deleted ingress: its rules, and the restrictions that were set on it by hand."""
+
+    name: str = ""
+    spec: IngressSpec = IngressSpec()
+    revision: int = 0  # the number of the app's revision when it was deleted
+
+
+@quick_frozen
 class App:
     metadata: Metadata = Metadata()
     spec: AppSpec = AppSpec()
@@ -85,6 +95,7 @@ class App:
     update: AppUpdateState | None = None
     git: AppGitState | None = None
     pulled_images: Mapping[str, str] = dataclasses.field(default_factory=dict)  # the next apply switches to these
+    former_routes: Annotated[tuple[AppRoute, ...], Since(18)] = ()  # oldest first
 
     @property
     def current(self) -> AppRevision:

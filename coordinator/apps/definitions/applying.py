@@ -214,6 +214,8 @@ class Applying:
         for name in written:
             if self._is_shared(name):
                 changes[name] = "unchanged"
+            elif name[0] == "Service":
+                changes |= {} if name in changes else await self._put_services(written)
             elif name[0] != "Workload":
                 changes[name] = await resources.put(stage, name, self._labelled(name))
             elif name not in changes:
@@ -225,6 +227,24 @@ class Applying:
             if name[0] in leftovers.CONFIGURATION:
                 what = f"{shown(name)} is part of this revision, and does not exist"
                 raise FailedPrecondition(what, reason="ContentMissing", remedy="apply the app from its source")
+
+    async def _put_services(self, written: list[Name]) -> dict[Name, str]:
+        """One that takes a port from another of them is written after it."""
+        changes, left = {}, [name for name in written if name[0] == "Service"]
+        order = list(left)
+        while left:
+            refused: dict[Name, Conflict] = {}
+            for name in left:
+                try:
+                    changes[name] = await resources.put(self._stage, name, self._labelled(name))
+                except Conflict as error:
+                    if error.reason != "NodePortInUse":
+                        raise
+                    refused[name] = error
+            if len(refused) == len(left):
+                raise refused[left[0]]
+            left = list(refused)
+        return {name: changes[name] for name in order}
 
     async def _start(self) -> None:
         """In a later entry, a one-shot that this one creates might have finished already, and would run twice."""

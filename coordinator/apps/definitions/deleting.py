@@ -2,9 +2,13 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
+from typing import Any
+
 from cloudless.api.v1 import app_pb2 as pb
 from cloudless.changes.change import Intent
 from cloudless.coordinator.access.host_grants.state import DeleteHostGrant
+from cloudless.coordinator.access.secrets.encryption import Envelope
 from cloudless.coordinator.apps.core import leftovers, members
 from cloudless.coordinator.apps.core.history import find_app, require_no_update
 from cloudless.coordinator.apps.definitions import contents, resources
@@ -15,6 +19,8 @@ from cloudless.coordinator.rpc.staging import Stage
 from cloudless.coordinator.volumes.core.inventory import mounting
 from cloudless.core.replacing import replace
 from cloudless.core.syntax.labels import GIT_OF
+from cloudless.errors import FailedPrecondition
+from cloudless.resources.app.model import App
 from cloudless.resources.hostgrant.model import HostGrant
 
 
@@ -26,6 +32,7 @@ async def delete_app(stage: Stage, namespace: str, request: pb.DeleteAppRequest)
     for verdict in last_verdict(stage.state, app) if keeps_record else ():
         await stage.backend.write(verdict)
     volumes = members.volumes_of(stage.state, app.metadata)
+    external = _external_volumes(stage, app) if request.volumes else set()
     own = members.owned(members.resources_in(stage.state, namespace), app.metadata)
     current = {(each.kind, each.name) for each in app.current.members}
     left = {name: record for name, record in members.without_one_offs(own).items() if name not in current}
@@ -45,7 +52,11 @@ async def delete_app(stage: Stage, namespace: str, request: pb.DeleteAppRequest)
     for name in (("Volume", volume.metadata.name) for volume in volumes):
         changes[name] = "kept"
         # As in Docker, a volume that something else uses stays. That includes a workload that is only stopped.
-        if request.volumes and all(each.deleting for each in mounting(stage.state, namespace, name[1])):
+        if (
+            request.volumes
+            and name[1] not in external
+            and all(each.deleting for each in mounting(stage.state, namespace, name[1]))
+        ):
             await delete(name)
     remaining = members.resources_in(stage.state, namespace)
     used = leftovers.in_use(stage.state, remaining, app if keeps_record else replace(app, history=()))
@@ -65,3 +76,13 @@ async def delete_app(stage: Stage, namespace: str, request: pb.DeleteAppRequest)
             await stage.backend.write(DeleteHostGrant(namespace, request.name))
             changes["HostGrant", request.name] = "deleted"
     return Outcome("deleted", changes)
+
+
+def _external_volumes(stage: Stage, app: App) -> set[str]:
+    """Those that its source mounts and does not declare. One that it once declared still has its label."""
+    specs: list[Any] = [each.spec for each in members.workloads_of(stage.state, app.metadata)]
+    with suppress(FailedPrecondition):  # after `compose down`, only the revision has its workloads
+        content = contents.opened(stage.state, Envelope.of(stage.backend.keyring), app, app.current)
+        specs += (each.workload.spec for each in content.resources if each.HasField("workload"))
+    mounted = {volume.persistent.name for spec in specs for volume in spec.volumes if volume.persistent}
+    return mounted - {each.name for each in app.current.members if each.kind == "Volume"}

@@ -63,6 +63,7 @@ async def _stage(stage: Stage, verdict: JudgeAppRevision, *, with_data: bool) ->
     message = f"{cause}, so the app returned to revision {rollback_target(app).number}"
     if with_data:
         outcome = await undo_revision(stage, app, verdict.number, actor=git.owner, cause=cause, erase_data=False)
+        message += ", and its volumes return to their data from before the commit; later writes stay in snapshots"
     else:
         has_run, outcome = not _was_held(stage.state, app), await roll_back(stage, app)
         message += ", on the data that the commit left" if has_run and volumes.unprotected(stage.state, app, ()) else ""

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
+from cloudless.coordinator.apps.core.former_routes import remember_route
 from cloudless.coordinator.core.command_type import CommandType
 from cloudless.coordinator.core.commands import Command
 from cloudless.coordinator.core.outcome import ApplyResult
@@ -60,6 +61,12 @@ def _check_hosts(t: Transition, before: Ingress | None, record: Ingress) -> Ingr
 _KIND: Final = PlainKind(TABLE, "ingress", "ingresses", INGRESSES_MAX, prepare=_check_hosts)
 
 
+def delete_ingress(t: Transition, command: DeleteIngress) -> ApplyResult:
+    if (ingress := t.state.table(Ingress).get((command.namespace, command.name))) is not None:
+        remember_route(t, ingress)
+    return _KIND.delete(t, command)
+
+
 def report_ingress(t: Transition, command: ReportIngress) -> ApplyResult:
     node = t.state.nodes.get(command.node_id)
     if node is None:
@@ -72,6 +79,6 @@ def report_ingress(t: Transition, command: ReportIngress) -> ApplyResult:
 
 COMMANDS: Final = (
     CommandType(PutIngress, _KIND.put, since=SCHEMA),
-    CommandType(DeleteIngress, _KIND.delete, since=SCHEMA),
+    CommandType(DeleteIngress, delete_ingress, since=SCHEMA),
     CommandType(ReportIngress, report_ingress, since=SCHEMA),
 )

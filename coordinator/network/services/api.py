@@ -16,6 +16,7 @@ from cloudless.coordinator.core.state import State
 from cloudless.coordinator.core.table import Key
 from cloudless.coordinator.network.core import port_reports
 from cloudless.coordinator.network.core.endpoints import Selection, endpoints_of, entrances_of, services_touched
+from cloudless.coordinator.network.services.node_ports import require_addresses
 from cloudless.coordinator.network.services.state import TABLE, DeleteService, PutService
 from cloudless.coordinator.rpc import listing
 from cloudless.coordinator.rpc.access import Named, namespace_or_default
@@ -63,7 +64,14 @@ class Discovery(KindHandlers[Service, ServiceSpec]):
 
     async def write(self, request: PutRequest, metadata: Metadata, spec: ServiceSpec) -> tuple[ApplyResult, State]:
         _check_node_ports(self._backend.state, metadata, spec)
-        put = PutService(metadata, spec, expected_revision(request), network=self._backend.config.network.services)
+        network, before = (
+            self._backend.config.network,
+            self._backend.state.table(Service).get((metadata.namespace, metadata.name)),
+        )
+        require_addresses(
+            self._backend.state, spec, before, own=(network.replicas, network.devices, *network.own_subnets)
+        )
+        put = PutService(metadata, spec, expected_revision(request), network=network.services)
         return await self._backend.write_or_dry_run(put, dry_run=request.dry_run)
 
     def deletion(self, request: Named) -> DeleteService:

@@ -3,14 +3,15 @@
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
+from ipaddress import ip_address, ip_network
 from typing import Final, TypeAlias
 
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.workloads.core.records import resources
 from cloudless.core.service import Service, ServicePort, ServiceSpec, addresses_overlap
 from cloudless.core.spec import Metadata
-from cloudless.errors import Conflict, ResourceExhausted
+from cloudless.errors import Conflict, FailedPrecondition, ResourceExhausted
 
 AUTOMATIC: Final = range(30_000, 32_768)  # as in Kubernetes; below the kernel's ephemeral ports
 
@@ -54,6 +55,33 @@ def allocate(state: State, metadata: Metadata, spec: ServiceSpec, before: Servic
     for port in fixed:
         holders.add(_key(port, port.node_port), port.node_address, "itself")
     return _automatic(spec.ports, before, holders)
+
+
+def require_addresses(state: State, spec: ServiceSpec, before: Service | None, *, own: Iterable[str]) -> None:
+    """Raises FailedPrecondition (AddressNotFound) if a published port would close for an address that no node has.
+    Nodes do not report their addresses in the fabric's `own` networks."""
+    if before is None or not (asked := {port.node_address for port in spec.ports if port.is_published} - {""}):
+        return
+    known = {each for node in state.nodes.values() for each in node.device.addresses}
+    networks = [ip_network(each) for each in own]
+
+    def may_exist(text: str) -> bool:
+        address = ip_address(text or "::")
+        is_unreported = address.is_unspecified or address.is_loopback or address.is_link_local
+        return is_unreported or text in known or any(address in each for each in networks)
+
+    absent = {each for each in asked if known and not may_exist(each)}
+    for old in (each for each in before.spec.ports if absent and each.is_published and may_exist(each.node_address)):
+        now = {
+            e.node_address for e in spec.ports if e.is_published and (e.port, e.protocol) == (old.port, old.protocol)
+        }
+        if now and now <= absent:
+            raise FailedPrecondition(
+                f"no node has the address {min(now)}, so port {old.node_port or old.port} of service "
+                f"{before.metadata.name} would close",
+                reason="AddressNotFound",
+                remedy="correct the address, or first add the node that has it",
+            )
 
 
 def _automatic(ports: tuple[ServicePort, ...], before: Service | None, holders: _Holders) -> tuple[int, ...]:

@@ -10,6 +10,7 @@ import typer
 
 from cloudless.api import rpc
 from cloudless.api.v1 import app_git_pb2, app_pb2, secret_pb2
+from cloudless.changes.finding import Reason
 from cloudless.core.syntax.labels import GIT_OF
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import positive_duration_ms, read_input, usage
@@ -142,6 +143,7 @@ def _put_request(item: Any) -> Any:
 def _write(app: App, item: Any, request: Any, written: dict[str, dict[str, bytes]]) -> None:
     """Writes the secrets and the app, and deletes the secrets that it no longer names."""
     name = item.metadata.name
+    app.expects = lambda finding: finding.reason == Reason.SOURCE_DROPPED
     rpc.PutApp(app.client, app_pb2.PutAppRequest(metadata=item.metadata, spec=request.spec, dry_run=True))
     if foreign := [each for each in written if _is_own(app, name, each) is False]:
         raise usage(f"secret {foreign[0]} exists, and `app follow` did not create it", "rename it, or the app")

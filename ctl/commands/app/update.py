@@ -9,6 +9,7 @@ import typer
 from cloudless.api import rpc
 from cloudless.api.v1 import app_pb2
 from cloudless.api.v1 import app_update_pb2 as pb
+from cloudless.changes.finding import Reason
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import duration_ms, usage
 from cloudless.ctl.cli import options
@@ -214,6 +215,7 @@ def update_policy(
     if exclude or include:
         policy.exclude_volumes[:] = sorted({*policy.exclude_volumes, *exclude} - set(include))
     if policy != item.spec.updates:
+        app.expects = lambda finding: finding.reason == Reason.PROTECTION_REDUCED
         rpc.PutApp(app.client, request)
     present = app.fabric.listed("Volume", [(app.namespace, name)], "") if exclude else ()
     for each in sorted({*exclude} - {*include} - {volume.metadata.name for volume in present}):

@@ -160,6 +160,8 @@ def up(
     if wait:
         done, check = partial(waiting.print_available, app), partial(started.check_health, app)
         waiting.available(app, keys, timeout_ms=timeout_ms, done=done, check=check)
+        for name in (each.name for each in answer.changes if (each.kind, each.changed) == ("Workload", "deleted")):
+            waiting.gone(app, (app.namespace, name), timeout_ms=timeout_ms)
     image_volumes.warn_of_ephemeral(app, keys)
     _report_addresses(app, project, chosen, wait_ms=timeout_ms if wait else 0)
     return 0

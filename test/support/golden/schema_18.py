@@ -9,15 +9,18 @@ from cloudless.coordinator.apps.definitions.state import AddAppRevision, PutApp
 from cloudless.coordinator.apps.git.state import RecordAppGit
 from cloudless.coordinator.apps.updates.state import AdvanceAppUpdate, AdvancePreparation, JudgeAppRevision
 from cloudless.coordinator.core import commands as c
+from cloudless.coordinator.network.ingress.state import DeleteIngress, PutIngress
 from cloudless.coordinator.volumes.persistent.state import PutVolume
 from cloudless.coordinator.volumes.snapshots.commands import BeginVolumeSnapshot, PutVolumeSnapshot, RecordVolumeTask
 from cloudless.core import model as m
 from cloudless.core import spec as s
 from cloudless.core.replacing import replace
 from cloudless.core.storage.volume_tasks import FEATURE, VolumeTaskState, VolumeTaskStatus
+from cloudless.core.syntax.labels import APP
 from cloudless.resources.app.git import AppGitState
 from cloudless.resources.app.model import AppRevision
 from cloudless.resources.app.updates import AppUpdate, AppUpdatePhase, AppUpdateState
+from cloudless.resources.ingress.model import IngressRule, IngressSpec
 from cloudless.resources.volume.model import VolumeSpec
 from cloudless.resources.volumesnapshot.model import VolumeSnapshotSpec
 
@@ -80,6 +83,10 @@ def commands() -> Iterator[tuple[str, c.Command]]:
     yield admin, c.DeleteWorkload("shop", "store")
     yield admin, c.PutWorkload(s.Metadata("next", "shop"), replace(store, containers=(replace(mounted, image="a:1"),)))
     yield system, AdvancePreparation("shop", "next", 1, None, m.Preparation(step="Snapshotting", volumes=("data",)))
+
+    route = IngressSpec(rules=(IngressRule("a.example", service="web", port="80"),), allow_from=("10.0.0.0/8",))
+    yield admin, PutIngress(s.Metadata("site", "shop", {APP: "shop"}), route)
+    yield admin, DeleteIngress("shop", "site")
 
 
 def _db(image: str) -> c.PutWorkload:

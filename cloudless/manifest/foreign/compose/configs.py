@@ -80,7 +80,7 @@ def _files(definition: Reader, project: Project, key: str, *, is_secret: bool) -
             definition.take(name)
         return None
     at, text = definition.place(stated[0]), definition.word(stated[0])
-    waiting = "so the services that use it wait"
+    waiting = "so the services that use it wait, unless an earlier deployment has stored it"
     if stated == ["content"]:
         return [uploads.File(key, text.encode(), 0o444, is_secret=False)]
     if stated == ["environment"]:

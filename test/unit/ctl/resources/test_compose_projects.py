@@ -201,10 +201,21 @@ def test_an_edit_that_leaves_a_volume_behind_names_it(ctl: Ctl, before: list[str
     assert "no longer mounts" not in ctl("apply", "-f", "-", stdin=mounting(*after)).err
 
 
-@pytest.mark.parametrize(("mount", "effect"), [("a:/data", "both use volume/a"), ("/data", "does not get its data")])
-def test_a_renamed_service_is_reported_to_run_twice(ctl: Ctl, mount: str, effect: str) -> None:
-    assert ctl("apply", "-f", "-", stdin=mounting(mount)).code == 0
-    renamed = mounting(mount, service="postgres")
+def test_a_renamed_service_runs_twice_on_one_volume_only_on_request(ctl: Ctl) -> None:
+    assert ctl("apply", "-f", "-", stdin=mounting("a:/data")).code == 0
+    for flags, code in (((), 1), (("--erase-data",), 0)):
+        outcome = ctl("apply", "-f", "-", *flags, stdin=mounting("a:/data", service="postgres"))
+        assert (outcome.code, "with the same program on volume/a" in outcome.err) == (code, True), outcome.err
+        assert "cloudlessctl -n default delete workload/db service/db" in outcome.err
+
+
+@pytest.mark.parametrize(
+    ("before", "after", "effect"),
+    [("a:/data", "a:/rows", "both use volume/a"), ("/data", "/data", "does not get its data")],
+)
+def test_a_renamed_service_is_reported_to_run_twice(ctl: Ctl, before: str, after: str, effect: str) -> None:
+    assert ctl("apply", "-f", "-", stdin=mounting(before)).code == 0
+    renamed = mounting(after, service="postgres")
     outcome = ctl("apply", "-f", "-", stdin=renamed)
     assert (outcome.code, effect in outcome.err) == (0, True), outcome.err
     assert "cloudlessctl -n default delete workload/db service/db" in outcome.err

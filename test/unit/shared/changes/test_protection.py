@@ -92,11 +92,49 @@ def test_the_unchanged_manifest_of_an_earlier_release_changes_and_reports_nothin
 
 @pytest.mark.parametrize(
     ("other", "reasons"),
-    [(RULE.replace("/admin", "/"), ["ReachWidened"]), (LOCKED, []), (RULE.replace("a.ex", "b.ex"), [])],
+    [
+        (RULE.replace("/admin", "/"), ["ReachWidened"]),
+        (RULE.replace("a.ex", "b.ex"), ["ReachWidened"]),
+        (LOCKED, []),
+        (RULE.replace("a.ex", "b.ex").replace("web", "blog"), []),
+    ],
 )
 def test_a_deleted_route_is_reported_if_an_open_one_gets_its_requests(other, reasons):
     old = resource("Ingress", LOCKED)
     assert Store({old.key: old}).write(APPLY, resource("Ingress", other, "other"), deleted=[old.key]) == reasons
+
+
+@pytest.mark.parametrize(
+    ("rule", "is_locked"),
+    [
+        (RULE.replace("/admin", "/admin/users"), True),
+        (RULE.replace("a.ex", "c.ex"), True),
+        (RULE.replace("/admin", "/shop"), False),
+        (RULE.replace("a.ex", "c.ex").replace("web", "blog"), False),
+        (RULE.replace("a.ex", "b.ex").replace("/admin", "/admin/users"), False),
+    ],
+)
+def test_a_new_route_gets_what_was_set_by_hand_on_the_one_that_had_its_requests(rule, is_locked):
+    store, deployment = Store(), Intent(app=Metadata("shop", "default"))
+    store.write(deployment, resource("Ingress", RULE), resource("Ingress", RULE.replace("a.ex", "b.ex"), "open"))
+    store.write(EDIT, resource("Ingress", LOCKED))
+    store.write(deployment, resource("Ingress", rule, "new"))
+    assert (store["Ingress", "default", "new"].spec.basic_auth is not None) == is_locked
+
+
+@pytest.mark.parametrize("is_recorded", [False, True])
+def test_a_new_route_does_not_get_what_the_files_set_on_another(is_recorded):
+    store, deployment, old = Store(), Intent(app=Metadata("shop", "default")), resource("Ingress", LOCKED)
+    store.write(deployment, old) if is_recorded else store.update({old.key: old})
+    store.write(deployment, resource("Ingress", RULE.replace("/admin", "/admin/hook"), "new"))
+    assert store["Ingress", "default", "new"].spec.basic_auth is None
+
+
+def test_deleting_a_route_of_no_app_names_what_was_set_by_hand():
+    store, route = Store(), resource("Ingress", RULE)
+    store.write(APPLY, route)
+    store.write(EDIT, resource("Ingress", LOCKED))
+    assert store.write(APPLY, deleted=[route.key]) == ["ProtectionReduced"]
 
 
 def test_deleting_the_secret_of_a_backup_is_reported():

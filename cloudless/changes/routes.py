@@ -1,0 +1,82 @@
+"""Carries the restrictions that were set by hand from one route of an app to its successor.
+
+The name of a Compose route follows from its host and path, and `compose down` deletes it, so a merge by name would
+open it. An app therefore remembers the routes that it has lost.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from typing import Any, Final, NamedTuple
+
+from cloudless.changes import protection
+from cloudless.changes.change import Resource, Stored
+from cloudless.core.replacing import replace
+from cloudless.core.syntax.labels import DECLARED
+
+FORMER_MAX: Final = 50  # of an app
+
+
+class Route(NamedTuple):
+    host: str
+    path: str
+    target: str  # a service or a bucket
+
+    def covers(self, other: Route) -> bool:
+        """Whatever their hosts."""
+        return self.target == other.target and (other.path or "/").startswith(self.path)
+
+
+def routes_of(spec: Any) -> list[Route]:
+    found = [Route(e.host, e.path, f"bucket/{e.bucket.name}" if e.bucket else e.service) for e in spec.rules]
+    return [*found, Route("", "", spec.default_backend.service)] if spec.default_backend else found
+
+
+def to_remember(ingress: Resource) -> Any:
+    """Its routes, with only the restrictions that its source would not bring back."""
+    bare = type(ingress.spec)(rules=ingress.spec.rules, default_backend=ingress.spec.default_backend)
+    return protection.copied(protection.undeclared(ingress), source=ingress, target=ingress._replace(spec=bare)).spec
+
+
+def inheriting(before: Stored, wanted: Resource) -> Resource:
+    """A new ingress, with the restrictions that were set by hand on the routes that it takes the place of."""
+    if not (wanted.app or wanted.project):
+        return wanted
+    earlier = list(_earlier(before, wanted))
+    for route in routes_of(wanted.spec):
+        if (predecessor := _predecessor(route, earlier)) is not None:
+            stated = protection.settings(wanted)
+            wanted = protection.keeping(predecessor, wanted, [e for e in _by_hand(predecessor) if e not in stated])
+    return wanted
+
+
+def _earlier(before: Stored, wanted: Resource) -> Iterator[tuple[Resource, bool]]:
+    """The present routes and then the former ones, newest first. With each, whether a new host may replace it."""
+    namespace = wanted.metadata.namespace
+    present = {
+        each.metadata.name: each
+        for each in before.all("Ingress", namespace)
+        if (each.project == wanted.project if wanted.project else each.app == wanted.app)
+    }
+    yield from ((present[name], True) for name in sorted(present))
+    if not wanted.app or (app := before.get(("App", namespace, wanted.app))) is None:
+        return
+    for each in (each for each in reversed(app.spec.former_routes) if each.name not in present):
+        metadata = replace(wanted.metadata, name=each.name, annotations={DECLARED: ""})
+        yield Resource("Ingress", metadata, each.spec), each.revision == app.spec.current.number
+
+
+def _predecessor(route: Route, earlier: Iterable[tuple[Resource, bool]]) -> Resource | None:
+    """The one that got these requests. For a new host it cannot be known, so a restricted one is preferred."""
+    ranked = (
+        ((is_same := each.host == route.host, len(each.path), not is_same and bool(_by_hand(ingress))), ingress)
+        for ingress, is_recent in earlier
+        for each in routes_of(ingress.spec)
+        if each.covers(route) and (is_recent or each.host == route.host)
+    )
+    return max(ranked, key=lambda each: each[0], default=((), None))[1]
+
+
+def _by_hand(ingress: Resource) -> list[str]:
+    """Of a route of an earlier release that is not known, and the files may mean a new route to be open."""
+    return protection.undeclared(ingress) if DECLARED in ingress.metadata.annotations else []

@@ -1,0 +1,41 @@
+"""Records the deleted routes of an app, so that their successors get the restrictions that were set by hand."""
+
+from __future__ import annotations
+
+from cloudless.changes import protection, routes
+from cloudless.changes.change import Resource
+from cloudless.coordinator.apps.core.history import TABLE
+from cloudless.coordinator.core import versions
+from cloudless.coordinator.core.schemas import REVISIONS_SCHEMA
+from cloudless.coordinator.core.transition import Transition
+from cloudless.core.replacing import replace
+from cloudless.core.syntax.labels import APP
+from cloudless.resources.app.model import App, AppRoute
+from cloudless.resources.ingress.model import Ingress
+
+
+def remember_route(t: Transition, ingress: Ingress) -> None:
+    """An open route is recorded too while its app has a restricted one, or it would return with that restriction."""
+    namespace, name = ingress.metadata.namespace, ingress.metadata.name
+    app = t.state.table(App).get((namespace, ingress.metadata.labels.get(APP, "")))
+    if app is None or versions.level(t.state) < REVISIONS_SCHEMA:
+        return
+    route = AppRoute(name, routes.to_remember(_resource(ingress)), app.current.number)
+    former = (*(each for each in app.former_routes if each.name != name), route)
+    own = (
+        _resource(each)
+        for key, each in t.state.table(Ingress).items()
+        if key[0] == namespace and each.metadata.labels.get(APP) == app.metadata.name
+    )
+    restricted = [each for each in former if protection.settings(Resource("Ingress", ingress.metadata, each.spec))]
+    if not (restricted or any(map(protection.undeclared, own))):
+        former = ()
+    if len(former) > routes.FORMER_MAX:  # to forget an open one widens nothing
+        dropped = next((each for each in former if each not in restricted), former[0])
+        former = tuple(each for each in former if each is not dropped)
+    if former != app.former_routes:
+        t.put(TABLE, replace(app, former_routes=former))
+
+
+def _resource(ingress: Ingress) -> Resource:
+    return Resource("Ingress", ingress.metadata, ingress.spec)
