@@ -4,7 +4,6 @@ empty one looks as if it had lost its data, and then writes new data that cannot
 from __future__ import annotations
 
 from collections.abc import Iterator
-from pathlib import PurePosixPath
 from typing import Final, NamedTuple
 
 from cloudless.changes.change import Change, Resource
@@ -111,13 +110,17 @@ def _shifted(old: Resource, place: tuple[str, str], data: _Data, now: dict[tuple
             return None
         what = f"{other} at {place[1]} instead of {data}"
     else:
-        was = PurePosixPath(place[1])
-        paths = (PurePosixPath(path) for (name, path), each in now.items() if name == place[0] and each.data == data)
-        if (path := next((each for each in paths if each in was.parents or was in each.parents), None)) is None:
+        paths = (path for (name, path), each in now.items() if name == place[0] and each.data == data)
+        if (path := next((each for each in paths if _are_nested(each, place[1])), None)) is None:
             return None
-        what = f"{data} at {path} instead of {was}"
+        what = f"{data} at {path} instead of {place[1]}"
     message = f"{old} mounts {what}, so its files are no longer where they were"
     return old.finding(Reason.DATA_DETACHED, message, "restore the mount, or move the files within the volume")
+
+
+def _are_nested(*paths: str) -> bool:
+    outer, inner = sorted(each.rstrip("/") + "/" for each in paths)
+    return inner != outer and inner.startswith(outer)
 
 
 def _has_moved(change: Change, old: Resource, data: _Data) -> bool:

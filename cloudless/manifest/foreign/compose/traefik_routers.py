@@ -31,6 +31,7 @@ _ROUTER_KEYS: Final = re.compile(
     r"rule|rulesyntax|entrypoints|middlewares|service|priority|tls|tls\.(certresolver|passthrough|domains.*)"
     r"|observability\..*"
 )
+_GUARDS: Final = ("basicauth.", "digestauth.", "forwardauth.", "ipallowlist.", "ipwhitelist.")
 _PUBLISH: Final = "publish the service's port with `ports`"
 
 
@@ -84,6 +85,24 @@ def routers_of(translation: Translation, services: Mapping[str, Labelled]) -> It
             if layer == "tcp":
                 router.protocol = PASSTHROUGH
             yield router
+    _warn_of_unused_guards(labels)
+
+
+def _warn_of_unused_guards(labels: _Labels) -> None:
+    """Traefik ignores them too, but some platforms attach the middlewares of a service to its routers."""
+    middlewares, routers = labels.defined["http.middlewares"], labels.defined["http.routers"]
+    lists = (texts_of(each) for each in (*routers.values(), *middlewares.values()))
+    used = {own_name(name) for e in lists for name in listed(e.get("middlewares") or e.get("chain.middlewares", ""))}
+    served = {
+        labels.owners["http.routers", name]: name
+        for name, settings in routers.items()
+        if not _why_not_served("http", texts_of(settings))
+    }
+    for name, settings in middlewares.items():
+        guard = next((at for key, (_, at) in settings.items() if key.startswith(_GUARDS)), None)
+        if guard is not None and name not in used and (router := served.get(labels.owners["http.middlewares", name])):
+            what = f"the middleware {name[:60]!r} protects no route, because no router names it"
+            labels.translation.warn(guard, "", what, f"add it to traefik.http.routers.{router[:60]}.middlewares")
 
 
 def _why_not_served(layer: str, texts: Mapping[str, str]) -> str:

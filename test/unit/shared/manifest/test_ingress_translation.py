@@ -207,6 +207,20 @@ def test_traefik_rules(text, served, unserved):
         assert (route(parsed, host, slash + path) is not None) == (url in served), url
 
 
+@pytest.mark.parametrize(
+    ("labels", "is_reported"),
+    [
+        ([HOST], True),
+        ([HOST, "routers.r.middlewares=login@docker"], False),
+        ([HOST, "routers.r.middlewares=all", "middlewares.all.chain.middlewares=login"], False),
+        ([], False),  # as on a proxy, for other projects
+    ],
+)
+def test_a_login_that_no_router_names_is_reported(labels, is_reported):
+    parsed = compose(f"middlewares.login.basicauth.users={USERS}", *labels)
+    assert ("'login' protects no route" in said(parsed.warnings), parsed.problems) == (is_reported, ())
+
+
 def test_middlewares_and_the_service():
     parsed = compose(
         "routers.r.rule=Host(`a.test`) && PathPrefix(`/app`)",
