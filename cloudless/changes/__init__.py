@@ -11,5 +11,6 @@ data          volumes that a workload would lose or share
 protection    snapshots, standbys and access restrictions
 routes        the restrictions that a new route gets from an earlier one
 reach         routes, ports, buckets and secrets that more clients could reach
+entrances     new ports and routes, which the previous version of a workload gets too
 dependencies  resources that a workload or a backup needs
 """

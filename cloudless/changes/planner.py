@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from cloudless.changes import data, dependencies, owners, protection, reach, routes
+from cloudless.changes import data, dependencies, entrances, owners, protection, reach, routes
 from cloudless.changes.change import Change, Intent, Resource, Stored
 from cloudless.changes.finding import Finding
 from cloudless.core.spec import Metadata, WorkloadSpec, all_containers
@@ -28,8 +28,8 @@ def merged(before: Stored, wanted: Resource, intent: Intent) -> Resource:
 
 def plan(change: Change) -> list[Finding]:
     """The findings on a change whose resources are `merged`. It must not be made if one of them is a refusal."""
-    rules = (owners.findings, data.findings, protection.findings, reach.findings, dependencies.findings)
-    return list(dict.fromkeys(finding for rule in rules for finding in rule(change)))
+    rules = (owners, data, protection, reach, entrances, dependencies)
+    return list(dict.fromkeys(finding for rule in rules for finding in rule.findings(change)))
 
 
 def is_trivial(metadata: Metadata, spec: WorkloadSpec, new_metadata: Metadata, new_spec: WorkloadSpec) -> bool:

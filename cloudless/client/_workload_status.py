@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 from cloudless.api.v1 import spec_pb2, types_pb2
+from cloudless.core.syntax.labels import APP
 from cloudless.errors import CloudlessError, FailedPrecondition
 
 
@@ -100,11 +101,13 @@ def _rollout_failure(workload: Any, since_generation: int) -> CloudlessError | N
         return None  # the status is still that of an earlier generation
     why = f": {progress.message}" if progress.message else ""
     if progress.phase == types_pb2.ROLLOUT_PHASE_FAILED:
+        app = workload.metadata.labels.get(APP)
         return FailedPrecondition(
             f"the rollout of workload/{name} failed{why}",
             reason="RolloutFailed",
             remedy=f"`cloudlessctl describe workload {name}` shows details; "
-            f"`cloudlessctl rollout undo {name}` rolls it back",
+            f"`cloudlessctl rollout undo {name}` rolls it back"
+            + (f", and `cloudlessctl app rollback {app}` the app's ports and routes too" if app else ""),
         )
     in_progress = progress.stable_generation != progress.generation
     later = bool(since_generation) and workload.generation > since_generation

@@ -29,7 +29,6 @@ from cloudless.deploy.fabric import Fabric
 from cloudless.errors import FailedPrecondition, InvalidArgument
 from cloudless.manifest import Manifest
 from cloudless.manifest.documents import CLASSES
-from cloudless.resources.app.model import App
 from cloudless.resources.document import Document, field_types
 from cloudless.wording import listed
 
@@ -84,6 +83,8 @@ def _stored(kind: str, record: Any | None) -> Resource | None:
     if kind == "Secret":
         return secret_resource(from_proto(record, Secret))
     if kind == "App":
+        from cloudless.resources.app.model import App  # a plain workload is applied without it
+
         return Resource(kind, metadata, from_proto(record, App))
     spec = from_proto(record.spec, field_types(CLASSES[kind])["spec"])
     return Resource(kind, metadata, spec, kind == "Volume" and not record.updated_at_ms)

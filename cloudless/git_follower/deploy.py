@@ -18,7 +18,7 @@ from cloudless.git_follower import build_script
 from cloudless.git_follower.api import Api
 from cloudless.git_follower.checkout import write_tree
 from cloudless.git_follower.remote import Remote
-from cloudless.git_follower.render import commit_warnings, render
+from cloudless.git_follower.render import commit_warnings, render, unset_variables
 from cloudless.manifest.built_images import PinnedImage, using
 from cloudless.manifest.compose_model import ComposeModel
 from cloudless.manifest.local_work import ImageBuild
@@ -53,6 +53,7 @@ def prepare(
     parsed, source = render(work, root, secrets.env, app_names, submodules)
     request = pb.ApplyGitCommitRequest(app=work.app, epoch=work.state.epoch, commit=commit, await_images=True)
     request.warnings.extend(commit_warnings(parsed))
+    request.unset_variables.extend(unset_variables(parsed))
     unbuilt, pinned = {}, {}
     for build in parsed.builds:
         key = build_script.input_hash(build, root, work.source.builder_image)

@@ -86,7 +86,11 @@ class Stage:
     def plan(self) -> list[Finding]:
         """The findings on all writes so far. Raises the planner's refusal."""
         self._planned = dict(self._store.written)
-        return accepted(planner.plan(Change(StoredState(self.before), self._planned, self.intent)))
+        return accepted(planner.plan(self.change))
+
+    @property
+    def change(self) -> Change:
+        return Change(StoredState(self.before), self._store.written, self.intent)
 
     @property
     def is_planned(self) -> bool:

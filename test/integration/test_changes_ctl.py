@@ -195,6 +195,13 @@ RISKS = {
         "service/shop-db opens port 5432 on all addresses, and not only on 127.0.0.1",
         first={"compose": LOCAL_PORT},
     ),
+    "a port together with its password": Risk(
+        edit(COMPOSE, "    volumes:", "    command: [db, --password]\n    ports: ['5432:5432']\n    volumes:"),
+        None,
+        "ReachWidened",
+        "service/shop-db also opens the previous version of workload/shop-db",
+    ),
+    "only a port": Risk(LOCAL_PORT, None),
     "a route without its restriction": Risk(
         None,
         MANIFESTS + ROUTE % "",
@@ -515,6 +522,28 @@ async def test_outside_an_app_a_route_that_changes_before_the_image_has_arrived_
     assert note not in (await user.apply(edit(MANIFESTS, "db:1", "db:2") + ROUTE % "")).text
     assert note not in (await user.apply(edit(MANIFESTS, "db:1", "db:2") + ROUTE % OFFICE)).text
     assert note in (await user.apply(MANIFESTS + edit(ROUTE % OFFICE, "80", "81"))).text
+
+
+@pytest.mark.parametrize("name", ["MODE", "ADMIN_TOKEN"])  # the value of the second is in a secret
+async def test_a_commit_waits_if_a_variable_that_is_not_set_would_empty_a_value(user, name):
+    text = "name: shop\nservices: {web: {image: 'web:1', environment: {NAME: '${VALUE}', OTHER: '${OPTIONAL}'}}}"
+    text = edit(text, "NAME", name)
+    (user.directory / ".env").write_text("VALUE=abc")
+    await user.compose_up(text)
+    await user.fabric.follow()
+    said = await user.git(text)
+    assert (said.is_applied, user.fabric.app.git.phase) == (False, "Waiting")
+    assert "VALUE" in said.text
+    assert "--env-file" in said.text
+    await user.fabric.ctl("app", "approve", "shop", user.fabric.app.git.commit.id, "--no-wait")
+    state = await user.fabric.poll()
+    assert (state.phase, "the variable VALUE is not set" in state.message) == ("Applied", True)
+    assert (await user.git(edit(text, "web:1", "web:2"))).is_applied
+
+
+async def test_a_commit_reports_that_a_mounted_directory_has_gone(user):
+    said = await user.git("name: shop\nservices: {web: {image: 'web:1', volumes: ['./site:/site:ro']}}")
+    assert (said.is_applied, "site does not exist, so an empty directory is mounted" in said.text) == (True, True)
 
 
 async def test_a_direct_write_to_a_resource_of_an_app_keeps_its_owner(user):

@@ -12,7 +12,7 @@ from cloudless.api.v1 import app_pb2, app_pb2_grpc
 from cloudless.client import Client
 from cloudless.coordinator.apps.definitions import preflight
 from cloudless.coordinator.workloads.core import preparation
-from cloudless.coordinator.workloads.core.start_obstacles import Fetched, Obstacle
+from cloudless.coordinator.workloads.core.start_obstacles import Fetched, Obstacle, start_obstacle
 from cloudless.core.model import Role
 from cloudless.ctl.commands.compose.front_end import Terminal
 from cloudless.errors import CloudlessError
@@ -145,6 +145,28 @@ async def test_a_later_change_warns_while_the_image_of_an_earlier_one_is_missing
         await shop.up(text)
     is_applied, said = await shop.up(IMAGE_ONLY.replace("8080:", "8081:"))
     assert (is_applied, "take effect before workload/shop-web has its image" in said) == (True, True), said
+
+
+NO_SECRET = FIRST.replace("ports", "secrets: [key], ports") + "secrets: {key: {external: true}}\n"
+ROUTED = "labels: {traefik.http.routers.a.rule: 'Host(`a.example`)'}, ports"
+
+
+@pytest.mark.parametrize("edit", [(":80'", ":81'"), ("ports: [", "ports: ['6379:6379', "), ("ports", ROUTED)])
+@pytest.mark.parametrize("entry", ["up", "client", "console", "git"])
+async def test_the_previous_version_gets_no_port_or_route_of_one_that_cannot_start(shop, monkeypatch, entry, edit):
+    monkeypatch.setattr(preflight, "start_obstacle", start_obstacle)
+    deploy = getattr(shop, entry)
+    assert (await deploy(FIRST))[0]
+    is_applied, said = await deploy(NO_SECRET.replace(*edit))
+    assert (is_applied, "would not start: secret key does not exist" in said, shop.revision) == (False, True, 1), said
+
+
+async def test_a_version_that_waits_for_its_secret_lets_a_port_close_but_not_open(shop, monkeypatch):
+    monkeypatch.setattr(preflight, "start_obstacle", start_obstacle)
+    for text in (FIRST, NO_SECRET):
+        assert (await shop.up(text))[0]
+    assert not (await shop.up(NO_SECRET.replace("8080:", "8081:")))[0]
+    assert (await shop.up(NO_SECRET.replace("ports: ['8080:80']", "expose: [80]")))[0]
 
 
 async def test_a_change_of_only_the_image_does_not_wait(shop):

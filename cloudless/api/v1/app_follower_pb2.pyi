@@ -139,7 +139,7 @@ class ReportGitProgressResponse(_message.Message):
     def __init__(self, state: _Optional[_Union[_app_git_pb2.AppGitState, _Mapping]] = ...) -> None: ...
 
 class ApplyGitCommitRequest(_message.Message):
-    __slots__ = ("app", "epoch", "commit", "content", "uploads", "images", "warnings", "await_images")
+    __slots__ = ("app", "epoch", "commit", "content", "uploads", "images", "warnings", "await_images", "unset_variables")
     class ImagesEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -155,6 +155,7 @@ class ApplyGitCommitRequest(_message.Message):
     IMAGES_FIELD_NUMBER: _ClassVar[int]
     WARNINGS_FIELD_NUMBER: _ClassVar[int]
     AWAIT_IMAGES_FIELD_NUMBER: _ClassVar[int]
+    UNSET_VARIABLES_FIELD_NUMBER: _ClassVar[int]
     app: str
     epoch: int
     commit: _app_git_pb2.AppCommit
@@ -163,7 +164,8 @@ class ApplyGitCommitRequest(_message.Message):
     images: _containers.ScalarMap[str, str]
     warnings: _containers.RepeatedScalarFieldContainer[str]
     await_images: bool
-    def __init__(self, app: _Optional[str] = ..., epoch: _Optional[int] = ..., commit: _Optional[_Union[_app_git_pb2.AppCommit, _Mapping]] = ..., content: _Optional[_Union[_app_pb2.AppContent, _Mapping]] = ..., uploads: _Optional[_Iterable[_Union[_configmap_pb2.PutConfigMapRequest, _Mapping]]] = ..., images: _Optional[_Mapping[str, str]] = ..., warnings: _Optional[_Iterable[str]] = ..., await_images: bool = ...) -> None: ...
+    unset_variables: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, app: _Optional[str] = ..., epoch: _Optional[int] = ..., commit: _Optional[_Union[_app_git_pb2.AppCommit, _Mapping]] = ..., content: _Optional[_Union[_app_pb2.AppContent, _Mapping]] = ..., uploads: _Optional[_Iterable[_Union[_configmap_pb2.PutConfigMapRequest, _Mapping]]] = ..., images: _Optional[_Mapping[str, str]] = ..., warnings: _Optional[_Iterable[str]] = ..., await_images: bool = ..., unset_variables: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class ApplyGitCommitResponse(_message.Message):
     __slots__ = ()

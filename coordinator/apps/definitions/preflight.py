@@ -11,6 +11,7 @@ from collections.abc import Callable, Collection, Iterator, Mapping
 from typing import Final
 
 from cloudless.api.v1 import app_pb2 as pb
+from cloudless.changes.entrances import new_entrances
 from cloudless.coordinator.apps.core.members import Name, workloads_of
 from cloudless.coordinator.apps.definitions.resources import shown
 from cloudless.coordinator.core.state import State
@@ -24,7 +25,13 @@ from cloudless.coordinator.workloads.core.preparation import (
     serving_revision,
     stops_first,
 )
-from cloudless.coordinator.workloads.core.start_obstacles import Fetched, Obstacle, pulling_nodes, start_obstacle
+from cloudless.coordinator.workloads.core.start_obstacles import (
+    UNPLACEABLE,
+    Fetched,
+    Obstacle,
+    pulling_nodes,
+    start_obstacle,
+)
 from cloudless.coordinator.workloads.core.waking import is_asleep
 from cloudless.coordinator.workloads.image_fetching import fetch_images
 from cloudless.coordinator.workloads.image_resolution import resolve_images
@@ -52,6 +59,7 @@ async def check_starts(
     node still pulls one, and the revision changes something that no preparation holds back."""
     before = {each.metadata.name: each for each in workloads_of(stage.before, app)}
     after = {each.metadata.name: each for each in workloads_of(stage.state, app)}
+    _refuse_entrances(stage, app, before, after)
     removed = [each for name, each in before.items() if name not in after]
     ends_service = any(_serves(stage.before, each) for each in removed)
     reroutes = any(kind in _ROUTES and changed in ("updated", "deleted") for (kind, _), changed in changes.items())
@@ -79,12 +87,7 @@ async def check_starts(
     for name, answer in ended.items():
         if answer.obstacle is not None:
             runs = any(is_running(stage.before, each) for each in ([before[name]] if name in before else removed))
-            raise FailedPrecondition(
-                f"workload/{name} {WOULD_NOT_START}: {answer.obstacle.message}; app {app.name} stays at its revision"
-                + (", and the previous version still runs" if runs else ""),
-                reason=CANNOT_START,
-                remedy="correct it, or provide what is missing, and try again",
-            )
+            raise _cannot_start(app, name, answer.obstacle, runs=runs)
     causes = {name: ended[name].unanswered if name in ended else "its pull continues" for name in answers}
     for name, record in after.items():  # no refusal: its failure must not block changes to the rest of the app
         if name not in answers and record.preparation and record.preparation.step == PULLING and _is_ahead(record):
@@ -95,6 +98,29 @@ async def check_starts(
         for name, cause in causes.items()
         if cause and early
     ]
+
+
+def _refuse_entrances(
+    stage: Stage, app: Metadata, before: Mapping[str, WorkloadRecord], after: Mapping[str, WorkloadRecord]
+) -> None:
+    """The previous version would get the ports and routes that were meant for one that is known not to start."""
+    for name in sorted({each.workload[2] for each in new_entrances(stage.change)} & before.keys() & after.keys()):
+        pending, running = before[name].preparation, running_generation(stage.before, before[name])
+        if not running or (running == after[name].generation and pending is None):
+            continue
+        obstacle = start_obstacle(stage.state, after[name], now_ms=stage.backend.store.now_ms())
+        runs = is_running(stage.before, before[name])
+        if obstacle is not None and (runs or obstacle.reason != UNPLACEABLE):  # its node may only be away
+            raise _cannot_start(app, name, obstacle, runs=runs)
+
+
+def _cannot_start(app: Metadata, name: str, obstacle: Obstacle, *, runs: bool) -> FailedPrecondition:
+    return FailedPrecondition(
+        f"workload/{name} {WOULD_NOT_START}: {obstacle.message}; app {app.name} stays at its revision"
+        + (", and the previous version still runs" if runs else ""),
+        reason=CANNOT_START,
+        remedy="correct it, or provide what is missing, and try again",
+    )
 
 
 def _serves(state: State, record: WorkloadRecord) -> bool:

@@ -14,6 +14,7 @@ from cloudless.coordinator.apps.definitions.applying import ALONE, Applying, Out
 from cloudless.coordinator.apps.definitions.preflight import CANNOT_START
 from cloudless.coordinator.apps.git import rights, unrelated
 from cloudless.coordinator.apps.git.state import RecordAppGit, followed
+from cloudless.coordinator.apps.git.variables import emptied
 from cloudless.coordinator.core import versions
 from cloudless.coordinator.core.schemas import REVISIONS_SCHEMA
 from cloudless.coordinator.core.state import State
@@ -125,6 +126,7 @@ class CommitApplying:
             lost += [error.message] if error.reason == Reason.DATA_AT_STAKE else []  # the others recur as warnings
             outcome, after = await self._plan(erase_data=True)  # an approval covers everything, so list everything
         lost += (each.message for each in outcome.findings if each.reason in NEEDS_APPROVAL)
+        lost += self._lost_with_variables(outcome, after)
         if lost and not self._approved:
             return WAITING, "; ".join(lost)
         old, new = self._app.current, find_app(after, *self._key).current
@@ -143,6 +145,15 @@ class CommitApplying:
         await self._upload()
         await transact(self._backend, self._apply, dry_run=False, alone=ALONE)
         return None
+
+    def _lost_with_variables(self, outcome: Outcome, after: State) -> list[str]:
+        """A variable that is not set is often optional, so it counts only if the commit empties or opens something."""
+        if not self._given.unset_variables:
+            return []
+        effects = [f"{each} would be empty" for each in emptied(self._backend.state, after, self._app.metadata)]
+        effects += (each.message for each in outcome.findings if each.reason == Reason.REACH_WIDENED)
+        remedy = "`app follow --env-file FILE` gives the app its variables"
+        return [*effects, *self._given.unset_variables, remedy] if effects else []
 
     def _repeats_unapplied(self, git: AppGitState) -> bool:
         return git.pushed and git.unapplied_files == unrelated.files_digest(self._given.content)

@@ -25,6 +25,7 @@ from cloudless.manifest.foreign.compose.values import put, set_entry, strings
 from cloudless.manifest.foreign.reading import Reader, Translation
 from cloudless.manifest.local_work import Holds, VolumeUpload
 
+EMPTY: Final = "EmptyDirectoryMounted"  # the reason of that warning
 ENGINE_SOCKET: Final = re.compile(r"/(docker|podman|containerd)\.sock(\.raw)?$")
 _TIME_ZONE: Final = ("/etc/localtime", "/etc/timezone")
 _SYSTEM: Final = re.compile(r"/(dev|sys|proc|run|etc|usr|lib|bin|sbin|boot|var/run|var/log)(/|$)|/$")
@@ -175,7 +176,9 @@ def _local(mounter: Mounter, mount: Mount, project: Project, path: Path) -> None
     else:
         mounter.mount(mounter.volume(f"directory-{digest(place.identity)}", {"ephemeral": {}}, mount.at), mount)
         state = "is empty" if status else "does not exist"
-        mounter.warn(mount.at, f"{project.shown(root)} {state}, so an empty directory is mounted", "check the path")
+        mounter.warn(
+            mount.at, f"{project.shown(root)} {state}, so an empty directory is mounted", "check the path", reason=EMPTY
+        )
 
 
 def _status(project: Project, path: Path) -> tuple[os.stat_result | None, bool]:

@@ -11,6 +11,8 @@ from cloudless.manifest.foreign.compose.origins import At, Line, Scope, Substitu
 from cloudless.manifest.foreign.reading import Translation
 from cloudless.yamlfile.loader import Mapping, Node, Scalar, Sequence
 
+UNSET: Final = "VariableNotSet"  # the reason of that warning
+
 _INTEGER: Final = re.compile(r"[-+]?(?:0[xX][0-9a-fA-F]+|0[oO]?[0-7]+|0[bB][01]+|0|[1-9][0-9]*)")
 _FLOAT: Final = re.compile(r"[-+]?(?:\.[0-9]+|[0-9]+(?:\.[0-9]*)?)(?:[eE][-+]?[0-9]{1,2})?")
 _DATE: Final = re.compile(r"([0-9]{4}-(?:0[1-9]|1[0-2])-[0-3][0-9])(?:[T ]([0-9]{2}:[0-9]{2}:[0-9]{2})Z?)?")
@@ -38,7 +40,7 @@ class Interpolation:
         self._unset.add(name)
         if self._has_environment:
             what = f"the variable {name[:80]} is not set, so it is empty"
-            self._translation.warn(at, "", what, "set it, add it to .env, or write $$ for a literal $")
+            self._translation.warn(at, "", what, "set it, add it to .env, or write $$ for a literal $", reason=UNSET)
         else:
             what = f"the variable {name[:80]} has no value: no environment is read here"
             self._translation.report(at, "", what, "give it a default, or use `cloudlessctl apply`")
