@@ -4,12 +4,14 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
-from typing import Any, NamedTuple, Protocol, TypeAlias
+from typing import TYPE_CHECKING, Any, NamedTuple, Protocol, TypeAlias
 
 from cloudless.changes.finding import Finding, Level, Reason
-from cloudless.core.secret import Secret
 from cloudless.core.spec import Metadata
 from cloudless.core.syntax.labels import APP, COMPOSE_PROJECT
+
+if TYPE_CHECKING:
+    from cloudless.core.secret import Secret
 
 Key: TypeAlias = tuple[str, str, str]  # a kind as in a manifest, a namespace and a name
 

@@ -4,18 +4,15 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterator
 from ipaddress import ip_network
-from typing import Any, Final
+from typing import Any
 
 from cloudless.changes.change import Change, Resource
 from cloudless.changes.finding import Finding, Reason
 from cloudless.changes.owners import has_app
 from cloudless.changes.protection import LOGINS, settings, undeclared
 from cloudless.changes.routes import Route, routes_of
-from cloudless.core.service import WILDCARDS
 from cloudless.core.syntax.labels import DECLARED
 from cloudless.wording import listed
-
-_ALL_ADDRESSES: Final = ("", *WILDCARDS)
 
 
 def findings(change: Change) -> Iterator[Finding]:
@@ -82,9 +79,12 @@ def _successors(change: Change, old: Resource, route: Route) -> Iterator[Resourc
 
 def _unbound(old: Resource, new: Resource) -> Iterator[Finding]:
     """As when the variable in `${BIND}:80:80` is not set."""
-    for port in (each for each in new.spec.ports if each.is_published and each.node_address in _ALL_ADDRESSES):
+    from cloudless.core.service import WILDCARDS
+
+    everywhere = ("", *WILDCARDS)
+    for port in (each for each in new.spec.ports if each.is_published and each.node_address in everywhere):
         same = (e for e in old.spec.ports if e.is_published and (e.port, e.protocol) == (port.port, port.protocol))
-        if (bound := {each.node_address for each in same}) and bound.isdisjoint(_ALL_ADDRESSES):
+        if (bound := {each.node_address for each in same}) and bound.isdisjoint(everywhere):
             message = f"{old} opens port {port.node_port or port.port} on all addresses, and not only on {min(bound)}"
             yield old.finding(Reason.REACH_WIDENED, message, "if you did not mean that, restore the address")
 

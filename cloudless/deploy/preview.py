@@ -18,7 +18,6 @@ from cloudless.changes.finding import Finding, Level, Reason, refusal
 from cloudless.core import stored_defaults
 from cloudless.core.rules import defaults
 from cloudless.core.rules.image import references_of
-from cloudless.core.secret import Secret
 from cloudless.core.spec import Metadata
 from cloudless.core.syntax.labels import COMPOSE_PROJECT, COMPOSE_SERVICE
 from cloudless.core.translated import compose_upgrade, kubernetes_upgrade
@@ -81,9 +80,11 @@ def _stored(kind: str, record: Any | None) -> Resource | None:
         return None
     metadata = from_proto(record.metadata, Metadata)
     if kind == "Secret":
+        from cloudless.core.secret import Secret  # a plain workload is applied without these two
+
         return secret_resource(from_proto(record, Secret))
     if kind == "App":
-        from cloudless.resources.app.model import App  # a plain workload is applied without it
+        from cloudless.resources.app.model import App
 
         return Resource(kind, metadata, from_proto(record, App))
     spec = from_proto(record.spec, field_types(CLASSES[kind])["spec"])
