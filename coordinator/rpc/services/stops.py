@@ -12,6 +12,7 @@ from cloudless.coordinator.rpc.access import namespace_or_default
 from cloudless.coordinator.rpc.backend import BaseHandlers, refuse_violations
 from cloudless.coordinator.rpc.services.admission import Admissions
 from cloudless.coordinator.rpc.services.workloads import BATCH_MAX, changed
+from cloudless.coordinator.workloads.core.restarts import require_return
 from cloudless.coordinator.workloads.core.stops import USER
 from cloudless.core import container_stops
 from cloudless.core.syntax.labels import is_dns_label
@@ -43,6 +44,7 @@ class Stops(BaseHandlers):
             for name in command.names:  # policies that deny a workload would leave it without replicas
                 restart = commands.RestartWorkload(command.namespace, name)
                 await self._admissions.decided(self._backend.state, restart, command.namespace)
+            require_return(self._backend.state, command.namespace, command.names, now_ms=self._backend.store.now_ms())
         return pb.StartWorkloadsResponse(workloads=await self._write_all(command, erase_data=request.erase_data))
 
     async def _write_all(

@@ -64,12 +64,17 @@ def pulls_ahead_with(state: State, node_id: str, *, namespace: str, names: Colle
     )
 
 
-def _missing(state: State, record: WorkloadRecord, now_ms: int) -> Iterator[Obstacle]:
-    namespace, spec = record.metadata.namespace, record.spec
-    workload = Resource("Workload", record.metadata, spec)
+def missing_configuration(state: State, record: WorkloadRecord, *, now_ms: int) -> Iterator[Obstacle]:
+    """The secrets, config maps and keys that a new replica would wait for."""
+    workload = Resource("Workload", record.metadata, record.spec)
     for lack in dependencies.lacks(partial(_configuration, state), workload, now_ms=now_ms):
         if (noun := _NOUNS.get(lack.key[0])) is not None:  # the demand for volumes says more about those
             yield Obstacle(lack.key[0] + lack.cause, f"{noun} {lack.key[2]} {lack.text}")
+
+
+def _missing(state: State, record: WorkloadRecord, now_ms: int) -> Iterator[Obstacle]:
+    namespace, spec = record.metadata.namespace, record.spec
+    yield from missing_configuration(state, record, now_ms=now_ms)
     held = (
         state.table(PersistentVolume).get((namespace, name)) for _, name in claims(record.metadata.name, spec, None)
     )
@@ -118,7 +123,8 @@ def _lack(state: State, record: WorkloadRecord, node_id: str) -> tuple[str, ...]
     used = resources.fragment_of(record.spec)
     for each in state.replicas_on(node_id):
         other = state.workloads[each.namespace, each.workload]
-        is_going = each.stopping or each.generation != other.generation
+        is_own = (each.namespace, each.workload) == (record.metadata.namespace, record.metadata.name)
+        is_going = is_own or each.stopping or each.generation != other.generation
         if not is_going and record.spec.priority - other.spec.priority < PRIORITY_GAP:
             used = resources.plus(used, each.fragment)
     return tuple(name.partition("_")[0] for name in resources.exceeded(used, state.nodes[node_id].device.capacity))

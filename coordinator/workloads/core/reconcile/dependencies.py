@@ -7,7 +7,7 @@ generation, so a dependent that is updated together with it waits for the update
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Sequence
+from collections.abc import Collection, Iterator, Sequence
 from typing import Final
 
 from cloudless.coordinator.core.state import State
@@ -16,6 +16,7 @@ from cloudless.coordinator.workloads.core.records.runs import RUN_TYPES
 from cloudless.coordinator.workloads.core.records.start_order import STOPPED
 from cloudless.core.model import NodeState, Replica, ReplicaPhase, RolloutPhase, RunPhase, WorkloadRecord
 from cloudless.core.replacing import replace
+from cloudless.core.sleep import SLEEP
 from cloudless.core.spec import Dependency, DependencyCondition, RestartPolicyKind, WorkloadType
 
 WAITS: Final = "waits for dependency "  # the prefix of every reason
@@ -58,6 +59,20 @@ def has_begun(state: State, record: WorkloadRecord) -> bool:
         replica.generation == generation and (replica.node_id or replica.attempt) and replica.stop_reason != STOPPED
         for replica in _all(state, record)
     )
+
+
+def awaited_after_restart(state: State, record: WorkloadRecord, names: Collection[str]) -> Iterator[tuple[str, str]]:
+    """The required dependencies that the newest generation waits for if `names` restart together, each with why it
+    cannot be met; that is empty if it may. One that has failed is expected to fail again."""
+    progress = record.rollout
+    has_served = progress is not None and progress.generation == record.generation and progress.available
+    if has_served and not any(each.workload in names for each in record.spec.depends_on):
+        return
+    unmet = _unmet(state, record)
+    for each in (each for each in record.spec.depends_on if not each.optional):
+        other = _target(state, record, each)
+        starts = other is not None and other.stopped_by and (each.workload in names or other.stopped_by == (SLEEP,))
+        yield each.workload, _why_unsatisfiable(state, record, each) if each in unmet and not starts else ""
 
 
 def _all(state: State, record: WorkloadRecord) -> list[Replica]:
