@@ -108,6 +108,8 @@ class SleepLoop(LeaderLoop):
             return ChangeSleep(group.namespace, group.names, None, index)
         unavailable = groups.why_unavailable(state, group)
         lasting = group.obstacle or ("" if unavailable or steps is not None else groups.why_unwakeable(state, group))
+        if not (lasting or unavailable):
+            lasting = groups.why_unstartable(state, group, now_ms=self._store.now_ms())[:_TEXT_MAX]
         obstacle, failure = lasting or progress.obstacle, ""
         is_due = not groups.is_recorded(group, obstacle)
         if SleepPhase.WAKING in group.phases:

@@ -13,6 +13,7 @@ from cloudless.coordinator.network.core.address_owners import has_address
 from cloudless.coordinator.network.core.endpoints import Selection
 from cloudless.coordinator.workloads.core.records.resources import host_ports_of
 from cloudless.coordinator.workloads.core.records.runs import is_result
+from cloudless.coordinator.workloads.core.start_obstacles import missing_configuration
 from cloudless.coordinator.workloads.core.views import workload_status
 from cloudless.coordinator.workloads.core.waking import phase_of
 from cloudless.core.model import NodeState, Replica, WorkloadPhase, WorkloadRecord
@@ -129,6 +130,14 @@ class _Surroundings:
             for other in self._selection.workloads_of(service):
                 if other not in keys and _live(state, other):
                     yield f"service {service.metadata.name} also selects workload {other[1]}"
+
+
+def why_unstartable(state: State, group: Group, *, now_ms: int) -> str:
+    """Running replicas keep their secrets and config maps, but those of a wake-up would wait for them."""
+    for record in group.records:
+        for obstacle in missing_configuration(state, record, now_ms=now_ms):
+            return f"{record.metadata.name} could not start again: {obstacle.message}"
+    return ""
 
 
 def why_unwakeable(state: State, group: Group) -> str:
