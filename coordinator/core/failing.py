@@ -10,6 +10,7 @@ from cloudless.core.model import Replica, ReplicaPhase
 from cloudless.core.translated import image_volumes
 
 CRASH_LOOP: Final = "CrashLoopBackOff"
+RESTARTING: Final = "Restarting"  # after an exit that is not yet part of a crash loop
 _ON_A_NODE: Final = (ReplicaPhase.PREPARING, ReplicaPhase.STARTING, ReplicaPhase.RUNNING, ReplicaPhase.READY)
 # An agent reports progress or a wait with these reasons. Any other reason is an error that the agent retries.
 _TRANSIENT: Final = frozenset(
@@ -22,7 +23,7 @@ _TRANSIENT: Final = frozenset(
         "LeaseExpired",
         "NotReady",
         "Pulling",
-        "Restarting",
+        RESTARTING,
         "StaleAttachment",
         "VolumeCreating",
         "VolumeImporting",

@@ -10,15 +10,16 @@ from cloudless.coordinator.apps.updates import health, volumes
 from cloudless.coordinator.apps.updates.draft import TEXT_MAX, Draft
 from cloudless.coordinator.apps.updates.state import AdvancePreparation, JudgeAppRevision
 from cloudless.coordinator.apps.updates.verdict import judge
+from cloudless.coordinator.core.failing import RESTARTING
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.workloads.core.generations import failure_of
 from cloudless.coordinator.workloads.core.image_digests import digests_of
-from cloudless.coordinator.workloads.core.preparation import SNAPSHOTTING, WAITING
+from cloudless.coordinator.workloads.core.preparation import SNAPSHOTTING, WAITING, live_replicas
 from cloudless.coordinator.workloads.core.records.resources import template_of
 from cloudless.coordinator.workloads.core.records.rollouts import images_differ
 from cloudless.coordinator.workloads.core.records.runs import is_unfinished
 from cloudless.coordinator.workloads.core.stops import USER
-from cloudless.core.model import Preparation, RolloutPhase, WorkloadRecord, WorkloadRevision
+from cloudless.core.model import Preparation, ReplicaPhase, RolloutPhase, WorkloadRecord, WorkloadRevision
 from cloudless.core.replacing import replace
 from cloudless.core.rules.image import references_of
 from cloudless.core.spec import WorkloadType
@@ -143,7 +144,18 @@ def _was_rolled_back(record: WorkloadRecord) -> bool:
 
 def _failure_as_applied(state: State, app: App, record: WorkloadRecord) -> str:
     applied = _replaced(app, record)
-    return failure_of(state, record) if applied is None else applied.failure
+    return (failure_of(state, record) or _early_crash(state, record)) if applied is None else applied.failure
+
+
+def _early_crash(state: State, record: WorkloadRecord) -> str:
+    """A revision that is replaced gets no more attempts, so crashes count before they amount to a crash loop."""
+    replicas = [each for each in live_replicas(state, record) if each.generation == record.generation]
+    if any(each.status.phase is ReplicaPhase.READY for each in replicas):
+        return ""
+    for replica in replicas:
+        if any(each.reason == RESTARTING and each.last_exit_code for each in replica.status.containers):
+            return f"{replica.id}: {replica.status.message or 'it crashed'}"
+    return ""
 
 
 def _judged(app: App, outcome: str, failure: str = "") -> JudgeAppRevision:
