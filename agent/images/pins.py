@@ -24,6 +24,11 @@ from cloudless.core.rules.image import is_pinnable, pull_policy
 from cloudless.core.spec import Container, ImagePullPolicy
 from cloudless.errors import CloudlessError, FailedPrecondition
 
+# A node does not know whether it pulls for the current revision or for a rollback.
+_PINNED: Final = (
+    "this revision is pinned to that digest: push it again, or choose another revision; for the current one, "
+    "`cloudlessctl rollout restart`, or `app update` for an app, resolves the tag again"
+)
 _RESOLVE_S: Final = 10.0
 
 
@@ -139,8 +144,7 @@ class Pins:
                 return f"started from this node's own {name}, not from the revision's digest: {error.message}"
             if error.reason != NOT_FOUND:
                 raise
-            way = "this revision is pinned to that digest: to resolve the tag again, run `cloudlessctl rollout restart`"
-            raise type(error)(f"{error.message}; {way}, or `app update` for an app", reason=NOT_FOUND) from None
+            raise type(error)(f"{error.message}; {_PINNED}", reason=NOT_FOUND) from None
         return f"layers of its image came from node {', '.join(image.from_nodes)}" if image.from_nodes else ""
 
 

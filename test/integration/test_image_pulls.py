@@ -403,6 +403,7 @@ async def test_a_pinned_digest_outlasts_its_tag_and_needs_no_registry(node, regi
     assert (await refusal(node.pinned(name, one.digest, keys=[signer.public_pem]))).reason == "SignatureMissing"
     gone = await refusal(node.pinned(name, says("deleted").digest))
     assert (gone.reason, "rollout restart" in gone.message) == ("ImageNotFound", True)
+    assert "push it again, or choose another revision" in gone.message, "the advice for a rollback"
 
     await node.open()  # the registry has no TLS, so it is now unreachable
     assert await node.runtime.prune_images(frozenset({name, f"{name}@{one.digest}"}), unused_for_ms=0) == []
