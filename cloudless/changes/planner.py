@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from cloudless.changes import data, dependencies, entrances, owners, protection, reach, routes
+from cloudless.changes import data, dependencies, owners, protection, reach, routes
 from cloudless.changes.change import Change, Intent, Resource, Stored
 from cloudless.changes.finding import Finding
 from cloudless.core.spec import Metadata, WorkloadSpec, all_containers
@@ -28,8 +28,12 @@ def merged(before: Stored, wanted: Resource, intent: Intent) -> Resource:
 
 def plan(change: Change) -> list[Finding]:
     """The findings on a change whose resources are `merged`. It must not be made if one of them is a refusal."""
-    rules = (owners, data, protection, reach, entrances, dependencies)
-    return list(dict.fromkeys(finding for rule in rules for finding in rule.findings(change)))
+    rules = [owners.findings, data.findings, protection.findings, reach.findings, dependencies.findings]
+    if any(change.puts("Service", "Ingress")):
+        from cloudless.changes import entrances  # the CLI applies a lone workload without it
+
+        rules.append(entrances.findings)
+    return list(dict.fromkeys(finding for rule in rules for finding in rule(change)))
 
 
 def is_trivial(metadata: Metadata, spec: WorkloadSpec, new_metadata: Metadata, new_spec: WorkloadSpec) -> bool:
