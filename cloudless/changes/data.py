@@ -184,7 +184,9 @@ def _same_program(one: Resource, other: Resource) -> _Data | None:
 def _runs_twice(change: Change, orphan: Resource, new: Resource, data: _Data) -> Finding:
     """The lock file of a database does not stop a second server in another container."""
     _, namespace, name = orphan.key
-    message = f"{new} would run beside the orphan {orphan} with the same program on {data}, which can damage its data"
+    message = (
+        f"{orphan} is an orphan, and {new} would run beside it with the same program on {data}, which can damage it"
+    )
     remedy = (
         f"if you renamed the service, use `compose up --remove-orphans`, or first run: cloudlessctl -n {namespace} "
         f"delete {orphan} service/{name}; to run both, add --erase-data"

@@ -435,7 +435,7 @@ async def test_a_renamed_database_does_not_start_beside_its_orphan(user, entry):
     before = user.stored()
     said = await getattr(user, entry)(edit(COMPOSE, "  db:", "  pg:"))
     assert (said.is_applied, user.stored()) == (False, before)
-    assert "workload/shop-pg would run beside the orphan workload/shop-db" in said.text
+    assert "workload/shop-db is an orphan, and workload/shop-pg would run beside it" in said.text
 
 
 @pytest.mark.parametrize(

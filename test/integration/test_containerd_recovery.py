@@ -139,8 +139,12 @@ async def gone(pid):
 async def test_event_stream_ends_on_disconnect_and_resumes(machine, runtime):
     sandbox = make()
     await launch(runtime, sandbox)
-    events = runtime.events()
-    waiting = asyncio.ensure_future(anext(events))
+
+    async def follow():
+        async for _ in runtime.events():  # containerd may publish the start only now
+            pass
+
+    waiting = asyncio.ensure_future(follow())
     await asyncio.sleep(0.05)
     machine.daemon.kill()
     with pytest.raises(Unavailable):
