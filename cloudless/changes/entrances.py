@@ -4,6 +4,7 @@ gets their requests until a rollout has replaced it."""
 from __future__ import annotations
 
 from collections.abc import Iterator
+from functools import cache
 from typing import NamedTuple
 
 from cloudless.changes.change import Change, Key, Resource
@@ -25,14 +26,17 @@ def new_entrances(change: Change) -> Iterator[Entrance]:
         if new := _published(service) - had:
             is_first = not {each[0] for each in new} <= {each[0] for each in had}
             yield from (Entrance(key, service, is_first) for key in _behind(change, service))
+
+    @cache
+    def routed(namespace: str) -> set[str]:
+        return {route.target for each in change.before.all("Ingress", namespace) for route in routes_of(each.spec)}
+
     for ingress in change.puts("Ingress"):
         namespace, stored = ingress.metadata.namespace, change.before.get(ingress.key)
         new_routes = set(routes_of(ingress.spec)) - set(routes_of(stored.spec) if stored else ())
-        others = change.before.all("Ingress", namespace) if new_routes else ()
-        routed = {route.target for each in others for route in routes_of(each.spec)}
         for target in sorted({each.target for each in new_routes}):
             if (found := change.after(("Service", namespace, target))) is not None:
-                yield from (Entrance(key, ingress, target not in routed) for key in _behind(change, found))
+                yield from (Entrance(key, ingress, target not in routed(namespace)) for key in _behind(change, found))
 
 
 def findings(change: Change) -> Iterator[Finding]:

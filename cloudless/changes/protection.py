@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterator, Mapping
 from functools import reduce
+from operator import attrgetter
 from typing import Any, Final
 
 from cloudless.changes.change import Change, Intent, Resource
@@ -35,6 +36,7 @@ _SETTINGS: Final[Mapping[str, Mapping[str, str]]] = {
     "Ingress": LOGINS | {"allowFrom": "allow_from", "denyFrom": "deny_from", "private": "private"},
 }
 KINDS: Final = tuple(_SETTINGS)
+_RESTRICTIONS: Final = attrgetter(*_SETTINGS["Ingress"].values())
 _EFFECTS: Final = {
     "snapshots.schedule": "its own snapshot schedule ends",
     "snapshots.destination": "its snapshots are no longer stored off-site",
@@ -53,6 +55,11 @@ def settings(resource: Resource | None) -> dict[str, Any]:
         for name, path in _SETTINGS.get(resource.kind, {}).items()
     )
     return {name: value for name, value in values if value}
+
+
+def is_restricted(ingress_spec: Any) -> bool:
+    """Much faster than `settings`, for a search through all routes."""
+    return any(_RESTRICTIONS(ingress_spec))
 
 
 def _declared(resource: Resource | None) -> set[str]:

@@ -43,6 +43,8 @@ def inheriting(before: Stored, wanted: Resource) -> Resource:
     if not (wanted.app or wanted.project):
         return wanted
     earlier = list(_earlier(before, wanted))
+    if not any(protection.is_restricted(each.spec) for each, _ in earlier):
+        return wanted
     for route in routes_of(wanted.spec):
         if (predecessor := _predecessor(route, earlier)) is not None:
             stated = protection.settings(wanted)
@@ -79,4 +81,5 @@ def _predecessor(route: Route, earlier: Iterable[tuple[Resource, bool]]) -> Reso
 
 def _by_hand(ingress: Resource) -> list[str]:
     """Of a route of an earlier release that is not known, and the files may mean a new route to be open."""
-    return protection.undeclared(ingress) if DECLARED in ingress.metadata.annotations else []
+    is_known = protection.is_restricted(ingress.spec) and DECLARED in ingress.metadata.annotations
+    return protection.undeclared(ingress) if is_known else []

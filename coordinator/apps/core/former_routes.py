@@ -25,9 +25,11 @@ def remember_route(t: Transition, ingress: Ingress) -> None:
     own = (
         _resource(each)
         for key, each in t.state.table(Ingress).items()
-        if key[0] == namespace and each.metadata.labels.get(APP) == app.metadata.name
+        if key[0] == namespace
+        and protection.is_restricted(each.spec)
+        and each.metadata.labels.get(APP) == app.metadata.name
     )
-    restricted = [each for each in former if protection.settings(Resource("Ingress", ingress.metadata, each.spec))]
+    restricted = [each for each in former if protection.is_restricted(each.spec)]
     if not (restricted or any(map(protection.undeclared, own))):
         former = ()
     if len(former) > routes.FORMER_MAX:  # to forget an open one widens nothing
