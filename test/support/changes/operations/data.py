@@ -15,12 +15,11 @@ def _any_volume(project: Project) -> PersistentVolume:
     return project.chance.choice(list(project.volumes().values()))
 
 
-def _must(project: Project, *words: str, repeats: int = 0) -> Result:
-    """A command that only a fault may make fail. It is repeated if the simulator has made one of its tasks fail."""
+def _must(project: Project, *words: str) -> Result:
+    """A command that only a fault may make fail. The simulator makes some tasks fail in every step."""
     result = project.ctl(*words)
-    if repeats and not result.ok and "Simulated: " in result.said:
-        return _must(project, *words, repeats=repeats - 1)
-    if not result.ok and works(project) and not project.asked.disturbed:
+    has_fault = project.asked.disturbed or "Simulated: " in result.said
+    if not result.ok and works(project) and not has_fault:
         raise Breach(f"Service: `{' '.join(words[:2])}` failed without a fault: {result.said.splitlines()[-2:]}")
     return result
 
@@ -67,7 +66,7 @@ def restore(project: Project) -> None:
 def move(project: Project) -> None:
     volume = _any_volume(project)
     name, target = volume.metadata.name, next(each for each in project.stage.nodes if each != volume.status.node_id)
-    result = _must(project, "volume", "move", name, "--to", target, project.timeout, repeats=2)
+    result = _must(project, "volume", "move", name, "--to", target, project.timeout)
     if result.ok and project.volumes()[name].status.node_id != target:
         raise Breach(f"Truth: volume {name} was reported as moved, and is not on {target}")
 
