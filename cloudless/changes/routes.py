@@ -24,7 +24,10 @@ class Route(NamedTuple):
 
     def covers(self, other: Route) -> bool:
         """Whatever their hosts."""
-        return self.target == other.target and (other.path or "/").startswith(self.path)
+        return self.target == other.target and self.has_path_of(other)
+
+    def has_path_of(self, other: Route) -> bool:
+        return (other.path or "/").startswith(self.path)
 
 
 def routes_of(spec: Any) -> list[Route]:
@@ -69,12 +72,13 @@ def _earlier(before: Stored, wanted: Resource) -> Iterator[tuple[Resource, bool]
 
 
 def _predecessor(route: Route, earlier: Iterable[tuple[Resource, bool]]) -> Resource | None:
-    """The one that got these requests. For a new host it cannot be known, so a restricted one is preferred."""
+    """The one that got these requests, whose service may have had another name. For a new host it cannot be known, so
+    a restricted one to the same target is preferred."""
     ranked = (
         ((is_same := each.host == route.host, len(each.path), not is_same and bool(_by_hand(ingress))), ingress)
         for ingress, is_recent in earlier
         for each in routes_of(ingress.spec)
-        if each.covers(route) and (is_recent or each.host == route.host)
+        if (each.has_path_of(route) if each.host == route.host else is_recent and each.covers(route))
     )
     return max(ranked, key=lambda each: each[0], default=((), None))[1]
 

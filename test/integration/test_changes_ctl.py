@@ -429,6 +429,15 @@ async def test_a_restriction_that_was_set_by_hand_returns_with_its_route_until_i
         await restrict_by_hand(user, ())
 
 
+@pytest.mark.parametrize("rule", [HOST, HOST + " && PathPrefix(`/a`)"])
+async def test_a_restriction_returns_with_its_host_although_the_service_was_renamed(user, rule):
+    await user.compose_up(SITE % HOST)
+    await restrict_by_hand(user)
+    await user.fabric.ctl("compose", "-f", str(user.file), "down")
+    await user.compose_up(edit(SITE % rule, "{web:", "{front:"))
+    assert restrictions(user) == {("10.0.0.0/8",)}
+
+
 @pytest.mark.parametrize("entry", ["apply", "compose_up", "client"])  # the console and git remove orphans
 async def test_a_renamed_database_does_not_start_beside_its_orphan(user, entry):
     await getattr(user, entry)(COMPOSE)
