@@ -38,6 +38,7 @@ from cloudless.coordinator.core.commands import PutUser
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.rpc import addresses
 from cloudless.coordinator.store.store import Store
+from cloudless.coordinator.volumes.protection.state import SetDefaultProtection
 from cloudless.coordinator.wal.files import DirectoryLock, OsFilesystem
 from cloudless.core.model import Role, RoleBinding, User
 from cloudless.errors import Conflict, Corrupt, FailedPrecondition, InvalidArgument
@@ -223,6 +224,8 @@ async def first_admin(
         return None
     if ADMIN not in store.snapshot.state.users:
         await _first_policies(store)
+        if config.backup.default_protection:  # a restored fabric has its first admin, and keeps its own choice
+            await store.propose(SetDefaultProtection(copies=True), actor="system/bootstrap")
         await store.propose(
             PutUser(User(name=ADMIN, bindings=(RoleBinding(Role.ADMIN, EVERYWHERE),))), actor="system/bootstrap"
         )

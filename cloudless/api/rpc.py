@@ -41,6 +41,7 @@ if TYPE_CHECKING:
     from cloudless.api.v1 import object_pb2
     from cloudless.api.v1 import policy_pb2
     from cloudless.api.v1 import problem_pb2
+    from cloudless.api.v1 import protection_pb2
     from cloudless.api.v1 import quota_pb2
     from cloudless.api.v1 import recovery_copy_pb2
     from cloudless.api.v1 import release_pb2
@@ -186,6 +187,7 @@ GetNodeUsageHistory: Unary[usage_pb2.GetNodeUsageHistoryRequest, usage_pb2.GetNo
 GetObject: Unary[object_pb2.GetObjectRequest, object_pb2.GetObjectResponse] = Unary("object_pb2", "Object", "GetObject")
 GetPath: Unary[control_pb2.GetPathRequest, control_pb2.GetPathResponse] = Unary("control_pb2", "Node", "GetPath")
 GetPolicy: Unary[policy_pb2.GetPolicyRequest, policy_pb2.GetPolicyResponse] = Unary("policy_pb2", "Policy", "GetPolicy")
+GetProtection: Unary[protection_pb2.GetProtectionRequest, protection_pb2.GetProtectionResponse] = Unary("protection_pb2", "Protection", "GetProtection")
 GetPullCredentials: Unary[session_pb2.GetPullCredentialsRequest, session_pb2.GetPullCredentialsResponse] = Unary("session_pb2", "Session", "GetPullCredentials")
 GetQuota: Unary[quota_pb2.GetQuotaRequest, quota_pb2.GetQuotaResponse] = Unary("quota_pb2", "Quota", "GetQuota")
 GetReplica: Unary[control_pb2.GetReplicaRequest, control_pb2.GetReplicaResponse] = Unary("control_pb2", "Workload", "GetReplica")
@@ -302,6 +304,7 @@ PutArtifact: Unary[artifact_pb2.PutArtifactRequest, artifact_pb2.PutArtifactResp
 PutAutoscaler: Unary[autoscaler_pb2.PutAutoscalerRequest, autoscaler_pb2.PutAutoscalerResponse] = Unary("autoscaler_pb2", "Autoscaler", "PutAutoscaler", write=True)
 PutBucket: Unary[bucket_pb2.PutBucketRequest, bucket_pb2.PutBucketResponse] = Unary("bucket_pb2", "Bucket", "PutBucket", write=True)
 PutConfigMap: Unary[configmap_pb2.PutConfigMapRequest, configmap_pb2.PutConfigMapResponse] = Unary("configmap_pb2", "ConfigMap", "PutConfigMap", write=True)
+PutDefaultProtection: Unary[protection_pb2.PutDefaultProtectionRequest, protection_pb2.PutDefaultProtectionResponse] = Unary("protection_pb2", "Protection", "PutDefaultProtection", write=True)
 PutDisruptionBudget: Unary[disruptionbudget_pb2.PutDisruptionBudgetRequest, disruptionbudget_pb2.PutDisruptionBudgetResponse] = Unary("disruptionbudget_pb2", "DisruptionBudget", "PutDisruptionBudget", write=True)
 PutHostGrant: Unary[hostgrant_pb2.PutHostGrantRequest, hostgrant_pb2.PutHostGrantResponse] = Unary("hostgrant_pb2", "HostGrant", "PutHostGrant", write=True)
 PutIngress: Unary[ingress_pb2.PutIngressRequest, ingress_pb2.PutIngressResponse] = Unary("ingress_pb2", "Ingress", "PutIngress", write=True)

@@ -152,6 +152,9 @@ class BackupConfig:
         "Directory for scheduled backups, which contain the fabric's keys; empty: DATA_DIR/backups.",
         kinds.FOLDER,
     )
+    default_protection: bool = setting(
+        True, "Give the volumes of a new fabric a standby and snapshots; later, use `cloudlessctl backup defaults`."
+    )
     s3: BackupS3Config = BackupS3Config()
     recovery: BackupRecoveryConfig = BackupRecoveryConfig()
 

@@ -2,6 +2,7 @@
 
 persistent  the Volume kind: the commands and RPCs of users
 core        pure rules that the scheduler, the reconciler and apply share
+protection  the fabric's default: a standby and snapshots for every volume
 schedules   the SnapshotSchedule kind: a default for the volumes of a namespace or an app
 snapshots   the VolumeSnapshot kind, and the leader's loop for snapshots, moves, restores and failovers
 
@@ -28,7 +29,7 @@ def _loops(backend: Backend) -> list[Loop]:
 
 
 SUBSYSTEM: Final = Subsystem(
-    state=("persistent", "schedules", "snapshots"),
-    api=("persistent", "schedules", "snapshots"),
+    state=("persistent", "protection", "schedules", "snapshots"),
+    api=("persistent", "protection", "schedules", "snapshots"),
     loops=_loops,
 )

@@ -76,7 +76,7 @@ EXPECTED = {
         TransferLeadership RotateMasterKey GetMasterKeyInfo MigrateMasterKey GetAuthorityStatus ExportAuditLog
         PutHostGrant DeleteHostGrant PutQuota DeleteQuota ResumeCollection SetLogArchive
         UploadRelease DownloadRelease PlanUpgrade StartUpgrade CancelUpgrade CreateToken
-        PutNotificationChannel DeleteNotificationChannel TestNotificationChannel
+        PutNotificationChannel DeleteNotificationChannel TestNotificationChannel PutDefaultProtection
     """,
     "admin* certificate": """
         PutUser AddCoordinator Backup RotateAuthority FinishAuthorityRotation AbortAuthorityRotation
@@ -84,7 +84,7 @@ EXPECTED = {
     """,
     "user": """
         WhoAmI CanI GetLogArchive ListApiTokens RevokeApiToken EndConsoleSessions GetStatus ServerReflectionInfo
-        AddAccessDevice ListAccessDevices RevokeAccessDevice
+        AddAccessDevice ListAccessDevices RevokeAccessDevice GetProtection
     """,
     "user certificate": "RenewUserCertificate CreateApiToken",
     "user node": "ListCoordinators Check Watch",

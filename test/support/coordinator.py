@@ -180,6 +180,7 @@ def coordinator_config(directory: Path, **changes: Any) -> CoordinatorConfig:
         "identity__trust_domain": TRUST_DOMAIN,
         "listen__member": "127.0.0.1:0",
         "metrics__listen": "",
+        "backup__default_protection": False,
         **changes,
     }
     return settings.build(CoordinatorConfig, {tuple(name.split("__")): value for name, value in values.items()})

@@ -73,7 +73,7 @@ TRANSFER_PHASE_DONE: TransferPhase
 TRANSFER_PHASE_FAILED: TransferPhase
 
 class VolumeSpec(_message.Message):
-    __slots__ = ("size_bytes", "node", "snapshots", "source", "failover", "on_drain", "standby")
+    __slots__ = ("size_bytes", "node", "snapshots", "source", "failover", "on_drain", "standby", "protection")
     SIZE_BYTES_FIELD_NUMBER: _ClassVar[int]
     NODE_FIELD_NUMBER: _ClassVar[int]
     SNAPSHOTS_FIELD_NUMBER: _ClassVar[int]
@@ -81,6 +81,7 @@ class VolumeSpec(_message.Message):
     FAILOVER_FIELD_NUMBER: _ClassVar[int]
     ON_DRAIN_FIELD_NUMBER: _ClassVar[int]
     STANDBY_FIELD_NUMBER: _ClassVar[int]
+    PROTECTION_FIELD_NUMBER: _ClassVar[int]
     size_bytes: int
     node: str
     snapshots: SnapshotPolicy
@@ -88,7 +89,8 @@ class VolumeSpec(_message.Message):
     failover: FailoverPolicy
     on_drain: str
     standby: StandbyPolicy
-    def __init__(self, size_bytes: _Optional[int] = ..., node: _Optional[str] = ..., snapshots: _Optional[_Union[SnapshotPolicy, _Mapping]] = ..., source: _Optional[_Union[VolumeSource, _Mapping]] = ..., failover: _Optional[_Union[FailoverPolicy, _Mapping]] = ..., on_drain: _Optional[str] = ..., standby: _Optional[_Union[StandbyPolicy, _Mapping]] = ...) -> None: ...
+    protection: str
+    def __init__(self, size_bytes: _Optional[int] = ..., node: _Optional[str] = ..., snapshots: _Optional[_Union[SnapshotPolicy, _Mapping]] = ..., source: _Optional[_Union[VolumeSource, _Mapping]] = ..., failover: _Optional[_Union[FailoverPolicy, _Mapping]] = ..., on_drain: _Optional[str] = ..., standby: _Optional[_Union[StandbyPolicy, _Mapping]] = ..., protection: _Optional[str] = ...) -> None: ...
 
 class StandbyPolicy(_message.Message):
     __slots__ = ("node", "interval_ms")

@@ -14,6 +14,7 @@ from cloudless.core.syntax.quantity import format_bytes
 from cloudless.core.violations import Violation, bounded
 
 VOLUME_BYTES_MIN: Final = 16 * 2**20  # a journalled file system needs part of this space
+NO_PROTECTION: Final = "none"  # a value of a volume's `protection`
 VOLUME_BYTES_MAX: Final = 64 * 2**40
 START_MAX: Final = 1_000_000
 ORDINALS_MAX: Final = 1_000  # each placement is checked against all replicas of its workload
@@ -66,3 +67,8 @@ def ordinal_name_violations(name: str, spec: WorkloadSpec) -> Iterator[Violation
         if len(name) > longest:
             what = "the name leaves no room for the ordinal in the names of its replicas"
             yield Violation("metadata.name", what, f"use at most {longest} characters")
+
+
+def protection_violations(protection: str, path: str) -> Iterator[Violation]:
+    if protection not in ("", "default", NO_PROTECTION):
+        yield Violation(path, f"{protection[:40]!r} is not known", f"use default or {NO_PROTECTION}")

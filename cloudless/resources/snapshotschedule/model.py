@@ -12,6 +12,7 @@ from cloudless.core.violations import Violation
 from cloudless.resources.volume.policy import SnapshotPolicy, policy_violations
 
 TAKEN_BY: Final = "cloudless.dev/snapshot-schedule"  # label of a snapshot: the schedule that took it
+DEFAULT: Final = "fabric.default"  # stands for the fabric's default protection; no schedule can have this name
 EXEMPT: Final = "cloudless.dev/skip-snapshots"  # label of a volume: with `true`, no SnapshotSchedule applies to it
 
 

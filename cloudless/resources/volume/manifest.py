@@ -33,6 +33,7 @@ class VolumeManifest(Document):
             "failover": "Continues from the standby or the latest snapshot when the node is away. Off when left out.",
             "on_drain": "move takes the volume along when its node is drained; stay leaves it. move when left out.",
             "standby": "Keeps a current copy on another node, for fast failovers and drains; {} uses the defaults.",
+            "protection": "none exempts it from the fabric's default standby and snapshots. default when left out.",
         },
         StandbyPolicy: {
             "node": "Node to keep the standby on; when left out, the most stable one that fits.",

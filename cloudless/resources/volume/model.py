@@ -9,7 +9,8 @@ from typing import Annotated, Any, Final
 
 from cloudless.core.fields import quantity
 from cloudless.core.quick import quick_frozen
-from cloudless.core.rules.stateful import volume_size_violations
+from cloudless.core.rules.stateful import NO_PROTECTION as NO_PROTECTION
+from cloudless.core.rules.stateful import protection_violations, volume_size_violations
 from cloudless.core.rules.validation import validate_metadata, validate_name
 from cloudless.core.since import Since
 from cloudless.core.spec import Metadata
@@ -34,6 +35,7 @@ class VolumeSpec:
     failover: FailoverPolicy | None = None
     on_drain: str = ""
     standby: Annotated[StandbyPolicy | None, Since(17)] = None
+    protection: Annotated[str, Since(18)] = ""
 
 
 class VolumePhase(StrEnum):
@@ -108,6 +110,7 @@ def validate_volume(metadata: Metadata, spec: VolumeSpec) -> Iterator[Violation]
         yield from validate_name(spec.node, "spec.node")
     if spec.on_drain not in ("", MOVE, STAY):
         yield Violation("spec.onDrain", f"{spec.on_drain[:40]!r} is not known", f"use {MOVE} or {STAY}")
+    yield from protection_violations(spec.protection, "spec.protection")
     yield from policy_violations(spec.snapshots, spec.source, spec.failover)
     if spec.standby is not None:
         yield from standby_violations(spec.standby)

@@ -1,7 +1,8 @@
-"""Decides which snapshot policy a volume follows: its own, that of its app, or that of its namespace."""
+"""Decides which snapshot policy a volume follows: its own, that of its app or namespace, or the fabric's default."""
 
 from __future__ import annotations
 
+import zlib
 from collections.abc import Mapping
 from typing import Final
 
@@ -9,14 +10,17 @@ from cloudless.coordinator.core.persistent import Map
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.core.table import Key, Table
 from cloudless.coordinator.volumes.core.inventory import grouped, mounting
+from cloudless.coordinator.volumes.core.protection import is_covered
 from cloudless.core.remembered import remembered
 from cloudless.core.replacing import replace
+from cloudless.core.spec import Metadata
 from cloudless.core.syntax.labels import APP, COMPOSE_PROJECT
-from cloudless.resources.snapshotschedule.model import EXEMPT, SnapshotSchedule
+from cloudless.resources.snapshotschedule.model import DEFAULT, EXEMPT, SnapshotSchedule, SnapshotScheduleSpec
 from cloudless.resources.volume.model import PersistentVolume
 from cloudless.resources.volume.policy import SnapshotPolicy
 
 SCHEDULES: Final = Table(kind="snapshotschedule", record=SnapshotSchedule, field="snapshotschedules", since=11)
+DEFAULT_RECENT: Final = 3  # default snapshots that are kept of the last hours
 
 
 @remembered
@@ -33,12 +37,28 @@ def schedules_in(state: State, namespace: str) -> tuple[SnapshotSchedule, ...]:
 def followed_by(state: State, volume: PersistentVolume) -> SnapshotSchedule | None:
     """None if the volume has a schedule of its own, or none at all."""
     own, schedules = volume.spec.snapshots, schedules_in(state, volume.metadata.namespace)
-    if not schedules or (own and own.schedule) or volume.metadata.labels.get(EXEMPT) == "true":
+    if (own and own.schedule) or volume.metadata.labels.get(EXEMPT) == "true":
         return None
     if volume.status.copy_of or volume.status.kept_from:
         return None
-    apps = _apps_of(state, volume) if schedules[0].spec.app else set()
-    return next((each for each in schedules if not each.spec.app or each.spec.app in apps), None)
+    apps = _apps_of(state, volume) if schedules and schedules[0].spec.app else set()
+    found = next((each for each in schedules if not each.spec.app or each.spec.app in apps), None)
+    return found or _fabric_default(state, volume)
+
+
+def _fabric_default(state: State, volume: PersistentVolume) -> SnapshotSchedule | None:
+    """Hourly. Each volume has a minute of its own, so that a node's snapshots do not all begin at once."""
+    if not is_covered(state, volume):
+        return None
+    minute = zlib.crc32(f"{volume.metadata.namespace}/{volume.metadata.name}".encode()) % 60
+    policy = SnapshotPolicy(schedule=f"{minute} * * * *", keep=DEFAULT_RECENT)
+    return SnapshotSchedule(Metadata(DEFAULT, volume.metadata.namespace), SnapshotScheduleSpec(snapshots=policy))
+
+
+def is_default_local(state: State, volume: PersistentVolume) -> bool:
+    """Whether its scheduled snapshots are the fabric's default ones, and go into the fabric's own object store."""
+    followed = followed_by(state, volume)
+    return followed is not None and followed.metadata.name == DEFAULT and policy_of(state, volume).destination is None
 
 
 def policy_of(state: State, volume: PersistentVolume) -> SnapshotPolicy:

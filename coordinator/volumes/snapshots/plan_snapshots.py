@@ -10,7 +10,7 @@ from cloudless.coordinator.core.commands import Command
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.core.table import Key
 from cloudless.coordinator.volumes.core.inventory import volumes_on
-from cloudless.coordinator.volumes.core.schedules import followed_by, policy_of
+from cloudless.coordinator.volumes.core.schedules import followed_by, is_default_local, policy_of
 from cloudless.coordinator.volumes.core.snapshots import (
     SNAPSHOTS,
     capture_obstacle,
@@ -22,6 +22,7 @@ from cloudless.coordinator.volumes.core.snapshots import (
     stored_in,
     wanted_snapshots,
 )
+from cloudless.coordinator.volumes.core.standbys import standbys_of
 from cloudless.coordinator.volumes.snapshots import commands as c
 from cloudless.coordinator.volumes.snapshots import key_holders
 from cloudless.coordinator.volumes.snapshots.checks import plan_check
@@ -78,6 +79,8 @@ def _scheduled(state: State, volume: PersistentVolume, deadlines: Deadlines) -> 
     """The first one is due at once. Several that were missed become one."""
     schedule, now_ms = schedule_of(policy_of(state, volume)), deadlines.now_ms
     if schedule is None or volume.status.phase is not VolumePhase.READY:
+        return
+    if is_default_local(state, volume) and not standbys_of(state, volume):
         return
     begun = (
         s.status.started_at_ms for s in own_snapshots(state, volume) if s.status.trigger is SnapshotTrigger.SCHEDULE

@@ -13,6 +13,7 @@ from cloudless.coordinator.core import commands as c
 from cloudless.coordinator.fsm.apply.imports import RecordImport
 from cloudless.coordinator.network.ingress.state import DeleteIngress, PutIngress
 from cloudless.coordinator.volumes.persistent.state import PutVolume
+from cloudless.coordinator.volumes.protection.state import SetDefaultProtection
 from cloudless.coordinator.volumes.snapshots.commands import BeginVolumeSnapshot, PutVolumeSnapshot, RecordVolumeTask
 from cloudless.core import model as m
 from cloudless.core import spec as s
@@ -117,6 +118,9 @@ def commands() -> Iterator[tuple[str, c.Command]]:
         yield admin, RecordImport("docker.io/library/a:1", "amd64", f"sha256:{content * 64}", "", {content: "amd64"})
     spread = replace(shared, placement=s.Placement(spread=(s.SpreadConstraint("node", 1),)))
     yield admin, c.PutWorkload(s.Metadata("spread", "shop"), spread)
+
+    yield admin, SetDefaultProtection(copies=True)
+    yield admin, PutVolume(s.Metadata("cache", "shop"), VolumeSpec(protection="none"))
 
 
 def _db(image: str) -> c.PutWorkload:

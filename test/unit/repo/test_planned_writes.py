@@ -33,7 +33,7 @@ DIRECT = {
         "backup/fence.py": 1,
         "backup/restore.py": 2,
         "backup/schedule.py": 1,
-        "bootstrap.py": 2,
+        "bootstrap.py": 3,
         "cluster/ca_rotation.py": 1,
         "cluster/member_certificates.py": 2,
         "cluster/readiness.py": 1,

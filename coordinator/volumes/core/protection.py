@@ -1,0 +1,40 @@
+"""The fabric's default protection, and the volumes that it covers."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from cloudless.coordinator.core.state import State
+from cloudless.coordinator.core.table import Table
+from cloudless.core.quick import quick_frozen
+from cloudless.core.spec import Metadata
+from cloudless.resources.volume.model import NO_PROTECTION, PersistentVolume
+
+SCHEMA: Final = 18
+
+
+@quick_frozen
+class FabricProtection:
+    """A fabric that an earlier release created has no record, until an administrator decides."""
+
+    metadata: Metadata = Metadata("fabric", "")
+    revision: int = 0
+    copies: bool | None = None  # whether volumes get a standby and snapshots by default; None: nobody has decided
+
+
+PROTECTION: Final = Table(kind="fabric-protection", record=FabricProtection, field="fabric_protection", since=12)
+_UNDECIDED: Final = FabricProtection()
+
+
+def protection_of(state: State) -> FabricProtection:
+    return state.table(FabricProtection).get(PROTECTION.key(_UNDECIDED), _UNDECIDED)
+
+
+def takes_defaults(volume: PersistentVolume) -> bool:
+    """Whether the fabric's defaults apply to the volume, if there are any."""
+    return volume.spec.protection != NO_PROTECTION and not (volume.status.copy_of or volume.status.kept_from)
+
+
+def is_covered(state: State, volume: PersistentVolume) -> bool:
+    """Whether it gets default copies, where a node can keep them."""
+    return bool(protection_of(state).copies) and takes_defaults(volume)

@@ -1,0 +1,1 @@
+"""The fabric's default protection: its command and its RPC."""

@@ -1,0 +1,35 @@
+"""ProtectionService."""
+
+from __future__ import annotations
+
+from typing import Any, Final
+
+from cloudless.api.v1 import protection_pb2 as pb
+from cloudless.coordinator.rpc.access import ANY_USER, CLUSTER_ADMIN
+from cloudless.coordinator.rpc.backend import BaseHandlers
+from cloudless.coordinator.rpc.method import READ, WRITE, Method, Servicer
+from cloudless.coordinator.volumes.core.protection import protection_of
+from cloudless.coordinator.volumes.protection.state import SetDefaultProtection
+
+
+class Protection(BaseHandlers):
+    async def GetProtection(self, request: pb.GetProtectionRequest, context: Any) -> pb.GetProtectionResponse:
+        return pb.GetProtectionResponse(copies=protection_of(self._backend.state).copies)
+
+    async def PutDefaultProtection(
+        self, request: pb.PutDefaultProtectionRequest, context: Any
+    ) -> pb.PutDefaultProtectionResponse:
+        result = await self._backend.write(SetDefaultProtection(request.copies))
+        return pb.PutDefaultProtectionResponse(changed=result.changed)
+
+
+SERVICERS: Final = (
+    Servicer(
+        pb.DESCRIPTOR.services_by_name["ProtectionService"],
+        Protection,
+        (
+            Method("GetProtection", ANY_USER, READ, "GET /v1/protection"),
+            Method("PutDefaultProtection", CLUSTER_ADMIN, WRITE, "PUT /v1/protection/defaults"),
+        ),
+    ),
+)
