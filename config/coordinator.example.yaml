@@ -88,6 +88,8 @@ backup:
   keep: 5
   # Directory for scheduled backups, which contain the fabric's keys; empty: DATA_DIR/backups.
   directory: ""
+  # Give the volumes of a new fabric a standby and snapshots; later, use `cloudlessctl backup defaults`.
+  default_protection: true
 
   s3:
     # URL of the S3 endpoint; empty: backups are not uploaded.
