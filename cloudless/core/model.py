@@ -15,6 +15,7 @@ from cloudless.core.quick import quick_frozen
 from cloudless.core.since import Since, members_since
 from cloudless.core.sleep import WorkloadSleep
 from cloudless.core.spec import Metadata, Protocol, ResourceAmounts, TaintEffect, WorkloadSpec
+from cloudless.core.storage.volume_locations import VolumeDirectory, VolumeShare
 
 
 class DeviceClass(StrEnum):
@@ -642,6 +643,9 @@ class AssignedVolume:
     restoring: bool = False  # it is being filled from a snapshot, and no replica may use it yet
     importing: bool = False  # with `create`: replicas wait from the beginning until an import has ended
     thin: bool = False  # it belongs in the node's pool, and `size_bytes` is no limit
+    directory: VolumeDirectory | None = None
+    share: VolumeShare | None = None
+    disk: str = ""  # not empty: it is created below this directory
 
 
 class VolumePresence(StrEnum):

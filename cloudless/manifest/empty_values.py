@@ -95,6 +95,8 @@ REPLACED: Final[Mapping[str, str]] = {
     # Storage
     **_each("the rule removes nothing by it", "ExpiryRule.after ExpiryRule.noncurrentAfter ExpiryRule.uploadsAfter"),
     "VolumeSpec.node": "the first replica's node gets the volume",
+    "VolumeSpec.disk": "the volume is in the node's data directory",
+    "VolumeShare.secret": "an SMB share is mounted as a guest",
     "VolumeSpec.onDrain": "a drain moves the volume",
     "StandbyPolicy.node": "the coordinator chooses the node",
     "StandbyPolicy.interval": "the changes are sent every minute",

@@ -601,6 +601,30 @@ class VolumeAttachment(_message.Message):
     epoch: int
     def __init__(self, name: _Optional[str] = ..., volume: _Optional[str] = ..., uid: _Optional[str] = ..., epoch: _Optional[int] = ...) -> None: ...
 
+class VolumeDirectory(_message.Message):
+    __slots__ = ("path", "read_only")
+    PATH_FIELD_NUMBER: _ClassVar[int]
+    READ_ONLY_FIELD_NUMBER: _ClassVar[int]
+    path: str
+    read_only: bool
+    def __init__(self, path: _Optional[str] = ..., read_only: bool = ...) -> None: ...
+
+class VolumeShare(_message.Message):
+    __slots__ = ("type", "server", "path", "options", "secret", "read_only")
+    TYPE_FIELD_NUMBER: _ClassVar[int]
+    SERVER_FIELD_NUMBER: _ClassVar[int]
+    PATH_FIELD_NUMBER: _ClassVar[int]
+    OPTIONS_FIELD_NUMBER: _ClassVar[int]
+    SECRET_FIELD_NUMBER: _ClassVar[int]
+    READ_ONLY_FIELD_NUMBER: _ClassVar[int]
+    type: str
+    server: str
+    path: str
+    options: _containers.RepeatedScalarFieldContainer[str]
+    secret: str
+    read_only: bool
+    def __init__(self, type: _Optional[str] = ..., server: _Optional[str] = ..., path: _Optional[str] = ..., options: _Optional[_Iterable[str]] = ..., secret: _Optional[str] = ..., read_only: bool = ...) -> None: ...
+
 class VolumeObservation(_message.Message):
     __slots__ = ("uid", "namespace", "name", "presence", "size_bytes", "used_bytes", "epoch", "message", "thin")
     UID_FIELD_NUMBER: _ClassVar[int]

@@ -73,7 +73,7 @@ TRANSFER_PHASE_DONE: TransferPhase
 TRANSFER_PHASE_FAILED: TransferPhase
 
 class VolumeSpec(_message.Message):
-    __slots__ = ("size_bytes", "node", "snapshots", "source", "failover", "on_drain", "standby", "protection")
+    __slots__ = ("size_bytes", "node", "snapshots", "source", "failover", "on_drain", "standby", "protection", "directory", "share", "disk")
     SIZE_BYTES_FIELD_NUMBER: _ClassVar[int]
     NODE_FIELD_NUMBER: _ClassVar[int]
     SNAPSHOTS_FIELD_NUMBER: _ClassVar[int]
@@ -82,6 +82,9 @@ class VolumeSpec(_message.Message):
     ON_DRAIN_FIELD_NUMBER: _ClassVar[int]
     STANDBY_FIELD_NUMBER: _ClassVar[int]
     PROTECTION_FIELD_NUMBER: _ClassVar[int]
+    DIRECTORY_FIELD_NUMBER: _ClassVar[int]
+    SHARE_FIELD_NUMBER: _ClassVar[int]
+    DISK_FIELD_NUMBER: _ClassVar[int]
     size_bytes: int
     node: str
     snapshots: SnapshotPolicy
@@ -90,7 +93,10 @@ class VolumeSpec(_message.Message):
     on_drain: str
     standby: StandbyPolicy
     protection: str
-    def __init__(self, size_bytes: _Optional[int] = ..., node: _Optional[str] = ..., snapshots: _Optional[_Union[SnapshotPolicy, _Mapping]] = ..., source: _Optional[_Union[VolumeSource, _Mapping]] = ..., failover: _Optional[_Union[FailoverPolicy, _Mapping]] = ..., on_drain: _Optional[str] = ..., standby: _Optional[_Union[StandbyPolicy, _Mapping]] = ..., protection: _Optional[str] = ...) -> None: ...
+    directory: _types_pb2.VolumeDirectory
+    share: _types_pb2.VolumeShare
+    disk: str
+    def __init__(self, size_bytes: _Optional[int] = ..., node: _Optional[str] = ..., snapshots: _Optional[_Union[SnapshotPolicy, _Mapping]] = ..., source: _Optional[_Union[VolumeSource, _Mapping]] = ..., failover: _Optional[_Union[FailoverPolicy, _Mapping]] = ..., on_drain: _Optional[str] = ..., standby: _Optional[_Union[StandbyPolicy, _Mapping]] = ..., protection: _Optional[str] = ..., directory: _Optional[_Union[_types_pb2.VolumeDirectory, _Mapping]] = ..., share: _Optional[_Union[_types_pb2.VolumeShare, _Mapping]] = ..., disk: _Optional[str] = ...) -> None: ...
 
 class StandbyPolicy(_message.Message):
     __slots__ = ("node", "interval_ms")
@@ -290,7 +296,7 @@ class VolumeWriter(_message.Message):
     def __init__(self, workload: _Optional[str] = ..., references: _Optional[_Iterable[str]] = ..., image_digests: _Optional[_Mapping[str, str]] = ..., failed: bool = ...) -> None: ...
 
 class VolumeStatus(_message.Message):
-    __slots__ = ("phase", "node_id", "uid", "epoch", "size_bytes", "node_size_bytes", "used_bytes", "message", "attachments", "transfer", "fill", "history", "copy_of", "kept_from", "scheduled_until_ms", "found_epoch", "thin", "sync", "standby", "left_by", "schedule", "snapshots", "check")
+    __slots__ = ("phase", "node_id", "uid", "epoch", "size_bytes", "node_size_bytes", "used_bytes", "message", "attachments", "transfer", "fill", "history", "copy_of", "kept_from", "scheduled_until_ms", "found_epoch", "thin", "sync", "standby", "left_by", "disk", "schedule", "snapshots", "check")
     PHASE_FIELD_NUMBER: _ClassVar[int]
     NODE_ID_FIELD_NUMBER: _ClassVar[int]
     UID_FIELD_NUMBER: _ClassVar[int]
@@ -311,6 +317,7 @@ class VolumeStatus(_message.Message):
     SYNC_FIELD_NUMBER: _ClassVar[int]
     STANDBY_FIELD_NUMBER: _ClassVar[int]
     LEFT_BY_FIELD_NUMBER: _ClassVar[int]
+    DISK_FIELD_NUMBER: _ClassVar[int]
     SCHEDULE_FIELD_NUMBER: _ClassVar[int]
     SNAPSHOTS_FIELD_NUMBER: _ClassVar[int]
     CHECK_FIELD_NUMBER: _ClassVar[int]
@@ -334,10 +341,11 @@ class VolumeStatus(_message.Message):
     sync: VolumeSync
     standby: StandbyStatus
     left_by: _containers.RepeatedCompositeFieldContainer[VolumeWriter]
+    disk: str
     schedule: str
     snapshots: SnapshotPolicy
     check: _volume_task_pb2.SnapshotCheck
-    def __init__(self, phase: _Optional[_Union[VolumePhase, str]] = ..., node_id: _Optional[str] = ..., uid: _Optional[str] = ..., epoch: _Optional[int] = ..., size_bytes: _Optional[int] = ..., node_size_bytes: _Optional[int] = ..., used_bytes: _Optional[int] = ..., message: _Optional[str] = ..., attachments: _Optional[_Iterable[str]] = ..., transfer: _Optional[_Union[VolumeTransfer, _Mapping]] = ..., fill: _Optional[_Union[VolumeFill, _Mapping]] = ..., history: _Optional[str] = ..., copy_of: _Optional[str] = ..., kept_from: _Optional[str] = ..., scheduled_until_ms: _Optional[int] = ..., found_epoch: _Optional[int] = ..., thin: bool = ..., sync: _Optional[_Union[VolumeSync, _Mapping]] = ..., standby: _Optional[_Union[StandbyStatus, _Mapping]] = ..., left_by: _Optional[_Iterable[_Union[VolumeWriter, _Mapping]]] = ..., schedule: _Optional[str] = ..., snapshots: _Optional[_Union[SnapshotPolicy, _Mapping]] = ..., check: _Optional[_Union[_volume_task_pb2.SnapshotCheck, _Mapping]] = ...) -> None: ...
+    def __init__(self, phase: _Optional[_Union[VolumePhase, str]] = ..., node_id: _Optional[str] = ..., uid: _Optional[str] = ..., epoch: _Optional[int] = ..., size_bytes: _Optional[int] = ..., node_size_bytes: _Optional[int] = ..., used_bytes: _Optional[int] = ..., message: _Optional[str] = ..., attachments: _Optional[_Iterable[str]] = ..., transfer: _Optional[_Union[VolumeTransfer, _Mapping]] = ..., fill: _Optional[_Union[VolumeFill, _Mapping]] = ..., history: _Optional[str] = ..., copy_of: _Optional[str] = ..., kept_from: _Optional[str] = ..., scheduled_until_ms: _Optional[int] = ..., found_epoch: _Optional[int] = ..., thin: bool = ..., sync: _Optional[_Union[VolumeSync, _Mapping]] = ..., standby: _Optional[_Union[StandbyStatus, _Mapping]] = ..., left_by: _Optional[_Iterable[_Union[VolumeWriter, _Mapping]]] = ..., disk: _Optional[str] = ..., schedule: _Optional[str] = ..., snapshots: _Optional[_Union[SnapshotPolicy, _Mapping]] = ..., check: _Optional[_Union[_volume_task_pb2.SnapshotCheck, _Mapping]] = ...) -> None: ...
 
 class PersistentVolume(_message.Message):
     __slots__ = ("metadata", "spec", "revision", "created_at_ms", "updated_at_ms", "status", "deleting")

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
+from cloudless.core.storage.volume_locations import VolumeDirectory, VolumeShare
 from cloudless.core.storage.volume_tasks import SnapshotHook
 from cloudless.resources import registered
 from cloudless.resources.document import Document
@@ -34,6 +35,21 @@ class VolumeManifest(Document):
             "on_drain": "move takes the volume along when its node is drained; stay leaves it. move when left out.",
             "standby": "Keeps a current copy on another node, for fast failovers and drains; {} uses the defaults.",
             "protection": "none exempts it from the fabric's default standby and snapshots. default when left out.",
+            "directory": "An existing directory of the node to use. Cloudless never deletes its files.",
+            "share": "An NFS export or an SMB share to mount. Cloudless never deletes its files.",
+            "disk": "A directory on another disk of the node, such as /mnt/hdd, in which the volume is created.",
+        },
+        VolumeDirectory: {
+            "path": "Absolute path of the directory on the node.",
+            "read_only": "No replica can write to it, whatever its mount says.",
+        },
+        VolumeShare: {
+            "type": "nfs or smb.",
+            "server": "Host name or IP address of the server, as the node reaches it.",
+            "path": "The NFS export, or /SHARE or /SHARE/DIRECTORY for SMB.",
+            "options": "Mount options, such as vers=4.1 or uid=1000. Only common ones are allowed.",
+            "secret": "For SMB, a Secret with username, password and optionally domain. When left out, a guest.",
+            "read_only": "No replica can write to it, whatever its mount says.",
         },
         StandbyPolicy: {
             "node": "Node to keep the standby on; when left out, the most stable one that fits.",

@@ -14,8 +14,10 @@ from cloudless.core.rules.stateful import protection_violations, volume_size_vio
 from cloudless.core.rules.validation import validate_metadata, validate_name
 from cloudless.core.since import Since
 from cloudless.core.spec import Metadata
+from cloudless.core.storage.volume_locations import VolumeDirectory, VolumeShare
 from cloudless.core.storage.volume_tasks import SnapshotCheck
 from cloudless.core.violations import Violation
+from cloudless.resources.volume.location import location_violations
 from cloudless.resources.volume.policy import FailoverPolicy, SnapshotPolicy, VolumeSource, policy_violations
 from cloudless.resources.volume.standby import StandbyPolicy, StandbyStatus, VolumeSync, standby_violations
 from cloudless.resources.volume.transfer import VolumeFill, VolumeTransfer
@@ -36,6 +38,9 @@ class VolumeSpec:
     on_drain: str = ""
     standby: Annotated[StandbyPolicy | None, Since(17)] = None
     protection: Annotated[str, Since(18)] = ""
+    directory: Annotated[VolumeDirectory | None, Since(18)] = None
+    share: Annotated[VolumeShare | None, Since(18)] = None
+    disk: Annotated[str, Since(18)] = ""
 
 
 class VolumePhase(StrEnum):
@@ -79,6 +84,7 @@ class VolumeStatus:
     sync: Annotated[VolumeSync | None, Since(17)] = None  # of a copy that is filled from node to node
     standby: Annotated[StandbyStatus | None, Since(17)] = None
     left_by: Annotated[tuple[VolumeWriter, ...], Since(18)] = ()  # from a deletion, until another image attaches it
+    disk: Annotated[str, Since(18)] = ""  # the directory below which this copy lies; empty: the node's data directory
     # Computed when read.
     schedule: Annotated[str, Since(17)] = ""  # the SnapshotSchedule that it follows
     snapshots: Annotated[SnapshotPolicy | None, Since(17)] = None  # with `schedule`: the policy that applies
@@ -96,6 +102,19 @@ class PersistentVolume:
     deleting: bool = False  # until its node confirms that the data is gone
 
 
+def external_location(spec: Any) -> str:
+    """The directory or share whose files the volume shows, such as /srv/media or nfs://nas/media; empty if its data is
+    Cloudless's own. Such a volume has no size, standby or failover. Takes a VolumeSpec or its message."""
+    if (share := spec.share) is not None and share.server:
+        return str(VolumeShare(share.type, share.server, share.path))
+    return str(spec.directory.path) if spec.directory is not None else ""
+
+
+def is_external(spec: Any) -> bool:
+    """Whether its data is not Cloudless's own. Takes a VolumeSpec or its message."""
+    return bool(external_location(spec))
+
+
 def full_percent(status: Any) -> int:
     """How full a nearly full volume is, otherwise 0. A thin one grows instead. Takes a VolumeStatus or its message."""
     if status.thin or not 0 < FULL_SHARE * status.node_size_bytes <= status.used_bytes:
@@ -111,6 +130,7 @@ def validate_volume(metadata: Metadata, spec: VolumeSpec) -> Iterator[Violation]
     if spec.on_drain not in ("", MOVE, STAY):
         yield Violation("spec.onDrain", f"{spec.on_drain[:40]!r} is not known", f"use {MOVE} or {STAY}")
     yield from protection_violations(spec.protection, "spec.protection")
+    yield from location_violations(spec)
     yield from policy_violations(spec.snapshots, spec.source, spec.failover)
     if spec.standby is not None:
         yield from standby_violations(spec.standby)

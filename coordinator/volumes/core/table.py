@@ -12,7 +12,15 @@ from cloudless.coordinator.volumes.core.inventory import may_be_thin
 from cloudless.core.model import Severity
 from cloudless.core.replacing import replace
 from cloudless.core.syntax.quantity import format_bytes
-from cloudless.resources.volume.model import INITIAL_BYTES, PersistentVolume, VolumePhase, VolumeSpec, VolumeStatus
+from cloudless.resources.volume.model import (
+    INITIAL_BYTES,
+    PersistentVolume,
+    VolumePhase,
+    VolumeSpec,
+    VolumeStatus,
+    external_location,
+    is_external,
+)
 from cloudless.resources.volume.thin import STEP_BYTES, size_for
 from cloudless.resources.volume.transfer import VolumeFill
 
@@ -49,7 +57,7 @@ TABLE: Final = Table(
 
 
 def pending_status(spec: VolumeSpec) -> VolumeStatus:
-    return VolumeStatus(VolumePhase.PENDING, size_bytes=spec.size_bytes or INITIAL_BYTES)
+    return VolumeStatus(VolumePhase.PENDING, size_bytes=0 if is_external(spec) else spec.size_bytes or INITIAL_BYTES)
 
 
 def bound(t: Transition, volume: PersistentVolume, node_id: str) -> PersistentVolume:
@@ -57,7 +65,13 @@ def bound(t: Transition, volume: PersistentVolume, node_id: str) -> PersistentVo
     seed = "/".join((t.state.trust_domain, str(t.index), str(t.now_ms), *TABLE.key(volume)))
     uid = hashlib.sha256(seed.encode()).hexdigest()[:32]
     volume = replace(volume, status=replace(volume.status, phase=VolumePhase.CREATING, node_id=node_id, uid=uid))
-    if not volume.spec.size_bytes and may_be_thin(t.state, t.state.nodes[node_id], volume.metadata.namespace):
+    if volume.spec.disk and volume.spec.node == node_id:
+        volume = replace(volume, status=replace(volume.status, disk=volume.spec.disk))
+    if place := external_location(volume.spec):
+        emit(t, volume, "bound", f"uses {place} on {node_id}")
+        return volume
+    sizeless = not volume.spec.size_bytes and not volume.status.disk
+    if sizeless and may_be_thin(t.state, t.state.nodes[node_id], volume.metadata.namespace):
         is_empty = volume.spec.source is None and volume.status.fill is None
         size_bytes = STEP_BYTES if is_empty else volume.status.size_bytes
         volume = replace(volume, status=replace(volume.status, thin=True, size_bytes=size_bytes))

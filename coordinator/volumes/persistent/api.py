@@ -29,6 +29,8 @@ class Volumes(KindHandlers[PersistentVolume, VolumeSpec]):
     dotted_names = True
 
     async def write(self, request: PutRequest, metadata: Metadata, spec: VolumeSpec) -> tuple[ApplyResult, State]:
+        if spec.directory or spec.share or spec.disk:
+            raise FailedPrecondition("no node can mount such a volume", reason="FeatureMissing")
         try:
             return await super().write(request, metadata, spec)
         except FailedPrecondition as error:

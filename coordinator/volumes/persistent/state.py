@@ -21,7 +21,7 @@ from cloudless.core.replacing import replace
 from cloudless.core.spec import Metadata
 from cloudless.core.syntax.quantity import format_bytes
 from cloudless.errors import FailedPrecondition, NotFound, ResourceExhausted
-from cloudless.resources.volume.model import PersistentVolume, VolumePhase, VolumeSpec, VolumeStatus
+from cloudless.resources.volume.model import PersistentVolume, VolumePhase, VolumeSpec, VolumeStatus, is_external
 
 __all__ = ["COMMANDS", "TABLE", "DeleteVolume", "PutVolume"]
 
@@ -63,8 +63,11 @@ def put_volume(t: Transition, command: PutVolume) -> ApplyResult:
         volume = replace(volume, status=_pending_status(t, volume, resource))
         if spec.node:
             node = t.state.nodes.get(spec.node)
-            sizeless = not spec.size_bytes and spec.source is None
-            demand = VolumeDemand(new_bytes=volume.status.size_bytes, namespace=metadata.namespace, sizeless=sizeless)
+            is_lent = not (spec.disk or is_external(spec))
+            sizeless = is_lent and not spec.size_bytes and spec.source is None
+            demand = VolumeDemand(
+                new_bytes=volume.status.size_bytes * is_lent, namespace=metadata.namespace, sizeless=sizeless
+            )
             _check_space(t, spec.node, demand.bytes_on(t.state, node) if node else 0, resource)
             if spec.source is not None:
                 require_snapshots(t.state.nodes[spec.node])

@@ -19,6 +19,7 @@ from cloudless.core import model as m
 from cloudless.core import spec as s
 from cloudless.core.policy import PolicySpec
 from cloudless.core.replacing import replace
+from cloudless.core.storage.volume_locations import VolumeDirectory, VolumeShare
 from cloudless.core.storage.volume_tasks import FEATURE, VolumeTaskState, VolumeTaskStatus
 from cloudless.core.syntax.labels import APP
 from cloudless.resources.app.git import AppGitState
@@ -121,6 +122,11 @@ def commands() -> Iterator[tuple[str, c.Command]]:
 
     yield admin, SetDefaultProtection(copies=True)
     yield admin, PutVolume(s.Metadata("cache", "shop"), VolumeSpec(protection="none"))
+    library = VolumeSpec(node="a", directory=VolumeDirectory("/srv/media", read_only=True))
+    yield admin, PutVolume(s.Metadata("media", "shop"), library)
+    share = VolumeShare("smb", "nas", "/photos", ("vers=3.0",), "nas", read_only=True)
+    yield admin, PutVolume(s.Metadata("photos", "shop"), VolumeSpec(share=share))
+    yield admin, PutVolume(s.Metadata("large", "shop"), VolumeSpec(2**30, "a", disk="/mnt/hdd"))
 
 
 def _db(image: str) -> c.PutWorkload:
