@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import contextlib
 import errno
+import json
 import os
 import stat
 import time
@@ -23,18 +24,25 @@ from cloudless.agent.snapshots.capture import CACHE_FILE
 from cloudless.agent.snapshots.file_cache import FileCache, file_clock_ns
 from cloudless.agent.snapshots.tree import Tree, data_ranges, punch_hole, without, write_all
 from cloudless.agent.volumes import reserve
+from cloudless.backups.repository import damage
 from cloudless.backups.repository.manifest import Entry, Parents, Piece, damaged
 from cloudless.backups.repository.progress import Progress
 from cloudless.backups.repository.repository import OtherKey, Reference, Repository
+from cloudless.core.storage.volume_tasks import PATH_LENGTH_MAX, PATHS_MAX
+from cloudless.errors import Corrupt
 from cloudless.host import linux
+from cloudless.host.files import write_private
 
+DAMAGE_FILE: Final = "restore.damage"
 _SPARE: Final = b"restore.spare"  # a directory beside the data, for files that the snapshot has under another name
 _TICK_S: Final = 0.02
 
 
-def restore(repository: Repository, top: int, work: Path, *, snapshot: Reference, progress: Progress) -> None:
-    """`top` and `work` as for `capture`. Everything is synced when it returns. Blocks. Raises CloudlessError,
-    OSError."""
+def restore(
+    repository: Repository, top: int, work: Path, *, snapshot: Reference, progress: Progress, partial: bool = False
+) -> None:
+    """`top` and `work` as for `capture`. With `partial`, an unreadable chunk costs only its files (see `damage`), which
+    `progress` names. Everything is synced when it returns. Blocks. Raises CloudlessError, OSError."""
     try:
         root = repository.root(snapshot)
     except OtherKey as error:
@@ -56,14 +64,21 @@ def restore(repository: Repository, top: int, work: Path, *, snapshot: Reference
             progress.done_bytes += sum(piece.size for piece in entry.pieces)
         restoring.remove((), _SPARE)
         progress.begin("downloading", sum(piece.size for uses in missing.values() for _, piece in uses))
-        for chunk_id, data in repository.fetch({one: uses[0][1].size for one, uses in missing.items()}, root.locations):
+        sizes, unreadable = {one: uses[0][1].size for one, uses in missing.items()}, set()
+        for chunk_id, data in (repository.salvage if partial else repository.fetch)(sizes, root.locations):
             for entry, piece in missing[chunk_id]:
-                if len(data) != piece.size:
-                    raise damaged("a chunk is listed with two sizes")
                 with opened(tree, entry) as file:
-                    write_all(file, data, piece.offset)
+                    if isinstance(data, Corrupt):
+                        punch_hole(file, piece.offset, piece.offset + piece.size)
+                        unreadable.add(chunk_id)
+                    elif len(data) != piece.size:
+                        raise damaged("a chunk is listed with two sizes")
+                    else:
+                        write_all(file, data, piece.offset)
                 progress.done_bytes += piece.size
         progress.begin("syncing")
+        aside = _mark_damaged(tree, entries, unreadable, progress)
+        write_private(work / DAMAGE_FILE, json.dumps([progress.damaged_files, progress.damaged_paths]).encode())
         for entry in reversed(entries):
             if entry.link is None:
                 set_metadata(tree, entry)
@@ -72,10 +87,29 @@ def restore(repository: Repository, top: int, work: Path, *, snapshot: Reference
         time.sleep(_TICK_S)  # so that the files' ctimes are before the barrier
         barrier_ns, inodes = file_clock_ns(), []
         for entry in entries:
-            if stat.S_ISREG(entry.mode) and entry.link is None:
+            if stat.S_ISREG(entry.mode) and entry.link is None and entry.path not in aside:
                 cache.put(status := tree.status(entry.parents, entry.name), entry.pieces, barrier_ns=barrier_ns)
                 inodes.append(status.st_ino)
         cache.save(inodes)
+
+
+def _mark_damaged(tree: Tree, entries: Sequence[Entry], unreadable: set[str], progress: Progress) -> set[Parents]:
+    """Renames the damaged files, also in `entries`. Returns their new paths."""
+    touched = damage.touched(entries, unreadable) if unreadable else []
+    taken = {entry.path for entry in entries} if touched else set()
+    progress.damaged_files = len(touched)
+    progress.damaged_paths = tuple(damage.shown(entry)[-PATH_LENGTH_MAX:] for entry in touched[:PATHS_MAX])
+    for entry in touched:
+        directory, name = tree.directory(entry.parents), damage.name_aside(entry, taken)
+        os.rename(entry.name, name, src_dir_fd=directory, dst_dir_fd=directory)
+        entry.name = name
+    return {entry.path for entry in touched}
+
+
+def recall_damage(work: Path, progress: Progress) -> None:
+    """Reports the damage of the last restore again, as after a restart of the agent. Raises OSError."""
+    with contextlib.suppress(FileNotFoundError):
+        progress.damaged_files, progress.damaged_paths = json.loads((work / DAMAGE_FILE).read_bytes())
 
 
 @dataclass(eq=False, repr=False)

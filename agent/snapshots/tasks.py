@@ -18,6 +18,7 @@ from prometheus_client import Counter, Histogram
 from cloudless.agent.core.model import ReplicaState
 from cloudless.agent.runtime_api import Runtime
 from cloudless.agent.snapshots import freezer, hook, launcher
+from cloudless.agent.snapshots.restore import recall_damage
 from cloudless.agent.snapshots.sync.rounds import Rounds
 from cloudless.agent.volumes.store import VolumeStore
 from cloudless.aio.waiting import run_to_completion
@@ -163,6 +164,8 @@ class VolumeTasks:
             if (mount := await run_to_completion(asyncio.to_thread(store.begin_restore, uid, root))) is not None:
                 await launcher.run_worker(task, location, key, mount, progress)
                 await run_to_completion(asyncio.to_thread(store.finish_restore, uid, root))
+            else:
+                await asyncio.to_thread(recall_damage, store.directory(uid), progress)
         elif task.check is not None:
             async with store.pinned(uid, name=store.describe(uid)) as data:
                 await launcher.run_worker(task, location, key, data.parent, progress)

@@ -41,7 +41,8 @@ def run(job: dict[str, Any], progress: Progress) -> None:
         return
     fcntl.flock(top, fcntl.LOCK_EX)  # the guard shares it; an earlier agent's worker may still be exiting
     if (taking := task["capture"]) is None:
-        restore(repository, top, mount.parent, snapshot=Reference(**task["restore"]["snapshot"]), progress=progress)
+        snapshot, partial = Reference(**task["restore"]["snapshot"]), task["restore"]["partial"]
+        restore(repository, top, mount.parent, snapshot=snapshot, progress=progress, partial=partial)
         return
     progress.root = capture(
         repository,

@@ -167,7 +167,7 @@ class TaskProgress(_message.Message):
     def __init__(self, step: _Optional[str] = ..., done_bytes: _Optional[int] = ..., total_bytes: _Optional[int] = ..., message: _Optional[str] = ..., advanced_at_ms: _Optional[int] = ..., reported_at_ms: _Optional[int] = ...) -> None: ...
 
 class VolumeFill(_message.Message):
-    __slots__ = ("snapshot", "id", "started_at_ms", "finished_at_ms", "failure", "progress", "snapshot_id")
+    __slots__ = ("snapshot", "id", "started_at_ms", "finished_at_ms", "failure", "progress", "snapshot_id", "damaged_files", "damaged_paths")
     SNAPSHOT_FIELD_NUMBER: _ClassVar[int]
     ID_FIELD_NUMBER: _ClassVar[int]
     STARTED_AT_MS_FIELD_NUMBER: _ClassVar[int]
@@ -175,6 +175,8 @@ class VolumeFill(_message.Message):
     FAILURE_FIELD_NUMBER: _ClassVar[int]
     PROGRESS_FIELD_NUMBER: _ClassVar[int]
     SNAPSHOT_ID_FIELD_NUMBER: _ClassVar[int]
+    DAMAGED_FILES_FIELD_NUMBER: _ClassVar[int]
+    DAMAGED_PATHS_FIELD_NUMBER: _ClassVar[int]
     snapshot: str
     id: int
     started_at_ms: int
@@ -182,7 +184,9 @@ class VolumeFill(_message.Message):
     failure: str
     progress: TaskProgress
     snapshot_id: int
-    def __init__(self, snapshot: _Optional[str] = ..., id: _Optional[int] = ..., started_at_ms: _Optional[int] = ..., finished_at_ms: _Optional[int] = ..., failure: _Optional[str] = ..., progress: _Optional[_Union[TaskProgress, _Mapping]] = ..., snapshot_id: _Optional[int] = ...) -> None: ...
+    damaged_files: int
+    damaged_paths: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, snapshot: _Optional[str] = ..., id: _Optional[int] = ..., started_at_ms: _Optional[int] = ..., finished_at_ms: _Optional[int] = ..., failure: _Optional[str] = ..., progress: _Optional[_Union[TaskProgress, _Mapping]] = ..., snapshot_id: _Optional[int] = ..., damaged_files: _Optional[int] = ..., damaged_paths: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class VolumeSync(_message.Message):
     __slots__ = ("standby_for", "round", "source_uid", "failures", "synced_round", "synced_at_ms", "history", "transferred_bytes", "pause_ms", "failure", "failed_on")

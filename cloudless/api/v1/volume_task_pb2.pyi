@@ -78,10 +78,12 @@ class CaptureTask(_message.Message):
     def __init__(self, snapshot_id: _Optional[int] = ..., parent: _Optional[_Union[SnapshotRef, _Mapping]] = ..., epoch: _Optional[int] = ..., max_pause_ms: _Optional[int] = ..., hook: _Optional[_Union[SnapshotHook, _Mapping]] = ..., stopped: bool = ..., ahead: bool = ...) -> None: ...
 
 class RestoreTask(_message.Message):
-    __slots__ = ("snapshot",)
+    __slots__ = ("snapshot", "partial")
     SNAPSHOT_FIELD_NUMBER: _ClassVar[int]
+    PARTIAL_FIELD_NUMBER: _ClassVar[int]
     snapshot: SnapshotRef
-    def __init__(self, snapshot: _Optional[_Union[SnapshotRef, _Mapping]] = ...) -> None: ...
+    partial: bool
+    def __init__(self, snapshot: _Optional[_Union[SnapshotRef, _Mapping]] = ..., partial: bool = ...) -> None: ...
 
 class PruneTask(_message.Message):
     __slots__ = ("horizon", "keep")
@@ -144,7 +146,7 @@ class SnapshotCheck(_message.Message):
     def __init__(self, id: _Optional[int] = ..., snapshot: _Optional[str] = ..., node_id: _Optional[str] = ..., volume_uid: _Optional[str] = ..., started_at_ms: _Optional[int] = ..., finished_at_ms: _Optional[int] = ..., failure: _Optional[str] = ..., damaged: bool = ..., size_bytes: _Optional[int] = ..., files: _Optional[int] = ...) -> None: ...
 
 class VolumeTaskStatus(_message.Message):
-    __slots__ = ("task_id", "state", "step", "done_bytes", "total_bytes", "transferred_bytes", "size_bytes", "files", "pause_ms", "root", "reason", "message", "epoch")
+    __slots__ = ("task_id", "state", "step", "done_bytes", "total_bytes", "transferred_bytes", "size_bytes", "files", "pause_ms", "root", "reason", "message", "epoch", "damaged_files", "damaged_paths")
     TASK_ID_FIELD_NUMBER: _ClassVar[int]
     STATE_FIELD_NUMBER: _ClassVar[int]
     STEP_FIELD_NUMBER: _ClassVar[int]
@@ -158,6 +160,8 @@ class VolumeTaskStatus(_message.Message):
     REASON_FIELD_NUMBER: _ClassVar[int]
     MESSAGE_FIELD_NUMBER: _ClassVar[int]
     EPOCH_FIELD_NUMBER: _ClassVar[int]
+    DAMAGED_FILES_FIELD_NUMBER: _ClassVar[int]
+    DAMAGED_PATHS_FIELD_NUMBER: _ClassVar[int]
     task_id: str
     state: VolumeTaskState
     step: str
@@ -171,7 +175,9 @@ class VolumeTaskStatus(_message.Message):
     reason: str
     message: str
     epoch: int
-    def __init__(self, task_id: _Optional[str] = ..., state: _Optional[_Union[VolumeTaskState, str]] = ..., step: _Optional[str] = ..., done_bytes: _Optional[int] = ..., total_bytes: _Optional[int] = ..., transferred_bytes: _Optional[int] = ..., size_bytes: _Optional[int] = ..., files: _Optional[int] = ..., pause_ms: _Optional[int] = ..., root: _Optional[str] = ..., reason: _Optional[str] = ..., message: _Optional[str] = ..., epoch: _Optional[int] = ...) -> None: ...
+    damaged_files: int
+    damaged_paths: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, task_id: _Optional[str] = ..., state: _Optional[_Union[VolumeTaskState, str]] = ..., step: _Optional[str] = ..., done_bytes: _Optional[int] = ..., total_bytes: _Optional[int] = ..., transferred_bytes: _Optional[int] = ..., size_bytes: _Optional[int] = ..., files: _Optional[int] = ..., pause_ms: _Optional[int] = ..., root: _Optional[str] = ..., reason: _Optional[str] = ..., message: _Optional[str] = ..., epoch: _Optional[int] = ..., damaged_files: _Optional[int] = ..., damaged_paths: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class OpenVolumeTaskRequest(_message.Message):
     __slots__ = ("task_id",)

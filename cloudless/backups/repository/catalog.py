@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import re
 from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
@@ -155,7 +156,7 @@ def choose(snapshots: Sequence[Stored], wanted: str) -> Stored:
     """The latest that matches. Raises NotFound, FailedPrecondition (SnapshotAmbiguous), Corrupt.
 
     It never chooses between histories: the newer one may be of an empty volume that a new fabric has created under
-    the same name. Nor does it pass over a damaged snapshot for an older one."""
+    the same name. Nor does it pass over an unreadable snapshot: its error names an older one."""
     found = matching(snapshots, wanted)
     latest = {each.history: each for each in sorted(found, key=lambda each: each.reference)}
     if len(latest) > 1:
@@ -169,6 +170,23 @@ def choose(snapshots: Sequence[Stored], wanted: str) -> Stored:
         )
     (chosen,) = latest.values()
     if chosen.problem:
-        remedy = "use the ID of another snapshot from `cloudlessctl backup list`"
-        raise Corrupt(f"cannot read snapshot {chosen.id}: {chosen.problem}", reason="SnapshotCorrupt", remedy=remedy)
-    return chosen
+        problem = chosen.problem
+    else:
+        try:
+            chosen.repository.lines(chosen.root())
+            return chosen
+        except Corrupt as error:
+            problem = error.message
+    remedy = fallback(snapshots, chosen)
+    raise Corrupt(f"cannot read snapshot {chosen.id}: {problem}", reason="SnapshotCorrupt", remedy=remedy)
+
+
+def fallback(snapshots: Sequence[Stored], unreadable: Stored) -> str:
+    """A remedy that names the newest older snapshot of the same source whose file list is readable. Blocks."""
+    older = [each for each in snapshots if each.history == unreadable.history and each.reference < unreadable.reference]
+    for each in sorted(older, key=lambda each: each.reference, reverse=True):
+        with contextlib.suppress(Corrupt):
+            if not each.problem:
+                each.repository.lines(each.root())
+                return f"use the older snapshot {each.id}" + (f" ({each.about.name})" if each.about.name else "")
+    return "no older snapshot of it is readable; if the bucket keeps versions, try --include-deleted"

@@ -18,6 +18,8 @@ class Progress:
     reason: str = ""  # why the task failed; empty if it has not failed
     message: str = ""
     epoch: int = 0  # the epoch under which the volume was read
+    damaged_files: int = 0  # that a restore could not read in full
+    damaged_paths: tuple[str, ...] = ()  # the first of them
 
     def begin(self, step: str, total_bytes: int = 0) -> None:
         self.step, self.done_bytes, self.total_bytes = step, 0, total_bytes

@@ -165,27 +165,43 @@ class Repository:
 
     def lines(self, root: Root) -> Iterator[bytes]:
         """The snapshot's list. In every kind, a line is a JSON object, and its "c" is from `encode_pieces`."""
-        chunks = dict(self.fetch({piece.id: piece.size for piece in root.manifest}, root.locations))
+        try:
+            chunks = dict(self.fetch({piece.id: piece.size for piece in root.manifest}, root.locations))
+        except Corrupt as error:
+            error.message += "; its file list is there, so none of its files can be read"
+            raise
         if any(len(chunks[piece.id]) != piece.size for piece in root.manifest):
             raise damaged("a chunk is listed with two sizes")
         return io.BytesIO(b"".join(chunks[piece.id] for piece in root.manifest))
 
     def fetch(self, sizes: Mapping[str, int], locations: Mapping[str, Location]) -> Iterator[tuple[str, bytes]]:
         """The verified plaintext of each chunk id in `sizes`, in the order of the packs."""
+        for chunk_id, data in self.salvage(sizes, locations):
+            if isinstance(data, Corrupt):
+                raise data
+            yield chunk_id, data
+
+    def salvage(
+        self, sizes: Mapping[str, int], locations: Mapping[str, Location]
+    ) -> Iterator[tuple[str, bytes | Corrupt]]:
+        """Like `fetch`, but a chunk that is missing or altered yields its error, and the others follow."""
 
         def download(ids: Sequence[str]) -> bytes:
             first, end = locations[ids[0]], max(locations[one].offset + locations[one].size for one in ids)
             return self._get(PACKS + first.pack, end - first.offset, first.offset)
 
-        def unpack(ids: Sequence[str], downloading: Future[bytes]) -> Iterator[tuple[str, bytes]]:
-            data = downloading.result()
+        def unpack(ids: Sequence[str], downloading: Future[bytes]) -> Iterator[tuple[str, bytes | Corrupt]]:
             for chunk_id in ids:
                 pack, offset, size = locations[chunk_id]
                 start = offset - locations[ids[0]].offset
-                plain = self._decrypt(data[start : start + size], sizes[chunk_id], PACKS + pack)
-                if self.chunk_id(plain) != chunk_id:
-                    raise damaged(f"{PACKS}{pack} contains a chunk that does not match the file list")
-                yield chunk_id, plain
+                try:
+                    plain = self._decrypt(downloading.result()[start : start + size], sizes[chunk_id], PACKS + pack)
+                    if self.chunk_id(plain) != chunk_id:
+                        raise damaged(f"{PACKS}{pack} contains a chunk that does not match the file list")
+                except Corrupt as error:
+                    yield chunk_id, error.with_traceback(None)  # which would keep the download in memory
+                else:
+                    yield chunk_id, plain
 
         with ThreadPoolExecutor(TRANSFERS) as threads:
             running: deque[tuple[Sequence[str], Future[bytes]]] = deque()
@@ -196,8 +212,8 @@ class Repository:
             while running:
                 yield from unpack(*running.popleft())
 
-    def contents(self, pieces: Iterator[Piece], locations: Mapping[str, Location]) -> Iterator[bytes]:
-        """The bytes of each piece, in order."""
+    def contents(self, pieces: Iterator[Piece], locations: Mapping[str, Location]) -> Iterator[bytes | None]:
+        """The bytes of each piece, in order; None for one that is missing or altered."""
         while True:
             window, size_bytes = [], 0
             while size_bytes < _WINDOW_BYTES and (piece := next(pieces, None)) is not None:
@@ -205,11 +221,10 @@ class Repository:
                 size_bytes += piece.size
             if not window:
                 return
-            chunks = dict(self.fetch({each.id: each.size for each in window}, locations))
+            chunks = dict(self.salvage({each.id: each.size for each in window}, locations))
             for each in window:
-                if len(chunks[each.id]) != each.size:
-                    raise damaged("a chunk is listed with two sizes")
-                yield chunks[each.id]
+                data = chunks[each.id]
+                yield data if isinstance(data, bytes) and len(data) == each.size else None
 
     def _unframe(self, stored: bytes) -> bytearray:
         plain, at = bytearray(), len(_MAGIC + _FORMAT)
@@ -239,6 +254,10 @@ class Repository:
             return self.objects.get(name, bytes_max=bytes_max, offset=offset)
         except NotFound:
             raise damaged(f"{name} is missing from the bucket") from None
+        except FailedPrecondition as error:
+            if error.reason != "InvalidRange":
+                raise
+            raise damaged(f"{name} is shorter than it was written") from None
 
 
 def _ranges(ids: Iterable[str], locations: Mapping[str, Location]) -> Iterator[list[str]]:

@@ -3,42 +3,74 @@
 from __future__ import annotations
 
 import dataclasses
+import itertools
 import stat
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Generator, Iterable, Iterator, Mapping, Sequence
 from typing import Final
 
 from cloudless.archive import tarstream
 from cloudless.archive.sparse import Range, Sparse, coalesced
 from cloudless.archive.tarstream import Kind
+from cloudless.backups.repository import damage
 from cloudless.backups.repository.manifest import Entry, Location, Piece
 from cloudless.backups.repository.repository import Repository
 
+AHEAD_BYTES: Final = 64 * 2**20  # of a file, read before its header is written, so that its name can show damage
 _ZEROS_BYTES: Final = 2**20
 _KINDS: Final = {stat.S_IFREG: Kind.FILE, stat.S_IFDIR: Kind.DIRECTORY, stat.S_IFLNK: Kind.SYMLINK}
 
 
-def tar_stream(repository: Repository, entries: Sequence[Entry], locations: Mapping[str, Location]) -> Iterator[bytes]:
-    """Names are relative to the volume's top, which is `./`. Raises Corrupt, BadArchive."""
+@dataclasses.dataclass
+class Damaged:
+    """The files that `tar_stream` could not read in full. Each has zeros in place of what is unreadable."""
+
+    files: list[Entry] = dataclasses.field(default_factory=list)
+    # Those whose header was written before the damage was found, with the name that they should have had.
+    unmarked: list[tuple[Entry, bytes]] = dataclasses.field(default_factory=list)
+
+
+def tar_stream(
+    repository: Repository, entries: Sequence[Entry], locations: Mapping[str, Location], damaged: Damaged
+) -> Iterator[bytes]:
+    """Names are relative to the volume's top, which is `./`. Adds to `damaged`. Raises BadArchive, and the errors of
+    the repository's objects."""
     contents = repository.contents((piece for entry in entries for piece in entry.pieces), locations)
-    for entry in entries:
-        header = _header(entry, entries)
+    taken, written, broken = {entry.path for entry in entries}, list(entries), set[int]()
+    for index, entry in enumerate(entries):
+        ahead = [next(contents) for _ in entry.pieces[: _count_ahead(entry.pieces)]]
+        if None in ahead or entry.link in broken:
+            written[index] = dataclasses.replace(entry, name=damage.name_aside(entry, taken))
+            broken.add(index)
+        header = _header(written[index], written)
         if header.kind is not Kind.FILE:
             yield tarstream.header(header)
-            continue
-        ranges = coalesced(_ranges(entry.pieces))
-        stored_bytes = sum(length for _, length in ranges)
-        sparse = Sparse(entry.size, ranges) if stored_bytes < entry.size else None
-        yield tarstream.header(dataclasses.replace(header, size=stored_bytes, sparse=sparse))
-        starts, end = {offset for offset, _ in ranges}, 0
-        for piece in entry.pieces:
-            if piece.offset not in starts:  # `coalesced` may have turned the hole before it into data
-                yield from (
-                    bytes(min(_ZEROS_BYTES, piece.offset - at)) for at in range(end, piece.offset, _ZEROS_BYTES)
-                )
-            yield next(contents)
-            end = piece.offset + piece.size
-        yield tarstream.padding(stored_bytes)
+        elif not (yield from _file(header, entry, itertools.chain(ahead, contents))) and index not in broken:
+            damaged.unmarked.append((entry, damage.name_aside(entry, taken)))
+            broken.add(index)
+        if index in broken:
+            damaged.files.append(entry)
     yield tarstream.END
+
+
+def _count_ahead(pieces: Sequence[Piece]) -> int:
+    return sum(total <= AHEAD_BYTES for total in itertools.accumulate(piece.size for piece in pieces))
+
+
+def _file(header: tarstream.Entry, entry: Entry, contents: Iterator[bytes | None]) -> Generator[bytes, None, bool]:
+    """Returns whether all of it was readable."""
+    ranges = coalesced(_ranges(entry.pieces))
+    stored_bytes = sum(length for _, length in ranges)
+    sparse = Sparse(entry.size, ranges) if stored_bytes < entry.size else None
+    yield tarstream.header(dataclasses.replace(header, size=stored_bytes, sparse=sparse))
+    starts, end, whole = {offset for offset, _ in ranges}, 0, True
+    for piece in entry.pieces:
+        if piece.offset not in starts:  # `coalesced` may have turned the hole before it into data
+            yield from (bytes(min(_ZEROS_BYTES, piece.offset - at)) for at in range(end, piece.offset, _ZEROS_BYTES))
+        data = next(contents)
+        yield bytes(piece.size) if data is None else data
+        end, whole = piece.offset + piece.size, whole and data is not None
+    yield tarstream.padding(stored_bytes)
+    return whole
 
 
 def _header(entry: Entry, entries: Sequence[Entry]) -> tarstream.Entry:

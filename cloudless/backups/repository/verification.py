@@ -3,13 +3,20 @@
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
+from typing import NamedTuple
 
-from cloudless.backups.repository import object_list
+from cloudless.backups.repository import damage, object_list
 from cloudless.backups.repository.about import BUCKET, VOLUME
-from cloudless.backups.repository.manifest import Location, damaged
-from cloudless.backups.repository.repository import PACKS, Reference, Repository
+from cloudless.backups.repository.manifest import Location
+from cloudless.backups.repository.repository import Reference, Repository, Root
 from cloudless.errors import Corrupt
+from cloudless.wording import counted
+
+
+class Verdict(NamedTuple):
+    problem: str = ""  # empty: the snapshot can be restored in full
+    files: Sequence[str] = ()  # the damaged paths or keys; empty with a problem: nothing can be restored
 
 
 class Verifier:
@@ -17,33 +24,36 @@ class Verifier:
 
     def __init__(self, repository: Repository) -> None:
         self._repository = repository
-        self._good: defaultdict[Location, set[tuple[str, int]]] = defaultdict(set)  # the chunk's id and size
+        # By the chunk's id and size: what is wrong with it; empty: nothing.
+        self._known: defaultdict[Location, dict[tuple[str, int], str]] = defaultdict(dict)
 
-    def verify(self, snapshot: Reference, on_progress: Callable[[int, int], object]) -> str:
-        """The first damage; empty if the snapshot can be restored. `on_progress` gets the bytes done and to do."""
+    def verify(self, snapshot: Reference, on_progress: Callable[[int, int], object]) -> Verdict:
+        """`on_progress` gets the bytes done and to do."""
         try:
-            self._read(snapshot, on_progress)
+            root = self._repository.root(snapshot)
+            bad = self._bad_chunks(root, on_progress)
+            files, lacking = self._touched(root, bad)
         except Corrupt as error:
-            return error.message
-        return ""
+            return Verdict(error.message)
+        problems = [f"{next(iter(bad.values()))}, which touches {counted(len(files), 'file')}"] if bad else []
+        if lacking:
+            problems.append(f"it lacks {len(lacking)} objects that were unreadable when it was taken")
+        return Verdict("; ".join(problems), (*files, *lacking))
 
-    def _read(self, snapshot: Reference, on_progress: Callable[[int, int], object]) -> None:
-        repository = self._repository
-        root = repository.root(snapshot)
-        if root.about is None or root.about.kind == VOLUME:
-            repository.entries(root)
-        elif root.about.kind == BUCKET:
-            object_list.read(repository, root)
-        sizes = repository.chunk_sizes(root)
-        present = repository.objects.sizes(PACKS)
-        for pack, size in root.packs.items():
-            if present.get(PACKS + pack) != size:
-                raise damaged(f"{PACKS}{pack} {'has the wrong size' if PACKS + pack in present else 'is missing'}")
-        new = {one: size for one, size in sizes.items() if (one, size) not in self._good[root.locations[one]]}
+    def _bad_chunks(self, root: Root, on_progress: Callable[[int, int], object]) -> dict[str, str]:
+        sizes, locations = self._repository.chunk_sizes(root), root.locations
+        new = {one: size for one, size in sizes.items() if (one, size) not in self._known[locations[one]]}
         done_bytes, total_bytes = 0, sum(new.values())
-        for chunk_id, data in repository.fetch(new, root.locations):
-            self._good[root.locations[chunk_id]].add((chunk_id, len(data)))
-            done_bytes += len(data)
+        for chunk_id, data in self._repository.salvage(new, locations):
+            self._known[locations[chunk_id]][chunk_id, new[chunk_id]] = "" if isinstance(data, bytes) else data.message
+            done_bytes += new[chunk_id]
             on_progress(done_bytes, total_bytes)
-        if root.about is not None and root.about.unreadable:
-            raise Corrupt(f"it lacks {root.about.unreadable} objects that were unreadable when it was taken")
+        return {one: why for one, size in sizes.items() if (why := self._known[locations[one]][one, size])}
+
+    def _touched(self, root: Root, bad: dict[str, str]) -> tuple[list[str], list[str]]:
+        """The names that the chunks touch, and those that the snapshot has never had."""
+        if root.about is None or root.about.kind == VOLUME:
+            return [damage.shown(each) for each in damage.touched(self._repository.entries(root), bad)], []
+        listed = object_list.read(self._repository, root) if root.about.kind == BUCKET else []
+        keys = [damage.printable(each.key) for each, pieces in listed if any(piece.id in bad for piece in pieces)]
+        return keys, [damage.printable(each.key) for each, _ in listed if each.unreadable]

@@ -3,14 +3,17 @@
 from __future__ import annotations
 
 from enum import StrEnum
-from typing import Final
+from typing import Annotated, Final
 
 from cloudless.core.fields import quantity
 from cloudless.core.quick import quick_frozen
+from cloudless.core.since import Since
 
 CHECK_FEATURE: Final = "containerd.snapshot-checks"  # a node without it gets no `check`
 FEATURE: Final = "containerd.volume-snapshots"  # a node without it gets no task
 SYNC_FEATURE: Final = "containerd.volume-sync"  # a node without it gets no `send` or `receive`
+PATHS_MAX: Final = 20  # of the damaged files that a restore reports
+PATH_LENGTH_MAX: Final = 200
 
 
 @quick_frozen
@@ -42,6 +45,7 @@ class CaptureTask:
 @quick_frozen
 class RestoreTask:
     snapshot: SnapshotRef = SnapshotRef()
+    partial: bool = False  # damaged files do not fail it; its result names them
 
 
 @quick_frozen
@@ -141,3 +145,5 @@ class VolumeTaskStatus:
     reason: str = ""  # the CamelCase reason of a failure
     message: str = ""  # describes a failure, or an error that the node retries
     epoch: int = 0  # the node's current value of `capture.epoch`
+    damaged_files: Annotated[int, Since(18)] = 0  # that a `partial` restore could not read in full
+    damaged_paths: Annotated[tuple[str, ...], Since(18)] = ()  # the first of them

@@ -23,7 +23,7 @@ from cloudless.core.model import Severity
 from cloudless.resources.app.updates import AppUpdatePhase as Phase
 from cloudless.resources.app.updates import AppUpdateVolume
 from cloudless.resources.volume.model import PersistentVolume, VolumePhase
-from cloudless.resources.volume.transfer import TransferPhase
+from cloudless.resources.volume.transfer import TransferPhase, damage_of
 from cloudless.resources.volumesnapshot.model import SnapshotPhase
 
 _RETRY_MS: Final = 2_000
@@ -63,6 +63,8 @@ def _note_restored(draft: Draft) -> None:
     for each in draft.update.volumes:
         fill = volume.status.fill if (volume := draft.volume(each.name)) else None
         if fill is not None and fill.snapshot == each.before and fill.id > draft.update.id and fill.snapshot_id:
+            if fill.damaged_files and not each.restored:
+                draft.change(cause=f"volume {each.name}: {damage_of(fill)}; {draft.update.cause}"[:TEXT_MAX])
             draft.change_volume(each.name, restored=True)
 
 

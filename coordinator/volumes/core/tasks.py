@@ -5,8 +5,10 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Final, NamedTuple
 
+from cloudless.coordinator.core import versions
 from cloudless.coordinator.core.outcome import Change
 from cloudless.coordinator.core.persistent import Map
+from cloudless.coordinator.core.schemas import REVISIONS_SCHEMA
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.core.table import Key
 from cloudless.coordinator.volumes.core import standbys
@@ -90,7 +92,9 @@ def tasks_on(state: State, volume: PersistentVolume) -> Iterator[BoundTask]:
     elif status.phase is VolumePhase.RESTORING and status.fill is not None and not status.fill.finished_at_ms:
         source = state.table(VolumeSnapshot).get((namespace, status.fill.snapshot))
         if source is not None and source.status.phase is SnapshotPhase.READY:
-            restore, task_id = RestoreTask(_ref(source)), f"restore-{status.uid}-{status.fill.id}"
+            # A move has the intact original, and must fail rather than replace it with less.
+            partial = source.status.trigger is not SnapshotTrigger.MOVE and versions.level(state) >= REVISIONS_SCHEMA
+            restore, task_id = RestoreTask(_ref(source), partial), f"restore-{status.uid}-{status.fill.id}"
             yield BoundTask(
                 VolumeTask(task_id, source.status.repository, status.uid, restore=restore), (namespace, name)
             )

@@ -7,12 +7,15 @@ from typing import Final
 
 from cloudless.coordinator.access.core.quotas.limits import snapshot_excess
 from cloudless.coordinator.access.core.quotas.usage import snapshot_bytes
+from cloudless.coordinator.core import versions
 from cloudless.coordinator.core.outcome import ApplyResult
+from cloudless.coordinator.core.schemas import REVISIONS_SCHEMA
 from cloudless.coordinator.core.state import State
+from cloudless.coordinator.core.table import Key
 from cloudless.coordinator.core.transition import Transition
 from cloudless.coordinator.storage.buckets.state import remove_internal
 from cloudless.coordinator.volumes.core import table
-from cloudless.coordinator.volumes.core.snapshots import REPOSITORIES, SNAPSHOTS, stored_in
+from cloudless.coordinator.volumes.core.snapshots import REPOSITORIES, SNAPSHOTS, is_usable, snapshots_of, stored_in
 from cloudless.coordinator.volumes.core.standbys import round_of
 from cloudless.coordinator.volumes.core.tasks import BUCKET_PREFIX, BoundTask, tasks_of
 from cloudless.coordinator.volumes.snapshots import captures, checks, rounds
@@ -24,7 +27,7 @@ from cloudless.core.syntax.quantity import format_duration
 from cloudless.errors import InvalidArgument, NotFound
 from cloudless.resources.volume.model import PersistentVolume, VolumePhase
 from cloudless.resources.volume.thin import full_size
-from cloudless.resources.volume.transfer import TaskProgress, VolumeFill
+from cloudless.resources.volume.transfer import TaskProgress, VolumeFill, damage_of
 from cloudless.resources.volumesnapshot.model import SnapshotPhase, VolumeRepository, VolumeSnapshot
 
 PRUNE_FAILURES_MAX: Final = 10  # in a row; then a repository without snapshots is left as it is
@@ -124,16 +127,29 @@ def _restored(t: Transition, assigned: BoundTask, status: VolumeTaskStatus, *, s
         captures.note_volume(t, replace(volume, status=replace(volume.status, fill=fill)))
         return
     if status.state is VolumeTaskState.FAILED:
-        fill = replace(fill, failure=_cause(status))
+        fill = replace(fill, failure=_cause(status) + _older(t.state, (assigned.key[0], fill.snapshot), status))
         if is_clone:
             table.emit(t, volume, "problem", f"cannot restore {fill.snapshot}: {fill.failure}", Severity.WARNING)
     else:
         fill = replace(fill, snapshot_id=snapshot_id)
-        if is_clone:
-            phase = VolumePhase.READY
+        fill = replace(fill, damaged_files=max(0, status.damaged_files), damaged_paths=status.damaged_paths)
+        phase = VolumePhase.READY if is_clone else phase
+        if is_clone and fill.damaged_files:
+            table.emit(t, volume, "restored_partly", damage_of(fill), Severity.WARNING)
+        elif is_clone:
             table.emit(t, volume, "restored", f"has the contents of snapshot {fill.snapshot}")
     fill = replace(fill, finished_at_ms=t.now_ms, progress=None)
     t.put(table.TABLE, replace(volume, status=replace(volume.status, phase=phase, fill=fill)))
+
+
+def _older(state: State, key: Key, status: VolumeTaskStatus) -> str:
+    """Names the snapshot before one that is unreadable as a whole."""
+    failed = state.table(VolumeSnapshot)[key]
+    if status.reason != "SnapshotCorrupt" or versions.level(state) < REVISIONS_SCHEMA:
+        return ""
+    same = (each for each in snapshots_of(state, key[0], failed.spec.volume) if is_usable(each))
+    older = [each.metadata.name for each in same if each.status.id < failed.status.id]
+    return f"; the one before it is {older[-1]}" if older else ""
 
 
 def _synced(t: Transition, assigned: BoundTask, status: VolumeTaskStatus, *, node_id: str) -> None:

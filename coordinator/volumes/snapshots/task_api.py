@@ -25,7 +25,7 @@ from cloudless.coordinator.volumes.core.tasks import BUCKET_PREFIX, BoundTask
 from cloudless.coordinator.volumes.snapshots import key_holders, results
 from cloudless.coordinator.volumes.snapshots.commands import RecordVolumeTask
 from cloudless.core.replacing import replace
-from cloudless.core.storage.volume_tasks import VolumeTaskState, VolumeTaskStatus
+from cloudless.core.storage.volume_tasks import PATH_LENGTH_MAX, PATHS_MAX, VolumeTaskState, VolumeTaskStatus
 from cloudless.errors import FailedPrecondition
 from cloudless.resources.volume.model import PersistentVolume
 from cloudless.resources.volumesnapshot.model import VolumeRepository, VolumeSnapshot
@@ -47,6 +47,7 @@ def report_entry(state: State, node_id: str, status: VolumeTaskStatus, *, now_ms
         root=status.root[:128],
         reason=status.reason[: results.LABEL_MAX],
         message=status.message[: results.MESSAGE_MAX],
+        damaged_paths=tuple(each[-PATH_LENGTH_MAX:] for each in status.damaged_paths[:PATHS_MAX]),
     )
     if status.state is VolumeTaskState.RUNNING:
         if assigned.task.prune or assigned.task.check:  # their records have no progress

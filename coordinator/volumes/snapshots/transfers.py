@@ -67,6 +67,7 @@ from cloudless.resources.volume.transfer import (
     TransferPhase,
     VolumeFill,
     VolumeTransfer,
+    damage_of,
 )
 from cloudless.resources.volumesnapshot.model import SnapshotPhase, SnapshotTrigger, VolumeSnapshot
 
@@ -309,7 +310,8 @@ def _switch(t: Transition, members: Members) -> None:
             found_epoch=old.found_epoch,
         )
         t.remove(TABLE, TABLE.key(copy))
-        kept = _retire(t, volume)
+        lacks = "" if transfer.kind is MOVE else damage_of(new.fill)
+        kept = _retire(t, volume, keep=transfer.kind is FAILOVER or bool(lacks))
         _store(t, replace(volume, status=new), replace(transfer, copy=kept))
         for each in snapshots_of(t.state, *TABLE.key(volume)):
             if each.status.phase is SnapshotPhase.CAPTURING:
@@ -318,6 +320,9 @@ def _switch(t: Transition, members: Members) -> None:
             text = f"continues on {transfer.to_node}, and has lost {loss(transfer, now_ms=t.now_ms)}"
             text += f"; the copy on {transfer.from_node} is kept as volume {kept}" if kept else ""
             table.emit(t, replace(volume, status=new), "failed_over", text, Severity.WARNING)
+        if lacks:
+            text = lacks + (f"; the earlier contents are kept as volume {kept}" if kept else "")
+            table.emit(t, replace(volume, status=new), "restored_partly", text, Severity.WARNING)
     _enter(t, _reloaded(t, members), TransferPhase.STARTING, failures=0)
 
 
@@ -334,9 +339,9 @@ def _origin(state: State, volume: PersistentVolume, copy: PersistentVolume) -> V
     )
 
 
-def _retire(t: Transition, volume: PersistentVolume) -> str:
+def _retire(t: Transition, volume: PersistentVolume, *, keep: bool) -> str:
     """Gives the old copy a record of its own, to be deleted later or kept. Returns the name of a kept one."""
-    old, keep = volume.status, transfer_of(volume).kind is FAILOVER
+    old = volume.status
     if old.phase is not VolumePhase.READY:
         return ""  # lost; should it return, the node reports it as unknown and keeps it
     metadata = captures.free_name(
@@ -376,7 +381,7 @@ def _finish(t: Transition, members: Members, message: str) -> None:
     for each in members:
         if transfer.kind is MOVE:
             table.emit(t, each, "moved", f"moved from {transfer.from_node} to {transfer.to_node}{paused}")
-        elif transfer.kind is RESTORE:
+        elif transfer.kind is RESTORE and not damage_of(each.status.fill):
             table.emit(t, each, "restored", f"has the contents of snapshot {transfer_of(each).snapshot}{paused}")
 
 

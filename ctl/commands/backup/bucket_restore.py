@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import itertools
 import json
 from collections import Counter, deque
 from collections.abc import Iterator, Sequence
@@ -23,10 +24,11 @@ from cloudless.ctl.commands.bucket import s3_client
 from cloudless.ctl.output.progress import Progress
 from cloudless.ctl.resources.bucket.resource import STUB
 from cloudless.ctl.resources.cells import rough_bytes
-from cloudless.errors import CloudlessError, FailedPrecondition, NotFound
+from cloudless.errors import CloudlessError, Corrupt, FailedPrecondition, NotFound
 from cloudless.manifest.encode import encode
 from cloudless.resources.bucket.model import ENABLED, BucketSpec
 from cloudless.resources.bucket.public import is_open
+from cloudless.wording import counted
 
 RESTORING: Final = "cloudless.dev/restoring"  # a label, whose value is the snapshot's id
 PART_BYTES: Final = 16 * 2**20
@@ -54,7 +56,8 @@ def restore(app: App, stored: Stored, name: str, *, gateway: str) -> int:
             todo = [rest for each in histories if (rest := each[present[each[0].version.key] :])]
             pieces = (piece for history in todo for each in history for piece in each.pieces)
             contents = stored.repository.contents(pieces, root.locations)
-            taken = _Uploads(client, name, contents, present).run(app, todo)
+            uploads = _Uploads(client, name, contents, present)
+            taken = uploads.run(app, todo)
         if taken:
             raise FailedPrecondition(f"another client has written {taken[0]!r} meanwhile", reason="BucketInUse")
     except CloudlessError as error:
@@ -68,6 +71,15 @@ def restore(app: App, stored: Stored, name: str, *, gateway: str) -> int:
         app.note(f"note: bucket {name} has no snapshots of its own until you set its spec.snapshots")
     for line in omissions(saved, bucket):
         app.note(line)
+    for version in uploads.damaged:
+        app.note(f"damaged: {version.key!r}" + (f", version {version.version_id!r}" if saved.versioning else ""))
+    if uploads.damaged:
+        raise Corrupt(
+            f"the snapshot is damaged: {counted(len(uploads.damaged), 'object')} could not be read in full; all others "
+            f"were restored to bucket {name}",
+            reason="FilesDamaged",
+            remedy="`cloudlessctl backup extract` writes what is readable of them; or use an earlier snapshot",
+        )
     refuse_incomplete(app, listed, "restored")
     return len(listed)
 
@@ -117,12 +129,17 @@ def _prepare(app: App, name: str, saved: Any, snapshot_id: str) -> None:
     STUB.put_metadata(app, bucket, bucket.metadata)
 
 
+class _UnreadableError(Exception):
+    """A chunk of the object is missing or altered."""
+
+
 class _Uploads:
     """`contents` has the pieces of all objects, in the order of their upload. `present` counts the versions by key."""
 
-    def __init__(self, client: Any, bucket: str, contents: Iterator[bytes], present: Counter[str]) -> None:
+    def __init__(self, client: Any, bucket: str, contents: Iterator[bytes | None], present: Counter[str]) -> None:
         self._client, self._bucket, self._contents, self._present = client, bucket, contents, present
         self._taken: list[str] = []
+        self.damaged: list[Version] = []  # those that were left out
         for operation in ("PutObject", "CreateMultipartUpload"):  # botocore's own parameters refuse some stored values
             client.meta.events.register(f"provide-client-params.s3.{operation}", _keep_headers)
             client.meta.events.register(f"before-call.s3.{operation}", _add_headers)
@@ -136,11 +153,14 @@ class _Uploads:
             def parts(listed: Listed) -> Iterator[bytes]:
                 nonlocal done_bytes
                 part, part_bytes = bytearray(), max(PART_BYTES, listed.version.size // _PARTS_MAX + 1)
-                for _ in listed.pieces:
+                for number, _ in enumerate(listed.pieces, 1):
                     if len(part) >= part_bytes:
                         yield bytes(part)
                         part.clear()
-                    part += (data := next(self._contents))
+                    if (data := next(self._contents)) is None:
+                        deque(itertools.islice(self._contents, len(listed.pieces) - number), maxlen=0)
+                        raise _UnreadableError
+                    part += data
                     done_bytes += len(data)
                     line.show(f"{rough_bytes(done_bytes)} of {rough_bytes(total_bytes)}")
                 yield bytes(part)
@@ -148,11 +168,14 @@ class _Uploads:
             for history in histories:
                 for each in history:
                     body, first = parts(each), each is history[0] and not self._present[each.version.key]
-                    if len(history) == 1 and each.version.size <= PART_BYTES:
-                        running.append(threads.submit(self._write, each.version, iter(list(body)), first=first))
-                    else:
-                        self._write(each.version, body, first=first)
-                        deque(body, maxlen=0)
+                    try:
+                        if len(history) == 1 and each.version.size <= PART_BYTES:
+                            running.append(threads.submit(self._write, each.version, iter(list(body)), first=first))
+                        else:
+                            self._write(each.version, body, first=first)
+                            deque(body, maxlen=0)
+                    except _UnreadableError:
+                        self.damaged.append(each.version)
                 while len(running) > s3_client.CONNECTIONS:
                     running.popleft().result()
             for future in running:

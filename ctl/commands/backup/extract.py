@@ -7,7 +7,7 @@ import os
 import sys
 from collections.abc import Iterable, Iterator, Sequence
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Final
+from typing import TYPE_CHECKING, Annotated, Final, NoReturn
 
 import typer
 
@@ -21,13 +21,14 @@ from cloudless.ctl.commands.backup import external
 from cloudless.ctl.output import formats
 from cloudless.ctl.output.progress import Progress
 from cloudless.ctl.resources.cells import rough_bytes
-from cloudless.errors import CloudlessError, FailedPrecondition, NotFound
+from cloudless.errors import CloudlessError, Corrupt, FailedPrecondition, NotFound
 from cloudless.wording import counted
 
 if TYPE_CHECKING:
     from cloudless.backups.repository.catalog import Stored
     from cloudless.backups.repository.manifest import Entry
     from cloudless.backups.repository.repository import Root
+    from cloudless.backups.repository.tar_export import Damaged
 
 _STDOUT: Final = "-"
 
@@ -55,6 +56,9 @@ def extract(
     or empty; with `-`, a tar archive goes to stdout. Only root on Linux gets the owners, extended attributes and
     special files. Of a bucket, it writes the current version of each object.
 
+    A damaged snapshot costs only the files that the damage touches. Each is written as NAME.damaged, with zeros for its
+    unreadable parts. The command lists them, and exits with status 1.
+
     \b
     cloudlessctl backup extract s3://backups volume/db ./db --endpoint https://s3.example --credentials-file s3.env
     """
@@ -79,8 +83,6 @@ def extract(
         raise FailedPrecondition(f"cannot write to {directory}: {error.strerror}", reason="CannotWrite") from None
     if report is None:
         return
-    for left_out in report.left_out:
-        app.note(f"warning: skipped {left_out}")
     if report.left_out_count:
         raise FailedPrecondition(
             f"{report.left_out_count} entries are missing from {directory}; {report.files} files were written",
@@ -109,29 +111,58 @@ def _bucket(app: App, stored: Stored, directory: str, prefix: str) -> Report | N
 
 
 def _write(app: App, stored: Stored, root: Root, entries: Sequence[Entry], directory: str) -> Report | None:
-    from cloudless.backups.repository.tar_export import tar_stream
+    from cloudless.backups.repository.tar_export import Damaged, tar_stream
 
+    damaged, report = Damaged(), None
     total_bytes = sum(piece.size for entry in entries for piece in entry.pieces)
     with Progress(app) as line:
 
         def archive() -> Iterator[bytes]:
             done_bytes = 0
-            for data in tar_stream(stored.repository, entries, root.locations):
+            for data in tar_stream(stored.repository, entries, root.locations, damaged):
                 done_bytes = min(total_bytes, done_bytes + len(data))
                 line.show(f"{rough_bytes(done_bytes)} of {rough_bytes(total_bytes)}")
                 yield data
 
         try:
             if directory != _STDOUT:
-                return unpack(archive(), Path(directory))
-            sys.stdout.buffer.writelines(archive())
-            sys.stdout.buffer.flush()
+                report = unpack(archive(), Path(directory))
+            else:
+                sys.stdout.buffer.writelines(archive())
+                sys.stdout.buffer.flush()
         except BadArchive as error:
             raise FailedPrecondition(f"cannot extract an entry: {error}", reason="BadArchive") from None
         except CloudlessError as error:
             error.message += f"; {'the archive' if directory == _STDOUT else directory} is incomplete"
             raise
-    return None
+    for left_out in report.left_out if report else ():
+        app.note(f"warning: skipped {left_out}")
+    if damaged.files:
+        _refuse_damaged(app, damaged, directory)
+    return report
+
+
+def _refuse_damaged(app: App, damaged: Damaged, directory: str) -> NoReturn:
+    from cloudless.backups.repository import damage
+
+    for entry in damaged.files:
+        app.note(f"damaged: {damage.shown(entry)}")
+    for entry, name in damaged.unmarked:
+        if directory == _STDOUT:
+            app.note(
+                f"warning: {damage.shown(entry)} keeps its name in the archive, which was written before the damage"
+            )
+        else:
+            with contextlib.suppress(FileNotFoundError):  # skipped, as a name that Windows does not allow
+                path = Path(directory, *map(os.fsdecode, entry.path[1:]))
+                path.rename(path.with_name(os.fsdecode(name)))
+    raise Corrupt(
+        f"the snapshot is damaged: {counted(len(damaged.files), 'file')} could not be read in full; all others were "
+        f"written to {'the archive' if directory == _STDOUT else directory}",
+        reason="FilesDamaged",
+        remedy="NAME.damaged has what is readable of each; `cloudlessctl backup verify` shows which snapshots share "
+        "the damage",
+    )
 
 
 def unpack(archive: Iterable[bytes], directory: Path) -> Report:

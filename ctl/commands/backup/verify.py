@@ -17,6 +17,7 @@ from cloudless.ctl.output.progress import Progress
 from cloudless.ctl.output.times import instant
 from cloudless.ctl.resources.cells import rough_bytes
 from cloudless.errors import Corrupt
+from cloudless.wording import listed
 
 
 @command("verify")
@@ -34,8 +35,8 @@ def verify(
 ) -> None:
     """Check that the snapshots in an external S3 bucket can be restored. It needs no fabric.
 
-    It downloads and authenticates all their data, and exits with status 1 if a snapshot is damaged. SNAPSHOT is an ID
-    or a name, or volume/NAME for all snapshots of that volume. Without it, every snapshot is checked.
+    It downloads and authenticates all their data. It names the damaged files, and then exits with status 1. SNAPSHOT is
+    an ID or a name, or volume/NAME for all snapshots of that volume. Without it, every snapshot is checked.
 
     \b
     cloudlessctl backup verify s3://backups --endpoint https://s3.example.com --credentials-file s3.env
@@ -43,31 +44,39 @@ def verify(
     at = external.destination(url, endpoint, credentials_file, region, ca_file)
     with external.snapshots(app, at, include_deleted=include_deleted) as found, Progress(app) as line:
         from cloudless.backups.repository import catalog
-        from cloudless.backups.repository.verification import Verifier
+        from cloudless.backups.repository.verification import Verdict, Verifier
 
         def show(number: int, done_bytes: int, total_bytes: int) -> None:
             line.show(f"snapshot {number} of {len(wanted)}: {rough_bytes(done_bytes)} of {rough_bytes(total_bytes)}")
 
         wanted = sorted(catalog.matching(found, snapshot) if snapshot else found, key=lambda each: each.directory)
-        results: list[tuple[catalog.Stored, str]] = []
+        results: list[tuple[catalog.Stored, Verdict]] = []
         for repository, snapshots in itertools.groupby(wanted, key=lambda each: each.repository):
             verifier = Verifier(repository)
             for each in snapshots:
-                problem = each.problem or verifier.verify(each.reference, functools.partial(show, len(results) + 1))
-                if problem and not repository.objects.sizes(each.reference.object_name):
+                shown = functools.partial(show, len(results) + 1)
+                verdict = Verdict(each.problem) if each.problem else verifier.verify(each.reference, shown)
+                if verdict.problem and not repository.objects.sizes(each.reference.object_name):
                     app.note(f"note: snapshot {each.id} was deleted meanwhile")
                 else:
-                    results.append((each, problem))
-    values = (external.data(each) | {"problem": problem} for each, problem in results)
+                    results.append((each, verdict))
+    values = (external.data(each) | {"problem": why, "damagedFiles": list(files)} for each, (why, files) in results)
     rows = [
-        (each.id, each.source or "-", each.about.name or "-", instant(each.about.taken_at_ms), problem or "ok")
-        for each, problem in results
+        (each.id, each.source or "-", each.about.name or "-", instant(each.about.taken_at_ms), verdict.problem or "ok")
+        for each, verdict in results
     ]
     formats.print_list(app, format, values, ("ID", "SOURCE", "NAME", "TAKEN", "RESULT"), rows)
-    if count := sum(bool(problem) for _, problem in results):
+    if format == "table":
+        touched: dict[tuple[str, str], list[str]] = {}
+        for each, verdict in results:
+            for path in verdict.files:
+                touched.setdefault((each.source, path), []).append(each.id)
+        for (source, path), ids in touched.items():
+            app.print(f"damaged: {source}:{path} in {listed(ids)}")
+    if count := sum(bool(verdict.problem) for _, verdict in results):
         other = "those without a NAME may have another PASSWORD; " if any(each.problem for each in wanted) else ""
         raise Corrupt(
-            f"{count} of {len(results)} snapshots cannot be restored",
+            f"{count} of {len(results)} snapshots cannot be restored in full",
             reason="SnapshotCorrupt",
             remedy=f"{other}if the bucket keeps versions, try --include-deleted; for new snapshots, use a new prefix",
         )

@@ -16,6 +16,7 @@ from cloudless.core.syntax.quantity import format_bytes
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import usage
 from cloudless.ctl.commands.volume import snapshots, transfers
+from cloudless.ctl.commands.volume.partial import refuse_partial
 from cloudless.ctl.commands.volume.target import Target, planned_node
 from cloudless.ctl.output import formats
 from cloudless.ctl.resources.secret.resource import STUB as SECRETS
@@ -86,6 +87,7 @@ class VolumeRestore:
             app.note(f"note: {records} stay until you repeat this command successfully, or delete them")
             raise
         self._forget()
+        refuse_partial([volume])
         text = f"volume/{name} restored on {volume.status.node_id} from snapshot {self.stored.id}"
         formats.print_result(app, format, VOLUME.data(volume), text)
         if not volume.spec.snapshots.HasField("destination"):

@@ -18,6 +18,7 @@ from cloudless.ctl.cli import options
 from cloudless.ctl.cli.following import TIMEOUT, Volume, Wait, follow
 from cloudless.ctl.cli.tree import command
 from cloudless.ctl.commands import get as get_
+from cloudless.ctl.commands.volume.partial import refuse_partial
 from cloudless.ctl.output import formats
 from cloudless.ctl.resources.cells import rough_bytes
 from cloudless.ctl.resources.stub import Query
@@ -131,6 +132,7 @@ def clone(
         ) from None
     if wait and node:
         record = filled(app, name, timeout_ms)
+        refuse_partial([record])
     text = f"volume/{name} created from snapshot {origin.snapshot}"
     formats.print_result(app, format, volumes.VOLUME.data(record), text)
     if not node:

@@ -14,6 +14,7 @@ from cloudless.ctl.arguments import duration_ms, usage
 from cloudless.ctl.cli import options
 from cloudless.ctl.cli.following import TIMEOUT, Volume, Wait, follow
 from cloudless.ctl.cli.tree import command
+from cloudless.ctl.commands.volume.partial import refuse_partial
 from cloudless.ctl.output import formats
 from cloudless.ctl.output.times import span
 from cloudless.ctl.resources.volume.resource import STUB, VOLUME
@@ -65,6 +66,8 @@ def restore(
 
     Its replicas stop meanwhile. The current data is deleted only when the restore is complete, so the volume needs its
     size a second time. To keep the current data, take a snapshot first, or use `volume clone`.
+
+    If some files of the snapshot are damaged, all others are restored, and the current data is kept as NAME.kept-N.
 
     \b
     cloudlessctl volume restore pgdata before-upgrade --yes
@@ -135,6 +138,9 @@ def _run(app: App, request: Any, *, confirmed: bool, wait: bool, timeout: str, f
         members = [ended(app, each, timeout_ms) for each in members]
     if format != "table":
         formats.print_data(app, format, {"volumes": [VOLUME.data(each) for each in members]})
+    if wait and request.kind != volume_pb2.TRANSFER_KIND_MOVE:
+        refuse_partial(members)
+    if format != "table":
         return
     for member in members:
         transfer = member.status.transfer

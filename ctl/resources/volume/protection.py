@@ -15,6 +15,7 @@ from cloudless.ctl.resources.stub import Query
 from cloudless.ctl.resources.volume.transfer import activity, is_running, kind_of, loss, outcome
 from cloudless.ctl.resources.volumesnapshot import resource as snapshots
 from cloudless.errors import CloudlessError
+from cloudless.resources.volume.transfer import damage_of
 from cloudless.wording import counted
 
 if TYPE_CHECKING:
@@ -52,6 +53,8 @@ def describe_transfer(volume: volume_pb2.PersistentVolume, now_ms: int) -> Itera
         yield pair("Transfer", activity(transfer, now_ms))
     elif transfer.id:
         yield pair("Transfer", f"{outcome(transfer)} ({age(transfer.phase_since_ms, now_ms)} ago)")
+    if lacks := damage_of(volume.status.fill):
+        yield pair("Incomplete", lacks)
     if transfer.id and kind_of(transfer) == "failover" and field_word(transfer, "phase") != "Failed":
         if is_running(transfer):
             yield pair("", f"loses {loss(transfer, now_ms)}")

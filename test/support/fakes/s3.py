@@ -77,7 +77,8 @@ def served(objects: MemoryObjects, *, locked: bool = False) -> Iterator[S3Locati
                     return 200, _listing(objects.sizes(query["prefix"]), query.get("continuation-token", ""))
                 case "GET":
                     first, _, last = self.headers.get("Range", f"bytes=0-{2**40}")[6:].partition("-")
-                    return 200, objects.get(name, offset=int(first), bytes_max=int(last) - int(first) + 1)
+                    data = objects.get(name, offset=int(first), bytes_max=int(last) - int(first) + 1)
+                    return (416, _error("InvalidRange")) if int(first) and not data else (200, data)
                 case "POST" if "uploads" in query:
                     parts[name] = b""
                     return 200, b"<Result><UploadId>1</UploadId></Result>"

@@ -42,6 +42,7 @@ class SnapshotFabric(VolumeFabric):
         self.contents: dict[str, str] = {}
         self.stored: dict[tuple[str, int], str] = {}
         self.events: list[Event] = []
+        self.damaged: tuple[str, ...] = ()  # the paths that no restore can read
         self.holds: Callable[[VolumeTask], object] = lambda task: False
         self.breaks: Callable[[VolumeTask], object] = lambda task: False
         self._subjects: set[controller.Subject] = set()
@@ -151,6 +152,9 @@ class SnapshotFabric(VolumeFabric):
             return VolumeTaskStatus(task.id, VolumeTaskState.DONE, root="root", epoch=task.capture.epoch)
         if task.restore is not None:
             self.contents[task.volume_uid] = self.stored[task.repository, task.restore.snapshot.id]
+            if paths := self.damaged:
+                state = VolumeTaskState.DONE if task.restore.partial else VolumeTaskState.FAILED
+                return VolumeTaskStatus(task.id, state, damaged_files=len(paths), damaged_paths=paths)
         elif task.receive is not None and task.receive.from_uid:
             self.contents[task.volume_uid] = self.contents.get(task.receive.from_uid, "")
         elif task.prune is not None:

@@ -68,9 +68,10 @@ class Snapshots:
                 progress=self.progress,
             )
 
-    def restore(self, snapshot: Reference, data: Path) -> None:
+    def restore(self, snapshot: Reference, data: Path, *, partial: bool = False) -> None:
         with self._opened(data) as top:
-            restore(self.repository, top, data.parent.parent, snapshot=snapshot, progress=self.progress)
+            work = data.parent.parent
+            restore(self.repository, top, work, snapshot=snapshot, progress=self.progress, partial=partial)
 
     def check(self, snapshot: Reference, data: Path) -> None:
         with self._opened(data) as top:

@@ -16,11 +16,13 @@ from pathlib import Path
 import pytest
 
 from cloudless.agent.snapshots import capture, reflinks, staging
+from cloudless.agent.snapshots.restore import recall_damage
 from cloudless.agent.volumes import filesystems
 from cloudless.agent.volumes.store import VolumeStore
+from cloudless.backups.repository.progress import Progress
 from cloudless.backups.repository.prune import prune
 from cloudless.backups.repository.repository import Reference
-from cloudless.backups.repository.tar_export import tar_stream
+from cloudless.backups.repository.tar_export import Damaged, tar_stream
 from cloudless.ctl.commands.backup.extract import unpack
 from cloudless.errors import Corrupt, FailedPrecondition, Unavailable
 from cloudless.testing.missing import missing
@@ -81,7 +83,7 @@ def test_every_kind_of_file_is_extracted_without_a_node_also_by_gnu_tar(source: 
     fill_with_every_kind(source, "/nonexistent")
     snapshots = Snapshots()
     root = snapshots.repository.root(snapshots.take(source))
-    archive = b"".join(tar_stream(snapshots.repository, snapshots.repository.entries(root), root.locations))
+    archive = b"".join(tar_stream(snapshots.repository, snapshots.repository.entries(root), root.locations, Damaged()))
     assert not unpack([archive], tmp_path / "ours").left_out
     expected = described(source)
     assert described(tmp_path / "ours") == expected
@@ -281,6 +283,31 @@ def test_any_altered_or_missing_object_fails_the_restore(source: Path, target: P
             snapshots.objects.stored = {key: value for key, value in (whole | {name: damaged}).items() if value}
             with pytest.raises(Corrupt, match="the snapshot is damaged"):
                 snapshots.restore(snapshot, target)
+
+
+def test_a_partial_restore_sets_aside_only_the_damaged_file_and_a_later_one_completes_it(
+    source: Path, target: Path
+) -> None:
+    (source / "a").write_bytes(original := noise(3 * MIB))
+    (source / "b").write_text("whole")
+    (source / "c").hardlink_to(source / "a")
+    snapshots = Snapshots()
+    snapshot = snapshots.take(source)
+    pack = max(stored := snapshots.objects.stored, key=lambda name: len(stored[name]))
+    whole, stored[pack] = stored[pack], b"\0" + stored[pack][1:]
+    snapshots.restore(snapshot, target, partial=True)
+
+    assert sorted(os.listdir(target)) == ["a.damaged", "b", "c.damaged"]
+    rest = (target / "a.damaged").read_bytes()
+    assert (rest[:1000], rest[MIB:], (target / "b").read_text()) == (bytes(1000), original[MIB:], "whole")
+    recall_damage(target.parent.parent, again := Progress())
+    for progress in (snapshots.progress, again):
+        assert (progress.damaged_files, list(progress.damaged_paths)) == (2, ["a", "c"])
+
+    stored[pack] = whole
+    snapshots.restore(snapshot, target, partial=True)
+    recall_damage(target.parent.parent, again)
+    assert (described(target), again.damaged_files) == (described(source), 0)
 
 
 def test_a_snapshot_does_not_depend_on_what_the_bucket_has_lost(source: Path, target: Path) -> None:

@@ -3,12 +3,14 @@
 In the golden repository, release 0.1.0 wrote snapshot 10 and the advance copy 11; snapshot 20 has a description."""
 
 import contextlib
+import io
 import json
 import os
 import random
 import re
 import subprocess
 import sys
+import tarfile
 from pathlib import Path
 
 import pytest
@@ -150,19 +152,80 @@ def test_verify_names_each_damaged_snapshot(backup, bucket):
     assert "2 of 2 snapshots cannot be restored" in backup("verify").err
 
 
-@pytest.mark.parametrize("damage", ["flipped", "truncated", "missing"])
-def test_damaged_data_fails_verify_and_extract(backup, bucket, tmp_path, damage):
-    pack = stored(bucket, "packs", 10)
+def add_album(bucket, monkeypatch):
+    """Ten files with a pack for every two, and a hard link to file 3. Returns the packs, and the files by name."""
+    monkeypatch.setattr("cloudless.backups.repository.repository.PACK_BYTES", 2000)
+    objects, name = s3.MemoryObjects(), "cd" * 16
+    files = {str(number): random.Random(number).randbytes(1000) for number in range(10)}
+    with contextlib.closing(SnapshotWriter(Repository(objects, external_key(PASSWORD.encode(), name)), 7)) as writer:
+        entries = [Entry((), b"data", 0o40755)]
+        for path, data in files.items():
+            entries.append(Entry((b"data",), path.encode(), 0o100644, size=len(data), pieces=writer.add([data])))
+        writer.finish([*entries, Entry((b"data",), b"link", 0o100644, link=4)], {}, About(source="album", name="first"))
+        packs = [f"{name}/packs/{writer.locations[each.pieces[0].id].pack}" for each in entries[1::2]]
+    bucket.stored |= {f"{name}/{key}": data for key, data in objects.stored.items()}
+    return packs, files | {"link": files["3"]}
+
+
+@pytest.mark.parametrize(
+    ("damage", "lost"),
+    [
+        ("flipped", ["3", "link"]),
+        ("truncated", ["3", "link"]),
+        ("emptied", ["2", "3", "link"]),
+        ("missing", ["2", "3", "link"]),
+    ],
+)
+def test_damage_costs_only_the_files_that_it_touches(backup, bucket, tmp_path, monkeypatch, damage, lost):
+    (_, pack, *_), files = add_album(bucket, monkeypatch)
     if damage == "flipped":
-        flip(bucket, pack)
-    elif damage == "truncated":
-        bucket.stored[pack] = bucket.stored[pack][:20]
-    else:
+        flip(bucket, pack, -1)
+    elif damage == "missing":
         del bucket.stored[pack]
-    assert backup("verify", NEW).code == 1
-    outcome = backup("extract", NEW, tmp_path / "out")
-    assert (outcome.code, outcome.out) == (1, "")
-    assert "out is incomplete" in outcome.err
+    else:
+        bucket.stored[pack] = bucket.stored[pack][: 1500 if damage == "truncated" else 0]
+    outcome = backup("extract", "first", out := tmp_path / "out")
+    assert (outcome.code, outcome.out, re.findall("^damaged: (.*)", outcome.err, re.M)) == (1, "", lost)
+    expected = {f"{name}.damaged": bytes(1000) for name in lost} | {n: d for n, d in files.items() if n not in lost}
+    assert {each.name: each.read_bytes() for each in out.iterdir()} == expected
+
+    outcome = backup("verify", "first", "-o", "json")
+    assert (outcome.code, json.loads(outcome.out)["items"][0]["damagedFiles"]) == (1, lost)
+    assert "damaged: volume//album:3 in " in backup("verify").out
+
+
+def test_a_tar_archive_of_a_damaged_snapshot_is_complete(bucket, tmp_path, monkeypatch):
+    packs, files = add_album(bucket, monkeypatch)
+    flip(bucket, packs[0])
+    with s3.served(bucket) as at:
+        (env := tmp_path / "s3.env").write_text(
+            f"AWS_ACCESS_KEY_ID={s3.KEY_ID}\nAWS_SECRET_ACCESS_KEY=x\nPASSWORD='{PASSWORD}'"
+        )
+        command = [Path(sys.executable).with_name("cloudlessctl"), "backup", "extract", "s3://backups", "first", "-"]
+        ran = subprocess.run(
+            [*command, "--endpoint", at.endpoint, "--credentials-file", env], capture_output=True, check=False
+        )
+    assert (ran.returncode, b"damaged: 0\n" in ran.stderr) == (1, True)
+    with tarfile.open(fileobj=io.BytesIO(ran.stdout)) as archive:
+        found = {each.name: archive.extractfile(each).read() for each in archive if not each.isdir()}
+    assert found == {"0.damaged": bytes(1000)} | {name: data for name, data in files.items() if name != "0"}
+
+
+def test_damage_late_in_a_large_file_leaves_the_rest_under_another_name(backup, bucket, tmp_path, monkeypatch):
+    monkeypatch.setattr("cloudless.backups.repository.tar_export.AHEAD_BYTES", 2**20)
+    snapshot = add_snapshot(bucket, content := random.Random(1).randbytes(3 * 2**20))
+    flip(bucket, max(bucket.stored, key=lambda name: len(bucket.stored[name])), 3 * 2**20 - 100)
+    assert backup("extract", snapshot, tmp_path / "out").code == 1
+    (file,) = (tmp_path / "out").iterdir()
+    rest = file.read_bytes()
+    assert (file.name, rest[: 2**20], rest[-100:]) == ("note.damaged", content[: 2**20], bytes(100))
+
+
+def test_an_unreadable_file_list_names_the_snapshot_to_use_instead(backup, bucket, tmp_path):
+    flip(bucket, stored(bucket, "packs", 20), -1)
+    outcome = backup("extract", "volume/notes", tmp_path / "out")
+    assert "none of its files can be read" in outcome.err
+    assert f"use the older snapshot {OLD}" in outcome.err
 
 
 def test_errors_name_the_cause(backup, bucket, tmp_path):
