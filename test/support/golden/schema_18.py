@@ -27,6 +27,7 @@ from cloudless.resources.app.model import AppRevision
 from cloudless.resources.app.updates import AppUpdate, AppUpdatePhase, AppUpdateState
 from cloudless.resources.ingress.model import IngressRule, IngressSpec
 from cloudless.resources.volume.model import VolumeSpec
+from cloudless.resources.volume.policy import VolumeSource
 from cloudless.resources.volumesnapshot.model import VolumeSnapshotSpec
 from cloudless.testing.golden.workflow_formats import BATCH_COMMAND
 
@@ -127,6 +128,15 @@ def commands() -> Iterator[tuple[str, c.Command]]:
     share = VolumeShare("smb", "nas", "/photos", ("vers=3.0",), "nas", read_only=True)
     yield admin, PutVolume(s.Metadata("photos", "shop"), VolumeSpec(share=share))
     yield admin, PutVolume(s.Metadata("large", "shop"), VolumeSpec(2**30, "a", disk="/mnt/hdd"))
+
+    yield admin, PutVolumeSnapshot(s.Metadata("second", "shop"), VolumeSnapshotSpec("data"))
+    yield "system/volumes", BeginVolumeSnapshot("shop", "second")
+    yield node, RecordVolumeTask("a", VolumeTaskStatus(f"capture-{_DATA}-56", VolumeTaskState.DONE, root="r", epoch=31))
+    yield admin, PutVolume(s.Metadata("clone", "shop"), VolumeSpec(2**30, "a", source=VolumeSource("second")))
+    clone = m.VolumeObservation("1d868170670bb60c11b0b08dccbd26e0", "shop", "clone", m.VolumePresence.PRESENT, 2**30)
+    yield node, c.ReportVolumes("a", (replace(clone, uid=_DATA, name="data"), clone))
+    partial = VolumeTaskStatus(f"restore-{clone.uid}-58", VolumeTaskState.DONE, damaged_files=1, damaged_paths=("a",))
+    yield node, RecordVolumeTask("a", partial)
 
 
 def _db(image: str) -> c.PutWorkload:
