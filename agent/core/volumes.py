@@ -41,6 +41,8 @@ class StoredVolume:
     importing: bool = False  # an import has not ended, so no replica may start
     thin: bool = False  # it is in the pool, and `size_bytes` follows its use
     warning: str = ""  # what is wrong, although the volume can be used
+    broken: bool = False  # with `error`: its file system has failed, also for the replicas that have it open
+    fingerprint: int = 0  # see `VolumeObservation`
 
 
 class Action(StrEnum):
@@ -98,6 +100,8 @@ def observation(
         epoch,
         message,
         stored.thin,
+        broken=stored.broken,
+        fingerprint=stored.fingerprint,
     )
 
 

@@ -31,7 +31,7 @@ LOGINS: Final = {"basicAuth": "basic_auth", "forwardAuth": "forward_auth", "logi
 _SETTINGS: Final[Mapping[str, Mapping[str, str]]] = {
     "Volume": _SNAPSHOTS
     | {"snapshots.hook": "snapshots.hook", "snapshots.maxPause": "snapshots.max_pause_ms"}
-    | {"standby": "standby", "failover": "failover", "onDrain": "on_drain"},
+    | {"standby": "standby", "failover": "failover", "onDrain": "on_drain", "protection": "protection"},
     "Bucket": _SNAPSHOTS | {"versioning": "versioning"},
     "Ingress": LOGINS | {"allowFrom": "allow_from", "denyFrom": "deny_from", "private": "private"},
 }
@@ -189,6 +189,8 @@ def _reductions(old: Resource, new: Resource) -> Iterator[str]:
         limits = (("snapshots.keep", KEEP), ("snapshots.keepFor", float("inf")))
         if any(has.get(name, default) < had.get(name, default) for name, default in limits):
             yield "fewer of its snapshots are kept"
+    if has.get("protection") == "none" != had.get("protection"):
+        yield "its default standby and snapshots are deleted"
     if had.get("versioning") == "enabled" and has.get("versioning") == "suspended":
         yield "new versions of its objects replace the old ones"
     if old.kind == "Bucket" and (copies := _as_stored(new).spec.replication_factor) < old.spec.replication_factor:

@@ -236,6 +236,16 @@ class NodeUsage:
     pressure: tuple[str, ...] = ()  # memory, disk, battery
     sampled: bool = False  # the agent keeps samples for the usage history
     failing_log_pushes: tuple[str, ...] = ()  # loki, otlp
+    volume_room_bytes: int | None = None  # what its disk can still spare for volumes; None: not known
+    pressure_detail: str = ""  # what is short, and what uses it
+
+
+@quick_frozen
+class NodeHeadroom:
+    """What a node has left, as last recorded."""
+
+    disk_bytes: int | None = None  # that it can still spare for volumes, roughly; None: not known
+    pressure: tuple[str, ...] = ()  # memory, disk
 
 
 @quick_frozen
@@ -296,6 +306,7 @@ class Node:
     presence: NodePresence | None = None
     clock_skew_ms: int = 0
     network: NodeNetwork | None = None  # None: the node has not asked to join the overlay
+    headroom: Annotated[NodeHeadroom | None, Since(18)] = None
 
 
 @quick_frozen
@@ -646,6 +657,7 @@ class AssignedVolume:
     directory: VolumeDirectory | None = None
     share: VolumeShare | None = None
     disk: str = ""  # not empty: it is created below this directory
+    watched: bool = False  # its observation has a fingerprint while it is idle
 
 
 class VolumePresence(StrEnum):
@@ -666,6 +678,8 @@ class VolumeObservation:
     epoch: int = 0  # the newest epoch that the node has seen
     message: str = ""  # the latest error
     thin: Annotated[bool, Since(17)] = False  # it is in the node's pool, and `size_bytes` follows its use
+    broken: Annotated[bool, Since(18)] = False  # its file system has failed, also for the replicas that have it open
+    fingerprint: Annotated[int, Since(18)] = 0  # of a `watched` volume's files, if none has changed lately
 
 
 @quick_frozen

@@ -364,6 +364,7 @@ class VolumeTemplate:
 
     size_bytes: int = quantity("bytes", key="size")
     labels: Mapping[str, str] = dataclasses.field(default_factory=dict)
+    protection: Annotated[str, Since(18)] = ""
 
 
 @quick_frozen

@@ -439,6 +439,7 @@ DOCS: Final[Mapping[Any, Mapping[str, str]]] = {
     spec.VolumeTemplate: {
         "size_bytes": "Size of each volume. When left out, a volume starts small and grows as it fills.",
         "labels": "Labels of each volume.",
+        "protection": "none exempts each volume from the fabric's default standby and snapshots.",
     },
     spec.PersistentVolumeSource: {
         "name": "Name of a Volume in the workload's namespace.",

@@ -97,6 +97,7 @@ REPLACED: Final[Mapping[str, str]] = {
     "VolumeSpec.node": "the first replica's node gets the volume",
     "VolumeSpec.disk": "the volume is in the node's data directory",
     "VolumeShare.secret": "an SMB share is mounted as a guest",
+    **_each("the fabric's default applies", "VolumeSpec.protection VolumeTemplate.protection"),
     "VolumeSpec.onDrain": "a drain moves the volume",
     "StandbyPolicy.node": "the coordinator chooses the node",
     "StandbyPolicy.interval": "the changes are sent every minute",

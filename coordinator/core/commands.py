@@ -14,6 +14,7 @@ from cloudless.core.model import (
     DeviceInfo,
     JobRun,
     JoinToken,
+    NodeHeadroom,
     NodePresence,
     NodeReliability,
     NodeState,
@@ -311,6 +312,8 @@ class ReportVolumes(Command):
     node_id: str = ""
     volumes: tuple[VolumeObservation, ...] = ()
     growth: tuple[VolumeGrowth, ...] = ()
+    headroom: Annotated[NodeHeadroom | None, Since(18)] = None
+    pressure_detail: Annotated[str, Since(18)] = ""
 
 
 @quick_frozen

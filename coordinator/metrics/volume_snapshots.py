@@ -9,9 +9,10 @@ from typing import Final
 
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.volumes.core.checks import check_of
-from cloudless.coordinator.volumes.core.schedules import policy_of
+from cloudless.coordinator.volumes.core.inventory import is_available
+from cloudless.coordinator.volumes.core.schedules import is_default_local, policy_of
 from cloudless.coordinator.volumes.core.snapshots import latest_snapshot, own_snapshots
-from cloudless.coordinator.volumes.core.standbys import latest_standby, sync_of
+from cloudless.coordinator.volumes.core.standbys import is_current, latest_standby, sync_of
 from cloudless.core.spec import Schedule
 from cloudless.core.syntax import cron
 from cloudless.resources.volume.model import PersistentVolume
@@ -48,7 +49,7 @@ def samples(state: State, *, now_ms: int, named_max: int) -> Iterator[Sample]:
     for pause_ms, key in heapq.nlargest(named_max, ((t.pause_ms, key) for key, t in transfers.items() if t.pause_ms)):
         yield "cloudless_volume_transfer_pause_seconds", pause_ms / 1000, key
     yield "cloudless_volume_kept_copies", sum(bool(each.status.kept_from) for each in volumes.values()), ()
-    wanting = {key: each for key, each in volumes.items() if each.spec.standby and each.status.uid}
+    wanting = {key: each for key, each in volumes.items() if each.status.uid and _has_standby(state, each)}
     lags = ((_lag_ms(state, each, now_ms), key) for key, each in wanting.items())
     for lag_ms, key in heapq.nlargest(named_max, lags):
         policy = volumes[key].spec.standby or StandbyPolicy()
@@ -64,9 +65,16 @@ def samples(state: State, *, now_ms: int, named_max: int) -> Iterator[Sample]:
             yield "cloudless_volume_snapshot_age_seconds", max(0, now_ms - latest.status.started_at_ms) / 1000, key
 
 
+def _has_standby(state: State, volume: PersistentVolume) -> bool:
+    """A default standby that no node can keep is not behind."""
+    return volume.spec.standby is not None or latest_standby(state, volume) is not None
+
+
 def _lag_ms(state: State, volume: PersistentVolume, now_ms: int) -> int:
     """Without a usable standby, the time since a user or a transfer last changed the volume."""
     standby, transfer = latest_standby(state, volume), volume.status.transfer
+    if standby is not None and is_current(volume, standby) and is_available(state, volume):
+        return 0
     changed_at_ms = max(
         volume.updated_at_ms, transfer.phase_since_ms if transfer and transfer.phase is TransferPhase.DONE else 0
     )
@@ -76,7 +84,12 @@ def _lag_ms(state: State, volume: PersistentVolume, now_ms: int) -> int:
 def _overdue_ms(state: State, volume: PersistentVolume, now_ms: int) -> int | None:
     """None: no snapshot has been due yet, or there is no schedule."""
     policy, latest = policy_of(state, volume), latest_snapshot(state, volume)
-    if not policy.schedule or not volume.status.scheduled_until_ms or volume.deleting:
+    if (
+        not policy.schedule
+        or not volume.status.scheduled_until_ms
+        or volume.deleting
+        or is_default_local(state, volume)
+    ):
         return None
     schedule = Schedule(cron=policy.schedule, time_zone=policy.time_zone)
     due_ms = cron.next_due(schedule, volume.updated_at_ms if latest is None else latest.status.started_at_ms)

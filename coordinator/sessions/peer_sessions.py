@@ -120,6 +120,7 @@ class RemoteSession:
             pressure=tuple(told.pressure),
             sampled=told.sampled,
             failing_log_pushes=tuple(told.failing_log_pushes),
+            pressure_detail=told.pressure_detail,
         )
 
 

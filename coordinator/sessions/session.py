@@ -316,7 +316,7 @@ class AgentSession:
             self.reported = heartbeat.usage
         self._heartbeat_ack = heartbeat.sequence
         self._write_due.set()
-        self._recorder.take_heartbeat()
+        self._recorder.take_heartbeat(self.usage)
 
     def _on_endpoints(self, endpoints: session_pb2.NodeEndpoints) -> None:
         if self._endpoints is None and self._map_view is not None:

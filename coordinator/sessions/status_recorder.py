@@ -30,7 +30,7 @@ from cloudless.coordinator.sessions.overlay_map import NetworkMaps
 from cloudless.coordinator.sessions.tracing import reporting
 from cloudless.coordinator.sessions.volume_recorder import VolumeRecorder
 from cloudless.coordinator.store.store import Store
-from cloudless.core.model import DeviceInfo, NodeState, ReplicaStatus, Severity
+from cloudless.core.model import DeviceInfo, NodeState, NodeUsage, ReplicaStatus, Severity
 from cloudless.core.replacing import replace
 from cloudless.core.translated import image_volumes
 from cloudless.errors import CloudlessError, InvalidArgument, NotFound, PermissionDenied, Unavailable
@@ -146,8 +146,9 @@ class StatusRecorder:
         self._ports = port_reports.command_of(self._node_id, report)
         self._due.set()
 
-    def take_heartbeat(self) -> None:
+    def take_heartbeat(self, usage: NodeUsage | None = None) -> None:
         """Called for each heartbeat, after the clock offset was measured again."""
+        self._volumes.take_usage(usage)
         node = self._store.snapshot.state.nodes.get(self._node_id)
         if node is None or node.state is not NodeState.READY:
             self._due.set()  # the node timed out while it was silent

@@ -11,9 +11,10 @@ from cloudless.api.v1.convert import from_proto
 from cloudless.coordinator.core import versions
 from cloudless.coordinator.core.commands import ReportVolumes
 from cloudless.coordinator.core.state import State
+from cloudless.coordinator.volumes.core import headroom
 from cloudless.coordinator.volumes.core.reports import report_of
 from cloudless.coordinator.volumes.core.table import SCHEMA, VOLUMES_MAX
-from cloudless.core.model import VolumeObservation
+from cloudless.core.model import NodeUsage, VolumeObservation
 
 USE_INTERVAL_MS: Final = 5_000  # minimum time between a node's entries that only update volume usage
 
@@ -27,18 +28,30 @@ class VolumeRecorder:
         self._observations: tuple[VolumeObservation, ...] = ()
         self._told: set[str] = set()  # uids of unrecorded volumes that were already logged with their name
         self._use_due_ms = 0
+        self._usage: NodeUsage | None = None
 
     def take(self, report: session_pb2.VolumeReport) -> None:
         self._observations = tuple(from_proto(each, VolumeObservation) for each in report.volumes[:VOLUMES_MAX])
 
+    def take_usage(self, usage: NodeUsage | None) -> None:
+        self._usage = usage
+
     def due(self, state: State) -> ReportVolumes | None:
+        return self._headroom(state) or self._report(state)
+
+    def _headroom(self, state: State) -> ReportVolumes | None:
+        return None if self._usage is None else headroom.report_of(state, self._node_id, self._usage)
+
+    def _report(self, state: State) -> ReportVolumes | None:
         if not self._observations or versions.schema_of_all(state) < SCHEMA:
             return None
         with_use = self._clock.monotonic_ms() >= self._use_due_ms
         return report_of(state, self._node_id, self._observations, with_use=with_use, told=self._told)
 
     async def record(self, state: State, propose: Callable[[ReportVolumes], Awaitable[None]]) -> None:
-        if (command := self.due(state)) is not None:
+        if (command := self._headroom(state)) is not None:
+            await propose(command)
+        if (command := self._report(state)) is not None:
             await propose(command)
             self._use_due_ms = self._clock.monotonic_ms() + USE_INTERVAL_MS
             self._told.update(each.uid for each in command.volumes if each.name)

@@ -434,7 +434,7 @@ class SignedLease(_message.Message):
     def __init__(self, lease: _Optional[bytes] = ..., signature: _Optional[bytes] = ..., certificates: _Optional[_Iterable[bytes]] = ...) -> None: ...
 
 class AssignedVolume(_message.Message):
-    __slots__ = ("uid", "namespace", "name", "size_bytes", "epoch", "create", "deleted", "restoring", "importing", "thin", "directory", "share", "disk")
+    __slots__ = ("uid", "namespace", "name", "size_bytes", "epoch", "create", "deleted", "restoring", "importing", "thin", "watched", "directory", "share", "disk")
     UID_FIELD_NUMBER: _ClassVar[int]
     NAMESPACE_FIELD_NUMBER: _ClassVar[int]
     NAME_FIELD_NUMBER: _ClassVar[int]
@@ -445,6 +445,7 @@ class AssignedVolume(_message.Message):
     RESTORING_FIELD_NUMBER: _ClassVar[int]
     IMPORTING_FIELD_NUMBER: _ClassVar[int]
     THIN_FIELD_NUMBER: _ClassVar[int]
+    WATCHED_FIELD_NUMBER: _ClassVar[int]
     DIRECTORY_FIELD_NUMBER: _ClassVar[int]
     SHARE_FIELD_NUMBER: _ClassVar[int]
     DISK_FIELD_NUMBER: _ClassVar[int]
@@ -458,10 +459,11 @@ class AssignedVolume(_message.Message):
     restoring: bool
     importing: bool
     thin: bool
+    watched: bool
     directory: _types_pb2.VolumeDirectory
     share: _types_pb2.VolumeShare
     disk: str
-    def __init__(self, uid: _Optional[str] = ..., namespace: _Optional[str] = ..., name: _Optional[str] = ..., size_bytes: _Optional[int] = ..., epoch: _Optional[int] = ..., create: bool = ..., deleted: bool = ..., restoring: bool = ..., importing: bool = ..., thin: bool = ..., directory: _Optional[_Union[_types_pb2.VolumeDirectory, _Mapping]] = ..., share: _Optional[_Union[_types_pb2.VolumeShare, _Mapping]] = ..., disk: _Optional[str] = ...) -> None: ...
+    def __init__(self, uid: _Optional[str] = ..., namespace: _Optional[str] = ..., name: _Optional[str] = ..., size_bytes: _Optional[int] = ..., epoch: _Optional[int] = ..., create: bool = ..., deleted: bool = ..., restoring: bool = ..., importing: bool = ..., thin: bool = ..., watched: bool = ..., directory: _Optional[_Union[_types_pb2.VolumeDirectory, _Mapping]] = ..., share: _Optional[_Union[_types_pb2.VolumeShare, _Mapping]] = ..., disk: _Optional[str] = ...) -> None: ...
 
 class VolumeReport(_message.Message):
     __slots__ = ("volumes",)

@@ -506,7 +506,7 @@ class ProjectedVolume(_message.Message):
     def __init__(self, config_maps: _Optional[_Iterable[_Union[ConfigMapVolume, _Mapping]]] = ..., secrets: _Optional[_Iterable[_Union[SecretVolume, _Mapping]]] = ..., downward: _Optional[_Iterable[_Union[DownwardFile, _Mapping]]] = ..., default_mode: _Optional[int] = ...) -> None: ...
 
 class VolumeTemplate(_message.Message):
-    __slots__ = ("size_bytes", "labels")
+    __slots__ = ("size_bytes", "labels", "protection")
     class LabelsEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -516,9 +516,11 @@ class VolumeTemplate(_message.Message):
         def __init__(self, key: _Optional[str] = ..., value: _Optional[str] = ...) -> None: ...
     SIZE_BYTES_FIELD_NUMBER: _ClassVar[int]
     LABELS_FIELD_NUMBER: _ClassVar[int]
+    PROTECTION_FIELD_NUMBER: _ClassVar[int]
     size_bytes: int
     labels: _containers.ScalarMap[str, str]
-    def __init__(self, size_bytes: _Optional[int] = ..., labels: _Optional[_Mapping[str, str]] = ...) -> None: ...
+    protection: str
+    def __init__(self, size_bytes: _Optional[int] = ..., labels: _Optional[_Mapping[str, str]] = ..., protection: _Optional[str] = ...) -> None: ...
 
 class PersistentVolumeSource(_message.Message):
     __slots__ = ("name", "per_replica", "start_empty", "copy_from")

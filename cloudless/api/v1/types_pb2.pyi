@@ -353,7 +353,7 @@ class NodeGrant(_message.Message):
     def __init__(self, node: _Optional[str] = ..., host_paths: _Optional[_Iterable[str]] = ..., devices: _Optional[_Iterable[str]] = ..., host_namespaces: _Optional[_Iterable[str]] = ..., capabilities: _Optional[_Iterable[str]] = ..., sysctls: _Optional[_Iterable[str]] = ..., privileged: bool = ...) -> None: ...
 
 class NodeUsage(_message.Message):
-    __slots__ = ("cpu_millis", "memory_bytes", "storage_bytes", "battery_percent", "power_source", "metered", "rtt_us", "pressure", "sampled", "failing_log_pushes")
+    __slots__ = ("cpu_millis", "memory_bytes", "storage_bytes", "battery_percent", "power_source", "metered", "rtt_us", "pressure", "sampled", "failing_log_pushes", "volume_room_bytes", "pressure_detail")
     CPU_MILLIS_FIELD_NUMBER: _ClassVar[int]
     MEMORY_BYTES_FIELD_NUMBER: _ClassVar[int]
     STORAGE_BYTES_FIELD_NUMBER: _ClassVar[int]
@@ -364,6 +364,8 @@ class NodeUsage(_message.Message):
     PRESSURE_FIELD_NUMBER: _ClassVar[int]
     SAMPLED_FIELD_NUMBER: _ClassVar[int]
     FAILING_LOG_PUSHES_FIELD_NUMBER: _ClassVar[int]
+    VOLUME_ROOM_BYTES_FIELD_NUMBER: _ClassVar[int]
+    PRESSURE_DETAIL_FIELD_NUMBER: _ClassVar[int]
     cpu_millis: int
     memory_bytes: int
     storage_bytes: int
@@ -374,7 +376,17 @@ class NodeUsage(_message.Message):
     pressure: _containers.RepeatedScalarFieldContainer[str]
     sampled: bool
     failing_log_pushes: _containers.RepeatedScalarFieldContainer[str]
-    def __init__(self, cpu_millis: _Optional[int] = ..., memory_bytes: _Optional[int] = ..., storage_bytes: _Optional[int] = ..., battery_percent: _Optional[int] = ..., power_source: _Optional[str] = ..., metered: bool = ..., rtt_us: _Optional[int] = ..., pressure: _Optional[_Iterable[str]] = ..., sampled: bool = ..., failing_log_pushes: _Optional[_Iterable[str]] = ...) -> None: ...
+    volume_room_bytes: int
+    pressure_detail: str
+    def __init__(self, cpu_millis: _Optional[int] = ..., memory_bytes: _Optional[int] = ..., storage_bytes: _Optional[int] = ..., battery_percent: _Optional[int] = ..., power_source: _Optional[str] = ..., metered: bool = ..., rtt_us: _Optional[int] = ..., pressure: _Optional[_Iterable[str]] = ..., sampled: bool = ..., failing_log_pushes: _Optional[_Iterable[str]] = ..., volume_room_bytes: _Optional[int] = ..., pressure_detail: _Optional[str] = ...) -> None: ...
+
+class NodeHeadroom(_message.Message):
+    __slots__ = ("disk_bytes", "pressure")
+    DISK_BYTES_FIELD_NUMBER: _ClassVar[int]
+    PRESSURE_FIELD_NUMBER: _ClassVar[int]
+    disk_bytes: int
+    pressure: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, disk_bytes: _Optional[int] = ..., pressure: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class NodeReliability(_message.Message):
     __slots__ = ("available_permille", "losses_milli", "failed_starts_milli", "updated_at_ms", "first_ready_at_ms", "short_absences_milli", "short_absence_ms", "absent_since_ms")
@@ -417,7 +429,7 @@ class NodeNetwork(_message.Message):
     def __init__(self, subnets: _Optional[_Iterable[str]] = ..., endpoints: _Optional[_Iterable[str]] = ..., refused: _Optional[str] = ..., relays: bool = ...) -> None: ...
 
 class Node(_message.Message):
-    __slots__ = ("id", "region", "zone", "labels", "taints", "cordoned", "draining", "state", "state_reason", "state_since_ms", "device", "public_key_sha256", "certificate_serial", "certificate_expires_at_ms", "enrolled_at_ms", "revision", "token_id", "reliability", "presence", "clock_skew_ms", "network")
+    __slots__ = ("id", "region", "zone", "labels", "taints", "cordoned", "draining", "state", "state_reason", "state_since_ms", "device", "public_key_sha256", "certificate_serial", "certificate_expires_at_ms", "enrolled_at_ms", "revision", "token_id", "reliability", "presence", "clock_skew_ms", "network", "headroom")
     class LabelsEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -446,6 +458,7 @@ class Node(_message.Message):
     PRESENCE_FIELD_NUMBER: _ClassVar[int]
     CLOCK_SKEW_MS_FIELD_NUMBER: _ClassVar[int]
     NETWORK_FIELD_NUMBER: _ClassVar[int]
+    HEADROOM_FIELD_NUMBER: _ClassVar[int]
     id: str
     region: str
     zone: str
@@ -467,7 +480,8 @@ class Node(_message.Message):
     presence: NodePresence
     clock_skew_ms: int
     network: NodeNetwork
-    def __init__(self, id: _Optional[str] = ..., region: _Optional[str] = ..., zone: _Optional[str] = ..., labels: _Optional[_Mapping[str, str]] = ..., taints: _Optional[_Iterable[_Union[Taint, _Mapping]]] = ..., cordoned: bool = ..., draining: bool = ..., state: _Optional[_Union[NodeState, str]] = ..., state_reason: _Optional[str] = ..., state_since_ms: _Optional[int] = ..., device: _Optional[_Union[DeviceInfo, _Mapping]] = ..., public_key_sha256: _Optional[str] = ..., certificate_serial: _Optional[str] = ..., certificate_expires_at_ms: _Optional[int] = ..., enrolled_at_ms: _Optional[int] = ..., revision: _Optional[int] = ..., token_id: _Optional[str] = ..., reliability: _Optional[_Union[NodeReliability, _Mapping]] = ..., presence: _Optional[_Union[NodePresence, _Mapping]] = ..., clock_skew_ms: _Optional[int] = ..., network: _Optional[_Union[NodeNetwork, _Mapping]] = ...) -> None: ...
+    headroom: NodeHeadroom
+    def __init__(self, id: _Optional[str] = ..., region: _Optional[str] = ..., zone: _Optional[str] = ..., labels: _Optional[_Mapping[str, str]] = ..., taints: _Optional[_Iterable[_Union[Taint, _Mapping]]] = ..., cordoned: bool = ..., draining: bool = ..., state: _Optional[_Union[NodeState, str]] = ..., state_reason: _Optional[str] = ..., state_since_ms: _Optional[int] = ..., device: _Optional[_Union[DeviceInfo, _Mapping]] = ..., public_key_sha256: _Optional[str] = ..., certificate_serial: _Optional[str] = ..., certificate_expires_at_ms: _Optional[int] = ..., enrolled_at_ms: _Optional[int] = ..., revision: _Optional[int] = ..., token_id: _Optional[str] = ..., reliability: _Optional[_Union[NodeReliability, _Mapping]] = ..., presence: _Optional[_Union[NodePresence, _Mapping]] = ..., clock_skew_ms: _Optional[int] = ..., network: _Optional[_Union[NodeNetwork, _Mapping]] = ..., headroom: _Optional[_Union[NodeHeadroom, _Mapping]] = ...) -> None: ...
 
 class ScoreTerm(_message.Message):
     __slots__ = ("name", "value", "weight")
@@ -626,7 +640,7 @@ class VolumeShare(_message.Message):
     def __init__(self, type: _Optional[str] = ..., server: _Optional[str] = ..., path: _Optional[str] = ..., options: _Optional[_Iterable[str]] = ..., secret: _Optional[str] = ..., read_only: bool = ...) -> None: ...
 
 class VolumeObservation(_message.Message):
-    __slots__ = ("uid", "namespace", "name", "presence", "size_bytes", "used_bytes", "epoch", "message", "thin")
+    __slots__ = ("uid", "namespace", "name", "presence", "size_bytes", "used_bytes", "epoch", "message", "thin", "broken", "fingerprint")
     UID_FIELD_NUMBER: _ClassVar[int]
     NAMESPACE_FIELD_NUMBER: _ClassVar[int]
     NAME_FIELD_NUMBER: _ClassVar[int]
@@ -636,6 +650,8 @@ class VolumeObservation(_message.Message):
     EPOCH_FIELD_NUMBER: _ClassVar[int]
     MESSAGE_FIELD_NUMBER: _ClassVar[int]
     THIN_FIELD_NUMBER: _ClassVar[int]
+    BROKEN_FIELD_NUMBER: _ClassVar[int]
+    FINGERPRINT_FIELD_NUMBER: _ClassVar[int]
     uid: str
     namespace: str
     name: str
@@ -645,7 +661,9 @@ class VolumeObservation(_message.Message):
     epoch: int
     message: str
     thin: bool
-    def __init__(self, uid: _Optional[str] = ..., namespace: _Optional[str] = ..., name: _Optional[str] = ..., presence: _Optional[_Union[VolumePresence, str]] = ..., size_bytes: _Optional[int] = ..., used_bytes: _Optional[int] = ..., epoch: _Optional[int] = ..., message: _Optional[str] = ..., thin: bool = ...) -> None: ...
+    broken: bool
+    fingerprint: int
+    def __init__(self, uid: _Optional[str] = ..., namespace: _Optional[str] = ..., name: _Optional[str] = ..., presence: _Optional[_Union[VolumePresence, str]] = ..., size_bytes: _Optional[int] = ..., used_bytes: _Optional[int] = ..., epoch: _Optional[int] = ..., message: _Optional[str] = ..., thin: bool = ..., broken: bool = ..., fingerprint: _Optional[int] = ...) -> None: ...
 
 class Replica(_message.Message):
     __slots__ = ("id", "workload", "namespace", "generation", "node_id", "stopping", "stop_reason", "status", "placement", "fragment", "created_at_ms", "assigned_at_ms", "revision", "phase_since_ms", "attempt", "run", "replaces", "ordinal", "volumes", "finished")

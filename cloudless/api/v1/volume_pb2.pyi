@@ -215,7 +215,7 @@ class VolumeSync(_message.Message):
     def __init__(self, standby_for: _Optional[int] = ..., round: _Optional[_Union[SyncRound, str]] = ..., source_uid: _Optional[str] = ..., failures: _Optional[int] = ..., synced_round: _Optional[int] = ..., synced_at_ms: _Optional[int] = ..., history: _Optional[str] = ..., transferred_bytes: _Optional[int] = ..., pause_ms: _Optional[int] = ..., failure: _Optional[str] = ..., failed_on: _Optional[str] = ...) -> None: ...
 
 class StandbyStatus(_message.Message):
-    __slots__ = ("message", "copy", "node_id", "synced_at_ms", "transferred_bytes", "pause_ms", "progress")
+    __slots__ = ("message", "copy", "node_id", "synced_at_ms", "transferred_bytes", "pause_ms", "progress", "by_default", "current")
     MESSAGE_FIELD_NUMBER: _ClassVar[int]
     COPY_FIELD_NUMBER: _ClassVar[int]
     NODE_ID_FIELD_NUMBER: _ClassVar[int]
@@ -223,6 +223,8 @@ class StandbyStatus(_message.Message):
     TRANSFERRED_BYTES_FIELD_NUMBER: _ClassVar[int]
     PAUSE_MS_FIELD_NUMBER: _ClassVar[int]
     PROGRESS_FIELD_NUMBER: _ClassVar[int]
+    BY_DEFAULT_FIELD_NUMBER: _ClassVar[int]
+    CURRENT_FIELD_NUMBER: _ClassVar[int]
     message: str
     copy: str
     node_id: str
@@ -230,7 +232,9 @@ class StandbyStatus(_message.Message):
     transferred_bytes: int
     pause_ms: int
     progress: TaskProgress
-    def __init__(self, message: _Optional[str] = ..., copy: _Optional[str] = ..., node_id: _Optional[str] = ..., synced_at_ms: _Optional[int] = ..., transferred_bytes: _Optional[int] = ..., pause_ms: _Optional[int] = ..., progress: _Optional[_Union[TaskProgress, _Mapping]] = ...) -> None: ...
+    by_default: bool
+    current: bool
+    def __init__(self, message: _Optional[str] = ..., copy: _Optional[str] = ..., node_id: _Optional[str] = ..., synced_at_ms: _Optional[int] = ..., transferred_bytes: _Optional[int] = ..., pause_ms: _Optional[int] = ..., progress: _Optional[_Union[TaskProgress, _Mapping]] = ..., by_default: bool = ..., current: bool = ...) -> None: ...
 
 class VolumeTransfer(_message.Message):
     __slots__ = ("id", "kind", "phase", "automatic", "volumes", "from_node", "to_node", "copy", "snapshot", "snapshot_at_ms", "rounds", "failures", "wait_ms", "started_at_ms", "phase_since_ms", "stopped_at_ms", "workloads", "replicas", "pause_ms", "message", "progress", "direct")
@@ -300,7 +304,7 @@ class VolumeWriter(_message.Message):
     def __init__(self, workload: _Optional[str] = ..., references: _Optional[_Iterable[str]] = ..., image_digests: _Optional[_Mapping[str, str]] = ..., failed: bool = ...) -> None: ...
 
 class VolumeStatus(_message.Message):
-    __slots__ = ("phase", "node_id", "uid", "epoch", "size_bytes", "node_size_bytes", "used_bytes", "message", "attachments", "transfer", "fill", "history", "copy_of", "kept_from", "scheduled_until_ms", "found_epoch", "thin", "sync", "standby", "left_by", "disk", "schedule", "snapshots", "check")
+    __slots__ = ("phase", "node_id", "uid", "epoch", "size_bytes", "node_size_bytes", "used_bytes", "message", "attachments", "transfer", "fill", "history", "copy_of", "kept_from", "scheduled_until_ms", "found_epoch", "thin", "sync", "standby", "left_by", "disk", "failed_at_ms", "fingerprint", "unchanged_since", "snapshot_obstacle", "schedule", "snapshots", "check")
     PHASE_FIELD_NUMBER: _ClassVar[int]
     NODE_ID_FIELD_NUMBER: _ClassVar[int]
     UID_FIELD_NUMBER: _ClassVar[int]
@@ -322,6 +326,10 @@ class VolumeStatus(_message.Message):
     STANDBY_FIELD_NUMBER: _ClassVar[int]
     LEFT_BY_FIELD_NUMBER: _ClassVar[int]
     DISK_FIELD_NUMBER: _ClassVar[int]
+    FAILED_AT_MS_FIELD_NUMBER: _ClassVar[int]
+    FINGERPRINT_FIELD_NUMBER: _ClassVar[int]
+    UNCHANGED_SINCE_FIELD_NUMBER: _ClassVar[int]
+    SNAPSHOT_OBSTACLE_FIELD_NUMBER: _ClassVar[int]
     SCHEDULE_FIELD_NUMBER: _ClassVar[int]
     SNAPSHOTS_FIELD_NUMBER: _ClassVar[int]
     CHECK_FIELD_NUMBER: _ClassVar[int]
@@ -346,10 +354,14 @@ class VolumeStatus(_message.Message):
     standby: StandbyStatus
     left_by: _containers.RepeatedCompositeFieldContainer[VolumeWriter]
     disk: str
+    failed_at_ms: int
+    fingerprint: int
+    unchanged_since: int
+    snapshot_obstacle: str
     schedule: str
     snapshots: SnapshotPolicy
     check: _volume_task_pb2.SnapshotCheck
-    def __init__(self, phase: _Optional[_Union[VolumePhase, str]] = ..., node_id: _Optional[str] = ..., uid: _Optional[str] = ..., epoch: _Optional[int] = ..., size_bytes: _Optional[int] = ..., node_size_bytes: _Optional[int] = ..., used_bytes: _Optional[int] = ..., message: _Optional[str] = ..., attachments: _Optional[_Iterable[str]] = ..., transfer: _Optional[_Union[VolumeTransfer, _Mapping]] = ..., fill: _Optional[_Union[VolumeFill, _Mapping]] = ..., history: _Optional[str] = ..., copy_of: _Optional[str] = ..., kept_from: _Optional[str] = ..., scheduled_until_ms: _Optional[int] = ..., found_epoch: _Optional[int] = ..., thin: bool = ..., sync: _Optional[_Union[VolumeSync, _Mapping]] = ..., standby: _Optional[_Union[StandbyStatus, _Mapping]] = ..., left_by: _Optional[_Iterable[_Union[VolumeWriter, _Mapping]]] = ..., disk: _Optional[str] = ..., schedule: _Optional[str] = ..., snapshots: _Optional[_Union[SnapshotPolicy, _Mapping]] = ..., check: _Optional[_Union[_volume_task_pb2.SnapshotCheck, _Mapping]] = ...) -> None: ...
+    def __init__(self, phase: _Optional[_Union[VolumePhase, str]] = ..., node_id: _Optional[str] = ..., uid: _Optional[str] = ..., epoch: _Optional[int] = ..., size_bytes: _Optional[int] = ..., node_size_bytes: _Optional[int] = ..., used_bytes: _Optional[int] = ..., message: _Optional[str] = ..., attachments: _Optional[_Iterable[str]] = ..., transfer: _Optional[_Union[VolumeTransfer, _Mapping]] = ..., fill: _Optional[_Union[VolumeFill, _Mapping]] = ..., history: _Optional[str] = ..., copy_of: _Optional[str] = ..., kept_from: _Optional[str] = ..., scheduled_until_ms: _Optional[int] = ..., found_epoch: _Optional[int] = ..., thin: bool = ..., sync: _Optional[_Union[VolumeSync, _Mapping]] = ..., standby: _Optional[_Union[StandbyStatus, _Mapping]] = ..., left_by: _Optional[_Iterable[_Union[VolumeWriter, _Mapping]]] = ..., disk: _Optional[str] = ..., failed_at_ms: _Optional[int] = ..., fingerprint: _Optional[int] = ..., unchanged_since: _Optional[int] = ..., snapshot_obstacle: _Optional[str] = ..., schedule: _Optional[str] = ..., snapshots: _Optional[_Union[SnapshotPolicy, _Mapping]] = ..., check: _Optional[_Union[_volume_task_pb2.SnapshotCheck, _Mapping]] = ...) -> None: ...
 
 class PersistentVolume(_message.Message):
     __slots__ = ("metadata", "spec", "revision", "created_at_ms", "updated_at_ms", "status", "deleting")
@@ -474,14 +486,18 @@ class DeleteVolume(_message.Message):
     def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ...) -> None: ...
 
 class ReportVolumes(_message.Message):
-    __slots__ = ("node_id", "volumes", "growth")
+    __slots__ = ("node_id", "volumes", "growth", "headroom", "pressure_detail")
     NODE_ID_FIELD_NUMBER: _ClassVar[int]
     VOLUMES_FIELD_NUMBER: _ClassVar[int]
     GROWTH_FIELD_NUMBER: _ClassVar[int]
+    HEADROOM_FIELD_NUMBER: _ClassVar[int]
+    PRESSURE_DETAIL_FIELD_NUMBER: _ClassVar[int]
     node_id: str
     volumes: _containers.RepeatedCompositeFieldContainer[_types_pb2.VolumeObservation]
     growth: _containers.RepeatedCompositeFieldContainer[VolumeGrowth]
-    def __init__(self, node_id: _Optional[str] = ..., volumes: _Optional[_Iterable[_Union[_types_pb2.VolumeObservation, _Mapping]]] = ..., growth: _Optional[_Iterable[_Union[VolumeGrowth, _Mapping]]] = ...) -> None: ...
+    headroom: _types_pb2.NodeHeadroom
+    pressure_detail: str
+    def __init__(self, node_id: _Optional[str] = ..., volumes: _Optional[_Iterable[_Union[_types_pb2.VolumeObservation, _Mapping]]] = ..., growth: _Optional[_Iterable[_Union[VolumeGrowth, _Mapping]]] = ..., headroom: _Optional[_Union[_types_pb2.NodeHeadroom, _Mapping]] = ..., pressure_detail: _Optional[str] = ...) -> None: ...
 
 class VolumeGrowth(_message.Message):
     __slots__ = ("namespace", "name", "size_bytes")

@@ -49,6 +49,7 @@ class StandbyStep(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     STANDBY_STEP_NOTE: _ClassVar[StandbyStep]
     STANDBY_STEP_SYNC: _ClassVar[StandbyStep]
     STANDBY_STEP_END: _ClassVar[StandbyStep]
+    STANDBY_STEP_GIVE_WAY: _ClassVar[StandbyStep]
 SNAPSHOT_PHASE_UNSPECIFIED: SnapshotPhase
 SNAPSHOT_PHASE_PENDING: SnapshotPhase
 SNAPSHOT_PHASE_CAPTURING: SnapshotPhase
@@ -75,6 +76,7 @@ STANDBY_STEP_CREATE: StandbyStep
 STANDBY_STEP_NOTE: StandbyStep
 STANDBY_STEP_SYNC: StandbyStep
 STANDBY_STEP_END: StandbyStep
+STANDBY_STEP_GIVE_WAY: StandbyStep
 
 class VolumeSnapshotSpec(_message.Message):
     __slots__ = ("volume",)
@@ -83,7 +85,8 @@ class VolumeSnapshotSpec(_message.Message):
     def __init__(self, volume: _Optional[str] = ...) -> None: ...
 
 class VolumeSnapshotStatus(_message.Message):
-    __slots__ = ("phase", "trigger", "id", "repository", "root", "parent", "node_id", "volume_uid", "history", "volume_created_at_ms", "volume_size_bytes", "stopped", "started_at_ms", "finished_at_ms", "size_bytes", "files", "transferred_bytes", "pause_ms", "message", "progress", "location", "reason")
+    __slots__ = ("retries", "phase", "trigger", "id", "repository", "root", "parent", "node_id", "volume_uid", "history", "volume_created_at_ms", "volume_size_bytes", "stopped", "started_at_ms", "finished_at_ms", "size_bytes", "files", "transferred_bytes", "pause_ms", "message", "progress", "location", "reason")
+    RETRIES_FIELD_NUMBER: _ClassVar[int]
     PHASE_FIELD_NUMBER: _ClassVar[int]
     TRIGGER_FIELD_NUMBER: _ClassVar[int]
     ID_FIELD_NUMBER: _ClassVar[int]
@@ -106,6 +109,7 @@ class VolumeSnapshotStatus(_message.Message):
     PROGRESS_FIELD_NUMBER: _ClassVar[int]
     LOCATION_FIELD_NUMBER: _ClassVar[int]
     REASON_FIELD_NUMBER: _ClassVar[int]
+    retries: int
     phase: SnapshotPhase
     trigger: SnapshotTrigger
     id: int
@@ -128,7 +132,7 @@ class VolumeSnapshotStatus(_message.Message):
     progress: _volume_pb2.TaskProgress
     location: str
     reason: str
-    def __init__(self, phase: _Optional[_Union[SnapshotPhase, str]] = ..., trigger: _Optional[_Union[SnapshotTrigger, str]] = ..., id: _Optional[int] = ..., repository: _Optional[str] = ..., root: _Optional[str] = ..., parent: _Optional[str] = ..., node_id: _Optional[str] = ..., volume_uid: _Optional[str] = ..., history: _Optional[str] = ..., volume_created_at_ms: _Optional[int] = ..., volume_size_bytes: _Optional[int] = ..., stopped: bool = ..., started_at_ms: _Optional[int] = ..., finished_at_ms: _Optional[int] = ..., size_bytes: _Optional[int] = ..., files: _Optional[int] = ..., transferred_bytes: _Optional[int] = ..., pause_ms: _Optional[int] = ..., message: _Optional[str] = ..., progress: _Optional[_Union[_volume_pb2.TaskProgress, _Mapping]] = ..., location: _Optional[str] = ..., reason: _Optional[str] = ...) -> None: ...
+    def __init__(self, retries: _Optional[int] = ..., phase: _Optional[_Union[SnapshotPhase, str]] = ..., trigger: _Optional[_Union[SnapshotTrigger, str]] = ..., id: _Optional[int] = ..., repository: _Optional[str] = ..., root: _Optional[str] = ..., parent: _Optional[str] = ..., node_id: _Optional[str] = ..., volume_uid: _Optional[str] = ..., history: _Optional[str] = ..., volume_created_at_ms: _Optional[int] = ..., volume_size_bytes: _Optional[int] = ..., stopped: bool = ..., started_at_ms: _Optional[int] = ..., finished_at_ms: _Optional[int] = ..., size_bytes: _Optional[int] = ..., files: _Optional[int] = ..., transferred_bytes: _Optional[int] = ..., pause_ms: _Optional[int] = ..., message: _Optional[str] = ..., progress: _Optional[_Union[_volume_pb2.TaskProgress, _Mapping]] = ..., location: _Optional[str] = ..., reason: _Optional[str] = ...) -> None: ...
 
 class VolumeSnapshot(_message.Message):
     __slots__ = ("metadata", "spec", "revision", "created_at_ms", "updated_at_ms", "status", "deleting")
@@ -311,14 +315,16 @@ class PutVolumeSnapshot(_message.Message):
     def __init__(self, metadata: _Optional[_Union[_spec_pb2.Metadata, _Mapping]] = ..., spec: _Optional[_Union[VolumeSnapshotSpec, _Mapping]] = ..., expected_revision: _Optional[int] = ..., stopped: bool = ...) -> None: ...
 
 class DeleteVolumeSnapshot(_message.Message):
-    __slots__ = ("namespace", "name", "expected_revision")
+    __slots__ = ("namespace", "name", "expected_revision", "notice")
     NAMESPACE_FIELD_NUMBER: _ClassVar[int]
     NAME_FIELD_NUMBER: _ClassVar[int]
     EXPECTED_REVISION_FIELD_NUMBER: _ClassVar[int]
+    NOTICE_FIELD_NUMBER: _ClassVar[int]
     namespace: str
     name: str
     expected_revision: int
-    def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ..., expected_revision: _Optional[int] = ...) -> None: ...
+    notice: str
+    def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ..., expected_revision: _Optional[int] = ..., notice: _Optional[str] = ...) -> None: ...
 
 class ScheduleVolumeSnapshot(_message.Message):
     __slots__ = ("namespace", "volume", "due_at_ms")

@@ -42,6 +42,7 @@ def stateful_violations(spec: WorkloadSpec) -> Iterator[Violation]:
             yield Violation(path, what, "use a hostPath or an ephemeral volume, or the type service")
         if source.per_replica is not None:
             yield from volume_size_violations(source.per_replica.size_bytes, f"{path}.perReplica.size")
+            yield from protection_violations(source.per_replica.protection, f"{path}.perReplica.protection")
     if spec.ordinals is not None:
         if spec.type not in (WorkloadType.SERVICE, None):
             remedy = "use the type service, or completion.indexed in a job"

@@ -24,6 +24,7 @@ BEFORE_UPLOAD: Final = "compose.cloudless.dev/before-upload"
 # Of each value of that label, so that everyday edits do not push out the copy of a deleted file.
 UPLOAD_SNAPSHOTS_KEPT: Final = 10
 AWAITS_IMPORT: Final = "cloudless.dev/awaits-import"  # annotation: replicas wait for an import into the new Volume
+PROTECTION: Final = "cloudless.dev/protection"  # annotation of a Kubernetes claim: the volume's `protection`
 DECLARED: Final = "cloudless.dev/declared-protection"  # annotation: the protective settings that the source states
 GIT_OF: Final = "cloudless.dev/git-of"  # label: the app for which `app follow` created a secret
 # The name prefixes of a workload's volumes for a local directory or file.

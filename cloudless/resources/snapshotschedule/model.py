@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from typing import Final
+from typing import Any, Final
 
 from cloudless.core.quick import quick_frozen
 from cloudless.core.rules.validation import validate_metadata, validate_name
@@ -13,6 +13,8 @@ from cloudless.resources.volume.policy import SnapshotPolicy, policy_violations
 
 TAKEN_BY: Final = "cloudless.dev/snapshot-schedule"  # label of a snapshot: the schedule that took it
 DEFAULT: Final = "fabric.default"  # stands for the fabric's default protection; no schedule can have this name
+DEFAULT_RECENT: Final = 3  # default snapshots that are kept of the last hours
+DEFAULT_DAYS: Final = 4  # of which the first one is kept too
 EXEMPT: Final = "cloudless.dev/skip-snapshots"  # label of a volume: with `true`, no SnapshotSchedule applies to it
 
 
@@ -30,6 +32,13 @@ class SnapshotSchedule:
     created_at_ms: int = 0
     updated_at_ms: int = 0
     volumes: tuple[str, ...] = ()  # that follow it; computed when read
+
+
+def is_default(snapshot: Any) -> bool:
+    """Whether the fabric's default protection took it. Takes a VolumeSnapshot or its message.
+
+    Anyone can set the label, but a user's write also sets `updated_at_ms`."""
+    return not snapshot.updated_at_ms and snapshot.metadata.labels.get(TAKEN_BY) == DEFAULT
 
 
 def validate_schedule(metadata: Metadata, spec: SnapshotScheduleSpec) -> Iterator[Violation]:

@@ -85,7 +85,11 @@ class VolumeStatus:
     standby: Annotated[StandbyStatus | None, Since(17)] = None
     left_by: Annotated[tuple[VolumeWriter, ...], Since(18)] = ()  # from a deletion, until another image attaches it
     disk: Annotated[str, Since(18)] = ""  # the directory below which this copy lies; empty: the node's data directory
+    failed_at_ms: Annotated[int, Since(18)] = 0  # not 0: since then its node cannot use it, and `message` says why
+    fingerprint: Annotated[int, Since(18)] = 0  # as last reported
+    unchanged_since: Annotated[int, Since(18)] = 0  # with `fingerprint`: a log index after which no file has changed
     # Computed when read.
+    snapshot_obstacle: Annotated[str, Since(18)] = ""  # why the fabric's default snapshots are not taken now
     schedule: Annotated[str, Since(17)] = ""  # the SnapshotSchedule that it follows
     snapshots: Annotated[SnapshotPolicy | None, Since(17)] = None  # with `schedule`: the policy that applies
     check: Annotated[SnapshotCheck | None, Since(17)] = None  # of the repository with its latest snapshot

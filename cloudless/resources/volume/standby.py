@@ -5,11 +5,12 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from enum import StrEnum
-from typing import Final
+from typing import Annotated, Final
 
 from cloudless.core.fields import quantity
 from cloudless.core.quick import quick_frozen
 from cloudless.core.rules.validation import validate_name
+from cloudless.core.since import Since
 from cloudless.core.violations import Violation
 from cloudless.resources.volume.transfer import TaskProgress
 
@@ -61,6 +62,8 @@ class StandbyStatus:
     transferred_bytes: int = 0  # in its last round
     pause_ms: int = 0  # for which that round froze the replicas
     progress: TaskProgress | None = None  # of the present round
+    by_default: Annotated[bool, Since(18)] = False  # the fabric's default protection asks for it, and not the spec
+    current: Annotated[bool, Since(18)] = False  # the volume has not changed since `synced_at_ms`
 
 
 def standby_violations(policy: StandbyPolicy) -> Iterator[Violation]:

@@ -61,6 +61,7 @@ class VolumeSnapshotStatus:
     progress: TaskProgress | None = None  # while it is captured
     location: str = ""  # where it is stored; computed when read
     reason: Annotated[str, Since(18)] = ""  # why its node failed to capture it
+    retries: Annotated[int, Since(18)] = 0  # scheduled snapshots that failed in a row before it
 
 
 @quick_frozen

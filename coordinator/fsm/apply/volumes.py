@@ -9,7 +9,7 @@ from cloudless.coordinator.core.command_type import CommandType
 from cloudless.coordinator.core.commands import ReportVolumes, VolumeGrowth
 from cloudless.coordinator.core.outcome import ApplyResult
 from cloudless.coordinator.core.transition import Transition
-from cloudless.coordinator.volumes.core import found_copies, table
+from cloudless.coordinator.volumes.core import found_copies, headroom, table
 from cloudless.coordinator.volumes.core.inventory import (
     follows_use,
     free_bytes,
@@ -18,7 +18,7 @@ from cloudless.coordinator.volumes.core.inventory import (
     is_unfilled,
     volumes_on,
 )
-from cloudless.coordinator.volumes.core.reports import is_thin, is_well_formed, may_record
+from cloudless.coordinator.volumes.core.reports import is_failed, is_thin, is_well_formed, may_record
 from cloudless.coordinator.volumes.core.standbys import is_last_resort
 from cloudless.coordinator.volumes.core.table import TABLE
 from cloudless.core.model import Node, Severity, VolumeObservation, VolumePresence
@@ -43,6 +43,8 @@ def report_volumes(t: Transition, command: ReportVolumes) -> ApplyResult:
             _observed(t, volume, seen)
     for growth in command.growth:
         _grow(t, node, growth)
+    if command.headroom is not None:
+        headroom.record(t, t.node(node.id), command.headroom, command.pressure_detail)
     return t.outcome(before, revision=node.revision)
 
 
@@ -54,11 +56,14 @@ def _observed(t: Transition, volume: PersistentVolume, seen: VolumeObservation) 
             found_copies.prefer_if_newer(t, t.state.table(PersistentVolume)[TABLE.key(volume)], epoch=seen.epoch)
     elif seen.presence is VolumePresence.PRESENT:
         _store(t, volume, _present(t, volume, seen))
+    elif is_failed(t.state, volume, seen):
+        _fail(t, volume, seen)
     elif seen.presence is VolumePresence.FAILED:
         _store(t, volume, replace(volume.status, message=seen.message))
     elif seen.presence is VolumePresence.DELETED:
         if volume.deleting:
             table.remove(t, volume)
+            headroom.release(t, volume.status.node_id, volume.status.size_bytes)
     elif phase in (VolumePhase.READY, VolumePhase.RESTORING):
         _lose(t, volume, f"{volume.status.node_id} no longer has its data")
     elif phase is VolumePhase.UNCLAIMED:
@@ -71,6 +76,9 @@ def _present(t: Transition, volume: PersistentVolume, seen: VolumeObservation) -
         table.emit(t, volume, "created", f"created on {status.node_id}")
     elif status.phase is VolumePhase.LOST:
         table.emit(t, volume, "returned", f"{status.node_id} has its data again")
+    elif status.failed_at_ms:
+        table.emit(t, volume, "recovered", f"its file system is mounted again on {status.node_id}")
+    since = status.unchanged_since if seen.fingerprint == status.fingerprint else t.index if seen.fingerprint else 0
     phase = VolumePhase.RESTORING if is_unfilled(volume) else VolumePhase.READY
     thin, size_bytes = is_thin(volume, seen), max(status.size_bytes, seen.size_bytes)
     if thin and follows_use(volume):
@@ -87,6 +95,9 @@ def _present(t: Transition, volume: PersistentVolume, seen: VolumeObservation) -
         node_size_bytes=seen.size_bytes,
         used_bytes=seen.used_bytes,
         message=seen.message,
+        failed_at_ms=0,
+        fingerprint=seen.fingerprint,
+        unchanged_since=since,
     )
 
 
@@ -95,21 +106,37 @@ def _store(t: Transition, volume: PersistentVolume, status: VolumeStatus) -> Non
         table.emit(t, volume, "problem", status.message, Severity.WARNING)
     before = volume.status
     sizes = {"size_bytes": before.size_bytes, "node_size_bytes": before.node_size_bytes}
-    if (
-        replace(status, used_bytes=before.used_bytes, **(sizes if status.thin and before.node_size_bytes else {}))
-        != before
-    ):
+    use = replace(
+        status, used_bytes=before.used_bytes, fingerprint=before.fingerprint, unchanged_since=before.unchanged_since
+    )
+    has_woken = before.fingerprint not in (0, status.fingerprint)  # the planner must begin a round now
+    if has_woken or replace(use, **(sizes if status.thin and before.node_size_bytes else {})) != before:
         t.put(TABLE, replace(volume, status=status))
     elif status != volume.status:  # a new revision would make every edit of a busy volume conflict
         t.rewrite(TABLE, t.state.table(PersistentVolume).set(TABLE.key(volume), replace(volume, status=status)))
 
 
+def _fail(t: Transition, volume: PersistentVolume, seen: VolumeObservation) -> None:
+    """The node can mount a failed file system again only when its replicas have released it."""
+    status = volume.status
+    if not status.failed_at_ms:
+        table.emit(t, volume, "failed", f"failed on {status.node_id}: {seen.message}", Severity.ERROR)
+    status = replace(status, message=seen.message, failed_at_ms=status.failed_at_ms or max(1, t.now_ms))
+    t.put(TABLE, replace(volume, status=replace(status, fingerprint=0, unchanged_since=0)))
+    if seen.broken:
+        _stop_holders(t, volume, "VolumeFailed")
+
+
 def _lose(t: Transition, volume: PersistentVolume, why: str) -> None:
-    t.put(TABLE, replace(volume, status=replace(volume.status, phase=VolumePhase.LOST, message=why)))
+    t.put(TABLE, replace(volume, status=replace(volume.status, phase=VolumePhase.LOST, message=why, failed_at_ms=0)))
     table.emit(t, volume, "lost", why, Severity.ERROR)
+    _stop_holders(t, volume, "VolumeLost")
+
+
+def _stop_holders(t: Transition, volume: PersistentVolume, reason: str) -> None:
     for replica in holders(t.state, volume):
         if not replica.stopping:
-            t.put_replica(replace(replica, stopping=True, stop_reason="VolumeLost"))
+            t.put_replica(replace(replica, stopping=True, stop_reason=reason))
 
 
 def _unbind(t: Transition, volume: PersistentVolume) -> None:

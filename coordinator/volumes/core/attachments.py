@@ -62,14 +62,18 @@ def attach(t: Transition, replica: Replica, spec: WorkloadSpec, node_id: str) ->
 
 
 def _from_template(t: Transition, metadata: Metadata, template: VolumeTemplate) -> PersistentVolume:
-    spec = VolumeSpec(template.size_bytes)
+    spec = VolumeSpec(template.size_bytes, protection=template.protection)
     return PersistentVolume(
         metadata, spec, created_at_ms=t.now_ms, updated_at_ms=t.now_ms, status=table.pending_status(spec)
     )
 
 
 def _follow_template(t: Transition, volume: PersistentVolume, template: VolumeTemplate) -> None:
-    """Grows a volume whose template's size was raised. The replica starts even if it cannot grow."""
+    """Grows a volume whose template's size was raised. The replica starts even if it cannot grow. A template that
+    states no protection leaves that of the volume."""
+    if template.protection not in ("", volume.spec.protection):
+        volume = replace(volume, spec=replace(volume.spec, protection=template.protection))
+        t.put(TABLE, volume)
     more = template.size_bytes - volume.status.size_bytes
     if more > free_bytes(t.state, t.state.nodes[volume.status.node_id]):
         text = f"cannot grow to {format_bytes(template.size_bytes)}: the node's owner lends no more"

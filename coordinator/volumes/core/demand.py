@@ -7,6 +7,7 @@ from cloudless.coordinator.core.maintenance import maintenance_of
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.volumes.core import found_copies
 from cloudless.coordinator.volumes.core.inventory import claims, grouped, linked_volumes, may_be_thin
+from cloudless.coordinator.volumes.core.snapshots import latest_snapshot
 from cloudless.coordinator.volumes.core.standbys import latest_standby
 from cloudless.core.model import Node
 from cloudless.core.quick import quick_frozen
@@ -116,6 +117,11 @@ def unusable(state: State, volume: PersistentVolume) -> str:
         return f"waits for the {str(status.transfer.kind).lower()} of volume {name}"
     if status.phase is VolumePhase.LOST:
         return f"volume {name} was lost on {status.node_id}; {_remedy(state, volume)}"
+    if status.failed_at_ms and status.phase is VolumePhase.READY:
+        has_copy = latest_standby(state, volume) or latest_snapshot(state, volume)
+        command = f"cloudlessctl volume failover {name} -n {volume.metadata.namespace}"
+        remedy = f"to continue from its copy, run `{command}`" if has_copy else "it has no copy"
+        return f"the file system of volume {name} has failed on {status.node_id}; {remedy}"
     if status.phase is VolumePhase.UNCLAIMED:
         return f"volume {name} was found on {status.node_id}; to use it, apply it with spec.node: {status.node_id}"
     return ""

@@ -10,6 +10,7 @@ from cloudless.coordinator.core import versions
 from cloudless.coordinator.core.persistent import Map
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.core.table import Key
+from cloudless.coordinator.volumes.core.protection import has_default_standby
 from cloudless.coordinator.workloads.core.records.runs import RUN_TYPES, is_result
 from cloudless.core.model import AssignedVolume, Node, NodeState, Replica, WorkloadRecord
 from cloudless.core.ordinals import replica_volume_name
@@ -19,6 +20,7 @@ from cloudless.core.storage.volume_tasks import FEATURE
 from cloudless.core.syntax.labels import AWAITS_IMPORT
 from cloudless.resources.volume import thin
 from cloudless.resources.volume.model import PersistentVolume, VolumePhase
+from cloudless.resources.volume.transfer import UNDECIDED
 
 THIN_SCHEMA: Final = 17
 
@@ -50,7 +52,9 @@ def holds_data(volume: PersistentVolume) -> bool:
 
 def is_available(state: State, volume: PersistentVolume) -> bool:
     """Whether its present copy can be used, so that a failover would lose data for nothing."""
-    return volume.status.phase is VolumePhase.READY and state.nodes[volume.status.node_id].state is NodeState.READY
+    status = volume.status
+    is_whole = status.phase is VolumePhase.READY and not status.failed_at_ms
+    return is_whole and state.nodes[status.node_id].state is NodeState.READY
 
 
 def follows_use(volume: PersistentVolume) -> bool:
@@ -82,9 +86,46 @@ def lent_bytes(node: Node) -> int:
 
 
 def free_bytes(state: State, node: Node) -> int:
-    """The space that a node's owner lends for volumes and that no volume reserves."""
+    """The space that a node's owner lends for volumes and that no volume reserves. Default standbys give way."""
     held = (each for each in volumes_on(state, node.id) if each.status.phase is not VolumePhase.LOST)
-    return max(0, lent_bytes(node) - sum(each.status.size_bytes for each in held))
+    return max(0, lent_bytes(node) - sum(each.status.size_bytes for each in held if not can_give_way(state, each)))
+
+
+def unreserved_bytes(state: State, node: Node) -> int:
+    """As `free_bytes`, but default standbys reserve their space too. It may be negative."""
+    held = (each for each in volumes_on(state, node.id) if each.status.phase is not VolumePhase.LOST)
+    return lent_bytes(node) - sum(each.status.size_bytes for each in held if not each.status.disk)
+
+
+def disk_room_bytes(node: Node) -> int | None:
+    """What the node's disk can still spare, whatever is lent; None: not known."""
+    return None if node.headroom is None else node.headroom.disk_bytes
+
+
+def can_give_way(state: State, copy: PersistentVolume) -> bool:
+    """Whether it is a default standby that no failover or move may need now."""
+    sync = copy.status.sync
+    if sync is None or not sync.standby_for or copy.status.phase is VolumePhase.LOST:
+        return False
+    volume = state.table(PersistentVolume).get((copy.metadata.namespace, copy.status.copy_of))
+    if volume is None or not has_default_standby(state, volume):
+        return False
+    is_moving = volume.status.transfer is not None and volume.status.transfer.phase in UNDECIDED
+    return copy.deleting or (is_available(state, volume) and not is_moving)
+
+
+def giving_way(state: State, node: Node, lacking_bytes: int, *, keep: str = "") -> list[PersistentVolume]:
+    """The default standbys to delete for this much space, beside those being deleted. `keep` is a uid.
+
+    The smallest that suffices goes, or else the largest, so that few volumes lose theirs."""
+    held = [each for each in volumes_on(state, node.id) if each.status.uid != keep and can_give_way(state, each)]
+    lacking_bytes -= sum(each.status.size_bytes for each in held if each.deleting)
+    left, chosen = sorted((each for each in held if not each.deleting), key=lambda each: each.status.size_bytes), []
+    while left and lacking_bytes > 0:
+        chosen.append(next((each for each in left if each.status.size_bytes >= lacking_bytes), left[-1]))
+        left.remove(chosen[-1])
+        lacking_bytes -= chosen[-1].status.size_bytes
+    return chosen
 
 
 def has_volumes(spec: WorkloadSpec) -> bool:
@@ -174,6 +215,7 @@ def assigned_volumes(state: State, node_id: str) -> tuple[AssignedVolume, ...]:
             restoring=is_unfilled(volume),
             importing=volume.status.phase is VolumePhase.CREATING and AWAITS_IMPORT in volume.metadata.annotations,
             thin=volume.status.thin,
+            watched=has_default_standby(state, volume) and volume.status.standby is None,
         )
         for volume in volumes_on(state, node_id)
     )

@@ -8,9 +8,10 @@ from cloudless.coordinator.core.state import State
 from cloudless.coordinator.core.table import Table
 from cloudless.core.quick import quick_frozen
 from cloudless.core.spec import Metadata
-from cloudless.resources.volume.model import NO_PROTECTION, PersistentVolume
+from cloudless.resources.volume.model import NO_PROTECTION, PersistentVolume, is_external
 
 SCHEMA: Final = 18
+DISK_MARGIN_BYTES: Final = 2**30  # default copies give way when a disk can spare less
 
 
 @quick_frozen
@@ -37,4 +38,13 @@ def takes_defaults(volume: PersistentVolume) -> bool:
 
 def is_covered(state: State, volume: PersistentVolume) -> bool:
     """Whether it gets default copies, where a node can keep them."""
-    return bool(protection_of(state).copies) and takes_defaults(volume)
+    return bool(protection_of(state).copies) and takes_defaults(volume) and not is_external(volume.spec)
+
+
+def has_default_standby(state: State, volume: PersistentVolume) -> bool:
+    """Whether its standby, if a node can keep one, is one that nobody has asked for."""
+    return volume.spec.standby is None and is_covered(state, volume)
+
+
+def wants_standby(state: State, volume: PersistentVolume) -> bool:
+    return volume.spec.standby is not None or is_covered(state, volume)

@@ -10,14 +10,14 @@ from cloudless.coordinator.access.core.quotas.limits import storage_left
 from cloudless.coordinator.core import versions
 from cloudless.coordinator.core.commands import ReportVolumes, VolumeGrowth
 from cloudless.coordinator.core.state import State
-from cloudless.coordinator.volumes.core import found_copies
+from cloudless.coordinator.volumes.core import found_copies, protection
 from cloudless.coordinator.volumes.core.inventory import THIN_SCHEMA, follows_use, free_bytes, volumes_on
 from cloudless.coordinator.volumes.core.table import UNCLAIMED_MAX, VOLUMES_MAX
 from cloudless.core.model import VolumeObservation, VolumePresence
 from cloudless.core.replacing import replace
 from cloudless.core.rules.stateful import VOLUME_BYTES_MAX
 from cloudless.core.syntax.labels import is_dns_label, is_dns_name
-from cloudless.resources.volume.model import PersistentVolume, VolumePhase
+from cloudless.resources.volume.model import PersistentVolume, VolumePhase, is_external
 
 OBSERVATIONS_MAX: Final = 500  # in one entry
 CANNOT_GROW: Final = "is filling up and cannot grow; ask the node's owner to lend more disk space, or free some"
@@ -68,6 +68,8 @@ def report_of(
         if seen.thin and versions.schema_of_all(state) < THIN_SCHEMA:
             seen = replace(seen, thin=False)
         volume = known.get(seen.uid)
+        if versions.schema_of_all(state) < protection.SCHEMA:
+            seen = replace(seen, broken=False, fingerprint=0)
         if volume is None:
             named = is_dns_label(seen.namespace) and is_dns_name(seen.name)
             untold = seen.uid not in told and len(told) < UNCLAIMED_MAX
@@ -86,9 +88,18 @@ def report_of(
             seen = replace(seen, message=QUOTA_USED_UP if left is not None and left < _MIB else CANNOT_GROW)
         elif is_thin(volume, seen) and not seen.message and storage_left(state, volume.metadata.namespace) == 0:
             seen = replace(seen, message=BEYOND_QUOTA)
-        if more or _changes_status(volume, seen) or (with_use and _use_changed(volume, seen)):
+        has_failed = is_failed(state, volume, seen) and not volume.status.failed_at_ms
+        is_news = has_failed or _changes_status(volume, seen)
+        if more or is_news or (with_use and _use_changed(volume, seen)):
             news.append(replace(seen, namespace="", name=""))
     return ReportVolumes(node_id, tuple(news[:OBSERVATIONS_MAX]), tuple(growth[:OBSERVATIONS_MAX])) if news else None
+
+
+def is_failed(state: State, volume: PersistentVolume, seen: VolumeObservation) -> bool:
+    """Whether the node has the volume and cannot use it. A directory or a share only waits for its disk or server."""
+    has_data = volume.status.phase in (VolumePhase.READY, VolumePhase.RESTORING, VolumePhase.UNCLAIMED)
+    is_own = has_data and not volume.deleting and not is_external(volume.spec)
+    return is_own and seen.presence is VolumePresence.FAILED and versions.level(state) >= protection.SCHEMA
 
 
 def is_thin(volume: PersistentVolume, seen: VolumeObservation) -> bool:
@@ -120,6 +131,8 @@ def _changes_status(volume: PersistentVolume, seen: VolumeObservation) -> bool:
     return (
         status.phase in (VolumePhase.CREATING, VolumePhase.LOST)
         or seen.epoch > status.epoch
+        or seen.fingerprint != status.fingerprint
+        or bool(status.failed_at_ms)
         or (is_thin(volume, seen), seen.message) != (status.thin, status.message)
         or (seen.size_bytes != status.node_size_bytes and not (seen.thin and status.node_size_bytes))
     )

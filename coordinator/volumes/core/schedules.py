@@ -15,12 +15,17 @@ from cloudless.core.remembered import remembered
 from cloudless.core.replacing import replace
 from cloudless.core.spec import Metadata
 from cloudless.core.syntax.labels import APP, COMPOSE_PROJECT
-from cloudless.resources.snapshotschedule.model import DEFAULT, EXEMPT, SnapshotSchedule, SnapshotScheduleSpec
+from cloudless.resources.snapshotschedule.model import (
+    DEFAULT,
+    DEFAULT_RECENT,
+    EXEMPT,
+    SnapshotSchedule,
+    SnapshotScheduleSpec,
+)
 from cloudless.resources.volume.model import PersistentVolume
 from cloudless.resources.volume.policy import SnapshotPolicy
 
 SCHEDULES: Final = Table(kind="snapshotschedule", record=SnapshotSchedule, field="snapshotschedules", since=11)
-DEFAULT_RECENT: Final = 3  # default snapshots that are kept of the last hours
 
 
 @remembered

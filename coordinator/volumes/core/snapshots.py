@@ -137,6 +137,8 @@ def capture_obstacle(state: State, namespace: str, name: str) -> str:
     status = volume.status
     if status.phase is not VolumePhase.READY:
         return f"volume {name} is {status.phase}"
+    if status.failed_at_ms:
+        return f"the file system of volume {name} has failed"
     node = state.nodes[status.node_id]
     if node.state is not NodeState.READY:
         return f"node {node.id} is {node.state}"

@@ -11,10 +11,12 @@ from collections.abc import Mapping
 from cloudless.coordinator.core.persistent import Map
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.core.table import Key
-from cloudless.coordinator.volumes.core.inventory import grouped, is_available
+from cloudless.coordinator.volumes.core.inventory import free_bytes, grouped, is_available, unreserved_bytes
+from cloudless.coordinator.volumes.core.protection import has_default_standby, wants_standby
 from cloudless.coordinator.volumes.core.snapshots import history_of
 from cloudless.core.model import Node, NodeState
 from cloudless.core.remembered import remembered
+from cloudless.core.replacing import replace
 from cloudless.core.storage.volume_tasks import SYNC_FEATURE
 from cloudless.resources.volume.model import PersistentVolume, VolumePhase
 from cloudless.resources.volume.standby import StandbyStatus, SyncRound, VolumeSync
@@ -66,7 +68,15 @@ def owner_of(state: State, copy: PersistentVolume) -> PersistentVolume | None:
 
 def is_usable(volume: PersistentVolume, standby: PersistentVolume) -> bool:
     """Whether the volume's present contents descend from the standby's. A restore leaves the standby behind."""
-    return standby.status.phase is VolumePhase.RESTORING and sync_of(standby).history == history_of(volume)
+    is_whole = standby.status.phase is VolumePhase.RESTORING and not standby.status.failed_at_ms
+    return is_whole and sync_of(standby).history == history_of(volume)
+
+
+def is_current(volume: PersistentVolume, standby: PersistentVolume) -> bool:
+    """Whether the volume's node has reported no change since the standby's last whole round began."""
+    sync, status = sync_of(standby), volume.status
+    is_unchanged = bool(status.fingerprint) and sync.synced_round > status.unchanged_since
+    return is_unchanged and sync.source_uid == status.uid and is_usable(volume, standby)
 
 
 def latest_standby(state: State, volume: PersistentVolume) -> PersistentVolume | None:
@@ -85,7 +95,14 @@ def mismatch(volume: PersistentVolume, standby: PersistentVolume) -> str:
     """Why the standby cannot be kept for the volume, whatever its node does; empty if it can."""
     if standby.status.phase is VolumePhase.LOST:
         return standby.status.message or "it was lost"
+    if standby.status.failed_at_ms:
+        return "its file system has failed"
     return "the volume now has a size" if standby.status.thin and volume.spec.size_bytes else ""
+
+
+def room_bytes(state: State, volume: PersistentVolume, node: Node) -> int:
+    """The lent space that a standby of the volume may take. A default one displaces no other."""
+    return unreserved_bytes(state, node) if has_default_standby(state, volume) else free_bytes(state, node)
 
 
 def is_last_resort(state: State, copy: PersistentVolume) -> bool:
@@ -101,15 +118,16 @@ def is_in_round(copy: PersistentVolume) -> bool:
 def has_tasks(volume: PersistentVolume, copy: PersistentVolume) -> bool:
     """Whether the nodes work on the copy's round. Not while it is Creating: see `tasks.tasks_on`."""
     sync, status = sync_of(copy), volume.status
-    has_source = status.phase is VolumePhase.READY and status.uid == sync.source_uid
+    has_source = status.phase is VolumePhase.READY and not status.failed_at_ms and status.uid == sync.source_uid
     running = is_in_round(copy) and copy.status.phase is VolumePhase.RESTORING and not copy.deleting
     return running and (has_source or sync.round is SyncRound.PROMOTION)
 
 
 def shown_standby(state: State, volume: PersistentVolume) -> StandbyStatus | None:
     standbys, stored = standbys_of(state, volume), volume.status.standby or StandbyStatus()
+    by_default = has_default_standby(state, volume)
     if not standbys:
-        return stored if volume.spec.standby is not None else None
+        return replace(stored, by_default=by_default) if wants_standby(state, volume) else None
     usable = latest_standby(state, volume)
     copy = usable or standbys[-1]
     sync, node = sync_of(copy), state.nodes.get(copy.status.node_id)
@@ -122,4 +140,6 @@ def shown_standby(state: State, volume: PersistentVolume) -> StandbyStatus | Non
         transferred_bytes=sync.transferred_bytes,
         pause_ms=sync.pause_ms,
         progress=round_of(copy).progress,
+        by_default=by_default,
+        current=is_current(volume, copy),
     )

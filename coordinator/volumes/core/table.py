@@ -5,11 +5,14 @@ from __future__ import annotations
 import hashlib
 from typing import Final
 
+from cloudless.coordinator.core.commands import Command
 from cloudless.coordinator.core.persistent import Map
 from cloudless.coordinator.core.table import Key, Table
 from cloudless.coordinator.core.transition import Transition
-from cloudless.coordinator.volumes.core.inventory import may_be_thin
+from cloudless.coordinator.volumes.core.inventory import disk_room_bytes, giving_way, may_be_thin, unreserved_bytes
+from cloudless.coordinator.volumes.core.protection import protection_of
 from cloudless.core.model import Severity
+from cloudless.core.quick import quick_frozen
 from cloudless.core.replacing import replace
 from cloudless.core.syntax.quantity import format_bytes
 from cloudless.resources.volume.model import (
@@ -30,6 +33,14 @@ RESTORE_SCHEMA: Final = 17  # from which entries protect the data that a restore
 STANDBY_SCHEMA: Final = 17  # of those about standbys and direct moves
 VOLUMES_MAX: Final = 5000  # every coordinator holds all records in memory
 UNCLAIMED_MAX: Final = 100  # on one node, so that no node can fill the table
+
+
+@quick_frozen
+class DeleteVolume(Command):
+    """The record of a volume that is on a node stays, as `deleting`, until the node confirms."""
+
+    namespace: str = ""
+    name: str = ""
 
 
 def _invariants(volumes: Map[Key, PersistentVolume], epoch: int) -> None:
@@ -82,6 +93,7 @@ def bound(t: Transition, volume: PersistentVolume, node_id: str) -> PersistentVo
         "takes the space that it uses" if volume.status.thin else f"{format_bytes(volume.status.size_bytes)} reserved"
     )
     emit(t, volume, "bound", f"{what} on {node_id}")
+    _make_room(t, volume, volume.status.size_bytes)
     return volume
 
 
@@ -90,7 +102,27 @@ def grown(t: Transition, volume: PersistentVolume, size_bytes: int) -> Persisten
     if volume.status.thin:
         size_bytes = size_for(size_bytes, volume.status.size_bytes)
     emit(t, volume, "grown", f"from {format_bytes(volume.status.size_bytes)} to {format_bytes(size_bytes)}")
+    _make_room(t, volume, size_bytes - (0 if volume.status.thin else volume.status.size_bytes))
     return replace(volume, status=replace(volume.status, size_bytes=size_bytes, thin=False))
+
+
+def _make_room(t: Transition, volume: PersistentVolume, more_bytes: int) -> None:
+    """In the same entry, so that the node never refuses a volume for the sake of a default standby."""
+    node = t.state.nodes.get(volume.status.node_id)
+    if node is None or volume.status.disk or not more_bytes or not protection_of(t.state).copies:
+        return
+    room_bytes = disk_room_bytes(node)
+    left_bytes = min(unreserved_bytes(t.state, node), more_bytes if room_bytes is None else room_bytes)
+    for copy in giving_way(t.state, node, more_bytes - left_bytes, keep=volume.status.uid):
+        give_way(t, copy, "another volume needs the space")
+
+
+def give_way(t: Transition, copy: PersistentVolume, why: str) -> None:
+    """Deletes a default standby, and tells its volume's users."""
+    t.put(TABLE, replace(copy, deleting=True))
+    volume = t.state.table(PersistentVolume)[copy.metadata.namespace, copy.status.copy_of]
+    text = f"its default standby on {copy.status.node_id} is deleted: {why}"
+    emit(t, volume, "standby_gave_way", text, Severity.WARNING)
 
 
 def keep_aside(t: Transition, copy: PersistentVolume, why: str) -> None:

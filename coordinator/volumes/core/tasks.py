@@ -81,7 +81,7 @@ def bucket_grants(state: State, node_id: str) -> Mapping[str, bool]:
 def tasks_on(state: State, volume: PersistentVolume) -> Iterator[BoundTask]:
     """The captures of a volume, or the restore that fills it."""
     namespace, name, status = volume.metadata.namespace, volume.metadata.name, volume.status
-    if volume.deleting:
+    if volume.deleting or status.failed_at_ms:
         return
     if status.phase is VolumePhase.READY:
         for each in snapshots_of(state, namespace, name):

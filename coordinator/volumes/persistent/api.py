@@ -9,9 +9,11 @@ from cloudless.coordinator.core.outcome import ApplyResult
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.rpc.kind import KindHandlers, PutRequest
 from cloudless.coordinator.volumes.core.checks import check_of
-from cloudless.coordinator.volumes.core.schedules import followed_by, policy_of
+from cloudless.coordinator.volumes.core.schedules import followed_by, is_default_local, policy_of
 from cloudless.coordinator.volumes.core.transfers import shown
 from cloudless.coordinator.volumes.persistent.state import TABLE, DeleteVolume, PutVolume
+from cloudless.coordinator.volumes.snapshots import default_snapshots
+from cloudless.coordinator.volumes.snapshots.plan_standbys import default_obstacle
 from cloudless.core.replacing import replace
 from cloudless.core.spec import Metadata
 from cloudless.errors import FailedPrecondition
@@ -45,6 +47,10 @@ class Volumes(KindHandlers[PersistentVolume, VolumeSpec]):
         status = replace(volume.status, check=check_of(state, record))
         if (schedule := followed_by(state, record)) is not None:
             status = replace(status, schedule=schedule.metadata.name, snapshots=policy_of(state, record))
+        if is_default_local(state, record):
+            status = replace(status, snapshot_obstacle=default_snapshots.obstacle(state, record))
+        if (standby := status.standby) is not None and standby.by_default and not (standby.copy or standby.message):
+            status = replace(status, standby=replace(standby, message=default_obstacle(state, record)))
         return replace(volume, status=status)
 
 

@@ -14,7 +14,7 @@ from cloudless.coordinator.volumes.core.demand import VolumeDemand
 from cloudless.coordinator.volumes.core.inventory import free_bytes, holders, lent_bytes, users
 from cloudless.coordinator.volumes.core.snapshots import ready_snapshot, require_snapshots
 from cloudless.coordinator.volumes.core.standbys import is_last_resort
-from cloudless.coordinator.volumes.core.table import TABLE, TRANSFER_SCHEMA, VOLUMES_MAX
+from cloudless.coordinator.volumes.core.table import TABLE, TRANSFER_SCHEMA, VOLUMES_MAX, DeleteVolume
 from cloudless.core.model import Severity
 from cloudless.core.quick import quick_frozen
 from cloudless.core.replacing import replace
@@ -33,14 +33,6 @@ class PutVolume(Command):
     metadata: Metadata = Metadata()
     spec: VolumeSpec = VolumeSpec()
     expected_revision: int | None = None
-
-
-@quick_frozen
-class DeleteVolume(Command):
-    """The record of a volume that is on a node stays, as `deleting`, until the node confirms."""
-
-    namespace: str = ""
-    name: str = ""
 
 
 def put_volume(t: Transition, command: PutVolume) -> ApplyResult:

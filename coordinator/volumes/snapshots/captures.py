@@ -37,7 +37,7 @@ from cloudless.core.model import Severity
 from cloudless.core.replacing import replace
 from cloudless.core.spec import Metadata
 from cloudless.errors import FailedPrecondition, NotFound, ResourceExhausted
-from cloudless.resources.snapshotschedule.model import TAKEN_BY
+from cloudless.resources.snapshotschedule.model import DEFAULT, TAKEN_BY, is_default
 from cloudless.resources.volume.model import PersistentVolume
 from cloudless.resources.volume.thin import full_size
 from cloudless.resources.volumesnapshot.model import (
@@ -51,6 +51,7 @@ from cloudless.resources.volumesnapshot.model import (
 
 SNAPSHOTS_MAX: Final = 10_000  # every coordinator holds all records in memory
 PER_VOLUME_MAX: Final = 256  # a prune task lists them all
+_RETRIES_MAX: Final = 1000
 _STEM_MAX: Final = 200  # leaves room for a suffix in a name
 _EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
 _YEAR_9000_MS: Final = 221_845_392_000_000
@@ -87,6 +88,8 @@ def delete_snapshot(t: Transition, command: c.DeleteVolumeSnapshot) -> ApplyResu
     if snapshot is None:
         raise NotFound(f"{resource} does not exist", reason="SnapshotNotFound")
     expect_revision(snapshot, command.expected_revision, resource=resource)
+    if command.notice:
+        emit(t, snapshot, "snapshots_gave_way", command.notice, Severity.WARNING)
     if not is_needed(t.state, snapshot):
         t.remove(SNAPSHOTS, SNAPSHOTS.key(snapshot))
         _release_data(t, snapshot)
@@ -105,16 +108,29 @@ def schedule_snapshot(t: Transition, command: c.ScheduleVolumeSnapshot) -> Apply
     if volume.status.scheduled_until_ms == command.due_at_ms:
         return t.accepted("unchanged", revision=volume.revision)
     note_volume(t, replace(volume, status=replace(volume.status, scheduled_until_ms=command.due_at_ms)))
-    why = limit_reached(t.state, namespace, name) or _quota_used_up(t.state, namespace, name)
-    if why := why or count_excess(t.state, namespace, SNAPSHOTS.kind):
+    schedule, why = followed_by(t.state, volume), limit_reached(t.state, namespace, name)
+    by_default = schedule is not None and schedule.metadata.name == DEFAULT
+    if not by_default:
+        why = why or _quota_used_up(t.state, namespace, name) or count_excess(t.state, namespace, SNAPSHOTS.kind)
+    if why:
         table.emit(t, volume, "snapshot_skipped", f"a scheduled snapshot was skipped: {why}", Severity.WARNING)
     else:
         when = f"{_EPOCH + timedelta(milliseconds=command.due_at_ms):%Y%m%d-%H%M}"
         metadata = free_name(t.state.table(VolumeSnapshot), key, when)
-        if (schedule := followed_by(t.state, volume)) is not None:
+        if schedule is not None:
             metadata = replace(metadata, labels={TAKEN_BY: schedule.metadata.name})
-        t.put(SNAPSHOTS, pending(t, metadata, name, SnapshotTrigger.SCHEDULE))
+        snapshot, failed = pending(t, metadata, name, SnapshotTrigger.SCHEDULE), failed_schedule(t.state, volume)
+        if failed is not None and versions.level(t.state) >= REVISIONS_SCHEMA:
+            retries = min(failed.status.retries + 1, _RETRIES_MAX)
+            snapshot = replace(snapshot, status=replace(snapshot.status, retries=retries))
+        t.put(SNAPSHOTS, replace(snapshot, updated_at_ms=0) if by_default else snapshot)  # 0: no quota counts it
     return t.accepted("updated")
+
+
+def failed_schedule(state: State, volume: PersistentVolume) -> VolumeSnapshot | None:
+    """The volume's latest scheduled snapshot, if it has failed."""
+    scheduled = [each for each in own_snapshots(state, volume) if each.status.trigger is SnapshotTrigger.SCHEDULE]
+    return scheduled[-1] if scheduled and scheduled[-1].status.phase is SnapshotPhase.FAILED else None
 
 
 def begin_snapshot(t: Transition, command: c.BeginVolumeSnapshot) -> ApplyResult:
@@ -172,7 +188,8 @@ def fail(t: Transition, snapshot: VolumeSnapshot, message: str, *, reason: str =
         status = replace(status, reason=reason)
     t.put(SNAPSHOTS, replace(snapshot, status=status))
     _release_data(t, snapshot)
-    emit(t, snapshot, "snapshot_failed", f"snapshot {snapshot.metadata.name} failed: {message}", Severity.WARNING)
+    if not (is_default(snapshot) and status.retries):
+        emit(t, snapshot, "snapshot_failed", f"snapshot {snapshot.metadata.name} failed: {message}", Severity.WARNING)
 
 
 def emit(t: Transition, snapshot: VolumeSnapshot, word: str, text: str, severity: Severity = Severity.INFO) -> None:
@@ -224,7 +241,7 @@ def limit_reached(state: State, namespace: str, volume: str) -> str:
         return f"the limit of {SNAPSHOTS_MAX} volume snapshots is reached"
     if len(snapshots_of(state, namespace, volume)) >= PER_VOLUME_MAX:
         return f"volume {volume} has reached the limit of {PER_VOLUME_MAX} snapshots"
-    held = ((holder, 1) for holder, _ in state.table(VolumeSnapshot))
+    held = ((key[0], 1) for key, each in state.table(VolumeSnapshot).items() if not is_default(each))
     return share_excess(state, namespace, held, pool=SNAPSHOTS_MAX, what=f"{SNAPSHOTS_MAX} volume snapshots")
 
 

@@ -7,7 +7,7 @@ from typing import Annotated
 
 from cloudless.coordinator.core.commands import Command
 from cloudless.core.quick import quick_frozen
-from cloudless.core.since import Since
+from cloudless.core.since import Since, members_since
 from cloudless.core.spec import Metadata
 from cloudless.core.storage.volume_tasks import VolumeTaskStatus
 from cloudless.resources.volume.transfer import TransferKind, TransferPhase
@@ -29,6 +29,7 @@ class DeleteVolumeSnapshot(Command):
     namespace: str = ""
     name: str = ""
     expected_revision: int | None = None
+    notice: Annotated[str, Since(18)] = ""  # not empty: the text of an event of its volume
 
 
 @quick_frozen
@@ -111,11 +112,13 @@ class AdvanceVolumeTransfer(Command):
     message: str = ""
 
 
+@members_since(18, "GIVE_WAY")
 class StandbyStep(StrEnum):
     CREATE = "Create"  # reserves a standby of the volume `name` on `node_id`
     NOTE = "Note"  # only changes the message of the volume `name`
     SYNC = "Sync"  # begins a round of the standby `name`
     END = "End"  # ends its round, as failed if there is a message
+    GIVE_WAY = "GiveWay"  # deletes the default standby `name` to free its space
 
 
 @quick_frozen

@@ -14,6 +14,7 @@ from cloudless.coordinator.core.table import Key
 from cloudless.coordinator.core.versions import schema_of_all
 from cloudless.coordinator.store.store import Store
 from cloudless.coordinator.volumes.core.inventory import volumes_on
+from cloudless.coordinator.volumes.core.protection import PROTECTION, protection_of
 from cloudless.coordinator.volumes.core.schedules import SCHEDULES, schedules_in
 from cloudless.coordinator.volumes.core.snapshots import REPOSITORIES, SNAPSHOTS
 from cloudless.coordinator.volumes.core.standbys import is_standby
@@ -59,12 +60,15 @@ def dirty_subjects(changes: Iterable[Change], state: State) -> list[Subject]:
     found: set[Subject] = set()
     running = _in_transfer(state.table(PersistentVolume))
     rescheduled: set[str] = set()  # namespaces
+    reconsidered: set[str] = set()  # namespaces whose volumes may now get a default standby; empty: all
     for change in changes:
         key = (change.namespace, change.key)
-        if change.kind == "coordinator":  # the last upgrade of a member allows these entries
+        if change.kind in ("coordinator", PROTECTION.kind):  # the last upgrade of a member allows these entries
             return all_subjects(state)
         if change.kind == SCHEDULES.kind or (change.kind == "workload" and _has_app_schedule(state, change.namespace)):
             rescheduled.add(change.namespace)
+        if change.kind in ("node", "workload") and protection_of(state).copies:
+            reconsidered.add(change.namespace)
         if change.kind == TABLE.kind:
             found.update(_of_volume(state, key))
         elif change.kind == SNAPSHOTS.kind and (snapshot := state.table(VolumeSnapshot).get(key)) is not None:
@@ -79,6 +83,9 @@ def dirty_subjects(changes: Iterable[Change], state: State) -> list[Subject]:
             found.update(subject for each in keys for subject in _of_volume(state, each))
         if change.kind in (TABLE.kind, SNAPSHOTS.kind, "node", "replica", "workload"):
             found.update((_TRANSFERS, *each) for each in running if change.namespace in ("", each[0]))
+    if reconsidered:
+        lacking = _with_standby_problem(state.table(PersistentVolume))
+        found.update((_STANDBYS, *key) for key in lacking if not reconsidered.isdisjoint(("", key[0])))
     if rescheduled:
         found.update((_SNAPSHOTS, *key) for key in state.table(PersistentVolume) if key[0] in rescheduled)
     return sorted(found)
@@ -93,6 +100,13 @@ def _of_volume(state: State, key: Key) -> Iterator[Subject]:
     yield _TRANSFERS, *key
     volume = state.table(PersistentVolume).get(key)
     yield _STANDBYS, key[0], (volume and volume.status.copy_of) or key[1]
+    if volume is not None and is_standby(volume):  # default snapshots wait for it
+        yield _SNAPSHOTS, key[0], volume.status.copy_of
+
+
+@remembered
+def _with_standby_problem(volumes: Map[Key, PersistentVolume]) -> list[Key]:
+    return [key for key, each in volumes.items() if each.status.standby is not None]
 
 
 @remembered

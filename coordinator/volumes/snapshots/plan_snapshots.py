@@ -7,9 +7,11 @@ from typing import Final
 
 from cloudless.aio.backoff import exponential_delay
 from cloudless.coordinator.core.commands import Command
+from cloudless.coordinator.core.schemas import REVISIONS_SCHEMA
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.core.table import Key
-from cloudless.coordinator.volumes.core.inventory import volumes_on
+from cloudless.coordinator.core.versions import level
+from cloudless.coordinator.volumes.core.inventory import is_available, volumes_on
 from cloudless.coordinator.volumes.core.schedules import followed_by, is_default_local, policy_of
 from cloudless.coordinator.volumes.core.snapshots import (
     SNAPSHOTS,
@@ -22,9 +24,9 @@ from cloudless.coordinator.volumes.core.snapshots import (
     stored_in,
     wanted_snapshots,
 )
-from cloudless.coordinator.volumes.core.standbys import standbys_of
 from cloudless.coordinator.volumes.snapshots import commands as c
-from cloudless.coordinator.volumes.snapshots import key_holders
+from cloudless.coordinator.volumes.snapshots import default_snapshots, key_holders
+from cloudless.coordinator.volumes.snapshots.captures import failed_schedule
 from cloudless.coordinator.volumes.snapshots.checks import plan_check
 from cloudless.coordinator.workloads.core.reconcile.replica_groups import AHEAD_MS, Deadlines
 from cloudless.core.model import NodeState
@@ -47,6 +49,8 @@ def plan_snapshots(state: State, key: Key, deadlines: Deadlines) -> Iterator[Com
     """The volume may not exist: its snapshots outlive it, and may be asked for before it."""
     volume, snapshots = state.table(PersistentVolume).get(key), snapshots_of(state, *key)
     unwanted = {each.metadata.name for each in _expired(state, volume, deadlines)} if volume else set()
+    notices = {each.metadata.name: notice for each, notice in default_snapshots.unwanted(state, key, deadlines)}
+    unwanted |= notices.keys()
     for each in snapshots:
         temporary = each.status.trigger is SnapshotTrigger.MOVE and SNAPSHOTS.key(each) not in wanted_snapshots(state)
         orphan = each.status.trigger is SnapshotTrigger.SCHEDULE and not each.status.id and volume is None
@@ -54,7 +58,9 @@ def plan_snapshots(state: State, key: Key, deadlines: Deadlines) -> Iterator[Com
             if is_needed(state, each):
                 deadlines.passed(deadlines.now_ms + _POLL_MS)
             else:
-                yield c.DeleteVolumeSnapshot(key[0], each.metadata.name, each.revision)
+                yield c.DeleteVolumeSnapshot(
+                    key[0], each.metadata.name, each.revision, notices.get(each.metadata.name, "")
+                )
     running = next((each for each in snapshots if each.status.phase is SnapshotPhase.CAPTURING), None)
     if running is not None and (why := _capture_failure(state, running, volume, deadlines)):
         yield c.FailVolumeSnapshot(key[0], running.metadata.name, running.status.id, why)
@@ -76,18 +82,27 @@ def schedule_of(policy: SnapshotPolicy | None) -> Schedule | None:
 
 
 def _scheduled(state: State, volume: PersistentVolume, deadlines: Deadlines) -> Iterator[Command]:
-    """The first one is due at once. Several that were missed become one."""
+    """The first one is due at once. Several that were missed become one. One that failed is retried with backoff."""
     schedule, now_ms = schedule_of(policy_of(state, volume)), deadlines.now_ms
     if schedule is None or volume.status.phase is not VolumePhase.READY:
-        return
-    if is_default_local(state, volume) and not standbys_of(state, volume):
         return
     begun = (
         s.status.started_at_ms for s in own_snapshots(state, volume) if s.status.trigger is SnapshotTrigger.SCHEDULE
     )
     until_ms = max((volume.status.scheduled_until_ms, *(each for each in begun if each <= now_ms)))
     due_ms = cron.next_due(schedule, until_ms) if 0 < until_ms <= now_ms + AHEAD_MS else now_ms
-    if due_ms is not None and deadlines.passed(due_ms):
+    if (failed := failed_schedule(state, volume)) is not None and level(state) >= REVISIONS_SCHEMA:
+        delay_ms = exponential_delay(failed.status.retries, first=_RETRY_MS, limit=_RETRY_MS_MAX)
+        # From `until_ms` too: a retry that was skipped for a quota leaves no record.
+        retry_ms = deadlines.since(max(failed.status.finished_at_ms, until_ms)) + delay_ms
+        due_ms = min(due_ms or retry_ms, retry_ms)
+    if due_ms is None or not deadlines.passed(due_ms):
+        return
+    if is_default_local(state, volume) and (
+        not is_available(state, volume) or default_snapshots.obstacle(state, volume)
+    ):
+        deadlines.passed(now_ms + default_snapshots.RECHECK_MS)
+    else:
         yield c.ScheduleVolumeSnapshot(volume.metadata.namespace, volume.metadata.name, now_ms)
 
 
@@ -106,11 +121,11 @@ def _expired(state: State, volume: PersistentVolume, deadlines: Deadlines) -> It
     ended = [each for each in scheduled if each.status.phase is not SnapshotPhase.CAPTURING]
     yield from (each for each in ended[:-1] if each.status.phase is SnapshotPhase.FAILED)
     ready = [each for each in ended if each.status.phase is SnapshotPhase.READY and not each.deleting]
-    latest = latest_snapshot(state, volume)
+    latest, daily = latest_snapshot(state, volume), default_snapshots.daily(ready)
     for newer, each in enumerate(reversed(ready)):
         taken_at_ms = deadlines.since(each.status.started_at_ms, unknown_ms=deadlines.now_ms)
         too_old = newer and policy.keep_for_ms and deadlines.passed(taken_at_ms + policy.keep_for_ms)
-        if each != latest and (too_old or newer >= (policy.keep or KEEP)):
+        if each != latest and each not in daily and (too_old or newer >= (policy.keep or KEEP)):
             yield each
 
 
@@ -122,6 +137,8 @@ def _capture_failure(
         return "its volume was deleted"
     if volume.status.phase is not VolumePhase.READY:
         return f"its volume is {volume.status.phase}"
+    if volume.status.failed_at_ms:
+        return "the file system of its volume has failed"
     if state.nodes[status.node_id].state is NodeState.LOST:
         return f"node {status.node_id} is Lost"
     if not stalled(status.progress, status.started_at_ms, status.node_id, deadlines):

@@ -11,12 +11,12 @@ from cloudless.coordinator.core.state import State
 from cloudless.coordinator.core.table import Key
 from cloudless.coordinator.volumes.core import standbys
 from cloudless.coordinator.volumes.core.demand import lacking_bytes
-from cloudless.coordinator.volumes.core.inventory import free_bytes, is_available
+from cloudless.coordinator.volumes.core.inventory import is_available
+from cloudless.coordinator.volumes.core.protection import has_default_standby, wants_standby
 from cloudless.coordinator.volumes.core.standbys import round_of, standbys_of, sync_of, takes_sync
-from cloudless.coordinator.volumes.core.table import TABLE, VOLUMES_MAX
+from cloudless.coordinator.volumes.core.table import TABLE, VOLUMES_MAX, DeleteVolume
 from cloudless.coordinator.volumes.core.transfers import is_target, undecided
-from cloudless.coordinator.volumes.persistent.state import DeleteVolume
-from cloudless.coordinator.volumes.snapshots import key_holders, starts
+from cloudless.coordinator.volumes.snapshots import default_standbys, key_holders, starts
 from cloudless.coordinator.volumes.snapshots.commands import AdvanceVolumeStandby, StandbyStep
 from cloudless.coordinator.volumes.snapshots.plan_snapshots import stalled
 from cloudless.coordinator.volumes.snapshots.targets import Target, TargetRequirements, choose_standby
@@ -28,6 +28,9 @@ from cloudless.resources.volume.transfer import PAUSED
 
 REPLACE_MS: Final = 1_800_000  # for which a standby's node may sleep or fail; a new standby costs a full copy
 _RECHECK_MS: Final = 15_000  # of other nodes and of workloads, whose changes do not mark this volume
+_DEFAULT_RECHECK_MS: Final = 60_000
+REMOUNT_MS: Final = 90_000  # for which a node may try to mount a failed standby again
+IDLE_MS: Final = 3_600_000  # between the rounds of a default standby whose volume is reported as unchanged
 _RETRY_MS: Final = 5_000
 _RETRY_MS_MAX: Final = 600_000  # a round that fails may have frozen the replicas
 
@@ -49,7 +52,7 @@ def plan_standbys(state: State, key: Key, deadlines: Deadlines) -> Iterator[Comm
         yield from (_step(each, StandbyStep.END) for each in others if standbys.is_in_round(each))
         return
     message = ""
-    if volume.spec.standby is None:
+    if not wants_standby(state, volume):
         yield from (DeleteVolume(*TABLE.key(each)) for each in others)
     elif transfer is not None:  # the volume is about to change its node, so any choice would be premature
         yield from (command for each in others for command in _rounds(state, volume, each, deadlines))
@@ -65,7 +68,14 @@ def _maintain(
     """Keeps the best standby, and the latest usable one until the best is usable. Returns what is wrong."""
     if not takes_sync(state.nodes[volume.status.node_id]):
         return f"the agent of node {volume.status.node_id} cannot keep a standby; upgrade it"
-    group = [each for each in starts.group_of(state, volume) if each.spec.standby is not None]
+    by_default = has_default_standby(state, volume)
+    if by_default and (yielding := [each for each in copies if default_standbys.must_give_way(state, each)]):
+        yield from (_step(each, StandbyStep.GIVE_WAY) for each in yielding)
+        return volume.status.standby.message if volume.status.standby else ""
+    if by_default and not copies and (why := default_standbys.volume_obstacle(state, volume)):
+        deadlines.passed(deadlines.now_ms + _DEFAULT_RECHECK_MS)
+        return f"cannot get a standby: {why}"
+    group = [each for each in starts.group_of(state, volume) if wants_standby(state, each)]
     wanted = _wanted_node(state, volume, group)
     flaws = {each.metadata.name: _flaw(state, volume, each, wanted, deadlines) for each in copies}
     kept = [each for each in copies if _may_keep(state, volume, each)]
@@ -79,8 +89,16 @@ def _maintain(
     if best is not None and not flaws[best.metadata.name]:
         node = state.nodes[best.status.node_id]
         why = TargetRequirements(state, group).replica_obstacle(node) if node.state is NodeState.READY else ""
+        if by_default and state.nodes[volume.status.node_id].device.metered:
+            return f"its standby is not updated while node {volume.status.node_id} is on a metered link"
         return why and f"its replicas could not start on {node.id} now: {why}"
-    deadlines.passed(deadlines.now_ms + _RECHECK_MS)
+    deadlines.passed(deadlines.now_ms + (_DEFAULT_RECHECK_MS if by_default else _RECHECK_MS))
+    if (
+        best
+        and best.status.failed_at_ms
+        and not deadlines.passed(deadlines.since(best.status.failed_at_ms) + REMOUNT_MS)
+    ):
+        return f"its standby on {best.status.node_id} has failed"
     target = _target(state, volume, group, wanted, best)
     if target.node_id:
         yield AdvanceVolumeStandby(*TABLE.key(volume), StandbyStep.CREATE, target.node_id)
@@ -88,6 +106,14 @@ def _maintain(
     if best is None:
         return f"cannot get a standby: {target.obstacle}"
     return f"its standby should leave {best.status.node_id}, because {flaws[best.metadata.name]}, but {target.obstacle}"
+
+
+def default_obstacle(state: State, volume: PersistentVolume) -> str:
+    """The message that the planner will store for a volume without its default standby; empty if one will be made."""
+    why = default_standbys.volume_obstacle(state, volume)
+    if not why and volume.status.node_id in state.nodes:
+        why = _target(state, volume, [volume], "", None).obstacle
+    return why and f"cannot get a standby: {why}"
 
 
 def _policy(volume: PersistentVolume) -> StandbyPolicy:
@@ -110,6 +136,8 @@ def _may_keep(state: State, volume: PersistentVolume, copy: PersistentVolume) ->
     node = state.nodes.get(copy.status.node_id)
     if node is None or copy.status.phase is VolumePhase.LOST or node.id == volume.status.node_id:
         return False
+    if has_default_standby(state, volume) and volume.spec.node not in ("", node.id):
+        return False
     return not key_holders.obstacle(state, node, *TABLE.key(volume))
 
 
@@ -122,7 +150,9 @@ def _flaw(state: State, volume: PersistentVolume, copy: PersistentVolume, wanted
         return f"it belongs on {wanted}"
     if node.draining or not takes_sync(node):
         return "that node is draining" if node.draining else "its agent cannot keep a standby"
-    if lacking_bytes(volume, copy) > free_bytes(state, node):
+    if has_default_standby(state, volume) and (why := default_standbys.node_flaw(node)):
+        return why
+    if lacking_bytes(volume, copy) > max(0, standbys.room_bytes(state, volume, node)):
         return "the volume has outgrown the space there"
     if node.state is not NodeState.READY:
         away = deadlines.passed(deadlines.since(node.state_since_ms) + REPLACE_MS)
@@ -137,6 +167,8 @@ def _target(
 ) -> Target:
     if len(state.table(PersistentVolume)) >= VOLUMES_MAX:
         return Target("", f"the limit of {VOLUMES_MAX} volumes is reached")
+    if has_default_standby(state, volume) and (why := default_standbys.volume_obstacle(state, volume)):
+        return Target("", why)
     if _named_node(volume) and wanted not in state.nodes:
         return Target("", f"node {wanted} does not exist")
     taken = {volume.status.node_id}
@@ -156,7 +188,13 @@ def _rounds(state: State, volume: PersistentVolume, copy: PersistentVolume, dead
     node, source = state.nodes.get(copy.status.node_id), state.nodes[volume.status.node_id]
     sync, last = sync_of(copy), round_of(copy)
     can_run = node is not None and node.state is NodeState.READY and copy.status.phase is VolumePhase.RESTORING
-    if node is None or not (can_run and takes_sync(node) and takes_sync(source) and _may_keep(state, volume, copy)):
+    if node is not None and has_default_standby(state, volume) and (node.device.metered or source.device.metered):
+        can_run = False
+    if (
+        node is None
+        or copy.status.failed_at_ms
+        or not (can_run and takes_sync(node) and takes_sync(source) and _may_keep(state, volume, copy))
+    ):
         if standbys.is_in_round(copy):  # so that the source holds nothing back for a sleeping node
             yield _step(copy, StandbyStep.END)
     elif standbys.has_tasks(volume, copy):
@@ -168,6 +206,9 @@ def _rounds(state: State, volume: PersistentVolume, copy: PersistentVolume, dead
 
 def _due_ms(state: State, volume: PersistentVolume, copy: PersistentVolume, deadlines: Deadlines) -> int:
     sync, last = sync_of(copy), round_of(copy)
+    if last.snapshot_id and has_default_standby(state, volume) and standbys.is_current(volume, copy):
+        deadlines.passed(deadlines.now_ms + _DEFAULT_RECHECK_MS)  # of the placement rules
+        return deadlines.since(sync.synced_at_ms) + IDLE_MS
     if last.snapshot_id:
         return deadlines.since(sync.synced_at_ms) + _interval_ms(volume)
     has_returned = any(state.nodes[each.status.node_id].state_since_ms > last.finished_at_ms for each in (volume, copy))

@@ -13,9 +13,8 @@ from cloudless.coordinator.storage.core.object_store import restored_since
 from cloudless.coordinator.volumes.core.inventory import free_bytes, is_available, users, volumes_on
 from cloudless.coordinator.volumes.core.snapshots import snapshots_of
 from cloudless.coordinator.volumes.core.standbys import is_standby, latest_standby
-from cloudless.coordinator.volumes.core.table import TABLE
+from cloudless.coordinator.volumes.core.table import TABLE, DeleteVolume
 from cloudless.coordinator.volumes.core.transfers import failures_of, has_transfer, leaves_on_drain, undecided
-from cloudless.coordinator.volumes.persistent.state import DeleteVolume
 from cloudless.coordinator.volumes.snapshots import key_holders, rules, starts
 from cloudless.coordinator.volumes.snapshots.commands import AdvanceVolumeTransfer, KeepVolumeCopy, TransferStep
 from cloudless.coordinator.volumes.snapshots.plan_snapshots import stalled
@@ -71,6 +70,7 @@ def _leftover(state: State, copy: PersistentVolume, index: int) -> Iterator[Comm
         yield DeleteVolume(namespace, name)
     elif (
         owner.status.phase is not VolumePhase.READY
+        or owner.status.failed_at_ms
         or _has_failed_over(owner)
         or restored_since(copy.status.epoch, index)
     ):
@@ -174,6 +174,8 @@ def _source_failure(state: State, members: Members, deadlines: Deadlines) -> str
     if transfer.kind is MOVE:
         if lost := [each.metadata.name for each in members if each.status.phase is not VolumePhase.READY]:
             return f"volume {lost[0]} was lost"
+        if failed := [each.metadata.name for each in members if each.status.failed_at_ms]:
+            return f"the file system of volume {failed[0]} has failed"
         if transfer.automatic and not state.nodes[transfer.from_node].draining:
             return f"the drain of {transfer.from_node} was ended"
         if transfer.automatic and not all(map(leaves_on_drain, members)):

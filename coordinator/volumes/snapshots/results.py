@@ -25,6 +25,7 @@ from cloudless.core.replacing import replace
 from cloudless.core.storage.volume_tasks import CaptureTask, VolumeTaskState, VolumeTaskStatus
 from cloudless.core.syntax.quantity import format_duration
 from cloudless.errors import InvalidArgument, NotFound
+from cloudless.resources.snapshotschedule.model import is_default
 from cloudless.resources.volume.model import PersistentVolume, VolumePhase
 from cloudless.resources.volume.thin import full_size
 from cloudless.resources.volume.transfer import TaskProgress, VolumeFill, damage_of
@@ -115,7 +116,8 @@ def _captured(t: Transition, assigned: BoundTask, status: VolumeTaskStatus) -> N
         if (repository := t.state.table(VolumeRepository)[assigned.key[0], assigned.task.repository]).failures:
             t.put(REPOSITORIES, replace(repository, failures=0))  # it is reachable again, so a prune need not wait
         text = f"snapshot {snapshot.metadata.name} is ready; replicas paused for {format_duration(status.pause_ms)}"
-        captures.emit(t, snapshot, "snapshot_ready", text)
+        if not is_default(snapshot) or done.retries:  # hourly events of every volume would displace all others
+            captures.emit(t, snapshot, "snapshot_ready", text)
 
 
 def _restored(t: Transition, assigned: BoundTask, status: VolumeTaskStatus, *, snapshot_id: int) -> None:

@@ -12,9 +12,10 @@ from cloudless.coordinator.core.outcome import ApplyResult
 from cloudless.coordinator.core.transition import Transition
 from cloudless.coordinator.volumes.core import table
 from cloudless.coordinator.volumes.core.demand import copy_bytes, is_copied_thin, lacking_bytes
-from cloudless.coordinator.volumes.core.inventory import free_bytes, is_available
+from cloudless.coordinator.volumes.core.inventory import can_give_way, is_available
+from cloudless.coordinator.volumes.core.protection import has_default_standby, wants_standby
 from cloudless.coordinator.volumes.core.snapshots import history_of
-from cloudless.coordinator.volumes.core.standbys import is_in_round, is_standby, owner_of, round_of, sync_of
+from cloudless.coordinator.volumes.core.standbys import is_in_round, is_standby, owner_of, room_bytes, round_of, sync_of
 from cloudless.coordinator.volumes.core.table import TABLE, VOLUMES_MAX
 from cloudless.coordinator.volumes.core.transfers import is_target
 from cloudless.coordinator.volumes.snapshots import captures
@@ -83,6 +84,9 @@ def advance_standby(t: Transition, command: AdvanceVolumeStandby) -> ApplyResult
         return t.accepted("unchanged")
     if command.step is StandbyStep.CREATE:
         _create(t, record, t.state.nodes.get(command.node_id))
+    elif command.step is StandbyStep.GIVE_WAY:
+        if can_give_way(t.state, record):
+            table.give_way(t, record, "that node is running out of space")
     elif command.step is StandbyStep.NOTE:
         _note(t, record, command.message)
     elif is_standby(record) and round_of(record).id == command.round:
@@ -93,10 +97,10 @@ def advance_standby(t: Transition, command: AdvanceVolumeStandby) -> ApplyResult
 
 
 def _create(t: Transition, volume: PersistentVolume, node: Node | None) -> None:
-    if node is None or volume.spec.standby is None or not is_available(t.state, volume):
+    if node is None or not wants_standby(t.state, volume) or not is_available(t.state, volume):
         return
     has_room = len(t.state.table(PersistentVolume)) < VOLUMES_MAX
-    if has_room and copy_bytes(t.state, volume, node) <= free_bytes(t.state, node):
+    if has_room and copy_bytes(t.state, volume, node) <= room_bytes(t.state, volume, node):
         reserve_copy(t, volume, node, sync=VolumeSync(standby_for=volume.created_at_ms))
         table.emit(t, volume, "standby_created", f"gets a standby on {node.id}")
 
@@ -105,14 +109,16 @@ def _note(t: Transition, volume: PersistentVolume, message: str) -> None:
     standby = StandbyStatus(message) if message else None
     if standby != volume.status.standby:
         t.put(TABLE, replace(volume, status=replace(volume.status, standby=standby)))
-        if message:
+        if message and not has_default_standby(t.state, volume):
             table.emit(t, volume, "standby_problem", message, Severity.WARNING)
+        elif message and volume.status.standby is None:  # its causes change with every node that comes or goes
+            table.emit(t, volume, "standby_problem", message)
 
 
 def _step(t: Transition, volume: PersistentVolume, copy: PersistentVolume, command: AdvanceVolumeStandby) -> None:
     node = t.state.nodes.get(copy.status.node_id)
     if command.step is StandbyStep.SYNC and node is not None and is_available(t.state, volume):
-        if 0 < (more_bytes := lacking_bytes(volume, copy)) <= free_bytes(t.state, node):
+        if 0 < (more_bytes := lacking_bytes(volume, copy)) <= room_bytes(t.state, volume, node):
             copy = table.grown(t, copy, copy.status.size_bytes + more_bytes)
         begin(t, volume, copy, SyncRound.CONSISTENT)
     elif command.step is StandbyStep.END and command.message and is_in_round(copy):

@@ -9,8 +9,9 @@ from typing import Final
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.core.versions import schema_of_all
 from cloudless.coordinator.volumes.core.inventory import is_available, takes_snapshots
+from cloudless.coordinator.volumes.core.protection import wants_standby
 from cloudless.coordinator.volumes.core.snapshots import latest_snapshot
-from cloudless.coordinator.volumes.core.standbys import latest_standby, standbys_of, sync_of, takes_sync
+from cloudless.coordinator.volumes.core.standbys import is_current, latest_standby, standbys_of, sync_of, takes_sync
 from cloudless.coordinator.volumes.core.table import STANDBY_SCHEMA
 from cloudless.coordinator.volumes.core.transfers import lease_ms
 from cloudless.coordinator.volumes.snapshots import rules
@@ -44,6 +45,8 @@ def move(
         why = f"the agent of node {source.id} cannot take snapshots; upgrade it, or see `cloudless-agent doctor` there"
     elif unready := [each for each in members if each.status.phase is not VolumePhase.READY]:
         why = f"it must stay with volume {unready[0].metadata.name}, which is {unready[0].status.phase}"
+    elif failed := [each for each in members if each.status.failed_at_ms]:
+        why = f"the file system of volume {failed[0].metadata.name} has failed; use a failover instead"
     elif automatic and (staying := [each for each in members if each.spec.on_drain == STAY]):
         why = f"it must stay with volume {staying[0].metadata.name}, whose spec.onDrain is stay"
     else:
@@ -61,7 +64,7 @@ def restore(state: State, volume: PersistentVolume, snapshot: str, *, to_node: s
     node_id = volume.status.node_id
     together = [each.status.node_id for each in companions(state, volume) if each.metadata != volume.metadata]
     among = [each for each in ([to_node] if to_node else together or state.nodes) if each in state.nodes]
-    if volume.status.phase is VolumePhase.READY and not is_available(state, volume):
+    if volume.status.phase is VolumePhase.READY and not state.is_ready(node_id):
         to_node, why = "", f"node {node_id} is {state.nodes[node_id].state}; use a failover with --snapshot instead"
     elif to_node and together and to_node not in together:
         why = f"it must stay with other volumes on {together[0]}"
@@ -94,7 +97,7 @@ def failover(
         named = snapshot if each.metadata == volume.metadata else ""
         chosen, node_id = (named, "") if named else failover_source(state, each, to_node)
         if not chosen and not node_id:
-            standby = f" and no current standby{f' on {to_node}' if to_node else ''}" if each.spec.standby else ""
+            standby = f" and no current standby{f' on {to_node}' if to_node else ''}" * wants_standby(state, each)
             why = why or f"volume {each.metadata.name} has no snapshot{standby}"
         elif automatic and each.spec.failover is None:
             why = why or f"volume {each.metadata.name} has no spec.failover"
@@ -119,7 +122,9 @@ def failover_source(state: State, volume: PersistentVolume, to_node: str = "") -
     standby, snapshot = latest_standby(state, volume), latest_snapshot(state, volume)
     if standby is not None and to_node in ("", standby.status.node_id):
         sync, taken = sync_of(standby), snapshot and snapshot.status
-        if not taken or taken.id < sync.synced_round or taken.started_at_ms <= sync.synced_at_ms + _NEWER_MS:
+        if not taken or is_current(volume, standby):
+            return "", standby.status.node_id
+        if taken.id < sync.synced_round or taken.started_at_ms <= sync.synced_at_ms + _NEWER_MS:
             return "", standby.status.node_id
     return snapshot.metadata.name if snapshot else "", ""
 
@@ -148,7 +153,10 @@ def failover_target(
         return Target("", f"it must stay with other volumes on {together[0]}")
     if direct:
         return Target(to_node)
-    return choose(state, members, among=[each for each in together or sorted(state.nodes) if to_node in ("", each)])
+    among = [each for each in together or sorted(state.nodes) if to_node in ("", each)]
+    return choose(
+        state, members, among=among, avoid=members[0].status.node_id if members[0].status.failed_at_ms else ""
+    )
 
 
 def _fence_ms(state: State, members: Members) -> int:

@@ -10,12 +10,19 @@ from typing import Final, NamedTuple
 from cloudless.config import SchedulerConfig
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.volumes.core.demand import copy_bytes, lacking_bytes
-from cloudless.coordinator.volumes.core.inventory import free_bytes, lent_bytes, takes_snapshots, volumes_on
+from cloudless.coordinator.volumes.core.inventory import (
+    can_give_way,
+    free_bytes,
+    lent_bytes,
+    takes_snapshots,
+    volumes_on,
+)
+from cloudless.coordinator.volumes.core.protection import has_default_standby
 from cloudless.coordinator.volumes.core.snapshots import origin_of
-from cloudless.coordinator.volumes.core.standbys import is_standby, standby_on, standbys_of, takes_sync
+from cloudless.coordinator.volumes.core.standbys import is_standby, room_bytes, standby_on, standbys_of, takes_sync
 from cloudless.coordinator.volumes.core.table import TABLE
 from cloudless.coordinator.volumes.core.transfers import consumers, is_target
-from cloudless.coordinator.volumes.snapshots import key_holders, mounts
+from cloudless.coordinator.volumes.snapshots import default_standbys, key_holders, mounts
 from cloudless.coordinator.volumes.snapshots.rules import Members, attached
 from cloudless.coordinator.workloads.core.records import resources
 from cloudless.coordinator.workloads.core.records.runs import RUN_TYPES
@@ -82,11 +89,15 @@ def choose_standby(
             return why
         if node.draining or node.cordoned:
             return "it is draining" if node.draining else "it is cordoned"
-        return "" if takes_sync(node) else "its agent cannot keep a standby"
+        if not takes_sync(node):
+            return "its agent cannot keep a standby"
+        return default_standbys.node_obstacle(state, volume, node) if has_default_standby(state, volume) else ""
 
-    def rank(node: Node) -> tuple[bool, bool, bool, int, int, str]:
+    def rank(node: Node) -> tuple[bool, bool, bool, bool, int, int, str]:
+        failing = any(each.status.failed_at_ms for each in volumes_on(state, node.id))
         cramped = bool(together.space_obstacle(node, reusing=True) or together.replica_obstacle(node))
-        return node.id != prefer, cramped, node.id not in present, instability(node), -free_bytes(state, node), node.id
+        room = room_bytes(state, volume, node)
+        return node.id != prefer, failing, cramped, node.id not in present, instability(node), -room, node.id
 
     return _first(sorted((state.nodes[each] for each in among), key=rank), obstacle)
 
@@ -116,6 +127,8 @@ class TargetRequirements:
         for each in self._members:
             standby = standby_on(self._state, each, node.id) if reusing and takes_sync(node) else None
             size_bytes += lacking_bytes(each, standby) if standby else copy_bytes(self._state, each, node)
+            if standby is not None and can_give_way(self._state, standby):  # so its space has counted as free
+                size_bytes += standby.status.size_bytes
         if node.state is not NodeState.READY:
             return f"it is {node.state}"
         if not lent_bytes(node):

@@ -34,6 +34,9 @@ def create(
     node: Annotated[
         str, typer.Option("--node", metavar="NODE", help="Create it there now.  [default: with its first replica]")
     ] = "",
+    protection: Annotated[
+        str, typer.Option("--protection", metavar="default|none", help="none: no default standby or snapshots.")
+    ] = "",
     labels: Annotated[tuple[str, ...], options.label("volume")] = (),
 ) -> None:
     """Create a volume.
@@ -49,7 +52,7 @@ def create(
     from cloudless.resources.volume.manifest import VolumeManifest
     from cloudless.resources.volume.model import VolumeSpec
 
-    spec = VolumeSpec(positive(quantity.parse_bytes, size, "--size"), node)
+    spec = VolumeSpec(positive(quantity.parse_bytes, size, "--size"), node, protection=protection)
     document = VolumeManifest("", 0, Metadata(name, app.namespace, pairs(labels, "--label")), spec)
     try:
         STUB.put(app, document, expected_revision=0)

@@ -14,7 +14,15 @@ from cloudless.coordinator.fsm.apply.imports import RecordImport
 from cloudless.coordinator.network.ingress.state import DeleteIngress, PutIngress
 from cloudless.coordinator.volumes.persistent.state import PutVolume
 from cloudless.coordinator.volumes.protection.state import SetDefaultProtection
-from cloudless.coordinator.volumes.snapshots.commands import BeginVolumeSnapshot, PutVolumeSnapshot, RecordVolumeTask
+from cloudless.coordinator.volumes.snapshots.commands import (
+    AdvanceVolumeStandby,
+    BeginVolumeSnapshot,
+    DeleteVolumeSnapshot,
+    PutVolumeSnapshot,
+    RecordVolumeTask,
+    ScheduleVolumeSnapshot,
+    StandbyStep,
+)
 from cloudless.core import model as m
 from cloudless.core import spec as s
 from cloudless.core.policy import PolicySpec
@@ -32,6 +40,7 @@ from cloudless.resources.volumesnapshot.model import VolumeSnapshotSpec
 from cloudless.testing.golden.workflow_formats import BATCH_COMMAND
 
 _DATA: Final = "99f92e21478066fcde99f7f3fce76b78"  # what entry 20 derives
+_FIRST_DEFAULT: Final = 63  # the entry that begins the first scheduled snapshot
 
 
 def commands() -> Iterator[tuple[str, c.Command]]:
@@ -137,6 +146,22 @@ def commands() -> Iterator[tuple[str, c.Command]]:
     yield node, c.ReportVolumes("a", (replace(clone, uid=_DATA, name="data"), clone))
     partial = VolumeTaskStatus(f"restore-{clone.uid}-58", VolumeTaskState.DONE, damaged_files=1, damaged_paths=("a",))
     yield node, RecordVolumeTask("a", partial)
+    yield from _failures_and_defaults()
+
+
+def _failures_and_defaults() -> Iterator[tuple[str, c.Command]]:
+    node, system = "node/a", "system/volumes"
+    idle = m.VolumeObservation(_DATA, "shop", "data", m.VolumePresence.PRESENT, 2**30, fingerprint=7)
+    yield node, c.ReportVolumes("a", (idle,), headroom=m.NodeHeadroom(2**30, ("disk",)), pressure_detail="films")
+    for due_at_ms, name in ((60_000, "data.19700101-0001"), (120_000, "data.19700101-0002")):
+        yield system, ScheduleVolumeSnapshot("shop", "data", due_at_ms)
+        yield system, BeginVolumeSnapshot("shop", name)
+        yield node, RecordVolumeTask("a", VolumeTaskStatus(f"capture-{_DATA}-{_FIRST_DEFAULT}", VolumeTaskState.FAILED))
+    yield system, DeleteVolumeSnapshot("shop", "data.19700101-0001", notice="no space")
+    yield system, AdvanceVolumeStandby("shop", "data", StandbyStep.GIVE_WAY)  # unchanged: it is no standby
+    yield node, c.ReportVolumes("a", (replace(idle, presence=m.VolumePresence.FAILED, message="EIO", broken=True),))
+    own = s.Volume("data", persistent=s.PersistentVolumeSource(per_replica=s.VolumeTemplate(protection="none")))
+    yield "user/admin", replace(put := _db("redis:7"), spec=replace(put.spec, ordinals=s.Ordinals(), volumes=(own,)))
 
 
 def _db(image: str) -> c.PutWorkload:

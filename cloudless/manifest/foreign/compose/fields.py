@@ -31,6 +31,7 @@ OWN_VOLUME: Final = Table(
     {
         "size": honoured("a fixed size, such as 10Gi"),
         "node": honoured(),
+        "protection": honoured("none: no default standby or snapshots"),
         **dict.fromkeys(("snapshots", "standby", "failover"), honoured("as in a Volume manifest")),
     },
 )

@@ -6,6 +6,7 @@ import base64
 from collections.abc import Mapping
 from typing import Final
 
+from cloudless.core.syntax.labels import PROTECTION
 from cloudless.manifest.foreign.kubernetes.objects import ObjectIndex
 from cloudless.manifest.foreign.kubernetes.pod_volumes import claim_size
 from cloudless.manifest.foreign.kubernetes_values import put_bytes, put_switch, put_texts, text_below, text_map
@@ -84,6 +85,8 @@ def claim(source: Reader, target: Writer, _configs: ObjectIndex, _namespace: str
     spec = source.inner("spec")
     target.put("spec", Writer(spec.at).node, spec.at)
     put_bytes(target, "spec.size", claim_size(spec), spec.place("resources"))
+    if protection := text_below(source.node, "metadata", "annotations", PROTECTION):
+        target.text("spec.protection", protection, source.place("metadata"))
     return True
 
 

@@ -8,6 +8,7 @@ from typing import Final
 
 from cloudless.core.rules.job import HISTORY_MAX, UNBOUNDED_RETRIES
 from cloudless.core.spec import NO_RETRIES
+from cloudless.core.syntax.labels import PROTECTION
 from cloudless.core.translated.config_digest import CONFIG_DIGEST, KUBERNETES_KIND, config_digest
 from cloudless.manifest.foreign.kubernetes.objects import ObjectIndex
 from cloudless.manifest.foreign.kubernetes.pod_volumes import claim_size
@@ -192,7 +193,9 @@ def _claim_template(source: Reader) -> Node:
     written.put("persistent.perReplica", Writer(source.at).node, source.at)
     put_texts(written, "persistent.perReplica.labels", text_map(metadata, "labels"), metadata.place("labels"))
     put_bytes(written, "persistent.perReplica.size", claim_size(source.inner("spec")), source.place("spec"))
-    if text_map(metadata, "annotations"):
+    annotations = text_map(metadata, "annotations")
+    written.put("persistent.perReplica.protection", annotations.pop(PROTECTION, None), metadata.place("annotations"))
+    if annotations:
         metadata.warn("annotations", "ignored: the volumes are kept on the nodes' disks, and have no annotations")
     source.take("apiVersion")
     source.take("kind")

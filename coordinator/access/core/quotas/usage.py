@@ -18,6 +18,7 @@ from cloudless.core.service import Service
 from cloudless.core.spec import Container, Resources, WorkloadSpec, WorkloadType
 from cloudless.resources.bucket.model import Bucket, is_internal
 from cloudless.resources.quota import model
+from cloudless.resources.snapshotschedule.model import is_default
 from cloudless.resources.volume.model import PersistentVolume
 from cloudless.resources.volumesnapshot.model import SnapshotTrigger, VolumeRepository, VolumeSnapshot
 
@@ -59,11 +60,11 @@ def _buckets_by_namespace(buckets: Map[Key, Bucket]) -> dict[str, list[Bucket]]:
 
 
 def snapshot_bytes(state: State, snapshot: VolumeSnapshot) -> int:
-    """The size of a captured snapshot's files; 0 if it serves a transfer or is stored outside the fabric."""
+    """The size of a captured snapshot's files; 0 if it serves a transfer, is a default one or is off-site."""
     repository = state.table(VolumeRepository).get((snapshot.metadata.namespace, snapshot.status.repository))
     if snapshot.status.trigger is SnapshotTrigger.MOVE or repository is None or repository.destination is not None:
         return 0
-    return snapshot.status.size_bytes
+    return 0 if is_default(snapshot) else snapshot.status.size_bytes
 
 
 class _Tally:

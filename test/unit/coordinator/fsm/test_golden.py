@@ -91,14 +91,18 @@ def test_every_declared_field_is_set_in_a_golden_log():
     found = {f"json:{name}" for name in _fields_set(records)}
     found |= {f"workflow:{name}" for name in _fields_set(workflow_formats.SPECS)}
     found |= {"workflow:WorkloadSpec.share_process_namespace", "workflow:Rollout.on_delete"}  # a job step refuses them
+    found.add("workflow:VolumeTemplate.protection")  # a job has no ordinals
     found.add("Upgrade.metadata")  # the only record has a fixed name
     found.add("json:Header.format")  # only format 0 exists, which is the default
     found |= {name for name in declared if name.startswith("StandbyStatus.") and "message" not in name}  # never stored
-    found |= {"SnapshotSchedule.volumes", *(f"VolumeStatus.{name}" for name in ("schedule", "snapshots", "check"))}
+    found |= {
+        "SnapshotSchedule.volumes",
+        *(f"VolumeStatus.{name}" for name in ("schedule", "snapshots", "check", "snapshot_obstacle")),
+    }
     for log in LOGS.values():
         for data, state in zip(log, golden_log.replay(log), strict=True):
             found.update(_fields_set([list(state.table(table.record).values()) for table in TABLES]))
-            found.update(_fields_set(list(state.workloads.values())))
+            found.update(_fields_set([*state.workloads.values(), *state.nodes.values()]))
             with contextlib.suppress(ValueError):
                 found.update(_fields_set(log_entry.decode(data)))
     assert declared <= found, f"set each in a log of test/support/golden: {sorted(declared - found)}"

@@ -1,0 +1,123 @@
+"""The snapshots that the fabric's default protection keeps in its own object store: when they are taken and deleted."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from typing import Final
+
+from cloudless.coordinator.core.persistent import Map
+from cloudless.coordinator.core.state import State
+from cloudless.coordinator.core.table import Key
+from cloudless.coordinator.storage.core.storage_nodes import STARTING, holders
+from cloudless.coordinator.volumes.core.inventory import disk_room_bytes, is_available
+from cloudless.coordinator.volumes.core.protection import DISK_MARGIN_BYTES
+from cloudless.coordinator.volumes.core.schedules import is_default_local, policy_of
+from cloudless.coordinator.volumes.core.snapshots import latest_snapshot, snapshots_of
+from cloudless.coordinator.volumes.core.standbys import latest_standby
+from cloudless.coordinator.volumes.snapshots import mounts
+from cloudless.coordinator.volumes.snapshots.captures import SNAPSHOTS_MAX
+from cloudless.coordinator.workloads.core.reconcile.replica_groups import Deadlines
+from cloudless.coordinator.workloads.core.scheduler.volumes import broken_rule
+from cloudless.core.remembered import remembered
+from cloudless.core.storage.chunk_placement import Holder, write_quorum
+from cloudless.resources.snapshotschedule.model import DEFAULT_DAYS, is_default
+from cloudless.resources.volume.model import PersistentVolume
+from cloudless.resources.volumesnapshot.model import SnapshotPhase, VolumeRepository, VolumeSnapshot
+
+RECHECK_MS: Final = 60_000  # of the holders, whose changes do not mark the volume
+NO_STANDBY: Final = "they begin when it has a standby"
+_DAY_MS: Final = 86_400_000
+_COPIES: Final = 3  # of a chunk
+# Shares of a holder's capacity: below which snapshots are taken, and from which the older ones and then all give way.
+_TAKEN_PERCENT, _THINNED_PERCENT, _DELETED_PERCENT = 70, 80, 90
+_NO_SPACE: Final = "the object store is running out of space"
+
+
+def obstacle(state: State, volume: PersistentVolume) -> str:
+    """Why no default snapshot of the volume is taken now; empty if one may be.
+
+    The standby shows that the data may leave its node. Any holder can get chunks, so all must be permitted."""
+    if latest_standby(state, volume) is None:
+        return NO_STANDBY
+    if len(state.table(VolumeSnapshot)) >= SNAPSHOTS_MAX // 2:
+        return f"the fabric has half of its limit of {SNAPSHOTS_MAX} snapshots"
+    namespace, members = volume.metadata.namespace, _members(state)
+    if len(members) < 2:
+        return "fewer than two nodes lend disk space for objects"
+    users = mounts.users(state, namespace, volume.metadata.name)
+    for node_id in dict.fromkeys((volume.status.node_id, *(each.node_id for each in members))):
+        node = state.nodes.get(node_id)
+        if node is not None and node.device.metered:
+            return f"node {node_id} is on a metered link"
+        if node is not None and node_id != volume.status.node_id and (why := broken_rule(node, namespace, users)):
+            return f"node {node_id} holds objects, and {why}"
+    if sum(each.takes_chunks or each.refusing == STARTING for each in members) < write_quorum(_COPIES, members):
+        return "too few holders of the object store take new data"
+    volumes = state.table(PersistentVolume)
+    first = {*_first_captures(state.table(VolumeSnapshot))} & set(volumes)
+    if latest_snapshot(state, volume) is None:
+        first.add((namespace, volume.metadata.name))
+    more_bytes = sum(volumes[key].status.used_bytes for key in first)
+    has_room = _has_room(state, _TAKEN_PERCENT, margin_bytes=2 * DISK_MARGIN_BYTES, more_bytes=more_bytes)
+    return "" if has_room else "the object store has too little free space"
+
+
+def unwanted(state: State, key: Key, deadlines: Deadlines) -> Iterator[tuple[VolumeSnapshot, str]]:
+    """Those to delete beside the retention of the schedule, each with the notice to give, if any."""
+    volume, repositories = state.table(PersistentVolume).get(key), state.table(VolumeRepository)
+    own = []
+    for each in filter(is_default, snapshots_of(state, *key)):
+        repository = repositories.get((key[0], each.status.repository))
+        if each.deleting or not each.status.id or (repository is not None and repository.destination is not None):
+            continue
+        if volume is None or volume.deleting or each.status.volume_created_at_ms != volume.created_at_ms:
+            yield each, ""
+        else:
+            own.append(each)
+    if volume is None or not own or not is_available(state, volume):
+        return  # they may be all that is left
+    deadlines.passed(deadlines.now_ms + RECHECK_MS)
+    if not policy_of(state, volume).schedule:
+        doomed, why = own, "default protection no longer covers it"
+    elif not _has_room(state, _DELETED_PERCENT, margin_bytes=DISK_MARGIN_BYTES):
+        doomed, why = own, _NO_SPACE
+    elif not _has_room(state, _THINNED_PERCENT, margin_bytes=DISK_MARGIN_BYTES):
+        ready = [each for each in own if each.status.phase is SnapshotPhase.READY]
+        doomed, why = ready[:-1], _NO_SPACE
+    elif not is_default_local(state, volume):  # another schedule has taken over
+        latest, oldest_ms = latest_snapshot(state, volume), deadlines.now_ms - DEFAULT_DAYS * _DAY_MS
+        doomed, why = [each for each in own if each != latest and each.status.started_at_ms < oldest_ms], ""
+    else:
+        return
+    notice = why and f"{len(doomed)} of its default snapshots are deleted: {why}"
+    yield from ((each, "" if at else notice) for at, each in enumerate(doomed))
+
+
+def daily(ready: Sequence[VolumeSnapshot]) -> list[VolumeSnapshot]:
+    """Those of a default schedule that stay beside the newest: the first of each of the last days that have one."""
+    first = {each.status.started_at_ms // _DAY_MS: each for each in reversed(ready) if is_default(each)}
+    return list(first.values())[:DEFAULT_DAYS]
+
+
+def _members(state: State) -> list[Holder]:
+    return [each for each in holders(state).values() if each.capacity_bytes and not each.gone and not each.draining]
+
+
+def _has_room(state: State, percent: int, *, margin_bytes: int, more_bytes: int = 0) -> bool:
+    """Whether enough holders for all copies stay below this share of their capacity, and off their disk's margin."""
+
+    def has_room(holder: Holder) -> bool:
+        room_bytes = disk_room_bytes(state.nodes[holder.node_id])
+        if room_bytes is not None and room_bytes - more_bytes < margin_bytes:
+            return False
+        return holder.refusing == STARTING or (holder.used_bytes + more_bytes) * 100 < holder.capacity_bytes * percent
+
+    members = _members(state)
+    return sum(map(has_room, members)) >= min(_COPIES, len(members))
+
+
+@remembered
+def _first_captures(snapshots: Map[Key, VolumeSnapshot]) -> list[Key]:
+    """The volumes whose whole contents are on their way into the object store."""
+    running = (each for each in snapshots.values() if is_default(each) and not each.status.finished_at_ms)
+    return [(each.metadata.namespace, each.spec.volume) for each in running if not each.status.parent]
