@@ -18,6 +18,7 @@ from cloudless.agent.access_role import AccessRole
 from cloudless.agent.channels import volume_rounds
 from cloudless.agent.channels.image_blobs import BlobServer, why_not_serving
 from cloudless.agent.channels.server import ChannelServer
+from cloudless.agent.channels.snapshot_files import SnapshotFiles
 from cloudless.agent.channels.usage_samples import UsageSamples
 from cloudless.agent.channels.volume_copies import VolumeCopies
 from cloudless.agent.identity import enrollment, renewal
@@ -437,6 +438,7 @@ class Agent:
             sleep=network.sleep,
             volumes=VolumeCopies(open_volume, supervisor.volumes.exclusively, runtimes.host_access),
             admit_round=rounds.admit,
+            snapshot_files=SnapshotFiles(self._storage.endpoint),
             access_log=self._ingress.access_log,
             ask_held=calls.held_images,
             chunk_call=self._storage.chunk_call,

@@ -127,6 +127,23 @@ async def run_as_root(root: Path, asked: pb.CopyOpen, stream: Stream, **options:
         await _end(process)
 
 
+async def send_output(module: str, job: bytes, stream: Stream) -> None:
+    """Runs a program that reads `job`, and then writes data and a report like the copier in a download."""
+    pipe = asyncio.subprocess.PIPE
+    process = await asyncio.create_subprocess_exec(
+        sys.executable, "-I", "-m", module, stdin=pipe, stdout=pipe, stderr=pipe, start_new_session=True
+    )
+    assert process.stdin
+    try:
+        process.stdin.write(job)
+        process.stdin.close()
+        await _download(process, stream)
+    finally:
+        with contextlib.suppress(ProcessLookupError):
+            process.kill()
+        await process.communicate()  # `wait` would not return while the pipe has unread data
+
+
 def check_paths(paths: Collection[str]) -> None:
     if len(paths) > _COMPARED_MAX:
         raise InvalidArgument(f"at most {_COMPARED_MAX} files can be compared", reason="TooManyFiles")

@@ -27,6 +27,7 @@ from cloudless.agent.channels import chunk_calls, cp, diagnostics, port_forward,
 from cloudless.agent.channels.frames import PeerDisconnected, Stream, StreamBroken, receive, send, until_disconnected
 from cloudless.agent.channels.image_blobs import NOT_SERVING, BlobServer
 from cloudless.agent.channels.requests_in_flight import InFlight, averaged
+from cloudless.agent.channels.snapshot_files import SnapshotFiles
 from cloudless.agent.channels.usage_samples import UsageSamples
 from cloudless.agent.channels.volume_copies import VolumeCopies
 from cloudless.agent.images import ahead, holds
@@ -110,6 +111,7 @@ class ChannelServer:
     receive_recovery_copy: Callable[[RecoveryCopyOpen, Stream], Awaitable[None]] | None = None
     ask_held: holds.AskHeld | None = None
     chunk_call: Callable[[bytes], Awaitable[bytes]] | None = None
+    snapshot_files: SnapshotFiles | None = None
 
     def __post_init__(self) -> None:
         self._tasks = TaskSet()
@@ -170,6 +172,8 @@ class ChannelServer:
                 case "copy":
                     container = self._container(order.copy.replica_id, order.copy.container)
                     await cp.copy(self.runtime, order.copy, container, stream)
+                case "snapshot_files" if self.snapshot_files is not None:
+                    await self.snapshot_files.serve(order.snapshot_files, stream)
                 case "volume_round" if self.admit_round is not None:
                     await volume_rounds.serve(self.admit_round, order.volume_round, stream)
                 case "idle" if self.sleep is not None:

@@ -54,6 +54,7 @@ if TYPE_CHECKING:
     from cloudless.api.v1 import serviceaccount_pb2
     from cloudless.api.v1 import session_pb2
     from cloudless.api.v1 import site_pb2
+    from cloudless.api.v1 import snapshot_files_pb2
     from cloudless.api.v1 import snapshot_import_pb2
     from cloudless.api.v1 import snapshotschedule_pb2
     from cloudless.api.v1 import step_job_pb2
@@ -265,6 +266,7 @@ ListSecretVersions: Unary[secret_pb2.ListSecretVersionsRequest, secret_pb2.ListS
 ListSecrets: Paged[secret_pb2.ListSecretsRequest, secret_pb2.ListSecretsResponse, secret_pb2.Secret] = Paged("secret_pb2", "Secret", "ListSecrets", items="secrets")
 ListServiceAccounts: Paged[serviceaccount_pb2.ListServiceAccountsRequest, serviceaccount_pb2.ListServiceAccountsResponse, serviceaccount_pb2.ServiceAccount] = Paged("serviceaccount_pb2", "ServiceAccount", "ListServiceAccounts", items="serviceaccounts")
 ListServices: Paged[discovery_pb2.ListServicesRequest, discovery_pb2.ListServicesResponse, service_pb2.Service] = Paged("discovery_pb2", "Discovery", "ListServices", items="services")
+ListSnapshotFiles: Paged[snapshot_files_pb2.ListSnapshotFilesRequest, snapshot_files_pb2.ListSnapshotFilesResponse, snapshot_files_pb2.SnapshotFile] = Paged("snapshot_files_pb2", "SnapshotFile", "ListSnapshotFiles", items="files")
 ListSnapshotSchedules: Paged[snapshotschedule_pb2.ListSnapshotSchedulesRequest, snapshotschedule_pb2.ListSnapshotSchedulesResponse, snapshotschedule_pb2.SnapshotSchedule] = Paged("snapshotschedule_pb2", "SnapshotSchedule", "ListSnapshotSchedules", items="snapshotschedules")
 ListTaskInstances: Unary[airflow_pb2.ListTaskInstancesRequest, airflow_pb2.ListTaskInstancesResponse] = Unary("airflow_pb2", "Airflow", "ListTaskInstances")
 ListTokens: Paged[control_pb2.ListTokensRequest, control_pb2.ListTokensResponse, types_pb2.JoinToken] = Paged("control_pb2", "Token", "ListTokens", items="tokens")
@@ -328,6 +330,7 @@ ReachConsole: Streaming[site_pb2.ReachConsoleRequest, site_pb2.ReachConsoleRespo
 ReachReplica: Streaming[session_pb2.ReachReplicaRequest, session_pb2.ReachReplicaResponse] = Streaming("session_pb2", "Session", "ReachReplica")
 ReachVolumeCopy: Streaming[session_pb2.ReachVolumeCopyRequest, session_pb2.ReachVolumeCopyResponse] = Streaming("session_pb2", "Session", "ReachVolumeCopy")
 ReadLogs: Streaming[replica_log_pb2.ReadLogsRequest, replica_log_pb2.ReadLogsResponse] = Streaming("replica_log_pb2", "Log", "ReadLogs")
+ReadSnapshotPath: Streaming[snapshot_files_pb2.ReadSnapshotPathRequest, snapshot_files_pb2.ReadSnapshotPathResponse] = Streaming("snapshot_files_pb2", "SnapshotFile", "ReadSnapshotPath")
 Readmit: Unary[control_pb2.ReadmitRequest, control_pb2.ReadmitResponse] = Unary("control_pb2", "Enrollment", "Readmit", write=True)
 ReissueCertificate: Unary[authority_pb2.ReissueCertificateRequest, authority_pb2.ReissueCertificateResponse] = Unary("authority_pb2", "Authority", "ReissueCertificate")
 RelayChannel: Streaming[member_pb2.RelayChannelRequest, member_pb2.RelayChannelResponse] = Streaming("member_pb2", "Member", "RelayChannel")

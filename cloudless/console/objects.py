@@ -1,15 +1,18 @@
-"""The object browser's routes. Bodies are streamed, and a download is always an attachment."""
+"""The routes of the object browser, and downloads from snapshots. Bodies are streamed, and a download is always an
+attachment."""
 
 from __future__ import annotations
 
 import json
 import time
+from contextlib import aclosing
 from datetime import datetime
 from typing import Any, Final
 from urllib.parse import quote, unquote_plus
 
 from aiohttp import web
 
+from cloudless.api.v1.snapshot_files_pb2 import ReadSnapshotPathRequest
 from cloudless.console import s3, sessions
 from cloudless.console.exchange import Exchange, answer, check_encoding, check_length
 from cloudless.console.guards import DATA_HEADERS
@@ -72,7 +75,20 @@ async def delete(exchange: Exchange) -> web.Response:
 
 async def link(exchange: Exchange) -> web.Response:
     """A navigation cannot send the CSRF token. The link stands in for it, for one object and with the same cookie."""
-    text = json.dumps([exchange.credential, time.time() + LINK_S, _object(exchange)], ensure_ascii=False)
+    return _link(exchange, _object(exchange))
+
+
+async def snapshot_link(exchange: Exchange) -> web.Response:
+    """As `link`, for a file of a volume's snapshot, or with `archive` for a directory."""
+    path, is_archive = exchange.required("path"), bool(exchange.request.query.get("archive"))
+    return _link(
+        exchange,
+        {"namespace": exchange.namespace, "name": exchange.required("snapshot"), "path": path, "raw": not is_archive},
+    )
+
+
+def _link(exchange: Exchange, place: dict[str, Any]) -> web.Response:
+    text = json.dumps([exchange.credential, time.time() + LINK_S, place], ensure_ascii=False)
     ticket = sessions.seal(exchange.host.secret(), _LINK, sessions.cookie(exchange.request, sessions.SESSION), text)
     return answer({"url": f"/console/download?ticket={ticket}"})
 
@@ -86,21 +102,38 @@ async def download(host: Host, request: web.BaseRequest) -> web.StreamResponse:
             "the link has expired, or belongs to another login", reason="LinkExpired", remedy="download it again"
         )
     exchange = Exchange(request, host, credential, await host.api(request, credential))
-    name = quote(place["key"].rstrip("/").rpartition("/")[2] or "object", safe="")
+    name = place.get("key", place.get("path")).rstrip("/").rpartition("/")[2] or place.get("name", "object")
+    name = quote(name if place.get("raw", True) else f"{name}.tar", safe="")
     saved = {"Content-Type": "application/octet-stream", "Content-Disposition": f"attachment; filename*=UTF-8''{name}"}
     response = web.StreamResponse(headers={**DATA_HEADERS, **saved})
     try:
-        async with s3.request(exchange, "GET", **place) as stored:
-            response.content_length = stored.content_length
-            await response.prepare(request)
-            async for chunk in stored.content.iter_any():
-                await response.write(chunk)
+        await (_send_object if "key" in place else _send_snapshot_path)(exchange, place, response)
     except CloudlessError:
         if not response.prepared:
             raise
         if request.transport is not None:
             request.transport.abort()  # the browser then reports a failed download
     return response
+
+
+async def _send_object(exchange: Exchange, place: dict[str, Any], response: web.StreamResponse) -> None:
+    async with s3.request(exchange, "GET", **place) as stored:
+        response.content_length = stored.content_length
+        await response.prepare(exchange.request)
+        async for chunk in stored.content.iter_any():
+            await response.write(chunk)
+
+
+async def _send_snapshot_path(exchange: Exchange, place: dict[str, Any], response: web.StreamResponse) -> None:
+    request = ReadSnapshotPathRequest(**place, exact=True)
+    try:
+        async with aclosing(exchange.api.stream("ReadSnapshotPath", request)) as messages:
+            async for each in messages:
+                await response.prepare(exchange.request)
+                await response.write(each.data)
+    except CloudlessError as error:
+        if error.reason != "FilesDamaged":  # then the archive is whole, and a browser would discard a failed download
+            raise
 
 
 def _object(exchange: Exchange) -> dict[str, Any]:

@@ -54,6 +54,7 @@ _WITH_SESSION: Final[Mapping[tuple[str, str], _Handler]] = {
     ("PUT", "object"): _lazy("objects", "upload"),
     ("DELETE", "object"): _lazy("objects", "delete"),
     ("POST", "object:link"): _lazy("objects", "link"),
+    ("POST", "snapshot:link"): _lazy("objects", "snapshot_link"),
 }
 _WITHOUT_SESSION: Final = {
     ("GET", "login"): logins.methods,

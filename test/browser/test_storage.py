@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import random
 import re
+import tarfile
 from collections.abc import Callable
 from pathlib import Path
 
@@ -115,6 +116,15 @@ def test_a_snapshot_is_taken_and_deleted(fabric: LocalFabric, visit: Visit) -> N
     )
     rows_bytes = sum(len(f"{number}\n") for number in range(1, 50_001))  # as the seeded database writes them
     assert int(snapshot["status"]["sizeBytes"]) == rows_bytes
+    row.get_by_role("button", name="Browse").click()
+    with page.expect_download() as started:
+        page.get_by_role("table", name="files").get_by_role("button", name="Download").last.click()
+    assert started.value.path().stat().st_size == rows_bytes
+    with page.expect_download() as started:
+        page.get_by_role("button", name="Download as tar").click()
+    with tarfile.open(started.value.path()) as archive:
+        assert sum(each.size for each in archive) == rows_bytes
+    page.go_back()
     row.get_by_role("button", name="Delete").click()
     page.get_by_role("dialog").get_by_role("button", name="Delete").click()
     expect(row).to_have_count(0)

@@ -53,7 +53,7 @@ EXPECTED = {
         PutSecret GetSecret ListSecrets DeleteSecret CreateSecret UpdateSecret RollbackSecret ListSecretVersions
         PutIngress DeleteIngress PutVolumeSnapshot DeleteVolumeSnapshot TransferVolume CancelVolumeTransfer
         PutSnapshotSchedule DeleteSnapshotSchedule
-        ImportVolumeSnapshot GenerateAccessToken ListAccessTokens RevokeAccessToken
+        ListSnapshotFiles ReadSnapshotPath ImportVolumeSnapshot GenerateAccessToken ListAccessTokens RevokeAccessToken
         PutApp DeleteApp ApplyApp RollbackApp GetAppContent PullAppImages ReadLogs
         SyncApp ApproveAppCommit
         UpdateApp UndoAppUpdate CancelAppUpdate

@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import itertools
 import json
+import os
 import re
 import shutil
 import subprocess
@@ -128,6 +129,30 @@ def test_a_snapshot_under_load_is_a_database_that_recovers(fabric: LocalFabric, 
     assert query(fabric, "copy", "select count(*) from hooks") == "1"
     fabric.wait_for(lambda: "automatic recovery" in fabric.ctl("logs", "workload/copy").stdout, what="its log")
     fabric.ctl("delete", "workload", "copy", "--volumes", "--wait", *TIMEOUT)
+
+
+def test_one_path_of_a_snapshot_is_listed_copied_and_put_back(fabric: LocalFabric, tmp_path: Path) -> None:
+    (tmp_path / "album").mkdir()
+    (tmp_path / "album/large").write_bytes(large := os.urandom(6 * 2**20))  # more than a channel's window
+    (tmp_path / "album/note").write_text("first")
+    os.chown(tmp_path / "album/note", 70, 71)
+    apply(fabric, "Volume", "photos", {"size": "64Mi", "node": min(NODES)}, "--wait")
+    fabric.ctl("cp", "-a", str(tmp_path / "album"), "volume/photos:/")
+    fabric.ctl("volume", "snapshot", "photos", "--name", "kept", *TIMEOUT)
+    (tmp_path / "other").write_text("second")
+    fabric.ctl("cp", str(tmp_path / "other"), "volume/photos:/album/note")
+    fabric.ctl("cp", str(tmp_path / "other"), "volume/photos:/album/new")
+
+    listed = json.loads(fabric.ctl("volume", "files", "kept", "/album", "-o", "json").stdout)["items"]
+    assert [(each["name"], int(each["uid"])) for each in listed] == [("large", 0), ("note", 70)]
+    fabric.ctl("cp", "snapshot/kept:/album/large", str(tmp_path / "copied"))
+    assert (tmp_path / "copied").read_bytes() == large
+    assert "has no '/absent'" in fabric.ctl("cp", "snapshot/kept:/absent", "volume/photos:/", check=False).stderr
+    fabric.ctl("cp", "snapshot/kept:/album/.", "volume/photos:/album")
+    fabric.ctl("cp", "volume/photos:/album", str(tmp_path / "now"))
+    assert [(tmp_path / "now" / name).read_text() for name in ("note", "new")] == ["first", "second"]
+    fabric.ctl("delete", "volumesnapshot", "kept")
+    fabric.ctl("delete", "volume", "photos", "--wait")
 
 
 def test_a_failover_continues_from_the_snapshot_and_keeps_the_returning_copy(fabric: LocalFabric) -> None:

@@ -124,6 +124,7 @@ def features(
         _unless(thin.FEATURE, filesystems.why_no_pool(), "in a shared XFS pool"),
         _unless(volume_tasks.FEATURE, no_volumes or _why_no_snapshots(), "into S3 buckets"),
         _unless(volume_tasks.CHECK_FEATURE, no_volumes or _why_no_snapshots(), "of a sample"),
+        _unless(volume_tasks.FILES_FEATURE, no_volumes or _why_no_snapshots(), "listed and copied by path"),
         *(
             _unless(program.feature, builtin_images.why_unavailable(program), "assembled on this node")
             for program in builtin_images.PROGRAMS

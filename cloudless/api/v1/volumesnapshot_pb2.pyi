@@ -153,7 +153,7 @@ class VolumeSnapshot(_message.Message):
     def __init__(self, metadata: _Optional[_Union[_spec_pb2.Metadata, _Mapping]] = ..., spec: _Optional[_Union[VolumeSnapshotSpec, _Mapping]] = ..., revision: _Optional[int] = ..., created_at_ms: _Optional[int] = ..., updated_at_ms: _Optional[int] = ..., status: _Optional[_Union[VolumeSnapshotStatus, _Mapping]] = ..., deleting: bool = ...) -> None: ...
 
 class VolumeRepository(_message.Message):
-    __slots__ = ("metadata", "destination", "imported_from", "include_deleted", "revision", "writer", "horizon", "pruner", "prune_id", "failed_at_ms", "failures", "known_at", "check")
+    __slots__ = ("metadata", "destination", "imported_from", "include_deleted", "revision", "writer", "horizon", "pruner", "prune_id", "failed_at_ms", "failures", "known_at", "check", "reader", "leased_at_ms")
     METADATA_FIELD_NUMBER: _ClassVar[int]
     DESTINATION_FIELD_NUMBER: _ClassVar[int]
     IMPORTED_FROM_FIELD_NUMBER: _ClassVar[int]
@@ -167,6 +167,8 @@ class VolumeRepository(_message.Message):
     FAILURES_FIELD_NUMBER: _ClassVar[int]
     KNOWN_AT_FIELD_NUMBER: _ClassVar[int]
     CHECK_FIELD_NUMBER: _ClassVar[int]
+    READER_FIELD_NUMBER: _ClassVar[int]
+    LEASED_AT_MS_FIELD_NUMBER: _ClassVar[int]
     metadata: _spec_pb2.Metadata
     destination: _volume_pb2.SnapshotDestination
     imported_from: str
@@ -180,7 +182,9 @@ class VolumeRepository(_message.Message):
     failures: int
     known_at: int
     check: _volume_task_pb2.SnapshotCheck
-    def __init__(self, metadata: _Optional[_Union[_spec_pb2.Metadata, _Mapping]] = ..., destination: _Optional[_Union[_volume_pb2.SnapshotDestination, _Mapping]] = ..., imported_from: _Optional[str] = ..., include_deleted: bool = ..., revision: _Optional[int] = ..., writer: _Optional[str] = ..., horizon: _Optional[int] = ..., pruner: _Optional[str] = ..., prune_id: _Optional[int] = ..., failed_at_ms: _Optional[int] = ..., failures: _Optional[int] = ..., known_at: _Optional[int] = ..., check: _Optional[_Union[_volume_task_pb2.SnapshotCheck, _Mapping]] = ...) -> None: ...
+    reader: str
+    leased_at_ms: int
+    def __init__(self, metadata: _Optional[_Union[_spec_pb2.Metadata, _Mapping]] = ..., destination: _Optional[_Union[_volume_pb2.SnapshotDestination, _Mapping]] = ..., imported_from: _Optional[str] = ..., include_deleted: bool = ..., revision: _Optional[int] = ..., writer: _Optional[str] = ..., horizon: _Optional[int] = ..., pruner: _Optional[str] = ..., prune_id: _Optional[int] = ..., failed_at_ms: _Optional[int] = ..., failures: _Optional[int] = ..., known_at: _Optional[int] = ..., check: _Optional[_Union[_volume_task_pb2.SnapshotCheck, _Mapping]] = ..., reader: _Optional[str] = ..., leased_at_ms: _Optional[int] = ...) -> None: ...
 
 class PutVolumeSnapshotRequest(_message.Message):
     __slots__ = ("metadata", "spec", "expected_revision", "dry_run")

@@ -30,15 +30,21 @@ class Damaged:
 
 
 def tar_stream(
-    repository: Repository, entries: Sequence[Entry], locations: Mapping[str, Location], damaged: Damaged
+    repository: Repository,
+    entries: Sequence[Entry],
+    locations: Mapping[str, Location],
+    damaged: Damaged,
+    *,
+    marks_all: bool = False,
 ) -> Iterator[bytes]:
-    """Names are relative to the volume's top, which is `./`. Adds to `damaged`. Raises BadArchive, and the errors of
-    the repository's objects."""
+    """Names are relative to the volume's top, which is `./`. Adds to `damaged`. With `marks_all`, the rest of a large
+    file is downloaded twice, so that none is `unmarked`. Raises BadArchive, and the errors of the repository."""
     contents = repository.contents((piece for entry in entries for piece in entry.pieces), locations)
     taken, written, broken = {entry.path for entry in entries}, list(entries), set[int]()
     for index, entry in enumerate(entries):
         ahead = [next(contents) for _ in entry.pieces[: _count_ahead(entry.pieces)]]
-        if None in ahead or entry.link in broken:
+        rest = iter(entry.pieces[len(ahead) :] if marks_all else ())
+        if None in ahead or entry.link in broken or None in repository.contents(rest, locations):
             written[index] = dataclasses.replace(entry, name=damage.name_aside(entry, taken))
             broken.add(index)
         header = _header(written[index], written)

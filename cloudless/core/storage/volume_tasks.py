@@ -11,6 +11,7 @@ from cloudless.core.since import Since
 
 CHECK_FEATURE: Final = "containerd.snapshot-checks"  # a node without it gets no `check`
 FEATURE: Final = "containerd.volume-snapshots"  # a node without it gets no task
+FILES_FEATURE: Final = "containerd.snapshot-files"  # a node without it lists and reads no path of a snapshot
 SYNC_FEATURE: Final = "containerd.volume-sync"  # a node without it gets no `send` or `receive`
 PATHS_MAX: Final = 20  # of the damaged files that a restore reports
 PATH_LENGTH_MAX: Final = 200

@@ -4,7 +4,7 @@ volume.proto."""
 from __future__ import annotations
 
 from enum import StrEnum
-from typing import Annotated, Any, Final
+from typing import Annotated, Final
 
 from cloudless.core.quick import quick_frozen
 from cloudless.core.since import Since
@@ -37,16 +37,6 @@ class VolumeFill:
     snapshot_id: int = 0  # set when it is done
     damaged_files: Annotated[int, Since(18)] = 0  # of the snapshot; each was written as NAME.damaged
     damaged_paths: Annotated[tuple[str, ...], Since(18)] = ()  # the first of them
-
-
-def damage_of(fill: Any) -> str:
-    """What a partial restore lacks; empty for a complete one. Takes a VolumeFill, its message or None."""
-    if fill is None or not fill.damaged_files:
-        return ""
-    more = fill.damaged_files - len(fill.damaged_paths)
-    paths = ", ".join(fill.damaged_paths) + (f" and {more} more" if more > 0 else "")
-    files = "1 file is" if fill.damaged_files == 1 else f"{fill.damaged_files} files are"
-    return f"{files} damaged in snapshot {fill.snapshot}, and only partly restored as NAME.damaged: {paths}"
 
 
 class TransferKind(StrEnum):

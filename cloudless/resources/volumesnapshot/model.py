@@ -92,6 +92,8 @@ class VolumeRepository:
     include_deleted: Annotated[bool, Since(17)] = False  # nodes read the first version of each object
     known_at: Annotated[int, Since(17)] = 0  # a log index at which it held no wanted snapshot without a record
     check: Annotated[SnapshotCheck | None, Since(17)] = None
+    reader: Annotated[str, Since(18)] = ""  # the node that may read it for a user who browses a snapshot; empty: none
+    leased_at_ms: Annotated[int, Since(18)] = 0
 
 
 def validate_snapshot(metadata: Metadata, spec: VolumeSnapshotSpec) -> Iterator[Violation]:

@@ -23,7 +23,8 @@ from cloudless.core.model import Severity
 from cloudless.resources.app.updates import AppUpdatePhase as Phase
 from cloudless.resources.app.updates import AppUpdateVolume
 from cloudless.resources.volume.model import PersistentVolume, VolumePhase
-from cloudless.resources.volume.transfer import TransferPhase, damage_of
+from cloudless.resources.volume.partial import damage_of
+from cloudless.resources.volume.transfer import TransferPhase
 from cloudless.resources.volumesnapshot.model import SnapshotPhase
 
 _RETRY_MS: Final = 2_000

@@ -16,7 +16,6 @@ from cloudless.coordinator.core.outcome import ApplyResult
 from cloudless.coordinator.core.preconditions import DECIDED_BEFORE
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.rpc.backend import Backend
-from cloudless.coordinator.rpc.call import current
 from cloudless.coordinator.storage.buckets.grants import INTERNAL_KEY_PREFIX, Grant, internal_grant
 from cloudless.coordinator.storage.buckets.keys import AddBucketKey, secret_name
 from cloudless.coordinator.storage.buckets.state import PutBucket, data_key_name
@@ -99,13 +98,13 @@ async def write_sealed(backend: Backend, build: Callable[[State], Command], *, s
             await backend.store.read_barrier()
 
 
-async def internal_bucket(backend: Backend, namespace: str, name: str) -> tuple[str, str, bytes]:
+async def internal_bucket(backend: Backend, namespace: str, name: str, node_id: str) -> tuple[str, str, bytes]:
     """For a bucket of volume snapshots, which users cannot see: the id and secret of its access key, and its data key.
-    Creates the bucket if it does not exist. The caller has checked that the node has a task for it."""
+    Creates the bucket if it does not exist. The caller has checked that the node may use it."""
     assert is_internal(name), name
     envelope, metadata = Envelope.of(backend.keyring), Metadata(name, namespace)
     if (namespace, name) not in backend.state.table(Bucket):
         await write_sealed(backend, lambda state: put_bucket(state, envelope, metadata, BucketSpec()), suffix="/bucket")
-    grant = internal_grant(Bucket(metadata), current().caller.name, write=True)
+    grant = internal_grant(Bucket(metadata), node_id, write=True)
     secret = derived_secret(backend.state, envelope, grant)
     return INTERNAL_KEY_PREFIX + name, secret, data_key(backend.state, envelope, namespace, name)

@@ -69,8 +69,9 @@ def is_withheld(state: State, assigned: BoundTask) -> bool:
 
 
 def bucket_grants(state: State, node_id: str) -> Mapping[str, bool]:
-    """The buckets that the node's tasks use, by name, and whether it may write them. They may not exist yet."""
-    grants: dict[str, bool] = {}
+    """The buckets of the node's tasks and leases, by name, and whether it may write them. They may not exist yet."""
+    leased = _by_reader(state.table(VolumeRepository)).get(node_id, ())
+    grants = {BUCKET_PREFIX + each.metadata.name: False for each in leased}
     for task, key in tasks_of(state, node_id):
         if task.repository and state.table(VolumeRepository)[key[0], task.repository].destination is None:
             name = BUCKET_PREFIX + task.repository
@@ -142,6 +143,11 @@ def _ref(snapshot: VolumeSnapshot) -> SnapshotRef:
 @remembered
 def _by_pruner(repositories: Map[Key, VolumeRepository]) -> Mapping[str, tuple[VolumeRepository, ...]]:
     return grouped((each.pruner, each) for _, each in sorted(repositories.items()) if each.pruner)
+
+
+@remembered
+def _by_reader(repositories: Map[Key, VolumeRepository]) -> Mapping[str, tuple[VolumeRepository, ...]]:
+    return grouped((each.reader, each) for each in repositories.values() if each.reader)
 
 
 def nodes_with_new_tasks(before: State, after: State, changes: Iterable[Change]) -> set[str]:

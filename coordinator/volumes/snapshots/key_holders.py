@@ -42,6 +42,17 @@ def pruners(state: State, repository: VolumeRepository) -> list[str]:
     return found or (list(filter(permitted, sorted(state.nodes))) if mounts.users(state, namespace, name) else [])
 
 
+def readers(state: State, repository: VolumeRepository, name: str) -> list[str]:
+    """The nodes that may read a snapshot of this volume for a user, Ready or not, the best first. Without users of the
+    volume, only those that have had its data are known to be trusted."""
+    namespace = repository.metadata.namespace
+    volume = state.table(PersistentVolume).get((namespace, name))
+    known = (repository.reader, volume.status.node_id if volume else "", repository.writer)
+    others = sorted(state.nodes) if mounts.users(state, namespace, name) else []
+    nodes = (state.nodes[each] for each in (*known, *others) if each in state.nodes)
+    return [node.id for node in nodes if not obstacle(state, node, namespace, name)]
+
+
 def require_trusted(state: State, node_id: str, assigned: BoundTask) -> None:
     """Rules may have changed since the task was assigned, and a user may name any node for a clone. Raises
     FailedPrecondition (NodeNotPermitted)."""

@@ -28,6 +28,7 @@ from cloudless.coordinator.volumes.snapshots import commands as c
 from cloudless.coordinator.volumes.snapshots import default_snapshots, key_holders
 from cloudless.coordinator.volumes.snapshots.captures import failed_schedule
 from cloudless.coordinator.volumes.snapshots.checks import plan_check
+from cloudless.coordinator.volumes.snapshots.leases import plan_lease
 from cloudless.coordinator.workloads.core.reconcile.replica_groups import AHEAD_MS, Deadlines
 from cloudless.core.model import NodeState
 from cloudless.core.spec import Schedule
@@ -160,7 +161,8 @@ def stalled(progress: TaskProgress | None, since_ms: int, node_id: str, deadline
 
 
 def plan_repository(state: State, key: Key, deadlines: Deadlines) -> Iterator[Command]:
-    repository = state.table(VolumeRepository).get(key)
+    if (repository := state.table(VolumeRepository).get(key)) is not None:
+        yield from plan_lease(repository, deadlines)
     if repository is None or not repository.horizon or is_sealed(repository, repository.horizon):
         return
     if repository.destination is None and not stored_in(state, key[1]):

@@ -27,8 +27,9 @@ from cloudless.core.syntax.quantity import format_duration
 from cloudless.errors import InvalidArgument, NotFound
 from cloudless.resources.snapshotschedule.model import is_default
 from cloudless.resources.volume.model import PersistentVolume, VolumePhase
+from cloudless.resources.volume.partial import damage_of
 from cloudless.resources.volume.thin import full_size
-from cloudless.resources.volume.transfer import TaskProgress, VolumeFill, damage_of
+from cloudless.resources.volume.transfer import TaskProgress, VolumeFill
 from cloudless.resources.volumesnapshot.model import SnapshotPhase, VolumeRepository, VolumeSnapshot
 
 PRUNE_FAILURES_MAX: Final = 10  # in a row; then a repository without snapshots is left as it is

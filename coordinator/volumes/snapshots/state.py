@@ -6,7 +6,7 @@ from typing import Final
 
 from cloudless.coordinator.core.command_type import CommandType
 from cloudless.coordinator.volumes.core.snapshots import REPOSITORIES, SNAPSHOTS
-from cloudless.coordinator.volumes.snapshots import captures, checks, imports, results, rounds, transfers
+from cloudless.coordinator.volumes.snapshots import captures, checks, imports, leases, results, rounds, transfers
 from cloudless.coordinator.volumes.snapshots import commands as c
 
 TABLE: Final = SNAPSHOTS
@@ -20,6 +20,7 @@ COMMANDS: Final = (
     CommandType(c.FailVolumeSnapshot, captures.fail_snapshot, since=16),
     CommandType(c.RecordVolumeTask, results.record_task, since=16),
     CommandType(checks.BeginSnapshotCheck, checks.begin_check, since=17),
+    CommandType(leases.LeaseVolumeRepository, leases.lease_repository, since=18),
     CommandType(c.RetryVolumeFill, results.retry_fill, since=16),
     CommandType(c.PruneVolumeRepository, results.prune_repository, since=16),
     CommandType(c.StartVolumeTransfer, transfers.start_transfer, since=16),

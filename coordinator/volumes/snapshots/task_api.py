@@ -66,7 +66,6 @@ def report_entry(state: State, node_id: str, status: VolumeTaskStatus, *, now_ms
 class VolumeTasks:
     def __init__(self, backend: Backend) -> None:
         self._backend = backend
-        self._envelope = Envelope.of(backend.keyring)
 
     async def OpenVolumeTask(self, request: pb.OpenVolumeTaskRequest, context: Any) -> pb.OpenVolumeTaskResponse:
         state = self._backend.state
@@ -76,21 +75,9 @@ class VolumeTasks:
             raise FailedPrecondition("a copy from node to node uses no repository", reason="NoRepository")
         note_for_audit(detail=f"{_verb(assigned)} of {namespace}/{assigned.key[1]}")
         key_holders.require_trusted(state, current().caller.name, assigned)
-        repository = state.table(VolumeRepository)[namespace, name]
-        if (destination := repository.destination) is not None:
-            now_ms = self._backend.clock.now_ms()
-            values = destinations.credentials(state, self._envelope, namespace, destination, now_ms=now_ms)
-            opened = await asyncio.to_thread(destinations.opened, destination, repository.imported_from or name, values)
-            opened.first_versions, opened.about = repository.include_deleted, _about(state, assigned)
-            return opened
-        key_id, secret, data_key = await internal_bucket(self._backend, namespace, BUCKET_PREFIX + name)
-        return pb.OpenVolumeTaskResponse(
-            repository_key=hmac.digest(data_key, b"cloudless volume repository v1", "sha256"),
-            region=_REGION,
-            bucket=BUCKET_PREFIX + name,
-            access_key_id=key_id,
-            secret_access_key=secret,
-        )
+        response = await opened(self._backend, state.table(VolumeRepository)[namespace, name], current().caller.name)
+        response.about = _about(state, assigned) if response.endpoint else ""
+        return response
 
     async def ReportVolumeTask(self, request: pb.ReportVolumeTaskRequest, context: Any) -> pb.ReportVolumeTaskResponse:
         backend, node_id, status = self._backend, current().caller.name, from_proto(request.status, VolumeTaskStatus)
@@ -100,6 +87,25 @@ class VolumeTasks:
         if recorded and status.state is not VolumeTaskState.RUNNING:
             RESULTS.labels(verb, str(status.state).lower()).inc()
         return pb.ReportVolumeTaskResponse(recorded=recorded)
+
+
+async def opened(backend: Backend, repository: VolumeRepository, node_id: str) -> pb.OpenVolumeTaskResponse:
+    """The location and keys of a repository, for a node that the caller has found to be trusted."""
+    namespace, name = repository.metadata.namespace, repository.metadata.name
+    if (to := repository.destination) is not None:
+        envelope, now_ms = Envelope.of(backend.keyring), backend.clock.now_ms()
+        values = destinations.credentials(backend.state, envelope, namespace, to, now_ms=now_ms)
+        response = await asyncio.to_thread(destinations.opened, to, repository.imported_from or name, values)
+        response.first_versions = repository.include_deleted
+        return response
+    key_id, secret, data_key = await internal_bucket(backend, namespace, BUCKET_PREFIX + name, node_id)
+    return pb.OpenVolumeTaskResponse(
+        repository_key=hmac.digest(data_key, b"cloudless volume repository v1", "sha256"),
+        region=_REGION,
+        bucket=BUCKET_PREFIX + name,
+        access_key_id=key_id,
+        secret_access_key=secret,
+    )
 
 
 def _about(state: State, assigned: BoundTask) -> str:

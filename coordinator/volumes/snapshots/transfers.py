@@ -59,6 +59,7 @@ from cloudless.core.replacing import replace
 from cloudless.core.syntax.quantity import format_bytes, format_duration
 from cloudless.errors import FailedPrecondition, InvalidArgument, NotFound, ResourceExhausted
 from cloudless.resources.volume.model import PersistentVolume, VolumePhase, VolumeStatus
+from cloudless.resources.volume.partial import damage_of
 from cloudless.resources.volume.standby import SyncRound, VolumeSync
 from cloudless.resources.volume.transfer import (
     FAILURES_MAX,
@@ -67,7 +68,6 @@ from cloudless.resources.volume.transfer import (
     TransferPhase,
     VolumeFill,
     VolumeTransfer,
-    damage_of,
 )
 from cloudless.resources.volumesnapshot.model import SnapshotPhase, SnapshotTrigger, VolumeSnapshot
 

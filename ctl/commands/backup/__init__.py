@@ -3,9 +3,20 @@
 from __future__ import annotations
 
 from cloudless.ctl.cli.tree import group
-from cloudless.ctl.commands.backup import defaults, extract, key, listing, recover, restore, schedule, status, verify
+from cloudless.ctl.commands.backup import (
+    defaults,
+    extract,
+    files,
+    key,
+    listing,
+    recover,
+    restore,
+    schedule,
+    status,
+    verify,
+)
 
 backup = group("backup", "Show which data has copies, and recover from them.")
 backup.add(status.status, defaults.defaults, schedule.schedule)
-backup.add(listing.list_snapshots, verify.verify, extract.extract, restore.restore)
+backup.add(listing.list_snapshots, verify.verify, files.files, extract.extract, restore.restore)
 backup.add(key.key, recover.recover)

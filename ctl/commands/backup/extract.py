@@ -48,6 +48,10 @@ def extract(
     prefix: Annotated[
         str, typer.Option("--key-prefix", metavar="TEXT", help="Of a bucket, only the keys that start with this.")
     ] = "",
+    path: Annotated[
+        str,
+        typer.Option("--path", metavar="PATH", help="Of a volume, only this file or directory; see `backup files`."),
+    ] = "",
     format: options.DataOutput = "table",
 ) -> None:
     """Write the files of a snapshot in an external S3 bucket to a local directory. It needs no fabric.
@@ -71,12 +75,15 @@ def extract(
         with external.snapshots(app, at, include_deleted=include_deleted) as found:
             stored = external.chosen(app, found, snapshot)
             if stored.about.kind == "bucket":
+                if path:
+                    raise usage("--path is only for the snapshot of a volume", "use --key-prefix")
                 report = _bucket(app, stored, directory, prefix)
             elif prefix:
                 raise usage("--key-prefix is only for the snapshot of a bucket")
             else:
                 root = stored.root()
-                report = _write(app, stored, root, stored.repository.entries(root), directory)
+                entries = stored.repository.entries(root)
+                report = _write(app, stored, root, _only(entries, path) if path else entries, directory)
     except BrokenPipeError:
         raise
     except OSError as error:
@@ -92,6 +99,12 @@ def extract(
     value = external.data(stored) | {"directory": directory}
     text = f"wrote {counted(report.files, 'file')} of snapshot {stored.id} to {directory}"
     formats.print_result(app, format, value, text)
+
+
+def _only(entries: Sequence[Entry], path: str) -> list[Entry]:
+    from cloudless.backups.repository import paths
+
+    return paths.subtree(entries, path, exact=True)
 
 
 def _bucket(app: App, stored: Stored, directory: str, prefix: str) -> Report | None:

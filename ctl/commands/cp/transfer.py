@@ -58,6 +58,21 @@ def volume_name(word: str) -> str:
     return name if kind.lower() in (VOLUME.singular, VOLUME.plural, *VOLUME.short) else ""
 
 
+def snapshot_name(word: str) -> str:
+    """NAME of `snapshot/NAME`; empty for any other word."""
+    kind, _, name = word.partition("/")
+    return name if kind.lower().removesuffix("s") in ("snapshot", "volumesnapshot") else ""
+
+
+def send_archive(app: App, pieces: Iterator[bytes], to: Place, *, contents: bool) -> int:
+    """Into a volume, with the archive's owners. Returns the exit code. Raises CloudlessError."""
+    start = _start(app, to, "", "", upload=True, contents=contents)
+    start.keep_owners = True
+    with Progress(app) as line:
+        report = CopyCall(app, start).send(pieces, _Meter(line, "sent").add)
+    return _report_skipped(app, report.files, list(report.left_out), report.left_out_count)
+
+
 def upload(
     app: App, source: str, to: Place, *, container: str = "", keep_owners: bool = False, namespace: str = ""
 ) -> int:
@@ -83,7 +98,17 @@ def upload(
 
 def download(app: App, source: Place, to: str, *, container: str) -> int:
     """Returns the exit code. Raises CloudlessError."""
-    word, path = source
+
+    def call(sink: Callable[[bytes], Any], on_bytes: Callable[[int], None]) -> Any:
+        start = _start(app, source, container, "", upload=False, contents=not last_name(source[1]))
+        start.keep_owners = bool(start.volume) and to == STREAM
+        return CopyCall(app, start).receive(sink, on_bytes)
+
+    return receive(app, source[1], to, call)
+
+
+def receive(app: App, path: str, to: str, call: Callable[[Callable[[bytes], Any], Callable[[int], None]], Any]) -> int:
+    """Writes the archive of `path`, which `call` delivers like `CopyCall.receive`. Returns the exit code."""
     name = last_name(path)
     contents = not name
     with contextlib.ExitStack() as stack:
@@ -105,11 +130,8 @@ def download(app: App, source: Place, to: str, *, container: str) -> int:
                 unpacker = by_path.Unpacker(base, rename=rename, only=name)
             stack.callback(unpacker.abandon)
             sink, finish = unpacker.feed, unpacker.finish
-        start = _start(app, (word, path), container, "", upload=False, contents=contents)
-        start.keep_owners = bool(start.volume) and to == STREAM
-        call = CopyCall(app, start)
         try:
-            report = call.receive(sink, meter.add)
+            report = call(sink, meter.add)
             own = finish()
         except BadArchive as error:
             raise FailedPrecondition(f"cannot unpack the archive from the node: {error}", reason="BadArchive") from None

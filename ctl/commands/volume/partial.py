@@ -6,7 +6,7 @@ from collections.abc import Iterable
 from typing import Any
 
 from cloudless.errors import Corrupt
-from cloudless.resources.volume.transfer import damage_of
+from cloudless.resources.volume.partial import damage_of
 
 
 def refuse_partial(volumes: Iterable[Any]) -> None:

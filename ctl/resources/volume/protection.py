@@ -15,7 +15,7 @@ from cloudless.ctl.resources.stub import Query
 from cloudless.ctl.resources.volume.transfer import activity, is_running, kind_of, loss, outcome
 from cloudless.ctl.resources.volumesnapshot import resource as snapshots
 from cloudless.errors import CloudlessError
-from cloudless.resources.volume.transfer import damage_of
+from cloudless.resources.volume.partial import damage_of
 from cloudless.wording import counted
 
 if TYPE_CHECKING:

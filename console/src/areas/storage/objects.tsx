@@ -39,11 +39,11 @@ import { enqueue, Uploads } from "./uploads";
 /** Without `size`, a prefix that is shown as a folder. */
 type Entry = Pick<StoredObject, "key"> & Partial<StoredObject>;
 
-function folderHref(prefix: string): string {
+export function folderHref(prefix: string): string {
   return withParams({ prefix, starts: "", page: "" });
 }
 
-function Crumbs({ bucket, prefix }: { bucket: string; prefix: string }) {
+export function Crumbs({ bucket, prefix }: { bucket: string; prefix: string }) {
   const names = prefix.match(/[^/]*\/|[^/]+$/g) ?? [];
   return (
     <nav className="object-path" aria-label="Folder">
@@ -89,7 +89,7 @@ function FolderDialog({ prefix, onClose }: { prefix: string; onClose(): void }) 
 }
 
 /** A listing has tokens only for going forward, so this remembers the way back. */
-function Paging({ next }: { next: string }) {
+export function Paging({ next }: { next: string }) {
   const [page] = useParam("page");
   const [before, setBefore] = useState<Record<string, string>>({});
   if (!page && !next) return null;

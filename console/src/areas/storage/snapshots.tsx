@@ -1,4 +1,4 @@
-import { Camera, Trash2 } from "lucide-react";
+import { Camera, FolderOpen, Trash2 } from "lucide-react";
 import { useMemo, useState } from "react";
 import { Can, call, type Schema, useLive, useNamespace } from "@/api";
 import {
@@ -13,6 +13,7 @@ import {
   IconButton,
   Link,
   type Loadable,
+  navigate,
   numberColumn,
   Page,
   path,
@@ -87,6 +88,15 @@ export function SnapshotTable({ of, ofOneVolume }: { of: Loadable<Snapshot[]>; o
           !row.deleting && (
             <>
               {row.status?.phase === "SNAPSHOT_PHASE_READY" && (
+                <Can rpc="ListSnapshotFiles" namespace={row.metadata?.namespace}>
+                  <IconButton
+                    icon={FolderOpen}
+                    label={`Browse ${row.metadata?.name}`}
+                    onClick={() => navigate(path`/snapshots/${row.metadata?.namespace}/${row.metadata?.name}`)}
+                  />
+                </Can>
+              )}
+              {row.status?.phase === "SNAPSHOT_PHASE_READY" && (
                 <Can rpc="TransferVolume" namespace={row.metadata?.namespace}>
                   <Button small aria-label={`Restore ${row.metadata?.name}`} onClick={() => setRestoring(row)}>
                     Restore
@@ -102,7 +112,7 @@ export function SnapshotTable({ of, ofOneVolume }: { of: Loadable<Snapshot[]>; o
               </Can>
             </>
           ),
-        width: 120,
+        width: 156,
       },
     ],
     [ofOneVolume],

@@ -105,6 +105,15 @@ def test_extract_writes_the_chosen_snapshot(backup, tmp_path, monkeypatch, wante
     assert ((out / "dir/kept").stat().st_mode, (out / "dir/kept").stat().st_mtime) == (0o100640, 1_700_000_000)
 
 
+def test_one_path_is_listed_and_extracted(backup, tmp_path):
+    (item,) = json.loads(backup("files", "volume/notes", "/dir", "-o", "json").out)["items"]
+    assert (item["name"], int(item["sizeBytes"])) == ("kept", 6000)
+    assert "link -> dir/kept" in backup("files", "nightly").out
+    assert backup("extract", "nightly", tmp_path / "out", "--path", "/dir/kept").code == 0
+    assert [(each.name, each.read_text()) for each in (tmp_path / "out").iterdir()] == [("kept", "kept. " * 1000)]
+    assert "has no '/data/dir'" in backup("files", "nightly", "/data/dir").err
+
+
 def test_extract_overwrites_nothing(backup, tmp_path):
     (tmp_path / "note").write_text("mine")
     assert "is not empty" in backup("extract", NEW, tmp_path).err

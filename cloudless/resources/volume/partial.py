@@ -1,0 +1,15 @@
+"""Describes a restore that could not read every file."""
+
+from __future__ import annotations
+
+from typing import Any
+
+
+def damage_of(fill: Any) -> str:
+    """What a partial restore lacks; empty for a complete one. Takes a VolumeFill, its message or None."""
+    if fill is None or not fill.damaged_files:
+        return ""
+    more = fill.damaged_files - len(fill.damaged_paths)
+    paths = ", ".join(fill.damaged_paths) + (f" and {more} more" if more > 0 else "")
+    files = "1 file is" if fill.damaged_files == 1 else f"{fill.damaged_files} files are"
+    return f"{files} damaged in snapshot {fill.snapshot}, and only partly restored as NAME.damaged: {paths}"

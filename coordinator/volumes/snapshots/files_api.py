@@ -1,0 +1,126 @@
+"""SnapshotFileService. A node reads the repository, so that no coordinator calls a user's endpoint, or holds a file
+list in memory."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import AsyncGenerator, AsyncIterator
+from contextlib import aclosing
+from typing import Any, Final
+
+from google.protobuf.message import DecodeError
+
+from cloudless.aio.flow import Receipts
+from cloudless.api.v1 import session_pb2
+from cloudless.api.v1 import snapshot_files_pb2 as pb
+from cloudless.coordinator.core.state import State
+from cloudless.coordinator.rpc.access import in_namespace, namespace_or_default, operate
+from cloudless.coordinator.rpc.backend import BaseHandlers
+from cloudless.coordinator.rpc.call import note_for_audit
+from cloudless.coordinator.rpc.method import READ, Audit, Method, Servicer
+from cloudless.coordinator.rpc.services.channels import frames
+from cloudless.coordinator.volumes.core.snapshots import REPOSITORIES, ready_snapshot
+from cloudless.coordinator.volumes.snapshots import key_holders, task_api
+from cloudless.coordinator.volumes.snapshots.leases import LEASE_MS, LeaseVolumeRepository
+from cloudless.core.model import NodeState
+from cloudless.core.storage.volume_tasks import FILES_FEATURE
+from cloudless.errors import Corrupt, FailedPrecondition, Internal, InvalidArgument
+from cloudless.resources.volumesnapshot.model import VolumeRepository, VolumeSnapshot
+
+PATH_BYTES_MAX: Final = 4096
+_PAGE_BYTES_MAX: Final = 2 * 2**20
+
+
+def reader_of(state: State, snapshot: VolumeSnapshot) -> str:
+    """The node that reads it. Raises FailedPrecondition (NoReader)."""
+    namespace, name = snapshot.metadata.namespace, snapshot.metadata.name
+    repository = state.table(VolumeRepository)[namespace, snapshot.status.repository]
+    trusted = key_holders.readers(state, repository, snapshot.spec.volume)
+    for node in (state.nodes[each] for each in trusted):
+        if node.state is NodeState.READY and node.device.has_feature(FILES_FEATURE):
+            return node.id
+    raise FailedPrecondition(
+        f"no node can read snapshot {name}: those that may have the data of volume {snapshot.spec.volume} are "
+        "unreachable, or run an earlier release",
+        reason="NoReader",
+        remedy=f"choose a node for a clone instead: cloudlessctl volume clone {name} NAME --node NODE",
+    )
+
+
+class SnapshotFiles(BaseHandlers):
+    async def ListSnapshotFiles(
+        self, request: pb.ListSnapshotFilesRequest, context: Any
+    ) -> pb.ListSnapshotFilesResponse:
+        if not re.fullmatch("[0-9]{0,9}", request.page_token):
+            raise InvalidArgument("the page token is not from this listing", reason="BadPageToken")
+        page = b""
+        try:
+            async with aclosing(self._read(request, pb.SnapshotFilesOpen(list=request))) as pieces:
+                async for data in pieces:
+                    if len(page := page + data) > _PAGE_BYTES_MAX:
+                        raise DecodeError
+            response: pb.ListSnapshotFilesResponse = pb.ListSnapshotFilesResponse.FromString(page)
+        except DecodeError:
+            raise Internal("the node sent an invalid listing") from None
+        return response
+
+    async def ReadSnapshotPath(
+        self, request: pb.ReadSnapshotPathRequest, context: Any
+    ) -> AsyncIterator[pb.ReadSnapshotPathResponse]:
+        async with aclosing(self._read(request, pb.SnapshotFilesOpen(read=request))) as pieces:
+            async for data in pieces:
+                yield pb.ReadSnapshotPathResponse(data=data)
+
+    async def _read(self, request: Any, asked: pb.SnapshotFilesOpen) -> AsyncGenerator[bytes, None]:
+        if len(request.path.encode()) > PATH_BYTES_MAX or "\0" in request.path:
+            raise InvalidArgument(f"a path may have {PATH_BYTES_MAX} bytes, and no NUL", reason="BadPath")
+        backend, namespace, name = self._backend, namespace_or_default(request.namespace), request.name[:254]
+        note_for_audit(namespace=namespace, resource=f"volumesnapshot/{name}")
+        snapshot = ready_snapshot(backend.state, namespace, name)
+        node_id, key = reader_of(backend.state, snapshot), (namespace, snapshot.status.repository)
+        repository = backend.state.table(VolumeRepository)[key]
+        asked.repository.CopyFrom(await task_api.opened(backend, repository, node_id))
+        asked.snapshot.id, asked.snapshot.root = snapshot.status.id, snapshot.status.root
+        await self._lease(key, node_id)
+        receipts = Receipts()
+        try:
+            async with await backend.hub.open_channel(
+                node_id, session_pb2.OpenChannel(snapshot_files=asked)
+            ) as channel:
+                async for frame in frames(channel):
+                    if frame.data:
+                        yield frame.data
+                    if total := receipts.add(len(frame.data)):
+                        await channel.send(session_pb2.ChannelResponse(received_bytes=total))
+                        await self._lease(key, node_id)
+        except Corrupt:
+            ready_snapshot(backend.state, namespace, name)  # retention may have deleted it meanwhile
+            raise
+
+    async def _lease(self, key: tuple[str, str], node_id: str) -> None:
+        repository, now_ms = self._backend.state.table(VolumeRepository).get(key), self._backend.store.now_ms()
+        if repository is None or repository.destination is not None:
+            return
+        if repository.reader != node_id or not 0 <= now_ms - repository.leased_at_ms < LEASE_MS // 2:
+            await self._backend.write(
+                LeaseVolumeRepository(*REPOSITORIES.key(repository), node_id), suffix=f"/{now_ms}"
+            )
+
+
+SERVICER: Final = Servicer(
+    pb.DESCRIPTOR.services_by_name["SnapshotFileService"],
+    SnapshotFiles,
+    (
+        Method(
+            "ListSnapshotFiles", operate(in_namespace), READ, "GET /v1/volumesnapshots/{name}/files", audit=Audit.CALLS
+        ),
+        Method(
+            "ReadSnapshotPath",
+            operate(in_namespace),
+            READ,
+            "GET /v1/volumesnapshots/{name}/content",
+            audit=Audit.CALLS,
+            http_content_type="application/octet-stream",
+        ),
+    ),
+)

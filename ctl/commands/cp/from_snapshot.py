@@ -1,0 +1,73 @@
+"""`cp` from a snapshot, to this machine or into a volume."""
+
+from __future__ import annotations
+
+import itertools
+from collections.abc import Callable, Iterator
+from typing import Any
+
+from cloudless.api import rpc
+from cloudless.api.v1 import session_pb2
+from cloudless.api.v1 import snapshot_files_pb2 as pb
+from cloudless.archive.tarstream import last_name
+from cloudless.ctl.app import App
+from cloudless.ctl.commands.cp import transfer
+from cloudless.errors import CloudlessError
+
+
+class _Reading:
+    """The archive of one path. It keeps the error that names damaged files, which follows a complete archive."""
+
+    def __init__(self, app: App, source: transfer.Place, *, exact: bool) -> None:
+        name = transfer.snapshot_name(source[0])
+        self._app = app
+        self._request = pb.ReadSnapshotPathRequest(namespace=app.namespace, name=name, path=source[1], exact=exact)
+        self.error: CloudlessError | None = None
+
+    def pieces(self) -> Iterator[bytes]:
+        messages, cancel = rpc.ReadSnapshotPath(self._app.client, self._request)
+        try:
+            yield from (each.data for each in messages)
+        except CloudlessError as error:
+            self.error = error
+            if error.reason != "FilesDamaged":
+                raise
+        finally:
+            cancel()
+
+    def receive(self, sink: Callable[[bytes], Any], on_bytes: Callable[[int], None]) -> Any:
+        for data in self.pieces():
+            sink(data)
+            on_bytes(len(data))
+        return session_pb2.CopyReport()
+
+
+def download(app: App, source: transfer.Place, to: str) -> int:
+    """Returns the exit code. Raises CloudlessError."""
+    reading = _Reading(app, source, exact=to == transfer.STREAM)
+    code = transfer.receive(app, source[1], to, reading.receive)
+    if reading.error is not None:
+        raise reading.error
+    return code
+
+
+def put_back(app: App, source: transfer.Place, to: transfer.Place) -> int:
+    """Into a volume, with owners and all else that a snapshot keeps. Returns the exit code. Raises CloudlessError."""
+    reading = _Reading(app, source, exact=True)
+    pieces = reading.pieces()
+    first = next(pieces)  # so that a wrong path fails before the volume is opened
+
+    def archive() -> Iterator[bytes]:
+        try:
+            yield from itertools.chain([first], pieces)
+        except CloudlessError as error:
+            raise OSError(error.message) from None  # ends the upload as incomplete
+
+    try:
+        code = transfer.send_archive(app, archive(), to, contents=not last_name(source[1]))
+    except CloudlessError:
+        if reading.error is None or reading.error.reason == "FilesDamaged":
+            raise
+    if reading.error is not None:
+        raise reading.error
+    return code
