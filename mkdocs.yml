@@ -67,6 +67,7 @@ nav:
           - Certificates: certificates.md
       - Store data:
           - Keep data in volumes: volumes.md
+          - Use other disks, directories and shares: libraries.md
           - Snapshot, restore and move volumes: volume-snapshots.md
           - Keep a standby of a volume: standby.md
           - Copy buckets off-site: bucket-snapshots.md

@@ -279,6 +279,7 @@ class Agent:
         runtimes.volume_store.lent_bytes = lambda: device.known.owner.volume_bytes if device.known.owner else 0
         runtimes.host_access.terms = lambda: owner.reported
         runtimes.host_access.is_dedicated = lambda: owner.terms is not None and owner.terms.dedicated
+        runtimes.host_access.allows_privileged = lambda: owner.terms is not None and owner.terms.allow_privileged
         rules = OwnerRules(owner, supervisor)
         rules.apply()  # before anything is started
         rules.fit(device.known.capacity)
@@ -436,7 +437,9 @@ class Agent:
             in_flight=self._ingress.in_flight,
             overlay=network.overlay,
             sleep=network.sleep,
-            volumes=VolumeCopies(open_volume, supervisor.volumes.exclusively, runtimes.host_access),
+            volumes=VolumeCopies(
+                open_volume, supervisor.volumes.exclusively, runtimes.host_access, runtimes.volume_store.external.has
+            ),
             admit_round=rounds.admit,
             snapshot_files=SnapshotFiles(self._storage.endpoint),
             access_log=self._ingress.access_log,

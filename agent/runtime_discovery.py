@@ -85,6 +85,7 @@ class Runtimes:
             ],
             owners_only=[Path(f"{self.config.runtime.containerd_address}.ttrpc"), *map(Path, _NEVER_GRANTED)],
         )
+        self.volume_store.use(self.host_access, lambda namespace, name: self.read_secret(namespace, name, ""))
         self.allows_unsandboxed: Callable[[], bool] = lambda: False
         self._used = self.config.data_dir / "runtimes"
         self._missing: dict[str, str] = {}  # the cause, by runtime name

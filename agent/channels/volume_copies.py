@@ -29,6 +29,7 @@ class VolumeCopies:
     open_volume: cp.OpenVolume
     exclusively: Callable[..., AbstractAsyncContextManager[bool]]
     host_access: HostAccess
+    is_external: Callable[[str], bool] = lambda uid: False
 
     async def serve(self, asked: pb.CopyOpen, stream: Stream) -> None:
         """Raises CloudlessError, and the channel's errors."""
@@ -38,6 +39,12 @@ class VolumeCopies:
             await cp.send_report(stream, await cp.run_as_root(Path(real), _EXACT_DOWNLOAD, stream, of_node=True))
         elif not (asked.HasField("import_step") or asked.HasField("mirror")):
             await cp.copy_volume(self.open_volume, asked, stream)
+        elif self.is_external(asked.volume_uid):
+            raise FailedPrecondition(
+                f"volume {asked.volume} is a directory or share, whose files Cloudless never replaces",
+                reason="VolumeExternal",
+                remedy=f"add files with `cloudlessctl cp SOURCE volume/{asked.volume}:/`",
+            )
         else:
             holds = asked.upload and asked.HasField("import_step")
             async with self.open_volume(asked) as data, self.exclusively(asked.volume_uid, holds=holds) as in_use:

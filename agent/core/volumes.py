@@ -43,6 +43,9 @@ class StoredVolume:
     warning: str = ""  # what is wrong, although the volume can be used
     broken: bool = False  # with `error`: its file system has failed, also for the replicas that have it open
     fingerprint: int = 0  # see `VolumeObservation`
+    external: bool = False  # a directory or a share
+    opening: bool = False  # it is not known yet whether it can be used
+    absent: bool = False  # with `error`: its files are not at their place, so its replicas must stop
 
 
 class Action(StrEnum):
@@ -59,7 +62,7 @@ def next_action(assigned: AssignedVolume, stored: StoredVolume | None, *, in_use
     if assigned.deleted:
         return Action.DELETE if stored is not None and not in_use else None
     if stored is None:
-        return Action.CREATE if assigned.create else None
+        return Action.CREATE if assigned.create or assigned.share else None  # a share keeps nothing on the node
     if stored.error:
         return None
     if assigned.epoch > stored.epoch:
@@ -77,11 +80,13 @@ def observation(
     known = assigned or stored
     assert known is not None
     deleted = assigned is not None and assigned.deleted
+    if stored is not None and stored.external and (assigned is None or stored.opening):
+        return None
     if stored is not None:
         presence = VolumePresence.FAILED if stored.error or (deleted and error) else VolumePresence.PRESENT
     elif deleted:
         presence = VolumePresence.DELETED
-    elif assigned is not None and not assigned.create:
+    elif assigned is not None and not (assigned.create or assigned.share):
         presence = VolumePresence.MISSING
     elif error:
         presence = VolumePresence.FAILED
@@ -132,12 +137,14 @@ def unusable(name: str, assigned: AssignedVolume | None, stored: StoredVolume | 
     """Why the volume cannot be mounted or copied now, as a reason and a message; empty: it can."""
     if assigned is None or assigned.deleted:
         return VOLUME_MISSING, f"volume {name} is not assigned to this node"
-    if assigned.create:
+    if stored is not None and stored.error:
+        return VOLUME_UNAVAILABLE, f"cannot open volume {name}: {stored.error}"
+    if assigned.create or (assigned.share and stored is None):
         return VOLUME_CREATING, f"cannot create volume {name}: {error}" if error else f"volume {name} is being created"
     if stored is None:
         return VOLUME_MISSING, f"volume {name} is missing from this node's disk, and is not replaced by an empty one"
-    if stored.error:
-        return VOLUME_UNAVAILABLE, f"cannot open volume {name}: {stored.error}"
+    if stored.opening:
+        return VOLUME_CREATING, f"volume {name} is being mounted"
     if assigned.restoring:
         return VOLUME_RESTORING, f"volume {name} is being restored from a snapshot"
     return "", ""

@@ -9,8 +9,16 @@ from typing import Final
 
 from cloudless.agent.runtime_api import Sandbox
 from cloudless.core.gpus import is_lent
-from cloudless.core.host_access import is_device_listed, is_within, path_refusal, split_entry
+from cloudless.core.host_access import (
+    READ_ONLY_SUFFIX,
+    is_device_listed,
+    is_within,
+    listing_command,
+    path_refusal,
+    split_entry,
+)
 from cloudless.core.model import CdiDevice, OwnerTerms
+from cloudless.core.storage.volume_locations import SHARE_CONSENT
 from cloudless.errors import FailedPrecondition
 
 NOT_ALLOWED: Final = "HostAccessDenied"
@@ -24,6 +32,10 @@ class HostAccess:
     def __init__(self, protected: Iterable[Path] = (), owners_only: Iterable[Path] = ()) -> None:
         self.terms: Callable[[], OwnerTerms] = OwnerTerms
         self.is_dedicated: Callable[[], bool] = bool
+        self.allows_privileged: Callable[[], bool] = bool
+        # These two are never resolved, because their disk or server may not answer.
+        self.volume_directories: Callable[[], Iterable[str]] = tuple  # that containers write as volumes
+        self.volume_homes: Callable[[], Iterable[str]] = tuple  # with the images of volumes, on other disks
         self._protected = tuple(protected)
         self._owners_only = tuple(owners_only)
         self._others: tuple[str, ...] = ()  # the paths that other containers may have, besides those of `terms`
@@ -35,27 +47,48 @@ class HostAccess:
             return self
         granted = HostAccess((*self._protected, *self._owners_only))
         granted.terms = lambda: OwnerTerms(host_paths=_outermost(grant.host_paths), devices=grant.devices)
+        granted.volume_directories, granted.volume_homes = self.volume_directories, self.volume_homes
         granted._others, granted._is_grant = (*self.terms().host_paths, *sandbox.granted_paths), True
         return granted
 
     def path(self, path: str, *, writes: bool) -> str:
         """The path without symbolic links. The caller must not follow links when opening it, because a container may
         plant one at any moment. Raises FailedPrecondition (HostAccessDenied)."""
+        real = self._listed(path, writes=writes)
+        _refuse_exposure(path, real, (*map(os.path.realpath, self._protected), *self.volume_homes()))
+        return real
+
+    def volume_path(self, path: str, *, writes: bool, is_home: bool = False) -> str:
+        """As `path`, for a volume that an admin has created. `is_home`: it is for the images of volumes."""
+        protected = self._protected
+        if not self.is_dedicated():
+            if refusal := path_refusal(path, entries := self.terms().host_paths, writes=writes):
+                command = listing_command(entries, path if writes else path + READ_ONLY_SUFFIX)
+                raise FailedPrecondition(refusal, reason=NOT_ALLOWED, remedy=f"the owner can agree there: `{command}`")
+            real = self._listed(path, writes=writes)
+        elif (real := os.path.realpath(path)) != path:  # a container may have planted the link
+            what = f"{path} is a link to {real}"
+            raise FailedPrecondition(what, reason=NOT_ALLOWED, remedy="create the volume with that path")
+        else:
+            protected += self._owners_only
+        _refuse_exposure(path, real, (*map(os.path.realpath, protected), *(() if is_home else self.volume_homes())))
+        return real
+
+    def share(self) -> None:
+        """Raises FailedPrecondition (HostAccessDenied) unless this node may mount shares."""
+        if not self.is_dedicated() and not self.allows_privileged():
+            remedy = f"the owner can agree there: `{SHARE_CONSENT}`"
+            raise FailedPrecondition("the node's owner does not allow shares", reason=NOT_ALLOWED, remedy=remedy)
+
+    def _listed(self, path: str, *, writes: bool) -> str:
         entries = self.terms().host_paths
         if refusal := path_refusal(path, entries, writes=writes):
             raise self._denied(refusal, "--host-paths")
         real = os.path.realpath(path)
-        if refusal := path_refusal(real, _resolved(entries, self._others), writes=writes):
+        if refusal := path_refusal(real, _resolved(entries, self._others, self.volume_directories()), writes=writes):
             raise self._denied(
                 refusal if real == path else f"{path} is a link to {real}, and {refusal}", "--host-paths"
             )
-        for own in map(os.path.realpath, self._protected):
-            if is_within(real, own) or is_within(own, real):
-                raise FailedPrecondition(
-                    f"host path {path} would expose {own}, which belongs to the agent",
-                    reason=NOT_ALLOWED,
-                    remedy="mount a narrower path",
-                )
         return real
 
     def device(self, name: str) -> str:
@@ -66,7 +99,8 @@ class HostAccess:
         if not name.startswith("/"):
             return name
         real = os.path.realpath(name)
-        if _may_be_planted(name, (*terms.host_paths, *self._others)) and not is_device_listed(real, terms.devices):
+        is_planted = _may_be_planted(name, (*terms.host_paths, *self._others), self.volume_directories())
+        if is_planted and not is_device_listed(real, terms.devices):
             raise self._denied(f"{name} is a link to {real}, which is not listed by the node's owner", "--devices")
         return real
 
@@ -84,24 +118,37 @@ class HostAccess:
         return FailedPrecondition(refusal, reason=NOT_ALLOWED, remedy=remedy)
 
 
+def _refuse_exposure(path: str, real: str, protected: Iterable[str]) -> None:
+    for own in protected:
+        if is_within(real, own) or is_within(own, real):
+            raise FailedPrecondition(
+                f"host path {path} would expose {own}, which belongs to the agent",
+                reason=NOT_ALLOWED,
+                remedy="mount a narrower path",
+            )
+
+
 def _outermost(entries: tuple[str, ...]) -> tuple[str, ...]:
     """Without the read-only entries inside a writable one: those of a grant add up, and none restricts another."""
     writable = [root for root, read_only in map(split_entry, entries) if not read_only]
     return tuple(e for e in entries if e in writable or not any(is_within(split_entry(e)[0], w) for w in writable))
 
 
-def _resolved(entries: tuple[str, ...], others: tuple[str, ...]) -> list[str]:
+def _resolved(entries: tuple[str, ...], others: tuple[str, ...], volumes: Iterable[str]) -> list[str]:
     """The entries with the owner's own links resolved, such as /etc/localtime."""
     found = []
     for entry in entries:
         path, _ = split_entry(entry)
         found.append(
-            entry if _may_be_planted(path, (*entries, *others)) else os.path.realpath(path) + entry[len(path) :]
+            entry
+            if _may_be_planted(path, (*entries, *others), volumes)
+            else os.path.realpath(path) + entry[len(path) :]
         )
     return found
 
 
-def _may_be_planted(path: str, entries: Iterable[str]) -> bool:
+def _may_be_planted(path: str, entries: Iterable[str], volumes: Iterable[str]) -> bool:
     """Whether containers may write to any parent directory of this path."""
     writable = [os.path.realpath(root) for root, read_only in map(split_entry, entries) if not read_only]
+    writable += volumes
     return any(is_within(os.path.realpath(parent), root) for parent in Path(path).parents for root in writable)

@@ -28,6 +28,16 @@ async def run_worker(
     await run_process("cloudless.agent.snapshots.worker", job | {"about": about}, mount, progress)
 
 
+async def capture_directory(
+    task: VolumeTask, location: S3Location, key: bytes, data: Path, work: Path, progress: Progress, *, about: str
+) -> None:
+    """Passes no `mount`: the file system of a directory or share must never be frozen or thawed."""
+    job = {"task": dataclasses.asdict(task), "location": dataclasses.asdict(location), "key": key.hex(), "about": about}
+    await run_process(
+        "cloudless.agent.snapshots.directories", job | {"data": str(data), "work": str(work)}, None, progress
+    )
+
+
 async def run_process(
     module: str,
     job: Mapping[str, object],

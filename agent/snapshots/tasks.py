@@ -159,6 +159,8 @@ class VolumeTasks:
         uid, store = task.volume_uid, self.store
         if task.prune is not None:
             await launcher.run_worker(self.volumes.tasks.get(task.id, task), location, key, None, progress)
+        elif store.external.has(uid):
+            await self._capture_directory(task, location, key, about, progress)
         elif task.restore is not None:
             root = task.restore.snapshot.root
             if (mount := await run_to_completion(asyncio.to_thread(store.begin_restore, uid, root))) is not None:
@@ -171,13 +173,27 @@ class VolumeTasks:
                 await launcher.run_worker(task, location, key, data.parent, progress)
         elif task.capture is not None:
             async with store.pinned(uid, name=store.describe(uid)) as data:
-                command = task.capture.hook
-                if command is not None and (found := hook.place(command, uid, self.volumes.replicas())) is not None:
-                    progress.begin("running the hook")
-                    await hook.run(command, self.runtime, replica_id=found[0], container=found[1])
+                await self._run_hook(task, progress)
                 await launcher.run_worker(task, location, key, data.parent, progress, about=about)
         else:
             raise FailedPrecondition("this agent does not know the task", reason="FeatureMissing", remedy="upgrade it")
+
+    async def _run_hook(self, task: VolumeTask, progress: Progress) -> None:
+        command = task.capture.hook if task.capture else None
+        if command is not None and (found := hook.place(command, task.volume_uid, self.volumes.replicas())) is not None:
+            progress.begin("running the hook")
+            await hook.run(command, self.runtime, replica_id=found[0], container=found[1])
+
+    async def _capture_directory(
+        self, task: VolumeTask, location: S3Location, key: bytes, about: str, progress: Progress
+    ) -> None:
+        if task.capture is None:
+            raise FailedPrecondition("a directory or share takes only snapshots", reason="VolumeExternal")
+        uid = task.volume_uid
+        async with self.store.pinned(uid, name=self.store.describe(uid)) as data:
+            await self._run_hook(task, progress)
+            work = self.store.external.directory(uid)
+            await launcher.capture_directory(task, location, key, data, work, progress, about=about)
 
     async def _run_round(self, task: VolumeTask, progress: Progress) -> None:
         await self._until_ready(task, progress)

@@ -35,6 +35,10 @@ class VolumeDisk(Protocol):
 
     sample_interval_s: float  # the interval between scans while a replica uses a volume
 
+    def assign(self, volumes: Sequence[AssignedVolume]) -> None:
+        """Tells which directories and shares to keep mounted. Does not block."""
+        ...
+
     async def scan(self) -> Sequence[StoredVolume]:
         """Every volume, with its current use."""
         ...
@@ -53,7 +57,8 @@ class VolumeDisk(Protocol):
 @dataclass(eq=False)
 class Volumes:
     """The persistent volumes of one agent. Event loop only. `replicas` gives the states of the node's replicas;
-    `epochs_changed` is called when the disk has a newer epoch than the assignments. Without a `disk` the node has no
+    `epochs_changed` is called when the disk has a newer epoch than the assignments, and when a volume's disk goes or
+    returns. Without a `disk` the node has no
     volumes."""
 
     disk: VolumeDisk | None
@@ -70,6 +75,7 @@ class Volumes:
         self._held_until: dict[str, float] = {}  # by uid: replicas wait until `_scans` has reached it
         self._assigned: dict[str, AssignedVolume] = {}
         self._stored: dict[str, StoredVolume] = {}
+        self._absent: dict[str, str] = {}  # by uid: why its replicas must not go on running
         self._epochs: dict[str, int] = {}  # the newest epoch seen, by uid; never decreases
         self._errors: dict[str, tuple[str, float]] = {}  # by uid: the last action's error, and when to retry
         self._reports: tuple[VolumeObservation, ...] = ()
@@ -85,6 +91,8 @@ class Volumes:
                 uid: error for uid, error in self._errors.items() if assigned.get(uid) == self._assigned[uid]
             }
             self._assigned = assigned
+            if self.disk is not None:
+                self.disk.assign(volumes)
             self._see(volumes)
             self._assigned_changed.set()
             self.replicas_changed()
@@ -98,10 +106,13 @@ class Volumes:
         self._changed.clear()
 
     def hold_on(self, assignment: Assignment) -> m.Held | None:
-        """Why the replica must not run; None: its attachments are the newest."""
-        if (attachment := rules.stale(assignment, self._epochs)) is None:
-            return None
-        return m.Held(rules.STALE_ATTACHMENT, f"volume {attachment.volume} has been attached to a newer replica")
+        """Why the replica must not run; None: its attachments are the newest, and their disks are there."""
+        if (stale := rules.stale(assignment, self._epochs)) is not None:
+            return m.Held(rules.STALE_ATTACHMENT, f"volume {stale.volume} has been attached to a newer replica")
+        for each in assignment.volumes:
+            if cause := self._absent.get(each.uid):
+                return m.Held(rules.VOLUME_UNAVAILABLE, f"cannot open volume {each.volume}: {cause}")
+        return None
 
     async def admit(self, assignment: Callable[[], Assignment | None], *, tell: Callable[[str, str], None]) -> None:
         """Returns when a container of the replica may start. `assignment` returns the current assignment, whose epochs
@@ -197,7 +208,8 @@ class Volumes:
                 continue
             self._scanned = True
             self._scans += 1
-            if self._see(self._stored.values()):
+            before, self._absent = self._absent, {uid: each.error for uid, each in self._stored.items() if each.absent}
+            if self._see(self._stored.values()) or self._absent != before:
                 self.epochs_changed()
             self._report()
             if any([await self._act(disk, uid) for uid in sorted(self._assigned)]):

@@ -11,7 +11,9 @@
     UID/sent-*.db     for each such copy of this volume, what it holds
     UID/own/          a thin volume's new file system, while it gets one
     .pool/            the file system of the thin volumes; they have no `disk.img`, and `mount` is a bind mount
+    .external/        the records of directories and shares; see `external`
 
+`other_disks` describes a volume whose image is on another disk.
 A directory is named by its uid only once the volume is complete, and is renamed before anything is deleted.
 """
 
@@ -35,7 +37,8 @@ from typing import Final
 import structlog
 
 from cloudless.agent.core.volumes import VOLUME_MISSING, VOLUME_RESTORING, VOLUME_UNAVAILABLE, StoredVolume
-from cloudless.agent.volumes import filesystems, images, loop, pool, pool_usage
+from cloudless.agent.runtime.host_access import HostAccess
+from cloudless.agent.volumes import anchors, external, filesystems, images, loop, other_disks, pool, pool_usage
 from cloudless.backups.repository import about
 from cloudless.core.model import AssignedVolume
 from cloudless.core.syntax.quantity import format_bytes
@@ -96,15 +99,28 @@ class VolumeStore:
         self._usage = pool_usage.Usage(self._pool)
         self._stated_bytes: dict[str, int] = {}  # by uid: the size that a thin volume gets once it is not in use
         self._too_small: dict[str, int] = {}  # by uid: a size for which that copy is not tried again
+        self.external = external.ExternalVolumes(self.root)
+
+    def use(self, access: HostAccess, read_secret: external.ReadSecret) -> None:
+        """Until this is called, no volume can be outside the data directory."""
+        self.external.access, self.external.read_secret = access, read_secret
+        access.volume_directories = self.external.written_paths
+        access.volume_homes = lambda: other_disks.homes(self.root)
+
+    def assign(self, volumes: Sequence[AssignedVolume]) -> None:
+        self.external.assign(volumes)
 
     async def scan(self) -> Sequence[StoredVolume]:
         return await asyncio.to_thread(self._scan)
 
     async def create(self, volume: AssignedVolume) -> None:
-        await asyncio.to_thread(self._create, volume)
+        await asyncio.to_thread(self.external.create if volume.directory or volume.share else self._create, volume)
 
     async def record_epoch(self, uid: str, epoch: int) -> None:
         def record() -> None:
+            if self.external.has(uid):
+                self.external.record_epoch(uid, epoch)
+                return
             with self._locks[uid]:
                 self._write(uid, replace(self._record(uid), epoch=epoch))
 
@@ -125,14 +141,18 @@ class VolumeStore:
 
     def describe(self, uid: str) -> str:
         """The volume's namespace and name, or its uid if its record is unreadable."""
+        if self.external.has(uid):
+            return self.external.describe(uid)
         with contextlib.suppress(OSError):
             record = self._record(uid)
             return f"{record.namespace}/{record.name}"
         return uid
 
     def open(self, uid: str, *, name: str) -> Path:
-        """The directory that containers see, mounted. Its parent is for the caller's own files. Raises
-        FailedPrecondition (VolumeMissing, VolumeRestoring, VolumeUnavailable)."""
+        """The directory that containers see, mounted. Unless the volume is external, its parent is for the caller's
+        own files. Raises FailedPrecondition (VolumeMissing, VolumeRestoring, VolumeUnavailable)."""
+        if self.external.has(uid):
+            return self.external.open(uid, name=name)
         try:
             with self._locks[uid]:
                 directory = self.directory(uid)
@@ -164,6 +184,9 @@ class VolumeStore:
     @contextlib.asynccontextmanager
     async def pinned(self, uid: str, *, name: str) -> AsyncIterator[Path]:
         """As `open`, and keeps the volume mounted: growth may unmount a volume in which nothing is open."""
+        if self.external.has(uid):
+            yield await asyncio.to_thread(self.external.open, uid, name=name)
+            return
 
         def pin() -> tuple[Path, contextlib.AbstractContextManager[object]]:
             with self._locks[uid]:
@@ -207,25 +230,31 @@ class VolumeStore:
     def mapped(self, uid: str, replica_id: str) -> Path:
         """Where to mount the volume with a replica's own ids. It is outside the replica's directories, which are
         removed recursively."""
+        if self.external.has(uid):
+            return self.external.mapped(uid, replica_id)
         return self.directory(uid) / _MAPPED / replica_id
 
     def release_mapped(self, *, keep: Callable[[str], bool]) -> None:
         """Unmounts `mapped` of each replica id that is not to be kept. Raises OSError."""
-        for target in self.root.glob(f"*/{_MAPPED}/*"):
+        for target in (*self.root.glob(f"*/{_MAPPED}/*"), *self.external.all_mapped()):
             if not keep(target.name):
-                filesystems.unmount(target, detach=True)
+                linux.detach_mounts(target)
                 with contextlib.suppress(FileNotFoundError):
                     target.rmdir()
 
     def remove(self, uid: str) -> None:
-        """Destroys a volume. Idempotent. Raises OSError."""
+        """Destroys a volume; of a directory or share, only the record. Idempotent. Raises OSError."""
+        if self.external.has(uid):
+            self.external.remove(uid)
+            return
         with self._locks[uid]:
             directory, doomed = self.directory(uid), self.root / f"{_UNFINISHED}{uid}"
             self._remove_unfinished(uid)
             if directory.exists():
                 directory.rename(doomed)
                 sync_directory(self.root)
-                self._remove_unfinished(uid)
+                with contextlib.suppress(anchors.Absent):  # a scan removes it when its disk is back
+                    self._remove_unfinished(uid)
             self._records.pop(uid, None)
             self._failed.pop(uid, None)
 
@@ -233,10 +262,14 @@ class VolumeStore:
         """Destroys every volume. Raises OSError."""
         self.unmount_all()
         if self.root.exists():
+            for directory in self.root.iterdir():
+                with contextlib.suppress(anchors.Absent):
+                    other_disks.remove(directory)
             shutil.rmtree(self.root)
 
     def unmount_all(self) -> None:
         """Keeps the data. The loop devices detach themselves. Raises OSError."""
+        self.external.unmount_all()
         if self.root.is_dir():
             self._pool.close()
             for directory in self.root.iterdir():
@@ -251,7 +284,7 @@ class VolumeStore:
         # The pool grows without a scan.
         self.sample_interval_s = VolumeStore.sample_interval_s if any(not each.thin for each in found) else 1.0
         self._usage.refresh([each.uid for each in found if each.thin and not each.error])
-        return found
+        return found + self.external.scan()
 
     def _examine(self, uid: str) -> StoredVolume:
         found, directory = StoredVolume(uid), self.root / uid
@@ -261,6 +294,7 @@ class VolumeStore:
                 found = StoredVolume(uid, record.namespace, record.name, record.size_bytes, epoch=record.epoch)
                 if record.filesystem == filesystems.POOL:
                     found = self._measured(found, record)
+                other_disks.require(directory)
                 cause, scans = self._failed.pop(uid, ("", 0))
                 if scans:  # a mount that fails can take long and fills the kernel's log
                     self._failed[uid] = cause, scans - 1
@@ -268,6 +302,10 @@ class VolumeStore:
                 self._mount(uid, record)
                 usage = os.statvfs(directory / _MOUNT)
                 found = replace(found, importing=(directory / _MOUNT / IMPORTING).exists())
+            except anchors.Absent as error:
+                with contextlib.suppress(OSError):
+                    images.unmount(directory)
+                return replace(found, error=_cause(error), absent=True)
             except OSError as error:
                 self._failed[uid] = _cause(error), _MOUNT_RETRY_SCANS
                 log.error("volume.unavailable", uid=uid, cause=_cause(error))
@@ -315,7 +353,8 @@ class VolumeStore:
                 if volume.thin:
                     self._join_pool(volume.uid, partial)
                 else:
-                    self._format(partial, record)
+                    linked = other_disks.create(partial, volume, self.external.access) if volume.disk else None
+                    self._format(partial, record, linked)
                 data = partial / _MOUNT / _DATA
                 data.mkdir(exist_ok=True)
                 data.chmod(NEW_ROOT_MODE)
@@ -336,8 +375,8 @@ class VolumeStore:
             sync_directory(self.root)
             sync_directory(self.root.parent)
 
-    def _format(self, directory: Path, record: _Record) -> None:
-        image = images.create(directory)
+    def _format(self, directory: Path, record: _Record, linked: Path | None = None) -> None:
+        image = linked or images.create(directory)
         self._reserve(image, record.size_bytes)
         filesystems.make(record.filesystem, image)
         images.allocate(image, record.size_bytes)  # mkfs may zero a range by punching a hole
@@ -401,7 +440,8 @@ class VolumeStore:
     def _remove_unfinished(self, uid: str) -> None:
         if (directory := self.root / f"{_UNFINISHED}{uid}").exists():
             images.unmount(directory)
-            in_pool = (directory / _OWN).exists() or not (directory / _IMAGE).exists()
+            in_pool = (directory / _OWN).exists() or not os.path.lexists(directory / _IMAGE)
+            other_disks.remove(directory)
             if in_pool and not self.directory(uid).exists():
                 self._discard_from_pool(uid)
             images.remove(directory / _OWN)
@@ -411,6 +451,7 @@ class VolumeStore:
         """Idempotent."""
         directory = self.root / uid
         if record.filesystem != filesystems.POOL:
+            other_disks.require(directory)
             images.mount(directory, record.filesystem)
             return
         target = directory / _MOUNT
@@ -462,6 +503,9 @@ class VolumeStore:
 
     def _reserve(self, image: Path, size_bytes: int) -> None:
         more_bytes = size_bytes - image.stat().st_size
+        if image.is_symlink():
+            other_disks.reserve(image, size_bytes, partly=more_bytes < size_bytes)
+            return
         self._check_space(more_bytes)
         with self._pool.yielding(more_bytes):
             images.allocate(image, size_bytes)
@@ -471,7 +515,7 @@ class VolumeStore:
         total = 0
         for image in found:
             with contextlib.suppress(FileNotFoundError):  # it is being renamed or deleted
-                total += 0 if image.parent.name.startswith(_POOL) else image.stat().st_size
+                total += 0 if image.parent.name.startswith(_POOL) else image.lstat().st_size
         return total
 
     def _spare_bytes(self) -> int:

@@ -6,6 +6,7 @@ symbolic links.
 
 from __future__ import annotations
 
+import shlex
 from collections.abc import Iterable, Iterator
 from fnmatch import fnmatchcase
 from typing import Final
@@ -87,6 +88,12 @@ def path_refusal(path: str, entries: Iterable[str], *, writes: bool) -> str:
     if writes and (inner := next((root for root, read_only in listed if read_only and is_within(root, path)), "")):
         return f"host path {path} contains {inner}, which the node's owner lists for reading only"
     return ""
+
+
+def listing_command(entries: Iterable[str], entry: str) -> str:
+    """The command with which an owner adds a host path. The flag replaces the list, so it repeats the others."""
+    others = (each for each in entries if split_entry(each)[0] != split_entry(entry)[0])
+    return shlex.join(["sudo", "cloudless-agent", "owner", "set", "--host-paths", ",".join((*others, entry))])
 
 
 def is_device_listed(name: str, entries: Iterable[str]) -> bool:

@@ -289,6 +289,7 @@ def test_owners_are_the_same_with_a_user_namespace(fabric: LocalFabric, tmp_path
     fabric.ctl("delete", "volume", "mapped")
 
 
+@pytest.mark.soak
 def test_each_ordinal_finds_its_own_volume_and_never_overlaps_its_predecessor(fabric: LocalFabric) -> None:
     # Each replica records its start, and its end after a slow shutdown.
     script = "trap 'sleep 1; echo end >>/data/log; exit' TERM; echo $(hostname) >>/data/log; sleep 100000 & wait"

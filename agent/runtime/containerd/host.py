@@ -16,10 +16,10 @@ from cloudless.agent.rootless import host as host_network
 from cloudless.agent.runtime.containerd.oci import apparmor, cgroups, classes, idmap, init, profiles, security, selinux
 from cloudless.agent.runtime.containerd.oci.spec import APP_ARMOR_PROFILE, CONTROLLERS, Host
 from cloudless.agent.runtime.containerd.volumes import storage
-from cloudless.agent.volumes import filesystems
+from cloudless.agent.volumes import filesystems, shares
 from cloudless.core.model import Feature
 from cloudless.core.rules.security import PRIVILEGED_FEATURE, USER_NAMESPACES_FEATURE, is_profile_name
-from cloudless.core.storage import volume_tasks
+from cloudless.core.storage import volume_locations, volume_tasks
 from cloudless.findings import ROOTLESS_FEATURE
 from cloudless.resources.volume import thin
 
@@ -121,6 +121,11 @@ def features(
         Feature("containerd.volume-from-image", True, "copied at the first start"),
         _unless(filesystems.FEATURE, no_volumes, f"{' and '.join(filesystems.available())} on loop devices"),
         _unless(volume_tasks.SYNC_FEATURE, no_volumes or _why_no_snapshots(), "from node to node"),
+        _unless(volume_locations.FEATURE, no_volumes, "directories and other disks"),
+        *(
+            _unless(name, shares.why_unavailable(kind), "with the kernel's client")
+            for kind, name in volume_locations.SHARE_FEATURES.items()
+        ),
         _unless(thin.FEATURE, filesystems.why_no_pool(), "in a shared XFS pool"),
         _unless(volume_tasks.FEATURE, no_volumes or _why_no_snapshots(), "into S3 buckets"),
         _unless(volume_tasks.CHECK_FEATURE, no_volumes or _why_no_snapshots(), "of a sample"),

@@ -33,6 +33,7 @@ log = structlog.get_logger(__name__)
 
 # Siblings of the directory that containers see: a partial copy, a complete copy, and the marker that seeding is done.
 _COPYING, _COPIED, _SEEDED = "seed.partial", "seed", "seeded"
+_NO_MAPPING: Final = "remove hostUsers: false, which NFS, SMB and some other file systems do not support"
 _FILES: Final = "..data"  # the directory that holds a file volume's real files
 
 OpenImage = Callable[[], contextlib.AbstractAsyncContextManager[Sequence[Any]]]  # yields the snapshot's mounts
@@ -78,10 +79,17 @@ class PersistentVolumes:
                 raise FailedPrecondition(
                     f"cannot prepare volume {name}: {error.strerror}",
                     reason=VOLUME_UNAVAILABLE,
-                    remedy=f"if it is full, run `cloudlessctl volume resize {name} SIZE`",
+                    remedy=_NO_MAPPING
+                    if self._store.external.has(uid)
+                    else f"if it is full, run `cloudlessctl volume resize {name} SIZE`",
                 ) from None
             paths[volume.name] = data
         return paths
+
+    def external(self, sandbox: Sandbox) -> dict[str, bool]:
+        """By name, the volumes that are directories or shares, and whether each is read-only."""
+        volumes = self._store.external
+        return {each.name: volumes.is_read_only(each.uid) for each in sandbox.volumes if volumes.has(each.uid)}
 
     async def release(self, *, keep: Callable[[str], bool]) -> None:
         """Removes the mounts of every replica id that is not to be kept."""
@@ -99,6 +107,11 @@ class PersistentVolumes:
     ) -> Path:
         uid, name, source = attachment.uid, attachment.volume, volume.persistent
         assert source is not None
+        if self._store.external.has(uid):  # its files are the user's: nothing is copied in, and no owner changes
+            if source.copy_from:
+                what = f"volume {name} is a directory or share, into which no files of the source are copied"
+                raise FailedPrecondition(what, reason=VOLUME_UNAVAILABLE, remedy="remove copyFrom")
+            return await asyncio.to_thread(self._store.open, uid, name=name)
         async with self._locks[uid]:
             data = await asyncio.to_thread(self._store.open, uid, name=name)
             was_empty = await asyncio.to_thread(imports.is_empty, data)

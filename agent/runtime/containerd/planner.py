@@ -163,7 +163,7 @@ class Planner:
         shared: SharedNamespaces | None,
         label: str,
     ) -> None:
-        """Gives SELinux labels to all that the container mounts, except host paths. Blocks."""
+        """Gives SELinux labels to all that the container mounts, except the user's own files. Blocks."""
         volumes = {volume.name: volume for volume in sandbox.spec.volumes}
         files = (mount for mount in container.volume_mounts if is_file_volume(volumes[mount.name]))
         own = [storage.mounts[mount_target(mount.mount_path)] for mount in files]
@@ -171,7 +171,10 @@ class Planner:
         own += [*self.folders.mounted_files(sandbox.replica_id).values(), *storage.image_volumes.values()]
         own += [*storage.account.values(), *([shared.shm] if shared else [])]
         selinux.label_trees(own, label)
-        persistent = (path for name, path in storage.volumes.items() if volumes[name].persistent)
+        external = self.persistent.external(sandbox)
+        persistent = (
+            path for name, path in storage.volumes.items() if volumes[name].persistent and name not in external
+        )
         selinux.label_trees(persistent, selinux.VOLUME_LABEL)
 
     def _make_plan(
@@ -207,6 +210,7 @@ class Planner:
             environment=prepared.variables,
             seccomp_profile=profile,
             volumes=storage.volumes,
+            read_only=frozenset(name for name, read_only in self.persistent.external(sandbox).items() if read_only),
             mounts=storage.mounts,
             image_volumes=storage.image_volumes,
             users=self.sandboxes.users(replica),

@@ -14,6 +14,8 @@ FEATURE: Final = "containerd.volume-locations"  # directories and other disks
 NFS: Final = "nfs"
 SMB: Final = "smb"
 SHARE_FEATURES: Final = {NFS: "containerd.nfs-volumes", SMB: "containerd.smb-volumes"}
+# Root mounts a share with the kernel's client, so the owner of a lent device must trust the fabric with that.
+SHARE_CONSENT: Final = "sudo cloudless-agent owner set --allow-privileged true"
 DISK_DIRECTORY: Final = "cloudless-volumes"  # below `spec.disk`
 
 

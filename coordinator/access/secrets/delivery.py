@@ -16,6 +16,7 @@ from cloudless.coordinator.rpc.access import AGENT
 from cloudless.coordinator.rpc.backend import Backend
 from cloudless.coordinator.rpc.call import current, note_for_audit
 from cloudless.coordinator.rpc.method import LOCAL, Audit, Method, Servicer
+from cloudless.coordinator.volumes.core.inventory import share_secrets
 from cloudless.coordinator.workloads.core.assignments import may_have_data, may_have_secrets
 from cloudless.coordinator.workloads.core.start_obstacles import pulls_ahead_with
 from cloudless.core.references import secret_names
@@ -92,7 +93,11 @@ class Delivery:
                 reason="SecretMissing",
                 remedy=f"cloudlessctl secret create generic {name} -n {namespace}",
             )
-        if not request.replica_id:  # an older agent, which may ask for any of its replicas
+        if not request.replica_id:  # for a share, or from an older agent, which may ask for any of its replicas
+            if record.secret.audiences and (namespace, name) in share_secrets(state, node):
+                GIVEN.labels("denied").inc()
+                what, remedy = f"secret {namespace}/{name} is only for its audiences", "write it without --audience"
+                raise PermissionDenied(what, reason="SecretWrongAudience", remedy=remedy)
             self._check(record.secret, consumers.outsiders(state, node, record.secret, secret_names))
         else:
             workload = state.replicas[request.replica_id].workload

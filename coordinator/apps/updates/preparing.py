@@ -103,9 +103,8 @@ class Preparing:
         if fetched.unanswered:
             return self._change(reason="", message=fetched.unanswered[:TEXT_MAX])
         group = self._group()
-        saves = (
-            self._has_other_images(fetched) and RevisionSnapshots(self._state, self._record, group, self._app).volumes
-        )
+        planned = RevisionSnapshots(self._state, self._record, group, self._app)
+        saves = self._has_other_images(fetched) and (planned.volumes or planned.uncovered)
         is_done = not saves and not preparation.uploads_at_stake(self._state, self._record)
         if is_done and all(other.step == WAITING for _, other in self._siblings(group)):
             return [self._advance(None)]

@@ -16,6 +16,7 @@ from cloudless.coordinator.core.commands import Command
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.fsm.registry import Batch
 from cloudless.coordinator.volumes.core.snapshots import is_usable, own_snapshots, snapshots_of
+from cloudless.coordinator.volumes.core.writers import writable
 from cloudless.coordinator.volumes.snapshots.captures import free_name
 from cloudless.coordinator.volumes.snapshots.commands import DeleteVolumeSnapshot, FailVolumeSnapshot, PutVolumeSnapshot
 from cloudless.coordinator.workloads.core.reconcile.replica_groups import Deadlines
@@ -26,8 +27,9 @@ from cloudless.core.syntax.labels import BEFORE_UPLOAD, UPLOAD_SNAPSHOTS_KEPT
 from cloudless.core.syntax.quantity import format_duration
 from cloudless.resources.app.model import FAILED, HEALTHY, App
 from cloudless.resources.app.updates import KEEP, TIMEOUT_MS
-from cloudless.resources.volume.model import PersistentVolume, VolumePhase
+from cloudless.resources.volume.model import PersistentVolume, VolumePhase, is_external
 from cloudless.resources.volumesnapshot.model import SnapshotPhase, VolumeSnapshot, VolumeSnapshotSpec
+from cloudless.wording import listed
 
 _STUCK_MS: Final = 20_000  # for which a capture may retry an error, as when the object store has too few nodes
 _RETRIES: Final = ("-2", "-3")  # the ends of their names
@@ -41,12 +43,14 @@ class Step:
     commands: list[Command] = field(default_factory=list)
     waiting: str = ""  # empty: the rollout may begin
     missed: dict[str, str] = field(default_factory=dict)  # why, by volume
+    uncovered: Sequence[str] = ()  # the user's own files, which are not meant to get one
 
     @property
     def warning(self) -> str:
-        return "; ".join(
-            f"volume {name} got no snapshot before the new {self.new}: {why}" for name, why in self.missed.items()
-        )
+        parts = [f"volume {name} got no snapshot before the new {self.new}: {why}" for name, why in self.missed.items()]
+        if self.uncovered:
+            parts.append(f"no snapshot before the new {self.new} covers {listed(self.uncovered)}")
+        return "; ".join(parts)
 
 
 class RevisionSnapshots:
@@ -56,16 +60,22 @@ class RevisionSnapshots:
         assert record.preparation is not None
         self._state, self._record, self._preparation, self._app = state, record, record.preparation, app or App()
         self._namespace, self._policy = record.metadata.namespace, volumes.policy_of(self._app)
-        self.volumes = [
+        wanted = [
             each
             for each in volumes.written_by(state, self._namespace, group)
             if each.status.phase is VolumePhase.READY
             if not self._preparation.volumes or each.metadata.name in self._preparation.volumes
             if each.metadata.name not in self._policy.exclude_volumes and each.metadata.annotations.get(SKIP) != "false"
         ]
+        # The first snapshot of a library can take days, so an update only adds to those that it has.
+        self.volumes = [e for e in wanted if not is_external(e.spec) or any(map(is_usable, own_snapshots(state, e)))]
+        paths = (each.host_path for user in group for each in writable(user.spec).volumes if each.host_path)
+        self.uncovered = [volumes.described(each) for each in wanted if each not in self.volumes]
+        if not self._preparation.volumes:
+            self.uncovered += sorted({f"host path {each.path}" for each in paths if each.type.startswith("Directory")})
 
     def plan(self, index: int, deadlines: Deadlines) -> Step:
-        step = Step("files" if self._preparation.volumes else "image")
+        step = Step("files" if self._preparation.volumes else "image", uncovered=self.uncovered)
         for volume in self.volumes:
             name, (put, snapshot) = volume.metadata.name, self._attempt(volume, deadlines)
             if snapshot is not None and snapshot.status.phase is SnapshotPhase.READY:

@@ -14,7 +14,7 @@ from cloudless.coordinator.volumes.snapshots import mounts, starts
 from cloudless.core.model import WorkloadRecord
 from cloudless.resources.app.model import App
 from cloudless.resources.app.updates import KEEP, AppUpdatePolicy
-from cloudless.resources.volume.model import PersistentVolume, VolumePhase
+from cloudless.resources.volume.model import PersistentVolume, VolumePhase, external_location, is_external
 from cloudless.resources.volumesnapshot.model import VolumeSnapshot
 
 # The labels of a snapshot: its app, and its purpose. Without them it is never pruned.
@@ -46,18 +46,25 @@ def written_by(state: State, namespace: str, records: Iterable[WorkloadRecord]) 
 
 
 def protected_volumes(state: State, app: App) -> list[PersistentVolume]:
-    return [each for each in written_volumes(state, app) if each.metadata.name not in policy_of(app).exclude_volumes]
+    """A directory or share is never restored, so it is none of these."""
+    own = (each for each in written_volumes(state, app) if not is_external(each.spec))
+    return [each for each in own if each.metadata.name not in policy_of(app).exclude_volumes]
 
 
 def unprotected(state: State, app: App, covered: Iterable[str]) -> list[str]:
     """Describes the data that the app can write, apart from the `covered` volumes."""
-    names = {each.metadata.name for each in written_volumes(state, app)}.difference(covered)
-    found = {f"volume {name}" for name in names}
+    names = set(covered)
+    found = {described(each) for each in written_volumes(state, app) if each.metadata.name not in names}
     for spec in (writable(each.spec) for each in workloads_of(state, app.metadata)):
         found.update(f"host path {each.host_path.path}" for each in spec.volumes if each.host_path)
         if spec.bucket is not None and not spec.bucket.read_only:
             found.add(f"bucket {spec.bucket.name}")
     return sorted(found.union(f"bucket {each.name}" for each in app.current.members if each.kind == "Bucket"))
+
+
+def described(volume: PersistentVolume) -> str:
+    place = external_location(volume.spec)
+    return f"volume {volume.metadata.name}{f' ({place})' if place else ''}"
 
 
 def outside_users(state: State, app: App, volume: str) -> list[WorkloadRecord]:

@@ -9,10 +9,10 @@ from cloudless.coordinator.core.command_type import CommandType
 from cloudless.coordinator.core.commands import ReportVolumes, VolumeGrowth
 from cloudless.coordinator.core.outcome import ApplyResult
 from cloudless.coordinator.core.transition import Transition
-from cloudless.coordinator.volumes.core import found_copies, headroom, table
+from cloudless.coordinator.volumes.core import found_copies, headroom, locations, table
 from cloudless.coordinator.volumes.core.inventory import (
     follows_use,
-    free_bytes,
+    growth_room_bytes,
     holders,
     holds_data,
     is_unfilled,
@@ -182,7 +182,9 @@ def _grow(t: Transition, node: Node, growth: VolumeGrowth) -> None:
     if volume.status.thin:
         return
     more = growth.size_bytes - volume.status.size_bytes
-    if 0 < more <= free_bytes(t.state, node) and not storage_excess(t.state, growth.namespace, more_bytes=more):
+    if 0 < more <= growth_room_bytes(t.state, volume) and not storage_excess(
+        t.state, growth.namespace, more_bytes=more
+    ):
         t.put(TABLE, table.grown(t, volume, growth.size_bytes))
 
 
@@ -204,7 +206,13 @@ def abandon_volumes(t: Transition, node: Node) -> None:
     its users do not start with an empty volume. It is usable again if the device enrols with its data under the same
     name."""
     for volume in volumes_on(t.state, node.id):
-        if volume.deleting or volume.status.phase in (VolumePhase.CREATING, VolumePhase.UNCLAIMED):
+        if locations.roams(volume.spec) and (others := holders(t.state, volume)):
+            t.put(TABLE, replace(volume, status=replace(volume.status, node_id=others[0].node_id)))
+        elif (
+            locations.roams(volume.spec)
+            or volume.deleting
+            or volume.status.phase in (VolumePhase.CREATING, VolumePhase.UNCLAIMED)
+        ):
             _unbind(t, volume)
         elif volume.status.phase in (VolumePhase.READY, VolumePhase.RESTORING):
             _lose(t, volume, f"node {node.id} was removed")

@@ -10,9 +10,9 @@ from __future__ import annotations
 from cloudless.coordinator.access.core.quotas.limits import storage_excess
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.core.transition import Transition
-from cloudless.coordinator.volumes.core import table, writers
+from cloudless.coordinator.volumes.core import locations, table, writers
 from cloudless.coordinator.volumes.core.demand import volume_demand
-from cloudless.coordinator.volumes.core.inventory import claims, free_bytes, takes_snapshots, volumes_on
+from cloudless.coordinator.volumes.core.inventory import claims, free_bytes, holders, mounted_on, takes_snapshots
 from cloudless.coordinator.volumes.core.table import TABLE, VOLUMES_MAX
 from cloudless.core.model import Replica, Severity, VolumeAttachment
 from cloudless.core.replacing import replace
@@ -32,6 +32,8 @@ def attach_obstacle(state: State, replica: Replica, spec: WorkloadSpec, node_id:
         return f"volume {demand.pinned_by} is on {demand.node_id}"
     if (needed_bytes := demand.bytes_on(state, state.nodes[node_id])) > free_bytes(state, state.nodes[node_id]):
         return f"{node_id} has no {format_bytes(needed_bytes)} left for volumes"
+    if why := demand.mount_obstacle(state.nodes[node_id]):
+        return f"{node_id}: {why}"
     if demand.clones and not takes_snapshots(state.nodes[node_id]):
         return f"{node_id} cannot restore snapshots"
     volumes = state.table(PersistentVolume)
@@ -51,6 +53,8 @@ def attach(t: Transition, replica: Replica, spec: WorkloadSpec, node_id: str) ->
         assert volume is not None, f"{replica.id} was placed without volume {name}"
         if not volume.status.node_id:
             volume = table.bound(t, volume, node_id)
+        elif locations.roams(volume.spec) and all(e.node_id != volume.status.node_id for e in holders(t.state, volume)):
+            volume = replace(volume, status=replace(volume.status, node_id=node_id))
         # The log index keeps rising when a backup is restored, so no epoch is issued twice.
         epoch = max(volume.status.epoch, t.index)
         left_by = writers.after_attaching(t.state.workloads[replica.namespace, replica.workload], spec, volume)
@@ -89,5 +93,5 @@ def current_attachments(state: State, replica: Replica) -> tuple[VolumeAttachmen
     """The attachments for a replica's assignment: with each volume's present epoch, unless the replica is stopping."""
     if replica.stopping or not replica.volumes:
         return replica.volumes
-    epochs = {volume.status.uid: volume.status.epoch for volume in volumes_on(state, replica.node_id)}
+    epochs = {volume.status.uid: volume.status.epoch for volume in mounted_on(state, replica.node_id)}
     return tuple(replace(each, epoch=epochs.get(each.uid, each.epoch)) for each in replica.volumes)

@@ -5,15 +5,15 @@ from __future__ import annotations
 from cloudless.coordinator.access.core.quotas.limits import storage_excess
 from cloudless.coordinator.core.maintenance import maintenance_of
 from cloudless.coordinator.core.state import State
-from cloudless.coordinator.volumes.core import found_copies
-from cloudless.coordinator.volumes.core.inventory import claims, grouped, linked_volumes, may_be_thin
+from cloudless.coordinator.volumes.core import found_copies, locations
+from cloudless.coordinator.volumes.core.inventory import claims, grouped, linked_volumes, may_be_thin, pinning
 from cloudless.coordinator.volumes.core.snapshots import latest_snapshot
 from cloudless.coordinator.volumes.core.standbys import latest_standby
 from cloudless.core.model import Node
 from cloudless.core.quick import quick_frozen
 from cloudless.core.spec import Metadata, WorkloadSpec
 from cloudless.resources.volume import thin
-from cloudless.resources.volume.model import INITIAL_BYTES, PersistentVolume, VolumePhase
+from cloudless.resources.volume.model import INITIAL_BYTES, PersistentVolume, VolumePhase, VolumeSpec, is_external
 from cloudless.resources.volume.transfer import PAUSED, TransferPhase
 from cloudless.resources.volumesnapshot.model import VolumeSnapshot
 
@@ -28,6 +28,10 @@ class VolumeDemand:
     namespace: str = ""
     sizeless: int = 0  # how many of those start empty and have no size
     remedy: tuple[str, str] | None = None  # a command that ends `blocked`, and the node that would then do
+    external: tuple[VolumeSpec, ...] = ()  # the directories and shares that the node must mount
+
+    def mount_obstacle(self, node: Node) -> str:
+        return next(filter(None, (locations.node_obstacle(node, each) for each in self.external)), "")
 
     def bytes_on(self, state: State, node: Node) -> int:
         """How much of this node's lent space must be free."""
@@ -44,6 +48,7 @@ def volume_demand(
     pins: dict[str, str] = {}
     new: dict[str, int] = {}
     sizeless: set[str] = set()
+    external: list[VolumeSpec] = []
     for source, name in claims(workload, spec, ordinal):
         volume = volumes.get((namespace, name))
         if volume is None:
@@ -55,11 +60,15 @@ def volume_demand(
                 sizeless.add(name)
         elif why := unusable(state, volume):
             return VolumeDemand(why)
+        elif is_external(volume.spec):
+            external.append(volume.spec)
+            if not locations.roams(volume.spec):
+                pins.setdefault(volume.status.node_id or volume.spec.node, name)
         elif volume.status.node_id:
             pins.setdefault(volume.status.node_id, name)
         else:
-            new[name] = volume.status.size_bytes
-            if not volume.spec.size_bytes and volume.spec.source is None:
+            new[name] = 0 if volume.spec.disk else volume.status.size_bytes
+            if not (volume.spec.size_bytes or volume.spec.disk) and volume.spec.source is None:
                 sizeless.add(name)
             if volume.spec.node:  # the node was removed before it had created the volume
                 pins.setdefault(volume.spec.node, name)
@@ -69,29 +78,39 @@ def volume_demand(
     if len(pins) > 1:
         where = " and ".join(f"volume {name} is on {node_id}" for node_id, name in pins.items())
         names = [name for _, name in claims(workload, spec, ordinal) if (namespace, name) in volumes]
-        to_node, command = _reunion([volumes[namespace, name] for name in names])
+        to_node, command = _reunion(
+            [volumes[namespace, name] for name in names if not volumes[namespace, name].spec.share]
+        )
         why = f"{where}; a replica's volumes must be on one node"
         return VolumeDemand(
             f"{why}: run `{command}`" if command else why, remedy=(command, to_node) if command else None
         )
     if not pins:
         # Placed elsewhere, a new volume would leave no node for a workload that uses it together with a bound one.
-        for name in linked_volumes(state, namespace, {name for _, name in claims(workload, spec, None)}):
+        for name in linked_volumes(
+            state, namespace, pinning(state, namespace, (name for _, name in claims(workload, spec, None)))
+        ):
             linked = volumes.get((namespace, name))
             if linked is not None and linked.status.node_id and not unusable(state, linked):
                 pins.setdefault(linked.status.node_id, name)
     node_id, pinned_by = next(iter(pins.items()), ("", ""))
     clones = any((namespace, name) in volumes and volumes[namespace, name].spec.source for name in new)
-    return VolumeDemand("", node_id, pinned_by, sum(new.values()), clones, namespace, len(sizeless))
+    return VolumeDemand(
+        "", node_id, pinned_by, sum(new.values()), clones, namespace, len(sizeless), external=tuple(external)
+    )
 
 
 def _reunion(volumes: list[PersistentVolume]) -> tuple[str, str]:
     """The node with the most data, and the command that moves the rest there. Volumes that share a node and a workload
     move together, so one of each node is named."""
     by_node = grouped((each.status.node_id, each) for each in volumes if each.status.node_id)
-    if len(by_node) < 2:
+    fixed = {each.status.node_id for each in volumes if each.spec.directory}
+    if len(by_node) < 2 or len(fixed) > 1:
         return "", ""
-    to_node = max(sorted(by_node), key=lambda node_id: sum(each.status.used_bytes for each in by_node[node_id]))
+    to_node = max(
+        sorted(fixed & by_node.keys() or by_node),
+        key=lambda node_id: sum(each.status.used_bytes for each in by_node[node_id]),
+    )
     moved = (group[0].metadata for node_id, group in by_node.items() if node_id != to_node)
     return to_node, " && ".join(f"cloudlessctl volume move {m.name} --to {to_node} -n {m.namespace}" for m in moved)
 
@@ -115,6 +134,8 @@ def unusable(state: State, volume: PersistentVolume) -> str:
         return f"volume {name} is a temporary copy of volume {status.copy_of}"
     if status.transfer is not None and status.transfer.phase in PAUSED:
         return f"waits for the {str(status.transfer.kind).lower()} of volume {name}"
+    if status.phase is VolumePhase.LOST and is_external(volume.spec):
+        return f"volume {name} was lost on {status.node_id}; delete it, which keeps the files, and create it again"
     if status.phase is VolumePhase.LOST:
         return f"volume {name} was lost on {status.node_id}; {_remedy(state, volume)}"
     if status.failed_at_ms and status.phase is VolumePhase.READY:
@@ -140,11 +161,19 @@ def _remedy(state: State, lost: PersistentVolume) -> str:
 
 
 def is_copied_thin(state: State, volume: PersistentVolume, node: Node) -> bool:
-    return not volume.spec.size_bytes and may_be_thin(state, node, volume.metadata.namespace)
+    is_sizeless = not volume.spec.size_bytes and not disk_on(volume, node)
+    return is_sizeless and may_be_thin(state, node, volume.metadata.namespace)
+
+
+def disk_on(volume: PersistentVolume, node: Node) -> str:
+    """The other disk for a copy on this node; empty: it takes lent space."""
+    return volume.spec.disk if volume.spec.node == node.id else ""
 
 
 def copy_bytes(state: State, volume: PersistentVolume, node: Node) -> int:
     """The lent space that a transfer's copy of the volume takes on the node."""
+    if disk_on(volume, node):
+        return 0
     status, transfer = volume.status, volume.status.transfer
     is_thin = is_copied_thin(state, volume, node)
     size_bytes = thin.thin_size(status.used_bytes) if is_thin else thin.full_size(status)

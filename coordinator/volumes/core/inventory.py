@@ -10,16 +10,19 @@ from cloudless.coordinator.core import versions
 from cloudless.coordinator.core.persistent import Map
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.core.table import Key
+from cloudless.coordinator.volumes.core import locations
 from cloudless.coordinator.volumes.core.protection import has_default_standby
 from cloudless.coordinator.workloads.core.records.runs import RUN_TYPES, is_result
 from cloudless.core.model import AssignedVolume, Node, NodeState, Replica, WorkloadRecord
 from cloudless.core.ordinals import replica_volume_name
 from cloudless.core.remembered import remembered
+from cloudless.core.rules.stateful import VOLUME_BYTES_MAX
 from cloudless.core.spec import Volume, WorkloadSpec
+from cloudless.core.storage import volume_locations
 from cloudless.core.storage.volume_tasks import FEATURE
 from cloudless.core.syntax.labels import AWAITS_IMPORT
 from cloudless.resources.volume import thin
-from cloudless.resources.volume.model import PersistentVolume, VolumePhase
+from cloudless.resources.volume.model import PersistentVolume, VolumePhase, is_external
 from cloudless.resources.volume.transfer import UNDECIDED
 
 THIN_SCHEMA: Final = 17
@@ -47,7 +50,8 @@ def volumes_on(state: State, node_id: str) -> tuple[PersistentVolume, ...]:
 
 def holds_data(volume: PersistentVolume) -> bool:
     """Whether removing the volume's node would lose data that nobody asked to delete."""
-    return volume.status.phase in (VolumePhase.READY, VolumePhase.UNCLAIMED) and not volume.deleting
+    is_kept = not volume.deleting and volume.spec.share is None
+    return volume.status.phase in (VolumePhase.READY, VolumePhase.UNCLAIMED) and is_kept
 
 
 def is_available(state: State, volume: PersistentVolume) -> bool:
@@ -88,7 +92,11 @@ def lent_bytes(node: Node) -> int:
 def free_bytes(state: State, node: Node) -> int:
     """The space that a node's owner lends for volumes and that no volume reserves. Default standbys give way."""
     held = (each for each in volumes_on(state, node.id) if each.status.phase is not VolumePhase.LOST)
-    return max(0, lent_bytes(node) - sum(each.status.size_bytes for each in held if not can_give_way(state, each)))
+    return max(
+        0,
+        lent_bytes(node)
+        - sum(each.status.size_bytes for each in held if not (each.status.disk or can_give_way(state, each))),
+    )
 
 
 def unreserved_bytes(state: State, node: Node) -> int:
@@ -128,6 +136,11 @@ def giving_way(state: State, node: Node, lacking_bytes: int, *, keep: str = "") 
     return chosen
 
 
+def growth_room_bytes(state: State, volume: PersistentVolume) -> int:
+    """By how much a bound volume may grow. Only its node knows the space on another disk."""
+    return VOLUME_BYTES_MAX if volume.status.disk else free_bytes(state, state.nodes[volume.status.node_id])
+
+
 def has_volumes(spec: WorkloadSpec) -> bool:
     return any(volume.persistent is not None for volume in spec.volumes)
 
@@ -147,7 +160,10 @@ def claims(workload: str, spec: WorkloadSpec, ordinal: int | None) -> Iterator[t
 def holders(state: State, volume: PersistentVolume) -> list[Replica]:
     """The replicas that are attached to a volume, by id. A stopping one holds it until its node reports it gone."""
     uid = volume.status.uid
-    on_node = state.replicas_on(volume.status.node_id)
+    on_node: Iterable[Replica] = state.replicas_on(volume.status.node_id)
+    if volume.spec.share is not None:
+        names = (key for key in state.workloads if key[0] == volume.metadata.namespace)
+        on_node = sorted((each for key in names for each in state.replicas_of(*key)), key=lambda each: each.id)
     return [each for each in on_node if any(held.uid == uid for held in each.volumes) and not is_result(each)]
 
 
@@ -181,7 +197,35 @@ def mounting(state: State, namespace: str, name: str) -> list[WorkloadRecord]:
 def linked_volumes(state: State, namespace: str, names: Collection[str]) -> list[str]:
     """The volumes that must be on one node with these, because a chain of workloads uses them together."""
     records = _with_volumes(state, namespace) if names else ()
-    return closure(names, ({name for _, name in claims(each.metadata.name, each.spec, None)} for each in records))
+    groups = ({name for _, name in claims(each.metadata.name, each.spec, None)} for each in records)
+    return closure(names, (pinning(state, namespace, each) for each in groups))
+
+
+def pinning(state: State, namespace: str, names: Iterable[str]) -> set[str]:
+    """Without the shares that any node can mount."""
+    volumes = state.table(PersistentVolume)
+    return {name for name in names if not ((each := volumes.get((namespace, name))) and locations.roams(each.spec))}
+
+
+def mounted_on(state: State, node_id: str) -> tuple[PersistentVolume, ...]:
+    """The volumes that are bound to the node, and the shares that its replicas use."""
+    volumes, bound = state.table(PersistentVolume), volumes_on(state, node_id)
+    if not _has_shares(volumes):
+        return bound
+    replicas = (each for each in state.replicas_on(node_id) if not is_result(each))
+    used = (
+        volumes[key] for key in sorted({(r.namespace, v.volume) for r in replicas for v in r.volumes}) if key in volumes
+    )
+    return (*bound, *(each for each in used if each.spec.share and each.status.node_id not in ("", node_id)))
+
+
+def share_secrets(state: State, node_id: str) -> set[Key]:
+    return {(each.metadata.namespace, each.spec.share.secret) for each in mounted_on(state, node_id) if each.spec.share}
+
+
+@remembered
+def _has_shares(volumes: Map[Key, PersistentVolume]) -> bool:
+    return any(each.spec.share for each in volumes.values())
 
 
 def closure(names: Collection[str], groups: Iterable[set[str]]) -> list[str]:
@@ -210,17 +254,30 @@ def assigned_volumes(state: State, node_id: str) -> tuple[AssignedVolume, ...]:
             name=volume.status.copy_of or volume.metadata.name,
             size_bytes=volume.status.size_bytes,
             epoch=volume.status.epoch,
-            create=volume.status.phase is VolumePhase.CREATING,
+            create=volume.status.phase is VolumePhase.CREATING and volume.spec.share is None,
             deleted=volume.deleting and not holders(state, volume),
             restoring=is_unfilled(volume),
             importing=volume.status.phase is VolumePhase.CREATING and AWAITS_IMPORT in volume.metadata.annotations,
             thin=volume.status.thin,
             watched=has_default_standby(state, volume) and volume.status.standby is None,
+            directory=volume.spec.directory,
+            share=volume.spec.share,
+            disk=volume.status.disk,
         )
-        for volume in volumes_on(state, node_id)
+        for volume in mounted_on(state, node_id)
+        if not _is_withheld(state, volume, node_id)
     )
+
+
+def _is_withheld(state: State, volume: PersistentVolume, node_id: str) -> bool:
+    """An older agent would ignore the location, and create an empty volume in its data directory."""
+    if not (volume.status.disk or is_external(volume.spec)):
+        return False
+    return not state.nodes[node_id].device.has_feature(volume_locations.FEATURE)
 
 
 def nodes_holding(state: State, keys: Iterable[Key]) -> set[str]:
     volumes = state.table(PersistentVolume)
-    return {volumes[key].status.node_id for key in keys if key in volumes}
+    found = [volumes[key] for key in keys if key in volumes]
+    mounting_shares = {replica.node_id for each in found if each.spec.share for replica in holders(state, each)}
+    return {each.status.node_id for each in found} | mounting_shares

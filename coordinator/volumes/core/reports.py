@@ -70,6 +70,9 @@ def report_of(
         volume = known.get(seen.uid)
         if versions.schema_of_all(state) < protection.SCHEMA:
             seen = replace(seen, broken=False, fingerprint=0)
+        other = state.table(PersistentVolume).get((seen.namespace, seen.name)) if volume is None else None
+        if other is not None and other.spec.share is not None and other.status.uid == seen.uid:
+            continue  # another node reports on it
         if volume is None:
             named = is_dns_label(seen.namespace) and is_dns_name(seen.name)
             untold = seen.uid not in told and len(told) < UNCLAIMED_MAX
@@ -78,9 +81,9 @@ def report_of(
             continue
         wanted = _more_bytes(volume, seen)
         left = storage_left(state, volume.metadata.namespace) if wanted else None
-        more = min(wanted, free, wanted if left is None else left) // _MIB * _MIB
+        more = min(wanted, wanted if volume.status.disk else free, wanted if left is None else left) // _MIB * _MIB
         if more:
-            free -= more
+            free -= 0 if volume.status.disk else more
             growth.append(
                 VolumeGrowth(volume.metadata.namespace, volume.metadata.name, volume.status.size_bytes + more)
             )
@@ -110,9 +113,13 @@ def is_thin(volume: PersistentVolume, seen: VolumeObservation) -> bool:
 def _more_bytes(volume: PersistentVolume, seen: VolumeObservation) -> int:
     """A volume without a size keeps a quarter free, and at least 512 MiB: seconds of writing at a disk's full speed."""
     size = volume.status.size_bytes
+    if is_external(volume.spec):
+        return 0
     if seen.thin or volume.spec.size_bytes or volume.deleting or volume.status.phase is not VolumePhase.READY:
         return 0
     if volume.status.copy_of:  # a transfer's copy has no size in its spec, but no replica writes to it
+        return 0
+    if volume.status.disk and seen.size_bytes < size:  # its disk is full, or it is still growing
         return 0
     if seen.presence is not VolumePresence.PRESENT or size - seen.used_bytes >= max(512 * _MIB, size // 4):
         return 0

@@ -15,6 +15,7 @@ from cloudless.coordinator.volumes.core.inventory import (
     closure,
     has_volumes,
     holders,
+    pinning,
     takes_snapshots,
     volumes_on,
 )
@@ -24,7 +25,7 @@ from cloudless.core import leases
 from cloudless.core.model import Replica, WorkloadRecord
 from cloudless.core.replacing import replace
 from cloudless.core.spec import WorkloadSpec
-from cloudless.resources.volume.model import STAY, PersistentVolume, VolumePhase
+from cloudless.resources.volume.model import STAY, PersistentVolume, VolumePhase, is_external
 from cloudless.resources.volume.transfer import (
     FAILURES_MAX,
     UNDECIDED,
@@ -59,7 +60,8 @@ def failures_of(volume: PersistentVolume, kind: TransferKind) -> int:
 
 
 def leaves_on_drain(volume: PersistentVolume) -> bool:
-    return volume.status.phase is VolumePhase.READY and not volume.deleting and volume.spec.on_drain != STAY
+    stays = volume.spec.on_drain == STAY or is_external(volume.spec)
+    return volume.status.phase is VolumePhase.READY and not volume.deleting and not stays
 
 
 def awaits_move(state: State, replica: Replica) -> bool:
@@ -121,6 +123,7 @@ def companions(state: State, volume: PersistentVolume, more: Iterable[set[str]] 
     groups = [*(names for _, _, names in consumers(state, namespace, node_id)), *more]
     placed = (each for each in state.replicas_on(node_id) if each.namespace == namespace and not each.stopping)
     groups += [{held.volume for held in each.volumes} for each in placed]
+    groups = [pinning(state, namespace, each) for each in groups]
     found = (state.table(PersistentVolume).get((namespace, name)) for name in closure([volume.metadata.name], groups))
     return [each for each in found if each is not None and each.status.node_id and not each.deleting]
 

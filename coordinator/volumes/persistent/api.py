@@ -5,15 +5,21 @@ from __future__ import annotations
 from typing import Final
 
 from cloudless.api.v1 import volume_pb2
+from cloudless.coordinator.access.core.rbac import EVERYWHERE
 from cloudless.coordinator.core.outcome import ApplyResult
 from cloudless.coordinator.core.state import State
+from cloudless.coordinator.rpc.backend import refuse_violations
+from cloudless.coordinator.rpc.call import current
 from cloudless.coordinator.rpc.kind import KindHandlers, PutRequest
+from cloudless.coordinator.rpc.request_reading import expected_revision
+from cloudless.coordinator.volumes.core import locations
 from cloudless.coordinator.volumes.core.checks import check_of
 from cloudless.coordinator.volumes.core.schedules import followed_by, is_default_local, policy_of
 from cloudless.coordinator.volumes.core.transfers import shown
 from cloudless.coordinator.volumes.persistent.state import TABLE, DeleteVolume, PutVolume
 from cloudless.coordinator.volumes.snapshots import default_snapshots
 from cloudless.coordinator.volumes.snapshots.plan_standbys import default_obstacle
+from cloudless.core.model import Role
 from cloudless.core.replacing import replace
 from cloudless.core.spec import Metadata
 from cloudless.errors import FailedPrecondition
@@ -31,16 +37,30 @@ class Volumes(KindHandlers[PersistentVolume, VolumeSpec]):
     dotted_names = True
 
     async def write(self, request: PutRequest, metadata: Metadata, spec: VolumeSpec) -> tuple[ApplyResult, State]:
-        if spec.directory or spec.share or spec.disk:
-            raise FailedPrecondition("no node can mount such a volume", reason="FeatureMissing")
+        spec, revision = self._located(metadata, spec, expected_revision(request))
         try:
-            return await super().write(request, metadata, spec)
+            return await self._backend.write_or_dry_run(PutVolume(metadata, spec, revision), dry_run=request.dry_run)
         except FailedPrecondition as error:
             if error.reason != "VolumeBound":
                 raise
             # The remedy that apply gives predates `volume move`, and cannot change because it is replicated state.
             remedy = f"cloudlessctl volume move {metadata.name} --to {spec.node}"
             raise FailedPrecondition(error.message, reason=error.reason, remedy=remedy) from None
+
+    def _located(self, metadata: Metadata, spec: VolumeSpec, revision: int | None) -> tuple[VolumeSpec, int | None]:
+        """The spec with its directory, share or disk, and the revision to expect."""
+        state, staged = self._backend.state, self._backend.staged
+        stored = state.table(PersistentVolume).get((metadata.namespace, metadata.name))
+        spec = locations.kept(stored.spec, spec) if stored else spec
+        if not locations.is_located(spec):
+            return spec, revision
+        refuse_violations(validate_volume(metadata, spec))
+        is_admin = current().caller.may(Role.ADMIN, EVERYWHERE)
+        if stored is not None and locations.is_granted(stored.spec, spec):
+            # If the volume is deleted meanwhile, this put must not grant it again.
+            return spec, stored.revision if revision is None and not is_admin else revision
+        of_app = staged is not None and staged().app is not None
+        return locations.granted(state, metadata, spec, is_admin=is_admin, of_app=of_app), revision
 
     def with_status(self, state: State, record: PersistentVolume) -> PersistentVolume:
         volume = shown(state, record)

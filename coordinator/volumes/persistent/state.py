@@ -9,19 +9,26 @@ from cloudless.coordinator.core.commands import Command
 from cloudless.coordinator.core.outcome import ApplyResult
 from cloudless.coordinator.core.preconditions import expect_revision
 from cloudless.coordinator.core.transition import Transition
-from cloudless.coordinator.volumes.core import table
+from cloudless.coordinator.volumes.core import locations, table
 from cloudless.coordinator.volumes.core.demand import VolumeDemand
 from cloudless.coordinator.volumes.core.inventory import free_bytes, holders, lent_bytes, users
 from cloudless.coordinator.volumes.core.snapshots import ready_snapshot, require_snapshots
 from cloudless.coordinator.volumes.core.standbys import is_last_resort
 from cloudless.coordinator.volumes.core.table import TABLE, TRANSFER_SCHEMA, VOLUMES_MAX, DeleteVolume
-from cloudless.core.model import Severity
+from cloudless.core.model import NodeState, Severity
 from cloudless.core.quick import quick_frozen
 from cloudless.core.replacing import replace
 from cloudless.core.spec import Metadata
 from cloudless.core.syntax.quantity import format_bytes
 from cloudless.errors import FailedPrecondition, NotFound, ResourceExhausted
-from cloudless.resources.volume.model import PersistentVolume, VolumePhase, VolumeSpec, VolumeStatus, is_external
+from cloudless.resources.volume.model import (
+    PersistentVolume,
+    VolumePhase,
+    VolumeSpec,
+    VolumeStatus,
+    external_location,
+    is_external,
+)
 
 __all__ = ["COMMANDS", "TABLE", "DeleteVolume", "PutVolume"]
 
@@ -96,6 +103,9 @@ def _updated(t: Transition, volume: PersistentVolume, earlier: VolumeSpec, resou
             reason="VolumeIsCopy",
             remedy="use another name",
         )
+    locations.require_same_files(volume, earlier)
+    if spec.share is not None and spec.node in t.state.nodes:  # any node can take it over, as it holds no data there
+        return replace(volume, status=replace(status, node_id=spec.node))
     if spec.source not in (None, earlier.source):
         raise FailedPrecondition(
             f"{resource} exists, and spec.source applies only to a new volume",
@@ -115,7 +125,8 @@ def _updated(t: Transition, volume: PersistentVolume, earlier: VolumeSpec, resou
     if spec.size_bytes > (0 if status.thin else status.size_bytes) and status.phase is not VolumePhase.LOST:
         volume = table.grown(t, volume, spec.size_bytes)
         # A thin volume is copied into its own file system, so both exist for a while.
-        _check_space(t, status.node_id, volume.status.size_bytes - (0 if status.thin else status.size_bytes), resource)
+        more_bytes = volume.status.size_bytes - (0 if status.thin else status.size_bytes)
+        _check_space(t, status.node_id, 0 if status.disk else more_bytes, resource)
     return volume
 
 
@@ -157,12 +168,20 @@ def delete_volume(t: Transition, command: DeleteVolume) -> ApplyResult:
             reason="VolumeInUse",
             remedy="delete the workload or scale it to 0 first",
         )
-    if volume.status.node_id in t.state.nodes:
+    if volume.status.node_id in t.state.nodes and not _needs_no_node(t, volume):
         t.put(TABLE, replace(volume, deleting=True, updated_at_ms=t.now_ms))
-        table.emit(t, volume, "deleting", f"{volume.status.node_id} is told to remove its data")
+        place = external_location(volume.spec)
+        what = f"unmount it; the files in {place} stay" if place else "remove its data"
+        table.emit(t, volume, "deleting", f"{volume.status.node_id} is told to {what}")
     else:
         table.remove(t, volume)
     return t.accepted("deleted")
+
+
+def _needs_no_node(t: Transition, volume: PersistentVolume) -> bool:
+    """A node that is away has nothing to delete of a directory or share, and may never return."""
+    is_away = t.state.nodes[volume.status.node_id].state is not NodeState.READY
+    return is_external(volume.spec) and is_away and not holders(t.state, volume)
 
 
 COMMANDS: Final = (

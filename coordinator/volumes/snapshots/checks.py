@@ -19,7 +19,7 @@ from cloudless.core.model import NodeState, Severity
 from cloudless.core.quick import quick_frozen
 from cloudless.core.replacing import replace
 from cloudless.core.storage.volume_tasks import CHECK_FEATURE, SnapshotCheck, VolumeTaskState, VolumeTaskStatus
-from cloudless.resources.volume.model import PersistentVolume, VolumePhase
+from cloudless.resources.volume.model import PersistentVolume, VolumePhase, is_external
 from cloudless.resources.volumesnapshot.model import VolumeRepository, VolumeSnapshot
 
 INTERVAL_MS: Final = 7 * 24 * 3_600_000
@@ -37,7 +37,7 @@ def plan_check(state: State, volume: PersistentVolume, deadlines: Deadlines) -> 
     """A repository is checked after its first snapshot, and then weekly. A damaged one is not used again."""
     if schema_of_all(state) < CHECK_SCHEMA or not policy_of(state, volume).schedule:
         return
-    latest = latest_snapshot(state, volume)
+    latest = None if is_external(volume.spec) else latest_snapshot(state, volume)
     if latest is None or _checker(state, latest) != volume:
         return
     repository = state.table(VolumeRepository)[volume.metadata.namespace, latest.status.repository]

@@ -26,15 +26,16 @@ from cloudless.core.storage.volume_tasks import CaptureTask, VolumeTaskState, Vo
 from cloudless.core.syntax.quantity import format_duration
 from cloudless.errors import InvalidArgument, NotFound
 from cloudless.resources.snapshotschedule.model import is_default
-from cloudless.resources.volume.model import PersistentVolume, VolumePhase
+from cloudless.resources.volume.model import PersistentVolume, VolumePhase, is_external
 from cloudless.resources.volume.partial import damage_of
-from cloudless.resources.volume.thin import full_size
+from cloudless.resources.volume.thin import full_size, size_for
 from cloudless.resources.volume.transfer import TaskProgress, VolumeFill
 from cloudless.resources.volumesnapshot.model import SnapshotPhase, VolumeRepository, VolumeSnapshot
 
 PRUNE_FAILURES_MAX: Final = 10  # in a row; then a repository without snapshots is left as it is
 MESSAGE_MAX: Final = 512
 LABEL_MAX: Final = 64
+_FILE_BYTES: Final = 4096  # that a file takes in a volume, beside its data
 _AMOUNT_MAX: Final = 2**53
 _ROOT: Final = re.compile(r"[!-~]{1,128}")
 
@@ -109,6 +110,11 @@ def _captured(t: Transition, assigned: BoundTask, status: VolumeTaskStatus) -> N
             pause_ms=status.pause_ms,
             progress=None,
         )
+        if is_external(volume.spec):  # it has no size, and its message names the files that it lacks
+            needed_bytes = size_for(0, status.size_bytes + (status.files + 1) * _FILE_BYTES)
+            done = replace(done, volume_size_bytes=needed_bytes, message=status.message[:MESSAGE_MAX])
+            if status.message:
+                table.emit(t, volume, "problem", f"snapshot {snapshot.metadata.name}: {done.message}", Severity.WARNING)
         more_bytes = snapshot_bytes(t.state, replace(snapshot, status=done))
         if why := snapshot_excess(t.state, assigned.key[0], more_bytes=more_bytes):
             captures.fail(t, snapshot, f"it {why}; delete older snapshots, or ask an administrator to raise the quota")

@@ -11,7 +11,7 @@ from typing import Final
 from cloudless.coordinator.core.outcome import ApplyResult
 from cloudless.coordinator.core.transition import Transition
 from cloudless.coordinator.volumes.core import table
-from cloudless.coordinator.volumes.core.demand import copy_bytes, is_copied_thin, lacking_bytes
+from cloudless.coordinator.volumes.core.demand import copy_bytes, disk_on, is_copied_thin, lacking_bytes
 from cloudless.coordinator.volumes.core.inventory import can_give_way, is_available
 from cloudless.coordinator.volumes.core.protection import has_default_standby, wants_standby
 from cloudless.coordinator.volumes.core.snapshots import history_of
@@ -25,6 +25,7 @@ from cloudless.core.replacing import replace
 from cloudless.core.storage.volume_tasks import VolumeTaskStatus
 from cloudless.resources.volume.model import PersistentVolume, VolumeSpec, VolumeStatus
 from cloudless.resources.volume.standby import StandbyStatus, SyncRound, VolumeSync
+from cloudless.resources.volume.thin import full_size
 from cloudless.resources.volume.transfer import VolumeFill
 
 _FAILURES_MAX: Final = 1000
@@ -36,6 +37,9 @@ def reserve_copy(
     """Adds the record of a new copy, and returns its name. The caller has checked the space."""
     size_bytes, word = copy_bytes(t.state, volume, node), "standby" if sync and sync.standby_for else "copy"
     spec = VolumeSpec(0 if is_copied_thin(t.state, volume, node) else size_bytes)
+    if disk := disk_on(volume, node):
+        size_bytes = full_size(volume.status)
+        spec = VolumeSpec(size_bytes, node.id, disk=disk)
     metadata = captures.free_name(t.state.table(PersistentVolume), TABLE.key(volume), f"{word}-{t.index}")
     fill = VolumeFill(snapshot, t.index, t.now_ms)
     status = VolumeStatus(size_bytes=size_bytes, fill=fill, copy_of=volume.metadata.name, sync=sync)

@@ -12,7 +12,7 @@ from cloudless.coordinator.workloads.core.disruption_budgets import AllowedDisru
 from cloudless.core.model import Replica, ReplicaPhase
 from cloudless.core.syntax.quantity import format_duration
 from cloudless.errors import FailedPrecondition
-from cloudless.resources.volume.model import PersistentVolume, VolumePhase
+from cloudless.resources.volume.model import PersistentVolume, VolumePhase, external_location
 from cloudless.resources.volume.transfer import (
     PAUSED,
     TransferKind,
@@ -102,9 +102,17 @@ def may_switch(state: State, members: Members) -> bool:
 
 
 def require_startable(state: State, volume: PersistentVolume, kind: TransferKind | None) -> None:
-    """Raises FailedPrecondition (TransferInProgress, VolumeNotReady, VolumeAvailable)."""
+    """Raises FailedPrecondition (VolumeExternal, TransferInProgress, VolumeNotReady, VolumeAvailable)."""
     name, status = volume.metadata.name, volume.status
     resource = f"volume {volume.metadata.namespace}/{name}"
+    if place := external_location(volume.spec):
+        remedy = "to use files of another node, delete the volume, which keeps its files, and create it again"
+        if kind is not MOVE:
+            remedy = "make an ordinary volume of a snapshot with `cloudlessctl volume clone`, and copy files from it"
+        elif volume.spec.share is not None:
+            remedy = "without spec.node, a share is mounted wherever its replicas run"
+        what = f"{resource} is {place}, whose files Cloudless never moves or replaces"
+        raise FailedPrecondition(what, reason="VolumeExternal", remedy=remedy)
     running = undecided(volume)
     # A failover may replace one that still waits, to begin sooner or from another snapshot.
     if running is not None and not (kind is FAILOVER and running.phase is TransferPhase.WAITING):

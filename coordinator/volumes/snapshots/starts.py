@@ -21,7 +21,7 @@ from cloudless.coordinator.volumes.snapshots.rules import FAILOVER, MOVE, RESTOR
 from cloudless.coordinator.volumes.snapshots.targets import Target, TargetRequirements, choose
 from cloudless.core.model import NodeState
 from cloudless.core.replacing import replace
-from cloudless.resources.volume.model import STAY, PersistentVolume, VolumePhase
+from cloudless.resources.volume.model import STAY, PersistentVolume, VolumePhase, external_location, is_external
 from cloudless.resources.volume.transfer import TransferKind
 
 _STOP_MARGIN_MS: Final = 5_000  # beyond the lease and the grace period
@@ -43,6 +43,8 @@ def move(
         why = f"node {source.id} is {source.state}"
     elif not takes_snapshots(source):
         why = f"the agent of node {source.id} cannot take snapshots; upgrade it, or see `cloudless-agent doctor` there"
+    elif fixed := [each for each in members if is_external(each.spec)]:
+        why = f"it must stay with volume {fixed[0].metadata.name}, which is {external_location(fixed[0].spec)}"
     elif unready := [each for each in members if each.status.phase is not VolumePhase.READY]:
         why = f"it must stay with volume {unready[0].metadata.name}, which is {unready[0].status.phase}"
     elif failed := [each for each in members if each.status.failed_at_ms]:
@@ -93,6 +95,9 @@ def failover(
         or (each.status.phase in (VolumePhase.READY, VolumePhase.LOST) and not is_available(state, each))
     ]
     names, nodes, why = [], set(), ""
+    if automatic and (fixed := [each for each in group_of(state, volume) if is_external(each.spec)]):
+        why = f"its replicas could not start elsewhere without volume {fixed[0].metadata.name}"
+    members = [each for each in members if not is_external(each.spec)]
     for each in members:
         named = snapshot if each.metadata == volume.metadata else ""
         chosen, node_id = (named, "") if named else failover_source(state, each, to_node)

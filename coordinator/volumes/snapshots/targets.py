@@ -14,6 +14,7 @@ from cloudless.coordinator.volumes.core.inventory import (
     can_give_way,
     free_bytes,
     lent_bytes,
+    pinning,
     takes_snapshots,
     volumes_on,
 )
@@ -182,7 +183,10 @@ class TargetRequirements:
         """Without the persistent volumes, which would pin the workload to their present node, and without an
         affinity to other users of the volumes, which move with it."""
         if record.metadata.name not in self._boards:
-            spec = replace(record.spec, volumes=tuple(each for each in record.spec.volumes if not each.persistent))
+            names = {each.persistent.name for each in record.spec.volumes if each.persistent}
+            shares = names - pinning(self._state, record.metadata.namespace, names)
+            free = (each for each in record.spec.volumes if not each.persistent or each.persistent.name in shares)
+            spec = replace(record.spec, volumes=tuple(free))
             affinity = tuple(term for term in spec.placement.affinity if not self._moves_together(record, term))
             spec = replace(spec, placement=replace(spec.placement, affinity=affinity))
             going = {each.id for each in attached(self._state, self._members)}

@@ -358,6 +358,7 @@ def _retire(t: Transition, volume: PersistentVolume, *, keep: bool) -> str:
         copy_of="" if keep else volume.metadata.name,
         kept_from=volume.metadata.name if keep else "",
         thin=old.thin,
+        disk=old.disk,
     )
     t.put(TABLE, PersistentVolume(metadata, created_at_ms=t.now_ms, status=status))
     return metadata.name if keep else ""

@@ -10,7 +10,7 @@ from cloudless.coordinator.access.core.policy.signing import asks_for_signatures
 from cloudless.coordinator.core.outcome import Change
 from cloudless.coordinator.core.state import State, WorkloadKey, spec_of_generation
 from cloudless.coordinator.volumes.core.attachments import current_attachments
-from cloudless.coordinator.volumes.core.inventory import nodes_holding
+from cloudless.coordinator.volumes.core.inventory import nodes_holding, share_secrets
 from cloudless.coordinator.volumes.core.tasks import nodes_with_new_tasks
 from cloudless.coordinator.volumes.core.transfers import with_volume_lease
 from cloudless.coordinator.workloads.core.config_maps import config_maps_of, nodes_using
@@ -148,7 +148,10 @@ def may_have_secrets(state: State, node_id: str, *, namespace: str, names: Itera
 
 
 def may_have_data(state: State, node_id: str, *, namespace: str, name: str, replica_id: str = "") -> bool:
-    """Whether a replica assigned to the node (`replica_id`, if given) uses the secret in a volume or a variable."""
+    """Whether a replica assigned to the node (`replica_id`, if given) uses the secret in a volume or a variable.
+    Without `replica_id`, also whether the node mounts a share with it."""
+    if not replica_id and name and (namespace, name) in share_secrets(state, node_id):
+        return True
     return name in _secrets(state, node_id, namespace, secret_names, replica_id)
 
 

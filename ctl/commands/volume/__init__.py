@@ -17,7 +17,7 @@ from cloudless.ctl.commands import delete as delete_
 from cloudless.ctl.commands import describe as describe_
 from cloudless.ctl.commands import get as get_
 from cloudless.ctl.commands.volume import files, imports, snapshots, transfers
-from cloudless.ctl.resources.volume.resource import STUB
+from cloudless.ctl.resources.volume.resource import STUB, location
 from cloudless.errors import AlreadyExists, Conflict, FailedPrecondition
 
 volume = group("volume", "Manage persistent volumes.")
@@ -37,6 +37,24 @@ def create(
     protection: Annotated[
         str, typer.Option("--protection", metavar="default|none", help="none: no default standby or snapshots.")
     ] = "",
+    disk: Annotated[
+        str, typer.Option("--disk", metavar="PATH", help="Keep it on the node's other disk, which is mounted here.")
+    ] = "",
+    directory: Annotated[
+        str, typer.Option("--directory", metavar="PATH", help="Use this existing directory of the node.")
+    ] = "",
+    share: Annotated[
+        str, typer.Option("--share", metavar="URL", help="Mount nfs://SERVER/EXPORT or smb://SERVER/SHARE.")
+    ] = "",
+    mount_options: Annotated[
+        str, typer.Option("--options", metavar="LIST", help="Mount options of the share, such as vers=3.0,uid=1000.")
+    ] = "",
+    secret: Annotated[
+        str, typer.Option("--secret", metavar="NAME", help="A Secret with the username and password of an SMB share.")
+    ] = "",
+    read_only: Annotated[
+        bool, typer.Option("--read-only", help="No replica can write the directory or share.")
+    ] = False,
     labels: Annotated[tuple[str, ...], options.label("volume")] = (),
 ) -> None:
     """Create a volume.
@@ -44,15 +62,25 @@ def create(
     A workload uses it through a volume such as `{name: data, persistent: {name: NAME}}`. To fill it with `cp` before
     any workload does, give --node.
 
+    --disk, --directory and --share need an admin in all namespaces. Every app of the namespace can then mount the
+    volume. Deleting it never deletes the files of a directory or share.
+
     \b
     cloudlessctl volume create pgdata --size 10Gi
     cloudlessctl volume create photos --size 200Gi --node nas
+    cloudlessctl volume create uploads --node nas --disk /mnt/hdd
+    cloudlessctl volume create media --node nas --directory /mnt/hdd/media
+    cloudlessctl volume create films --share nfs://nas.lan/volume1/films --read-only
     """
     from cloudless.core.spec import Metadata
+    from cloudless.ctl.commands.volume.locations import located, next_step
     from cloudless.resources.volume.manifest import VolumeManifest
     from cloudless.resources.volume.model import VolumeSpec
 
     spec = VolumeSpec(positive(quantity.parse_bytes, size, "--size"), node, protection=protection)
+    spec = located(
+        spec, disk=disk, directory=directory, share=share, options=mount_options, secret=secret, read_only=read_only
+    )
     document = VolumeManifest("", 0, Metadata(name, app.namespace, pairs(labels, "--label")), spec)
     try:
         STUB.put(app, document, expected_revision=0)
@@ -62,6 +90,8 @@ def create(
             remedy=f"to grow it: cloudlessctl volume resize {name} SIZE",
         ) from None
     app.print(f"volume/{name} created")
+    if spec.disk or spec.directory or spec.share:
+        app.note(next_step(name, spec))
 
 
 @command("resize")
@@ -81,6 +111,8 @@ def resize(
     """
     size_bytes = positive(quantity.parse_bytes, size, "SIZE")
     record = STUB.get(app, app.namespace, name)
+    if place := location(record):
+        raise FailedPrecondition(f"volume/{name} is {place}, which has no size of its own", reason="VolumeExternal")
     if record.status.node_id and size_bytes < record.status.size_bytes:
         raise FailedPrecondition(
             f"volume/{name} has {quantity.format_bytes(record.status.size_bytes)} and cannot shrink",
@@ -97,7 +129,7 @@ def resize(
 
 
 _DESCRIBE = "Show the node, size, usage, workloads, snapshots and latest move of volumes."
-_DELETE = "Delete volumes and destroy their data. A volume that a workload uses is refused."
+_DELETE = "Delete volumes and destroy their data, but no file of a directory or share. One in use is refused."
 volume.add(create, get_.lister("volumes"), resize, snapshots.snapshot, snapshots.snapshots, snapshots.clone)
 volume.add(describe_.describer("volume", _DESCRIBE, "pgdata"), delete_.deleter("volume", _DELETE, "pgdata"))
 volume.add(files.files, imports.import_, transfers.move, transfers.restore, transfers.failover, transfers.cancel)

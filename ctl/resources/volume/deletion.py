@@ -11,7 +11,7 @@ from cloudless.ctl.arguments import usage
 from cloudless.ctl.resources import Query, Resource, kinds
 from cloudless.ctl.resources.cells import rough_bytes
 from cloudless.ctl.resources.replica.calls import list_workloads
-from cloudless.ctl.resources.volume.resource import VOLUME, holds_data, uses
+from cloudless.ctl.resources.volume.resource import VOLUME, holds_data, location, uses
 from cloudless.errors import CloudlessError
 from cloudless.wording import listed
 
@@ -32,6 +32,8 @@ class Deletion:
     def destroyed(self, target: Target) -> Iterator[str]:
         if (volume := self.records.get(target)) is not None and holds_data(volume):
             yield f"volume/{target[2]}: node {volume.status.node_id} destroys its data ({_used(volume)})"
+        elif volume is not None and (place := location(volume)):
+            yield f"volume/{target[2]}: the files in {place} stay"
 
     def kept_notes(self) -> Iterator[str]:
         for namespace in sorted({volume.metadata.namespace for volume in self.kept}):
@@ -65,6 +67,8 @@ def plan(
             if target in deletion.volumes:
                 continue
             # A volume that the files use but do not declare belongs to someone else, like a Compose external volume.
+            if location(volume) and target not in named:
+                continue  # it has no data to destroy, and other apps may need its grant
             if with_volumes and any(uses(each, name, per_replica_only=from_files) for each in going):
                 deletion.volumes.append(target)
             elif target in named or any(uses(each, name) for each in going):

@@ -40,7 +40,17 @@ def phase(volume: volume_pb2.PersistentVolume) -> str:
 
 
 def holds_data(volume: Any) -> bool:
-    return phase(volume) in ("Ready", "Unclaimed")
+    """Whether deleting it destroys data."""
+    return phase(volume) in ("Ready", "Unclaimed") and not location(volume)
+
+
+def location(volume: Any) -> str:
+    """Its directory or share; empty if its data is Cloudless's own."""
+    if not (volume.spec.HasField("directory") or volume.spec.HasField("share")):
+        return ""
+    from cloudless.resources.volume.model import external_location
+
+    return external_location(volume.spec)
 
 
 def uses(workload: types_pb2.Workload, name: str, *, per_replica_only: bool = False) -> bool:
@@ -66,6 +76,8 @@ def _node(volume: volume_pb2.PersistentVolume, away: Mapping[str, str]) -> str:
 
 def _size(volume: volume_pb2.PersistentVolume) -> str:
     status = volume.status
+    if location(volume):
+        return volume.spec.share.type or "directory"
     if status.thin:
         return "auto"
     if 0 < status.node_size_bytes < status.size_bytes:
@@ -93,6 +105,7 @@ def _status(volume: volume_pb2.PersistentVolume) -> dict[str, Any]:
         "nodeSizeBytes": status.node_size_bytes,
         "usedBytes": status.used_bytes,
         **({"thin": True} if status.thin else {}),
+        **({"disk": status.disk} if status.disk else {}),
         "message": status.message,
         "attachments": list(status.attachments),
         **{
@@ -103,6 +116,8 @@ def _status(volume: volume_pb2.PersistentVolume) -> dict[str, Any]:
 
 def _shown_phase(volume: volume_pb2.PersistentVolume) -> str:
     transfer = volume.status.transfer
+    if volume.status.message and location(volume):
+        return f"{phase(volume)},Problem"
     return phase(volume) + (f",{field_word(transfer, 'kind')}" if is_running(transfer) else "")
 
 
@@ -114,10 +129,17 @@ def _describe(app: App, volume: volume_pb2.PersistentVolume) -> Iterator[str]:
         yield pair("Message", message)
     yield from describe_transfer(volume, now_ms)
     yield pair("Node", _node(volume, _unreachable_nodes(app, [volume])) or "none: chosen with its first replica")
-    yield pair("Size", _size(volume) + ("" if volume.spec.size_bytes else ", grows as it fills"))
+    if place := location(volume):
+        is_read_only = volume.spec.share.read_only or volume.spec.directory.read_only
+        yield pair("Files", f"{place}{' (read-only)' * is_read_only}; they stay when the volume is deleted")
+    else:
+        yield pair("Size", _size(volume) + ("" if volume.spec.size_bytes else ", grows as it fills"))
+    if status.disk:
+        yield pair("Disk", status.disk)
     if 0 < volume.spec.size_bytes < status.size_bytes:
         yield pair("", f"{format_bytes(volume.spec.size_bytes)} is requested, but a volume cannot shrink")
-    yield pair("Used", _used(volume))
+    if not place:
+        yield pair("Used", _used(volume))
     users = [each.metadata.name for each in list_workloads(app, namespace) if uses(each, name)]
     yield pair("Workloads", ", ".join(users) or "none")
     yield pair(
@@ -139,6 +161,7 @@ _COLUMNS: Final = (
     Column("USED", lambda volume, _: _used(volume)),
     Column("REPLICAS", lambda volume, _: ",".join(volume.status.attachments)),
     AGE_COLUMN,
+    Column("LOCATION", lambda volume, _: location(volume) or volume.status.disk, wide=True),
     Column("MESSAGE", lambda volume, _: volume.status.message or origin(volume), wide=True),
 )
 VOLUME: Final = replace(

@@ -21,15 +21,23 @@ class FakeVolumeDisk:
         self.volumes: dict[str, StoredVolume] = {}
         self.history: list[tuple[str, str]] = []
         self.failure = ""
+        self.unmounted: set[str] = set()  # directories, shares and disks
+        self._places: dict[str, str] = {}
+
+    def assign(self, volumes: Sequence[AssignedVolume]) -> None:
+        self._places = {each.uid: str(each.directory or each.share or each.disk) for each in volumes}
 
     async def scan(self) -> Sequence[StoredVolume]:
-        return [replace(v, size_bytes=thin_size(v.used_bytes)) if v.thin else v for v in self.volumes.values()]
+        found = (replace(v, size_bytes=thin_size(v.used_bytes)) if v.thin else v for v in self.volumes.values())
+        gone = {uid: f"{place} is not mounted" for uid, place in self._places.items() if place in self.unmounted}
+        return [replace(v, error=gone[v.uid], absent=True) if v.uid in gone else v for v in found]
 
     async def create(self, volume: AssignedVolume) -> None:
         self._enter()
         if volume.uid not in self.volumes:
+            external = bool(volume.directory or volume.share)
             self.volumes[volume.uid] = StoredVolume(
-                volume.uid, volume.namespace, volume.name, volume.size_bytes, thin=volume.thin
+                volume.uid, volume.namespace, volume.name, volume.size_bytes, thin=volume.thin, external=external
             )
             self.history.append(("create", volume.uid))
 

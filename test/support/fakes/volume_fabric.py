@@ -85,7 +85,8 @@ class VolumeFabric(Fabric):
             if action is Action.DELETE:
                 del disk[uid]
             elif action is not None:
-                stored = disk.get(uid, StoredVolume(uid, volume.namespace, volume.name))
+                external = bool(volume.directory or volume.share)
+                stored = disk.get(uid, StoredVolume(uid, volume.namespace, volume.name, external=external))
                 stored = replace(stored, size_bytes=volume.size_bytes, thin=volume.thin)
                 disk[uid] = replace(stored, epoch=max(stored.epoch, volume.epoch))
             if uid in disk and disk[uid].thin:

@@ -90,6 +90,7 @@ class SandboxResources:
     shared: SharedNamespaces | None = None  # None: the container has its own IPC, host name and /dev/shm
     mounts: Mapping[str, Path] = field(default_factory=dict)  # by `mount_target`; replaces the volume's root
     pid_namespace: Path | None = None  # None: the container has its own processes
+    read_only: frozenset[str] = frozenset()  # the volumes that no mount may write, by name
 
 
 def build(
@@ -464,7 +465,7 @@ def _mounts(
         if why := volume_mount_problem(wanted.mount_path, is_host_path=wanted.name in of_host):
             raise InvalidArgument(f"the mount path {wanted.mount_path!r} {why}", reason="BadMountPath")
         source = provided.mounts.get(target) or provided.volumes[wanted.name]
-        mode = "ro" if wanted.read_only or wanted.name in given else "rw"
+        mode = "ro" if wanted.read_only or wanted.name in given | provided.read_only else "rw"
         devices = "dev" if privileged and wanted.name in of_host else "nodev"
         mounts.append(mount(target, "bind", "bind", "rprivate", "nosuid", devices, mode, source=str(source)))
     mounts += [

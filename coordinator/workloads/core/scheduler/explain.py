@@ -25,6 +25,7 @@ _WORDS: Final[Mapping[str, str]] = {
     "host_grant": "no host grant",
     "host_consent": "the owner has not agreed",
     "volume": "not the volume's node",
+    "volume_mounts": "cannot mount a directory or share",
     "volume_space": "too little lent disk space",
     "locality": "outside the required regions and zones",
     "runtime": "no suitable runtime",

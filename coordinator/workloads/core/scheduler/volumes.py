@@ -31,9 +31,10 @@ from cloudless.core.syntax.labels import APP
 from cloudless.core.syntax.quantity import format_bytes
 from cloudless.resources.volume.model import PersistentVolume
 
-PINNED: Final = "volume"  # this and the next two are filter names
+PINNED: Final = "volume"  # this and the next three are filter names
 SPACE: Final = "volume_space"
 RULES: Final = "volume_rules"
+MOUNTS: Final = "volume_mounts"
 # The filters that restrict the location of data, as opposed to a node's ability to run a workload.
 _RULES: Final = ("taints", "selector", "node_affinity", "locality")
 # Instability costs a node more than the score's whole range, and less than one violated preference of the spec.
@@ -70,6 +71,8 @@ def volume_needs(state: State, record: WorkloadRecord, ordinal: int | None) -> V
     space: tuple[Filter, ...] = (
         (Filter(SPACE, (FacetCheck(_NODE_ID, _space(state, demand)),)),) if demand.new_bytes else ()
     )
+    if demand.external:
+        space += (Filter(MOUNTS, (FacetCheck(_NODE_ID, lambda i: demand.mount_obstacle(state.nodes[i]) or None),)),)
     if demand.clones:
         space += (Filter(RULES, (FacetCheck(_NODE_ID, _clone_rules(state, record, ordinal)),)),)
     if demand.node_id:

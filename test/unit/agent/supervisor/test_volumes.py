@@ -146,3 +146,17 @@ async def test_no_replica_starts_from_the_beginning_of_an_import_to_its_end(node
         disk["v1"] = replace(disk["v1"], importing=False)
         await asyncio.sleep(30)
         assert node.runs() == ["a"]
+
+
+@story
+async def test_a_replica_stops_while_its_disk_is_away_and_starts_when_it_is_back(node: Node) -> None:
+    async with node.agent():
+        await node.give(replace(VOLUME, disk="/mnt/hdd"), writer("a", 1))
+        node.device.volume_disk.unmounted.add("/mnt/hdd")
+        await asyncio.sleep(30)
+        status = node.supervisor.reports.get("a").status
+        assert (status.reason, node.presence()) == ("VolumeUnavailable", [VolumePresence.FAILED])
+        assert "running" not in [each.state for each in status.containers]
+        node.device.volume_disk.unmounted.clear()
+        await asyncio.sleep(30)
+        assert [each.state for each in node.supervisor.reports.get("a").status.containers] == ["running"]

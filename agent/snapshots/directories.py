@@ -1,0 +1,242 @@
+"""The process that takes a snapshot of a directory or share, file by file.
+
+Its file system is not Cloudless's to freeze. So the snapshot is of no single moment, but each file in it is: a file
+that changes while it is read is read again. One that keeps changing, or cannot be read, keeps its earlier version or is
+left out, and the result says so.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import errno
+import json
+import os
+import stat
+import time
+from collections.abc import Iterator
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any, Final
+
+import msgspec
+
+from cloudless.agent.snapshots import process
+from cloudless.agent.snapshots.tree import CHANGED, Tree, data_ranges
+from cloudless.backups.repository.about import About
+from cloudless.backups.repository.manifest import Entry, Parents, Piece
+from cloudless.backups.repository.progress import Progress
+from cloudless.backups.repository.repository import Reference, Repository, SnapshotWriter
+from cloudless.backups.repository.retries import RetryingObjects
+from cloudless.errors import Corrupt, FailedPrecondition
+from cloudless.host.files import opened, write_private
+from cloudless.s3.endpoint import S3Location
+from cloudless.s3.versions import open_directory
+
+CACHE_FILE: Final = "directory-cache.json"
+READS_MAX: Final = 3
+_FORMAT: Final = 1
+_BLOCK_BYTES: Final = 4 * 2**20
+# A write within the same tick, or through a page that is still dirty, changes no time. Newer files are read again.
+_SETTLED_NS: Final = 60 * 10**9
+_NAMED_MAX: Final = 3
+
+
+@dataclass(frozen=True, slots=True)
+class _Version:
+    size: int
+    mtime_ns: int
+    ctime_ns: int  # 0: the times cannot prove that it is unchanged
+    pieces: list[Piece]
+
+
+class _Tree(Tree):
+    def __init__(self, top: int) -> None:
+        super().__init__(top)
+        self.denied: list[str] = []
+
+    def names(self, path: Parents) -> list[bytes]:
+        try:
+            return super().names(path)
+        except PermissionError:
+            self.denied.append(_shown(path))
+            return []
+
+    def status(self, parents: Parents, name: bytes) -> os.stat_result:
+        try:
+            return super().status(parents, name)
+        except PermissionError:
+            self.denied.append(_shown((*parents, name)))
+            raise
+
+
+def capture(
+    repository: Repository,
+    top: int,
+    work: Path,
+    *,
+    snapshot_id: int,
+    parent: Reference | None,
+    now_ns: int,
+    progress: Progress,
+    about: About | None = None,
+) -> Reference:
+    """`top`: a descriptor of the directory above `data`. `work`: a directory of this volume on the node's own disk.
+    Blocks. Raises CloudlessError, OSError."""
+    with contextlib.closing(SnapshotWriter(repository, snapshot_id)) as writer, contextlib.closing(_Tree(top)) as tree:
+        if parent is not None:
+            with contextlib.suppress(Corrupt):  # falls back to a full snapshot, without a parent
+                writer.build_on(parent, compact=True)
+        header = [_FORMAT, repository.chunk_id(b"")]
+        taking = _Capture(tree, writer, _load(work / CACHE_FILE, header), now_ns, progress)
+        entries = taking.entries()
+        if not entries or (taking.before and not taking.after):  # as when the server's own disk is not mounted
+            raise FailedPrecondition(
+                "it has no readable files any more, and an empty snapshot would displace the earlier ones",
+                reason="VolumeEmpty",
+                remedy="check that its disk is mounted; if it is meant to be empty, add any file",
+            )
+        progress.files = len(entries) - 1
+        progress.size_bytes = sum(piece.size for entry in entries for piece in entry.pieces)
+        amounts = {"files": progress.files, "size_bytes": progress.size_bytes}
+        snapshot = writer.finish(entries, {}, about and msgspec.structs.replace(about, **amounts))
+        rows = {path: [v.size, v.mtime_ns, v.ctime_ns, v.pieces] for path, v in taking.after.items()}
+        with contextlib.suppress(OSError):  # that only costs time
+            write_private(work / CACHE_FILE, json.dumps([header, rows], separators=(",", ":")).encode())
+        gaps = (("kept changing", taking.busy), ("could not be read", tree.denied))
+        progress.message = "; ".join(_gap(what, paths) for what, paths in gaps if paths)
+        return snapshot
+
+
+@dataclass(eq=False, repr=False)
+class _Capture:
+    tree: _Tree
+    writer: SnapshotWriter
+    before: dict[str, _Version]  # by path, because a share may number its files anew at each mount
+    now_ns: int
+    progress: Progress
+
+    def __post_init__(self) -> None:
+        self.after: dict[str, _Version] = {}
+        self.busy: list[str] = []
+
+    def entries(self) -> list[Entry]:
+        self.progress.begin("copying")
+        entries: list[Entry] = []
+        linked: dict[tuple[int, ...], int] = {}  # the index of each file's first entry
+        for parents, name, status in self.tree.walk(live=True):
+            mode, identity = status.st_mode, (status.st_dev, status.st_ino, status.st_size, status.st_mtime_ns)
+            self.progress.done_bytes += 1  # shows that the task has not stalled
+            if stat.S_ISBLK(mode) or stat.S_ISCHR(mode):
+                continue
+            entry = Entry(parents, name, mode, status.st_uid, status.st_gid, status.st_mtime_ns, status.st_atime_ns)
+            try:
+                if stat.S_ISREG(mode) and status.st_nlink > 1 and identity in linked:
+                    entry.link = linked[identity]
+                elif not self._fill(entry, status):
+                    continue
+            except OSError as error:
+                if error.errno not in CHANGED:
+                    raise
+                if not stat.S_ISDIR(mode):  # the entries below a directory need it
+                    continue
+            if status.st_nlink > 1:
+                linked.setdefault(identity, len(entries))
+            entries.append(entry)
+        return entries
+
+    def _fill(self, entry: Entry, status: os.stat_result) -> bool:
+        """Returns whether the entry belongs in the snapshot."""
+        try:
+            entry.xattrs = self.tree.xattrs(entry.parents, entry.name)
+        except OSError as error:
+            if error.errno not in (errno.ENOTSUP, errno.ENODATA, errno.EACCES, errno.EPERM):
+                raise
+        if stat.S_ISLNK(entry.mode):
+            entry.target = os.readlink(entry.name, dir_fd=self.tree.directory(entry.parents))
+        elif stat.S_ISREG(entry.mode):
+            if (version := self._version(entry, status)) is None:
+                return False
+            self.after[_shown((*entry.parents, entry.name))] = version
+            entry.size, entry.mtime_ns, entry.pieces = version.size, version.mtime_ns, version.pieces
+        return True
+
+    def _version(self, entry: Entry, status: os.stat_result) -> _Version | None:
+        path = _shown((*entry.parents, entry.name))
+        known = self.before.get(path)
+        if known is not None and not all(piece.id in self.writer.locations for piece in known.pieces):
+            known = None
+        if known is not None and (known.size, known.mtime_ns, known.ctime_ns) == _stamp(status):
+            return known
+        try:
+            for _ in range(READS_MAX):
+                if (version := self._read(entry)) is not None:
+                    return version
+        except (PermissionError, BlockingIOError):
+            self.tree.denied.append(path)
+        except OSError as error:
+            if error.errno not in (errno.EBUSY, errno.ETXTBSY):  # an SMB client has it open, and shares it with none
+                raise
+            self.busy.append(path)
+        else:
+            self.busy.append(path)
+        return known
+
+    def _read(self, entry: Entry) -> _Version | None:
+        """None if the file changed meanwhile."""
+        with self.tree.opened(entry.parents, entry.name) as file:
+            size, mtime_ns, ctime_ns = stamp = _stamp(os.fstat(file))
+            ranges = data_ranges(file, size)
+            pieces = [one for start, end in ranges for one in self.writer.add(self._blocks(file, start, end), start)]
+        with self.tree.opened(entry.parents, entry.name) as file:  # only opening it makes NFS ask its server
+            if _stamp(os.fstat(file)) != stamp:
+                return None
+        return _Version(size, mtime_ns, ctime_ns if ctime_ns + _SETTLED_NS < self.now_ns else 0, pieces)
+
+    def _blocks(self, file: int, start: int, end: int) -> Iterator[bytes]:
+        while start < end and (block := os.pread(file, min(_BLOCK_BYTES, end - start), start)):
+            start += len(block)
+            self.progress.done_bytes += len(block)
+            yield block
+
+
+def _stamp(status: os.stat_result) -> tuple[int, int, int]:
+    return status.st_size, status.st_mtime_ns, status.st_ctime_ns
+
+
+def _shown(path: Parents) -> str:
+    return os.fsdecode(b"/".join(path[1:])) or "."
+
+
+def _gap(what: str, paths: list[str]) -> str:
+    named = ", ".join(ascii(path[-80:]) for path in paths[:_NAMED_MAX]) + (", ..." if paths[_NAMED_MAX:] else "")
+    return f"{len(paths)} file(s) {what}, and are missing or of an earlier time: {named}"
+
+
+def _load(path: Path, header: list[Any]) -> dict[str, _Version]:
+    with contextlib.suppress(OSError, ValueError, TypeError, LookupError):
+        found, rows = json.loads(path.read_bytes())
+        if found == header:
+            return {key: _Version(r[0], r[1], r[2], [Piece(*one) for one in r[3]]) for key, r in rows.items()}
+    return {}
+
+
+def run(job: dict[str, Any], progress: Progress) -> None:
+    """Raises CloudlessError, OSError."""
+    data, taking = Path(job["data"]), job["task"]["capture"]
+    objects = RetryingObjects(open_directory(S3Location(**job["location"])), progress, reading=False)
+    # Its mount point exists only while it is mounted, and an open directory keeps its file system.
+    with opened(data.parent, os.O_DIRECTORY) as top, opened(data, os.O_DIRECTORY):
+        progress.root = capture(
+            Repository(objects, bytes.fromhex(job["key"])),
+            top,
+            Path(job["work"]),
+            snapshot_id=taking["snapshot_id"],
+            parent=Reference(**taking["parent"]) if taking["parent"] else None,
+            now_ns=time.time_ns(),
+            progress=progress,
+            about=msgspec.json.decode(job["about"], type=About) if job["about"] else None,
+        ).root
+
+
+if __name__ == "__main__":
+    process.main(run)
