@@ -163,7 +163,7 @@ def _failures_and_defaults() -> Iterator[tuple[str, c.Command]]:
     yield node, c.ReportVolumes("a", (replace(idle, presence=m.VolumePresence.FAILED, message="EIO", broken=True),))
     own = s.Volume("data", persistent=s.PersistentVolumeSource(per_replica=s.VolumeTemplate(protection="none")))
     yield "user/admin", replace(put := _db("redis:7"), spec=replace(put.spec, ordinals=s.Ordinals(), volumes=(own,)))
-    yield admin, LeaseVolumeRepository("shop", "2318dee9ae74c05a5e13bd5e2649110f", "a")
+    yield "user/admin", LeaseVolumeRepository("shop", "2318dee9ae74c05a5e13bd5e2649110f", "a")
 
 
 def _db(image: str) -> c.PutWorkload:
