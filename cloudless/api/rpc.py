@@ -270,6 +270,7 @@ ListSnapshotFiles: Paged[snapshot_files_pb2.ListSnapshotFilesRequest, snapshot_f
 ListSnapshotSchedules: Paged[snapshotschedule_pb2.ListSnapshotSchedulesRequest, snapshotschedule_pb2.ListSnapshotSchedulesResponse, snapshotschedule_pb2.SnapshotSchedule] = Paged("snapshotschedule_pb2", "SnapshotSchedule", "ListSnapshotSchedules", items="snapshotschedules")
 ListTaskInstances: Unary[airflow_pb2.ListTaskInstancesRequest, airflow_pb2.ListTaskInstancesResponse] = Unary("airflow_pb2", "Airflow", "ListTaskInstances")
 ListTokens: Paged[control_pb2.ListTokensRequest, control_pb2.ListTokensResponse, types_pb2.JoinToken] = Paged("control_pb2", "Token", "ListTokens", items="tokens")
+ListUnmanagedData: Unary[protection_pb2.ListUnmanagedDataRequest, protection_pb2.ListUnmanagedDataResponse] = Unary("protection_pb2", "Protection", "ListUnmanagedData")
 ListUploads: Unary[object_pb2.ListUploadsRequest, object_pb2.ListUploadsResponse] = Unary("object_pb2", "Object", "ListUploads")
 ListUsers: Unary[control_pb2.ListUsersRequest, control_pb2.ListUsersResponse] = Unary("control_pb2", "User", "ListUsers")
 ListVolumeSnapshots: Paged[volumesnapshot_pb2.ListVolumeSnapshotsRequest, volumesnapshot_pb2.ListVolumeSnapshotsResponse, volumesnapshot_pb2.VolumeSnapshot] = Paged("volumesnapshot_pb2", "VolumeSnapshot", "ListVolumeSnapshots", items="volumesnapshots")

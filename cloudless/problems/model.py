@@ -81,6 +81,9 @@ class Facts:
     channels: Any = None  # ListNotificationChannelsResponse
     alerts: Any = None  # GetAlertStatusResponse
     access: Any = None  # ListAccessDevicesResponse
+    protection: Any = None  # GetProtectionResponse
+    unmanaged: Any = None  # ListUnmanagedDataResponse
+    thorough: bool = False  # a user asked for a diagnosis, so new data without a copy counts too
 
 
 @dataclass(frozen=True, slots=True)
@@ -93,6 +96,7 @@ class Source:
     items: str = ""  # the repeated field of a paged response; empty: the response itself is the fact
     pages_max: int = 0  # 0: all
     only: str = ""  # a switch of the request that filters the list
+    namespaced: bool = False  # without `items`: its request names the namespaces too
 
     def request(self, request_class: Any, *, namespace: str | None, page_size: int, page_token: str) -> Any:
         """`namespace` None: every one that the caller may see."""
@@ -101,6 +105,8 @@ class Source:
             options = getattr(request, "options", request)
             options.namespace, options.all_namespaces = namespace or "", namespace is None
             options.page_size, options.page_token = page_size, page_token
+        elif self.namespaced:
+            request.namespace, request.all_namespaces = namespace or "", namespace is None
         return request
 
 
@@ -121,5 +127,7 @@ SOURCES: Final = (
     Source("channels", "NotificationChannel", "ListNotificationChannels"),
     Source("alerts", "Alert", "GetAlertStatus"),
     Source("access", "AccessDevice", "ListAccessDevices"),
+    Source("protection", "Protection", "GetProtection"),
+    Source("unmanaged", "Protection", "ListUnmanagedData", only="ask_nodes", namespaced=True),
     Source("storage", "Repair", "GetStorageStatus"),
 )

@@ -185,6 +185,12 @@ def apply(
         if keys := result.workloads:
             done = partial(waiting.print_available, app) if format == "table" else lambda _: None
             waiting.available(app, keys, timeout_ms=timeout_ms, done=done)
+        if format == "table" and any(
+            each.spec.volumes or COMPOSE_SERVICE in each.metadata.labels for each in read.manifests
+        ):
+            from cloudless.ctl.resources.volume.summary import note_protection
+
+            note_protection(app, set(keys))
         if services := {each.key for each in read.documents if COMPOSE_SERVICE in each.metadata.labels} & set(keys):
             image_volumes.warn_of_ephemeral(app, services)
         if ingresses := [(each.namespace, each.name) for each in outcomes if each.kind == "Ingress"]:

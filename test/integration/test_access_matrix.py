@@ -37,7 +37,7 @@ EXPECTED = {
         GetVolumeSnapshot ListVolumeSnapshots WatchVolumeSnapshots ListProblems
         GetApp ListApps WatchApps
         GetQuota ListQuotas WatchQuotas GetIngress ListIngresses WatchIngresses
-        GetSnapshotSchedule ListSnapshotSchedules WatchSnapshotSchedules GetBackupStatus
+        GetSnapshotSchedule ListSnapshotSchedules WatchSnapshotSchedules GetBackupStatus ListUnmanagedData
         GetHostGrant ListHostGrants WatchHostGrants GetUsageHistory
         GetBucket ListBuckets WatchBuckets ListBucketKeys ListS3Endpoints GetBucketHealth
         GetWorkflowRun ListWorkflowRuns WatchWorkflowRun ListWorkflowRunHistory GetWorkflowRunContext ListIncidents

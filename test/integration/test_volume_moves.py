@@ -272,7 +272,7 @@ def test_a_default_schedule_protects_a_volume_and_its_check_finds_damage(fabric:
             "Unprotected",
             1,
         )
-        assert "backup schedule @daily -n shop" in ctl("backup", "status")
+        assert "add `standby: {}` with `cloudlessctl edit volume files -n shop`" in ctl("backup", "status")
 
         objects.before = alter_new_packs
         to = ("--to", f"s3://{s3.BUCKET}/shop", "--endpoint", location.endpoint, "--secret", "s3")

@@ -26,7 +26,7 @@ _sym_db = _symbol_database.Default()
 from cloudless.api.v1 import spec_pb2 as cloudless_dot_api_dot_v1_dot_spec__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n!cloudless/api/v1/protection.proto\x12\x10\x63loudless.api.v1\x1a\x1b\x63loudless/api/v1/spec.proto\"\x16\n\x14GetProtectionRequest\"7\n\x15GetProtectionResponse\x12\x13\n\x06\x63opies\x18\x01 \x01(\x08H\x00\x88\x01\x01\x42\t\n\x07_copies\"-\n\x1bPutDefaultProtectionRequest\x12\x0e\n\x06\x63opies\x18\x01 \x01(\x08\"/\n\x1cPutDefaultProtectionResponse\x12\x0f\n\x07\x63hanged\x18\x01 \x01(\t\"r\n\x10\x46\x61\x62ricProtection\x12,\n\x08metadata\x18\x01 \x01(\x0b\x32\x1a.cloudless.api.v1.Metadata\x12\x10\n\x08revision\x18\x02 \x01(\x03\x12\x13\n\x06\x63opies\x18\x03 \x01(\x08H\x00\x88\x01\x01\x42\t\n\x07_copies\"&\n\x14SetDefaultProtection\x12\x0e\n\x06\x63opies\x18\x01 \x01(\x08\x32\xec\x01\n\x11ProtectionService\x12`\n\rGetProtection\x12&.cloudless.api.v1.GetProtectionRequest\x1a\'.cloudless.api.v1.GetProtectionResponse\x12u\n\x14PutDefaultProtection\x12-.cloudless.api.v1.PutDefaultProtectionRequest\x1a..cloudless.api.v1.PutDefaultProtectionResponseb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n!cloudless/api/v1/protection.proto\x12\x10\x63loudless.api.v1\x1a\x1b\x63loudless/api/v1/spec.proto\"\x16\n\x14GetProtectionRequest\"7\n\x15GetProtectionResponse\x12\x13\n\x06\x63opies\x18\x01 \x01(\x08H\x00\x88\x01\x01\x42\t\n\x07_copies\"-\n\x1bPutDefaultProtectionRequest\x12\x0e\n\x06\x63opies\x18\x01 \x01(\x08\"/\n\x1cPutDefaultProtectionResponse\x12\x0f\n\x07\x63hanged\x18\x01 \x01(\t\"X\n\x18ListUnmanagedDataRequest\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x16\n\x0e\x61ll_namespaces\x18\x02 \x01(\x08\x12\x11\n\task_nodes\x18\x03 \x01(\x08\"J\n\x19ListUnmanagedDataResponse\x12-\n\x04\x64\x61ta\x18\x01 \x03(\x0b\x32\x1f.cloudless.api.v1.UnmanagedData\"s\n\rUnmanagedData\x12\x0c\n\x04kind\x18\x01 \x01(\t\x12\x11\n\tnamespace\x18\x02 \x01(\t\x12\x10\n\x08workload\x18\x03 \x01(\t\x12\x0c\n\x04path\x18\x04 \x01(\t\x12\x0f\n\x07node_id\x18\x05 \x01(\t\x12\x10\n\x08since_ms\x18\x06 \x01(\x03\"r\n\x10\x46\x61\x62ricProtection\x12,\n\x08metadata\x18\x01 \x01(\x0b\x32\x1a.cloudless.api.v1.Metadata\x12\x10\n\x08revision\x18\x02 \x01(\x03\x12\x13\n\x06\x63opies\x18\x03 \x01(\x08H\x00\x88\x01\x01\x42\t\n\x07_copies\"&\n\x14SetDefaultProtection\x12\x0e\n\x06\x63opies\x18\x01 \x01(\x08\x32\xda\x02\n\x11ProtectionService\x12`\n\rGetProtection\x12&.cloudless.api.v1.GetProtectionRequest\x1a\'.cloudless.api.v1.GetProtectionResponse\x12u\n\x14PutDefaultProtection\x12-.cloudless.api.v1.PutDefaultProtectionRequest\x1a..cloudless.api.v1.PutDefaultProtectionResponse\x12l\n\x11ListUnmanagedData\x12*.cloudless.api.v1.ListUnmanagedDataRequest\x1a+.cloudless.api.v1.ListUnmanagedDataResponseb\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -41,10 +41,16 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_PUTDEFAULTPROTECTIONREQUEST']._serialized_end=210
   _globals['_PUTDEFAULTPROTECTIONRESPONSE']._serialized_start=212
   _globals['_PUTDEFAULTPROTECTIONRESPONSE']._serialized_end=259
-  _globals['_FABRICPROTECTION']._serialized_start=261
-  _globals['_FABRICPROTECTION']._serialized_end=375
-  _globals['_SETDEFAULTPROTECTION']._serialized_start=377
-  _globals['_SETDEFAULTPROTECTION']._serialized_end=415
-  _globals['_PROTECTIONSERVICE']._serialized_start=418
-  _globals['_PROTECTIONSERVICE']._serialized_end=654
+  _globals['_LISTUNMANAGEDDATAREQUEST']._serialized_start=261
+  _globals['_LISTUNMANAGEDDATAREQUEST']._serialized_end=349
+  _globals['_LISTUNMANAGEDDATARESPONSE']._serialized_start=351
+  _globals['_LISTUNMANAGEDDATARESPONSE']._serialized_end=425
+  _globals['_UNMANAGEDDATA']._serialized_start=427
+  _globals['_UNMANAGEDDATA']._serialized_end=542
+  _globals['_FABRICPROTECTION']._serialized_start=544
+  _globals['_FABRICPROTECTION']._serialized_end=658
+  _globals['_SETDEFAULTPROTECTION']._serialized_start=660
+  _globals['_SETDEFAULTPROTECTION']._serialized_end=698
+  _globals['_PROTECTIONSERVICE']._serialized_start=701
+  _globals['_PROTECTIONSERVICE']._serialized_end=1047
 # @@protoc_insertion_point(module_scope)

@@ -1,8 +1,9 @@
 # mypy: ignore-errors
 from cloudless.api.v1 import spec_pb2 as _spec_pb2
+from google.protobuf.internal import containers as _containers
 from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
-from collections.abc import Mapping as _Mapping
+from collections.abc import Iterable as _Iterable, Mapping as _Mapping
 from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
 
 DESCRIPTOR: _descriptor.FileDescriptor
@@ -28,6 +29,38 @@ class PutDefaultProtectionResponse(_message.Message):
     CHANGED_FIELD_NUMBER: _ClassVar[int]
     changed: str
     def __init__(self, changed: _Optional[str] = ...) -> None: ...
+
+class ListUnmanagedDataRequest(_message.Message):
+    __slots__ = ("namespace", "all_namespaces", "ask_nodes")
+    NAMESPACE_FIELD_NUMBER: _ClassVar[int]
+    ALL_NAMESPACES_FIELD_NUMBER: _ClassVar[int]
+    ASK_NODES_FIELD_NUMBER: _ClassVar[int]
+    namespace: str
+    all_namespaces: bool
+    ask_nodes: bool
+    def __init__(self, namespace: _Optional[str] = ..., all_namespaces: bool = ..., ask_nodes: bool = ...) -> None: ...
+
+class ListUnmanagedDataResponse(_message.Message):
+    __slots__ = ("data",)
+    DATA_FIELD_NUMBER: _ClassVar[int]
+    data: _containers.RepeatedCompositeFieldContainer[UnmanagedData]
+    def __init__(self, data: _Optional[_Iterable[_Union[UnmanagedData, _Mapping]]] = ...) -> None: ...
+
+class UnmanagedData(_message.Message):
+    __slots__ = ("kind", "namespace", "workload", "path", "node_id", "since_ms")
+    KIND_FIELD_NUMBER: _ClassVar[int]
+    NAMESPACE_FIELD_NUMBER: _ClassVar[int]
+    WORKLOAD_FIELD_NUMBER: _ClassVar[int]
+    PATH_FIELD_NUMBER: _ClassVar[int]
+    NODE_ID_FIELD_NUMBER: _ClassVar[int]
+    SINCE_MS_FIELD_NUMBER: _ClassVar[int]
+    kind: str
+    namespace: str
+    workload: str
+    path: str
+    node_id: str
+    since_ms: int
+    def __init__(self, kind: _Optional[str] = ..., namespace: _Optional[str] = ..., workload: _Optional[str] = ..., path: _Optional[str] = ..., node_id: _Optional[str] = ..., since_ms: _Optional[int] = ...) -> None: ...
 
 class FabricProtection(_message.Message):
     __slots__ = ("metadata", "revision", "copies")

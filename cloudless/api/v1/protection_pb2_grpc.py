@@ -45,6 +45,11 @@ class ProtectionServiceStub(object):
                 request_serializer=cloudless_dot_api_dot_v1_dot_protection__pb2.PutDefaultProtectionRequest.SerializeToString,
                 response_deserializer=cloudless_dot_api_dot_v1_dot_protection__pb2.PutDefaultProtectionResponse.FromString,
                 _registered_method=True)
+        self.ListUnmanagedData = channel.unary_unary(
+                '/cloudless.api.v1.ProtectionService/ListUnmanagedData',
+                request_serializer=cloudless_dot_api_dot_v1_dot_protection__pb2.ListUnmanagedDataRequest.SerializeToString,
+                response_deserializer=cloudless_dot_api_dot_v1_dot_protection__pb2.ListUnmanagedDataResponse.FromString,
+                _registered_method=True)
 
 
 class ProtectionServiceServicer(object):
@@ -63,6 +68,13 @@ class ProtectionServiceServicer(object):
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def ListUnmanagedData(self, request, context):
+        """Lists the data that workloads write outside volumes and buckets, in the namespaces that the caller may see.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
 
 def add_ProtectionServiceServicer_to_server(servicer, server):
     rpc_method_handlers = {
@@ -75,6 +87,11 @@ def add_ProtectionServiceServicer_to_server(servicer, server):
                     servicer.PutDefaultProtection,
                     request_deserializer=cloudless_dot_api_dot_v1_dot_protection__pb2.PutDefaultProtectionRequest.FromString,
                     response_serializer=cloudless_dot_api_dot_v1_dot_protection__pb2.PutDefaultProtectionResponse.SerializeToString,
+            ),
+            'ListUnmanagedData': grpc.unary_unary_rpc_method_handler(
+                    servicer.ListUnmanagedData,
+                    request_deserializer=cloudless_dot_api_dot_v1_dot_protection__pb2.ListUnmanagedDataRequest.FromString,
+                    response_serializer=cloudless_dot_api_dot_v1_dot_protection__pb2.ListUnmanagedDataResponse.SerializeToString,
             ),
     }
     generic_handler = grpc.method_handlers_generic_handler(
@@ -131,6 +148,33 @@ class ProtectionService(object):
             '/cloudless.api.v1.ProtectionService/PutDefaultProtection',
             cloudless_dot_api_dot_v1_dot_protection__pb2.PutDefaultProtectionRequest.SerializeToString,
             cloudless_dot_api_dot_v1_dot_protection__pb2.PutDefaultProtectionResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def ListUnmanagedData(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/cloudless.api.v1.ProtectionService/ListUnmanagedData',
+            cloudless_dot_api_dot_v1_dot_protection__pb2.ListUnmanagedDataRequest.SerializeToString,
+            cloudless_dot_api_dot_v1_dot_protection__pb2.ListUnmanagedDataResponse.FromString,
             options,
             channel_credentials,
             insecure,

@@ -387,7 +387,7 @@ class PruneVolumeRepository(_message.Message):
     def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ..., node_id: _Optional[str] = ...) -> None: ...
 
 class StartVolumeTransfer(_message.Message):
-    __slots__ = ("namespace", "volumes", "kind", "automatic", "from_node", "to_node", "snapshots", "wait_ms", "obstacle", "direct")
+    __slots__ = ("namespace", "volumes", "kind", "automatic", "from_node", "to_node", "snapshots", "wait_ms", "obstacle", "direct", "emptied")
     NAMESPACE_FIELD_NUMBER: _ClassVar[int]
     VOLUMES_FIELD_NUMBER: _ClassVar[int]
     KIND_FIELD_NUMBER: _ClassVar[int]
@@ -398,6 +398,7 @@ class StartVolumeTransfer(_message.Message):
     WAIT_MS_FIELD_NUMBER: _ClassVar[int]
     OBSTACLE_FIELD_NUMBER: _ClassVar[int]
     DIRECT_FIELD_NUMBER: _ClassVar[int]
+    EMPTIED_FIELD_NUMBER: _ClassVar[int]
     namespace: str
     volumes: _containers.RepeatedScalarFieldContainer[str]
     kind: _volume_pb2.TransferKind
@@ -408,7 +409,8 @@ class StartVolumeTransfer(_message.Message):
     wait_ms: int
     obstacle: str
     direct: bool
-    def __init__(self, namespace: _Optional[str] = ..., volumes: _Optional[_Iterable[str]] = ..., kind: _Optional[_Union[_volume_pb2.TransferKind, str]] = ..., automatic: bool = ..., from_node: _Optional[str] = ..., to_node: _Optional[str] = ..., snapshots: _Optional[_Iterable[str]] = ..., wait_ms: _Optional[int] = ..., obstacle: _Optional[str] = ..., direct: bool = ...) -> None: ...
+    emptied: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, namespace: _Optional[str] = ..., volumes: _Optional[_Iterable[str]] = ..., kind: _Optional[_Union[_volume_pb2.TransferKind, str]] = ..., automatic: bool = ..., from_node: _Optional[str] = ..., to_node: _Optional[str] = ..., snapshots: _Optional[_Iterable[str]] = ..., wait_ms: _Optional[int] = ..., obstacle: _Optional[str] = ..., direct: bool = ..., emptied: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class AdvanceVolumeTransfer(_message.Message):
     __slots__ = ("namespace", "name", "transfer_id", "phase", "step", "to_node", "message")

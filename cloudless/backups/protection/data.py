@@ -10,7 +10,10 @@ from cloudless.api.v1 import backup_status_pb2 as pb
 from cloudless.api.v1 import volume_pb2, volumesnapshot_pb2
 from cloudless.backups.protection.machines import Machines
 from cloudless.problems.model import Facts
+from cloudless.problems.rules.nodes import is_ready
+from cloudless.problems.unprotected import gap_of, unmanaged_step
 from cloudless.resources.bucket.snapshots import SCHEDULE
+from cloudless.resources.snapshotschedule.model import AWAITS_STANDBY, DEFAULT
 from cloudless.wording import counted, listed
 
 CONTROL_PLANE: Final = "control plane"
@@ -111,26 +114,39 @@ class ObjectStore:
 
 
 class Volume(Data):
-    def __init__(self, volume: Any, snapshots: Sequence[Any], store: ObjectStore) -> None:
+    def __init__(self, volume: Any, snapshots: Sequence[Any], store: ObjectStore, facts: Facts) -> None:
         """`snapshots`: those of any volume with its name."""
         status, self._store = volume.status, store
         self._is_lost, self._node = status.phase == volume_pb2.VOLUME_PHASE_LOST, status.node_id
         self._snapshots = sorted(_usable(volume, snapshots), key=lambda each: -each.status.started_at_ms)
-        self._standby = pb.DataCopy(
-            kind="standby", place=status.standby.node_id, current_at_ms=status.standby.synced_at_ms
-        )
+        is_heard = any(view.node.id == status.node_id and is_ready(view.node) for view in facts.nodes or ())
+        current_at_ms = facts.now_ms if status.standby.current and is_heard else status.standby.synced_at_ms
+        self._standby = pb.DataCopy(kind="standby", place=status.standby.node_id, current_at_ms=current_at_ms)
+        gap = gap_of(volume, alone=facts.nodes is not None and len(facts.nodes) == 1)
+        self._is_lost = self._is_lost or bool(status.failed_at_ms)
         newest = {_snapshot(each).place: _snapshot(each) for each in reversed(self._snapshots)}
         copies = [each for each in (self._standby, *newest.values()) if each.current_at_ms]
         copies.sort(key=lambda each: -each.current_at_ms)
         namespace, schedule = volume.metadata.namespace, status.snapshots.schedule or volume.spec.snapshots.schedule
         if self._is_lost:
             step = f"see `cloudlessctl describe volume {volume.metadata.name} -n {namespace}`"
-        elif self._snapshots:
+        elif gap is not None:
+            step = gap.next_step
+        elif copies:
             step = "take its snapshots off-site, or give it a standby on another machine"
-        elif schedule:
+        elif schedule and status.schedule != DEFAULT:
             step = f"see `cloudlessctl volume snapshots {volume.metadata.name} -n {namespace}`"
         else:
-            step = f"run `cloudlessctl backup schedule @daily -n {namespace}`"
+            step = "wait until its standby is filled"
+        schedule = (
+            ""
+            if status.snapshot_obstacle
+            else "@hourly"
+            if status.schedule == DEFAULT and schedule.endswith(" * * * *")
+            else schedule
+        )
+        paused = status.standby.node_id and status.snapshot_obstacle not in ("", AWAITS_STANDBY)
+        obstacle = f"it gets no default snapshots: {status.snapshot_obstacle}" if paused else ""
         last = max(snapshots, key=lambda each: each.status.finished_at_ms, default=None)
         failed = last is not None and last.status.phase == volumesnapshot_pb2.SNAPSHOT_PHASE_FAILED
         failure = f"its last snapshot failed: {last.status.message}" if last and failed else ""
@@ -138,12 +154,12 @@ class Volume(Data):
             kind="volume",
             namespace=namespace,
             name=volume.metadata.name,
-            location="lost" if self._is_lost else status.node_id,
+            location="failed" if status.failed_at_ms else "lost" if self._is_lost else status.node_id,
             size_bytes=status.used_bytes,
             copies=copies,
             schedule=schedule,
             checked_at_ms=0 if status.check.failure else status.check.finished_at_ms,
-            warning="; ".join(filter(None, (failure, status.check.failure, status.standby.message))),
+            warning="; ".join(filter(None, (failure, status.check.failure, status.standby.message, obstacle))),
             next_step=step,
         )
 
@@ -181,6 +197,23 @@ def _snapshot(snapshot: Any) -> Any:
     external = status.location != _IN_FABRIC
     place = status.location.rpartition("/")[0] if external else "object store"
     return pb.DataCopy(kind="snapshot", place=place, current_at_ms=status.started_at_ms, external=external)
+
+
+class Unmanaged(Data):
+    """A host path, or a directory of a container."""
+
+    def __init__(self, data: Any) -> None:
+        self._node = data.node_id
+        self.message = pb.ProtectedData(
+            kind=data.kind,
+            namespace=data.namespace,
+            name=f"{data.workload}:{data.path}",
+            location=data.node_id or "unknown",
+            next_step=unmanaged_step(data),
+        )
+
+    def loss(self, lost: Machines) -> Loss | None:
+        return Loss(cause="all of its files") if not self._node or self._node in lost.nodes else None
 
 
 class Bucket(Data):

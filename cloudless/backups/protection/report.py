@@ -8,7 +8,16 @@ from typing import Any, Final
 
 from cloudless.api.v1 import backup_status_pb2 as pb
 from cloudless.api.v1 import volume_pb2
-from cloudless.backups.protection.data import CONTROL_PLANE, Bucket, ControlPlane, Data, Loss, ObjectStore, Volume
+from cloudless.backups.protection.data import (
+    CONTROL_PLANE,
+    Bucket,
+    ControlPlane,
+    Data,
+    Loss,
+    ObjectStore,
+    Unmanaged,
+    Volume,
+)
 from cloudless.backups.protection.machines import Machines, machines_of, together
 from cloudless.core.storage.bucket_access import LOG_ARCHIVE
 from cloudless.problems.model import Facts
@@ -30,6 +39,8 @@ def backup_status(facts: Facts, visible: Callable[[str], bool] = lambda namespac
     on_node: dict[str, list[Data]] = defaultdict(list)
     for node_id, volume in _volumes(facts, store):
         on_node[node_id].append(volume)
+    for item in facts.unmanaged.data if facts.unmanaged is not None else ():
+        on_node[item.node_id].append(Unmanaged(item))
     data = [*shared, *(volume for each in on_node.values() for volume in each)]
     # A volume that is lost already counts against no machine.
     exposed = {id(each) for each in on_node[""] if not each.message.copies}
@@ -71,8 +82,8 @@ def _volumes(facts: Facts, store: ObjectStore) -> Iterator[tuple[str, Volume]]:
         if not (volume.deleting or status.copy_of or status.kept_from or status.phase in _EMPTY):
             base = by_name.get((namespace, status.fill.snapshot))  # of a clone
             snapshots = [*by_volume[namespace, volume.metadata.name], *([base] if base else [])]
-            node_id = "" if status.phase == volume_pb2.VOLUME_PHASE_LOST else status.node_id
-            yield node_id, Volume(volume, snapshots, store)
+            node_id = "" if status.phase == volume_pb2.VOLUME_PHASE_LOST or status.failed_at_ms else status.node_id
+            yield node_id, Volume(volume, snapshots, store, facts)
 
 
 def _losses(data: Iterable[Data], lost: Machines) -> list[tuple[Data, Loss]]:

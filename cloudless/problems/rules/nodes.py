@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from dataclasses import replace
 from typing import Any, Final
 
 from cloudless.api.v1 import types_pb2
@@ -10,6 +11,7 @@ from cloudless.findings import missed
 from cloudless.problems.model import Facts, Problem, Severity
 from cloudless.problems.rules.coordinators import MOVED_STEP
 from cloudless.problems.sleep import SLEEPS_LABEL, is_asleep
+from cloudless.problems.unprotected import volumes_with_snapshots
 from cloudless.wording import span
 
 SKEW_MS: Final = 2_000
@@ -30,8 +32,19 @@ def problems(facts: Facts) -> Iterator[Problem]:
             cause, step = f"{cause} since the coordinator's address changed", MOVED_STEP
         yield Problem(Severity.CRITICAL, "nodes", "", "NoneReady", cause, step)
     window_ms = max((status.node_readmission_window_ms for status in facts.coordinators), default=0)
+    with_snapshots = volumes_with_snapshots(facts)
+    with_copies = {
+        each.status.node_id
+        for each in facts.volumes
+        if each.status.standby.synced_at_ms or (each.metadata.namespace, each.metadata.name) in with_snapshots
+    }
     for view in facts.nodes:
-        yield from _of_node(view, now_ms=facts.now_ms, window_ms=window_ms, left_behind=view.node.id in left)
+        name = view.node.id
+        for each in _of_node(view, now_ms=facts.now_ms, window_ms=window_ms, left_behind=name in left):
+            # A notification has only this step for everything that the node's absence affects.
+            failover = f"; if it is gone, its apps continue elsewhere with: cloudlessctl volume failover --node {name}"
+            is_needed = each.reason == "NotReady" and name in with_copies
+            yield replace(each, next_step=each.next_step + failover) if is_needed else each
 
 
 def is_ready(node: Any) -> bool:
@@ -66,7 +79,10 @@ def _of_node(view: Any, *, now_ms: int, window_ms: int, left_behind: bool) -> It
         yield Problem(Severity.WARNING, "node", name, "ClockSkew", cause, step)
     if connected and view.usage.pressure:
         step = f"check resource usage: cloudlessctl top nodes, cloudlessctl describe node {name}"
-        yield Problem(Severity.WARNING, "node", name, "Pressure", f"is low on {', '.join(view.usage.pressure)}", step)
+        cause = ": ".join(filter(None, (f"is low on {', '.join(view.usage.pressure)}", view.usage.pressure_detail)))
+        is_full = "disk" in view.usage.pressure  # every write on the node may fail soon, and no eviction may help
+        step = f"free disk space on it, or `cloudlessctl drain {name}`; {step}" if is_full else step
+        yield Problem(Severity.CRITICAL if is_full else Severity.WARNING, "node", name, "Pressure", cause, step)
     if connected and (failing := [each for each in ("loki", "otlp") if each in view.usage.failing_log_pushes]):
         settings = " and ".join(f"log_shipping.{each}_url" for each in failing)
         cause = f"cannot push logs to {settings}; the oldest lines are dropped once its buffer is full"

@@ -9,11 +9,10 @@ from typing import Any, Final
 from cloudless.api.v1 import volume_pb2, volumesnapshot_pb2
 from cloudless.problems.model import Facts, Problem, Severity
 from cloudless.resources.bucket.snapshots import BucketSnapshotPolicy, next_due_ms
-from cloudless.resources.snapshotschedule.model import EXEMPT
+from cloudless.resources.snapshotschedule.model import DEFAULT
 from cloudless.resources.volume.standby import INTERVAL_MS
-from cloudless.wording import counted, listed, span
+from cloudless.wording import span
 
-UNPROTECTED_AFTER_MS: Final = 24 * 3_600_000  # a volume of a short experiment needs no copy
 OVERDUE_MS: Final = 3_600_000
 STANDBY_LAG_MS: Final = 15 * 60_000  # beyond its interval
 
@@ -24,7 +23,6 @@ def problems(facts: Facts) -> Iterator[Problem]:
     taken: dict[tuple[str, str], list[Any]] = defaultdict(list)
     for snapshot in facts.snapshots:
         taken[snapshot.metadata.namespace, snapshot.spec.volume].append(snapshot.status)
-    unprotected: dict[str, list[str]] = defaultdict(list)
     for volume in facts.volumes:
         namespace, name = volume.metadata.namespace, volume.metadata.name
         if volume.deleting or volume.status.copy_of or volume.status.phase != volume_pb2.VOLUME_PHASE_READY:
@@ -32,13 +30,6 @@ def problems(facts: Facts) -> Iterator[Problem]:
         policy = volume.status.snapshots if volume.status.schedule else volume.spec.snapshots
         for severity, reason, cause, step in _of_volume(volume, policy, taken[namespace, name], facts.now_ms):
             yield Problem(severity, "volume", name, reason, cause, step, namespace)
-        covered = policy.schedule or volume.spec.HasField("standby") or volume.metadata.labels.get(EXEMPT) == "true"
-        if not covered and 0 < volume.created_at_ms < facts.now_ms - UNPROTECTED_AFTER_MS:
-            unprotected[namespace].append(name)
-    for namespace, names in unprotected.items():
-        cause = f"no snapshot schedule or standby protects {counted(len(names), 'volume')}: {listed(names, 5)}"
-        step = f"run `cloudlessctl backup schedule @daily -n {namespace}`, or label a disposable one {EXEMPT}=true"
-        yield Problem(Severity.WARNING, "backup", "", "VolumesUnprotected", cause, step, namespace)
     for bucket in facts.buckets:
         for severity, reason, cause, step in _of_bucket(bucket, facts.now_ms):
             yield Problem(severity, "bucket", bucket.metadata.name, reason, cause, step, bucket.metadata.namespace)
@@ -53,7 +44,7 @@ def _of_volume(volume: Any, policy: Any, snapshots: list[Any], now_ms: int) -> I
     elif status.check.failure and policy.schedule:
         yield Severity.WARNING, "CheckFailed", status.check.failure, "fix the cause; the check is retried every hour"
     # A snapshot that was skipped for a quota or a limit leaves no record.
-    if (due_ms := status.scheduled_until_ms) and policy.schedule:
+    if (due_ms := status.scheduled_until_ms) and policy.schedule and status.schedule != DEFAULT:
         skipped = not any(not each.id or each.started_at_ms >= due_ms - OVERDUE_MS for each in snapshots)
         ready = [each.started_at_ms for each in snapshots if each.phase == volumesnapshot_pb2.SNAPSHOT_PHASE_READY]
         if skipped:
@@ -61,7 +52,10 @@ def _of_volume(volume: Any, policy: Any, snapshots: list[Any], now_ms: int) -> I
             step = f"look for a quota or a limit in `cloudlessctl events -n {volume.metadata.namespace}`"
             yield Severity.WARNING, "SnapshotSkipped", cause, step
     standby, allowed_ms = status.standby, (volume.spec.standby.interval_ms or INTERVAL_MS) + STANDBY_LAG_MS
-    if volume.spec.HasField("standby") and now_ms - (standby.synced_at_ms or volume.updated_at_ms) > allowed_ms:
+    is_wanted = volume.spec.HasField("standby") or (standby.by_default and standby.node_id)
+    # The first copy of a default standby may take as long as it needs.
+    is_fine = standby.current or (standby.by_default and not standby.synced_at_ms and not standby.message)
+    if is_wanted and not is_fine and now_ms - (standby.synced_at_ms or volume.updated_at_ms) > allowed_ms:
         cause = f"its standby is {span(now_ms - standby.synced_at_ms)} behind"
         cause = cause if standby.synced_at_ms else "it has no usable standby"
         yield Severity.WARNING, "StandbyBehind", ": ".join(filter(None, (cause, standby.message))), describe

@@ -8,6 +8,7 @@ from typing import Any, Final
 
 from cloudless.api.v1 import volumesnapshot_pb2 as pb
 from cloudless.problems.model import Facts, Problem, Severity
+from cloudless.resources.snapshotschedule.model import is_default
 from cloudless.wording import span
 
 PENDING_MS_MAX: Final = 15 * 60_000
@@ -28,7 +29,8 @@ def problems(facts: Facts) -> Iterator[Problem]:
         step = f"see `cloudlessctl describe volume {volume} -n {namespace}`"
         if failed:
             cause = f"snapshot {failed[-1].metadata.name} failed: {failed[-1].status.message}; {left}"
-            yield Problem(Severity.ERROR, "volume", volume, "SnapshotFailed", cause, step, namespace)
+            severity = Severity.WARNING if is_default(failed[-1]) else Severity.ERROR
+            yield Problem(severity, "volume", volume, "SnapshotFailed", cause, step, namespace)
         capturing = any(each.status.phase == pb.SNAPSHOT_PHASE_CAPTURING for each in taken)
         if pending and not capturing and (waits_ms := facts.now_ms - pending[0].created_at_ms) > PENDING_MS_MAX:
             cause = f"snapshot {pending[0].metadata.name} has waited {span(waits_ms)}: {pending[0].status.message}"

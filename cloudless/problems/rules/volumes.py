@@ -8,6 +8,7 @@ from typing import Any, Final
 from cloudless.api.v1 import volume_pb2 as pb
 from cloudless.problems.model import Facts, Problem, Severity
 from cloudless.problems.rules.nodes import is_ready, state_of
+from cloudless.problems.unprotected import volumes_with_snapshots
 from cloudless.resources.volume.model import FULL_SHARE as FULL_SHARE
 from cloudless.resources.volume.model import full_percent
 
@@ -18,6 +19,7 @@ FAILURE_SHOWN_MS: Final = 24 * 3_600_000
 def problems(facts: Facts) -> Iterator[Problem]:
     absent = {view.node.id: state_of(view.node) for view in facts.nodes or () if not is_ready(view.node)}
     by_name = {(each.metadata.namespace, each.metadata.name): each.status for each in facts.volumes}
+    with_snapshots = volumes_with_snapshots(facts)
     for volume in facts.volumes:
         if volume.deleting or volume.status.copy_of:
             continue
@@ -30,17 +32,26 @@ def problems(facts: Facts) -> Iterator[Problem]:
             )
             step = f"to read it, apply it with spec.node: {volume.status.node_id}; see {describe}"
             yield Problem(Severity.WARNING, "volume", name, "CopyFound", cause, step, namespace)
-        for severity, reason, cause, step in _of_volume(volume.status, absent, describe, facts.now_ms):
+        has_copy = volume.status.standby.synced_at_ms or (namespace, name) in with_snapshots
+        failover = f"`cloudlessctl volume failover {name} -n {namespace}`" if has_copy else ""
+        for severity, reason, cause, step in _of_volume(volume.status, absent, describe, failover, facts.now_ms):
             yield Problem(severity, "volume", name, reason, cause, step, namespace)
 
 
 def _of_volume(
-    status: Any, absent: Mapping[str, str], describe: str, now_ms: int
+    status: Any, absent: Mapping[str, str], describe: str, failover: str, now_ms: int
 ) -> Iterator[tuple[Severity, str, str, str]]:
+    """`failover` is empty for a volume without a copy."""
     if status.phase == pb.VOLUME_PHASE_LOST:
         severity = Severity.WARNING if status.kept_from else Severity.CRITICAL
         cause = status.message or "its node no longer has it"
-        yield severity, "Lost", cause, f"look for a copy or a snapshot to recover it from: {describe}"
+        step = f"look for a copy or a snapshot to recover it from: {describe}"
+        yield severity, "Lost", cause, f"to continue from its copy, run {failover}" if failover else step
+        return
+    if status.failed_at_ms and status.phase == pb.VOLUME_PHASE_READY:
+        step = f"to continue from its copy, run {failover}" if failover else f"it has no copy; see {describe}"
+        step += f"; check the disk and the kernel log of {status.node_id}"
+        yield Severity.CRITICAL, "Failed", f"has failed on {status.node_id}: {status.message}", step
         return
     if status.phase == pb.VOLUME_PHASE_UNCLAIMED and not status.kept_from:
         cause = f"node {status.node_id} has data that no volume claims"
@@ -54,12 +65,10 @@ def _of_volume(
         return  # nothing uses it
     if status.node_id in absent:
         cause = f"its node {status.node_id} is {absent[status.node_id]}"
-        yield (
-            Severity.WARNING,
-            "NodeAbsent",
-            cause,
-            "bring the node back; `cloudlessctl volume failover` needs a standby or a snapshot",
+        step = (
+            f"bring the node back; if it is gone, run {failover}" if failover else "bring the node back: it has no copy"
         )
+        yield Severity.WARNING, "NodeAbsent", cause, step
     if percent := full_percent(status):
         yield Severity.WARNING, "NearlyFull", f"is {percent}% full", "raise its size, or delete files"
     transfer = status.transfer

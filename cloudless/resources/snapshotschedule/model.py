@@ -13,6 +13,7 @@ from cloudless.resources.volume.policy import SnapshotPolicy, policy_violations
 
 TAKEN_BY: Final = "cloudless.dev/snapshot-schedule"  # label of a snapshot: the schedule that took it
 DEFAULT: Final = "fabric.default"  # stands for the fabric's default protection; no schedule can have this name
+AWAITS_STANDBY: Final = "they begin when it has a standby"  # a volume's `snapshot_obstacle`
 DEFAULT_RECENT: Final = 3  # default snapshots that are kept of the last hours
 DEFAULT_DAYS: Final = 4  # of which the first one is kept too
 EXEMPT: Final = "cloudless.dev/skip-snapshots"  # label of a volume: with `true`, no SnapshotSchedule applies to it

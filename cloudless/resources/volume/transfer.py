@@ -85,3 +85,4 @@ class VolumeTransfer:
     message: str = ""  # what it waits for, or why it failed
     progress: TaskProgress | None = None  # of the present capture or restore; computed when read
     direct: Annotated[bool, Since(17)] = False  # without a snapshot: from node to node, or to the standby
+    emptied: Annotated[tuple[str, ...], Since(18)] = ()  # volumes without protection that a failover starts empty

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from dataclasses import replace
 from typing import Any, Final
 
 import structlog
@@ -21,6 +22,9 @@ from cloudless.problems.model import SOURCES, Facts
 _READ_S_MAX: Final = 60.0  # a list that hangs, as on a stalled disk, must not hold back the other problems
 _VIEWER: Final = Principal(USER, "", "", 0, bindings=(RoleBinding(Role.VIEWER, EVERYWHERE),), actor="system/alerts")
 
+# It looks every few seconds, which is too often to ask the nodes.
+_SOURCES: Final = [replace(each, only="") if each.only == "ask_nodes" else each for each in SOURCES]
+
 log = structlog.get_logger(__name__)
 
 
@@ -32,7 +36,7 @@ class Observer(FactReader):
         enter(Call("alerts", None, False, False, {}, principal=_VIEWER))
         coordinators = await self.statuses(None)
         found: dict[str, Any] = {}
-        for source in SOURCES:
+        for source in _SOURCES:
             try:
                 async with asyncio.timeout(_READ_S_MAX):
                     found[source.field] = await self._read(source, None, None)

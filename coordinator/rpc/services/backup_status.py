@@ -15,7 +15,8 @@ from cloudless.coordinator.rpc.services.problems import FactReader
 from cloudless.core.model import Role
 from cloudless.problems.model import SOURCES
 
-_SOURCES: Final = [each for each in SOURCES if each.field in ("nodes", "volumes", "snapshots", "buckets", "storage")]
+_FIELDS: Final = ("nodes", "volumes", "snapshots", "buckets", "storage", "unmanaged")
+_SOURCES: Final = [each for each in SOURCES if each.field in _FIELDS]
 
 
 class BackupStatus(FactReader):

@@ -33,7 +33,7 @@ async def forecast_stakes(
     backend: Backend, before: State, forecast: DryRunResult, *, away: Collection[str]
 ) -> list[Stake]:
     ended = await asyncio.to_thread(at_stake.ended, before, forecast.after or before)
-    return await asyncio.to_thread(_listed, before, forecast, await _reports(backend, before, ended), away)
+    return await asyncio.to_thread(_listed, before, forecast, await node_reports(backend, before, ended), away)
 
 
 async def stakes_of(backend: Backend, command: Any) -> list[Stake]:
@@ -44,7 +44,7 @@ async def stakes_of(backend: Backend, command: Any) -> list[Stake]:
     exposed = [replica for replica in _exposed(state, command) if at_stake.has_started(replica)]
     if not exposed and not away:
         return []
-    reports = await _reports(backend, state, exposed)
+    reports = await node_reports(backend, state, exposed)
     protected = any(each.protected for each in at_stake.erased_with(state, exposed, reports))
     if not protected and not any(map(reports.sole_chunks.get, away)):
         return []
@@ -100,7 +100,7 @@ def _listed(before: State, forecast: DryRunResult, reports: NodeReports, away: C
     return at_stake.at_stake(before, forecast.after or before, reports, concerned=concerned, away=away)
 
 
-async def _reports(backend: Backend, state: State, replicas: Sequence[Replica]) -> NodeReports:
+async def node_reports(backend: Backend, state: State, replicas: Sequence[Replica]) -> NodeReports:
     able = (
         replica
         for replica in replicas

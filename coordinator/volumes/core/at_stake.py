@@ -104,7 +104,7 @@ def erased_with(state: State, replicas: Iterable[Replica], reports: NodeReports)
         found = [("ephemeral", path, is_compose) for path in _ephemeral_paths(spec)]
         if replica.id in reports.image_volumes:
             found += [("image", path, spec.type not in RUN_TYPES) for path in reports.image_volumes[replica.id]]
-        elif replica.status.runtime in IMAGE_RUNTIMES and not _has_no_image_volumes(state, replica, spec):
+        elif replica.status.runtime in IMAGE_RUNTIMES and not has_no_image_volumes(state, replica, spec):
             found.append(("image", "", is_compose))
         for kind, path, lasting in found:
             protected = lasting and (replica.id, path) not in reports.unwritten
@@ -118,7 +118,7 @@ def _ephemeral_paths(spec: WorkloadSpec) -> list[str]:
     return sorted({mount.name: mount.mount_path for mount in reversed(mounts) if mount.name in on_disk}.values())
 
 
-def _has_no_image_volumes(state: State, replica: Replica, spec: WorkloadSpec) -> bool:
+def has_no_image_volumes(state: State, replica: Replica, spec: WorkloadSpec) -> bool:
     """Its agent starts no container before each VOLUME has a persistent volume."""
     return image_volumes.keeps(spec) and state.nodes[replica.node_id].device.spec_schema >= image_volumes.SCHEMA
 

@@ -5,16 +5,17 @@ from __future__ import annotations
 from typing import Any, Final
 
 from cloudless.api.v1 import protection_pb2 as pb
-from cloudless.coordinator.rpc.access import ANY_USER, CLUSTER_ADMIN
-from cloudless.coordinator.rpc.backend import BaseHandlers
+from cloudless.coordinator.rpc.access import ANY_USER, CLUSTER_ADMIN, in_filter, view_visible
 from cloudless.coordinator.rpc.method import READ, WRITE, Method, Servicer
 from cloudless.coordinator.volumes.core.protection import protection_of
 from cloudless.coordinator.volumes.protection.state import SetDefaultProtection
+from cloudless.coordinator.volumes.protection.unmanaged_api import UnmanagedData
 
 
-class Protection(BaseHandlers):
+class Protection(UnmanagedData):
     async def GetProtection(self, request: pb.GetProtectionRequest, context: Any) -> pb.GetProtectionResponse:
-        return pb.GetProtectionResponse(copies=protection_of(self._backend.state).copies)
+        copies = protection_of(self._backend.state).copies
+        return pb.GetProtectionResponse() if copies is None else pb.GetProtectionResponse(copies=copies)
 
     async def PutDefaultProtection(
         self, request: pb.PutDefaultProtectionRequest, context: Any
@@ -29,6 +30,7 @@ SERVICERS: Final = (
         Protection,
         (
             Method("GetProtection", ANY_USER, READ, "GET /v1/protection"),
+            Method("ListUnmanagedData", view_visible(in_filter), READ, "GET /v1/unmanaged-data"),
             Method("PutDefaultProtection", CLUSTER_ADMIN, WRITE, "PUT /v1/protection/defaults"),
         ),
     ),

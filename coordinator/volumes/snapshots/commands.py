@@ -84,6 +84,7 @@ class StartVolumeTransfer(Command):
     wait_ms: int = 0  # before a failover begins
     obstacle: str = ""  # not empty: it is impossible, and this is recorded as the cause
     direct: Annotated[bool, Since(17)] = False  # from node to node, or to the standby where no snapshot is named
+    emptied: Annotated[tuple[str, ...], Since(18)] = ()
 
 
 class TransferStep(StrEnum):

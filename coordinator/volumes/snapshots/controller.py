@@ -23,6 +23,8 @@ from cloudless.coordinator.volumes.core.transfers import has_transfer
 from cloudless.coordinator.volumes.snapshots.plan_snapshots import plan_repository, plan_snapshots
 from cloudless.coordinator.volumes.snapshots.plan_standbys import plan_standbys
 from cloudless.coordinator.volumes.snapshots.plan_transfers import plan_transfers
+from cloudless.coordinator.volumes.snapshots.rules import transfer_of
+from cloudless.coordinator.volumes.snapshots.starts import has_failed_over
 from cloudless.coordinator.workloads.core.reconcile import Plan
 from cloudless.coordinator.workloads.core.reconcile.replica_groups import Deadlines
 from cloudless.core.remembered import remembered
@@ -100,6 +102,10 @@ def _of_volume(state: State, key: Key) -> Iterator[Subject]:
     yield _TRANSFERS, *key
     volume = state.table(PersistentVolume).get(key)
     yield _STANDBYS, key[0], (volume and volume.status.copy_of) or key[1]
+    if (
+        volume is not None and has_failed_over(volume) and state.is_ready(transfer_of(volume).from_node)
+    ):  # its companions follow it
+        yield from ((_TRANSFERS, *TABLE.key(each)) for each in volumes_on(state, transfer_of(volume).from_node))
     if volume is not None and is_standby(volume):  # default snapshots wait for it
         yield _SNAPSHOTS, key[0], volume.status.copy_of
 

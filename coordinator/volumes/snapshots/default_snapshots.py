@@ -20,12 +20,11 @@ from cloudless.coordinator.workloads.core.reconcile.replica_groups import Deadli
 from cloudless.coordinator.workloads.core.scheduler.volumes import broken_rule
 from cloudless.core.remembered import remembered
 from cloudless.core.storage.chunk_placement import Holder, write_quorum
-from cloudless.resources.snapshotschedule.model import DEFAULT_DAYS, is_default
+from cloudless.resources.snapshotschedule.model import AWAITS_STANDBY, DEFAULT_DAYS, is_default
 from cloudless.resources.volume.model import PersistentVolume
 from cloudless.resources.volumesnapshot.model import SnapshotPhase, VolumeRepository, VolumeSnapshot
 
 RECHECK_MS: Final = 60_000  # of the holders, whose changes do not mark the volume
-NO_STANDBY: Final = "they begin when it has a standby"
 _DAY_MS: Final = 86_400_000
 _COPIES: Final = 3  # of a chunk
 # Shares of a holder's capacity: below which snapshots are taken, and from which the older ones and then all give way.
@@ -38,7 +37,7 @@ def obstacle(state: State, volume: PersistentVolume) -> str:
 
     The standby shows that the data may leave its node. Any holder can get chunks, so all must be permitted."""
     if latest_standby(state, volume) is None:
-        return NO_STANDBY
+        return AWAITS_STANDBY
     if len(state.table(VolumeSnapshot)) >= SNAPSHOTS_MAX // 2:
         return f"the fabric has half of its limit of {SNAPSHOTS_MAX} snapshots"
     namespace, members = volume.metadata.namespace, _members(state)

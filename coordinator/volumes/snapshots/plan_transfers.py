@@ -108,7 +108,11 @@ def _command(volume: PersistentVolume, step: TransferStep, message: str = "", to
 def _idle(state: State, volume: PersistentVolume, deadlines: Deadlines) -> Iterator[Command]:
     kind, last = _wanted(state, volume), volume.status.transfer
     if kind is None:
-        if last is not None and last.failures and _needs_no_transfer(state, volume):
+        if is_available(state, volume) and not volume.deleting and (to_node := starts.failed_over_to(state, volume)):
+            members = starts.group_of(state, volume)  # the first plans for all, so that they get one entry
+            if members[0].metadata == volume.metadata and not any(map(has_transfer, members)):
+                yield starts.move(state, volume, to_node=to_node)
+        elif last is not None and last.failures and _needs_no_transfer(state, volume):
             yield _command(volume, TransferStep.RESET)
         return
     failures = failures_of(volume, kind)

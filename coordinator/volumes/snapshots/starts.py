@@ -3,26 +3,36 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from typing import Final
 
+from cloudless.coordinator.core.persistent import Map
 from cloudless.coordinator.core.state import State
+from cloudless.coordinator.core.table import Key
 from cloudless.coordinator.core.versions import schema_of_all
-from cloudless.coordinator.volumes.core.inventory import is_available, takes_snapshots
+from cloudless.coordinator.volumes.core.inventory import grouped, is_available, takes_snapshots
 from cloudless.coordinator.volumes.core.protection import wants_standby
 from cloudless.coordinator.volumes.core.snapshots import latest_snapshot
 from cloudless.coordinator.volumes.core.standbys import is_current, latest_standby, standbys_of, sync_of, takes_sync
-from cloudless.coordinator.volumes.core.table import STANDBY_SCHEMA
+from cloudless.coordinator.volumes.core.table import STANDBY_SCHEMA, TABLE
 from cloudless.coordinator.volumes.core.transfers import lease_ms
 from cloudless.coordinator.volumes.snapshots import rules
 from cloudless.coordinator.volumes.snapshots.commands import StartVolumeTransfer
 from cloudless.coordinator.volumes.snapshots.mounts import companions
-from cloudless.coordinator.volumes.snapshots.rules import FAILOVER, MOVE, RESTORE, Members
+from cloudless.coordinator.volumes.snapshots.rules import FAILOVER, MOVE, RESTORE, Members, transfer_of
 from cloudless.coordinator.volumes.snapshots.targets import Target, TargetRequirements, choose
 from cloudless.core.model import NodeState
+from cloudless.core.remembered import remembered
 from cloudless.core.replacing import replace
-from cloudless.resources.volume.model import STAY, PersistentVolume, VolumePhase, external_location, is_external
-from cloudless.resources.volume.transfer import TransferKind
+from cloudless.resources.volume.model import (
+    NO_PROTECTION,
+    STAY,
+    PersistentVolume,
+    VolumePhase,
+    external_location,
+    is_external,
+)
+from cloudless.resources.volume.transfer import TransferKind, TransferPhase
 
 _STOP_MARGIN_MS: Final = 5_000  # beyond the lease and the grace period
 _NEWER_MS: Final = 120_000  # a snapshot must be downloaded, so it wins only if it is this much newer than the standby
@@ -94,6 +104,8 @@ def failover(
         if each.metadata == volume.metadata
         or (each.status.phase in (VolumePhase.READY, VolumePhase.LOST) and not is_available(state, each))
     ]
+    emptied = [each for each in members if each.metadata != volume.metadata and is_disposable(state, each)]
+    members = [each for each in members if each not in emptied]
     names, nodes, why = [], set(), ""
     if automatic and (fixed := [each for each in group_of(state, volume) if is_external(each.spec)]):
         why = f"its replicas could not start elsewhere without volume {fixed[0].metadata.name}"
@@ -118,7 +130,14 @@ def failover(
     elif (node := state.nodes.get(volume.status.node_id)) is not None and node.state is not NodeState.READY:
         wait_ms -= max(0, now_ms - node.state_since_ms)
     command = _start(members, FAILOVER, automatic=automatic, to_node=min(nodes, default=to_node))
+    command = replace(command, emptied=tuple(each.metadata.name for each in emptied))
     return replace(command, snapshots=tuple(names), wait_ms=max(0, wait_ms), direct=bool(nodes))
+
+
+def is_disposable(state: State, volume: PersistentVolume) -> bool:
+    """Whether it opted out of copies and has none, so that it must not hold back the failover of its companions."""
+    is_free = volume.spec.protection == NO_PROTECTION and not (volume.spec.node or volume.spec.source)
+    return is_free and not is_external(volume.spec) and not any(failover_source(state, volume))
 
 
 def failover_source(state: State, volume: PersistentVolume, to_node: str = "") -> tuple[str, str]:
@@ -153,7 +172,10 @@ def failover_target(
             return Target("", f"its standby is on node {to_node}, but {why}") if why else Target(to_node)
     names = {each.metadata.name for each in members}
     others = (each for one in members for each in companions(state, one) if each.metadata.name not in names)
-    together = sorted({each.status.node_id for each in others if is_available(state, each)})
+    available = [each for each in others if is_available(state, each)]
+    if members[0].status.failed_at_ms and not any(is_external(each.spec) for each in available):
+        available = [each for each in available if each.status.node_id != members[0].status.node_id]  # they follow
+    together = sorted({each.status.node_id for each in available})
     if to_node and together and to_node not in together:
         return Target("", f"it must stay with other volumes on {together[0]}")
     if direct:
@@ -162,6 +184,31 @@ def failover_target(
     return choose(
         state, members, among=among, avoid=members[0].status.node_id if members[0].status.failed_at_ms else ""
     )
+
+
+def failed_over_to(state: State, volume: PersistentVolume) -> str:
+    """The node to which a companion has failed over since this volume's last transfer; empty if none has."""
+    last_id = volume.status.transfer.id if volume.status.transfer else 0
+    left = [each for each in failed_over_from(state, volume.status.node_id) if transfer_of(each).id > last_id]
+    together = {TABLE.key(each) for each in companions(state, volume)} if left else set()
+    return min((each.status.node_id for each in left if TABLE.key(each) in together), default="")
+
+
+def failed_over_from(state: State, node_id: str) -> Sequence[PersistentVolume]:
+    return _failed_over(state.table(PersistentVolume)).get(node_id, ())
+
+
+@remembered
+def _failed_over(volumes: Map[Key, PersistentVolume]) -> Mapping[str, tuple[PersistentVolume, ...]]:
+    return grouped((transfer_of(each).from_node, each) for each in volumes.values() if has_failed_over(each))
+
+
+def has_failed_over(volume: PersistentVolume) -> bool:
+    """Whether its latest transfer is a failover to another node that has switched."""
+    transfer = volume.status.transfer
+    if transfer is None or transfer.kind is not FAILOVER or transfer.from_node == volume.status.node_id:
+        return False
+    return transfer.phase in (TransferPhase.STARTING, TransferPhase.DONE)
 
 
 def _fence_ms(state: State, members: Members) -> int:

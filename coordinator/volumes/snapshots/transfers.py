@@ -21,7 +21,7 @@ from cloudless.coordinator.core.transition import Transition
 from cloudless.coordinator.storage.core.object_store import restored_since
 from cloudless.coordinator.volumes.core import table
 from cloudless.coordinator.volumes.core.demand import copy_bytes
-from cloudless.coordinator.volumes.core.inventory import free_bytes
+from cloudless.coordinator.volumes.core.inventory import free_bytes, is_available
 from cloudless.coordinator.volumes.core.snapshots import (
     history_of,
     latest_snapshot,
@@ -58,7 +58,7 @@ from cloudless.core.model import ReplicaPhase, Severity
 from cloudless.core.replacing import replace
 from cloudless.core.syntax.quantity import format_bytes, format_duration
 from cloudless.errors import FailedPrecondition, InvalidArgument, NotFound, ResourceExhausted
-from cloudless.resources.volume.model import PersistentVolume, VolumePhase, VolumeStatus
+from cloudless.resources.volume.model import NO_PROTECTION, PersistentVolume, VolumePhase, VolumeStatus
 from cloudless.resources.volume.partial import damage_of
 from cloudless.resources.volume.standby import SyncRound, VolumeSync
 from cloudless.resources.volume.transfer import (
@@ -81,7 +81,7 @@ def start_transfer(t: Transition, command: StartVolumeTransfer) -> ApplyResult:
     failures = max(failures_of(each, kind) for each in members) if command.automatic else 0
     transfer = VolumeTransfer(t.index, kind, TransferPhase.WAITING, command.automatic, names, command.from_node)
     transfer = replace(transfer, to_node=command.to_node, failures=failures, wait_ms=max(0, command.wait_ms))
-    transfer = replace(transfer, started_at_ms=t.now_ms, phase_since_ms=t.now_ms)
+    transfer = replace(transfer, started_at_ms=t.now_ms, phase_since_ms=t.now_ms, emptied=command.emptied)
     if command.obstacle:
         _refuse(t, members, transfer, command.obstacle)
         return t.accepted("updated")
@@ -323,7 +323,24 @@ def _switch(t: Transition, members: Members) -> None:
         if lacks:
             text = lacks + (f"; the earlier contents are kept as volume {kept}" if kept else "")
             table.emit(t, replace(volume, status=new), "restored_partly", text, Severity.WARNING)
+    for name in transfer_of(members[0]).emptied:
+        _empty(t, t.state.table(PersistentVolume).get((members[0].metadata.namespace, name)), transfer_of(members[0]))
     _enter(t, _reloaded(t, members), TransferPhase.STARTING, failures=0)
+
+
+def _empty(t: Transition, volume: PersistentVolume | None, transfer: VolumeTransfer) -> None:
+    """Lets the next replica create the volume again. Its old copy is kept, like those of the failover's volumes."""
+    if volume is None or volume.deleting or volume.status.node_id != transfer.from_node or undecided(volume):
+        return
+    if volume.spec.protection != NO_PROTECTION or is_available(t.state, volume):
+        return
+    for replica in attached(t.state, [volume]):
+        t.remove_replica(replica)
+    t.put(TABLE, replace(volume, status=table.pending_status(volume.spec)))
+    kept = _retire(t, volume, keep=True)
+    text = "starts empty, because its protection is none"
+    text += f"; the copy on {transfer.from_node} is kept as volume {kept}" if kept else ""
+    table.emit(t, volume, "failed_over", text, Severity.WARNING)
 
 
 def _origin(state: State, volume: PersistentVolume, copy: PersistentVolume) -> VolumeFill | None:

@@ -18,6 +18,7 @@ from cloudless.ctl.cli.tree import command
 from cloudless.ctl.output import formats
 from cloudless.ctl.output.times import span
 from cloudless.ctl.resources.app import updates
+from cloudless.ctl.resources.app.changes import note_protection
 from cloudless.ctl.resources.app.resource import STUB
 from cloudless.errors import FailedPrecondition
 from cloudless.resources.app.updates import activity, is_running
@@ -80,6 +81,8 @@ def update(
     for each in begun.images:
         app.note(updates.change(each))
     _conclude(app, name, begun, (pb.APP_UPDATE_PHASE_SUCCEEDED,), timeout_ms=timeout_ms if wait else 0, format=format)
+    if format == "table":
+        note_protection(app, STUB.get(app, app.namespace, name))
 
 
 def _report_check(app: App, name: str, state: Any, format: str) -> None:

@@ -32,7 +32,7 @@ def status(
     with -n. External data has a copy outside the fabric. InFabric data survives the loss of any one machine.
     Unprotected data does not. CHECKED is the time since a sample of the snapshots was last restored and compared.
 
-    Host paths and ephemeral volumes have no copies, and are not listed.
+    Host paths that workloads can write, and data in the directories of containers, have no copies, and are listed too.
 
     \b
     cloudlessctl backup status
@@ -74,7 +74,7 @@ def _title(data: Any) -> str:
 
 
 def _data_rows(data: pb.ProtectedData, now_ms: int) -> Iterator[tuple[str, ...]]:
-    size = rough_bytes(data.size_bytes) if data.name else "-"
+    size = rough_bytes(data.size_bytes) if data.kind in ("volume", "bucket") else "-"
     checked = age(data.checked_at_ms, now_ms) if data.checked_at_ms else "-"
     first = (_title(data), data.protection, data.location, size, data.schedule or "-", checked)
     copies = [(f"{each.kind}: {each.place}", age(each.current_at_ms, now_ms)) for each in data.copies]

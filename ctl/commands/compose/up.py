@@ -20,6 +20,7 @@ from cloudless.ctl.cli.tree import command
 from cloudless.ctl.commands.compose import DryRun, RemoveOrphans, Services, logs, started, stopping
 from cloudless.ctl.commands.compose.front_end import NO_INGRESS_NODE, Terminal
 from cloudless.ctl.commands.compose.project import Project, chosen_workloads
+from cloudless.ctl.resources.volume.summary import note_protection
 from cloudless.ctl.resources.workload import image_volumes
 from cloudless.ctl.resources.workload import wait as waiting
 from cloudless.ctl.terminal import terminal
@@ -153,7 +154,9 @@ def up(
             rpc.StartWorkloads(app.client, restart)
             app.print_lines(f"workload/{name} restarted" for name in sorted(due))
     keys = {each.key for each in services}
+    with_data = {each.key for each in services if each.workload.spec.volumes}
     if not (detach or wait):
+        note_protection(app, with_data)
         following = logs.ServiceLogs(app, project, services, prefix=not no_prefix, timestamps=timestamps)
         return _attach(app, project, following, earlier, abort=abort, exit_code_from=exit_code_from)
     started.wait(app, project, chosen, timeout_ms=timeout_ms)
@@ -163,6 +166,7 @@ def up(
         for name in (each.name for each in answer.changes if (each.kind, each.changed) == ("Workload", "deleted")):
             waiting.gone(app, (app.namespace, name), timeout_ms=timeout_ms)
     image_volumes.warn_of_ephemeral(app, keys)
+    note_protection(app, keys)  # also of the volumes that their images have asked for meanwhile
     _report_addresses(app, project, chosen, wait_ms=timeout_ms if wait else 0)
     return 0
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
+from dataclasses import replace
 from typing import Any, Final
 
 from cloudless.ctl.resources.ingress import dns
@@ -13,6 +14,7 @@ from cloudless.problems.model import Facts, Problem, Severity
 from cloudless.problems.rules.backups import good_backup
 from cloudless.problems.rules.coordinators import size
 from cloudless.problems.rules.nodes import is_ready
+from cloudless.problems.unprotected import TURN_ON
 from cloudless.wording import counted, span
 
 FINDINGS_MAX: Final = 20  # per check of namespaced resources
@@ -31,16 +33,22 @@ _OF_KINDS: Final = {"backup": "backups", "storage": "object store", "bucket": "o
 
 def findings_of(facts: Facts) -> list[Finding]:
     by_check: dict[str, list[Problem]] = {}
-    for problem in find_problems(facts):
+    for problem in find_problems(replace(facts, thorough=True)):
         by_check.setdefault(_check(problem), []).append(problem)
     found = {check: _findings(check, problems) for check, problems in by_check.items()}
     for text in _misdirected(facts.ingresses):
         found.setdefault("ingress", []).append(Finding(WARNING, "ingress", text, dns.REMEDY))
+    if facts.protection is not None and not facts.protection.HasField("copies") and facts.volumes:
+        text = "default protection is off, so a volume has only the copies that you set up"
+        step = f"{TURN_ON} for a standby and snapshots of each; `cloudlessctl backup defaults off` ends this warning"
+        found.setdefault("protection", []).append(Finding(WARNING, "protection", text, step))
     well = [Finding(OK, check, text) for check, text in _summaries(facts) if check not in found]
     return [*well, *(finding for findings in found.values() for finding in findings)]
 
 
 def _check(problem: Problem) -> str:
+    if problem.reason.endswith("Unprotected"):
+        return "volume" if problem.reason == "VolumesUnprotected" else "protection"
     if problem.kind == "node":
         return f"node {problem.name}"
     if problem.kind == "coordinator":
@@ -54,7 +62,9 @@ def _findings(check: str, problems: Sequence[Problem]) -> list[Finding]:
     for problem in problems:
         level = PROBLEM if problem.severity is Severity.CRITICAL else WARNING
         names = affected.setdefault((level, problem.cause, problem.next_step), [])
-        if problem.namespace:
+        if problem.namespace and not problem.name:
+            names.append(f"namespace {problem.namespace}")
+        elif problem.namespace:
             names.append(
                 f"bucket {problem.name}" if problem.kind == "bucket" else f"{problem.namespace}/{problem.name}"
             )
@@ -96,6 +106,9 @@ def _summaries(facts: Facts) -> Iterator[tuple[str, str]]:
         yield "object store", f"{where}; none is degraded"
     if facts.ingresses:
         yield "ingress", f"{len(facts.ingresses)} served at {some(_addresses(facts.ingresses))}"
-    for check, items in (("workload", facts.workloads), ("volume", facts.volumes)):
+    if facts.protection is not None and facts.protection.copies:
+        yield "protection", "volumes get a standby and snapshots by default"
+    volumes = [each for each in facts.volumes if not each.status.copy_of]
+    for check, items in (("workload", facts.workloads), ("volume", volumes)):
         if items:
             yield check, f"{counted(len(items), check)} without problems"

@@ -1,7 +1,8 @@
-"""`volume move`, `restore`, `failover` and `cancel`."""
+"""`volume move`, `restore` and `cancel`, and the steps that they share with `failover`."""
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from typing import Annotated, Any
 
 import typer
@@ -22,8 +23,8 @@ from cloudless.ctl.resources.volume.transfer import activity, is_running, kind_o
 from cloudless.ctl.resources.volumesnapshot.resource import STUB as SNAPSHOTS
 from cloudless.errors import FailedPrecondition
 
-_To = Annotated[str, options.node("--to", "Target node.  [default: the best that fits]")]
-_Yes = Annotated[bool, typer.Option("-y", "--yes", help="Confirm the data loss. Without it, nothing changes.")]
+To = Annotated[str, options.node("--to", "Target node.  [default: the best that fits]")]
+Yes = Annotated[bool, typer.Option("-y", "--yes", help="Confirm the data loss. Without it, nothing changes.")]
 
 
 @command("move")
@@ -31,7 +32,7 @@ def move(
     app: App,
     *,
     name: Volume,
-    to: _To = "",
+    to: To = "",
     wait: Wait = True,
     timeout: options.Timeout = TIMEOUT,
     format: options.DataOutput = "table",
@@ -45,7 +46,7 @@ def move(
     cloudlessctl volume move pgdata --to nas
     """
     request = pb.TransferVolumeRequest(name=name, kind=volume_pb2.TRANSFER_KIND_MOVE, to_node=to)
-    _run(app, request, confirmed=True, wait=wait, timeout=timeout, format=format)
+    run(app, [request], confirmed=True, wait=wait, timeout=timeout, format=format)
 
 
 @command("restore")
@@ -57,7 +58,7 @@ def restore(
     to: Annotated[
         str, typer.Option("--to", metavar="NODE", help="Target node.  [default: its own, if it has the space]")
     ] = "",
-    yes: _Yes = False,
+    yes: Yes = False,
     wait: Wait = True,
     timeout: options.Timeout = TIMEOUT,
     format: options.DataOutput = "table",
@@ -74,41 +75,7 @@ def restore(
     """
     kind, snapshot = volume_pb2.TRANSFER_KIND_RESTORE, snapshot.removeprefix("volumesnapshot/")
     request = pb.TransferVolumeRequest(name=name, kind=kind, to_node=to, snapshot=snapshot)
-    _run(app, request, confirmed=yes, wait=wait, timeout=timeout, format=format)
-
-
-@command("failover")
-def failover(
-    app: App,
-    *,
-    name: Volume,
-    snapshot: Annotated[
-        str,
-        typer.Option(
-            "--snapshot", metavar="SNAPSHOT", help="A snapshot to start from.  [default: the standby, or the latest]"
-        ),
-    ] = "",
-    to: _To = "",
-    now: Annotated[
-        bool, typer.Option("--now", help="Do not wait for the volume's lease. Use it if the node is switched off.")
-    ] = False,
-    yes: _Yes = False,
-    wait: Wait = True,
-    timeout: options.Timeout = TIMEOUT,
-    format: options.DataOutput = "table",
-) -> None:
-    """Fail over a volume whose node is unreachable to its standby, or from a snapshot.
-
-    Data written after the standby's last update, or after the snapshot, is lost. If the node returns, its copy is kept
-    as a separate volume until you delete it. To fail over automatically, set the volume's spec.failover.
-
-    \b
-    cloudlessctl volume failover pgdata
-    cloudlessctl volume failover pgdata --yes
-    """
-    kind, snapshot = volume_pb2.TRANSFER_KIND_FAILOVER, snapshot.removeprefix("volumesnapshot/")
-    request = pb.TransferVolumeRequest(name=name, kind=kind, to_node=to, snapshot=snapshot, skip_lease=now)
-    _run(app, request, confirmed=yes, wait=wait, timeout=timeout, format=format)
+    run(app, [request], confirmed=yes, wait=wait, timeout=timeout, format=format)
 
 
 @command("cancel")
@@ -123,22 +90,29 @@ def cancel(app: App, *, name: Volume) -> None:
     app.print(f"volume/{name} unchanged: its transfer was cancelled")
 
 
-def _run(app: App, request: Any, *, confirmed: bool, wait: bool, timeout: str, format: str) -> None:
-    timeout_ms = duration_ms(timeout, "--timeout")
-    request.namespace, request.dry_run = app.namespace, not confirmed
-    members = list(rpc.TransferVolume(app.client, request).volumes)
-    now_ms = app.clock.now_ms()
-    losses = [_loss(app, each, now_ms) for each in members if each.status.transfer.snapshot_at_ms]
+def run(app: App, requests: Sequence[Any], *, confirmed: bool, wait: bool, timeout: str, format: str) -> None:
+    """Begins all transfers, which are of one kind, before it waits for any."""
+    timeout_ms, now_ms = duration_ms(timeout, "--timeout"), app.clock.now_ms()
+    members, unconfirmed = [], []
+    for request in requests:
+        request.namespace, request.dry_run = request.namespace or app.namespace, not confirmed
+        group = list(rpc.TransferVolume(app.client, request).volumes)
+        losses = [_loss(app, each, now_ms) for each in group if each.status.transfer.snapshot_at_ms]
+        losses += (f"volume/{name} starts empty" for name in group[0].status.transfer.emptied)
+        members += group
+        if not confirmed:
+            unconfirmed += losses
+            continue
+        for each in losses:
+            app.note(f"warning: {each}")
+        _announce(app, request.name, group)
     if not confirmed:
-        raise usage(f"nothing was changed: {'; '.join(losses)}", "add --yes to confirm")
-    for each in losses:
-        app.note(f"warning: {each}")
-    _announce(app, request.name, members)
+        raise usage(f"nothing was changed: {'; '.join(unconfirmed)}", "add --yes to confirm")
     if wait:
         members = [ended(app, each, timeout_ms) for each in members]
     if format != "table":
         formats.print_data(app, format, {"volumes": [VOLUME.data(each) for each in members]})
-    if wait and request.kind != volume_pb2.TRANSFER_KIND_MOVE:
+    if wait and requests[0].kind != volume_pb2.TRANSFER_KIND_MOVE:
         refuse_partial(members)
     if format != "table":
         return
@@ -152,10 +126,11 @@ def _run(app: App, request: Any, *, confirmed: bool, wait: bool, timeout: str, f
 
 def _loss(app: App, volume: Any, now_ms: int) -> str:
     name, transfer = volume.metadata.name, volume.status.transfer
-    origin = name if transfer.direct else SNAPSHOTS.get(app, app.namespace, transfer.snapshot).spec.volume
+    origin = name if transfer.direct else SNAPSHOTS.get(app, volume.metadata.namespace, transfer.snapshot).spec.volume
     if origin != name:
         return f"volume/{name} loses all its contents: snapshot {transfer.snapshot} is of volume/{origin}"
-    return f"volume/{name} loses {loss(transfer, now_ms)}"
+    idle = " (its node had reported no change since)" * (transfer.direct and volume.status.standby.current)
+    return f"volume/{name} loses {loss(transfer, now_ms)}{idle}"
 
 
 def _announce(app: App, name: str, members: list[Any]) -> None:
@@ -177,7 +152,11 @@ def ended(app: App, started: Any, timeout_ms: int) -> Any:
         return activity(transfer, app.clock.now_ms()) if transfer.id == transfer_id and is_running(transfer) else ""
 
     volume = follow(
-        app, f"volume/{name}", read=lambda: STUB.get(app, app.namespace, name), doing=doing, timeout_ms=timeout_ms
+        app,
+        f"volume/{name}",
+        read=lambda: STUB.get(app, started.metadata.namespace, name),
+        doing=doing,
+        timeout_ms=timeout_ms,
     )
     transfer, remedy = volume.status.transfer, f"see the events in `cloudlessctl describe volume {name}`"
     if transfer.id != transfer_id:

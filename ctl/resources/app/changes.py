@@ -40,6 +40,13 @@ def print_changes(app: App, answer: Any, format: str, *, dry_run: bool) -> None:
     formats.print_result(app, format, result | {"changes": [formats.plain(each) for each in answer.changes]}, *lines)
 
 
+def note_protection(app: App, item: Any) -> None:
+    from cloudless.ctl.resources.volume import summary
+
+    members = current(item).members
+    summary.note_protection(app, {(item.metadata.namespace, each.name) for each in members if each.kind == "Workload"})
+
+
 def await_workloads(app: App, item: Any, *, timeout_ms: int) -> None:
     """Raises CloudlessError if a workload of the current revision fails, or is not available in time."""
     keys = [(item.metadata.namespace, each.name) for each in current(item).members if each.kind == "Workload"]

@@ -68,7 +68,10 @@ def describe_standby(volume: volume_pb2.PersistentVolume, now_ms: int) -> Iterat
     standby = volume.status.standby
     if standby.synced_at_ms:
         every = format_duration(volume.spec.standby.interval_ms or INTERVAL_MS)
-        yield pair("Standby", f"on {standby.node_id}, lag {age(standby.synced_at_ms, now_ms)}; updated every {every}")
+        lag = f"lag {age(standby.synced_at_ms, now_ms)}; updated every {every}"
+        if standby.current:
+            lag = f"updated {age(standby.synced_at_ms, now_ms)} ago; no change of the volume was reported since"
+        yield pair("Standby", f"on {standby.node_id}{' by default' * standby.by_default}, {lag}")
         sent, pause = rough_bytes(standby.transferred_bytes), snapshots.pause(standby.pause_ms)
         yield pair("", f"its last update sent {sent}, and paused writes for {pause}")
     elif standby.node_id:
@@ -80,6 +83,7 @@ def describe_standby(volume: volume_pb2.PersistentVolume, now_ms: int) -> Iterat
 
 
 def describe_snapshots(app: App, volume: volume_pb2.PersistentVolume) -> Iterator[str]:
+    from cloudless.resources.snapshotschedule.model import DEFAULT, DEFAULT_DAYS
     from cloudless.resources.volume.policy import KEEP
 
     spec, now_ms = volume.spec, app.clock.now_ms()
@@ -91,8 +95,13 @@ def describe_snapshots(app: App, volume: volume_pb2.PersistentVolume) -> Iterato
         return  # an older coordinator has no snapshots
     kept_for = f", for at most {format_duration(policy.keep_for_ms)}" if policy.keep_for_ms else ""
     schedule = f"{policy.schedule} ({policy.time_zone or 'UTC'}); keeps {policy.keep or KEEP}{kept_for}"
-    schedule += f"; of snapshotschedule {volume.status.schedule}" if volume.status.schedule else ""
+    if volume.status.schedule == DEFAULT:
+        schedule += f", and one of each of {DEFAULT_DAYS} days; the fabric's default"
+    elif volume.status.schedule:
+        schedule += f"; of snapshotschedule {volume.status.schedule}"
     yield pair("Schedule", schedule if policy.schedule else "none")
+    if volume.status.snapshot_obstacle:
+        yield pair("", f"none are taken now: {volume.status.snapshot_obstacle}")
     if check.finished_at_ms:
         passed = f"restored {rough_bytes(check.size_bytes)}, and compared {counted(check.files, 'unchanged file')}"
         yield pair("Check", f"{check.failure or passed} ({age(check.finished_at_ms, now_ms)} ago)")

@@ -36,12 +36,14 @@ _OF_TRANSFERS: Final = ("transfer", "fill", "copyOf", "keptFrom", "standby", "sy
 
 def phase(volume: volume_pb2.PersistentVolume) -> str:
     word = "Deleting" if volume.deleting else field_word(volume.status, "phase")
+    if word in ("Ready", "Restoring") and volume.status.failed_at_ms:
+        return "Failed"
     return "Standby" if word == "Restoring" and volume.status.sync.standby_for else word
 
 
 def holds_data(volume: Any) -> bool:
     """Whether deleting it destroys data."""
-    return phase(volume) in ("Ready", "Unclaimed") and not location(volume)
+    return phase(volume) in ("Ready", "Failed", "Unclaimed") and not location(volume)
 
 
 def location(volume: Any) -> str:
@@ -109,7 +111,9 @@ def _status(volume: volume_pb2.PersistentVolume) -> dict[str, Any]:
         "message": status.message,
         "attachments": list(status.attachments),
         **{
-            key: value for key, value in plain(status).items() if key in (*_OF_TRANSFERS, "schedule", "check") and value
+            key: value
+            for key, value in plain(status).items()
+            if key in (*_OF_TRANSFERS, "schedule", "check", "snapshotObstacle") and value
         },
     }
 

@@ -22,6 +22,7 @@ from cloudless.coordinator.volumes.snapshots.commands import (
     RecordVolumeTask,
     ScheduleVolumeSnapshot,
     StandbyStep,
+    StartVolumeTransfer,
 )
 from cloudless.coordinator.volumes.snapshots.leases import LeaseVolumeRepository
 from cloudless.core import model as m
@@ -37,6 +38,7 @@ from cloudless.resources.app.updates import AppUpdate, AppUpdatePhase, AppUpdate
 from cloudless.resources.ingress.model import IngressRule, IngressSpec
 from cloudless.resources.volume.model import VolumeSpec
 from cloudless.resources.volume.policy import VolumeSource
+from cloudless.resources.volume.transfer import TransferKind
 from cloudless.resources.volumesnapshot.model import VolumeSnapshotSpec
 from cloudless.testing.golden.workflow_formats import BATCH_COMMAND
 
@@ -164,6 +166,8 @@ def _failures_and_defaults() -> Iterator[tuple[str, c.Command]]:
     own = s.Volume("data", persistent=s.PersistentVolumeSource(per_replica=s.VolumeTemplate(protection="none")))
     yield "user/admin", replace(put := _db("redis:7"), spec=replace(put.spec, ordinals=s.Ordinals(), volumes=(own,)))
     yield "user/admin", LeaseVolumeRepository("shop", "2318dee9ae74c05a5e13bd5e2649110f", "a")
+    start = StartVolumeTransfer("shop", ("data",), TransferKind.FAILOVER, from_node="a", snapshots=("second",))
+    yield "user/admin", replace(start, emptied=("cache",))
 
 
 def _db(image: str) -> c.PutWorkload:

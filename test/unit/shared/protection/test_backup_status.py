@@ -4,10 +4,12 @@ from dataclasses import replace
 
 import pytest
 
-from cloudless.api.v1 import bucket_pb2, control_pb2, repair_pb2, volume_pb2, volumesnapshot_pb2
+from cloudless.api.v1 import bucket_pb2, control_pb2, protection_pb2, repair_pb2, volume_pb2, volumesnapshot_pb2
 from cloudless.backups.protection.report import backup_status
+from cloudless.ctl.commands.doctor.findings import findings_of
+from cloudless.ctl.resources.volume.summary import summary
 from cloudless.problems.model import Facts
-from cloudless.problems.rules import protection
+from cloudless.problems.rules import nodes, protection, unprotected, volumes
 
 MINUTE, HOUR, DAY = 60_000, 3_600_000, 86_400_000
 NOW = 1_700_000_000_000
@@ -172,6 +174,10 @@ def test_the_worst_comes_first_and_the_rest_is_counted():
     assert found == [("b", 1, 0), ("c", 50, 2050), ("a, coordinator c1", 1, 0)]
 
 
+def _problems(given):
+    return [*protection.problems(given), *unprotected.problems(given)]
+
+
 DAILY = {"snapshots": {"schedule": "@daily"}}
 PROBLEMS = {
     "no schedule": ({"volumes": [volume(), volume(name="more")]}, ["VolumesUnprotected"]),
@@ -197,8 +203,99 @@ PROBLEMS = {
 
 @pytest.mark.parametrize(("given", "reasons"), PROBLEMS.values(), ids=PROBLEMS)
 def test_problems(given, reasons):
-    assert [each.reason for each in protection.problems(facts(**given))] == reasons
+    assert [each.reason for each in _problems(facts(**given))] == reasons
 
 
 def test_a_new_volume_is_no_problem_yet():
-    assert list(protection.problems(replace(facts(volumes=[volume()]), now_ms=NOW - DAY - HOUR))) == []
+    assert list(_problems(replace(facts(volumes=[volume()]), now_ms=NOW - DAY - HOUR))) == []
+
+
+ON = protection_pb2.GetProtectionResponse(copies=True)
+ALONE = {"by_default": True, "message": "cannot get a standby: there is no other node"}
+HOURLY = {"schedule": "fabric.default", "snapshots": {"schedule": "7 * * * *"}}
+
+
+def _unmanaged(kind, path):
+    data = {"kind": kind, "namespace": "shop", "workload": "web", "path": path, "node_id": "b", "since_ms": NOW}
+    return {"unmanaged": protection_pb2.ListUnmanagedDataResponse(data=[data])}
+
+
+def _one_copy():
+    photos = bucket()
+    photos.created_at_ms = NOW
+    return {"buckets": [photos], "storage": store("a", sole="a")}
+
+
+UNCOPIED = {
+    "one node": ({"volumes": [volume(standby=ALONE, **HOURLY)]}, "volume data", "`cloudlessctl join`"),
+    "pinned": (
+        {"volumes": [volume(spec={"node": "b"}, standby=ALONE | {"message": "it is pinned"}, **HOURLY)]},
+        "volume data: it is pinned",
+        "add `standby: {}` with `cloudlessctl edit volume data -n shop`",
+    ),
+    "a directory": (
+        {"volumes": [volume(spec={"directory": {"path": "/srv/m"}})]},
+        "in /srv/m",
+        "schedule @hourly -n shop",
+    ),
+    "a host path": (
+        _unmanaged("host path", "/srv/m"),
+        "host path /srv/m of workload web",
+        "--directory /srv/m --node b",
+    ),
+    "an image's directory": (_unmanaged("container directory", "/var/lib/db"), "/var/lib/db", "persistent volume"),
+    "a bucket": (_one_copy(), "bucket photos: its objects are on one node", "spec.snapshots"),
+}
+
+
+@pytest.mark.parametrize(("given", "cause", "step"), UNCOPIED.values(), ids=UNCOPIED)
+def test_all_data_without_a_copy_is_named_with_its_fix(given, cause, step):
+    given = facts(protection=ON, **given)
+    (problem,) = _problems(given)
+    (row,) = (each for each in backup_status(given).data if each.namespace)
+    assert (cause in problem.cause, step in problem.next_step) == (True, True)
+    assert (row.protection, step in row.next_step) == (NONE, True)
+    assert any(cause in each.text and each.level == "warning" for each in findings_of(given))
+
+
+def test_doctor_names_a_new_volume_and_offers_default_protection_until_somebody_decides():
+    new = replace(facts(volumes=[volume()]), now_ms=NOW - 2 * DAY + MINUTE)
+
+    def found(**answer):
+        given = replace(new, protection=protection_pb2.GetProtectionResponse(**answer))
+        return {each.check: each for each in findings_of(given) if each.check in ("volume", "protection")}
+
+    assert "no copy of volume data: default protection is off" in found()["volume"].text
+    assert "`cloudlessctl backup defaults on`" in found()["protection"].remedy
+    assert list(found(copies=False)) == ["volume"]
+
+
+def test_an_idle_default_standby_is_not_behind_and_a_paused_default_schedule_is_not_skipped():
+    standby = {"by_default": True, "node_id": "c", "synced_at_ms": NOW - HOUR}
+    idle, busy = (
+        volume(standby=standby | {"current": each}, scheduled_until_ms=NOW, **HOURLY) for each in (True, False)
+    )
+    assert [[each.reason for each in _problems(facts(volumes=[one]))] for one in (idle, busy)] == [
+        [],
+        ["StandbyBehind"],
+    ]
+
+
+def test_a_failed_volume_and_an_absent_node_name_the_failover():
+    (failed,) = volumes.problems(replace(facts(volumes=[volume(failed_at_ms=1, standby=STANDBY)]), nodes=None))
+    assert (failed.reason, failed.severity) == ("Failed", "critical")
+    assert "`cloudlessctl volume failover data -n shop`" in failed.next_step
+    steps = {each.name: each.next_step for each in nodes.problems(facts(volumes=[volume(standby=STANDBY)]))}
+    assert [name for name, step in steps.items() if step.endswith(f"volume failover --node {name}")] == ["b"]
+
+
+def test_a_deployment_states_its_protection_in_one_line():
+    protected = volume(standby=STANDBY | {"by_default": True}, **HOURLY)
+    cache = volume(name="cache", spec={"protection": "none"})
+    assert (
+        summary([protected, cache], []) == "a standby on c and hourly snapshots for data; no copy, as asked, for cache"
+    )
+    assert summary([volume(standby=ALONE, **HOURLY)], ["/srv/m"]).startswith(
+        "no copy of data (there is no other node, so nothing protects it from the loss of its disk); "
+        "no copy of host path /srv/m; to change that, add a stable node"
+    )

@@ -6,6 +6,7 @@ from cloudless.coordinator.core.commands import AnnounceCoordinator
 from cloudless.coordinator.volumes.core.tasks import assigned_tasks
 from cloudless.coordinator.volumes.core.transfers import shown
 from cloudless.coordinator.volumes.snapshots.plan_standbys import REMOUNT_MS
+from cloudless.core.model import NodeState
 from cloudless.core.replacing import replace
 from cloudless.errors import FailedPrecondition
 from cloudless.resources.volume.model import VolumeSpec
@@ -128,3 +129,29 @@ def test_a_failed_scheduled_snapshot_is_retried_with_backoff(fabric):
     fabric.breaks = lambda task: False
     fabric.advance(60 * MINUTE)
     assert [each.status.phase for each in fabric.snapshots().values()] == [SnapshotPhase.READY]
+
+
+def test_the_healthy_volumes_of_its_replicas_follow_it_with_all_their_data(fabric):
+    fabric.declare("data", replace(SPEC, failover=FailoverPolicy(MINUTE)))
+    fabric.declare("logs", VolumeSpec(GIB, "a"))
+    fabric.put("db", using("data", "logs"))
+    fabric.advance(2 * MINUTE)
+    fabric.write("logs", "latest")
+    _break(fabric)
+    fabric.advance(MINUTE)
+    assert (_where(fabric), fabric.volume("logs").status.node_id, fabric.read("logs")) == (
+        ("b", "one", 1),
+        "b",
+        "latest",
+    )
+
+
+def test_a_companion_without_protection_starts_empty_and_its_old_copy_is_kept(fabric):
+    fabric.declare("cache", VolumeSpec(GIB, protection="none"))
+    fabric.put("db", using("data", "cache"))
+    fabric.settle()
+    fabric.write("cache", "old")
+    fabric.set_state("a", NodeState.LOST)
+    fabric.ask(FAILOVER, "data")
+    assert (_where(fabric), fabric.volume("cache").status.node_id, fabric.read("cache")) == (("b", "one", 1), "b", "")
+    assert [fabric.read(name) for name in fabric.volume_names() if name.startswith("cache.kept-")] == ["old"]

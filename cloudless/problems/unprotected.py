@@ -1,0 +1,74 @@
+"""Says why data has no copy on another node, and which command gives it one.
+
+The problems, `backup status` and the last line of `compose up` all use these words.
+"""
+
+from __future__ import annotations
+
+from typing import Any, Final, NamedTuple
+
+from cloudless.api.v1 import volumesnapshot_pb2
+from cloudless.problems.model import Facts
+from cloudless.resources.snapshotschedule.model import DEFAULT, EXEMPT
+from cloudless.resources.volume.model import NO_PROTECTION, external_location
+
+TURN_ON: Final = "run `cloudlessctl backup defaults on`"
+ADD_NODE: Final = "add a stable node with free disk space (`cloudlessctl join`), or take snapshots off-site"
+ALONE: Final = "there is no other node, so nothing protects it from the loss of its disk"
+BUCKET_STEP: Final = "add a node that lends disk space (`cloudlessctl join`), or set the bucket's spec.snapshots"
+
+
+class Gap(NamedTuple):
+    cause: str
+    next_step: str
+
+
+def snapshot_policy(volume: Any) -> Any:
+    return volume.status.snapshots if volume.status.schedule else volume.spec.snapshots
+
+
+def is_disposable(volume: Any) -> bool:
+    return bool(volume.spec.protection == NO_PROTECTION or volume.metadata.labels.get(EXEMPT) == "true")
+
+
+def volumes_with_snapshots(facts: Facts) -> set[tuple[str, str]]:
+    ready = (each for each in facts.snapshots if each.status.phase == volumesnapshot_pb2.SNAPSHOT_PHASE_READY)
+    return {(each.metadata.namespace, each.spec.volume) for each in ready}
+
+
+def gap_of(volume: Any, *, alone: bool = False) -> Gap | None:
+    """None if the volume has a copy on another node, or is getting one. `alone`: the fabric has a single node."""
+    spec, status, policy = volume.spec, volume.status, snapshot_policy(volume)
+    standby, namespace = status.standby, volume.metadata.namespace
+    edit = f"`cloudlessctl edit volume {volume.metadata.name} -n {namespace}`"
+    alone = alone or standby.message.endswith("there is no other node")
+    if standby.node_id or (policy.schedule and policy.destination.endpoint):
+        return None
+    if policy.schedule and status.schedule != DEFAULT:
+        return Gap(ALONE, ADD_NODE) if alone and not spec.share.server else None
+    if location := external_location(spec):
+        step = f"run `cloudlessctl backup schedule @hourly -n {namespace}`, or set `protection: none` with {edit}"
+        return Gap(f"its files are in {location}, which gets no default copies", step)
+    if spec.protection == NO_PROTECTION and not spec.HasField("standby"):
+        return Gap("its protection is none", f"remove `protection` with {edit}")
+    is_wanted = standby.by_default or spec.HasField("standby")
+    if alone:
+        return Gap(ALONE, ADD_NODE if is_wanted else f"{TURN_ON}, and {ADD_NODE}")
+    if is_wanted and not standby.message:
+        return None
+    why = standby.message.removeprefix("cannot get a standby: ") or "default protection is off"
+    if not spec.HasField("standby") and (spec.node or why.startswith("no workload")):
+        return Gap(why, f"add `standby: {{}}` with {edit}")
+    if not is_wanted:
+        return Gap(why, TURN_ON)
+    return Gap(why, ADD_NODE + f"; `standby: {{}}` in {edit} accepts any permitted node" * standby.by_default)
+
+
+def unmanaged_step(data: Any) -> str:
+    """`data` is an UnmanagedData."""
+    exempt = f"if it is disposable, label workload {data.workload} {EXEMPT}=true"
+    if data.kind != "host path":
+        return f"mount a persistent volume there, after saving its files with `cloudlessctl cp`; {exempt}"
+    create = f"cloudlessctl volume create NAME --directory {data.path} --node {data.node_id or 'NODE'}"
+    schedule = f"cloudlessctl backup schedule @hourly -n {data.namespace}"
+    return f"run `{create} -n {data.namespace}` and `{schedule}`; {exempt}"

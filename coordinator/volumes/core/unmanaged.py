@@ -1,0 +1,79 @@
+"""Lists the data that services write outside volumes, of which nothing makes a copy."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from pathlib import PurePosixPath
+from typing import Final
+
+from cloudless.coordinator.core.state import State
+from cloudless.coordinator.volumes.core import at_stake
+from cloudless.coordinator.volumes.core.inventory import volumes_on
+from cloudless.coordinator.volumes.core.schedules import policy_of
+from cloudless.coordinator.workloads.core.records.runs import RUN_TYPES
+from cloudless.core.model import Replica, WorkloadRecord
+from cloudless.core.quick import quick_frozen
+from cloudless.core.sources import IMAGE_RUNTIMES
+from cloudless.core.storage.host_data import written_host_paths
+from cloudless.resources.snapshotschedule.model import EXEMPT
+
+HOST_PATH: Final = "host path"
+DIRECTORY: Final = "container directory"
+
+
+@quick_frozen
+class UnmanagedData:
+    """The fields of its message in protection.proto."""
+
+    kind: str = ""
+    namespace: str = ""
+    workload: str = ""
+    path: str = ""
+    node_id: str = ""
+    since_ms: int = 0
+
+
+def host_paths(state: State) -> Iterator[UnmanagedData]:
+    """One that lies in a directory volume with snapshots has a copy."""
+    for record in _records(state):
+        if record.spec.volumes and (paths := written_host_paths(record.spec)):
+            namespace, name = record.metadata.namespace, record.metadata.name
+            for node_id in sorted({each.node_id for each in state.replicas_of(namespace, name)} - {""}) or ("",):
+                for path in paths:
+                    if not _has_snapshots(state, node_id, path):
+                        yield UnmanagedData(HOST_PATH, namespace, name, path, node_id, record.created_at_ms)
+
+
+def replicas_to_ask(state: State) -> list[Replica]:
+    """Those whose image may declare a `VOLUME` that has no persistent volume. Only their nodes know."""
+    services = (each for each in _records(state) if each.spec.type not in RUN_TYPES)
+    return [
+        replica
+        for record in services
+        for replica in state.replicas_of(record.metadata.namespace, record.metadata.name)
+        if at_stake.has_started(replica)
+        and replica.status.runtime in IMAGE_RUNTIMES
+        and state.is_ready(replica.node_id)
+        if not at_stake.has_no_image_volumes(state, replica, record.spec)
+    ]
+
+
+def directories(state: State, replicas: Iterable[Replica], reports: at_stake.NodeReports) -> list[UnmanagedData]:
+    """The directories of these replicas that have files of the application, and are erased with them."""
+    stakes = (each for each in at_stake.erased_with(state, replicas, reports) if each.protected and each.name)
+    found = sorted({(each.namespace, each.workloads[0], each.name, each.node_id) for each in stakes})
+    return [UnmanagedData(DIRECTORY, *each, state.workloads[each[0], each[1]].created_at_ms) for each in found]
+
+
+def _records(state: State) -> Iterator[WorkloadRecord]:
+    kept = (state.workloads[key] for key in sorted(state.workloads))
+    return (each for each in kept if not each.deleting and each.metadata.labels.get(EXEMPT) != "true")
+
+
+def _has_snapshots(state: State, node_id: str, path: str) -> bool:
+    return any(
+        each.spec.directory is not None
+        and PurePosixPath(path).is_relative_to(each.spec.directory.path)
+        and policy_of(state, each).schedule
+        for each in volumes_on(state, node_id)
+    )

@@ -1,0 +1,51 @@
+"""Serves `ListUnmanagedData`. The console and `doctor` ask often, so the nodes' answers are kept for a while."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from typing import Any, Final
+from weakref import WeakKeyDictionary
+
+from cloudless.api.v1 import protection_pb2 as pb
+from cloudless.api.v1.convert import to_proto
+from cloudless.coordinator.rpc.access import namespace_or_default
+from cloudless.coordinator.rpc.backend import Backend, BaseHandlers
+from cloudless.coordinator.rpc.call import current
+from cloudless.coordinator.rpc.services.stakes import node_reports
+from cloudless.coordinator.volumes.core import unmanaged
+from cloudless.coordinator.volumes.core.at_stake import NodeReports
+from cloudless.core.model import Role
+
+DATA_MAX: Final = 2000
+REPLICAS_MAX: Final = 500  # that the nodes are asked about
+_KEPT_MS: Final = 30_000
+_ANSWER_S: Final = 3.0
+
+_answers: Final[WeakKeyDictionary[Any, tuple[int, NodeReports]]] = WeakKeyDictionary()  # by hub: expiry, and reports
+
+
+class UnmanagedData(BaseHandlers):
+    async def ListUnmanagedData(
+        self, request: pb.ListUnmanagedDataRequest, context: Any
+    ) -> pb.ListUnmanagedDataResponse:
+        state, caller = self._backend.state, current().caller
+        found = await asyncio.to_thread(lambda: list(unmanaged.host_paths(state)))
+        if request.ask_nodes:
+            replicas = (await asyncio.to_thread(unmanaged.replicas_to_ask, state))[:REPLICAS_MAX]
+            found += unmanaged.directories(state, replicas, await _reports(self._backend, replicas))
+        only = None if request.all_namespaces else namespace_or_default(request.namespace)
+        shown = [each for each in found if only in (None, each.namespace) and caller.may(Role.VIEWER, each.namespace)]
+        return pb.ListUnmanagedDataResponse(data=[to_proto(each, pb.UnmanagedData) for each in shown[:DATA_MAX]])
+
+
+async def _reports(backend: Backend, replicas: list[Any]) -> NodeReports:
+    now_ms = backend.clock.monotonic_ms()
+    expires_at_ms, reports = _answers.get(backend.hub, (0, NodeReports()))
+    if replicas and now_ms >= expires_at_ms:
+        _answers[backend.hub] = now_ms + _KEPT_MS, reports  # meanwhile, other callers get the earlier ones
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(_ANSWER_S):
+                reports = await node_reports(backend, backend.state, replicas)
+        _answers[backend.hub] = now_ms + _KEPT_MS, reports
+    return reports

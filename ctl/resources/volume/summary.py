@@ -1,0 +1,75 @@
+"""The one line with which a deployment says what protects its data, or why nothing does."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Collection, Iterator, Sequence
+from typing import Any, Final
+
+from cloudless.core.storage.host_data import written_host_paths
+from cloudless.ctl.app import App
+from cloudless.ctl.output.table import safe
+from cloudless.ctl.resources.replica.calls import list_workloads
+from cloudless.ctl.resources.stub import Query
+from cloudless.errors import CloudlessError
+from cloudless.wording import listed
+
+_NAMED_MAX: Final = 3
+_GROUPS_MAX: Final = 4
+
+
+def note_protection(app: App, keys: Collection[tuple[str, str]]) -> None:
+    """`keys` are those of workloads. Advisory: it prints nothing if they have no data, or if a list fails."""
+    try:
+        for namespace in sorted({namespace for namespace, _ in keys}):
+            listing = list_workloads(app, namespace)
+            own = [each for each in listing if (namespace, each.metadata.name) in keys and each.spec.volumes]
+            if own and (text := _line(app, namespace, own)):
+                app.note(safe(f"protection: {text}"))
+    except CloudlessError:
+        return
+
+
+def _line(app: App, namespace: str, workloads: Sequence[Any]) -> str:
+    from cloudless.ctl.resources.volume.resource import STUB, uses
+
+    volumes = STUB.items(app, Query(namespace))[0]
+    used = [each for each in volumes if any(uses(workload, each.metadata.name) for workload in workloads)]
+    return summary(used, sorted({path for each in workloads for path in written_host_paths(each.spec)}))
+
+
+def summary(volumes: Sequence[Any], host_paths: Sequence[str]) -> str:
+    """The data without a copy comes first, and the line ends with the step for it."""
+    from cloudless.problems.unprotected import gap_of, is_disposable
+
+    lacking: dict[str, list[str]] = defaultdict(list)
+    others: dict[str, list[str]] = defaultdict(list)
+    steps = []
+    for volume in volumes:
+        if (gap := gap_of(volume)) is None:
+            others[" and ".join(_copies(volume))].append(volume.metadata.name)
+        elif is_disposable(volume):
+            others["no copy, as asked,"].append(volume.metadata.name)
+        else:
+            lacking[gap.cause].append(volume.metadata.name)
+            steps.append(gap.next_step)
+    parts = [f"no copy of {listed(names, _NAMED_MAX)} ({cause})" for cause, names in lacking.items()]
+    parts += [f"no copy of host path {listed(host_paths, _NAMED_MAX)}"] if host_paths else []
+    parts += [f"{copies} for {listed(names, _NAMED_MAX)}" for copies, names in others.items()]
+    if len(parts) > _GROUPS_MAX or (host_paths and not steps):
+        return "; ".join((*parts[:_GROUPS_MAX], "see `cloudlessctl backup status`"))
+    return "; ".join((*parts, *(f"to change that, {step}" for step in steps[:1])))
+
+
+def _copies(volume: Any) -> Iterator[str]:
+    from cloudless.problems.unprotected import snapshot_policy
+    from cloudless.resources.snapshotschedule.model import AWAITS_STANDBY, DEFAULT
+
+    status, policy = volume.status, snapshot_policy(volume)
+    if status.standby.node_id:
+        yield f"a standby on {status.standby.node_id}{'' if status.standby.synced_at_ms else ' (being filled)'}"
+    elif status.HasField("standby") and not status.standby.message:
+        yield "a standby (not placed yet)"
+    when = "hourly" if status.schedule == DEFAULT and policy.schedule.endswith(" * * * *") else policy.schedule
+    if policy.schedule and status.snapshot_obstacle in ("", AWAITS_STANDBY):
+        yield f"{when} {'off-site ' * bool(policy.destination.endpoint)}snapshots"
