@@ -4,12 +4,13 @@ empty one looks as if it had lost its data, and then writes new data that cannot
 from __future__ import annotations
 
 from collections.abc import Iterator
-from typing import Final, NamedTuple
+from typing import Any, Final, NamedTuple
 
 from cloudless.changes.change import Change, Resource
 from cloudless.changes.finding import Finding, Level, Reason
+from cloudless.core.replacing import replace
 from cloudless.core.spec import all_containers
-from cloudless.core.syntax.labels import BIND_DIRECTORY, BIND_FILE
+from cloudless.core.syntax.labels import BIND_DIRECTORY, BIND_FILE, PERSISTENT_VOLUME
 from cloudless.core.translated.compose_names import repository
 
 # By the prefix of a mount's name: the mounts that the same line of a Compose file can turn into.
@@ -34,6 +35,19 @@ class _Mount(NamedTuple):
     data: _Data | None  # None: it holds nothing that outlasts a replica
 
 
+def with_location(stored: Any, wanted: Any, *, is_claim: bool = False) -> Any:
+    """The spec of a volume that exists. A manifest that names no directory, share or disk gets the stored one.
+    `is_claim`: it has that of a PersistentVolume. Release 0.2 ignored those, so its data may be in the volume."""
+    if not (stored.directory or stored.share or stored.disk):
+        if is_claim:
+            return replace(wanted, directory=None, share=None, node=stored.node, size_bytes=stored.size_bytes)
+        return wanted
+    if not (wanted.directory or wanted.share or wanted.disk):
+        place = {"directory": stored.directory, "share": stored.share, "disk": stored.disk, "node": stored.node}
+        return replace(wanted, size_bytes=wanted.size_bytes if stored.disk else 0, **place)
+    return wanted if wanted.node or wanted.share else replace(wanted, node=stored.node)
+
+
 def findings(change: Change) -> Iterator[Finding]:
     named, is_deployment = set[str](), change.intent.app is not None and not change.intent.removes_app
     for old, new in change.replaced("Workload"):
@@ -48,6 +62,11 @@ def findings(change: Change) -> Iterator[Finding]:
         elif left.kind == "Bucket" or (left.kind == "Volume" and name not in named and not _users(change, left)):
             yield left.finding(Reason.DATA_DETACHED, f"{left} leaves the source, and is kept with its data")
     yield from _shared(change)
+    for claim in change.puts("Volume"):
+        bound = claim.metadata.annotations.get(PERSISTENT_VOLUME)
+        if bound and not (claim.spec.directory or claim.spec.share):
+            message = f"{claim} has its own data already, so it does not use the PersistentVolume {bound}"
+            yield claim.finding(Reason.DATA_DETACHED, message, "copy the data there, delete the volume and apply again")
 
 
 def _mounts(workload: Resource | None) -> dict[tuple[str, str], _Mount]:

@@ -10,6 +10,7 @@ from cloudless.changes import data, dependencies, owners, protection, reach, rou
 from cloudless.changes.change import Change, Intent, Resource, Stored
 from cloudless.changes.finding import Finding
 from cloudless.core.spec import Metadata, WorkloadSpec, all_containers
+from cloudless.core.syntax.labels import PERSISTENT_VOLUME
 
 KINDS: Final = owners.KINDS  # the written kinds that a rule reads
 
@@ -21,6 +22,9 @@ def merged(before: Stored, wanted: Resource, intent: Intent) -> Resource:
     stored = before.get(wanted.key)
     if stored is not None:
         wanted = owners.merged(before, stored, wanted, intent)
+    if stored is not None and wanted.kind == "Volume":
+        is_claim = PERSISTENT_VOLUME in wanted.metadata.annotations
+        wanted = wanted._replace(spec=data.with_location(stored.spec, wanted.spec, is_claim=is_claim))
     is_source = intent.app is not None or not (intent.is_edit or owners.has_app(before, wanted))
     if stored is not None:
         return protection.merged(stored, wanted, intent, is_source=is_source)

@@ -63,7 +63,9 @@ def read(fabric: Fabric, sources: Sequence[Source], settings: ComposeSettings) -
     if any(map(_is_compose, sources)):
         # This client cannot import data, so the manifests carry a small directory even if it looks like data.
         names, content = partial(fabric.app_names, adopting=settings.app), fabric.volume_content(Holds.UNRECORDED)
-        local = Workstation(Path.cwd(), os.environ, settings, app_names=names, volume_content=content)
+        local = Workstation(
+            Path.cwd(), os.environ, settings, app_names=names, volume_content=content, deployed=fabric.deployed()
+        )
     parsed = parse(sources, namespace=fabric.namespace, workstation=local)
     if problems := parsed.problems:
         lines = "".join(f"\n  {problem}" for problem in problems[:_PROBLEMS_SHOWN])

@@ -75,7 +75,8 @@ def _asking(local: ProjectFiles, deployed: Fabric | None) -> ProjectFiles:
     if deployed is None:
         return replace(local, app_names=lambda _: {}, volume_content=lambda _: Holds.UNRECORDED)
     names = partial(deployed.app_names, adopting=True)
-    return replace(local, app_names=names, volume_content=deployed.volume_content(Holds.UNRECORDED))
+    content = deployed.volume_content(Holds.UNRECORDED)
+    return replace(local, app_names=names, volume_content=content, deployed=deployed.deployed())
 
 
 def read(pasted: Pasted, namespace: str, deployed: Fabric | None = None, base: Revision | None = None) -> Reading:

@@ -92,6 +92,10 @@ class Fabric:
         compose_apps.check_app(found, model.name)
         return compose_apps.adopted_names(self, self.namespace, model, found)
 
+    def deployed(self) -> Callable[[str], Sequence[Any]]:
+        """`Workstation.deployed`. Lists each kind on first use."""
+        return cache(lambda kind: list(self.listed(kind, [(self.namespace, "")], "")))
+
     def volume_content(self, absent: str | None = None) -> Callable[[str], str | None]:
         """`Workstation.volume_content`. Lists the volumes on first use."""
 

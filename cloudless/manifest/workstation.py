@@ -8,11 +8,11 @@ from __future__ import annotations
 import errno
 import os
 import stat
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from itertools import islice
 from pathlib import Path
-from typing import Final
+from typing import Any, Final
 
 from cloudless.core.translated.compose_settings import ComposeSettings
 from cloudless.host import portable
@@ -34,6 +34,8 @@ class Workstation:
     # What a deployed Volume is recorded to hold (`Holds`), by its name; None if it does not exist. Only a client that
     # can copy into volumes has this. Without it, the manifests carry every directory that is small enough.
     volume_content: Callable[[str], str | None] | None = field(default=None, kw_only=True)
+    # The records of the namespace's Volumes or Workloads, by that kind, for the directories that projects share.
+    deployed: Callable[[str], Sequence[Any]] | None = field(default=None, kw_only=True)
     submodules: tuple[Path, ...] = field(default=(), kw_only=True)  # besides those that .gitmodules lists
 
     def resolve(self, name: str, base: Path | None = None) -> Path:

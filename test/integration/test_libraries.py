@@ -179,3 +179,13 @@ def test_a_volume_on_another_disk_takes_no_lent_space_and_waits_for_the_disk(fab
     fabric.ctl("app", "delete", "vault")
     until(lambda: fabric.ctl("delete", "volume", "large", "--wait"), what="the deletion")
     until(lambda: os.listdir(disk.point) == ["lost+found"], what="the images to be removed")
+
+
+@pytest.mark.soak
+def test_two_projects_see_the_same_local_directory(fabric: LocalFabric, root: Path) -> None:
+    (root / "local").mkdir()
+    (root / "local/old").write_text("film")
+    up(fabric, root / "writer", "../local:/media", flags=("--import-data",))
+    up(fabric, root / "reader", "../local:/media:ro", flags=("--import-data",))
+    shell(fabric, root / "writer", "echo film >/media/new")
+    assert shell(fabric, root / "reader", "ls /media") == "new\nold"

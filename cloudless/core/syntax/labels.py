@@ -30,6 +30,7 @@ GIT_OF: Final = "cloudless.dev/git-of"  # label: the app for which `app follow` 
 # The name prefixes of a workload's volumes for a local directory or file.
 BIND_DIRECTORY: Final = "bind-directory-"
 BIND_FILE: Final = "bind-file-"
+PERSISTENT_VOLUME: Final = "kubernetes.cloudless.dev/persistent-volume"  # annotation: the one that a claim has bound
 
 _DNS_LABEL: Final = re.compile(r"[a-z0-9](?:[a-z0-9-]{0,61}[a-z0-9])?")
 _DNS_NAME: Final = re.compile(rf"{_DNS_LABEL.pattern}(?:\.{_DNS_LABEL.pattern})*")

@@ -10,6 +10,7 @@ from cloudless.aio import work_pool
 from cloudless.api.v1 import control_pb2 as pb
 from cloudless.api.v1 import types_pb2
 from cloudless.api.v1.convert import from_proto, to_proto
+from cloudless.changes.data import with_location
 from cloudless.coordinator.core.commands import Command, PutWorkload
 from cloudless.coordinator.core.health.online_hours import likely_online
 from cloudless.coordinator.core.state import State
@@ -41,7 +42,7 @@ from cloudless.core.model import Node, NodeState, NodeUsage, Replica, WorkloadRe
 from cloudless.core.rules import defaults
 from cloudless.core.spec import Metadata
 from cloudless.errors import InvalidArgument, NotFound
-from cloudless.resources.volume.model import VolumeSpec, validate_volume
+from cloudless.resources.volume.model import PersistentVolume, VolumeSpec, validate_volume
 
 AWAY_BELOW: Final = 0.5  # a device counts as offline if its availability at the given hour is below this
 _HOUR_MS: Final = 3_600_000
@@ -84,7 +85,7 @@ class Planning:
         inputs = self._inputs()
         asked = await read(request, puts_of, inputs.state)
         puts = [await self._admissions.decided(inputs.state, put, put.metadata.namespace, asked) for put in asked]
-        volumes = _volume_puts(request.volumes)
+        volumes = _volume_puts(inputs.state, request.volumes)
         forecast = await work_pool.run(current().caller.share, _plan, inputs, volumes, puts)
         stakes = await forecast_stakes(self._backend, inputs.state, forecast, away=())
         return pb.PlanWorkloadsResponse(
@@ -139,7 +140,7 @@ def _explain(inputs: _Inputs, record: WorkloadRecord, replica: Replica | None) -
     return answer
 
 
-def _volume_puts(planned: Sequence[Any]) -> list[Command]:
+def _volume_puts(state: State, planned: Sequence[Any]) -> list[Command]:
     """Raises InvalidArgument."""
     if len(planned) > BATCH_MAX:
         what = f"{len(planned)} volumes in one call; at most {BATCH_MAX}"
@@ -149,7 +150,11 @@ def _volume_puts(planned: Sequence[Any]) -> list[Command]:
         for each in planned
     ]
     refuse_violations(violation for metadata, spec in volumes for violation in validate_volume(metadata, spec))
-    return [_PUT_VOLUME(metadata, spec) for metadata, spec in volumes]
+    stored = (state.table(PersistentVolume).get((each.namespace, each.name)) for each, _ in volumes)
+    return [
+        _PUT_VOLUME(metadata, with_location(before.spec, spec) if before else spec)
+        for (metadata, spec), before in zip(volumes, stored, strict=True)
+    ]
 
 
 def _in_plan(request: pb.PlanWorkloadsRequest) -> set[str]:

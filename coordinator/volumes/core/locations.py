@@ -60,17 +60,6 @@ def node_obstacle(node: Node, spec: VolumeSpec) -> str:
     return "" if agreed else f"it is a lent device, and its owner can agree there to {described(spec)}: `{command}`"
 
 
-def kept(stored: VolumeSpec, wanted: VolumeSpec) -> VolumeSpec:
-    """A manifest that names no location, such as a claim or a Compose volume, gets the volume that exists."""
-    if not is_located(stored):
-        return wanted
-    if not is_located(wanted):
-        wanted = replace(wanted, directory=stored.directory, share=stored.share, disk=stored.disk, node=stored.node)
-        if is_external(stored):
-            wanted = replace(wanted, size_bytes=0)
-    return wanted if wanted.node or wanted.share else replace(wanted, node=stored.node)
-
-
 def is_granted(stored: VolumeSpec, wanted: VolumeSpec) -> bool:
     """Whether the put opens nothing on a node that the stored volume does not."""
     return _reach(stored) == _reach(wanted)

@@ -48,10 +48,9 @@ class Volumes(KindHandlers[PersistentVolume, VolumeSpec]):
             raise FailedPrecondition(error.message, reason=error.reason, remedy=remedy) from None
 
     def _located(self, metadata: Metadata, spec: VolumeSpec, revision: int | None) -> tuple[VolumeSpec, int | None]:
-        """The spec with its directory, share or disk, and the revision to expect."""
+        """Checks the grant of a location. Returns the spec with its node, and the revision to expect."""
         state, staged = self._backend.state, self._backend.staged
         stored = state.table(PersistentVolume).get((metadata.namespace, metadata.name))
-        spec = locations.kept(stored.spec, spec) if stored else spec
         if not locations.is_located(spec):
             return spec, revision
         refuse_violations(validate_volume(metadata, spec))

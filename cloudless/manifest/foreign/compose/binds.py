@@ -14,7 +14,15 @@ from pathlib import Path
 from typing import Final
 
 from cloudless.core.syntax.labels import BIND_DIRECTORY, BIND_FILE, COMPOSE_CONTENT
-from cloudless.manifest.foreign.compose import contents, fields, private_files, unfetched, uploads, volume_settings
+from cloudless.manifest.foreign.compose import (
+    contents,
+    fields,
+    private_files,
+    shared_directories,
+    unfetched,
+    uploads,
+    volume_settings,
+)
 from cloudless.manifest.foreign.compose.contents import Content
 from cloudless.manifest.foreign.compose.contents import content_of as content_of  # the released name
 from cloudless.manifest.foreign.compose.mounts import Mount, Mounter, clean, mounts_of
@@ -90,15 +98,17 @@ def bind(mounter: Mounter, mount: Mount, project: Project) -> None:
         elif clean(mount.source) in _TIME_ZONE:
             _time_zone(mounter, mount, project)
         else:
-            _on_node(mounter, mount)
+            _on_node(mounter, mount, project)
     except OSError as error:
         project.unreadable(path or Path(mount.source), error, mount.at)
 
 
-def _on_node(mounter: Mounter, mount: Mount) -> None:
+def _on_node(mounter: Mounter, mount: Mount, project: Project) -> None:
     path = clean(mount.source)
     if path.startswith("/dev/") and mount.target.startswith("/dev/"):
         add_device(mounter.source, mounter.container, {"hostPath": path, "containerPath": mount.target}, mount.at)
+        return
+    if shared_directories.on_node(mounter, mount, project, path):
         return
     creates = mount.may_create and not (mount.read_only or _SYSTEM.match(path) or _HAS_SUFFIX.search(path))
     kind = {"hostPath": {"path": path, "type": "DirectoryOrCreate" if creates else None}}
@@ -144,6 +154,10 @@ def _local(mounter: Mounter, mount: Mount, project: Project, path: Path) -> None
     if root != path and (path in project.stated or path in project.volume_settings):
         what = f"x-cloudless names {project.shown(path)}, which is part of the mounted {project.shown(root)}"
         mounter.refuse(mount.at, what, "name the mount of that directory instead")
+    if not is_file and shared_directories.local(
+        mounter, mount, project, root, identity=_identity(project, root), name=_volume_name
+    ):
+        return
     try:
         content = contents.UNREADABLE if is_hidden else contents.content_of(project, root, status)
     except OSError as error:
@@ -179,6 +193,11 @@ def _local(mounter: Mounter, mount: Mount, project: Project, path: Path) -> None
         mounter.warn(
             mount.at, f"{project.shown(root)} {state}, so an empty directory is mounted", "check the path", reason=EMPTY
         )
+    if not is_file:
+        holder = mounter.target if holds is None else project.documents["Volume", name]
+        shared_directories.note_copy(
+            mounter, mount, project, root, holder, "" if holds in (None, Holds.SETTINGS) else name
+        )
 
 
 def _status(project: Project, path: Path) -> tuple[os.stat_result | None, bool]:
@@ -209,8 +228,12 @@ def _identity(project: Project, path: Path) -> str:
 
 
 def _name(project: Project, place: _Place) -> str:
-    unique = f"{project.name} {place.identity}{' file' if place.is_file else ''}"
-    return dns_label(project.scoped(place.identity), unique_by=unique, length_max=_NAME_LENGTH_MAX)
+    return _volume_name(project.name, place.identity, is_file=place.is_file)
+
+
+def _volume_name(project: str, identity: str, *, is_file: bool = False) -> str:
+    unique = f"{project} {identity}{' file' if is_file else ''}"
+    return dns_label(f"{project}_{identity}" if project else identity, unique_by=unique, length_max=_NAME_LENGTH_MAX)
 
 
 def _in_files(mounter: Mounter, mount: Mount, project: Project, place: _Place, files: list[uploads.File]) -> None:

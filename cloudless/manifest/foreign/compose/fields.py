@@ -31,6 +31,7 @@ OWN_VOLUME: Final = Table(
     {
         "size": honoured("a fixed size, such as 10Gi"),
         "node": honoured(),
+        "disk": honoured("a directory on another disk of that node"),
         "protection": honoured("none: no default standby or snapshots"),
         **dict.fromkeys(("snapshots", "standby", "failover"), honoured("as in a Volume manifest")),
     },
@@ -309,9 +310,9 @@ VOLUME: Final = _table(
     "volume",
     {
         "name": honoured("with - for characters that a name cannot have"),
-        "driver": refused("volumes are on a node's disk", "mount the storage on the node, and bind its path",
+        "driver": refused("there are no volume plugins", "for NFS or SMB, use the driver local with driver_opts",
                           unless=("local",)),
-        "driver_opts": honoured("size, a bind of a path, and tmpfs; network file systems are refused"),
+        "driver_opts": honoured("size, a bind of a path, tmpfs, and shares of the types nfs, nfs4 and cifs"),
         "external": honoured("a Volume that already exists in the namespace", of=EXTERNAL),
         "labels": honoured("as annotations"),
         "x-cloudless": honoured(of=OWN_VOLUME),

@@ -7,7 +7,7 @@ from cloudless.manifest.foreign.reading import Reader, Writer
 
 
 def describe(volume: Writer, own: Reader) -> None:
-    for key in ("size", "node", "protection"):
+    for key in ("size", "node", "disk", "protection"):
         put(volume, f"spec.{key}", own.word(key), own.place(key))
     for key in ("snapshots", "standby", "failover"):
         volume.put(f"spec.{key}", own.take(key), own.place(key))

@@ -9,6 +9,7 @@ from typing import Final
 
 from cloudless.core.rules.volume import SIZE_LIMIT_BYTES_MIN
 from cloudless.core.translated.compose_names import anonymous_volume_name
+from cloudless.manifest.foreign import shares
 from cloudless.manifest.foreign.compose import fields, volume_settings
 from cloudless.manifest.foreign.compose.binds import bind
 from cloudless.manifest.foreign.compose.mounts import Mount, Mounter, mounts_of, with_tmpfs_options
@@ -21,6 +22,7 @@ from cloudless.manifest.foreign.compose.values import (
     octal,
     pairs,
     put,
+    set_entry,
     size,
     size_bytes,
     written,
@@ -97,9 +99,9 @@ def _named(mounter: Mounter, mount: Mount, project: Project) -> None:
     elif kind == "tmpfs":
         mounter.warn(mount.at, "each replica gets a tmpfs of its own, which other services do not see")
         _in_memory(mounter, with_tmpfs_options(options, "o", mount, flags))
-    elif kind or device:
-        what = "not supported: nodes do not mount network file systems or devices for a volume"
-        definition.refuse("driver_opts", what, "mount it on the node, and bind its path")
+    elif (kind or device) and kind not in shares.TYPES and not external:
+        what = "not supported: of devices and file systems, nodes mount only nfs and cifs for a volume"
+        definition.refuse("driver_opts", what, "mount it on the node, and make a directory volume of it")
     else:
         if project.volumes.setdefault(name, real) != real:
             what = f"it would be the Volume {name}, as {project.volumes[name][:60]!r} is"
@@ -109,16 +111,35 @@ def _named(mounter: Mounter, mount: Mount, project: Project) -> None:
             definition.warn("external", what, f"if it does not: cloudlessctl volume create {name}")
         else:
             volume = project.declare("Volume", name, definition.at, shared=bool(stated))
-            _describe(volume, definition, options, flags)
+            _describe(volume, definition, options, "" if kind else flags)
+            if kind:
+                put(volume, "spec.share", _share(project, mount.source, options, kind, device, flags), options.at)
         source = {"persistent": {"name": name, "startEmpty": mount.no_copy or None}}
         mounter.mount(mounter.volume(name, source, mount.at), mount)
-    if (external or kind or device) and "x-cloudless" in definition:
+    if (external or ((kind or device) and kind not in shares.TYPES)) and "x-cloudless" in definition:
         definition.warn("x-cloudless", "ignored: it applies only to a Volume that this definition creates")
     for key in ("labels", "x-cloudless"):
         definition.take(key)
     if not kind:
         options.close()
     definition.close()
+
+
+def _share(project: Project, key: str, options: Reader, kind: str, device: str, flags: str) -> dict[str, object]:
+    """Reads the options as Docker's local driver does. A login goes into a Secret of the project."""
+    if "@" in device.lstrip("/").partition("/")[0]:
+        options.refuse("device", "it has a login", "write username= and password= in o")
+        return {}
+    share = shares.at_address(shares.TYPES[kind], device)
+    shares.add_options(share, [flags], options, "o")
+    if kind == "nfs4" and not any("vers" in each for each in share.options):
+        share.options.append("vers=4")
+    if share.login:
+        share.secret = dns_label(project.scoped(f"{key}-login"), unique_by=f"{project.name} share {key}")
+        secret = project.declare("Secret", share.secret, options.at)
+        for name, text in share.login.items():
+            set_entry(secret, "stringData", name, text, options.at)
+    return share.spec()
 
 
 def _describe(volume: Writer, definition: Reader, options: Reader, flags: str) -> None:

@@ -11,7 +11,15 @@ from typing import Final
 from cloudless.core.syntax.labels import NAME_LENGTH_MAX
 from cloudless.manifest import schema
 from cloudless.manifest.foreign.field_table import Treatment
-from cloudless.manifest.foreign.kubernetes import data, ingress, policies, quotas, services, workloads
+from cloudless.manifest.foreign.kubernetes import (
+    data,
+    ingress,
+    persistent_volumes,
+    policies,
+    quotas,
+    services,
+    workloads,
+)
 from cloudless.manifest.foreign.kubernetes.fields import KINDS, OPTIONAL_WEBHOOKS, OTHER_KINDS
 from cloudless.manifest.foreign.kubernetes.objects import ObjectIndex
 from cloudless.manifest.foreign.kubernetes.workloads import Converter, running
@@ -105,9 +113,10 @@ def translate(translation: Translation, root: MappingNode, configs: ObjectIndex,
     written = Writer(source.at)
     written.text("apiVersion", schema.API_VERSION, source.place("apiVersion"))
     _metadata(metadata, written, root)
+    configs.translating, configs.declared = text_below(written.node, "metadata", "name"), []
     made = _KINDS[kind](source, written, configs, namespace)
     source.close()
-    return [written.node] if made else []
+    return [*configs.declared, written.node] if made else []
 
 
 def _is_optional(webhooks: Node) -> bool:
@@ -182,6 +191,6 @@ _KINDS: Final[Mapping[str, Converter]] = {
     **_CREATED,
     "Endpoints": services.endpoints,
     "EndpointSlice": services.endpoints,
-    "PersistentVolume": data.persistent_volume,
+    "PersistentVolume": persistent_volumes.persistent_volume,
     "ServiceAccount": data.service_account,
 }

@@ -7,6 +7,7 @@ from collections.abc import Mapping
 from typing import Final
 
 from cloudless.core.syntax.labels import PROTECTION
+from cloudless.manifest.foreign.kubernetes import persistent_volumes
 from cloudless.manifest.foreign.kubernetes.objects import ObjectIndex
 from cloudless.manifest.foreign.kubernetes.pod_volumes import claim_size
 from cloudless.manifest.foreign.kubernetes_values import put_bytes, put_switch, put_texts, text_below, text_map
@@ -80,20 +81,15 @@ def _docker_config(values: Mapping[str, Node]) -> str:
     return f'{{"auths": {text}}}' if text else ""
 
 
-def claim(source: Reader, target: Writer, _configs: ObjectIndex, _namespace: str) -> bool:
+def claim(source: Reader, target: Writer, configs: ObjectIndex, namespace: str) -> bool:
     target.text("kind", "Volume", source.at)
     spec = source.inner("spec")
     target.put("spec", Writer(spec.at).node, spec.at)
-    put_bytes(target, "spec.size", claim_size(spec), spec.place("resources"))
+    if not persistent_volumes.bind(source, spec, target, configs, namespace):
+        put_bytes(target, "spec.size", claim_size(spec), spec.place("resources"))
     if protection := text_below(source.node, "metadata", "annotations", PROTECTION):
         target.text("spec.protection", protection, source.place("metadata"))
     return True
-
-
-def persistent_volume(source: Reader, _target: Writer, _configs: ObjectIndex, _namespace: str) -> bool:
-    source.warn("kind", "nothing is created for a PersistentVolume, because each claim gets a volume of its own")
-    source.inner("spec").close()
-    return False
 
 
 def service_account(source: Reader, _target: Writer, _configs: ObjectIndex, _namespace: str) -> bool:

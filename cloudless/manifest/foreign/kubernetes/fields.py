@@ -12,7 +12,10 @@ from cloudless.manifest.foreign.field_table import Field, Table, honoured, ignor
 from cloudless.manifest.foreign.kubernetes.ingress_fields import INGRESS_SPEC
 from cloudless.manifest.foreign.kubernetes.pod_fields import (
     CLAIM_SPEC,
+    CSI_DRIVERS,
+    CSI_FIELDS,
     METADATA,
+    NFS_SOURCE,
     OFF,
     POD_SPEC,
     POD_TEMPLATE,
@@ -282,18 +285,42 @@ _AUTOSCALER: Final = table(
 )
 
 _OF_THE_CLAIM: Final = satisfied("the claim decides")
-_OWN_VOLUME: Final = ignored(
-    "claims get volumes of their own, so files at this path are not used", "copy them in with `cloudlessctl cp`"
+_CSI: Final = table(
+    "CSIPersistentVolumeSource",
+    **CSI_FIELDS,
+    **dict.fromkeys(
+        ("nodeStageSecretRef", "nodePublishSecretRef"),
+        honoured(
+            "the login of an SMB share, in the claim's namespace", of=table("SecretReference", "name", "namespace")
+        ),
+    ),
+    volumeHandle=satisfied("the attributes name the share"),
+    **dict.fromkeys(
+        ("controllerExpandSecretRef", "controllerPublishSecretRef", "nodeExpandSecretRef"),
+        satisfied("a share is neither attached nor expanded"),
+    ),
 )
-_PERSISTENT_VOLUME: Final = table(
+_NODE_RULES: Final = honoured(of=table("NodeSelectorRequirement of a volume", "key", "operator", "values"))
+_NODE_TERM: Final = table("NodeSelectorTerm of a volume", matchExpressions=_NODE_RULES, matchFields=_NODE_RULES)
+_VOLUME_AFFINITY: Final = table(
+    "VolumeNodeAffinity",
+    required=honoured(of=table("NodeSelector of a volume", nodeSelectorTerms=honoured(of=_NODE_TERM))),
+)
+_DIRECTORY: Final = "a directory volume, for which the directory must exist"
+PERSISTENT_VOLUME_SPEC: Final = table(
     "PersistentVolumeSpec",
     **dict.fromkeys(("accessModes", "capacity", "claimRef", "storageClassName"), _OF_THE_CLAIM),
     **dict.fromkeys(("volumeAttributesClassName", "volumeMode"), _OF_THE_CLAIM),
-    hostPath=_OWN_VOLUME,
-    local=_OWN_VOLUME,
-    nodeAffinity=ignored("a volume is created on the node of its first replica"),
-    mountOptions=ignored("volumes are mounted with fixed options"),
-    persistentVolumeReclaimPolicy=ignored("deleting the claim's volume deletes its data", unless=("Delete",)),
+    hostPath=honoured(
+        _DIRECTORY,
+        of=table("HostPathVolumeSource of a PersistentVolume", "path", type=satisfied("it must be a directory")),
+    ),
+    local=honoured(_DIRECTORY, of=table("LocalVolumeSource", "path", fsType=satisfied("it must be mounted already"))),
+    nfs=NFS_SOURCE,
+    csi=honoured(CSI_DRIVERS, of=_CSI),
+    nodeAffinity=honoured("one value of kubernetes.io/hostname names the node", of=_VOLUME_AFFINITY),
+    mountOptions=honoured("the common ones, for a share"),
+    persistentVolumeReclaimPolicy=ignored("its files are never deleted", unless=("Retain",)),
     **REMOTE_STORAGE,
 )
 
@@ -350,7 +377,8 @@ KINDS: Final[Mapping[str, Field]] = {
     ),
     "PersistentVolumeClaim": honoured("a volume", of=_CLAIM),
     "PersistentVolume": honoured(
-        "nothing, because each claim gets a volume of its own", of=_kind("PersistentVolume", _PERSISTENT_VOLUME)
+        "the location of the claim in the same files that binds it",
+        of=_kind("PersistentVolume", PERSISTENT_VOLUME_SPEC),
     ),
     "ServiceAccount": honoured(
         "the imagePullSecrets of Pods in the same files",

@@ -28,6 +28,9 @@ class ObjectIndex:
     ingress_hosts: Counter[str] = field(default_factory=Counter)  # how many Ingresses have each
     # The values that the Pod being translated takes from `data`, keyed as `core.translated.config_digest` says.
     consumed: dict[tuple[str, str, str], str] = field(default_factory=dict)
+    translating: str = ""  # the name of the object being translated
+    declared: list[MappingNode] = field(default_factory=list)  # the native documents that it needs beside its own
+    bindings: dict[tuple[str, str], Node] | None = None  # see `persistent_volumes`; None until they are needed
 
     def add(self, root: Node, default_namespace: str) -> None:
         kind, name = text_below(root, "kind"), text_below(root, "metadata", "name")

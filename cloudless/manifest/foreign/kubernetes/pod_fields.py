@@ -212,8 +212,8 @@ CLAIM_SPEC: Final = table(
         )
     ),
     storageClassName=ignored("the volume is kept on the disk of one node", unless=("", "local-path")),
-    volumeName=ignored("the claim gets a volume of its own, without the data of that PersistentVolume"),
-    selector=ignored("the claim gets a volume of its own, without the data of any PersistentVolume"),
+    volumeName=ignored("no such PersistentVolume is in these files, so the claim gets an empty volume"),
+    selector=ignored("no PersistentVolume in these files matches, so the claim gets an empty volume"),
     volumeAttributesClassName=ignored("the volume is as fast as the node's disk"),
     volumeMode=refused("volumes are file systems, not block devices", unless=("Filesystem",)),
     **dict.fromkeys(
@@ -222,13 +222,19 @@ CLAIM_SPEC: Final = table(
     ),
 )
 REMOTE_STORAGE: Final = dict.fromkeys(
-    """awsElasticBlockStore azureDisk azureFile cephfs cinder csi fc flexVolume flocker gcePersistentDisk glusterfs
-    iscsi nfs photonPersistentDisk portworxVolume quobyte rbd scaleIO storageos vsphereVolume""".split(),  # noqa: SIM905
+    """awsElasticBlockStore azureDisk azureFile cephfs cinder fc flexVolume flocker gcePersistentDisk glusterfs
+    iscsi photonPersistentDisk portworxVolume quobyte rbd scaleIO storageos vsphereVolume""".split(),  # noqa: SIM905
     refused(
-        "nodes do not attach network or cloud storage",
+        "of network and cloud storage, nodes mount only NFS and SMB",
         "use a PersistentVolumeClaim alone, or mount the storage on the node and use hostPath",
     ),
 )
+NFS_SOURCE: Final = honoured("a share", of=table("NFSVolumeSource", "server", "path", "readOnly"))
+CSI_DRIVERS: Final = "a share, with the drivers nfs.csi.k8s.io and smb.csi.k8s.io; others are refused"
+CSI_FIELDS: Final = {
+    **dict.fromkeys(("driver", "readOnly", "volumeAttributes"), honoured()),
+    "fsType": satisfied("the driver decides"),
+}
 _VOLUME: Final = table(
     "Volume",
     "name",
@@ -283,6 +289,17 @@ _VOLUME: Final = table(
     ),
     gitRepo=refused("Kubernetes has removed it too", "clone into an emptyDir in an init container"),
     image=refused("images cannot be mounted", "copy the files into an emptyDir in an init container"),
+    nfs=NFS_SOURCE,
+    csi=honoured(
+        CSI_DRIVERS,
+        of=table(
+            "CSIVolumeSource",
+            nodePublishSecretRef=honoured(
+                "the login of an SMB share", of=table("LocalObjectReference of a CSI volume", "name")
+            ),
+            **CSI_FIELDS,
+        ),
+    ),
     **REMOTE_STORAGE,
 )
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 from cloudless.core.translated.config_digest import FILE
+from cloudless.manifest.foreign.kubernetes import persistent_volumes
 from cloudless.manifest.foreign.kubernetes.objects import ObjectIndex
 from cloudless.manifest.foreign.kubernetes.pod_environment import downward
 from cloudless.manifest.foreign.kubernetes_values import (
@@ -58,6 +59,8 @@ def _volume(source: Reader, configs: ObjectIndex, namespace: str, read_only: set
         written.text("persistent.name", native_name(claim.word("claimName")), claim.place("claimName"))
         if switch(claim, "readOnly"):
             read_only.add(name)
+    if shared := persistent_volumes.inline(source, configs, namespace):
+        written.text("persistent.name", shared, source.at)
     if host := source.inner("hostPath"):
         written.put("hostPath", Writer(host.at).node, host.at)
         written.text("hostPath.path", _without_last_slash(host.word("path")), host.place("path"))

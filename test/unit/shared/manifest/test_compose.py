@@ -374,7 +374,7 @@ def test_unsupported_fields_are_refused_under_their_compose_names(fields, wanted
     ("top", "wanted"),
     [
         ({"networks": {"default": {"driver": "macvlan"}}}, "networks.default.driver: the driver 'macvlan' is not"),
-        ({"volumes": {"a_b": {"driver_opts": {"type": "nfs"}}, "a-b": {}}}, "volumes.a_b.driver_opts: not supported"),
+        ({"volumes": {"a_b": {"driver_opts": {"type": "ceph"}}, "a-b": {}}}, "volumes.a_b.driver_opts: not supported"),
         ({"volumes": {"a_b": {}, "a-b": {}}}, "volumes.a-b: it would be the Volume a-b, as 'a_b' is"),
     ],
 )

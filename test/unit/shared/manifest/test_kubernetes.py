@@ -200,7 +200,7 @@ MAIN = f"{POD}.containers[0]"
         (deployment(pod={"volume": [1]}), f"{POD}.volume: unknown field 'volume'; did you mean 'volumes'?"),
         (deployment(container={"resources": {"limits": {"hugepages-2Mi": "4Mi"}}}), "limits.hugepages-2Mi: not supp"),
         (deployment(container={"resources": {"limits": {"memory": "1GB"}}}), "'1GB' is not a quantity"),
-        (deployment(pod={"volumes": [{"name": "d", "nfs": {"path": "/"}}]}), f"{POD}.volumes[0].nfs: not supported"),
+        (deployment(pod={"volumes": [{"name": "d", "rbd": {"pool": "a"}}]}), f"{POD}.volumes[0].rbd: not supported"),
         (deployment(pod={"shareProcessNamespace": True, "hostPID": True}), "cannot be combined with hostPID"),
         (deployment(selector={"matchLabels": {"app": "api"}}), "the template has no label app=api"),
         (deployment(paused=True), "spec.paused: not supported: the change would be rolled out; use `cloudlessctl"),

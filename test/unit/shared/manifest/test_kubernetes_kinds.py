@@ -177,8 +177,8 @@ def test_a_claim_becomes_a_volume_and_its_unsupported_fields_are_reported():
     assert (only(claim).kind.name, only(claim).spec.size_bytes) == ("Volume", 2**30)
     assert "all replicas that mount it run on that node" in warnings(claim)
     assert "spec.storageClassName: ignored" in warnings(claim)
-    assert "files at this path are not used" in warnings(one("PersistentVolume", "spec: {hostPath: {path: /a}}"))
-    assert parsed(one("PersistentVolume", "spec: {nfs: {path: /a}}")).problems
+    assert "no claim in these files binds it" in warnings(one("PersistentVolume", "spec: {hostPath: {path: /a}}"))
+    assert parsed(one("PersistentVolume", "spec: {rbd: {pool: a}}")).problems
 
 
 def test_a_config_map_may_stand_alone():

@@ -2,6 +2,7 @@
 
 import pytest
 
+from cloudless.changes.data import with_location
 from cloudless.coordinator.apps.definitions.state import PutApp
 from cloudless.coordinator.apps.updates import volumes as update_volumes
 from cloudless.coordinator.core import commands as c
@@ -102,8 +103,8 @@ def test_a_location_needs_an_admin_and_a_node_that_knows_it(fabric, spec, is_adm
 
 def test_a_manifest_without_the_location_keeps_it_and_any_other_needs_a_new_grant():
     claim = VolumeSpec(GIB, snapshots=SnapshotPolicy("@daily"))
-    assert locations.kept(MEDIA, claim) == replace(MEDIA, snapshots=claim.snapshots)
-    assert locations.is_granted(MEDIA, locations.kept(MEDIA, claim))
+    assert with_location(MEDIA, claim) == replace(MEDIA, snapshots=claim.snapshots)
+    assert locations.is_granted(MEDIA, with_location(MEDIA, claim))
     read_only = replace(MEDIA, directory=replace(MEDIA.directory, read_only=True))
     assert not locations.is_granted(read_only, MEDIA)
     assert not locations.is_granted(SHARE, VolumeSpec(share=replace(SMB, server="other")))
