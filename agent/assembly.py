@@ -72,6 +72,7 @@ from cloudless.agent.supervisor.owner_priority import OwnerPriority
 from cloudless.agent.supervisor.probes import NetworkProber
 from cloudless.agent.supervisor.supervisor import Supervisor
 from cloudless.agent.upgrade.upgrades import Upgrades
+from cloudless.agent.volumes.watched_store import WatchedStore
 from cloudless.aio.clock import SystemClock
 from cloudless.aio.tasks import cancel_all
 from cloudless.api.v1 import session_pb2
@@ -263,7 +264,7 @@ class Agent:
             lease_tracker=lease_tracker,
             log_recorder=log_recorder,
             before_removal=before_removal,
-            volume_disk=runtimes.volume_store,
+            volume_disk=WatchedStore(runtimes.volume_store),
             withdrawn=network.services.withdrawn if network.services is not None else None,
         )
         supervisor.load()
@@ -456,6 +457,8 @@ class Agent:
             last_usage[0] = dataclasses.replace(
                 sampler.sample(),
                 pressure=pressure.active,
+                pressure_detail=pressure.detail,
+                volume_room_bytes=runtimes.volume_store.room_bytes(),
                 sampled=True,
                 failing_log_pushes=push.failing(log_follower.outboxes),
             )

@@ -127,6 +127,13 @@ class ContainerStats:
 
 
 @dataclass(frozen=True, slots=True)
+class DiskUse:
+    device: int  # `st_dev` of the file system
+    size_bytes: int
+    inodes: int  # 0: not known
+
+
+@dataclass(frozen=True, slots=True)
 class Image:
     reference: str
     digest: str
@@ -311,6 +318,11 @@ class Runtime(Protocol):
     async def exec(self, request: ExecRequest) -> ExecSession: ...
 
     async def stats(self, replica_id: str, container: str) -> ContainerStats: ...
+
+    async def disk_use(self, replica_id: str) -> Sequence[DiskUse]:
+        """What the removal of the replica's sandbox would free at once, so without its logs and persistent volumes. It
+        may take long. Raises NotFound."""
+        ...
 
     async def update_files(self, sandbox: Sandbox) -> None:
         """Brings the mounted files of running containers up to date with the sandbox's config maps and labels. Cheap if

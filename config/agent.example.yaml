@@ -70,9 +70,9 @@ pressure:
   memory: 0
   # Also evict when all tasks stall on memory for this percentage of the time (PSI, 10 s average) and available memory is below three times its threshold; 100: never.
   memory_stall_percent: 30
-  # Evict the lowest-priority replica when free disk space falls below this; 0: 5 percent of the total, at most 1Gi.
+  # Report disk pressure, and evict replicas that fill the disk, when free space falls below this; 0: 5 percent of the total, at most 1Gi.
   disk: 0
-  # Evict the lowest-priority replica when free inodes fall below this.
+  # Likewise when free inodes fall below this.
   inodes_percent: 3
   # Accept no new work when the battery is within this margin of the owner's minimum level.
   battery_percent: 10

@@ -22,6 +22,7 @@ _RELEASE_PERMILLE: Final = 1_500
 # With this multiple of the threshold available, stalls come from the tasks' own limits, not from node pressure.
 _STALL_MEMORY_TIMES: Final = 3
 _BATTERY_RELEASE_PERCENT: Final = 5
+_WORTHWHILE_DIVISOR: Final = 10  # an eviction must free this fraction of the threshold
 
 
 class Resource(StrEnum):
@@ -55,6 +56,18 @@ class Volume:
     size_bytes: int
     inodes_free: int = 0
     inodes: int = 0
+    device: int = 0
+    used_bytes: int = 0
+
+
+@dataclass(frozen=True, slots=True)
+class Shortage:
+    """The bytes, or the inodes, of a file system that are below their threshold."""
+
+    volume: Volume
+    of_inodes: bool
+    free: int
+    threshold: int
 
 
 @dataclass(frozen=True, slots=True)
@@ -162,6 +175,30 @@ def victim(candidates: Iterable[Candidate]) -> Candidate | None:
         ),
         default=None,
     )
+
+
+def shortages(reading: Reading, limits: Limits) -> list[Shortage]:
+    found = (
+        Shortage(volume, *amounts)
+        for volume in reading.volumes
+        for amounts in (
+            (False, volume.free_bytes, automatic(limits.disk_bytes, of=volume.size_bytes, at_most=2**30)),
+            (True, volume.inodes_free, volume.inodes * limits.inodes_percent // 100),
+        )
+    )
+    return [each for each in found if each.free < each.threshold]
+
+
+def worth_evicting(shortage: Shortage, used: Mapping[str, int], *, used_before: Mapping[str, int]) -> set[str]:
+    """The replicas whose eviction frees what is short. `used`: by replica, what its removal frees of it.
+
+    One that holds little is never worth it. The others are if together they end the shortage. Otherwise the disk is
+    full of something else, and only those go that have grown since `used_before`, and would take the rest."""
+    least = max(1, shortage.threshold // _WORTHWHILE_DIVISOR)
+    large = {replica_id for replica_id, amount in used.items() if amount >= least}
+    if sum(used[each] for each in large) >= shortage.threshold - shortage.free:
+        return large
+    return {each for each in large if used[each] - used_before.get(each, used[each]) >= least}
 
 
 def automatic(stated: int, *, of: int, at_most: int) -> int:

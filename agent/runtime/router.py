@@ -21,6 +21,7 @@ from cloudless.agent.runtime_api import (
     BLOB_NOT_FOUND,
     ContainerStats,
     ContainerView,
+    DiskUse,
     ExecRequest,
     ExecSession,
     FileAccess,
@@ -229,6 +230,9 @@ class RouterRuntime:
 
     async def stats(self, replica_id: str, container: str) -> ContainerStats:
         return await self._holding(replica_id).stats(replica_id, container)
+
+    async def disk_use(self, replica_id: str) -> Sequence[DiskUse]:
+        return await self._holding(replica_id).disk_use(replica_id)
 
     async def update_files(self, sandbox: Sandbox) -> None:
         if (runtime := self._holders.get(sandbox.replica_id)) is not None:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import KW_ONLY, dataclass
 from pathlib import Path
 from typing import Final
@@ -12,11 +12,11 @@ import structlog
 from prometheus_client import Counter, Gauge
 
 from cloudless.agent.core import pressure
-from cloudless.agent.core.pressure import Candidate, Limits, Reading, Resource, Volume
+from cloudless.agent.core.pressure import Candidate, Limits, Reading, Resource, Shortage, Volume
 from cloudless.agent.device import Conditions, System, UsageSampler
-from cloudless.agent.logs.files import rotated
 from cloudless.agent.paths import nearest_existing
-from cloudless.agent.runtime_api import Runtime
+from cloudless.agent.runtime_api import DiskUse, Runtime
+from cloudless.agent.supervisor.disk_report import what_fills
 from cloudless.agent.supervisor.supervisor import Supervisor
 from cloudless.aio.clock import Clock
 from cloudless.config import PressureConfig
@@ -34,6 +34,7 @@ EVICTIONS = from_zero(
 
 EVICTED: Final = "Evicted"
 _INTERVAL_S: Final = 1.0
+_MEASURED_MS: Final = 1_800_000
 _STATS_TIMEOUT_S: Final = 5.0
 _EVICTABLE: Final = (ReplicaPhase.STARTING, ReplicaPhase.RUNNING, ReplicaPhase.READY)
 
@@ -62,6 +63,20 @@ class PressureWatch:
     def __post_init__(self) -> None:
         self._state = pressure.State()
         self._clearing = False  # at the last check, evicted replicas still used disk space
+        self._details: Mapping[Resource, str] = {}
+        self._disk_detail = ""  # what fills the disk; empty until it has been measured
+        self._measured: tuple[int, list[Shortage]] | None = (
+            None  # when no eviction was found to help, and what was short
+        )
+        self._used_before: dict[tuple[int, bool], dict[str, int]] = {}  # by shortage: each replica's first measurement
+        self._relief: asyncio.Task[None] | None = None
+
+    @property
+    def detail(self) -> str:
+        """Explains `active`. Empty until it is known what fills a disk."""
+        is_full = Resource.DISK.value in self.active
+        details = [self._details[each] for each in Resource if each.value in self.active]
+        return "" if is_full and not self._disk_detail else "; ".join(filter(None, (*details, self._disk_detail)))
 
     @property
     def active(self) -> tuple[str, ...]:
@@ -69,16 +84,22 @@ class PressureWatch:
 
     async def run(self) -> None:
         """Checks every second, until cancelled."""
-        while True:
-            await self.poll()
-            await asyncio.sleep(_INTERVAL_S)
+        try:
+            while True:
+                await self.poll()
+                await asyncio.sleep(_INTERVAL_S)
+        finally:
+            if self._relief is not None:
+                self._relief.cancel()
 
     async def poll(self) -> None:
         """Measures pressure once, and evicts a replica if necessary."""
         reading = await asyncio.to_thread(self._read)
         before = self._state.active
         decision = pressure.step(self._state, reading, self._limits(), now_ms=self.clock.monotonic_ms())
-        self._state = decision.state
+        self._state, self._details = decision.state, decision.details
+        if Resource.DISK.value not in self.active:
+            self._disk_detail, self._measured, self._used_before = "", None, {}
         for resource in Resource:
             if (resource.value in self.active) != (resource.value in before):
                 step = "low->ok" if resource.value in before else "ok->low"
@@ -87,15 +108,45 @@ class PressureWatch:
                 )
             PRESSURE.labels(resource.value).set(resource.value in self.active)
         clearing = self._clears()
-        if decision.evict_for is Resource.DISK and (await self._freed_space() or clearing):
-            return
-        if decision.evict_for is not None and not self._ending():
-            await self._evict(decision.evict_for, decision.details[decision.evict_for])
+        if decision.evict_for is Resource.MEMORY:
+            await self.relieve_memory(decision.details[Resource.MEMORY])
+        elif decision.evict_for is Resource.DISK and self._relief is None:
+            has_freed = await self._freed_space()
+            if not (has_freed or clearing or self._ending()):
+                relief = self._relieve_disk(
+                    pressure.shortages(reading, self._limits()), decision.details[Resource.DISK]
+                )
+                self._relief = asyncio.create_task(relief)
+        # Measuring may take minutes, during which memory must still be watched.
+        if self._relief is not None and (await asyncio.wait([self._relief], timeout=_INTERVAL_S))[0]:
+            finished, self._relief = self._relief, None
+            finished.result()
 
     async def relieve_memory(self, detail: str) -> None:
         """Evicts one replica because of `detail`, unless an evicted replica is still stopping."""
         if not self._ending():
-            await self._evict(Resource.MEMORY, detail)
+            used = {each: await self._memory_of(each, assignment) for each, assignment in self._evictable().items()}
+            self._evict(Resource.MEMORY, detail, used, "memory")
+
+    async def _relieve_disk(self, shortages: list[Shortage], detail: str) -> None:
+        """Evicts one replica if that frees what is short. Otherwise notes what fills the disk."""
+        if self._measured is not None and _is_like(*self._measured, shortages, now_ms=self.clock.monotonic_ms()):
+            return
+        uses = {each: await self._use_of(each) for each in self._evictable()}
+        for shortage in shortages:
+            used = {each: _amount(shortage, found) for each, found in uses.items()}
+            key = shortage.volume.device, shortage.of_inodes
+            before = self._used_before[key] = used | self._used_before.get(key, {})
+            helpful = {each: used[each] for each in pressure.worth_evicting(shortage, used, used_before=before)}
+            if self._evict(Resource.DISK, detail, helpful, "inodes" if shortage.of_inodes else "disk space"):
+                self._disk_detail, self._measured = "replicas that fill it are evicted", None
+                return
+        volume = shortages[0].volume
+        contents = "" if shortages[0].of_inodes else await asyncio.to_thread(what_fills, volume, self.folders)
+        self._disk_detail = "; ".join(
+            filter(None, (contents, "no replica is evicted, because that would free too little"))
+        )
+        self._measured = self.clock.monotonic_ms(), shortages
 
     def _clears(self) -> bool:
         """Whether replicas evicted for disk pressure are still being removed. No other replica is evicted until a later
@@ -151,13 +202,19 @@ class PressureWatch:
         evicted = (each for each in self.supervisor.reports.everything() if each.status.reason == EVICTED)
         return any(c.state == "running" for each in evicted if not each.gone for c in each.status.containers)
 
-    async def _evict(self, resource: Resource, detail: str) -> None:
+    def _evictable(self) -> dict[str, Assignment]:
+        running = (
+            (key, each, self.supervisor.reports.get(key)) for key, each in sorted(self.supervisor.running().items())
+        )
+        return {key: each for key, each, seen in running if seen and not seen.gone and seen.status.phase in _EVICTABLE}
+
+    def _evict(self, resource: Resource, detail: str, used: Mapping[str, int], unit: str) -> bool:
+        """Evicts the first of the replicas in `used`. Returns whether there was one."""
         candidates = []
-        for replica_id, assignment in sorted(self.supervisor.running().items()):
+        for replica_id, assignment in self._evictable().items():
             observation = self.supervisor.reports.get(replica_id)
-            if observation is None or observation.gone or observation.status.phase not in _EVICTABLE:
+            if observation is None or replica_id not in used:
                 continue
-            used = await (self._memory_of if resource is Resource.MEMORY else self._disk_of)(replica_id, assignment)
             containers = running_containers(assignment.spec)
             requests = [container.resources.requests for container in containers]
             started = [c.started_at_ms for c in observation.status.containers if c.started_at_ms]
@@ -166,9 +223,9 @@ class PressureWatch:
                     replica_id,
                     system=assignment.spec.type is WorkloadType.SYSTEM,
                     priority=assignment.spec.priority,
-                    used_bytes=used,
+                    used_bytes=used[replica_id],
                     requested_bytes=sum(
-                        r.memory_bytes if resource is Resource.MEMORY else r.storage_bytes for r in requests
+                        {"memory": r.memory_bytes, "disk space": r.storage_bytes}.get(unit, 0) for r in requests
                     ),
                     since_ms=min(started, default=observation.status.since_ms),
                     unlimited=resource is Resource.MEMORY and any(map(_is_unlimited, containers)),
@@ -176,16 +233,15 @@ class PressureWatch:
             )
         chosen = pressure.victim(candidates)
         if chosen is None:
-            return
-        message = (
-            f"the node is low on {resource.value}: {detail}; priority {chosen.priority}, {_uses(resource, chosen)}"
-        )
+            return False
+        message = f"the node is low on {resource.value}: {detail}; priority {chosen.priority}, {_uses(unit, chosen)}"
         if chosen.unlimited:
             message += "; replicas without a memory limit are evicted first"
         if self.supervisor.evict(chosen.replica_id, EVICTED, message):
             self._state = pressure.evicted(self._state, now_ms=self.clock.monotonic_ms())
             EVICTIONS.labels(resource.value).inc()
             log.warning("replica.evicted", replica=chosen.replica_id, resource=resource.value, message=message)
+        return True
 
     async def _memory_of(self, replica_id: str, assignment: Assignment) -> int:
         total = 0
@@ -197,28 +253,34 @@ class PressureWatch:
                 continue  # the container has just exited, or the runtime does not respond
         return total
 
-    async def _disk_of(self, replica_id: str, assignment: Assignment) -> int:
-        """The size of a replica's logs. No runtime reports its other disk usage cheaply."""
-        return await asyncio.to_thread(self._log_bytes, replica_id, assignment)
-
-    def _log_bytes(self, replica_id: str, assignment: Assignment) -> int:
-        total = 0
-        for container in all_containers(assignment.spec):
-            try:
-                path = self.runtime.log_path(replica_id, container.name)
-                total += sum(each.stat().st_size for each in (path, rotated(path)) if each.exists())
-            except (CloudlessError, OSError):
-                continue
-        return total
+    async def _use_of(self, replica_id: str) -> Sequence[DiskUse]:
+        try:
+            return await self.runtime.disk_use(replica_id)
+        except (CloudlessError, OSError):
+            return ()  # it has just ended, or the runtime does not respond
 
 
 def _is_unlimited(container: Container) -> bool:
     return container.resources.unlimited and not container.resources.limits.memory_bytes
 
 
-def _uses(resource: Resource, chosen: Candidate) -> str:
-    what = "of memory" if resource is Resource.MEMORY else "of logs"
-    return f"it uses {chosen.used_bytes / 2**20:.0f}Mi {what}, {chosen.requested_bytes / 2**20:.0f}Mi requested"
+def _uses(unit: str, chosen: Candidate) -> str:
+    if unit == "inodes":
+        return f"it uses {chosen.used_bytes} inodes"
+    return f"it uses {chosen.used_bytes / 2**20:.0f}Mi of {unit}, {chosen.requested_bytes / 2**20:.0f}Mi requested"
+
+
+def _amount(shortage: Shortage, uses: Sequence[DiskUse]) -> int:
+    there = (each for each in uses if each.device == shortage.volume.device)
+    return sum(each.inodes if shortage.of_inodes else each.size_bytes for each in there)
+
+
+def _is_like(at_ms: int, before: list[Shortage], now: list[Shortage], *, now_ms: int) -> bool:
+    """Whether a measurement that found nothing to evict still holds."""
+    if now_ms - at_ms >= _MEASURED_MS or len(before) != len(now):
+        return False
+    is_recent = now_ms - at_ms < pressure.EVICTION_INTERVAL_MS
+    return is_recent or all(old.free - new.free < new.threshold // 20 for old, new in zip(before, now, strict=True))
 
 
 def volumes(folders: Sequence[Path], system: System) -> tuple[Volume, ...]:
@@ -239,6 +301,8 @@ def volumes(folders: Sequence[Path], system: System) -> tuple[Volume, ...]:
             size_bytes=stat.f_blocks * stat.f_frsize,
             inodes_free=stat.f_favail,
             inodes=stat.f_files,
+            device=device,
+            used_bytes=(stat.f_blocks - stat.f_bfree) * stat.f_frsize,
         )
         found.setdefault(device, volume)
     return tuple(found.values())

@@ -212,7 +212,9 @@ class Volumes:
             if self._see(self._stored.values()) or self._absent != before:
                 self.epochs_changed()
             self._report()
-            if any([await self._act(disk, uid) for uid in sorted(self._assigned)]):
+            # Deletions come first, because a default standby may be giving way to a new volume.
+            ordered = sorted(self._assigned, key=lambda uid: (not self._assigned[uid].deleted, uid))
+            if any([await self._act(disk, uid) for uid in ordered]):
                 continue
             await wait_for_event(self._assigned_changed, self._interval_s(disk))
 

@@ -12,6 +12,8 @@ from pathlib import Path
 from typing import Final
 
 from cloudless.agent.volumes import filesystems, loop
+from cloudless.agent.volumes.health import FileSystemFailed
+from cloudless.agent.volumes.health import is_writable as is_writable
 from cloudless.core.syntax.quantity import format_bytes
 from cloudless.host import linux
 
@@ -50,24 +52,24 @@ def mount(directory: Path, filesystem: str, *, new: bool = False, probe: str = D
     """Idempotent. A file system that an I/O error has shut down is mounted again, once its containers have released
     it. `probe`: a directory that it has, unless it is `new`."""
     target = directory / MOUNT
-    if filesystems.is_mounted(target):
+    if has_failed := filesystems.is_mounted(target):
         if is_writable(target / probe):
             return
-        filesystems.unmount(target, detach=True)
+        unmount(directory)
     target.mkdir(mode=0o700, exist_ok=True)
     with loop.attached(directory / IMAGE) as device:
+        if has_failed and loop.is_mounted(device):
+            raise FileSystemFailed
         if not new and not loop.is_mounted(device):
             filesystems.check(filesystem, device)
-        filesystems.mount(filesystem, device, target)
+        try:
+            filesystems.mount(filesystem, device, target)
+        except OSError as error:
+            if error.errno == errno.EBUSY and not new:  # a container still has it, read-only
+                raise FileSystemFailed from error
+            raise
     if not new and not is_writable(target / probe):
-        raise OSError(errno.EIO, "its file system has failed; see the node's kernel log")
-
-
-def is_writable(directory: Path) -> bool:
-    try:
-        return directory.is_dir() and not os.statvfs(directory).f_flag & os.ST_RDONLY
-    except OSError:
-        return False
+        raise FileSystemFailed
 
 
 def unmount(directory: Path) -> None:

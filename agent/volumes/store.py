@@ -37,8 +37,9 @@ from typing import Final
 import structlog
 
 from cloudless.agent.core.volumes import VOLUME_MISSING, VOLUME_RESTORING, VOLUME_UNAVAILABLE, StoredVolume
+from cloudless.agent.paths import nearest_existing
 from cloudless.agent.runtime.host_access import HostAccess
-from cloudless.agent.volumes import anchors, external, filesystems, images, loop, other_disks, pool, pool_usage
+from cloudless.agent.volumes import anchors, external, filesystems, health, images, loop, other_disks, pool, pool_usage
 from cloudless.backups.repository import about
 from cloudless.core.model import AssignedVolume
 from cloudless.core.syntax.quantity import format_bytes
@@ -64,7 +65,7 @@ _FORMAT: Final = 1  # of the record and the directory's layout; also of a record
 _UNFINISHED: Final = ".unfinished-"
 _UID: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,127}")
 _MIB: Final = 2**20
-_MOUNT_RETRY_SCANS: Final = 60
+_MOUNT_RETRY_SCANS, _HELD_RETRY_SCANS = 60, 10
 _RESERVE_INTERVAL_S: Final = 60.0
 
 
@@ -223,6 +224,13 @@ class VolumeStore:
         thin = self._record(uid).filesystem == filesystems.POOL
         return self._spare_bytes(), max(0, self._pool.growth_bytes()) if thin else 0
 
+    def room_bytes(self) -> int | None:
+        """What the node's disk can still spare for volumes, whatever is lent; None: not known."""
+        try:
+            return max(0, self._spare_bytes()) + self._pool.free_bytes()
+        except OSError:
+            return None
+
     def mounts(self) -> list[Path]:
         """The mount point of each volume, whether or not it is mounted."""
         return sorted(self.root.glob(f"*/{_MOUNT}"))
@@ -298,7 +306,7 @@ class VolumeStore:
                 cause, scans = self._failed.pop(uid, ("", 0))
                 if scans:  # a mount that fails can take long and fills the kernel's log
                     self._failed[uid] = cause, scans - 1
-                    return replace(found, error=cause)
+                    return replace(found, error=cause, absent=cause == health.FAILED)
                 self._mount(uid, record)
                 usage = os.statvfs(directory / _MOUNT)
                 found = replace(found, importing=(directory / _MOUNT / IMPORTING).exists())
@@ -307,9 +315,10 @@ class VolumeStore:
                     images.unmount(directory)
                 return replace(found, error=_cause(error), absent=True)
             except OSError as error:
-                self._failed[uid] = _cause(error), _MOUNT_RETRY_SCANS
+                is_held = isinstance(error, health.FileSystemFailed)  # only until its replicas have stopped
+                self._failed[uid] = _cause(error), _HELD_RETRY_SCANS if is_held else _MOUNT_RETRY_SCANS
                 log.error("volume.unavailable", uid=uid, cause=_cause(error))
-                return replace(found, error=_cause(error))
+                return replace(found, error=_cause(error), absent=is_held)
             if found.thin:
                 return found
             self._keep_reserved(uid)
@@ -519,7 +528,7 @@ class VolumeStore:
         return total
 
     def _spare_bytes(self) -> int:
-        disk = os.statvfs(self.root)
+        disk = os.statvfs(nearest_existing(self.root))
         floor_bytes = self._floor_bytes or min(2 * 2**30, disk.f_blocks * disk.f_frsize // 10)
         return disk.f_bavail * disk.f_frsize - floor_bytes
 

@@ -128,13 +128,11 @@ class PressureConfig:
     )
     disk_bytes: int = setting(
         0,
-        "Evict the lowest-priority replica when free disk space falls below this; 0: 5 percent of the total, at most "
-        "1Gi.",
+        "Report disk pressure, and evict replicas that fill the disk, when free space falls below this; 0: 5 percent "
+        "of the total, at most 1Gi.",
         kinds.SIZE_OR_NONE,
     )
-    inodes_percent: int = setting(
-        3, "Evict the lowest-priority replica when free inodes fall below this.", kinds.PERCENT
-    )
+    inodes_percent: int = setting(3, "Likewise when free inodes fall below this.", kinds.PERCENT)
     battery_percent: int = setting(
         10, "Accept no new work when the battery is within this margin of the owner's minimum level.", kinds.PERCENT
     )

@@ -27,6 +27,7 @@ from cloudless.testing import waiting
 from cloudless.testing.fabric import require_containerd, running_fabric
 from cloudless.testing.images.layered_image import Member, directory, write_image
 from cloudless.testing.missing import missing
+from cloudless.testing.storage.node_disk import shut_down
 
 pytestmark = [pytest.mark.containerd, pytest.mark.xdist_group("persistent-volumes"), pytest.mark.timeout(300)]
 
@@ -198,6 +199,7 @@ def test_cp_reaches_a_volume_without_a_replica(fabric: LocalFabric, tmp_path: Pa
     fabric.ctl("volume", "delete", "source", "restored")
 
 
+@pytest.mark.soak
 def test_the_archive_of_a_volume_fits_a_volume_of_the_same_size(fabric: LocalFabric, tmp_path: Path) -> None:
     roots = []
     for name in ("full", "same"):
@@ -227,6 +229,7 @@ def test_the_archive_of_a_volume_fits_a_volume_of_the_same_size(fabric: LocalFab
     fabric.ctl("volume", "delete", "full", "same")
 
 
+@pytest.mark.soak
 def test_a_large_directory_is_not_uploaded_over_files_that_were_restored(fabric: LocalFabric, tmp_path: Path) -> None:
     service = {"image": IMAGE, "command": "sleep 100000", "volumes": ["./data:/data"], "stop_grace_period": "0s"}
     (tmp_path / "compose.yaml").write_text(json.dumps({"name": "big", "services": {"big": service}}))
@@ -275,6 +278,16 @@ def test_fs_group_copy_from_sub_path_and_read_only(fabric: LocalFabric) -> None:
         what="the update",
     )
     fabric.ctl("delete", "workload", "files", "--volumes")
+
+
+def test_a_replica_whose_file_system_fails_is_stopped_and_continues_on_it(fabric: LocalFabric) -> None:
+    apply(fabric, manifest("failing"))
+    shell(fabric, "failing", "echo rows >/data/rows; sync /data/rows")
+    shut_down(fabric.directory / "agents/n1/persistent" / status(fabric, "failing")["uid"] / "mount")
+    until(lambda: "was mounted again" in fabric.ctl("get", "problems").stdout, what="the warning")
+    assert "volume.failed" in fabric.ctl("events").stdout
+    assert until(lambda: shell(fabric, "failing", "echo more >>/data/rows; cat /data/rows"), what="it") == "rows\nmore"
+    fabric.ctl("delete", "workload", "failing", "--volumes")
 
 
 def test_owners_are_the_same_with_a_user_namespace(fabric: LocalFabric, tmp_path: Path) -> None:

@@ -52,6 +52,7 @@ from cloudless.agent.runtime.containerd.secret_env import Process
 from cloudless.agent.runtime.containerd.tasks import Tasks
 from cloudless.agent.runtime.containerd.volumes.replica_secrets import ReplicaSecrets
 from cloudless.agent.runtime.containerd.volumes.storage import Storage
+from cloudless.agent.runtime.disk_use import measure
 from cloudless.agent.runtime.host_access import HostAccess
 from cloudless.agent.runtime.secret_source import ReadSecret, no_secrets
 from cloudless.agent.runtime.service_accounts import ServiceAccounts
@@ -59,6 +60,7 @@ from cloudless.agent.runtime_api import (
     ContainerState,
     ContainerStats,
     ContainerView,
+    DiskUse,
     ExecRequest,
     ExecSession,
     FileAccess,
@@ -388,6 +390,10 @@ class ContainerdRuntime:
             return found
         cgroup = spec.cgroup_path(self._config.cgroup_prefix, record.id)
         return replace(found, memory_bytes=await asyncio.to_thread(stats.resident_bytes, cgroup))
+
+    async def disk_use(self, replica_id: str) -> Sequence[DiskUse]:
+        layers = [await self._tasks.layer(record) for record in await list_records(self._client, replica_id)]
+        return await asyncio.to_thread(measure, [self._storage.directory(replica_id), *filter(None, layers)])
 
     async def over_limit(self, sandbox: Sandbox) -> str:
         spec = sandbox.spec

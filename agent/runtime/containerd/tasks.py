@@ -31,6 +31,7 @@ from cloudless.agent.runtime.containerd.api import (
     tasks_pb2,
 )
 from cloudless.agent.runtime.containerd.client import TASK_TIMEOUT_S, Client
+from cloudless.agent.runtime.containerd.image_store.images import own_folders
 from cloudless.agent.runtime.containerd.oci.idmap import UserNamespace, release, shifted, with_overlay_options
 from cloudless.agent.runtime.containerd.volumes.image_volumes import Seed, fill
 from cloudless.agent.runtime.containerd.volumes.rootfs import RootFilesystem
@@ -196,6 +197,14 @@ class Tasks:
         """The shim's socket, named by the digest of the daemon's address, the namespace and the container id."""
         name = "/".join((self._client.address, self._client.namespace, container_id))
         return _SHIM_SOCKETS / hashlib.sha256(name.encode()).hexdigest()
+
+    async def layer(self, record: containers_pb2.Container) -> Path | None:
+        """The directory of the container's writable layer; None if it has none, or it is a block device."""
+        if not record.snapshot_key:
+            return None
+        request = snapshots_pb2.MountsRequest(snapshotter=record.snapshotter, key=record.snapshot_key)
+        answer: Any = await self._client.call(self._client.snapshots.Mounts, request)
+        return next(map(Path, own_folders(answer.mounts)), None)
 
     async def remove_snapshot(self, snapshotter: str, key: str) -> None:
         request = snapshots_pb2.RemoveSnapshotRequest(snapshotter=snapshotter, key=key)

@@ -20,6 +20,7 @@ from opentelemetry import trace
 
 from cloudless import __version__
 from cloudless.agent.runtime import environment, freezer, ids, process_trees, sources
+from cloudless.agent.runtime.disk_use import measure
 from cloudless.agent.runtime.process import confine, exec, findings, memory, processes, records, state, users, volumes
 from cloudless.agent.runtime.process.cgroups import Cgroups
 from cloudless.agent.runtime.process.events import EventHub
@@ -32,6 +33,7 @@ from cloudless.agent.runtime_api import (
     BLOB_NOT_FOUND,
     ContainerStats,
     ContainerView,
+    DiskUse,
     ExecRequest,
     FileAccess,
     Image,
@@ -468,6 +470,10 @@ class ProcessRuntime:
         for container in all_containers(sandbox.spec):
             if container.volume_mounts and not container.module and folder.attempt(container.name):
                 self._file_mounts(sandbox, container, folder).update()
+
+    async def disk_use(self, replica_id: str) -> Sequence[DiskUse]:
+        parts = await asyncio.to_thread(lambda: list(self._folder(replica_id).path.iterdir()))
+        return await asyncio.to_thread(measure, [each for each in parts if each.name != "logs"])
 
     async def over_limit(self, sandbox: Sandbox) -> str:
         return ""  # a process has no storage limit

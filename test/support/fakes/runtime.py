@@ -15,12 +15,14 @@ from contextvars import Context
 from dataclasses import dataclass, field
 from pathlib import Path
 
+from cloudless.agent.paths import nearest_existing
 from cloudless.agent.runtime.process.events import EventHub
 from cloudless.agent.runtime_api import (
     BLOB_NOT_FOUND,
     ContainerState,
     ContainerStats,
     ContainerView,
+    DiskUse,
     ExecRequest,
     FileAccess,
     Image,
@@ -199,6 +201,7 @@ class FakeDevice:
         self.calls: deque[tuple[str, str]] = deque(maxlen=10_000)
         self.sandboxes: dict[str, _FakeSandbox] = {}
         self.over_limit: dict[str, str] = {}  # for each replica over its storage limit, a description
+        self.disk_use: dict[str, int] = {}  # by replica, in bytes
         self.volume_disk = FakeVolumeDisk()
         self.events = EventHub()
         self._failures: dict[str, deque[CloudlessError]] = {}
@@ -454,6 +457,10 @@ class FakeRuntime:
 
     async def update_files(self, sandbox: Sandbox) -> None:
         return  # its containers have no files
+
+    async def disk_use(self, replica_id: str) -> Sequence[DiskUse]:
+        device = nearest_existing(self.device.directory).stat().st_dev
+        return [DiskUse(device, self.device.disk_use.get(replica_id, 0), 0)]
 
     async def over_limit(self, sandbox: Sandbox) -> str:
         self.device.enter("over_limit", sandbox.replica_id)

@@ -471,7 +471,7 @@ class ImageStore:
         async with self._client.lease():
             request = snapshots_pb2.PrepareSnapshotRequest(snapshotter=self.snapshotter, key=key)
             mounts = (await self._client.call(self._client.snapshots.Prepare, request)).mounts
-            folder = next(_folders(mounts), "")
+            folder = next(own_folders(mounts), "")
             await self._discard(key)
         return folder
 
@@ -496,7 +496,7 @@ def _full(name: str) -> str:
 def _make_durable(mounts: Sequence[types_pb2.Mount]) -> None:
     """Syncs an unpacked layer's files. containerd's record of the layer survives a power cut, but unsynced files would
     stay empty permanently. A block device was synced when containerd unmounted it. Raises Unavailable."""
-    for folder in _folders(mounts):
+    for folder in own_folders(mounts):
         try:
             linux.sync_filesystem(folder)
         except OSError as error:
@@ -506,7 +506,7 @@ def _make_durable(mounts: Sequence[types_pb2.Mount]) -> None:
             ) from None
 
 
-def _folders(mounts: Iterable[types_pb2.Mount]) -> Iterator[str]:
+def own_folders(mounts: Iterable[types_pb2.Mount]) -> Iterator[str]:
     """The directories that hold a snapshot's own files; none for a block device."""
     for mount in mounts:
         upper = [option.removeprefix("upperdir=") for option in mount.options if option.startswith("upperdir=")]

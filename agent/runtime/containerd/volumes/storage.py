@@ -194,6 +194,9 @@ class Storage:
                     return f"{what} {name} uses {used / 2**20:.1f}Mi, and its limit is {limit / 2**20:.1f}Mi"
         return ""
 
+    def directory(self, replica_id: str) -> Path:
+        return self._root / replica_id
+
     def known(self) -> set[str]:
         """The replicas that have any storage here."""
         return set(os.listdir(self._root)) if self._root.is_dir() else set()

@@ -23,7 +23,7 @@ from cloudless.agent.core.pressure import (
     Volume,
 )
 from cloudless.agent.device import Conditions, System, UsageSampler
-from cloudless.agent.runtime_api import ContainerStats
+from cloudless.agent.runtime_api import ContainerStats, DiskUse
 from cloudless.agent.state.status import StatusReports
 from cloudless.agent.supervisor.eviction import PressureWatch
 from cloudless.config import PressureConfig
@@ -166,7 +166,8 @@ class Node:
         self.evicted: list[tuple[str, str, str]] = []
         self.clock = Clock()
         self.directory = directory
-        self.free_bytes = 50 * GIB
+        self.free_bytes, self.free_inodes = 50 * GIB, 900
+        self.on_disk: dict[str, tuple[int, int]] = {}  # by replica: bytes and inodes
         self.holding: set[str] = set()  # evicted, but not yet cleaned up
         self.unused: list[int] = []  # bytes that the removal of each unused image gives back
         self.half_done = 0  # bytes of incomplete pulls
@@ -203,7 +204,7 @@ class Node:
     def _statvfs(self, _: Path) -> os.statvfs_result:
         free = self.free_bytes // 4096
         counted = {"f_bavail": free, "f_bfree": free, "f_blocks": 100 * GIB // 4096, "f_frsize": 4096}
-        return types.SimpleNamespace(**counted, f_favail=90, f_files=100)  # type: ignore[return-value]
+        return types.SimpleNamespace(**counted, f_favail=self.free_inodes, f_files=1000)  # type: ignore[return-value]
 
     def run(
         self, replica_id: str, *, priority: int = 50, type: WorkloadType = WorkloadType.SERVICE, used: int = 0
@@ -234,8 +235,11 @@ class Node:
             raise NotFound("it has ended")
         return ContainerStats(0, self.used[replica_id], 1)
 
-    def log_path(self, replica_id: str, container: str) -> Path:
-        return self.directory / f"{replica_id}.log"
+    async def disk_use(self, replica_id: str) -> list[DiskUse]:
+        return [
+            DiskUse(self.directory.stat().st_dev, *self.on_disk.get(replica_id, (0, 0))),
+            DiskUse(-1, 99 * GIB, 9999),
+        ]
 
     async def after(self, ms: int) -> None:
         for _ in range(0, ms, 1000):
@@ -283,17 +287,39 @@ async def test_replica_without_usage_stats_can_be_evicted(node: Node) -> None:
     assert [each[0] for each in node.evicted] == ["silent"]
 
 
-async def test_disk_pressure_evicts_the_replica_with_the_largest_logs(node: Node) -> None:
-    node.run("quiet", used=GIB)
+async def test_disk_pressure_evicts_the_replica_that_fills_the_disk_whatever_its_priority(node: Node) -> None:
+    node.run("quiet", priority=1, used=GIB)
     node.run("loud")
-    node.log_path("loud", "main").write_bytes(b"x" * 2 * MIB)
+    node.on_disk = {"quiet": (2 * MIB, 5), "loud": (GIB, 5)}
     node.free_bytes = GIB // 2
     await node.after(SETTLE_MS + 1_000)
     assert node.watch.active == ("disk",)
     [(first, _, message)] = node.evicted
     assert first == "loud"
     assert "512Mi free at" in message
-    assert "2Mi of logs" in message
+    assert "1024Mi of disk space" in message
+
+
+async def test_a_disk_full_of_other_files_evicts_only_a_replica_that_keeps_growing(node: Node) -> None:
+    node.run("db")
+    node.run("cache")
+    node.on_disk, node.free_bytes = {"db": (2 * MIB, 5), "cache": (200 * MIB, 5)}, 330 * MIB
+    await node.after(SETTLE_MS + 3 * EVICTION_INTERVAL_MS)
+    assert (node.watch.active, node.evicted) == (("disk",), [])
+    assert "files outside Cloudless's directories take 99.7Gi of 100.0Gi; no replica is evicted" in node.watch.detail
+    node.on_disk["cache"], node.free_bytes = (400 * MIB, 5), 130 * MIB
+    await node.after(EVICTION_INTERVAL_MS)
+    assert [each[0] for each in node.evicted] == ["cache"]
+
+
+@pytest.mark.parametrize(("inodes", "evicted"), [(2, []), (500, ["web"])])
+async def test_a_lack_of_inodes_evicts_only_a_replica_that_has_them(
+    node: Node, inodes: int, evicted: list[str]
+) -> None:
+    node.run("web")
+    node.on_disk, node.free_inodes = {"web": (10 * GIB, inodes)}, 10
+    await node.after(SETTLE_MS + 1_000)
+    assert ([each[0] for each in node.evicted], "10 inodes free" in node.watch.detail) == (evicted, True)
 
 
 async def test_pressure_is_reported_with_nothing_to_evict(node: Node) -> None:
@@ -305,7 +331,7 @@ async def test_pressure_is_reported_with_nothing_to_evict(node: Node) -> None:
 
 async def test_disk_pressure_prunes_images_before_evicting(node: Node) -> None:
     node.run("web")
-    node.free_bytes = GIB // 2
+    node.free_bytes, node.on_disk = GIB // 2, {"web": (GIB, 5)}
     node.unused = [GIB // 4, GIB // 2, GIB // 2, GIB]
     await node.after(SETTLE_MS + 1_000)
     assert node.evicted == []
@@ -331,6 +357,7 @@ async def test_partial_pulls_are_removed_before_any_eviction(node: Node) -> None
 async def test_next_disk_eviction_waits_for_the_previous_cleanup(node: Node) -> None:
     for replica_id in ("one", "two", "three"):
         node.run(replica_id)
+        node.on_disk[replica_id] = GIB, 5
     node.free_bytes = GIB // 2
     await node.after(SETTLE_MS + 1_000)
     [(first, _, _)] = node.evicted

@@ -30,6 +30,7 @@ class Disk:
 
     def __init__(self, node: Node, used: dict[str, int]) -> None:
         self._node, self._used = node, used
+        node.device.disk_use = used
 
     def free_bytes(self) -> int:
         return SIZE - sum(size for replica_id, size in self._used.items() if replica_id in self._node.device.sandboxes)
