@@ -10,7 +10,7 @@ from cloudless.problems.model import Facts, Problem, Severity
 from cloudless.problems.rules.nodes import is_ready, state_of
 from cloudless.problems.unprotected import volumes_with_snapshots
 from cloudless.resources.volume.model import FULL_SHARE as FULL_SHARE
-from cloudless.resources.volume.model import full_percent
+from cloudless.resources.volume.model import external_location, full_percent
 
 # A transfer that a user asked for has reported its failure; an automatic one is retried. Neither is shown forever.
 FAILURE_SHOWN_MS: Final = 24 * 3_600_000
@@ -32,10 +32,27 @@ def problems(facts: Facts) -> Iterator[Problem]:
             )
             step = f"to read it, apply it with spec.node: {volume.status.node_id}; see {describe}"
             yield Problem(Severity.WARNING, "volume", name, "CopyFound", cause, step, namespace)
+        if place := external_location(volume.spec):
+            for reason, cause, step in _of_external(volume, place, absent, describe):
+                yield Problem(Severity.WARNING, "volume", name, reason, cause, step, namespace)
+            continue
         has_copy = volume.status.standby.synced_at_ms or (namespace, name) in with_snapshots
         failover = f"`cloudlessctl volume failover {name} -n {namespace}`" if has_copy else ""
         for severity, reason, cause, step in _of_volume(volume.status, absent, describe, failover, facts.now_ms):
             yield Problem(severity, "volume", name, reason, cause, step, namespace)
+
+
+def _of_external(volume: Any, place: str, absent: Mapping[str, str], describe: str) -> Iterator[tuple[str, str, str]]:
+    """A directory or share cannot fail over, and a share without `spec.node` needs no particular node."""
+    status, again = volume.status, "delete the volume, which keeps the files, and create it again"
+    if status.phase == pb.VOLUME_PHASE_LOST:
+        yield "Lost", f"{status.node_id} no longer mounts {place}", again
+    elif status.node_id in absent:
+        if volume.spec.node:
+            cause = f"its node {status.node_id} is {absent[status.node_id]}"
+            yield "NodeAbsent", cause, f"bring the node back; if it is gone, remove it, {again}"
+    elif status.message:
+        yield "Unhealthy", status.message, f"see {describe}"
 
 
 def _of_volume(

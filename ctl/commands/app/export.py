@@ -66,7 +66,8 @@ def export(
     found, root = contents.fetch(app, name, revision), Path(directory or name)
     source, manifests = found.content.source, contents.manifests(app, found.content)
     workloads = _workloads(app, found.content)
-    volumes = _volumes(app, manifests, workloads)
+    places = _volumes(app, manifests, workloads)
+    volumes = [name for name, place in places.items() if not place]
     docker = _docker_project(app, name, source, manifests, workloads, volumes if data else [])
     files = {inside("source", path): File(content) for path, content in sorted(source.files.items())}
     if source.variables or docker:
@@ -86,6 +87,7 @@ def export(
     warnings = list(docker.warnings) if docker else []
     if volumes and not data:
         warnings.append(f"the files in {listed([f'volume/{each}' for each in volumes])} are not exported; add --data")
+    warnings += [f"the files in {place} (volume/{name}) are not exported" for name, place in places.items() if place]
     for warning in warnings:
         app.note(f"warning: {table.safe(warning)}")
     result: dict[str, Any] = {
@@ -123,8 +125,9 @@ def _workloads(app: App, content: app_pb2.AppContent) -> list[Workload]:
     return found
 
 
-def _volumes(app: App, manifests: Mapping[str, Any], workloads: Sequence[Workload]) -> list[str]:
-    """Those that may have files. After `compose down`, only its name tells that a volume belonged to an image."""
+def _volumes(app: App, manifests: Mapping[str, Any], workloads: Sequence[Workload]) -> dict[str, str]:
+    """Those that may have files, each with its directory or share, if it is one. After `compose down`, only its name
+    tells that a volume belonged to an image."""
     patterns = []
     for workload in workloads:
         ordinal = rf"-{workload.metadata.name}-\d+"
@@ -132,8 +135,13 @@ def _volumes(app: App, manifests: Mapping[str, Any], workloads: Sequence[Workloa
         for each in workload.spec.volumes:
             patterns += [re.escape(each.persistent.name) or each.name + ordinal] if each.persistent else []
     present = volume.STUB.items(app, Query(app.namespace))[0]
-    names = (each.metadata.name for each in present if each.status.node_id and not each.deleting)
-    return [each for each in names if f"volume/{each}" in manifests or re.fullmatch("|".join(patterns), each)]
+    places = {
+        each.metadata.name: volume.location(each) for each in present if each.status.node_id and not each.deleting
+    }
+    pattern = "|".join(patterns)
+    return {
+        name: place for name, place in places.items() if f"volume/{name}" in manifests or re.fullmatch(pattern, name)
+    }
 
 
 def _docker_project(

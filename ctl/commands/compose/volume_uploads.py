@@ -22,7 +22,7 @@ from cloudless.ctl.commands.volume.target import Target, planned_node, room_for
 from cloudless.ctl.output import table
 from cloudless.ctl.resources.replica.calls import list_workloads
 from cloudless.ctl.resources.stub import fill_spec
-from cloudless.ctl.resources.volume.resource import phase, uses
+from cloudless.ctl.resources.volume.resource import location, phase, uses
 from cloudless.errors import CloudlessError, FailedPrecondition
 from cloudless.manifest.local_work import Holds, VolumeUpload
 from cloudless.resources.volume.manifest import VolumeManifest
@@ -103,7 +103,8 @@ class _Uploads:
             if COMPOSE_SERVICE in manifest.metadata.labels and each.persistent and each.persistent.name == each.name
         }
         found = [VolumeUpload("", *key, Path()) for key in sorted(keys)]
-        found = [each for each in found if not _was_used(self._target(each).get())]
+        found = [each for each in found if not _is_external(self._volumes.get((each.namespace, each.volume)))]
+        found = [each for each in found if not (_was_used(stored := self._target(each).get()) or _is_external(stored))]
         if found and self._docker.is_denied:
             empty = listed([f"volume/{each.volume}" for each in found])
             self._app.note(f"warning: you may not ask Docker whether it has data for {empty}, so none is imported")
@@ -344,11 +345,17 @@ class _Uploads:
             placed = pending.pop()
             for key in sorted({key for group in groups if placed in group for key in group} - self._placed.keys()):
                 target, wanted = Target(self._app, *key, self._timeout_ms), self._volumes.get(key)
-                if wanted is not None and not (wanted.spec.node or wanted.spec.HasField("source") or target.get()):
+                if wanted is None or _is_external(wanted):
+                    continue
+                if not (wanted.spec.node or wanted.spec.HasField("source") or target.get()):
                     target.create(wanted, node=self._placed[placed], room_bytes=0, holds=False)
                     target.ready()
                     self._placed[key] = self._placed[placed]
                     pending.append(key)
+
+
+def _is_external(volume: Any | None) -> bool:
+    return volume is not None and bool(location(volume))
 
 
 def _was_used(volume: Any | None) -> bool:

@@ -30,12 +30,12 @@ class HeldVolume:
     used_bytes: int
     workloads: tuple[str, ...]  # that cannot run without it
     stays: bool = False  # its spec has `onDrain: stay`
+    location: str = ""  # its directory, or its share that only this node may mount
 
     def __str__(self) -> str:
         used_by = f", used by {', '.join(self.workloads)}" if self.workloads else ""
-        return (
-            f"{self.namespace}/{self.name} ({rough_bytes(self.used_bytes)} of {rough_bytes(self.size_bytes)}{used_by})"
-        )
+        what = self.location or f"{rough_bytes(self.used_bytes)} of {rough_bytes(self.size_bytes)}"
+        return f"{self.namespace}/{self.name} ({what}{used_by})"
 
     def data(self) -> dict[str, Any]:
         sizes = {"sizeBytes": self.size_bytes, "usedBytes": self.used_bytes}
@@ -49,11 +49,12 @@ class HeldVolume:
 
 
 def volumes_on(app: App, node: types_pb2.Node) -> list[HeldVolume]:
-    """The volumes that reserve space on the node."""
+    """The volumes that are bound to the node. A share that any node can mount is none of them."""
     found = [
         each
         for each in _all(app, volumes.VOLUME, node)
         if each.status.node_id == node.id and volumes.phase(each) != "Lost" and not each.status.copy_of
+        if each.spec.node or not each.spec.HasField("share")
     ]
     workloads = {namespace: list_workloads(app, namespace) for namespace in {v.metadata.namespace for v in found}}
     return [
@@ -65,6 +66,7 @@ def volumes_on(app: App, node: types_pb2.Node) -> list[HeldVolume]:
             each.status.used_bytes,
             tuple(w.metadata.name for w in workloads[each.metadata.namespace] if volumes.uses(w, each.metadata.name)),
             each.spec.on_drain == "stay",
+            volumes.location(each),
         )
         for each in found
     ]

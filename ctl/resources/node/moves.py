@@ -107,6 +107,8 @@ class VolumeMoves:
             self._app.note(text)
 
     def _obstacle(self, volume: HeldVolume) -> str:
+        if volume.location:
+            return "its files are not Cloudless's to move"
         if volume.stays:
             return "its spec.onDrain is stay"
         if volume.phase != "Ready":

@@ -1,6 +1,7 @@
 """Directories and shares on a node: real mounts of tmpfs, and the options that the kernel gets for a share."""
 
 import asyncio
+import json
 import os
 import subprocess
 import threading
@@ -9,7 +10,7 @@ from functools import partial
 import pytest
 
 from cloudless.agent.runtime.host_access import HostAccess
-from cloudless.agent.volumes import anchors, filesystems, shares
+from cloudless.agent.volumes import anchors, filesystems, other_disks, shares
 from cloudless.agent.volumes.external import ExternalVolumes
 from cloudless.agent.volumes.external_mount import Timing
 from cloudless.core.model import AssignedVolume, OwnerTerms
@@ -172,3 +173,17 @@ def test_credentials_cannot_add_a_mount_option():
         with pytest.raises(OSError, match="secret login") as refused:
             shares.smb_options(SMB, "192.0.2.1", bad)
         assert "hunter2" not in str(refused.value)
+
+
+def test_the_records_of_format_1_are_still_read(node):
+    anchor = {"point": "/mnt/gone", "fsid": "1f", "uuid": ""}
+    record = {"namespace": "default", "name": "media", "epoch": 7, "anchor": anchor, "place": "", "format": 1}
+    (directory := node.volumes.directory("v1")).mkdir(parents=True)
+    (directory / "volume.json").write_text(json.dumps(record))
+    node.give("/mnt/gone/media")
+    assert node.until("is not mounted at /mnt/gone").epoch == 7
+    (directory / "disk.json").write_text(
+        json.dumps({"format": 1, "path": "/mnt/gone/cloudless-volumes/v1", "anchor": anchor})
+    )
+    with pytest.raises(anchors.Absent, match="is not mounted at /mnt/gone"):
+        other_disks.require(directory)

@@ -68,6 +68,14 @@ def test_an_admin_grants_a_directory_once_and_an_operator_mounts_it(home):
     assert "/mnt/media (read-only); they stay" in home.run("describe", "volume", "media")
 
 
+def test_a_drain_and_an_export_leave_a_directory_where_it_is(home):
+    home.run("volume", "create", "media", "--directory", "/mnt/media")
+    home.up("player", "/mnt/media:/media")
+    said = home.run("app", "export", "player", str(home.root / "exported"), "--data")
+    assert "the files in /mnt/media (volume/media) are not exported" in said
+    assert "stays on nas: its files are not" in home.run("drain", "nas")
+
+
 def test_a_service_that_runs_with_a_host_path_keeps_it(home):
     home.run("app", "grant", "player", "--node", "nas", "--host-path", "/mnt/media")
     home.up("player", "/mnt/media:/media")
