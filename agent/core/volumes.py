@@ -158,9 +158,10 @@ def task_obstacle(
     reason, message = unusable(assigned.name if assigned else task.volume_uid, assigned, stored, error=error)
     if reason == VOLUME_CREATING and not error:
         return "waiting for the volume to be created"
-    if task.fills and not reason:
+    is_copy = task.fills or (task.scrub is not None and task.scrub.standby)
+    if is_copy and not reason:
         raise FailedPrecondition("a restore would overwrite a volume that is in service", reason=VOLUME_IN_USE)
-    if reason and not (task.fills and reason == VOLUME_RESTORING):
+    if reason and not (is_copy and reason == VOLUME_RESTORING):
         raise FailedPrecondition(message, reason=reason)
     assert assigned is not None
     assert stored is not None

@@ -1,71 +1,183 @@
-"""Restores a sample of a snapshot into memory, and compares it with the volume.
+"""Scrubs the snapshots of a repository, and mends them from the volume.
 
-Every chunk is compared with the hash that the capture recorded. That cannot reveal a capture that recorded the wrong
-bytes, so a chunk is also compared with the volume's file, if the next capture would skip that file as unchanged.
-The check only reads, and needs no freeze.
+Every chunk is compared with the hash that its capture recorded. A large repository is read in parts, one per check.
+A chunk that is missing or altered is written again if the volume still has its bytes. Encryption is deterministic, so
+the pack is then as it was, and every snapshot that uses it is whole.
+
+A sample is also compared with the volume's files that have not changed. That finds a capture that recorded the wrong
+bytes, and damage to a file that has no checksums yet. The check needs no freeze.
 """
 
 from __future__ import annotations
 
 import contextlib
+import json
 import os
 import random
+import zlib
+from collections import defaultdict
+from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 from typing import Final
 
-from cloudless.agent.snapshots import notes
-from cloudless.agent.snapshots.capture import CACHE_FILE
-from cloudless.agent.snapshots.file_cache import FileCache
-from cloudless.agent.snapshots.tree import CHANGED, Tree
-from cloudless.backups.repository.manifest import Entry, Piece, damaged
+from cloudless.agent.snapshots import checksums, damage, inspection, notes
+from cloudless.agent.snapshots.checksums import Checksums
+from cloudless.agent.snapshots.file_cache import CACHE_FILE, FileCache
+from cloudless.agent.snapshots.inspection import Disk
+from cloudless.agent.snapshots.tree import Tree, unless_changed
+from cloudless.backups.repository import manifest
+from cloudless.backups.repository.manifest import Entry, Location, Piece, damaged
 from cloudless.backups.repository.progress import Progress
 from cloudless.backups.repository.repository import PACKS, Reference, Repository
+from cloudless.errors import CloudlessError, Corrupt, NotFound
 
-SAMPLE_CHUNKS: Final = 128  # each has at most 1Mi, and costs at most one request
-_PATH_LENGTH_MAX: Final = 200
+SAMPLE_CHUNKS: Final = 128  # that are compared with the volume; each has at most 1Mi
+WHOLE_BYTES_MAX: Final = 2**30  # a repository up to this size is read whole in every check
+
+Chunks = dict[Location, tuple[str, int]]  # the id and plain size of each
 
 
 def check(
-    repository: Repository, top: int, work: Path, *, snapshot: Reference, rng: random.Random, progress: Progress
+    repository: Repository,
+    top: int,
+    work: Path,
+    *,
+    snapshot: Reference,
+    older: Sequence[Reference] = (),
+    part: tuple[int, int] = (0, 1),
+    rng: random.Random,
+    progress: Progress,
+    rest: Callable[[], None] = lambda: None,
 ) -> None:
-    """`top` and `work` as for `capture`. Sets `progress.size_bytes` to the size of the sample, and `files` to the
-    number of files that it compared with the volume. Blocks. Raises CloudlessError, OSError."""
-    progress.begin("reading the file list")
+    """`top` and `work` as for `capture`. `part`: which of how many. Sets `progress.size_bytes` to the bytes read,
+    `files` to the number of files that it compared with the volume, `repaired`, and the `damaged_snapshots` among
+    the older ones. Blocks. Raises Corrupt if `snapshot` stays damaged, other CloudlessErrors, and OSError."""
+    progress.begin("reading the file lists")
     root = repository.root(snapshot)
     entries = repository.entries(root)
     notes.check(root.notes)
-    present = repository.objects.sizes(PACKS)
-    for pack, size in sorted(root.packs.items()):
-        if present.get(PACKS + pack) != size:
-            raise damaged(f"{PACKS}{pack} is missing from the bucket, or has another size")
     uses = {piece.id: (entry, piece) for entry in entries for piece in entry.pieces}
-    sample = {one: uses[one][1].size for one in rng.sample(list(uses), min(len(uses), SAMPLE_CHUNKS))}
-    progress.begin("restoring a sample", sum(sample.values()))
-    cache, compared = FileCache(work / CACHE_FILE, repository.chunk_id(b"")), set()
-    with contextlib.closing(Tree(top)) as tree:
-        for chunk_id, data in repository.fetch(sample, root.locations):
-            entry, piece = uses[chunk_id]
-            progress.done_bytes += len(data)
-            if (live := _unchanged_bytes(tree, cache, entry, piece)) is None:
-                continue
-            if live != data:
-                path = b"/".join(entry.path[1:]).decode(errors="replace")[-_PATH_LENGTH_MAX:]
-                raise damaged(f"it differs from the unmodified file {path!r}; the node's disk may be failing")
-            compared.add(entry.path)
+    latest: Chunks = {root.locations[one]: (one, piece.size) for one, (_, piece) in uses.items()}
+    packs = dict(root.packs)
+    chunks, unlisted = _chunks_of(repository, older, packs)
+    chunks |= latest
+    present = repository.objects.sizes(PACKS)
+    is_small = sum(packs.values()) <= WHOLE_BYTES_MAX
+    by_pack: defaultdict[str, Chunks] = defaultdict(dict)
+    for where, chunk in chunks.items():
+        is_due = is_small or zlib.crc32(where.pack.encode()) % part[1] == part[0]
+        if is_due or present.get(PACKS + where.pack) != packs.get(where.pack):
+            by_pack[where.pack][where] = chunk
+    progress.begin("reading the snapshots", sum(size for each in by_pack.values() for _, size in each.values()))
+    candidates = [where for each in by_pack.values() for where in each if where in latest]
+    sample = set(rng.sample(candidates, min(len(candidates), SAMPLE_CHUNKS)))
+    cache, compared, mended = FileCache(work / CACHE_FILE, repository.chunk_id(b"")), set(), 0
+    lost: dict[Location, Corrupt] = {}
+    with contextlib.closing(Tree(top)) as tree, checksums.opened(work) as known:
+        for pack, wanted in sorted(by_pack.items()):
+            places = {one: where for where, (one, _) in wanted.items()}
+            bad: dict[Location, Corrupt] = {}
+            for chunk_id, data in repository.salvage(dict(wanted.values()), places):
+                progress.done_bytes += wanted[places[chunk_id]][1]
+                if isinstance(data, Corrupt):
+                    bad[places[chunk_id]] = data
+                elif places[chunk_id] in sample and _compare(tree, cache, known, *uses[chunk_id], data):
+                    compared.add(uses[chunk_id][0].path)
+            if bad or present.get(PACKS + pack) != packs.get(pack):
+                found = {where: _read(tree, *uses[wanted[where][0]]) for where in bad if wanted[where][0] in uses}
+                written = _mend(repository, pack, packs.get(pack, 0), found, wanted)
+                mended += len(written)
+                lost |= {where: error for where, error in bad.items() if where not in written}
+            rest()
     progress.size_bytes, progress.files = progress.done_bytes, len(compared)
+    if errors := [error for where, error in lost.items() if where in latest]:
+        raise errors[0]
+    _describe(repository, older, set(lost), unlisted, mended, progress)
 
 
-def _unchanged_bytes(tree: Tree, cache: FileCache, entry: Entry, piece: Piece) -> bytes | None:
-    """None if the file may have changed since the snapshot."""
+def _chunks_of(
+    repository: Repository, snapshots: Sequence[Reference], packs: dict[str, int]
+) -> tuple[Chunks, list[Reference]]:
+    """Also returns the snapshots whose list is unreadable, and adds the sizes of the others' packs to `packs`."""
+    chunks: Chunks = {}
+    seen, unlisted = set[object](), []
+    for snapshot in snapshots:
+        try:
+            root = repository.root(snapshot)
+            packs |= root.packs
+            if (listed := tuple(root.locations.values())) in seen:
+                continue
+            for line in repository.lines(root):
+                if (known := hash(line)) not in seen:  # most lines are in every snapshot
+                    seen.add(known)
+                    pieces = manifest.decode_pieces(json.loads(line).get("c", ()), 2**63, root.locations)
+                    chunks |= {root.locations[each.id]: (each.id, each.size) for each in pieces}
+            seen.add(listed)
+        except (Corrupt, ValueError, TypeError, AttributeError, RecursionError):
+            unlisted.append(snapshot)
+    return chunks, unlisted
+
+
+def _describe(
+    repository: Repository,
+    older: Sequence[Reference],
+    lost: set[Location],
+    unlisted: Sequence[Reference],
+    mended: int,
+    progress: Progress,
+) -> None:
+    """A snapshot that was deleted meanwhile is not damaged. A prune deletes its root first."""
+    existing = set(repository.references()) if lost or unlisted else set()
+    hurt = {each for each in unlisted if each in existing}
+    for each in (each for each in older if lost and each in existing - hurt):
+        with contextlib.suppress(Corrupt):
+            repository.chunk_sizes(root := repository.root(each))
+            hurt |= {each} if lost & set(root.locations.values()) else set()
+    progress.damaged_snapshots, progress.repaired = tuple(sorted(each.id for each in hurt)), mended
+
+
+def _mend(
+    repository: Repository, pack: str, size: int, found: Mapping[Location, bytes], wanted: Chunks
+) -> set[Location]:
+    """Returns the chunks that it has written and read back."""
+    stored = {where: repository.cipher.encrypt(data) for where, data in found.items()}
+    # Another version of zstd may give other bytes, which can take the place only if they fit.
+    good = {
+        where
+        for where, data in found.items()
+        if repository.chunk_id(data) == wanted[where][0] and len(stored[where]) == where.size
+    }
+    if not good:
+        return set()
     try:
-        file = tree.open(entry.parents, entry.name)
-    except OSError as error:
-        if error.errno not in CHANGED:
-            raise
-        return None
-    try:
-        data = os.pread(file, piece.size, piece.offset)
+        data = bytearray(size)
+        with contextlib.suppress(NotFound):
+            present = repository.objects.get(PACKS + pack, bytes_max=size)
+            data[: len(present)] = present
+        for where in good:
+            data[where.offset : where.offset + where.size] = stored[where]
+        repository.objects.put(PACKS + pack, bytes(data))
+        list(repository.fetch(dict(wanted[each] for each in good), {wanted[each][0]: each for each in good}))
+    except CloudlessError:  # as with a key that may not replace objects
+        return set()
+    return good
+
+
+def _read(tree: Tree, entry: Entry, piece: Piece) -> bytes:
+    with unless_changed(), tree.opened(entry.parents, entry.name) as file:
+        return Disk(file, direct=False).read(piece.offset, piece.size) or b""
+    return b""
+
+
+def _compare(tree: Tree, cache: FileCache, known: Checksums, entry: Entry, piece: Piece, stored: bytes) -> bool:
+    """Returns False if the file may have changed since the snapshot. `stored` has its hash, so the snapshot is wrong
+    only if the file's own checksums vouch for the file."""
+    with unless_changed(), tree.opened(entry.parents, entry.name) as file:
+        live = Disk(file, direct=False).read(piece.offset, piece.size)
         # After the read: a write sets the ctime before it changes any byte.
-        return data if piece in (cache.get(os.fstat(file)) or ()) else None
-    finally:
-        os.close(file)
+        if piece not in (cache.get(status := os.fstat(file)) or ()):
+            return False
+        if live != stored and not inspection.blame(known, file, entry.path, status, piece.offset, stored):
+            raise damaged(f"it differs from the intact file {damage.shown(entry.path)}")
+        return True
+    return False

@@ -20,7 +20,8 @@ from typing import Any, Final
 
 import msgspec
 
-from cloudless.agent.snapshots import process
+from cloudless.agent.snapshots import process, worker
+from cloudless.agent.snapshots.inspection import FLIPS_MAX
 from cloudless.agent.snapshots.tree import CHANGED, Tree, data_ranges
 from cloudless.backups.repository.about import About
 from cloudless.backups.repository.manifest import Entry, Parents, Piece
@@ -87,7 +88,7 @@ def capture(
             with contextlib.suppress(Corrupt):  # falls back to a full snapshot, without a parent
                 writer.build_on(parent, compact=True)
         header = [_FORMAT, repository.chunk_id(b"")]
-        taking = _Capture(tree, writer, _load(work / CACHE_FILE, header), now_ns, progress)
+        taking = _Capture(tree, repository, writer, _load(work / CACHE_FILE, header), now_ns, progress)
         entries = taking.entries()
         if not entries or (taking.before and not taking.after):  # as when the server's own disk is not mounted
             raise FailedPrecondition(
@@ -102,7 +103,7 @@ def capture(
         rows = {path: [v.size, v.mtime_ns, v.ctime_ns, v.pieces] for path, v in taking.after.items()}
         with contextlib.suppress(OSError):  # that only costs time
             write_private(work / CACHE_FILE, json.dumps([header, rows], separators=(",", ":")).encode())
-        gaps = (("kept changing", taking.busy), ("could not be read", tree.denied))
+        gaps = (("kept changing", taking.busy), ("could not be read", tree.denied), ("look damaged", taking.flipped))
         progress.message = "; ".join(_gap(what, paths) for what, paths in gaps if paths)
         return snapshot
 
@@ -110,6 +111,7 @@ def capture(
 @dataclass(eq=False, repr=False)
 class _Capture:
     tree: _Tree
+    repository: Repository
     writer: SnapshotWriter
     before: dict[str, _Version]  # by path, because a share may number its files anew at each mount
     now_ns: int
@@ -118,6 +120,7 @@ class _Capture:
     def __post_init__(self) -> None:
         self.after: dict[str, _Version] = {}
         self.busy: list[str] = []
+        self.flipped: list[str] = []
 
     def entries(self) -> list[Entry]:
         self.progress.begin("copying")
@@ -170,7 +173,7 @@ class _Capture:
         try:
             for _ in range(READS_MAX):
                 if (version := self._read(entry)) is not None:
-                    return version
+                    return self._unless_flipped(path, version, known)
         except (PermissionError, BlockingIOError):
             self.tree.denied.append(path)
         except OSError as error:
@@ -179,6 +182,23 @@ class _Capture:
             self.busy.append(path)
         else:
             self.busy.append(path)
+        return known
+
+    def _unless_flipped(self, path: str, version: _Version, known: _Version | None) -> _Version:
+        """Keeps the earlier version of a file that differs from it in single bits, with the same size and mtime."""
+        if known is None or (known.size, known.mtime_ns) != (version.size, version.mtime_ns):
+            return version
+        old, new = (sorted(set(a.pieces) - set(b.pieces)) for a, b in ((known, version), (version, known)))
+        if not old or not new or len(old) + len(new) > 4 * FLIPS_MAX:
+            return version
+        self.writer.flush()
+        sides = [list(self.repository.contents(iter(each), self.writer.locations)) for each in (old, new)]
+        before, after = (b"".join(filter(None, each)) for each in sides)
+        if None in sides[0] or len(before) != len(after) or old[0].offset != new[0].offset:
+            return version
+        if (int.from_bytes(before) ^ int.from_bytes(after)).bit_count() > FLIPS_MAX:
+            return version
+        self.flipped.append(path)
         return known
 
     def _read(self, entry: Entry) -> _Version | None:
@@ -223,11 +243,15 @@ def _load(path: Path, header: list[Any]) -> dict[str, _Version]:
 def run(job: dict[str, Any], progress: Progress) -> None:
     """Raises CloudlessError, OSError."""
     data, taking = Path(job["data"]), job["task"]["capture"]
-    objects = RetryingObjects(open_directory(S3Location(**job["location"])), progress, reading=False)
+    objects = RetryingObjects(open_directory(S3Location(**job["location"])), progress, reading=taking is None)
+    repository = Repository(objects, bytes.fromhex(job["key"]))
     # Its mount point exists only while it is mounted, and an open directory keeps its file system.
     with opened(data.parent, os.O_DIRECTORY) as top, opened(data, os.O_DIRECTORY):
+        if taking is None:
+            worker.run_check(repository, top, Path(job["work"]), job["task"], progress)
+            return
         progress.root = capture(
-            Repository(objects, bytes.fromhex(job["key"])),
+            repository,
             top,
             Path(job["work"]),
             snapshot_id=taking["snapshot_id"],

@@ -21,6 +21,7 @@ from typing import Final
 from cloudless.backups.repository.manifest import Piece
 from cloudless.host.files import write_private
 
+CACHE_FILE: Final = "snapshot-cache.json"
 _FORMAT: Final = 1
 _CLOCK_REALTIME_COARSE: Final = 5
 _SECOND_NS: Final = 10**9
@@ -50,12 +51,20 @@ class FileCache:
         self._files: dict[int, tuple[list[int], Sequence[Piece]]] = {}  # by inode
         with contextlib.suppress(OSError, ValueError, TypeError):
             header, files = json.loads(path.read_bytes())
-            if header == self._header:
-                self._files = {inode: (stamp, [Piece(*one) for one in pieces]) for inode, stamp, pieces in files}
+            if header[:2] == self._header[:2]:
+                fields = 3 if header == self._header else 2  # without its ctime, a stamp serves only `earlier`
+                self._files = {
+                    inode: (stamp[:fields], [Piece(*one) for one in pieces]) for inode, stamp, pieces in files
+                }
 
     def get(self, status: os.stat_result) -> Sequence[Piece] | None:
         known = self._files.get(status.st_ino)
         return known[1] if known is not None and known[0] == _stamp(status) else None
+
+    def earlier(self, status: os.stat_result) -> Sequence[Piece] | None:
+        """The chunks of a version that had this size and mtime."""
+        known = self._files.get(status.st_ino)
+        return known[1] if known is not None and known[0][:2] == _stamp(status)[:2] else None
 
     def put(self, status: os.stat_result, pieces: Sequence[Piece], *, barrier_ns: int) -> None:
         """`status` must predate the read of the file. The barrier must predate `status`, or be of the same freeze."""

@@ -8,7 +8,7 @@ import dataclasses
 import json
 import socket
 import sys
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Final
 
@@ -22,9 +22,15 @@ INTERRUPTED: Final = "SnapshotInterrupted"
 
 
 async def run_worker(
-    task: VolumeTask, location: S3Location, key: bytes, mount: Path | None, progress: Progress, *, about: str = ""
+    task: VolumeTask,
+    location: S3Location | None,
+    key: bytes,
+    mount: Path | None,
+    progress: Progress,
+    *,
+    about: str = "",
 ) -> None:
-    job = {"task": dataclasses.asdict(task), "location": dataclasses.asdict(location), "key": key.hex()}
+    job = {"task": dataclasses.asdict(task), "location": location and dataclasses.asdict(location), "key": key.hex()}
     await run_process("cloudless.agent.snapshots.worker", job | {"about": about}, mount, progress)
 
 
@@ -44,11 +50,11 @@ async def run_process(
     mount: Path | None,
     progress: Progress,
     *,
-    passed: socket.socket | None = None,
+    passed: Sequence[socket.socket] = (),
 ) -> None:
     """`mount`: the mount point of the task's volume. On any exit, the worker has ended and the volume is thawed. Raises
     FailedPrecondition with the worker's reason, and OSError."""
-    pipe, descriptors = asyncio.subprocess.PIPE, [passed.fileno()] if passed else []
+    pipe, descriptors = asyncio.subprocess.PIPE, [each.fileno() for each in passed]
     process = await asyncio.create_subprocess_exec(
         sys.executable, "-I", "-m", module, stdin=pipe, stdout=pipe, pass_fds=descriptors, start_new_session=True
     )

@@ -9,6 +9,7 @@ from __future__ import annotations
 import contextlib
 import dataclasses
 import errno
+import gc
 import json
 import os
 import resource
@@ -22,8 +23,10 @@ from typing import Any, Final
 from cloudless.agent.snapshots import freeze_guard
 from cloudless.backups.repository.progress import Progress
 from cloudless.errors import CloudlessError
+from cloudless.host import linux
 
 _REPORT_INTERVAL_S: Final = 1.0
+_LOWEST_BEST_EFFORT: Final = 2 << 13 | 7  # the idle class would never end on a busy disk
 _DESCRIPTORS: Final = 16384
 
 
@@ -33,6 +36,13 @@ def open_mount(mount: Path) -> int:
     if not freeze_guard.is_mount_root(top):
         raise OSError(errno.ENODEV, "its file system is not mounted")
     return top
+
+
+def yield_to_others() -> None:
+    """Gives this thread, and those that it starts, the lowest priority for the CPU and the disk."""
+    with contextlib.suppress(OSError):
+        os.nice(19)
+        linux.set_io_priority(0, _LOWEST_BEST_EFFORT)
 
 
 def explain(error: CloudlessError | OSError) -> tuple[str, str]:
@@ -45,6 +55,7 @@ def explain(error: CloudlessError | OSError) -> tuple[str, str]:
 
 
 def main(run: Callable[[dict[str, Any], Progress], None]) -> None:
+    gc.set_threshold(100_000, 100, 100)  # a listing has millions of objects, and collecting often doubles its time
     job, progress, writing = json.loads(sys.stdin.buffer.readline()), Progress(), threading.Lock()
 
     def report() -> None:

@@ -16,6 +16,7 @@ from collections.abc import Iterable
 from typing import Final
 
 from cloudless.agent.snapshots.tree import CHANGED, Found, Range, Tree, allocated
+from cloudless.agent.volumes.held_clones import has_space
 from cloudless.errors import FailedPrecondition
 from cloudless.host import linux
 
@@ -59,7 +60,7 @@ class Clones:
 
     def add(self, original: int) -> bool:
         """Clones the file, and returns whether more files can be cloned."""
-        if len(self._clones) >= CLONES_MAX or not self._has_space(factor=2):
+        if len(self._clones) >= CLONES_MAX or not has_space(self._top, factor=2):
             return False
         clone = -1
         try:
@@ -69,11 +70,18 @@ class Clones:
             if clone >= 0:
                 os.close(clone)
             return error.errno not in (errno.EOPNOTSUPP, errno.ENOSPC, errno.EMFILE)
-        inode = os.fstat(original).st_ino
+        self.put(os.fstat(original).st_ino, clone)
+        return True
+
+    def put(self, inode: int, clone: int) -> None:
+        """Takes over the descriptor."""
         self.release(inode)
         with self._lock:
             self._clones[inode] = clone
-        return True
+
+    def descriptors(self) -> dict[int, int]:
+        """By inode, oldest first; none if they were given up."""
+        return {} if self._given_up else dict(self._clones)
 
     def get(self, inode: int) -> int | None:
         return self._clones.get(inode)
@@ -92,14 +100,9 @@ class Clones:
                 remedy="enlarge it with `cloudlessctl volume resize`",
             )
 
-    def _has_space(self, *, factor: int) -> bool:
-        usage = os.fstatvfs(self._top)
-        floor_bytes = min(max(64 * 2**20, usage.f_blocks * usage.f_frsize // 20), 2**30)
-        return usage.f_bavail * usage.f_frsize >= factor * floor_bytes
-
     def _watch(self) -> None:
         while not self._closed.wait(_WATCH_INTERVAL_S):
-            if self._clones and not self._has_space(factor=1):
+            if self._clones and not has_space(self._top, factor=1):
                 with self._lock:
                     self._given_up = True
                     for clone in self._clones.values():
@@ -107,19 +110,19 @@ class Clones:
 
 
 def are_supported(top: int) -> bool:
-    """Whether the file system of this descriptor clones files."""
+    """Whether the file system of this descriptor clones files, and has the space."""
     with contextlib.suppress(OSError), contextlib.ExitStack() as stack:
         files = []
         for _ in range(2):
             files.append(os.open(".", os.O_TMPFILE | os.O_RDWR, 0o600, dir_fd=top))
             stack.callback(os.close, files[-1])
         fcntl.ioctl(files[0], _FICLONE, files[1])
-        return True
+        return has_space(top, factor=2)
     return False
 
 
 def shared_ranges(original: int, clone: int) -> list[Range]:
-    """The ranges in which both files share their blocks. The file system must be frozen."""
+    """The ranges in which both files share their blocks. Neither may be written meanwhile."""
     ours, theirs = _extents(original), _extents(clone)
     size, shared, i, j = os.fstat(clone).st_size, [], 0, 0
     while i < len(ours) and j < len(theirs):

@@ -20,8 +20,8 @@ from pathlib import Path
 from typing import Final
 
 from cloudless.agent.snapshots import notes
-from cloudless.agent.snapshots.capture import CACHE_FILE
-from cloudless.agent.snapshots.file_cache import FileCache, file_clock_ns
+from cloudless.agent.snapshots.damage import DAMAGE_FILE
+from cloudless.agent.snapshots.file_cache import CACHE_FILE, FileCache, file_clock_ns
 from cloudless.agent.snapshots.tree import Tree, data_ranges, punch_hole, without, write_all
 from cloudless.agent.volumes import reserve
 from cloudless.backups.repository import damage
@@ -33,7 +33,6 @@ from cloudless.errors import Corrupt
 from cloudless.host import linux
 from cloudless.host.files import write_private
 
-DAMAGE_FILE: Final = "restore.damage"
 _SPARE: Final = b"restore.spare"  # a directory beside the data, for files that the snapshot has under another name
 _TICK_S: Final = 0.02
 
@@ -104,12 +103,6 @@ def _mark_damaged(tree: Tree, entries: Sequence[Entry], unreadable: set[str], pr
         os.rename(entry.name, name, src_dir_fd=directory, dst_dir_fd=directory)
         entry.name = name
     return {entry.path for entry in touched}
-
-
-def recall_damage(work: Path, progress: Progress) -> None:
-    """Reports the damage of the last restore again, as after a restart of the agent. Raises OSError."""
-    with contextlib.suppress(FileNotFoundError):
-        progress.damaged_files, progress.damaged_paths = json.loads((work / DAMAGE_FILE).read_bytes())
 
 
 @dataclass(eq=False, repr=False)

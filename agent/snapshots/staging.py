@@ -11,9 +11,11 @@ from typing import Final, NamedTuple
 
 from cloudless.agent.snapshots import reflinks, tree
 from cloudless.errors import FailedPrecondition
+from cloudless.host import linux
 
 ROUNDS_MAX: Final = 4  # of copying files while they are in use, before the pause
 SMALL_BYTES: Final = 8 * 2**20  # staging this much is no slower than another round's freeze
+MEMORY_BYTES_MAX: Final = 64 * 2**20
 _FILE_COST_BYTES: Final = 32 * 2**10  # opening a file takes as long as copying this many bytes
 _BLOCK_BYTES: Final = 4 * 2**20
 
@@ -28,20 +30,25 @@ class Segment(NamedTuple):
 
 
 class Stage:
-    """A staging file that leaves a twentieth of the disk free, at most 1 GiB. Blocks. Call `close`."""
+    """A staging file that leaves a twentieth of the disk free, at most 1 GiB. If the disk is full it is in memory, so
+    that the volume still gets copies when it needs them most. Blocks. Call `close`."""
 
     def __init__(self, directory: Path) -> None:
-        self.size_bytes = 0
-        self._file = tempfile.TemporaryFile(dir=directory, buffering=0)  # noqa: SIM115
-        disk = os.statvfs(directory)
+        self.size_bytes, disk = 0, os.statvfs(directory)
         self._bytes_max = disk.f_bavail * disk.f_frsize - min(2**30, disk.f_blocks * disk.f_frsize // 20)
+        if self._bytes_max >= MEMORY_BYTES_MAX:
+            self._file = tempfile.TemporaryFile(dir=directory, buffering=0)  # noqa: SIM115
+        else:
+            self._file, self._bytes_max = open(linux.memory_file("stage"), "r+b", buffering=0), MEMORY_BYTES_MAX  # noqa: SIM115
 
     def close(self) -> None:
         self._file.close()
 
-    def add(self, file: int, size: int, *, clone: int | None, check: Callable[[], None]) -> list[Segment]:
+    def add(
+        self, file: int, size: int, *, clone: int | None, skipped: list[tree.Range], check: Callable[[], None]
+    ) -> list[Segment]:
         """Copies the data of `file` that `clone` does not have. Raises FailedPrecondition (NodeDiskFull), OSError."""
-        data = tree.data_ranges(file, size)
+        data = tree.without(tree.data_ranges(file, size), skipped)
         changed = data if clone is None else tree.without(data, reflinks.shared_ranges(file, clone))
         segments = [] if clone is None else [Segment(*each, clone, each[0]) for each in tree.without(data, changed)]
         for start, end in changed:

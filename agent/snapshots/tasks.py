@@ -17,15 +17,16 @@ from prometheus_client import Counter, Histogram
 
 from cloudless.agent.core.model import ReplicaState
 from cloudless.agent.runtime_api import Runtime
-from cloudless.agent.snapshots import freezer, hook, launcher
-from cloudless.agent.snapshots.restore import recall_damage
+from cloudless.agent.snapshots import damage, freezer, hook, launcher
 from cloudless.agent.snapshots.sync.rounds import Rounds
+from cloudless.agent.snapshots.sync.state import is_unapplied
+from cloudless.agent.volumes import images
 from cloudless.agent.volumes.store import VolumeStore
 from cloudless.aio.waiting import run_to_completion
 from cloudless.api.v1 import volume_task_pb2 as pb
 from cloudless.api.v1.convert import to_proto
 from cloudless.backups.repository.progress import Progress
-from cloudless.core.storage.volume_tasks import VolumeTask, VolumeTaskState, VolumeTaskStatus
+from cloudless.core.storage.volume_tasks import ScrubTask, VolumeTask, VolumeTaskState, VolumeTaskStatus
 from cloudless.errors import CloudlessError, FailedPrecondition
 from cloudless.s3.endpoint import S3Location
 
@@ -45,6 +46,7 @@ WORKERS_MAX: Final = 3  # excludes tasks that a replica waits for
 SENDERS_MAX: Final = 6  # likewise; a drain takes up to four of them
 REPORT_INTERVAL_S: Final = 2.0
 _RETRY_S: Final = 0.5
+_SCRUB_REST: Final = 4  # times as long as its last slice
 
 Call = Callable[[str, Any], Awaitable[Any]]
 """Calls a method of VolumeTaskService. Raises CloudlessError."""
@@ -81,6 +83,7 @@ class VolumeTasks:
     def __post_init__(self) -> None:
         self._workers = asyncio.Semaphore(WORKERS_MAX)
         self._senders = asyncio.Semaphore(SENDERS_MAX)
+        self._scrubbing = asyncio.Lock()
         self._busy: dict[str, asyncio.Event] = {}  # by volume uid: set when its task has ended
 
     async def run(self) -> None:
@@ -108,8 +111,11 @@ class VolumeTasks:
         log.info("volume_task.started", task=task.id, kind=kind, uid=task.volume_uid)
         reporting = asyncio.ensure_future(self._keep_reporting(task, progress))
         try:
-            async with self._turn(task, progress):
-                await self._work(task, progress)
+            if task.scrub is not None and not task.repository:
+                await self._scrub(task, task.scrub, progress)
+            else:
+                async with self._turn(task, progress):
+                    await self._work(task, progress)
         except CloudlessError as error:
             progress.reason, progress.message = error.reason, str(error)
         except OSError as error:
@@ -137,14 +143,16 @@ class VolumeTasks:
         owner = task.volume_uid or task.repository
         if task.send is not None:  # a long snapshot must not delay a standby
             owner = f"{task.volume_uid} {task.send.to_uid}"
-        elif task.check is not None:  # checks only read; they wait for each other, so that they delay no snapshot
-            owner = "checks"
+        elif task.check is not None:  # they wait for each other, so that they delay no snapshot
+            owner = task.id if task.scope and task.scope.urgent else "checks"
+        elif task.scrub is not None and not task.scrub.standby:
+            owner = task.id
         while owner in self._busy:
             await self._busy[owner].wait()
         self._busy[owner] = asyncio.Event()
         try:
             slots = self._senders if task.send is not None else self._workers
-            async with contextlib.nullcontext() if task.fills or task.ends_move else slots:
+            async with contextlib.nullcontext() if task.fills or task.ends_move or task.scrub else slots:
                 yield
         finally:
             self._busy.pop(owner).set()
@@ -167,8 +175,8 @@ class VolumeTasks:
                 await launcher.run_worker(task, location, key, mount, progress)
                 await run_to_completion(asyncio.to_thread(store.finish_restore, uid, root))
             else:
-                await asyncio.to_thread(recall_damage, store.directory(uid), progress)
-        elif task.check is not None:
+                await asyncio.to_thread(damage.recall_damage, store.directory(uid), progress)
+        elif task.check is not None or task.scrub is not None:
             async with store.pinned(uid, name=store.describe(uid)) as data:
                 await launcher.run_worker(task, location, key, data.parent, progress)
         elif task.capture is not None:
@@ -187,13 +195,31 @@ class VolumeTasks:
     async def _capture_directory(
         self, task: VolumeTask, location: S3Location, key: bytes, about: str, progress: Progress
     ) -> None:
-        if task.capture is None:
+        if task.capture is None and task.check is None:
             raise FailedPrecondition("a directory or share takes only snapshots", reason="VolumeExternal")
         uid = task.volume_uid
         async with self.store.pinned(uid, name=self.store.describe(uid)) as data:
             await self._run_hook(task, progress)
             work = self.store.external.directory(uid)
             await launcher.capture_directory(task, location, key, data, work, progress, about=about)
+
+    async def _scrub(self, task: VolumeTask, scrub: ScrubTask, progress: Progress) -> None:
+        """Scheduled scrubs take turns, and together take a fifth of the time. Rounds run between a standby's slices."""
+        uid, store, loop = task.volume_uid, self.store, asyncio.get_running_loop()
+        while not progress.root:
+            async with contextlib.nullcontext() if scrub.urgent else self._scrubbing:
+                async with self._turn(task, Progress()):
+                    await self._until_ready(task, Progress())
+                    started_s = loop.time()
+                    if not scrub.standby:
+                        async with store.pinned(uid, name=store.describe(uid)) as data:
+                            await launcher.run_worker(task, None, b"", data.parent, progress)
+                    elif await asyncio.to_thread(is_unapplied, store.directory(uid)):
+                        raise FailedPrecondition("its last round is not applied yet", reason="RoundUnapplied")
+                    else:  # `open` would end its time as a copy
+                        await launcher.run_worker(task, None, b"", store.directory(uid) / images.MOUNT, progress)
+                if not scrub.urgent and not progress.root:
+                    await asyncio.sleep(_SCRUB_REST * (loop.time() - started_s))
 
     async def _run_round(self, task: VolumeTask, progress: Progress) -> None:
         await self._until_ready(task, progress)
@@ -226,15 +252,21 @@ class VolumeTasks:
         return location, response.repository_key, response.about
 
     async def _keep_reporting(self, task: VolumeTask, progress: Progress) -> None:
-        while task.receive is None or not task.receive.from_node:  # otherwise the source reports
+        receive = task.receive
+        while True:
             await asyncio.sleep(REPORT_INTERVAL_S)
-            await self._report(task, VolumeTaskState.RUNNING, progress)
+            # Until the round has arrived, its source reports.
+            if receive is None or not receive.from_node or self.rounds.examining.get(task.volume_uid) == receive.round:
+                await self._report(task, VolumeTaskState.RUNNING, progress)
 
     async def _report(self, task: VolumeTask, state: VolumeTaskState, progress: Progress) -> bool:
         current = self.volumes.tasks.get(task.id, task)
         if reading := current.capture or current.send:
             progress.epoch = reading.epoch
-        status = VolumeTaskStatus(task.id, state, **dataclasses.asdict(progress))
+        found = None
+        if task.volume_uid and state is not VolumeTaskState.RUNNING:  # read now: a result may be repeated much later
+            found = await asyncio.to_thread(damage.read, self.store.directory(task.volume_uid))
+        status = VolumeTaskStatus(task.id, state, **dataclasses.asdict(progress), damage=found)
         request = pb.ReportVolumeTaskRequest(status=to_proto(status, pb.VolumeTaskStatus))
         try:
             return bool((await self.call("ReportVolumeTask", request)).recorded)

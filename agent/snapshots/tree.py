@@ -82,9 +82,9 @@ class Tree:
         names = filter(manifest.is_kept, map(os.fsencode, os.listxattr(path, follow_symlinks=False)))
         return {one: os.getxattr(path, one, follow_symlinks=False) for one in names}
 
-    def walk(self, *, live: bool) -> Iterator[Found]:
-        """Every entry in the order of a manifest. `live`: skips entries that change during the walk. Raises
-        FailedPrecondition at the limits of a manifest."""
+    def walk(self, *, live: bool, start: Parents = ()) -> Iterator[Found]:
+        """Every entry in the order of a manifest, from the path `start` on. `live`: skips entries that change during
+        the walk. Raises FailedPrecondition at the limits of a manifest."""
         self.close()  # a directory that is still open may have been renamed
         pending: list[tuple[Parents, bytes]] = [((), manifest.ROOT)]
         count = 0
@@ -92,21 +92,36 @@ class Tree:
             parents, name = pending.pop()
             count += 1
             if count > manifest.ENTRIES_MAX or len(parents) > manifest.DEPTH_MAX:
-                raise FailedPrecondition(
-                    f"the volume has more than {manifest.ENTRIES_MAX:,} files or {manifest.DEPTH_MAX} directory levels",
-                    reason="VolumeTooLarge",
-                    remedy="split it into several volumes",
-                )
+                raise too_large()
             try:
                 status = self.status(parents, name)
                 if stat.S_ISDIR(status.st_mode):
                     path = (*parents, name)
-                    pending += [(path, child) for child in reversed(self.names(path))]
+                    first = start[len(path)] if len(start) > len(path) and start[: len(path)] == path else b""
+                    pending += [(path, child) for child in reversed(self.names(path)) if child >= first]
             except OSError as error:
                 if not live or error.errno not in CHANGED:
                     raise
             else:
                 yield parents, name, status
+
+
+def too_large() -> FailedPrecondition:
+    return FailedPrecondition(
+        f"the volume has more than {manifest.ENTRIES_MAX:,} files or {manifest.DEPTH_MAX} directory levels",
+        reason="VolumeTooLarge",
+        remedy="split it into several volumes",
+    )
+
+
+@contextlib.contextmanager
+def unless_changed() -> Iterator[None]:
+    """Ends the block without an error if a user of the volume has removed or replaced the file."""
+    try:
+        yield
+    except OSError as error:
+        if error.errno not in CHANGED:
+            raise
 
 
 def allocated(status: os.stat_result) -> int:

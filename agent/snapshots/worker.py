@@ -2,30 +2,43 @@
 
 from __future__ import annotations
 
+import contextlib
+import dataclasses
 import fcntl
 import random
+import time
 from pathlib import Path
-from typing import Any
+from typing import Any, Final
 
 import msgspec
 
-from cloudless.agent.snapshots import process
+from cloudless.agent.snapshots import checksums, process, repair
 from cloudless.agent.snapshots.capture import capture
 from cloudless.agent.snapshots.check import check
 from cloudless.agent.snapshots.freezer import PAUSE_MS_MAX
 from cloudless.agent.snapshots.restore import restore
+from cloudless.agent.snapshots.scrub import Received, Scrub
+from cloudless.agent.snapshots.sync import state
+from cloudless.agent.snapshots.tree import Tree
 from cloudless.backups.repository.about import About
 from cloudless.backups.repository.progress import Progress
 from cloudless.backups.repository.prune import prune
 from cloudless.backups.repository.repository import Reference, Repository
 from cloudless.backups.repository.retries import RetryingObjects
+from cloudless.core.storage.volume_damage import ScrubAction
+from cloudless.core.storage.volume_tasks import CheckScope
 from cloudless.s3.endpoint import S3Location
 from cloudless.s3.versions import open_directory
+
+SLICE_S: Final = 10.0  # of a scrub, for which a standby takes no round
 
 
 def run(job: dict[str, Any], progress: Progress) -> None:
     """Raises CloudlessError, OSError."""
-    reading = bool(job["task"]["restore"] or job["task"]["check"])
+    if not job["location"]:
+        _scrub(job, None, progress)
+        return
+    reading = bool(job["task"]["restore"] or job["task"]["check"] or job["task"]["scrub"])
     objects = RetryingObjects(open_directory(S3Location(**job["location"])), progress, reading=reading)
     repository, task = Repository(objects, bytes.fromhex(job["key"])), job["task"]
     if (pruning := task["prune"]) is not None:
@@ -33,16 +46,21 @@ def run(job: dict[str, Any], progress: Progress) -> None:
         keep = [Reference(**snapshot) for snapshot in pruning["keep"]]
         progress.size_bytes = prune(repository, horizon=pruning["horizon"], keep=keep)
         return
+    if task["scrub"] is not None:
+        _scrub(job, repository, progress)
+        return
     mount = Path(job["mount"])
     top = process.open_mount(mount)
-    if (sampled := task["check"]) is not None:
-        snapshot, rng = Reference(**sampled["snapshot"]), random.SystemRandom()
-        check(repository, top, mount.parent, snapshot=snapshot, rng=rng, progress=progress)
+    if task["check"] is not None:
+        run_check(repository, top, mount.parent, task, progress)
         return
     fcntl.flock(top, fcntl.LOCK_EX)  # the guard shares it; an earlier agent's worker may still be exiting
     if (taking := task["capture"]) is None:
         snapshot, partial = Reference(**task["restore"]["snapshot"]), task["restore"]["partial"]
         restore(repository, top, mount.parent, snapshot=snapshot, progress=progress, partial=partial)
+        checksums.discard(mount.parent)  # of what the copy held before
+        with checksums.opened(mount.parent) as known, contextlib.closing(Tree(top)) as tree:
+            Scrub(known, tree, Progress(), settled_ns=0).run(-1)
         return
     progress.root = capture(
         repository,
@@ -56,6 +74,51 @@ def run(job: dict[str, Any], progress: Progress) -> None:
         about=msgspec.json.decode(job["about"], type=About) if job["about"] else None,
         progress=progress,
     ).root
+
+
+def run_check(repository: Repository, top: int, work: Path, task: dict[str, Any], progress: Progress) -> None:
+    scope, since_s = task["scope"] or dataclasses.asdict(CheckScope(urgent=True)), time.monotonic()
+
+    def rest() -> None:
+        """Leaves the link free for half of the time."""
+        nonlocal since_s
+        time.sleep(0 if scope["urgent"] else min(SLICE_S, time.monotonic() - since_s))
+        since_s = time.monotonic()
+
+    if not scope["urgent"]:
+        process.yield_to_others()
+    check(
+        repository,
+        top,
+        work,
+        snapshot=Reference(**task["check"]["snapshot"]),
+        older=[Reference(**each) for each in scope["older"]],
+        part=(scope["part"], max(1, scope["parts"])),
+        rng=random.SystemRandom(),
+        progress=progress,
+        rest=rest,
+    )
+
+
+def _scrub(job: dict[str, Any], repository: Repository | None, progress: Progress) -> None:
+    """Runs one slice. `progress.root` is set unless another must follow."""
+    task, mount = job["task"]["scrub"], Path(job["mount"])
+    top, until_s = process.open_mount(mount), time.monotonic() + SLICE_S
+    if task["standby"]:
+        fcntl.flock(top, fcntl.LOCK_EX)  # an earlier agent's worker may still be exiting
+    with checksums.opened(mount.parent) as known, contextlib.closing(Tree(top)) as tree:
+        if repository is not None:
+            progress.begin("repairing")
+            repair.repair(known, tree, repair.from_snapshot(repository, Reference(**task["snapshot"])))
+        elif task["action"] == ScrubAction.ACCEPT:
+            repair.accept(known, tree)
+        else:
+            if not task["urgent"]:
+                process.yield_to_others()
+            scrub = Scrub(known, tree, progress, Received(*state.received(mount.parent)) if task["standby"] else None)
+            if not scrub.run(task["id"], is_over=lambda: time.monotonic() >= until_s):
+                return
+    progress.root = "finished"
 
 
 if __name__ == "__main__":

@@ -16,7 +16,7 @@ from pathlib import Path
 from typing import Final
 
 from cloudless.agent.rootless import host as host_network
-from cloudless.agent.volumes import loop
+from cloudless.agent.volumes import held_clones, loop
 from cloudless.host import linux
 from cloudless.host.commands import run_command
 
@@ -109,6 +109,7 @@ def bind(source: Path, target: Path) -> None:
 
 def unmount(target: Path, *, detach: bool = False) -> None:
     """With `detach`, unmounts even while files are open. Idempotent."""
+    held_clones.release(target)
     while is_mounted(target):
         linux.checked(linux.libc.umount2(os.fsencode(target), linux.MNT_DETACH if detach else 0))
 

@@ -39,7 +39,18 @@ import structlog
 from cloudless.agent.core.volumes import VOLUME_MISSING, VOLUME_RESTORING, VOLUME_UNAVAILABLE, StoredVolume
 from cloudless.agent.paths import nearest_existing
 from cloudless.agent.runtime.host_access import HostAccess
-from cloudless.agent.volumes import anchors, external, filesystems, health, images, loop, other_disks, pool, pool_usage
+from cloudless.agent.volumes import (
+    anchors,
+    external,
+    filesystems,
+    health,
+    held_clones,
+    images,
+    loop,
+    other_disks,
+    pool,
+    pool_usage,
+)
 from cloudless.backups.repository import about
 from cloudless.core.model import AssignedVolume
 from cloudless.core.syntax.quantity import format_bytes
@@ -259,6 +270,7 @@ class VolumeStore:
             directory, doomed = self.directory(uid), self.root / f"{_UNFINISHED}{uid}"
             self._remove_unfinished(uid)
             if directory.exists():
+                held_clones.release(directory / _MOUNT)
                 directory.rename(doomed)
                 sync_directory(self.root)
                 with contextlib.suppress(anchors.Absent):  # a scan removes it when its disk is back

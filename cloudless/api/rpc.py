@@ -369,6 +369,7 @@ SaveLastLines: Unary[last_lines_pb2.SaveLastLinesRequest, last_lines_pb2.SaveLas
 SaveStepCheckpoint: Unary[artifact_pb2.SaveStepCheckpointRequest, artifact_pb2.SaveStepCheckpointResponse] = Unary("artifact_pb2", "Artifact", "SaveStepCheckpoint", write=True)
 SaveStepLogs: Unary[step_job_pb2.SaveStepLogsRequest, step_job_pb2.SaveStepLogsResponse] = Unary("step_job_pb2", "StepJob", "SaveStepLogs", write=True)
 ScaleWorkload: Unary[control_pb2.ScaleWorkloadRequest, control_pb2.ScaleWorkloadResponse] = Unary("control_pb2", "Workload", "ScaleWorkload", write=True)
+ScrubVolume: Unary[volumesnapshot_pb2.ScrubVolumeRequest, volumesnapshot_pb2.ScrubVolumeResponse] = Unary("volumesnapshot_pb2", "VolumeScrub", "ScrubVolume", write=True)
 SearchDagRuns: Unary[airflow_pb2.SearchDagRunsRequest, airflow_pb2.SearchDagRunsResponse] = Unary("airflow_pb2", "Airflow", "SearchDagRuns")
 SetLogArchive: Unary[replica_log_pb2.SetLogArchiveRequest, replica_log_pb2.SetLogArchiveResponse] = Unary("replica_log_pb2", "Log", "SetLogArchive", write=True)
 SetWorkflowRunVariables: Unary[run_pb2.SetWorkflowRunVariablesRequest, run_pb2.SetWorkflowRunVariablesResponse] = Unary("run_pb2", "WorkflowRun", "SetWorkflowRunVariables", write=True)

@@ -20,6 +20,7 @@ from cloudless.agent.volumes import filesystems, shares
 from cloudless.core.model import Feature
 from cloudless.core.rules.security import PRIVILEGED_FEATURE, USER_NAMESPACES_FEATURE, is_profile_name
 from cloudless.core.storage import volume_locations, volume_tasks
+from cloudless.core.storage.volume_damage import SCRUB_FEATURE
 from cloudless.findings import ROOTLESS_FEATURE
 from cloudless.resources.volume import thin
 
@@ -130,6 +131,7 @@ def features(
         _unless(volume_tasks.FEATURE, no_volumes or _why_no_snapshots(), "into S3 buckets"),
         _unless(volume_tasks.CHECK_FEATURE, no_volumes or _why_no_snapshots(), "of a sample"),
         _unless(volume_tasks.FILES_FEATURE, no_volumes or _why_no_snapshots(), "listed and copied by path"),
+        _unless(SCRUB_FEATURE, no_volumes or _why_no_snapshots(), "against the checksums of their blocks"),
         *(
             _unless(program.feature, builtin_images.why_unavailable(program), "assembled on this node")
             for program in builtin_images.PROGRAMS

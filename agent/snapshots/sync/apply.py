@@ -9,13 +9,15 @@ import contextlib
 import errno
 import os
 import stat
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from pathlib import Path
 from typing import Final
 
 from cloudless.agent.snapshots import notes, restore
-from cloudless.agent.snapshots.sync import blocks
+from cloudless.agent.snapshots.checksums import Checksums
+from cloudless.agent.snapshots.sync import received
 from cloudless.agent.snapshots.sync.plan import Plan
+from cloudless.agent.snapshots.sync.records import length
 from cloudless.agent.snapshots.sync.wire import Kind, Record
 from cloudless.agent.snapshots.tree import Tree, punch_hole, write_all
 from cloudless.agent.volumes import reserve
@@ -26,8 +28,23 @@ _SPARE: Final = b"moved."  # with a number: a second name, beside the data, for 
 _GONE: Final = (errno.ENOENT, errno.ENOTDIR, errno.ELOOP)
 
 
-def apply(top: int, volume: Path, plan: Plan, records: Iterable[Record]) -> None:
-    """Everything is synced when it returns. Call `remove_spares` once the plan will not be applied again."""
+def fits(top: int, plan: Plan) -> bool:
+    """Whether the copy has the entries that the plan builds on."""
+    kept = [(each.path, stat.S_IFMT(each.mode)) for each in plan.entries if each.path not in plan.created]
+    with contextlib.closing(Tree(top)) as tree:
+        try:
+            wanted = (*kept, *((path, stat.S_IFREG) for path in plan.moved.values()))
+            return all(stat.S_IFMT(tree.status(path[:-1], path[-1]).st_mode) == kind for path, kind in wanted)
+        except OSError as error:
+            if error.errno not in _GONE:
+                raise
+            return False
+
+
+def apply(
+    top: int, volume: Path, plan: Plan, records: Iterable[Record], checksums: Checksums, *, done: Callable[[], None]
+) -> None:
+    """`done` is called when everything is synced. It must make sure that the plan is not applied again."""
     with contextlib.closing(Tree(top)) as tree, contextlib.closing(Tree(top)) as second, reserve.lent(top, volume):
         for file, path in plan.moved.items():
             if not _exists(tree, _spare(file)):
@@ -45,13 +62,19 @@ def apply(top: int, volume: Path, plan: Plan, records: Iterable[Record]) -> None
         for entry in files.values():  # before any write, because the copy may lack space for both
             with restore.opened(tree, entry) as file:
                 os.ftruncate(file, entry.size)
-        _write(tree, files, records)
+        update = received.Update(checksums, tree, plan)
+        _write(tree, files, update.follow(records))
         for entry in reversed(plan.entries):
             if entry.link is None:
                 restore.set_metadata(tree, entry)
         if notes.read(tree) != plan.notes:
             notes.write(tree, plan.notes)
         linux.sync_filesystem(f"/proc/self/fd/{top}")
+        update.finish()
+        done()
+        if plan.moved:
+            remove_spares(top)
+            update.finish()  # that has changed their ctimes
 
 
 def remove_spares(top: int) -> None:
@@ -107,6 +130,6 @@ def _write(tree: Tree, files: dict[int, Entry], records: Iterable[Record]) -> No
                 stack.close()
                 current, descriptor = entry, stack.enter_context(restore.opened(tree, entry))
             if record.kind == Kind.HOLE:
-                punch_hole(descriptor, record.offset, record.offset + blocks.length(record))
+                punch_hole(descriptor, record.offset, record.offset + length(record))
             else:
                 write_all(descriptor, record.data[: entry.size - record.offset], record.offset)

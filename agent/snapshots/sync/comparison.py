@@ -9,15 +9,18 @@ import secrets
 import stat
 from collections.abc import Iterator, Sequence
 
+from cloudless.agent.snapshots import blocks
+from cloudless.agent.snapshots.checksums import Recording
 from cloudless.agent.snapshots.staging import Segment
-from cloudless.agent.snapshots.sync import blocks, wire
+from cloudless.agent.snapshots.sync import wire
 from cloudless.agent.snapshots.sync.index import Index
 from cloudless.agent.snapshots.sync.link import Link
-from cloudless.agent.snapshots.sync.plan import Known
+from cloudless.agent.snapshots.sync.plan import Known, joined
+from cloudless.agent.snapshots.sync.records import differences, length
 from cloudless.agent.snapshots.sync.wire import FrameKind, Kind, Record
-from cloudless.agent.snapshots.tree import Tree, without
+from cloudless.agent.snapshots.tree import Range, Tree, without
 from cloudless.backups.repository import manifest
-from cloudless.backups.repository.manifest import Entry
+from cloudless.backups.repository.manifest import Entry, Parents
 from cloudless.backups.repository.progress import Progress
 
 
@@ -26,11 +29,12 @@ class Comparison:
         self.written: set[int] = set()  # the files of which the target has blocks that it has not applied
         self._link, self._index, self._progress = link, index, progress
         self._batch = wire.Batch(FrameKind.BLOCKS, self._send)
+        self._differing_bytes = 0
 
-    def rebuild(self, tree: Tree) -> None:
+    def rebuild(self, tree: Tree, seed: int) -> None:
         """Builds the index from the copy. Each of its files is the base for the one that has its path here."""
         index = self._index
-        index.clear()
+        index.clear(seed)
         self._link.say(step="describe", seed=index.seed)
         records, later = self._told(), list[Record]()
 
@@ -67,15 +71,26 @@ class Comparison:
             self._learn(record.file, record)
             self.written.add(record.file)
 
-    def send(self, file: int, size: int, segments: Sequence[Segment]) -> None:
-        """Sends the blocks in which the file differs from its copy. `segments`: all its data."""
-        index = self._index
+    def send(
+        self, file: int, size: int, segments: Sequence[Segment], *, kept: list[Range], recording: Recording | None
+    ) -> int:
+        """Sends the blocks in which the file differs from its copy, and returns their bytes. `segments`: all its data.
+        `kept`: whole blocks that are not read, and stay as the copy has them."""
+        index, before_bytes = self._index, self._differing_bytes
         covered = [_rounded(each.start, each.end) for each in segments] + [(_rounded(0, size)[1], 2**63)]
-        for start, end in without(list(index.groups(file)), _merged(covered)):
+        for start, end in without(list(index.groups(file)), blocks.merged(sorted(covered + kept))):
             self._compare(file, start, None, blocks.HOLE * ((end - start) // blocks.BLOCK_BYTES))
-        for offset, data in blocks.pieces(segments):
-            self._compare(file, offset, data, blocks.digests(data, index.seed))
+        for offset, data in blocks.pieces(blocks.without(segments, kept)):
+            self._compare(file, offset, data, found := blocks.digests(data, index.seed))
+            if recording is not None:
+                recording.add(offset, data, found)
             self._progress.done_bytes += len(data)
+        return self._differing_bytes - before_bytes
+
+    def read(self, path: Parents, start: int, end: int) -> bytes:
+        """What the copy has there, in one group."""
+        self._link.say(step="read", path=joined(path).decode("latin-1"), offset=start, length=end - start)
+        return b"".join(bytes(record.data) for record in self._told())
 
     def flush(self) -> None:
         self._batch.flush()
@@ -83,8 +98,9 @@ class Comparison:
     def _compare(self, file: int, offset: int, data: bytes | None, new: bytes) -> None:
         if (old := self._index.exchange(file, offset, new)) != new:
             self.written.add(file)
-            for record in blocks.differences(file, offset, data, old=old, new=new):
+            for record in differences(file, offset, data, old=old, new=new):
                 self._batch.add(record)
+                self._differing_bytes += length(record)
 
     def _send(self, frame: wire.Frame) -> None:
         self._link.send(frame)
@@ -111,13 +127,3 @@ def _inode(tree: Tree, entry: Entry) -> int | None:
 def _rounded(start: int, end: int) -> tuple[int, int]:
     first, last = blocks.span(start, end)
     return first * blocks.BLOCK_BYTES, last * blocks.BLOCK_BYTES
-
-
-def _merged(ranges: list[tuple[int, int]]) -> list[tuple[int, int]]:
-    merged = ranges[:1]
-    for start, end in ranges[1:]:
-        if start <= merged[-1][1]:
-            merged[-1] = merged[-1][0], end
-        else:
-            merged.append((start, end))
-    return merged

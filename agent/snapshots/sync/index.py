@@ -8,14 +8,13 @@ from __future__ import annotations
 
 import contextlib
 import os
-import secrets
 import sqlite3
 from collections.abc import Iterable, Iterator, Mapping
 from pathlib import Path
 from typing import Final
 
+from cloudless.agent.snapshots.blocks import BLOCK_BYTES, DIGEST_BYTES, GROUP_BYTES, HOLE, UNKNOWN
 from cloudless.agent.snapshots.file_cache import boot_id
-from cloudless.agent.snapshots.sync.blocks import BLOCK_BYTES, DIGEST_BYTES, GROUP_BYTES, HOLE, UNKNOWN
 from cloudless.agent.snapshots.sync.plan import Known, Listing, joined, split
 
 _FORMAT: Final = 1
@@ -65,8 +64,8 @@ class Index:
             database.execute("UPDATE paths SET stamp = ''")
         self.listing = {split(row[0]): Known(*row[1:]) for row in database.execute("SELECT * FROM paths")}
 
-    def clear(self) -> None:
-        self.token, self.seed, self.listing = "", secrets.randbits(63), {}
+    def clear(self, seed: int) -> None:
+        self.token, self.seed, self.listing = "", seed, {}
         self._database.execute("DELETE FROM paths")
         self._database.execute("DELETE FROM digests")
 
@@ -75,9 +74,10 @@ class Index:
         run("DELETE FROM paths WHERE path = ?", [[joined(path)] for path in old.keys() - listing.keys()])
         changed = [(joined(path), *known) for path, known in listing.items() if old.get(path) != known]
         run("REPLACE INTO paths VALUES (?, ?, ?, ?, ?)", changed)
-        files = {known.inode for known in listing.values() if known.is_file}
-        stored = self._database.execute("SELECT DISTINCT file FROM digests").fetchall()
-        run("DELETE FROM digests WHERE file = ?", [row for row in stored if row[0] not in files])
+        if self._database.total_changes:
+            files = {known.inode for known in listing.values() if known.is_file}
+            stored = self._database.execute("SELECT DISTINCT file FROM digests").fetchall()
+            run("DELETE FROM digests WHERE file = ?", [row for row in stored if row[0] not in files])
         self._database.execute("DELETE FROM header")
         self._database.execute("INSERT INTO header VALUES (?, ?, ?, ?)", [_FORMAT, token, self.seed, boot_id()])
         self._database.commit()
@@ -91,6 +91,10 @@ class Index:
         if (old := stored[start:end]) != new:
             self._put(file, part, stored[:start] + new + stored[end:])
         return old
+
+    def digest(self, file: int, offset: int) -> bytes:
+        part, block = divmod(offset // BLOCK_BYTES, _BLOCKS)
+        return self._group(file, part)[block * DIGEST_BYTES : (block + 1) * DIGEST_BYTES] or HOLE
 
     def groups(self, file: int) -> Iterable[tuple[int, int]]:
         """The ranges outside which the file has only holes."""

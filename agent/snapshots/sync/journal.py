@@ -14,7 +14,8 @@ from collections.abc import Callable, Iterator, Sequence
 from dataclasses import asdict
 from pathlib import Path
 
-from cloudless.agent.snapshots.sync import apply, plan, state, wire
+from cloudless.agent.snapshots import checksums
+from cloudless.agent.snapshots.sync import apply, plan, received, state, wire
 from cloudless.agent.snapshots.sync.state import CopyState
 from cloudless.agent.snapshots.sync.wire import Frame, Record
 from cloudless.agent.volumes.images import RECEIVED
@@ -83,14 +84,23 @@ class Journal:
         if self._plan.exists():
             first, *planned = _frames(self._plan)
             if (after := CopyState(**first.message())) != state.read(self._volume):
-                apply.apply(
-                    self._top, self._volume, plan.decode(one for each in planned for one in each.records()), records()
-                )
-                state.write(self._volume, after)
+                self._apply(plan.decode(one for each in planned for one in each.records()), records(), after)
             apply.remove_spares(self._top)
             self.discard()
             self._plan.unlink()
             sync_directory(self._directory)
+
+    def _apply(self, planned: plan.Plan, records: Iterator[Record], after: CopyState) -> None:
+        with checksums.opened(self._volume) as known:
+            valid = any(known.holds_for(each.token) for each in (state.read(self._volume), after))
+
+            def done() -> None:
+                if valid:
+                    known.vouch(after.token)
+                    received.mended(known)
+                state.write(self._volume, after)
+
+            apply.apply(self._top, self._volume, planned, records, known, done=done)
 
 
 def _frames(path: Path) -> Iterator[Frame]:

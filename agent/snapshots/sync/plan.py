@@ -83,9 +83,9 @@ def decode(records: Iterable[Record]) -> Plan:
         if (size_bytes := size_bytes + len(data) + 16) > manifest.BYTES_MAX:
             raise malformed()
         if record.kind == Kind.REMOVED:
-            plan.removed.append(_checked(data))
+            plan.removed.append(checked(data))
         elif record.kind == Kind.MOVED:
-            plan.moved[record.file] = _checked(data)
+            plan.moved[record.file] = checked(data)
         elif record.kind == Kind.ENTRY:
             listed.append(record._replace(data=data))
         elif record.kind == Kind.NOTE:
@@ -109,7 +109,7 @@ def split(path: bytes) -> Parents:
     return tuple(path.split(b"/"))
 
 
-def _checked(data: bytes) -> Parents:
+def checked(data: bytes) -> Parents:
     path = split(data)
     if path[0] != manifest.ROOT or len(path) < 2 or b"\0" in data or {b"", b".", b".."} & set(path):
         raise malformed()

@@ -1,6 +1,7 @@
 """The target's side of a round. It first applies a round that was interrupted after its commit. Then the source leads:
 
 describe   the source has no index of the copy: send its entries and digests
+read       send a range of a file, for a repair
 adopt      the source has built an index from that, under this token
 resume     send the digests of the blocks in the journal
 fill       PLAN, then BLOCKS, then the next state; written at once, so only into a copy that is not whole
@@ -14,20 +15,24 @@ import contextlib
 import dataclasses
 import os
 import stat
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from dataclasses import KW_ONLY, dataclass
 from pathlib import Path
-from typing import Final
+from typing import Any, Final
 
-from cloudless.agent.snapshots import notes
-from cloudless.agent.snapshots.sync import apply, blocks, plan, state, wire
+from cloudless.agent.snapshots import blocks, checksums, notes
+from cloudless.agent.snapshots.checksums import Checksums, Recording
+from cloudless.agent.snapshots.inspection import Disk, read_from_disk
+from cloudless.agent.snapshots.sync import apply, plan, received, state, wire
 from cloudless.agent.snapshots.sync.journal import Journal
 from cloudless.agent.snapshots.sync.link import Link
+from cloudless.agent.snapshots.sync.records import digests_of
 from cloudless.agent.snapshots.sync.state import CopyState
 from cloudless.agent.snapshots.sync.wire import Frame, FrameKind, Kind, Record
-from cloudless.agent.snapshots.tree import Tree
+from cloudless.agent.snapshots.tree import Tree, unless_changed
 from cloudless.backups.repository import manifest
 from cloudless.backups.repository.manifest import Entry
+from cloudless.core.storage.volume_damage import COPY_DAMAGED
 from cloudless.errors import FailedPrecondition, Unavailable
 
 _SLACK_BYTES: Final = 16 * 2**20  # a volume's size in bytes is only an estimate of the blocks that it needs
@@ -49,6 +54,7 @@ class Receiver:
 
     def __post_init__(self) -> None:
         self._next = Frame(0, b"")  # the frame after those that `_frames` has yielded
+        self._is_described = False
 
     def run(self) -> None:
         """Blocks. Raises CloudlessError, OSError."""
@@ -56,19 +62,27 @@ class Receiver:
         held, disk = state.read(self.volume), os.fstatvfs(self.top)
         if self.journal.size_bytes > 2 * (disk.f_blocks * disk.f_frsize + self.growth_bytes):
             self.journal.discard()  # rounds keep failing, and send the same blocks again
-        self.link.say(format=wire.FORMAT, token=held.token, whole=held.whole)
+        with checksums.opened(self.volume) as known:  # without a token, the source compares the whole copy
+            token = held.token if known.holds_for(held.token) else ""
+        self.link.say(format=wire.FORMAT, token=token, whole=held.whole, reads=True)
         while (asked := self.link.receive()).message(step=str)["step"] != "end":
             held = state.read(self.volume)
             match asked.message()["step"]:
                 case "describe":
                     self.journal.discard()
-                    self._tell(self._contents(asked.message(seed=int)["seed"] % 2**63))
+                    with checksums.opened(self.volume) as known:
+                        self._tell(self._contents(known, asked.message(seed=int)["seed"] % 2**63))
+                        known.flush()
+                        self._is_described = not known.failed
                 case "adopt":
                     state.write(self.volume, dataclasses.replace(held, token=asked.message(token=str)["token"][:64]))
+                    self._vouch(state.read(self.volume).token if self._is_described else "")
+                case "read":
+                    self._tell(self._range(asked.message(path=str, offset=int, length=int)))
                 case "resume":
                     seed = asked.message(seed=int)["seed"] % 2**63
                     found = self.journal.resume()
-                    self._tell(Record(Kind.DIGESTS, *each[1:3], blocks.digests_of(each, seed)) for each in found)
+                    self._tell(Record(Kind.DIGESTS, *each[1:3], digests_of(each, seed)) for each in found)
                 case "fill" if not held.whole:
                     self._fill()
                 case "update":
@@ -81,8 +95,21 @@ class Receiver:
             self.link.send(frame)
         self.link.say()
 
-    def _contents(self, seed: int) -> Iterator[Record]:
+    def _vouch(self, token: str) -> None:
+        with checksums.opened(self.volume) as known:
+            known.vouch(token)
+
+    def _range(self, asked: Mapping[str, Any]) -> Iterator[Record]:
+        path = plan.checked(asked["path"].encode("latin-1", errors="replace"))
+        with contextlib.closing(Tree(self.top)) as tree, unless_changed(), tree.opened(path[:-1], path[-1]) as file:
+            start, length = asked["offset"] % 2**62, min(asked["length"] % 2**62, blocks.GROUP_BYTES)
+            with contextlib.closing(Disk(file, direct=False)) as disk:
+                found = [bytes(blocks.BLOCK_BYTES) if each is None else each for each in disk.blocks(start, length)]
+            yield Record(Kind.DATA, data=b"".join(found))
+
+    def _contents(self, known: Checksums, seed: int) -> Iterator[Record]:
         """All entries, and then the digests of each by its position among them."""
+        received.clear(known)
         with contextlib.closing(Tree(self.top)) as tree:
             entries, firsts = list[Entry](), dict[int, int]()
             for parents, name, status in tree.walk(live=False):
@@ -94,30 +121,48 @@ class Receiver:
                 entries.append(entry)
             yield from (Record(Kind.ENTRY, data=line) for line in manifest.encode(entries, {}))
             for position, entry in enumerate(entries):
-                if entry.size and entry.link is None:
+                if stat.S_ISREG(entry.mode) and entry.link is None:
                     with tree.opened(entry.parents, entry.name) as file:
-                        for offset, data in blocks.pieces(blocks.whole_file(file, entry.size)):
-                            yield Record(Kind.DIGESTS, position, offset, blocks.digests(data, seed))
+                        recording = Recording(known, os.fstat(file))
+                        for offset, data in read_from_disk(file, entry.size):
+                            found = blocks.UNKNOWN if data is None else blocks.digests(data, seed)
+                            yield Record(Kind.DIGESTS, position, offset, found)
+                            if data is not None:
+                                recording.add(offset, data)
+                        recording.end(keep=True)
 
     def _fill(self) -> None:
         self._next = self.link.receive()
         planned = _checked(self._frames(FrameKind.PLAN))
-        state.write(self.volume, CopyState())
-        self.journal.discard()
-        apply.remove_spares(self.top)
-        apply.apply(
-            self.top, self.volume, planned, (one for each in self._frames(FrameKind.BLOCKS) for one in each.records())
-        )
-        apply.remove_spares(self.top)
-        state.write(self.volume, dataclasses.replace(self._state(), whole=False))
+        self._require_base(planned)
+        with checksums.opened(self.volume) as known:
+            valid = known.holds_for(state.read(self.volume).token)
+            state.write(self.volume, CopyState())
+            self.journal.discard()
+            apply.remove_spares(self.top)
+            records = (one for each in self._frames(FrameKind.BLOCKS) for one in each.records())
+            apply.apply(self.top, self.volume, planned, records, known, done=lambda: None)
+            after = dataclasses.replace(self._state(), whole=False)
+            if valid:
+                known.vouch(after.token)
+                received.mended(known)
+        state.write(self.volume, after)
         self.link.say()
+
+    def _require_base(self, planned: plan.Plan) -> None:
+        """A round that is committed must be able to end, or the copy could never be used."""
+        if not apply.fits(self.top, planned):
+            self._vouch("")
+            raise FailedPrecondition(
+                "a file is missing from the copy", reason=COPY_DAMAGED, remedy="check the disk of its node"
+            )
 
     def _update(self, held: CopyState) -> None:
         self._next = self.link.receive()
         for frame in self._frames(FrameKind.BLOCKS):
             self.journal.append(frame)
         planned = list(self._frames(FrameKind.PLAN))
-        _checked(iter(planned))
+        self._require_base(_checked(iter(planned)))
         after, disk = self._state(), os.fstatvfs(self.top)
         if after.size_bytes - held.size_bytes > disk.f_bavail * disk.f_frsize + self.growth_bytes + _SLACK_BYTES:
             raise FailedPrecondition(

@@ -6,7 +6,7 @@ import asyncio
 import contextlib
 import dataclasses
 import socket
-from collections.abc import AsyncIterator, Callable, Sequence
+from collections.abc import AsyncIterator, Callable, Iterator, Sequence
 from dataclasses import KW_ONLY, dataclass
 from pathlib import Path
 from typing import Any, Final, Protocol
@@ -14,6 +14,7 @@ from typing import Any, Final, Protocol
 from cloudless.agent.snapshots import launcher
 from cloudless.agent.snapshots.sync import state
 from cloudless.agent.snapshots.sync.state import PEER_UNREACHABLE
+from cloudless.agent.volumes import held_clones
 from cloudless.agent.volumes.store import VolumeStore
 from cloudless.aio.backoff import Backoff
 from cloudless.aio.tasks import cancel_all
@@ -47,6 +48,7 @@ class Rounds:
     def __post_init__(self) -> None:
         self._waiting: dict[tuple[str, int], asyncio.Queue[socket.socket]] = {}  # by the copy's uid, and the round
         self._changed = asyncio.Event()
+        self.examining: dict[str, int] = {}  # by the copy's uid: the last round that it has read back
 
     async def send(self, task_id: str, task: SendTask, mount: Path, progress: Progress) -> None:
         """Returns when the target has the round. Raises CloudlessError, OSError."""
@@ -58,7 +60,9 @@ class Rounds:
                 async with self.dial(task_id) as relay:
                     job = {"send": dataclasses.asdict(task), "relay": relay.fileno(), "direct": direct}
                     direct = not direct  # a path may admit a connection, and then fail to carry its data
-                    await launcher.run_process(_WORKER, job, mount, progress, passed=relay)
+                    with _clones_of(mount) as clones:
+                        job["clones"] = clones.fileno()
+                        await launcher.run_process(_WORKER, job, mount, progress, passed=(relay, clones))
                 return
             except CloudlessError as error:
                 if progress.reason not in ("", PEER_UNREACHABLE) or error.reason == launcher.INTERRUPTED:
@@ -91,8 +95,10 @@ class Rounds:
         if mount := await run_to_completion(asyncio.to_thread(store.begin_restore, uid, mark, receiving=True)):
             if task.from_node:
                 await self._await_round(uid, task.round, mount, progress)
-            elif await asyncio.to_thread(state.is_unapplied, volume):
-                await launcher.run_process(_WORKER, {}, mount, progress)
+            if task.verify or not task.from_node:
+                transferred_bytes, self.examining[uid] = progress.transferred_bytes, task.round
+                await launcher.run_process(_WORKER, {"verify": task.verify}, mount, progress)
+                progress.transferred_bytes = transferred_bytes
         held = await asyncio.to_thread(state.read, volume)
         if not held.whole and not task.from_node:
             raise FailedPrecondition("the copy has not received a complete round", reason="NoCompleteRound")
@@ -129,7 +135,7 @@ class Rounds:
         job: dict[str, Any] = {"round": round_id, "relay": relay.fileno(), "host": self.host, "names": self.names()}
         job |= {"spare_bytes": spare_bytes, "growth": growth_bytes}
         try:
-            await launcher.run_process(_WORKER, job, mount, progress, passed=relay)
+            await launcher.run_process(_WORKER, job, mount, progress, passed=(relay,))
         except FailedPrecondition as error:
             if error.reason != PEER_UNREACHABLE:
                 raise
@@ -146,3 +152,15 @@ class Rounds:
             del self._waiting[uid, round_id]
             while not arrivals.empty():
                 arrivals.get_nowait().close()
+
+
+@contextlib.contextmanager
+def _clones_of(mount: Path) -> Iterator[socket.socket]:
+    """Lends the volume's held clones to a worker, through the socket, and holds those that it returns."""
+    ours, theirs = socket.socketpair(socket.AF_UNIX, socket.SOCK_DGRAM)
+    with ours, theirs:
+        held_clones.release(mount, to=ours)
+        try:
+            yield theirs
+        finally:  # the target's report can end the task before the worker has
+            held_clones.hold(mount, held_clones.receive(ours))

@@ -8,35 +8,37 @@ from __future__ import annotations
 
 import contextlib
 import dataclasses
-import errno
 import os
 import secrets
 import stat
 import time
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
-from cloudless.agent.snapshots import notes, reflinks, staging
+from cloudless.agent.snapshots import blocks, damage, inspection, moment, notes, reflinks, repair, staging
+from cloudless.agent.snapshots.checksums import BadBlock, Finding
 from cloudless.agent.snapshots.file_cache import file_clock_ns, is_before
-from cloudless.agent.snapshots.freezer import Freezer, turn
-from cloudless.agent.snapshots.staging import ROUNDS_MAX, SMALL_BYTES
-from cloudless.agent.snapshots.sync import blocks, plan, wire
+from cloudless.agent.snapshots.freezer import Freezer
+from cloudless.agent.snapshots.inspection import Inspector
+from cloudless.agent.snapshots.listing import Listing
+from cloudless.agent.snapshots.staging import ROUNDS_MAX, SMALL_BYTES, Segment
+from cloudless.agent.snapshots.sync import plan, wire
 from cloudless.agent.snapshots.sync.comparison import Comparison
+from cloudless.agent.snapshots.sync.extents import EarlierClones
 from cloudless.agent.snapshots.sync.index import Index
 from cloudless.agent.snapshots.sync.link import Link
 from cloudless.agent.snapshots.sync.plan import Known, Plan
 from cloudless.agent.snapshots.sync.state import CopyState
-from cloudless.agent.snapshots.tree import CHANGED, Tree, allocated
+from cloudless.agent.snapshots.tree import Range, allocated, unless_changed
 from cloudless.backups.repository.manifest import Entry, Parents
 from cloudless.backups.repository.progress import Progress
+from cloudless.core.storage.volume_damage import DAMAGE_CHANGED
 from cloudless.core.storage.volume_tasks import SendTask
 from cloudless.errors import FailedPrecondition
 
 _BUSY_NS: Final = 10 * 10**9  # a large file that changed this recently would change again while it is read
-
-Statuses = Mapping[Parents, os.stat_result]
 
 
 @dataclass(eq=False, repr=False)
@@ -45,13 +47,16 @@ class Sender:
 
     link: Link
     index: Index
-    tree: Tree
+    listing: Listing
+    inspector: Inspector
+    earlier: EarlierClones
     freezer: Freezer
     volume: Path
     task: SendTask
     progress: Progress
 
     def __post_init__(self) -> None:
+        self._tree, self._checksums = self.listing.tree, self.inspector.checksums
         self._comparison = Comparison(self.link, self.index, self.progress)
         self._sent: dict[int, str] = {}  # by inode: the stamp at which the target has all blocks of a file
 
@@ -63,8 +68,12 @@ class Sender:
             raise FailedPrecondition(
                 "the target's agent is too new", reason="FeatureMissing", remedy="upgrade this one"
             )
-        if not copy["token"] or copy["token"] != self.index.token:
-            self._comparison.rebuild(self.tree)
+        # With one seed, the index shows whether the copy has the good version of a damaged block.
+        if not copy["token"] or (copy["token"], self._checksums.seed) != (self.index.token, self.index.seed):
+            self._comparison.rebuild(self._tree, self._checksums.seed)
+        self.earlier.require(self.index.token)
+        if self.task.repair and copy.get("reads"):
+            repair.repair(self._checksums, self._tree, self._read_copy)
         if not copy["whole"]:
             self._fill()
         if copy["whole"] or not self.task.ahead:
@@ -80,18 +89,20 @@ class Sender:
         barrier_ns = 0  # without one, the next round reads the files again
         with contextlib.suppress(FailedPrecondition):
             barrier_ns = self._barrier()
-        statuses, listing = self._list(live=True)
-        planned = self._plan(statuses, listing, live=True)
+        self.listing.refresh()
+        self._account_for_damage()
+        listing = self._known()
+        planned = self._plan(listing, notes.read(self._tree))
         self.link.say(step="fill")
         self._send_plan(planned)
-        changed = self._changed(statuses)
+        changed = self.listing.files(self._lacks)
         self.progress.begin("copying", sum(allocated(status) for status in changed.values()))
         unread = {status.st_ino for path, status in changed.items() if not self._send_live(path, status, barrier_ns)}
         self._comparison.flush()
         self.index.truncate(_sizes(planned), unread=unread)
         # Without a stamp an entry stays in the next plan, which has the metadata of one moment.
         stamps = {path: self._sent.get(known.inode, "") if known.is_file else "" for path, known in listing.items()}
-        token = self._send_state(statuses, round=self.task.round if self.task.ahead else 0, whole=False)
+        token = self._send_state(round=self.task.round if self.task.ahead else 0, whole=False)
         self.link.hear()
         self.index.commit(token, {path: known._replace(stamp=stamps[path]) for path, known in listing.items()})
 
@@ -99,17 +110,24 @@ class Sender:
         self._comparison.resume()
         self._recall()
         self.link.say(step="update")
-        statuses, listing = self._list(live=True)
+        self.listing.refresh()
+        self._account_for_damage()
+        listing = self._known()
         if whole and listing == self.index.listing and not self._comparison.written:
-            planned = self._plan(statuses, listing, live=True)  # nothing has changed, so nothing is frozen
+            planned = self._plan(listing, notes.read(self._tree))  # nothing has changed, so nothing is frozen
         else:
-            statuses, listing, planned = self._send_moment(self._send_idle_files(self._changed(statuses)))
+            self.listing.read_xattrs(path for path, known in listing.items() if self.index.listing.get(path) != known)
+            self._send_idle_files()
+            listing, planned = self._send_moment()
         self._comparison.flush()
+        self._account_for_damage()
         self.index.truncate(_sizes(planned))
         self._send_plan(planned)
-        token = self._send_state(statuses, round=self.task.round, whole=True)
+        token = self._send_state(round=self.task.round, whole=True)
         committed = self.link.hear(total_bytes=int)
         self.index.commit(token, listing)
+        if not self.task.stopped:
+            self.earlier.commit(token, self.listing)
         self._follow_target(committed)
 
     def _follow_target(self, journal: Mapping[str, int]) -> None:
@@ -118,117 +136,131 @@ class Sender:
         while (done_bytes := self.link.hear(done_bytes=int)["done_bytes"]) >= 0:
             self.progress.done_bytes = min(self.progress.total_bytes, self.progress.done_bytes + done_bytes)
 
-    def _send_idle_files(self, changed: Statuses) -> Statuses:
-        """Returns the files that are still to be sent."""
-        before_bytes, may_clone = None, not self.task.stopped and reflinks.are_supported(self.tree.top)
+    def _send_idle_files(self) -> None:
+        before_bytes, may_clone = None, not self.task.stopped and reflinks.are_supported(self._tree.top)
         small_bytes = 0 if self.task.stopped else SMALL_BYTES  # a node with a full disk cannot stage, and must drain
         for _ in range(ROUNDS_MAX):
-            recently_ns = file_clock_ns() - _BUSY_NS
-            idle = {
-                path: status
-                for path, status in changed.items()
-                if not may_clone or allocated(status) < reflinks.FILE_BYTES_MIN or is_before(status, recently_ns)
-            }
+            changed = self.listing.files(self._lacks).items()
+            idle = {path: status for path, status in changed if not may_clone or not self._is_cloned(status)}
             cost_bytes = sum(map(staging.cost_bytes, idle.values()))
             if cost_bytes <= small_bytes or (before_bytes is not None and cost_bytes > 0.75 * before_bytes):
                 break
             self.progress.begin("copying", sum(map(allocated, idle.values())))
-            barrier_ns = self._barrier()
+            barrier_ns, before_bytes = self._barrier(), cost_bytes
             for path, status in idle.items():
                 self._send_live(path, status, barrier_ns)
-            before_bytes, changed = cost_bytes, self._changed(self._list(live=True)[0])
-        return changed
+            self.listing.read_xattrs(self.listing.refresh())
 
-    def _send_moment(self, busy: Statuses) -> tuple[Statuses, dict[Parents, Known], Plan]:
+    def _is_cloned(self, status: os.stat_result) -> bool:
+        """Whether a large file is being written, or is one that gets rewritten in parts."""
+        if allocated(status) < reflinks.FILE_BYTES_MIN:
+            return False
+        return not is_before(status, file_clock_ns() - _BUSY_NS) or self.earlier.wants(status, self._sent)
+
+    def _send_moment(self) -> tuple[dict[Parents, Known], Plan]:
         self.progress.begin("pausing")
-        with (
-            contextlib.closing(reflinks.Clones(self.tree.top)) as clones,
-            contextlib.closing(staging.Stage(self.volume)) as stage,
-        ):
-            self.freezer.sync()
-            clones.add_largest(self.tree, [(path[:-1], path[-1], status) for path, status in busy.items()])
-            with turn(self.tree.top, self.volume), self.freezer.frozen() as check:
-                barrier_ns, staged = file_clock_ns(), []
-                statuses, listing = self._list(live=False, check=check)
-                for path, status in self._changed(statuses).items():
-                    with self.tree.opened(path[:-1], path[-1]) as file:
-                        clone = clones.get(status.st_ino)
-                        staged.append((status, stage.add(file, status.st_size, clone=clone, check=check)))
-                planned = self._plan(statuses, listing, live=False)
-            self.progress.begin("sending", sum(part.end - part.start for _, parts in staged for part in parts))
-            for status, segments in staged:
+        with moment.taken(self.listing, self.freezer, self.inspector, self.volume, self._lacks) as taken:
+            clones = {one.status.st_ino: taken.clones.get(one.status.st_ino) for one in taken.files}
+            self.progress.begin("sending", sum(part.end - part.start for one in taken.files for part in one.segments))
+            for path, status, segments in taken.files:
                 try:
-                    self._comparison.send(status.st_ino, status.st_size, segments)
+                    same = self.earlier.unchanged(status.st_ino, clones[status.st_ino], segments)
+                    self.progress.total_bytes -= sum(min(end, status.st_size) - start for start, end in same)
+                    sent_bytes = self._send_file(path, status, segments, taken.barrier_ns, same=same)
                 finally:
-                    clones.check()
-                clones.release(status.st_ino)
-        racing = {path for path, status in statuses.items() if not is_before(status, barrier_ns)}
-        return statuses, listing | {path: listing[path]._replace(stamp="") for path in racing}, planned
+                    taken.clones.check()
+                self.earlier.replace(status, clones[status.st_ino], len(segments), sent_bytes)
+                taken.clones.release(status.st_ino)
+        listing = self._known()
+        racing = [path for path, status in self.listing.statuses.items() if not is_before(status, taken.barrier_ns)]
+        planned = self._plan(listing, taken.notes)
+        return listing | {path: listing[path]._replace(stamp="") for path in racing}, planned
 
     def _barrier(self) -> int:
-        self.freezer.sync()
-        with turn(self.tree.top, self.volume), self.freezer.frozen():
-            if self.task.stopped:
-                time.sleep(0.02)  # so that the last writes are a clock tick before the barrier
-            return file_clock_ns()
+        if self.task.stopped:
+            time.sleep(0.02)  # so that the last writes are a clock tick before the barrier
+        return moment.barrier(self.freezer, self._tree.top, self.volume)
 
     def _send_live(self, path: Parents, status: os.stat_result, barrier_ns: int) -> bool:
         """Returns whether it could read the file, which may be in use."""
         self._sent.pop(status.st_ino, None)
-        with _unless_changed(), self.tree.opened(path[:-1], path[-1]) as file:
+        with unless_changed(), self._tree.opened(path[:-1], path[-1]) as file:
             if os.fstat(file).st_ino == status.st_ino:
-                self._comparison.send(status.st_ino, status.st_size, blocks.whole_file(file, status.st_size))
+                self._send_file(path, status, blocks.whole_file(file, status.st_size), barrier_ns, same=[])
                 if is_before(status, barrier_ns):
                     self._sent[status.st_ino] = _stamp(status)
                 return True
         return False
 
-    def _list(self, *, live: bool, check: Callable[[], None] = lambda: None) -> tuple[Statuses, dict[Parents, Known]]:
-        statuses, listing = dict[Parents, os.stat_result](), dict[Parents, Known]()
-        for parents, name, status in self.tree.walk(live=live):
-            if len(listing) % 64 == 0:
-                check()
-            mode, path = status.st_mode, (*parents, name)
-            if stat.S_ISBLK(mode) or (stat.S_ISCHR(mode) and status.st_rdev):
-                continue
-            target = b""
-            if stat.S_ISLNK(mode):
-                with _unless_changed(live=live):
-                    target = os.readlink(name, dir_fd=self.tree.directory(parents))
-                if not target:
-                    continue
-            statuses[path], listing[path] = status, Known(stat.S_IFMT(mode), status.st_ino, target, _stamp(status))
-        return statuses, listing
+    def _send_file(
+        self, path: Parents, status: os.stat_result, segments: list[Segment], barrier_ns: int, *, same: list[Range]
+    ) -> int:
+        """Where the file is damaged and the copy is not, the copy stays as it is. Returns the bytes that differed."""
+        finding, kept = self.inspector.examine(path, status), same
+        if finding is not None:
+            good = inspection.ranges_of(each for each in finding.blocks if self._copy_has(status.st_ino, each))
+            kept, segments = (
+                blocks.merged(sorted(same + good)),
+                blocks.without(segments, inspection.unreadable(finding)),
+            )
+        with self.inspector.recording(status, whole=not same and is_before(status, barrier_ns)) as recording:
+            return self._comparison.send(status.st_ino, status.st_size, segments, kept=kept, recording=recording)
 
-    def _changed(self, statuses: Statuses) -> Statuses:
-        """The files whose blocks the target may lack, each under one name."""
-        files = {
-            status.st_ino: path for path, status in reversed(list(statuses.items())) if stat.S_ISREG(status.st_mode)
+    def _copy_has(self, inode: int, block: BadBlock) -> bool:
+        return self.index.digest(inode, block.offset) == block.good
+
+    def _read_copy(self, inode: int, finding: Finding, wanted: Range) -> Iterator[bytes]:
+        paths = [finding.path] if finding.path in self.index.listing else list(self.index.listing)
+        for path in (each for each in paths if self.index.listing[each].inode == inode or each == finding.path):
+            yield self._comparison.read(path, *wanted)
+
+    def _account_for_damage(self) -> None:
+        """A copy that is complete may take the place of the volume, or of an older standby with the good versions."""
+        checksums = self._checksums
+        inspection.forget_absent(checksums, self.listing)
+        for finding in list(checksums.findings.values()):
+            self.inspector.examine(finding.path, self.listing.statuses[finding.path])
+        checksums.publish()
+        if self.task.damage not in ("", damage.read(self.volume).id):
+            raise FailedPrecondition("the list of its damaged files has changed", reason=DAMAGE_CHANGED)
+        for inode, finding in checksums.findings.items() if self.task.moving or self.task.stopped else ():
+            if not all(self._copy_has(inode, each) for each in finding.blocks):
+                raise FailedPrecondition(
+                    f"{damage.shown(finding.path)} is damaged, and the new copy would be too",
+                    reason="VolumeDamaged",
+                    remedy="first run `cloudlessctl volume repair`",
+                )
+
+    def _known(self) -> dict[Parents, Known]:
+        targets = self.listing.targets
+        return {
+            path: Known(stat.S_IFMT(status.st_mode), status.st_ino, targets.get(path, b""), _stamp(status))
+            for path, status in self.listing.ordered()
         }
-        paths = (path for inode, path in files.items() if self._sent.get(inode) != _stamp(statuses[path]))
-        return {path: statuses[path] for path in sorted(paths)}
 
-    def _plan(self, statuses: Statuses, listing: Mapping[Parents, Known], *, live: bool) -> Plan:
+    def _lacks(self, status: os.stat_result) -> bool:
+        return self._sent.get(status.st_ino) != _stamp(status)
+
+    def _plan(self, listing: Mapping[Parents, Known], own_files: dict[str, bytes]) -> Plan:
         planned = plan.compare(self.index.listing, listing, written=self._comparison.written)
         firsts: dict[object, int] = {}
         for position, path in enumerate(planned.files):
-            status, known = statuses[path], listing[path]
+            status, known = self.listing.statuses[path], listing[path]
             entry = Entry(path[:-1], path[-1], status.st_mode, status.st_uid, status.st_gid, status.st_mtime_ns)
-            entry.atime_ns, entry.target = status.st_atime_ns, known.target
+            entry.atime_ns, entry.target, entry.xattrs = status.st_atime_ns, known.target, self.listing.xattrs(path)
             entry.size = status.st_size if known.is_file else 0
             if (first := firsts.setdefault(known.identity or path, position)) != position:
                 entry.link = first
-            with _unless_changed(live=live):
-                entry.xattrs = self.tree.xattrs(entry.parents, entry.name)
             planned.entries.append(entry)
-        planned.notes = notes.read(self.tree)
+        planned.notes = own_files
         return planned
 
     def _send_plan(self, planned: Plan) -> None:
         for frame in wire.frames(wire.FrameKind.PLAN, plan.encode(planned)):
             self.link.send(frame)
 
-    def _send_state(self, statuses: Statuses, *, round: int, whole: bool) -> str:
+    def _send_state(self, *, round: int, whole: bool) -> str:
+        statuses = self.listing.statuses
         sizes = {status.st_ino: allocated(status) for status in statuses.values() if stat.S_ISREG(status.st_mode)}
         token, pause_ms = secrets.token_hex(16), self.freezer.longest_pause_ms
         after = CopyState(token, round, whole, self.task.epoch, sum(sizes.values()), len(statuses) - 1, pause_ms)
@@ -243,13 +275,3 @@ def _stamp(status: os.stat_result) -> str:
 def _sizes(planned: Plan) -> dict[int, int]:
     files = (entry for entry in planned.entries if stat.S_ISREG(entry.mode) and entry.link is None)
     return {planned.files[entry.path]: entry.size for entry in files}
-
-
-@contextlib.contextmanager
-def _unless_changed(*, live: bool = True) -> Iterator[None]:
-    """Ends the block without an error if a user of the volume has removed or replaced the file."""
-    try:
-        yield
-    except OSError as error:
-        if not live or error.errno not in (*CHANGED, errno.EINVAL, errno.ENODATA):
-            raise

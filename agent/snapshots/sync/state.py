@@ -37,6 +37,11 @@ def read(volume: Path) -> CopyState:
     return CopyState()
 
 
+def received(volume: Path) -> tuple[str, int]:
+    held = read(volume)
+    return held.token, held.files
+
+
 def write(volume: Path, state: CopyState) -> None:
     write_private(volume / RECEIVED / _FILE, json.dumps({"format": _FORMAT} | asdict(state)).encode())
 

@@ -286,6 +286,46 @@ class VolumeTransfer(_message.Message):
     emptied: _containers.RepeatedScalarFieldContainer[str]
     def __init__(self, id: _Optional[int] = ..., kind: _Optional[_Union[TransferKind, str]] = ..., phase: _Optional[_Union[TransferPhase, str]] = ..., automatic: bool = ..., volumes: _Optional[_Iterable[str]] = ..., from_node: _Optional[str] = ..., to_node: _Optional[str] = ..., copy: _Optional[str] = ..., snapshot: _Optional[str] = ..., snapshot_at_ms: _Optional[int] = ..., rounds: _Optional[int] = ..., failures: _Optional[int] = ..., wait_ms: _Optional[int] = ..., started_at_ms: _Optional[int] = ..., phase_since_ms: _Optional[int] = ..., stopped_at_ms: _Optional[int] = ..., workloads: _Optional[_Iterable[str]] = ..., replicas: _Optional[int] = ..., pause_ms: _Optional[int] = ..., message: _Optional[str] = ..., progress: _Optional[_Union[TaskProgress, _Mapping]] = ..., direct: bool = ..., emptied: _Optional[_Iterable[str]] = ...) -> None: ...
 
+class VolumeScrub(_message.Message):
+    __slots__ = ("id", "action", "urgent", "source", "started_at_ms", "finished_at_ms", "failure", "progress", "scrubbed_at_ms", "size_bytes", "files", "damaged_files")
+    ID_FIELD_NUMBER: _ClassVar[int]
+    ACTION_FIELD_NUMBER: _ClassVar[int]
+    URGENT_FIELD_NUMBER: _ClassVar[int]
+    SOURCE_FIELD_NUMBER: _ClassVar[int]
+    STARTED_AT_MS_FIELD_NUMBER: _ClassVar[int]
+    FINISHED_AT_MS_FIELD_NUMBER: _ClassVar[int]
+    FAILURE_FIELD_NUMBER: _ClassVar[int]
+    PROGRESS_FIELD_NUMBER: _ClassVar[int]
+    SCRUBBED_AT_MS_FIELD_NUMBER: _ClassVar[int]
+    SIZE_BYTES_FIELD_NUMBER: _ClassVar[int]
+    FILES_FIELD_NUMBER: _ClassVar[int]
+    DAMAGED_FILES_FIELD_NUMBER: _ClassVar[int]
+    id: int
+    action: _volume_task_pb2.ScrubAction
+    urgent: bool
+    source: str
+    started_at_ms: int
+    finished_at_ms: int
+    failure: str
+    progress: TaskProgress
+    scrubbed_at_ms: int
+    size_bytes: int
+    files: int
+    damaged_files: int
+    def __init__(self, id: _Optional[int] = ..., action: _Optional[_Union[_volume_task_pb2.ScrubAction, str]] = ..., urgent: bool = ..., source: _Optional[str] = ..., started_at_ms: _Optional[int] = ..., finished_at_ms: _Optional[int] = ..., failure: _Optional[str] = ..., progress: _Optional[_Union[TaskProgress, _Mapping]] = ..., scrubbed_at_ms: _Optional[int] = ..., size_bytes: _Optional[int] = ..., files: _Optional[int] = ..., damaged_files: _Optional[int] = ...) -> None: ...
+
+class VolumeDamage(_message.Message):
+    __slots__ = ("report", "found_at_ms", "snapshots", "standbys")
+    REPORT_FIELD_NUMBER: _ClassVar[int]
+    FOUND_AT_MS_FIELD_NUMBER: _ClassVar[int]
+    SNAPSHOTS_FIELD_NUMBER: _ClassVar[int]
+    STANDBYS_FIELD_NUMBER: _ClassVar[int]
+    report: _volume_task_pb2.DamageReport
+    found_at_ms: int
+    snapshots: _containers.RepeatedScalarFieldContainer[str]
+    standbys: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, report: _Optional[_Union[_volume_task_pb2.DamageReport, _Mapping]] = ..., found_at_ms: _Optional[int] = ..., snapshots: _Optional[_Iterable[str]] = ..., standbys: _Optional[_Iterable[str]] = ...) -> None: ...
+
 class VolumeWriter(_message.Message):
     __slots__ = ("workload", "references", "image_digests", "failed")
     class ImageDigestsEntry(_message.Message):
@@ -306,7 +346,7 @@ class VolumeWriter(_message.Message):
     def __init__(self, workload: _Optional[str] = ..., references: _Optional[_Iterable[str]] = ..., image_digests: _Optional[_Mapping[str, str]] = ..., failed: bool = ...) -> None: ...
 
 class VolumeStatus(_message.Message):
-    __slots__ = ("phase", "node_id", "uid", "epoch", "size_bytes", "node_size_bytes", "used_bytes", "message", "attachments", "transfer", "fill", "history", "copy_of", "kept_from", "scheduled_until_ms", "found_epoch", "thin", "sync", "standby", "left_by", "disk", "failed_at_ms", "fingerprint", "unchanged_since", "snapshot_obstacle", "schedule", "snapshots", "check")
+    __slots__ = ("phase", "node_id", "uid", "epoch", "size_bytes", "node_size_bytes", "used_bytes", "message", "attachments", "transfer", "fill", "history", "copy_of", "kept_from", "scheduled_until_ms", "found_epoch", "thin", "sync", "standby", "left_by", "disk", "failed_at_ms", "fingerprint", "unchanged_since", "scrub", "damage", "snapshot_obstacle", "schedule", "snapshots", "check")
     PHASE_FIELD_NUMBER: _ClassVar[int]
     NODE_ID_FIELD_NUMBER: _ClassVar[int]
     UID_FIELD_NUMBER: _ClassVar[int]
@@ -331,6 +371,8 @@ class VolumeStatus(_message.Message):
     FAILED_AT_MS_FIELD_NUMBER: _ClassVar[int]
     FINGERPRINT_FIELD_NUMBER: _ClassVar[int]
     UNCHANGED_SINCE_FIELD_NUMBER: _ClassVar[int]
+    SCRUB_FIELD_NUMBER: _ClassVar[int]
+    DAMAGE_FIELD_NUMBER: _ClassVar[int]
     SNAPSHOT_OBSTACLE_FIELD_NUMBER: _ClassVar[int]
     SCHEDULE_FIELD_NUMBER: _ClassVar[int]
     SNAPSHOTS_FIELD_NUMBER: _ClassVar[int]
@@ -359,11 +401,13 @@ class VolumeStatus(_message.Message):
     failed_at_ms: int
     fingerprint: int
     unchanged_since: int
+    scrub: VolumeScrub
+    damage: VolumeDamage
     snapshot_obstacle: str
     schedule: str
     snapshots: SnapshotPolicy
     check: _volume_task_pb2.SnapshotCheck
-    def __init__(self, phase: _Optional[_Union[VolumePhase, str]] = ..., node_id: _Optional[str] = ..., uid: _Optional[str] = ..., epoch: _Optional[int] = ..., size_bytes: _Optional[int] = ..., node_size_bytes: _Optional[int] = ..., used_bytes: _Optional[int] = ..., message: _Optional[str] = ..., attachments: _Optional[_Iterable[str]] = ..., transfer: _Optional[_Union[VolumeTransfer, _Mapping]] = ..., fill: _Optional[_Union[VolumeFill, _Mapping]] = ..., history: _Optional[str] = ..., copy_of: _Optional[str] = ..., kept_from: _Optional[str] = ..., scheduled_until_ms: _Optional[int] = ..., found_epoch: _Optional[int] = ..., thin: bool = ..., sync: _Optional[_Union[VolumeSync, _Mapping]] = ..., standby: _Optional[_Union[StandbyStatus, _Mapping]] = ..., left_by: _Optional[_Iterable[_Union[VolumeWriter, _Mapping]]] = ..., disk: _Optional[str] = ..., failed_at_ms: _Optional[int] = ..., fingerprint: _Optional[int] = ..., unchanged_since: _Optional[int] = ..., snapshot_obstacle: _Optional[str] = ..., schedule: _Optional[str] = ..., snapshots: _Optional[_Union[SnapshotPolicy, _Mapping]] = ..., check: _Optional[_Union[_volume_task_pb2.SnapshotCheck, _Mapping]] = ...) -> None: ...
+    def __init__(self, phase: _Optional[_Union[VolumePhase, str]] = ..., node_id: _Optional[str] = ..., uid: _Optional[str] = ..., epoch: _Optional[int] = ..., size_bytes: _Optional[int] = ..., node_size_bytes: _Optional[int] = ..., used_bytes: _Optional[int] = ..., message: _Optional[str] = ..., attachments: _Optional[_Iterable[str]] = ..., transfer: _Optional[_Union[VolumeTransfer, _Mapping]] = ..., fill: _Optional[_Union[VolumeFill, _Mapping]] = ..., history: _Optional[str] = ..., copy_of: _Optional[str] = ..., kept_from: _Optional[str] = ..., scheduled_until_ms: _Optional[int] = ..., found_epoch: _Optional[int] = ..., thin: bool = ..., sync: _Optional[_Union[VolumeSync, _Mapping]] = ..., standby: _Optional[_Union[StandbyStatus, _Mapping]] = ..., left_by: _Optional[_Iterable[_Union[VolumeWriter, _Mapping]]] = ..., disk: _Optional[str] = ..., failed_at_ms: _Optional[int] = ..., fingerprint: _Optional[int] = ..., unchanged_since: _Optional[int] = ..., scrub: _Optional[_Union[VolumeScrub, _Mapping]] = ..., damage: _Optional[_Union[VolumeDamage, _Mapping]] = ..., snapshot_obstacle: _Optional[str] = ..., schedule: _Optional[str] = ..., snapshots: _Optional[_Union[SnapshotPolicy, _Mapping]] = ..., check: _Optional[_Union[_volume_task_pb2.SnapshotCheck, _Mapping]] = ...) -> None: ...
 
 class PersistentVolume(_message.Message):
     __slots__ = ("metadata", "spec", "revision", "created_at_ms", "updated_at_ms", "status", "deleting")

@@ -8,19 +8,30 @@ from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
 
 DESCRIPTOR: _descriptor.FileDescriptor
 
+class ScrubAction(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
+    __slots__ = ()
+    SCRUB_ACTION_UNSPECIFIED: _ClassVar[ScrubAction]
+    SCRUB_ACTION_SCRUB: _ClassVar[ScrubAction]
+    SCRUB_ACTION_REPAIR: _ClassVar[ScrubAction]
+    SCRUB_ACTION_ACCEPT: _ClassVar[ScrubAction]
+
 class VolumeTaskState(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     __slots__ = ()
     VOLUME_TASK_STATE_UNSPECIFIED: _ClassVar[VolumeTaskState]
     VOLUME_TASK_STATE_RUNNING: _ClassVar[VolumeTaskState]
     VOLUME_TASK_STATE_DONE: _ClassVar[VolumeTaskState]
     VOLUME_TASK_STATE_FAILED: _ClassVar[VolumeTaskState]
+SCRUB_ACTION_UNSPECIFIED: ScrubAction
+SCRUB_ACTION_SCRUB: ScrubAction
+SCRUB_ACTION_REPAIR: ScrubAction
+SCRUB_ACTION_ACCEPT: ScrubAction
 VOLUME_TASK_STATE_UNSPECIFIED: VolumeTaskState
 VOLUME_TASK_STATE_RUNNING: VolumeTaskState
 VOLUME_TASK_STATE_DONE: VolumeTaskState
 VOLUME_TASK_STATE_FAILED: VolumeTaskState
 
 class VolumeTask(_message.Message):
-    __slots__ = ("id", "repository", "volume_uid", "capture", "restore", "prune", "check", "send", "receive")
+    __slots__ = ("id", "repository", "volume_uid", "capture", "restore", "prune", "check", "send", "receive", "scrub", "scope")
     ID_FIELD_NUMBER: _ClassVar[int]
     REPOSITORY_FIELD_NUMBER: _ClassVar[int]
     VOLUME_UID_FIELD_NUMBER: _ClassVar[int]
@@ -30,6 +41,8 @@ class VolumeTask(_message.Message):
     CHECK_FIELD_NUMBER: _ClassVar[int]
     SEND_FIELD_NUMBER: _ClassVar[int]
     RECEIVE_FIELD_NUMBER: _ClassVar[int]
+    SCRUB_FIELD_NUMBER: _ClassVar[int]
+    SCOPE_FIELD_NUMBER: _ClassVar[int]
     id: str
     repository: str
     volume_uid: str
@@ -39,7 +52,55 @@ class VolumeTask(_message.Message):
     check: RestoreTask
     send: SendTask
     receive: ReceiveTask
-    def __init__(self, id: _Optional[str] = ..., repository: _Optional[str] = ..., volume_uid: _Optional[str] = ..., capture: _Optional[_Union[CaptureTask, _Mapping]] = ..., restore: _Optional[_Union[RestoreTask, _Mapping]] = ..., prune: _Optional[_Union[PruneTask, _Mapping]] = ..., check: _Optional[_Union[RestoreTask, _Mapping]] = ..., send: _Optional[_Union[SendTask, _Mapping]] = ..., receive: _Optional[_Union[ReceiveTask, _Mapping]] = ...) -> None: ...
+    scrub: ScrubTask
+    scope: CheckScope
+    def __init__(self, id: _Optional[str] = ..., repository: _Optional[str] = ..., volume_uid: _Optional[str] = ..., capture: _Optional[_Union[CaptureTask, _Mapping]] = ..., restore: _Optional[_Union[RestoreTask, _Mapping]] = ..., prune: _Optional[_Union[PruneTask, _Mapping]] = ..., check: _Optional[_Union[RestoreTask, _Mapping]] = ..., send: _Optional[_Union[SendTask, _Mapping]] = ..., receive: _Optional[_Union[ReceiveTask, _Mapping]] = ..., scrub: _Optional[_Union[ScrubTask, _Mapping]] = ..., scope: _Optional[_Union[CheckScope, _Mapping]] = ...) -> None: ...
+
+class ScrubTask(_message.Message):
+    __slots__ = ("id", "action", "urgent", "standby", "snapshot")
+    ID_FIELD_NUMBER: _ClassVar[int]
+    ACTION_FIELD_NUMBER: _ClassVar[int]
+    URGENT_FIELD_NUMBER: _ClassVar[int]
+    STANDBY_FIELD_NUMBER: _ClassVar[int]
+    SNAPSHOT_FIELD_NUMBER: _ClassVar[int]
+    id: int
+    action: ScrubAction
+    urgent: bool
+    standby: bool
+    snapshot: SnapshotRef
+    def __init__(self, id: _Optional[int] = ..., action: _Optional[_Union[ScrubAction, str]] = ..., urgent: bool = ..., standby: bool = ..., snapshot: _Optional[_Union[SnapshotRef, _Mapping]] = ...) -> None: ...
+
+class CheckScope(_message.Message):
+    __slots__ = ("older", "part", "parts", "urgent")
+    OLDER_FIELD_NUMBER: _ClassVar[int]
+    PART_FIELD_NUMBER: _ClassVar[int]
+    PARTS_FIELD_NUMBER: _ClassVar[int]
+    URGENT_FIELD_NUMBER: _ClassVar[int]
+    older: _containers.RepeatedCompositeFieldContainer[SnapshotRef]
+    part: int
+    parts: int
+    urgent: bool
+    def __init__(self, older: _Optional[_Iterable[_Union[SnapshotRef, _Mapping]]] = ..., part: _Optional[int] = ..., parts: _Optional[int] = ..., urgent: bool = ...) -> None: ...
+
+class DamagedFile(_message.Message):
+    __slots__ = ("path", "size_bytes")
+    PATH_FIELD_NUMBER: _ClassVar[int]
+    SIZE_BYTES_FIELD_NUMBER: _ClassVar[int]
+    path: str
+    size_bytes: int
+    def __init__(self, path: _Optional[str] = ..., size_bytes: _Optional[int] = ...) -> None: ...
+
+class DamageReport(_message.Message):
+    __slots__ = ("id", "files", "count", "missing")
+    ID_FIELD_NUMBER: _ClassVar[int]
+    FILES_FIELD_NUMBER: _ClassVar[int]
+    COUNT_FIELD_NUMBER: _ClassVar[int]
+    MISSING_FIELD_NUMBER: _ClassVar[int]
+    id: str
+    files: _containers.RepeatedCompositeFieldContainer[DamagedFile]
+    count: int
+    missing: int
+    def __init__(self, id: _Optional[str] = ..., files: _Optional[_Iterable[_Union[DamagedFile, _Mapping]]] = ..., count: _Optional[int] = ..., missing: _Optional[int] = ...) -> None: ...
 
 class SnapshotRef(_message.Message):
     __slots__ = ("id", "root")
@@ -94,7 +155,7 @@ class PruneTask(_message.Message):
     def __init__(self, horizon: _Optional[int] = ..., keep: _Optional[_Iterable[_Union[SnapshotRef, _Mapping]]] = ...) -> None: ...
 
 class SendTask(_message.Message):
-    __slots__ = ("round", "to_node", "to_uid", "epoch", "max_pause_ms", "stopped", "ahead")
+    __slots__ = ("round", "to_node", "to_uid", "epoch", "max_pause_ms", "stopped", "ahead", "damage", "moving", "repair")
     ROUND_FIELD_NUMBER: _ClassVar[int]
     TO_NODE_FIELD_NUMBER: _ClassVar[int]
     TO_UID_FIELD_NUMBER: _ClassVar[int]
@@ -102,6 +163,9 @@ class SendTask(_message.Message):
     MAX_PAUSE_MS_FIELD_NUMBER: _ClassVar[int]
     STOPPED_FIELD_NUMBER: _ClassVar[int]
     AHEAD_FIELD_NUMBER: _ClassVar[int]
+    DAMAGE_FIELD_NUMBER: _ClassVar[int]
+    MOVING_FIELD_NUMBER: _ClassVar[int]
+    REPAIR_FIELD_NUMBER: _ClassVar[int]
     round: int
     to_node: str
     to_uid: str
@@ -109,20 +173,25 @@ class SendTask(_message.Message):
     max_pause_ms: int
     stopped: bool
     ahead: bool
-    def __init__(self, round: _Optional[int] = ..., to_node: _Optional[str] = ..., to_uid: _Optional[str] = ..., epoch: _Optional[int] = ..., max_pause_ms: _Optional[int] = ..., stopped: bool = ..., ahead: bool = ...) -> None: ...
+    damage: str
+    moving: bool
+    repair: bool
+    def __init__(self, round: _Optional[int] = ..., to_node: _Optional[str] = ..., to_uid: _Optional[str] = ..., epoch: _Optional[int] = ..., max_pause_ms: _Optional[int] = ..., stopped: bool = ..., ahead: bool = ..., damage: _Optional[str] = ..., moving: bool = ..., repair: bool = ...) -> None: ...
 
 class ReceiveTask(_message.Message):
-    __slots__ = ("round", "from_node", "from_uid")
+    __slots__ = ("round", "from_node", "from_uid", "verify")
     ROUND_FIELD_NUMBER: _ClassVar[int]
     FROM_NODE_FIELD_NUMBER: _ClassVar[int]
     FROM_UID_FIELD_NUMBER: _ClassVar[int]
+    VERIFY_FIELD_NUMBER: _ClassVar[int]
     round: int
     from_node: str
     from_uid: str
-    def __init__(self, round: _Optional[int] = ..., from_node: _Optional[str] = ..., from_uid: _Optional[str] = ...) -> None: ...
+    verify: int
+    def __init__(self, round: _Optional[int] = ..., from_node: _Optional[str] = ..., from_uid: _Optional[str] = ..., verify: _Optional[int] = ...) -> None: ...
 
 class SnapshotCheck(_message.Message):
-    __slots__ = ("id", "snapshot", "node_id", "volume_uid", "started_at_ms", "finished_at_ms", "failure", "damaged", "size_bytes", "files")
+    __slots__ = ("id", "snapshot", "node_id", "volume_uid", "started_at_ms", "finished_at_ms", "failure", "damaged", "size_bytes", "files", "urgent", "count", "repaired", "damaged_snapshots")
     ID_FIELD_NUMBER: _ClassVar[int]
     SNAPSHOT_FIELD_NUMBER: _ClassVar[int]
     NODE_ID_FIELD_NUMBER: _ClassVar[int]
@@ -133,6 +202,10 @@ class SnapshotCheck(_message.Message):
     DAMAGED_FIELD_NUMBER: _ClassVar[int]
     SIZE_BYTES_FIELD_NUMBER: _ClassVar[int]
     FILES_FIELD_NUMBER: _ClassVar[int]
+    URGENT_FIELD_NUMBER: _ClassVar[int]
+    COUNT_FIELD_NUMBER: _ClassVar[int]
+    REPAIRED_FIELD_NUMBER: _ClassVar[int]
+    DAMAGED_SNAPSHOTS_FIELD_NUMBER: _ClassVar[int]
     id: int
     snapshot: str
     node_id: str
@@ -143,10 +216,14 @@ class SnapshotCheck(_message.Message):
     damaged: bool
     size_bytes: int
     files: int
-    def __init__(self, id: _Optional[int] = ..., snapshot: _Optional[str] = ..., node_id: _Optional[str] = ..., volume_uid: _Optional[str] = ..., started_at_ms: _Optional[int] = ..., finished_at_ms: _Optional[int] = ..., failure: _Optional[str] = ..., damaged: bool = ..., size_bytes: _Optional[int] = ..., files: _Optional[int] = ...) -> None: ...
+    urgent: bool
+    count: int
+    repaired: int
+    damaged_snapshots: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, id: _Optional[int] = ..., snapshot: _Optional[str] = ..., node_id: _Optional[str] = ..., volume_uid: _Optional[str] = ..., started_at_ms: _Optional[int] = ..., finished_at_ms: _Optional[int] = ..., failure: _Optional[str] = ..., damaged: bool = ..., size_bytes: _Optional[int] = ..., files: _Optional[int] = ..., urgent: bool = ..., count: _Optional[int] = ..., repaired: _Optional[int] = ..., damaged_snapshots: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class VolumeTaskStatus(_message.Message):
-    __slots__ = ("task_id", "state", "step", "done_bytes", "total_bytes", "transferred_bytes", "size_bytes", "files", "pause_ms", "root", "reason", "message", "epoch", "damaged_files", "damaged_paths")
+    __slots__ = ("task_id", "state", "step", "done_bytes", "total_bytes", "transferred_bytes", "size_bytes", "files", "pause_ms", "root", "reason", "message", "epoch", "damage", "repaired", "damaged_snapshots", "damaged_files", "damaged_paths")
     TASK_ID_FIELD_NUMBER: _ClassVar[int]
     STATE_FIELD_NUMBER: _ClassVar[int]
     STEP_FIELD_NUMBER: _ClassVar[int]
@@ -160,6 +237,9 @@ class VolumeTaskStatus(_message.Message):
     REASON_FIELD_NUMBER: _ClassVar[int]
     MESSAGE_FIELD_NUMBER: _ClassVar[int]
     EPOCH_FIELD_NUMBER: _ClassVar[int]
+    DAMAGE_FIELD_NUMBER: _ClassVar[int]
+    REPAIRED_FIELD_NUMBER: _ClassVar[int]
+    DAMAGED_SNAPSHOTS_FIELD_NUMBER: _ClassVar[int]
     DAMAGED_FILES_FIELD_NUMBER: _ClassVar[int]
     DAMAGED_PATHS_FIELD_NUMBER: _ClassVar[int]
     task_id: str
@@ -175,9 +255,12 @@ class VolumeTaskStatus(_message.Message):
     reason: str
     message: str
     epoch: int
+    damage: DamageReport
+    repaired: int
+    damaged_snapshots: _containers.RepeatedScalarFieldContainer[int]
     damaged_files: int
     damaged_paths: _containers.RepeatedScalarFieldContainer[str]
-    def __init__(self, task_id: _Optional[str] = ..., state: _Optional[_Union[VolumeTaskState, str]] = ..., step: _Optional[str] = ..., done_bytes: _Optional[int] = ..., total_bytes: _Optional[int] = ..., transferred_bytes: _Optional[int] = ..., size_bytes: _Optional[int] = ..., files: _Optional[int] = ..., pause_ms: _Optional[int] = ..., root: _Optional[str] = ..., reason: _Optional[str] = ..., message: _Optional[str] = ..., epoch: _Optional[int] = ..., damaged_files: _Optional[int] = ..., damaged_paths: _Optional[_Iterable[str]] = ...) -> None: ...
+    def __init__(self, task_id: _Optional[str] = ..., state: _Optional[_Union[VolumeTaskState, str]] = ..., step: _Optional[str] = ..., done_bytes: _Optional[int] = ..., total_bytes: _Optional[int] = ..., transferred_bytes: _Optional[int] = ..., size_bytes: _Optional[int] = ..., files: _Optional[int] = ..., pause_ms: _Optional[int] = ..., root: _Optional[str] = ..., reason: _Optional[str] = ..., message: _Optional[str] = ..., epoch: _Optional[int] = ..., damage: _Optional[_Union[DamageReport, _Mapping]] = ..., repaired: _Optional[int] = ..., damaged_snapshots: _Optional[_Iterable[int]] = ..., damaged_files: _Optional[int] = ..., damaged_paths: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class OpenVolumeTaskRequest(_message.Message):
     __slots__ = ("task_id",)

@@ -306,6 +306,24 @@ class CancelVolumeTransferResponse(_message.Message):
     __slots__ = ()
     def __init__(self) -> None: ...
 
+class ScrubVolumeRequest(_message.Message):
+    __slots__ = ("namespace", "name", "action", "source")
+    NAMESPACE_FIELD_NUMBER: _ClassVar[int]
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    ACTION_FIELD_NUMBER: _ClassVar[int]
+    SOURCE_FIELD_NUMBER: _ClassVar[int]
+    namespace: str
+    name: str
+    action: _volume_task_pb2.ScrubAction
+    source: str
+    def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ..., action: _Optional[_Union[_volume_task_pb2.ScrubAction, str]] = ..., source: _Optional[str] = ...) -> None: ...
+
+class ScrubVolumeResponse(_message.Message):
+    __slots__ = ("volumes",)
+    VOLUMES_FIELD_NUMBER: _ClassVar[int]
+    volumes: _containers.RepeatedCompositeFieldContainer[_volume_pb2.PersistentVolume]
+    def __init__(self, volumes: _Optional[_Iterable[_Union[_volume_pb2.PersistentVolume, _Mapping]]] = ...) -> None: ...
+
 class PutVolumeSnapshot(_message.Message):
     __slots__ = ("metadata", "spec", "expected_revision", "stopped")
     METADATA_FIELD_NUMBER: _ClassVar[int]
@@ -453,3 +471,29 @@ class KeepVolumeCopy(_message.Message):
     namespace: str
     name: str
     def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ...) -> None: ...
+
+class BeginVolumeScrub(_message.Message):
+    __slots__ = ("namespace", "name", "action", "urgent", "source")
+    NAMESPACE_FIELD_NUMBER: _ClassVar[int]
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    ACTION_FIELD_NUMBER: _ClassVar[int]
+    URGENT_FIELD_NUMBER: _ClassVar[int]
+    SOURCE_FIELD_NUMBER: _ClassVar[int]
+    namespace: str
+    name: str
+    action: _volume_task_pb2.ScrubAction
+    urgent: bool
+    source: str
+    def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ..., action: _Optional[_Union[_volume_task_pb2.ScrubAction, str]] = ..., urgent: bool = ..., source: _Optional[str] = ...) -> None: ...
+
+class FailVolumeScrub(_message.Message):
+    __slots__ = ("namespace", "name", "id", "message")
+    NAMESPACE_FIELD_NUMBER: _ClassVar[int]
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    ID_FIELD_NUMBER: _ClassVar[int]
+    MESSAGE_FIELD_NUMBER: _ClassVar[int]
+    namespace: str
+    name: str
+    id: int
+    message: str
+    def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ..., id: _Optional[int] = ..., message: _Optional[str] = ...) -> None: ...

@@ -390,3 +390,76 @@ class VolumeTransferService(object):
             timeout,
             metadata,
             _registered_method=True)
+
+
+class VolumeScrubServiceStub(object):
+    """Missing associated documentation comment in .proto file."""
+
+    def __init__(self, channel):
+        """Constructor.
+
+        Args:
+            channel: A grpc.Channel.
+        """
+        self.ScrubVolume = channel.unary_unary(
+                '/cloudless.api.v1.VolumeScrubService/ScrubVolume',
+                request_serializer=cloudless_dot_api_dot_v1_dot_volumesnapshot__pb2.ScrubVolumeRequest.SerializeToString,
+                response_deserializer=cloudless_dot_api_dot_v1_dot_volumesnapshot__pb2.ScrubVolumeResponse.FromString,
+                _registered_method=True)
+
+
+class VolumeScrubServiceServicer(object):
+    """Missing associated documentation comment in .proto file."""
+
+    def ScrubVolume(self, request, context):
+        """Begins a scrub of a volume, its standbys and its snapshots, or a repair. The volumes' status has the results.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+
+def add_VolumeScrubServiceServicer_to_server(servicer, server):
+    rpc_method_handlers = {
+            'ScrubVolume': grpc.unary_unary_rpc_method_handler(
+                    servicer.ScrubVolume,
+                    request_deserializer=cloudless_dot_api_dot_v1_dot_volumesnapshot__pb2.ScrubVolumeRequest.FromString,
+                    response_serializer=cloudless_dot_api_dot_v1_dot_volumesnapshot__pb2.ScrubVolumeResponse.SerializeToString,
+            ),
+    }
+    generic_handler = grpc.method_handlers_generic_handler(
+            'cloudless.api.v1.VolumeScrubService', rpc_method_handlers)
+    server.add_generic_rpc_handlers((generic_handler,))
+    server.add_registered_method_handlers('cloudless.api.v1.VolumeScrubService', rpc_method_handlers)
+
+
+ # This class is part of an EXPERIMENTAL API.
+class VolumeScrubService(object):
+    """Missing associated documentation comment in .proto file."""
+
+    @staticmethod
+    def ScrubVolume(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/cloudless.api.v1.VolumeScrubService/ScrubVolume',
+            cloudless_dot_api_dot_v1_dot_volumesnapshot__pb2.ScrubVolumeRequest.SerializeToString,
+            cloudless_dot_api_dot_v1_dot_volumesnapshot__pb2.ScrubVolumeResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)

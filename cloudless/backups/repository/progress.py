@@ -20,6 +20,8 @@ class Progress:
     epoch: int = 0  # the epoch under which the volume was read
     damaged_files: int = 0  # that a restore could not read in full
     damaged_paths: tuple[str, ...] = ()  # the first of them
+    repaired: int = 0  # chunks that a check has written again
+    damaged_snapshots: tuple[int, ...] = ()  # the ids of older snapshots that it could not mend
 
     def begin(self, step: str, total_bytes: int = 0) -> None:
         self.step, self.done_bytes, self.total_bytes = step, 0, total_bytes

@@ -18,7 +18,7 @@ import json
 import re
 import secrets
 import struct
-from collections import deque
+from collections import Counter, deque
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from concurrent.futures import Future, ThreadPoolExecutor
 from dataclasses import dataclass
@@ -282,6 +282,7 @@ class SnapshotWriter:
         self, repository: Repository, snapshot_id: int, *, token: Callable[[int], str] = secrets.token_hex
     ) -> None:
         self.locations: dict[str, Location] = {}  # the chunks that need no upload, by id
+        self.is_compact = True  # the finished snapshot uses at least half of each of its packs
         self._repository = repository
         self._id = snapshot_id
         self._token = token
@@ -337,10 +338,27 @@ class SnapshotWriter:
         snapshot with the same id."""
         listed = self.add(lines)
         self.flush()
-        packs = {self.locations[piece.id].pack for piece in itertools.chain(pieces, listed)}
+        used = {self.locations[piece.id] for piece in itertools.chain(pieces, listed)}
+        used_bytes = Counter[str]()
+        for pack, _, size in used:
+            used_bytes[pack] += size
+        self.is_compact = all(2 * size >= self._pack_sizes[pack] for pack, size in used_bytes.items())
+        packs = {pack: self._pack_sizes[pack] for pack in used_bytes}
+        return self._write_root(Root(listed, self.locations, packs, notes), about)
+
+    def repeat(self, parent: Root, about: About | None) -> Reference:
+        """Completes a snapshot that has the list of its parent. Raises Corrupt if that is damaged, or lacks a pack."""
+        self._repository.lines(parent)
+        present = self._repository.objects.sizes(PACKS)
+        if any(present.get(PACKS + pack) != size for pack, size in parent.packs.items()):
+            raise damaged("a pack is missing from the bucket")
+        return self._write_root(parent, about)
+
+    def _write_root(self, root: Root, about: About | None) -> Reference:
+        listed, notes = root.manifest, root.notes
         document: dict[str, Any] = {
-            "manifest": manifest.encode_pieces(listed, self.locations),
-            "packs": {pack: self._pack_sizes[pack] for pack in sorted(packs)},
+            "manifest": manifest.encode_pieces(listed, root.locations),
+            "packs": dict(sorted(root.packs.items())),
             "notes": {name: data.decode("latin-1") for name, data in sorted(notes.items())},
         }
         if about is not None:

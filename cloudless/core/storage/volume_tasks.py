@@ -8,6 +8,7 @@ from typing import Annotated, Final
 from cloudless.core.fields import quantity
 from cloudless.core.quick import quick_frozen
 from cloudless.core.since import Since
+from cloudless.core.storage.volume_damage import DamageReport, ScrubAction
 
 CHECK_FEATURE: Final = "containerd.snapshot-checks"  # a node without it gets no `check`
 FEATURE: Final = "containerd.volume-snapshots"  # a node without it gets no task
@@ -68,6 +69,11 @@ class SendTask:
     max_pause_ms: int = 0  # 0: the node's default
     stopped: bool = False  # the last round of a move: wait until nothing uses the volume; no pause limit applies
     ahead: bool = False  # an earlier round of a move: it need not be consistent
+    damage: str = (
+        ""  # the id of the report that the coordinators have; the round fails on another. Empty: they keep none
+    )
+    moving: bool = False  # the copy is to replace the volume, so it must have the good version of every damaged block
+    repair: bool = False  # first mend the volume's damaged files from the copy
 
 
 @quick_frozen
@@ -75,6 +81,26 @@ class ReceiveTask:
     round: int = 0
     from_node: str = ""  # empty: receive nothing, and bring the copy to its last complete round
     from_uid: str = ""
+    verify: int = 0  # the id of a move: read back all that has not been for it
+
+
+@quick_frozen
+class ScrubTask:
+    id: int = 0
+    action: ScrubAction | None = None
+    urgent: bool = False  # a user waits for it, so it does not rest
+    standby: bool = False  # the copy is one that rounds fill
+    snapshot: SnapshotRef | None = None  # the source of a repair
+
+
+@quick_frozen
+class CheckScope:
+    """What a check reads, beside the file list of its snapshot."""
+
+    older: tuple[SnapshotRef, ...] = ()  # the repository's other snapshots
+    part: int = 0  # of a large repository, it reads this part of so many
+    parts: int = 0
+    urgent: bool = False
 
 
 @quick_frozen
@@ -87,14 +113,16 @@ class VolumeTask:
     capture: CaptureTask | None = None
     restore: RestoreTask | None = None
     prune: PruneTask | None = None
-    check: RestoreTask | None = None  # restores a sample into memory, and compares it
+    check: RestoreTask | None = None  # reads the repository, and mends it from the volume
     send: SendTask | None = None
     receive: ReceiveTask | None = None
+    scrub: ScrubTask | None = None
+    scope: CheckScope | None = None  # with `check`
 
     @property
     def kind(self) -> str:
         """Empty for a task of a newer release."""
-        kinds = ("capture", "restore", "prune", "check", "send", "receive")
+        kinds = ("capture", "restore", "prune", "check", "send", "receive", "scrub")
         return next((each for each in kinds if getattr(self, each, None) is not None), "")
 
     @property
@@ -121,8 +149,12 @@ class SnapshotCheck:
     finished_at_ms: int = 0  # of the latest result; 0: there is none
     failure: str = ""  # empty: it passed
     damaged: bool = False  # a check has found missing or wrong data, so the next snapshot goes to a new repository
-    size_bytes: int = 0  # of the sample
+    size_bytes: int = 0  # that it read
     files: int = 0  # that were also compared with the volume
+    urgent: Annotated[bool, Since(18)] = False  # a user asked for it, and it reads everything
+    count: Annotated[int, Since(18)] = 0  # of results; it selects the part that the next check reads
+    repaired: Annotated[int, Since(18)] = 0  # chunks that it wrote again
+    damaged_snapshots: Annotated[tuple[str, ...], Since(18)] = ()  # older ones that it could not mend
 
 
 class VolumeTaskState(StrEnum):
@@ -148,3 +180,6 @@ class VolumeTaskStatus:
     epoch: int = 0  # the node's current value of `capture.epoch`
     damaged_files: Annotated[int, Since(18)] = 0  # that a `partial` restore could not read in full
     damaged_paths: Annotated[tuple[str, ...], Since(18)] = ()  # the first of them
+    damage: Annotated[DamageReport | None, Since(18)] = None  # of the task's copy, in a result; None: unknown
+    repaired: Annotated[int, Since(18)] = 0  # chunks that a check has written again
+    damaged_snapshots: Annotated[tuple[int, ...], Since(18)] = ()  # the ids of older snapshots that it could not mend

@@ -9,8 +9,10 @@ from cloudless.api.v1 import volume_pb2 as pb
 from cloudless.problems.model import Facts, Problem, Severity
 from cloudless.problems.rules.nodes import is_ready, state_of
 from cloudless.problems.unprotected import volumes_with_snapshots
+from cloudless.resources.volume.damage import described
 from cloudless.resources.volume.model import FULL_SHARE as FULL_SHARE
 from cloudless.resources.volume.model import external_location, full_percent
+from cloudless.wording import counted
 
 # A transfer that a user asked for has reported its failure; an automatic one is retried. Neither is shown forever.
 FAILURE_SHOWN_MS: Final = 24 * 3_600_000
@@ -21,6 +23,8 @@ def problems(facts: Facts) -> Iterator[Problem]:
     by_name = {(each.metadata.namespace, each.metadata.name): each.status for each in facts.volumes}
     with_snapshots = volumes_with_snapshots(facts)
     for volume in facts.volumes:
+        if not volume.deleting:
+            yield from _of_integrity(volume)
         if volume.deleting or volume.status.copy_of:
             continue
         namespace, name = volume.metadata.namespace, volume.metadata.name
@@ -53,6 +57,26 @@ def _of_external(volume: Any, place: str, absent: Mapping[str, str], describe: s
             yield "NodeAbsent", cause, f"bring the node back; if it is gone, remove it, {again}"
     elif status.message:
         yield "Unhealthy", status.message, f"see {describe}"
+
+
+def _of_integrity(copy: Any) -> Iterator[Problem]:
+    status, namespace = copy.status, copy.metadata.namespace
+    name, found = status.copy_of or copy.metadata.name, described(status.damage.report)
+    disk = f"the disk of {status.node_id}"
+    if found and status.copy_of:
+        step = f"its next update mends that; check {disk}"
+        yield Problem(Severity.WARNING, "volume", name, "StandbyDamaged", f"in its standby, {found}", step, namespace)
+    elif found:
+        step = f"run `cloudlessctl volume repair {name} -n {namespace}`, and check {disk}"
+        yield Problem(Severity.ERROR, "volume", name, "FilesDamaged", found, step, namespace)
+    if status.scrub.failure and not status.scrub.urgent:
+        cause = f"its scrub on {status.node_id} failed: {status.scrub.failure}"
+        step = f"fix the cause, and run `cloudlessctl volume scrub {name} -n {namespace}`"
+        yield Problem(Severity.WARNING, "volume", name, "ScrubFailed", cause, step, namespace, part=status.node_id)
+    if older := list(status.check.damaged_snapshots):
+        cause = f"{counted(len(older), 'older snapshot')} cannot be restored in full, such as {older[-1]}"
+        step = "the latest one is whole; check the storage, and delete those that you do not need"
+        yield Problem(Severity.WARNING, "volume", name, "OlderSnapshotDamaged", cause, step, namespace)
 
 
 def _of_volume(

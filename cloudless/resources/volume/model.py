@@ -17,6 +17,7 @@ from cloudless.core.spec import Metadata
 from cloudless.core.storage.volume_locations import VolumeDirectory, VolumeShare
 from cloudless.core.storage.volume_tasks import SnapshotCheck
 from cloudless.core.violations import Violation
+from cloudless.resources.volume.integrity import VolumeDamage, VolumeScrub
 from cloudless.resources.volume.location import location_violations
 from cloudless.resources.volume.policy import FailoverPolicy, SnapshotPolicy, VolumeSource, policy_violations
 from cloudless.resources.volume.standby import StandbyPolicy, StandbyStatus, VolumeSync, standby_violations
@@ -88,6 +89,8 @@ class VolumeStatus:
     failed_at_ms: Annotated[int, Since(18)] = 0  # not 0: since then its node cannot use it, and `message` says why
     fingerprint: Annotated[int, Since(18)] = 0  # as last reported
     unchanged_since: Annotated[int, Since(18)] = 0  # with `fingerprint`: a log index after which no file has changed
+    scrub: Annotated[VolumeScrub | None, Since(18)] = None
+    damage: Annotated[VolumeDamage | None, Since(18)] = None
     # Computed when read.
     snapshot_obstacle: Annotated[str, Since(18)] = ""  # why the fabric's default snapshots are not taken now
     schedule: Annotated[str, Since(17)] = ""  # the SnapshotSchedule that it follows

@@ -9,13 +9,15 @@ from cloudless.coordinator.core.persistent import Map
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.core.table import Key
 from cloudless.coordinator.volumes.core.inventory import grouped
-from cloudless.coordinator.volumes.core.snapshots import latest_snapshot
+from cloudless.coordinator.volumes.core.snapshots import is_usable, latest_snapshot, stored_in
 from cloudless.core.remembered import remembered
-from cloudless.core.storage.volume_tasks import RestoreTask, SnapshotCheck, SnapshotRef, VolumeTask
+from cloudless.core.replacing import replace
+from cloudless.core.storage.volume_tasks import CheckScope, RestoreTask, SnapshotCheck, SnapshotRef, VolumeTask
 from cloudless.resources.volume.model import PersistentVolume, VolumePhase
 from cloudless.resources.volumesnapshot.model import VolumeRepository, VolumeSnapshot
 
 CHECK_SCHEMA: Final = 17
+PARTS: Final = 4  # in which the weekly checks read a large repository
 
 
 @remembered
@@ -45,7 +47,10 @@ def running_check(state: State, repository: VolumeRepository) -> VolumeTask | No
         return None
     sampled = RestoreTask(SnapshotRef(snapshot.status.id, snapshot.status.root))
     task_id = f"check-{check.volume_uid}-{check.id}-{snapshot.status.id}"
-    return VolumeTask(task_id, repository.metadata.name, check.volume_uid, check=sampled)
+    older = (each.status for each in stored_in(state, repository.metadata.name) if is_usable(each))
+    refs = tuple(SnapshotRef(each.id, each.root) for each in older if each.id < snapshot.status.id)
+    scope = CheckScope(refs, *((0, 1) if check.urgent else (check.count % PARTS, PARTS)), check.urgent)
+    return VolumeTask(task_id, repository.metadata.name, check.volume_uid, check=sampled, scope=scope)
 
 
 def check_of(state: State, volume: PersistentVolume) -> SnapshotCheck | None:
@@ -53,7 +58,12 @@ def check_of(state: State, volume: PersistentVolume) -> SnapshotCheck | None:
     latest = latest_snapshot(state, volume)
     key = (volume.metadata.namespace, latest.status.repository if latest else "")
     repository = state.table(VolumeRepository).get(key)
-    return repository.check if repository else None
+    if repository is None or repository.check is None or not repository.check.damaged_snapshots:
+        return repository.check if repository else None
+    stored = {each.metadata.name for each in stored_in(state, key[1])}
+    return replace(
+        repository.check, damaged_snapshots=tuple(filter(stored.__contains__, repository.check.damaged_snapshots))
+    )
 
 
 def is_damaged(repository: VolumeRepository) -> bool:

@@ -111,7 +111,7 @@ def disk_room_bytes(node: Node) -> int | None:
 
 
 def can_give_way(state: State, copy: PersistentVolume) -> bool:
-    """Whether it is a default standby that no failover or move may need now."""
+    """Whether it is a default standby that no failover, move or repair may need now."""
     sync = copy.status.sync
     if sync is None or not sync.standby_for or copy.status.phase is VolumePhase.LOST:
         return False
@@ -119,7 +119,7 @@ def can_give_way(state: State, copy: PersistentVolume) -> bool:
     if volume is None or not has_default_standby(state, volume):
         return False
     is_moving = volume.status.transfer is not None and volume.status.transfer.phase in UNDECIDED
-    return copy.deleting or (is_available(state, volume) and not is_moving)
+    return copy.deleting or (is_available(state, volume) and not is_moving and volume.status.damage is None)
 
 
 def giving_way(state: State, node: Node, lacking_bytes: int, *, keep: str = "") -> list[PersistentVolume]:

@@ -106,9 +106,19 @@ def room_bytes(state: State, volume: PersistentVolume, node: Node) -> int:
 
 
 def is_last_resort(state: State, copy: PersistentVolume) -> bool:
-    """Whether it is the standby that a failover would use, while the volume itself is unreachable or lost."""
-    volume = owner_of(state, copy) if is_standby(copy) else None
-    return volume is not None and not is_available(state, volume) and latest_standby(state, volume) == copy
+    """Whether it is the standby that a failover would use, while the volume itself is unreachable or lost, or one that
+    a repair would."""
+    if (volume := owner_of(state, copy) if is_standby(copy) else None) is None:
+        return False
+    return has_good_versions(volume, copy) or (
+        not is_available(state, volume) and latest_standby(state, volume) == copy
+    )
+
+
+def has_good_versions(volume: PersistentVolume, standby: PersistentVolume) -> bool:
+    """Whether it predates the volume's damage, so that it must stay until that is repaired."""
+    damage = volume.status.damage
+    return damage is not None and standby.metadata.name in damage.standbys and is_usable(volume, standby)
 
 
 def is_in_round(copy: PersistentVolume) -> bool:

@@ -15,6 +15,7 @@ from cloudless.coordinator.volumes.core import standbys
 from cloudless.coordinator.volumes.core.checks import checks_on
 from cloudless.coordinator.volumes.core.inventory import grouped, takes_snapshots, volumes_on
 from cloudless.coordinator.volumes.core.schedules import policy_of
+from cloudless.coordinator.volumes.core.scrubs import damage_id, is_repaired_from, scrub_task, takes_scrubs
 from cloudless.coordinator.volumes.core.snapshots import REPOSITORIES, SNAPSHOTS, is_sealed, snapshots_of, stored_in
 from cloudless.coordinator.volumes.core.table import TABLE
 from cloudless.core.remembered import remembered
@@ -31,6 +32,7 @@ from cloudless.core.storage.volume_tasks import (
 from cloudless.resources.volume.model import PersistentVolume, VolumePhase
 from cloudless.resources.volume.policy import HOOK_TIMEOUT_MS
 from cloudless.resources.volume.standby import SyncRound
+from cloudless.resources.volume.transfer import UNDECIDED, TransferKind
 from cloudless.resources.volumesnapshot.model import SnapshotPhase, SnapshotTrigger, VolumeRepository, VolumeSnapshot
 
 BUCKET_PREFIX: Final = "volume-"  # with the id of a repository in the fabric's store: the name of its bucket
@@ -50,6 +52,8 @@ def tasks_of(state: State, node_id: str) -> list[BoundTask]:
     found = [assigned for volume in volumes_on(state, node_id) for assigned in tasks_on(state, volume)]
     if standbys.takes_sync(node):
         found += (assigned for volume in volumes_on(state, node_id) for assigned in _rounds_on(state, volume))
+    scrubs = ((scrub_task(state, each), TABLE.key(each)) for each in volumes_on(state, node_id))
+    found += (BoundTask(task, key) for task, key in scrubs if task is not None)
     for repository in _by_pruner(state.table(VolumeRepository)).get(node_id, ()):
         name = repository.metadata.name
         prune = PruneTask(repository.horizon, tuple(map(_ref, stored_in(state, name))))
@@ -72,10 +76,11 @@ def bucket_grants(state: State, node_id: str) -> Mapping[str, bool]:
     """The buckets of the node's tasks and leases, by name, and whether it may write them. They may not exist yet."""
     leased = _by_reader(state.table(VolumeRepository)).get(node_id, ())
     grants = {BUCKET_PREFIX + each.metadata.name: False for each in leased}
+    mends = takes_scrubs(state, state.nodes.get(node_id))
     for task, key in tasks_of(state, node_id):
         if task.repository and state.table(VolumeRepository)[key[0], task.repository].destination is None:
             name = BUCKET_PREFIX + task.repository
-            grants[name] = grants.get(name, False) or not (task.restore or task.check)
+            grants[name] = grants.get(name, False) or not (task.restore or task.scrub or (task.check and not mends))
     return grants
 
 
@@ -109,15 +114,20 @@ def _rounds_on(state: State, held: PersistentVolume) -> Iterator[BoundTask]:
         if volume is None or standbys.owner_of(state, copy) is None or not standbys.has_tasks(volume, copy):
             continue
         kind, number = standbys.sync_of(copy).round, standbys.round_of(copy).id
-        source, target = volume.status, copy.status
+        source, target, transfer = volume.status, copy.status, volume.status.transfer
+        is_moving = transfer is not None and transfer.kind is TransferKind.MOVE and transfer.phase in UNDECIDED
+        move_id = transfer.id if transfer is not None and is_moving and transfer.copy == copy.metadata.name else 0
         if is_copy:
             origin = ("", "") if kind is SyncRound.PROMOTION else (source.node_id, source.uid)
-            task = VolumeTask(f"receive-{target.uid}-{number}", "", target.uid, receive=ReceiveTask(number, *origin))
+            receive = ReceiveTask(number, *origin, verify=move_id)
+            task = VolumeTask(f"receive-{target.uid}-{number}", "", target.uid, receive=receive)
             yield BoundTask(task, TABLE.key(copy))
         elif kind is not SyncRound.PROMOTION:
             max_pause_ms = policy_of(state, volume).max_pause_ms
             stopped, ahead = kind is SyncRound.STOPPED, kind is SyncRound.AHEAD
             send = SendTask(number, target.node_id, target.uid, source.epoch, max_pause_ms, stopped, ahead)
+            repair = is_repaired_from(volume, copy)
+            send = replace(send, damage=damage_id(state, volume), moving=bool(move_id), repair=repair)
             yield BoundTask(VolumeTask(f"send-{target.uid}-{number}", "", source.uid, send=send), TABLE.key(copy))
 
 

@@ -153,6 +153,15 @@ def delete_volume(t: Transition, command: DeleteVolume) -> ApplyResult:
         raise NotFound(f"{resource} does not exist", reason="VolumeNotFound")
     if volume.deleting:
         return t.accepted("unchanged", revision=volume.revision)
+    if (
+        is_last_resort(t.state, volume)
+        and t.state.table(PersistentVolume)[command.namespace, volume.status.copy_of].status.damage
+    ):
+        raise FailedPrecondition(
+            f"{resource} has the good versions of the damaged files of volume {volume.status.copy_of}",
+            reason="VolumeInUse",
+            remedy=f"cloudlessctl volume repair {volume.status.copy_of}",
+        )
     if is_last_resort(t.state, volume):
         raise FailedPrecondition(
             f"{resource} is the standby of volume {volume.status.copy_of}, which is unavailable",

@@ -10,7 +10,7 @@ from cloudless.coordinator.rpc import listing
 from cloudless.coordinator.rpc.kind import KindHandlers
 from cloudless.coordinator.volumes.core.checks import is_damaged
 from cloudless.coordinator.volumes.core.snapshots import SNAPSHOTS, capture_obstacle
-from cloudless.coordinator.volumes.snapshots import files_api, import_api, task_api, transfer_api
+from cloudless.coordinator.volumes.snapshots import files_api, import_api, scrub_api, task_api, transfer_api
 from cloudless.coordinator.volumes.snapshots.commands import DeleteVolumeSnapshot, PutVolumeSnapshot
 from cloudless.core.replacing import replace
 from cloudless.errors import NotFound
@@ -58,4 +58,5 @@ SERVICERS: Final = (
     task_api.SERVICER,
     import_api.SERVICER,
     files_api.SERVICER,
+    scrub_api.SERVICER,
 )

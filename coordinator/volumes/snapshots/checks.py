@@ -7,12 +7,14 @@ from typing import Final
 
 from cloudless.coordinator.core.commands import Command
 from cloudless.coordinator.core.outcome import ApplyResult
+from cloudless.coordinator.core.schemas import REVISIONS_SCHEMA
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.core.transition import Transition
-from cloudless.coordinator.core.versions import schema_of_all
+from cloudless.coordinator.core.versions import level, schema_of_all
 from cloudless.coordinator.volumes.core.checks import CHECK_SCHEMA, is_damaged, running_check
 from cloudless.coordinator.volumes.core.schedules import policy_of
-from cloudless.coordinator.volumes.core.snapshots import REPOSITORIES, SNAPSHOTS, is_usable, latest_snapshot
+from cloudless.coordinator.volumes.core.scrubs import takes_scrubs
+from cloudless.coordinator.volumes.core.snapshots import REPOSITORIES, SNAPSHOTS, is_usable, latest_snapshot, stored_in
 from cloudless.coordinator.volumes.snapshots import captures
 from cloudless.coordinator.workloads.core.reconcile.replica_groups import Deadlines
 from cloudless.core.model import NodeState, Severity
@@ -21,6 +23,7 @@ from cloudless.core.replacing import replace
 from cloudless.core.storage.volume_tasks import CHECK_FEATURE, SnapshotCheck, VolumeTaskState, VolumeTaskStatus
 from cloudless.resources.volume.model import PersistentVolume, VolumePhase, is_external
 from cloudless.resources.volumesnapshot.model import VolumeRepository, VolumeSnapshot
+from cloudless.wording import counted
 
 INTERVAL_MS: Final = 7 * 24 * 3_600_000
 RETRY_MS: Final = 3_600_000  # after a failure, or a check that has not ended
@@ -37,14 +40,15 @@ def plan_check(state: State, volume: PersistentVolume, deadlines: Deadlines) -> 
     """A repository is checked after its first snapshot, and then weekly. A damaged one is not used again."""
     if schema_of_all(state) < CHECK_SCHEMA or not policy_of(state, volume).schedule:
         return
-    latest = None if is_external(volume.spec) else latest_snapshot(state, volume)
+    latest = latest_snapshot(state, volume)
     if latest is None or _checker(state, latest) != volume:
         return
     repository = state.table(VolumeRepository)[volume.metadata.namespace, latest.status.repository]
     if is_damaged(repository):
         return
     if (check := repository.check) is not None and (not check.node_id or running_check(state, repository)):
-        wait_ms = RETRY_MS if check.node_id or check.failure else INTERVAL_MS
+        is_slow = takes_scrubs(state, state.nodes.get(check.node_id))  # it reads far more than a sample
+        wait_ms = RETRY_MS if (check.node_id or check.failure) and not is_slow else INTERVAL_MS
         if not deadlines.passed(deadlines.since(max(check.started_at_ms, check.finished_at_ms)) + wait_ms):
             return
     deadlines.passed(deadlines.now_ms + RETRY_MS)  # a change of the repository does not mark its volume
@@ -53,19 +57,25 @@ def plan_check(state: State, volume: PersistentVolume, deadlines: Deadlines) -> 
 
 def begin_check(t: Transition, command: BeginSnapshotCheck) -> ApplyResult:
     snapshot = t.state.table(VolumeSnapshot).get((command.namespace, command.snapshot))
-    if snapshot is None or (volume := _checker(t.state, snapshot)) is None:
-        return t.accepted("unchanged")
-    repository = t.state.table(VolumeRepository)[command.namespace, snapshot.status.repository]
+    return t.accepted("updated" if snapshot is not None and begin(t, snapshot, urgent=False) else "unchanged")
+
+
+def begin(t: Transition, snapshot: VolumeSnapshot, *, urgent: bool) -> bool:
+    """Returns whether a node can check it now."""
+    if (volume := _checker(t.state, snapshot)) is None:
+        return False
+    repository = t.state.table(VolumeRepository)[snapshot.metadata.namespace, snapshot.status.repository]
     check = replace(
         repository.check or SnapshotCheck(),  # the last result stays until there is another
         id=t.index,
-        snapshot=command.snapshot,
+        snapshot=snapshot.metadata.name,
+        urgent=urgent,
         node_id=volume.status.node_id,
         volume_uid=volume.status.uid,
         started_at_ms=t.now_ms,
     )
     t.put(REPOSITORIES, replace(repository, check=check))
-    return t.accepted("updated")
+    return True
 
 
 def record_check(t: Transition, repository: VolumeRepository, status: VolumeTaskStatus, cause: str) -> None:
@@ -82,10 +92,27 @@ def record_check(t: Transition, repository: VolumeRepository, status: VolumeTask
         size_bytes=status.size_bytes,
         files=status.files,
     )
+    if level(t.state) >= REVISIONS_SCHEMA:
+        stored = stored_in(t.state, repository.metadata.name)
+        hurt = {*check.damaged_snapshots} if not check.urgent else set()  # a scheduled check may not read their part
+        names = [
+            one.metadata.name
+            for one in stored
+            if one.status.id in status.damaged_snapshots or one.metadata.name in hurt
+        ]
+        check = replace(
+            check, count=check.count + (not failed), repaired=status.repaired, damaged_snapshots=tuple(names)
+        )
     t.put(REPOSITORIES, replace(repository, check=check))
+    snapshot = t.state.table(VolumeSnapshot)[repository.metadata.namespace, name]
     if failed:
-        snapshot = t.state.table(VolumeSnapshot)[repository.metadata.namespace, name]
         captures.emit(t, snapshot, "check_failed", check.failure, Severity.WARNING)
+    elif new := [each for each in check.damaged_snapshots if each not in repository.check.damaged_snapshots]:
+        text = f"snapshot {new[-1]}{f' and {len(new) - 1} others have' if new[1:] else ' has'} damaged files"
+        captures.emit(t, snapshot, "check_failed", f"{text}; the latest snapshot is whole", Severity.WARNING)
+    if check.repaired:
+        text = f"{counted(check.repaired, 'chunk')} of its snapshots were damaged, and are mended; check that storage"
+        captures.emit(t, snapshot, "snapshots_repaired", text, Severity.WARNING)
 
 
 def _checker(state: State, snapshot: VolumeSnapshot) -> PersistentVolume | None:
@@ -95,4 +122,5 @@ def _checker(state: State, snapshot: VolumeSnapshot) -> PersistentVolume | None:
         return None
     node = state.nodes[volume.status.node_id]
     able = node.state is NodeState.READY and node.device.has_feature(CHECK_FEATURE)
+    able = able and (takes_scrubs(state, node) or not is_external(volume.spec))
     return volume if able and volume.created_at_ms == snapshot.status.volume_created_at_ms else None

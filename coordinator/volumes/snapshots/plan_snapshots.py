@@ -11,8 +11,10 @@ from cloudless.coordinator.core.schemas import REVISIONS_SCHEMA
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.core.table import Key
 from cloudless.coordinator.core.versions import level
+from cloudless.coordinator.volumes.core.checks import check_of
 from cloudless.coordinator.volumes.core.inventory import is_available, volumes_on
 from cloudless.coordinator.volumes.core.schedules import followed_by, is_default_local, policy_of
+from cloudless.coordinator.volumes.core.scrubs import takes_scrubs
 from cloudless.coordinator.volumes.core.snapshots import (
     SNAPSHOTS,
     capture_obstacle,
@@ -24,11 +26,13 @@ from cloudless.coordinator.volumes.core.snapshots import (
     stored_in,
     wanted_snapshots,
 )
+from cloudless.coordinator.volumes.core.standbys import standbys_of
 from cloudless.coordinator.volumes.snapshots import commands as c
 from cloudless.coordinator.volumes.snapshots import default_snapshots, key_holders
 from cloudless.coordinator.volumes.snapshots.captures import failed_schedule
 from cloudless.coordinator.volumes.snapshots.checks import plan_check
 from cloudless.coordinator.volumes.snapshots.leases import plan_lease
+from cloudless.coordinator.volumes.snapshots.scrubs import plan_scrub
 from cloudless.coordinator.workloads.core.reconcile.replica_groups import AHEAD_MS, Deadlines
 from cloudless.core.model import NodeState
 from cloudless.core.spec import Schedule
@@ -51,7 +55,7 @@ def plan_snapshots(state: State, key: Key, deadlines: Deadlines) -> Iterator[Com
     volume, snapshots = state.table(PersistentVolume).get(key), snapshots_of(state, *key)
     unwanted = {each.metadata.name for each in _expired(state, volume, deadlines)} if volume else set()
     notices = {each.metadata.name: notice for each, notice in default_snapshots.unwanted(state, key, deadlines)}
-    unwanted |= notices.keys()
+    unwanted = (unwanted | notices.keys()) - _spared(state, volume)
     for each in snapshots:
         temporary = each.status.trigger is SnapshotTrigger.MOVE and SNAPSHOTS.key(each) not in wanted_snapshots(state)
         orphan = each.status.trigger is SnapshotTrigger.SCHEDULE and not each.status.id and volume is None
@@ -73,9 +77,22 @@ def plan_snapshots(state: State, key: Key, deadlines: Deadlines) -> Iterator[Com
     if not any(each.status.trigger is SnapshotTrigger.SCHEDULE for each in waiting):
         yield from _scheduled(state, volume, deadlines)
     yield from plan_check(state, volume, deadlines)
+    yield from plan_scrub(state, volume, deadlines)
     fill = None if volume.status.copy_of else volume.status.fill  # a transfer fails instead
     if fill and fill.failure and deadlines.passed(deadlines.since(fill.finished_at_ms) + _RETRY_MS):
         yield c.RetryVolumeFill(*key)
+
+
+def _spared(state: State, volume: PersistentVolume | None) -> set[str]:
+    """Those that may have the good version of a damaged file, and the one that a check is reading."""
+    if volume is None or volume.deleting:
+        return set()
+    damaged = (each.status.damage for each in (volume, *standbys_of(state, volume)))
+    check = check_of(state, volume)
+    is_long = check is not None and takes_scrubs(state, state.nodes.get(check.node_id))
+    return {name for each in damaged if each for name in each.snapshots} | (
+        {check.snapshot} if check and is_long else set()
+    )
 
 
 def schedule_of(policy: SnapshotPolicy | None) -> Schedule | None:

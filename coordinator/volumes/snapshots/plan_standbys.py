@@ -13,7 +13,7 @@ from cloudless.coordinator.volumes.core import standbys
 from cloudless.coordinator.volumes.core.demand import lacking_bytes
 from cloudless.coordinator.volumes.core.inventory import is_available
 from cloudless.coordinator.volumes.core.protection import has_default_standby, wants_standby
-from cloudless.coordinator.volumes.core.standbys import round_of, standbys_of, sync_of, takes_sync
+from cloudless.coordinator.volumes.core.standbys import has_good_versions, round_of, standbys_of, sync_of, takes_sync
 from cloudless.coordinator.volumes.core.table import TABLE, VOLUMES_MAX, DeleteVolume
 from cloudless.coordinator.volumes.core.transfers import is_target, undecided
 from cloudless.coordinator.volumes.snapshots import default_standbys, key_holders, starts
@@ -53,7 +53,7 @@ def plan_standbys(state: State, key: Key, deadlines: Deadlines) -> Iterator[Comm
         return
     message = ""
     if not wants_standby(state, volume):
-        yield from (DeleteVolume(*TABLE.key(each)) for each in others)
+        yield from (DeleteVolume(*TABLE.key(each)) for each in others if not has_good_versions(volume, each))
     elif transfer is not None:  # the volume is about to change its node, so any choice would be premature
         yield from (command for each in others for command in _rounds(state, volume, each, deadlines))
     else:
@@ -84,7 +84,7 @@ def _maintain(
     for each in copies:
         if each is best or (each is latest and each in kept and best and not standbys.is_usable(volume, best)):
             yield from _rounds(state, volume, each, deadlines)
-        else:
+        elif not has_good_versions(volume, each):
             yield DeleteVolume(*TABLE.key(each))
     if best is not None and not flaws[best.metadata.name]:
         node = state.nodes[best.status.node_id]
@@ -206,7 +206,12 @@ def _rounds(state: State, volume: PersistentVolume, copy: PersistentVolume, dead
 
 def _due_ms(state: State, volume: PersistentVolume, copy: PersistentVolume, deadlines: Deadlines) -> int:
     sync, last = sync_of(copy), round_of(copy)
-    if last.snapshot_id and has_default_standby(state, volume) and standbys.is_current(volume, copy):
+    if (
+        last.snapshot_id
+        and has_default_standby(state, volume)
+        and standbys.is_current(volume, copy)
+        and not copy.status.damage
+    ):
         deadlines.passed(deadlines.now_ms + _DEFAULT_RECHECK_MS)  # of the placement rules
         return deadlines.since(sync.synced_at_ms) + IDLE_MS
     if last.snapshot_id:

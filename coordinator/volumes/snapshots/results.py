@@ -15,19 +15,23 @@ from cloudless.coordinator.core.table import Key
 from cloudless.coordinator.core.transition import Transition
 from cloudless.coordinator.storage.buckets.state import remove_internal
 from cloudless.coordinator.volumes.core import table
+from cloudless.coordinator.volumes.core.scrubs import damage_id, is_repaired_from
 from cloudless.coordinator.volumes.core.snapshots import REPOSITORIES, SNAPSHOTS, is_usable, snapshots_of, stored_in
-from cloudless.coordinator.volumes.core.standbys import round_of
+from cloudless.coordinator.volumes.core.standbys import round_of, sync_of
 from cloudless.coordinator.volumes.core.tasks import BUCKET_PREFIX, BoundTask, tasks_of
-from cloudless.coordinator.volumes.snapshots import captures, checks, rounds
+from cloudless.coordinator.volumes.snapshots import captures, checks, rounds, scrubs
 from cloudless.coordinator.volumes.snapshots import commands as c
 from cloudless.core.model import Severity
 from cloudless.core.replacing import replace
+from cloudless.core.storage.volume_damage import COPY_DAMAGED, DAMAGE_CHANGED
 from cloudless.core.storage.volume_tasks import CaptureTask, VolumeTaskState, VolumeTaskStatus
 from cloudless.core.syntax.quantity import format_duration
 from cloudless.errors import InvalidArgument, NotFound
 from cloudless.resources.snapshotschedule.model import is_default
+from cloudless.resources.volume.integrity import VolumeScrub
 from cloudless.resources.volume.model import PersistentVolume, VolumePhase, is_external
 from cloudless.resources.volume.partial import damage_of
+from cloudless.resources.volume.standby import SyncRound
 from cloudless.resources.volume.thin import full_size, size_for
 from cloudless.resources.volume.transfer import TaskProgress, VolumeFill
 from cloudless.resources.volumesnapshot.model import SnapshotPhase, VolumeRepository, VolumeSnapshot
@@ -36,6 +40,8 @@ PRUNE_FAILURES_MAX: Final = 10  # in a row; then a repository without snapshots 
 MESSAGE_MAX: Final = 512
 LABEL_MAX: Final = 64
 _FILE_BYTES: Final = 4096  # that a file takes in a volume, beside its data
+# A move's advance copy to a standby must be of one moment. Its last round, without replicas, needs no staging.
+_NEEDS_QUIET: Final = ("NodeDiskFull", "VolumeFull", "PauseExceeded")
 _AMOUNT_MAX: Final = 2**53
 _ROOT: Final = re.compile(r"[!-~]{1,128}")
 
@@ -67,6 +73,8 @@ def is_fenced(capture: CaptureTask | None, status: VolumeTaskStatus) -> bool:
 def progress_of(state: State, assigned: BoundTask) -> TaskProgress | None:
     if assigned.task.capture is not None:
         return state.table(VolumeSnapshot)[assigned.key].status.progress
+    if assigned.task.scrub is not None:
+        return (state.table(PersistentVolume)[assigned.key].status.scrub or VolumeScrub()).progress
     fill = state.table(PersistentVolume)[assigned.key].status.fill if assigned.task.prune is None else None
     return fill.progress if fill else None
 
@@ -75,7 +83,11 @@ def record_task(t: Transition, command: c.RecordVolumeTask) -> ApplyResult:
     assigned, status = assigned_task(t.state, command.node_id, command.status.task_id), command.status
     check_status(assigned, status)
     before = t.state
-    if assigned.task.restore is not None:
+    if status.damage is not None and not is_fenced(assigned.task.capture, status):
+        scrubs.record_damage(t, command.node_id, assigned.task.volume_uid, status.damage)
+    if assigned.task.scrub is not None:
+        scrubs.record_scrub(t, t.state.table(PersistentVolume)[assigned.key], status, _cause(status))
+    elif assigned.task.restore is not None:
         _restored(t, assigned, status, snapshot_id=assigned.task.restore.snapshot.id)
     elif assigned.task.send is not None or assigned.task.receive is not None:
         _synced(t, assigned, status, node_id=command.node_id)
@@ -167,10 +179,28 @@ def _synced(t: Transition, assigned: BoundTask, status: VolumeTaskStatus, *, nod
     if status.state is VolumeTaskState.RUNNING:
         fill = replace(round_of(copy), progress=_progress(t, assigned, status))
         captures.note_volume(t, replace(copy, status=replace(copy.status, fill=fill)))
-    elif status.state is VolumeTaskState.FAILED:
-        rounds.fail(t, volume, copy, _cause(status), node_id=node_id)
-    else:
+        return
+    failed, send = status.state is VolumeTaskState.FAILED, assigned.task.send
+    # Its source has only told of damage, which is now recorded.
+    is_news = (
+        failed and status.reason == DAMAGE_CHANGED and send is not None and send.damage != damage_id(t.state, volume)
+    )
+    if is_repaired_from(volume, copy):
+        scrubs.finish(t, volume, _cause(status) if failed and status.reason != DAMAGE_CHANGED else "")
+    if not failed:
         rounds.complete(t, volume, copy, status)
+    elif is_news:
+        rounds.repeat(t, volume, copy)
+    elif send is not None and send.moving and status.reason in _NEEDS_QUIET and _is_only_ahead(t.state, copy):
+        rounds.skip(t, copy)
+    else:
+        rounds.fail(t, volume, copy, _cause(status), node_id=node_id)
+        if status.reason == COPY_DAMAGED and status.damage is not None and not sync_of(copy).failures:
+            rounds.repeat(t, volume, t.state.table(PersistentVolume)[assigned.key])
+
+
+def _is_only_ahead(state: State, copy: PersistentVolume) -> bool:
+    return sync_of(copy).round is SyncRound.CONSISTENT and versions.level(state) >= REVISIONS_SCHEMA
 
 
 def _pruned(t: Transition, repository: VolumeRepository, status: VolumeTaskStatus) -> None:

@@ -53,6 +53,16 @@ def begin(t: Transition, volume: PersistentVolume, copy: PersistentVolume, kind:
     _store(t, copy, sync, VolumeFill("", t.index, t.now_ms))
 
 
+def repeat(t: Transition, volume: PersistentVolume, copy: PersistentVolume) -> None:
+    begin(t, volume, copy, sync_of(copy).round or SyncRound.CONSISTENT)
+
+
+def skip(t: Transition, copy: PersistentVolume) -> None:
+    """Lets a move go on without this round. The copy still has the last whole one."""
+    fill = round_of(copy)
+    _store(t, copy, sync_of(copy), replace(fill, finished_at_ms=t.now_ms, snapshot_id=fill.id, progress=None))
+
+
 def cancel(t: Transition, copy: PersistentVolume) -> None:
     if is_in_round(copy):
         _store(t, copy, sync_of(copy), replace(round_of(copy), finished_at_ms=t.now_ms, progress=None))

@@ -6,7 +6,16 @@ from typing import Final
 
 from cloudless.coordinator.core.command_type import CommandType
 from cloudless.coordinator.volumes.core.snapshots import REPOSITORIES, SNAPSHOTS
-from cloudless.coordinator.volumes.snapshots import captures, checks, imports, leases, results, rounds, transfers
+from cloudless.coordinator.volumes.snapshots import (
+    captures,
+    checks,
+    imports,
+    leases,
+    results,
+    rounds,
+    scrubs,
+    transfers,
+)
 from cloudless.coordinator.volumes.snapshots import commands as c
 
 TABLE: Final = SNAPSHOTS
@@ -27,4 +36,6 @@ COMMANDS: Final = (
     CommandType(c.AdvanceVolumeTransfer, transfers.advance_transfer, since=16),
     CommandType(c.KeepVolumeCopy, transfers.keep_copy, since=16),
     CommandType(c.AdvanceVolumeStandby, rounds.advance_standby, since=17),
+    CommandType(scrubs.BeginVolumeScrub, scrubs.begin_scrub, since=18),
+    CommandType(scrubs.FailVolumeScrub, scrubs.fail_scrub, since=18),
 )

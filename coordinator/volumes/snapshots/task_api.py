@@ -14,7 +14,9 @@ from cloudless.api.v1.convert import from_proto
 from cloudless.backups.repository.about import About
 from cloudless.coordinator.access.secrets import destinations
 from cloudless.coordinator.access.secrets.encryption import Envelope
+from cloudless.coordinator.core.schemas import REVISIONS_SCHEMA
 from cloudless.coordinator.core.state import State
+from cloudless.coordinator.core.versions import level
 from cloudless.coordinator.rpc.access import AGENT
 from cloudless.coordinator.rpc.backend import Backend
 from cloudless.coordinator.rpc.call import current, note_for_audit
@@ -22,7 +24,7 @@ from cloudless.coordinator.rpc.method import READ, WRITE, Audit, Method, Service
 from cloudless.coordinator.storage.buckets.sealing import internal_bucket
 from cloudless.coordinator.volumes.core.standbys import is_standby, round_of
 from cloudless.coordinator.volumes.core.tasks import BUCKET_PREFIX, BoundTask
-from cloudless.coordinator.volumes.snapshots import key_holders, results
+from cloudless.coordinator.volumes.snapshots import key_holders, results, scrubs
 from cloudless.coordinator.volumes.snapshots.commands import RecordVolumeTask
 from cloudless.core.replacing import replace
 from cloudless.core.storage.volume_tasks import PATH_LENGTH_MAX, PATHS_MAX, VolumeTaskState, VolumeTaskStatus
@@ -32,6 +34,7 @@ from cloudless.resources.volumesnapshot.model import VolumeRepository, VolumeSna
 
 PROGRESS_INTERVAL_MS: Final = 1_500  # between two entries of one task that only update its progress
 _QUIET_MS: Final = 10_000  # a standby's round is usually shorter, and then needs no entry for its progress
+_SNAPSHOTS_MAX: Final = 256  # of one volume
 _REGION: Final = "us-east-1"
 
 RESULTS = Counter("cloudless_volume_task_results_total", "Results of volume tasks.", ["task", "result"])
@@ -49,8 +52,14 @@ def report_entry(state: State, node_id: str, status: VolumeTaskStatus, *, now_ms
         message=status.message[: results.MESSAGE_MAX],
         damaged_paths=tuple(each[-PATH_LENGTH_MAX:] for each in status.damaged_paths[:PATHS_MAX]),
     )
+    if level(state) >= REVISIONS_SCHEMA:
+        ids = status.damaged_snapshots[:_SNAPSHOTS_MAX]
+        status = replace(status, damage=status.damage and scrubs.bounded(status.damage), damaged_snapshots=ids)
+    else:
+        status = replace(status, damage=None, repaired=0, damaged_snapshots=())
     if status.state is VolumeTaskState.RUNNING:
-        if assigned.task.prune or assigned.task.check:  # their records have no progress
+        scrub = assigned.task.scrub
+        if assigned.task.prune or assigned.task.check or (scrub and not scrub.urgent):  # their records have no progress
             return None
         last = results.progress_of(state, assigned)
         if last and 0 <= now_ms - last.reported_at_ms < PROGRESS_INTERVAL_MS:

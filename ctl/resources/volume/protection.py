@@ -12,11 +12,11 @@ from cloudless.ctl.output.times import age
 from cloudless.ctl.resources.cells import rough_bytes
 from cloudless.ctl.resources.describe import block, pair, rows
 from cloudless.ctl.resources.stub import Query
+from cloudless.ctl.resources.volume.integrity import check_result
 from cloudless.ctl.resources.volume.transfer import activity, is_running, kind_of, loss, outcome
 from cloudless.ctl.resources.volumesnapshot import resource as snapshots
 from cloudless.errors import CloudlessError
 from cloudless.resources.volume.partial import damage_of
-from cloudless.wording import counted
 
 if TYPE_CHECKING:
     from cloudless.api.v1 import volume_pb2
@@ -103,8 +103,7 @@ def describe_snapshots(app: App, volume: volume_pb2.PersistentVolume) -> Iterato
     if volume.status.snapshot_obstacle:
         yield pair("", f"none are taken now: {volume.status.snapshot_obstacle}")
     if check.finished_at_ms:
-        passed = f"restored {rough_bytes(check.size_bytes)}, and compared {counted(check.files, 'unchanged file')}"
-        yield pair("Check", f"{check.failure or passed} ({age(check.finished_at_ms, now_ms)} ago)")
+        yield pair("Check", f"{check_result(check)} ({age(check.finished_at_ms, now_ms)} ago)")
     if to.endpoint:
         yield pair("Destination", f"{to.endpoint.rstrip('/')}/{to.bucket}/{to.prefix}")
     source = "its standby" if spec.HasField("standby") else "the latest snapshot"

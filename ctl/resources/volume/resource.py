@@ -17,6 +17,7 @@ from cloudless.ctl.resources.replica.calls import list_workloads, unready_nodes
 from cloudless.ctl.resources.resource import Column
 from cloudless.ctl.resources.standard import AGE_COLUMN, NAME_COLUMN, standard
 from cloudless.ctl.resources.stub import Stub
+from cloudless.ctl.resources.volume.integrity import describe_integrity
 from cloudless.ctl.resources.volume.protection import (
     describe_snapshots,
     describe_standby,
@@ -31,7 +32,7 @@ if TYPE_CHECKING:
     from cloudless.api.v1 import types_pb2, volume_pb2
 
 STUB: Final = Stub(registered("Volume"))
-_OF_TRANSFERS: Final = ("transfer", "fill", "copyOf", "keptFrom", "standby", "sync")
+_OF_TRANSFERS: Final = ("transfer", "fill", "copyOf", "keptFrom", "standby", "sync", "scrub", "damage")
 
 
 def phase(volume: volume_pb2.PersistentVolume) -> str:
@@ -122,7 +123,8 @@ def _shown_phase(volume: volume_pb2.PersistentVolume) -> str:
     transfer = volume.status.transfer
     if volume.status.message and location(volume):
         return f"{phase(volume)},Problem"
-    return phase(volume) + (f",{field_word(transfer, 'kind')}" if is_running(transfer) else "")
+    word = phase(volume) + (",Damaged" if volume.status.HasField("damage") else "")
+    return word + (f",{field_word(transfer, 'kind')}" if is_running(transfer) else "")
 
 
 def _describe(app: App, volume: volume_pb2.PersistentVolume) -> Iterator[str]:
@@ -151,6 +153,7 @@ def _describe(app: App, volume: volume_pb2.PersistentVolume) -> Iterator[str]:
     )
     yield pair("UID", status.uid)
     yield pair("Created", f"{age(volume.created_at_ms, now_ms)} ago")
+    yield from describe_integrity(volume, now_ms)
     yield from describe_standby(volume, now_ms)
     yield from describe_snapshots(app, volume)
     events = recent_events(app, namespace, f"volume/{namespace}/{name}")

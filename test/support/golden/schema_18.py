@@ -25,12 +25,14 @@ from cloudless.coordinator.volumes.snapshots.commands import (
     StartVolumeTransfer,
 )
 from cloudless.coordinator.volumes.snapshots.leases import LeaseVolumeRepository
+from cloudless.coordinator.volumes.snapshots.scrubs import BeginVolumeScrub, FailVolumeScrub
 from cloudless.core import model as m
 from cloudless.core import spec as s
 from cloudless.core.policy import PolicySpec
 from cloudless.core.replacing import replace
+from cloudless.core.storage.volume_damage import SCRUB_FEATURE, DamagedFile, DamageReport, ScrubAction
 from cloudless.core.storage.volume_locations import VolumeDirectory, VolumeShare
-from cloudless.core.storage.volume_tasks import FEATURE, VolumeTaskState, VolumeTaskStatus
+from cloudless.core.storage.volume_tasks import CHECK_FEATURE, FEATURE, VolumeTaskState, VolumeTaskStatus
 from cloudless.core.syntax.labels import APP
 from cloudless.resources.app.git import AppGitState
 from cloudless.resources.app.model import AppRevision
@@ -44,6 +46,7 @@ from cloudless.testing.golden.workflow_formats import BATCH_COMMAND
 
 _DATA: Final = "99f92e21478066fcde99f7f3fce76b78"  # what entry 20 derives
 _FIRST_DEFAULT: Final = 63  # the entry that begins the first scheduled snapshot
+_GOOD: Final = 76  # the entry that begins the snapshot of the clone
 
 
 def commands() -> Iterator[tuple[str, c.Command]]:
@@ -150,6 +153,7 @@ def commands() -> Iterator[tuple[str, c.Command]]:
     partial = VolumeTaskStatus(f"restore-{clone.uid}-58", VolumeTaskState.DONE, damaged_files=1, damaged_paths=("a",))
     yield node, RecordVolumeTask("a", partial)
     yield from _failures_and_defaults()
+    yield from _scrubs(clone.uid)
 
 
 def _failures_and_defaults() -> Iterator[tuple[str, c.Command]]:
@@ -168,6 +172,30 @@ def _failures_and_defaults() -> Iterator[tuple[str, c.Command]]:
     yield "user/admin", LeaseVolumeRepository("shop", "2318dee9ae74c05a5e13bd5e2649110f", "a")
     start = StartVolumeTransfer("shop", ("data",), TransferKind.FAILOVER, from_node="a", snapshots=("second",))
     yield "user/admin", replace(start, emptied=("cache",))
+
+
+def _scrubs(uid: str) -> Iterator[tuple[str, c.Command]]:
+    """Of the volume `clone`."""
+    node, system = "node/a", "system/volumes"
+    features = tuple(m.Feature(each, True) for each in (FEATURE, CHECK_FEATURE, SCRUB_FEATURE))
+    device = m.DeviceInfo(capacity=s.ResourceAmounts(4000, 2**30), features=features, spec_schema=18)
+    yield node, c.ReportNode("a", m.NodeState.READY, "connected", replace(device, owner=m.OwnerTerms(accepting=True)))
+    yield "user/admin", PutVolumeSnapshot(s.Metadata("good", "shop"), VolumeSnapshotSpec("clone"))
+    yield system, BeginVolumeSnapshot("shop", "good")
+    yield node, RecordVolumeTask("a", VolumeTaskStatus(f"capture-{uid}-{_GOOD}", VolumeTaskState.DONE, root="r"))
+    yield "user/admin", BeginVolumeScrub("shop", "clone", ScrubAction.SCRUB, urgent=True)
+    report = DamageReport("1", (DamagedFile("/a", 4096),), count=1, missing=1)
+    scrubbed = VolumeTaskStatus(f"scrub-{uid}-{_GOOD + 2}", VolumeTaskState.RUNNING, "scrubbing", 1, 2)
+    yield node, RecordVolumeTask("a", scrubbed)
+    yield (
+        node,
+        RecordVolumeTask("a", replace(scrubbed, state=VolumeTaskState.DONE, size_bytes=2, files=1, damage=report)),
+    )
+    checked = VolumeTaskStatus(f"check-{uid}-{_GOOD + 2}-{_GOOD}", VolumeTaskState.DONE)
+    yield node, RecordVolumeTask("a", replace(checked, repaired=1, damaged_snapshots=(_GOOD,)))
+    yield "user/admin", BeginVolumeScrub("shop", "clone", ScrubAction.REPAIR, urgent=True, source="good")
+    yield system, FailVolumeScrub("shop", "clone", _GOOD + 6, "node a is Lost")
+    yield "user/admin", BeginVolumeScrub("shop", "clone", ScrubAction.ACCEPT, urgent=True)
 
 
 def _db(image: str) -> c.PutWorkload:

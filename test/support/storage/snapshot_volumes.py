@@ -73,10 +73,10 @@ class Snapshots:
             work = data.parent.parent
             restore(self.repository, top, work, snapshot=snapshot, progress=self.progress, partial=partial)
 
-    def check(self, snapshot: Reference, data: Path) -> None:
+    def check(self, snapshot: Reference, data: Path, **scope: Any) -> None:
         with self._opened(data) as top:
             rng = random.Random(0)
-            check(self.repository, top, data.parent.parent, snapshot=snapshot, rng=rng, progress=self.progress)
+            check(self.repository, top, data.parent.parent, snapshot=snapshot, rng=rng, progress=self.progress, **scope)
 
     @contextlib.contextmanager
     def _opened(self, data: Path) -> Iterator[int]:

@@ -16,7 +16,7 @@ from pathlib import Path
 import pytest
 
 from cloudless.agent.snapshots import capture, reflinks, staging
-from cloudless.agent.snapshots.restore import recall_damage
+from cloudless.agent.snapshots.damage import recall_damage
 from cloudless.agent.volumes import filesystems
 from cloudless.agent.volumes.store import VolumeStore
 from cloudless.backups.repository.progress import Progress
@@ -240,11 +240,11 @@ def test_clones_are_given_up_before_the_volume_is_full(xfs: Path, monkeypatch: p
     (xfs / "table").write_bytes(noise(6 * MIB))
     upload = capture._Capture._upload
 
-    def fill_then_upload(self: capture._Capture, segments: list[staging.Segment]) -> object:
+    def fill_then_upload(self: capture._Capture, segments: list[staging.Segment], recording: object) -> object:
         with (xfs / "filler").open("wb") as file:
             os.posix_fallocate(file.fileno(), 0, shutil.disk_usage(xfs).free - 16 * MIB)
         until(lambda: os.fstat(segments[0].source).st_size, lambda st_size: st_size == 0)
-        return upload(self, segments)
+        return upload(self, segments, recording)
 
     monkeypatch.setattr(capture._Capture, "_upload", fill_then_upload)
     with pytest.raises(FailedPrecondition, match="too little free space"):

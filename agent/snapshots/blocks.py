@@ -1,4 +1,4 @@
-"""Compares a file with its copy by the digests of their blocks.
+"""The digests of the blocks of a file, which compare it with its copy and with its earlier self.
 
 A block is that of the file systems, so that a copy has the same holes and fits wherever the original did. A digest is
 compared only with the earlier one of the same block, so 64 bits miss one change in 2^64. The seed is random, which
@@ -7,15 +7,13 @@ keeps a volume's users from choosing contents that collide.
 
 from __future__ import annotations
 
-import itertools
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Final
 
 from xxhash import xxh3_64_digest
 
-from cloudless.agent.snapshots import staging
+from cloudless.agent.snapshots import staging, tree
 from cloudless.agent.snapshots.staging import Segment
-from cloudless.agent.snapshots.sync.wire import Kind, Record
 from cloudless.agent.snapshots.tree import Range, data_ranges
 
 BLOCK_BYTES: Final = 4096
@@ -27,6 +25,19 @@ UNKNOWN: Final = b"\xff" * DIGEST_BYTES
 
 def whole_file(descriptor: int, size: int) -> list[Segment]:
     return [Segment(start, end, descriptor, start) for start, end in data_ranges(descriptor, size)]
+
+
+def without(segments: Sequence[Segment], removed: list[Range]) -> list[Segment]:
+    """`removed` must be sorted and free of overlaps."""
+    if not removed:
+        return list(segments)
+    left, index = [], 0
+    for start, end in tree.without([each[:2] for each in segments], removed):
+        while segments[index].end < end:
+            index += 1
+        whole = segments[index]
+        left.append(Segment(start, end, whole.source, whole.source_offset + start - whole.start))
+    return left
 
 
 def pieces(segments: Sequence[Segment]) -> Iterator[tuple[int, bytes]]:
@@ -53,27 +64,21 @@ def span(start: int, end: int) -> Range:
     return start // BLOCK_BYTES, -(-end // BLOCK_BYTES)
 
 
-def differences(file: int, offset: int, data: bytes | None, *, old: bytes, new: bytes) -> Iterator[Record]:
-    """The records that turn blocks with the digests `old` into `data`, or into a hole. Both begin at `offset`."""
-    pairs = zip(memoryview(old).cast("Q"), memoryview(new).cast("Q"), strict=True)
-    for first, end in _runs([index for index, (a, b) in enumerate(pairs) if a != b]):
-        start, stop = first * BLOCK_BYTES, end * BLOCK_BYTES
-        if data is None:
-            yield Record(Kind.HOLE, file, offset + start, (stop - start).to_bytes(4))
+def merged(ranges: list[Range]) -> list[Range]:
+    """Joins those that touch. They must be sorted."""
+    joined = ranges[:1]
+    for start, end in ranges[1:]:
+        if start <= joined[-1][1]:
+            joined[-1] = joined[-1][0], max(end, joined[-1][1])
         else:
-            yield Record(Kind.DATA, file, offset + start, memoryview(data)[start:stop])
+            joined.append((start, end))
+    return joined
 
 
-def length(record: Record) -> int:
-    """The bytes that a DATA or HOLE covers."""
-    return min(GROUP_BYTES, int.from_bytes(record.data[:4])) if record.kind == Kind.HOLE else len(record.data)
-
-
-def digests_of(record: Record, seed: int) -> bytes:
-    return HOLE * (length(record) // BLOCK_BYTES) if record.kind == Kind.HOLE else digests(record.data, seed)
-
-
-def _runs(numbers: Iterable[int]) -> Iterator[Range]:
-    for _, run in itertools.groupby(enumerate(numbers), lambda pair: pair[1] - pair[0]):
-        found = list(run)
-        yield found[0][1], found[-1][1] + 1
+def by_group(ranges: Iterable[Range]) -> Iterator[Range]:
+    for first, end in ranges:
+        start = first
+        while start < end:
+            stop = min(end, (start // GROUP_BYTES + 1) * GROUP_BYTES)
+            yield start, stop
+            start = stop

@@ -1,0 +1,70 @@
+"""The report on a copy's damaged files, in `UID/damage.json`. Workers write it, and the agent passes it on."""
+
+from __future__ import annotations
+
+import contextlib
+import dataclasses
+import fcntl
+import hashlib
+import json
+import os
+from collections.abc import Iterator, Sequence
+from pathlib import Path
+from typing import Final
+
+from cloudless.backups.repository.progress import Progress
+from cloudless.core.storage.volume_damage import FILES_MAX, INTACT, PATH_LENGTH_MAX, DamagedFile, DamageReport
+from cloudless.host.files import write_private
+
+DAMAGE_FILE: Final = "restore.damage"  # the files that the last restore could not read
+_FILE: Final = "damage.json"
+_LOCK: Final = "checksums.lock"
+_NONE: Final = DamageReport(INTACT)
+
+
+def report(files: Sequence[tuple[tuple[bytes, ...], int]], *, missing: int) -> DamageReport:
+    """`files`: the path of each, and its damaged bytes."""
+    if not files and not missing:
+        return _NONE
+    ordered = sorted(files)
+    listed = tuple(DamagedFile(shown(path), size_bytes) for path, size_bytes in ordered[:FILES_MAX])
+    return DamageReport(hashlib.sha256(repr((ordered, missing)).encode()).hexdigest()[:16], listed, len(files), missing)
+
+
+def shown(path: tuple[bytes, ...]) -> str:
+    text = "/" + b"/".join(path[1:]).decode(errors="backslashreplace")
+    return "".join(each if each.isprintable() else "?" for each in text)[-PATH_LENGTH_MAX:]
+
+
+def read(volume: Path) -> DamageReport:
+    """`volume`: the copy's directory on the node's own disk."""
+    with contextlib.suppress(OSError, ValueError, TypeError, KeyError):
+        fields = json.loads((volume / _FILE).read_bytes())
+        return DamageReport(**fields | {"files": tuple(DamagedFile(**each) for each in fields["files"])})
+    return _NONE
+
+
+def recall_damage(work: Path, progress: Progress) -> None:
+    """Reports the damage of the last restore again, as after a restart of the agent. Raises OSError."""
+    with contextlib.suppress(FileNotFoundError):
+        progress.damaged_files, progress.damaged_paths = json.loads((work / DAMAGE_FILE).read_bytes())
+
+
+def write(volume: Path, found: DamageReport) -> None:
+    """On a full disk, the earlier report stays."""
+    with contextlib.suppress(OSError):
+        if found == _NONE:
+            (volume / _FILE).unlink(missing_ok=True)
+        elif found != read(volume):
+            write_private(volume / _FILE, json.dumps(dataclasses.asdict(found)).encode())
+
+
+@contextlib.contextmanager
+def locked(volume: Path) -> Iterator[None]:
+    """Keeps two workers from replacing a newer report with an older one."""
+    with contextlib.ExitStack() as stack:
+        with contextlib.suppress(OSError):
+            descriptor = os.open(volume / _LOCK, os.O_RDONLY | os.O_CREAT, 0o600)
+            stack.callback(os.close, descriptor)
+            fcntl.flock(descriptor, fcntl.LOCK_EX)
+        yield

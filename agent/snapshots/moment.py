@@ -1,0 +1,71 @@
+"""Takes one moment of a volume that is in use: its entries, and the data that a snapshot or a copy still lacks.
+
+The pause covers only what has changed since just before it. Listing, hashing and sending happen outside it.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import os
+from collections.abc import Callable, Iterator
+from dataclasses import dataclass
+from pathlib import Path
+from typing import NamedTuple
+
+from cloudless.agent.snapshots import notes, reflinks, staging
+from cloudless.agent.snapshots.file_cache import file_clock_ns
+from cloudless.agent.snapshots.freezer import Freezer, turn
+from cloudless.agent.snapshots.inspection import Inspector, unreadable
+from cloudless.agent.snapshots.listing import Listing
+from cloudless.agent.snapshots.staging import Segment
+from cloudless.backups.repository.manifest import Parents
+
+
+class Staged(NamedTuple):
+    path: Parents
+    status: os.stat_result
+    segments: list[Segment]  # all its data, except blocks that are unreadable
+
+
+@dataclass(frozen=True, slots=True)
+class Moment:
+    barrier_ns: int
+    files: list[Staged]
+    notes: dict[str, bytes]
+    clones: reflinks.Clones
+
+
+@contextlib.contextmanager
+def taken(
+    listing: Listing, freezer: Freezer, inspector: Inspector, volume: Path, lacks: Callable[[os.stat_result], bool]
+) -> Iterator[Moment]:
+    """Afterwards, `listing` is of that moment; do not refresh it. `volume`: its directory on the node's own disk.
+    `lacks`: whether a file's data must be set aside. Blocks. Raises CloudlessError, OSError."""
+    tree, busy = listing.tree, listing.files(lacks)
+    for path, status in busy.items():
+        inspector.examine(path, status)
+    with contextlib.closing(reflinks.Clones(tree.top)) as clones, contextlib.closing(staging.Stage(volume)) as stage:
+        freezer.sync()
+        listing.prepare_pause()
+        clones.add_largest(tree, [(path[:-1], path[-1], status) for path, status in busy.items()])
+        with turn(tree.top, volume):
+            touched = set(listing.refresh())
+            listing.read_xattrs(touched)
+            with freezer.frozen() as check:
+                barrier_ns, staged = file_clock_ns(), []
+                touched.update(listing.settle(check), busy)
+                for path, status in listing.files(lacks, among=touched).items():
+                    with tree.opened(path[:-1], path[-1]) as file:
+                        skipped = unreadable(inspector.checksums.findings.get(status.st_ino))
+                        clone = clones.get(status.st_ino)
+                        segments = stage.add(file, status.st_size, clone=clone, skipped=skipped, check=check)
+                    staged.append(Staged(path, status, segments))
+                own_files = notes.read(tree)
+        yield Moment(barrier_ns, staged, own_files, clones)
+
+
+def barrier(freezer: Freezer, top: int, volume: Path) -> int:
+    """A time after which every write sets a later ctime; see `file_cache`."""
+    freezer.sync()
+    with turn(top, volume), freezer.frozen():
+        return file_clock_ns()

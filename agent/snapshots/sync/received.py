@@ -1,0 +1,96 @@
+"""Keeps the checksums of a copy that rounds fill. They are those of the bytes that arrived, not of what its disk
+returns, so reading the copy back verifies it without the source.
+
+They hold for the round whose token they name. For any other, the target asks to be described, and records them anew.
+Every function blocks and raises OSError.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import secrets
+import stat
+from collections.abc import Iterable, Iterator
+from typing import Final
+
+from cloudless.agent.snapshots.blocks import BLOCK_BYTES, DIGEST_BYTES, GROUP_BYTES
+from cloudless.agent.snapshots.checksums import GROUP_DIGESTS_BYTES, Checksums
+from cloudless.agent.snapshots.sync.plan import Plan
+from cloudless.agent.snapshots.sync.records import digests_of
+from cloudless.agent.snapshots.sync.wire import Kind, Record
+from cloudless.agent.snapshots.tree import Tree
+from cloudless.backups.repository.manifest import Entry
+
+_CACHED_MAX: Final = 8192  # groups
+
+
+def clear(checksums: Checksums) -> None:
+    checksums.vouch("")
+    for statement in ("DELETE FROM files", "DELETE FROM digests", "DELETE FROM unread"):
+        checksums.write(statement)
+    checksums.set_note("verified", 0)
+
+
+def mended(checksums: Checksums) -> None:
+    """Call when a round has brought the whole copy up to date."""
+    for inode in list(checksums.findings):
+        checksums.set_finding(inode, None)
+    if checksums.note("missing"):
+        checksums.set_note("missing", 0)
+        checksums.publish()
+
+
+class Update:
+    """Follows one plan while it is applied. Like that, it can be repeated."""
+
+    def __init__(self, checksums: Checksums, tree: Tree, plan: Plan) -> None:
+        """Call once the plan's files exist."""
+        self._checksums, self._tree = checksums, tree
+        self._files: dict[int, tuple[Entry, int, int]] = {}  # by the source's inode: with the copy's, and its version
+        self._groups: dict[tuple[int, int], bytearray] = {}  # by the source's inode, and the group's number
+        for entry in plan.entries:
+            if stat.S_ISREG(entry.mode) and entry.link is None:
+                file, inode = plan.files[entry.path], tree.status(entry.parents, entry.name).st_ino
+                known = checksums.recorded(inode) if entry.path not in plan.created or file in plan.moved else None
+                self._files[file] = entry, inode, known.version if known else secrets.randbits(62)
+                if known is not None and known.size != entry.size:
+                    self._truncate(file, known.version, entry.size)
+
+    def follow(self, records: Iterable[Record]) -> Iterator[Record]:
+        for record in records:
+            if record.file in self._files and record.offset < (size := self._files[record.file][0].size):
+                data = record.data if record.kind == Kind.HOLE else record.data[: size - record.offset]
+                found = digests_of(record._replace(data=data), self._checksums.seed)
+                part, block = divmod(record.offset // BLOCK_BYTES, GROUP_BYTES // BLOCK_BYTES)
+                group, start = self._group(record.file, part), block * DIGEST_BYTES
+                group += bytes(max(0, start - len(group)))
+                group[start : start + len(found)] = found[: GROUP_DIGESTS_BYTES - start]
+            yield record
+
+    def finish(self) -> None:
+        """Call when the files have their final times. May be called again."""
+        self._store()
+        for entry, _, version in self._files.values():
+            with contextlib.suppress(FileNotFoundError):
+                self._checksums.put(self._tree.status(entry.parents, entry.name), version)
+        self._checksums.flush()
+
+    def _truncate(self, file: int, version: int, size: int) -> None:
+        part, count = divmod(-(-size // BLOCK_BYTES), GROUP_BYTES // BLOCK_BYTES)
+        self._checksums.write("DELETE FROM digests WHERE version = ? AND part > ?", version, part)
+        del self._group(file, part)[count * DIGEST_BYTES :]
+
+    def _group(self, file: int, part: int) -> bytearray:
+        if (file, part) not in self._groups:
+            if len(self._groups) >= _CACHED_MAX:
+                self._store()
+            self._groups[file, part] = bytearray(self._checksums.group(self._files[file][2], part) or b"")
+        return self._groups[file, part]
+
+    def _store(self) -> None:
+        for (file, part), group in self._groups.items():
+            _, inode, version = self._files[file]
+            self._checksums.put_group(version, part, bytes(group))
+            self._checksums.write("REPLACE INTO unread VALUES (?, ?)", inode, part)
+        self._groups.clear()
+        self._checksums.flush()

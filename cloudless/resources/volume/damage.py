@@ -1,0 +1,18 @@
+"""Describes the damaged files of a copy. Every command may load it, so it needs no model."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from cloudless.wording import counted
+
+
+def described(report: Any) -> str:
+    """Such as "/a.jpg and 2 other files are damaged". Takes a DamageReport or its message."""
+    parts = []
+    if report.files:
+        others = f" and {counted(report.count - 1, 'other file')} are" if report.count > 1 else " is"
+        parts.append(f"{report.files[0].path}{others} damaged")
+    if report.missing:
+        parts.append(f"{counted(report.missing, 'file')} {'is' if report.missing == 1 else 'are'} missing or altered")
+    return ", and ".join(parts)

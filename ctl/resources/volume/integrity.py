@@ -1,0 +1,52 @@
+"""The results of scrubs and checks, for `describe volume` and `volume scrub`."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Any
+
+from cloudless.ctl.output.times import age
+from cloudless.ctl.resources.cells import rough_bytes
+from cloudless.ctl.resources.describe import block, pair
+from cloudless.ctl.resources.volumesnapshot.resource import progress
+from cloudless.resources.volume.damage import described
+from cloudless.wording import counted
+
+
+def scrub_result(status: Any) -> str:
+    scrub = status.scrub
+    if scrub.failure:
+        return f"failed: {scrub.failure}"
+    found = described(status.damage.report)
+    mended = f"{scrub.damaged_files} damaged or missing, and mended since" if scrub.damaged_files else "no damage"
+    return f"read {rough_bytes(scrub.size_bytes)} in {counted(scrub.files, 'file')}; {found or mended}"
+
+
+def check_result(check: Any) -> str:
+    if check.failure:
+        return str(check.failure)
+    text = f"restored {rough_bytes(check.size_bytes)}, and compared {counted(check.files, 'unchanged file')}"
+    text += f"; mended {counted(check.repaired, 'damaged chunk')}" if check.repaired else ""
+    return text + (f"; damaged: {', '.join(check.damaged_snapshots)}" if check.damaged_snapshots else "")
+
+
+def damaged_files(status: Any) -> list[str]:
+    report = status.damage.report
+    more = [f"and {report.count - len(report.files)} more"] if report.count > len(report.files) else []
+    return [*(f"{each.path} ({rough_bytes(each.size_bytes)})" for each in report.files), *more]
+
+
+def describe_integrity(volume: Any, now_ms: int) -> Iterator[str]:
+    status, scrub, damage = volume.status, volume.status.scrub, volume.status.damage
+    if scrub.id and not scrub.finished_at_ms:
+        yield pair("Scrub", f"running for {age(scrub.started_at_ms, now_ms)} {progress(scrub.progress)}".strip())
+    elif scrub.failure or scrub.scrubbed_at_ms:
+        ended_ms = scrub.finished_at_ms if scrub.failure else scrub.scrubbed_at_ms
+        yield pair("Scrub", f"{scrub_result(status)} ({age(ended_ms, now_ms)} ago)")
+    if damage.report.id:
+        yield pair("Damage", f"{described(damage.report)} (found {age(damage.found_at_ms, now_ms)} ago)")
+        if not status.copy_of:
+            yield pair("", f"to mend it: cloudlessctl volume repair {volume.metadata.name}")
+            yield pair("", f"kept until then: {', '.join((*damage.standbys, *damage.snapshots[-3:])) or 'no copy'}")
+        if damage.report.count > 1:
+            yield from block("Damaged files", damaged_files(status))

@@ -1,0 +1,170 @@
+"""The work of a pause and of a round follows the change, and not the size of the volume."""
+
+from __future__ import annotations
+
+import contextlib
+import mmap
+import os
+import random
+import time
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from cloudless.agent.snapshots import listing, staging
+from cloudless.agent.snapshots.freezer import Freezer
+from cloudless.agent.snapshots.listing import Listing
+from cloudless.agent.snapshots.sync import extents
+from cloudless.agent.snapshots.tree import Tree
+from cloudless.agent.volumes import held_clones
+from cloudless.agent.volumes.store import VolumeStore
+from cloudless.host.files import opened
+from cloudless.testing.soak import repetitions
+from cloudless.testing.storage.disk_faults import rot
+from cloudless.testing.storage.snapshot_volumes import MIB, Snapshots, described, new_volume, volume_store
+from cloudless.testing.storage.volume_contents import change_something, noise, overwrite
+from cloudless.testing.storage.volume_rounds import Pair
+from cloudless.testing.waiting import until
+
+
+@pytest.fixture
+def store(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[VolumeStore]:
+    monkeypatch.setattr(listing, "UNWATCHED_MAX", -1)
+    with volume_store(tmp_path) as made:
+        yield made
+
+
+def stamps(found: Listing) -> dict:
+    return {
+        path: (each.st_ino, each.st_mode, each.st_nlink, each.st_size, each.st_ctime_ns, found.targets.get(path))
+        for path, each in found.ordered()
+    }
+
+
+@pytest.mark.parametrize("seed", range(max(2, repetitions(40))))
+def test_a_listing_that_follows_the_events_equals_a_new_one(store: VolumeStore, seed: int, tmp_path: Path) -> None:
+    rng, data = random.Random(seed), new_volume(store, "source", (32, 512)[seed % 2] * MIB)
+    (outside := tmp_path / "outside").mkdir()
+    with opened(data.parent, os.O_DIRECTORY) as top, contextlib.closing(Tree(top)) as tree:
+        followed, walked = Listing(tree), Listing(tree, watch=False)
+        with contextlib.closing(followed):
+            followed.refresh()
+            for _ in range(40):
+                for _ in range(rng.randrange(8)):
+                    change_something(data, rng, outside)
+                assert followed.refresh() is not followed.statuses
+                walked.refresh()
+                assert stamps(followed) == stamps(walked)
+
+
+@pytest.mark.parametrize("through", ["round", "snapshot"])
+def test_a_pause_looks_only_at_what_changed_just_before_it(
+    store: VolumeStore, through: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    pair, snapshots, looked = Pair(store, 32 * MIB, 32 * MIB), Snapshots(), []
+    for number in range(200):
+        (pair.source / f"file-{number}").write_text("old")
+    time.sleep(0.02)
+    pair.round()
+    first = snapshots.take(pair.source)
+    (pair.source / "file-0").write_text("changed")
+    freeze, status = Freezer.frozen, Tree.status
+
+    @contextlib.contextmanager
+    def write_then_freeze(self: Freezer) -> Iterator[object]:
+        mapped[0] = ord("m")  # the kernel reports no event for this
+        (pair.source / "file-2").rename(pair.source / "renamed")
+        os.setxattr(pair.source / "file-3", "user.tag", b"1")
+        with freeze(self) as check, monkeypatch.context() as patch:
+            patch.setattr(Tree, "status", lambda self, *path: (looked.append(path[-1]), status(self, *path))[1])
+            yield check
+        expected.update(described(pair.source))
+        os.setxattr(pair.source / "file-3", "user.tag", b"too late")
+
+    expected: dict = {}
+    with (pair.source / "file-1").open("r+b") as file, mmap.mmap(file.fileno(), 0) as mapped:
+        monkeypatch.setattr(Freezer, "frozen", write_then_freeze)
+        pair.round() if through == "round" else snapshots.restore(snapshots.take(pair.source, first), pair.target)
+    assert described(pair.target) == expected
+    assert 3 < len(looked) < 20
+
+
+def test_the_snapshot_of_an_unchanged_volume_needs_no_pause_and_no_new_list(store: VolumeStore) -> None:
+    data, snapshots = new_volume(store, "source", 32 * MIB), Snapshots()
+    (data / "file").write_text("contents")
+    time.sleep(0.02)
+    taken = [snapshots.take(data)]
+    for _ in range(2):
+        taken.append(snapshots.take(data, taken[-1]))
+        assert (snapshots.progress.pause_ms, snapshots.progress.files, snapshots.progress.size_bytes) == (0, 1, 8)
+    (pack,) = snapshots.objects.sizes("packs/")
+
+    del snapshots.objects.stored[pack]
+    snapshots.restore(snapshots.take(data, taken[-1]), target := new_volume(store, "target", 32 * MIB))
+    assert described(target) == described(data)
+
+
+@pytest.fixture
+def table(store: VolumeStore, monkeypatch: pytest.MonkeyPatch) -> Pair:
+    """A volume whose large file has had one small change."""
+    monkeypatch.setattr(extents, "FILE_BYTES_MIN", 4 * MIB)
+    pair = Pair(store, 512 * MIB)
+    (pair.source / "table").write_bytes(noise(8 * MIB + 100))
+    pair.round()
+    overwrite(pair.source / "table", 0, b"first")
+    pair.round()
+    return pair
+
+
+def test_a_round_reads_only_the_changed_extents_of_a_large_file(table: Pair, monkeypatch: pytest.MonkeyPatch) -> None:
+    rng, path, read, pread = random.Random(0), table.source / "table", [], os.pread
+    monkeypatch.setattr(os, "pread", lambda file, length, at: (read.append(length), pread(file, length, at))[1])
+    for step in range(6):
+        overwrite(path, rng.randrange(8 * MIB), b"a row")
+        os.truncate(path, path.stat().st_size + rng.randrange(-9000, 9000))
+        read.clear()
+        time.sleep(0.02)
+        table.round()
+        assert 0 < sum(read) < MIB
+        table.assert_equal()
+        if step == 3:
+            table.round()  # an unchanged volume keeps its clones
+
+
+def test_damage_in_a_file_that_is_being_written_stays_out_of_the_standby(table: Pair) -> None:
+    good = (table.source / "table").read_bytes()
+    rot(table.source / "table", 5 * MIB)
+    overwrite(table.source / "table", 0, b"first")
+    table.round()
+    assert (table.target / "table").read_bytes() == good
+
+
+def test_held_clones_go_before_the_volume_is_full_and_with_its_mount(table: Pair) -> None:
+    mount = table.source.parent
+    assert mount in held_clones._held
+    with (table.source / "filler").open("wb") as file:
+        usage = os.statvfs(mount)
+        os.posix_fallocate(file.fileno(), 0, usage.f_bavail * usage.f_frsize - 16 * MIB)
+    until(lambda: mount not in held_clones._held)
+
+    (table.source / "filler").unlink()
+    with opened(mount, os.O_DIRECTORY) as top:
+        until(lambda: held_clones.has_space(top, factor=2))
+    overwrite(table.source / "table", 0, b"again")
+    table.round()
+    table.assert_equal()
+    assert mount in held_clones._held
+    table.store.remove("source")
+    assert mount not in held_clones._held
+
+
+def test_a_node_with_a_full_disk_stages_in_memory(store: VolumeStore, monkeypatch: pytest.MonkeyPatch) -> None:
+    pair, statvfs = Pair(store, 32 * MIB, 32 * MIB), os.statvfs
+    pair.round()
+    (pair.source / "rows").write_text("unsent")
+    monkeypatch.setattr(
+        staging.os, "statvfs", lambda path: os.statvfs_result((*statvfs(path)[:3], 0, 0, 0, 0, 0, 0, 0))
+    )
+    pair.round()
+    pair.assert_equal()
