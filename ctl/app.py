@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
+import contextlib
 import os
 import sys
 import uuid
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from functools import cached_property
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, TextIO
@@ -169,6 +170,16 @@ class App:
     def explicit_namespace(self) -> str:
         """The value of the namespace flag, or "". Only the flag can conflict with a manifest's namespace."""
         return str(self.settings.flags.get("namespace") or "")
+
+    @contextlib.contextmanager
+    def in_namespace(self, namespace: str) -> Iterator[None]:
+        """As if the flag named it."""
+        before = self.settings.flags
+        self.settings.flags = before | {"namespace": namespace}
+        try:
+            yield
+        finally:
+            self.settings.flags = before
 
     @cached_property
     def client(self) -> Client:

@@ -27,6 +27,7 @@ from cloudless.backups.repository.repository import Reference, Repository
 from cloudless.backups.repository.retries import RetryingObjects
 from cloudless.core.storage.volume_damage import ScrubAction
 from cloudless.core.storage.volume_tasks import CheckScope
+from cloudless.s3 import probe
 from cloudless.s3.endpoint import S3Location
 from cloudless.s3.versions import open_directory
 
@@ -39,12 +40,14 @@ def run(job: dict[str, Any], progress: Progress) -> None:
         _scrub(job, None, progress)
         return
     reading = bool(job["task"]["restore"] or job["task"]["check"] or job["task"]["scrub"])
-    objects = RetryingObjects(open_directory(S3Location(**job["location"])), progress, reading=reading)
+    directory = open_directory(S3Location(**job["location"]))
+    objects = RetryingObjects(directory, progress, reading=reading)
     repository, task = Repository(objects, bytes.fromhex(job["key"])), job["task"]
     if (pruning := task["prune"]) is not None:
         progress.begin("pruning")
         keep = [Reference(**snapshot) for snapshot in pruning["keep"]]
         progress.size_bytes = prune(repository, horizon=pruning["horizon"], keep=keep)
+        progress.message = probe.missing_rule_above(directory)
         return
     if task["scrub"] is not None:
         _scrub(job, repository, progress)

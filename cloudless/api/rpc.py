@@ -39,6 +39,7 @@ if TYPE_CHECKING:
     from cloudless.api.v1 import networkpolicy_pb2
     from cloudless.api.v1 import notification_pb2
     from cloudless.api.v1 import object_pb2
+    from cloudless.api.v1 import offsite_pb2
     from cloudless.api.v1 import policy_pb2
     from cloudless.api.v1 import problem_pb2
     from cloudless.api.v1 import protection_pb2
@@ -125,6 +126,7 @@ DeleteIngress: Unary[ingress_pb2.DeleteIngressRequest, ingress_pb2.DeleteIngress
 DeleteNetworkPolicy: Unary[networkpolicy_pb2.DeleteNetworkPolicyRequest, networkpolicy_pb2.DeleteNetworkPolicyResponse] = Unary("networkpolicy_pb2", "NetworkPolicy", "DeleteNetworkPolicy", write=True)
 DeleteNotificationChannel: Unary[notification_pb2.DeleteNotificationChannelRequest, notification_pb2.DeleteNotificationChannelResponse] = Unary("notification_pb2", "NotificationChannel", "DeleteNotificationChannel", write=True)
 DeleteObjects: Unary[object_pb2.DeleteObjectsRequest, object_pb2.DeleteObjectsResponse] = Unary("object_pb2", "Object", "DeleteObjects", write=True)
+DeleteOffsiteTarget: Unary[offsite_pb2.DeleteOffsiteTargetRequest, offsite_pb2.DeleteOffsiteTargetResponse] = Unary("offsite_pb2", "Offsite", "DeleteOffsiteTarget", write=True)
 DeletePolicy: Unary[policy_pb2.DeletePolicyRequest, policy_pb2.DeletePolicyResponse] = Unary("policy_pb2", "Policy", "DeletePolicy", write=True)
 DeletePool: Unary[trigger_pb2.DeletePoolRequest, trigger_pb2.DeletePoolResponse] = Unary("trigger_pb2", "Trigger", "DeletePool", write=True)
 DeleteQuota: Unary[quota_pb2.DeleteQuotaRequest, quota_pb2.DeleteQuotaResponse] = Unary("quota_pb2", "Quota", "DeleteQuota", write=True)
@@ -186,6 +188,7 @@ GetNetworkPolicy: Unary[networkpolicy_pb2.GetNetworkPolicyRequest, networkpolicy
 GetNode: Unary[control_pb2.GetNodeRequest, control_pb2.GetNodeResponse] = Unary("control_pb2", "Node", "GetNode")
 GetNodeUsageHistory: Unary[usage_pb2.GetNodeUsageHistoryRequest, usage_pb2.GetNodeUsageHistoryResponse] = Unary("usage_pb2", "Usage", "GetNodeUsageHistory")
 GetObject: Unary[object_pb2.GetObjectRequest, object_pb2.GetObjectResponse] = Unary("object_pb2", "Object", "GetObject")
+GetOffsiteStatus: Unary[offsite_pb2.GetOffsiteStatusRequest, offsite_pb2.GetOffsiteStatusResponse] = Unary("offsite_pb2", "Offsite", "GetOffsiteStatus")
 GetPath: Unary[control_pb2.GetPathRequest, control_pb2.GetPathResponse] = Unary("control_pb2", "Node", "GetPath")
 GetPolicy: Unary[policy_pb2.GetPolicyRequest, policy_pb2.GetPolicyResponse] = Unary("policy_pb2", "Policy", "GetPolicy")
 GetProtection: Unary[protection_pb2.GetProtectionRequest, protection_pb2.GetProtectionResponse] = Unary("protection_pb2", "Protection", "GetProtection")
@@ -314,6 +317,7 @@ PutIngress: Unary[ingress_pb2.PutIngressRequest, ingress_pb2.PutIngressResponse]
 PutNetworkPolicy: Unary[networkpolicy_pb2.PutNetworkPolicyRequest, networkpolicy_pb2.PutNetworkPolicyResponse] = Unary("networkpolicy_pb2", "NetworkPolicy", "PutNetworkPolicy", write=True)
 PutNotificationChannel: Unary[notification_pb2.PutNotificationChannelRequest, notification_pb2.PutNotificationChannelResponse] = Unary("notification_pb2", "NotificationChannel", "PutNotificationChannel", write=True)
 PutObject: Unary[object_pb2.PutObjectRequest, object_pb2.PutObjectResponse] = Unary("object_pb2", "Object", "PutObject", write=True)
+PutOffsiteTarget: Unary[offsite_pb2.PutOffsiteTargetRequest, offsite_pb2.PutOffsiteTargetResponse] = Unary("offsite_pb2", "Offsite", "PutOffsiteTarget", write=True)
 PutPart: Unary[object_pb2.PutPartRequest, object_pb2.PutPartResponse] = Unary("object_pb2", "Object", "PutPart", write=True)
 PutPolicy: Unary[policy_pb2.PutPolicyRequest, policy_pb2.PutPolicyResponse] = Unary("policy_pb2", "Policy", "PutPolicy", write=True)
 PutPool: Unary[trigger_pb2.PutPoolRequest, trigger_pb2.PutPoolResponse] = Unary("trigger_pb2", "Trigger", "PutPool", write=True)

@@ -72,6 +72,8 @@ def conflicts(change: Change, *, deleting: bool = False) -> Iterator[Finding]:
     for new in sorted(change.puts(*KINDS), key=lambda each: KINDS.index(each.kind)):
         if (old := change.before.get(new.key)) is None or (conflict := check.conflict(old, new)) is None:
             continue
+        if old.kind == "Volume" and old.spec.source is not None and not (deleting or is_owned(old.metadata)):
+            continue  # it was restored or cloned under this name, for the app that uses the name next
         owner, remedy = conflict
         is_beside = not new.project and old.project in check.projects  # a native manifest in the project's directory
         if intent.take_over or intent.is_edit or (is_beside and intent.app is None):
@@ -80,6 +82,8 @@ def conflicts(change: Change, *, deleting: bool = False) -> Iterator[Finding]:
             on_purpose = "delete it by name" if deleting else "add --take-over"
             message = f"{old} in namespace {old.metadata.namespace} {owner}"
             remedy = f"{remedy}; if you mean that {old.kind.lower()}, {on_purpose}"
+            if old.kind == "Volume" and not deleting and not is_owned(old.metadata):
+                remedy = "to use its data, add --take-over; under another name or namespace, yours starts empty"
             yield old.finding(Reason.OWNED_BY_ANOTHER, message, remedy, Level.REFUSAL)
     yield from check.moved.values()
 

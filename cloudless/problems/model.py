@@ -81,6 +81,7 @@ class Facts:
     channels: Any = None  # ListNotificationChannelsResponse
     alerts: Any = None  # GetAlertStatusResponse
     access: Any = None  # ListAccessDevicesResponse
+    offsite: Any = None  # GetOffsiteStatusResponse
     protection: Any = None  # GetProtectionResponse
     unmanaged: Any = None  # ListUnmanagedDataResponse
     thorough: bool = False  # a user asked for a diagnosis, so new data without a copy counts too
@@ -129,5 +130,6 @@ SOURCES: Final = (
     Source("access", "AccessDevice", "ListAccessDevices"),
     Source("protection", "Protection", "GetProtection"),
     Source("unmanaged", "Protection", "ListUnmanagedData", only="ask_nodes", namespaced=True),
+    Source("offsite", "Offsite", "GetOffsiteStatus", only="omit_coverage"),
     Source("storage", "Repair", "GetStorageStatus"),
 )

@@ -97,8 +97,9 @@ class S3Directory:
         if not location.access_key_id or not location.secret_access_key:
             raise InvalidArgument("the S3 access key ID or secret access key is empty", reason="NoCredentials")
         self._bucket = location.bucket
-        self._prefix = f"{location.prefix.strip('/')}/".lstrip("/")
-        self.url = f"{location.endpoint.rstrip('/')}/{self._bucket}/{self._prefix}"
+        self.prefix = f"{location.prefix.strip('/')}/".lstrip("/")
+        self.url = f"{location.endpoint.rstrip('/')}/{self._bucket}/{self.prefix}"
+        self.keeps_versions = False  # a deletion has only added a delete marker
         self._resources = contextlib.ExitStack()
         local = urlsplit(location.endpoint).hostname in ("127.0.0.1", "::1", "localhost")
         config = Config(
@@ -174,7 +175,18 @@ class S3Directory:
     def delete(self, name: str) -> None:
         """Idempotent."""
         with contextlib.suppress(NotFound), self._translated("delete", name):
-            self._client.delete_object(**self._key(name))
+            if self._client.delete_object(**self._key(name)).get("DeleteMarker"):
+                self.keeps_versions = True
+
+    def lifecycle_rules(self) -> list[dict[str, Any]]:
+        """Of the bucket. Needs GetBucketLifecycleConfiguration."""
+        try:
+            with self._translated("read the lifecycle rules of"):
+                return list(self._client.get_bucket_lifecycle_configuration(Bucket=self._bucket).get("Rules", ()))
+        except FailedPrecondition as error:
+            if error.reason != "NoSuchLifecycleConfiguration":
+                raise
+            return []
 
     def sizes(self, prefix: str = "") -> dict[str, int]:
         """Of the objects whose names start with `prefix`, by name."""
@@ -193,15 +205,15 @@ class S3Directory:
         """The directories directly below `prefix`, which is empty or ends with a slash, as they do."""
         with self._translated("list"):
             found = (one for page in self._pages(prefix, Delimiter="/") for one in page.get("CommonPrefixes", ()))
-            return sorted({one["Prefix"].removeprefix(self._prefix) for one in found})
+            return sorted({one["Prefix"].removeprefix(self.prefix) for one in found})
 
     def _listed(self, prefix: str) -> Iterator[tuple[str, dict[str, Any]]]:
         for page in self._pages(prefix):
-            yield from ((one["Key"].removeprefix(self._prefix), one) for one in page.get(self._LISTING[1], ()))
+            yield from ((one["Key"].removeprefix(self.prefix), one) for one in page.get(self._LISTING[1], ()))
 
     def _pages(self, prefix: str, **options: str) -> Iterator[dict[str, Any]]:
         paginator, count = self._client.get_paginator(self._LISTING[0]), 0
-        for page in paginator.paginate(Bucket=self._bucket, Prefix=self._prefix + prefix, **options):
+        for page in paginator.paginate(Bucket=self._bucket, Prefix=self.prefix + prefix, **options):
             count += max(1, len(page.get(self._LISTING[1], ())) + len(page.get("CommonPrefixes", ())))
             if count > _LISTED_MAX:
                 raise FailedPrecondition(f"{self.url} has more than {_LISTED_MAX} objects", reason="TooManyObjects")
@@ -234,7 +246,7 @@ class S3Directory:
         return awsrequest.AWSResponse(response.url, response.status_code, response.headers, raw)
 
     def _key(self, name: str) -> dict[str, str]:
-        return {"Bucket": self._bucket, "Key": self._prefix + name}
+        return {"Bucket": self._bucket, "Key": self.prefix + name}
 
     def _ca_file(self, ca_pem: str) -> str | None:
         if not ca_pem:

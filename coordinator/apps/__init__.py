@@ -2,10 +2,12 @@
 
 definitions  the App kind, and the RPCs that apply, update, roll back and delete an app in one log entry
 git          apps that follow a repository: their follower, their builds and their webhook
+offsite      the fabric's off-site target, which gets a copy of each app
 updates      the steps of every change: pulls, snapshots, a verdict, and a rollback
 core         pure: which resources an app owns, what a change removes, the history and the status
 
-Clients render an app's source into native resources. The coordinator reads no source, and calls no address.
+Clients render an app's source into native resources. The coordinator reads no source, and calls no address
+but that of the off-site target, which an administrator sets.
 """
 
 from __future__ import annotations
@@ -23,6 +25,7 @@ if TYPE_CHECKING:
 def _loops(backend: Backend) -> list[Loop]:
     from cloudless.coordinator.apps.git.controller import GitController
     from cloudless.coordinator.apps.git.returning import return_from
+    from cloudless.coordinator.apps.offsite.saving import AppSaving
     from cloudless.coordinator.apps.updates.controller import UpdateLoop
     from cloudless.coordinator.apps.updates.images import NodeImages
     from cloudless.coordinator.apps.updates.preparation_loop import PreparationLoop
@@ -32,6 +35,7 @@ def _loops(backend: Backend) -> list[Loop]:
     store, rng = backend.store, random.Random()  # noqa: S311
     return [
         GitController(store),
+        AppSaving(backend),
         UpdateLoop(store, NodeImages(backend), rng=rng),
         TrialLoop(store, partial(return_from, backend), rng=rng),
         PreparationLoop(store, partial(ask_nodes, backend), rng=rng),
@@ -39,8 +43,8 @@ def _loops(backend: Backend) -> list[Loop]:
 
 
 SUBSYSTEM: Final = Subsystem(
-    state=("definitions", "git", "updates"),
-    api=("definitions", "git"),
+    state=("definitions", "git", "offsite", "updates"),
+    api=("definitions", "git", "offsite"),
     routes=("git",),
     loops=_loops,
 )

@@ -68,19 +68,19 @@ EXPECTED = {
     "admin": "PutPolicy DeletePolicy ListAuditRecords GetSecretAuditLog",
     "viewer*": """
         GetNode ListNodes WatchNodes GetPath Ping DiagnoseNetwork Simulate ListImages GetStorageStatus ListReleases
-        GetNodeUsageHistory GetUpgrade ListNotificationChannels GetAlertStatus
+        GetOffsiteStatus GetNodeUsageHistory GetUpgrade ListNotificationChannels GetAlertStatus
     """,
     "operator*": "ImportImage PullImage PruneImages StartScrub StartCollection CreateSilence DeleteSilence",
     "admin*": """
         ListTokens RevokeToken UpdateNode RemoveNode ListUsers RevokeUser RemoveCoordinator PromoteCoordinator
         TransferLeadership RotateMasterKey GetMasterKeyInfo MigrateMasterKey GetAuthorityStatus ExportAuditLog
         PutHostGrant DeleteHostGrant PutQuota DeleteQuota ResumeCollection SetLogArchive
-        UploadRelease DownloadRelease PlanUpgrade StartUpgrade CancelUpgrade CreateToken
+        DeleteOffsiteTarget UploadRelease DownloadRelease PlanUpgrade StartUpgrade CancelUpgrade CreateToken
         PutNotificationChannel DeleteNotificationChannel TestNotificationChannel PutDefaultProtection
     """,
     "admin* certificate": """
         PutUser AddCoordinator Backup RotateAuthority FinishAuthorityRotation AbortAuthorityRotation
-        ResetAuditLog PutRecoveryKey
+        ResetAuditLog PutRecoveryKey PutOffsiteTarget
     """,
     "user": """
         WhoAmI CanI GetLogArchive ListApiTokens RevokeApiToken EndConsoleSessions GetStatus ServerReflectionInfo

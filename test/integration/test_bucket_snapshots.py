@@ -46,6 +46,7 @@ def create_secret(ctl, directory):
     ctl("secret", "create", "generic", "offsite", *(f"--from-file={name}={directory / name}" for name in SECRET))
 
 
+@pytest.mark.soak
 def test_a_bucket_comes_back_on_a_new_fabric(tmp_path, monkeypatch):
     with external_s3(tmp_path / "s3") as external:
         external.create_bucket("backups")

@@ -27,6 +27,7 @@ from cloudless.backups.repository.progress import Progress
 from cloudless.backups.repository.repository import Repository
 from cloudless.backups.repository.retries import RetryingObjects
 from cloudless.errors import CloudlessError, Unavailable
+from cloudless.s3 import probe
 from cloudless.s3.endpoint import S3Directory, S3Location
 
 T = TypeVar("T")
@@ -102,7 +103,8 @@ class _Runner:
 
 def _run(job: Job, runner: _Runner) -> int:
     progress = runner.progress
-    repository = Repository(RetryingObjects(S3Directory(job.location), progress), job.key)
+    directory = S3Directory(job.location)
+    repository = Repository(RetryingObjects(directory, progress), job.key)
     snapshot, unreadable = Copier(
         repository,
         runner,
@@ -115,7 +117,9 @@ def _run(job: Job, runner: _Runner) -> int:
     ).run()
     progress.step, progress.message = "deleting old snapshots", repr(unreadable[0]) if unreadable else ""
     runner.ask(None, stored=True, unreadable=len(unreadable))
-    return retention.apply(repository, snapshot, keep=job.keep, expire_before_ms=job.expire_before_ms)
+    kept = retention.apply(repository, snapshot, keep=job.keep, expire_before_ms=job.expire_before_ms)
+    progress.message = probe.missing_rule_above(directory)
+    return kept
 
 
 def main() -> NoReturn:

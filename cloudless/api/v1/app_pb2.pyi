@@ -212,7 +212,14 @@ class AppContent(_message.Message):
     def __init__(self, source: _Optional[_Union[AppSource, _Mapping]] = ..., resources: _Optional[_Iterable[_Union[AppResource, _Mapping]]] = ..., updates: _Optional[_Union[_app_update_pb2.AppUpdatePolicy, _Mapping]] = ...) -> None: ...
 
 class ApplyAppRequest(_message.Message):
-    __slots__ = ("metadata", "content", "spec", "dry_run", "keep_orphans", "erase_data", "take_over", "pull", "cause", "commit", "expected_number", "check_start", "await_images", "uploaded_volumes", "start", "merged")
+    __slots__ = ("metadata", "content", "spec", "dry_run", "keep_orphans", "erase_data", "take_over", "pull", "cause", "commit", "expected_number", "check_start", "await_images", "uploaded_volumes", "start", "images", "merged")
+    class ImagesEntry(_message.Message):
+        __slots__ = ("key", "value")
+        KEY_FIELD_NUMBER: _ClassVar[int]
+        VALUE_FIELD_NUMBER: _ClassVar[int]
+        key: str
+        value: str
+        def __init__(self, key: _Optional[str] = ..., value: _Optional[str] = ...) -> None: ...
     METADATA_FIELD_NUMBER: _ClassVar[int]
     CONTENT_FIELD_NUMBER: _ClassVar[int]
     SPEC_FIELD_NUMBER: _ClassVar[int]
@@ -228,6 +235,7 @@ class ApplyAppRequest(_message.Message):
     AWAIT_IMAGES_FIELD_NUMBER: _ClassVar[int]
     UPLOADED_VOLUMES_FIELD_NUMBER: _ClassVar[int]
     START_FIELD_NUMBER: _ClassVar[int]
+    IMAGES_FIELD_NUMBER: _ClassVar[int]
     MERGED_FIELD_NUMBER: _ClassVar[int]
     metadata: _spec_pb2.Metadata
     content: AppContent
@@ -244,8 +252,9 @@ class ApplyAppRequest(_message.Message):
     await_images: bool
     uploaded_volumes: _containers.RepeatedScalarFieldContainer[str]
     start: _containers.RepeatedScalarFieldContainer[str]
+    images: _containers.ScalarMap[str, str]
     merged: _containers.RepeatedScalarFieldContainer[str]
-    def __init__(self, metadata: _Optional[_Union[_spec_pb2.Metadata, _Mapping]] = ..., content: _Optional[_Union[AppContent, _Mapping]] = ..., spec: _Optional[_Union[AppSpec, _Mapping]] = ..., dry_run: bool = ..., keep_orphans: bool = ..., erase_data: bool = ..., take_over: bool = ..., pull: _Optional[str] = ..., cause: _Optional[str] = ..., commit: _Optional[_Union[_app_git_pb2.AppCommit, _Mapping]] = ..., expected_number: _Optional[int] = ..., check_start: bool = ..., await_images: bool = ..., uploaded_volumes: _Optional[_Iterable[str]] = ..., start: _Optional[_Iterable[str]] = ..., merged: _Optional[_Iterable[str]] = ...) -> None: ...
+    def __init__(self, metadata: _Optional[_Union[_spec_pb2.Metadata, _Mapping]] = ..., content: _Optional[_Union[AppContent, _Mapping]] = ..., spec: _Optional[_Union[AppSpec, _Mapping]] = ..., dry_run: bool = ..., keep_orphans: bool = ..., erase_data: bool = ..., take_over: bool = ..., pull: _Optional[str] = ..., cause: _Optional[str] = ..., commit: _Optional[_Union[_app_git_pb2.AppCommit, _Mapping]] = ..., expected_number: _Optional[int] = ..., check_start: bool = ..., await_images: bool = ..., uploaded_volumes: _Optional[_Iterable[str]] = ..., start: _Optional[_Iterable[str]] = ..., images: _Optional[_Mapping[str, str]] = ..., merged: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class AppChange(_message.Message):
     __slots__ = ("kind", "name", "changed")

@@ -23,34 +23,35 @@ _runtime_version.ValidateProtobufRuntimeVersion(
 _sym_db = _symbol_database.Default()
 
 
+from cloudless.api.v1 import offsite_pb2 as cloudless_dot_api_dot_v1_dot_offsite__pb2
 from cloudless.api.v1 import spec_pb2 as cloudless_dot_api_dot_v1_dot_spec__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n!cloudless/api/v1/protection.proto\x12\x10\x63loudless.api.v1\x1a\x1b\x63loudless/api/v1/spec.proto\"\x16\n\x14GetProtectionRequest\"7\n\x15GetProtectionResponse\x12\x13\n\x06\x63opies\x18\x01 \x01(\x08H\x00\x88\x01\x01\x42\t\n\x07_copies\"-\n\x1bPutDefaultProtectionRequest\x12\x0e\n\x06\x63opies\x18\x01 \x01(\x08\"/\n\x1cPutDefaultProtectionResponse\x12\x0f\n\x07\x63hanged\x18\x01 \x01(\t\"X\n\x18ListUnmanagedDataRequest\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x16\n\x0e\x61ll_namespaces\x18\x02 \x01(\x08\x12\x11\n\task_nodes\x18\x03 \x01(\x08\"J\n\x19ListUnmanagedDataResponse\x12-\n\x04\x64\x61ta\x18\x01 \x03(\x0b\x32\x1f.cloudless.api.v1.UnmanagedData\"s\n\rUnmanagedData\x12\x0c\n\x04kind\x18\x01 \x01(\t\x12\x11\n\tnamespace\x18\x02 \x01(\t\x12\x10\n\x08workload\x18\x03 \x01(\t\x12\x0c\n\x04path\x18\x04 \x01(\t\x12\x0f\n\x07node_id\x18\x05 \x01(\t\x12\x10\n\x08since_ms\x18\x06 \x01(\x03\"r\n\x10\x46\x61\x62ricProtection\x12,\n\x08metadata\x18\x01 \x01(\x0b\x32\x1a.cloudless.api.v1.Metadata\x12\x10\n\x08revision\x18\x02 \x01(\x03\x12\x13\n\x06\x63opies\x18\x03 \x01(\x08H\x00\x88\x01\x01\x42\t\n\x07_copies\"&\n\x14SetDefaultProtection\x12\x0e\n\x06\x63opies\x18\x01 \x01(\x08\x32\xda\x02\n\x11ProtectionService\x12`\n\rGetProtection\x12&.cloudless.api.v1.GetProtectionRequest\x1a\'.cloudless.api.v1.GetProtectionResponse\x12u\n\x14PutDefaultProtection\x12-.cloudless.api.v1.PutDefaultProtectionRequest\x1a..cloudless.api.v1.PutDefaultProtectionResponse\x12l\n\x11ListUnmanagedData\x12*.cloudless.api.v1.ListUnmanagedDataRequest\x1a+.cloudless.api.v1.ListUnmanagedDataResponseb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n!cloudless/api/v1/protection.proto\x12\x10\x63loudless.api.v1\x1a\x1e\x63loudless/api/v1/offsite.proto\x1a\x1b\x63loudless/api/v1/spec.proto\"\x16\n\x14GetProtectionRequest\"7\n\x15GetProtectionResponse\x12\x13\n\x06\x63opies\x18\x01 \x01(\x08H\x00\x88\x01\x01\x42\t\n\x07_copies\"-\n\x1bPutDefaultProtectionRequest\x12\x0e\n\x06\x63opies\x18\x01 \x01(\x08\"/\n\x1cPutDefaultProtectionResponse\x12\x0f\n\x07\x63hanged\x18\x01 \x01(\t\"X\n\x18ListUnmanagedDataRequest\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x16\n\x0e\x61ll_namespaces\x18\x02 \x01(\x08\x12\x11\n\task_nodes\x18\x03 \x01(\x08\"J\n\x19ListUnmanagedDataResponse\x12-\n\x04\x64\x61ta\x18\x01 \x03(\x0b\x32\x1f.cloudless.api.v1.UnmanagedData\"s\n\rUnmanagedData\x12\x0c\n\x04kind\x18\x01 \x01(\t\x12\x11\n\tnamespace\x18\x02 \x01(\t\x12\x10\n\x08workload\x18\x03 \x01(\t\x12\x0c\n\x04path\x18\x04 \x01(\t\x12\x0f\n\x07node_id\x18\x05 \x01(\t\x12\x10\n\x08since_ms\x18\x06 \x01(\x03\"\xef\x01\n\x10\x46\x61\x62ricProtection\x12,\n\x08metadata\x18\x01 \x01(\x0b\x32\x1a.cloudless.api.v1.Metadata\x12\x10\n\x08revision\x18\x02 \x01(\x03\x12\x13\n\x06\x63opies\x18\x03 \x01(\x08H\x00\x88\x01\x01\x12\x30\n\x07offsite\x18\x32 \x01(\x0b\x32\x1f.cloudless.api.v1.OffsiteTarget\x12\x19\n\x11\x65\x61rlier_passwords\x18\x33 \x03(\t\x12.\n\nsaved_apps\x18\x34 \x03(\x0b\x32\x1a.cloudless.api.v1.SavedAppB\t\n\x07_copies\"&\n\x14SetDefaultProtection\x12\x0e\n\x06\x63opies\x18\x01 \x01(\x08\x32\xda\x02\n\x11ProtectionService\x12`\n\rGetProtection\x12&.cloudless.api.v1.GetProtectionRequest\x1a\'.cloudless.api.v1.GetProtectionResponse\x12u\n\x14PutDefaultProtection\x12-.cloudless.api.v1.PutDefaultProtectionRequest\x1a..cloudless.api.v1.PutDefaultProtectionResponse\x12l\n\x11ListUnmanagedData\x12*.cloudless.api.v1.ListUnmanagedDataRequest\x1a+.cloudless.api.v1.ListUnmanagedDataResponseb\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
 _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'cloudless.api.v1.protection_pb2', _globals)
 if not _descriptor._USE_C_DESCRIPTORS:
   DESCRIPTOR._loaded_options = None
-  _globals['_GETPROTECTIONREQUEST']._serialized_start=84
-  _globals['_GETPROTECTIONREQUEST']._serialized_end=106
-  _globals['_GETPROTECTIONRESPONSE']._serialized_start=108
-  _globals['_GETPROTECTIONRESPONSE']._serialized_end=163
-  _globals['_PUTDEFAULTPROTECTIONREQUEST']._serialized_start=165
-  _globals['_PUTDEFAULTPROTECTIONREQUEST']._serialized_end=210
-  _globals['_PUTDEFAULTPROTECTIONRESPONSE']._serialized_start=212
-  _globals['_PUTDEFAULTPROTECTIONRESPONSE']._serialized_end=259
-  _globals['_LISTUNMANAGEDDATAREQUEST']._serialized_start=261
-  _globals['_LISTUNMANAGEDDATAREQUEST']._serialized_end=349
-  _globals['_LISTUNMANAGEDDATARESPONSE']._serialized_start=351
-  _globals['_LISTUNMANAGEDDATARESPONSE']._serialized_end=425
-  _globals['_UNMANAGEDDATA']._serialized_start=427
-  _globals['_UNMANAGEDDATA']._serialized_end=542
-  _globals['_FABRICPROTECTION']._serialized_start=544
-  _globals['_FABRICPROTECTION']._serialized_end=658
-  _globals['_SETDEFAULTPROTECTION']._serialized_start=660
-  _globals['_SETDEFAULTPROTECTION']._serialized_end=698
-  _globals['_PROTECTIONSERVICE']._serialized_start=701
-  _globals['_PROTECTIONSERVICE']._serialized_end=1047
+  _globals['_GETPROTECTIONREQUEST']._serialized_start=116
+  _globals['_GETPROTECTIONREQUEST']._serialized_end=138
+  _globals['_GETPROTECTIONRESPONSE']._serialized_start=140
+  _globals['_GETPROTECTIONRESPONSE']._serialized_end=195
+  _globals['_PUTDEFAULTPROTECTIONREQUEST']._serialized_start=197
+  _globals['_PUTDEFAULTPROTECTIONREQUEST']._serialized_end=242
+  _globals['_PUTDEFAULTPROTECTIONRESPONSE']._serialized_start=244
+  _globals['_PUTDEFAULTPROTECTIONRESPONSE']._serialized_end=291
+  _globals['_LISTUNMANAGEDDATAREQUEST']._serialized_start=293
+  _globals['_LISTUNMANAGEDDATAREQUEST']._serialized_end=381
+  _globals['_LISTUNMANAGEDDATARESPONSE']._serialized_start=383
+  _globals['_LISTUNMANAGEDDATARESPONSE']._serialized_end=457
+  _globals['_UNMANAGEDDATA']._serialized_start=459
+  _globals['_UNMANAGEDDATA']._serialized_end=574
+  _globals['_FABRICPROTECTION']._serialized_start=577
+  _globals['_FABRICPROTECTION']._serialized_end=816
+  _globals['_SETDEFAULTPROTECTION']._serialized_start=818
+  _globals['_SETDEFAULTPROTECTION']._serialized_end=856
+  _globals['_PROTECTIONSERVICE']._serialized_start=859
+  _globals['_PROTECTIONSERVICE']._serialized_end=1205
 # @@protoc_insertion_point(module_scope)

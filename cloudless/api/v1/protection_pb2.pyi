@@ -1,4 +1,5 @@
 # mypy: ignore-errors
+from cloudless.api.v1 import offsite_pb2 as _offsite_pb2
 from cloudless.api.v1 import spec_pb2 as _spec_pb2
 from google.protobuf.internal import containers as _containers
 from google.protobuf import descriptor as _descriptor
@@ -63,14 +64,20 @@ class UnmanagedData(_message.Message):
     def __init__(self, kind: _Optional[str] = ..., namespace: _Optional[str] = ..., workload: _Optional[str] = ..., path: _Optional[str] = ..., node_id: _Optional[str] = ..., since_ms: _Optional[int] = ...) -> None: ...
 
 class FabricProtection(_message.Message):
-    __slots__ = ("metadata", "revision", "copies")
+    __slots__ = ("metadata", "revision", "copies", "offsite", "earlier_passwords", "saved_apps")
     METADATA_FIELD_NUMBER: _ClassVar[int]
     REVISION_FIELD_NUMBER: _ClassVar[int]
     COPIES_FIELD_NUMBER: _ClassVar[int]
+    OFFSITE_FIELD_NUMBER: _ClassVar[int]
+    EARLIER_PASSWORDS_FIELD_NUMBER: _ClassVar[int]
+    SAVED_APPS_FIELD_NUMBER: _ClassVar[int]
     metadata: _spec_pb2.Metadata
     revision: int
     copies: bool
-    def __init__(self, metadata: _Optional[_Union[_spec_pb2.Metadata, _Mapping]] = ..., revision: _Optional[int] = ..., copies: bool = ...) -> None: ...
+    offsite: _offsite_pb2.OffsiteTarget
+    earlier_passwords: _containers.RepeatedScalarFieldContainer[str]
+    saved_apps: _containers.RepeatedCompositeFieldContainer[_offsite_pb2.SavedApp]
+    def __init__(self, metadata: _Optional[_Union[_spec_pb2.Metadata, _Mapping]] = ..., revision: _Optional[int] = ..., copies: bool = ..., offsite: _Optional[_Union[_offsite_pb2.OffsiteTarget, _Mapping]] = ..., earlier_passwords: _Optional[_Iterable[str]] = ..., saved_apps: _Optional[_Iterable[_Union[_offsite_pb2.SavedApp, _Mapping]]] = ...) -> None: ...
 
 class SetDefaultProtection(_message.Message):
     __slots__ = ("copies",)

@@ -23,26 +23,31 @@ _runtime_version.ValidateProtobufRuntimeVersion(
 _sym_db = _symbol_database.Default()
 
 
+from cloudless.api.v1 import master_key_pb2 as cloudless_dot_api_dot_v1_dot_master__key__pb2
 from cloudless.api.v1 import spec_pb2 as cloudless_dot_api_dot_v1_dot_spec__pb2
 from cloudless.api.v1 import volume_pb2 as cloudless_dot_api_dot_v1_dot_volume__pb2
 from cloudless.api.v1 import volumesnapshot_pb2 as cloudless_dot_api_dot_v1_dot_volumesnapshot__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n&cloudless/api/v1/snapshot_import.proto\x12\x10\x63loudless.api.v1\x1a\x1b\x63loudless/api/v1/spec.proto\x1a\x1d\x63loudless/api/v1/volume.proto\x1a%cloudless/api/v1/volumesnapshot.proto\"\xf8\x01\n\x10\x45xternalSnapshot\x12:\n\x0b\x64\x65stination\x18\x01 \x01(\x0b\x32%.cloudless.api.v1.SnapshotDestination\x12\x12\n\nrepository\x18\x02 \x01(\t\x12\n\n\x02id\x18\x03 \x01(\x03\x12\x0c\n\x04root\x18\x04 \x01(\t\x12\x0e\n\x06volume\x18\x05 \x01(\t\x12\x13\n\x0btaken_at_ms\x18\x06 \x01(\x03\x12\x12\n\nsize_bytes\x18\x07 \x01(\x03\x12\r\n\x05\x66iles\x18\x08 \x01(\x03\x12\x19\n\x11volume_size_bytes\x18\t \x01(\x03\x12\x17\n\x0finclude_deleted\x18\n \x01(\x08\"\x81\x01\n\x1bImportVolumeSnapshotRequest\x12,\n\x08metadata\x18\x01 \x01(\x0b\x32\x1a.cloudless.api.v1.Metadata\x12\x34\n\x08snapshot\x18\x02 \x01(\x0b\x32\".cloudless.api.v1.ExternalSnapshot\"X\n\x1cImportVolumeSnapshotResponse\x12\x38\n\x0evolumesnapshot\x18\x01 \x01(\x0b\x32 .cloudless.api.v1.VolumeSnapshot\"z\n\x14ImportVolumeSnapshot\x12,\n\x08metadata\x18\x01 \x01(\x0b\x32\x1a.cloudless.api.v1.Metadata\x12\x34\n\x08snapshot\x18\x02 \x01(\x0b\x32\".cloudless.api.v1.ExternalSnapshot2\x8e\x01\n\x15SnapshotImportService\x12u\n\x14ImportVolumeSnapshot\x12-.cloudless.api.v1.ImportVolumeSnapshotRequest\x1a..cloudless.api.v1.ImportVolumeSnapshotResponseb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n&cloudless/api/v1/snapshot_import.proto\x12\x10\x63loudless.api.v1\x1a!cloudless/api/v1/master_key.proto\x1a\x1b\x63loudless/api/v1/spec.proto\x1a\x1d\x63loudless/api/v1/volume.proto\x1a%cloudless/api/v1/volumesnapshot.proto\"\xf8\x01\n\x10\x45xternalSnapshot\x12:\n\x0b\x64\x65stination\x18\x01 \x01(\x0b\x32%.cloudless.api.v1.SnapshotDestination\x12\x12\n\nrepository\x18\x02 \x01(\t\x12\n\n\x02id\x18\x03 \x01(\x03\x12\x0c\n\x04root\x18\x04 \x01(\t\x12\x0e\n\x06volume\x18\x05 \x01(\t\x12\x13\n\x0btaken_at_ms\x18\x06 \x01(\x03\x12\x12\n\nsize_bytes\x18\x07 \x01(\x03\x12\r\n\x05\x66iles\x18\x08 \x01(\x03\x12\x19\n\x11volume_size_bytes\x18\t \x01(\x03\x12\x17\n\x0finclude_deleted\x18\n \x01(\x08\"\x8a\x02\n\x1bImportVolumeSnapshotRequest\x12,\n\x08metadata\x18\x01 \x01(\x0b\x32\x1a.cloudless.api.v1.Metadata\x12\x34\n\x08snapshot\x18\x02 \x01(\x0b\x32\".cloudless.api.v1.ExternalSnapshot\x12S\n\x0b\x63redentials\x18\x03 \x03(\x0b\x32>.cloudless.api.v1.ImportVolumeSnapshotRequest.CredentialsEntry\x1a\x32\n\x10\x43redentialsEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\x0c:\x02\x38\x01\"q\n\x1cImportVolumeSnapshotResponse\x12\x38\n\x0evolumesnapshot\x18\x01 \x01(\x0b\x32 .cloudless.api.v1.VolumeSnapshot\x12\x17\n\x0fhas_credentials\x18\x02 \x01(\x08\"\xac\x01\n\x14ImportVolumeSnapshot\x12,\n\x08metadata\x18\x01 \x01(\x0b\x32\x1a.cloudless.api.v1.Metadata\x12\x34\n\x08snapshot\x18\x02 \x01(\x0b\x32\".cloudless.api.v1.ExternalSnapshot\x12\x30\n\x0b\x63redentials\x18\x03 \x01(\x0b\x32\x1b.cloudless.api.v1.SealedKey2\x8e\x01\n\x15SnapshotImportService\x12u\n\x14ImportVolumeSnapshot\x12-.cloudless.api.v1.ImportVolumeSnapshotRequest\x1a..cloudless.api.v1.ImportVolumeSnapshotResponseb\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
 _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'cloudless.api.v1.snapshot_import_pb2', _globals)
 if not _descriptor._USE_C_DESCRIPTORS:
   DESCRIPTOR._loaded_options = None
-  _globals['_EXTERNALSNAPSHOT']._serialized_start=160
-  _globals['_EXTERNALSNAPSHOT']._serialized_end=408
-  _globals['_IMPORTVOLUMESNAPSHOTREQUEST']._serialized_start=411
-  _globals['_IMPORTVOLUMESNAPSHOTREQUEST']._serialized_end=540
-  _globals['_IMPORTVOLUMESNAPSHOTRESPONSE']._serialized_start=542
-  _globals['_IMPORTVOLUMESNAPSHOTRESPONSE']._serialized_end=630
-  _globals['_IMPORTVOLUMESNAPSHOT']._serialized_start=632
-  _globals['_IMPORTVOLUMESNAPSHOT']._serialized_end=754
-  _globals['_SNAPSHOTIMPORTSERVICE']._serialized_start=757
-  _globals['_SNAPSHOTIMPORTSERVICE']._serialized_end=899
+  _globals['_IMPORTVOLUMESNAPSHOTREQUEST_CREDENTIALSENTRY']._loaded_options = None
+  _globals['_IMPORTVOLUMESNAPSHOTREQUEST_CREDENTIALSENTRY']._serialized_options = b'8\001'
+  _globals['_EXTERNALSNAPSHOT']._serialized_start=195
+  _globals['_EXTERNALSNAPSHOT']._serialized_end=443
+  _globals['_IMPORTVOLUMESNAPSHOTREQUEST']._serialized_start=446
+  _globals['_IMPORTVOLUMESNAPSHOTREQUEST']._serialized_end=712
+  _globals['_IMPORTVOLUMESNAPSHOTREQUEST_CREDENTIALSENTRY']._serialized_start=662
+  _globals['_IMPORTVOLUMESNAPSHOTREQUEST_CREDENTIALSENTRY']._serialized_end=712
+  _globals['_IMPORTVOLUMESNAPSHOTRESPONSE']._serialized_start=714
+  _globals['_IMPORTVOLUMESNAPSHOTRESPONSE']._serialized_end=827
+  _globals['_IMPORTVOLUMESNAPSHOT']._serialized_start=830
+  _globals['_IMPORTVOLUMESNAPSHOT']._serialized_end=1002
+  _globals['_SNAPSHOTIMPORTSERVICE']._serialized_start=1005
+  _globals['_SNAPSHOTIMPORTSERVICE']._serialized_end=1147
 # @@protoc_insertion_point(module_scope)

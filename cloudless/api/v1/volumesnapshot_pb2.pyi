@@ -85,7 +85,7 @@ class VolumeSnapshotSpec(_message.Message):
     def __init__(self, volume: _Optional[str] = ...) -> None: ...
 
 class VolumeSnapshotStatus(_message.Message):
-    __slots__ = ("retries", "phase", "trigger", "id", "repository", "root", "parent", "node_id", "volume_uid", "history", "volume_created_at_ms", "volume_size_bytes", "stopped", "started_at_ms", "finished_at_ms", "size_bytes", "files", "transferred_bytes", "pause_ms", "message", "progress", "location", "reason")
+    __slots__ = ("retries", "phase", "trigger", "id", "repository", "root", "parent", "node_id", "volume_uid", "history", "volume_created_at_ms", "volume_size_bytes", "stopped", "started_at_ms", "finished_at_ms", "size_bytes", "files", "transferred_bytes", "pause_ms", "message", "progress", "location", "reason", "location_warning")
     RETRIES_FIELD_NUMBER: _ClassVar[int]
     PHASE_FIELD_NUMBER: _ClassVar[int]
     TRIGGER_FIELD_NUMBER: _ClassVar[int]
@@ -109,6 +109,7 @@ class VolumeSnapshotStatus(_message.Message):
     PROGRESS_FIELD_NUMBER: _ClassVar[int]
     LOCATION_FIELD_NUMBER: _ClassVar[int]
     REASON_FIELD_NUMBER: _ClassVar[int]
+    LOCATION_WARNING_FIELD_NUMBER: _ClassVar[int]
     retries: int
     phase: SnapshotPhase
     trigger: SnapshotTrigger
@@ -132,7 +133,8 @@ class VolumeSnapshotStatus(_message.Message):
     progress: _volume_pb2.TaskProgress
     location: str
     reason: str
-    def __init__(self, retries: _Optional[int] = ..., phase: _Optional[_Union[SnapshotPhase, str]] = ..., trigger: _Optional[_Union[SnapshotTrigger, str]] = ..., id: _Optional[int] = ..., repository: _Optional[str] = ..., root: _Optional[str] = ..., parent: _Optional[str] = ..., node_id: _Optional[str] = ..., volume_uid: _Optional[str] = ..., history: _Optional[str] = ..., volume_created_at_ms: _Optional[int] = ..., volume_size_bytes: _Optional[int] = ..., stopped: bool = ..., started_at_ms: _Optional[int] = ..., finished_at_ms: _Optional[int] = ..., size_bytes: _Optional[int] = ..., files: _Optional[int] = ..., transferred_bytes: _Optional[int] = ..., pause_ms: _Optional[int] = ..., message: _Optional[str] = ..., progress: _Optional[_Union[_volume_pb2.TaskProgress, _Mapping]] = ..., location: _Optional[str] = ..., reason: _Optional[str] = ...) -> None: ...
+    location_warning: str
+    def __init__(self, retries: _Optional[int] = ..., phase: _Optional[_Union[SnapshotPhase, str]] = ..., trigger: _Optional[_Union[SnapshotTrigger, str]] = ..., id: _Optional[int] = ..., repository: _Optional[str] = ..., root: _Optional[str] = ..., parent: _Optional[str] = ..., node_id: _Optional[str] = ..., volume_uid: _Optional[str] = ..., history: _Optional[str] = ..., volume_created_at_ms: _Optional[int] = ..., volume_size_bytes: _Optional[int] = ..., stopped: bool = ..., started_at_ms: _Optional[int] = ..., finished_at_ms: _Optional[int] = ..., size_bytes: _Optional[int] = ..., files: _Optional[int] = ..., transferred_bytes: _Optional[int] = ..., pause_ms: _Optional[int] = ..., message: _Optional[str] = ..., progress: _Optional[_Union[_volume_pb2.TaskProgress, _Mapping]] = ..., location: _Optional[str] = ..., reason: _Optional[str] = ..., location_warning: _Optional[str] = ...) -> None: ...
 
 class VolumeSnapshot(_message.Message):
     __slots__ = ("metadata", "spec", "revision", "created_at_ms", "updated_at_ms", "status", "deleting")
@@ -153,7 +155,7 @@ class VolumeSnapshot(_message.Message):
     def __init__(self, metadata: _Optional[_Union[_spec_pb2.Metadata, _Mapping]] = ..., spec: _Optional[_Union[VolumeSnapshotSpec, _Mapping]] = ..., revision: _Optional[int] = ..., created_at_ms: _Optional[int] = ..., updated_at_ms: _Optional[int] = ..., status: _Optional[_Union[VolumeSnapshotStatus, _Mapping]] = ..., deleting: bool = ...) -> None: ...
 
 class VolumeRepository(_message.Message):
-    __slots__ = ("metadata", "destination", "imported_from", "include_deleted", "revision", "writer", "horizon", "pruner", "prune_id", "failed_at_ms", "failures", "known_at", "check", "reader", "leased_at_ms")
+    __slots__ = ("metadata", "destination", "imported_from", "include_deleted", "revision", "writer", "horizon", "pruner", "prune_id", "failed_at_ms", "failures", "known_at", "check", "reader", "leased_at_ms", "key_check", "stranded", "warning")
     METADATA_FIELD_NUMBER: _ClassVar[int]
     DESTINATION_FIELD_NUMBER: _ClassVar[int]
     IMPORTED_FROM_FIELD_NUMBER: _ClassVar[int]
@@ -169,6 +171,9 @@ class VolumeRepository(_message.Message):
     CHECK_FIELD_NUMBER: _ClassVar[int]
     READER_FIELD_NUMBER: _ClassVar[int]
     LEASED_AT_MS_FIELD_NUMBER: _ClassVar[int]
+    KEY_CHECK_FIELD_NUMBER: _ClassVar[int]
+    STRANDED_FIELD_NUMBER: _ClassVar[int]
+    WARNING_FIELD_NUMBER: _ClassVar[int]
     metadata: _spec_pb2.Metadata
     destination: _volume_pb2.SnapshotDestination
     imported_from: str
@@ -184,7 +189,10 @@ class VolumeRepository(_message.Message):
     check: _volume_task_pb2.SnapshotCheck
     reader: str
     leased_at_ms: int
-    def __init__(self, metadata: _Optional[_Union[_spec_pb2.Metadata, _Mapping]] = ..., destination: _Optional[_Union[_volume_pb2.SnapshotDestination, _Mapping]] = ..., imported_from: _Optional[str] = ..., include_deleted: bool = ..., revision: _Optional[int] = ..., writer: _Optional[str] = ..., horizon: _Optional[int] = ..., pruner: _Optional[str] = ..., prune_id: _Optional[int] = ..., failed_at_ms: _Optional[int] = ..., failures: _Optional[int] = ..., known_at: _Optional[int] = ..., check: _Optional[_Union[_volume_task_pb2.SnapshotCheck, _Mapping]] = ..., reader: _Optional[str] = ..., leased_at_ms: _Optional[int] = ...) -> None: ...
+    key_check: str
+    stranded: bool
+    warning: str
+    def __init__(self, metadata: _Optional[_Union[_spec_pb2.Metadata, _Mapping]] = ..., destination: _Optional[_Union[_volume_pb2.SnapshotDestination, _Mapping]] = ..., imported_from: _Optional[str] = ..., include_deleted: bool = ..., revision: _Optional[int] = ..., writer: _Optional[str] = ..., horizon: _Optional[int] = ..., pruner: _Optional[str] = ..., prune_id: _Optional[int] = ..., failed_at_ms: _Optional[int] = ..., failures: _Optional[int] = ..., known_at: _Optional[int] = ..., check: _Optional[_Union[_volume_task_pb2.SnapshotCheck, _Mapping]] = ..., reader: _Optional[str] = ..., leased_at_ms: _Optional[int] = ..., key_check: _Optional[str] = ..., stranded: bool = ..., warning: _Optional[str] = ...) -> None: ...
 
 class PutVolumeSnapshotRequest(_message.Message):
     __slots__ = ("metadata", "spec", "expected_revision", "dry_run")
@@ -385,6 +393,16 @@ class RecordVolumeTask(_message.Message):
     node_id: str
     status: _volume_task_pb2.VolumeTaskStatus
     def __init__(self, node_id: _Optional[str] = ..., status: _Optional[_Union[_volume_task_pb2.VolumeTaskStatus, _Mapping]] = ...) -> None: ...
+
+class RecordRepositoryPassword(_message.Message):
+    __slots__ = ("namespace", "name", "key_check")
+    NAMESPACE_FIELD_NUMBER: _ClassVar[int]
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    KEY_CHECK_FIELD_NUMBER: _ClassVar[int]
+    namespace: str
+    name: str
+    key_check: str
+    def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ..., key_check: _Optional[str] = ...) -> None: ...
 
 class RetryVolumeFill(_message.Message):
     __slots__ = ("namespace", "name")

@@ -11,6 +11,7 @@ from cloudless.api.v1 import volume_pb2, volumesnapshot_pb2
 from cloudless.backups.protection.machines import Machines
 from cloudless.problems.model import Facts
 from cloudless.problems.rules.nodes import is_ready
+from cloudless.problems.rules.offsite import PASSWORD_CHANGED
 from cloudless.problems.unprotected import gap_of, unmanaged_step
 from cloudless.resources.bucket.snapshots import SCHEDULE
 from cloudless.resources.snapshotschedule.model import AWAITS_STANDBY, DEFAULT
@@ -159,7 +160,9 @@ class Volume(Data):
             copies=copies,
             schedule=schedule,
             checked_at_ms=0 if status.check.failure else status.check.finished_at_ms,
-            warning="; ".join(filter(None, (failure, status.check.failure, status.standby.message, obstacle))),
+            warning="; ".join(
+                filter(None, (failure, _stranded(snapshots), status.check.failure, status.standby.message, obstacle))
+            ),
             next_step=step,
         )
 
@@ -179,6 +182,11 @@ class Volume(Data):
         if records is not None and (records.copy is None or records.copy.current_at_ms < status.finished_at_ms):
             return False
         return not self._store.loses_chunks(snapshot.metadata.namespace, _SNAPSHOT_BUCKET + status.repository, lost)
+
+
+def _stranded(snapshots: Sequence[Any]) -> str:
+    found = [each for each in snapshots if each.status.root and each.status.reason == PASSWORD_CHANGED]
+    return f"snapshot {listed([each.metadata.name for each in found], 3)}: {found[-1].status.message}" if found else ""
 
 
 def _usable(volume: Any, snapshots: Sequence[Any]) -> Iterable[Any]:

@@ -9,6 +9,7 @@ import msgspec
 
 VOLUME: Final = "volume"  # values of `About.kind`
 BUCKET: Final = "bucket"
+APP: Final = "app"
 INCOMPLETE: Final = "incomplete"  # the note that marks the advance copy of a move, also in a root without `About`
 
 _Name = Annotated[str, msgspec.Meta(pattern=r"^[!-~]{0,253}\Z")]  # it is printed
@@ -21,7 +22,7 @@ class About(msgspec.Struct, frozen=True, kw_only=True):
     kind: _Name = VOLUME
     fabric: _Name = ""  # its trust domain
     namespace: _Name = ""
-    source: _Name = ""  # the name of the volume or bucket
+    source: _Name = ""  # the name of the volume, bucket or app
     source_created_at_ms: _Amount = 0  # distinguishes it from another of that name; 0: unknown
     name: _Name = ""  # of the snapshot
     id: _Amount = 0  # as in the root's name; the writer sets it
@@ -31,8 +32,15 @@ class About(msgspec.Struct, frozen=True, kw_only=True):
     unreadable: _Amount = 0  # of the object versions, those whose contents it lacks
     partial: bool = False  # only the parent of a later snapshot: it is incomplete or inconsistent, and not listed
     volume_size_bytes: _Amount = 0  # the capacity of its volume
+    inactive: _Name = ""  # of an app: it was `deleted`, or is `down`
+    continues: _Amount = 0  # of an app that was restored: `source_created_at_ms` of its original
 
 
 def external_key(password: bytes, repository: str) -> bytes:
     """The key of a repository outside the fabric. It needs nothing from the coordinators, so it outlives them."""
     return hashlib.scrypt(password, salt=repository.encode(), n=2**14, r=8, p=1, dklen=32)
+
+
+def key_check(key: bytes) -> str:
+    """Tells the keys of one repository apart. Testing a password against it is as slow as against the bucket."""
+    return hashlib.sha256(b"cloudless repository key check v1" + key).hexdigest()[:16]

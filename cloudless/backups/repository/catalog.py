@@ -157,18 +157,51 @@ def choose(snapshots: Sequence[Stored], wanted: str) -> Stored:
 
     It never chooses between histories: the newer one may be of an empty volume that a new fabric has created under
     the same name. Nor does it pass over an unreadable snapshot: its error names an older one."""
-    found = matching(snapshots, wanted)
-    latest = {each.history: each for each in sorted(found, key=lambda each: each.reference)}
-    if len(latest) > 1:
-        choices = ", ".join(
-            f"{each.id} ({each.source or 'unknown source'})" for each in [*latest.values()][:_NAMED_MAX]
-        )
+    return _only(snapshots, matching(snapshots, wanted), wanted)
+
+
+def latest_of_histories(snapshots: Sequence[Stored]) -> list[Stored]:
+    """The latest of each history, except of an app that was restored later, or deleted beside one that was not."""
+    latest = {each.history: each for each in sorted(snapshots, key=lambda each: each.reference)}.values()
+
+    def is_superseded(old: About, by: About) -> bool:
+        # While the original still gets copies, the other one is a rehearsal, and the user must choose.
+        is_restored = by.continues == old.source_created_at_ms != 0 and old.taken_at_ms <= by.source_created_at_ms
+        return is_restored or (old.inactive == "deleted" and by.inactive != "deleted")
+
+    return [
+        old
+        for old in latest
+        if not any(by is not old and by.source == old.source and is_superseded(old.about, by.about) for by in latest)
+    ]
+
+
+def data_of(snapshots: Sequence[Stored], app: Stored, *, kind: str, name: str, created_at_ms: int) -> Stored | None:
+    """The snapshot of a volume or bucket that belongs with this copy of its app: the last one before the app's next
+    revision. `created_at_ms` 0: unknown. Raises as `choose`."""
+    source = f"{kind}/{app.about.namespace}/{name}"
+    later = (each for each in snapshots if each.history == app.history and each.reference > app.reference)
+    until_ms = min(
+        (each.about.taken_at_ms for each in later if each.about.name not in ("", app.about.name)), default=2**63
+    )
+    found = [
+        each
+        for each in snapshots
+        if each.source == source and created_at_ms in (0, each.about.source_created_at_ms)
+        if each.about.taken_at_ms < until_ms
+    ]
+    return _only(snapshots, found, source) if found else None
+
+
+def _only(snapshots: Sequence[Stored], found: Sequence[Stored], wanted: str) -> Stored:
+    if len(latest := latest_of_histories(found)) > 1:
+        choices = ", ".join(f"{each.id} ({each.source or 'unknown source'})" for each in latest[:_NAMED_MAX])
         raise FailedPrecondition(
             f"{wanted!r} matches snapshots with different histories; the latest of each: {choices}",
             reason="SnapshotAmbiguous",
             remedy="compare them in `cloudlessctl backup list`, and use an ID",
         )
-    (chosen,) = latest.values()
+    (chosen,) = latest
     if chosen.problem:
         problem = chosen.problem
     else:

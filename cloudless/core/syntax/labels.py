@@ -23,6 +23,7 @@ COMPOSE_CONTENT: Final = "compose.cloudless.dev/content"  # annotation: whether 
 BEFORE_UPLOAD: Final = "compose.cloudless.dev/before-upload"
 # Of each value of that label, so that everyday edits do not push out the copy of a deleted file.
 UPLOAD_SNAPSHOTS_KEPT: Final = 10
+RESTORED_FROM: Final = "cloudless.dev/restored-from"  # annotation of an app: `created_at_ms` of its original
 AWAITS_IMPORT: Final = "cloudless.dev/awaits-import"  # annotation: replicas wait for an import into the new Volume
 PROTECTION: Final = "cloudless.dev/protection"  # annotation of a Kubernetes claim: the volume's `protection`
 DECLARED: Final = "cloudless.dev/declared-protection"  # annotation: the protective settings that the source states

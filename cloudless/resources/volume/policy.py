@@ -36,6 +36,15 @@ class SnapshotDestination:
     prefix: str = ""
     secret: str = ""
 
+    @property
+    def is_sealed(self) -> bool:
+        """Whether `secret` names credentials that the coordinators keep apart from secrets. No manifest can."""
+        return "/" in self.secret
+
+
+def location_of(to: SnapshotDestination) -> str:
+    return "/".join(part.strip("/") for part in (to.endpoint, to.bucket, to.prefix) if part)
+
 
 @quick_frozen
 class SnapshotPolicy:

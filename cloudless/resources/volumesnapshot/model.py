@@ -60,7 +60,8 @@ class VolumeSnapshotStatus:
     message: str = ""  # why it failed; while pending, what it waits for (computed when read)
     progress: TaskProgress | None = None  # while it is captured
     location: str = ""  # where it is stored; computed when read
-    reason: Annotated[str, Since(18)] = ""  # why its node failed to capture it
+    reason: Annotated[str, Since(18)] = ""  # why its node failed to capture it; when read, also PasswordChanged
+    location_warning: Annotated[str, Since(18)] = ""  # the `warning` of its repository; computed when read
     retries: Annotated[int, Since(18)] = 0  # scheduled snapshots that failed in a row before it
 
 
@@ -94,6 +95,9 @@ class VolumeRepository:
     check: Annotated[SnapshotCheck | None, Since(17)] = None
     reader: Annotated[str, Since(18)] = ""  # the node that may read it for a user who browses a snapshot; empty: none
     leased_at_ms: Annotated[int, Since(18)] = 0
+    key_check: Annotated[str, Since(18)] = ""  # of the key that its snapshots need; empty: unknown
+    stranded: Annotated[bool, Since(18)] = False  # its secret has another password now
+    warning: Annotated[str, Since(18)] = ""  # why its latest prune freed no space
 
 
 def validate_snapshot(metadata: Metadata, spec: VolumeSnapshotSpec) -> Iterator[Violation]:

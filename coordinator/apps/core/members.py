@@ -6,6 +6,7 @@ from collections.abc import Iterator, Mapping
 from typing import Any, Final, TypeAlias
 
 from cloudless.changes.owners import belongs as belongs
+from cloudless.changes.owners import is_owned as is_owned
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.volumes.core import inventory
 from cloudless.core.model import WorkloadRecord

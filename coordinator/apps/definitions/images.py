@@ -22,7 +22,7 @@ from cloudless.coordinator.rpc.staging import Stage
 from cloudless.coordinator.workloads.core.image_digests import used_by
 from cloudless.coordinator.workloads.image_resolution import PullReport, pull_images, resolve_images
 from cloudless.core.replacing import replace
-from cloudless.core.rules.image import pinnable_tags, pull_policy
+from cloudless.core.rules.image import is_digest, pinnable_tags, pull_policy
 from cloudless.core.spec import ImagePullPolicy, Metadata, WorkloadSpec, all_containers
 from cloudless.core.syntax.labels import is_dns_label
 from cloudless.errors import FailedPrecondition, InvalidArgument
@@ -42,8 +42,10 @@ async def with_digests(
     (ImageNotFound) if a commit names a new tag that does not exist, because nobody watches it replace a running image.
     """
     state, namespace = stage.state, app.metadata.namespace
-    if earlier is not None:
-        app = replace(app, pulled_images=earlier.images)
+    if not all(map(is_digest, request.images.values())):
+        raise InvalidArgument("images must map each tag to a digest", reason="BadAppContent")
+    if is_pinned := earlier is not None or bool(request.images):
+        app = replace(app, pulled_images=earlier.images if earlier else dict(request.images))
     shared = images.agreed(workloads_of(state, app.metadata))
     digests: dict[str, dict[str, str]] = {}  # by workload
     fresh, new, guarded = set[str](), set[str](), set[str]()
@@ -51,7 +53,7 @@ async def with_digests(
         stored = state.workloads.get((namespace, put.metadata.name))
         known = digests[put.metadata.name] = images.kept(app, put.spec, stored, shared)
         tags = set(pinnable_tags(put.spec))
-        if earlier is None:
+        if not is_pinned:
             fresh |= tags if request.pull == "always" else tags & images.always_pulled(put.spec)
         if not request.dry_run:  # what a deployed workload runs is known only to its nodes, which report it
             new |= tags - known.keys() - set(pinnable_tags(stored.spec) if stored else ())

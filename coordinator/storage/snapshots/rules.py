@@ -92,6 +92,12 @@ def failed(last: BucketSnapshots, node_id: str, message: str, *, now_ms: int) ->
     return replace(last, node_id="", step="", done_bytes=0, reported_at_ms=now_ms)
 
 
+def password_changed(last: BucketSnapshots, secret: str) -> BucketSnapshots:
+    """The bucket counts as without a snapshot, and as failing, until it has one that the new password opens."""
+    message = f"its snapshots up to {last.latest} need the PASSWORD that secret {secret} had before it was changed"
+    return replace(last, latest="", taken_at_ms=0, requested=True, failures=last.failures + 1, message=message)
+
+
 def reported(bucket: Bucket, node_id: str, report: pb.ReportBucketSnapshotRequest, *, now_ms: int) -> BucketSnapshots:
     """Raises NotFound (TaskNotAssigned)."""
     last, stage = bucket.current_snapshots(), report.stage
@@ -106,7 +112,8 @@ def reported(bucket: Bucket, node_id: str, report: pb.ReportBucketSnapshotReques
     if stage == pb.BUCKET_SNAPSHOT_STAGE_STORED:
         return last if stored else _stored(bucket.metadata.name, last, report, now_ms)
     if stored and stage == pb.BUCKET_SNAPSHOT_STAGE_DONE:
-        return replace(ended, kept=max(0, report.kept))
+        warning = "".join(filter(str.isprintable, report.message[:_MESSAGE_MAX]))  # such as a missing lifecycle rule
+        return replace(ended, kept=max(0, report.kept), message=last.message or warning)
     if stored:  # another snapshot would not help, and the next one tries again
         after = failed(last, node_id, f"old snapshots were not deleted: {report.message}", now_ms=now_ms)
         return replace(ended, message=last.message or after.message)

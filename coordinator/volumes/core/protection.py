@@ -8,10 +8,39 @@ from cloudless.coordinator.core.state import State
 from cloudless.coordinator.core.table import Table
 from cloudless.core.quick import quick_frozen
 from cloudless.core.spec import Metadata
+from cloudless.resources.snapshotschedule.model import EXEMPT
 from cloudless.resources.volume.model import NO_PROTECTION, PersistentVolume, is_external
+from cloudless.resources.volume.policy import SnapshotDestination
 
 SCHEMA: Final = 18
+OFFSITE_RECENT: Final = 6  # default snapshots that the off-site target keeps of the last hours
+KEEP_DAYS, KEEP_DAYS_MAX = 14, 180
 DISK_MARGIN_BYTES: Final = 2**30  # default copies give way when a disk can spare less
+
+
+@quick_frozen
+class OffsiteTarget:
+    destination: SnapshotDestination = SnapshotDestination()
+    schedule: str = ""  # of the volumes that have none; empty: hourly
+    keep_days: int = 0  # of which that schedule keeps the first snapshot; 0: KEEP_DAYS
+    since_ms: int = 0  # when the destination or the password last changed
+
+
+@quick_frozen
+class SavedApp:
+    """The latest copy of an app at the off-site target."""
+
+    namespace: str = ""
+    name: str = ""
+    created_at_ms: int = 0
+    saved_at_ms: int = 0  # 0: it has none
+    revision: int = 0
+    digest: str = ""
+    failure: str = ""  # of the latest attempt
+
+    @property
+    def key(self) -> tuple[str, str, int]:
+        return self.namespace, self.name, self.created_at_ms
 
 
 @quick_frozen
@@ -21,6 +50,9 @@ class FabricProtection:
     metadata: Metadata = Metadata("fabric", "")
     revision: int = 0
     copies: bool | None = None  # whether volumes get a standby and snapshots by default; None: nobody has decided
+    offsite: OffsiteTarget | None = None
+    earlier_passwords: tuple[str, ...] = ()  # the sealed credentials of earlier targets that have another password
+    saved_apps: tuple[SavedApp, ...] = ()
 
 
 PROTECTION: Final = Table(kind="fabric-protection", record=FabricProtection, field="fabric_protection", since=12)
@@ -39,6 +71,12 @@ def takes_defaults(volume: PersistentVolume) -> bool:
 def is_covered(state: State, volume: PersistentVolume) -> bool:
     """Whether it gets default copies, where a node can keep them."""
     return bool(protection_of(state).copies) and takes_defaults(volume) and not is_external(volume.spec)
+
+
+def offsite_for(state: State, volume: PersistentVolume) -> OffsiteTarget | None:
+    """The fabric's off-site target, unless the volume has opted out."""
+    is_exempt = not takes_defaults(volume) or volume.metadata.labels.get(EXEMPT) == "true"
+    return None if is_exempt else protection_of(state).offsite
 
 
 def has_default_standby(state: State, volume: PersistentVolume) -> bool:

@@ -10,7 +10,7 @@ from cloudless.coordinator.core.persistent import Map
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.core.table import Key, Table
 from cloudless.coordinator.volumes.core.inventory import grouped, mounting
-from cloudless.coordinator.volumes.core.protection import is_covered
+from cloudless.coordinator.volumes.core.protection import OFFSITE_RECENT, is_covered, offsite_for
 from cloudless.core.remembered import remembered
 from cloudless.core.replacing import replace
 from cloudless.core.spec import Metadata
@@ -22,7 +22,7 @@ from cloudless.resources.snapshotschedule.model import (
     SnapshotSchedule,
     SnapshotScheduleSpec,
 )
-from cloudless.resources.volume.model import PersistentVolume
+from cloudless.resources.volume.model import PersistentVolume, is_external
 from cloudless.resources.volume.policy import SnapshotPolicy
 
 SCHEDULES: Final = Table(kind="snapshotschedule", record=SnapshotSchedule, field="snapshotschedules", since=11)
@@ -53,10 +53,13 @@ def followed_by(state: State, volume: PersistentVolume) -> SnapshotSchedule | No
 
 def _fabric_default(state: State, volume: PersistentVolume) -> SnapshotSchedule | None:
     """Hourly. Each volume has a minute of its own, so that a node's snapshots do not all begin at once."""
-    if not is_covered(state, volume):
+    target = None if is_external(volume.spec) else offsite_for(state, volume)
+    if target is None and not is_covered(state, volume):
         return None
     minute = zlib.crc32(f"{volume.metadata.namespace}/{volume.metadata.name}".encode()) % 60
     policy = SnapshotPolicy(schedule=f"{minute} * * * *", keep=DEFAULT_RECENT)
+    if target is not None:
+        policy = SnapshotPolicy(schedule=target.schedule or policy.schedule, keep=OFFSITE_RECENT)
     return SnapshotSchedule(Metadata(DEFAULT, volume.metadata.namespace), SnapshotScheduleSpec(snapshots=policy))
 
 
@@ -67,6 +70,14 @@ def is_default_local(state: State, volume: PersistentVolume) -> bool:
 
 
 def policy_of(state: State, volume: PersistentVolume) -> SnapshotPolicy:
+    """With a schedule and no destination, its snapshots go to the fabric's off-site target, if there is one."""
+    policy, target = _stated_policy(state, volume), offsite_for(state, volume)
+    if target is None or policy.destination is not None or not policy.schedule:
+        return policy
+    return replace(policy, destination=target.destination)
+
+
+def _stated_policy(state: State, volume: PersistentVolume) -> SnapshotPolicy:
     """A volume that follows a schedule keeps the hook, the pause limit and the destination that it sets itself."""
     own, followed = volume.spec.snapshots or SnapshotPolicy(), followed_by(state, volume)
     if followed is None or (default := followed.spec.snapshots) is None:

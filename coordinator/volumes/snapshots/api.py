@@ -12,6 +12,7 @@ from cloudless.coordinator.volumes.core.checks import is_damaged
 from cloudless.coordinator.volumes.core.snapshots import SNAPSHOTS, capture_obstacle
 from cloudless.coordinator.volumes.snapshots import files_api, import_api, scrub_api, task_api, transfer_api
 from cloudless.coordinator.volumes.snapshots.commands import DeleteVolumeSnapshot, PutVolumeSnapshot
+from cloudless.coordinator.volumes.snapshots.passwords import password_note
 from cloudless.core.replacing import replace
 from cloudless.errors import NotFound
 from cloudless.resources.volumesnapshot.model import (
@@ -49,6 +50,9 @@ class VolumeSnapshots(KindHandlers[VolumeSnapshot, VolumeSnapshotSpec]):
             status = replace(status, location="/".join(part.strip("/") for part in parts if part))
             if status.phase is SnapshotPhase.READY and is_damaged(repository):
                 status = replace(status, message="may be damaged: a restore check of its repository has failed")
+            if status.phase is SnapshotPhase.READY and (note := password_note(state, repository)):
+                status = replace(status, message=note, reason="PasswordChanged")
+            status = replace(status, location_warning=repository.warning)
         return replace(record, status=status)
 
 

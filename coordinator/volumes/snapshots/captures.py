@@ -11,6 +11,7 @@ from typing import Final
 from cloudless.coordinator.access.core.quotas.limits import count_excess, snapshot_excess
 from cloudless.coordinator.access.core.quotas.pools import share_excess
 from cloudless.coordinator.access.core.quotas.writes import REASON
+from cloudless.coordinator.access.secrets import sealed_keys
 from cloudless.coordinator.core import versions
 from cloudless.coordinator.core.outcome import ApplyResult
 from cloudless.coordinator.core.preconditions import expect_revision
@@ -221,7 +222,7 @@ def _repository(t: Transition, volume: PersistentVolume) -> VolumeRepository:
         repository = t.state.table(VolumeRepository).get((namespace, earlier.status.repository))
         if repository is None or is_damaged(repository) or (seals and is_sealed(repository, t.index)):
             continue
-        if repository.destination == destination:
+        if repository.destination == destination and not repository.stranded:
             return repository
     seed = "/".join((t.state.trust_domain, "repository", str(t.index), str(t.now_ms), namespace, name))
     metadata = Metadata(hashlib.sha256(seed.encode()).hexdigest()[:32], namespace)
@@ -232,6 +233,8 @@ def _release_data(t: Transition, snapshot: VolumeSnapshot) -> None:
     repository = t.state.table(VolumeRepository).get((snapshot.metadata.namespace, snapshot.status.repository))
     if repository is not None and repository.imported_from:  # its data belongs to the fabric that wrote it
         t.remove(REPOSITORIES, REPOSITORIES.key(repository))
+        if repository.destination is not None and repository.destination.is_sealed:
+            sealed_keys.remove(t, repository.destination.secret)
     elif repository is not None and snapshot.status.phase is not SnapshotPhase.FAILED:
         t.put(REPOSITORIES, replace(repository, horizon=t.index))
 

@@ -10,7 +10,7 @@ from cloudless.coordinator.core.state import State
 from cloudless.coordinator.core.table import Key
 from cloudless.coordinator.storage.core.storage_nodes import STARTING, holders
 from cloudless.coordinator.volumes.core.inventory import disk_room_bytes, is_available
-from cloudless.coordinator.volumes.core.protection import DISK_MARGIN_BYTES
+from cloudless.coordinator.volumes.core.protection import DISK_MARGIN_BYTES, KEEP_DAYS, offsite_for
 from cloudless.coordinator.volumes.core.schedules import is_default_local, policy_of
 from cloudless.coordinator.volumes.core.snapshots import latest_snapshot, snapshots_of
 from cloudless.coordinator.volumes.core.standbys import latest_standby
@@ -92,10 +92,11 @@ def unwanted(state: State, key: Key, deadlines: Deadlines) -> Iterator[tuple[Vol
     yield from ((each, "" if at else notice) for at, each in enumerate(doomed))
 
 
-def daily(ready: Sequence[VolumeSnapshot]) -> list[VolumeSnapshot]:
+def daily(state: State, volume: PersistentVolume, ready: Sequence[VolumeSnapshot]) -> list[VolumeSnapshot]:
     """Those of a default schedule that stay beside the newest: the first of each of the last days that have one."""
     first = {each.status.started_at_ms // _DAY_MS: each for each in reversed(ready) if is_default(each)}
-    return list(first.values())[:DEFAULT_DAYS]
+    target = offsite_for(state, volume)
+    return list(first.values())[: (target.keep_days or KEEP_DAYS) if target else DEFAULT_DAYS]
 
 
 def _members(state: State) -> list[Holder]:

@@ -5,17 +5,20 @@ from __future__ import annotations
 import hashlib
 import re
 from collections.abc import Iterator
-from typing import Final
+from typing import Annotated, Final
 
+from cloudless.coordinator.access.secrets import sealed_keys
 from cloudless.coordinator.core.commands import Command
 from cloudless.coordinator.core.outcome import ApplyResult
 from cloudless.coordinator.core.transition import Transition
 from cloudless.coordinator.volumes.core.snapshots import REPOSITORIES, SNAPSHOTS
 from cloudless.coordinator.volumes.snapshots import captures
+from cloudless.core.access.master_key import SealedKey
 from cloudless.core.quick import quick_frozen
 from cloudless.core.replacing import replace
 from cloudless.core.rules.stateful import volume_size_violations
 from cloudless.core.rules.validation import validate_metadata
+from cloudless.core.since import Since
 from cloudless.core.spec import Metadata
 from cloudless.core.syntax.labels import is_dns_name
 from cloudless.core.violations import Violation
@@ -52,6 +55,11 @@ class ExternalSnapshot:
 class ImportVolumeSnapshot(Command):
     metadata: Metadata = Metadata()
     snapshot: ExternalSnapshot = ExternalSnapshot()
+    credentials: Annotated[SealedKey | None, Since(18)] = None  # in place of the destination's secret
+
+
+def credentials_name(metadata: Metadata) -> str:
+    return f"import/{metadata.namespace}/{metadata.name}"
 
 
 def violations(command: ImportVolumeSnapshot) -> Iterator[Violation]:
@@ -76,9 +84,8 @@ def violations(command: ImportVolumeSnapshot) -> Iterator[Violation]:
 def import_snapshot(t: Transition, command: ImportVolumeSnapshot) -> ApplyResult:
     """Each import gets a repository record of its own, because this fabric may also be writing to the repository."""
     found, (namespace, name) = command.snapshot, (command.metadata.namespace, command.metadata.name)
-    repository = VolumeRepository(
-        destination=found.destination, imported_from=found.repository, include_deleted=found.include_deleted
-    )
+    to = replace(found.destination, secret=command.credentials.name) if command.credentials else found.destination
+    repository = VolumeRepository(destination=to, imported_from=found.repository, include_deleted=found.include_deleted)
     before = t.state.table(VolumeSnapshot).get((namespace, name))
     if before is None:
         if why := captures.limit_reached(t.state, namespace, found.volume):
@@ -87,11 +94,15 @@ def import_snapshot(t: Transition, command: ImportVolumeSnapshot) -> ApplyResult
         raise AlreadyExists(
             f"volume snapshot {namespace}/{name} already exists", reason="SnapshotExists", remedy="use another name"
         )
+    if command.credentials is not None:
+        sealed_keys.add(t, command.credentials, name=credentials_name(command.metadata), namespace="")
+    elif sealed_keys.find(t.state, credentials_name(command.metadata)) is not None:
+        sealed_keys.remove(t, credentials_name(command.metadata))
     own_name = hashlib.sha256(f"import/{namespace}/{name}".encode()).hexdigest()[:32]
     repository = replace(repository, metadata=Metadata(own_name, namespace))
     if before is not None:
         stored = t.state.table(VolumeRepository).get((namespace, own_name))
-        if stored is not None and replace(stored, revision=0) == repository:
+        if stored is not None and replace(stored, revision=0) == repository and command.credentials is None:
             return t.accepted("unchanged", revision=before.revision)
         t.put(REPOSITORIES, repository)  # the same snapshot, by another route
         return t.accepted("updated")

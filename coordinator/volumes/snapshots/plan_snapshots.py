@@ -13,6 +13,7 @@ from cloudless.coordinator.core.table import Key
 from cloudless.coordinator.core.versions import level
 from cloudless.coordinator.volumes.core.checks import check_of
 from cloudless.coordinator.volumes.core.inventory import is_available, volumes_on
+from cloudless.coordinator.volumes.core.protection import protection_of
 from cloudless.coordinator.volumes.core.schedules import followed_by, is_default_local, policy_of
 from cloudless.coordinator.volumes.core.scrubs import takes_scrubs
 from cloudless.coordinator.volumes.core.snapshots import (
@@ -46,6 +47,7 @@ from cloudless.resources.volumesnapshot.model import SnapshotPhase, SnapshotTrig
 
 STALL_MS: Final = 600_000  # without progress, after which a task fails
 _RETRY_MS: Final = 60_000
+_NO_REPOSITORY: Final = VolumeRepository()
 _RETRY_MS_MAX: Final = 6 * 3_600_000
 _POLL_MS: Final = 2_000  # for a change of another volume, which does not mark this one
 
@@ -109,6 +111,8 @@ def _scheduled(state: State, volume: PersistentVolume, deadlines: Deadlines) -> 
     )
     until_ms = max((volume.status.scheduled_until_ms, *(each for each in begun if each <= now_ms)))
     due_ms = cron.next_due(schedule, until_ms) if 0 < until_ms <= now_ms + AHEAD_MS else now_ms
+    if _needs_new_start(state, volume, now_ms):
+        due_ms = now_ms
     if (failed := failed_schedule(state, volume)) is not None and level(state) >= REVISIONS_SCHEMA:
         delay_ms = exponential_delay(failed.status.retries, first=_RETRY_MS, limit=_RETRY_MS_MAX)
         # From `until_ms` too: a retry that was skipped for a quota leaves no record.
@@ -122,6 +126,21 @@ def _scheduled(state: State, volume: PersistentVolume, deadlines: Deadlines) -> 
         deadlines.passed(now_ms + default_snapshots.RECHECK_MS)
     else:
         yield c.ScheduleVolumeSnapshot(volume.metadata.namespace, volume.metadata.name, now_ms)
+
+
+def _needs_new_start(state: State, volume: PersistentVolume, now_ms: int) -> bool:
+    """Whether the off-site target or the password has changed since a snapshot was last due."""
+    target, until_ms = protection_of(state).offsite, volume.status.scheduled_until_ms
+    if target is not None and policy_of(state, volume).destination == target.destination:
+        return until_ms < target.since_ms <= now_ms
+    return (
+        not until_ms and state.table(VolumeRepository).get(_latest_repository(state, volume), _NO_REPOSITORY).stranded
+    )
+
+
+def _latest_repository(state: State, volume: PersistentVolume) -> Key:
+    latest = latest_snapshot(state, volume)
+    return volume.metadata.namespace, latest.status.repository if latest else ""
 
 
 def _expired(state: State, volume: PersistentVolume, deadlines: Deadlines) -> Iterator[VolumeSnapshot]:
@@ -139,7 +158,7 @@ def _expired(state: State, volume: PersistentVolume, deadlines: Deadlines) -> It
     ended = [each for each in scheduled if each.status.phase is not SnapshotPhase.CAPTURING]
     yield from (each for each in ended[:-1] if each.status.phase is SnapshotPhase.FAILED)
     ready = [each for each in ended if each.status.phase is SnapshotPhase.READY and not each.deleting]
-    latest, daily = latest_snapshot(state, volume), default_snapshots.daily(ready)
+    latest, daily = latest_snapshot(state, volume), default_snapshots.daily(state, volume, ready)
     for newer, each in enumerate(reversed(ready)):
         taken_at_ms = deadlines.since(each.status.started_at_ms, unknown_ms=deadlines.now_ms)
         too_old = newer and policy.keep_for_ms and deadlines.passed(taken_at_ms + policy.keep_for_ms)
@@ -184,6 +203,8 @@ def plan_repository(state: State, key: Key, deadlines: Deadlines) -> Iterator[Co
         return
     if repository.destination is None and not stored_in(state, key[1]):
         yield c.PruneVolumeRepository(*key)
+        return
+    if repository.stranded and stored_in(state, key[1]):  # no node can read which data they need
         return
     trusted = key_holders.pruners(state, repository)
     ready = [each for each in trusted if state.nodes[each].state is NodeState.READY]

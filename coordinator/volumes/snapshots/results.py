@@ -206,10 +206,17 @@ def _is_only_ahead(state: State, copy: PersistentVolume) -> bool:
 def _pruned(t: Transition, repository: VolumeRepository, status: VolumeTaskStatus) -> None:
     namespace, name = key = REPOSITORIES.key(repository)
     empty = not stored_in(t.state, name)
+    is_news = status.state is VolumeTaskState.DONE and status.message not in ("", repository.warning)
+    if is_news and versions.level(t.state) >= REVISIONS_SCHEMA:
+        resource, text = f"{REPOSITORIES.kind}/{namespace}/{name}", status.message[:MESSAGE_MAX]
+        t.emit("volume.prune_freed_nothing", resource, text, namespace=namespace, severity=Severity.WARNING)
     if status.state is VolumeTaskState.DONE and empty:
         _remove(t, repository)
     elif status.state is VolumeTaskState.DONE:
-        t.put(REPOSITORIES, replace(repository, horizon=0, pruner="", failures=0))
+        # A prune that deleted nothing has not learned whether the bucket keeps versions.
+        is_known = status.size_bytes and versions.level(t.state) >= REVISIONS_SCHEMA
+        warning = status.message[:MESSAGE_MAX] if is_known else repository.warning
+        t.put(REPOSITORIES, replace(repository, horizon=0, pruner="", failures=0, warning=warning))
     elif status.state is VolumeTaskState.FAILED:
         given_up = empty and repository.failures + 1 >= PRUNE_FAILURES_MAX
         text = f"cannot delete the data of deleted volume snapshots: {_cause(status)}"

@@ -11,7 +11,7 @@ from prometheus_client import Counter
 
 from cloudless.api.v1 import volume_task_pb2 as pb
 from cloudless.api.v1.convert import from_proto
-from cloudless.backups.repository.about import About
+from cloudless.backups.repository.about import About, key_check
 from cloudless.coordinator.access.secrets import destinations
 from cloudless.coordinator.access.secrets.encryption import Envelope
 from cloudless.coordinator.core.schemas import REVISIONS_SCHEMA
@@ -22,9 +22,10 @@ from cloudless.coordinator.rpc.backend import Backend
 from cloudless.coordinator.rpc.call import current, note_for_audit
 from cloudless.coordinator.rpc.method import READ, WRITE, Audit, Method, Servicer
 from cloudless.coordinator.storage.buckets.sealing import internal_bucket
+from cloudless.coordinator.volumes.core.snapshots import REPOSITORIES
 from cloudless.coordinator.volumes.core.standbys import is_standby, round_of
 from cloudless.coordinator.volumes.core.tasks import BUCKET_PREFIX, BoundTask
-from cloudless.coordinator.volumes.snapshots import key_holders, results, scrubs
+from cloudless.coordinator.volumes.snapshots import key_holders, passwords, results, scrubs
 from cloudless.coordinator.volumes.snapshots.commands import RecordVolumeTask
 from cloudless.core.replacing import replace
 from cloudless.core.storage.volume_tasks import PATH_LENGTH_MAX, PATHS_MAX, VolumeTaskState, VolumeTaskStatus
@@ -84,9 +85,23 @@ class VolumeTasks:
             raise FailedPrecondition("a copy from node to node uses no repository", reason="NoRepository")
         note_for_audit(detail=f"{_verb(assigned)} of {namespace}/{assigned.key[1]}")
         key_holders.require_trusted(state, current().caller.name, assigned)
-        response = await opened(self._backend, state.table(VolumeRepository)[namespace, name], current().caller.name)
+        repository = state.table(VolumeRepository)[namespace, name]
+        response = await opened(self._backend, repository, current().caller.name)
+        if passwords.is_watched(repository) and level(state) >= REVISIONS_SCHEMA:
+            await self._compare_password(repository, key_check(response.repository_key), assigned)
         response.about = _about(state, assigned) if response.endpoint else ""
         return response
+
+    async def _compare_password(self, repository: VolumeRepository, check: str, assigned: BoundTask) -> None:
+        """So that no repository gets snapshots with two passwords, and no check takes a new one for damage."""
+        if passwords.is_news(repository, check):
+            await self._backend.write(passwords.RecordRepositoryPassword(*REPOSITORIES.key(repository), check))
+        if repository.key_check not in ("", check) and assigned.task.restore is None and assigned.task.prune is None:
+            raise FailedPrecondition(
+                "the PASSWORD in the destination's secret has changed",
+                reason="PasswordChanged",
+                remedy="take a new snapshot",
+            )
 
     async def ReportVolumeTask(self, request: pb.ReportVolumeTaskRequest, context: Any) -> pb.ReportVolumeTaskResponse:
         backend, node_id, status = self._backend, current().caller.name, from_proto(request.status, VolumeTaskStatus)

@@ -59,8 +59,7 @@ def export(
     cloudlessctl app apply shop -n staging -f shop/resources.yaml
     """
     from cloudless.ctl.commands.app import export_data
-    from cloudless.ctl.commands.app.docker_project import VARIABLES, File, inside
-    from cloudless.manifest.foreign.compose.files.dotenv import dotenv
+    from cloudless.ctl.commands.app.docker_project import File
 
     timeout_ms = duration_ms(timeout, "--timeout")
     found, root = contents.fetch(app, name, revision), Path(directory or name)
@@ -69,18 +68,15 @@ def export(
     places = _volumes(app, manifests, workloads)
     volumes = [name for name, place in places.items() if not place]
     docker = _docker_project(app, name, source, manifests, workloads, volumes if data else [])
-    files = {inside("source", path): File(content) for path, content in sorted(source.files.items())}
-    if source.variables or docker:
-        files[PurePosixPath(VARIABLES)] = File(dotenv(source.variables))
-    files[PurePosixPath("resources.yaml")] = File("---\n".join(map(formats.to_yaml, manifests.values())).encode())
+    files = files_of(source, manifests, has_variables=bool(source.variables or docker))
     files |= docker.files if docker else {}
     if docker and data:
         files[PurePosixPath(export_data.SCRIPT)] = File(export_data.script(docker.destinations), 0o700)
     try:
-        _create(root)
+        create(root)
         # First, so that an interrupted export has nothing that could be started.
         archives = [export_data.download(app, each, root, timeout_ms=timeout_ms) for each in volumes if data]
-        _write(root, files)
+        write(root, files)
     except OSError as error:
         what = f"cannot write {error.filename or root}: {error.strerror}"
         raise FailedPrecondition(what, remedy="name another directory") from None
@@ -104,6 +100,19 @@ def export(
         restore = f"sh {export_data.SCRIPT} && " * data
         said.append(f"to run it in Docker: cd {shlex.quote(str(root))} && {restore}docker compose up -d")
     formats.print_result(app, format, result, *said)
+
+
+def files_of(
+    source: app_pb2.AppSource, manifests: Mapping[str, Any], *, has_variables: bool
+) -> dict[PurePosixPath, File]:
+    from cloudless.ctl.commands.app.docker_project import VARIABLES, File, inside
+    from cloudless.manifest.foreign.compose.files.dotenv import dotenv
+
+    files = {inside("source", path): File(content) for path, content in sorted(source.files.items())}
+    if has_variables:
+        files[PurePosixPath(VARIABLES)] = File(dotenv(source.variables))
+    files[PurePosixPath("resources.yaml")] = File("---\n".join(map(formats.to_yaml, manifests.values())).encode())
+    return files
 
 
 def _workloads(app: App, content: app_pb2.AppContent) -> list[Workload]:
@@ -176,14 +185,14 @@ def _docker_project(
     return project
 
 
-def _create(root: Path) -> None:
+def create(root: Path) -> None:
     root.mkdir(mode=0o700, parents=True, exist_ok=True)
     if any(root.iterdir()):
         raise AlreadyExists(f"{root} is not empty", remedy="name a new directory")
     root.chmod(0o700)
 
 
-def _write(root: Path, files: Mapping[PurePosixPath, File]) -> None:
+def write(root: Path, files: Mapping[PurePosixPath, File]) -> None:
     """The users of containers must be able to read what they mount, whatever the umask."""
     for directory in sorted({parent for path in files for parent in path.parents[:-1]}):
         (root / directory).mkdir(exist_ok=True)

@@ -13,10 +13,11 @@ from cloudless.ctl.commands.backup import (
     restore,
     schedule,
     status,
+    target,
     verify,
 )
 
 backup = group("backup", "Show which data has copies, and recover from them.")
 backup.add(status.status, defaults.defaults, schedule.schedule)
 backup.add(listing.list_snapshots, verify.verify, files.files, extract.extract, restore.restore)
-backup.add(key.key, recover.recover)
+backup.add(target.target, key.key, recover.recover)

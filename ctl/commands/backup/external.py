@@ -28,15 +28,14 @@ _UNREADABLE_REMEDY = "use the PASSWORD that the destination's secret had when th
 Url = Annotated[str, typer.Argument(metavar="s3://BUCKET[/PREFIX]")]
 Snapshot = Annotated[str, typer.Argument(metavar="SNAPSHOT")]
 Endpoint = Annotated[str, typer.Option("--endpoint", metavar="URL", help="The S3 endpoint.")]
-CredentialsFile = Annotated[
-    Path,
-    typer.Option(
-        "--credentials-file",
-        metavar="FILE",
-        click_type=_FILE,
-        help="Has the lines AWS_ACCESS_KEY_ID=, AWS_SECRET_ACCESS_KEY= and PASSWORD=.",
-    ),
-]
+_CREDENTIALS = typer.Option(
+    "--credentials-file",
+    metavar="FILE",
+    click_type=_FILE,
+    help="Has the lines AWS_ACCESS_KEY_ID=, AWS_SECRET_ACCESS_KEY= and PASSWORD=.",
+)
+CredentialsFile = Annotated[Path, _CREDENTIALS]
+OptionalCredentialsFile = Annotated[Path | None, _CREDENTIALS]
 Region = Annotated[str, typer.Option("--region", metavar="REGION", help="The bucket's region.")]
 CaFile = Annotated[
     Path | None, typer.Option("--ca-file", metavar="FILE", click_type=_FILE, help="The endpoint's CA certificate.")
@@ -47,13 +46,15 @@ IncludeDeleted = Annotated[
 ]
 
 
-def destination(url: str, endpoint: str, credentials_file: Path, region: str, ca_file: Path | None) -> Destination:
-    """Raises InvalidArgument."""
+def destination(
+    url: str, endpoint: str, credentials_file: Path, region: str, ca_file: Path | None, *, is_new: bool = False
+) -> Destination:
+    """`is_new`: the user chooses the password now. Raises InvalidArgument."""
     from cloudless.backups.control_plane import remote
 
     bucket, _, prefix = url.removeprefix("s3://").partition("/")
     if not url.startswith("s3://") or not bucket:
-        raise usage("the source must look like s3://BUCKET/PREFIX")
+        raise usage("the bucket must look like s3://BUCKET/PREFIX")
     try:
         return remote.destination(
             endpoint=endpoint,
@@ -64,9 +65,20 @@ def destination(url: str, endpoint: str, credentials_file: Path, region: str, ca
             ca_file=ca_file,
         )
     except InvalidArgument as error:
-        if error.reason == "WeakPassword":
+        if error.reason == "WeakPassword" and not is_new:
             error.remedy = _UNREADABLE_REMEDY
         raise
+
+
+def credentials(at: Destination) -> dict[str, bytes]:
+    """As in the secret of a destination."""
+    values = {
+        "AWS_ACCESS_KEY_ID": at.location.access_key_id,
+        "AWS_SECRET_ACCESS_KEY": at.location.secret_access_key,
+        "PASSWORD": at.password,
+        "CA_PEM": at.location.ca_pem,
+    }
+    return {key: value.encode() for key, value in values.items() if value}
 
 
 @contextlib.contextmanager

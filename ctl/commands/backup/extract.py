@@ -58,7 +58,8 @@ def extract(
 
     SNAPSHOT is an ID or a name from `backup list`, or volume/NAME or bucket/NAME for the latest. DIRECTORY must be new
     or empty; with `-`, a tar archive goes to stdout. Only root on Linux gets the owners, extended attributes and
-    special files. Of a bucket, it writes the current version of each object.
+    special files. Of a bucket, it writes the current version of each object. Of app/NAME, it writes the
+    source, the variables, and resources.yaml with the secrets.
 
     A damaged snapshot costs only the files that the damage touches. Each is written as NAME.damaged, with zeros for its
     unreadable parts. The command lists them, and exits with status 1.
@@ -69,12 +70,17 @@ def extract(
     at = external.destination(url, endpoint, credentials_file, region, ca_file)
     if directory == _STDOUT and (sys.stdout.isatty() or format != "table"):
         raise usage("a tar archive needs stdout to itself", "redirect stdout or pipe it into `tar x`, without -o")
+    report: Report | None
     try:
         if directory != _STDOUT and os.path.lexists(directory) and set(os.listdir(directory)) - {"lost+found"}:
             raise FailedPrecondition(f"{directory} is not empty", reason="NotEmpty", remedy="name a new directory")
         with external.snapshots(app, at, include_deleted=include_deleted) as found:
             stored = external.chosen(app, found, snapshot)
-            if stored.about.kind == "bucket":
+            if stored.about.kind == "app":
+                if path or prefix or directory == _STDOUT:
+                    raise usage("the copy of an app is written whole, and to a directory")
+                report = _app(app, stored, Path(directory))
+            elif stored.about.kind == "bucket":
                 if path:
                     raise usage("--path is only for the snapshot of a volume", "use --key-prefix")
                 report = _bucket(app, stored, directory, prefix)
@@ -99,6 +105,20 @@ def extract(
     value = external.data(stored) | {"directory": directory}
     text = f"wrote {counted(report.files, 'file')} of snapshot {stored.id} to {directory}"
     formats.print_result(app, format, value, text)
+
+
+def _app(app: App, stored: Stored, directory: Path) -> Report:
+    from cloudless.backups.repository import app_copies
+    from cloudless.ctl.commands.app import export
+    from cloudless.ctl.resources.app import contents
+
+    backup = app_copies.read(stored.root())
+    stated = (each for each in backup.content.resources if not each.HasField("stored"))
+    manifests = contents.manifests(app, type(backup.content)(resources=[*stated, *backup.resources]))
+    files = export.files_of(backup.content.source, manifests, has_variables=bool(backup.content.source.variables))
+    export.create(directory)
+    export.write(directory, files)
+    return Report(files=len(files))
 
 
 def _only(entries: Sequence[Entry], path: str) -> list[Entry]:

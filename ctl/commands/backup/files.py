@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from cloudless.ctl.app import App
+from cloudless.ctl.arguments import usage
 from cloudless.ctl.cli import options
 from cloudless.ctl.cli.tree import command
 from cloudless.ctl.commands.backup import external
@@ -36,6 +37,8 @@ def files(
         from cloudless.backups.repository import object_files, object_list, paths
 
         stored = external.chosen(app, found, snapshot)
+        if stored.about.kind == "app":
+            raise usage("the copy of an app has no files to list", "`backup extract` writes its source and resources")
         if stored.about.kind == "bucket":
             objects = object_files.current(object_list.read(stored.repository, stored.root()), "")
             entries = object_files.entries(objects, directory_time_ms=stored.about.taken_at_ms)

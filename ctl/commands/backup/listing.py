@@ -38,7 +38,9 @@ def list_snapshots(
                 each.source or "-",
                 "(unreadable)"
                 if each.problem
-                else (each.about.name or "-") + " (incomplete)" * bool(each.about.unreadable),
+                else (each.about.name or "-")
+                + " (incomplete)" * bool(each.about.unreadable)
+                + f" ({each.about.inactive})" * bool(each.about.inactive),
                 instant(each.about.taken_at_ms),
                 age(each.about.taken_at_ms, app.clock.now_ms()),
                 rough_bytes(each.about.size_bytes) if each.described else "-",

@@ -22,7 +22,7 @@ def restore(
     app: App,
     *,
     url: external.Url,
-    snapshot: external.Snapshot,
+    snapshots: Annotated[list[str] | None, typer.Argument(metavar="[SNAPSHOT]...")] = None,
     endpoint: external.Endpoint,
     credentials_file: external.CredentialsFile,
     name: Annotated[str, typer.Option("--as", metavar="NAME", help="Restore to this name.  [default: its own]")] = "",
@@ -31,6 +31,14 @@ def restore(
         str, typer.Option("--size", metavar="SIZE", help="Size of a new volume.  [default: grows as it fills]")
     ] = "",
     yes: Annotated[bool, typer.Option("-y", "--yes", help="Replace the contents of an existing volume.")] = False,
+    all_apps: Annotated[bool, typer.Option("--all", help="Every app, except those that were deleted or down.")] = False,
+    keep_volumes: Annotated[
+        bool, typer.Option("--keep-volumes", help="An app's volumes that exist keep their contents.")
+    ] = False,
+    start_empty: Annotated[
+        bool, typer.Option("--start-empty", help="An app's volumes whose snapshots are missing start empty.")
+    ] = False,
+    wait: Annotated[bool, typer.Option("--wait/--no-wait", help="Wait until an app's workloads are available.")] = True,
     gateway: Annotated[
         str,
         typer.Option("--gateway", metavar="URL", help="S3 gateway for a bucket.  [default: the first that answers]"),
@@ -41,25 +49,60 @@ def restore(
     timeout: options.Timeout = _TIMEOUT,
     format: options.DataOutput = "table",
 ) -> None:
-    """Restore a snapshot from an external S3 bucket into this fabric.
+    """Restore apps, a volume or a bucket from an external S3 bucket into this fabric.
 
-    Any fabric can have taken it.
+    Any fabric can have made the copies. The external bucket is not changed. After an interruption, run the command
+    again. SNAPSHOT is an ID or a name from `backup list`, or one of these for the latest:
 
-    SNAPSHOT is an ID or a name from `backup list`, or volume/NAME for the latest. The volume is created in the current
-    namespace; apply its workloads afterwards. Its node downloads the data, with the credentials in a temporary secret.
-    The external bucket is not changed. After an interruption, run the command again.
+    app/NAME brings an app back, running, with its secrets, volumes and image digests. It goes into its original
+    namespace unless you give -n. Name several, or use --all. Apps get their copies from `backup target`.
 
-    With bucket/NAME, it fills a new or empty bucket with all objects and versions, from this machine through a gateway.
+    volume/NAME creates the volume in the current namespace. Its node downloads the data, and the next `compose up` or
+    `app apply` uses it.
+
+    bucket/NAME fills a new or empty bucket with all objects and versions, from this machine through a gateway.
 
     \b
+    cloudlessctl backup restore s3://backups app/shop --endpoint https://s3.example --credentials-file s3.env
+    cloudlessctl backup restore s3://backups --all --endpoint https://s3.example --credentials-file s3.env
     cloudlessctl backup restore s3://backups volume/pgdata --endpoint https://s3.example --credentials-file s3.env
     """
     from cloudless.ctl.commands.backup.volume_restore import VolumeRestore
+    from cloudless.ctl.commands.volume.partial import refuse_partial
+    from cloudless.ctl.resources.volume.resource import VOLUME
 
     timeout_ms, size_bytes = duration_ms(timeout, "--timeout"), positive(parse_bytes, size, "--size")
+    if bool(snapshots) == all_apps:
+        raise usage("name a SNAPSHOT, or add --all", "`cloudlessctl backup list` shows what the bucket has")
+    if yes and keep_volumes:
+        raise usage("--yes replaces the contents of volumes, and --keep-volumes keeps them", "give one of them")
     at = external.destination(url, endpoint, credentials_file, region, ca_file)
     with external.snapshots(app, at, include_deleted=include_deleted) as found:
-        stored = external.chosen(app, found, snapshot)
+        from cloudless.backups.repository import catalog
+
+        names = list(dict.fromkeys(snapshots or ()))
+        if all(catalog.matching(found, each)[-1].about.kind == "app" for each in names):
+            from cloudless.ctl.commands.backup import apps_restore
+
+            if name or node or size:
+                raise usage("--as, --node and --size are not for apps", "to restore an app beside its original, use -n")
+            how = apps_restore.Options(
+                replaces=yes,
+                keeps_volumes=keep_volumes,
+                starts_empty=start_empty,
+                include_deleted=include_deleted,
+                gateway=gateway,
+                timeout_ms=timeout_ms,
+            )
+            apps_restore.restore(
+                app, at, found, names or apps_restore.names_of_all(app, found), how, wait=wait, format=format
+            )
+            return
+        if names[1:] or keep_volumes or start_empty:
+            raise usage(
+                "several snapshots, --keep-volumes and --start-empty are only for apps", "restore one at a time"
+            )
+        stored = external.chosen(app, found, names[0])
         if not (name := name or stored.about.source):
             raise usage(f"snapshot {stored.id} does not name its volume", "add --as NAME")
         if stored.about.namespace not in ("", app.namespace):
@@ -73,6 +116,10 @@ def restore(
             text = f"bucket/{name} restored: {count} objects and versions of snapshot {stored.id}"
             formats.print_result(app, format, external.data(stored) | {"bucket": name}, text)
             return
-        VolumeRestore(app, at, stored, name, include_deleted=include_deleted).run(
-            node=node, size_bytes=size_bytes, confirmed=yes, timeout_ms=timeout_ms, format=format
-        )
+        restoring = VolumeRestore(app, at, stored, name, include_deleted=include_deleted)
+        volume = restoring.run(node=node, size_bytes=size_bytes, confirmed=yes, timeout_ms=timeout_ms)
+    refuse_partial([volume])
+    text = f"volume/{name} restored on {volume.status.node_id} from snapshot {stored.id}"
+    formats.print_result(app, format, VOLUME.data(volume), text)
+    if not volume.spec.snapshots.HasField("destination"):
+        app.note("note: the bucket does not store the volume's snapshot settings; apply its manifest again")

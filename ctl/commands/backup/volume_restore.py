@@ -15,13 +15,12 @@ from cloudless.core.spec import Metadata
 from cloudless.core.syntax.quantity import format_bytes
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import usage
+from cloudless.ctl.commands.backup.external import credentials
 from cloudless.ctl.commands.volume import snapshots, transfers
-from cloudless.ctl.commands.volume.partial import refuse_partial
 from cloudless.ctl.commands.volume.target import Target, planned_node
-from cloudless.ctl.output import formats
 from cloudless.ctl.resources.secret.resource import STUB as SECRETS
 from cloudless.ctl.resources.stub import Query
-from cloudless.ctl.resources.volume.resource import VOLUME, uses
+from cloudless.ctl.resources.volume.resource import uses
 from cloudless.ctl.resources.volume.transfer import is_running
 from cloudless.ctl.resources.volumesnapshot.resource import STUB as SNAPSHOTS
 from cloudless.ctl.resources.workload.resource import WORKLOAD
@@ -33,6 +32,7 @@ if TYPE_CHECKING:
     from cloudless.backups.control_plane.remote import Destination
     from cloudless.backups.repository.catalog import Stored
 
+IMPORT_PREFIX: Final = "import-"
 _FILE_BYTES: Final = 4096  # that a file system needs for each entry, beside its data
 
 
@@ -46,13 +46,15 @@ class VolumeRestore:
     name: str
     _: KW_ONLY
     include_deleted: bool
+    wanted: volume_pb2.PutVolumeRequest | None = None  # the metadata and spec of a new volume
 
     @property
     def record(self) -> str:
         """The name of the imported snapshot and of its secret. It is the same when the command is repeated."""
-        return "import-" + hashlib.sha256(f"{self.name}/{self.stored.reference.root}".encode()).hexdigest()[:12]
+        return IMPORT_PREFIX + hashlib.sha256(f"{self.name}/{self.stored.reference.root}".encode()).hexdigest()[:12]
 
-    def run(self, *, node: str, size_bytes: int, confirmed: bool, timeout_ms: int, format: str) -> None:
+    def run(self, *, node: str, size_bytes: int, confirmed: bool, timeout_ms: int) -> Any:
+        """Returns the volume when it is filled."""
         app, name = self.app, self.name
         volume = Target(app, app.namespace, name, timeout_ms).get()
         is_bound = volume is not None and bool(volume.status.node_id)
@@ -83,15 +85,12 @@ class VolumeRestore:
                 earlier_id = volume.status.fill.id if volume is not None else 0
                 volume = snapshots.filled(app, name, timeout_ms, earlier_id=earlier_id)
         except CloudlessError:
-            records = f"volumesnapshot/{self.record} and secret/{self.record}"
-            app.note(f"note: {records} stay until you repeat this command successfully, or delete them")
+            app.note(
+                f"note: volumesnapshot/{self.record} stays until you repeat this command successfully, or delete it"
+            )
             raise
         self._forget()
-        refuse_partial([volume])
-        text = f"volume/{name} restored on {volume.status.node_id} from snapshot {self.stored.id}"
-        formats.print_result(app, format, VOLUME.data(volume), text)
-        if not volume.spec.snapshots.HasField("destination"):
-            app.note("note: the bucket does not store the volume's snapshot settings; apply its manifest again")
+        return volume
 
     def _is_replaced(self, volume: volume_pb2.PersistentVolume) -> bool:
         """Whether an interrupted run of this command began a restore in place that is still running."""
@@ -142,26 +141,20 @@ class VolumeRestore:
         )
 
     def _import(self, external: Any) -> None:
-        app, location = self.app, self.at.location
+        app, data = self.app, credentials(self.at)
         metadata = spec_pb2.Metadata(name=self.record, namespace=app.namespace)
-        request = pb.ImportVolumeSnapshotRequest(metadata=metadata, snapshot=external)
-        rpc.ImportVolumeSnapshot(app.client, request)
-        values = {
-            "AWS_ACCESS_KEY_ID": location.access_key_id,
-            "AWS_SECRET_ACCESS_KEY": location.secret_access_key,
-            "PASSWORD": self.at.password,
-            "CA_PEM": location.ca_pem,
-        }
-        data = {key: value.encode() for key, value in values.items() if value}
-        SECRETS.put(app, SecretManifest("the command", 0, Metadata(self.record, app.namespace), OPAQUE, data))
+        request = pb.ImportVolumeSnapshotRequest(metadata=metadata, snapshot=external, credentials=data)
+        if not rpc.ImportVolumeSnapshot(app.client, request).has_credentials:
+            app.note(f"warning: a coordinator is of an earlier release, so secret/{self.record} has the keys meanwhile")
+            SECRETS.put(app, SecretManifest("the command", 0, Metadata(self.record, app.namespace), OPAQUE, data))
 
     def _create(self, pending: Any | None, node: str, *, size_bytes: int, needed_bytes: int) -> None:
         """On a node at once: while it is pending, applying its manifest would remove the source."""
         app, key = self.app, (self.app.namespace, self.name)
         request = volume_pb2.PutVolumeRequest(metadata={"namespace": key[0], "name": key[1]}, expected_revision=0)
-        if pending is not None:
+        if (pending := pending or self.wanted) is not None:
             request = volume_pb2.PutVolumeRequest(
-                metadata=pending.metadata, spec=pending.spec, expected_revision=pending.revision
+                metadata=pending.metadata, spec=pending.spec, expected_revision=getattr(pending, "revision", 0)
             )
         if not node:
             planned = volume_pb2.PutVolumeRequest(metadata=request.metadata, spec={"size_bytes": needed_bytes})

@@ -8,10 +8,12 @@ from typing import Final
 from cloudless.coordinator.access.policies.state import PutPolicy
 from cloudless.coordinator.apps.definitions.state import AddAppRevision, PutApp
 from cloudless.coordinator.apps.git.state import RecordAppGit
+from cloudless.coordinator.apps.offsite.state import RecordSavedApps, SetOffsiteTarget
 from cloudless.coordinator.apps.updates.state import AdvanceAppUpdate, AdvancePreparation, JudgeAppRevision
 from cloudless.coordinator.core import commands as c
 from cloudless.coordinator.fsm.apply.imports import RecordImport
 from cloudless.coordinator.network.ingress.state import DeleteIngress, PutIngress
+from cloudless.coordinator.volumes.core.protection import OffsiteTarget, SavedApp
 from cloudless.coordinator.volumes.persistent.state import PutVolume
 from cloudless.coordinator.volumes.protection.state import SetDefaultProtection
 from cloudless.coordinator.volumes.snapshots.commands import (
@@ -24,10 +26,13 @@ from cloudless.coordinator.volumes.snapshots.commands import (
     StandbyStep,
     StartVolumeTransfer,
 )
+from cloudless.coordinator.volumes.snapshots.imports import ExternalSnapshot, ImportVolumeSnapshot
 from cloudless.coordinator.volumes.snapshots.leases import LeaseVolumeRepository
+from cloudless.coordinator.volumes.snapshots.passwords import RecordRepositoryPassword
 from cloudless.coordinator.volumes.snapshots.scrubs import BeginVolumeScrub, FailVolumeScrub
 from cloudless.core import model as m
 from cloudless.core import spec as s
+from cloudless.core.access.master_key import SealedKey
 from cloudless.core.policy import PolicySpec
 from cloudless.core.replacing import replace
 from cloudless.core.storage.volume_damage import SCRUB_FEATURE, DamagedFile, DamageReport, ScrubAction
@@ -39,11 +44,12 @@ from cloudless.resources.app.model import AppRevision
 from cloudless.resources.app.updates import AppUpdate, AppUpdatePhase, AppUpdateState
 from cloudless.resources.ingress.model import IngressRule, IngressSpec
 from cloudless.resources.volume.model import VolumeSpec
-from cloudless.resources.volume.policy import VolumeSource
+from cloudless.resources.volume.policy import SnapshotDestination, VolumeSource
 from cloudless.resources.volume.transfer import TransferKind
 from cloudless.resources.volumesnapshot.model import VolumeSnapshotSpec
 from cloudless.testing.golden.workflow_formats import BATCH_COMMAND
 
+_REPOSITORY: Final = "2318dee9ae74c05a5e13bd5e2649110f"  # that of the volume `data`
 _DATA: Final = "99f92e21478066fcde99f7f3fce76b78"  # what entry 20 derives
 _FIRST_DEFAULT: Final = 63  # the entry that begins the first scheduled snapshot
 _GOOD: Final = 76  # the entry that begins the snapshot of the clone
@@ -154,6 +160,7 @@ def commands() -> Iterator[tuple[str, c.Command]]:
     yield node, RecordVolumeTask("a", partial)
     yield from _failures_and_defaults()
     yield from _scrubs(clone.uid)
+    yield from _offsite()
 
 
 def _failures_and_defaults() -> Iterator[tuple[str, c.Command]]:
@@ -169,7 +176,7 @@ def _failures_and_defaults() -> Iterator[tuple[str, c.Command]]:
     yield node, c.ReportVolumes("a", (replace(idle, presence=m.VolumePresence.FAILED, message="EIO", broken=True),))
     own = s.Volume("data", persistent=s.PersistentVolumeSource(per_replica=s.VolumeTemplate(protection="none")))
     yield "user/admin", replace(put := _db("redis:7"), spec=replace(put.spec, ordinals=s.Ordinals(), volumes=(own,)))
-    yield "user/admin", LeaseVolumeRepository("shop", "2318dee9ae74c05a5e13bd5e2649110f", "a")
+    yield "user/admin", LeaseVolumeRepository("shop", _REPOSITORY, "a")
     start = StartVolumeTransfer("shop", ("data",), TransferKind.FAILOVER, from_node="a", snapshots=("second",))
     yield "user/admin", replace(start, emptied=("cache",))
 
@@ -196,6 +203,19 @@ def _scrubs(uid: str) -> Iterator[tuple[str, c.Command]]:
     yield "user/admin", BeginVolumeScrub("shop", "clone", ScrubAction.REPAIR, urgent=True, source="good")
     yield system, FailVolumeScrub("shop", "clone", _GOOD + 6, "node a is Lost")
     yield "user/admin", BeginVolumeScrub("shop", "clone", ScrubAction.ACCEPT, urgent=True)
+
+
+def _offsite() -> Iterator[tuple[str, c.Command]]:
+    admin, system = "user/admin", "system/offsite"
+    to = SnapshotDestination("https://s3.example.com", "", "backups", "home", "offsite/1")
+    yield admin, SetOffsiteTarget(OffsiteTarget(to, "@daily", 30), (SealedKey(to.secret, "", b"1", 0),), ("offsite/0",))
+    yield system, RecordSavedApps(0, (SavedApp("shop", "shop", 1, 2, 3, "digest", "failure"),))  # of an earlier target
+    yield system, RecordRepositoryPassword("shop", _REPOSITORY, "one")
+    yield system, RecordRepositoryPassword("shop", _REPOSITORY, "two")
+    found = ExternalSnapshot(to, "5f" * 16, 7, "ab" * 32, "data", 1000, 4096, 2, 2**30)
+    yield admin, ImportVolumeSnapshot(s.Metadata("old", "shop"), found, SealedKey("import/shop/old", "", b"2", 0))
+    yield admin, DeleteVolumeSnapshot("shop", "old")
+    yield admin, SetOffsiteTarget()
 
 
 def _db(image: str) -> c.PutWorkload:

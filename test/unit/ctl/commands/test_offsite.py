@@ -15,9 +15,10 @@ from pathlib import Path
 
 import pytest
 
+from cloudless.backups.repository import catalog
 from cloudless.backups.repository.about import About, external_key
 from cloudless.backups.repository.manifest import Entry
-from cloudless.backups.repository.repository import Repository, SnapshotWriter
+from cloudless.backups.repository.repository import Reference, Repository, SnapshotWriter
 from cloudless.s3.endpoint import PART_BYTES, S3Directory
 from cloudless.testing.fakes import s3
 
@@ -278,3 +279,32 @@ def test_every_upload_has_the_checksum_that_object_lock_requires():
         directory.put("small", b"x")
         directory.upload("parts", [bytes(PART_BYTES + 1)])
     assert objects.sizes() == {"parts": PART_BYTES + 1, "small": 1}
+
+
+@pytest.mark.parametrize(
+    ("first", "second", "chosen"),
+    [
+        ({}, {"continues": 1}, "second"),
+        ({"inactive": "deleted"}, {}, "second"),
+        ({}, {"inactive": "deleted"}, "first"),
+        ({}, {}, ""),
+        ({"taken_at_ms": 300}, {"continues": 1}, ""),
+    ],
+    ids=["restored", "deleted and created again", "a deleted namesake", "a namesake", "a rehearsal"],
+)
+def test_of_two_apps_with_one_name_only_a_successor_is_chosen(first, second, chosen):
+    def copy(name, created_at_ms, fields):
+        about = About(
+            **{
+                "kind": "app",
+                "source": "shop",
+                "name": name,
+                "source_created_at_ms": created_at_ms,
+                "taken_at_ms": created_at_ms + 9,
+            }
+            | fields
+        )
+        return catalog.Stored("", name, None, Reference(about.taken_at_ms, ""), about)
+
+    left = catalog.latest_of_histories([copy("first", 1, first), copy("second", 200, second)])
+    assert {each.about.name for each in left} == ({chosen} if chosen else {"first", "second"})

@@ -29,7 +29,7 @@ def test_a_repeated_restore_reports_the_next_attempt_and_not_the_last(monkeypatc
     for step in ("_is_filled", "_external", "_import", "_forget"):
         monkeypatch.setattr(VolumeRestore, step, mock.Mock())
     with pytest.raises(FailedPrecondition, match=failure) if failure else contextlib.nullcontext():
-        restore.run(node="", size_bytes=0, confirmed=False, timeout_ms=1000, format="table")
+        restore.run(node="", size_bytes=0, confirmed=False, timeout_ms=1000)
 
 
 def test_a_kept_copy_states_how_to_use_it():

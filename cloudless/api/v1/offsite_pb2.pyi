@@ -1,0 +1,125 @@
+# mypy: ignore-errors
+from cloudless.api.v1 import master_key_pb2 as _master_key_pb2
+from cloudless.api.v1 import volume_pb2 as _volume_pb2
+from google.protobuf.internal import containers as _containers
+from google.protobuf import descriptor as _descriptor
+from google.protobuf import message as _message
+from collections.abc import Iterable as _Iterable, Mapping as _Mapping
+from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
+
+DESCRIPTOR: _descriptor.FileDescriptor
+
+class OffsiteTarget(_message.Message):
+    __slots__ = ("destination", "schedule", "keep_days", "since_ms")
+    DESTINATION_FIELD_NUMBER: _ClassVar[int]
+    SCHEDULE_FIELD_NUMBER: _ClassVar[int]
+    KEEP_DAYS_FIELD_NUMBER: _ClassVar[int]
+    SINCE_MS_FIELD_NUMBER: _ClassVar[int]
+    destination: _volume_pb2.SnapshotDestination
+    schedule: str
+    keep_days: int
+    since_ms: int
+    def __init__(self, destination: _Optional[_Union[_volume_pb2.SnapshotDestination, _Mapping]] = ..., schedule: _Optional[str] = ..., keep_days: _Optional[int] = ..., since_ms: _Optional[int] = ...) -> None: ...
+
+class SavedApp(_message.Message):
+    __slots__ = ("namespace", "name", "created_at_ms", "saved_at_ms", "revision", "digest", "failure")
+    NAMESPACE_FIELD_NUMBER: _ClassVar[int]
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    CREATED_AT_MS_FIELD_NUMBER: _ClassVar[int]
+    SAVED_AT_MS_FIELD_NUMBER: _ClassVar[int]
+    REVISION_FIELD_NUMBER: _ClassVar[int]
+    DIGEST_FIELD_NUMBER: _ClassVar[int]
+    FAILURE_FIELD_NUMBER: _ClassVar[int]
+    namespace: str
+    name: str
+    created_at_ms: int
+    saved_at_ms: int
+    revision: int
+    digest: str
+    failure: str
+    def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ..., created_at_ms: _Optional[int] = ..., saved_at_ms: _Optional[int] = ..., revision: _Optional[int] = ..., digest: _Optional[str] = ..., failure: _Optional[str] = ...) -> None: ...
+
+class PutOffsiteTargetRequest(_message.Message):
+    __slots__ = ("target", "credentials")
+    class CredentialsEntry(_message.Message):
+        __slots__ = ("key", "value")
+        KEY_FIELD_NUMBER: _ClassVar[int]
+        VALUE_FIELD_NUMBER: _ClassVar[int]
+        key: str
+        value: bytes
+        def __init__(self, key: _Optional[str] = ..., value: _Optional[bytes] = ...) -> None: ...
+    TARGET_FIELD_NUMBER: _ClassVar[int]
+    CREDENTIALS_FIELD_NUMBER: _ClassVar[int]
+    target: OffsiteTarget
+    credentials: _containers.ScalarMap[str, bytes]
+    def __init__(self, target: _Optional[_Union[OffsiteTarget, _Mapping]] = ..., credentials: _Optional[_Mapping[str, bytes]] = ...) -> None: ...
+
+class PutOffsiteTargetResponse(_message.Message):
+    __slots__ = ("warnings",)
+    WARNINGS_FIELD_NUMBER: _ClassVar[int]
+    warnings: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, warnings: _Optional[_Iterable[str]] = ...) -> None: ...
+
+class DeleteOffsiteTargetRequest(_message.Message):
+    __slots__ = ()
+    def __init__(self) -> None: ...
+
+class DeleteOffsiteTargetResponse(_message.Message):
+    __slots__ = ()
+    def __init__(self) -> None: ...
+
+class GetOffsiteStatusRequest(_message.Message):
+    __slots__ = ("omit_coverage",)
+    OMIT_COVERAGE_FIELD_NUMBER: _ClassVar[int]
+    omit_coverage: bool
+    def __init__(self, omit_coverage: bool = ...) -> None: ...
+
+class GetOffsiteStatusResponse(_message.Message):
+    __slots__ = ("target", "apps", "covered_apps", "covered_volumes", "pending", "uncovered")
+    TARGET_FIELD_NUMBER: _ClassVar[int]
+    APPS_FIELD_NUMBER: _ClassVar[int]
+    COVERED_APPS_FIELD_NUMBER: _ClassVar[int]
+    COVERED_VOLUMES_FIELD_NUMBER: _ClassVar[int]
+    PENDING_FIELD_NUMBER: _ClassVar[int]
+    UNCOVERED_FIELD_NUMBER: _ClassVar[int]
+    target: OffsiteTarget
+    apps: _containers.RepeatedCompositeFieldContainer[SavedApp]
+    covered_apps: int
+    covered_volumes: int
+    pending: _containers.RepeatedCompositeFieldContainer[OffsiteGap]
+    uncovered: _containers.RepeatedCompositeFieldContainer[OffsiteGap]
+    def __init__(self, target: _Optional[_Union[OffsiteTarget, _Mapping]] = ..., apps: _Optional[_Iterable[_Union[SavedApp, _Mapping]]] = ..., covered_apps: _Optional[int] = ..., covered_volumes: _Optional[int] = ..., pending: _Optional[_Iterable[_Union[OffsiteGap, _Mapping]]] = ..., uncovered: _Optional[_Iterable[_Union[OffsiteGap, _Mapping]]] = ...) -> None: ...
+
+class OffsiteGap(_message.Message):
+    __slots__ = ("kind", "namespace", "name", "cause", "failed")
+    KIND_FIELD_NUMBER: _ClassVar[int]
+    NAMESPACE_FIELD_NUMBER: _ClassVar[int]
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    CAUSE_FIELD_NUMBER: _ClassVar[int]
+    FAILED_FIELD_NUMBER: _ClassVar[int]
+    kind: str
+    namespace: str
+    name: str
+    cause: str
+    failed: bool
+    def __init__(self, kind: _Optional[str] = ..., namespace: _Optional[str] = ..., name: _Optional[str] = ..., cause: _Optional[str] = ..., failed: bool = ...) -> None: ...
+
+class SetOffsiteTarget(_message.Message):
+    __slots__ = ("target", "credentials", "earlier_passwords")
+    TARGET_FIELD_NUMBER: _ClassVar[int]
+    CREDENTIALS_FIELD_NUMBER: _ClassVar[int]
+    EARLIER_PASSWORDS_FIELD_NUMBER: _ClassVar[int]
+    target: OffsiteTarget
+    credentials: _containers.RepeatedCompositeFieldContainer[_master_key_pb2.SealedKey]
+    earlier_passwords: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, target: _Optional[_Union[OffsiteTarget, _Mapping]] = ..., credentials: _Optional[_Iterable[_Union[_master_key_pb2.SealedKey, _Mapping]]] = ..., earlier_passwords: _Optional[_Iterable[str]] = ...) -> None: ...
+
+class RecordSavedApps(_message.Message):
+    __slots__ = ("since_ms", "saved", "forgotten")
+    SINCE_MS_FIELD_NUMBER: _ClassVar[int]
+    SAVED_FIELD_NUMBER: _ClassVar[int]
+    FORGOTTEN_FIELD_NUMBER: _ClassVar[int]
+    since_ms: int
+    saved: _containers.RepeatedCompositeFieldContainer[SavedApp]
+    forgotten: _containers.RepeatedCompositeFieldContainer[SavedApp]
+    def __init__(self, since_ms: _Optional[int] = ..., saved: _Optional[_Iterable[_Union[SavedApp, _Mapping]]] = ..., forgotten: _Optional[_Iterable[_Union[SavedApp, _Mapping]]] = ...) -> None: ...

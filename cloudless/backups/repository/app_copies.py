@@ -1,0 +1,46 @@
+"""The copies of one app in a repository. Each is a root without files, whose note `app` is an AppBackup message."""
+
+from __future__ import annotations
+
+import contextlib
+from typing import Final
+
+import msgspec
+from google.protobuf.message import DecodeError
+
+from cloudless.api.v1.app_backup_pb2 import AppBackup
+from cloudless.backups.repository.about import About
+from cloudless.backups.repository.manifest import damaged
+from cloudless.backups.repository.repository import Repository, Root, SnapshotWriter
+
+NOTE: Final = "app"
+KEEP: Final = 60
+
+
+def write(repository: Repository, data: bytes, about: About) -> None:
+    """Also deletes the oldest copies. Blocks. Raises the errors of the repository."""
+    earlier = repository.references()
+    with contextlib.closing(
+        SnapshotWriter(repository, max([about.taken_at_ms, *(each.id + 1 for each in earlier)]))
+    ) as writer:
+        written = writer.finish_list((), (), {NOTE: data}, about)
+    repository.root(written)  # older copies go only when the bucket returns this one
+    for each in earlier[: -KEEP + 1]:
+        repository.objects.delete(each.object_name)
+
+
+def read(root: Root) -> AppBackup:
+    """Raises Corrupt."""
+    try:
+        backup: AppBackup = AppBackup.FromString(root.notes[NOTE])
+    except (KeyError, DecodeError):
+        raise damaged("it has no valid app") from None
+    return backup
+
+
+def mark_inactive(repository: Repository, why: str, *, now_ms: int) -> None:
+    """Repeats the latest copy with `About.inactive`. Blocks. Raises the errors of the repository."""
+    for latest in repository.references()[-1:]:
+        root = repository.root(latest)
+        if root.about is not None and root.about.inactive != why:
+            write(repository, root.notes[NOTE], msgspec.structs.replace(root.about, inactive=why, taken_at_ms=now_ms))

@@ -1,0 +1,9 @@
+"""The fabric's off-site target, and the copies of apps that it gets.
+
+api       tests and sets the target, and reports what it covers
+coverage  which data the target has, awaits, and does not cover
+backups   what the copy of an app consists of
+saving    the leader's loop, which writes a copy after each change and once a day
+
+Volumes reach the target through their snapshot policy; see `volumes.core.schedules`.
+"""

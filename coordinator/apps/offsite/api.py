@@ -1,0 +1,135 @@
+"""OffsiteService."""
+
+from __future__ import annotations
+
+import contextlib
+import functools
+import secrets
+from collections.abc import Iterator, Mapping
+from typing import Any, Final
+
+from cloudless.aio import work_pool
+from cloudless.api.v1 import offsite_pb2 as pb
+from cloudless.api.v1.convert import from_proto, to_proto
+from cloudless.coordinator.access.secrets import destinations
+from cloudless.coordinator.access.secrets.encryption import Envelope
+from cloudless.coordinator.apps.core import members
+from cloudless.coordinator.apps.offsite import backups, coverage
+from cloudless.coordinator.apps.offsite.state import KEY_PREFIX, SetOffsiteTarget, stored_credentials
+from cloudless.coordinator.backup.upload import in_daemon_thread
+from cloudless.coordinator.core.state import State
+from cloudless.coordinator.rpc.access import CERTIFIED_ADMIN, CLUSTER_ADMIN, CLUSTER_VIEWER
+from cloudless.coordinator.rpc.backend import BaseHandlers, refuse_violations
+from cloudless.coordinator.rpc.call import current
+from cloudless.coordinator.rpc.method import READ, WRITE, Method, Servicer
+from cloudless.coordinator.volumes.core.protection import KEEP_DAYS_MAX, OffsiteTarget, SavedApp, protection_of
+from cloudless.core.replacing import replace
+from cloudless.core.violations import Violation
+from cloudless.errors import CloudlessError, Corrupt, FailedPrecondition
+from cloudless.resources.app.model import App
+from cloudless.resources.volume.policy import SnapshotPolicy, destination_violations, policy_violations
+from cloudless.s3 import probe
+from cloudless.s3.endpoint import S3Directory
+
+_BUCKET: Final = "BUCKET"  # beside the credentials: the endpoint and bucket that they are for
+_CHANGED: Final = (
+    "the password has changed, so everything is uploaded again. Without this fabric, the copies that were made until "
+    "now need the earlier password: keep it for as long as you keep them"
+)
+
+
+def violations(target: OffsiteTarget) -> Iterator[Violation]:
+    yield from destination_violations(replace(target.destination, secret="unused"), "target")  # noqa: S106
+    for each in policy_violations(SnapshotPolicy(schedule=target.schedule), None, None):
+        yield Violation("target.schedule", each.message, each.remedy)
+    if not 0 <= target.keep_days <= KEEP_DAYS_MAX:
+        yield Violation("target.keepDays", f"{target.keep_days} is out of range", f"use 1 to {KEEP_DAYS_MAX}")
+
+
+def setting(state: State, envelope: Envelope, target: OffsiteTarget, given: Mapping[str, bytes]) -> SetOffsiteTarget:
+    """A new password gets credentials of its own, so that the fabric can still read the earlier snapshots. New keys
+    replace the old ones for all of the bucket's snapshots."""
+    to = target.destination
+    values = {**given, _BUCKET: f"{to.endpoint.rstrip('/')}/{to.bucket}".encode()}
+    stored = {each.name: destinations.unsealed(envelope, each) for each in stored_credentials(state)}
+    renewed = {
+        name: {**values, "PASSWORD": old["PASSWORD"]} for name, old in stored.items() if old[_BUCKET] == values[_BUCKET]
+    }
+    current = next((name for name, each in renewed.items() if each == values), KEY_PREFIX + secrets.token_hex(8))
+    return SetOffsiteTarget(
+        replace(target, destination=replace(to, secret=current)),
+        tuple(destinations.sealed(state, envelope, name, each) for name, each in (renewed | {current: values}).items()),
+        tuple(name for name, old in stored.items() if old["PASSWORD"] != values["PASSWORD"]),
+    )
+
+
+class Offsite(BaseHandlers):
+    async def PutOffsiteTarget(self, request: pb.PutOffsiteTargetRequest, context: Any) -> pb.PutOffsiteTargetResponse:
+        backend, target = self._backend, from_proto(request.target, OffsiteTarget)
+        refuse_violations(violations(target))
+        values, envelope = destinations.given(request.credentials), Envelope.of(backend.keyring)
+
+        def try_bucket() -> str:
+            with contextlib.closing(S3Directory(destinations.location(target.destination, values))) as directory:
+                return probe.try_directory(directory)
+
+        try:
+            warnings = [await in_daemon_thread(try_bucket)]
+        except CloudlessError as error:  # under another class, a client would retry it, or blame its own role
+            raise FailedPrecondition(
+                f"{error.message}; nothing was changed", reason=error.reason, remedy=error.remedy
+            ) from None
+        await backend.store.read_barrier()
+        if (before := protection_of(backend.state).offsite) is not None:
+            earlier = destinations.credentials(backend.state, envelope, "", before.destination, now_ms=0)
+            warnings.append(_CHANGED if earlier["PASSWORD"] != values["PASSWORD"] else "")
+        await backend.write_prepared(lambda state: setting(state, envelope, target, values))
+        return pb.PutOffsiteTargetResponse(warnings=filter(None, warnings))
+
+    async def DeleteOffsiteTarget(
+        self, request: pb.DeleteOffsiteTargetRequest, context: Any
+    ) -> pb.DeleteOffsiteTargetResponse:
+        await self._backend.write(SetOffsiteTarget())
+        return pb.DeleteOffsiteTargetResponse()
+
+    async def GetOffsiteStatus(self, request: pb.GetOffsiteStatusRequest, context: Any) -> pb.GetOffsiteStatusResponse:
+        state = self._backend.state
+        if (target := protection_of(state).offsite) is None:
+            return pb.GetOffsiteStatusResponse()
+        response = pb.GetOffsiteStatusResponse()
+        if not request.omit_coverage:
+            response = await work_pool.run(current().caller.share, self._coverage, state, target)
+        response.target.CopyFrom(to_proto(target, pb.OffsiteTarget))
+        response.apps.extend(
+            to_proto(replace(each, digest=""), pb.SavedApp) for each in protection_of(state).saved_apps
+        )
+        return response
+
+    def _coverage(self, state: State, target: OffsiteTarget) -> pb.GetOffsiteStatusResponse:
+        envelope, key = Envelope.of(self._backend.keyring), self._backend.keyring.derive(backups.DIGEST_PURPOSE)
+        resources_in = functools.cache(functools.partial(members.resources_in, state))
+
+        def is_current(app: App, saved: SavedApp) -> bool:
+            present = resources_in(app.metadata.namespace)
+            with contextlib.suppress(FailedPrecondition, Corrupt):  # the next attempt to copy it reports that
+                is_down = backups.is_down(app, present)
+                return (
+                    is_down or backups.digest_of(backups.backup_of(state, envelope, app, present), key) == saved.digest
+                )
+            return False
+
+        return coverage.of(state, target, is_current)
+
+
+SERVICERS: Final = (
+    Servicer(
+        pb.DESCRIPTOR.services_by_name["OffsiteService"],
+        Offsite,
+        (
+            # The caller's password opens the secrets of every app from then on, like a backup.
+            Method("PutOffsiteTarget", CERTIFIED_ADMIN, WRITE, "PUT /v1/offsite"),
+            Method("DeleteOffsiteTarget", CLUSTER_ADMIN, WRITE, "DELETE /v1/offsite"),
+            Method("GetOffsiteStatus", CLUSTER_VIEWER, READ, "GET /v1/offsite"),
+        ),
+    ),
+)

@@ -1,0 +1,130 @@
+"""What the off-site copy of an app consists of: its current revision, and what else it needs to run as it does now."""
+
+from __future__ import annotations
+
+import hmac
+from typing import Any, Final
+
+from cloudless.api.v1 import app_backup_pb2 as pb
+from cloudless.api.v1 import app_pb2, spec_pb2, volume_pb2
+from cloudless.api.v1.convert import to_proto
+from cloudless.changes import protection
+from cloudless.changes.change import Resource
+from cloudless.coordinator.access.secrets.encryption import Envelope
+from cloudless.coordinator.apps.core import leftovers, members
+from cloudless.coordinator.apps.core.members import Members, Name
+from cloudless.coordinator.apps.definitions import contents, resources
+from cloudless.coordinator.apps.offsite.coverage import has_data, local_images
+from cloudless.coordinator.core.state import State
+from cloudless.coordinator.volumes.core.inventory import may_mount
+from cloudless.coordinator.volumes.core.schedules import policy_of
+from cloudless.core.model import WorkloadRecord
+from cloudless.resources.app.model import App
+from cloudless.resources.volume.model import PersistentVolume
+from cloudless.resources.volume.policy import location_of
+
+DIGEST_PURPOSE: Final = "cloudless off-site app digest"  # of its key
+
+
+def backup_of(state: State, envelope: Envelope, app: App, present: Members) -> pb.AppBackup:
+    """`present` are the resources of its namespace. Raises FailedPrecondition (ContentMissing), and the errors of
+    `Envelope.open`."""
+    own = members.without_one_offs(members.owned(present, app.metadata))
+    workloads = [record for (kind, _), record in own.items() if kind == "Workload"]
+    content = contents.opened(state, envelope, app, app.current)
+    local = local_images(state, workloads)
+    backup = pb.AppBackup(
+        metadata=to_proto(app.metadata, spec_pb2.Metadata),
+        spec=to_proto(app.spec, app_pb2.AppSpec),
+        revision=app.current.number,
+        images={tag: digest for tag, digest in app.current.images.items() if tag not in local},
+        local_images=local,
+        workloads=[_resource(envelope, "Workload", each).workload for each in workloads],
+    )
+    volumes = {name: each for name, each in present.items() if name[0] == "Volume" and _is_its(each, own, workloads)}
+    backup.volumes.extend(_volume(state, each) for each in volumes.values())
+    buckets = {each.spec.bucket.name for each in workloads if each.spec.bucket}
+    backup.buckets.extend(sorted(buckets | {name for kind, name in own if kind == "Bucket"}))
+
+    routes = _routes_by_hand(present, own)
+    needed = leftovers.in_use(state, {**own, **volumes, **routes}, App(app.metadata, history=(app.current,)))
+    needed |= {("ServiceAccount", each.spec.service_account) for each in workloads}
+    if (git := app.spec.git) is not None:
+        needed |= {("Secret", each) for each in (git.credentials_secret, git.env_secret, git.webhook_secret)}
+    stated = resources.by_name(content, app.metadata)
+    for name, resource in stated.items():
+        if name[0] == "Secret" and name in own and resource.HasField("secret"):
+            now = _resource(envelope, "Secret", own[name]).secret
+            if dict(now.data) != dict(resource.secret.data) or not set(now.audiences) <= set(resource.secret.audiences):
+                resource.stored.kind, resource.stored.name = name
+                needed.add(name)
+    beside = {name for name in needed & present.keys() if name not in stated or stated[name].HasField("stored")}
+    beside |= {
+        ("Bucket", each) for each in backup.buckets
+    } & present.keys()  # they are filled before the app is applied
+    # Otherwise a restore would open a route that a user has restricted.
+    beside |= {name for name, each in own.items() if name[0] == "Ingress" and _is_changed(name, each)}
+    backup.resources.extend(
+        _resource(envelope, name[0], present[name])
+        for name in resources.in_order(beside | routes.keys())
+        if name[0] not in ("Workload", "Volume")
+    )
+    backup.content.CopyFrom(content)
+    return backup
+
+
+def digest_of(backup: pb.AppBackup, key: bytes) -> str:
+    """Keyed, because the log stores it and the backup has secrets."""
+    return hmac.digest(key, backup.SerializeToString(deterministic=True), "sha256").hex()[:32]
+
+
+def is_down(app: App, present: Members) -> bool:
+    wanted = [("Workload", each.name) for each in app.current.members if each.kind == "Workload"]
+    return bool(wanted) and all(name not in present or present[name].deleting for name in wanted)
+
+
+def _is_its(volume: PersistentVolume, own: Members, workloads: list[WorkloadRecord]) -> bool:
+    name = volume.metadata.name
+    is_used = ("Volume", name) in own or any(may_mount(each.metadata.name, each.spec, name) for each in workloads)
+    return is_used and has_data(volume)
+
+
+def _volume(state: State, volume: PersistentVolume) -> pb.AppBackupVolume:
+    policy = policy_of(state, volume)
+    return pb.AppBackupVolume(
+        metadata=to_proto(volume.metadata, spec_pb2.Metadata),
+        spec=to_proto(volume.spec, volume_pb2.VolumeSpec),
+        created_at_ms=volume.created_at_ms,
+        has_snapshots=bool(policy.destination and policy.schedule),
+        location=location_of(policy.destination) if policy.destination else "",
+    )
+
+
+def _routes_by_hand(present: Members, own: Members) -> dict[Name, Any]:
+    """The ingresses of no app that route only to this one."""
+    found = {}
+    for name, record in present.items():
+        if name[0] == "Ingress" and not members.is_owned(record.metadata):
+            services = {each.service for each in (*record.spec.rules, record.spec.default_backend) if each}
+            if services and all(("Service", each) in own for each in services):
+                found[name] = record
+    return found
+
+
+def _is_changed(name: Name, record: Any) -> bool:
+    return bool(protection.undeclared(Resource(name[0], record.metadata, record.spec)))
+
+
+def _resource(envelope: Envelope, kind: str, record: Any) -> app_pb2.AppResource:
+    """The request that creates it."""
+    resource = app_pb2.AppResource()
+    request = getattr(resource, kind.lower())
+    request.metadata.CopyFrom(to_proto(members.metadata_of(record), spec_pb2.Metadata))
+    if kind == "Secret":
+        secret = record.secret
+        request.type, request.immutable, request.expires_at_ms = secret.type, secret.immutable, secret.expires_at_ms
+        request.audiences.extend(secret.audiences)
+        request.data.update(envelope.open(record))
+    else:
+        request.spec.CopyFrom(to_proto(record.spec, type(request.spec)))
+    return resource

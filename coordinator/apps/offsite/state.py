@@ -1,0 +1,77 @@
+"""Stores the off-site target, and the state of each app's copy. The proposer encrypts the credentials."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Final
+
+from cloudless.coordinator.access.secrets import sealed_keys
+from cloudless.coordinator.core.command_type import CommandType
+from cloudless.coordinator.core.commands import Command
+from cloudless.coordinator.core.outcome import ApplyResult
+from cloudless.coordinator.core.state import State
+from cloudless.coordinator.core.transition import Transition
+from cloudless.coordinator.volumes.core.protection import PROTECTION, SCHEMA, OffsiteTarget, SavedApp, protection_of
+from cloudless.core.access.master_key import SealedKey
+from cloudless.core.quick import quick_frozen
+from cloudless.core.replacing import replace
+from cloudless.resources.volume.policy import location_of
+from cloudless.resources.volumesnapshot.model import VolumeRepository
+
+KEY_PREFIX: Final = "offsite/"  # of sealed credentials. No secret can have such a name, so no manifest can use them
+
+
+@quick_frozen
+class SetOffsiteTarget(Command):
+    target: OffsiteTarget | None = None
+    credentials: tuple[SealedKey, ...] = ()
+    earlier_passwords: tuple[str, ...] = ()
+
+
+@quick_frozen
+class RecordSavedApps(Command):
+    since_ms: int = 0
+    saved: tuple[SavedApp, ...] = ()
+    forgotten: tuple[SavedApp, ...] = ()
+
+
+def stored_credentials(state: State) -> Iterator[SealedKey]:
+    """The target's, and those of earlier targets that still have snapshots."""
+    return (each for _, each in sorted(state.table(SealedKey).items()) if each.name.startswith(KEY_PREFIX))
+
+
+def set_target(t: Transition, command: SetOffsiteTarget) -> ApplyResult:
+    before, target = protection_of(t.state), command.target
+    if target is None and before.offsite is None:
+        return t.accepted("unchanged")
+    for key in command.credentials:
+        sealed_keys.add(t, key, name=key.name, namespace="")
+    earlier = before.offsite if before.offsite and target and before.offsite.destination == target.destination else None
+    target = target and replace(target, since_ms=earlier.since_ms if earlier else t.now_ms)
+    used = {each.destination.secret for each in t.state.table(VolumeRepository).values() if each.destination}
+    for key in list(stored_credentials(t.state)):
+        if key.name not in used and not (target and key.name == target.destination.secret):
+            sealed_keys.remove(t, key.name)
+    passwords = tuple(each for each in command.earlier_passwords if each in used)
+    saved = before.saved_apps if earlier else ()
+    t.put(PROTECTION, replace(before, offsite=target, earlier_passwords=passwords, saved_apps=saved))
+    text = f"the off-site target is {location_of(target.destination) if target else 'removed'}"
+    t.emit("cluster.offsite_target", "cluster", text)
+    return t.accepted("updated")
+
+
+def record_saved_apps(t: Transition, command: RecordSavedApps) -> ApplyResult:
+    before = protection_of(t.state)
+    if before.offsite is None or before.offsite.since_ms != command.since_ms:
+        return t.accepted("unchanged")
+    apps = {each.key: each for each in (*before.saved_apps, *command.saved)}
+    for each in command.forgotten:
+        apps.pop(each.key, None)
+    t.put(PROTECTION, replace(before, saved_apps=tuple(apps[key] for key in sorted(apps))))
+    return t.accepted("updated")
+
+
+COMMANDS: Final = (
+    CommandType(SetOffsiteTarget, set_target, since=SCHEMA),
+    CommandType(RecordSavedApps, record_saved_apps, since=SCHEMA),
+)

@@ -1,0 +1,288 @@
+"""Restores an app from an external bucket: its secrets, its data, and then its revision. It can be repeated."""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Iterator, Sequence
+from dataclasses import KW_ONLY, dataclass, field
+from typing import TYPE_CHECKING, Any, Final
+
+from cloudless.api import rpc
+from cloudless.api.v1 import app_pb2, volume_pb2
+from cloudless.api.v1.app_backup_pb2 import AppBackup, AppBackupVolume
+from cloudless.backups.repository import app_copies, catalog
+from cloudless.backups.repository.catalog import Stored
+from cloudless.core.rules.image import BUILT_REGISTRY, qualified_name
+from cloudless.core.syntax.labels import RESTORED_FROM
+from cloudless.ctl.app import App
+from cloudless.ctl.arguments import usage
+from cloudless.ctl.commands.backup.volume_restore import IMPORT_PREFIX, VolumeRestore
+from cloudless.ctl.commands.image.transfer import lister
+from cloudless.ctl.commands.volume.partial import refuse_partial
+from cloudless.ctl.commands.volume.target import Target, planned_node
+from cloudless.ctl.output.formats import field_word
+from cloudless.ctl.output.times import instant_and_age
+from cloudless.ctl.resources.app.resource import STUB
+from cloudless.ctl.resources.node.resource import NODE
+from cloudless.ctl.resources.stub import Query
+from cloudless.errors import CloudlessError, Corrupt, FailedPrecondition, NotFound
+from cloudless.resources.app.model import MEMBER_KINDS
+
+if TYPE_CHECKING:
+    from cloudless.backups.control_plane.remote import Destination
+
+_KINDS: Final = {kind.lower(): kind for kind in MEMBER_KINDS}
+
+
+@dataclass(frozen=True, kw_only=True)
+class Options:
+    replaces: bool  # the contents of volumes that exist
+    keeps_volumes: bool
+    starts_empty: bool
+    include_deleted: bool
+    gateway: str
+    timeout_ms: int
+
+
+@dataclass(eq=False, repr=False)
+class AppRestore:
+    """Into the current namespace. `found` are all snapshots of the bucket. `restored` has the namespace and name of
+    the volumes that this command has filled, and gets more."""
+
+    app: App
+    at: Destination
+    found: Sequence[Stored]
+    stored: Stored
+    _: KW_ONLY
+    options: Options
+    restored: set[tuple[str, str]]
+    shortfalls: list[CloudlessError] = field(default_factory=list)  # what it lacks, although it is applied
+
+    def __post_init__(self) -> None:
+        self.name = self.stored.about.source
+        self._backup = _moved(app_copies.read(self.stored.root()), self.app.namespace)
+        self._backup.metadata.annotations[RESTORED_FROM] = str(self.stored.about.source_created_at_ms)
+
+    def run(self) -> app_pb2.App:
+        """Returns the app once it is applied. Raises CloudlessError."""
+        app, backup = self.app, self._backup
+        if (present := self._present()) is not None and present.status.workloads and present.status.phase != "Down":
+            if (
+                present.metadata.annotations.get(RESTORED_FROM) == backup.metadata.annotations[RESTORED_FROM]
+                and not self.options.replaces
+            ):
+                app.note(f"note: app/{self.name} is restored already")
+                return present
+            raise FailedPrecondition(
+                f"app {app.namespace}/{self.name} exists, and nothing of it was changed",
+                reason="AppExists",
+                remedy=f"restore it into another namespace with -n, or first run `app delete {self.name}`, "
+                "which keeps its volumes",
+            )
+        nodes = [each.node.id for each in NODE.items(app, Query())[0] if field_word(each.node, "state") == "Ready"]
+        self._forget_absent_nodes(nodes)
+        sources = {each.metadata.name: self._source(each) for each in backup.volumes}
+        request = self._request()
+        rpc.ApplyApp(app.client, _dry(request))  # a missing grant or quota must not wait for a long download
+
+        # With the app in place, settings that a user made by hand do not count as stated by its source.
+        rpc.PutApp(app.client, app_pb2.PutAppRequest(metadata=backup.metadata, spec=present.spec if present else None))
+        self._put_missing()
+        for volume in backup.volumes:
+            self._restore_volume(volume, sources)
+        for bucket in backup.buckets:
+            self._restore_bucket(bucket)
+        answer = rpc.ApplyApp(app.client, request)
+        for warning in answer.warnings:
+            app.note(f"warning: {warning}")
+        self._check_images(nodes)
+        return answer.app
+
+    def _present(self) -> app_pb2.App | None:
+        with contextlib.suppress(NotFound):
+            found: app_pb2.App = STUB.get(self.app, self.app.namespace, self.name)
+            return found
+        return None
+
+    def _forget_absent_nodes(self, nodes: Sequence[str]) -> None:
+        """A new fabric may name its nodes differently. A directory exists only on its own node."""
+        backup, absent = self._backup, set()
+        stated = (each.volume for each in backup.content.resources if each.HasField("volume"))
+        for volume in list[Any]((*backup.volumes, *stated)):
+            volume.spec.ClearField("source")
+            for place in (volume.spec.standby, *(() if volume.spec.HasField("directory") else (volume.spec,))):
+                if place.node and place.node not in nodes:
+                    absent.add((volume.metadata.name, place.node))
+                    place.node = ""
+        for name, node in sorted(absent):
+            self.app.note(
+                f"warning: volume/{name} names node {node}, which is not ready here; change that in its source"
+            )
+
+    def _source(self, volume: AppBackupVolume) -> Stored | None:
+        """The snapshot to fill it from; None: it stays as it is, or starts empty. Changes nothing."""
+        app, name, options = self.app, volume.metadata.name, self.options
+        present = Target(app, app.namespace, name, options.timeout_ms).get()
+        if (app.namespace, name) in self.restored or volume.spec.HasField("share"):
+            return None
+        is_there = present is not None and bool(present.status.node_id)
+        is_imported = present is not None and present.status.fill.snapshot.startswith(IMPORT_PREFIX)
+        is_filling = present is not None and is_imported and not present.status.fill.snapshot_id
+        if is_there and not is_filling and (options.keeps_volumes or (is_imported and not options.replaces)):
+            app.note(f"note: volume/{name} exists, and keeps its contents")
+            return None
+        source = self._latest("volume", name, volume.created_at_ms)
+        if volume.spec.HasField("directory"):
+            how = f"; to get its files, use `cloudlessctl backup extract` with snapshot {source.id}" if source else ""
+            app.note(f"warning: volume/{name} is a directory of a node, which is not restored{how}")
+            return None
+        if source is None and volume.has_snapshots and not (options.starts_empty or is_there):
+            raise FailedPrecondition(
+                f"this bucket has no snapshot of volume {name}, whose snapshots went to {volume.location}; nothing of "
+                f"app {self.name} was changed",
+                reason="SnapshotNotFound",
+                remedy=f"restore it first with `backup restore s3://BUCKET volume/{name} -n {app.namespace}`, "
+                "or add --start-empty",
+            )
+        if source is None:
+            app.note(
+                f"warning: volume/{name} has no off-site snapshot, so it {'is kept' if is_there else 'starts empty'}"
+            )
+        elif is_there and not is_filling and not options.replaces:
+            raise usage(
+                f"nothing of app {self.name} was changed: volume/{name} exists",
+                "add --keep-volumes to use its present contents, or --yes to replace them",
+            )
+        return source
+
+    def _latest(self, kind: str, name: str, created_at_ms: int) -> Stored | None:
+        try:
+            return catalog.data_of(self.found, self.stored, kind=kind, name=name, created_at_ms=created_at_ms)
+        except Corrupt as error:
+            error.message = f"{kind} {name}: {error.message}"
+            error.remedy += f"; restore that with `backup restore ID -n {self.app.namespace}`, and repeat this command"
+            raise
+
+    def _request(self) -> app_pb2.ApplyAppRequest:
+        backup = self._backup
+        deployed = {each.metadata.name: each for each in backup.workloads}
+        for resource in backup.content.resources:
+            if resource.stored.kind == "Workload" and resource.stored.name in deployed:
+                resource.workload.CopyFrom(deployed[resource.stored.name])
+        return app_pb2.ApplyAppRequest(
+            metadata=backup.metadata,
+            spec=backup.spec,
+            content=backup.content,
+            images=backup.images,
+            cause=f"restore of {self.stored.id}",
+        )
+
+    def _put_missing(self) -> None:
+        """A secret that exists may be newer, or serve another app."""
+        for resource in self._backup.resources:
+            if kind := _KINDS.get(which := resource.WhichOneof("resource") or ""):
+                request = getattr(resource, which)
+                if self.app.fabric.get(kind, self.app.namespace, request.metadata.name) is not None:
+                    self.app.note(f"note: {which}/{request.metadata.name} exists, and is kept")
+                elif 0 < getattr(request, "expires_at_ms", 0) <= self.app.clock.now_ms():
+                    self.app.note(f"warning: secret/{request.metadata.name} has expired, and is not restored")
+                else:
+                    getattr(rpc, f"Put{kind}")(self.app.client, request)
+
+    def _restore_volume(self, volume: AppBackupVolume, sources: dict[str, Stored | None]) -> None:
+        app, name, options = self.app, volume.metadata.name, self.options
+        target = Target(app, app.namespace, name, options.timeout_ms)
+        wanted, present = volume_pb2.PutVolumeRequest(metadata=volume.metadata, spec=volume.spec), target.get()
+        if (source := sources[name]) is None:
+            if present is None:
+                rpc.PutVolume(app.client, wanted)
+            return
+        app.note(f"restoring volume/{name} from snapshot {source.id}, taken {self._when(source)}")
+        node = "" if present is not None and present.status.node_id else volume.spec.node or self._node(name, sources)
+        restore = VolumeRestore(app, self.at, source, name, include_deleted=options.include_deleted, wanted=wanted)
+        filled = restore.run(
+            node=node, size_bytes=volume.spec.size_bytes, confirmed=options.replaces, timeout_ms=options.timeout_ms
+        )
+        self.restored.add((app.namespace, name))
+        try:
+            refuse_partial([filled])
+        except Corrupt as error:
+            self.shortfalls.append(error)
+
+    def _node(self, name: str, sources: dict[str, Stored | None]) -> str:
+        """Planned with all of the app, because the volumes of one replica must share a node that fits them all."""
+        app, planned = self.app, []
+        for each in self._backup.volumes:
+            present = Target(app, app.namespace, each.metadata.name, 0).get()
+            if present is None or not present.status.node_id:
+                planned.append(volume_pb2.PersistentVolume(metadata=each.metadata, spec=each.spec))
+                if (source := sources[each.metadata.name]) is not None:
+                    planned[-1].spec.size_bytes = each.spec.size_bytes or source.about.volume_size_bytes
+        return planned_node(app, self._backup.workloads, planned, (app.namespace, name))
+
+    def _restore_bucket(self, name: str) -> None:
+        from cloudless.ctl.commands.backup import bucket_restore
+
+        present = self.app.fabric.get("Bucket", self.app.namespace, name)
+        if (
+            present
+            and (present.status.objects or present.status.versions)
+            and bucket_restore.RESTORING not in present.metadata.labels
+        ):
+            self.app.note(f"note: bucket/{name} exists, and keeps its objects")
+            return
+        if (source := self._latest("bucket", name, 0)) is None:
+            self.app.note(f"warning: bucket/{name} has no snapshot here, so its objects are not restored")
+            return
+        self.app.note(f"restoring bucket/{name} from snapshot {source.id}, taken {self._when(source)}")
+        try:
+            bucket_restore.restore(self.app, source, name, gateway=self.options.gateway)
+        except CloudlessError as error:
+            if error.reason not in ("FilesDamaged", "EntriesSkipped"):
+                raise
+            self.shortfalls.append(error)
+
+    def _check_images(self, nodes: Sequence[str]) -> None:
+        known = set[str]()
+        for node in nodes if self._backup.local_images else ():
+            with contextlib.suppress(CloudlessError):
+                known.update(text for each in lister(self.app, node)() for text in (each.reference, each.digest))
+        absent = [
+            each
+            for each in self._backup.local_images
+            if known.isdisjoint((qualified_name(each), each.partition("@")[2]))
+        ]
+        built = [each for each in absent if each.startswith(f"{BUILT_REGISTRY}/")]
+        if absent and not (built == absent and self._backup.spec.HasField("git")):  # the follower builds them again
+            steps = ["run `cloudlessctl compose up -d` in the project's directory, which builds it again"] * bool(built)
+            steps += ["run `cloudlessctl image import FILE` with its archive"] * (built != absent)
+            self.shortfalls.append(
+                FailedPrecondition(
+                    f"app {self.name} is restored, but no node has the image {', '.join(absent)}, which was built or "
+                    "imported, and is in no off-site copy",
+                    reason="ImageMissing",
+                    remedy=f"{' and '.join(steps)}; the app then starts with its data",
+                )
+            )
+
+    def _when(self, source: Stored) -> str:
+        return instant_and_age(source.about.taken_at_ms, self.app.clock.now_ms())
+
+
+def _dry(request: app_pb2.ApplyAppRequest) -> app_pb2.ApplyAppRequest:
+    trial = app_pb2.ApplyAppRequest(dry_run=True)
+    trial.MergeFrom(request)
+    return trial
+
+
+def _moved(backup: AppBackup, namespace: str) -> AppBackup:
+    for each in (backup, *_requests(backup)):
+        each.metadata.namespace = namespace
+    return backup
+
+
+def _requests(backup: AppBackup) -> Iterator[Any]:
+    yield from (*backup.volumes, *backup.workloads)
+    for resource in (*backup.content.resources, *backup.resources):
+        if (which := resource.WhichOneof("resource")) not in (None, "stored"):
+            yield getattr(resource, which)

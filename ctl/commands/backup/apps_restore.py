@@ -1,0 +1,86 @@
+"""`backup restore` of one app, several or all. The failure of one does not stop the others."""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Iterator, Sequence
+from typing import TYPE_CHECKING, Any, Final
+
+from cloudless.api import rpc
+from cloudless.api.v1 import offsite_pb2
+from cloudless.backups.repository import catalog
+from cloudless.backups.repository.catalog import Stored
+from cloudless.ctl.app import App
+from cloudless.ctl.commands.backup import external
+from cloudless.ctl.commands.backup.app_restore import AppRestore
+from cloudless.ctl.commands.backup.app_restore import Options as Options
+from cloudless.ctl.output import formats
+from cloudless.ctl.resources.app import changes
+from cloudless.errors import CloudlessError, FailedPrecondition, NotFound
+
+if TYPE_CHECKING:
+    from cloudless.backups.control_plane.remote import Destination
+
+_START_MS: Final = 15 * 60_000  # for which the workloads are awaited
+
+
+def names_of_all(app: App, found: Sequence[Stored]) -> list[str]:
+    """Without the apps that were deleted or down. Raises NotFound."""
+    copies = catalog.latest_of_histories([each for each in found if each.about.kind == "app"])
+    active = sorted({each.source for each in copies if not each.about.inactive})
+    for each in (each for each in copies if each.source not in active):
+        app.note(f"note: {each.source} was {each.about.inactive}, and is left out; to restore it, name it")
+    if not active:
+        remedy = "only `backup target` stores apps; restore volumes one by one, as `backup list` names them"
+        raise NotFound("the bucket has no app to restore", reason="SnapshotNotFound", remedy=remedy)
+    return active
+
+
+def restore(
+    app: App, at: Destination, found: list[Stored], names: Sequence[str], options: Options, *, wait: bool, format: str
+) -> None:
+    """Each goes into its own namespace, unless the flag names one. Raises CloudlessError after trying all."""
+    errors: list[tuple[str, CloudlessError]] = []
+    applied: list[tuple[Stored, Any, bool]] = []  # and whether it can start
+    volumes = set[tuple[str, str]]()
+    for name in names:
+        with _kept(errors, name):
+            stored = external.chosen(app, found, name)
+            with app.in_namespace(app.explicit_namespace or stored.about.namespace):
+                work = AppRestore(app, at, found, stored, options=options, restored=volumes)
+                applied.append((stored, work.run(), all(each.reason != "ImageMissing" for each in work.shortfalls)))
+            errors += ((name, each) for each in work.shortfalls)
+    for stored, item, can_start in applied:
+        with _kept(errors, stored.source), app.in_namespace(item.metadata.namespace):
+            if wait and can_start:
+                changes.await_workloads(app, item, timeout_ms=min(options.timeout_ms, _START_MS))
+    values = [external.data(stored) | {"namespace": item.metadata.namespace} for stored, item, _ in applied]
+    lines = (
+        f"app/{each['source']} restored in namespace {each['namespace']} from copy {each['id']}" for each in values
+    )
+    if applied:
+        formats.print_result(app, format, {"items": values}, *lines)
+        _remind_of_target(app)
+    if len(errors) == 1:
+        raise errors[0][1]
+    for name, error in errors:
+        app.note(f"error: {name}: {error}")
+    if errors:
+        what = f"{len(dict(errors))} of {len(names)} apps are not restored in full"
+        raise FailedPrecondition(what, reason="RestoreFailed", remedy="fix the causes above, and run the command again")
+
+
+@contextlib.contextmanager
+def _kept(errors: list[tuple[str, CloudlessError]], name: str) -> Iterator[None]:
+    try:
+        yield
+    except CloudlessError as error:
+        errors.append((name, error))
+
+
+def _remind_of_target(app: App) -> None:
+    with contextlib.suppress(CloudlessError):
+        if not rpc.GetOffsiteStatus(app.client, offsite_pb2.GetOffsiteStatusRequest(omit_coverage=True)).HasField(
+            "target"
+        ):
+            app.note("note: this fabric makes no off-site copies yet; set its target with `cloudlessctl backup target`")

@@ -1,0 +1,138 @@
+"""`backup target`, and `backup restore` of apps, with a real coordinator and a bucket in memory."""
+
+import json
+import re
+
+import pytest
+
+from cloudless.coordinator.apps.offsite import saving
+from cloudless.core.model import Role
+from cloudless.testing.addresses import free_port
+from cloudless.testing.fakes import s3
+from cloudless.testing.waiting import until
+
+pytestmark = pytest.mark.slow
+
+PASSWORD, OTHER_PASSWORD = "correct horse battery staple", "another password, as long"
+SHOP = """
+{apiVersion: v1, kind: Secret, metadata: {name: login}, stringData: {word: first}}
+---
+{apiVersion: cloudless.dev/v1, kind: Workload, metadata: {name: web}, spec: {replicas: 0, containers: [{name: web,
+  image: "web:1", ports: [{containerPort: 80}], envFrom: [{secretRef: {name: login}}]}]}}
+---
+{apiVersion: cloudless.dev/v1, kind: Service, metadata: {name: web}, spec: {workload: web, ports: [{port: 80}]}}
+---
+{apiVersion: cloudless.dev/v1, kind: Ingress, metadata: {name: web}, spec: {rules: [{host: a.example, service: web,
+  port: 80}]%s}}
+"""
+
+
+@pytest.fixture
+def bucket():
+    return s3.MemoryObjects()
+
+
+@pytest.fixture
+def backup(ctl, bucket, tmp_path, monkeypatch):
+    monkeypatch.setattr(saving, "PERIOD_S", 0.02)
+    monkeypatch.setattr("cloudless.ctl.commands.backup.target._POLL_S", 0.02)
+    with s3.served(bucket) as location:
+
+        def run(
+            verb, *arguments, url="s3://backups/home", password=PASSWORD, key_id=s3.KEY_ID, endpoint=location.endpoint
+        ):
+            file = tmp_path / "s3.env"
+            file.write_text(f"AWS_ACCESS_KEY_ID={key_id}\nAWS_SECRET_ACCESS_KEY={s3.SECRET_KEY}\nPASSWORD='{password}'")
+            return ctl(
+                "backup", verb, url, *map(str, arguments), "--endpoint", endpoint, "--credentials-file", str(file)
+            )
+
+        yield run
+
+
+@pytest.fixture
+def apply(ctl, tmp_path):
+    def run(*command, text=SHOP % ""):
+        (tmp_path / "in.yaml").write_text(text)
+        outcome = ctl(*command, "-f", str(tmp_path / "in.yaml"))
+        assert outcome.code == 0, outcome
+
+    return run
+
+
+def items(outcome):
+    assert outcome.code == 0, outcome
+    return json.loads(outcome.out)["items"]
+
+
+def test_each_fault_of_a_target_has_its_own_error_and_changes_nothing(ctl, backup, bucket):
+    def refuse_deletions(verb, name):
+        if verb == "delete":
+            raise OSError
+
+    assert "check the access key" in backup("target", key_id="another").err
+    assert "check the bucket's name" in backup("target", url="s3://misspelt").err
+    assert "at least 16 characters" in backup("target", password="short").err
+    assert "that its server is running" in backup("target", endpoint=f"http://127.0.0.1:{free_port()}").err
+    assert "target.schedule" in backup("target", "--schedule", "often").err
+    bucket.before = refuse_deletions
+    assert "cannot delete" in backup("target").err
+    assert "has no off-site target" in ctl("backup", "target").out
+
+
+def test_only_an_admin_sets_it_and_no_user_can_read_or_borrow_its_keys(ctl, control, backup, bucket, apply, tmp_path):
+    assert backup("target").code == 0
+    assert not bucket.stored
+    status = ctl("backup", "target", "-o", "json").out
+    assert not any(text in status for text in (PASSWORD, s3.SECRET_KEY))
+    assert items(ctl("get", "secrets", "-A", "-o", "json")) == []
+
+    control.act_as("olga", (Role.OPERATOR, "default"))
+    assert "admin" in backup("target").err
+    spec = {"snapshots": {"destination": json.loads(status)["target"]["destination"]}}
+    volume = {"apiVersion": "cloudless.dev/v1", "kind": "Volume", "metadata": {"name": "mine"}, "spec": spec}
+    (tmp_path / "volume.json").write_text(json.dumps(volume))
+    assert "is not a valid name" in ctl("apply", "-f", str(tmp_path / "volume.json")).err
+
+
+def test_an_app_returns_with_its_present_secrets_and_restrictions(ctl, control, backup, apply, tmp_path):
+    apply("app", "apply", "shop")
+    by_hand = (SHOP % ", allowFrom: [10.0.0.0/8]").replace("first", "changed").split("---")
+    labelled = re.sub(r"metadata: \{", "metadata: {labels: {cloudless.dev/app: shop}, ", "---".join(by_hand[::3]))
+    apply("apply", text=labelled)
+    assert "It covers 1 app" in backup("target", "--wait").out
+    assert "exists, and nothing of it was changed" in backup("restore", "app/shop").err
+
+    control.advance(1000)
+    ctl("app", "delete", "shop")
+    until(lambda: "(deleted)" in backup("list").out, what="the mark")
+    outcome = backup("restore", "--all")
+    assert "app/default/shop was deleted, and is left out" in outcome.err
+    assert "app/shop restored in namespace default" in (outcome := backup("restore", "app/shop")).out, outcome
+    assert "restored already" in backup("restore", "app/shop").err
+    assert ctl("backup", "target", "--wait").code == 0
+    assert backup("extract", "app/shop", out := tmp_path / "out").code == 0
+    assert "Y2hhbmdlZA==" in (out / "resources.yaml").read_text()
+    assert [each.read_text() for each in out.glob("source/**/*.yaml")] == [SHOP % ""]
+    for _ in range(2):
+        assert items(ctl("get", "ingress", "web", "-o", "json"))[0]["spec"]["allowFrom"] == ["10.0.0.0/8"]
+        apply("app", "apply", "shop")
+
+
+def test_a_new_password_gets_new_copies_and_a_failure_is_a_problem(ctl, backup, bucket, apply):
+    apply("app", "apply", "shop")
+    backup("target", "--wait")
+    assert "password has changed" not in backup("target").err
+    assert "need the earlier password" in backup("target", "--wait", password=OTHER_PASSWORD).err
+    for password in (PASSWORD, OTHER_PASSWORD):
+        assert sum(each["source"] == "shop" for each in items(backup("list", "-o", "json", password=password))) == 1
+
+    def lose_writes(verb, name):
+        if verb == "get":
+            bucket.stored.pop(name, None)
+
+    bucket.before = lose_writes
+    apply("app", "apply", "shop", text=(SHOP % "").replace("first", "second"))
+    assert "cannot copy app default/shop" in ctl("backup", "target", "--wait").err
+    assert "OffsiteCopyFailed" in ctl("get", "problems", "-o", "json").out
+    assert "has no off-site target" in ctl("backup", "target", "--remove").out
