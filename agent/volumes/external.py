@@ -47,6 +47,7 @@ class _Record:
     epoch: int = 0
     anchor: Anchor | None = None
     place: str = ""  # what is mounted, with its options
+    is_writable: bool = False
     format: int = _FORMAT
 
 
@@ -162,7 +163,7 @@ class ExternalVolumes:
             self._watched[uid].close()
         is_current = record.place == repr(place)
         if not is_current:
-            self._write(uid, replace(record, place=repr(place)))
+            self._write(uid, replace(record, place=repr(place), is_writable=not place.read_only))
 
         def remember(anchor: Anchor) -> None:
             with self._lock:
@@ -184,6 +185,7 @@ class ExternalVolumes:
             credentials=credentials,
             timing=self._timing,
             is_current=is_current,
+            was_writable=record.is_writable,
         )
 
     async def _secret(self, namespace: str, name: str) -> Mapping[str, bytes]:

@@ -58,6 +58,7 @@ class ExternalMount:
     credentials: Callable[[], Mapping[str, bytes]]
     timing: Timing
     is_current: bool  # a mount that an earlier agent left is of this place
+    was_writable: bool  # running replicas may have it mounted so
 
     def __post_init__(self) -> None:
         self._condition: Condition | None = None
@@ -111,6 +112,8 @@ class ExternalMount:
             if not self.is_current:
                 release(self.directory)
                 self.is_current = True
+                if self.was_writable and self.place.read_only:
+                    raise Absent(f"{self.place} has become read-only, and is mounted again")
             try:
                 real = self.allow(self.place)
             except CloudlessError as error:

@@ -124,6 +124,9 @@ def test_two_apps_share_a_directory_with_hard_links_and_wait_for_its_disk(fabric
 
 @pytest.mark.soak
 def test_no_command_replaces_the_files_of_a_directory(fabric: LocalFabric, root: Path) -> None:
+    said = fabric.ctl("volume", "create", "typo", "--directory", str(root / "fotos")).stderr
+    assert "does not exist on the node" in said or "has not mounted it yet" in said
+    assert "does not exist on the node" in until(lambda: status(fabric, "typo")["message"], what="its message")
     (photos := root / "photos").mkdir(mode=0o750)
     (photos / "one").write_text("one")
     os.link(photos / "one", photos / "again")

@@ -73,7 +73,7 @@ def create(
     cloudlessctl volume create films --share nfs://nas.lan/volume1/films --read-only
     """
     from cloudless.core.spec import Metadata
-    from cloudless.ctl.commands.volume.locations import located, next_step
+    from cloudless.ctl.commands.volume.locations import located, report
     from cloudless.resources.volume.manifest import VolumeManifest
     from cloudless.resources.volume.model import VolumeSpec
 
@@ -91,7 +91,7 @@ def create(
         ) from None
     app.print(f"volume/{name} created")
     if spec.disk or spec.directory or spec.share:
-        app.note(next_step(name, spec))
+        report(app, name, has_node=bool(spec.node or not spec.share))
 
 
 @command("resize")

@@ -1,18 +1,25 @@
-"""Reads the flags of `volume create` that name a directory, a share or a disk."""
+"""Reads the flags of `volume create` that name a directory, a share or a disk, and reports on the result."""
 
 from __future__ import annotations
 
 import re
+import time
 from typing import Final
 
+from cloudless.api.v1 import volume_pb2
 from cloudless.core.replacing import replace
 from cloudless.core.rules.host_access import normalized
 from cloudless.core.storage.volume_locations import NFS, SMB, VolumeDirectory, VolumeShare
 from cloudless.core.violations import Violation
+from cloudless.ctl.app import App
 from cloudless.ctl.arguments import usage
+from cloudless.ctl.output import table
+from cloudless.ctl.resources.volume.resource import STUB
 from cloudless.resources.volume.location import location_violations
 from cloudless.resources.volume.model import VolumeSpec
 
+ANSWER_S: Final = 8.0
+_POLL_S: Final = 0.2
 _SERVER: Final = r"(?P<server>\[[0-9A-Fa-f:.]+\]|[^/:@\[\]]+)"
 _SHARES: Final = (  # URLs, and the forms of mount(8)
     (NFS, re.compile(rf"nfs://{_SERVER}:?(?P<path>/.*)")),
@@ -52,8 +59,20 @@ def _share(text: str) -> VolumeShare:
     raise usage("--share is not the address of a share", remedy)  # not quoted: it may hold a password
 
 
-def next_step(name: str, spec: VolumeSpec) -> str:
-    when = f"{spec.node} mounts it now" if spec.node else "a node mounts it with its first replica"
-    return (
-        f"{when}: see `cloudlessctl describe volume {name}`. In a Compose file: volumes: {{{name}: {{external: true}}}}"
-    )
+def report(app: App, name: str, *, has_node: bool) -> None:
+    """Waits briefly for the node, so that a mistyped path or a missing consent shows at once."""
+    end_s = time.monotonic() + ANSWER_S
+    while has_node and not ((status := STUB.get(app, app.namespace, name).status).message or _is_ready(status)):
+        if time.monotonic() >= end_s:
+            app.note(f"note: {status.node_id} has not mounted it yet; see `cloudlessctl describe volume {name}`")
+            break
+        time.sleep(_POLL_S)
+    if has_node and status.message:
+        app.note(f"warning: {status.node_id}: {table.safe(status.message)}")
+    elif not has_node:
+        app.note("note: nothing has been tried yet, because a node mounts it with its first replica")
+    app.note(f"hint: in a Compose file, write volumes: {{{name}: {{external: true}}}}")
+
+
+def _is_ready(status: volume_pb2.VolumeStatus) -> bool:
+    return status.phase == volume_pb2.VOLUME_PHASE_READY

@@ -39,8 +39,9 @@ class Node:
         self.volumes.access = HostAccess([self.root / "agent"])
         self.volumes.access.is_dedicated = lambda: True
 
-    def give(self, path=None, *, share=None):
-        volume = AssignedVolume("v1", "default", "media", directory=path and VolumeDirectory(str(path)), share=share)
+    def give(self, path=None, *, share=None, read_only=False):
+        directory = path and VolumeDirectory(str(path), read_only)
+        volume = AssignedVolume("v1", "default", "media", directory=directory, share=share)
 
         async def assign():
             self.volumes.assign([volume])
@@ -94,6 +95,15 @@ def test_a_disk_that_is_missing_after_a_reboot_is_not_mistaken_for_its_mount_poi
     assert not (node.root / "run/v1/data").exists()
     node.mount()
     assert node.data().is_mount()
+
+
+def test_a_directory_that_becomes_read_only_stops_its_writers_first(node):
+    node.give(node.disk)
+    node.data()
+    node.volumes._timing = Timing(directory_s=3600)
+    node.give(node.disk, read_only=True)
+    assert node.until("has become read-only").absent
+    assert os.statvfs(node.volumes.open("v1", name="media")).f_flag & os.ST_RDONLY
 
 
 def test_fstab_tells_of_a_disk_that_is_missing_from_the_start(node, monkeypatch):
@@ -177,7 +187,8 @@ def test_credentials_cannot_add_a_mount_option():
 
 def test_the_records_of_format_1_are_still_read(node):
     anchor = {"point": "/mnt/gone", "fsid": "1f", "uuid": ""}
-    record = {"namespace": "default", "name": "media", "epoch": 7, "anchor": anchor, "place": "", "format": 1}
+    record = {"namespace": "default", "name": "media", "epoch": 7, "anchor": anchor, "format": 1}
+    record |= {"place": "", "is_writable": False}
     (directory := node.volumes.directory("v1")).mkdir(parents=True)
     (directory / "volume.json").write_text(json.dumps(record))
     node.give("/mnt/gone/media")

@@ -8,6 +8,7 @@ from cloudless.core.model import Role
 from cloudless.core.rules.security import DEDICATED_FEATURE
 from cloudless.core.storage.volume_locations import FEATURE, SHARE_FEATURES
 from cloudless.ctl.commands.compose import started
+from cloudless.ctl.commands.volume import locations
 
 CLAIM = """{apiVersion: v1, kind: PersistentVolumeClaim, metadata: {name: media},
   spec: {resources: {requests: {storage: 1Gi}}}}"""
@@ -45,6 +46,7 @@ class Home:
 @pytest.fixture
 def home(ctl, tmp_path, monkeypatch):
     monkeypatch.setattr(started, "wait", lambda *_, **__: None)
+    monkeypatch.setattr(locations, "ANSWER_S", 0)  # scripted nodes report no volumes
     ctl.control.add_node("nas")
     with ctl.control.node("nas") as node:
         node.device.owner.accepting, node.device.owner.volume_bytes = True, 2**40
