@@ -85,7 +85,7 @@ def granted(state: State, metadata: Metadata, spec: VolumeSpec, *, is_admin: boo
     if not spec.node:
         choice = f" ({', '.join(fitting[:_NAMED_MAX])})" if fitting else ""
         what = f"{resource} is {described(spec)}, and does not say of which node{choice}"
-        raise FailedPrecondition(what, reason="NodeRequired", remedy=f"set spec.node, or first run `{command}`")
+        raise FailedPrecondition(what, reason="NodeRequired", remedy=f"name the node: `{command}`")
     if (node := state.nodes.get(spec.node)) is None:
         raise NotFound(f"node {spec.node} does not exist", reason="NodeUnknown", remedy="see `cloudlessctl get nodes`")
     if why := missing_feature(node, spec):

@@ -108,8 +108,9 @@ def describe_snapshots(app: App, volume: volume_pb2.PersistentVolume) -> Iterato
         yield pair("Destination", f"{to.endpoint.rstrip('/')}/{to.bucket}/{to.prefix}")
     source = "its standby" if spec.HasField("standby") else "the latest snapshot"
     after = f"after {format_duration(spec.failover.after_ms)} without its node, from {source}"
-    yield pair("Failover", after if spec.HasField("failover") else "only on request")
-    yield pair("On drain", "stays" if spec.on_drain == "stay" else "moves")
+    if not (spec.HasField("directory") or spec.HasField("share")):
+        yield pair("Failover", after if spec.HasField("failover") else "only on request")
+        yield pair("On drain", "stays" if spec.on_drain == "stay" else "moves")
     cells = [
         (
             each.metadata.name,
