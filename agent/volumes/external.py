@@ -22,8 +22,8 @@ from pathlib import Path
 from typing import Final
 
 from cloudless.agent.core.volumes import VOLUME_UNAVAILABLE, StoredVolume
-from cloudless.agent.runtime.host_access import HostAccess
 from cloudless.agent.volumes import external_mount
+from cloudless.agent.volumes.access import Access, required
 from cloudless.agent.volumes.anchors import Anchor
 from cloudless.agent.volumes.external_mount import DATA, MAPPED, Condition, ExternalMount, Timing
 from cloudless.core.model import AssignedVolume
@@ -60,7 +60,7 @@ class ExternalVolumes:
     block for a bounded time, and raise OSError."""
 
     def __init__(self, root: Path, *, mounts: Path = MOUNTS, timing: Timing = Timing()) -> None:  # noqa: B008
-        self.access = HostAccess()
+        self.access: Access | None = None
         self.read_secret: ReadSecret = _no_secrets
         self._root, self._mounts, self._timing = root / DIRECTORY, Path(os.path.realpath(mounts)), timing
         self._lock = threading.RLock()
@@ -193,9 +193,9 @@ class ExternalVolumes:
 
     def _allow(self, place: VolumeDirectory | VolumeShare) -> str:
         if isinstance(place, VolumeShare):
-            self.access.share()
+            required(self.access).share()
             return ""
-        return self.access.volume_path(place.path, writes=not place.read_only)
+        return required(self.access).volume_path(place.path, writes=not place.read_only)
 
     def _release(self, uid: str) -> None:
         if (watched := self._watched.pop(uid, None)) is not None:

@@ -20,8 +20,8 @@ from dataclasses import asdict
 from pathlib import Path
 from typing import Final
 
-from cloudless.agent.runtime.host_access import HostAccess
 from cloudless.agent.volumes import anchors, images
+from cloudless.agent.volumes.access import Access, required
 from cloudless.agent.volumes.anchors import Anchor
 from cloudless.core.model import AssignedVolume
 from cloudless.core.storage.volume_locations import DISK_DIRECTORY
@@ -37,12 +37,12 @@ _FLOOR_BYTES: Final = 2**30  # stays free, or a hundredth of the disk if that is
 _MIB: Final = 2**20
 
 
-def create(directory: Path, volume: AssignedVolume, access: HostAccess) -> Path:
+def create(directory: Path, volume: AssignedVolume, access: Access | None) -> Path:
     """Makes the directory, and returns the link to its empty image."""
     if (kind := anchors.containing(volume.disk).type).startswith(_UNSUITABLE):
         raise OSError(errno.ENOTSUP, f"{volume.disk} is on {kind}; use a Linux file system, or a directory volume")
     try:
-        real = Path(access.volume_path(f"{volume.disk}/{DISK_DIRECTORY}", writes=True, is_home=True))
+        real = Path(required(access).volume_path(f"{volume.disk}/{DISK_DIRECTORY}", writes=True, is_home=True))
     except FailedPrecondition as error:
         raise OSError(errno.EPERM, str(error)) from None
     disk, uid, name = str(real.parent), volume.uid, f"{volume.namespace}/{volume.name}"

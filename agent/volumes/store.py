@@ -38,7 +38,6 @@ import structlog
 
 from cloudless.agent.core.volumes import VOLUME_MISSING, VOLUME_RESTORING, VOLUME_UNAVAILABLE, StoredVolume
 from cloudless.agent.paths import nearest_existing
-from cloudless.agent.runtime.host_access import HostAccess
 from cloudless.agent.volumes import (
     anchors,
     external,
@@ -51,6 +50,7 @@ from cloudless.agent.volumes import (
     pool,
     pool_usage,
 )
+from cloudless.agent.volumes.access import Access
 from cloudless.backups.repository import about
 from cloudless.core.model import AssignedVolume
 from cloudless.core.syntax.quantity import format_bytes
@@ -113,7 +113,7 @@ class VolumeStore:
         self._too_small: dict[str, int] = {}  # by uid: a size for which that copy is not tried again
         self.external = external.ExternalVolumes(self.root)
 
-    def use(self, access: HostAccess, read_secret: external.ReadSecret) -> None:
+    def use(self, access: Access, read_secret: external.ReadSecret) -> None:
         """Until this is called, no volume can be outside the data directory."""
         self.external.access, self.external.read_secret = access, read_secret
         access.volume_directories = self.external.written_paths

@@ -279,7 +279,6 @@ def test_settings_follow_their_source_at_any_size_and_keep_their_owners(fabric: 
     assert shell(fabric, "ls /site; ls /small").split() == ["edited", "edited", "large", "own"]
 
 
-@pytest.mark.soak
 def test_a_second_checkout_deletes_only_settings_and_that_can_be_undone(
     fabric: LocalFabric, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -5,15 +5,12 @@ from __future__ import annotations
 import ipaddress
 import re
 from collections.abc import Iterator
-from typing import TYPE_CHECKING, Final
+from typing import Any, Final
 
 from cloudless.core.rules.host_access import normalized, path_problem
 from cloudless.core.storage.volume_locations import NFS, SMB, VolumeShare
 from cloudless.core.syntax.labels import is_dns_name
 from cloudless.core.violations import Violation, at_most
-
-if TYPE_CHECKING:
-    from cloudless.resources.volume.model import VolumeSpec
 
 OPTIONS_MAX: Final = 32
 PASSWORD_OPTIONS: Final = ("password", "pass", "password2", "pass2")
@@ -72,7 +69,8 @@ def option_problem(kind: str, option: str) -> str:
     return ""
 
 
-def location_violations(spec: VolumeSpec) -> Iterator[Violation]:
+def location_violations(spec: Any) -> Iterator[Violation]:
+    """Takes a VolumeSpec."""
     stated = [key for key in ("directory", "share", "disk") if getattr(spec, key)]
     if len(stated) > 1:
         yield Violation(f"spec.{stated[1]}", f"a volume cannot have both {' and '.join(stated[:2])}", "remove one")

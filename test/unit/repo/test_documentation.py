@@ -16,6 +16,7 @@ from cloudless.ctl.commands.compose.executing import ProgramCommand
 from cloudless.manifest import schema
 from cloudless.resources.app.model import AppSpec
 from cloudless.resources.bucket.model import BucketSpec
+from cloudless.resources.volume.model import VolumeSpec
 from cloudless.resources.workflow.model import WorkflowSpec
 
 ROOT = Path(__file__).parents[3]
@@ -140,7 +141,7 @@ def test_every_field_of_the_manifest_exists():
         and not _is_file(name)
         and not any(
             exists(name.removeprefix("spec.").split("."), cls)
-            for cls in (WorkloadSpec, WorkflowSpec, AppSpec, BucketSpec)
+            for cls in (WorkloadSpec, WorkflowSpec, AppSpec, BucketSpec, VolumeSpec)
         )
     ]
     assert not wrong

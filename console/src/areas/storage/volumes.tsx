@@ -53,6 +53,8 @@ export function volumeStatus({ status, deleting }: Volume): Status {
 }
 
 export function Usage({ volume: { status, spec } }: { volume: Volume }) {
+  const share = spec?.share && `${spec.share.type}://${spec.share.server}${spec.share.path}`;
+  if (share || spec?.directory) return <span className="usage-text">{share ?? spec?.directory?.path}</span>;
   const size = Number(status?.sizeBytes) || Number(spec?.sizeBytes);
   if (!size) return <span className="muted">No size yet</span>;
   const used = Number(status?.usedBytes);
