@@ -70,6 +70,7 @@ nav:
           - Use other disks, directories and shares: libraries.md
           - Snapshot, restore and move volumes: volume-snapshots.md
           - Keep a standby of a volume: standby.md
+          - Scrub and repair a volume: scrubbing.md
           - Copy buckets off-site: bucket-snapshots.md
           - Recover from off-site snapshots: offsite.md
           - The snapshot format: snapshot-format.md

@@ -195,6 +195,8 @@ class _Capture:
         if finding is not None and inspection.is_unmodified(status, finding):
             self.build_on(self._compacted, compact=False)
             pieces = self._present(self.cache.earlier(status))
+        if pieces is None and finding is not None and self.inspector.checksums.failed:  # it cannot be reported
+            raise inspection.refusal(self.inspector.checksums, finding)
         if pieces is None:
             with self.inspector.recording(status, whole=is_before(status, barrier_ns)) as recording:
                 pieces = self._upload(blocks.without(segments, inspection.unreadable(finding)), recording)

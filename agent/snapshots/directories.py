@@ -21,7 +21,7 @@ from typing import Any, Final
 import msgspec
 
 from cloudless.agent.snapshots import process, worker
-from cloudless.agent.snapshots.inspection import FLIPS_MAX
+from cloudless.agent.snapshots.inspection import FLIPS_MAX, is_made_up
 from cloudless.agent.snapshots.tree import CHANGED, Tree, data_ranges
 from cloudless.backups.repository.about import About
 from cloudless.backups.repository.manifest import Entry, Parents, Piece
@@ -186,7 +186,11 @@ class _Capture:
 
     def _unless_flipped(self, path: str, version: _Version, known: _Version | None) -> _Version:
         """Keeps the earlier version of a file that differs from it in single bits, with the same size and mtime."""
-        if known is None or (known.size, known.mtime_ns) != (version.size, version.mtime_ns):
+        if (
+            known is None
+            or (known.size, known.mtime_ns) != (version.size, version.mtime_ns)
+            or is_made_up(known.mtime_ns)
+        ):
             return version
         old, new = (sorted(set(a.pieces) - set(b.pieces)) for a, b in ((known, version), (version, known)))
         if not old or not new or len(old) + len(new) > 4 * FLIPS_MAX:

@@ -21,6 +21,7 @@ from typing import Final
 
 from xxhash import xxh3_64_digest
 
+from cloudless.agent.snapshots import damage
 from cloudless.agent.snapshots.blocks import (
     BLOCK_BYTES,
     DIGEST_BYTES,
@@ -34,6 +35,7 @@ from cloudless.agent.snapshots.checksums import BadBlock, Checksums, Finding, Re
 from cloudless.agent.snapshots.listing import Listing
 from cloudless.agent.snapshots.tree import Range, Tree, data_ranges, unless_changed
 from cloudless.backups.repository.manifest import Parents
+from cloudless.errors import FailedPrecondition
 
 UNREADABLE: Final = (errno.EIO, errno.EBADMSG, errno.ENODATA, errno.EILSEQ, errno.EUCLEAN)
 FLIPS_MAX: Final = 4  # blocks of one file; finding the bit takes up to 20 ms for each
@@ -101,6 +103,11 @@ def is_unmodified(status: os.stat_result, known: Recorded | Finding) -> bool:
     return stamp(status) == (known.size, known.mtime_ns)
 
 
+def is_made_up(mtime_ns: int) -> bool:
+    """Reproducible builds give every version of a file the same time, in 1970 or 1980."""
+    return mtime_ns < 11 * 365 * 86_400 * 10**9
+
+
 def stamp(status: os.stat_result) -> tuple[int, int]:
     return status.st_size, status.st_mtime_ns
 
@@ -147,6 +154,8 @@ def judge(
             return False
         touched = status.st_ctime_ns != known.ctime_ns
         readable = [each for each in found if each.bad]
+        if touched and readable and is_made_up(status.st_mtime_ns):
+            return False
         if touched and not (
             len(readable) <= FLIPS_MAX and all(_is_flipped(disk, each, checksums.seed) for each in readable)
         ):
@@ -191,7 +200,8 @@ def review(checksums: Checksums, file: int, path: Parents, status: os.stat_resul
     blocks: Sequence[BadBlock] = ()
     if is_unmodified(status, finding) or finding.certain:
         with contextlib.closing(Disk(file)) as disk:
-            blocks = _still_bad(checksums, disk, status.st_size, finding.blocks, any_change=False)
+            # Appending to a damaged last block does not replace it.
+            blocks = _still_bad(checksums, disk, min(status.st_size, finding.size), finding.blocks, any_change=False)
     checksums.set_finding(status.st_ino, finding._replace(path=path, blocks=blocks) if blocks else None)
     return checksums.findings.get(status.st_ino)
 
@@ -248,6 +258,16 @@ class Inspector:
             complete = True
         finally:
             recording.end(keep=complete)
+
+
+def refusal(checksums: Checksums, finding: Finding) -> FailedPrecondition:
+    """For a copy that could displace the good version."""
+    space = "free space on the node's disk, and run `cloudlessctl volume scrub`"
+    return FailedPrecondition(
+        f"{damage.shown(finding.path)} is damaged, and the new copy would be too",
+        reason="VolumeDamaged",
+        remedy=space if checksums.failed else "first run `cloudlessctl volume repair`",
+    )
 
 
 def ranges_of(blocks: Iterable[BadBlock]) -> list[Range]:

@@ -73,7 +73,7 @@ class Scrub:
         self.progress.files = at.files
         self.checksums.set_note("scrub", json.dumps([getattr(at, name) for name in _Position.__slots__]))
         self.checksums.publish()
-        if self.checksums.failed and not at.finished:
+        if self.checksums.failed and (self.checksums.findings or not at.finished):
             raise FailedPrecondition(
                 "the node cannot store the checksums", reason="NodeDiskFull", remedy="free space in its data directory"
             )

@@ -28,6 +28,7 @@ from cloudless.testing.fabric import require_containerd, running_fabric
 from cloudless.testing.fakes import s3
 from cloudless.testing.images.postgres_image import DATA, build_postgres_image, program
 from cloudless.testing.missing import missing
+from cloudless.testing.storage.disk_faults import rot
 
 pytestmark = [pytest.mark.containerd, pytest.mark.xdist_group("volume-moves"), pytest.mark.timeout(900)]
 
@@ -246,6 +247,39 @@ def test_a_volume_is_restored_from_an_external_bucket_and_moved(fabric: LocalFab
         fabric.wait_for(lambda: not objects.sizes(), what="an empty bucket", timeout_s=180)
 
 
+def test_a_scrub_mends_the_standby_and_the_volume_is_repaired_from_each_copy(
+    fabric: LocalFabric, tmp_path: Path
+) -> None:
+    def stored(node: str) -> list[Path]:
+        return list(fabric.directory.glob(f"agents/{node}/persistent/*/mount/data/photo.jpg"))
+
+    def scrub() -> tuple[int, str]:
+        result = fabric.ctl("volume", "scrub", "album", check=False)
+        return result.returncode, result.stdout
+
+    (photo := tmp_path / "photo.jpg").write_bytes(os.urandom(100_000))
+    apply(fabric, "Volume", "album", {"size": "32Mi", "node": "n1"}, "--wait")
+    fabric.ctl("cp", str(photo), "volume/album:/")
+    fabric.ctl("volume", "snapshot", "album", "--name", "album-good", *TIMEOUT)
+    apply(fabric, "Volume", "album", {"size": "32Mi", "node": "n1", "standby": {"interval": "1h"}})
+    fabric.wait_for(
+        lambda: int(fabric.get("volume", "album")[0]["status"]["standby"]["syncedAtMs"]), what="the standby"
+    )
+
+    rot(stored("n2")[0], 5000)
+    status, said = scrub()
+    assert (status, "on n2: read 97.7Ki in 1 file; 1 damaged or missing, and mended since" in said) == (0, True), said
+    for source in ((), ("--from", "album-good")):
+        rot(stored("n1")[0], 9000)
+        status, said = scrub()
+        assert (status, "/photo.jpg is damaged" in said) == (1, True), said
+        assert "FilesDamaged" in fabric.ctl("get", "problems").stdout
+        assert "repaired: 1 file" in fabric.ctl("volume", "repair", "album", *source).stdout
+        assert [each.read_bytes() == photo.read_bytes() for each in stored("n?")] == [True, True]
+    fabric.ctl("delete", "volumesnapshot", "album-good")
+    fabric.ctl("delete", "volume", "album", "--wait", *TIMEOUT)
+
+
 def test_a_default_schedule_protects_a_volume_and_its_check_finds_damage(fabric: LocalFabric, tmp_path: Path) -> None:
     def ctl(*words: str, stdin: str | None = None) -> str:
         return str(fabric.ctl(*words, "-n", "shop", stdin=stdin).stdout)
@@ -257,7 +291,7 @@ def test_a_default_schedule_protects_a_volume_and_its_check_finds_damage(fabric:
     def alter_new_packs(verb: str, name: str) -> None:
         if verb == "get" and "/packs/" in name and not altered:
             altered.append(name)
-            objects.stored[name] = b"altered!" + objects.stored[name][8:]
+            objects.stored[name] = objects.stored[name][:-8] + b"altered!"  # the file list, which nothing can mend
 
     objects, altered = s3.MemoryObjects(), list[str]()
     with s3.served(objects) as location:

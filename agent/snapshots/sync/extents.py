@@ -7,6 +7,7 @@ is therefore read whole instead, which then costs little more than its changes.
 
 from __future__ import annotations
 
+import itertools
 import os
 import socket
 from collections.abc import Container, Sequence
@@ -18,6 +19,7 @@ from cloudless.agent.snapshots.listing import Listing
 from cloudless.agent.snapshots.staging import Segment
 from cloudless.agent.snapshots.tree import Range, allocated, without
 from cloudless.agent.volumes import held_clones
+from cloudless.host import linux
 
 FILE_BYTES_MIN: Final = 32 * 2**20  # reading less takes no longer than a process needs to start
 CHANGED_SHARE_MAX: Final = 1 / 16
@@ -55,12 +57,13 @@ class EarlierClones:
         same = without(cloned, merged(sorted(other)))
         return [(start, end // BLOCK_BYTES * BLOCK_BYTES) for start, end in same if end - start >= BLOCK_BYTES]
 
-    def replace(self, status: os.stat_result, clone: int | None, extents: int, sent_bytes: int) -> None:
+    def replace(self, status: os.stat_result, clone: int | None, sent_bytes: int) -> None:
         """Call when a file has been sent from this clone, if any."""
         self._clones.release(status.st_ino)
         size = allocated(status)
-        is_worth_it = size >= FILE_BYTES_MIN and extents <= EXTENTS_MAX and sent_bytes <= CHANGED_SHARE_MAX * size
-        if clone is not None and is_worth_it:
+        if clone is None or size < FILE_BYTES_MIN or sent_bytes > CHANGED_SHARE_MAX * size:
+            return
+        if next(itertools.islice(linux.extents(clone), EXTENTS_MAX, None), None) is None:
             self._clones.put(status.st_ino, os.dup(clone))
 
     def commit(self, token: str, listing: Listing) -> None:

@@ -169,7 +169,7 @@ class Sender:
                     sent_bytes = self._send_file(path, status, segments, taken.barrier_ns, same=same)
                 finally:
                     taken.clones.check()
-                self.earlier.replace(status, clones[status.st_ino], len(segments), sent_bytes)
+                self.earlier.replace(status, clones[status.st_ino], sent_bytes)
                 taken.clones.release(status.st_ino)
         listing = self._known()
         racing = [path for path, status in self.listing.statuses.items() if not is_before(status, taken.barrier_ns)]
@@ -223,13 +223,10 @@ class Sender:
         checksums.publish()
         if self.task.damage not in ("", damage.read(self.volume).id):
             raise FailedPrecondition("the list of its damaged files has changed", reason=DAMAGE_CHANGED)
-        for inode, finding in checksums.findings.items() if self.task.moving or self.task.stopped else ():
+        is_final = self.task.moving or self.task.stopped or checksums.failed  # on a full disk, nothing was reported
+        for inode, finding in checksums.findings.items() if is_final else ():
             if not all(self._copy_has(inode, each) for each in finding.blocks):
-                raise FailedPrecondition(
-                    f"{damage.shown(finding.path)} is damaged, and the new copy would be too",
-                    reason="VolumeDamaged",
-                    remedy="first run `cloudlessctl volume repair`",
-                )
+                raise inspection.refusal(checksums, finding)
 
     def _known(self) -> dict[Parents, Known]:
         targets = self.listing.targets

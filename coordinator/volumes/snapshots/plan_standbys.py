@@ -75,6 +75,13 @@ def _maintain(
     if by_default and not copies and (why := default_standbys.volume_obstacle(state, volume)):
         deadlines.passed(deadlines.now_ms + _DEFAULT_RECHECK_MS)
         return f"cannot get a standby: {why}"
+    # Another standby would get the damaged files, and a failover could then take it.
+    good = (each for each in copies if has_good_versions(volume, each) and _may_keep(state, volume, each))
+    if held := next((each for each in good if state.nodes[each.status.node_id].state is NodeState.READY), None):
+        yield from (DeleteVolume(*TABLE.key(each)) for each in copies if not has_good_versions(volume, each))
+        yield from _rounds(state, volume, held, deadlines)
+        why = _flaw(state, volume, held, _named_node(volume), deadlines)
+        return why and f"its standby stays on {held.status.node_id} until the volume is repaired, although {why}"
     group = [each for each in starts.group_of(state, volume) if wants_standby(state, each)]
     wanted = _wanted_node(state, volume, group)
     flaws = {each.metadata.name: _flaw(state, volume, each, wanted, deadlines) for each in copies}

@@ -12,7 +12,7 @@ from cloudless.coordinator.core.transition import Transition
 from cloudless.coordinator.volumes.core import standbys, table
 from cloudless.coordinator.volumes.core.inventory import is_available, volumes_on
 from cloudless.coordinator.volumes.core.scrubs import is_scrubbable, running_scrub, scrub_task, takes_scrubs
-from cloudless.coordinator.volumes.core.snapshots import is_usable, latest_snapshot, own_snapshots
+from cloudless.coordinator.volumes.core.snapshots import SNAPSHOTS, is_usable, latest_snapshot, own_snapshots
 from cloudless.coordinator.volumes.core.table import TABLE
 from cloudless.coordinator.volumes.core.transfers import undecided
 from cloudless.coordinator.volumes.snapshots import captures, checks, rounds
@@ -23,11 +23,13 @@ from cloudless.core.replacing import replace
 from cloudless.core.storage.volume_damage import FILES_MAX, INTACT, PATH_LENGTH_MAX, DamageReport, ScrubAction
 from cloudless.core.storage.volume_tasks import VolumeTaskState, VolumeTaskStatus
 from cloudless.errors import FailedPrecondition, NotFound
+from cloudless.resources.snapshotschedule.model import TAKEN_BY
 from cloudless.resources.volume.damage import described
 from cloudless.resources.volume.integrity import VolumeDamage, VolumeScrub
 from cloudless.resources.volume.model import PersistentVolume, is_external
 from cloudless.resources.volume.standby import SyncRound
 from cloudless.resources.volume.transfer import TaskProgress
+from cloudless.resources.volumesnapshot.model import SnapshotTrigger
 
 INTERVAL_MS: Final = 7 * 24 * 3_600_000
 RETRY_MS: Final = 6 * 3_600_000
@@ -169,9 +171,13 @@ def record_scrub(t: Transition, copy: PersistentVolume, status: VolumeTaskStatus
         scrub = replace(scrub, damaged_files=found.count + found.missing)
     copy = replace(copy, status=replace(copy.status, scrub=scrub))
     finish(t, copy, cause if status.state is VolumeTaskState.FAILED else "")
-    volume = standbys.owner_of(t.state, copy) if copy.status.sync and copy.status.damage else None
+    # A damaged standby is mended at once. So is one that may have got the damage which the volume is now rid of.
+    volume = standbys.owner_of(t.state, copy) if copy.status.sync else copy
     if volume is not None and is_available(t.state, volume) and not undecided(volume):
-        rounds.begin(t, volume, t.state.table(PersistentVolume)[TABLE.key(copy)], SyncRound.CONSISTENT)
+        for each in standbys.standbys_of(t.state, volume):
+            is_due = scrub.action is ScrubAction.REPAIR or (each.status.uid == copy.status.uid and each.status.damage)
+            if is_due and not _refusal(t.state, each, ScrubAction.SCRUB):
+                rounds.begin(t, volume, each, SyncRound.CONSISTENT)
 
 
 def finish(t: Transition, copy: PersistentVolume, failure: str) -> None:
@@ -214,6 +220,28 @@ def record_damage(t: Transition, node_id: str, uid: str, report: DamageReport) -
         table.emit(t, volume, "standby_damaged", text, Severity.WARNING)
 
 
+def keep_good_snapshots(t: Transition, volume: PersistentVolume, source: str) -> None:
+    """The copy `source` replaces a damaged volume. It may have the same damage without knowing, if it is younger or if
+    files are missing, so the snapshots with the good versions leave retention."""
+    damage = volume.status.damage
+    if damage is None or (source in (*damage.standbys, *damage.snapshots) and not damage.report.missing):
+        return
+    kept = [each for each in own_snapshots(t.state, volume) if each.metadata.name in damage.snapshots]
+    first = max((at for at, each in enumerate(kept) if each.status.finished_at_ms <= damage.found_at_ms), default=0)
+    for each in kept[first:]:
+        labels = {key: value for key, value in each.metadata.labels.items() if key != TAKEN_BY}
+        status = replace(each.status, trigger=SnapshotTrigger.MANUAL)
+        t.put(SNAPSHOTS, replace(each, metadata=replace(each.metadata, labels=labels), status=status))
+    where = f"snapshot {kept[first].metadata.name} is kept until you delete it" if kept else "no snapshot is older"
+    table.emit(
+        t,
+        volume,
+        "damaged",
+        f"on {volume.status.node_id}, which it has left, {described(damage.report)}; {where}",
+        Severity.ERROR,
+    )
+
+
 def _with_good_copies(
     t: Transition, volume: PersistentVolume, before: VolumeDamage | None, report: DamageReport
 ) -> VolumeDamage:
@@ -224,4 +252,6 @@ def _with_good_copies(
     snapshots = [each for each in before.snapshots if each in ready]
     snapshots += [each for each in ready[-1:] if each not in snapshots]
     kept = tuple(snapshots[: KEPT_MAX - 1] + snapshots[KEPT_MAX - 1 :][-1:])
-    return VolumeDamage(report, before.found_at_ms, kept, tuple(usable))
+    return VolumeDamage(
+        report, before.found_at_ms, kept, before.standbys if {*before.standbys} & {*usable} else tuple(usable)
+    )

@@ -32,7 +32,7 @@ from cloudless.coordinator.volumes.core.snapshots import (
 from cloudless.coordinator.volumes.core.standbys import is_standby, latest_standby, standby_on, sync_of
 from cloudless.coordinator.volumes.core.table import TABLE, VOLUMES_MAX
 from cloudless.coordinator.volumes.core.transfers import failures_of, undecided
-from cloudless.coordinator.volumes.snapshots import captures, rounds
+from cloudless.coordinator.volumes.snapshots import captures, rounds, scrubs
 from cloudless.coordinator.volumes.snapshots.commands import (
     AdvanceVolumeTransfer,
     KeepVolumeCopy,
@@ -316,6 +316,8 @@ def _switch(t: Transition, members: Members) -> None:
         for each in snapshots_of(t.state, *TABLE.key(volume)):
             if each.status.phase is SnapshotPhase.CAPTURING:
                 captures.fail(t, each, f"the {str(transfer.kind).lower()} of its volume ended it")
+        if transfer.kind is not RESTORE:
+            scrubs.keep_good_snapshots(t, volume, transfer.snapshot or copy.metadata.name)
         if transfer.kind is FAILOVER:
             text = f"continues on {transfer.to_node}, and has lost {loss(transfer, now_ms=t.now_ms)}"
             text += f"; the copy on {transfer.from_node} is kept as volume {kept}" if kept else ""

@@ -50,7 +50,7 @@ class MemoryObjects:
 
 
 @contextlib.contextmanager
-def served(objects: MemoryObjects, *, locked: bool = False) -> Iterator[S3Location]:
+def served(objects: MemoryObjects, *, locked: bool = False, page: int = _PAGE) -> Iterator[S3Location]:
     """It checks the access key ID, but no signature. An OSError from `objects.before` becomes status 503.
     `locked`: it refuses an upload without Content-MD5, as AWS documents for Object Lock. SeaweedFS does not."""
     parts: dict[str, bytes] = {}
@@ -74,7 +74,7 @@ def served(objects: MemoryObjects, *, locked: bool = False) -> Iterator[S3Locati
                 case "GET" if "delimiter" in query:
                     return 200, _directories(objects.sizes(query["prefix"]), query["prefix"])
                 case "GET" if not name:
-                    return 200, _listing(objects.sizes(query["prefix"]), query.get("continuation-token", ""))
+                    return 200, _listing(objects.sizes(query["prefix"]), query.get("continuation-token", ""), page)
                 case "GET":
                     first, _, last = self.headers.get("Range", f"bytes=0-{2**40}")[6:].partition("-")
                     data = objects.get(name, offset=int(first), bytes_max=int(last) - int(first) + 1)
@@ -132,9 +132,9 @@ def _directories(sizes: dict[str, int], prefix: str) -> bytes:
     return f"<ListBucketResult>{rows}</ListBucketResult>".encode()
 
 
-def _listing(sizes: dict[str, int], after: str) -> bytes:
+def _listing(sizes: dict[str, int], after: str, page: int) -> bytes:
     names = [name for name in sizes if name > after]
-    rows = [f"<Contents><Key>{escape(name)}</Key><Size>{sizes[name]}</Size></Contents>" for name in names[:_PAGE]]
-    if len(names) > _PAGE:
-        rows.append(f"<IsTruncated>true</IsTruncated><NextContinuationToken>{names[_PAGE - 1]}</NextContinuationToken>")
+    rows = [f"<Contents><Key>{escape(name)}</Key><Size>{sizes[name]}</Size></Contents>" for name in names[:page]]
+    if len(names) > page:
+        rows.append(f"<IsTruncated>true</IsTruncated><NextContinuationToken>{names[page - 1]}</NextContinuationToken>")
     return f"<ListBucketResult>{''.join(rows)}</ListBucketResult>".encode()

@@ -2,16 +2,18 @@
 
 from __future__ import annotations
 
+import contextlib
 import errno
 import mmap
 import os
+import sqlite3
 import time
 from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 
-from cloudless.agent.snapshots import checksums, damage, file_cache, repair
+from cloudless.agent.snapshots import blocks, checksums, damage, file_cache, repair
 from cloudless.agent.snapshots.scrub import Scrub
 from cloudless.agent.snapshots.sync import index
 from cloudless.backups.repository.progress import Progress
@@ -146,6 +148,15 @@ def test_writes_are_not_taken_for_damage(pair: Pair) -> None:
     assert scrub(pair.source) == scrub(pair.target, is_copy=True) == []
 
 
+def test_a_new_version_with_the_time_of_a_reproducible_build_is_not_taken_for_damage(pair: Pair) -> None:
+    for version in ("1.0.2", "1.0.3"):
+        (pair.source / "note").write_text(version)
+        os.utime(pair.source / "note", (0, 0))
+        tick()
+        pair.round(damage=INTACT)
+    pair.assert_equal()
+
+
 def test_the_standby_keeps_a_good_block_while_the_application_writes_the_others(pair: Pair) -> None:
     photo = pair.source / "album/photo"
     rot(photo, MIB, GARBAGE)
@@ -235,3 +246,16 @@ def test_damaged_checksums_blame_no_file(pair: Pair) -> None:
     assert scrub(pair.source) == scrub(pair.source) == []
     rot(pair.source / "note")
     assert scrub(pair.source) == ["/note"]
+
+
+def test_checksums_of_format_1_are_read(pair: Pair) -> None:
+    """The golden file is of a file with the inode 12 and these bytes, whose second block was found to be damaged."""
+    volume = pair.source.parent.parent
+    checksums.discard(volume)
+    with contextlib.closing(sqlite3.connect(volume / checksums.FILE)) as database:
+        database.executescript((Path(__file__).parents[3] / "golden/checksums-1.sql").read_text())
+    with checksums.opened(volume) as known:
+        recorded, (block,) = known.recorded(12), known.findings[12].blocks
+        assert known.group(recorded.version, 0) == blocks.digests(b"a" * 5000, known.seed)
+        assert (recorded.size, block.offset, block.good) == (5000, 4096, blocks.digests(b"a" * 904, known.seed))
+        assert (known.findings[12].path, known.holds_for("token"), known.failed) == ((b"data", b"photo"), True, False)

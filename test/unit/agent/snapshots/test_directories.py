@@ -98,3 +98,13 @@ def test_a_directory_that_has_become_empty_gives_no_snapshot(library):
     (library.data / "a").unlink()
     with pytest.raises(FailedPrecondition, match="would displace the earlier ones"):
         library.take()
+
+
+@pytest.mark.parametrize(("text", "stored", "note"), [("gIrst", "first", "look damaged"), ("other", "other", "")])
+def test_a_file_that_differs_in_single_bits_with_the_same_mtime_keeps_its_version(library, text, stored, note):
+    library.take()
+    before = (library.data / "a").stat()
+    (library.data / "a").write_text(text)
+    os.utime(library.data / "a", ns=(before.st_atime_ns, before.st_mtime_ns))
+    library.take()
+    assert ((library.restored() / "a").read_text(), library.progress.message[10:22]) == (stored, note)

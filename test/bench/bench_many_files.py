@@ -1,0 +1,117 @@
+"""Snapshots of volumes with 5,000 and 500,000 small files: the pause of writes, and the time beside restic.
+
+The agent's worker process takes each snapshot, into an S3 server in this process. restic writes to a local directory.
+For the pause, a program appends to one file and replaces another 50 times a second. It needs 6 GiB of disk space.
+"""
+
+from __future__ import annotations
+
+import argparse
+import asyncio
+import os
+import shutil
+import subprocess
+import sys
+import tempfile
+import time
+from pathlib import Path
+
+from cloudless.agent.snapshots import launcher
+from cloudless.backups.repository.progress import Progress
+from cloudless.core.storage.volume_tasks import CaptureTask, SnapshotRef, VolumeTask
+from cloudless.dev.bench import Report, Sample, sample
+from cloudless.s3.endpoint import S3Location
+from cloudless.testing.fakes import s3
+from cloudless.testing.storage.snapshot_volumes import KEY, new_volume, volume_store
+
+PER_DIRECTORY = 100
+PAUSE_RATIO_MAX, TIME_RATIO_MAX = 2.0, 1.0
+WRITER = """
+import os, time
+with open("log", "ab", buffering=0) as log:
+    while True:
+        log.write(b"x" * 200)
+        with open("state.new", "wb") as state:
+            state.write(os.urandom(200))
+        os.replace("state.new", "state")
+        time.sleep(0.02)
+"""
+
+
+class Volume:
+    def __init__(self, data: Path, location: S3Location, files: int) -> None:
+        self.data, self._location, self._parent, self._number = data, location, None, 0
+        for number in range(files):
+            directory = data / f"{number // PER_DIRECTORY**2}/{number // PER_DIRECTORY}"
+            if number % PER_DIRECTORY == 0:
+                directory.mkdir(parents=True)
+            (directory / f"{number}.jpg").write_bytes(os.urandom(300))
+
+    def snapshot(self) -> tuple[float, int]:
+        """Its seconds, and its pause."""
+        self._number, progress, began_s = self._number + 1, Progress(), time.monotonic()
+        task = VolumeTask(capture=CaptureTask(self._number, self._parent, max_pause_ms=300_000))
+        asyncio.run(launcher.run_worker(task, self._location, KEY, self.data.parent, progress))
+        self._parent = SnapshotRef(self._number, progress.root)
+        return time.monotonic() - began_s, progress.pause_ms
+
+    def pauses(self, turns: int) -> Sample:
+        with subprocess.Popen([sys.executable, "-c", WRITER], cwd=self.data) as writer:
+            try:
+                time.sleep(0.5)
+                taken = [self.snapshot() for _ in range(turns)]
+            finally:
+                writer.kill()
+        print(taken, file=sys.stderr)
+        self.changed_s = sample([each[0] for each in taken], "s")
+        return sample([each[1] for each in taken])
+
+
+def restic(directory: Path, *words: str | Path) -> float:
+    environment = {"RESTIC_PASSWORD": "bench", "RESTIC_CACHE_DIR": str(directory / "cache"), "PATH": os.environ["PATH"]}
+    began_s = time.monotonic()
+    subprocess.run(["restic", "-q", "-r", directory / "restic", *words], env=environment, check=True)
+    return time.monotonic() - began_s
+
+
+def measure(directory: Path, files: int, turns: int) -> Report:
+    report, base = Report("many_files", f"snapshots of {files // 100:,} and {files:,} small files"), None
+    with volume_store(directory) as store:
+        for count in (files // 100, files):
+            with s3.served(s3.MemoryObjects(), page=1000) as location:
+                volume = Volume(new_volume(store, f"v{count}", 2**30 + count * 6000), location, count)
+                report.row(f"{count:,} files: first snapshot", sample([volume.snapshot()[0]], "s"))
+                pause = volume.pauses(turns)
+                bar, met = ("at most 2", pause.median <= PAUSE_RATIO_MAX * base.median) if base else ("", True)
+                report.row(f"{count:,} files: pause in ms", pause, base=base, bar=bar, met=met)
+                report.row(f"{count:,} files: snapshot with two changed files", volume.changed_s)
+                if base is not None:
+                    _beside_restic(report, directory, volume, turns)
+                base = pause
+    return report
+
+
+def _beside_restic(report: Report, directory: Path, volume: Volume, turns: int) -> None:
+    restic(directory, "init")
+    restic(directory, "backup", volume.data)
+    volume.snapshot()  # restic has changed the access times
+    times = [(restic(directory, "backup", volume.data), volume.snapshot()[0]) for _ in range(turns)]
+    theirs, ours = (sample(each, "s") for each in zip(*times, strict=True))
+    report.row("unchanged: restic", theirs)
+    met = ours.median <= TIME_RATIO_MAX * theirs.median
+    report.row("unchanged: snapshot", ours, base=theirs, bar="at most 1.0", met=met)
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("--files", type=int, default=500_000)
+    parser.add_argument("--turns", type=int, default=5)
+    asked = parser.parse_args()
+    if not shutil.which("restic"):
+        sys.exit("this benchmark needs restic")
+    with tempfile.TemporaryDirectory(dir="/var/tmp") as scratch:  # /tmp may be in memory
+        measure(Path(scratch), asked.files, asked.turns).write()
+
+
+if __name__ == "__main__":
+    main()

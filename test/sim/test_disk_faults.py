@@ -1,0 +1,124 @@
+"""The model test of disk faults (`cloudless.testing.changes.disks`), and the cases that it must not leave to chance."""
+
+from collections import Counter
+
+import pytest
+
+from cloudless.coordinator.core.commands import RemoveNode
+from cloudless.coordinator.volumes.core.table import DeleteVolume
+from cloudless.coordinator.volumes.snapshots.scrubs import BeginVolumeScrub
+from cloudless.core.model import NodeState
+from cloudless.core.replacing import replace
+from cloudless.core.storage.volume_damage import ScrubAction
+from cloudless.resources.volume.standby import StandbyPolicy
+from cloudless.resources.volume.transfer import TransferKind, TransferPhase
+from cloudless.testing.changes.disks import commands, faults, sequence
+from cloudless.testing.changes.disks.model import DAY_MS, NAME
+from cloudless.testing.changes.sequence import SequenceFailed
+from cloudless.testing.fakes.fabric_model import NAMESPACE
+from cloudless.testing.sim_raft import mutants
+from cloudless.testing.storage.disk_faults import rot
+
+pytestmark = pytest.mark.timeout(1800)
+
+# Each takes out a part of the protection: a function, a text in it, and its replacement.
+MUTANTS = {
+    "a move trusts its copy": ("agent.snapshots.scrub:Scrub.verify", "checksums = self.checksums", "return"),
+    "a round copies damage": ("agent.snapshots.sync.sender:Sender._send_file", "if finding is not None:", "if False:"),
+    "a chown hides a flipped bit": ("agent.snapshots.inspection:_is_flipped", "return True", "return False"),
+}
+
+
+@pytest.fixture
+def model(tmp_path):
+    with sequence.prepared(tmp_path) as made:
+        yield made
+
+
+def damage(model, copy=NAME):
+    name = min(model.files)
+    rot(model.fabric.data(copy) / name)
+    return name
+
+
+def test_no_sequence_destroys_the_last_good_copy(tmp_path):
+    counts = sequence.run(tmp_path, 12, steps=20)
+    assert counts["failovers"]
+
+
+@pytest.mark.soak
+def test_no_sequence_of_many_destroys_the_last_good_copy(tmp_path_factory):
+    counts = sum((sequence.run(tmp_path_factory.mktemp("disks"), seed) for seed in range(100)), Counter())
+    wanted = (*faults.FAULTS, *(each.__name__ for each in commands.COMMANDS), "files repaired", "moves done")
+    assert [each for each in wanted if not counts[each]] == []
+
+
+@pytest.mark.soak
+@pytest.mark.parametrize("name", MUTANTS)
+def test_a_random_sequence_finds_a_missing_protection(name, tmp_path_factory):
+    function, old, new = MUTANTS[name]
+    with (
+        mutants.applied(mutants.Mutant(name, function, ((old, new),))),
+        pytest.raises(SequenceFailed, match=r"Data|Truth"),
+    ):
+        any(not sequence.run(tmp_path_factory.mktemp("disks"), seed) for seed in range(100))
+
+
+def test_the_weekly_scrub_finds_damage_and_retention_keeps_the_good_version_until_a_repair(model):
+    fabric, name = model.fabric, damage(model)
+    fabric.advance(7 * DAY_MS)
+    assert model.reported() == {name}
+    assert fabric.told("volume.damaged") == [f"on a, /{name} is damaged; run `cloudlessctl volume repair data`"]
+    kept, good = model.volume.status.damage.snapshots, model.files[name]
+    with (fabric.data(NAME) / name).open("r+b") as file:  # from now on, snapshots store it as it is
+        file.seek(8192 + len(good))
+        file.write(b"more")
+    fabric.advance(3 * DAY_MS)
+    assert [each for each in model.snapshots() if fabric.files_in(each)[name] == good] == list(kept)
+
+    fabric.do(BeginVolumeScrub(NAMESPACE, NAME, ScrubAction.ACCEPT, urgent=True))
+    assert (model.volume.status.damage, len(model.snapshots())) == (None, 2)
+
+
+def test_the_standby_with_the_good_version_stays_and_is_the_only_target_of_a_move(model):
+    fabric, name, standby = model.fabric, damage(model), model.standby.metadata.name
+    fabric.declare(NAME, replace(model.volume.spec, standby=StandbyPolicy("c", DAY_MS)))
+    assert (model.reported(), fabric.volume_names()) == ({name}, [NAME, standby])
+    assert "stays on b until the volume is repaired" in model.volume.status.standby.message
+    assert "good versions" in fabric.apply(DeleteVolume(NAMESPACE, standby)).result.message
+    assert not fabric.apply(RemoveNode("b", force=True)).result.accepted
+
+    fabric.ask(TransferKind.MOVE, NAME, to_node="c")
+    assert "volume repair" in fabric.transfer(NAME).message
+    fabric.ask(TransferKind.MOVE, NAME, to_node="b")
+    assert (model.volume.status.node_id, model.damaged(), model.reported()) == ("b", set(), set())
+
+
+def test_a_move_mends_a_damaged_standby_first(model):
+    damage(model, model.standby.metadata.name)
+    model.fabric.ask(TransferKind.MOVE, NAME, to_node="b")
+    assert (model.fabric.transfer(NAME).phase, model.damaged()) == (TransferPhase.DONE, set())
+    assert len(model.fabric.told("volume.standby_damaged")) == 1
+
+
+def test_a_failover_to_a_standby_that_got_the_damage_keeps_the_good_snapshot(model):
+    fabric, spec = model.fabric, model.volume.spec
+    fabric.declare(NAME, replace(spec, standby=None))
+    name = damage(model)
+    fabric.declare(NAME, spec)
+    fabric.set_state("a", NodeState.LOST)
+    fabric.ask(TransferKind.FAILOVER, NAME, now=True)
+    fabric.advance(4 * DAY_MS)
+    assert f"which it has left, /{name} is damaged" in fabric.told("volume.damaged")[-1]
+    assert model.damaged() == {name}
+    assert set(model.good_copies()[name]) & set(model.snapshots())
+
+
+def test_a_volume_with_unsent_changes_leaves_a_full_disk(model, monkeypatch):
+    monkeypatch.setattr("cloudless.agent.snapshots.staging.MEMORY_BYTES_MAX", 1)  # as if the changes were large
+    commands.write(model)
+    faults.FAULTS["full disk in the volume"](model)
+    model.fabric.log_task = (tasks := []).append
+    model.fabric.drain("a")
+    assert tasks[0].startswith("send on a: NodeDiskFull")
+    assert (model.volume.status.node_id, model.damaged()) == ("b", set())
