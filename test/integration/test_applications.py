@@ -64,6 +64,7 @@ def replica_ids(fabric, workload):
     return {each["id"] for each in fabric.get("replicas") if each["workload"] == workload and not each["stopping"]}
 
 
+@pytest.mark.soak
 def test_database_rows_survive_replica_disruptions(fabric, tmp_path):
     for tag in "12":
         archive = build_postgres_image(tmp_path / "postgres.tar", f"test.local/postgres:{tag}", variant=tag)

@@ -25,7 +25,7 @@ pytestmark = [pytest.mark.containerd, pytest.mark.timeout(1500)]
 
 SEED = chaos_seed()
 SEQUENCES = 4  # consecutive seeds, so that each form of a project occurs
-STEPS = repetitions(12, at_least=6)
+STEPS = repetitions(12, at_least=3)
 
 
 @pytest.fixture

@@ -46,6 +46,7 @@ def ended(running, dag_id):
     return first()[0]["dag_run_id"]
 
 
+@pytest.mark.soak
 def test_a_dag_has_the_states_and_xcoms_of_airflow(running):
     found = result(running[1], "Daily_Orders", ended(running, "Daily_Orders"))
     assert found["state"] == "success", running[0].ctl("logs", "run/1").stdout

@@ -91,6 +91,7 @@ async def issued(c, pebble, host, *, instead_of=None):
     return chain_of(c, host)
 
 
+@pytest.mark.soak
 async def test_a_wildcard_and_its_apex_are_issued_and_renewed(tmp_path, knot, pebble, monkeypatch):
     due = set()  # Debian's Pebble has no renewal information
     monkeypatch.setattr(

@@ -129,6 +129,7 @@ def site(tmp_path_factory):
         yield made
 
 
+@pytest.mark.soak
 def test_under_firewalld_the_doctor_names_the_rules_and_its_command_repairs_them(site):
     assert site.before.working == {"host port"}
     (finding,) = site.before.findings

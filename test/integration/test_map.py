@@ -310,6 +310,7 @@ def _command_lines(node):
     return [path for pid in node.processes() if (path := Path(f"/proc/{pid}/cmdline")).exists()]
 
 
+@pytest.mark.soak
 def test_a_thousand_items_have_one_right_result_each_through_sleep_kills_and_a_restart_of_the_client(pool):
     Path("in").mkdir()
     for number in range(1000):

@@ -363,6 +363,7 @@ def test_a_connection_survives_another_address_and_a_killed_agent(fabric, pair):
     assert len([link for link in json.loads(links.stdout) if link["ifname"].endswith("-m")]) == 1
 
 
+@pytest.mark.soak
 def test_connection_survives_a_partition_and_a_lossy_link(fabric, pair):
     """Nodes without a direct path use the coordinator as a relay. A connection to an unplugged node waits for its
     return."""

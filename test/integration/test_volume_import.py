@@ -315,6 +315,7 @@ def test_a_second_checkout_deletes_only_settings_and_that_can_be_undone(
         assert files(volume) == old
 
 
+@pytest.mark.soak
 def test_an_exported_app_runs_in_docker_with_its_files_and_data(fabric: LocalFabric, tmp_path: Path) -> None:
     home, out = tmp_path / "blog", tmp_path / "my export"
     mounts = ["files:/files", "./uploads:/uploads", "./conf:/conf:ro", "./motd:/motd:ro", "../shared:/shared:ro"]

@@ -6,6 +6,7 @@ import pytest
 
 from cloudless.testing.changes import entry_points, mutants
 from cloudless.testing.changes.simulated import run_seed
+from cloudless.testing.soak import variations
 
 SEEDS = (0, 1, 3)  # one for each form of a project
 
@@ -15,7 +16,7 @@ def test_the_guarantees_hold_through_every_entry_point():
     assert [each.__name__ for each in entry_points.ALL if not counts[each.__name__]] == []
 
 
-@pytest.mark.parametrize("mutant", mutants.MUTANTS, ids=lambda mutant: mutant.name)
+@pytest.mark.parametrize("mutant", variations(mutants.MUTANTS), ids=lambda mutant: mutant.name)
 def test_a_random_sequence_finds_a_known_bug(mutant):
     assert mutants.hunt(mutant, range(mutant.first, mutant.first + mutants.SEEDS_MAX))
 

@@ -16,6 +16,7 @@ from cloudless.testing.changes.stage import DB
 from cloudless.testing.sim.persistent import volume_tasks
 from cloudless.testing.sim.served.fabric import served_fabric
 from cloudless.testing.sim.served.volume_files import VolumeFiles
+from cloudless.testing.soak import variations
 
 
 @pytest.fixture
@@ -83,7 +84,7 @@ def waiting_client(project):
 
 
 @pytest.mark.usefixtures("rows_cannot_be_saved")
-@pytest.mark.parametrize("through", [entry_points.apply, entry_points.compose_up, detached, waiting_client])
+@pytest.mark.parametrize("through", variations([entry_points.apply, entry_points.compose_up, detached, waiting_client]))
 def test_whoever_waits_is_warned(project, through):
     result = through(project)
     assert (result.ok, result.said.count(MISSED)) == (True, 1)

@@ -12,6 +12,7 @@ from cloudless.testing.changes.source import Source
 from cloudless.testing.changes.stage import WEB
 from cloudless.testing.sim.persistent import volume_tasks
 from cloudless.testing.sim.served.fabric import served_fabric
+from cloudless.testing.soak import variations
 
 
 @pytest.fixture
@@ -63,13 +64,13 @@ def assert_a_snapshot_undoes(project, through):
     assert (project.directory / "copy/a").read_text() == "first"
 
 
-@pytest.mark.parametrize("through", [apply, client, console, git])
+@pytest.mark.parametrize("through", variations([apply, client, console, git]))
 def test_a_project_without_revisions_gets_a_snapshot(project, through):
     begin(project, apply)
     assert_a_snapshot_undoes(project, through)
 
 
-@pytest.mark.parametrize("through", [compose_up, console, git])
+@pytest.mark.parametrize("through", variations([compose_up, console, git]))
 def test_so_does_an_app_that_was_deleted(project, through):
     begin(project, compose_up)
     assert project.ctl("app", "delete", "shop").ok
@@ -77,7 +78,7 @@ def test_so_does_an_app_that_was_deleted(project, through):
     assert_a_snapshot_undoes(project, through)
 
 
-@pytest.mark.parametrize("through", [compose_up, git])
+@pytest.mark.parametrize("through", variations([compose_up, git]))
 def test_so_does_a_file_that_has_left_the_revision(project, through):
     begin(project, compose_up)
     (project.home / "small/a").unlink()
@@ -85,7 +86,7 @@ def test_so_does_a_file_that_has_left_the_revision(project, through):
     assert_a_snapshot_undoes(project, through)
 
 
-@pytest.mark.parametrize("through", [compose_up, client, console, git])
+@pytest.mark.parametrize("through", variations([compose_up, client, console, git]))
 def test_a_rollback_brings_back_a_file_of_the_revision(project, through):
     begin(project, compose_up)
     assert deploy(project, through, a="second", b="second", new="one more") == ["second", "the application's"]
