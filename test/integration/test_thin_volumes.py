@@ -70,6 +70,7 @@ def write_until_full(path: Path) -> int:
         return file.tell()
 
 
+@pytest.mark.soak
 async def test_100_empty_volumes_take_under_3_gib_and_their_deletion_returns_all(disk: Disk) -> None:
     store, before = disk.store(), free(disk.root)
     for index in range(100):

@@ -238,6 +238,7 @@ def shell(fabric: LocalFabric, script: str, workload: str = "db") -> str:
     return fabric.ctl("exec", f"workload/{workload}", "--", "sh", "-c", script).stdout
 
 
+@pytest.mark.soak
 def test_a_new_volume_suits_the_user_of_its_service(fabric: LocalFabric, tmp_path: Path) -> None:
     service = {"user": "999:999", "command": "postgres", "environment": ["POSTGRES_PASSWORD=x"]}
     fabric.ctl("apply", "-f", project(tmp_path, service | {"volumes": [f"./data:{DATA}"]}))
