@@ -69,6 +69,7 @@ nav:
           - Keep data in volumes: volumes.md
           - Use other disks, directories and shares: libraries.md
           - Snapshot, restore and move volumes: volume-snapshots.md
+          - Rely on default protection: default-protection.md
           - Keep a standby of a volume: standby.md
           - Scrub and repair a volume: scrubbing.md
           - Copy buckets off-site: bucket-snapshots.md

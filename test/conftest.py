@@ -71,7 +71,7 @@ os.environ["DOCKER_HOST"] = "unix:///dev/null/docker.sock"
 # No test announces itself on this machine's network, or looks for a coordinator at an address that it did not set up.
 os.environ["CLOUDLESS_DISCOVERY_METHODS"] = "calls"
 # Default copies cost CPU, so only their own tests turn them on. Older releases would refuse a flag.
-os.environ["CLOUDLESS_BACKUP_DEFAULT_PROTECTION"] = "false"
+os.environ.setdefault("CLOUDLESS_BACKUP_DEFAULT_PROTECTION", "false")
 SOAK = bool(os.environ.get("SOAK"))
 _TMPFS = "/dev/shm"
 _WARNING = re.compile(r'"level": "(warning|error|critical)"')

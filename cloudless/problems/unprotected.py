@@ -13,7 +13,9 @@ from cloudless.resources.snapshotschedule.model import DEFAULT, EXEMPT
 from cloudless.resources.volume.model import NO_PROTECTION, external_location
 
 TURN_ON: Final = "run `cloudlessctl backup defaults on`"
-ADD_NODE: Final = "add a stable node with free disk space (`cloudlessctl join`), or take snapshots off-site"
+ADD_NODE: Final = (
+    "add a stable node with free disk space (`cloudlessctl join`), or copy it off-site (`cloudlessctl backup target`)"
+)
 ALONE: Final = "there is no other node, so nothing protects it from the loss of its disk"
 BUCKET_STEP: Final = "add a node that lends disk space (`cloudlessctl join`), or set the bucket's spec.snapshots"
 

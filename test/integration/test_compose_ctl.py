@@ -347,3 +347,16 @@ async def test_a_service_in_the_network_of_another_is_stopped_alone(shop):
         record = shop.state.workloads["default", "shop-db"]
         assert (record.stopped_by, [each.name for each in record.stopped_containers]) == wanted, line
     assert "debug stops too" in (await shop.ctl("compose stop db")).err
+
+
+async def test_up_says_why_nothing_protects_the_data_and_doctor_offers_the_command(shop):
+    said = (await shop.ctl("compose up -d")).err
+    assert "protection: no copy of " in said
+    assert "(default protection is off); to change that, run `cloudlessctl backup defaults on`" in said
+    assert "`cloudlessctl backup defaults on`" in (await shop.ctl("doctor")).out
+    assert "is on" in (await shop.ctl("backup defaults on")).out
+    assert "nothing protects it from the loss of its disk" in (await shop.ctl("compose up -d")).err
+    assert "add --yes" in (await shop.ctl("backup defaults off", 2)).err
+    await shop.ctl("backup defaults off --yes")
+    assert "backup defaults" not in (await shop.ctl("doctor")).out
+    assert "has no unavailable volume" in (await shop.ctl("volume failover --app shop", 1)).err

@@ -282,7 +282,8 @@ def test_exec_run_and_kill_keep_their_promises(
     ours("stop -t 1")
     assert "shop-db is stopped" in fabric.ctl("apply", "-f", str(file)).stderr
     assert "Stopped" in fabric.ctl("get", "app", "shop").stdout
-    assert "shop" not in fabric.ctl("doctor", check=False).stdout
+    findings = json.loads(fabric.ctl("doctor", "-o", "json", check=False).stdout)
+    assert not [each for each in findings if "shop" in each["text"] and "no copy of" not in each["text"]]
 
 
 @pytest.mark.parametrize("way", variations(["login", "field"]))

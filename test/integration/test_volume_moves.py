@@ -163,7 +163,8 @@ def test_a_failover_continues_from_the_snapshot_and_keeps_the_returning_copy(fab
     query(fabric, "db", "insert into notes values ('after the snapshot')")
     fabric.stop(f"agent-{lost}")
     fabric.wait_for(lambda: lost not in fabric.ready_nodes(), what="the node's absence", timeout_s=180)
-    fabric.ctl("volume", "failover", "db", "--now", "--yes", *TIMEOUT)
+    assert f"volume failover --node {lost}" in fabric.ctl("doctor", check=False).stdout
+    fabric.ctl("volume", "failover", "--node", lost, "--now", "--yes", *TIMEOUT)
     assert status(fabric)["node"] != lost
     assert query(fabric, "db", "select note from notes") == "before the snapshot"
 

@@ -14,7 +14,7 @@ from cloudless.coordinator.controllers import runner
 from cloudless.coordinator.sessions import failure_detector
 from cloudless.coordinator.sessions import session as agent_session
 from cloudless.testing.sim import checks
-from cloudless.testing.sim.mutants import EDITS, FAILOVERS, INDEXED, MOVES, RESTORES, STANDBYS
+from cloudless.testing.sim.mutants import DEFAULTS, EDITS, FAILOVERS, INDEXED, MOVES, RESTORES, STANDBYS
 from cloudless.testing.sim.profile import Profile
 from cloudless.testing.sim.scenario import SimulationFailed, run_seed
 from cloudless.testing.soak import repetitions, variations
@@ -56,6 +56,13 @@ def test_moves_lose_no_data_and_failovers_lose_only_writes_after_the_snapshot():
     assert not [name for name in happened if not counts[name]], counts
 
 
+def test_default_copies_give_way_but_never_as_the_last_and_failed_file_systems_fail_over():
+    counts = Counter(dict(run_seed(3, profile=DEFAULTS).counts))
+    happened = ("default snapshots", "default standbys that gave way", "file systems failed", "failovers to a standby")
+    assert not [name for name in happened if not counts[name]], counts
+
+
+@pytest.mark.soak
 def test_a_failover_to_a_standby_loses_no_more_than_was_reported():
     counts = dict(run_seed(1, profile=STANDBYS).counts)
     assert (counts["failovers to a standby"] > 0, counts["direct moves"] > 0) == (True, True)

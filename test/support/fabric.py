@@ -44,6 +44,8 @@ class InProcessCtlFabric(LocalFabric):
         if name.startswith("agent-") and self._agent_hosts is None:
             # No test set up the router of this network, and each agent would start a UPnP client to ask it.
             environment = {"CLOUDLESS_MESH_OPEN_PORT": "false", **(environment or {})}
+        if name.startswith("coordinator"):  # also in benchmarks, which compare with a volume that has no copies
+            environment = {"CLOUDLESS_BACKUP_DEFAULT_PROTECTION": "false", **(environment or {})}
         return super().spawn(name, argv, environment=environment)
 
     def _new_port(self) -> int:

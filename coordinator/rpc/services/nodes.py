@@ -81,6 +81,10 @@ class Nodes(NetworkProbes):
                 raise
             # The state machine's remedy is part of the replicated state, so it cannot change between releases.
             remedy = f"move them with `cloudlessctl drain {request.id}` while the node is online; else {error.remedy}"
+            if not self._backend.state.is_ready(request.id):
+                failover = f"`cloudlessctl volume failover --node {request.id}`"
+                remedy = f"continue from their standbys or snapshots with {failover}; then give up the old copies "
+                remedy += "with --abandon-volumes"
             raise FailedPrecondition(error.message, reason=error.reason, remedy=remedy) from None
         return pb.RemoveNodeResponse()
 

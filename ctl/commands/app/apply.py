@@ -108,8 +108,8 @@ def delete(
 ) -> None:
     """Delete an app, with its resources and revisions.
 
-    Its volumes are kept unless --volumes is given. Buckets, snapshots, external volumes and volumes that other
-    workloads use are always kept.
+    Its volumes are kept unless --volumes is given. Buckets, external volumes, volumes that other workloads use
+    and all snapshots but the default ones are always kept.
 
     \b
     cloudlessctl app delete shop

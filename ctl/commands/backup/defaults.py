@@ -10,7 +10,9 @@ from cloudless.api import rpc
 from cloudless.api.v1 import protection_pb2 as pb
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import usage
+from cloudless.ctl.cli import options
 from cloudless.ctl.cli.tree import command
+from cloudless.ctl.output import formats
 
 
 @command("defaults")
@@ -19,6 +21,7 @@ def defaults(
     *,
     state: Annotated[str, typer.Argument(metavar="[on|off]")] = "",
     yes: Annotated[bool, typer.Option("--yes", help="With off: delete the default copies.")] = False,
+    format: options.DataOutput = "table",
 ) -> None:
     """Give every volume a standby and snapshots, or stop that.
 
@@ -40,4 +43,5 @@ def defaults(
     if state:
         is_on = state == "on"
         rpc.PutDefaultProtection(app.client, pb.PutDefaultProtectionRequest(copies=is_on))
-    app.print(f"Default protection is {'on' if is_on else 'off'}. `cloudlessctl backup status` lists the copies.")
+    text = f"Default protection is {'on' if is_on else 'off'}. `cloudlessctl backup status` lists the copies."
+    formats.print_result(app, format, {"copies": is_on}, text)

@@ -130,7 +130,8 @@ def check_node(app: App, target: Installation, name: str) -> None:
             f"another device is already the node {name}",
             reason="NodeExists",
             remedy=f"give {host} its own name with --name NAME; if it replaces that device, "
-            f"first run `cloudlessctl node remove {name}`",
+            f"first run `cloudlessctl volume failover --node {name}` if that had volumes, "
+            f"and `cloudlessctl node remove {name}`",
         )
 
 

@@ -24,6 +24,7 @@ from cloudless.core.model import Assignment, DeviceClass, DeviceInfo, Feature, N
 from cloudless.core.replacing import replace
 from cloudless.core.spec import Container, ResourceAmounts
 from cloudless.core.spec_schema import SPEC_SCHEMA
+from cloudless.core.storage.storage_node import HOLDER_FEATURE
 from cloudless.core.storage.volume_tasks import CHECK_FEATURE, SYNC_FEATURE
 from cloudless.core.storage.volume_tasks import FEATURE as SNAPSHOTS
 from cloudless.resources.volume.thin import FEATURE as THIN
@@ -154,6 +155,7 @@ class SimAgent(Host):
         self.battery_percent = MAINS_PERCENT
         self.capacity = self._lent(1.0)
         self.pressure: tuple[str, ...] = ()
+        self.volume_room_bytes: int | None = None
         self.supervisor: Supervisor | None = None
         self._session: Session | None = None
         self._owner = _Owner()
@@ -264,6 +266,8 @@ class SimAgent(Host):
         names = (FREEZE_FEATURE, "containerd.volumes", *([SNAPSHOTS] if self.world.profile.transfers else []))
         if self.capacity is ROOMY or self.identity[-1:] in "13579":  # the other devices simulate older agents
             names += (THIN,)
+        if self.world.profile.defaults:
+            names += (HOLDER_FEATURE,)
         if self.world.profile.checks:
             names += (CHECK_FEATURE,)
         if self.world.profile.standbys and (self.capacity is ROOMY or self.identity[-1:] != "3"):
@@ -276,6 +280,7 @@ class SimAgent(Host):
             battery_percent=self.battery_percent,
             power_source="mains" if on_mains else "battery",
             pressure=self.pressure,
+            volume_room_bytes=self.volume_room_bytes,
         )
 
     async def _dial(self, address: str) -> Stream:

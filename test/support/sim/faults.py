@@ -9,6 +9,7 @@ from typing import Any, TypeAlias
 
 from cloudless.coordinator.core import commands
 from cloudless.core.model import Taint
+from cloudless.core.replacing import replace
 from cloudless.core.spec import TaintEffect
 from cloudless.errors import CloudlessError, NotFound
 from cloudless.testing.sim.agents import MAINS_PERCENT, SimAgent
@@ -163,6 +164,23 @@ class Nemesis:
             if any(v.name == "a" and v.epoch for v in a.device.volume_disk.volumes.values())
         ]
         return await self.vanish(self._rng.choice(used or self._world.agents), longer_s=22.0)
+
+    async def break_volume(self) -> None:
+        """The file system of a volume or a standby fails, at times for longer than a failover waits."""
+        stored = self._holder().device.volume_disk.volumes
+        if stored:
+            uid = self._rng.choice(sorted(stored))
+            stored[uid] = replace(stored[uid], error="its file system has failed", absent=True)
+            await asyncio.sleep(self._rng.choice((2.0, 8.0, 30.0)))
+            if uid in stored:
+                stored[uid] = replace(stored[uid], error="", absent=False)
+
+    async def fill_disk(self) -> None:
+        """The owner's own files leave no room for a while."""
+        agent = self._holder()
+        agent.volume_room_bytes = 0
+        await asyncio.sleep(self._a_while() + 3.0)
+        agent.volume_room_bytes = None
 
     async def wipe_disk(self) -> None:
         """The device returns with its identity but without its volumes."""

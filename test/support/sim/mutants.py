@@ -58,6 +58,8 @@ _VOLUMES_AWAY: Final = replace(_VOLUMES, faults=(("vanish", 1.0),), pause_s=3.0,
 MOVES: Final = replace(_VOLUMES, transfers=True, faults=(("drain_holder", 1.0),), safety_s=12.0)
 FAILOVERS: Final = replace(MOVES, faults=(("lose_holder", 1.0),), pause_s=12.0, safety_s=40.0, think_s=3.0)
 STANDBYS: Final = replace(FAILOVERS, standbys=True, think_s=1.5, safety_s=60.0, pause_s=15.0)
+_OF_DISKS: Final = (("lose_holder", 1.0), ("break_volume", 3.0), ("fill_disk", 2.0))
+DEFAULTS: Final = replace(STANDBYS, defaults=True, faults=_OF_DISKS, pause_s=5.0)
 UPDATES: Final = replace(MOVES, apps=True, faults=(("crash", 1.0),), pause_s=15.0, safety_s=30.0, think_s=1.5)
 _GPU_FAULTS: Final = (("kill_agent", 2.0), ("cut_agent", 2.0), ("power_cycle_agent", 0.5), ("pressure", 2.0))
 GPUS: Final = _with(gpus=True, agents=3, faults=_GPU_FAULTS, pause_s=1.0, node_lease_ms=4_000, deletions=0.1)

@@ -100,6 +100,7 @@ class Profile:
     transfers: bool = False  # with `volumes`: agents take snapshots, drains move volumes, and `transfer_users` act
     restores: bool = False  # with `transfers`: snapshots are external, and at the end an older backup is restored
     standbys: bool = False  # with `transfers`: most agents copy from node to node, and volumes ask for standbys
+    defaults: bool = False  # with `standbys`: default protection is on, and few volumes ask for copies
     checks: bool = False  # with `transfers`: agents check snapshots, and a default schedule comes and goes
     edits: bool = False  # with `transfers`: users change the images of workloads with volumes, and mistype some
     apps: bool = False  # with `transfers`: `app_users` act instead of `transfer_users`
@@ -182,7 +183,8 @@ def with_volumes(seed: int, *, coordinators: int = 0) -> Profile:
     """A seed's profile for the runs with persistent volumes: a small fabric in which disks are lost, too. A third
     of them also have dependencies between workloads. Three fifths have snapshots, moves and failovers, and half of
     those end with the restore of an older backup. Two thirds of them have standbys and direct moves, and those
-    from seed 100 have restore checks. From seed 200, users also change images."""
+    from seed 100 have restore checks. From seed 200, users also change images. From seed 300, some have
+    default protection, failing file systems and filling disks."""
     drawn = widened(draw(random.Random(seed), coordinators=coordinators), seed)
     profile = replace(
         drawn,
@@ -201,6 +203,8 @@ def with_volumes(seed: int, *, coordinators: int = 0) -> Profile:
     if seed % 5 in (1, 4):
         return profile
     profile = replace(profile, restores=seed % 2 == 0, standbys=seed % 3 != 0, checks=seed >= 100, edits=seed >= 200)
+    if seed >= 300 and profile.standbys and not profile.restores:
+        profile = replace(profile, defaults=True, faults=(*profile.faults, ("break_volume", 3.0), ("fill_disk", 2.0)))
     if seed % 5 == 2:  # a failover needs a long absence with few other faults
         faults = (*profile.faults, ("drain_holder", 5.0), ("lose_holder", 40.0))
         return replace(profile, transfers=True, faults=faults, safety_s=60.0, pause_s=9.0, think_s=2.0)

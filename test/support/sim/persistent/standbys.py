@@ -11,6 +11,7 @@ from collections import Counter
 from collections.abc import Mapping
 
 from cloudless.coordinator.core.state import State
+from cloudless.coordinator.volumes.core.protection import wants_standby
 from cloudless.coordinator.volumes.core.standbys import is_standby, round_of, sync_of
 from cloudless.resources.volume.model import PersistentVolume, VolumePhase
 
@@ -46,7 +47,7 @@ class StandbyChecks:
         """An automatic failover will continue from these files: those of a snapshot, or of the standby `uid`."""
         for _, copy in sorted(state.table(PersistentVolume).items()):
             own = (copy.status.copy_of, sync_of(copy).standby_for) == (volume.metadata.name, volume.created_at_ms)
-            own = own and copy.status.uid != uid
+            own = own and copy.status.uid != uid and not copy.status.failed_at_ms
             if own and copy.status.phase is VolumePhase.RESTORING and not copy.deleting and sync_of(copy).synced_round:
                 held = self._at[copy.status.uid, sync_of(copy).synced_at_ms]
                 is_newer = len(held) > len(files) and begins_with(self._files[volume.status.uid], held)
@@ -60,7 +61,7 @@ def missing(state: State, volume: PersistentVolume, files: Mapping[str, Writes])
     volumes, name = state.table(PersistentVolume), volume.metadata.name
     copies = [each for _, each in sorted(volumes.items()) if each.status.copy_of == name and is_standby(each)]
     is_excused = volume.status.standby is not None or volume.status.phase is VolumePhase.PENDING
-    if volume.spec.standby is None or (is_excused and not copies):
+    if not wants_standby(state, volume) or (is_excused and not copies):
         return f"volume {name} still has a standby" if copies else ""
     if len(copies) != 1 or not sync_of(copies[0]).synced_round or not round_of(copies[0]).snapshot_id:
         return f"volume {name} has the standbys {[each.status for each in copies]}"

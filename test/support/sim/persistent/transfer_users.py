@@ -8,9 +8,11 @@ from typing import Final
 
 from cloudless.coordinator.core import commands
 from cloudless.coordinator.core.state import State
+from cloudless.coordinator.volumes.core.protection import protection_of
 from cloudless.coordinator.volumes.core.standbys import is_standby
 from cloudless.coordinator.volumes.core.transfers import undecided
 from cloudless.coordinator.volumes.persistent.state import DeleteVolume, PutVolume
+from cloudless.coordinator.volumes.protection.state import SetDefaultProtection
 from cloudless.coordinator.volumes.schedules.state import DeleteSnapshotSchedule, PutSnapshotSchedule
 from cloudless.coordinator.volumes.snapshots import commands as c
 from cloudless.coordinator.volumes.snapshots.transfer_api import TransferVolumeRequest, start_for
@@ -38,6 +40,9 @@ class TransferUsers(VolumeUsers):
     def _volume(self, name: str) -> PutVolume:
         put = super()._volume(name)
         failover = FailoverPolicy(FAILOVER_MS) if name == "a" else None
+        if self._world.profile.defaults and self._rng.random() < 0.9:
+            protection = "none" if name == "c" and self._rng.random() < 0.5 else ""
+            return replace(put, spec=replace(put.spec, failover=failover, protection=protection))
         snapshots = _SCHEDULE if name != "c" else None
         if self._world.profile.restores:
             snapshots = replace(snapshots or SnapshotPolicy(), destination=_EXTERNAL)
@@ -48,6 +53,8 @@ class TransferUsers(VolumeUsers):
         state = self._state
         volumes = [each for _, each in sorted(state.table(PersistentVolume).items()) if each.status.node_id]
         volumes = [each for each in volumes if not is_standby(each)]
+        if self._world.profile.defaults and (not protection_of(state).copies or self._rng.random() < 0.02):
+            return SetDefaultProtection(not protection_of(state).copies)
         if (NAMESPACE, "db") not in state.workloads:
             return self._workload("db", "lingers")
         if self._world.profile.checks and self._rng.random() < 0.15:

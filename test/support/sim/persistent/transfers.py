@@ -23,7 +23,7 @@ from cloudless.errors import FailedPrecondition
 from cloudless.resources.volume.model import PersistentVolume, VolumePhase
 from cloudless.resources.volume.transfer import TransferKind, TransferPhase
 from cloudless.resources.volumesnapshot.model import SnapshotPhase, SnapshotTrigger, VolumeRepository, VolumeSnapshot
-from cloudless.testing.sim.persistent import standbys
+from cloudless.testing.sim.persistent import defaults, standbys
 from cloudless.testing.sim.persistent.revisions import RevisionChecks
 from cloudless.testing.sim.persistent.standbys import Writes
 from cloudless.testing.sim.persistent.volumes import VolumeChecks
@@ -55,11 +55,15 @@ class TransferChecks(VolumeChecks):
     def entry(self, index: int, command: commands.Command, before: State, state: State) -> None:
         if self._world.profile.edits:
             self._revisions.entry(index, command, before, state)
+        if self._world.profile.defaults:
+            defaults.check_entry(command, before, state, self._counts)
         volumes, earlier = state.table(PersistentVolume), before.table(PersistentVolume)
         for key in sorted(volumes) if volumes is not earlier else ():
             volume, old = volumes[key], earlier.get(key)
             status = volume.status
             self._standbys.changed(state, volume)
+            if old is not None and old.status.phase is VolumePhase.LOST and volume.spec.protection == "none":
+                self._unrecorded.update({old.status.uid} - {status.uid})  # a failover has started it empty
             if old is None and status.copy_of and status.fill is not None:
                 self._spare.add(status.uid)
             elif old is not None and status.transfer and old.status.transfer and status.uid != old.status.uid:

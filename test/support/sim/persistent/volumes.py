@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING
 
 from cloudless.coordinator.core import commands
 from cloudless.coordinator.core.state import State
+from cloudless.coordinator.volumes.core.inventory import can_give_way
 from cloudless.coordinator.volumes.core.standbys import is_standby
 from cloudless.coordinator.volumes.persistent.state import DeleteVolume
 from cloudless.core.model import AssignedVolume, Replica, ReplicaPhase
@@ -129,7 +130,11 @@ class VolumeChecks:
             more = status.size_bytes > earlier.status.size_bytes if earlier else status.phase is VolumePhase.CREATING
             more = more and not (status.thin and earlier)  # its node bounds it, and the log only follows
             if more and (owner := state.nodes[status.node_id].device.owner) is not None:
-                reserved = sum(each.status.size_bytes for each in held if each.status.node_id == status.node_id)
+                here = (each for each in held if each.status.node_id == status.node_id)
+                # The node deletes a default standby that has given way before it creates or grows anything.
+                reserved = sum(
+                    each.status.size_bytes for each in here if not (each.deleting and can_give_way(state, each))
+                )
                 assert reserved <= owner.volume_bytes, f"volumes reserve more than {status.node_id} lends"
 
     # The devices

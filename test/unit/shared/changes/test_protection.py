@@ -46,6 +46,8 @@ class Store(dict):
         ("Volume", [(APPLY, ""), (EDIT, DAILY), (EDIT, "")], "", ["ProtectionReduced"]),
         ("Volume", [(APPLY, DAILY), (EDIT, ""), (EDIT, DAILY), (APPLY, "")], DAILY, []),
         ("Volume", [(APPLY, BOTH), (ROLLBACK, "snapshots: {schedule: '@yearly'}"), (ROLLBACK, "")], BOTH, []),
+        ("Volume", [(APPLY, ""), (EDIT, "protection: none"), (APPLY, "")], "protection: none", []),
+        ("Volume", [(APPLY, ""), (APPLY, "protection: none")], "protection: none", ["ProtectionReduced"]),
         # A failover cannot stand without its standby.
         (
             "Volume",
