@@ -86,7 +86,9 @@ class Home:
         answer = self.fleet.ctl("exec", "workload/shop-db", "--", "psql", "-U", "postgres", "-Atc", query)
         return [float(each) for each in answer.stdout.split()]
 
-    def await_rows(self, after_s: float) -> list[float]:
+    def await_rows(self, after_s: float = 0) -> list[float]:
+        """Waits for a row that is newer than this time, and than the call."""
+        after_s = max(after_s, time.time())
         return list(until(self.rows, lambda rows: rows and rows[-1] > after_s, what="new rows"))
 
     def await_standby(self, *, on: set[str]) -> None:
@@ -101,14 +103,14 @@ class Home:
         """Late in the standby's interval, when most would be lost. Returns the time."""
         if self.status()["node"] != name:
             self.fleet.ctl("volume", "move", "shop-data", "--to", name)
-        self.await_rows(time.time())
+        self.await_rows()
         self.await_standby(on=set(hosts.HOSTS) - {name})
         self.await_rows(int(self.status()["standby"]["syncedAtMs"]) / 1000 + 50)
         self.fleet.power_off(name)
         return time.time()
 
     def check_loss(self, destroyed_at_s: float) -> None:
-        rows = self.await_rows(time.time())
+        rows = self.await_rows()
         lost_s = destroyed_at_s - max(each for each in rows if each < destroyed_at_s)
         print(f"lost {lost_s:.0f} s of rows")
         assert lost_s <= LOST_S_MAX
@@ -160,7 +162,7 @@ def home(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Home]:
 def test_the_database_is_protected_without_a_setting(home: Home) -> None:
     said = home.fleet.ctl("compose", "-f", str(home.fleet.directory / "compose.yaml"), "up", "-d").stderr
     assert re.search(r"^protection: a standby .* and hourly snapshots for shop-data$", said, re.MULTILINE), said
-    home.await_rows(0)
+    home.await_rows()
     home.await_standby(on=set(hosts.HOSTS))
     until(lambda: "Ready" in home.fleet.ctl("volume", "snapshots", "shop-data").stdout, what="a snapshot")
     status = home.fleet.ctl("backup", "status").stdout
@@ -187,9 +189,9 @@ def test_the_loss_of_the_standbys_host_loses_nothing(home: Home) -> None:
         home.fleet.ctl("drain", third)
         home.await_standby(on={"pi"})
         home.fleet.ctl("uncordon", third)
-    before = home.await_rows(time.time())
+    before = home.await_rows()
     home.fleet.power_off("pi")
-    assert home.await_rows(time.time())[: len(before)] == before
+    assert home.await_rows()[: len(before)] == before
     until(lambda: home.fleet.ctl("node", "remove", "pi", "--force"), what="the removal")
     home.await_standby(on={third})
     home.replace("pi")

@@ -199,7 +199,6 @@ def test_cp_reaches_a_volume_without_a_replica(fabric: LocalFabric, tmp_path: Pa
     fabric.ctl("volume", "delete", "source", "restored")
 
 
-@pytest.mark.soak
 def test_the_archive_of_a_volume_fits_a_volume_of_the_same_size(fabric: LocalFabric, tmp_path: Path) -> None:
     roots = []
     for name in ("full", "same"):
@@ -229,7 +228,6 @@ def test_the_archive_of_a_volume_fits_a_volume_of_the_same_size(fabric: LocalFab
     fabric.ctl("volume", "delete", "full", "same")
 
 
-@pytest.mark.soak
 def test_a_large_directory_is_not_uploaded_over_files_that_were_restored(fabric: LocalFabric, tmp_path: Path) -> None:
     service = {"image": IMAGE, "command": "sleep 100000", "volumes": ["./data:/data"], "stop_grace_period": "0s"}
     (tmp_path / "compose.yaml").write_text(json.dumps({"name": "big", "services": {"big": service}}))

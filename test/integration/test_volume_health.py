@@ -15,6 +15,7 @@ from cloudless.agent.volumes import filesystems, health, idleness, watched_store
 from cloudless.agent.volumes.watched_store import WatchedStore
 from cloudless.core.model import AssignedVolume
 from cloudless.testing.storage.node_disk import Disk, in_own_mount_namespace, shut_down, write_durably
+from cloudless.testing.waiting import eventually
 
 MIB = 2**20
 EXT4, XFS, THIN = 32 * MIB, filesystems.XFS_BYTES_MIN, 0
@@ -42,10 +43,7 @@ async def with_rows(disk: Disk, size_bytes: int) -> tuple[WatchedStore, Path]:
 
 
 async def scan_until(store: WatchedStore, holds: Callable[[StoredVolume], object]) -> StoredVolume:
-    async with asyncio.timeout(60):
-        while not holds(found := (await store.scan())[0]):
-            await asyncio.sleep(0.01)
-    return found
+    return (await eventually(store.scan, lambda found: holds(found[0]), what="a scan", timeout_s=60))[0]
 
 
 def ext4_error(data: Path) -> None:
@@ -75,6 +73,7 @@ def test_a_failed_file_system_is_reported_and_mounted_again_once_it_is_released(
     in_own_mount_namespace(story)(disk)
 
 
+@pytest.mark.soak
 @in_own_mount_namespace
 async def test_a_file_system_that_keeps_failing_stays_failed(disk: Disk) -> None:
     store, data = await with_rows(disk, EXT4)

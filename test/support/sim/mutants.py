@@ -296,7 +296,7 @@ MUTANTS: Final = (
         "a missing volume is created again",
         "again, empty",
         "agent.core.volumes:next_action",
-        (("Action.CREATE if assigned.create else None", "Action.CREATE"),),
+        (("Action.CREATE if assigned.create or assigned.share else None", "Action.CREATE"),),
         profile=replace(_VOLUMES, faults=(("wipe_disk", 1.0),)),
     ),
     Mutant(
@@ -369,10 +369,7 @@ MUTANTS: Final = (
         "a failover prefers any snapshot to the standby",
         "older than its standby",
         "coordinator.volumes.snapshots.starts:failover_source",
-        (
-            ("if not taken or taken.id <", "if not taken or False and taken.id <"),
-            (" or taken.started", " and taken.started"),
-        ),
+        (("if taken.id <", "if False and taken.id <"), (" or taken.started", " and taken.started")),
         profile=STANDBYS,
         first=2,
     ),

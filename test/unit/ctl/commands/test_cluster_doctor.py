@@ -220,6 +220,7 @@ def test_a_cloudlessctl_of_another_release_is_version_skew(control: Control, tmp
     assert found["cloudlessctl"]["remedy"] == "upgrade the coordinators"
 
 
+@pytest.mark.soak
 @pytest.mark.parametrize("control", [4], indirect=True)
 def test_quorum_findings_for_four_voters(ctl: Ctl, control: Control, monkeypatch: pytest.MonkeyPatch) -> None:
     def quorum() -> dict[str, str]:
