@@ -29,9 +29,9 @@ from cloudless.wording import counted
 def scrub(
     app: App, *, name: Volume, wait: Wait = True, timeout: options.Timeout = "24h", format: options.DataOutput = "table"
 ) -> None:
-    """Read a volume, its standby and its snapshots now, and compare them with their checksums.
+    """Look for damage in a volume, its standby and its snapshots.
 
-    This also runs by itself every week, slowly. The workloads keep running. A damaged standby or snapshot is mended
+    It compares them with their checksums, as a slow scrub does every week. A damaged standby or snapshot is mended
     from the volume. The volume's own files are only reported; mend them with `volume repair`.
 
     It exits with status 1 if any damage remains.
