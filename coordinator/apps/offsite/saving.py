@@ -18,12 +18,15 @@ from cloudless.coordinator.access.secrets.encryption import Envelope
 from cloudless.coordinator.apps.core import members
 from cloudless.coordinator.apps.core.members import Members
 from cloudless.coordinator.apps.offsite import backups
-from cloudless.coordinator.apps.offsite.state import RecordSavedApps, stored_credentials
+from cloudless.coordinator.apps.offsite.coverage import has_data
+from cloudless.coordinator.apps.offsite.state import RecordSavedApps
 from cloudless.coordinator.backup.upload import in_daemon_thread
 from cloudless.coordinator.core.state import State
+from cloudless.coordinator.fsm.apply.imports import ImportedImage
 from cloudless.coordinator.rpc.backend import Backend
 from cloudless.coordinator.store.leader_loop import LeaderLoop
 from cloudless.coordinator.volumes.core.protection import OffsiteTarget, SavedApp, protection_of
+from cloudless.core.access.master_key import SealedKey
 from cloudless.core.replacing import replace
 from cloudless.core.secret import SecretRecord
 from cloudless.core.syntax.labels import APP as APP_LABEL
@@ -33,6 +36,8 @@ from cloudless.resources.app.model import App
 from cloudless.resources.bucket.model import Bucket
 from cloudless.resources.configmap.model import ConfigMap
 from cloudless.resources.ingress.model import Ingress
+from cloudless.resources.serviceaccount.model import ServiceAccount
+from cloudless.resources.snapshotschedule.model import SnapshotSchedule
 from cloudless.resources.volume.model import PersistentVolume
 from cloudless.s3.endpoint import S3Directory, S3Location
 
@@ -42,7 +47,7 @@ ACTOR: Final = "system/offsite"
 PERIOD_S: Final = 2.0
 REFRESH_MS: Final = 86_400_000  # so that damage to one copy costs little, and a bucket that refuses writes is noticed
 RETRY_MS: Final = 60_000
-_RECHECK_MS: Final = 600_000  # for a change that `_signature` misses
+_RECHECK_MS: Final = 600_000  # of which copies are a day old
 _FAILURE_MAX: Final = 400
 _DELETED, _DOWN = "deleted", "down"
 
@@ -135,7 +140,8 @@ class AppSaving(LeaderLoop):
         super().__init__(backend.store, "offsite-apps", period_s=PERIOD_S)
         self._store, self._envelope = backend.store, Envelope.of(backend.keyring)
         self._keyring = backend.keyring
-        self._seen, self._seen_at_ms = 0, 0
+        self._seen: object = None
+        self._seen_at_ms = 0
 
     def begin_term(self) -> None:
         self._seen_at_ms = 0
@@ -144,9 +150,9 @@ class AppSaving(LeaderLoop):
         state, now_ms = self._store.snapshot.state, self._store.now_ms()
         if (target := protection_of(state).offsite) is None:
             return
-        signature = _signature(state)
+        inputs = _inputs(state)
         wait_ms = RETRY_MS if any(each.failure for each in protection_of(state).saved_apps) else _RECHECK_MS
-        if signature == self._seen and 0 <= now_ms - self._seen_at_ms < wait_ms:
+        if inputs == self._seen and 0 <= now_ms - self._seen_at_ms < wait_ms:
             return
         saver = Saver(
             state, self._envelope, target, now_ms=now_ms, open_=lambda at: contextlib.closing(S3Directory(at))
@@ -155,7 +161,7 @@ class AppSaving(LeaderLoop):
         command = await in_daemon_thread(lambda: saver.run(digest_key))
         if command.saved or command.forgotten:
             await self._store.propose(command, actor=ACTOR, term=term)
-        self._seen, self._seen_at_ms = signature, now_ms
+        self._seen, self._seen_at_ms = inputs, now_ms
 
     def on_bug(self, error: Exception) -> float:
         """A copy that fails must not stop the fabric. The problem `OffsiteCopyOverdue` reports it."""
@@ -165,23 +171,14 @@ class AppSaving(LeaderLoop):
         return RETRY_MS / 1000
 
 
-def _signature(state: State) -> int:
-    """Changes with most of what a copy has, and decrypts nothing."""
-    kinds: tuple[type[Any], ...] = (ConfigMap, Ingress, PersistentVolume, Bucket)
-    return hash(
-        (
-            frozenset(each.ciphertext for each in stored_credentials(state)),  # each setting of the target seals anew
-            frozenset(
-                (key, each.updated_at_ms, each.current.number, len(each.current.images))
-                for key, each in state.table(App).items()
-            ),
-            frozenset((key, each.secret.revision) for key, each in state.table(SecretRecord).items()),
-            *(frozenset((key, each.updated_at_ms) for key, each in state.table(kind).items()) for kind in kinds),
-            frozenset(key for key, each in state.table(PersistentVolume).items() if each.status.node_id),
-            frozenset(
-                (key, each.generation, each.deleting)
-                for key, each in state.workloads.items()
-                if APP_LABEL in each.metadata.labels
-            ),
-        )
+def _inputs(state: State) -> object:
+    """All that the copies are made of. Comparing two is fast, because unchanged parts are the same objects."""
+    kinds: tuple[type[Any], ...] = (ConfigMap, Ingress, Bucket, ServiceAccount, SnapshotSchedule)
+    workloads = ((key, each) for key, each in state.workloads.items() if APP_LABEL in each.metadata.labels)
+    return (
+        (protection_of(state).offsite, state.table(SealedKey), state.table(SecretRecord), state.table(ImportedImage)),
+        {key: (each.metadata, each.spec, each.current, each.created_at_ms) for key, each in state.table(App).items()},
+        {key: (each.metadata, each.spec, each.deleting) for key, each in workloads},
+        {key: (each.metadata, each.spec, has_data(each)) for key, each in state.table(PersistentVolume).items()},
+        [{key: (each.metadata, each.spec) for key, each in state.table(kind).items()} for kind in kinds],
     )

@@ -37,6 +37,10 @@ class Volumes(KindHandlers[PersistentVolume, VolumeSpec]):
     dotted_names = True
 
     async def write(self, request: PutRequest, metadata: Metadata, spec: VolumeSpec) -> tuple[ApplyResult, State]:
+        stored = self._backend.state.table(PersistentVolume).get((metadata.namespace, metadata.name))
+        if stored is not None and not stored.status.node_id and not (spec.source or expected_revision(request)):
+            # A clone is filled when it gets its node. Deploying its app must not turn it into an empty volume first.
+            spec = replace(spec, source=stored.spec.source)
         spec, revision = self._located(metadata, spec, expected_revision(request))
         try:
             return await self._backend.write_or_dry_run(PutVolume(metadata, spec, revision), dry_run=request.dry_run)

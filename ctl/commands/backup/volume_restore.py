@@ -149,7 +149,7 @@ class VolumeRestore:
             SECRETS.put(app, SecretManifest("the command", 0, Metadata(self.record, app.namespace), OPAQUE, data))
 
     def _create(self, pending: Any | None, node: str, *, size_bytes: int, needed_bytes: int) -> None:
-        """On a node at once: while it is pending, applying its manifest would remove the source."""
+        """On a node at once, so that the command can wait for the data and then forget the credentials."""
         app, key = self.app, (self.app.namespace, self.name)
         request = volume_pb2.PutVolumeRequest(metadata={"namespace": key[0], "name": key[1]}, expected_revision=0)
         if (pending := pending or self.wanted) is not None:

@@ -6,7 +6,10 @@ import re
 import pytest
 
 from cloudless.coordinator.apps.offsite import saving
+from cloudless.coordinator.volumes.snapshots.imports import ExternalSnapshot, ImportVolumeSnapshot
 from cloudless.core.model import Role
+from cloudless.core.spec import Metadata
+from cloudless.resources.volume.policy import SnapshotDestination
 from cloudless.testing.addresses import free_port
 from cloudless.testing.fakes import s3
 from cloudless.testing.waiting import until
@@ -136,3 +139,16 @@ def test_a_new_password_gets_new_copies_and_a_failure_is_a_problem(ctl, backup, 
     assert "cannot copy app default/shop" in ctl("backup", "target", "--wait").err
     assert "OffsiteCopyFailed" in ctl("get", "problems", "-o", "json").out
     assert "has no off-site target" in ctl("backup", "target", "--remove").out
+
+
+def test_a_clone_without_a_node_keeps_its_source_when_its_app_adopts_it(ctl, control, apply):
+    to = SnapshotDestination("https://s3.example.com", "", "backups", "", "s3")
+    found = ExternalSnapshot(to, "5f" * 16, 7, "ab" * 32, "data", 1000, 4096, 2, 2**30)
+    control.propose(ImportVolumeSnapshot(Metadata("old", "default"), found))
+    assert ctl("volume", "clone", "old", "data").code == 0
+    apply("app", "apply", "shop", text="{apiVersion: cloudless.dev/v1, kind: Volume, metadata: {name: data}, spec: {}}")
+    (volume,) = items(ctl("get", "volume", "data", "-o", "json"))
+    assert (volume["metadata"]["labels"]["cloudless.dev/app"], volume["spec"]["source"]) == (
+        "shop",
+        {"snapshot": "old"},
+    )
