@@ -73,7 +73,7 @@ nav:
           - Keep a standby of a volume: standby.md
           - Scrub and repair a volume: scrubbing.md
           - Copy buckets off-site: bucket-snapshots.md
-          - Recover from off-site snapshots: offsite.md
+          - Copy and restore off-site: offsite.md
           - The snapshot format: snapshot-format.md
           - Store objects: storage.md
       - Automate work:

@@ -1,4 +1,4 @@
-"""Problems of off-site copies: apps that are not copied, changed passwords, and buckets that free no space."""
+"""Problems of off-site copies: apps that are not copied, changed passwords, kept versions, partial restores."""
 
 from __future__ import annotations
 
@@ -7,15 +7,22 @@ from collections.abc import Iterator
 from typing import Any, Final
 
 from cloudless.problems.model import Facts, Problem, Severity
+from cloudless.resources.volume.partial import damage_of
 from cloudless.wording import counted, listed, span
 
 PASSWORD_CHANGED: Final = "PasswordChanged"  # noqa: S105
 OVERDUE_MS: Final = 3_600_000
+INCOMPLETE_MS: Final = 7 * 86_400_000  # nothing tells when the user has replaced the files
 _STATUS: Final = "see `cloudlessctl backup target`"
 
 
 def problems(facts: Facts) -> Iterator[Problem]:
     yield from _of_apps(facts)
+    for volume in facts.volumes:
+        fill, name, namespace = volume.status.fill, volume.metadata.name, volume.metadata.namespace
+        if fill.damaged_files and not volume.status.copy_of and facts.now_ms - fill.finished_at_ms < INCOMPLETE_MS:
+            step = f"copy those files from another snapshot; see `cloudlessctl volume snapshots {name} -n {namespace}`"
+            yield Problem(Severity.WARNING, "volume", name, "RestoreIncomplete", damage_of(fill), step, namespace)
     stranded: dict[tuple[str, str], list[Any]] = defaultdict(list)
     notices: dict[tuple[str, str], str] = {}
     for snapshot in facts.snapshots:

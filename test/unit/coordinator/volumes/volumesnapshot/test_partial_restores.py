@@ -12,6 +12,8 @@ from cloudless.core.model import NodeState
 from cloudless.core.storage.volume_tasks import VolumeTaskState, VolumeTaskStatus
 from cloudless.ctl.commands.volume.partial import refuse_partial
 from cloudless.errors import Corrupt
+from cloudless.problems.model import Facts
+from cloudless.problems.rules import offsite
 from cloudless.resources.volume.model import VolumeSpec
 from cloudless.resources.volume.policy import VolumeSource
 from cloudless.resources.volume.transfer import TransferKind
@@ -45,6 +47,9 @@ def test_a_partial_restore_keeps_the_present_contents_and_is_no_plain_success(fa
 def test_a_partial_clone_is_ready_and_names_what_it_lacks(fabric):
     fabric.declare("copy", VolumeSpec(GIB, "b", source=VolumeSource("first")))
     assert (fabric.volume("copy").status.phase, fabric.told("volume.restored_partly")) == ("Ready", [LACKS])
+    volumes = [to_proto(fabric.volume("copy"), volume_pb2.PersistentVolume)]
+    assert [each.cause for each in offsite.problems(Facts(fabric.now_ms, volumes=volumes))] == [LACKS]
+    assert not list(offsite.problems(Facts(fabric.now_ms + offsite.INCOMPLETE_MS, volumes=volumes)))
 
 
 def test_a_move_through_a_damaged_snapshot_fails(fabric):
