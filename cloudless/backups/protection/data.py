@@ -134,7 +134,7 @@ class Volume(Data):
         elif gap is not None:
             step = gap.next_step
         elif copies:
-            step = "take its snapshots off-site, or give it a standby on another machine"
+            step = "take its snapshots off-site (`cloudlessctl backup target`), or give it a standby on another machine"
         elif schedule and status.schedule != DEFAULT:
             step = f"see `cloudlessctl volume snapshots {volume.metadata.name} -n {namespace}`"
         else:
