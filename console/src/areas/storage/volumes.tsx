@@ -48,6 +48,7 @@ const TONES: Record<string, Tone> = {
 
 export function volumeStatus({ status, deleting }: Volume): Status {
   const phase = deleting ? "Deleting" : enumLabel(status?.phase, "VOLUME_PHASE_");
+  if (["Ready", "Restoring"].includes(phase) && Number(status?.failedAtMs)) return ["danger", "Failed"];
   if (phase === "Restoring" && Number(status?.sync?.standbyFor)) return ["neutral", "Standby"];
   return [TONES[phase] ?? "neutral", phase];
 }
