@@ -369,7 +369,7 @@ def test_a_released_snapshot_is_restored_from_only_its_bucket(fabric: LocalFabri
         return fabric.ctl("backup", "restore", *bucket, snapshot, "--as", "found", *flags, check=check)
 
     def stall_the_node(verb: str, name: str) -> None:
-        if verb == "get" and "/packs/" in name and next(pack_reads):  # the first is the command's own
+        if verb == "get" and "/packs/" in name and next(pack_reads) > 1:  # the command reads the file list twice
             raise OSError
 
     with s3.served(objects) as location:
