@@ -26,7 +26,7 @@ class Gap(NamedTuple):
 
 
 def snapshot_policy(volume: Any) -> Any:
-    return volume.status.snapshots if volume.status.schedule else volume.spec.snapshots
+    return volume.status.snapshots if volume.status.HasField("snapshots") else volume.spec.snapshots
 
 
 def is_disposable(volume: Any) -> bool:
@@ -49,7 +49,7 @@ def gap_of(volume: Any, *, alone: bool = False) -> Gap | None:
     if policy.schedule and status.schedule != DEFAULT:
         return Gap(ALONE, ADD_NODE) if alone and not spec.share.server else None
     if location := external_location(spec):
-        step = f"run `cloudlessctl backup schedule @hourly -n {namespace}`, or set `protection: none` with {edit}"
+        step = f"run `{_schedule(volume.metadata.name, namespace)}`, or set `protection: none` with {edit}"
         return Gap(f"its files are in {location}, which gets no default copies", step)
     if spec.protection == NO_PROTECTION and not spec.HasField("standby"):
         return Gap("its protection is none", f"remove `protection` with {edit}")
@@ -66,11 +66,15 @@ def gap_of(volume: Any, *, alone: bool = False) -> Gap | None:
     return Gap(why, ADD_NODE + f"; `standby: {{}}` in {edit} accepts any permitted node" * standby.by_default)
 
 
+def _schedule(volume: str, namespace: str) -> str:
+    return f"cloudlessctl backup schedule @daily --volume {volume} -n {namespace}"
+
+
 def unmanaged_step(data: Any) -> str:
     """`data` is an UnmanagedData."""
     exempt = f"if it is disposable, label workload {data.workload} {EXEMPT}=true"
     if data.kind != "host path":
         return f"mount a persistent volume there, after saving its files with `cloudlessctl cp`; {exempt}"
     create = f"cloudlessctl volume create NAME --directory {data.path} --node {data.node_id or 'NODE'}"
-    schedule = f"cloudlessctl backup schedule @hourly -n {data.namespace}"
+    schedule = _schedule("NAME", data.namespace)
     return f"run `{create} -n {data.namespace}` and `{schedule}`; {exempt}"

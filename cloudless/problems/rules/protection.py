@@ -8,6 +8,7 @@ from typing import Any, Final
 
 from cloudless.api.v1 import volume_pb2, volumesnapshot_pb2
 from cloudless.problems.model import Facts, Problem, Severity
+from cloudless.problems.unprotected import snapshot_policy
 from cloudless.resources.bucket.snapshots import BucketSnapshotPolicy, next_due_ms
 from cloudless.resources.snapshotschedule.model import DEFAULT
 from cloudless.resources.volume.standby import INTERVAL_MS
@@ -27,7 +28,7 @@ def problems(facts: Facts) -> Iterator[Problem]:
         namespace, name = volume.metadata.namespace, volume.metadata.name
         if volume.deleting or volume.status.copy_of or volume.status.phase != volume_pb2.VOLUME_PHASE_READY:
             continue
-        policy = volume.status.snapshots if volume.status.schedule else volume.spec.snapshots
+        policy = snapshot_policy(volume)
         for severity, reason, cause, step in _of_volume(volume, policy, taken[namespace, name], facts.now_ms):
             yield Problem(severity, "volume", name, reason, cause, step, namespace)
     for bucket in facts.buckets:

@@ -93,8 +93,9 @@ class VolumeStatus:
     damage: Annotated[VolumeDamage | None, Since(18)] = None
     # Computed when read.
     snapshot_obstacle: Annotated[str, Since(18)] = ""  # why the fabric's default snapshots are not taken now
+    snapshot_days: Annotated[int, Since(18)] = 0  # of which the fabric's default schedule keeps the first snapshot
     schedule: Annotated[str, Since(17)] = ""  # the SnapshotSchedule that it follows
-    snapshots: Annotated[SnapshotPolicy | None, Since(17)] = None  # with `schedule`: the policy that applies
+    snapshots: Annotated[SnapshotPolicy | None, Since(17)] = None  # the policy that applies, unless it is the spec's
     check: Annotated[SnapshotCheck | None, Since(17)] = None  # of the repository with its latest snapshot
 
 

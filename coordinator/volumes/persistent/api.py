@@ -23,6 +23,7 @@ from cloudless.core.model import Role
 from cloudless.core.replacing import replace
 from cloudless.core.spec import Metadata
 from cloudless.errors import FailedPrecondition
+from cloudless.resources.snapshotschedule.model import DEFAULT
 from cloudless.resources.volume.model import PersistentVolume, VolumeSpec, validate_volume
 
 
@@ -68,8 +69,12 @@ class Volumes(KindHandlers[PersistentVolume, VolumeSpec]):
     def with_status(self, state: State, record: PersistentVolume) -> PersistentVolume:
         volume = shown(state, record)
         status = replace(volume.status, check=check_of(state, record))
+        policy = policy_of(state, record)
         if (schedule := followed_by(state, record)) is not None:
-            status = replace(status, schedule=schedule.metadata.name, snapshots=policy_of(state, record))
+            days = default_snapshots.kept_days(state, record) if schedule.metadata.name == DEFAULT else 0
+            status = replace(status, schedule=schedule.metadata.name, snapshots=policy, snapshot_days=days)
+        elif policy.schedule and policy != record.spec.snapshots:  # the off-site target is its destination
+            status = replace(status, snapshots=policy)
         if is_default_local(state, record):
             status = replace(status, snapshot_obstacle=default_snapshots.obstacle(state, record))
         if (standby := status.standby) is not None and standby.by_default and not (standby.copy or standby.message):

@@ -95,8 +95,12 @@ def unwanted(state: State, key: Key, deadlines: Deadlines) -> Iterator[tuple[Vol
 def daily(state: State, volume: PersistentVolume, ready: Sequence[VolumeSnapshot]) -> list[VolumeSnapshot]:
     """Those of a default schedule that stay beside the newest: the first of each of the last days that have one."""
     first = {each.status.started_at_ms // _DAY_MS: each for each in reversed(ready) if is_default(each)}
+    return list(first.values())[: kept_days(state, volume)]
+
+
+def kept_days(state: State, volume: PersistentVolume) -> int:
     target = offsite_for(state, volume)
-    return list(first.values())[: (target.keep_days or KEEP_DAYS) if target else DEFAULT_DAYS]
+    return (target.keep_days or KEEP_DAYS) if target else DEFAULT_DAYS
 
 
 def _members(state: State) -> list[Holder]:

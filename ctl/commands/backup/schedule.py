@@ -1,22 +1,30 @@
-"""`backup schedule`: creates or changes the SnapshotSchedule of a namespace or an app."""
+"""`backup schedule`: creates or changes the snapshot schedule of a namespace, an app or a volume."""
 
 from __future__ import annotations
 
-from typing import Annotated, Final
+from collections import defaultdict
+from collections.abc import Collection, Mapping, Sequence
+from typing import Annotated, Any, Final
 
 import typer
 
 from cloudless.api import rpc
 from cloudless.api.v1 import snapshotschedule_pb2 as pb
+from cloudless.api.v1 import volume_pb2
+from cloudless.core.spec import Schedule
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import usage
 from cloudless.ctl.cli.tree import command
 from cloudless.ctl.resources.snapshotschedule.resource import STUB
 from cloudless.ctl.resources.stub import Query
-from cloudless.resources.volume.policy import KEEP_MAX
+from cloudless.ctl.resources.volume.resource import STUB as VOLUMES
+from cloudless.problems.unprotected import snapshot_policy
+from cloudless.resources.snapshotschedule.model import DEFAULT
+from cloudless.resources.volume.policy import KEEP, KEEP_MAX, location_of
 from cloudless.wording import counted, listed
 
 _OF_NAMESPACE: Final = "all-volumes"
+_DAY_MS: Final = 86_400_000
 
 
 @command("schedule")
@@ -25,6 +33,7 @@ def schedule(
     *,
     cron: Annotated[str, typer.Argument(metavar="SCHEDULE")],
     app_name: Annotated[str, typer.Option("--app", metavar="NAME", help="Only the volumes of this app.")] = "",
+    volume: Annotated[str, typer.Option("--volume", metavar="NAME", help="Only this volume.")] = "",
     keep: Annotated[
         int, typer.Option("--keep", metavar="N", min=0, max=KEEP_MAX, help="Snapshots to keep.  [default: 7]")
     ] = 0,
@@ -36,22 +45,62 @@ def schedule(
         str, typer.Option("--secret", metavar="NAME", help="Has AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and PASSWORD.")
     ] = "",
 ) -> None:
-    """Take regular snapshots of every volume in a namespace or an app.
+    """Take regular snapshots of a volume, or of all in a namespace or an app.
 
-    SCHEDULE is a cron expression. It also covers later volumes, but none with a schedule of its own or with the label
-    cloudless.dev/skip-snapshots=true. The first snapshots are taken at once. Without --to, they are stored in the
-    fabric's object store.
+    SCHEDULE is a cron expression. It takes the place of the fabric's default schedule and its retention. Without
+    --volume, it also covers later volumes, but none with a schedule of its own or with the label
+    cloudless.dev/skip-snapshots=true. The first snapshots are taken at once. Without --to, they go to the fabric's
+    off-site target if it has one (see `backup target`), and otherwise to its object store.
 
     Run it again to change the schedule; flags that you leave out keep their values. To end it, use `get
-    snapshotschedules` and `delete snapshotschedule NAME`, which keeps the snapshots.
+    snapshotschedules` and `delete snapshotschedule NAME`, which keeps the snapshots. With --volume, the schedule is in
+    the volume's spec; see `edit volume`.
 
     \b
     cloudlessctl backup schedule @daily
+    cloudlessctl backup schedule @daily --volume media
     cloudlessctl backup schedule @hourly --app shop --keep 24
     cloudlessctl backup schedule @daily --to s3://backups --endpoint https://s3.example.com --secret backups
     """
     if to and not to.startswith("s3://"):
         raise usage("--to is not an S3 URL", "write s3://BUCKET or s3://BUCKET/PREFIX")
+    if app_name and volume:
+        raise usage("--app and --volume are mutually exclusive", "give one of them")
+    given = volume_pb2.SnapshotPolicy(schedule=cron, time_zone=time_zone, keep=keep)
+    if to or endpoint or region or secret:
+        given.destination.MergeFrom(volume_pb2.SnapshotDestination(endpoint=endpoint, region=region, secret=secret))
+        given.destination.bucket, _, given.destination.prefix = to.removeprefix("s3://").partition("/")
+    days = {each.metadata.name: each.status.snapshot_days for each in VOLUMES.items(app, Query(app.namespace))[0]}
+    names = _set_for_volume(app, volume, given) if volume else _set_for_all(app, app_name, given)
+    _report(app, [each for each in VOLUMES.items(app, Query(app.namespace))[0] if each.metadata.name in names], days)
+
+
+def _merge(policy: volume_pb2.SnapshotPolicy, given: volume_pb2.SnapshotPolicy) -> None:
+    policy.MergeFrom(given)  # empty values change nothing
+    if given.HasField("destination"):
+        where = policy.destination
+        if given.destination.bucket:
+            where.prefix = given.destination.prefix
+        if not (where.bucket and where.endpoint and where.secret):
+            raise usage("an external bucket needs --to, --endpoint and --secret", "see `backup schedule --help`")
+
+
+def _set_for_volume(app: App, name: str, given: volume_pb2.SnapshotPolicy) -> Collection[str]:
+    volume = VOLUMES.get(app, app.namespace, name)
+    request = volume_pb2.PutVolumeRequest(metadata=volume.metadata, spec=volume.spec, expected_revision=volume.revision)
+    policy = request.spec.snapshots
+    if volume.status.schedule not in ("", DEFAULT):  # leaving that schedule must not end its off-site copies
+        policy.CopyFrom(STUB.get(app, app.namespace, volume.status.schedule).spec.snapshots)
+        if volume.spec.snapshots.HasField("destination"):
+            policy.ClearField("destination")
+        policy.MergeFrom(volume.spec.snapshots)
+    _merge(policy, given)
+    app.print(f"volume/{name} {rpc.PutVolume(app.client, request).changed}")
+    return [name]
+
+
+def _set_for_all(app: App, app_name: str, given: volume_pb2.SnapshotPolicy) -> Collection[str]:
+    """Returns the volumes that follow the schedule."""
     request = pb.PutSnapshotScheduleRequest(expected_revision=0)
     request.metadata.name, request.metadata.namespace = app_name or _OF_NAMESPACE, app.namespace
     schedules, _ = STUB.items(app, Query(app.namespace))
@@ -60,15 +109,8 @@ def schedule(
         request.metadata.CopyFrom(existing.metadata)
         request.spec.CopyFrom(existing.spec)
         request.expected_revision = existing.revision
-    request.spec.app, policy = app_name, request.spec.snapshots
-    policy.MergeFrom(type(policy)(schedule=cron, time_zone=time_zone, keep=keep))  # empty values change nothing
-    if to or endpoint or region or secret:
-        where = policy.destination
-        where.MergeFrom(type(where)(endpoint=endpoint, region=region, secret=secret))
-        if to:
-            where.bucket, _, where.prefix = to.removeprefix("s3://").partition("/")
-        if not (where.bucket and where.endpoint and where.secret):
-            raise usage("an external bucket needs --to, --endpoint and --secret", "see `backup schedule --help`")
+    request.spec.app = app_name
+    _merge(request.spec.snapshots, given)
     answer = rpc.PutSnapshotSchedule(app.client, request)
     app.print(f"snapshotschedule/{request.metadata.name} {answer.changed}")
     if volumes := answer.snapshotschedule.volumes:
@@ -76,3 +118,37 @@ def schedule(
     else:
         scope = f"app {app_name} in namespace {app.namespace}" if app_name else f"namespace {app.namespace}"
         app.note(f"warning: it covers no volume yet: {scope} has none without a schedule")
+    return set(volumes)
+
+
+def _report(app: App, volumes: Sequence[Any], days: Mapping[str, int]) -> None:
+    """`days`: of which the fabric's default schedule kept a snapshot of each volume until now."""
+    places, shortened = defaultdict[str, list[str]](list), defaultdict[str, list[str]](list)
+    for volume in volumes:
+        name, policy = volume.metadata.name, snapshot_policy(volume)
+        outside = location_of(policy.destination)
+        places[f"off-site, to {outside}" if outside else "to the fabric's object store"].append(name)
+        if days.get(name) and (kept_ms := _history_ms(policy, app.clock.now_ms())) < days[name] * _DAY_MS:
+            shortened[f"from {counted(days[name], 'day')} to about {_rough(kept_ms)}"].append(name)
+    for place, names in places.items():
+        app.print(f"The snapshots of {listed(names)} go {place}.")
+    for change, names in shortened.items():
+        app.note(
+            f"warning: this replaces the fabric's default, and shortens the history of {listed(names)} {change}; "
+            "to keep more, run it again with --keep N"
+        )
+
+
+def _history_ms(policy: volume_pb2.SnapshotPolicy, now_ms: int) -> int:
+    """For how long it keeps its next snapshot."""
+    from cloudless.core.syntax.cron import next_due  # slow to load
+
+    when, times = Schedule(cron=policy.schedule, time_zone=policy.time_zone), [now_ms]
+    for _ in range((policy.keep or KEEP) + 1):
+        times.append(next_due(when, times[-1]) or times[-1])
+    return min(times[-1] - times[1], policy.keep_for_ms or 2**63)
+
+
+def _rough(ms: int) -> str:
+    units = (("day", _DAY_MS), ("hour", 3_600_000), ("minute", 60_000))
+    return next((counted(ms // size, unit) for unit, size in units if ms >= 2 * size), "a minute")

@@ -17,6 +17,7 @@ from cloudless.ctl.resources.volume.transfer import activity, is_running, kind_o
 from cloudless.ctl.resources.volumesnapshot import resource as snapshots
 from cloudless.errors import CloudlessError
 from cloudless.resources.volume.partial import damage_of
+from cloudless.wording import counted
 
 if TYPE_CHECKING:
     from cloudless.api.v1 import volume_pb2
@@ -83,11 +84,12 @@ def describe_standby(volume: volume_pb2.PersistentVolume, now_ms: int) -> Iterat
 
 
 def describe_snapshots(app: App, volume: volume_pb2.PersistentVolume) -> Iterator[str]:
-    from cloudless.resources.snapshotschedule.model import DEFAULT, DEFAULT_DAYS
+    from cloudless.problems.unprotected import snapshot_policy
+    from cloudless.resources.snapshotschedule.model import DEFAULT
     from cloudless.resources.volume.policy import KEEP
 
     spec, now_ms = volume.spec, app.clock.now_ms()
-    policy = volume.status.snapshots if volume.status.schedule else spec.snapshots
+    policy = snapshot_policy(volume)
     to, check = policy.destination, volume.status.check
     try:
         taken = snapshots.snapshots_of(app, Query(volume.metadata.namespace), volume.metadata.name)
@@ -96,7 +98,7 @@ def describe_snapshots(app: App, volume: volume_pb2.PersistentVolume) -> Iterato
     kept_for = f", for at most {format_duration(policy.keep_for_ms)}" if policy.keep_for_ms else ""
     schedule = f"{policy.schedule} ({policy.time_zone or 'UTC'}); keeps {policy.keep or KEEP}{kept_for}"
     if volume.status.schedule == DEFAULT:
-        schedule += f", and one of each of {DEFAULT_DAYS} days; the fabric's default"
+        schedule += f", and one of each of {counted(volume.status.snapshot_days, 'day')}; the fabric's default"
     elif volume.status.schedule:
         schedule += f"; of snapshotschedule {volume.status.schedule}"
     yield pair("Schedule", schedule if policy.schedule else "none")

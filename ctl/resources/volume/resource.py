@@ -114,7 +114,7 @@ def _status(volume: volume_pb2.PersistentVolume) -> dict[str, Any]:
         **{
             key: value
             for key, value in plain(status).items()
-            if key in (*_OF_TRANSFERS, "schedule", "check", "snapshotObstacle") and value
+            if key in (*_OF_TRANSFERS, "schedule", "check", "snapshotObstacle", "snapshotDays") and value
         },
     }
 

@@ -97,7 +97,7 @@ def test_every_declared_field_is_set_in_a_golden_log():
     found |= {name for name in declared if name.startswith("StandbyStatus.") and "message" not in name}  # never stored
     found |= {
         "SnapshotSchedule.volumes",
-        *(f"VolumeStatus.{name}" for name in ("schedule", "snapshots", "check", "snapshot_obstacle")),
+        *(f"VolumeStatus.{name}" for name in ("schedule", "snapshots", "check", "snapshot_obstacle", "snapshot_days")),
     }
     for log in LOGS.values():
         for data, state in zip(log, golden_log.replay(log), strict=True):

@@ -236,7 +236,7 @@ UNCOPIED = {
     "a directory": (
         {"volumes": [volume(spec={"directory": {"path": "/srv/m"}})]},
         "in /srv/m",
-        "schedule @hourly -n shop",
+        "schedule @daily --volume data -n shop",
     ),
     "a host path": (
         _unmanaged("host path", "/srv/m"),

@@ -82,12 +82,13 @@ def test_it_covers_present_and_later_volumes_at_once_unless_they_have_a_destinat
     ]
 
 
-def test_it_keeps_the_latest_snapshots_and_one_of_each_day(fabric):
-    set_target(fabric, schedule="0 */6 * * *")
+@pytest.mark.parametrize(("asked", "kept"), [(0, KEEP_DAYS), (17, 17)])
+def test_it_keeps_the_latest_snapshots_and_one_of_each_day(fabric, asked, kept):
+    set_target(fabric, schedule="0 */6 * * *", keep_days=asked)
     fabric.advance(20 * DAY_MS)
     days = [each.status.started_at_ms // DAY_MS for each in fabric.snapshots().values()]
-    assert len(set(days)) == KEEP_DAYS
-    assert KEEP_DAYS < len(days) <= KEEP_DAYS + OFFSITE_RECENT
+    assert len(set(days)) == kept
+    assert kept < len(days) <= kept + OFFSITE_RECENT
 
 
 def test_after_a_new_password_the_fabric_reads_the_earlier_snapshots_with_the_new_keys_and_names_them(fabric):

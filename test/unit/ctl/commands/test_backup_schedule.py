@@ -1,0 +1,70 @@
+"""What `backup schedule` changes and says, with a real coordinator."""
+
+import json
+import re
+import shlex
+
+import pytest
+
+from cloudless.api.v1 import volume_pb2
+from cloudless.core.storage.volume_locations import FEATURE
+from cloudless.ctl.commands.volume import locations
+from cloudless.problems.unprotected import gap_of
+from cloudless.testing.fakes import s3
+
+
+@pytest.fixture
+def run(ctl, monkeypatch):
+    def run(*words):
+        outcome = ctl(*words)
+        assert outcome.code == 0, outcome
+        return outcome.out + outcome.err
+
+    monkeypatch.setattr(locations, "ANSWER_S", 0)  # scripted nodes report no volumes
+    ctl.control.add_node("nas")
+    with ctl.control.node("nas") as node:
+        node.device.owner.accepting, node.device.owner.volume_bytes = True, 2**40
+        node.device.features.add(name=FEATURE, available=True)
+    run("backup", "defaults", "on")
+    run("volume", "create", "media", "--directory", "/mnt/media")
+    run("volume", "create", "data")
+    return run
+
+
+@pytest.fixture
+def set_target(run, tmp_path):
+    file = tmp_path / "s3.env"
+    file.write_text(f"AWS_ACCESS_KEY_ID={s3.KEY_ID}\nAWS_SECRET_ACCESS_KEY={s3.SECRET_KEY}\nPASSWORD={'p' * 16}")
+    with s3.served(s3.MemoryObjects()) as at:
+        yield lambda *more: run(
+            "backup", "target", "s3://backups", "--endpoint", at.endpoint, "--credentials-file", str(file), *more
+        )
+
+
+def test_the_advice_for_a_directory_changes_only_that_volume_and_says_where_it_goes(run, set_target):
+    media = volume_pb2.PersistentVolume(
+        metadata={"namespace": "default", "name": "media"}, spec={"directory": {"path": "/mnt/media"}}
+    )
+    advice = shlex.split(re.search("`cloudlessctl (.*?)`", gap_of(media).next_step)[1])
+    assert "media go to the fabric's object store" in run(*advice)
+    set_target()
+    assert re.search(r"media go off-site, to http://\S+/backups", said := run(*advice))
+    assert "warning" not in said
+    assert "the fabric's default" in run("describe", "volume", "data")
+    assert "/backups" in run("describe", "volume", "media")
+    assert json.loads(run("get", "snapshotschedules", "-o", "json"))["items"] == []
+
+
+@pytest.mark.parametrize(
+    ("words", "warns"), [(["@hourly"], True), (["@hourly", "--volume", "data"], True), (["@daily"], False)]
+)
+def test_it_warns_when_it_shortens_the_default_history(run, words, warns):
+    said = run("backup", "schedule", *words)
+    assert ("shortens the history of data from 4 days to about 7 hours" in said, "warning" in said) == (warns, warns)
+
+
+def test_describe_states_the_days_that_are_kept(run, set_target):
+    assert "keeps 3, and one of each of 4 days" in run("describe", "volume", "data")
+    for flags, days in (((), 14), (("--keep-days", "30"), 30)):
+        set_target(*flags)
+        assert f"keeps 6, and one of each of {days} days" in run("describe", "volume", "data")
