@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from pathlib import PurePosixPath
 from typing import Any, Final
 
 _SYSTEM: Final = ("/dev", "/proc", "/sys", "/run", "/var/run", "/var/log", "/tmp", "/lib/modules")  # noqa: S108
@@ -17,7 +16,11 @@ def written_host_paths(spec: Any) -> list[str]:
     return sorted({each.path for each in sources if each.path and _holds_data(each.path, each.type)})
 
 
+def is_within(path: str, directory: str) -> bool:
+    return f"{path}/".startswith(f"{directory.rstrip('/')}/")
+
+
 def _holds_data(path: str, kind: str) -> bool:
     if kind in ("Socket", "CharDevice", "BlockDevice") or path.endswith(".sock") or path in _SYSTEM_FILES:
         return False
-    return not any(PurePosixPath(path).is_relative_to(each) for each in _SYSTEM)
+    return not any(is_within(path, each) for each in _SYSTEM)

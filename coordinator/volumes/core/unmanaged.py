@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
-from pathlib import PurePosixPath
 from typing import Final
 
 from cloudless.coordinator.core.state import State
@@ -14,7 +13,7 @@ from cloudless.coordinator.workloads.core.records.runs import RUN_TYPES
 from cloudless.core.model import Replica, WorkloadRecord
 from cloudless.core.quick import quick_frozen
 from cloudless.core.sources import IMAGE_RUNTIMES
-from cloudless.core.storage.host_data import written_host_paths
+from cloudless.core.storage.host_data import is_within, written_host_paths
 from cloudless.resources.snapshotschedule.model import EXEMPT
 
 HOST_PATH: Final = "host path"
@@ -73,7 +72,7 @@ def _records(state: State) -> Iterator[WorkloadRecord]:
 def _has_snapshots(state: State, node_id: str, path: str) -> bool:
     return any(
         each.spec.directory is not None
-        and PurePosixPath(path).is_relative_to(each.spec.directory.path)
+        and is_within(path, each.spec.directory.path)
         and policy_of(state, each).schedule
         for each in volumes_on(state, node_id)
     )
