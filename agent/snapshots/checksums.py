@@ -177,7 +177,7 @@ class Checksums:
                 self.findings = self._findings()
             elif not self.findings:
                 return  # they may only be unreadable
-            files = [(each.path, len(each.blocks) * BLOCK_BYTES) for each in self.findings.values()]
+            files = [(each.path, len(each.blocks) * BLOCK_BYTES, not each.certain) for each in self.findings.values()]
             damage.write(self._volume, damage.report(files, missing=self.note("missing") or 0))
 
     def read(self, query: str, *values: object) -> list[Any]:

@@ -22,13 +22,14 @@ _LOCK: Final = "checksums.lock"
 _NONE: Final = DamageReport(INTACT)
 
 
-def report(files: Sequence[tuple[tuple[bytes, ...], int]], *, missing: int) -> DamageReport:
-    """`files`: the path of each, and its damaged bytes."""
+def report(files: Sequence[tuple[tuple[bytes, ...], int, bool]], *, missing: int) -> DamageReport:
+    """`files`: the path of each, its damaged bytes, and whether that may be a write."""
     if not files and not missing:
         return _NONE
     ordered = sorted(files)
-    listed = tuple(DamagedFile(shown(path), size_bytes) for path, size_bytes in ordered[:FILES_MAX])
-    return DamageReport(hashlib.sha256(repr((ordered, missing)).encode()).hexdigest()[:16], listed, len(files), missing)
+    listed = tuple(DamagedFile(shown(path), size, uncertain) for path, size, uncertain in ordered[:FILES_MAX])
+    digest = hashlib.sha256(repr((ordered, missing)).encode()).hexdigest()[:16]
+    return DamageReport(digest, listed, len(files), missing, sum(each[2] for each in files))
 
 
 def shown(path: tuple[bytes, ...]) -> str:

@@ -21,7 +21,7 @@ from typing import Any, Final
 import msgspec
 
 from cloudless.agent.snapshots import process, worker
-from cloudless.agent.snapshots.inspection import FLIPS_MAX, is_made_up
+from cloudless.agent.snapshots.inspection import FLIPS_MAX, may_have_flipped
 from cloudless.agent.snapshots.tree import CHANGED, Tree, data_ranges
 from cloudless.backups.repository.about import About
 from cloudless.backups.repository.manifest import Entry, Parents, Piece
@@ -189,7 +189,7 @@ class _Capture:
         if (
             known is None
             or (known.size, known.mtime_ns) != (version.size, version.mtime_ns)
-            or is_made_up(known.mtime_ns)
+            or not may_have_flipped(known.size, known.mtime_ns)
         ):
             return version
         old, new = (sorted(set(a.pieces) - set(b.pieces)) for a, b in ((known, version), (version, known)))

@@ -103,9 +103,10 @@ def is_unmodified(status: os.stat_result, known: Recorded | Finding) -> bool:
     return stamp(status) == (known.size, known.mtime_ns)
 
 
-def is_made_up(mtime_ns: int) -> bool:
-    """Reproducible builds give every version of a file the same time, in 1970 or 1980."""
-    return mtime_ns < 11 * 365 * 86_400 * 10**9
+def may_have_flipped(size: int, mtime_ns: int) -> bool:
+    """Whether single bits that differ under the same mtime are more likely damage than an edit. A small file seldom
+    rots, but its version number goes from 2 to 3. Reproducible builds date every version in 1970 or 1980."""
+    return size > BLOCK_BYTES and mtime_ns > 11 * 365 * 86_400 * 10**9
 
 
 def stamp(status: os.stat_result) -> tuple[int, int]:
@@ -154,7 +155,7 @@ def judge(
             return False
         touched = status.st_ctime_ns != known.ctime_ns
         readable = [each for each in found if each.bad]
-        if touched and readable and is_made_up(status.st_mtime_ns):
+        if touched and readable and not may_have_flipped(status.st_size, status.st_mtime_ns):
             return False
         if touched and not (
             len(readable) <= FLIPS_MAX and all(_is_flipped(disk, each, checksums.seed) for each in readable)
@@ -263,8 +264,11 @@ class Inspector:
 def refusal(checksums: Checksums, finding: Finding) -> FailedPrecondition:
     """For a copy that could displace the good version."""
     space = "free space on the node's disk, and run `cloudlessctl volume scrub`"
+    cause = (
+        "is damaged, and the new copy would be too" if finding.certain else "may be damaged, or may have been edited"
+    )
     return FailedPrecondition(
-        f"{damage.shown(finding.path)} is damaged, and the new copy would be too",
+        f"{damage.shown(finding.path)} {cause}",
         reason="VolumeDamaged",
         remedy=space if checksums.failed else "first run `cloudlessctl volume repair`",
     )

@@ -142,7 +142,7 @@ def drain(
     Replacements start first. The node stays unschedulable until it is uncordoned.
 
     Persistent volumes move with their replicas, which pause while the last changes are sent. If a volume cannot move,
-    its replicas stop, and start again when the node is uncordoned.
+    its replicas stop, and start again when the node is uncordoned. One with damaged files waits for `volume repair`.
     Ephemeral volumes are erased with the replicas that move. A drain that would erase what an application wrote to a
     VOLUME of its image needs --erase-data.
 

@@ -1,5 +1,6 @@
 """The model test of disk faults (`cloudless.testing.changes.disks`), and the cases that it must not leave to chance."""
 
+import os
 from collections import Counter
 
 import pytest
@@ -122,3 +123,22 @@ def test_a_volume_with_unsent_changes_leaves_a_full_disk(model, monkeypatch):
     model.fabric.drain("a")
     assert tasks[0].startswith("send on a: NodeDiskFull")
     assert (model.volume.status.node_id, model.damaged()) == ("b", set())
+
+
+def test_neither_a_drain_nor_a_repair_undoes_what_may_be_an_edit(model):
+    fabric, path = model.fabric, model.fabric.data(NAME) / min(model.files)
+    before, edited = path.stat(), bytes([path.read_bytes()[0] ^ 1]) + path.read_bytes()[1:]
+    path.write_bytes(edited)
+    os.utime(path, ns=(before.st_atime_ns, before.st_mtime_ns))
+    running = set(fabric.state.replicas)
+    fabric.drain("a")
+    fabric.advance(600_000)
+    assert "may have been edited" in fabric.transfer(NAME).message
+    assert {each.id for each in fabric.state.replicas.values() if not each.stopping} == running
+    assert (
+        "would undo" in fabric.apply(BeginVolumeScrub(NAMESPACE, NAME, ScrubAction.REPAIR, urgent=True)).result.message
+    )
+
+    fabric.do(BeginVolumeScrub(NAMESPACE, NAME, ScrubAction.ACCEPT, urgent=True))
+    fabric.advance(3_600_000)
+    assert (model.volume.status.node_id != "a", fabric.files_of(NAME)[path.name]) == (True, edited)

@@ -32,8 +32,9 @@ class Comparison:
         self._differing_bytes = 0
 
     def rebuild(self, tree: Tree, seed: int) -> None:
-        """Builds the index from the copy. Each of its files is the base for the one that has its path here."""
-        index = self._index
+        """Builds the index from the copy. Each of its files is the base for the one that it was sent from, which may
+        have another name by now, or else for the one that has its path here."""
+        index, sent = self._index, {path: each.inode for path, each in self._index.listing.items() if each.is_file}
         index.clear(seed)
         self._link.say(step="describe", seed=index.seed)
         records, later = self._told(), list[Record]()
@@ -52,7 +53,8 @@ class Comparison:
             if entry.link is not None:
                 found.append(found[entry.link])
                 continue
-            if (inode := _inode(tree, entry)) is None or inode in taken:
+            inode = sent.get(entry.path, -1) if stat.S_ISREG(entry.mode) else -1
+            if (inode := inode if inode >= 0 else _inode(tree, entry)) is None or inode in taken:
                 inode = -1 - position
             taken.add(inode)
             found.append(Known(stat.S_IFMT(entry.mode), inode, entry.target))

@@ -223,9 +223,10 @@ class Sender:
         checksums.publish()
         if self.task.damage not in ("", damage.read(self.volume).id):
             raise FailedPrecondition("the list of its damaged files has changed", reason=DAMAGE_CHANGED)
-        is_final = self.task.moving or self.task.stopped or checksums.failed  # on a full disk, nothing was reported
-        for inode, finding in checksums.findings.items() if is_final else ():
-            if not all(self._copy_has(inode, each) for each in finding.blocks):
+        is_moving = self.task.moving or self.task.stopped
+        for inode, finding in checksums.findings.items() if is_moving or checksums.failed else ():  # then unreported
+            # A move to the good version must not undo what may be a write.
+            if not all(self._copy_has(inode, each) for each in finding.blocks) or (is_moving and not finding.certain):
                 raise inspection.refusal(checksums, finding)
 
     def _known(self) -> dict[Parents, Known]:

@@ -83,24 +83,28 @@ class CheckScope(_message.Message):
     def __init__(self, older: _Optional[_Iterable[_Union[SnapshotRef, _Mapping]]] = ..., part: _Optional[int] = ..., parts: _Optional[int] = ..., urgent: bool = ...) -> None: ...
 
 class DamagedFile(_message.Message):
-    __slots__ = ("path", "size_bytes")
+    __slots__ = ("path", "size_bytes", "uncertain")
     PATH_FIELD_NUMBER: _ClassVar[int]
     SIZE_BYTES_FIELD_NUMBER: _ClassVar[int]
+    UNCERTAIN_FIELD_NUMBER: _ClassVar[int]
     path: str
     size_bytes: int
-    def __init__(self, path: _Optional[str] = ..., size_bytes: _Optional[int] = ...) -> None: ...
+    uncertain: bool
+    def __init__(self, path: _Optional[str] = ..., size_bytes: _Optional[int] = ..., uncertain: bool = ...) -> None: ...
 
 class DamageReport(_message.Message):
-    __slots__ = ("id", "files", "count", "missing")
+    __slots__ = ("id", "files", "count", "missing", "uncertain")
     ID_FIELD_NUMBER: _ClassVar[int]
     FILES_FIELD_NUMBER: _ClassVar[int]
     COUNT_FIELD_NUMBER: _ClassVar[int]
     MISSING_FIELD_NUMBER: _ClassVar[int]
+    UNCERTAIN_FIELD_NUMBER: _ClassVar[int]
     id: str
     files: _containers.RepeatedCompositeFieldContainer[DamagedFile]
     count: int
     missing: int
-    def __init__(self, id: _Optional[str] = ..., files: _Optional[_Iterable[_Union[DamagedFile, _Mapping]]] = ..., count: _Optional[int] = ..., missing: _Optional[int] = ...) -> None: ...
+    uncertain: int
+    def __init__(self, id: _Optional[str] = ..., files: _Optional[_Iterable[_Union[DamagedFile, _Mapping]]] = ..., count: _Optional[int] = ..., missing: _Optional[int] = ..., uncertain: _Optional[int] = ...) -> None: ...
 
 class SnapshotRef(_message.Message):
     __slots__ = ("id", "root")

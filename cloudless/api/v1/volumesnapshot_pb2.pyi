@@ -315,16 +315,18 @@ class CancelVolumeTransferResponse(_message.Message):
     def __init__(self) -> None: ...
 
 class ScrubVolumeRequest(_message.Message):
-    __slots__ = ("namespace", "name", "action", "source")
+    __slots__ = ("namespace", "name", "action", "source", "confirmed")
     NAMESPACE_FIELD_NUMBER: _ClassVar[int]
     NAME_FIELD_NUMBER: _ClassVar[int]
     ACTION_FIELD_NUMBER: _ClassVar[int]
     SOURCE_FIELD_NUMBER: _ClassVar[int]
+    CONFIRMED_FIELD_NUMBER: _ClassVar[int]
     namespace: str
     name: str
     action: _volume_task_pb2.ScrubAction
     source: str
-    def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ..., action: _Optional[_Union[_volume_task_pb2.ScrubAction, str]] = ..., source: _Optional[str] = ...) -> None: ...
+    confirmed: bool
+    def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ..., action: _Optional[_Union[_volume_task_pb2.ScrubAction, str]] = ..., source: _Optional[str] = ..., confirmed: bool = ...) -> None: ...
 
 class ScrubVolumeResponse(_message.Message):
     __slots__ = ("volumes",)
@@ -491,18 +493,20 @@ class KeepVolumeCopy(_message.Message):
     def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ...) -> None: ...
 
 class BeginVolumeScrub(_message.Message):
-    __slots__ = ("namespace", "name", "action", "urgent", "source")
+    __slots__ = ("namespace", "name", "action", "urgent", "source", "confirmed")
     NAMESPACE_FIELD_NUMBER: _ClassVar[int]
     NAME_FIELD_NUMBER: _ClassVar[int]
     ACTION_FIELD_NUMBER: _ClassVar[int]
     URGENT_FIELD_NUMBER: _ClassVar[int]
     SOURCE_FIELD_NUMBER: _ClassVar[int]
+    CONFIRMED_FIELD_NUMBER: _ClassVar[int]
     namespace: str
     name: str
     action: _volume_task_pb2.ScrubAction
     urgent: bool
     source: str
-    def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ..., action: _Optional[_Union[_volume_task_pb2.ScrubAction, str]] = ..., urgent: bool = ..., source: _Optional[str] = ...) -> None: ...
+    confirmed: bool
+    def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ..., action: _Optional[_Union[_volume_task_pb2.ScrubAction, str]] = ..., urgent: bool = ..., source: _Optional[str] = ..., confirmed: bool = ...) -> None: ...
 
 class FailVolumeScrub(_message.Message):
     __slots__ = ("namespace", "name", "id", "message")

@@ -20,6 +20,7 @@ COPY_DAMAGED: Final = "CopyDamaged"  # the next round compares the whole copy, a
 class DamagedFile:
     path: str = ""
     size_bytes: int = 0  # of its damaged blocks
+    uncertain: bool = False  # it may also be a write that left the mtime as it was
 
 
 @quick_frozen
@@ -30,6 +31,7 @@ class DamageReport:
     files: tuple[DamagedFile, ...] = ()
     count: int = 0  # of damaged files, listed or not
     missing: int = 0  # files that a standby lacked, or had in a form that it never received
+    uncertain: int = 0  # of `count`
 
 
 class ScrubAction(StrEnum):

@@ -16,6 +16,7 @@ from cloudless.wording import counted
 
 # A transfer that a user asked for has reported its failure; an automatic one is retried. Neither is shown forever.
 FAILURE_SHOWN_MS: Final = 24 * 3_600_000
+REMOUNT_MS: Final = 300_000
 
 
 def problems(facts: Facts) -> Iterator[Problem]:
@@ -91,6 +92,8 @@ def _of_volume(
         return
     if status.failed_at_ms and status.phase == pb.VOLUME_PHASE_READY:
         step = f"to continue from its copy, run {failover}" if failover else f"it has no copy; see {describe}"
+        if now_ms - status.failed_at_ms < REMOUNT_MS:
+            step = f"its node tries to mount it again, which loses nothing; if it stays failed for 5 minutes: {step}"
         step += f"; check the disk and the kernel log of {status.node_id}"
         yield Severity.CRITICAL, "Failed", f"has failed on {status.node_id}: {status.message}", step
         return

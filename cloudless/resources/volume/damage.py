@@ -11,8 +11,15 @@ def described(report: Any) -> str:
     """Such as "/a.jpg and 2 other files are damaged". Takes a DamageReport or its message."""
     parts = []
     if report.files:
-        others = f" and {counted(report.count - 1, 'other file')} are" if report.count > 1 else " is"
+        others = f" and {counted(report.count - 1, 'other file')}" if report.count > 1 else ""
+        others += " may be" if report.uncertain == report.count else " are" if others else " is"
         parts.append(f"{report.files[0].path}{others} damaged")
     if report.missing:
         parts.append(f"{counted(report.missing, 'file')} {'is' if report.missing == 1 else 'are'} missing or altered")
     return ", and ".join(parts)
+
+
+def doubt(report: Any) -> str:
+    """Of a report with uncertain files."""
+    named = ", ".join([each.path for each in report.files if each.uncertain][:3]) or "some files"
+    return f"{named} may have been edited by a program that kept the modification time, and a repair would undo that"

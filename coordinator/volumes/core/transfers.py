@@ -65,11 +65,16 @@ def leaves_on_drain(volume: PersistentVolume) -> bool:
 
 
 def awaits_move(state: State, replica: Replica) -> bool:
-    """Whether a replica on a draining node keeps running, because the move of its volumes will stop it."""
+    """Whether a replica on a draining node keeps running, because the move of its volumes will stop it. The move
+    of a damaged volume waits for its repair, however often it has failed."""
     if not replica.volumes or not takes_snapshots(state.nodes[replica.node_id]):
         return False
     return schema_of_all(state) >= TRANSFER_SCHEMA and any(
-        undecided(volume) or (leaves_on_drain(volume) and failures_of(volume, TransferKind.MOVE) < FAILURES_MAX)
+        undecided(volume)
+        or (
+            leaves_on_drain(volume)
+            and (failures_of(volume, TransferKind.MOVE) < FAILURES_MAX or volume.status.damage is not None)
+        )
         for volume in _attached(state, replica)
     )
 

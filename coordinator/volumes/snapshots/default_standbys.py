@@ -14,6 +14,7 @@ from cloudless.coordinator.volumes.core.inventory import (
     unreserved_bytes,
     volumes_on,
 )
+from cloudless.coordinator.volumes.core.locations import is_located
 from cloudless.coordinator.volumes.core.protection import DISK_MARGIN_BYTES
 from cloudless.coordinator.volumes.core.table import VOLUMES_MAX
 from cloudless.coordinator.volumes.snapshots import mounts
@@ -52,6 +53,8 @@ def node_obstacle(state: State, volume: PersistentVolume, node: Node) -> str:
         return why
     if node.device.owner is not None and not node.device.owner.accepting:
         return "its owner accepts no work now"
+    if any(each.status.failed_at_ms and not is_located(each.spec) for each in volumes_on(state, node.id)):
+        return "a file system of it has failed"
     size_bytes, room_bytes = copy_bytes(state, volume, node), disk_room_bytes(node)
     if unreserved_bytes(state, node) < size_bytes + 2 * _lent_margin_bytes(node):
         return "too little of its lent disk space is free"

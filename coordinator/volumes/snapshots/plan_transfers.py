@@ -23,7 +23,7 @@ from cloudless.coordinator.volumes.snapshots.targets import TargetRequirements
 from cloudless.coordinator.workloads.core.reconcile.replica_groups import Deadlines
 from cloudless.core.model import NodeState, ReplicaPhase
 from cloudless.core.syntax.quantity import format_duration
-from cloudless.resources.volume.model import PersistentVolume, VolumePhase
+from cloudless.resources.volume.model import PersistentVolume, VolumePhase, is_external
 from cloudless.resources.volume.transfer import FAILURES_MAX, PAUSED, TransferKind, TransferPhase
 from cloudless.resources.volumesnapshot.model import SnapshotPhase, VolumeSnapshot
 
@@ -110,7 +110,8 @@ def _idle(state: State, volume: PersistentVolume, deadlines: Deadlines) -> Itera
     if kind is None:
         if is_available(state, volume) and not volume.deleting and (to_node := starts.failed_over_to(state, volume)):
             members = starts.group_of(state, volume)  # the first plans for all, so that they get one entry
-            if members[0].metadata == volume.metadata and not any(map(has_transfer, members)):
+            is_fixed = any(is_external(each.spec) for each in members)  # a directory cannot follow
+            if members[0].metadata == volume.metadata and not is_fixed and not any(map(has_transfer, members)):
                 yield starts.move(state, volume, to_node=to_node)
         elif last is not None and last.failures and _needs_no_transfer(state, volume):
             yield _command(volume, TransferStep.RESET)

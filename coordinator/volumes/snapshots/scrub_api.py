@@ -29,6 +29,7 @@ class ScrubVolumeRequest:
     name: str = ""
     action: ScrubAction | None = None
     source: str = ""
+    confirmed: bool = False
 
 
 class Scrubs(BaseHandlers):
@@ -38,7 +39,9 @@ class Scrubs(BaseHandlers):
         refuse_violations(validate_metadata(Metadata(asked.name, namespace), dotted=True))
         if asked.source and action is not ScrubAction.REPAIR:
             raise InvalidArgument("only a repair has a source", reason="BadScrub")
-        await self._backend.write(BeginVolumeScrub(namespace, asked.name, action, True, asked.source[:254]))
+        await self._backend.write(
+            BeginVolumeScrub(namespace, asked.name, action, True, asked.source[:254], asked.confirmed)
+        )
         state = self._backend.state
         if (volume := state.table(PersistentVolume).get((namespace, asked.name))) is None:
             raise NotFound(f"volume {asked.name!r} was deleted", reason="VolumeNotFound")

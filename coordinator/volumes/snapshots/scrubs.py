@@ -24,7 +24,7 @@ from cloudless.core.storage.volume_damage import FILES_MAX, INTACT, PATH_LENGTH_
 from cloudless.core.storage.volume_tasks import VolumeTaskState, VolumeTaskStatus
 from cloudless.errors import FailedPrecondition, NotFound
 from cloudless.resources.snapshotschedule.model import TAKEN_BY
-from cloudless.resources.volume.damage import described
+from cloudless.resources.volume.damage import described, doubt
 from cloudless.resources.volume.integrity import VolumeDamage, VolumeScrub
 from cloudless.resources.volume.model import PersistentVolume, is_external
 from cloudless.resources.volume.standby import SyncRound
@@ -45,6 +45,7 @@ class BeginVolumeScrub(Command):
     action: ScrubAction | None = None
     urgent: bool = False
     source: str = ""
+    confirmed: bool = False
 
 
 @quick_frozen
@@ -93,6 +94,17 @@ def begin_scrub(t: Transition, command: BeginVolumeScrub) -> ApplyResult:
         return t.accepted("updated")
     if why := _refusal(t.state, copy, action):
         raise _impossible(copy, why)
+    if (
+        action is ScrubAction.REPAIR
+        and copy.status.damage
+        and copy.status.damage.report.uncertain
+        and not command.confirmed
+    ):
+        raise FailedPrecondition(
+            f"volume {command.name}: {doubt(copy.status.damage.report)}",
+            reason="RepairUnconfirmed",
+            remedy="add --yes to put the earlier bytes back, or --accept --yes to keep the present ones",
+        )
     source = _source(t, copy, command.source) if action is ScrubAction.REPAIR else ""
     _begin(t, copy, action or ScrubAction.SCRUB, urgent=command.urgent, source=source)
     if command.urgent and action is ScrubAction.SCRUB and copy.status.sync is None:
@@ -130,7 +142,11 @@ def _source(t: Transition, volume: PersistentVolume, asked: str) -> str:
     nodes, kept = t.state.nodes, volume.status.damage.snapshots if volume.status.damage else ()
     for standby in standbys.standbys_of(t.state, volume):
         node = nodes.get(standby.status.node_id)
-        if asked in ("", standby.metadata.name) and not _refusal(t.state, standby, ScrubAction.SCRUB) and node:
+        if (
+            asked in ("", "standby", standby.metadata.name)
+            and not _refusal(t.state, standby, ScrubAction.SCRUB)
+            and node
+        ):
             if undecided(volume):
                 raise _impossible(volume, "it is being moved; wait, or cancel that")
             rounds.begin(t, volume, standby, SyncRound.CONSISTENT)
@@ -194,7 +210,9 @@ def _store(t: Transition, copy: PersistentVolume, scrub: VolumeScrub) -> None:
 
 def bounded(report: DamageReport) -> DamageReport:
     files = tuple(replace(each, path=each.path[-PATH_LENGTH_MAX:]) for each in report.files[:FILES_MAX])
-    return DamageReport(report.id[:64], files, max(len(files), report.count), max(0, report.missing))
+    return DamageReport(
+        report.id[:64], files, max(len(files), report.count), max(0, report.missing), max(0, report.uncertain)
+    )
 
 
 def record_damage(t: Transition, node_id: str, uid: str, report: DamageReport) -> None:

@@ -21,7 +21,7 @@ from cloudless.ctl.resources.volume.integrity import check_result, damaged_files
 from cloudless.ctl.resources.volume.resource import STUB, VOLUME
 from cloudless.ctl.resources.volumesnapshot import resource as snapshots
 from cloudless.errors import Corrupt, FailedPrecondition
-from cloudless.resources.volume.damage import described
+from cloudless.resources.volume.damage import described, doubt
 from cloudless.wording import counted
 
 
@@ -62,17 +62,21 @@ def repair(
     name: Volume,
     source: Annotated[
         str,
-        typer.Option("--from", metavar="SNAPSHOT", help="Use only this.  [default: the standby, then each snapshot]"),
+        typer.Option(
+            "--from", metavar="standby|SNAPSHOT", help="Use only this.  [default: the standby, then each snapshot]"
+        ),
     ] = "",
     accept: Annotated[bool, typer.Option("--accept", help="Keep the damaged files as they are. Needs --yes.")] = False,
-    yes: Annotated[bool, typer.Option("-y", "--yes", help="Confirm --accept.")] = False,
+    yes: Annotated[
+        bool, typer.Option("-y", "--yes", help="Confirm --accept, or a repair that may undo an edit.")
+    ] = False,
     timeout: options.Timeout = TIMEOUT,
     format: options.DataOutput = "table",
 ) -> None:
     """Mend the damaged files of a volume from its standby or its snapshots.
 
-    Only the damaged blocks are written, and only with bytes that match their checksums, so no write is undone. The
-    workloads keep running, but a file that one has open for writing needs it stopped.
+    Only the damaged blocks are written, and only with bytes that match their checksums. If a change may also be an
+    edit, it asks for --yes. The workloads keep running, but a file that one has open for writing needs it stopped.
 
     With --accept, the files stay damaged and are no longer reported. The standby then gets them too, and the snapshots
     with the good versions expire.
@@ -91,10 +95,16 @@ def repair(
     elif accept:
         volume = _run(app, name, volume_task_pb2.SCRUB_ACTION_ACCEPT, "", timeout_ms)
         failures, result = [volume.status.scrub.failure], "keeps its damaged files, which are no longer reported"
+    elif before.uncertain and not yes:
+        raise usage(f"nothing was changed: {doubt(before)}", "add --yes to repair, or --accept --yes to keep the files")
     else:
-        for each in [source.removeprefix("volumesnapshot/")] if source else _sources(app, volume):
+        if source:
+            action, source = volume_task_pb2.SCRUB_ACTION_REPAIR, source.removeprefix("volumesnapshot/")
+            volume = _run(app, name, action, source, timeout_ms, confirmed=yes)
+            failures.append(volume.status.scrub.failure or f"{source} does not have the good version")
+        for each in () if source else _sources(app, volume):
             if volume.status.damage.report.count:
-                volume, failure = _try(app, volume, each, timeout_ms)
+                volume, failure = _try(app, volume, each, timeout_ms, confirmed=yes)
                 failures.append(failure)
         result = f"repaired: {counted(before.count, 'file')}"
     if format != "table":
@@ -120,17 +130,21 @@ def _sources(app: App, volume: Any) -> list[str]:
     return list(dict.fromkeys(filter(None, found)))
 
 
-def _try(app: App, volume: Any, source: str, timeout_ms: int) -> tuple[Any, str]:
+def _try(app: App, volume: Any, source: str, timeout_ms: int, *, confirmed: bool) -> tuple[Any, str]:
     """The volume afterwards, and why the source could not be used."""
     try:
-        volume = _run(app, volume.metadata.name, volume_task_pb2.SCRUB_ACTION_REPAIR, source, timeout_ms)
+        volume = _run(
+            app, volume.metadata.name, volume_task_pb2.SCRUB_ACTION_REPAIR, source, timeout_ms, confirmed=confirmed
+        )
     except FailedPrecondition as error:
         return volume, error.message
     return volume, volume.status.scrub.failure
 
 
-def _run(app: App, name: str, action: Any, source: str, timeout_ms: int) -> Any:
-    request = pb.ScrubVolumeRequest(namespace=app.namespace, name=name, action=action, source=source)
+def _run(app: App, name: str, action: Any, source: str, timeout_ms: int, *, confirmed: bool = False) -> Any:
+    request = pb.ScrubVolumeRequest(
+        namespace=app.namespace, name=name, action=action, source=source, confirmed=confirmed
+    )
     started = rpc.ScrubVolume(app.client, request).volumes[0]
     return _ended(app, started, started.status.scrub.id, timeout_ms)
 

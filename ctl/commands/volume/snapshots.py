@@ -23,6 +23,7 @@ from cloudless.ctl.output import formats
 from cloudless.ctl.resources.cells import rough_bytes
 from cloudless.ctl.resources.stub import Query
 from cloudless.ctl.resources.volume import resource as volumes
+from cloudless.ctl.resources.volume.resource import STUB as VOLUMES
 from cloudless.ctl.resources.volumesnapshot.resource import (
     STUB,
     VOLUMESNAPSHOT,
@@ -33,6 +34,7 @@ from cloudless.ctl.resources.volumesnapshot.resource import (
     snapshots_of,
 )
 from cloudless.errors import AlreadyExists, CloudlessError, Conflict, FailedPrecondition
+from cloudless.resources.volume.damage import described
 
 
 @command("snapshot")
@@ -59,6 +61,8 @@ def snapshot(
     record = _ask(app, volume, name, pairs(labels, "--label"))
     if wait:
         record = _taken(app, record, timeout_ms)
+        if found := described(VOLUMES.get(app, app.namespace, record.spec.volume).status.damage.report):
+            app.note(f"warning: {found}; the snapshot has the good version only if an earlier one had it")
     status, shown = record.status, f"volumesnapshot/{record.metadata.name}"
     if format != "table":
         formats.print_data(app, format, VOLUMESNAPSHOT.data(record))

@@ -18,7 +18,9 @@ from cloudless.ctl.cli.tree import command
 from cloudless.ctl.commands.volume.partial import refuse_partial
 from cloudless.ctl.output import formats
 from cloudless.ctl.output.times import span
-from cloudless.ctl.resources.volume.resource import STUB, VOLUME
+from cloudless.ctl.resources.replica.calls import list_workloads
+from cloudless.ctl.resources.stub import Query
+from cloudless.ctl.resources.volume.resource import STUB, VOLUME, location, uses
 from cloudless.ctl.resources.volume.transfer import activity, is_running, kind_of, loss, outcome
 from cloudless.ctl.resources.volumesnapshot.resource import STUB as SNAPSHOTS
 from cloudless.errors import FailedPrecondition
@@ -99,6 +101,8 @@ def run(app: App, requests: Sequence[Any], *, confirmed: bool, wait: bool, timeo
         group = list(rpc.TransferVolume(app.client, request).volumes)
         losses = [_loss(app, each, now_ms) for each in group if each.status.transfer.snapshot_at_ms]
         losses += (f"volume/{name} starts empty" for name in group[0].status.transfer.emptied)
+        if request.kind == volume_pb2.TRANSFER_KIND_FAILOVER:
+            losses += _stranded(app, group)
         members += group
         if not confirmed:
             unconfirmed += losses
@@ -131,6 +135,20 @@ def _loss(app: App, volume: Any, now_ms: int) -> str:
         return f"volume/{name} loses all its contents: snapshot {transfer.snapshot} is of volume/{origin}"
     idle = " (its node had reported no change since)" * (transfer.direct and volume.status.standby.current)
     return f"volume/{name} loses {loss(transfer, now_ms)}{idle}"
+
+
+def _stranded(app: App, group: list[Any]) -> list[str]:
+    """A directory stays on its node, and so do the workloads that need it."""
+    namespace, transfer = group[0].metadata.namespace, group[0].status.transfer
+    fixed = [each for each in STUB.items(app, Query(namespace))[0] if location(each) and each.spec.node]
+    fixed = [each for each in fixed if each.spec.node != transfer.to_node]
+    return [
+        f"workload/{workload.metadata.name} cannot run on another node, because it needs {location(each)} of "
+        f"{each.spec.node}; it waits until its volumes are moved back there"
+        for workload in (list_workloads(app, namespace) if fixed else ())
+        for each in fixed
+        if uses(workload, each.metadata.name) and any(uses(workload, one.metadata.name) for one in group)
+    ]
 
 
 def _announce(app: App, name: str, members: list[Any]) -> None:

@@ -33,7 +33,13 @@ def check_result(check: Any) -> str:
 def damaged_files(status: Any) -> list[str]:
     report = status.damage.report
     more = [f"and {report.count - len(report.files)} more"] if report.count > len(report.files) else []
-    return [*(f"{each.path} ({rough_bytes(each.size_bytes)})" for each in report.files), *more]
+    return [
+        *(
+            f"{each.path} ({rough_bytes(each.size_bytes)}{'; may be an edit' * each.uncertain})"
+            for each in report.files
+        ),
+        *more,
+    ]
 
 
 def describe_integrity(volume: Any, now_ms: int) -> Iterator[str]:

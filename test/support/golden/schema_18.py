@@ -161,6 +161,9 @@ def commands() -> Iterator[tuple[str, c.Command]]:
     yield from _failures_and_defaults()
     yield from _scrubs(clone.uid)
     yield from _offsite()
+    yield admin, BeginVolumeScrub("shop", "clone", ScrubAction.SCRUB, confirmed=True)
+    edited = DamageReport("2", (DamagedFile("/a", 4096, uncertain=True),), count=1, uncertain=1)
+    yield node, RecordVolumeTask("a", VolumeTaskStatus(f"scrub-{clone.uid}-92", VolumeTaskState.DONE, damage=edited))
 
 
 def _failures_and_defaults() -> Iterator[tuple[str, c.Command]]:

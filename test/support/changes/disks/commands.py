@@ -23,7 +23,7 @@ def write(model: Model) -> None:
     """A new file, or a new version of one. While its node's disk is full, the node could not record it."""
     if model.is_up and model.volume.status.node_id not in model.full:
         name = f"file-{model.chance.randrange(5)}"
-        model.files[name] = model.chance.randbytes(model.chance.choice((10, 5000, 20_000)))
+        model.files[name] = model.chance.randbytes(model.chance.choice((4200, 9000, 20_000)))
         (model.fabric.data(NAME) / name).write_bytes(model.files[name])
 
 
@@ -31,6 +31,15 @@ def chown(model: Model) -> None:
     """As the entry points of many images do at each start."""
     for each in model.fabric.data(NAME).iterdir() if model.is_up else ():
         os.chown(each, model.chance.randrange(3), 0)
+
+
+def rename(model: Model) -> None:
+    """Whether or not the file is damaged."""
+    if model.is_up and (names := sorted(model.files.keys() & model.fabric.files_of(NAME).keys())):
+        old, new = model.chance.choice(names), f"renamed-{model.chance.randrange(10**6)}"
+        (model.fabric.data(NAME) / old).rename(model.fabric.data(NAME) / new)
+        model.files[new] = model.files.pop(old)
+        model.flipped |= {(uid, new, at) for uid, name, at in model.flipped if name == old}
 
 
 def reboot(model: Model) -> None:
@@ -93,7 +102,9 @@ def repair(model: Model) -> None:
 
 
 def _ask(model: Model, action: ScrubAction, source: str = "") -> bool:
-    accepted = model.fabric.apply(BeginVolumeScrub(NAMESPACE, NAME, action, True, source)).result.accepted
+    accepted = model.fabric.apply(
+        BeginVolumeScrub(NAMESPACE, NAME, action, True, source, confirmed=True)
+    ).result.accepted
     model.fabric.settle()
     return accepted
 
@@ -136,6 +147,7 @@ def fail_over(model: Model) -> None:
 COMMANDS: Final[dict[Callable[[Model], None], float]] = {
     write: 4,
     chown: 1,
+    rename: 1,
     reboot: 1,
     wait_a_day: 4,
     wait_a_week: 1,

@@ -55,10 +55,10 @@ class Model:
         return {name for name, data in self.files.items() if found.get(name) != data}
 
     def good_copies(self) -> dict[str, list[str]]:
-        """By file: the volumes and snapshots that have it as it was written."""
+        """By file: the volumes and snapshots that have it as it was written, under any name."""
         copies = {name: self.fabric.files_of(name) for name in self.fabric.volume_names()}
         copies |= {name: self.fabric.files_in(name) for name in self.snapshots()}
-        return {name: [each for each in copies if copies[each].get(name) == data] for name, data in self.files.items()}
+        return {name: [each for each in copies if data in copies[each].values()] for name, data in self.files.items()}
 
     def reported(self) -> set[str]:
         damage = self.volume.status.damage

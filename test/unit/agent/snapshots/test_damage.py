@@ -148,10 +148,20 @@ def test_writes_are_not_taken_for_damage(pair: Pair) -> None:
     assert scrub(pair.source) == scrub(pair.target, is_copy=True) == []
 
 
-def test_a_new_version_with_the_time_of_a_reproducible_build_is_not_taken_for_damage(pair: Pair) -> None:
+def test_a_renamed_damaged_file_keeps_its_good_version_when_the_standby_is_compared(pair: Pair) -> None:
+    rot(pair.source / "album/photo")
+    (pair.source / "album/photo").rename(pair.source / "renamed")
+    rot(pair.target / "note")
+    scrub(pair.target, is_copy=True)
+    pair.round()
+    assert ((pair.target / "renamed").read_bytes() == PHOTO, damaged(pair.source)) == (True, ["/renamed"])
+
+
+@pytest.mark.parametrize(("padding", "mtime"), [(0, 1_700_000_000), (5000, 0)])
+def test_a_new_version_of_a_small_file_or_of_a_reproducible_build_is_no_damage(pair: Pair, padding, mtime) -> None:
     for version in ("1.0.2", "1.0.3"):
-        (pair.source / "note").write_text(version)
-        os.utime(pair.source / "note", (0, 0))
+        (pair.source / "note").write_text(version + " " * padding)
+        os.utime(pair.source / "note", (mtime, mtime))
         tick()
         pair.round(damage=INTACT)
     pair.assert_equal()

@@ -102,9 +102,10 @@ def test_a_directory_that_has_become_empty_gives_no_snapshot(library):
 
 @pytest.mark.parametrize(("text", "stored", "note"), [("gIrst", "first", "look damaged"), ("other", "other", "")])
 def test_a_file_that_differs_in_single_bits_with_the_same_mtime_keeps_its_version(library, text, stored, note):
+    (library.data / "a").write_text("first".ljust(5000))
     library.take()
     before = (library.data / "a").stat()
-    (library.data / "a").write_text(text)
+    (library.data / "a").write_text(text.ljust(5000))
     os.utime(library.data / "a", ns=(before.st_atime_ns, before.st_mtime_ns))
     library.take()
-    assert ((library.restored() / "a").read_text(), library.progress.message[10:22]) == (stored, note)
+    assert ((library.restored() / "a").read_text().strip(), library.progress.message[10:22]) == (stored, note)
