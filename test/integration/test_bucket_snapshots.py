@@ -153,9 +153,16 @@ def test_snapshots_report_each_fault_and_recover_from_it(tmp_path):
         fabric.kill_node("n1")
         fabric.local.start_agent(fabric.plans["n1"])
         fabric.local.wait_for(lambda: status()["latest"] and not status()["node"], what="a snapshot", timeout_s=240)
-        assert (status()["kept"], status()["message"]) == (1, "")
+        assert (status()["kept"], status()["failures"]) == (1, 0)
+        assert "add a lifecycle rule for the prefix 'home/'" in status()["message"]
         ctl(*extract, str(tmp_path / "all"), *external.flags)
         assert {each.name: each.read_bytes() for each in (tmp_path / "all").iterdir()} == bodies
+
+        (tmp_path / "PASSWORD").write_text("another password, as long")
+        ctl("delete", "secret", "offsite")
+        ctl("secret", "create", "generic", "offsite", *(f"--from-file={name}={tmp_path / name}" for name in SECRET))
+        listing = ("backup", "list", "s3://backups", *external.flags)
+        fabric.local.wait_for(lambda: "another password" in ctl(*listing).stderr, what="a snapshot with the new one")
 
 
 def workers(fabric):
