@@ -120,6 +120,7 @@ class RemoteSession:
             pressure=tuple(told.pressure),
             sampled=told.sampled,
             failing_log_pushes=tuple(told.failing_log_pushes),
+            volume_room_bytes=told.volume_room_bytes if told.HasField("volume_room_bytes") else None,
             pressure_detail=told.pressure_detail,
         )
 

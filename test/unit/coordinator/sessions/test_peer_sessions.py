@@ -769,6 +769,8 @@ def test_relayed_usage_matches_the_reported_usage():
         pressure=("disk",),
         sampled=True,
         failing_log_pushes=("loki",),
+        volume_room_bytes=8,
+        pressure_detail="films",
     )
     assert all(getattr(usage, field.name) != field.default for field in dataclasses.fields(NodeUsage))
     sighting = RemoteSession("n1", "c2", 0, 0, 0, "b", "i", to_proto(usage, UsageMessage))
