@@ -12,6 +12,7 @@ from cloudless.api.v1.app_backup_pb2 import AppBackup
 from cloudless.backups.repository.about import About
 from cloudless.backups.repository.manifest import damaged
 from cloudless.backups.repository.repository import Repository, Root, SnapshotWriter
+from cloudless.errors import Corrupt, NotFound
 
 NOTE: Final = "app"
 KEEP: Final = 60
@@ -36,6 +37,16 @@ def read(root: Root) -> AppBackup:
     except (KeyError, DecodeError):
         raise damaged("it has no valid app") from None
     return backup
+
+
+def read_back(repository: Repository, *, since_ms: int) -> tuple[AppBackup, About] | None:
+    """The latest copy, if it is readable and that recent. Blocks. Raises the errors of the bucket."""
+    with contextlib.suppress(Corrupt, NotFound):
+        for latest in repository.references()[-1:]:
+            root = repository.root(latest)
+            if root.about is not None and root.about.taken_at_ms >= since_ms:
+                return read(root), root.about
+    return None
 
 
 def mark_inactive(repository: Repository, why: str, *, now_ms: int) -> None:

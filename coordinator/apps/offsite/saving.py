@@ -1,4 +1,4 @@
-"""Writes the copy of each app to the off-site target: after it has changed, and once a day."""
+"""Writes the copy of each app to the off-site target: after it has changed or was lost there, and once a day."""
 
 from __future__ import annotations
 
@@ -47,7 +47,7 @@ ACTOR: Final = "system/offsite"
 PERIOD_S: Final = 2.0
 REFRESH_MS: Final = 86_400_000  # so that damage to one copy costs little, and a bucket that refuses writes is noticed
 RETRY_MS: Final = 60_000
-_RECHECK_MS: Final = 600_000  # of which copies are a day old
+_RECHECK_MS: Final = 600_000  # of which copies are a day old, missing or damaged
 _FAILURE_MAX: Final = 400
 _DELETED, _DOWN = "deleted", "down"
 
@@ -57,7 +57,10 @@ Open = Callable[[S3Location], contextlib.AbstractContextManager[Objects]]
 class Saver:
     """One pass over all apps. Blocks, and raises only if the credentials cannot be opened."""
 
-    def __init__(self, state: State, envelope: Envelope, target: OffsiteTarget, *, now_ms: int, open_: Open) -> None:
+    def __init__(
+        self, state: State, envelope: Envelope, target: OffsiteTarget, *, now_ms: int, open_: Open, reads_back: bool
+    ) -> None:
+        self._reads_back = reads_back
         self._state, self._envelope, self._target, self._now_ms, self._open = state, envelope, target, now_ms, open_
         self._values = destinations.credentials(state, envelope, "", target.destination, now_ms=now_ms)
         self._outage = ""  # an error of the endpoint, for which each further app would wait as long
@@ -92,6 +95,8 @@ class Saver:
             return replace(before, failure=str(error)[:_FAILURE_MAX])
 
     def _save(self, app: App, present: Members, before: SavedApp, digest_key: bytes) -> SavedApp:
+        if before.saved_at_ms and (self._reads_back or before.failure or not before.digest):
+            before = self._read_back(before, digest_key)
         is_down = backups.is_down(app, present)
         if is_down and before.saved_at_ms:  # only the earlier copy still knows all of its volumes
             return replace(
@@ -118,6 +123,16 @@ class Saver:
             app_copies.write(repository, data, about)
         return replace(before, saved_at_ms=self._now_ms, revision=app.current.number, digest=digest)
 
+    def _read_back(self, saved: SavedApp, digest_key: bytes) -> SavedApp:
+        """What the bucket really has."""
+        with self._repository(saved) as repository:
+            found = app_copies.read_back(repository, since_ms=saved.saved_at_ms)
+        if found is None:
+            log.warning("offsite.app_copy_lost", namespace=saved.namespace, app=saved.name)
+            return replace(saved, saved_at_ms=0, digest="")
+        backup, about = found
+        return replace(saved, digest=about.inactive or backups.digest_of(backup, digest_key))
+
     def _retire(self, before: SavedApp, why: str) -> SavedApp:
         """So that a restore of all apps does not start it."""
         if before.saved_at_ms:
@@ -141,27 +156,37 @@ class AppSaving(LeaderLoop):
         self._store, self._envelope = backend.store, Envelope.of(backend.keyring)
         self._keyring = backend.keyring
         self._seen: object = None
-        self._seen_at_ms = 0
+        self._seen_at_ms = self._read_back_at_ms = 0
 
     def begin_term(self) -> None:
-        self._seen_at_ms = 0
+        self._seen_at_ms = self._read_back_at_ms = 0
 
     async def lead(self, term: int) -> None:
         state, now_ms = self._store.snapshot.state, self._store.now_ms()
         if (target := protection_of(state).offsite) is None:
             return
         inputs = _inputs(state)
-        wait_ms = RETRY_MS if any(each.failure for each in protection_of(state).saved_apps) else _RECHECK_MS
-        if inputs == self._seen and 0 <= now_ms - self._seen_at_ms < wait_ms:
+        saved = protection_of(state).saved_apps
+        reads_back = not 0 <= now_ms - self._read_back_at_ms < _RECHECK_MS
+        retries = any(each.failure for each in saved) and not 0 <= now_ms - self._seen_at_ms < RETRY_MS
+        is_set_again = any(not (each.digest or each.failure) for each in saved)
+        if inputs == self._seen and not (reads_back or retries or is_set_again):
             return
         saver = Saver(
-            state, self._envelope, target, now_ms=now_ms, open_=lambda at: contextlib.closing(S3Directory(at))
+            state,
+            self._envelope,
+            target,
+            now_ms=now_ms,
+            open_=lambda at: contextlib.closing(S3Directory(at)),
+            reads_back=reads_back,
         )
         digest_key = self._keyring.derive(backups.DIGEST_PURPOSE)
         command = await in_daemon_thread(lambda: saver.run(digest_key))
         if command.saved or command.forgotten:
             await self._store.propose(command, actor=ACTOR, term=term)
         self._seen, self._seen_at_ms = inputs, now_ms
+        if reads_back:
+            self._read_back_at_ms = now_ms
 
     def on_bug(self, error: Exception) -> float:
         """A copy that fails must not stop the fabric. The problem `OffsiteCopyOverdue` reports it."""

@@ -47,13 +47,16 @@ def set_target(t: Transition, command: SetOffsiteTarget) -> ApplyResult:
     for key in command.credentials:
         sealed_keys.add(t, key, name=key.name, namespace="")
     earlier = before.offsite if before.offsite and target and before.offsite.destination == target.destination else None
-    target = target and replace(target, since_ms=earlier.since_ms if earlier else t.now_ms)
+    # It always differs from that of the last target, because it tells for which one a copy was made.
+    since_ms = max(t.now_ms, before.offsite.since_ms + 1 if before.offsite else 0)
+    target = target and replace(target, since_ms=earlier.since_ms if earlier else since_ms)
     used = {each.destination.secret for each in t.state.table(VolumeRepository).values() if each.destination}
     for key in list(stored_credentials(t.state)):
         if key.name not in used and not (target and key.name == target.destination.secret):
             sealed_keys.remove(t, key.name)
     passwords = tuple(each for each in command.earlier_passwords if each in used)
-    saved = before.saved_apps if earlier else ()
+    # Whoever sets it again may have emptied the bucket, or mended what failed, so each copy is read back.
+    saved = tuple(replace(each, digest="", failure="") for each in before.saved_apps) if earlier else ()
     t.put(PROTECTION, replace(before, offsite=target, earlier_passwords=passwords, saved_apps=saved))
     text = f"the off-site target is {location_of(target.destination) if target else 'removed'}"
     t.emit("cluster.offsite_target", "cluster", text)

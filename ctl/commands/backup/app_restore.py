@@ -243,15 +243,11 @@ class AppRestore:
             self.shortfalls.append(error)
 
     def _check_images(self, nodes: Sequence[str]) -> None:
-        known = set[str]()
+        images = []
         for node in nodes if self._backup.local_images else ():
             with contextlib.suppress(CloudlessError):
-                known.update(text for each in lister(self.app, node)() for text in (each.reference, each.digest))
-        absent = [
-            each
-            for each in self._backup.local_images
-            if known.isdisjoint((qualified_name(each), each.partition("@")[2]))
-        ]
+                images += lister(self.app, node)()
+        absent = absent_images(self._backup.local_images, images)
         built = [each for each in absent if each.startswith(f"{BUILT_REGISTRY}/")]
         if absent and not (built == absent and self._backup.spec.HasField("git")):  # the follower builds them again
             steps = ["run `cloudlessctl compose up -d` in the project's directory, which builds it again"] * bool(built)
@@ -267,6 +263,18 @@ class AppRestore:
 
     def _when(self, source: Stored) -> str:
         return instant_and_age(source.about.taken_at_ms, self.app.clock.now_ms())
+
+
+def absent_images(references: Sequence[str], images: Sequence[Any]) -> list[str]:
+    """The references that name none of these ImageInfo messages."""
+    known = {text for each in images for text in (_identity(each.reference), each.digest)}
+    return [each for each in references if _identity(each) not in known]
+
+
+def _identity(reference: str) -> str:
+    """Its digest, or else its full name and tag."""
+    name, _, digest = reference.partition("@")
+    return digest or f"{qualified_name(name)}:{name.rpartition('/')[2].partition(':')[2] or 'latest'}"
 
 
 def _dry(request: app_pb2.ApplyAppRequest) -> app_pb2.ApplyAppRequest:

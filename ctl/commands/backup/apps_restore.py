@@ -3,20 +3,23 @@
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Iterator, Sequence
+from collections import Counter
+from collections.abc import Callable, Iterator, Sequence
 from typing import TYPE_CHECKING, Any, Final
 
 from cloudless.api import rpc
 from cloudless.api.v1 import offsite_pb2
-from cloudless.backups.repository import catalog
+from cloudless.backups.repository import app_copies, catalog
 from cloudless.backups.repository.catalog import Stored
 from cloudless.ctl.app import App
 from cloudless.ctl.commands.backup import external
 from cloudless.ctl.commands.backup.app_restore import AppRestore
 from cloudless.ctl.commands.backup.app_restore import Options as Options
 from cloudless.ctl.output import formats
+from cloudless.ctl.output.table import safe
 from cloudless.ctl.resources.app import changes
 from cloudless.errors import CloudlessError, FailedPrecondition, NotFound
+from cloudless.wording import counted
 
 if TYPE_CHECKING:
     from cloudless.backups.control_plane.remote import Destination
@@ -34,6 +37,26 @@ def names_of_all(app: App, found: Sequence[Stored]) -> list[str]:
         remedy = "only `backup target` stores apps; restore volumes one by one, as `backup list` names them"
         raise NotFound("the bucket has no app to restore", reason="SnapshotNotFound", remedy=remedy)
     return active
+
+
+def note_left_out(app: App, found: Sequence[Stored], command: Callable[..., str]) -> None:
+    """Names what a restore of all apps does not bring back. `command` makes a `backup restore` of its arguments."""
+    latest, used = catalog.latest_of_histories(found), set[str]()
+    for each in (each for each in latest if each.about.kind == "app" and not each.about.inactive):
+        with contextlib.suppress(CloudlessError):  # its restore reports that
+            copy, namespace = app_copies.read(each.root()), each.about.namespace
+            used.update(f"volume/{namespace}/{volume.metadata.name}" for volume in copy.volumes)
+            used.update(f"bucket/{namespace}/{bucket}" for bucket in copy.buckets)
+    left = [each for each in latest if each.source and each.about.kind != "app" and each.source not in used]
+    histories = Counter(each.source for each in left)
+    for each in sorted(left, key=lambda each: each.source):
+        how = command(each.source if histories[each.source] == 1 else each.id, "-n", each.about.namespace)
+        app.note(safe(f"warning: {each.source} is left out, because no restored app uses it; to restore it: `{how}`"))
+    if unknown := sum(not each.source for each in latest):
+        app.note(
+            f"warning: {counted(unknown, 'directory', 'directories')} of the bucket with unreadable or unnamed "
+            "snapshots cannot be restored with --all; see `cloudlessctl backup list`"
+        )
 
 
 def restore(

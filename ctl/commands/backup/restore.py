@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shlex
 from typing import Annotated
 
 import typer
@@ -94,9 +95,16 @@ def restore(
                 gateway=gateway,
                 timeout_ms=timeout_ms,
             )
-            apps_restore.restore(
-                app, at, found, names or apps_restore.names_of_all(app, found), how, wait=wait, format=format
-            )
+            access = ["--endpoint", endpoint, "--credentials-file", str(credentials_file)]
+            access += ["--region", region] * (region != "us-east-1") + ["--ca-file", str(ca_file)] * bool(ca_file)
+            access += ["--include-deleted"] * include_deleted
+            try:
+                names = names or apps_restore.names_of_all(app, found)
+                apps_restore.restore(app, at, found, names, how, wait=wait, format=format)
+            finally:
+                if all_apps:
+                    start = ("cloudlessctl", "backup", "restore", url)
+                    apps_restore.note_left_out(app, found, lambda *words: shlex.join((*start, *words, *access)))
             return
         if names[1:] or keep_volumes or start_empty:
             raise usage(

@@ -5,10 +5,15 @@ import re
 
 import pytest
 
+from cloudless.api.v1 import session_pb2
+from cloudless.backups.repository import app_copies
+from cloudless.backups.repository.about import About, external_key
+from cloudless.backups.repository.repository import Repository
 from cloudless.coordinator.apps.offsite import saving
 from cloudless.coordinator.volumes.snapshots.imports import ExternalSnapshot, ImportVolumeSnapshot
 from cloudless.core.model import Role
 from cloudless.core.spec import Metadata
+from cloudless.ctl.commands.backup import app_restore
 from cloudless.resources.volume.policy import SnapshotDestination
 from cloudless.testing.addresses import free_port
 from cloudless.testing.fakes import s3
@@ -152,3 +157,41 @@ def test_a_clone_without_a_node_keeps_its_source_when_its_app_adopts_it(ctl, con
         "shop",
         {"snapshot": "old"},
     )
+
+
+def test_a_lost_copy_of_an_app_is_written_again(control, backup, bucket, apply):
+    apply("app", "apply", "shop")
+    backup("target", "--wait")
+    (name,) = bucket.stored
+    bucket.stored[name] = bytes(len(bucket.stored[name]))
+    assert backup("target", "--wait").code == 0
+    assert len(bucket.stored) == 2
+    bucket.stored.clear()
+    control.advance(600_000)
+    until(lambda: bucket.stored, what="a new copy")
+
+
+def test_a_restore_of_all_apps_names_the_volumes_that_it_leaves(ctl, backup, bucket, apply):
+    def store(name):
+        directory = name.encode().hex().ljust(32, "0")
+        objects = s3.MemoryObjects()
+        about = About(kind="volume", namespace="default", source=name, source_created_at_ms=1, taken_at_ms=5)
+        app_copies.write(Repository(objects, external_key(PASSWORD.encode(), directory)), b"", about)
+        bucket.stored.update({f"home/{directory}/{key}": data for key, data in objects.stored.items()})
+
+    store("jelly")
+    command = "`cloudlessctl backup restore s3://backups/home volume/default/jelly -n default --endpoint http"
+    assert command in backup("restore", "--all").err
+    store("data")
+    apply("app", "apply", "shop", text="{apiVersion: cloudless.dev/v1, kind: Volume, metadata: {name: x}, spec: {}}")
+    backup("target", "--wait")
+    said = backup("restore", "--all").err
+    assert (command in said, said.count("is left out")) == (True, 2), said
+
+
+@pytest.mark.parametrize(("stored", "is_missing"), [("web:demo", False), ("web:other", True)])
+def test_a_restore_misses_only_an_image_that_no_node_has(stored, is_missing):
+    images = [session_pb2.ImageInfo(reference=f"cloudless.local/{stored}", digest="sha256:ab")]
+    assert app_restore.absent_images(["cloudless.local/web:demo"], images) == ["cloudless.local/web:demo"] * is_missing
+    images = [session_pb2.ImageInfo(reference="docker.io/library/web:latest", digest="sha256:ab")]
+    assert app_restore.absent_images(["web", "db@sha256:ab", "web@sha256:cd"], images) == ["web@sha256:cd"]
