@@ -48,7 +48,7 @@ def local(mounter: Mounter, mount: Mount, project: Project, path: Path, *, ident
     if project.directory.is_relative_to(path) or path in project.stated or path in project.volume_settings:
         return False
     own, key = name(project.name, identity), _SHARED + digest(identity)
-    volumes = {each.metadata.name for each in _deployed(project, "Volume")}
+    volumes = {each.metadata.name for each in deployed(project, "Volume")}
     home = _node_directory(mounter, project, path, writes=path in project.written, beside=project.directory)
     home = home or next(_written_by_others(project, path, name), None)
     if own in volumes or not _may_mount(mounter):
@@ -111,7 +111,7 @@ def _node_directory(
     """The innermost, unless two nodes have it. None of them may contain `beside`."""
     found = [
         each
-        for each in (_deployed(project, "Volume") if _may_mount(mounter) else ())
+        for each in (deployed(project, "Volume") if _may_mount(mounter) else ())
         if (root := each.spec.directory.path) and path.is_relative_to(root)
         if not (writes and each.spec.directory.read_only) and not (beside and beside.is_relative_to(root))
     ]
@@ -155,7 +155,7 @@ def _title(home: _Home) -> str:
     return f"the project {home.owner} (volume/{home.volume})" if home.owner else f"volume/{home.volume}"
 
 
-def _deployed(project: Project, kind: str) -> Sequence[Any]:
+def deployed(project: Project, kind: str) -> Sequence[Any]:
     ask = project.workstation and project.workstation.deployed
     return [each for each in ask(kind) if not each.deleting] if ask else ()
 
@@ -163,11 +163,11 @@ def _deployed(project: Project, kind: str) -> Sequence[Any]:
 def _own(project: Project, kind: str) -> list[Any]:
     return [
         each
-        for each in _deployed(project, kind)
+        for each in deployed(project, kind)
         if each.metadata.labels.get(COMPOSE_PROJECT) == label_value(project.name)
     ]
 
 
 def _others(project: Project, kind: str) -> list[Any]:
     own = (None, label_value(project.name))
-    return [each for each in _deployed(project, kind) if each.metadata.labels.get(COMPOSE_PROJECT) not in own]
+    return [each for each in deployed(project, kind) if each.metadata.labels.get(COMPOSE_PROJECT) not in own]

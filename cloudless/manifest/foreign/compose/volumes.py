@@ -15,6 +15,7 @@ from cloudless.manifest.foreign.compose.binds import bind
 from cloudless.manifest.foreign.compose.mounts import Mount, Mounter, mounts_of, with_tmpfs_options
 from cloudless.manifest.foreign.compose.origins import At
 from cloudless.manifest.foreign.compose.project import Project, digest, dns_label
+from cloudless.manifest.foreign.compose.shared_directories import deployed
 from cloudless.manifest.foreign.compose.values import (
     annotate,
     external_name,
@@ -107,8 +108,9 @@ def _named(mounter: Mounter, mount: Mount, project: Project) -> None:
             what = f"it would be the Volume {name}, as {project.volumes[name][:60]!r} is"
             definition.translation.report(definition.at, definition.path, what, "give one of the two another name")
         if external:
-            what = f"the services that mount it wait until the Volume {name} exists"
-            definition.warn("external", what, f"if it does not: cloudlessctl volume create {name}")
+            if all(each.metadata.name != name for each in deployed(project, "Volume")):
+                what = f"the services that mount it wait until the Volume {name} exists"
+                definition.warn("external", what, f"if it does not: cloudlessctl volume create {name}")
         else:
             volume = project.declare("Volume", name, definition.at, shared=bool(stated))
             _describe(volume, definition, options, "" if kind else flags)
