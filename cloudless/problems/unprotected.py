@@ -1,10 +1,11 @@
-"""Says why data has no copy on another node, and which command gives it one.
+"""Says why data has no copy on another machine, and which command gives it one.
 
 The problems, `backup status` and the last line of `compose up` all use these words.
 """
 
 from __future__ import annotations
 
+from collections.abc import Iterable, Mapping
 from typing import Any, Final, NamedTuple
 
 from cloudless.api.v1 import volumesnapshot_pb2
@@ -13,9 +14,9 @@ from cloudless.resources.snapshotschedule.model import DEFAULT, EXEMPT
 from cloudless.resources.volume.model import NO_PROTECTION, external_location
 
 TURN_ON: Final = "run `cloudlessctl backup defaults on`"
-ADD_NODE: Final = (
-    "add a stable node with free disk space (`cloudlessctl join`), or copy it off-site (`cloudlessctl backup target`)"
-)
+_OFF_SITE: Final = "copy it off-site (`cloudlessctl backup target`)"
+ADD_NODE: Final = f"add a stable node with free disk space (`cloudlessctl join`), or {_OFF_SITE}"
+_ADD_MACHINE: Final = f"add a node on another machine (`cloudlessctl join`), or {_OFF_SITE}"
 ALONE: Final = "there is no other node, so nothing protects it from the loss of its disk"
 BUCKET_STEP: Final = "add a node that lends disk space (`cloudlessctl join`), or set the bucket's spec.snapshots"
 
@@ -38,8 +39,31 @@ def volumes_with_snapshots(facts: Facts) -> set[tuple[str, str]]:
     return {(each.metadata.namespace, each.spec.volume) for each in ready}
 
 
-def gap_of(volume: Any, *, alone: bool = False) -> Gap | None:
-    """None if the volume has a copy on another node, or is getting one. `alone`: the fabric has a single node."""
+def machines_by_node(views: Iterable[Any] | None) -> dict[str, str]:
+    """A node that is not connected counts as a machine of its own."""
+    return {each.node.id: each.machine_id or f"node/{each.node.id}" for each in views or ()}
+
+
+def gap_of(volume: Any, machines: Mapping[str, str]) -> Gap | None:
+    """None if the volume has a copy on another machine, or is getting one. `machines` is empty if they are unknown."""
+    return _without_copy(volume, alone=len(machines) == 1) or _on_one_machine(volume, machines)
+
+
+def _on_one_machine(volume: Any, machines: Mapping[str, str]) -> Gap | None:
+    status, policy = volume.status, snapshot_policy(volume)
+    own = machines.get(status.node_id)
+    if own is None or volume.spec.share.server or (policy.schedule and policy.destination.endpoint):
+        return None
+    if all(each == own for each in machines.values()):
+        return Gap("all nodes are on one machine, so its copies would be lost with it", _ADD_MACHINE)
+    if machines.get(status.standby.node_id) == own and (status.snapshot_obstacle or not policy.schedule):
+        edit = f"`cloudlessctl edit volume {volume.metadata.name} -n {volume.metadata.namespace}`"
+        cause = f"its node and that of its standby, {status.standby.node_id}, are on one machine"
+        return Gap(cause, f"set `standby.node` to a node of another machine with {edit}, or {_OFF_SITE}")
+    return None
+
+
+def _without_copy(volume: Any, *, alone: bool) -> Gap | None:
     spec, status, policy = volume.spec, volume.status, snapshot_policy(volume)
     standby, namespace = status.standby, volume.metadata.namespace
     edit = f"`cloudlessctl edit volume {volume.metadata.name} -n {namespace}`"

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, Final, NamedTuple
 
@@ -115,15 +115,17 @@ class ObjectStore:
 
 
 class Volume(Data):
-    def __init__(self, volume: Any, snapshots: Sequence[Any], store: ObjectStore, facts: Facts) -> None:
-        """`snapshots`: those of any volume with its name."""
+    def __init__(
+        self, volume: Any, snapshots: Sequence[Any], store: ObjectStore, facts: Facts, *, machines: Mapping[str, str]
+    ) -> None:
+        """`snapshots`: those of any volume with its name. `machines`: by node."""
         status, self._store = volume.status, store
         self._is_lost, self._node = status.phase == volume_pb2.VOLUME_PHASE_LOST, status.node_id
         self._snapshots = sorted(_usable(volume, snapshots), key=lambda each: -each.status.started_at_ms)
         is_heard = any(view.node.id == status.node_id and is_ready(view.node) for view in facts.nodes or ())
         current_at_ms = facts.now_ms if status.standby.current and is_heard else status.standby.synced_at_ms
         self._standby = pb.DataCopy(kind="standby", place=status.standby.node_id, current_at_ms=current_at_ms)
-        gap = gap_of(volume, alone=facts.nodes is not None and len(facts.nodes) == 1)
+        gap = gap_of(volume, machines)
         self._is_lost = self._is_lost or bool(status.failed_at_ms)
         newest = {_snapshot(each).place: _snapshot(each) for each in reversed(self._snapshots)}
         copies = [each for each in (self._standby, *newest.values()) if each.current_at_ms]
@@ -156,7 +158,7 @@ class Volume(Data):
             namespace=namespace,
             name=volume.metadata.name,
             location="failed" if status.failed_at_ms else "lost" if self._is_lost else status.node_id,
-            size_bytes=status.used_bytes,
+            size_bytes=status.used_bytes or next((each.status.size_bytes for each in self._snapshots), 0),
             copies=copies,
             schedule=schedule,
             checked_at_ms=0 if status.check.failure else status.check.finished_at_ms,

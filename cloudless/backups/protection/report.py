@@ -21,6 +21,7 @@ from cloudless.backups.protection.data import (
 from cloudless.backups.protection.machines import Machines, machines_of, together
 from cloudless.core.storage.bucket_access import LOG_ARCHIVE
 from cloudless.problems.model import Facts
+from cloudless.problems.unprotected import machines_by_node
 from cloudless.wording import span
 
 UNPROTECTED, IN_FABRIC, EXTERNAL = _LEVELS = ("Unprotected", "InFabric", "External")
@@ -73,7 +74,7 @@ def _needs_copies(bucket: Any) -> bool:
 
 def _volumes(facts: Facts, store: ObjectStore) -> Iterator[tuple[str, Volume]]:
     """Those that hold a user's data, each with its node; none if it is lost."""
-    by_volume, by_name = defaultdict(list), {}
+    by_volume, by_name, machines = defaultdict(list), {}, machines_by_node(facts.nodes)
     for snapshot in facts.snapshots:
         by_volume[snapshot.metadata.namespace, snapshot.spec.volume].append(snapshot)
         by_name[snapshot.metadata.namespace, snapshot.metadata.name] = snapshot
@@ -83,7 +84,7 @@ def _volumes(facts: Facts, store: ObjectStore) -> Iterator[tuple[str, Volume]]:
             base = by_name.get((namespace, status.fill.snapshot))  # of a clone
             snapshots = [*by_volume[namespace, volume.metadata.name], *([base] if base else [])]
             node_id = "" if status.phase == volume_pb2.VOLUME_PHASE_LOST or status.failed_at_ms else status.node_id
-            yield node_id, Volume(volume, snapshots, store, facts)
+            yield node_id, Volume(volume, snapshots, store, facts, machines=machines)
 
 
 def _losses(data: Iterable[Data], lost: Machines) -> list[tuple[Data, Loss]]:

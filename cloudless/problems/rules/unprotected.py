@@ -9,7 +9,7 @@ from typing import Final
 from cloudless.api.v1 import volume_pb2
 from cloudless.core.storage.bucket_access import LOG_ARCHIVE
 from cloudless.problems.model import Facts, Problem, Severity
-from cloudless.problems.unprotected import BUCKET_STEP, Gap, gap_of, is_disposable, unmanaged_step
+from cloudless.problems.unprotected import BUCKET_STEP, Gap, gap_of, is_disposable, machines_by_node, unmanaged_step
 from cloudless.resources.bucket.model import is_internal
 from cloudless.wording import listed
 
@@ -39,12 +39,12 @@ _Found = tuple[str, str, str, int, Gap]  # namespace, reason, title, and since w
 
 
 def _volumes(facts: Facts) -> Iterator[_Found]:
-    alone = facts.nodes is not None and len(facts.nodes) == 1
+    machines = machines_by_node(facts.nodes)
     for volume in facts.volumes:
         if volume.deleting or volume.status.copy_of or volume.status.phase != volume_pb2.VOLUME_PHASE_READY:
             continue
-        # A standby that was asked for has its own problem.
-        if not (is_disposable(volume) or volume.spec.HasField("standby")) and (gap := gap_of(volume, alone=alone)):
+        lacks_standby = volume.spec.HasField("standby") and not volume.status.standby.node_id  # a problem of its own
+        if not (is_disposable(volume) or lacks_standby) and (gap := gap_of(volume, machines)):
             yield (
                 volume.metadata.namespace,
                 "VolumesUnprotected",

@@ -75,6 +75,8 @@ def _title(data: Any) -> str:
 
 def _data_rows(data: pb.ProtectedData, now_ms: int) -> Iterator[tuple[str, ...]]:
     size = rough_bytes(data.size_bytes) if data.kind in ("volume", "bucket") else "-"
+    if data.kind == "volume" and not data.size_bytes:  # nodes do not measure a directory or a share
+        size = "unknown"
     checked = age(data.checked_at_ms, now_ms) if data.checked_at_ms else "-"
     first = (_title(data), data.protection, data.location, size, data.schedule or "-", checked)
     copies = [(f"{each.kind}: {each.place}", age(each.current_at_ms, now_ms)) for each in data.copies]

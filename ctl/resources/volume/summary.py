@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 from collections import defaultdict
 from collections.abc import Collection, Iterator, Sequence
 from typing import Any, Final
@@ -31,22 +32,26 @@ def note_protection(app: App, keys: Collection[tuple[str, str]]) -> None:
 
 
 def _line(app: App, namespace: str, workloads: Sequence[Any]) -> str:
+    from cloudless.ctl.resources.node.resource import NODE
     from cloudless.ctl.resources.volume.resource import STUB, uses
 
+    nodes: Sequence[Any] = ()
+    with contextlib.suppress(CloudlessError):  # the user of a namespace may not list them
+        nodes = NODE.items(app, Query())[0]
     volumes = STUB.items(app, Query(namespace))[0]
     used = [each for each in volumes if any(uses(workload, each.metadata.name) for workload in workloads)]
-    return summary(used, sorted({path for each in workloads for path in written_host_paths(each.spec)}))
+    return summary(used, sorted({path for each in workloads for path in written_host_paths(each.spec)}), nodes)
 
 
-def summary(volumes: Sequence[Any], host_paths: Sequence[str]) -> str:
+def summary(volumes: Sequence[Any], host_paths: Sequence[str], nodes: Sequence[Any] = ()) -> str:
     """The data without a copy comes first, and the line ends with the step for it."""
-    from cloudless.problems.unprotected import gap_of, is_disposable
+    from cloudless.problems.unprotected import gap_of, is_disposable, machines_by_node
 
     lacking: dict[str, list[str]] = defaultdict(list)
     others: dict[str, list[str]] = defaultdict(list)
-    steps = []
+    steps, machines = [], machines_by_node(nodes)
     for volume in volumes:
-        if (gap := gap_of(volume)) is None:
+        if (gap := gap_of(volume, machines)) is None:
             others[" and ".join(_copies(volume))].append(volume.metadata.name)
         elif is_disposable(volume):
             others["no copy, as asked,"].append(volume.metadata.name)

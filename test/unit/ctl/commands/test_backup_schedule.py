@@ -45,7 +45,7 @@ def test_the_advice_for_a_directory_changes_only_that_volume_and_says_where_it_g
     media = volume_pb2.PersistentVolume(
         metadata={"namespace": "default", "name": "media"}, spec={"directory": {"path": "/mnt/media"}}
     )
-    advice = shlex.split(re.search("`cloudlessctl (.*?)`", gap_of(media).next_step)[1])
+    advice = shlex.split(re.search("`cloudlessctl (.*?)`", gap_of(media, {}).next_step)[1])
     assert "media go to the fabric's object store" in run(*advice)
     set_target()
     assert re.search(r"media go off-site, to http://\S+/backups", said := run(*advice))

@@ -6,6 +6,7 @@ import pytest
 
 from cloudless.api.v1 import bucket_pb2, control_pb2, protection_pb2, repair_pb2, volume_pb2, volumesnapshot_pb2
 from cloudless.backups.protection.report import backup_status
+from cloudless.ctl.commands.backup.status import _data_rows
 from cloudless.ctl.commands.doctor.findings import findings_of
 from cloudless.ctl.resources.volume.summary import summary
 from cloudless.problems.model import Facts
@@ -299,3 +300,36 @@ def test_a_deployment_states_its_protection_in_one_line():
         "no copy of data (there is no other node, so nothing protects it from the loss of its disk); "
         "no copy of host path /srv/m; to change that, add a stable node"
     )
+
+
+def test_a_directory_has_the_size_of_its_latest_snapshot_or_none():
+    def size(*snapshots):
+        given = facts(volumes=[volume(spec={"directory": {"path": "/srv/m"}})], snapshots=snapshots)
+        (row,) = (each for each in backup_status(given).data if each.namespace)
+        return next(_data_rows(row, NOW))[3]
+
+    assert (size(), size(snapshot(DAY, size_bytes=1), snapshot(size_bytes=2048))) == ("unknown", "2Ki")
+
+
+OFF_SITE = {"snapshots": {"schedule": "@daily", "destination": {"endpoint": OUTSIDE}}}
+ON_ONE_MACHINE = {
+    "a default standby": (volume(standby=STANDBY | {"by_default": True}, **HOURLY), [snapshot()], True),
+    "a standby that was asked for": (volume(spec={"standby": {}}, standby=STANDBY), [], True),
+    "a schedule": (volume(spec=DAILY), [snapshot()], True),
+    "off-site snapshots": (volume(spec=DAILY, standby=STANDBY, **OFF_SITE), [snapshot(location=OUTSIDE)], False),
+}
+
+
+@pytest.mark.parametrize(("one", "snapshots", "exposed"), ON_ONE_MACHINE.values(), ids=ON_ONE_MACHINE)
+def test_all_reports_agree_when_the_nodes_share_a_machine(one, snapshots, exposed):
+    given = facts(protection=ON, volumes=[one], snapshots=snapshots)
+    assert list(unprotected.problems(given)) == []
+    for view in given.nodes:
+        view.machine_id = "a"
+    said = (
+        " ".join(each.cause for each in unprotected.problems(given)),
+        " ".join(each.text for each in findings_of(given) if each.check == "volume"),
+        summary([one], [], given.nodes),
+    )
+    assert ["one machine" in each for each in said] == [exposed] * 3
+    assert (judged(given, "volume")[0] == NONE) == exposed
