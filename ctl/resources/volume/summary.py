@@ -7,6 +7,8 @@ from collections import defaultdict
 from collections.abc import Collection, Iterator, Sequence
 from typing import Any, Final
 
+from cloudless.api import rpc
+from cloudless.api.v1 import control_pb2
 from cloudless.core.storage.host_data import written_host_paths
 from cloudless.ctl.app import App
 from cloudless.ctl.output.table import safe
@@ -32,12 +34,11 @@ def note_protection(app: App, keys: Collection[tuple[str, str]]) -> None:
 
 
 def _line(app: App, namespace: str, workloads: Sequence[Any]) -> str:
-    from cloudless.ctl.resources.node.resource import NODE
     from cloudless.ctl.resources.volume.resource import STUB, uses
 
     nodes: Sequence[Any] = ()
     with contextlib.suppress(CloudlessError):  # the user of a namespace may not list them
-        nodes = NODE.items(app, Query())[0]
+        nodes = rpc.ListNodes.pages(app.client, control_pb2.ListNodesRequest())[0]
     volumes = STUB.items(app, Query(namespace))[0]
     used = [each for each in volumes if any(uses(workload, each.metadata.name) for workload in workloads)]
     return summary(used, sorted({path for each in workloads for path in written_host_paths(each.spec)}), nodes)

@@ -68,3 +68,14 @@ def test_describe_states_the_days_that_are_kept(run, set_target):
     for flags, days in (((), 14), (("--keep-days", "30"), 30)):
         set_target(*flags)
         assert f"keeps 6, and one of each of {days} days" in run("describe", "volume", "data")
+
+
+def test_the_schedule_of_one_volume_keeps_its_destination_and_survives_a_deployment(run, tmp_path):
+    (file := tmp_path / "in.yaml").write_text(
+        "{apiVersion: cloudless.dev/v1, kind: Volume, metadata: {name: own}, spec: {}}"
+    )
+    run("app", "apply", "shop", "-f", str(file))
+    run("backup", "schedule", "@daily", "--to", "s3://far", "--endpoint", "http://127.0.0.1:9", "--secret", "s3")
+    assert "own go off-site, to http://127.0.0.1:9/far" in run("backup", "schedule", "@weekly", "--volume", "own")
+    run("app", "apply", "shop", "-f", str(file))
+    assert "@weekly" in run("describe", "volume", "own")
