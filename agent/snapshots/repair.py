@@ -121,4 +121,7 @@ def _write(checksums: Checksums, finding: Finding, file: int, blocks: dict[int, 
             os.setxattr(writable, _CAPABILITIES, capabilities)
         os.utime(writable, ns=(before.st_atime_ns, before.st_mtime_ns))
         os.fsync(writable)
-    inspection.review(checksums, file, finding.path, os.fstat(file))
+    after, known = os.fstat(file), checksums.recorded(before.st_ino)
+    inspection.review(checksums, file, finding.path, after)
+    if known is not None and inspection.is_unmodified(after, known) and known.ctime_ns == before.st_ctime_ns:
+        checksums.put(after, known.version)  # or further damage would look like an edit

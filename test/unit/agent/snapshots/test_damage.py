@@ -133,6 +133,16 @@ def test_damage_in_the_volume_reaches_no_copy_and_is_repaired_from_either(
     assert (photo.read_bytes() == PHOTO, photo.stat().st_mtime_ns, scrub(pair.source)) == (True, mtime_ns, [])
 
 
+def test_damage_right_after_a_repair_is_found_too(pair: Pair) -> None:
+    snapshots = Snapshots()
+    taken = snapshots.take(pair.source)
+    for _ in range(2):
+        rot(pair.source / "album/photo", 0, GARBAGE)
+        assert scrub(pair.source) == ["/album/photo"]
+        with examined(pair.source) as (known, tree):
+            repair.repair(known, tree, repair.from_snapshot(snapshots.repository, taken))
+
+
 def test_writes_are_not_taken_for_damage(pair: Pair) -> None:
     photo, before = pair.source / "album/photo", (pair.source / "album/photo").stat()
     overwrite(photo, 5, b"a new tag")
