@@ -5,7 +5,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import AsyncGenerator, AsyncIterator
-from contextlib import aclosing
+from contextlib import aclosing, suppress
 from typing import Any, Final
 
 from google.protobuf.message import DecodeError
@@ -19,12 +19,13 @@ from cloudless.coordinator.rpc.backend import BaseHandlers
 from cloudless.coordinator.rpc.call import note_for_audit
 from cloudless.coordinator.rpc.method import READ, Audit, Method, Servicer
 from cloudless.coordinator.rpc.services.channels import frames
+from cloudless.coordinator.sessions.channels import Channel
 from cloudless.coordinator.volumes.core.snapshots import REPOSITORIES, ready_snapshot
 from cloudless.coordinator.volumes.snapshots import key_holders, task_api
 from cloudless.coordinator.volumes.snapshots.leases import LEASE_MS, LeaseVolumeRepository
 from cloudless.core.model import NodeState
 from cloudless.core.storage.volume_tasks import FILES_FEATURE
-from cloudless.errors import Corrupt, FailedPrecondition, Internal, InvalidArgument
+from cloudless.errors import Corrupt, FailedPrecondition, Internal, InvalidArgument, Unavailable
 from cloudless.resources.volumesnapshot.model import VolumeRepository, VolumeSnapshot
 
 PATH_BYTES_MAX: Final = 4096
@@ -45,6 +46,16 @@ def reader_of(state: State, snapshot: VolumeSnapshot) -> str:
         reason="NoReader",
         remedy=f"choose a node for a clone instead: cloudlessctl volume clone {name} NAME --node NODE",
     )
+
+
+async def data_of(channel: Channel) -> AsyncIterator[bytes]:
+    receipts = Receipts()
+    async for frame in frames(channel):
+        if frame.data:
+            yield frame.data
+        if total := receipts.add(len(frame.data)):
+            with suppress(Unavailable):  # the node may have ended, with its last frames still to be read
+                await channel.send(session_pb2.ChannelResponse(received_bytes=total))
 
 
 class SnapshotFiles(BaseHandlers):
@@ -82,17 +93,13 @@ class SnapshotFiles(BaseHandlers):
         asked.repository.CopyFrom(await task_api.opened(backend, repository, node_id))
         asked.snapshot.id, asked.snapshot.root = snapshot.status.id, snapshot.status.root
         await self._lease(key, node_id)
-        receipts = Receipts()
         try:
             async with await backend.hub.open_channel(
                 node_id, session_pb2.OpenChannel(snapshot_files=asked)
             ) as channel:
-                async for frame in frames(channel):
-                    if frame.data:
-                        yield frame.data
-                    if total := receipts.add(len(frame.data)):
-                        await channel.send(session_pb2.ChannelResponse(received_bytes=total))
-                        await self._lease(key, node_id)
+                async for data in data_of(channel):
+                    yield data
+                    await self._lease(key, node_id)
         except Corrupt:
             ready_snapshot(backend.state, namespace, name)  # retention may have deleted it meanwhile
             raise

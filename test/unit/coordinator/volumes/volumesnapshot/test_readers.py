@@ -1,15 +1,18 @@
 """Which node reads a snapshot for a user who browses it, and for how long it may."""
 
+from unittest import mock
+
 import pytest
 
+from cloudless.api.v1 import session_pb2
 from cloudless.coordinator.core.commands import DeleteWorkload, ReportNode
 from cloudless.coordinator.volumes.core.tasks import BUCKET_PREFIX, bucket_grants
-from cloudless.coordinator.volumes.snapshots.files_api import reader_of
+from cloudless.coordinator.volumes.snapshots.files_api import reader_of, received
 from cloudless.coordinator.volumes.snapshots.leases import LEASE_MS, LeaseVolumeRepository
 from cloudless.core.model import Feature, NodeState
 from cloudless.core.replacing import replace
 from cloudless.core.storage.volume_tasks import FILES_FEATURE
-from cloudless.errors import FailedPrecondition
+from cloudless.errors import FailedPrecondition, Unavailable
 from cloudless.testing.fakes.snapshot_fabric import snapshotter
 
 
@@ -39,3 +42,14 @@ def test_a_lease_lets_a_node_only_read_and_it_ends(fabric):
     assert bucket_grants(fabric.state, "b") == {BUCKET_PREFIX + repository: False}
     fabric.advance(1)
     assert not bucket_grants(fabric.state, "b")
+
+
+async def test_a_slow_reader_gets_the_frames_of_a_node_that_has_ended():
+    channel = mock.AsyncMock()
+    channel.receive.side_effect = [
+        *[session_pb2.ChannelRequest(data=bytes(2**20))] * 3,
+        session_pb2.ChannelRequest(end={}),
+    ]
+    channel.send.side_effect = Unavailable("the channel is closed")
+    assert [len(data) async for data in data_of(channel)] == [2**20] * 3
+    channel.send.assert_awaited()
