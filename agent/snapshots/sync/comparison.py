@@ -53,8 +53,8 @@ class Comparison:
             if entry.link is not None:
                 found.append(found[entry.link])
                 continue
-            inode = sent.get(entry.path, -1) if stat.S_ISREG(entry.mode) else -1
-            if (inode := inode if inode >= 0 else _inode(tree, entry)) is None or inode in taken:
+            origin = sent.get(entry.path, -1) if stat.S_ISREG(entry.mode) else -1
+            if (inode := origin if origin >= 0 else _inode(tree, entry)) is None or inode in taken:
                 inode = -1 - position
             taken.add(inode)
             found.append(Known(stat.S_IFMT(entry.mode), inode, entry.target))

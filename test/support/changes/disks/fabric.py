@@ -22,7 +22,7 @@ from cloudless.agent.snapshots.sync import worker as sync_worker
 from cloudless.agent.snapshots.sync.journal import Journal
 from cloudless.agent.snapshots.sync.link import Link
 from cloudless.agent.snapshots.sync.receiver import Receiver
-from cloudless.agent.volumes import images
+from cloudless.agent.volumes import filesystems, images
 from cloudless.agent.volumes.store import VolumeStore
 from cloudless.backups.repository.progress import Progress
 from cloudless.backups.repository.repository import Reference, Repository
@@ -224,7 +224,7 @@ def disk_fabric(directory: Path) -> Iterator[DiskFabric]:
         for name in NODES:
             (disk := directory / name).mkdir()
             subprocess.run(["mount", "-t", "tmpfs", "-o", f"size={_DISK_BYTES}", "tmpfs", disk], check=True)
-            stack.callback(subprocess.run, ["umount", "--lazy", disk], check=True)
+            stack.callback(filesystems.unmount, disk, detach=True)
             stores[name] = stack.enter_context(volume_store(disk))
         fabric = DiskFabric(stores)
         for module in (file_cache, checksums, index, unchanged):

@@ -7,7 +7,7 @@ import pytest
 from cloudless.api.v1 import session_pb2
 from cloudless.coordinator.core.commands import DeleteWorkload, ReportNode
 from cloudless.coordinator.volumes.core.tasks import BUCKET_PREFIX, bucket_grants
-from cloudless.coordinator.volumes.snapshots.files_api import reader_of, received
+from cloudless.coordinator.volumes.snapshots.files_api import data_of, reader_of
 from cloudless.coordinator.volumes.snapshots.leases import LEASE_MS, LeaseVolumeRepository
 from cloudless.core.model import Feature, NodeState
 from cloudless.core.replacing import replace
