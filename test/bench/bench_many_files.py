@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import argparse
 import asyncio
+import contextlib
 import os
 import shutil
 import subprocess
@@ -19,7 +20,7 @@ from pathlib import Path
 from cloudless.agent.snapshots import launcher
 from cloudless.backups.repository.progress import Progress
 from cloudless.core.storage.volume_tasks import CaptureTask, SnapshotRef, VolumeTask
-from cloudless.dev.bench import Report, Sample, sample
+from cloudless.dev.bench import Report, sample
 from cloudless.s3.endpoint import S3Location
 from cloudless.testing.fakes import s3
 from cloudless.testing.storage.snapshot_volumes import KEY, new_volume, volume_store
@@ -55,16 +56,13 @@ class Volume:
         self._parent = SnapshotRef(self._number, progress.root)
         return time.monotonic() - began_s, progress.pause_ms
 
-    def pauses(self, turns: int) -> Sample:
+    def snapshot_in_use(self) -> tuple[float, int]:
         with subprocess.Popen([sys.executable, "-c", WRITER], cwd=self.data) as writer:
             try:
                 time.sleep(0.5)
-                taken = [self.snapshot() for _ in range(turns)]
+                return self.snapshot()
             finally:
                 writer.kill()
-        print(taken, file=sys.stderr)
-        self.changed_s = sample([each[0] for each in taken], "s")
-        return sample([each[1] for each in taken])
 
 
 def restic(directory: Path, *words: str | Path) -> float:
@@ -75,19 +73,25 @@ def restic(directory: Path, *words: str | Path) -> float:
 
 
 def measure(directory: Path, files: int, turns: int) -> Report:
-    report, base = Report("many_files", f"snapshots of {files // 100:,} and {files:,} small files"), None
-    with volume_store(directory) as store:
-        for count in (files // 100, files):
-            with s3.served(s3.MemoryObjects(), page=1000) as location:
-                volume = Volume(new_volume(store, f"v{count}", 2**30 + count * 6000), location, count)
-                report.row(f"{count:,} files: first snapshot", sample([volume.snapshot()[0]], "s"))
-                pause = volume.pauses(turns)
-                bar, met = ("at most 2", pause.median <= PAUSE_RATIO_MAX * base.median) if base else ("", True)
-                report.row(f"{count:,} files: pause in ms", pause, base=base, bar=bar, met=met)
-                report.row(f"{count:,} files: snapshot with two changed files", volume.changed_s)
-                if base is not None:
-                    _beside_restic(report, directory, volume, turns)
-                base = pause
+    report, counts = (
+        Report("many_files", f"snapshots of {files // 100:,} and {files:,} small files"),
+        (files // 100, files),
+    )
+    with volume_store(directory) as store, contextlib.ExitStack() as stack:
+        volumes = []
+        for count in counts:
+            location = stack.enter_context(s3.served(s3.MemoryObjects(), page=1000))
+            volumes.append(Volume(new_volume(store, f"v{count}", 2**30 + count * 6000), location, count))
+            volumes[-1].snapshot()
+        _beside_restic(report, directory, volumes[-1], turns)
+        taken = [[each.snapshot_in_use() for each in volumes] for _ in range(turns)]
+        print(taken, file=sys.stderr)
+        few, many = (sample([turn[at][1] for turn in taken]) for at in (0, 1))
+        report.row(f"{counts[0]:,} files: pause", few)
+        report.row(
+            f"{files:,} files: pause", many, base=few, bar="at most 2", met=many.median <= PAUSE_RATIO_MAX * few.median
+        )
+        report.row(f"{files:,} files: snapshot with two changes", sample([turn[1][0] for turn in taken], "s"))
     return report
 
 

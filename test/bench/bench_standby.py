@@ -36,7 +36,7 @@ SETTINGS = {"owner-disk": "16Gi", "device-class": "server"}
 NODES = {f"n{index}": AgentPlan(f"n{index}", index, runtimes=("containerd",), settings=SETTINGS) for index in (1, 2)}
 SCALES = {"50 MiB": 3, "5 GiB": 342}
 INTERVAL_S, CLIENTS, RATE = 60, 8, 200
-COST_MAX, FAILOVER_RATIO_MAX = 0.15, 1.5
+COST_MAX, FAILOVER_RATIO_MAX = 0.1, 1.5
 WAIT = ("--timeout", "900s")
 
 
@@ -167,7 +167,7 @@ def measure_cost(report: Report, name: str, database: Database, turns: int) -> N
         print(name, without[-1], beside[-1], rounds[-1], file=sys.stderr)
     base, met = sample(without, "/s"), statistics.median(beside) >= (1 - COST_MAX) * statistics.median(without)
     report.row(f"{name}: pgbench without rounds", base)
-    report.row(f"{name}: pgbench with rounds", sample(beside, "/s"), base=base, bar="at least 0.85", met=met)
+    report.row(f"{name}: pgbench with rounds", sample(beside, "/s"), base=base, bar="at least 0.9", met=met)
     report.row(f"{name}: time of a round", sample([each["s"] for each in rounds], "s"))
     report.row(f"{name}: its CPU time on both nodes", sample([each["cpu"] for each in rounds], "s"))
     report.row(f"{name}: its pause", sample([each["pauseMs"] for each in rounds]))
