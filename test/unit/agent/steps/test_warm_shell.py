@@ -152,7 +152,12 @@ async def test_a_timeout_and_a_result_elsewhere_end_all_processes_of_an_item(nod
         started, node.unwanted = started + node.sleepers(), True
         feeder.changed()
         await eventually(lambda: not list(node.path.glob("i*")))
-    assert not [each for each in started if each.is_running() and each.status() != psutil.STATUS_ZOMBIE]
+        # A killed process exits only when it next gets the CPU. One that was missed would sleep for a minute.
+        await eventually(
+            lambda: not [each for each in started if each.is_running() and each.status() != psutil.STATUS_ZOMBIE],
+            timeout_s=20,
+            retry=(psutil.NoSuchProcess,),
+        )
     assert len(node.results) == 1
 
 
