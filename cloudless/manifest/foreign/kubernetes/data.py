@@ -9,6 +9,7 @@ from typing import Final
 from cloudless.core.syntax.labels import PROTECTION
 from cloudless.manifest.foreign.kubernetes import persistent_volumes
 from cloudless.manifest.foreign.kubernetes.objects import ObjectIndex
+from cloudless.manifest.foreign.kubernetes.persistent_volumes import persistent_volume as persistent_volume
 from cloudless.manifest.foreign.kubernetes.pod_volumes import claim_size
 from cloudless.manifest.foreign.kubernetes_values import put_bytes, put_switch, put_texts, text_below, text_map
 from cloudless.manifest.foreign.reading import Reader, Writer
