@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Any, NamedTuple, Protocol, TypeAlias
+from typing import TYPE_CHECKING, Any, Final, NamedTuple, Protocol, TypeAlias
 
 from cloudless.changes.finding import Finding, Level, Reason
 from cloudless.core.spec import Metadata
@@ -13,6 +13,7 @@ from cloudless.core.syntax.labels import APP, COMPOSE_PROJECT
 if TYPE_CHECKING:
     from cloudless.core.secret import Secret
 
+CONSOLE: Final = "console"  # the cause of a revision whose files were edited there
 Key: TypeAlias = tuple[str, str, str]  # a kind as in a manifest, a namespace and a name
 
 
@@ -69,6 +70,9 @@ class Intent:
     is_rollback: bool = False
     take_over: bool = False
     accepts_loss: bool = False  # --erase-data, or an approval
+    accepts_reach: bool = False  # --allow-wider, or an approval
+    from_console: bool = False  # it deploys files that were written or edited there
+    unselected: Collection[Key] = ()  # the workloads that a deployment of some services leaves as they are
     left_behind: Collection[Key] = ()  # resources that have left the source, and stay
     shared: Collection[Key] = ()  # volumes that the source names, and uses as they are
     uploaded: Collection[Key] = ()  # resources that a dry run does not find, but the real change will

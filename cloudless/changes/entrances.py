@@ -25,7 +25,7 @@ def new_entrances(change: Change) -> Iterator[Entrance]:
         had = _published(change.before.get(service.key))
         if new := _published(service) - had:
             is_first = not {each[0] for each in new} <= {each[0] for each in had}
-            yield from (Entrance(key, service, is_first) for key in _behind(change, service))
+            yield from (Entrance(key, service, is_first) for key in behind(change, service))
 
     @cache
     def routed(namespace: str) -> set[str]:
@@ -36,7 +36,7 @@ def new_entrances(change: Change) -> Iterator[Entrance]:
         new_routes = set(routes_of(ingress.spec)) - set(routes_of(stored.spec) if stored else ())
         for target in sorted({each.target for each in new_routes}):
             if (found := change.after(("Service", namespace, target))) is not None:
-                yield from (Entrance(key, ingress, target not in routed(namespace)) for key in _behind(change, found))
+                yield from (Entrance(key, ingress, target not in routed(namespace)) for key in behind(change, found))
 
 
 def findings(change: Change) -> Iterator[Finding]:
@@ -59,7 +59,7 @@ def _published(service: Resource | None) -> set[tuple[object, ...]]:
     return {((each.target_port, each.protocol), each.node_port, each.node_address) for each in ports}
 
 
-def _behind(change: Change, service: Resource) -> Iterator[Key]:
+def behind(change: Change, service: Resource) -> Iterator[Key]:
     namespace, spec = service.metadata.namespace, service.spec
     if spec.workload:
         yield "Workload", namespace, spec.workload

@@ -25,6 +25,7 @@ class Reason(StrEnum):
     DATA_SHARED = "DataShared"
     PROTECTION_KEPT = "ProtectionKept"
     PROTECTION_REDUCED = "ProtectionReduced"
+    REACH_OPENED = "ReachOpened"
     REACH_WIDENED = "ReachWidened"
     SOURCE_DROPPED = "SourceDropped"
     AHEAD_OF_IMAGE = "AheadOfImage"
@@ -82,7 +83,7 @@ def refusal(findings: Iterable[Finding], consequence: str = "") -> CloudlessErro
     others = list(dict.fromkeys(each.resource for each in refused if each.reason == first.reason))[1:]
     more = ", ".join(others[:_NAMED_MAX]) + (" and more" if others[_NAMED_MAX:] else "")
     message = first.message + (f" (also in conflict: {more})" if more else "") + consequence
-    error = FailedPrecondition if first.reason == Reason.DATA_AT_STAKE else Conflict
+    error = FailedPrecondition if first.reason in (Reason.DATA_AT_STAKE, Reason.REACH_WIDENED) else Conflict
     return error(message, reason=str(first.reason), remedy=first.remedy)
 
 

@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterable
 from functools import partial
 from typing import Final
 
-from cloudless.changes import data, dependencies, owners, protection, reach, routes
+from cloudless.changes import data, dependencies, owners, protection, routes
 from cloudless.changes.change import Change, Intent, Resource, Stored
 from cloudless.changes.finding import Finding
 from cloudless.core.spec import Metadata, WorkloadSpec, all_containers
@@ -27,15 +27,26 @@ def merged(before: Stored, wanted: Resource, intent: Intent) -> Resource:
         wanted = wanted._replace(spec=data.with_location(stored.spec, wanted.spec, is_claim=is_claim))
     is_source = intent.app is not None or not (intent.is_edit or owners.has_app(before, wanted))
     if stored is not None:
-        return protection.merged(stored, wanted, intent, is_source=is_source)
-    new = routes.inheriting(before, wanted) if is_source and wanted.kind == "Ingress" else wanted
-    return protection.created(new, stated=wanted if is_source else None)
+        new = protection.merged(stored, wanted, intent, is_source=is_source)
+    else:
+        new = routes.inheriting(before, wanted) if is_source and wanted.kind == "Ingress" else wanted
+        new = protection.created(new, stated=wanted if is_source else None)
+    if new.kind not in ("Ingress", "Service", "Bucket"):
+        return new
+    from cloudless.changes import narrowing  # the CLI applies a lone workload without it
+
+    return narrowing.marked(before, stored, new, intent, is_source=is_source)
 
 
 def plan(change: Change) -> list[Finding]:
     """The findings on a change whose resources are `merged`. It must not be made if one of them is a refusal."""
     rules: list[Callable[[Change], Iterable[Finding]]]
-    rules = [owners.findings, data.findings, protection.findings, reach.findings, dependencies.findings]
+    rules = [owners.findings, data.findings, protection.findings]
+    if any(key[0] != "Workload" or (new and _uses_host_ports(new.spec)) for key, new in change.written.items()):
+        from cloudless.changes import reach
+
+        rules.append(reach.findings)
+    rules.append(dependencies.findings)
     if any(change.puts("Service", "Ingress")):
         from cloudless.changes import entrances  # the CLI applies a lone workload without it
 
@@ -57,7 +68,13 @@ def is_trivial(metadata: Metadata, spec: WorkloadSpec, new_metadata: Metadata, n
         and _has_images(new_spec)
         and spec.replica_annotations == new_spec.replica_annotations
         and not any(each.env_from or any(one.value_from for one in each.env) for each in all_containers(new_spec))
+        and not _uses_host_ports(new_spec)
     )
+
+
+def _uses_host_ports(spec: WorkloadSpec) -> bool:
+    is_on_host = spec.security_context is not None and spec.security_context.host_network
+    return bool(is_on_host) or any(port.host_port for each in all_containers(spec) for port in each.ports)
 
 
 def _has_images(spec: WorkloadSpec) -> bool:

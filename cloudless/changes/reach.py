@@ -1,123 +1,169 @@
-"""Finds the changes that let more clients reach a route, a port, a bucket or a secret."""
+"""Finds the changes that let more clients reach a route, a port, a bucket or a secret.
+
+What the user's own edit opens is stated. What opens as a side effect is refused without their consent.
+"""
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator
-from ipaddress import ip_network
-from typing import Any
+from collections.abc import Iterator, Sequence
+from typing import Final
 
+from cloudless.changes import narrowing
 from cloudless.changes.change import Change, Resource
-from cloudless.changes.finding import Finding, Reason
+from cloudless.changes.finding import Finding, Level, Reason
 from cloudless.changes.owners import has_app
-from cloudless.changes.protection import LOGINS, settings, undeclared
-from cloudless.changes.routes import Route, routes_of
+from cloudless.changes.protection import undeclared
 from cloudless.core.syntax.labels import DECLARED
+from cloudless.exposure import ways
+from cloudless.exposure.audience import ACCESS_KEY, NOBODY
+from cloudless.exposure.ways import Way, ways_of
 from cloudless.wording import listed
+
+CONSENT: Final = "--allow-wider"
+_ROLLBACK: Final = "the rollback"
 
 
 def findings(change: Change) -> Iterator[Finding]:
+    for namespace in sorted({key[1] for key in change.written if key[0] in ways.KINDS}):
+        yield from _Comparison(change, namespace).findings()
     for old, new in change.replaced("Ingress"):
-        yield from _opened(change, old, new)
+        is_forgotten = new is None and DECLARED in old.metadata.annotations and not has_app(change.before, old)
+        if is_forgotten and not any(change.puts("Ingress")) and (lost := undeclared(old)):
+            message = f"{old} is deleted with its {listed(lost)}, which its files do not set"
+            yield old.finding(Reason.PROTECTION_REDUCED, message, "add that to the files before you apply them again")
     for old, new in change.replaced("Secret"):
         if new is not None and old.spec and not new.spec and not change.intent.is_edit:
             message = f"{old} loses its audiences, so every workload of its namespace may read it"
-            yield old.finding(Reason.REACH_WIDENED, message, f"to restrict it again, set them: {listed(old.spec)}")
-    if change.intent.is_rollback:
-        yield from _published_again(change)
-        return
-    for old, new in change.replaced("Service"):
-        yield from _unbound(old, new) if new is not None else ()
+            if change.intent.is_rollback:
+                yield side_effect(change, old, message, _ROLLBACK)
+            else:
+                yield old.finding(Reason.REACH_WIDENED, message, f"to restrict it again, set them: {listed(old.spec)}")
+    yield from _inside_the_fabric(change) if change.intent.is_rollback else ()
 
 
-def _lifted(old: Resource, new: Resource) -> list[str]:
-    had, has = settings(old), settings(new)
-    has_login = any(name in has for name in LOGINS)
-    return [name for name in had if name not in has and not (name in LOGINS and has_login)]
+def side_effect(change: Change, resource: Resource, message: str, cause: str, remedy: str = "") -> Finding:
+    """A refusal, or with consent a warning."""
+    if cause == _ROLLBACK:
+        message = f"after the rollback, {message}"
+        remedy = "to roll back without that, add --keep-closed" if change.intent.app else ""
+    else:
+        message = f"{message}; {cause}"
+    if change.intent.accepts_reach:
+        return resource.finding(Reason.REACH_WIDENED, message)
+    remedy = "; ".join(filter(None, (remedy, f"if you want that, add {CONSENT}")))
+    return resource.finding(Reason.REACH_WIDENED, message, remedy, Level.REFUSAL)
 
 
-def _opened(change: Change, old: Resource, new: Resource | None) -> Iterator[Finding]:
-    if not settings(old):
-        return
-    if new is not None and (lifted := _lifted(old, new)):
-        message = f"{old} loses {listed(lifted)}, so more clients can reach it"
-        yield old.finding(Reason.REACH_WIDENED, message, "if you did not mean that, restore the setting")
-    staying = {each[:2] for each in routes_of(new.spec)} if new else set()
-    for route in (each for each in routes_of(old.spec) if each[:2] not in staying):
-        place = route.host + route.path
-        if (heir := _heir(change, old, route)) is not None:
-            if lifted := _lifted(old, heir):
-                message = f"{heir} gets the requests of {old} for {place}, and lacks its {listed(lifted)}"
-                yield old.finding(Reason.REACH_WIDENED, message, f"add that to {heir}, or restore the route")
-            continue
-        for other in (each for each in _successors(change, old, route) if _lifted(old, each)):
-            message = f"{other} takes the place of {old} for {place}, and lacks its {listed(_lifted(old, other))}"
-            yield old.finding(Reason.REACH_WIDENED, message, f"add that to {other}, or restore the route")
-    is_forgotten = new is None and DECLARED in old.metadata.annotations and not has_app(change.before, old)
-    if is_forgotten and not any(change.puts("Ingress")) and (lost := undeclared(old)):
-        message = f"{old} is deleted with its {listed(lost)}, which its files do not set"
-        yield old.finding(Reason.PROTECTION_REDUCED, message, "add that to the files before you apply them again")
+class _Comparison:
+    """Of the ways into one namespace."""
+
+    def __init__(self, change: Change, namespace: str) -> None:
+        self._change, self._namespace = change, namespace
+        keys = [key for key in change.written if key[0] in ways.KINDS and key[1] == namespace]
+        self._old = [way for key in keys for way in ways_of(change.before.get(key), change.before.get)]
+        self._new = [way for key in keys for way in ways_of(change.after(key), change.after)]
+        self._buckets = {f"bucket/{key[2]}" for key in keys if key[0] == "Bucket" and change.before.get(key)}
+
+    def findings(self) -> Iterator[Finding]:
+        had, has = ({(each.place, each.audience) for each in side} for side in (self._old, self._new))
+        if had == has and not self._buckets:
+            return
+        self._add_other_routes()
+        for way in self._new:
+            if (way.place, way.audience) not in had and way.audience.kind != NOBODY:
+                yield from self._of_opened(way)
+        staying = {each.place for each in self._new}
+        for way in (each for each in self._old if each.type == ways.ROUTE and each.place not in staying):
+            yield from self._of_ended(way)
+
+    def _add_other_routes(self) -> None:
+        """Those that share a host or a target with a written one. Thousands of others may be there."""
+        from cloudless.changes.routes import routes_of
+
+        change, routes = self._change, [each for each in (*self._old, *self._new) if each.type == ways.ROUTE]
+        hosts = {each.host for each in routes}
+        targets = {each.target.removeprefix("service/") for each in routes} | self._buckets
+        for other in change.before.all("Ingress", self._namespace) if routes or self._buckets else ():
+            if other.key not in change.written and any(
+                each.host in hosts or each.target in targets for each in routes_of(other.spec)
+            ):
+                self._old += ways_of(other, change.before.get)
+                self._new += ways_of(other, change.after)
+
+    def _of_opened(self, way: Way) -> Iterator[Finding]:
+        here = [each for each in self._old if each.place == way.place]
+        if any(way.audience.is_within(each.audience) for each in here):
+            return
+        if way.type == ways.BUCKET and way.audience.credential == ACCESS_KEY:
+            return
+        above = here or _nearest(way, self._old)
+        elsewhere = [each for each in self._old if each.target == way.target and way.path.startswith(each.path)]
+        narrower = [each for each in above if not way.audience.is_within(each.audience)]
+        is_wider = bool(narrower) or not any(way.audience.is_within(each.audience) for each in elsewhere)
+        earlier = next(iter(narrower or elsewhere), None) if is_wider else None
+        message = f"{way.resource} opens {way.address} to {way.audience}"
+        if earlier is not None and earlier.audience.kind != NOBODY:
+            is_moved = earlier.type == ways.ROUTE and earlier.address != way.address
+            message += (
+                f", while {earlier.address} admitted only {earlier.audience}"
+                if is_moved
+                else f", and not only to {earlier.audience}"
+            )
+        if is_wider and (finding := self._unasked(way, earlier, message)):
+            yield finding
+        elif earlier is not None and way.audience.drops_a_restriction(earlier.audience):
+            yield way.resource.finding(Reason.REACH_WIDENED, message, "if you did not mean that, restrict it again")
+        else:
+            yield way.resource.finding(Reason.REACH_OPENED, message, level=Level.NOTE)
+
+    def _of_ended(self, way: Way) -> Iterator[Finding]:
+        """Its requests go to the route with the next shorter path."""
+        for heir in _nearest(way, self._new):
+            if heir.target == way.target and not heir.audience.is_within(way.audience):
+                message = (
+                    f"{heir.resource} gets the requests of {way.resource} for {way.address}, and opens them to "
+                    f"{heir.audience}, and not only to {way.audience}"
+                )
+                remedy = f"restrict {heir.resource}, or restore the route"
+                yield self._unasked(way, way, message) or way.resource.finding(Reason.REACH_WIDENED, message, remedy)
+
+    def _unasked(self, way: Way, earlier: Way | None, message: str) -> Finding | None:
+        change = self._change
+        if change.intent.is_rollback:
+            return side_effect(change, way.resource, message, _ROLLBACK)
+        if undone := narrowing.undone(change, way, earlier):
+            return side_effect(change, way.resource, message, undone, "to keep it closed, change your files too")
+        if earlier is not None and (idle := _unselected(change, way)):
+            cause = f"you did not select {idle}"
+            return side_effect(change, way.resource, message, cause, "select all services")
+        return None
 
 
-def _heir(change: Change, old: Resource, route: Route) -> Resource | None:
-    """The ingress that gets the requests of a route that ends."""
-    heirs = (
-        (len(each.path), other)
-        for other in change.all_after("Ingress", old.metadata.namespace)
-        for each in routes_of(other.spec)
-        if each.host == route.host and each.covers(route)
-    )
-    return max(heirs, key=lambda each: each[0], default=(0, None))[1]
+def _nearest(way: Way, others: Sequence[Way]) -> list[Way]:
+    """The routes that would get its requests without it."""
+    if way.type != ways.ROUTE:
+        return []
+    above = [e for e in others if e.type == ways.ROUTE and e.host == way.host and way.path.startswith(e.path)]
+    longest = max((len(each.path) for each in above), default=0)
+    return [each for each in above if len(each.path) == longest]
 
 
-def _successors(change: Change, old: Resource, route: Route) -> Iterator[Resource]:
-    """The other ingresses that gain a route to the same target."""
-    for other in (each for each in change.puts("Ingress") if each.key[1] == old.key[1] and each.key != old.key):
-        had = routes_of(stored.spec) if (stored := change.before.get(other.key)) else []
-        if any(each.target == route.target and each not in had for each in routes_of(other.spec)):
-            yield other
+def _unselected(change: Change, way: Way) -> str:
+    """The workload behind a way, if a deployment of some services leaves it out."""
+    kind, _, name = way.target.partition(":")[0].partition("/")
+    namespace, unselected = way.resource.metadata.namespace, change.intent.unselected
+    service = change.after(("Service", namespace, name)) if kind == "service" and unselected else None
+    is_left_out = service is not None and ("Workload", namespace, service.spec.workload) in unselected
+    return f"workload/{service.spec.workload}" if service is not None and is_left_out else ""
 
 
-def _unbound(old: Resource, new: Resource) -> Iterator[Finding]:
-    """As when the variable in `${BIND}:80:80` is not set."""
-    from cloudless.core.service import WILDCARDS
-
-    everywhere = ("", *WILDCARDS)
-    for port in (each for each in new.spec.ports if each.is_published and each.node_address in everywhere):
-        same = (e for e in old.spec.ports if e.is_published and (e.port, e.protocol) == (port.port, port.protocol))
-        if (bound := {each.node_address for each in same}) and bound.isdisjoint(everywhere):
-            message = f"{old} opens port {port.node_port or port.port} on all addresses, and not only on {min(bound)}"
-            yield old.finding(Reason.REACH_WIDENED, message, "if you did not mean that, restore the address")
-
-
-def _exposure(resource: Resource | None) -> set[str]:
-    if resource is None:
-        return set()
-    spec = resource.spec
-    if resource.kind == "Ingress":
-        return {f"the route {rule.host}{rule.path}" for rule in spec.rules}
-    if resource.kind == "Bucket":
-        return {f"publicAccess {spec.public_access}"} if spec.public_access not in ("", "blocked") else set()
-    published = (each for each in spec.ports if each.is_published)
-    ports = {f"port {each.node_port or each.port} on {each.node_address or 'all addresses'}" for each in published}
-    return ports | {f"access from namespace {each}" for each in spec.allow_from}
-
-
-def _is_within(network: str, others: Collection[str]) -> bool:
-    inner: Any = ip_network(network, strict=False)
-    outer = (ip_network(each, strict=False) for each in others)
-    return any(each.version == inner.version and inner.subnet_of(each) for each in outer)
-
-
-def _published_again(change: Change) -> Iterator[Finding]:
-    """The user of a rollback has no file before them, so they are told what it opens."""
-    remedy = "if you closed it on purpose, deploy the current files with the earlier image instead"
-    for new in change.puts("Service", "Ingress", "Bucket"):
+def _inside_the_fabric(change: Change) -> Iterator[Finding]:
+    for new in change.puts("Service"):
         old = change.before.get(new.key)
-        opened = _exposure(new) - _exposure(old)
-        if allowed := settings(old).get("allowFrom"):
-            opened |= {f"access from {each}" for each in new.spec.allow_from if not _is_within(each, allowed)}
-        if opened:
-            yield new.finding(Reason.REACH_WIDENED, f"the rollback opens {listed(sorted(opened))} of {new}", remedy)
+        had = old.spec.allow_from if old else ()
+        if "*" not in had and (gained := [each for each in new.spec.allow_from if each not in had]):
+            yield side_effect(change, new, f"{new} admits namespace {listed(gained)}", _ROLLBACK)
     for old, successor in change.replaced("NetworkPolicy"):
-        if successor is None:
-            yield old.finding(Reason.REACH_WIDENED, f"the rollback deletes {old}, which restricts connections", remedy)
+        others = change.all_after("NetworkPolicy", old.metadata.namespace) if successor is None else ()
+        if successor is None and all(each.spec.selector != old.spec.selector for each in others):
+            yield side_effect(change, old, f"{old} no longer restricts connections", _ROLLBACK)

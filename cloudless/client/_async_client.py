@@ -64,6 +64,7 @@ class AsyncClient(Connection):
         namespace: str | None = None,
         dry_run: bool = False,
         erase_data: bool = False,
+        allow_wider: bool = False,
         take_over: bool = False,
         app: str = "",
         profiles: Sequence[str] = (),
@@ -76,6 +77,7 @@ class AsyncClient(Connection):
         If a manifest is invalid or the planner refuses it, nothing is applied. If a coordinator refuses one that is in
         no app, others may have been applied."""
         flags = {"dry_run": dry_run, "erase_data": erase_data, "take_over": take_over, "remove_orphans": remove_orphans}
+        flags["allow_wider"] = allow_wider
         space = namespace or self.namespace
         return await self._transport.run_blocking(
             lambda send: _writes.apply(send, manifests, space, app=app, profiles=profiles, **flags)

@@ -107,6 +107,7 @@ def _planned(fabric: Fabric, reading: Reading, pasted: Pasted, dry_run: bool) ->
         app=sequence.ManifestApp(pasted.name, manifests_source("console", reading.sources)) if is_app else None,
         dry_run=dry_run,
         erase_data=pasted.erase,
+        allow_wider=pasted.widen,
         remove_orphans=bool(pasted.revision),
         expected_number=pasted.revision,
     )

@@ -40,6 +40,7 @@ class Pasted(Form, frozen=True):
     name: Annotated[str, msgspec.Meta(max_length=253)] = ""  # of the app. Manifests without one become no app.
     revision: int = 0  # that is edited; 0: the app is new
     erase: bool = False  # protected data
+    widen: bool = False  # an audience, as a side effect
     # The released form of the request: one file, with its project's name and variables.
     text: str = ""
     project: str = ""

@@ -128,11 +128,14 @@ def refuse(before: Listed, findings: Iterable[Finding], documents: Sequence[Docu
         return
     first = refused[0]
     key = first.kind, first.namespace, first.name
-    document, stored = next(each for each in documents if key_of(each) == key), before.get(key)
-    refused[0] = replace(first, message=f"{document.file}:{document.line}: {first.message}")
+    document, stored = next((each for each in documents if key_of(each) == key), None), before.get(key)
+    if document is not None:  # the change may delete the resource
+        refused[0] = replace(first, message=f"{document.file}:{document.line}: {first.message}")
     error = refusal(refused, consequence)
     assert error is not None
-    is_of_project = COMPOSE_PROJECT in document.metadata.labels or (stored is not None and stored.project)
+    is_of_project = (document and COMPOSE_PROJECT in document.metadata.labels) or (
+        stored is not None and stored.project
+    )
     if first.reason == Reason.OWNED_BY_ANOTHER and is_of_project:
         error.reason = "OtherProject"  # as released
     raise error

@@ -14,7 +14,7 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 from cloudless.changes import planner
-from cloudless.changes.change import Intent
+from cloudless.changes.change import CONSOLE, Intent
 from cloudless.changes.finding import Finding, Level, Reason, other_warnings
 from cloudless.core.syntax.labels import COMPOSE_SERVICE
 from cloudless.core.translated.compose_settings import ComposeSettings
@@ -54,6 +54,7 @@ class Options:
     dry_run: bool = False
     take_over: bool = False
     erase_data: bool = False
+    allow_wider: bool = False
     remove_orphans: bool = False
     pull: str = ""
     start: Sequence[str] = ()
@@ -130,6 +131,8 @@ class Deployment:
             from_files=True,
             take_over=options.take_over,
             accepts_loss=options.erase_data,
+            accepts_reach=options.allow_wider,
+            from_console=options.cause == CONSOLE,
             left_behind=[("Workload", each.metadata.namespace, each.metadata.name) for each in orphans],
             uploaded={preview.key_of(each) for each in read.documents},
             are_two_directories=fabric.are_two_directories,
@@ -152,6 +155,7 @@ class Deployment:
             request.cause, request.pull, request.erase_data = options.cause, options.pull, options.erase_data
             request.keep_orphans &= not options.remove_orphans
             request.take_over |= options.take_over
+            request.allow_wider = options.allow_wider
             request.start.extend(options.start)
             if options.expected_number is not None:
                 request.expected_number = options.expected_number

@@ -26,6 +26,7 @@ def intent_of(request: object) -> Intent:
         is_edit=(getattr(request, "expected_revision", 0) or 0) > 0,
         take_over=getattr(request, "take_over", False),
         accepts_loss=getattr(request, "erase_data", False),
+        accepts_reach=getattr(request, "allow_wider", False),
     )
 
 

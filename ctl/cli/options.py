@@ -67,6 +67,9 @@ IgnoreNotFound = Annotated[bool, typer.Option("--ignore-not-found", help="Succee
 EraseData = Annotated[
     bool, typer.Option("--erase-data", help="Proceed even if this erases data outside persistent volumes.")
 ]
+AllowWider = Annotated[
+    bool, typer.Option("--allow-wider", help="Proceed even if a side effect lets more clients reach a route or port.")
+]
 ImportData = Annotated[
     bool | None,
     typer.Option(

@@ -94,6 +94,7 @@ def apply(
         ),
     ] = False,
     erase_data: options.EraseData = False,
+    allow_wider: options.AllowWider = False,
     registry_auth: options.RegistryAuth = None,
     import_data: options.ImportData = None,
     read_with: options.ReadWith = None,
@@ -136,7 +137,14 @@ def apply(
         _print_manifests(app, [each for each in read.documents if each.kind is not NAMESPACE], format, suffix)
         return 0
     server = dry_run == "server"
-    wanted = Options(settings=compose, cause="apply", dry_run=server, take_over=take_over, erase_data=erase_data)
+    wanted = Options(
+        settings=compose,
+        cause="apply",
+        dry_run=server,
+        take_over=take_over,
+        erase_data=erase_data,
+        allow_wider=allow_wider,
+    )
     front_end = _WithNodes(
         app,
         timeout_ms,

@@ -167,7 +167,13 @@ def _with_digest(container: Any, digests: Any) -> str:
 
 
 def _control(
-    app: App, names: tuple[str, ...], action: str, to_generation: int = 0, *, erase_data: bool = False
+    app: App,
+    names: tuple[str, ...],
+    action: str,
+    to_generation: int = 0,
+    *,
+    erase_data: bool = False,
+    allow_wider: bool = False,
 ) -> list[Any]:
     changed = []
     for namespace, name in _keys(app, names):
@@ -177,6 +183,7 @@ def _control(
             action=f"ROLLOUT_ACTION_{action.upper()}",
             to_generation=to_generation,
             erase_data=erase_data,
+            allow_wider=allow_wider,
         )
         workload = rpc.ControlRollout(app.client, request).workload
         how = f" as generation {workload.generation}" if action == "Undo" else ""
@@ -207,6 +214,7 @@ def undo(
     wait: Annotated[bool, typer.Option("--wait", help="Wait until every replica is ready.")] = False,
     timeout: options.Timeout = "5m",
     erase_data: options.EraseData = False,
+    allow_wider: options.AllowWider = False,
 ) -> None:
     """Roll back to an earlier generation, as a new rollout.
 
@@ -215,7 +223,7 @@ def undo(
     cloudlessctl rollout undo web --to-revision 3
     """
     timeout_ms = duration_ms(timeout, "--timeout")
-    changed = _control(app, names, "Undo", to_revision, erase_data=erase_data)
+    changed = _control(app, names, "Undo", to_revision, erase_data=erase_data, allow_wider=allow_wider)
     if wait:
         keys = [(workload.metadata.namespace, workload.metadata.name) for workload in changed]
         waiting.available(app, keys, timeout_ms=timeout_ms, done=lambda found: None)

@@ -16,6 +16,7 @@ import pytest
 from cloudless.changes.finding import NEEDS_APPROVAL
 from cloudless.client import AsyncClient, ChangeWarning, Client
 from cloudless.coordinator.core.commands import ReportNode
+from cloudless.coordinator.fsm.changes import StoredState
 from cloudless.core.model import NodeState, Role
 from cloudless.core.replacing import replace
 from cloudless.core.secret import SecretRecord
@@ -23,6 +24,7 @@ from cloudless.core.service import Service
 from cloudless.core.syntax.labels import APP, COMPOSE_PROJECT
 from cloudless.ctl.commands.compose.front_end import Terminal
 from cloudless.errors import CloudlessError, Conflict, FailedPrecondition
+from cloudless.exposure.ways import ways_of
 from cloudless.resources.app.model import App
 from cloudless.resources.ingress.model import Ingress
 from cloudless.resources.volume.model import PersistentVolume
@@ -192,7 +194,7 @@ RISKS = {
         edit(LOCAL_PORT, "127.0.0.1:", ""),
         None,
         "ReachWidened",
-        "service/shop-db opens port 5432 on all addresses, and not only on 127.0.0.1",
+        "service/shop-db opens port 5432 to anyone, and not only to its own node",
         first={"compose": LOCAL_PORT},
     ),
     "a port together with its password": Risk(
@@ -206,7 +208,7 @@ RISKS = {
         None,
         MANIFESTS + ROUTE % "",
         "ReachWidened",
-        "ingress/site loses allowFrom",
+        "ingress/site opens a.example to anyone, and not only to 10.0.0.0/8",
         first={"manifests": MANIFESTS + ROUTE % OFFICE},
     ),
 }
@@ -338,7 +340,7 @@ async def test_a_risky_change_has_the_same_findings_through_every_entry_point(us
     assert (user.stored() != before) == said.is_applied
     assert not risk.message or said.text.count(risk.message) == 1
     if said.reasons is not None:
-        assert said.reasons == {risk.reason.replace("OwnedByAnother", "OtherProject")} - {""}
+        assert said.reasons - {"ReachOpened"} == {risk.reason.replace("OwnedByAnother", "OtherProject")} - {""}
     if waits:
         assert user.fabric.app.git.phase == "Waiting"
     if risk.meanwhile is schedule_by_hand:
@@ -377,17 +379,19 @@ async def test_the_files_of_a_version_that_cannot_start_are_not_uploaded(user, m
     assert ((await user.compose_up(edit(BIND, "db:1", "db:2"))).is_applied, len(uploaded)) == (False, 1)
 
 
-async def test_a_rollback_keeps_protection_and_names_what_it_opens(user):
+async def test_a_rollback_keeps_protection_and_needs_consent_for_what_it_opens(user):
     admin = edit(ROUTE % "", "site", "admin", "a.example", "admin.example")
     await user.app_apply(edit(MANIFESTS, "standby: {}", "") + ROUTE % "" + admin)
     await user.app_apply(MANIFESTS + ROUTE % OFFICE)
     await schedule_by_hand(user)
-    said = await user.fabric.ctl("app", "rollback", "shop", "1", "--no-wait")
+    refused = await user.cli("app", "rollback", "shop", "1", "--no-wait")
+    assert (refused.is_applied, user.revision, "add --allow-wider" in refused.text) == (False, 2, True)
+    said = await user.fabric.ctl("app", "rollback", "shop", "1", "--no-wait", "--allow-wider")
     assert user.volume("shop-logs").standby is not None
     assert user.volume("shop-data").snapshots.schedule == "@daily"
     assert user.stored()[2]["site"].allow_from == ("10.0.0.0/8",)
     assert said.count("note: volume/shop-logs keeps standby") == said.count("keeps standby") == 1
-    assert "warning: the rollback opens the route admin.example" in said
+    assert "warning: after the rollback, ingress/admin opens admin.example to anyone" in said
 
 
 SITE = "name: shop\nservices: {web: {image: 'web:1', expose: [80], labels: {traefik.http.routers.a.rule: '%s'}}}"
@@ -412,7 +416,7 @@ async def test_a_restriction_that_was_set_by_hand_follows_its_route(user, entry,
     said = await getattr(user, entry)(SITE % rule)
     assert (said.is_applied, restrictions(user)) == (True, {("10.0.0.0/8",)})
     assert "gets allowFrom from an earlier route" in said.text
-    await user.fabric.ctl("app", "rollback", "shop", "--no-wait")
+    await user.fabric.ctl("app", "rollback", "shop", "--no-wait", "--allow-wider")
     assert restrictions(user) == {("10.0.0.0/8",)}
 
 
@@ -634,3 +638,104 @@ async def test_only_a_project_like_the_vanished_one_is_told_to_take_its_name(use
     await user.compose_up(text % "{image: 'wiki:1', volumes: ['data:/data']}")
     user.directory = Path(shutil.move(user.directory, user.directory.with_name("other")))
     assert ("add `name: shop`" in (await user.compose_up(text % service)).text) == is_told
+
+
+OPEN_PORT = edit(LOCAL_PORT, "127.0.0.1:", "")
+LOGIN_LABELS = "traefik.http.routers.a.middlewares: m, traefik.http.middlewares.m.ipallowlist.sourcerange: %s, traefik"
+
+
+def site(allowed=""):
+    return (SITE % HOST).replace("traefik", LOGIN_LABELS % allowed) if allowed else SITE % HOST
+
+
+def audiences(user):
+    stored = StoredState(user.c.state)
+    found = (
+        way for kind in ("Ingress", "Service") for e in stored.all(kind, "default") for way in ways_of(e, stored.get)
+    )
+    return sorted(str(each.audience) for each in found)
+
+
+async def by_edit(user, kind, old, new):
+    (name,) = user.stored()[2 if kind == "ingress" else 3]
+    done = await in_thread(user.c.admin_context, "edit", kind, name, variables={"EDITOR": f"sed -i s,{old},{new},"})
+    assert done.code == 0, done.err
+
+
+async def delete_route(user):
+    await user.fabric.ctl("delete", "ingress", *user.stored()[2])
+
+
+UNDONE = {
+    "a shorter allow list": (site("10.0.0.0/8"), lambda u: by_edit(u, "ingress", "10.0.0.0/8", "10.1.0.0/16")),
+    "a port of one address": (
+        edit(LOCAL_PORT, "127.0.0.1", "10.0.0.5"),
+        lambda user: by_edit(user, "service", "10.0.0.5", "127.0.0.1"),
+    ),
+    "a deleted route": (site(), delete_route),
+    "a restriction in the console's files": (site(), lambda user: user.console(site("10.0.0.0/8"))),
+    "a port that the console's files close": (OPEN_PORT, lambda user: user.console(COMPOSE)),
+    "a route that the console's files drop": (
+        site(),
+        lambda user: user.console(site().partition(", labels")[0] + "}}"),
+    ),
+}
+
+
+@pytest.mark.parametrize("entry", ["compose_up", "client", "git"])
+@pytest.mark.parametrize("name", UNDONE)
+async def test_unchanged_files_do_not_undo_a_restriction_without_consent(user, name, entry):
+    (text, narrow), deploy = UNDONE[name], getattr(user, entry)
+    assert (await deploy(text)).is_applied
+    opened = audiences(user)
+    await narrow(user)
+    narrowed, text = audiences(user), text.replace(":1", ":2", 1)
+    said = await deploy(text)
+    assert (said.is_applied, "that undoes" in said.text, audiences(user)) == (False, True, narrowed), said.text
+    if entry == "git":
+        await user.fabric.ctl("app", "approve", "shop", user.fabric.app.git.commit.id, "--no-wait")
+        await user.fabric.poll()
+    else:
+        await user.fabric.ctl("compose", "-f", user.write(text), "up", "-d", "--allow-wider")
+    assert audiences(user) == opened != narrowed
+    assert (await deploy(text.replace(":2", ":3", 1))).is_applied
+
+
+async def test_files_that_have_adopted_a_restriction_can_lift_it(user):
+    await user.compose_up(site())
+    await user.console(site("10.0.0.0/8"))
+    assert (await user.compose_up(site("10.0.0.0/8"))).is_applied
+    said = await user.compose_up(site())
+    assert (said.is_applied, "opens a.example to anyone, and not only to 10.0.0.0/8" in said.text) == (True, True)
+
+
+async def test_a_route_returns_after_compose_down_without_consent(user):
+    await user.compose_up(site())
+    await user.fabric.ctl("compose", "-f", str(user.file), "down")
+    assert ((await user.compose_up(site())).is_applied, audiences(user)) == (True, ["anyone"])
+
+
+@pytest.mark.parametrize(
+    ("earlier", "later"),
+    [
+        (OPEN_PORT, COMPOSE),
+        (OPEN_PORT, LOCAL_PORT),
+        (site("10.0.0.0/8"), site("10.1.0.0/16")),
+        (site(), site().partition(", labels")[0] + "}}"),
+    ],
+)
+async def test_a_rollback_can_keep_closed_what_it_would_open(user, earlier, later):
+    await user.compose_up(earlier)
+    await user.compose_up(later.replace(":1", ":2", 1))
+    closed = audiences(user)
+    assert not (await user.cli("app", "rollback", "shop", "--no-wait")).is_applied
+    said = await user.fabric.ctl("app", "rollback", "shop", "--no-wait", "--keep-closed")
+    (workload,) = user.stored()[0].values()
+    assert (workload.containers[0].image[-2:], audiences(user)) == (":1", closed)
+    assert "the rollback leaves the audience of" in said
+
+
+async def test_a_rollback_that_only_moves_a_port_needs_no_consent(user):
+    await user.compose_up(OPEN_PORT)
+    await user.compose_up(edit(OPEN_PORT, "5432:", "6432:"))
+    assert (await user.cli("app", "rollback", "shop", "--no-wait")).is_applied

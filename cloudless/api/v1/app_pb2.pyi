@@ -212,7 +212,7 @@ class AppContent(_message.Message):
     def __init__(self, source: _Optional[_Union[AppSource, _Mapping]] = ..., resources: _Optional[_Iterable[_Union[AppResource, _Mapping]]] = ..., updates: _Optional[_Union[_app_update_pb2.AppUpdatePolicy, _Mapping]] = ...) -> None: ...
 
 class ApplyAppRequest(_message.Message):
-    __slots__ = ("metadata", "content", "spec", "dry_run", "keep_orphans", "erase_data", "take_over", "pull", "cause", "commit", "expected_number", "check_start", "await_images", "uploaded_volumes", "start", "images", "merged")
+    __slots__ = ("metadata", "content", "spec", "dry_run", "keep_orphans", "erase_data", "take_over", "pull", "cause", "commit", "expected_number", "check_start", "await_images", "uploaded_volumes", "start", "images", "allow_wider", "merged")
     class ImagesEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -236,6 +236,7 @@ class ApplyAppRequest(_message.Message):
     UPLOADED_VOLUMES_FIELD_NUMBER: _ClassVar[int]
     START_FIELD_NUMBER: _ClassVar[int]
     IMAGES_FIELD_NUMBER: _ClassVar[int]
+    ALLOW_WIDER_FIELD_NUMBER: _ClassVar[int]
     MERGED_FIELD_NUMBER: _ClassVar[int]
     metadata: _spec_pb2.Metadata
     content: AppContent
@@ -253,8 +254,9 @@ class ApplyAppRequest(_message.Message):
     uploaded_volumes: _containers.RepeatedScalarFieldContainer[str]
     start: _containers.RepeatedScalarFieldContainer[str]
     images: _containers.ScalarMap[str, str]
+    allow_wider: bool
     merged: _containers.RepeatedScalarFieldContainer[str]
-    def __init__(self, metadata: _Optional[_Union[_spec_pb2.Metadata, _Mapping]] = ..., content: _Optional[_Union[AppContent, _Mapping]] = ..., spec: _Optional[_Union[AppSpec, _Mapping]] = ..., dry_run: bool = ..., keep_orphans: bool = ..., erase_data: bool = ..., take_over: bool = ..., pull: _Optional[str] = ..., cause: _Optional[str] = ..., commit: _Optional[_Union[_app_git_pb2.AppCommit, _Mapping]] = ..., expected_number: _Optional[int] = ..., check_start: bool = ..., await_images: bool = ..., uploaded_volumes: _Optional[_Iterable[str]] = ..., start: _Optional[_Iterable[str]] = ..., images: _Optional[_Mapping[str, str]] = ..., merged: _Optional[_Iterable[str]] = ...) -> None: ...
+    def __init__(self, metadata: _Optional[_Union[_spec_pb2.Metadata, _Mapping]] = ..., content: _Optional[_Union[AppContent, _Mapping]] = ..., spec: _Optional[_Union[AppSpec, _Mapping]] = ..., dry_run: bool = ..., keep_orphans: bool = ..., erase_data: bool = ..., take_over: bool = ..., pull: _Optional[str] = ..., cause: _Optional[str] = ..., commit: _Optional[_Union[_app_git_pb2.AppCommit, _Mapping]] = ..., expected_number: _Optional[int] = ..., check_start: bool = ..., await_images: bool = ..., uploaded_volumes: _Optional[_Iterable[str]] = ..., start: _Optional[_Iterable[str]] = ..., images: _Optional[_Mapping[str, str]] = ..., allow_wider: bool = ..., merged: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class AppChange(_message.Message):
     __slots__ = ("kind", "name", "changed")
@@ -281,20 +283,24 @@ class ApplyAppResponse(_message.Message):
     def __init__(self, app: _Optional[_Union[App, _Mapping]] = ..., changed: _Optional[str] = ..., changes: _Optional[_Iterable[_Union[AppChange, _Mapping]]] = ..., warnings: _Optional[_Iterable[str]] = ..., plan: _Optional[_Union[_change_pb2.ChangePlan, _Mapping]] = ...) -> None: ...
 
 class RollbackAppRequest(_message.Message):
-    __slots__ = ("namespace", "name", "number", "dry_run", "erase_data", "await_images")
+    __slots__ = ("namespace", "name", "number", "dry_run", "erase_data", "await_images", "allow_wider", "keep_closed")
     NAMESPACE_FIELD_NUMBER: _ClassVar[int]
     NAME_FIELD_NUMBER: _ClassVar[int]
     NUMBER_FIELD_NUMBER: _ClassVar[int]
     DRY_RUN_FIELD_NUMBER: _ClassVar[int]
     ERASE_DATA_FIELD_NUMBER: _ClassVar[int]
     AWAIT_IMAGES_FIELD_NUMBER: _ClassVar[int]
+    ALLOW_WIDER_FIELD_NUMBER: _ClassVar[int]
+    KEEP_CLOSED_FIELD_NUMBER: _ClassVar[int]
     namespace: str
     name: str
     number: int
     dry_run: bool
     erase_data: bool
     await_images: bool
-    def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ..., number: _Optional[int] = ..., dry_run: bool = ..., erase_data: bool = ..., await_images: bool = ...) -> None: ...
+    allow_wider: bool
+    keep_closed: bool
+    def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ..., number: _Optional[int] = ..., dry_run: bool = ..., erase_data: bool = ..., await_images: bool = ..., allow_wider: bool = ..., keep_closed: bool = ...) -> None: ...
 
 class RollbackAppResponse(_message.Message):
     __slots__ = ("app", "changed", "changes", "warnings", "plan")

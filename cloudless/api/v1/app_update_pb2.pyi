@@ -197,16 +197,20 @@ class UpdateAppResponse(_message.Message):
     def __init__(self, state: _Optional[_Union[AppUpdateState, _Mapping]] = ..., number: _Optional[int] = ..., unprotected: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class UndoAppUpdateRequest(_message.Message):
-    __slots__ = ("namespace", "name", "dry_run", "erase_data")
+    __slots__ = ("namespace", "name", "dry_run", "erase_data", "allow_wider", "keep_closed")
     NAMESPACE_FIELD_NUMBER: _ClassVar[int]
     NAME_FIELD_NUMBER: _ClassVar[int]
     DRY_RUN_FIELD_NUMBER: _ClassVar[int]
     ERASE_DATA_FIELD_NUMBER: _ClassVar[int]
+    ALLOW_WIDER_FIELD_NUMBER: _ClassVar[int]
+    KEEP_CLOSED_FIELD_NUMBER: _ClassVar[int]
     namespace: str
     name: str
     dry_run: bool
     erase_data: bool
-    def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ..., dry_run: bool = ..., erase_data: bool = ...) -> None: ...
+    allow_wider: bool
+    keep_closed: bool
+    def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ..., dry_run: bool = ..., erase_data: bool = ..., allow_wider: bool = ..., keep_closed: bool = ...) -> None: ...
 
 class UndoAppUpdateResponse(_message.Message):
     __slots__ = ("update", "unprotected")

@@ -1271,18 +1271,20 @@ class BackupResponse(_message.Message):
     def __init__(self, data: _Optional[bytes] = ..., total_bytes: _Optional[int] = ...) -> None: ...
 
 class ControlRolloutRequest(_message.Message):
-    __slots__ = ("namespace", "name", "action", "to_generation", "erase_data")
+    __slots__ = ("namespace", "name", "action", "to_generation", "erase_data", "allow_wider")
     NAMESPACE_FIELD_NUMBER: _ClassVar[int]
     NAME_FIELD_NUMBER: _ClassVar[int]
     ACTION_FIELD_NUMBER: _ClassVar[int]
     TO_GENERATION_FIELD_NUMBER: _ClassVar[int]
     ERASE_DATA_FIELD_NUMBER: _ClassVar[int]
+    ALLOW_WIDER_FIELD_NUMBER: _ClassVar[int]
     namespace: str
     name: str
     action: _types_pb2.RolloutAction
     to_generation: int
     erase_data: bool
-    def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ..., action: _Optional[_Union[_types_pb2.RolloutAction, str]] = ..., to_generation: _Optional[int] = ..., erase_data: bool = ...) -> None: ...
+    allow_wider: bool
+    def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ..., action: _Optional[_Union[_types_pb2.RolloutAction, str]] = ..., to_generation: _Optional[int] = ..., erase_data: bool = ..., allow_wider: bool = ...) -> None: ...
 
 class ControlRolloutResponse(_message.Message):
     __slots__ = ("workload",)

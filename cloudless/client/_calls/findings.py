@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import warnings
 
-from cloudless.changes.finding import Finding
+from cloudless.changes.finding import Finding, Reason
 
 
 class ChangeWarning(UserWarning):
@@ -16,5 +16,7 @@ class ChangeWarning(UserWarning):
 
 
 def warn_of(finding: Finding) -> None:
+    if finding.reason == Reason.REACH_OPENED:  # it is what the program asked for
+        return
     # Python would show a warning once for each place, but the same finding on a later write is news.
     warnings.warn_explicit(ChangeWarning(finding), ChangeWarning, finding.resource, 0, module="cloudless.client")

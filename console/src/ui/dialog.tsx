@@ -62,8 +62,8 @@ interface ConfirmProps extends Omit<DialogProps, "footer" | "onSubmit"> {
   done?: string;
   /** For a dialog whose caller replaces it with the result. */
   stayOpen?: boolean;
-  /** `eraseData` is true once the user has accepted the loss that the API named in a refusal. */
-  onConfirm(eraseData?: true): Promise<unknown>;
+  /** `eraseData` is true once the user has accepted the loss that the API named in a refusal, and `allowWider` the audience. */
+  onConfirm(eraseData?: true, allowWider?: true): Promise<unknown>;
 }
 
 /** A question or a form that ends in one write. It shows the write's error, and closes after a success. */
@@ -71,12 +71,14 @@ export function Confirm({ action, danger, disabled, done, stayOpen, onConfirm, c
   const [busy, setBusy] = useState(false);
   const [error, setError] = useState<unknown>();
   const [erase, setErase] = useState(false);
-  const atStake = error instanceof ApiError && error.reason === "DataAtStake";
+  const atStake = erase || (error instanceof ApiError && error.reason === "DataAtStake");
+  const [widen, setWiden] = useState(false);
+  const widens = widen || (error instanceof ApiError && error.reason === "ReachWidened");
   const submit = async () => {
     setBusy(true);
     setError(undefined);
     try {
-      await onConfirm((atStake && erase) || undefined);
+      await onConfirm(erase || undefined, widen || undefined);
       refresh();
       if (done) toast(done);
       if (!stayOpen) dialog.onClose();
@@ -98,6 +100,7 @@ export function Confirm({ action, danger, disabled, done, stayOpen, onConfirm, c
       {children}
       <ErrorNotice error={error} />
       {atStake && <Checkbox label="Erase this data" checked={erase} onChange={setErase} />}
+      {widens && <Checkbox label="Open it to these clients" checked={widen} onChange={setWiden} />}
     </Dialog>
   );
 }

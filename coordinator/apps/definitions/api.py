@@ -74,7 +74,12 @@ class Apps(KindHandlers[App, AppSpec]):
         def roll_back(stage: Stage) -> Awaitable[Outcome]:
             app = find_app(stage.state, *key)
             return rollback.roll_back(
-                stage, app, request.number, erase_data=request.erase_data, await_images=request.await_images
+                stage,
+                app,
+                request.number,
+                reach=rollback.Reach.of(request),
+                erase_data=request.erase_data,
+                await_images=request.await_images,
             )
 
         return pb.RollbackAppResponse(**await self._change(key, roll_back, dry_run=request.dry_run))

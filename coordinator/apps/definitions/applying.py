@@ -11,8 +11,8 @@ from typing import Any, Final
 from cloudless.api.v1 import app_pb2 as pb
 from cloudless.api.v1.convert import from_proto
 from cloudless.changes import owners
-from cloudless.changes.change import Change, Intent, Resource
-from cloudless.changes.finding import Finding
+from cloudless.changes.change import CONSOLE, Change, Intent, Resource
+from cloudless.changes.finding import Finding, Reason
 from cloudless.coordinator.access.secrets.encryption import Envelope
 from cloudless.coordinator.apps.core import leftovers, members
 from cloudless.coordinator.apps.core.history import find_app, require_no_update
@@ -84,6 +84,13 @@ class Applying:
             is_rollback=earlier is not None,
             take_over=request.take_over,
             accepts_loss=request.erase_data,
+            accepts_reach=request.allow_wider,
+            from_console=request.cause == CONSOLE,
+            unselected={
+                (kind, asked.namespace, name)
+                for (kind, name), each in self._wanted.items()
+                if kind == "Workload" and each.HasField("stored")
+            },
         )
 
     async def run(self) -> Outcome:
@@ -180,7 +187,8 @@ class Applying:
         uploaded = {(kind, namespace, name) for (kind, name), each in self._wanted.items() if each.HasField("stored")}
         stage.intent = dataclasses.replace(stage.intent, left_behind=left, shared=shared, uploaded=uploaded)
         outcome.findings = stage.plan()
-        outcome.warnings += map(str, outcome.findings)  # for a client that knows no findings
+        # For a client that knows no findings.
+        outcome.warnings += (str(each) for each in outcome.findings if each.reason != Reason.REACH_OPENED)
 
     async def _remove(self, left: Members, orphans: set[Name]) -> None:
         current = {(each.kind, each.name) for each in self._app.current.members}

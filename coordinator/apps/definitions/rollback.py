@@ -2,24 +2,44 @@
 
 from __future__ import annotations
 
+import dataclasses
+from enum import Enum, auto
+from typing import Any
+
 from cloudless.api.v1 import app_git_pb2
 from cloudless.api.v1 import app_pb2 as pb
 from cloudless.api.v1.convert import to_proto
+from cloudless.changes import planner
+from cloudless.changes.finding import Finding, Level, Reason
 from cloudless.coordinator.access.secrets.encryption import Envelope
 from cloudless.coordinator.apps.core import history
 from cloudless.coordinator.apps.definitions import contents, logins
 from cloudless.coordinator.apps.definitions.applying import Applying, Outcome
+from cloudless.coordinator.apps.definitions.keeping_closed import keep_closed
 from cloudless.coordinator.apps.updates import starting
 from cloudless.coordinator.apps.updates.draft import Draft
+from cloudless.coordinator.fsm.changes import StoredState
 from cloudless.coordinator.rpc.call import current
 from cloudless.coordinator.rpc.review import report
 from cloudless.coordinator.rpc.staging import Stage
 from cloudless.coordinator.workloads.core.reconcile.replica_groups import Deadlines
-from cloudless.resources.app.model import FAILED, App
+from cloudless.resources.app.model import FAILED, App, AppRevision
+
+
+class Reach(Enum):
+    """What a rollback does with a route, a port or a bucket that it would open."""
+
+    REFUSE = auto()
+    ALLOW_WIDER = auto()
+    KEEP_CLOSED = auto()
+
+    @classmethod
+    def of(cls, request: Any) -> Reach:
+        return cls.KEEP_CLOSED if request.keep_closed else cls.ALLOW_WIDER if request.allow_wider else cls.REFUSE
 
 
 async def roll_back(
-    stage: Stage, app: App, number: int = 0, *, erase_data: bool = False, await_images: bool = False
+    stage: Stage, app: App, number: int = 0, *, reach: Reach, erase_data: bool = False, await_images: bool = False
 ) -> Outcome:
     """Without a `number`, to the newest earlier revision that has not failed."""
     earlier = history.find_revision(app, number) if number else history.rollback_target(app)
@@ -31,11 +51,16 @@ async def roll_back(
         content=content,
         erase_data=erase_data,
         await_images=await_images,
+        allow_wider=reach is Reach.ALLOW_WIDER,
         cause=f"{history.ROLLBACK}{earlier.number}",
         commit=to_proto(earlier.commit, app_git_pb2.AppCommit) if earlier.commit else None,
     )
+    closed = await _refused_reach(stage, request, earlier) if reach is Reach.KEEP_CLOSED else []
+    keep_closed(StoredState(stage.state), app.metadata, request.content, closed)
     outcome = await Applying(stage, request, earlier=earlier).run()
-    outcome.warnings += of_logins
+    kept = [_kept_closed(each) for each in closed]
+    outcome.findings += kept
+    outcome.warnings += (*map(str, kept), *of_logins)
     for each in (each for each in history.judged_history(app)[:-1] if each.outcome == FAILED):
         if each.number == number:
             outcome.warnings.append(f"revision {number} has failed before: {each.failure}")
@@ -44,10 +69,30 @@ async def roll_back(
     return outcome
 
 
-async def undo_revision(stage: Stage, app: App, number: int, *, actor: str, cause: str, erase_data: bool) -> Outcome:
+async def _refused_reach(stage: Stage, request: pb.ApplyAppRequest, earlier: AppRevision) -> list[Finding]:
+    trial, tried = Stage(stage.backend, dry_run=True), pb.ApplyAppRequest(dry_run=True, allow_wider=True)
+    tried.MergeFrom(request)
+    await Applying(trial, tried, earlier=earlier).run()
+    trial.intent = dataclasses.replace(trial.intent, accepts_reach=False)
+    return [each for each in planner.plan(trial.change) if each.level == Level.REFUSAL]
+
+
+def _kept_closed(refused: Finding) -> Finding:
+    message = f"the rollback leaves the audience of {refused.resource} as it is"
+    remedy = "to open it as it was, deploy the earlier files"
+    return Finding(
+        Reason.PROTECTION_KEPT.value, Level.WARNING.value, *dataclasses.astuple(refused)[2:5], message, remedy
+    )
+
+
+async def undo_revision(
+    stage: Stage, app: App, number: int, *, actor: str, cause: str, erase_data: bool, reach: Reach
+) -> Outcome:
     """Returns to the resources and the snapshots from before this revision. The same entry stops the app, so the old
     images never meet the new data."""
-    outcome = await roll_back(stage, app, history.rollback_target(app, before=number).number, erase_data=erase_data)
+    outcome = await roll_back(
+        stage, app, history.rollback_target(app, before=number).number, erase_data=erase_data, reach=reach
+    )
     store, app = stage.backend.store, history.find_app(stage.state, app.metadata.namespace, app.metadata.name)
     draft = Draft(stage.state, app, index=store.snapshot.index, deadlines=Deadlines(store.now_ms()))
     starting.begin_revision_undo(draft, number, actor=actor, cause=cause)

@@ -9,7 +9,7 @@ from cloudless.api.v1 import app_update_pb2 as pb
 from cloudless.api.v1.convert import to_proto
 from cloudless.coordinator.apps.core.history import find_app, require_no_update
 from cloudless.coordinator.apps.definitions.applying import ALONE
-from cloudless.coordinator.apps.definitions.rollback import undo_revision
+from cloudless.coordinator.apps.definitions.rollback import Reach, undo_revision
 from cloudless.coordinator.apps.updates import advancing, starting, volumes
 from cloudless.coordinator.apps.updates.draft import Draft
 from cloudless.coordinator.apps.updates.images import NodeImages
@@ -78,7 +78,9 @@ class Updates(BaseHandlers):
             if not request.erase_data:
                 await NodeImages(self._backend).refuse_erasure(list(before.records.values()))
             app, cause = find_app(stage.state, *key), f"{actor} undid revision {number}"
-            await undo_revision(stage, app, number, actor=actor, cause=cause, erase_data=request.erase_data)
+            await undo_revision(
+                stage, app, number, actor=actor, cause=cause, erase_data=request.erase_data, reach=Reach.of(request)
+            )
 
         _, state = await transact(self._backend, write, dry_run=request.dry_run, alone=ALONE)
         return Draft(state, find_app(state, *key), index=before.index, deadlines=before.deadlines)

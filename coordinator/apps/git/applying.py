@@ -33,6 +33,7 @@ from cloudless.resources.configmap.model import ConfigMap
 
 MESSAGE_MAX: Final = 2000
 _IMAGES_MAX: Final = 100
+_APPROVABLE: Final = NEEDS_APPROVAL | {Reason.REACH_WIDENED}  # of refusals
 _TRANSIENT: Final = ("unavailable", "deadline_exceeded", "disk_full")
 # Reasons that are not the commit's fault, and end without a new one.
 _PASSING: Final = (
@@ -83,7 +84,7 @@ class CommitApplying:
                 await self._show(error.message if error.reason == IMAGES_PENDING else "")
             if error.code in _TRANSIENT or error.reason in _PASSING:
                 raise
-            outcome = WAITING if error.reason in NEEDS_APPROVAL else FAILED, str(error)
+            outcome = WAITING if error.reason in _APPROVABLE else FAILED, str(error)
         if outcome is not None:
             await self._backend.write_prepared(lambda state: self._settled(state, *outcome))
 
@@ -107,7 +108,7 @@ class CommitApplying:
             return None
         has_returned = last.outcome == model.FAILED and last.number != app.current.number
         if unrelated.may_bring_images(state, app, last, has_returned=has_returned):
-            outcome, after = await self._plan(erase_data=True)
+            outcome, after = await self._plan(approved=True)
             is_new = find_app(after, *self._key).current.images != last.images
             if is_new and (has_returned or unrelated.changes_only_images(state, after, self._key[0], outcome)):
                 return None
@@ -119,12 +120,12 @@ class CommitApplying:
         """Returns the phase and the message if nothing was applied."""
         lost = []
         try:
-            outcome, after = await self._plan(erase_data=self._approved)
+            outcome, after = await self._plan(approved=self._approved)
         except CloudlessError as error:
-            if error.reason not in NEEDS_APPROVAL:
+            if error.reason not in _APPROVABLE:
                 raise
-            lost += [error.message] if error.reason == Reason.DATA_AT_STAKE else []  # the others recur as warnings
-            outcome, after = await self._plan(erase_data=True)  # an approval covers everything, so list everything
+            lost += [error.message] if error.reason != Reason.DATA_DETACHED else []  # that recurs as a warning
+            outcome, after = await self._plan(approved=True)  # an approval covers everything, so list everything
         lost += (each.message for each in outcome.findings if each.reason in NEEDS_APPROVAL)
         lost += self._lost_with_variables(outcome, after)
         if lost and not self._approved:
@@ -158,7 +159,7 @@ class CommitApplying:
     def _repeats_unapplied(self, git: AppGitState) -> bool:
         return git.pushed and git.unapplied_files == unrelated.files_digest(self._given.content)
 
-    def _request(self, *, erase_data: bool, dry_run: bool = False) -> app_pb2.ApplyAppRequest:
+    def _request(self, *, approved: bool, dry_run: bool = False) -> app_pb2.ApplyAppRequest:
         """A repository cannot change what the app follows, or take what belongs to others."""
         return app_pb2.ApplyAppRequest(
             metadata={"namespace": self._key[0], "name": self._key[1]},
@@ -166,14 +167,15 @@ class CommitApplying:
             cause=f"commit {self._commit.id[:12]}",
             commit={"id": self._commit.id, "subject": self._commit.subject, "author": self._commit.author},
             expected_number=self._app.current.number,
-            erase_data=erase_data,
+            erase_data=approved,
+            allow_wider=approved,
             dry_run=dry_run,
             await_images=self._given.await_images,
         )
 
-    async def _plan(self, *, erase_data: bool) -> tuple[Outcome, State]:
+    async def _plan(self, *, approved: bool) -> tuple[Outcome, State]:
         stage = Stage(self._backend, dry_run=True)
-        return await Applying(stage, self._request(dry_run=True, erase_data=erase_data)).run(), stage.state
+        return await Applying(stage, self._request(dry_run=True, approved=approved)).run(), stage.state
 
     async def _upload(self) -> None:
         """Each is named after its content, so it changes nothing that runs."""
@@ -188,7 +190,7 @@ class CommitApplying:
                     await self._backend.write(command, suffix=f"/upload/{number}")
 
     async def _apply(self, stage: Stage) -> None:
-        outcome = await Applying(stage, self._request(erase_data=self._approved), unattended=True).run()
+        outcome = await Applying(stage, self._request(approved=self._approved), unattended=True).run()
         await stage.backend.write(
             self._settled(stage.state, APPLIED, "\n".join([*self._given.warnings, *outcome.warnings]))
         )

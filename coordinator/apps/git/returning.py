@@ -8,7 +8,7 @@ from contextlib import suppress
 from cloudless.coordinator.apps.core.history import find_app, rollback_target
 from cloudless.coordinator.apps.core.members import workloads_of
 from cloudless.coordinator.apps.definitions.applying import ALONE
-from cloudless.coordinator.apps.definitions.rollback import roll_back, undo_revision
+from cloudless.coordinator.apps.definitions.rollback import Reach, roll_back, undo_revision
 from cloudless.coordinator.apps.git import rights
 from cloudless.coordinator.apps.git.applying import outdated, printable
 from cloudless.coordinator.apps.git.state import RecordAppGit, followed
@@ -62,10 +62,12 @@ async def _stage(stage: Stage, verdict: JudgeAppRevision, *, with_data: bool) ->
     git, cause = followed(app)[1], f"revision {verdict.number} failed ({verdict.failure})"
     message = f"{cause}, so the app returned to revision {rollback_target(app).number}"
     if with_data:
-        outcome = await undo_revision(stage, app, verdict.number, actor=git.owner, cause=cause, erase_data=False)
+        outcome = await undo_revision(
+            stage, app, verdict.number, actor=git.owner, cause=cause, erase_data=False, reach=Reach.KEEP_CLOSED
+        )
         message += ", and its volumes return to their data from before the commit; later writes stay in snapshots"
     else:
-        has_run, outcome = not _was_held(stage.state, app), await roll_back(stage, app)
+        has_run, outcome = not _was_held(stage.state, app), await roll_back(stage, app, reach=Reach.KEEP_CLOSED)
         message += ", on the data that the commit left" if has_run and volumes.unprotected(stage.state, app, ()) else ""
     message = "\n".join((message, *map(str, outcome.findings)))
     if git.phase == APPLIED:  # otherwise a newer commit is on its way

@@ -48,6 +48,7 @@ def apply(
         bool, typer.Option("--take-over", help="Adopt resources of the same name, such as those of `apply -f`.")
     ] = False,
     erase_data: options.EraseData = False,
+    allow_wider: options.AllowWider = False,
     format: options.DataOutput = "table",
 ) -> None:
     """Create or update an app from manifests or a Helm chart.
@@ -87,6 +88,7 @@ def apply(
         dry_run=dry_run,
         take_over=take_over,
         erase_data=erase_data,
+        allow_wider=allow_wider,
     )
     front_end = Terminal(app, timeout_ms)
     (answer,) = front_end.deployment(front_end.prepare(read, wanted), wanted).run().checked().apps

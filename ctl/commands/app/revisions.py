@@ -9,7 +9,7 @@ from typing import Annotated, Any
 import typer
 
 from cloudless.api import rpc
-from cloudless.api.v1 import app_pb2
+from cloudless.api.v1 import app_pb2, app_update_pb2
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import duration_ms, usage
 from cloudless.ctl.cli import options
@@ -104,6 +104,10 @@ def rollback(
     wait: Annotated[bool, typer.Option("--wait/--no-wait", help="Wait until the workloads are available.")] = True,
     timeout: options.Timeout = "5m",
     erase_data: options.EraseData = False,
+    allow_wider: options.AllowWider = False,
+    keep_closed: Annotated[
+        bool, typer.Option("--keep-closed", help="Leave closed the routes and ports that the revision would open.")
+    ] = False,
     format: options.DataOutput = "table",
 ) -> None:
     """Return to the resources and images of an earlier revision.
@@ -111,6 +115,8 @@ def rollback(
     The rollback is a new revision. Volumes keep their present data, which an older version may not be able to read.
     With --restore-data they return to their snapshots from before the latest change of images, and their present data
     is kept as snapshots. Host paths, buckets and excluded volumes are never restored.
+
+    If the revision would let more clients in than now, choose --keep-closed or --allow-wider.
 
     \b
     cloudlessctl app rollback shop
@@ -120,13 +126,15 @@ def rollback(
     timeout_ms = duration_ms(timeout, "--timeout")
     if restore_data and revision:
         raise usage("--restore-data undoes the latest update, and takes no revision")
+    if allow_wider and keep_closed:
+        raise usage("--allow-wider and --keep-closed are mutually exclusive")
+    fields: dict[str, Any] = {"namespace": app.namespace, "name": name, "dry_run": dry_run, "erase_data": erase_data}
+    fields |= {"allow_wider": allow_wider, "keep_closed": keep_closed}
     if restore_data:
         waits_ms = timeout_ms if wait else 0
-        undo(app, name, yes=yes, dry_run=dry_run, erase_data=erase_data, timeout_ms=waits_ms, format=format)
+        undo(app, app_update_pb2.UndoAppUpdateRequest(**fields), yes=yes, timeout_ms=waits_ms, format=format)
         return
-    request = app_pb2.RollbackAppRequest(
-        namespace=app.namespace, name=name, number=revision, dry_run=dry_run, erase_data=erase_data, await_images=True
-    )
+    request = app_pb2.RollbackAppRequest(**fields, number=revision, await_images=True)
     answer = pull_wait.awaiting(app, lambda: rpc.RollbackApp(app.client, request), limit_ms=timeout_ms)
     changes.report(app, answer, format, dry_run=dry_run)
     if wait and not dry_run:

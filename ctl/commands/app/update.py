@@ -98,10 +98,11 @@ def _report_check(app: App, name: str, state: Any, format: str) -> None:
         raise FailedPrecondition(f"cannot check {what}", reason="ImageNotResolved", remedy="try again later")
 
 
-def undo(app: App, name: str, *, yes: bool, dry_run: bool, erase_data: bool, timeout_ms: int, format: str) -> None:
+def undo(app: App, request: pb.UndoAppUpdateRequest, *, yes: bool, timeout_ms: int, format: str) -> None:
     """Returns to the images and data from before the latest update. `timeout_ms` 0: does not wait."""
+    name, dry_run = request.name, request.dry_run
     confirmed = yes and not dry_run
-    request = pb.UndoAppUpdateRequest(namespace=app.namespace, name=name, dry_run=not confirmed, erase_data=erase_data)
+    request.dry_run = not confirmed
     answer = rpc.UndoAppUpdate(app.client, request, timeout_ms=_CHECK_MS)
     begun = answer.update
     if confirmed:

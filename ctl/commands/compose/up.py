@@ -71,6 +71,7 @@ def up(
         bool, _flag("--take-over", help="Replace resources of the same name that belong to another project or none.")
     ] = False,
     erase_data: options.EraseData = False,
+    allow_wider: options.AllowWider = False,
     registry_auth: options.RegistryAuth = None,
     import_data: options.ImportData = None,
     read_with: options.ReadWith = None,
@@ -124,6 +125,7 @@ def up(
         dry_run=dry_run,
         take_over=take_over,
         erase_data=erase_data,
+        allow_wider=allow_wider,
         start=() if force_recreate else sorted(chosen),
         remove_orphans=remove_orphans or _is_set(app, "COMPOSE_REMOVE_ORPHANS"),
         pull="always" if pull == "always" else "",

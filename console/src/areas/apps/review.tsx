@@ -2,7 +2,7 @@
 import { useMutation } from "@tanstack/react-query";
 import { ClipboardList } from "lucide-react";
 import { type ComponentProps, type FormEvent, type ReactNode, useRef, useState } from "react";
-import { refresh, request } from "@/api";
+import { ApiError, refresh, request } from "@/api";
 import { Button, Card, Checkbox, Empty, ErrorNotice, Loading, Notice } from "@/ui";
 import { Applied, isRefused, type Outcome, Plan, type Problem, Problems } from "./deploy-outcome";
 import { ProjectEditor, type ProjectHandle } from "./project-editor";
@@ -34,10 +34,11 @@ export function Review({ change, editor, known = [], ready, fields, onDiscard, o
   const results = useRef<HTMLDivElement>(null);
   const [erases, setErases] = useState<Change>();
   const [pulling, setPulling] = useState<string>();
-  const erase = erases === change;
+  const [widens, setWidens] = useState<Change>();
+  const [erase, widen] = [erases === change, widens === change];
   const step = useMutation({
-    async mutationFn(asked: { verb: "plan" | "apply"; change: Change; erase: boolean }) {
-      const body = { ...asked.change, ...encoded(asked.change), erase: asked.erase };
+    async mutationFn(asked: { verb: "plan" | "apply"; change: Change; erase: boolean; widen: boolean }) {
+      const body = { ...asked.change, ...encoded(asked.change), erase: asked.erase, widen: asked.widen };
       const end = Date.now() + PULL_MINUTES * 60_000;
       for (;;) {
         // The coordinator waits for some seconds before it answers that a pull continues.
@@ -57,19 +58,23 @@ export function Review({ change, editor, known = [], ready, fields, onDiscard, o
   });
   const submit = (event: FormEvent) => {
     event.preventDefault();
-    step.mutate({ verb: "plan", change, erase });
+    step.mutate({ verb: "plan", change, erase, widen });
   };
   const { verb } = step.variables ?? {};
   const isAnswer = step.variables?.change === change || (verb === "apply" && !onDiscard);
   const isNew = ({ message }: Problem) => !known.some((each) => each.message === message);
   const outcome = isAnswer && step.data ? { ...step.data, warnings: step.data.warnings.filter(isNew) } : undefined;
   const applicable = outcome && verb === "plan" && !isRefused(outcome);
+  const errors = [
+    isAnswer && step.error instanceof ApiError ? step.error : undefined,
+    ...(outcome?.resources.map(({ error }) => error) ?? []),
+  ];
   const marks = [
     ...(outcome?.warnings ?? []).map((each) => ({ ...each, tone: "warn" as const })),
     ...(outcome?.problems ?? []).map((each) => ({ ...each, tone: "danger" as const })),
   ];
   const apply = applicable && (
-    <Button variant="primary" onClick={() => step.mutate({ verb: "apply", change, erase })}>
+    <Button variant="primary" onClick={() => step.mutate({ verb: "apply", change, erase, widen })}>
       Apply
     </Button>
   );
@@ -115,7 +120,17 @@ export function Review({ change, editor, known = [], ready, fields, onDiscard, o
             checked={erase}
             onChange={(on) => {
               setErases(on ? change : undefined);
-              step.mutate({ verb: "plan", change, erase: on });
+              step.mutate({ verb: "plan", change, erase: on, widen });
+            }}
+          />
+        )}
+        {(widen || errors.some((error) => error?.reason === "ReachWidened")) && (
+          <Checkbox
+            label="Open it to these clients"
+            checked={widen}
+            onChange={(on) => {
+              setWidens(on ? change : undefined);
+              step.mutate({ verb: "plan", change, erase, widen: on });
             }}
           />
         )}

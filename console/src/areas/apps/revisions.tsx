@@ -3,7 +3,7 @@ import { useQuery } from "@tanstack/react-query";
 import { Undo2 } from "lucide-react";
 import { useState } from "react";
 import { call, request, type Schema, useCan } from "@/api";
-import { Async, Button, Card, Confirm, Empty, Notice, Tag, Time, useParam } from "@/ui";
+import { Async, Button, Card, Checkbox, Confirm, Empty, Notice, Tag, Time, useParam } from "@/ui";
 import { nameOf } from "@/ui/resource";
 import type { App } from "../home/app-facts";
 import { type Difference, Diffs } from "./diff";
@@ -32,7 +32,8 @@ function Changes({ app, from, to }: { app: App; from: Revision; to: Revision }) 
 function RollbackDialog({ app, to, onClose }: { app: App; to: Revision; onClose(): void }) {
   const target = nameOf(app);
   const current = app.history.at(-1) ?? to;
-  const trial = { ...target, number: to.number, dryRun: true, eraseData: true };
+  const trial = { ...target, number: to.number, dryRun: true, eraseData: true, allowWider: true };
+  const [allowWider, setAllowWider] = useState(false);
   const planned = useQuery({
     queryKey: ["session", "rollback plan", trial, current.number],
     queryFn: ({ signal }) => call("RollbackApp", trial, signal),
@@ -47,12 +48,21 @@ function RollbackDialog({ app, to, onClose }: { app: App; to: Revision; onClose(
       disabled={useDifferences(app, current, to).isPending || planned.isPending}
       done={`Rolling ${target.name} back`}
       onClose={onClose}
-      onConfirm={(eraseData) => call("RollbackApp", { ...target, number: to.number, eraseData })}
+      onConfirm={(eraseData) =>
+        call("RollbackApp", { ...target, number: to.number, eraseData, allowWider, keepClosed: !allowWider })
+      }
     >
       {to.failure && <Notice>This revision has failed: {to.failure}</Notice>}
       {planned.data?.plan?.findings.map(({ message, remedy }) => (
         <Notice key={message}>{remedy ? `${message}; ${remedy}` : message}</Notice>
       ))}
+      {planned.data?.plan?.findings.some(({ reason }) => reason === "ReachWidened") && (
+        <Checkbox
+          label="Open this again; otherwise it stays as closed as it is now"
+          checked={allowWider}
+          onChange={setAllowWider}
+        />
+      )}
       <Changes app={app} from={current} to={to} />
       <p className="muted">Volumes keep their present data, which an older version may not be able to read.</p>
       {app.spec?.git?.url && <Notice>The next commit that changes this app replaces this revision.</Notice>}

@@ -72,8 +72,14 @@ export function UndoDialog({ workload, to, onClose }: { workload: Workload; to?:
       action="Undo"
       done={`Rolling back ${target.name}`}
       onClose={onClose}
-      onConfirm={(eraseData) =>
-        call("ControlRollout", { ...target, action: "ROLLOUT_ACTION_UNDO", toGeneration: to?.generation, eraseData })
+      onConfirm={(eraseData, allowWider) =>
+        call("ControlRollout", {
+          ...target,
+          action: "ROLLOUT_ACTION_UNDO",
+          toGeneration: to?.generation,
+          eraseData,
+          allowWider,
+        })
       }
     >
       <p>

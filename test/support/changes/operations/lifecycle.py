@@ -44,9 +44,12 @@ def roll_back_after_failure(project: Project) -> None:
 @operation(is_app, weight=2)
 def roll_back(project: Project) -> None:
     project.has_failed = False
-    result = project.ctl("app", "rollback", APP, project.timeout)
-    if any(line.startswith("warning") and str(project.stage.port) in line for line in result.said.splitlines()):
-        project.reach = Reach.EVERYBODY
+    if "--allow-wider" not in project.ctl(*(words := ("app", "rollback", APP, project.timeout))).said:
+        return
+    flag = project.chance.choice(("--keep-closed", "--allow-wider"))
+    project.counts[f"rollback {flag}"] += 1
+    project.reach = Reach.EVERYBODY if flag == "--allow-wider" else project.reach
+    project.ctl(*words, flag)
 
 
 @operation(works)

@@ -1,0 +1,82 @@
+"""Remembers that a way in was closed or restricted beside the user's files, so that those files do not undo it.
+
+An annotation says where it was done. The next deployment of the files removes it: by then they agree, or the user has
+consented.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from cloudless.changes import protection
+from cloudless.changes.change import CONSOLE, Change, Intent, Resource, Stored
+from cloudless.core.replacing import replace
+from cloudless.core.syntax.labels import RESTRICTED_BY
+from cloudless.exposure.audience import ANYONE
+from cloudless.exposure.ways import Way, ways_of
+
+EDIT: Final = "edit"
+_UNDONE: Final = {EDIT: "that undoes an edit", CONSOLE: "that undoes a change that was made in the console"}
+
+
+def marked(before: Stored, stored: Resource | None, new: Resource, intent: Intent, *, is_source: bool) -> Resource:
+    mark = stored.metadata.annotations.get(RESTRICTED_BY, "") if stored else ""
+    if intent.from_console:
+        mark = CONSOLE if mark or _narrows(before, stored, new) else ""
+    elif not is_source:
+        mark = EDIT if stored and not _only_adds(stored, new) and _narrows(before, stored, new) else mark
+    elif not intent.is_rollback:
+        mark = ""
+    if mark == new.metadata.annotations.get(RESTRICTED_BY, ""):
+        return new
+    others = {key: value for key, value in new.metadata.annotations.items() if key != RESTRICTED_BY}
+    return new._replace(metadata=replace(new.metadata, annotations=others | ({RESTRICTED_BY: mark} if mark else {})))
+
+
+def _narrows(before: Stored, stored: Resource | None, new: Resource) -> bool:
+    has = ways_of(new, before.get)
+    if stored is None:
+        return new.kind == "Ingress" and any(each.audience.kind != ANYONE for each in has)
+    return not all(
+        any(each.place == old.place and old.audience.is_within(each.audience) for each in has)
+        for old in ways_of(stored, before.get)
+    )
+
+
+def _only_adds(stored: Resource, new: Resource) -> bool:
+    """Such a setting survives a deployment anyway."""
+    had, has = protection.settings(stored), protection.settings(new)
+    return new.kind == "Ingress" and had.items() <= has.items() and protection.lasts(stored, new)
+
+
+def undone(change: Change, way: Way, earlier: Way | None) -> str:
+    """How a deployment that widens this way undoes what somebody did elsewhere; empty if it does not."""
+    intent = change.intent
+    if intent.is_edit or not (intent.app is not None or intent.from_files):
+        return ""
+    stored = change.before.get(way.resource.key)
+    marks = [each.metadata.annotations.get(RESTRICTED_BY) for each in (stored, earlier and earlier.resource) if each]
+    marks += [_deleted_by(change, way)] if stored is None else []
+    return next((_UNDONE[each] for each in _UNDONE if each in marks and (each == EDIT or not intent.from_console)), "")
+
+
+def _deleted_by(change: Change, way: Way) -> str:
+    """What `compose down` or `rm` deleted went together with its workload, and is meant to return."""
+    namespace, member = way.resource.metadata.namespace, (way.resource.kind, way.resource.metadata.name)
+    app = change.before.get(("App", namespace, way.resource.app)) if way.resource.app else None
+    kind, _, name = way.target.partition(":")[0].partition("/")
+    service = change.after(("Service", namespace, name)) if app is not None and kind == "service" else None
+    if app is None or service is None or not _has_workload(change, service):
+        return ""
+    for age, revision in enumerate(reversed(app.spec.history)):
+        if any((each.kind, each.name) == member for each in revision.members):
+            return CONSOLE if age else EDIT
+        if revision.cause != CONSOLE:
+            break
+    return ""
+
+
+def _has_workload(change: Change, service: Resource) -> bool:
+    from cloudless.changes.entrances import behind
+
+    return any(change.before.get(key) is not None for key in behind(change, service))

@@ -1,0 +1,99 @@
+"""The ways into the fabric that a resource opens, each with its audience."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Hashable, Iterator
+from typing import TYPE_CHECKING, Any, Final, NamedTuple, TypeAlias
+
+from cloudless.core.replacing import replace
+from cloudless.core.spec import all_containers
+from cloudless.exposure.audience import ACCESS_KEY, CLOSED, Audience, of_bucket, of_ingress, of_port
+
+if TYPE_CHECKING:
+    from cloudless.changes.change import Key, Resource
+
+Find: TypeAlias = "Callable[[Key], Resource | None]"
+
+KINDS: Final = ("Ingress", "Service", "Workload", "Bucket")
+ROUTE: Final = "route"
+PORT: Final = "port"
+BUCKET: Final = "bucket"
+
+
+class Way(NamedTuple):
+    type: str
+    resource: Resource
+    address: str  # for people, as in "photos.example.org/api" or "port 8080"
+    target: str  # what answers there: a service, with its port unless this is a route
+    audience: Audience
+    place: Hashable = ()  # two ways with the same place get the same clients
+    host: str = ""
+    path: str = ""
+
+
+def ways_of(resource: Resource | None, find: Find) -> list[Way]:
+    """`find` gives the other resources that an audience depends on."""
+    if resource is None:
+        return []
+    match resource.kind:
+        case "Ingress":
+            return list(_routes(resource, find))
+        case "Service":
+            return list(_node_ports(resource))
+        case "Workload":
+            return list(_host_ports(resource))
+        case "Bucket":
+            return list(_bucket(resource))
+    return []
+
+
+def _routes(ingress: Resource, find: Find) -> Iterator[Way]:
+    from cloudless.resources.ingress.matching import routes_of
+
+    for route in routes_of(ingress.spec):
+        audience, target = of_ingress(ingress.spec, route.when), route.service and f"service/{route.service}"
+        if route.bucket is not None:
+            target = f"bucket/{route.bucket.name}"
+            bucket = find(("Bucket", ingress.metadata.namespace, route.bucket.name))
+            audience = _through_route(audience, bucket, is_site=route.bucket.mode == "site")
+        address = (route.host or "any host") + ("" if route.path == "/" else route.path)
+        target = target or ("the console" if ingress.spec.console else "")
+        yield Way(ROUTE, ingress, address, target, audience, route.key, route.host, route.path)
+
+
+def _through_route(audience: Audience, bucket: Resource | None, *, is_site: bool) -> Audience:
+    """Each public bucket behind a route for all buckets has a way of its own."""
+    access = bucket.spec.public_access if bucket else ""
+    if of_bucket(access) == Audience() or (is_site and access == "site"):
+        return audience
+    return CLOSED if is_site else replace(audience, credential=ACCESS_KEY)
+
+
+def _port(resource: Resource, number: int, protocol: Any, node_address: str, target: str) -> Way:
+    suffix = "/udp" if str(protocol).upper().endswith("UDP") else ""
+    bound = f" of {node_address}" if node_address not in ("", "0.0.0.0", "::") else ""  # noqa: S104 - only compared
+    address = f"port {number}{suffix}{bound}" if number else f"a port that the fabric chooses{bound}"
+    place = (number or target, suffix)
+    return Way(PORT, resource, address, target + suffix, of_port(node_address), place)
+
+
+def _node_ports(service: Resource) -> Iterator[Way]:
+    for port in (each for each in service.spec.ports if each.is_published):
+        target = f"{service}:{port.target_port or port.port}"
+        yield _port(service, port.node_port, port.protocol, port.node_address, target)
+
+
+def _host_ports(workload: Resource) -> Iterator[Way]:
+    if (context := workload.spec.security_context) is not None and context.host_network:
+        yield Way(PORT, workload, "each port that it listens on", str(workload), Audience(), str(workload))
+        return
+    for port in (port for each in all_containers(workload.spec) for port in each.ports if port.host_port):
+        yield _port(workload, port.host_port, port.protocol, "", f"{workload}:{port.container_port}")
+
+
+def _bucket(bucket: Resource) -> Iterator[Way]:
+    access = bucket.spec.public_access
+    yield Way(BUCKET, bucket, "its objects", str(bucket), of_bucket("" if access == "policy" else access), str(bucket))
+    if access in ("policy", "read"):
+        address = "what its policy or ACLs allow"
+        yield Way(BUCKET, bucket, address, f"{bucket} by policy", of_bucket(access), (str(bucket), address))

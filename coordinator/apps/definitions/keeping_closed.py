@@ -1,0 +1,58 @@
+"""Changes the content of a rollback so that it opens nothing that is closed now."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import Any
+
+from cloudless.api.v1 import app_pb2 as pb
+from cloudless.changes.change import Resource, Stored
+from cloudless.changes.finding import Finding
+from cloudless.coordinator.apps.definitions import resources
+from cloudless.core.spec import Metadata, all_containers
+
+
+def keep_closed(before: Stored, app: Metadata, content: pb.AppContent, refusals: Iterable[Finding]) -> None:
+    """A workload, a service and a secret still return to the rest of their earlier state."""
+    wanted = resources.by_name(content, app)
+    for name in dict.fromkeys((each.kind, each.name) for each in refusals):
+        present, earlier = before.get((name[0], app.namespace, name[1])), wanted.get(name)
+        if earlier is not None and name[0] == "Service":
+            _publish_alike(earlier.service.spec, present)
+        elif earlier is not None and name[0] == "Workload":
+            _use_the_host_alike(earlier.workload.spec, present)
+        elif earlier is not None and name[0] == "Secret" and present is not None:
+            earlier.secret.audiences[:] = present.spec
+        elif present is None:
+            del wanted[name]
+        else:
+            wanted[name] = pb.AppResource(stored={"kind": name[0], "name": name[1]})
+    kept = pb.AppContent(resources=wanted.values())
+    content.ClearField("resources")
+    content.MergeFrom(kept)
+
+
+def _publish_alike(spec: Any, present: Resource | None) -> None:
+    published = {each.port: each for each in (present.spec.ports if present else ()) if each.is_published}
+    for port in list(spec.ports):
+        if not (port.node_port or port.auto_node_port):
+            continue
+        if (now := published.pop(port.port, None)) is not None:
+            port.node_port, port.auto_node_port, port.node_address = now.node_port, now.auto_node_port, now.node_address
+        elif port.node_only:
+            spec.ports.remove(port)
+        else:
+            port.node_port, port.auto_node_port, port.node_address = 0, False, ""
+    if not any(each.node_port or each.auto_node_port for each in spec.ports):
+        spec.ClearField("node_selector")
+    admitted = present.spec.allow_from if present else ()
+    spec.allow_from[:] = [each for each in spec.allow_from if each in admitted or "*" in admitted]
+
+
+def _use_the_host_alike(spec: Any, present: Resource | None) -> None:
+    opened = {port.host_port for each in all_containers(present.spec) for port in each.ports} if present else set()
+    for port in (port for each in (*spec.init_containers, *spec.containers) for port in each.ports):
+        port.host_port = port.host_port if port.host_port in opened else 0
+    context = present.spec.security_context if present else None
+    if spec.security_context.host_network and not (context and context.host_network):
+        spec.security_context.ClearField("host_network")
