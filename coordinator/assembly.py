@@ -178,7 +178,7 @@ class Coordinator:
             services_network=config.network.services,
             storage_role=lambda node_id: storage_rules.role(store.snapshot.state, node_id),
             access=GatewayFeed(store, config.network.devices),
-            ingress=Feed(store, clock, lambda: Envelope.of(self.keyring)),
+            ingress=Feed(store, clock, lambda: Envelope.of(self.keyring), lambda *to: self.hub.open_channel(*to)),
             on_session=caller.connected,
             admit=fenced.admit,
         )

@@ -46,6 +46,7 @@ from cloudless.aio.tasks import TaskSet, cancel_all
 from cloudless.aio.waiting import wait_for_event
 from cloudless.api.v1 import session_pb2 as pb
 from cloudless.api.v1.convert import to_proto
+from cloudless.api.v1.ingress_backends_pb2 import ReplicaListeners
 from cloudless.api.v1.recovery_copy_pb2 import RecoveryCopyOpen
 from cloudless.core.model import Assignment, ReplicaPhase
 from cloudless.core.rules.exec_user import context_as
@@ -178,6 +179,8 @@ class ChannelServer:
                     await volume_rounds.serve(self.admit_round, order.volume_round, stream)
                 case "idle" if self.sleep is not None:
                     await send(stream, pb.ChannelRequest(idle_ms=await self.sleep.idle_ms(order.idle)))
+                case "listeners":
+                    await self._listeners(order.listeners.replica_id, stream)
                 case "usage":
                     await self._usage(order.usage, stream)
                 case "usage_samples" if self.usage_samples is not None:
@@ -242,6 +245,12 @@ class ChannelServer:
             reason="AgentStarting",
             remedy="retry; if this persists, check that the node's runtimes respond",
         )
+
+    async def _listeners(self, replica_id: str, stream: Stream) -> None:
+        from cloudless.agent.channels.listeners import listeners_of
+
+        found = await asyncio.to_thread(listeners_of, await self.runtime.processes(replica_id))
+        await send(stream, pb.ChannelRequest(listeners=to_proto(found, ReplicaListeners)))
 
     def _container(self, replica_id: str, container: str) -> str:
         """The container's name; the default is the replica's first container. Raises NotFound."""

@@ -22,15 +22,20 @@ from cloudless.agent.ingress.auth.addresses import PublicAddresses
 from cloudless.agent.ingress.auth.sockets import Coordinator, Sockets, no_coordinator
 from cloudless.agent.ingress.checker_endpoints import checker_endpoints, obstacles_of
 from cloudless.agent.ingress.endpoints import Endpoints, endpoints_of
+from cloudless.agent.ingress.health.monitor import BackendMonitor
+from cloudless.agent.ingress.health.probe import probe
+from cloudless.agent.ingress.health.targets import backends_of
 from cloudless.agent.ingress.routes import Routing, checked
 from cloudless.agent.network.catalogue import CatalogueCache
 from cloudless.agent.runtime.process import memory
 from cloudless.aio.backoff import Backoff
 from cloudless.aio.waiting import wait_for_event
+from cloudless.api.v1.convert import fill
 from cloudless.api.v1.ingress_table_pb2 import IngressReport, IngressTable
 from cloudless.config.agent import IngressConfig
 from cloudless.core.service import CatalogueService, ServiceEndpoint
 from cloudless.errors import CloudlessError
+from cloudless.resources.ingress.backend_checks import IngressBackendChecks
 
 log = structlog.get_logger(__name__)
 
@@ -72,10 +77,13 @@ class IngressNode:
         self._devices: Devices | None = None
         self._failure: tuple[str, str] = ("", "")  # reason and message
         self._obstacles: dict[str, str] = {}  # by route id
+        self._services: Mapping[tuple[str, str], CatalogueService] = {}  # as the proxy last got them
         self._reported: IngressReport | None = None
         self._needs_load, self._needs_steering = asyncio.Event(), asyncio.Event()
         self._force_reload = False
         self._public = PublicAddresses(self._needs_steering.set)
+        self._monitor = BackendMonitor(probe, self.proxy.stats, self._report_checks)
+        self._checks = IngressBackendChecks()
 
     def take(self, table: IngressTable) -> None:
         self._table = table
@@ -99,7 +107,9 @@ class IngressNode:
                 helpers = [
                     group.create_task(job()) for job in (self._follow_catalogue, self._watch, self._copy_access_log)
                 ]
-                helpers += [group.create_task(each.run()) for each in (self._public, self.proxy.draining)]
+                helpers += [
+                    group.create_task(each.run()) for each in (self._public, self.proxy.draining, self._monitor)
+                ]
                 await self._follow_table()
                 for helper in helpers:
                     helper.cancel()
@@ -143,6 +153,7 @@ class IngressNode:
             await self.proxy.load(routing, self._endpoints(routing), force=force)
         finally:
             self._needs_steering.set()
+        self._follow_backends()  # the report of this revision must not have the verdicts of earlier routes
         self._served_revision = table.revision
         if keep:
             try:
@@ -191,6 +202,7 @@ class IngressNode:
                 await asyncio.sleep(_RETRY_DELAY_S_MIN)
                 self._needs_steering.set()
                 continue
+            self._follow_backends()
             obstacles = obstacles_of(self.proxy.serving.routes, endpoints)
             if obstacles != self._obstacles:
                 self._obstacles = obstacles
@@ -213,8 +225,15 @@ class IngressNode:
         services = context.services()
         checkers = checker_endpoints(routing.checkers, services, distance, self._obstacle, self._public.known)
         routed = {(route.namespace, route.service) for route in routing.routes}
-        services = {**services, **context.with_relayed(services[key] for key in routed if key in services)}
-        return checkers | endpoints_of(routing.routes, services, distance, self._obstacle)
+        self._services = {**services, **context.with_relayed(services[key] for key in routed if key in services)}
+        return checkers | endpoints_of(routing.routes, self._services, distance, self._obstacle)
+
+    def _follow_backends(self) -> None:
+        self._monitor.follow(backends_of(self.proxy.serving.routes, self._services, self._obstacle))
+
+    def _report_checks(self) -> None:
+        if self._reported is not None and self._monitor.ledger.checks() != self._checks:
+            self._report()
 
     def _obstacle(self, endpoint: ServiceEndpoint, port: int) -> str:
         context = self._context
@@ -257,6 +276,9 @@ class IngressNode:
             report.challenge_tokens.extend(self.proxy.serving.challenges)
         for name, why in sorted(rejected.items())[:_REJECTIONS_MAX]:
             report.rejected.add(id=name, message=why)
+        self._checks = self._monitor.ledger.checks()
+        report.backends.SetInParent()
+        fill(self._checks, report.backends)
         metrics.RUNNING.set(running)
         metrics.REJECTED.set(len(rejected))
         if report != self._reported:

@@ -161,6 +161,12 @@ class Proxy:
                 if (current := self.generation) is not None:
                     self.metrics.read(current.pid, await processes.ask(current.directory, [metrics.QUESTION]))
 
+    async def stats(self, commands: Sequence[str]) -> tuple[int, str]:
+        """The id of the current process, and its answers. Raises OSError."""
+        if (current := self.generation) is None:
+            return 0, ""
+        return current.pid, await processes.ask(current.directory, commands)
+
     async def in_flight(self) -> dict[tuple[str, str], int]:
         """See `RequestCounts.in_flight`. Raises OSError."""
         async with self._switching:

@@ -10,7 +10,7 @@ from typing import Generic, Literal, Self, TypeVar
 from google.protobuf.message import Message
 
 from cloudless.batch.model import MapOptions, MapResult, MapSummary
-from cloudless.client import _batches, _events, _replicas, _secrets, _workloads, _writes
+from cloudless.client import _batches, _events, _ingresses, _replicas, _secrets, _workloads, _writes
 from cloudless.client._async_run_client import AsyncRuns, AsyncTasks
 from cloudless.client._calls import rpcs as _rpcs
 from cloudless.client._calls.async_stream import AsyncStream, run
@@ -22,6 +22,7 @@ from cloudless.contexts import Context
 from cloudless.core.model import Event, Node, Replica, Workload
 from cloudless.core.secret import Secret
 from cloudless.resources import NODE, WORKLOAD, registered
+from cloudless.resources.ingress.model import Ingress
 from cloudless.resources.workflow.model import Workflow
 
 T = TypeVar("T")
@@ -38,6 +39,7 @@ class AsyncClient(Connection):
         self.replicas = AsyncReplicas(transport, Collection(REPLICA, Replica, self.namespace))
         self.nodes = AsyncNodes(transport, Collection(NODE, Node, self.namespace))
         self.secrets = AsyncSecrets(self, Collection(kind_of(Secret), Secret, self.namespace))
+        self.ingresses = AsyncIngresses(transport, Collection(registered("Ingress"), Ingress, self.namespace))
         self.events = AsyncEvents(transport, self.namespace)
         self.workflows = AsyncResources(transport, Collection(registered("Workflow"), Workflow, self.namespace))
         self.runs = AsyncRuns(transport, self.namespace)
@@ -180,6 +182,13 @@ class AsyncWorkloads(AsyncResources[Workload]):
     async def wait_deleted(self, name: str, *, namespace: str | None = None, timeout_s: float = 300) -> None:
         """Returns when the workload and its last replica are gone. Raises DeadlineExceeded."""
         await run(self._transport, _workloads.wait_deleted(self._collection, name, namespace, timeout_s))
+
+
+class AsyncIngresses(AsyncResources[Ingress]):
+    async def wait(self, name: str, *, namespace: str | None = None, timeout_s: float = 300) -> Ingress:
+        """Returns when it has no problem and its backends have answered. Raises NotFound, and DeadlineExceeded with
+        the cause."""
+        return await run(self._transport, _ingresses.wait(self._collection, name, namespace, timeout_s))
 
 
 class AsyncReplicas:

@@ -10,7 +10,7 @@ from typing import Generic, Literal, Self, TypeVar
 from google.protobuf.message import Message
 
 from cloudless.batch.model import MapOptions, MapResult, MapSummary
-from cloudless.client import _batches, _events, _replicas, _secrets, _workloads, _writes
+from cloudless.client import _batches, _events, _ingresses, _replicas, _secrets, _workloads, _writes
 from cloudless.client._calls import rpcs as _rpcs
 from cloudless.client._calls.connection import TIMEOUT_S, Connection
 from cloudless.client._calls.stream import Stream, run
@@ -22,6 +22,7 @@ from cloudless.contexts import Context
 from cloudless.core.model import Event, Node, Replica, Workload
 from cloudless.core.secret import Secret
 from cloudless.resources import NODE, WORKLOAD, registered
+from cloudless.resources.ingress.model import Ingress
 from cloudless.resources.workflow.model import Workflow
 
 T = TypeVar("T")
@@ -38,6 +39,7 @@ class Client(Connection):
         self.replicas = Replicas(transport, Collection(REPLICA, Replica, self.namespace))
         self.nodes = Nodes(transport, Collection(NODE, Node, self.namespace))
         self.secrets = Secrets(self, Collection(kind_of(Secret), Secret, self.namespace))
+        self.ingresses = Ingresses(transport, Collection(registered("Ingress"), Ingress, self.namespace))
         self.events = Events(transport, self.namespace)
         self.workflows = Resources(transport, Collection(registered("Workflow"), Workflow, self.namespace))
         self.runs = Runs(transport, self.namespace)
@@ -178,6 +180,13 @@ class Workloads(Resources[Workload]):
     def wait_deleted(self, name: str, *, namespace: str | None = None, timeout_s: float = 300) -> None:
         """Returns when the workload and its last replica are gone. Raises DeadlineExceeded."""
         run(self._transport, _workloads.wait_deleted(self._collection, name, namespace, timeout_s))
+
+
+class Ingresses(Resources[Ingress]):
+    def wait(self, name: str, *, namespace: str | None = None, timeout_s: float = 300) -> Ingress:
+        """Returns when it has no problem and its backends have answered. Raises NotFound, and DeadlineExceeded with
+        the cause."""
+        return run(self._transport, _ingresses.wait(self._collection, name, namespace, timeout_s))
 
 
 class Replicas:

@@ -26,11 +26,12 @@ _sym_db = _symbol_database.Default()
 from cloudless.api.v1 import certificate_pb2 as cloudless_dot_api_dot_v1_dot_certificate__pb2
 from cloudless.api.v1 import control_pb2 as cloudless_dot_api_dot_v1_dot_control__pb2
 from cloudless.api.v1 import ingress_auth_pb2 as cloudless_dot_api_dot_v1_dot_ingress__auth__pb2
+from cloudless.api.v1 import ingress_backends_pb2 as cloudless_dot_api_dot_v1_dot_ingress__backends__pb2
 from cloudless.api.v1 import ingress_options_pb2 as cloudless_dot_api_dot_v1_dot_ingress__options__pb2
 from cloudless.api.v1 import spec_pb2 as cloudless_dot_api_dot_v1_dot_spec__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1e\x63loudless/api/v1/ingress.proto\x12\x10\x63loudless.api.v1\x1a\"cloudless/api/v1/certificate.proto\x1a\x1e\x63loudless/api/v1/control.proto\x1a#cloudless/api/v1/ingress_auth.proto\x1a&cloudless/api/v1/ingress_options.proto\x1a\x1b\x63loudless/api/v1/spec.proto\"\xf8\x01\n\x0bIngressRule\x12\x0c\n\x04host\x18\x01 \x01(\t\x12\x0c\n\x04path\x18\x02 \x01(\t\x12\x11\n\tpath_type\x18\x03 \x01(\t\x12\x0f\n\x07service\x18\x04 \x01(\t\x12\x0c\n\x04port\x18\x05 \x01(\t\x12\x10\n\x08protocol\x18\x06 \x01(\t\x12\x14\n\x0cstrip_prefix\x18\x07 \x01(\t\x12\x30\n\x04when\x18\x08 \x03(\x0b\x32\".cloudless.api.v1.IngressCondition\x12\x10\n\x08priority\x18\t \x01(\x03\x12/\n\x06\x62ucket\x18\n \x01(\x0b\x32\x1f.cloudless.api.v1.IngressBucket\"A\n\x0eIngressBackend\x12\x0f\n\x07service\x18\x01 \x01(\t\x12\x0c\n\x04port\x18\x02 \x01(\t\x12\x10\n\x08protocol\x18\x03 \x01(\t\";\n\nIngressTls\x12\r\n\x05hosts\x18\x01 \x03(\t\x12\x0e\n\x06issuer\x18\x02 \x01(\t\x12\x0e\n\x06secret\x18\x03 \x01(\t\"1\n\x10IngressBasicAuth\x12\x0e\n\x06secret\x18\x01 \x01(\t\x12\r\n\x05realm\x18\x02 \x01(\t\"\xd9\x05\n\x0bIngressSpec\x12,\n\x05rules\x18\x01 \x03(\x0b\x32\x1d.cloudless.api.v1.IngressRule\x12\x39\n\x0f\x64\x65\x66\x61ult_backend\x18\x02 \x01(\x0b\x32 .cloudless.api.v1.IngressBackend\x12)\n\x03tls\x18\x03 \x03(\x0b\x32\x1c.cloudless.api.v1.IngressTls\x12\x1e\n\x11redirect_to_https\x18\x04 \x01(\x08H\x00\x88\x01\x01\x12\x1b\n\x13max_body_size_bytes\x18\x05 \x01(\x03\x12\x12\n\ntimeout_ms\x18\x06 \x01(\x03\x12\x36\n\nbasic_auth\x18\x07 \x01(\x0b\x32\".cloudless.api.v1.IngressBasicAuth\x12\x12\n\nallow_from\x18\x08 \x03(\t\x12\x18\n\x10share_hosts_with\x18\x14 \x03(\t\x12\x38\n\x0bmiddlewares\x18\x15 \x03(\x0b\x32#.cloudless.api.v1.IngressMiddleware\x12<\n\rsticky_cookie\x18\x16 \x01(\x0b\x32%.cloudless.api.v1.IngressStickyCookie\x12\x38\n\x0b\x62\x61\x63kend_tls\x18\x17 \x01(\x0b\x32#.cloudless.api.v1.IngressBackendTls\x12\x11\n\tdeny_from\x18\x18 \x03(\t\x12\x0f\n\x07private\x18\x19 \x01(\x08\x12\x17\n\x0ftrusted_proxies\x18\x1a \x03(\t\x12:\n\x0c\x66orward_auth\x18\x1b \x01(\x0b\x32$.cloudless.api.v1.IngressForwardAuth\x12-\n\x05login\x18\x1c \x01(\x0b\x32\x1e.cloudless.api.v1.IngressLogin\x12\x0f\n\x07\x63onsole\x18\x1d \x01(\x08\x42\x14\n\x12_redirect_to_https\"`\n\x0eIngressProblem\x12\x0e\n\x06reason\x18\x01 \x01(\t\x12\x0f\n\x07message\x18\x02 \x01(\t\x12\x0e\n\x06remedy\x18\x03 \x01(\t\x12\x0c\n\x04host\x18\x04 \x01(\t\x12\x0f\n\x07warning\x18\x05 \x01(\x08\"C\n\x11IngressNodeStatus\x12\x0c\n\x04node\x18\x01 \x01(\t\x12\x0f\n\x07serving\x18\x02 \x01(\x08\x12\x0f\n\x07message\x18\x03 \x01(\t\"\xed\x01\n\rIngressStatus\x12\x11\n\taddresses\x18\x01 \x03(\t\x12\x17\n\x0fhttps_addresses\x18\x02 \x03(\t\x12\r\n\x05ready\x18\x03 \x01(\x08\x12\x32\n\x08problems\x18\x04 \x03(\x0b\x32 .cloudless.api.v1.IngressProblem\x12\x39\n\x0c\x63\x65rtificates\x18\x05 \x03(\x0b\x32#.cloudless.api.v1.CertificateStatus\x12\x32\n\x05nodes\x18\x06 \x03(\x0b\x32#.cloudless.api.v1.IngressNodeStatus\"\xd5\x01\n\x07Ingress\x12,\n\x08metadata\x18\x01 \x01(\x0b\x32\x1a.cloudless.api.v1.Metadata\x12+\n\x04spec\x18\x02 \x01(\x0b\x32\x1d.cloudless.api.v1.IngressSpec\x12\x10\n\x08revision\x18\x03 \x01(\x03\x12\x15\n\rcreated_at_ms\x18\x04 \x01(\x03\x12\x15\n\rupdated_at_ms\x18\x05 \x01(\x03\x12/\n\x06status\x18\x06 \x01(\x0b\x32\x1f.cloudless.api.v1.IngressStatus\"\xc8\x01\n\x11PutIngressRequest\x12,\n\x08metadata\x18\x01 \x01(\x0b\x32\x1a.cloudless.api.v1.Metadata\x12+\n\x04spec\x18\x02 \x01(\x0b\x32\x1d.cloudless.api.v1.IngressSpec\x12\x1e\n\x11\x65xpected_revision\x18\x03 \x01(\x03H\x00\x88\x01\x01\x12\x0f\n\x07\x64ry_run\x18\x04 \x01(\x08\x12\x11\n\ttake_over\x18\x0f \x01(\x08\x42\x14\n\x12_expected_revision\"Q\n\x12PutIngressResponse\x12*\n\x07ingress\x18\x01 \x01(\x0b\x32\x19.cloudless.api.v1.Ingress\x12\x0f\n\x07\x63hanged\x18\x02 \x01(\t\"4\n\x11GetIngressRequest\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\"@\n\x12GetIngressResponse\x12*\n\x07ingress\x18\x01 \x01(\x0b\x32\x19.cloudless.api.v1.Ingress\"F\n\x14ListIngressesRequest\x12.\n\x07options\x18\x01 \x01(\x0b\x32\x1d.cloudless.api.v1.ListOptions\"p\n\x15ListIngressesResponse\x12,\n\tingresses\x18\x01 \x03(\x0b\x32\x19.cloudless.api.v1.Ingress\x12\x17\n\x0fnext_page_token\x18\x02 \x01(\t\x12\x10\n\x08revision\x18\x03 \x01(\x03\"^\n\x15WatchIngressesRequest\x12.\n\x07options\x18\x01 \x01(\x0b\x32\x1d.cloudless.api.v1.ListOptions\x12\x15\n\rfrom_revision\x18\x02 \x01(\x03\"\x97\x01\n\x16WatchIngressesResponse\x12*\n\x07ingress\x18\x01 \x01(\x0b\x32\x19.cloudless.api.v1.Ingress\x12\x19\n\x11\x64\x65leted_namespace\x18\x02 \x01(\t\x12\x14\n\x0c\x64\x65leted_name\x18\x03 \x01(\t\x12\x10\n\x08revision\x18\x04 \x01(\x03\x12\x0e\n\x06synced\x18\x05 \x01(\x08\"7\n\x14\x44\x65leteIngressRequest\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\"\x17\n\x15\x44\x65leteIngressResponse\"\xee\x01\n\x11IngressNodeReport\x12\x16\n\x0etable_revision\x18\x01 \x01(\x03\x12\x11\n\taddresses\x18\x02 \x03(\t\x12\x17\n\x0fhttps_addresses\x18\x03 \x03(\t\x12\x0e\n\x06reason\x18\x04 \x01(\t\x12\x0f\n\x07message\x18\x05 \x01(\t\x12\x43\n\x08rejected\x18\x06 \x03(\x0b\x32\x31.cloudless.api.v1.IngressNodeReport.RejectedEntry\x1a/\n\rRejectedEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\"\x9a\x01\n\x0bIngressNode\x12,\n\x08metadata\x18\x01 \x01(\x0b\x32\x1a.cloudless.api.v1.Metadata\x12\x33\n\x06report\x18\x02 \x01(\x0b\x32#.cloudless.api.v1.IngressNodeReport\x12\x16\n\x0e\x65nrolled_at_ms\x18\x03 \x01(\x03\x12\x10\n\x08revision\x18\x04 \x01(\x03\"\x9d\x01\n\nPutIngress\x12,\n\x08metadata\x18\x01 \x01(\x0b\x32\x1a.cloudless.api.v1.Metadata\x12+\n\x04spec\x18\x02 \x01(\x0b\x32\x1d.cloudless.api.v1.IngressSpec\x12\x1e\n\x11\x65xpected_revision\x18\x03 \x01(\x03H\x00\x88\x01\x01\x42\x14\n\x12_expected_revision\"0\n\rDeleteIngress\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\"U\n\rReportIngress\x12\x0f\n\x07node_id\x18\x01 \x01(\t\x12\x33\n\x06report\x18\x02 \x01(\x0b\x32#.cloudless.api.v1.IngressNodeReport2\xed\x03\n\x0eIngressService\x12W\n\nPutIngress\x12#.cloudless.api.v1.PutIngressRequest\x1a$.cloudless.api.v1.PutIngressResponse\x12W\n\nGetIngress\x12#.cloudless.api.v1.GetIngressRequest\x1a$.cloudless.api.v1.GetIngressResponse\x12`\n\rListIngresses\x12&.cloudless.api.v1.ListIngressesRequest\x1a\'.cloudless.api.v1.ListIngressesResponse\x12\x65\n\x0eWatchIngresses\x12\'.cloudless.api.v1.WatchIngressesRequest\x1a(.cloudless.api.v1.WatchIngressesResponse0\x01\x12`\n\rDeleteIngress\x12&.cloudless.api.v1.DeleteIngressRequest\x1a\'.cloudless.api.v1.DeleteIngressResponseb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1e\x63loudless/api/v1/ingress.proto\x12\x10\x63loudless.api.v1\x1a\"cloudless/api/v1/certificate.proto\x1a\x1e\x63loudless/api/v1/control.proto\x1a#cloudless/api/v1/ingress_auth.proto\x1a\'cloudless/api/v1/ingress_backends.proto\x1a&cloudless/api/v1/ingress_options.proto\x1a\x1b\x63loudless/api/v1/spec.proto\"\xf8\x01\n\x0bIngressRule\x12\x0c\n\x04host\x18\x01 \x01(\t\x12\x0c\n\x04path\x18\x02 \x01(\t\x12\x11\n\tpath_type\x18\x03 \x01(\t\x12\x0f\n\x07service\x18\x04 \x01(\t\x12\x0c\n\x04port\x18\x05 \x01(\t\x12\x10\n\x08protocol\x18\x06 \x01(\t\x12\x14\n\x0cstrip_prefix\x18\x07 \x01(\t\x12\x30\n\x04when\x18\x08 \x03(\x0b\x32\".cloudless.api.v1.IngressCondition\x12\x10\n\x08priority\x18\t \x01(\x03\x12/\n\x06\x62ucket\x18\n \x01(\x0b\x32\x1f.cloudless.api.v1.IngressBucket\"A\n\x0eIngressBackend\x12\x0f\n\x07service\x18\x01 \x01(\t\x12\x0c\n\x04port\x18\x02 \x01(\t\x12\x10\n\x08protocol\x18\x03 \x01(\t\";\n\nIngressTls\x12\r\n\x05hosts\x18\x01 \x03(\t\x12\x0e\n\x06issuer\x18\x02 \x01(\t\x12\x0e\n\x06secret\x18\x03 \x01(\t\"1\n\x10IngressBasicAuth\x12\x0e\n\x06secret\x18\x01 \x01(\t\x12\r\n\x05realm\x18\x02 \x01(\t\"\xd9\x05\n\x0bIngressSpec\x12,\n\x05rules\x18\x01 \x03(\x0b\x32\x1d.cloudless.api.v1.IngressRule\x12\x39\n\x0f\x64\x65\x66\x61ult_backend\x18\x02 \x01(\x0b\x32 .cloudless.api.v1.IngressBackend\x12)\n\x03tls\x18\x03 \x03(\x0b\x32\x1c.cloudless.api.v1.IngressTls\x12\x1e\n\x11redirect_to_https\x18\x04 \x01(\x08H\x00\x88\x01\x01\x12\x1b\n\x13max_body_size_bytes\x18\x05 \x01(\x03\x12\x12\n\ntimeout_ms\x18\x06 \x01(\x03\x12\x36\n\nbasic_auth\x18\x07 \x01(\x0b\x32\".cloudless.api.v1.IngressBasicAuth\x12\x12\n\nallow_from\x18\x08 \x03(\t\x12\x18\n\x10share_hosts_with\x18\x14 \x03(\t\x12\x38\n\x0bmiddlewares\x18\x15 \x03(\x0b\x32#.cloudless.api.v1.IngressMiddleware\x12<\n\rsticky_cookie\x18\x16 \x01(\x0b\x32%.cloudless.api.v1.IngressStickyCookie\x12\x38\n\x0b\x62\x61\x63kend_tls\x18\x17 \x01(\x0b\x32#.cloudless.api.v1.IngressBackendTls\x12\x11\n\tdeny_from\x18\x18 \x03(\t\x12\x0f\n\x07private\x18\x19 \x01(\x08\x12\x17\n\x0ftrusted_proxies\x18\x1a \x03(\t\x12:\n\x0c\x66orward_auth\x18\x1b \x01(\x0b\x32$.cloudless.api.v1.IngressForwardAuth\x12-\n\x05login\x18\x1c \x01(\x0b\x32\x1e.cloudless.api.v1.IngressLogin\x12\x0f\n\x07\x63onsole\x18\x1d \x01(\x08\x42\x14\n\x12_redirect_to_https\"`\n\x0eIngressProblem\x12\x0e\n\x06reason\x18\x01 \x01(\t\x12\x0f\n\x07message\x18\x02 \x01(\t\x12\x0e\n\x06remedy\x18\x03 \x01(\t\x12\x0c\n\x04host\x18\x04 \x01(\t\x12\x0f\n\x07warning\x18\x05 \x01(\x08\"C\n\x11IngressNodeStatus\x12\x0c\n\x04node\x18\x01 \x01(\t\x12\x0f\n\x07serving\x18\x02 \x01(\x08\x12\x0f\n\x07message\x18\x03 \x01(\t\"\xed\x01\n\rIngressStatus\x12\x11\n\taddresses\x18\x01 \x03(\t\x12\x17\n\x0fhttps_addresses\x18\x02 \x03(\t\x12\r\n\x05ready\x18\x03 \x01(\x08\x12\x32\n\x08problems\x18\x04 \x03(\x0b\x32 .cloudless.api.v1.IngressProblem\x12\x39\n\x0c\x63\x65rtificates\x18\x05 \x03(\x0b\x32#.cloudless.api.v1.CertificateStatus\x12\x32\n\x05nodes\x18\x06 \x03(\x0b\x32#.cloudless.api.v1.IngressNodeStatus\"\xd5\x01\n\x07Ingress\x12,\n\x08metadata\x18\x01 \x01(\x0b\x32\x1a.cloudless.api.v1.Metadata\x12+\n\x04spec\x18\x02 \x01(\x0b\x32\x1d.cloudless.api.v1.IngressSpec\x12\x10\n\x08revision\x18\x03 \x01(\x03\x12\x15\n\rcreated_at_ms\x18\x04 \x01(\x03\x12\x15\n\rupdated_at_ms\x18\x05 \x01(\x03\x12/\n\x06status\x18\x06 \x01(\x0b\x32\x1f.cloudless.api.v1.IngressStatus\"\xc8\x01\n\x11PutIngressRequest\x12,\n\x08metadata\x18\x01 \x01(\x0b\x32\x1a.cloudless.api.v1.Metadata\x12+\n\x04spec\x18\x02 \x01(\x0b\x32\x1d.cloudless.api.v1.IngressSpec\x12\x1e\n\x11\x65xpected_revision\x18\x03 \x01(\x03H\x00\x88\x01\x01\x12\x0f\n\x07\x64ry_run\x18\x04 \x01(\x08\x12\x11\n\ttake_over\x18\x0f \x01(\x08\x42\x14\n\x12_expected_revision\"Q\n\x12PutIngressResponse\x12*\n\x07ingress\x18\x01 \x01(\x0b\x32\x19.cloudless.api.v1.Ingress\x12\x0f\n\x07\x63hanged\x18\x02 \x01(\t\"4\n\x11GetIngressRequest\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\"@\n\x12GetIngressResponse\x12*\n\x07ingress\x18\x01 \x01(\x0b\x32\x19.cloudless.api.v1.Ingress\"F\n\x14ListIngressesRequest\x12.\n\x07options\x18\x01 \x01(\x0b\x32\x1d.cloudless.api.v1.ListOptions\"p\n\x15ListIngressesResponse\x12,\n\tingresses\x18\x01 \x03(\x0b\x32\x19.cloudless.api.v1.Ingress\x12\x17\n\x0fnext_page_token\x18\x02 \x01(\t\x12\x10\n\x08revision\x18\x03 \x01(\x03\"^\n\x15WatchIngressesRequest\x12.\n\x07options\x18\x01 \x01(\x0b\x32\x1d.cloudless.api.v1.ListOptions\x12\x15\n\rfrom_revision\x18\x02 \x01(\x03\"\x97\x01\n\x16WatchIngressesResponse\x12*\n\x07ingress\x18\x01 \x01(\x0b\x32\x19.cloudless.api.v1.Ingress\x12\x19\n\x11\x64\x65leted_namespace\x18\x02 \x01(\t\x12\x14\n\x0c\x64\x65leted_name\x18\x03 \x01(\t\x12\x10\n\x08revision\x18\x04 \x01(\x03\x12\x0e\n\x06synced\x18\x05 \x01(\x08\"7\n\x14\x44\x65leteIngressRequest\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\"\x17\n\x15\x44\x65leteIngressResponse\"\xa8\x02\n\x11IngressNodeReport\x12\x16\n\x0etable_revision\x18\x01 \x01(\x03\x12\x11\n\taddresses\x18\x02 \x03(\t\x12\x17\n\x0fhttps_addresses\x18\x03 \x03(\t\x12\x0e\n\x06reason\x18\x04 \x01(\t\x12\x0f\n\x07message\x18\x05 \x01(\t\x12\x43\n\x08rejected\x18\x06 \x03(\x0b\x32\x31.cloudless.api.v1.IngressNodeReport.RejectedEntry\x12\x38\n\x08\x62\x61\x63kends\x18\x46 \x01(\x0b\x32&.cloudless.api.v1.IngressBackendChecks\x1a/\n\rRejectedEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\"\x9a\x01\n\x0bIngressNode\x12,\n\x08metadata\x18\x01 \x01(\x0b\x32\x1a.cloudless.api.v1.Metadata\x12\x33\n\x06report\x18\x02 \x01(\x0b\x32#.cloudless.api.v1.IngressNodeReport\x12\x16\n\x0e\x65nrolled_at_ms\x18\x03 \x01(\x03\x12\x10\n\x08revision\x18\x04 \x01(\x03\"\x9d\x01\n\nPutIngress\x12,\n\x08metadata\x18\x01 \x01(\x0b\x32\x1a.cloudless.api.v1.Metadata\x12+\n\x04spec\x18\x02 \x01(\x0b\x32\x1d.cloudless.api.v1.IngressSpec\x12\x1e\n\x11\x65xpected_revision\x18\x03 \x01(\x03H\x00\x88\x01\x01\x42\x14\n\x12_expected_revision\"0\n\rDeleteIngress\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\"U\n\rReportIngress\x12\x0f\n\x07node_id\x18\x01 \x01(\t\x12\x33\n\x06report\x18\x02 \x01(\x0b\x32#.cloudless.api.v1.IngressNodeReport2\xed\x03\n\x0eIngressService\x12W\n\nPutIngress\x12#.cloudless.api.v1.PutIngressRequest\x1a$.cloudless.api.v1.PutIngressResponse\x12W\n\nGetIngress\x12#.cloudless.api.v1.GetIngressRequest\x1a$.cloudless.api.v1.GetIngressResponse\x12`\n\rListIngresses\x12&.cloudless.api.v1.ListIngressesRequest\x1a\'.cloudless.api.v1.ListIngressesResponse\x12\x65\n\x0eWatchIngresses\x12\'.cloudless.api.v1.WatchIngressesRequest\x1a(.cloudless.api.v1.WatchIngressesResponse0\x01\x12`\n\rDeleteIngress\x12&.cloudless.api.v1.DeleteIngressRequest\x1a\'.cloudless.api.v1.DeleteIngressResponseb\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -39,56 +40,56 @@ if not _descriptor._USE_C_DESCRIPTORS:
   DESCRIPTOR._loaded_options = None
   _globals['_INGRESSNODEREPORT_REJECTEDENTRY']._loaded_options = None
   _globals['_INGRESSNODEREPORT_REJECTEDENTRY']._serialized_options = b'8\001'
-  _globals['_INGRESSRULE']._serialized_start=227
-  _globals['_INGRESSRULE']._serialized_end=475
-  _globals['_INGRESSBACKEND']._serialized_start=477
-  _globals['_INGRESSBACKEND']._serialized_end=542
-  _globals['_INGRESSTLS']._serialized_start=544
-  _globals['_INGRESSTLS']._serialized_end=603
-  _globals['_INGRESSBASICAUTH']._serialized_start=605
-  _globals['_INGRESSBASICAUTH']._serialized_end=654
-  _globals['_INGRESSSPEC']._serialized_start=657
-  _globals['_INGRESSSPEC']._serialized_end=1386
-  _globals['_INGRESSPROBLEM']._serialized_start=1388
-  _globals['_INGRESSPROBLEM']._serialized_end=1484
-  _globals['_INGRESSNODESTATUS']._serialized_start=1486
-  _globals['_INGRESSNODESTATUS']._serialized_end=1553
-  _globals['_INGRESSSTATUS']._serialized_start=1556
-  _globals['_INGRESSSTATUS']._serialized_end=1793
-  _globals['_INGRESS']._serialized_start=1796
-  _globals['_INGRESS']._serialized_end=2009
-  _globals['_PUTINGRESSREQUEST']._serialized_start=2012
-  _globals['_PUTINGRESSREQUEST']._serialized_end=2212
-  _globals['_PUTINGRESSRESPONSE']._serialized_start=2214
-  _globals['_PUTINGRESSRESPONSE']._serialized_end=2295
-  _globals['_GETINGRESSREQUEST']._serialized_start=2297
-  _globals['_GETINGRESSREQUEST']._serialized_end=2349
-  _globals['_GETINGRESSRESPONSE']._serialized_start=2351
-  _globals['_GETINGRESSRESPONSE']._serialized_end=2415
-  _globals['_LISTINGRESSESREQUEST']._serialized_start=2417
-  _globals['_LISTINGRESSESREQUEST']._serialized_end=2487
-  _globals['_LISTINGRESSESRESPONSE']._serialized_start=2489
-  _globals['_LISTINGRESSESRESPONSE']._serialized_end=2601
-  _globals['_WATCHINGRESSESREQUEST']._serialized_start=2603
-  _globals['_WATCHINGRESSESREQUEST']._serialized_end=2697
-  _globals['_WATCHINGRESSESRESPONSE']._serialized_start=2700
-  _globals['_WATCHINGRESSESRESPONSE']._serialized_end=2851
-  _globals['_DELETEINGRESSREQUEST']._serialized_start=2853
-  _globals['_DELETEINGRESSREQUEST']._serialized_end=2908
-  _globals['_DELETEINGRESSRESPONSE']._serialized_start=2910
-  _globals['_DELETEINGRESSRESPONSE']._serialized_end=2933
-  _globals['_INGRESSNODEREPORT']._serialized_start=2936
-  _globals['_INGRESSNODEREPORT']._serialized_end=3174
-  _globals['_INGRESSNODEREPORT_REJECTEDENTRY']._serialized_start=3127
-  _globals['_INGRESSNODEREPORT_REJECTEDENTRY']._serialized_end=3174
-  _globals['_INGRESSNODE']._serialized_start=3177
-  _globals['_INGRESSNODE']._serialized_end=3331
-  _globals['_PUTINGRESS']._serialized_start=3334
-  _globals['_PUTINGRESS']._serialized_end=3491
-  _globals['_DELETEINGRESS']._serialized_start=3493
-  _globals['_DELETEINGRESS']._serialized_end=3541
-  _globals['_REPORTINGRESS']._serialized_start=3543
-  _globals['_REPORTINGRESS']._serialized_end=3628
-  _globals['_INGRESSSERVICE']._serialized_start=3631
-  _globals['_INGRESSSERVICE']._serialized_end=4124
+  _globals['_INGRESSRULE']._serialized_start=268
+  _globals['_INGRESSRULE']._serialized_end=516
+  _globals['_INGRESSBACKEND']._serialized_start=518
+  _globals['_INGRESSBACKEND']._serialized_end=583
+  _globals['_INGRESSTLS']._serialized_start=585
+  _globals['_INGRESSTLS']._serialized_end=644
+  _globals['_INGRESSBASICAUTH']._serialized_start=646
+  _globals['_INGRESSBASICAUTH']._serialized_end=695
+  _globals['_INGRESSSPEC']._serialized_start=698
+  _globals['_INGRESSSPEC']._serialized_end=1427
+  _globals['_INGRESSPROBLEM']._serialized_start=1429
+  _globals['_INGRESSPROBLEM']._serialized_end=1525
+  _globals['_INGRESSNODESTATUS']._serialized_start=1527
+  _globals['_INGRESSNODESTATUS']._serialized_end=1594
+  _globals['_INGRESSSTATUS']._serialized_start=1597
+  _globals['_INGRESSSTATUS']._serialized_end=1834
+  _globals['_INGRESS']._serialized_start=1837
+  _globals['_INGRESS']._serialized_end=2050
+  _globals['_PUTINGRESSREQUEST']._serialized_start=2053
+  _globals['_PUTINGRESSREQUEST']._serialized_end=2253
+  _globals['_PUTINGRESSRESPONSE']._serialized_start=2255
+  _globals['_PUTINGRESSRESPONSE']._serialized_end=2336
+  _globals['_GETINGRESSREQUEST']._serialized_start=2338
+  _globals['_GETINGRESSREQUEST']._serialized_end=2390
+  _globals['_GETINGRESSRESPONSE']._serialized_start=2392
+  _globals['_GETINGRESSRESPONSE']._serialized_end=2456
+  _globals['_LISTINGRESSESREQUEST']._serialized_start=2458
+  _globals['_LISTINGRESSESREQUEST']._serialized_end=2528
+  _globals['_LISTINGRESSESRESPONSE']._serialized_start=2530
+  _globals['_LISTINGRESSESRESPONSE']._serialized_end=2642
+  _globals['_WATCHINGRESSESREQUEST']._serialized_start=2644
+  _globals['_WATCHINGRESSESREQUEST']._serialized_end=2738
+  _globals['_WATCHINGRESSESRESPONSE']._serialized_start=2741
+  _globals['_WATCHINGRESSESRESPONSE']._serialized_end=2892
+  _globals['_DELETEINGRESSREQUEST']._serialized_start=2894
+  _globals['_DELETEINGRESSREQUEST']._serialized_end=2949
+  _globals['_DELETEINGRESSRESPONSE']._serialized_start=2951
+  _globals['_DELETEINGRESSRESPONSE']._serialized_end=2974
+  _globals['_INGRESSNODEREPORT']._serialized_start=2977
+  _globals['_INGRESSNODEREPORT']._serialized_end=3273
+  _globals['_INGRESSNODEREPORT_REJECTEDENTRY']._serialized_start=3226
+  _globals['_INGRESSNODEREPORT_REJECTEDENTRY']._serialized_end=3273
+  _globals['_INGRESSNODE']._serialized_start=3276
+  _globals['_INGRESSNODE']._serialized_end=3430
+  _globals['_PUTINGRESS']._serialized_start=3433
+  _globals['_PUTINGRESS']._serialized_end=3590
+  _globals['_DELETEINGRESS']._serialized_start=3592
+  _globals['_DELETEINGRESS']._serialized_end=3640
+  _globals['_REPORTINGRESS']._serialized_start=3642
+  _globals['_REPORTINGRESS']._serialized_end=3727
+  _globals['_INGRESSSERVICE']._serialized_start=3730
+  _globals['_INGRESSSERVICE']._serialized_end=4223
 # @@protoc_insertion_point(module_scope)

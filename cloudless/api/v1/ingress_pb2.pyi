@@ -2,6 +2,7 @@
 from cloudless.api.v1 import certificate_pb2 as _certificate_pb2
 from cloudless.api.v1 import control_pb2 as _control_pb2
 from cloudless.api.v1 import ingress_auth_pb2 as _ingress_auth_pb2
+from cloudless.api.v1 import ingress_backends_pb2 as _ingress_backends_pb2
 from cloudless.api.v1 import ingress_options_pb2 as _ingress_options_pb2
 from cloudless.api.v1 import spec_pb2 as _spec_pb2
 from google.protobuf.internal import containers as _containers
@@ -247,7 +248,7 @@ class DeleteIngressResponse(_message.Message):
     def __init__(self) -> None: ...
 
 class IngressNodeReport(_message.Message):
-    __slots__ = ("table_revision", "addresses", "https_addresses", "reason", "message", "rejected")
+    __slots__ = ("table_revision", "addresses", "https_addresses", "reason", "message", "rejected", "backends")
     class RejectedEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -261,13 +262,15 @@ class IngressNodeReport(_message.Message):
     REASON_FIELD_NUMBER: _ClassVar[int]
     MESSAGE_FIELD_NUMBER: _ClassVar[int]
     REJECTED_FIELD_NUMBER: _ClassVar[int]
+    BACKENDS_FIELD_NUMBER: _ClassVar[int]
     table_revision: int
     addresses: _containers.RepeatedScalarFieldContainer[str]
     https_addresses: _containers.RepeatedScalarFieldContainer[str]
     reason: str
     message: str
     rejected: _containers.ScalarMap[str, str]
-    def __init__(self, table_revision: _Optional[int] = ..., addresses: _Optional[_Iterable[str]] = ..., https_addresses: _Optional[_Iterable[str]] = ..., reason: _Optional[str] = ..., message: _Optional[str] = ..., rejected: _Optional[_Mapping[str, str]] = ...) -> None: ...
+    backends: _ingress_backends_pb2.IngressBackendChecks
+    def __init__(self, table_revision: _Optional[int] = ..., addresses: _Optional[_Iterable[str]] = ..., https_addresses: _Optional[_Iterable[str]] = ..., reason: _Optional[str] = ..., message: _Optional[str] = ..., rejected: _Optional[_Mapping[str, str]] = ..., backends: _Optional[_Union[_ingress_backends_pb2.IngressBackendChecks, _Mapping]] = ...) -> None: ...
 
 class IngressNode(_message.Message):
     __slots__ = ("metadata", "report", "enrolled_at_ms", "revision")

@@ -1,5 +1,6 @@
 # mypy: ignore-errors
 from cloudless.api.v1 import ingress_auth_pb2 as _ingress_auth_pb2
+from cloudless.api.v1 import ingress_backends_pb2 as _ingress_backends_pb2
 from cloudless.api.v1 import ingress_options_pb2 as _ingress_options_pb2
 from google.protobuf.internal import containers as _containers
 from google.protobuf import descriptor as _descriptor
@@ -128,7 +129,7 @@ class IngressChallenge(_message.Message):
     def __init__(self, host: _Optional[str] = ..., token: _Optional[str] = ..., key_authorization: _Optional[str] = ...) -> None: ...
 
 class IngressReport(_message.Message):
-    __slots__ = ("revision", "addresses", "https_addresses", "reason", "message", "rejected", "challenge_tokens")
+    __slots__ = ("revision", "addresses", "https_addresses", "reason", "message", "rejected", "challenge_tokens", "backends")
     REVISION_FIELD_NUMBER: _ClassVar[int]
     ADDRESSES_FIELD_NUMBER: _ClassVar[int]
     HTTPS_ADDRESSES_FIELD_NUMBER: _ClassVar[int]
@@ -136,6 +137,7 @@ class IngressReport(_message.Message):
     MESSAGE_FIELD_NUMBER: _ClassVar[int]
     REJECTED_FIELD_NUMBER: _ClassVar[int]
     CHALLENGE_TOKENS_FIELD_NUMBER: _ClassVar[int]
+    BACKENDS_FIELD_NUMBER: _ClassVar[int]
     revision: int
     addresses: _containers.RepeatedScalarFieldContainer[str]
     https_addresses: _containers.RepeatedScalarFieldContainer[str]
@@ -143,7 +145,8 @@ class IngressReport(_message.Message):
     message: str
     rejected: _containers.RepeatedCompositeFieldContainer[IngressRejection]
     challenge_tokens: _containers.RepeatedScalarFieldContainer[str]
-    def __init__(self, revision: _Optional[int] = ..., addresses: _Optional[_Iterable[str]] = ..., https_addresses: _Optional[_Iterable[str]] = ..., reason: _Optional[str] = ..., message: _Optional[str] = ..., rejected: _Optional[_Iterable[_Union[IngressRejection, _Mapping]]] = ..., challenge_tokens: _Optional[_Iterable[str]] = ...) -> None: ...
+    backends: _ingress_backends_pb2.IngressBackendChecks
+    def __init__(self, revision: _Optional[int] = ..., addresses: _Optional[_Iterable[str]] = ..., https_addresses: _Optional[_Iterable[str]] = ..., reason: _Optional[str] = ..., message: _Optional[str] = ..., rejected: _Optional[_Iterable[_Union[IngressRejection, _Mapping]]] = ..., challenge_tokens: _Optional[_Iterable[str]] = ..., backends: _Optional[_Union[_ingress_backends_pb2.IngressBackendChecks, _Mapping]] = ...) -> None: ...
 
 class IngressRejection(_message.Message):
     __slots__ = ("id", "message")

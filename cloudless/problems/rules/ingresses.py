@@ -17,6 +17,8 @@ def problems(facts: Facts) -> Iterator[Problem]:
         yield from _expiring(ingress, facts.now_ms)
         seen: dict[tuple[str, str], int] = {}
         for each in status.problems:
+            if each.reason == "BackendPending":  # every start of a replica has it
+                continue
             # A fabric need not have an ingress node, although its Kubernetes manifests contain an Ingress.
             mild = each.warning or not status.nodes or each.reason == "NotApplied"
             # Several services or nodes may have the same reason; their order is stable.

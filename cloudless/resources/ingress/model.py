@@ -13,6 +13,7 @@ from cloudless.core.since import Since
 from cloudless.core.spec import Metadata
 from cloudless.core.syntax.quantity import parse_timeout
 from cloudless.resources.ingress.authentication import IngressForwardAuth, IngressLogin
+from cloudless.resources.ingress.backend_checks import IngressBackendChecks
 from cloudless.resources.ingress.buckets import IngressBucket
 from cloudless.resources.ingress.options import (
     IngressBackendTls,
@@ -150,3 +151,4 @@ class IngressNodeReport:
     reason: str = ""  # why the proxy does not serve
     message: str = ""
     rejected: Mapping[str, str] = dataclasses.field(default_factory=dict)  # why, by id of a route or a certificate
+    backends: Annotated[IngressBackendChecks | None, Since(18)] = None  # None: the agent does not probe

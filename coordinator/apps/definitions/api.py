@@ -15,14 +15,15 @@ from cloudless.coordinator.access.secrets.encryption import Envelope
 from cloudless.coordinator.apps.core import history
 from cloudless.coordinator.apps.core.history import TABLE, find_app, find_revision
 from cloudless.coordinator.apps.core.members import resources_in
-from cloudless.coordinator.apps.core.status import app_status, apps_touched
 from cloudless.coordinator.apps.definitions import contents, rollback, update_api
 from cloudless.coordinator.apps.definitions.applying import ALONE, Applying, Outcome
 from cloudless.coordinator.apps.definitions.deleting import delete_app
 from cloudless.coordinator.apps.definitions.images import pull_app_images
 from cloudless.coordinator.apps.definitions.state import PutApp
+from cloudless.coordinator.apps.definitions.status import status_with_routes, statuses_touched
 from cloudless.coordinator.core.outcome import ApplyResult
 from cloudless.coordinator.core.state import State
+from cloudless.coordinator.network.ingress.backends import Backends
 from cloudless.coordinator.rpc.access import in_metadata, in_namespace, namespace_or_default, operate
 from cloudless.coordinator.rpc.call import current
 from cloudless.coordinator.rpc.kind import KindHandlers, PutRequest
@@ -44,7 +45,7 @@ class Apps(KindHandlers[App, AppSpec]):
     spec_type = AppSpec
     validate = staticmethod(validate_app)
     put_command = PutApp
-    derived = staticmethod(apps_touched)
+    derived = staticmethod(statuses_touched)
 
     async def write(self, request: PutRequest, metadata: Metadata, spec: AppSpec) -> tuple[ApplyResult, State]:
         stored = self._backend.state.table(App).get((metadata.namespace, metadata.name))
@@ -54,11 +55,11 @@ class Apps(KindHandlers[App, AppSpec]):
         return await self._backend.write_or_dry_run(command, dry_run=request.dry_run)
 
     def renderer(self, state: State) -> Callable[[App], Message]:
-        resources = cache(partial(resources_in, state))
+        resources, backends = cache(partial(resources_in, state)), Backends(state)
 
         def render(app: App) -> Message:
             message = to_proto(replace(app, history=history.judged_history(app)), pb.App)
-            fill(app_status(state, app, resources(app.metadata.namespace)), message.status)
+            fill(status_with_routes(backends, app, resources(app.metadata.namespace)), message.status)
             return message
 
         return render

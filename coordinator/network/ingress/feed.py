@@ -23,6 +23,7 @@ from cloudless.coordinator.core.state import State
 from cloudless.coordinator.network.certificates import serving
 from cloudless.coordinator.network.core.subnets import host_of_peer
 from cloudless.coordinator.network.ingress import table
+from cloudless.coordinator.network.ingress.listeners import Listeners, OpenChannel
 from cloudless.coordinator.network.ingress.reports import report_of
 from cloudless.coordinator.network.ingress.state import SCHEMA, IngressNode
 from cloudless.coordinator.network.ingress.users import Users
@@ -49,8 +50,14 @@ _Result = tuple[table.RouteTable, list[pb.IngressTable] | None]
 class Feed:
     """Implements `sessions.role_feed.IngressFeed`. Event loop only."""
 
-    def __init__(self, store: Store[State], clock: Clock, envelope: Callable[[], Envelope]) -> None:
-        self.store = store
+    def __init__(
+        self,
+        store: Store[State],
+        clock: Clock,
+        envelope: Callable[[], Envelope],
+        open_channel: OpenChannel | None = None,
+    ) -> None:
+        self.store, self.open_channel = store, open_channel
         self.links: dict[str, Link] = {}
         self.labelled: set[Link] = set()
         self._clock = clock
@@ -170,6 +177,7 @@ class Link:
         self._index_min = 0  # lowest index of its first table; 0 until it asks for one
         self._running = peer.running
         self._report: pb.IngressReport | None = None
+        self._listeners = Listeners(feed.open_channel)
         self._recording: asyncio.Task[None] | None = None
 
     def _is_labelled(self) -> bool:
@@ -215,9 +223,10 @@ class Link:
         store, node_id = self._feed.store, self.peer.node_id
         while (report := self._report) is not None and self._is_labelled():
             state = store.snapshot.state
-            command = report_of(node_id, report, seen_at=host_of_peer(self.peer.address))
+            seen_at, schema = host_of_peer(self.peer.address), versions.schema_of_all(state)
+            command = await self._listeners.added(state, report_of(node_id, report, seen_at=seen_at, schema=schema))
             known = state.table(IngressNode).get(("", node_id))
-            if versions.schema_of_all(state) < SCHEMA:  # during an upgrade
+            if schema < SCHEMA:  # during an upgrade
                 await asyncio.sleep(RETRY_S)
                 continue
             try:

@@ -5,19 +5,25 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Final
 
+from cloudless.api.v1 import ingress_backends_pb2
 from cloudless.api.v1 import ingress_table_pb2 as pb
 from cloudless.coordinator.network.ingress.state import ReportIngress
 from cloudless.core.syntax.host_names import is_host_name, parse_address
+from cloudless.resources.ingress import backend_checks
+from cloudless.resources.ingress.backend_checks import IngressBackendChecks, IngressBackendFailure
 from cloudless.resources.ingress.model import IngressNodeReport
 
 ADDRESSES_MAX: Final = 8
 REJECTIONS_MAX: Final = 256
+BACKENDS_MAX: Final = 25_000  # one for each rule and default backend
+_ID_MAX: Final = 16
 _TEXT_MAX: Final = 300
 _REASONS: Final = ("", "ProxyMissing", "PortTaken", "ProxyFailed")
 
 
-def report_of(node_id: str, report: pb.IngressReport, *, seen_at: str) -> ReportIngress:
-    """`seen_at`: the IP address that the node's session comes from."""
+def report_of(node_id: str, report: pb.IngressReport, *, seen_at: str, schema: int = 0) -> ReportIngress:
+    """`seen_at`: the IP address that the node's session comes from. `schema`: the one that all coordinators know."""
+    has_checks = report.HasField("backends") and schema >= backend_checks.SCHEMA
     return ReportIngress(
         node_id,
         IngressNodeReport(
@@ -27,8 +33,26 @@ def report_of(node_id: str, report: pb.IngressReport, *, seen_at: str) -> Report
             reason=report.reason if report.reason in _REASONS else "ProxyFailed",
             message=_text(report.message),
             rejected={_text(each.id): _text(each.message) for each in report.rejected[:REJECTIONS_MAX]},
+            backends=_checks(report.backends) if has_checks else None,
         ),
     )
+
+
+def _checks(checks: ingress_backends_pb2.IngressBackendChecks) -> IngressBackendChecks:
+    failures = (
+        IngressBackendFailure(
+            _text(each.backend),
+            each.endpoint[:_ID_MAX],
+            _text(each.replica_id),
+            each.port if 0 < each.port < 1 << 16 else 0,
+            each.cause if each.cause in backend_checks.CAUSES else backend_checks.CLOSED,
+            _text(each.detail),
+            max(each.endpoint_failing_s, 0),
+            max(each.backend_failing_s, 0),
+        )
+        for each in checks.failures[:REJECTIONS_MAX]
+    )
+    return IngressBackendChecks(tuple(each[:_ID_MAX] for each in checks.answered[:BACKENDS_MAX]), tuple(failures))
 
 
 def _text(text: str) -> str:

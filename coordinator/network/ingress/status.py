@@ -11,22 +11,20 @@ from cloudless.coordinator.core.state import State
 from cloudless.coordinator.core.table import Key
 from cloudless.coordinator.network.certificates import serving
 from cloudless.coordinator.network.certificates.state import find
-from cloudless.coordinator.network.core.endpoints import Selection, endpoints_of, obstacles_of, services_touched
-from cloudless.coordinator.network.core.policies import admits_process
+from cloudless.coordinator.network.core.endpoints import services_touched
+from cloudless.coordinator.network.ingress.backends import Backends, report_of_node
 from cloudless.coordinator.network.ingress.buckets import bucket_problems
 from cloudless.coordinator.network.ingress.policies import decide_hosts
-from cloudless.coordinator.network.ingress.state import NODES, IngressNode
+from cloudless.coordinator.network.ingress.state import NODES
 from cloudless.coordinator.network.ingress.users import Users
 from cloudless.coordinator.network.ingress.wanted import is_ingress_node, is_present
-from cloudless.coordinator.workloads.core.waking import phase_of
 from cloudless.core import allowance
 from cloudless.core.access.certificate import READY, CertificateStatus
 from cloudless.core.model import Node
 from cloudless.core.replacing import replace
-from cloudless.core.service import Service, ServiceEndpoint
-from cloudless.core.sleep import SleepPhase
+from cloudless.resources.ingress.backend_checks import FAILING, PENDING
 from cloudless.resources.ingress.hosts import hosts_of, tls_of
-from cloudless.resources.ingress.matching import Route, port_index, routes_of
+from cloudless.resources.ingress.matching import Route, routes_of
 from cloudless.resources.ingress.model import (
     INGRESS_LABEL,
     NONE,
@@ -55,13 +53,12 @@ class Statuses:
         self._users = users
         self._now_ms = now_ms
         self._nodes = sorted(filter(is_ingress_node, state.nodes.values()), key=lambda node: node.id)
-        self._selection = Selection(state)
-        self._endpoints: dict[Key, tuple[ServiceEndpoint, ...]] = {}
+        self._backends = Backends(state)
 
     def of(self, ingress: Ingress) -> IngressStatus:
         allowance.spend(_RULE_UNITS * (len(ingress.spec.rules) + 1 + len(self._nodes)))
         key = (ingress.metadata.namespace, ingress.metadata.name)
-        reports = {node.id: _report(self.state, node) for node in self._nodes}
+        reports = {node.id: report_of_node(self.state, node) for node in self._nodes}
         faults = {node.id: _node_problem(node, reports[node.id], ingress) for node in self._nodes}
         answering = [report for report in reports.values() if report is not None and not report.reason]
         some_serve = None in faults.values()
@@ -76,7 +73,7 @@ class Statuses:
             )
         problems += bucket_problems(self.state, ingress, self._nodes)
         routes = list(routes_of(ingress.spec))
-        problems += filter(None, (self._backend_problem(key[0], route) for route in routes if route.service))
+        problems += self._backends.problems(ingress)
         if (auth := ingress.spec.basic_auth) is not None:
             users = self._users.of(self.state, key, auth.secret, now_ms=self._now_ms)
             if isinstance(users, IngressProblem):
@@ -90,6 +87,8 @@ class Statuses:
             for status in (serving.status_of(self.state, self._certifier(key[0], host), host, now_ms=self._now_ms),)
         )
         problems += _certificate_problems(ingress, certificates)
+        if not all(problem.warning or problem.reason == FAILING for problem in problems):  # no probe may follow
+            problems = [problem for problem in problems if problem.reason != PENDING]
         ranked = sorted(dict.fromkeys(problems), key=lambda problem: problem.warning)
         return IngressStatus(
             addresses=tuple(dict.fromkeys(each for report in answering for each in report.addresses)),
@@ -108,51 +107,6 @@ class Statuses:
         record = find(self.state, host)
         owner = record and self.state.table(Ingress).get((record.namespace, record.ingress))
         return owner.metadata.namespace if owner and namespace in owner.spec.share_hosts_with else namespace
-
-    def _backend_problem(self, namespace: str, route: Route) -> IngressProblem | None:
-        name, key = route.service, (namespace, route.service)
-        describe = f"cloudlessctl describe service {name} -n {namespace}"
-        service = self.state.table(Service).get(key)
-        if service is None:
-            remedy = f"create it, or correct the name; `cloudlessctl get services -n {namespace}` lists them"
-            return IngressProblem("ServiceMissing", f"service {name} does not exist", remedy)
-        if service.spec.external_name:
-            message = f"service {name} is only a DNS alias"
-            return IngressProblem("ServiceExternal", message, "give the service a backend with addresses")
-        index = port_index(service.ports, route.port)
-        if index is None:
-            what = f"has no TCP port {route.port}" if route.port else "does not have exactly one TCP port"
-            listed = ", ".join(f"{port.port} {port.name}".strip() for port in service.ports[:16])
-            remedy = f"name one of its ports in the rule: {listed}" if listed else "add a port to the service"
-            return IngressProblem("PortMissing", f"service {name} {what}", remedy)
-        if key not in self._endpoints:
-            self._endpoints[key] = endpoints_of(self.state, service, self._selection)
-        if not any(endpoint.ports[index] for endpoint in self._endpoints[key]):
-            workloads = [self.state.workloads.get(each) for each in self._selection.workloads_of(service)]
-            if workloads and all(
-                each and (each.stopped_by or phase_of(each) is SleepPhase.WAKING) for each in workloads
-            ):
-                return None
-            if why := next(obstacles_of(self.state, service, self._selection), ""):
-                cause, _, remedy = why.partition("; ")
-                return IngressProblem("NoEndpoint", f"service {name} cannot reach {cause}", remedy)
-            what = "has no ready replica" + (" with that port" if self._endpoints[key] else "")
-            return IngressProblem("NoReadyReplica", f"service {name} {what}", describe)
-        serving = [each for each in self._endpoints[key] if each.ports[index]]
-        if not any(self._may_enter(each, each.ports[index]) for each in serving):
-            message = f"a network policy closes the port of service {name} to the proxy"
-            return IngressProblem("RouteRejected", message, "allow the port with a rule that has no peers")
-        return None
-
-    def _may_enter(self, endpoint: ServiceEndpoint, port: int) -> bool:
-        """The nodes report this for endpoints that have an address."""
-        return not endpoint.relayed or admits_process(self.state, self.state.replicas[endpoint.replica_id], port)
-
-
-def _report(state: State, node: Node) -> IngressNodeReport | None:
-    """The report of a connected node, unless it is from an earlier device of that name."""
-    record = state.table(IngressNode).get(("", node.id))
-    return record.report if record and is_present(node) and record.enrolled_at_ms == node.enrolled_at_ms else None
 
 
 def _node_problem(node: Node, report: IngressNodeReport | None, ingress: Ingress) -> IngressProblem | None:
@@ -234,5 +188,5 @@ def _node_view(state: State, node_id: str) -> tuple[object, int]:
     node = state.nodes.get(node_id)
     if node is None or not is_ingress_node(node):
         return None, 0
-    report = _report(state, node)
+    report = report_of_node(state, node)
     return (node.state, report and replace(report, table_revision=0)), report.table_revision if report else 0

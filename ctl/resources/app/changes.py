@@ -62,4 +62,10 @@ def await_workloads(app: App, item: Any, *, timeout_ms: int) -> None:
 
     if keys:
         waiting.available(app, keys, timeout_ms=timeout_ms, done=lambda _: None, check=report_obstacle)
+    if routed := [(item.metadata.namespace, each.name) for each in current(item).members if each.kind == "Ingress"]:
+        from cloudless.ctl.resources.ingress import wait as serving
+
+        if serving.failing(app, routed, timeout_ms=timeout_ms):
+            app.note(f"app/{item.metadata.name} runs, but its site does not answer")
+            return
     app.note(f"app/{item.metadata.name} is ready")

@@ -34,7 +34,10 @@ def _services(ingress: Any) -> list[str]:
 
 
 def _verdict(ingress: Any) -> str:
-    return "Ready" if ingress.status.ready else next((each.reason for each in ingress.status.problems), "")
+    reasons = [each.reason for each in ingress.status.problems]
+    if ingress.status.ready:
+        return "BackendPending" if "BackendPending" in reasons else "Ready"
+    return next(iter(reasons), "")
 
 
 def _tls(ingress: Any) -> str:

@@ -2,24 +2,29 @@
 
 from __future__ import annotations
 
+import contextlib
 import time
 from collections.abc import Callable, Iterable, Iterator
 from typing import TYPE_CHECKING, Any, Final
 
 from cloudless.ctl.app import App
 from cloudless.ctl.resources.ingress.resource import STUB, hosts, some
-from cloudless.errors import DeadlineExceeded
+from cloudless.errors import DeadlineExceeded, NotFound
+from cloudless.resources.ingress.backend_checks import FAILING, PENDING, START_S
 
 if TYPE_CHECKING:
     from cloudless.api.v1 import ingress_pb2
 
 _POLL_S: Final = 0.1
+_VERDICT_MS: Final = (START_S + 15) * 1000
+_PATIENCE_MS: Final = 3000  # before a wait is explained
 _PASSING: Final = ("NotApplied", "NodeSilent", "CertificatePending")
 
 
 def ready(app: App, namespace: str, name: str, *, timeout_ms: int) -> None:
     """Raises DeadlineExceeded, NotFound."""
-    _until(app, (namespace, name), lambda problem: not problem.warning, app.clock.monotonic_ms() + timeout_ms)
+    end_ms = app.clock.monotonic_ms() + timeout_ms
+    _until(app, (namespace, name), lambda problem: not problem.warning or problem.reason == PENDING, end_ms)
 
 
 def settled(app: App, keys: Iterable[tuple[str, str]], *, timeout_ms: int) -> Iterator[Any]:
@@ -31,7 +36,40 @@ def settled(app: App, keys: Iterable[tuple[str, str]], *, timeout_ms: int) -> It
         return problem.reason in _PASSING and (problem.reason == "NotApplied" or not problem.warning)
 
     for key in keys:
-        yield _until(app, key, passes, end_ms, needs_address=True)
+        yield _judged(app, _until(app, key, passes, end_ms, needs_address=True), end_ms)
+
+
+def failing(app: App, keys: Iterable[tuple[str, str]], *, timeout_ms: int) -> bool:
+    """Waits for the verdicts on the backends, and reports those that do not answer. True if there are any."""
+    end_ms, found = app.clock.monotonic_ms() + timeout_ms, False
+    for key in keys:
+        with contextlib.suppress(NotFound):  # the user has deleted it
+            if not answers(ingress := _judged(app, STUB.get(app, *key), end_ms)):
+                report(app, ingress, table=False)
+                found = True
+    return found
+
+
+def answers(ingress: ingress_pb2.Ingress) -> bool:
+    return not any(
+        each.reason == PENDING or (each.reason in (FAILING, "RouteRejected") and not each.warning)
+        for each in ingress.status.problems
+    )
+
+
+def _judged(app: App, ingress: Any, end_ms: int) -> Any:
+    """Waits until each backend has answered or has failed. The timeout is no error: the application may be slow."""
+    began_ms, is_explained = app.clock.monotonic_ms(), False
+    end_ms, metadata = min(end_ms, began_ms + _VERDICT_MS), ingress.metadata
+    while app.clock.monotonic_ms() < end_ms:
+        if (open_ := next((e for e in ingress.status.problems if e.reason in (PENDING, "NotApplied")), None)) is None:
+            break
+        if not is_explained and app.clock.monotonic_ms() - began_ms >= _PATIENCE_MS:
+            app.note(f"waiting for ingress/{metadata.name}: {open_.message}")
+            is_explained = True
+        time.sleep(_POLL_S)
+        ingress = STUB.get(app, metadata.namespace, metadata.name)
+    return ingress
 
 
 def report(app: App, ingress: ingress_pb2.Ingress, *, table: bool) -> None:
@@ -40,7 +78,7 @@ def report(app: App, ingress: ingress_pb2.Ingress, *, table: bool) -> None:
         app.note(f"warning: ingress/{name}: {problem.message}")
         if problem.remedy:
             app.note(f"hint: {problem.remedy}")
-    if table and status.ready:
+    if table and status.ready and answers(ingress):
         app.print(f"ingress/{name} serves {some(hosts(ingress))} at {some(status.addresses)}")
 
 

@@ -12,7 +12,7 @@ from cloudless.coordinator.apps.offsite.state import RecordSavedApps, SetOffsite
 from cloudless.coordinator.apps.updates.state import AdvanceAppUpdate, AdvancePreparation, JudgeAppRevision
 from cloudless.coordinator.core import commands as c
 from cloudless.coordinator.fsm.apply.imports import RecordImport
-from cloudless.coordinator.network.ingress.state import DeleteIngress, PutIngress
+from cloudless.coordinator.network.ingress.state import DeleteIngress, PutIngress, ReportIngress
 from cloudless.coordinator.volumes.core.protection import OffsiteTarget, SavedApp
 from cloudless.coordinator.volumes.persistent.state import PutVolume
 from cloudless.coordinator.volumes.protection.state import SetDefaultProtection
@@ -42,7 +42,8 @@ from cloudless.core.syntax.labels import APP
 from cloudless.resources.app.git import AppGitState
 from cloudless.resources.app.model import AppRevision
 from cloudless.resources.app.updates import AppUpdate, AppUpdatePhase, AppUpdateState
-from cloudless.resources.ingress.model import IngressRule, IngressSpec
+from cloudless.resources.ingress.backend_checks import IngressBackendChecks, IngressBackendFailure, ReplicaListeners
+from cloudless.resources.ingress.model import IngressNodeReport, IngressRule, IngressSpec
 from cloudless.resources.volume.model import VolumeSpec
 from cloudless.resources.volume.policy import SnapshotDestination, VolumeSource
 from cloudless.resources.volume.transfer import TransferKind
@@ -164,6 +165,10 @@ def commands() -> Iterator[tuple[str, c.Command]]:
     yield admin, BeginVolumeScrub("shop", "clone", ScrubAction.SCRUB, confirmed=True)
     edited = DamageReport("2", (DamagedFile("/a", 4096, uncertain=True),), count=1, uncertain=1)
     yield node, RecordVolumeTask("a", VolumeTaskStatus(f"scrub-{clone.uid}-92", VolumeTaskState.DONE, damage=edited))
+    failure = IngressBackendFailure(
+        "shop/site/1", "2", "r", 80, "Protocol", "h2c", 20, 60, ReplicaListeners((1,), (2,))
+    )
+    yield "node/a", ReportIngress("a", IngressNodeReport(backends=IngressBackendChecks(("3",), (failure,))))
 
 
 def _failures_and_defaults() -> Iterator[tuple[str, c.Command]]:

@@ -47,7 +47,7 @@ def imported(ctl: Ctl, program: str, *words: str) -> set[str]:
         ("describe workload web", 112, DOMAIN_MODEL),
         ("logs web", 120, DOMAIN_MODEL),
         ("scale web --replicas 2", 106, DOMAIN_MODEL),
-        ("apply -f -", 195, {"cloudless.problems", "cloudless.ctl.resources.workload.describe"}),
+        ("apply -f -", 196, {"cloudless.problems", "cloudless.ctl.resources.workload.describe"}),
     ],
 )
 def test_an_everyday_command_imports_little(ctl: Ctl, command: str, own_modules_max: int, unused: set[str]) -> None:

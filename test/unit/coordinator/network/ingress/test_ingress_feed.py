@@ -8,12 +8,15 @@ import pytest
 
 from cloudless.api.v1 import ingress_pb2, ingress_pb2_grpc, session_pb2, session_pb2_grpc
 from cloudless.api.v1 import ingress_table_pb2 as pb
+from cloudless.client import AsyncClient
 from cloudless.coordinator.core.commands import RemoveNode, UpdateNode
 from cloudless.coordinator.network.certificates import serving
 from cloudless.coordinator.network.ingress import shares
 from cloudless.coordinator.network.ingress import table as tables
+from cloudless.core.service import Service, ServiceEndpoint
 from cloudless.ctl.resources.ingress import dns
-from cloudless.errors import Unavailable
+from cloudless.errors import DeadlineExceeded, Unavailable
+from cloudless.resources.ingress.backend_checks import backend_id, endpoint_id
 from cloudless.resources.ingress.model import INGRESS_LABEL
 from cloudless.testing.coordinator import running_coordinator, running_coordinators
 from cloudless.testing.ctl import in_thread
@@ -313,3 +316,36 @@ async def test_concurrent_writes_do_not_exceed_the_share_of_a_namespace(coordina
         answers = await asyncio.gather(*(put("greedy", number) for number in range(8)), return_exceptions=True)
         assert ["kept for other namespaces" in str(each) for each in answers].count(True) == 2
         assert (await put("other", 0)).changed == "created"
+
+
+async def test_wait_says_serves_only_after_the_backend_has_answered(coordinator, ctl, vps, tmp_path):
+    (file := tmp_path / "web.yaml").write_text(SERVICE + "---\n" + ingress())
+    await ctl(f"app apply site -f {file}")
+    service = coordinator.store.snapshot.state.table(Service)["default", "web"]
+    backend = backend_id(namespace="default", ingress="web", service="web", port="", protocol="http")
+    endpoint = endpoint_id(backend, service.ports[0], ServiceEndpoint(address="192.0.2.9"))
+
+    async def report(status, **checks):
+        await vps.report(revision=10**6, addresses=[":80"], backends=checks)
+        await eventually(lambda: ctl("get ingress"), lambda shown: status in shown.split())
+
+    await report("BackendPending", failures=[])
+    assert "serves" not in await ctl(f"apply -f {file} --wait --timeout 100ms --take-over")
+    await ctl(f"app apply site -f {file} --take-over")
+    assert "has not answered yet" in await ctl("wait ingress/web --for ready --timeout 100ms", code=None)
+    assert "ingress/web" not in await ctl("get problems")
+    failure = {"backend": backend, "endpoint": endpoint, "cause": "Protocol", "detail": "https"}
+    await report("BackendFailing", failures=[failure | {"endpoint_failing_s": 60, "backend_failing_s": 60}])
+    cause = "service web speaks https on port 80, but the route uses http"
+    for line in (f"app apply site -f {file} --wait", "get problems -o wide", "get apps -o json"):
+        assert cause in (shown := await ctl(line)), line
+        assert "is ready" not in shown
+    assert "Degraded" in await ctl("get apps")
+    async with AsyncClient.from_context(config_file=coordinator.admin_context) as client:
+        with pytest.raises(DeadlineExceeded, match=cause):
+            await client.ingresses.wait("web", timeout_s=0.5)
+        waiting = asyncio.create_task(client.ingresses.wait("web"))
+        await report("Ready", answered=[endpoint])
+        assert (await waiting).status.ready
+    assert "app/site is ready" in await ctl(f"app apply site -f {file} --wait")
+    assert "serves" in await ctl(f"apply -f {file} --wait --take-over")

@@ -1,0 +1,127 @@
+"""The problems of the services behind ingresses: those that the state shows, and those that probes have found."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+
+from cloudless.coordinator.core.outcome import Change
+from cloudless.coordinator.core.state import State
+from cloudless.coordinator.core.table import Key
+from cloudless.coordinator.network.core.endpoints import Selection, endpoints_of, obstacles_of
+from cloudless.coordinator.network.core.policies import admits_process
+from cloudless.coordinator.network.ingress.failures import Verdicts
+from cloudless.coordinator.network.ingress.state import NODES, IngressNode
+from cloudless.coordinator.network.ingress.wanted import is_ingress_node, is_present
+from cloudless.coordinator.workloads.core.waking import phase_of
+from cloudless.core.model import Node
+from cloudless.core.service import Service, ServiceEndpoint
+from cloudless.core.sleep import SleepPhase
+from cloudless.resources.ingress.backend_checks import backend_id, endpoint_id
+from cloudless.resources.ingress.matching import Route, port_index, routes_of
+from cloudless.resources.ingress.model import Ingress, IngressNodeReport, IngressProblem
+
+
+class Backends:
+    """For one state."""
+
+    def __init__(self, state: State) -> None:
+        self.state = state
+        self._selection = Selection(state)
+        self._endpoints: dict[Key, tuple[ServiceEndpoint, ...]] = {}
+        nodes = (state.nodes.get(node_id) for _, node_id in sorted(state.table(IngressNode)))
+        self._reports = {
+            node.id: report
+            for node in nodes
+            if node and is_ingress_node(node) and (report := report_of_node(state, node)) and not report.reason
+        }
+        self._verdicts = Verdicts({node: each.backends for node, each in self._reports.items() if each.backends})
+
+    def problems(self, ingress: Ingress) -> Iterator[IngressProblem]:
+        namespace, name = ingress.metadata.namespace, ingress.metadata.name
+        routes = {(each.service, each.port, each.protocol): each for each in routes_of(ingress.spec) if each.service}
+        for route in routes.values():
+            if (problem := self._backend_problem(namespace, route)) is not None:
+                yield problem
+                continue
+            key = backend_id(
+                namespace=namespace, ingress=name, service=route.service, port=route.port, protocol=route.protocol
+            )
+            yield from self._verdicts.problems(key, route, self._ports(key, namespace, route))
+
+    def outage(self, ingress: Ingress) -> str:
+        """Why a route of the ingress does not reach its service; empty if all do, or if no node serves it."""
+        found = (each.message for each in self.problems(ingress) if not each.warning)
+        prefix = f"{ingress.metadata.namespace}/{ingress.metadata.name}/"
+        rejected = [
+            next((why for route, why in report.rejected.items() if route.startswith(prefix)), "")
+            for report in self._reports.values()
+        ]
+        return next(found, rejected[0] if all(rejected) else "") if self._reports else ""
+
+    def _ports(self, backend: str, namespace: str, route: Route) -> dict[str, int]:
+        service = self.state.table(Service)[namespace, route.service]
+        at = port_index(service.ports, route.port) or 0
+        endpoints = (each for each in self._endpoints[namespace, route.service] if each.ports[at])
+        return {endpoint_id(backend, service.ports[at], each): each.ports[at] for each in endpoints}
+
+    def _backend_problem(self, namespace: str, route: Route) -> IngressProblem | None:
+        name, key = route.service, (namespace, route.service)
+        describe = f"cloudlessctl describe service {name} -n {namespace}"
+        service = self.state.table(Service).get(key)
+        if service is None:
+            remedy = f"create it, or correct the name; `cloudlessctl get services -n {namespace}` lists them"
+            return IngressProblem("ServiceMissing", f"service {name} does not exist", remedy)
+        if service.spec.external_name:
+            message = f"service {name} is only a DNS alias"
+            return IngressProblem("ServiceExternal", message, "give the service a backend with addresses")
+        index = port_index(service.ports, route.port)
+        if index is None:
+            what = f"has no TCP port {route.port}" if route.port else "does not have exactly one TCP port"
+            listed = ", ".join(f"{port.port} {port.name}".strip() for port in service.ports[:16])
+            remedy = f"name one of its ports in the rule: {listed}" if listed else "add a port to the service"
+            return IngressProblem("PortMissing", f"service {name} {what}", remedy)
+        if key not in self._endpoints:
+            self._endpoints[key] = endpoints_of(self.state, service, self._selection)
+        if not any(endpoint.ports[index] for endpoint in self._endpoints[key]):
+            workloads = [self.state.workloads.get(each) for each in self._selection.workloads_of(service)]
+            if workloads and all(
+                each and (each.stopped_by or phase_of(each) is SleepPhase.WAKING) for each in workloads
+            ):
+                return None
+            if why := next(obstacles_of(self.state, service, self._selection), ""):
+                cause, _, remedy = why.partition("; ")
+                return IngressProblem("NoEndpoint", f"service {name} cannot reach {cause}", remedy)
+            what = "has no ready replica" + (" with that port" if self._endpoints[key] else "")
+            return IngressProblem("NoReadyReplica", f"service {name} {what}", describe)
+        serving = [each for each in self._endpoints[key] if each.ports[index]]
+        if not any(self._may_enter(each, each.ports[index]) for each in serving):
+            message = f"a network policy closes the port of service {name} to the proxy"
+            return IngressProblem("RouteRejected", message, "allow the port with a rule that has no peers")
+        return None
+
+    def _may_enter(self, endpoint: ServiceEndpoint, port: int) -> bool:
+        """The nodes report this for endpoints that have an address."""
+        return not endpoint.relayed or admits_process(self.state, self.state.replicas[endpoint.replica_id], port)
+
+
+def report_of_node(state: State, node: Node) -> IngressNodeReport | None:
+    """The report of a connected node, unless it is from an earlier device of that name."""
+    record = state.table(IngressNode).get(("", node.id))
+    return record.report if record and is_present(node) and record.enrolled_at_ms == node.enrolled_at_ms else None
+
+
+def ingresses_affected(before: State, after: State, changes: Iterable[Change]) -> Iterator[Ingress]:
+    """Those whose `outage` may differ, apart from changes of workloads."""
+    changes = tuple(changes)
+    namespaces = {each.namespace for each in changes if each.kind in ("ingress", "service", "networkpolicy")}
+    for node_id in (each.key for each in changes if each.kind == NODES.kind):
+        namespaces.update(name.partition("/")[0] for name, _ in _faults(before, node_id) ^ _faults(after, node_id))
+    for state in (before, after) if namespaces else ():
+        yield from (each for key, each in state.table(Ingress).items() if key[0] in namespaces)
+
+
+def _faults(state: State, node_id: str) -> set[tuple[str, object]]:
+    if (record := state.table(IngressNode).get(("", node_id))) is None:
+        return set()
+    failures = record.report.backends.failures if record.report.backends else ()
+    return {*record.report.rejected.items(), *((each.backend, each) for each in failures)}
