@@ -15,7 +15,7 @@ from typing import Final, Protocol
 import structlog
 
 from cloudless.agent.core.containers import COMPLETED, ERROR, LOST, OOM_KILLED
-from cloudless.agent.logs import increments, masking
+from cloudless.agent.logs import increments
 from cloudless.agent.logs.follower import LogFollower
 from cloudless.agent.state.status import StatusReports
 from cloudless.aio.backoff import Backoff
@@ -23,6 +23,7 @@ from cloudless.aio.waiting import wait_for_event
 from cloudless.core.last_lines import ITEMS_PER_CALL, LastLines, text_of
 from cloudless.core.model import Assignment, ContainerStatus, ReplicaPhase, ReplicaStatus
 from cloudless.errors import CloudlessError
+from cloudless.observe.replica_text import ReplicaMask
 
 log = structlog.get_logger(__name__)
 
@@ -98,13 +99,13 @@ class LastLinesReporter:
                 continue
             if not self.follower.can_mask(assignment, name):
                 continue
-            mask, output = masking.masker(assignment, keep_lines=True), b""
+            mask, output = ReplicaMask(replica_id, assignment), b""
             with contextlib.suppress(CloudlessError, OSError):  # the sandbox is gone
                 path = self.follower.log_path(replica_id, name)
                 async with self.follower.watcher.rotating:
                     output = await asyncio.to_thread(increments.end_of_run, path, attempt)
             self._read.setdefault(replica_id, {})[name] = attempt
-            text = text_of(mask(output.decode(errors="surrogateescape")))
+            text = text_of(mask.ending(output.decode(errors="surrogateescape")))
             if text or attempt:  # an empty text replaces that of an earlier run
                 self._pending[replica_id, name] = LastLines(
                     "", replica_id, name, reason=container.last_reason, exit_code=container.last_exit_code, text=text

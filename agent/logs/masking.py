@@ -4,9 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 
-from cloudless.agent.logs.compose_passwords import passwords_in
 from cloudless.core.model import Assignment
-from cloudless.observe import redaction
+from cloudless.observe.replica_text import ReplicaMask
 from cloudless.workflow.engine.payloads.redaction import redact
 
 
@@ -17,8 +16,8 @@ def patterns_of(assignment: Assignment | None) -> tuple[str, ...]:
 
 def masker(assignment: Assignment, *, keep_lines: bool = False) -> Callable[[str], str]:
     """For stored copies: it masks the replica's secrets and passwords, and then its patterns."""
-    without_secrets = redaction.masker(assignment.replica_id, more=passwords_in(assignment.spec), keep_lines=keep_lines)
-    return lambda text: redact(without_secrets(text), patterns_of(assignment))
+    mask = ReplicaMask(assignment.replica_id, assignment)
+    return lambda text: mask.output(text, keep_lines=keep_lines)
 
 
 def redact_lines(data: bytes, patterns: Sequence[str], *, stamped: bool) -> bytes:

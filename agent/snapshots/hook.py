@@ -11,9 +11,10 @@ from cloudless.agent.core.model import ReplicaState, Stage
 from cloudless.agent.runtime_api import ExecRequest, Runtime
 from cloudless.core.storage.volume_tasks import SnapshotHook
 from cloudless.errors import CloudlessError, FailedPrecondition
+from cloudless.observe.replica_text import OutputTail, ReplicaMask
 
 TIMEOUT_MS: Final = 60_000  # the default, if the hook sets no timeout
-_OUTPUT_BYTES_MAX: Final = 300
+_OUTPUT_LENGTH_MAX: Final = 300
 
 
 def place(hook: SnapshotHook, uid: str, replicas: Iterable[ReplicaState]) -> tuple[str, str] | None:
@@ -30,19 +31,18 @@ def place(hook: SnapshotHook, uid: str, replicas: Iterable[ReplicaState]) -> tup
     return None
 
 
-async def run(hook: SnapshotHook, runtime: Runtime, *, replica_id: str, container: str) -> None:
+async def run(hook: SnapshotHook, runtime: Runtime, mask: ReplicaMask, *, replica_id: str, container: str) -> None:
     """Raises FailedPrecondition (HookFailed)."""
-    timeout_ms, output = hook.timeout_ms or TIMEOUT_MS, b""
+    timeout_ms, output = hook.timeout_ms or TIMEOUT_MS, OutputTail(mask)
     try:
         async with contextlib.AsyncExitStack() as stack, asyncio.timeout(timeout_ms / 1000):
             session = await runtime.exec(ExecRequest(replica_id, container, hook.command, kill_descendants=True))
             stack.push_async_callback(session.close)
 
             async def read() -> None:
-                nonlocal output
                 with contextlib.suppress(CloudlessError):
                     async for _, data in session.output():
-                        output = (output + data)[-_OUTPUT_BYTES_MAX:]
+                        output.add(data)
 
             reading = asyncio.ensure_future(read())
             stack.callback(reading.cancel)
@@ -51,9 +51,9 @@ async def run(hook: SnapshotHook, runtime: Runtime, *, replica_id: str, containe
     except TimeoutError:
         raise _failed(f"it did not finish within {timeout_ms} ms in replica {replica_id}") from None
     except CloudlessError as error:
-        raise _failed(error.message) from None
+        raise _failed(mask.message(error.message)) from None
     if code != 0:
-        words = "".join(filter(str.isprintable, " ".join(output.decode(errors="replace").split())))
+        words = output.line(_OUTPUT_LENGTH_MAX)
         raise _failed(f"exit status {code} in replica {replica_id}" + (f": {words}" if words else ""))
 
 

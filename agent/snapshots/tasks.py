@@ -28,6 +28,7 @@ from cloudless.api.v1.convert import to_proto
 from cloudless.backups.repository.progress import Progress
 from cloudless.core.storage.volume_tasks import ScrubTask, VolumeTask, VolumeTaskState, VolumeTaskStatus
 from cloudless.errors import CloudlessError, FailedPrecondition
+from cloudless.observe.replica_text import ReplicaMask
 from cloudless.s3.endpoint import S3Location
 
 log = structlog.get_logger(__name__)
@@ -190,7 +191,9 @@ class VolumeTasks:
         command = task.capture.hook if task.capture else None
         if command is not None and (found := hook.place(command, task.volume_uid, self.volumes.replicas())) is not None:
             progress.begin("running the hook")
-            await hook.run(command, self.runtime, replica_id=found[0], container=found[1])
+            assignment = next(each.assignment for each in self.volumes.replicas() if each.replica_id == found[0])
+            mask = ReplicaMask(found[0], assignment)
+            await hook.run(command, self.runtime, mask, replica_id=found[0], container=found[1])
 
     async def _capture_directory(
         self, task: VolumeTask, location: S3Location, key: bytes, about: str, progress: Progress

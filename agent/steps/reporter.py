@@ -17,7 +17,6 @@ from typing import Any, Final, Protocol, TypeVar
 
 import structlog
 
-from cloudless.agent.logs import masking
 from cloudless.agent.runtime.step_variables import INPUT
 from cloudless.agent.runtime_api import Runtime, Sandbox
 from cloudless.agent.state.status import StatusReports
@@ -33,6 +32,7 @@ from cloudless.core.spec import StepAttempt
 from cloudless.core.storage.bucket_access import REGION, REPLICA_KEY_PREFIX, STEP_KEY_PREFIX
 from cloudless.errors import CloudlessError, DeadlineExceeded, InvalidArgument, NotFound
 from cloudless.observe import redaction
+from cloudless.observe.replica_text import ReplicaMask
 from cloudless.s3.endpoint import S3Location
 from cloudless.workflow import step_jobs
 
@@ -164,13 +164,15 @@ class StepReporter:
         replica_id = assignment.replica_id
         sandbox = _sandbox(assignment)
         result = pb.ReportStepResultRequest(replica_id=replica_id, status=to_proto(status, types_pb2.ReplicaStatus))
-        succeeded, mask = status.phase is ReplicaPhase.SUCCEEDED, redaction.masker(replica_id)
+        succeeded, mask = status.phase is ReplicaPhase.SUCCEEDED, ReplicaMask(replica_id, assignment).output
         # Before the result, which starts the next attempt.
         if not succeeded and (cause := await self._checkpoints.save(sandbox, step)):
             result.problem, result.problem_message = step_jobs.CHECKPOINT_NOT_STORED, mask(cause)
         try:
             directory = (await _retried(lambda: self.runtime.step_directory(sandbox))).path
-            await self._take_output(result, step, directory, may_store=succeeded and bool(step.bucket))
+            # A result is data for later steps, so values that only look like passwords stay in it.
+            hide = redaction.masker(replica_id) if succeeded else mask
+            await self._take_output(result, step, directory, hide, may_store=succeeded and bool(step.bucket))
             if succeeded and step.bucket:
                 result.files = await self._store_files(replica_id, step, directory)
         except InvalidArgument as error:
@@ -188,9 +190,14 @@ class StepReporter:
             log.info("step.reported", replica=replica_id, run=step.run, attempt=step.attempt, problem=result.problem)
 
     async def _take_output(
-        self, result: pb.ReportStepResultRequest, step: StepAttempt, directory: Path, *, may_store: bool
+        self,
+        result: pb.ReportStepResultRequest,
+        step: StepAttempt,
+        directory: Path,
+        mask: Callable[[str], str],
+        *,
+        may_store: bool,
     ) -> None:
-        mask = redaction.masker(result.replica_id)
         try:
             result.output = await asyncio.to_thread(outputs.read_output, directory, mask)
         except InvalidArgument as error:
@@ -248,7 +255,7 @@ class StepReporter:
 
     async def _save_logs(self, assignment: Assignment, step: StepAttempt) -> None:
         replica_id, names = assignment.replica_id, step_jobs.logged_containers(assignment.spec)
-        mask, tail_bytes = masking.masker(assignment), step_jobs.tail_bytes(len(names))
+        mask, tail_bytes = ReplicaMask(replica_id, assignment).ending, step_jobs.tail_bytes(len(names))
 
         def read(path: Path, bytes_max: int) -> tuple[bytes, int]:
             data, omitted = outputs.read_log(path, bytes_max)

@@ -35,7 +35,7 @@ from cloudless.core.gpus import uses_devices
 from cloudless.core.model import Assignment, ReplicaPhase, ReplicaStatus
 from cloudless.core.replacing import replace
 from cloudless.core.spec import WorkloadSpec
-from cloudless.observe import redaction
+from cloudless.observe.replica_text import ReplicaMask
 
 log = structlog.get_logger(__name__)
 
@@ -139,19 +139,17 @@ class EffectExecutor:
             case m.AnnouncePhase() | m.AnnounceEnd() | m.AnnouncePreStop() | m.AnnounceProbeFailure():
                 announce(effect, labels_of(replica_id, local.state.assignment))
 
-    def _post_redacted(self, replica_id: str, event: m.Event, earlier: Iterable[redaction.SecretValues] = ()) -> None:
-        """`earlier`: the replica's secrets when a check began, as its result may come after they were removed."""
+    def _post_redacted(self, replica_id: str, event: m.Event, mask: ReplicaMask | None = None) -> None:
+        """`mask`: the one from when a check began, as its result may come after the secrets were removed."""
         local = self.replicas.get(replica_id)
-        assignment = local.state.assignment if local else None
-        secrets = redaction.known(replica=replica_id, namespace=assignment.namespace if assignment else None)
-        secrets += (each for each in earlier if each.replica and each not in secrets)
+        mask = mask or ReplicaMask(replica_id, local.state.assignment if local else None)
         match event:
             case m.OperationFailed() if event.reason in REFUSALS:
                 pass  # the message names a variable, and a secret may contain that name
             case m.OperationFailed() | m.ImageAwaited():
-                event = replace(event, message=redaction.redact(event.message, secrets))
+                event = replace(event, message=mask.message(event.message))
             case m.ProbeFinished() | m.PreStopFinished():
-                event = replace(event, detail="" if event.ok else redaction.redact(event.detail, secrets))
+                event = replace(event, detail="" if event.ok else mask.message(event.detail))
         self.post(replica_id, event)
 
     def _report(self, replica_id: str, local: LocalReplica, status: ReplicaStatus) -> None:
@@ -235,22 +233,20 @@ class EffectExecutor:
         assignment = local.state.assignment if local else None
         if assignment is None:
             return
-        secrets = redaction.known(replica=replica_id)
+        mask = ReplicaMask(replica_id, assignment)
         ok, detail = await self.prober(replica_id, assignment, check)
-        self._post_redacted(
-            replica_id, m.ProbeFinished(check.container, check.attempt, check.kind, ok, detail), secrets
-        )
+        self._post_redacted(replica_id, m.ProbeFinished(check.container, check.attempt, check.kind, ok, detail), mask)
 
     async def _pre_stop(self, replica_id: str, hook: m.RunPreStop) -> None:
         local = self.replicas.get(replica_id)
         assignment = local.state.assignment if local else None
         if assignment is None:
             return
-        secrets = redaction.known(replica=replica_id)
+        mask = ReplicaMask(replica_id, assignment)
         await self.freezer.settled(replica_id)
         ok: bool | None = False
         detail = "no time was left to run the hook"
         with contextlib.suppress(TimeoutError):  # bounds the wait for a slot; the prober times the hook itself
             async with asyncio.timeout(hook.probe.timeout_ms / 1000 + _HOOK_MARGIN_S):
                 ok, detail = await self.prober(replica_id, assignment, hook)
-        self._post_redacted(replica_id, m.PreStopFinished(hook.container, hook.attempt, ok, detail), secrets)
+        self._post_redacted(replica_id, m.PreStopFinished(hook.container, hook.attempt, ok, detail), mask)

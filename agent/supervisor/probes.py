@@ -21,6 +21,7 @@ from cloudless.core.loopback import listening_port
 from cloudless.core.model import Assignment
 from cloudless.core.spec import Container, GrpcProbe, HttpProbe, all_containers
 from cloudless.errors import CloudlessError, NotFound, Unavailable
+from cloudless.observe.replica_text import OutputTail, ReplicaMask
 
 if TYPE_CHECKING:
     import ssl
@@ -100,7 +101,9 @@ class NetworkProber:
                     # Docker does not count the time that it takes to start a health check.
                     is_readiness = isinstance(check, RunProbe) and check.kind is ProbeKind.READINESS
                     start_ms = _START_TIMEOUT_MS if is_readiness and container.health_check is not None else 0
-                    return await self._exec(replica_id, container.name, command, limit, limit_ms, start_ms=start_ms)
+                    request = ExecRequest(replica_id, container.name, command, kill_descendants=True)
+                    tail = OutputTail(ReplicaMask(replica_id, assignment))
+                    return await self._exec(request, tail, limit, limit_ms, start_ms=start_ms)
                 return await self._check(replica_id, container, check)
         except TimeoutError:
             place = _place(container, check)
@@ -169,9 +172,8 @@ class NetworkProber:
 
     async def _exec(
         self,
-        replica_id: str,
-        container: str,
-        command: tuple[str, ...],
+        request: ExecRequest,
+        tail: OutputTail,
         limit: asyncio.Timeout,
         limit_ms: int,
         *,
@@ -181,16 +183,14 @@ class NetworkProber:
         limit.reschedule(None)
         async with self._starts:
             limit.reschedule(asyncio.get_running_loop().time() + (start_ms or limit_ms) / 1000)
-            session = await self._runtime.exec(ExecRequest(replica_id, container, command, kill_descendants=True))
+            session = await self._runtime.exec(request)
         try:
             if start_ms and not limit.expired():
                 limit.reschedule(asyncio.get_running_loop().time() + limit_ms / 1000)
-            last = b""
 
             async def drain() -> None:
-                nonlocal last
                 async for _, data in session.output():
-                    last = (last + data)[-_DETAIL_MAX:]
+                    tail.add(data)
 
             draining = asyncio.ensure_future(drain())
             try:
@@ -201,7 +201,7 @@ class NetworkProber:
                 draining.cancel()
                 with contextlib.suppress(asyncio.CancelledError, CloudlessError):
                     await draining
-            words = last.decode("utf-8", "replace").strip().replace("\n", " ")
+            words = tail.line(_DETAIL_MAX) if code else ""
             return code == 0, f"exit code {code}" + (f": {words}" if words else "")
         finally:
             await session.close()

@@ -11,10 +11,12 @@ counts, which also finds values that were truncated, split or escaped in an unkn
 from __future__ import annotations
 
 import base64
+import json
 import re
 import threading
 from collections.abc import Callable, Iterable, Iterator
 from typing import Final
+from urllib.parse import quote, quote_plus
 from weakref import WeakSet
 
 REDACTED: Final = "[redacted]"
@@ -22,15 +24,16 @@ FRAGMENT_BYTES: Final = 6
 # Shorter values occur in any text by chance, and the gaps in a known message would reveal them.
 VALUE_BYTES_MIN: Final = 4
 TEXT_LENGTH_MAX: Final = 8192  # longer text loses its middle: redaction runs on the event loop
-BASE64_BYTES_MAX: Final = 4096  # largest value whose base64 form is also redacted
+BASE64_BYTES_MAX: Final = 4096  # largest value whose encoded forms are also redacted
 
-_LINE_BYTES_MIN: Final = 16  # shortest line of a value that `masker` replaces on its own
+_LINE_BYTES_MIN: Final = 16  # shortest line of a value that `forms_of` has on its own
 _SEARCHES_MAX: Final = 64  # beyond this, one pass over all fragments is faster than a search for each
 _FRAGMENT: Final = re.compile(b"." * FRAGMENT_BYTES, re.DOTALL)
 _IGNORED: Final = bytes(range(0x21)) + b"\\\x7f"
 _REPLACEMENT: Final = "\ufffd"  # a decoder's substitute for invalid UTF-8
 _SEPARATORS: Final = re.compile(rb"[\0\r\n]+")
 _LATIN_1: Final = re.compile(rb"[\xc2\xc3][\x80-\xbf]")  # Python escapes these characters as if they were bytes
+_URL_SAFE: Final = bytes.maketrans(b"+/", b"-_")
 _CHARACTER: Final = re.compile(r".", re.DOTALL)
 # The escapes of Python, Go, JSON, protobuf's text format and URLs. Quoting twice doubles the backslash.
 _ESCAPE_OR_CHARACTER: Final = re.compile(
@@ -58,26 +61,40 @@ class SecretValues:
     def __init__(self, values: Iterable[bytes], *, replica: str = "", namespace: str = "") -> None:
         self.replica = replica
         self.namespace = namespace
+        self._index(values, fragments=bool(replica))
+        with _lock:
+            _alive.add(self)
+
+    @classmethod
+    def unlisted(cls, values: Iterable[bytes], *, fragments: bool) -> SecretValues:
+        """Values that `known` does not return."""
+        made = cls.__new__(cls)
+        made.replica = made.namespace = ""
+        made._index(values, fragments=fragments)
+        return made
+
+    def _index(self, values: Iterable[bytes], *, fragments: bool) -> None:
         forms: set[bytes] = set()
         lines: set[bytes] = set()
+        digits: set[bytes] = set()  # only whole: their fragments occur among any numbers
         self.values = frozenset(values)
         for value in self.values:
             if len(value) >= VALUE_BYTES_MIN:
                 readable = value.decode(errors="ignore").replace(_REPLACEMENT, "").encode()
                 latin_1 = _LATIN_1.sub(lambda found: found[0].decode().encode("latin-1"), readable)
-                forms |= set(map(_compact, (value, readable, latin_1)))
+                forms |= set(map(_compact, (value, readable, latin_1, value.replace(b" ", b"+"))))
                 if len(value) <= BASE64_BYTES_MAX:
-                    forms.add(base64.b64encode(value).rstrip(b"="))
+                    forms |= _in_base64(value)
+                    digits |= _in_hex(value)
                 lines |= set(map(_compact, _SEPARATORS.split(value)))
-        if replica:
+        if fragments:
             self._fragments = b"\0".join(forms)
             self._whole = frozenset(each for each in forms | lines if VALUE_BYTES_MIN <= len(each) < FRAGMENT_BYTES)
         else:
             self._fragments = b""
             self._whole = frozenset(each for each in forms if len(each) >= VALUE_BYTES_MIN)
+        self._whole |= digits
         self._lengths = frozenset(map(len, self._whole))
-        with _lock:
-            _alive.add(self)
 
     def found_in(self, data: bytes) -> Iterator[range]:
         """The offsets in the compacted `data` that hold one of the values or a fragment."""
@@ -131,22 +148,50 @@ def redact(text: str, secrets: list[SecretValues]) -> str:
     return "".join(parts) + text[shown_from:]
 
 
-def masker(replica: str, *, more: Iterable[bytes] = (), keep_lines: bool = False) -> Callable[[str], str]:
-    """Returns a function that replaces the replica's own secrets in data of any length. Unlike `redact`, it takes only
-    whole values, their long lines and their base64 form: a fragment would also match, and destroy, ordinary data.
-    It treats `more` like secrets. With `keep_lines`, the newlines of a value remain."""
-    values = {*more, *(value for each in known(replica=replica) if each.replica == replica for value in each.values)}
-    values = {form for value in values for form in (value, value.strip()) if len(form) >= VALUE_BYTES_MIN}
-    forms = values | {base64.b64encode(value).rstrip(b"=") for value in values if len(value) <= BASE64_BYTES_MAX}
+def masker(replica: str) -> Callable[[str], str]:
+    """Returns a function that replaces the replica's own secrets in data of any length, such as a step's result."""
+    forms = forms_of(value for each in known(replica=replica) if each.replica == replica for value in each.values)
+    return lambda text: replace_forms(text, forms)
+
+
+def forms_of(secrets: Iterable[bytes]) -> list[str]:
+    """Whole values, their long lines and their usual encodings, longest first. Unlike `redact`, this has no fragments:
+    one would also match, and destroy, ordinary data."""
+    values = {form for value in secrets for form in (value, value.strip()) if len(form) >= VALUE_BYTES_MIN}
+    short = [value for value in values if len(value) <= BASE64_BYTES_MAX]
+    forms = values.union(*map(_in_base64, short), *map(_in_hex, short))
     forms |= {line for value in values for line in _SEPARATORS.split(value) if len(line.strip()) >= _LINE_BYTES_MIN}
-    texts = sorted((form.decode(errors="surrogateescape") for form in forms), key=lambda each: (-len(each), each))
+    texts = {form.decode(errors="surrogateescape") for form in forms}.union(*map(_escaped, short))
+    return sorted(texts, key=lambda each: (-len(each), each))
 
-    def mask(text: str) -> str:
-        for each in texts:
-            text = text.replace(each, REDACTED + "\n" * (each.count("\n") if keep_lines else 0))
-        return text
 
-    return mask
+def replace_forms(text: str, forms: Iterable[str], *, keep_lines: bool = False) -> str:
+    """With `keep_lines`, the newlines of a value remain."""
+    for each in forms:
+        text = text.replace(each, REDACTED + "\n" * (each.count("\n") if keep_lines else 0))
+    return text
+
+
+def _in_base64(value: bytes) -> set[bytes]:
+    """On its own, and at each offset in a longer text, as in an Authorization header."""
+    forms = {base64.b64encode(value).rstrip(b"=")}
+    for offset, start in enumerate((0, 2, 3)):  # without the characters that also depend on the text around it
+        inner = base64.b64encode(bytes(offset) + value)[start : (offset + len(value)) * 4 // 3]
+        forms |= {inner} if len(inner) >= FRAGMENT_BYTES else set()
+    return forms | {each.translate(_URL_SAFE) for each in forms}
+
+
+def _in_hex(value: bytes) -> set[bytes]:
+    return {value.hex().encode(), value.hex().upper().encode()}
+
+
+def _escaped(value: bytes) -> set[str]:
+    """As in a URL, and as in the JSON of Python, JavaScript, PHP and Go."""
+    text = value.decode(errors="surrogateescape")
+    in_url = {quote(value), quote(value, safe=""), quote(value, safe="!*'()"), quote_plus(value)}
+    in_ascii, in_utf_8 = (json.dumps(text, ensure_ascii=each)[1:-1] for each in (True, False))
+    by_go = re.sub("[<>&]", lambda found: f"\\u{ord(found[0]):04x}", in_utf_8)
+    return in_url | {in_ascii, in_utf_8, in_ascii.replace("/", "\\/"), by_go}
 
 
 def _compact(data: bytes) -> bytes:

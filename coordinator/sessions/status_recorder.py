@@ -34,6 +34,7 @@ from cloudless.core.model import DeviceInfo, NodeState, NodeUsage, ReplicaStatus
 from cloudless.core.replacing import replace
 from cloudless.core.translated import image_volumes
 from cloudless.errors import CloudlessError, InvalidArgument, NotFound, PermissionDenied, Unavailable
+from cloudless.observe.replica_text import masked_status
 
 log = structlog.get_logger(__name__)
 
@@ -120,17 +121,20 @@ class StatusRecorder:
 
     def take_report(self, report: session_pb2.ReplicaReport) -> None:
         """Queues a report. The local state must be current, because unknown replicas are dropped."""
-        replicas = self._store.snapshot.state.replicas
+        state = self._store.snapshot.state
         for observation in report.replicas:
-            replica = replicas.get(observation.replica_id)
+            replica = state.replicas.get(observation.replica_id)
             if replica is None or replica.node_id != self._node_id:  # bounds the queue
                 REPORTS.labels("unknown").inc()
             elif observation.ByteSize() > STATUS_BYTES_MAX:
                 REPORTS.labels("refused").inc()
                 log.warning("session.report_refused", node=self._node_id, reason="StatusTooLarge", replica=replica.id)
             else:
+                status = masked_status(
+                    replica.id, state.spec_of(replica), from_proto(observation.status, ReplicaStatus)
+                )
                 self._latest[replica.id] = self._reports[replica.id] = ReportedReplica(
-                    replica.id, from_proto(observation.status, ReplicaStatus), observation.gone
+                    replica.id, status, observation.gone
                 )
                 self._sizes[replica.id] = observation.ByteSize()
                 if observation.HasField("traceparent"):

@@ -178,8 +178,9 @@ class Directory:
     def _failure(self, item: int) -> Iterator[bytes]:
         for name in (batches.STDOUT, batches.STDERR):
             with contextlib.suppress(FileNotFoundError), regular(item, name) as file:
-                data = os.pread(file, FAILURE_TAIL_BYTES, max(0, os.fstat(file).st_size - FAILURE_TAIL_BYTES))
-                if data := self._mask(data.decode(errors="surrogateescape")).encode(errors="surrogateescape"):
+                length = 2 * FAILURE_TAIL_BYTES  # a secret may span the cut
+                text = os.pread(file, length, max(0, os.fstat(file).st_size - length)).decode(errors="surrogateescape")
+                if data := self._mask(text).encode(errors="surrogateescape")[-FAILURE_TAIL_BYTES:]:
                     head = tarstream.header(tarstream.Entry(name, tarstream.Kind.FILE, size=len(data)))
                     yield head + data + tarstream.padding(len(data))
 

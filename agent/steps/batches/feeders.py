@@ -12,7 +12,6 @@ from typing import Any, Final
 
 import structlog
 
-from cloudless.agent.logs import masking
 from cloudless.agent.runtime import batch_shell
 from cloudless.agent.runtime_api import Runtime, Sandbox
 from cloudless.agent.steps.artifacts import Artifacts
@@ -22,6 +21,7 @@ from cloudless.agent.steps.batches.runner import ShellRunner
 from cloudless.core.model import Assignment, ReplicaStatus
 from cloudless.core.spec import ResourceAmounts
 from cloudless.errors import CloudlessError
+from cloudless.observe.replica_text import ReplicaMask
 from cloudless.workflow import batch_names, batches
 
 log = structlog.get_logger(__name__)
@@ -73,7 +73,7 @@ class Feeders:
         sandbox = Sandbox(replica_id, assignment.namespace, assignment.workload, assignment.generation, spec)
         path = (await self.runtime.step_directory(sandbox)).path
         runner = ShellRunner(
-            Directory(path, each, own_python=is_process, mask=lambda text: masking.masker(assignment)(text)),
+            Directory(path, each, own_python=is_process, mask=lambda text: _masked(assignment, text)),
             each,
             Artifacts(replica_id, partial(self.call, "Artifact", "UseReplicaArtifact")),
             platform=platform
@@ -102,3 +102,7 @@ class Feeders:
         finally:
             del self._feeders[replica_id]
             runner.close()
+
+
+def _masked(assignment: Assignment, text: str) -> str:
+    return ReplicaMask(assignment.replica_id, assignment).ending(text)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import hmac
+import re
 from typing import Any, Final
 
 import msgspec
@@ -30,6 +31,7 @@ from cloudless.coordinator.volumes.snapshots.commands import RecordVolumeTask
 from cloudless.core.replacing import replace
 from cloudless.core.storage.volume_tasks import PATH_LENGTH_MAX, PATHS_MAX, VolumeTaskState, VolumeTaskStatus
 from cloudless.errors import FailedPrecondition
+from cloudless.observe.replica_text import ReplicaMask
 from cloudless.resources.volume.model import PersistentVolume
 from cloudless.resources.volumesnapshot.model import VolumeRepository, VolumeSnapshot
 
@@ -106,11 +108,21 @@ class VolumeTasks:
     async def ReportVolumeTask(self, request: pb.ReportVolumeTaskRequest, context: Any) -> pb.ReportVolumeTaskResponse:
         backend, node_id, status = self._backend, current().caller.name, from_proto(request.status, VolumeTaskStatus)
         verb = _verb(results.assigned_task(backend.state, node_id, status.task_id))
+        if status.reason == "HookFailed":
+            status = replace(status, message=_masked(backend.state, node_id, status.message))
         command = report_entry(backend.state, node_id, status, now_ms=backend.store.now_ms())
         recorded = command is not None and (await backend.write(command)).changed != "unchanged"
         if recorded and status.state is not VolumeTaskState.RUNNING:
             RESULTS.labels(verb, str(status.state).lower()).inc()
         return pb.ReportVolumeTaskResponse(recorded=recorded)
+
+
+def _masked(state: State, node_id: str, message: str) -> str:
+    """An agent of an earlier release sends a hook's output as it is. Its message names the replica."""
+    named = re.search(r" in replica (\S+): ", message)
+    replica = state.replicas.get(named[1]) if named else None
+    spec = state.spec_of(replica) if replica is not None and replica.node_id == node_id else None
+    return ReplicaMask.of_spec(replica.id, spec).message(message) if replica and spec else message
 
 
 async def opened(backend: Backend, repository: VolumeRepository, node_id: str) -> pb.OpenVolumeTaskResponse:

@@ -17,6 +17,7 @@ from cloudless.coordinator.workflows.runs.engine import RunEngine
 from cloudless.coordinator.workflows.runs.transaction import UPGRADED_SCHEMA
 from cloudless.core.quick import replace
 from cloudless.errors import FailedPrecondition, InvalidArgument, NotFound
+from cloudless.observe.replica_text import masked_status
 from cloudless.workflow import step_jobs
 from cloudless.workflow.engine.model import events
 from cloudless.workflow.engine.model.run import Failure
@@ -31,6 +32,8 @@ async def report(engine: RunEngine, node_id: str, result: StepResult) -> None:
     replica, step = attempt_on(engine.store.snapshot.state, node_id, result.replica_id)
     if schema_of_all(engine.store.snapshot.state) < UPGRADED_SCHEMA:
         result = replace(result, output_stored=False)
+    spec = engine.store.snapshot.state.spec_of(replica)
+    result = replace(result, status=masked_status(replica.id, spec, result.status))
     event = event_of(replica, step, result)
     missing = bucket.absence(engine.store.snapshot.state, replica.namespace, step.bucket)
     if missing and isinstance(event, events.Fail) and event.failure.code == "OutputNotStored":

@@ -14,10 +14,11 @@ from cloudless.coordinator.rpc.call import current
 from cloudless.coordinator.rpc.method import READ, WRITE, Audit, Method, Servicer
 from cloudless.coordinator.tables.view import View
 from cloudless.coordinator.workloads.last_lines.state import LAST_LINES, RecordLastLines
-from cloudless.core.last_lines import ITEMS_PER_CALL, TEXT_BYTES_MAX, LastLines
+from cloudless.core.last_lines import ITEMS_PER_CALL, TEXT_BYTES_MAX, LastLines, text_of
 from cloudless.core.quick import replace
 from cloudless.core.spec import all_containers
 from cloudless.errors import InvalidArgument
+from cloudless.observe.replica_text import ReplicaMask
 
 ROWS_MAX: Final = 2000
 REMOVED_MS: Final = 7 * 24 * 3_600_000  # the age at which the lines of a removed replica expire
@@ -64,7 +65,10 @@ def _of_node(state: State, node_id: str, sent: Sequence[LastLines]) -> Iterator[
         replica = state.replicas.get(item.replica_id)
         spec = state.spec_of(replica) if replica is not None and replica.node_id == node_id else None
         if replica is not None and spec is not None and any(c.name == item.container for c in all_containers(spec)):
-            yield replace(item, namespace=replica.namespace, workload=replica.workload, node_id=node_id, saved_at_ms=0)
+            text = text_of(ReplicaMask.of_spec(replica.id, spec).ending(item.text))
+            yield replace(
+                item, text=text, namespace=replica.namespace, workload=replica.workload, node_id=node_id, saved_at_ms=0
+            )
 
 
 def _command(view: View, items: Sequence[LastLines], existing: Container[str], *, now_ms: int) -> RecordLastLines:

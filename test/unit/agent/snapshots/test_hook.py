@@ -11,6 +11,7 @@ from cloudless.agent.runtime_api import ExecRequest
 from cloudless.agent.snapshots import hook
 from cloudless.core.storage.volume_tasks import SnapshotHook
 from cloudless.errors import FailedPrecondition
+from cloudless.observe.replica_text import ReplicaMask
 from cloudless.testing import simloop
 
 
@@ -43,5 +44,9 @@ class Process:
 def test_a_failed_hook_is_explained_and_ended(takes_s: float, code: int, cause: str) -> None:
     process = Process(takes_s=takes_s, code=code)
     with pytest.raises(FailedPrecondition, match=cause):
-        simloop.run(lambda loop: hook.run(SnapshotHook(timeout_ms=5000), process, replica_id="db-1", container="db"))
+        simloop.run(
+            lambda loop: hook.run(
+                SnapshotHook(timeout_ms=5000), process, ReplicaMask("db-1", None), replica_id="db-1", container="db"
+            )
+        )
     assert process.closed

@@ -1,0 +1,120 @@
+"""The one mask for text that comes from a replica: the output of its programs, and errors that may quote them.
+
+An agent knows a replica's secrets and the passwords in its spec. A coordinator knows only the passwords, and masks
+them again, because agents of earlier releases did not. `test_replica_text.py` lists the readers of such text.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable
+from functools import cached_property, lru_cache
+from typing import Final
+
+from cloudless.core.model import Assignment, ReplicaStatus
+from cloudless.core.remembered import remembered
+from cloudless.core.replacing import replace
+from cloudless.core.spec import WorkloadSpec
+from cloudless.core.spec_passwords import passwords_among, passwords_in
+from cloudless.observe import redaction
+from cloudless.observe.redaction import TEXT_LENGTH_MAX, SecretValues
+from cloudless.workflow.engine.payloads.redaction import redact as without_patterns
+
+# What precedes a program's own words in the message of a probe or a hook.
+_QUOTATION: Final = re.compile(r"exit (?:code|status) -?\d+(?: in replica \S+)?: |gRPC [A-Z_]+: ")
+
+
+@remembered
+def _passwords_of(assignment: Assignment) -> frozenset[bytes]:
+    entries = (entry for each in assignment.config_maps for entry in each.data.items())
+    return passwords_in(assignment.spec) | passwords_among(entries)
+
+
+@lru_cache(maxsize=128)
+def _indexed(values: frozenset[bytes], *, fragments: bool) -> list[SecretValues]:
+    return [SecretValues.unlisted(values, fragments=fragments)] if values else []
+
+
+class ReplicaMask:
+    """It keeps the secrets that the replica had when it was created: a result may come after they were removed."""
+
+    def __init__(self, replica_id: str, assignment: Assignment | None) -> None:
+        self._replica_id, self._assignment = replica_id, assignment
+        self._earlier = [each for each in redaction.known(replica=replica_id) if each.replica]
+
+    @classmethod
+    def of_spec(cls, replica_id: str, spec: WorkloadSpec) -> ReplicaMask:
+        """For a coordinator."""
+        return cls(replica_id, Assignment(replica_id, spec=spec))
+
+    def message(self, text: str) -> str:
+        """For a status, an event or an error. Fragments of a password count only in a program's own words: a password
+        such as `photos-123` must not garble a runtime's error about the image `photos`."""
+        whole = _indexed(self._passwords, fragments=False)
+        start = quoted.end() if (quoted := _QUOTATION.search(text)) else len(text)
+        return redaction.redact(text[:start], self._secrets() + whole) + self.words(text[start:])
+
+    def words(self, text: str) -> str:
+        """For a few lines that a program wrote."""
+        secrets = self._secrets() + _indexed(self._passwords, fragments=True)
+        return self._without_patterns(redaction.redact(text, secrets))
+
+    def output(self, text: str, *, keep_lines: bool = False) -> str:
+        """For logs of any length. Only whole values count: fragments would also match ordinary output."""
+        return self._without_patterns(redaction.replace_forms(text, self._forms, keep_lines=keep_lines))
+
+    def ending(self, text: str) -> str:
+        """For the end of a failed program's output. In its last lines, it also finds values that are split over lines
+        or escaped in part."""
+        text = self.output(text, keep_lines=True)
+        whole = [SecretValues.unlisted(self._values, fragments=False)] if self._values else []
+        return text[:-TEXT_LENGTH_MAX] + redaction.redact(text[-TEXT_LENGTH_MAX:], whole)
+
+    def status(self, status: ReplicaStatus) -> ReplicaStatus:
+        containers = tuple(replace(each, message=self.message(each.message)) for each in status.containers)
+        return replace(status, message=self.message(status.message), containers=containers)
+
+    def _secrets(self) -> list[SecretValues]:
+        namespace = self._assignment.namespace if self._assignment else None
+        now = redaction.known(replica=self._replica_id, namespace=namespace)
+        return now + [each for each in self._earlier if each not in now]
+
+    @cached_property
+    def _passwords(self) -> frozenset[bytes]:
+        return _passwords_of(self._assignment) if self._assignment else frozenset()
+
+    @cached_property
+    def _values(self) -> frozenset[bytes]:
+        own: Iterable[SecretValues] = (each for each in self._secrets() if each.replica)
+        return self._passwords.union(*(each.values for each in own))
+
+    @cached_property
+    def _forms(self) -> list[str]:
+        return redaction.forms_of(self._values)
+
+    def _without_patterns(self, text: str) -> str:
+        step = self._assignment.spec.step if self._assignment else None
+        return without_patterns(text, step.redact) if step else text
+
+
+class OutputTail:
+    """Collects a command's output, and gives out only its masked end. It masks before it cuts."""
+
+    def __init__(self, mask: ReplicaMask) -> None:
+        self._mask = mask
+        self._data = b""
+
+    def add(self, data: bytes) -> None:
+        self._data = (self._data + data)[-TEXT_LENGTH_MAX // 4 :]
+
+    def line(self, length_max: int) -> str:
+        masked = self._mask.words(self._data.decode(errors="replace"))
+        return "".join(filter(str.isprintable, " ".join(masked.split())))[-length_max:]
+
+
+def masked_status(replica_id: str, spec: WorkloadSpec | None, status: ReplicaStatus) -> ReplicaStatus:
+    """For a coordinator, which gets many statuses without a message."""
+    has_text = status.message or any(each.message for each in status.containers)
+    if spec is None or not has_text or not passwords_in(spec):
+        return status
+    return ReplicaMask.of_spec(replica_id, spec).status(status)
