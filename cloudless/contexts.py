@@ -75,7 +75,7 @@ class Context:
     @property
     def is_from_login(self) -> bool:
         """Whether `cloudlessctl login` wrote this context. The name of a certificate's user has no slash."""
-        return self.user.startswith(("oidc/", "ci/"))
+        return self.user.startswith(("oidc/", "ci/", "user/"))
 
     def bearer_token(self) -> str:
         """The token, read from its file on each call. Raises InvalidArgument with reason `BadToken`."""

@@ -25,11 +25,19 @@ _VERSION: Final = 1
 
 @dataclass(frozen=True, slots=True)
 class Device:
+    """The last three are the parts of its apps, as in `AccessPeer`."""
+
     public_key: str
     namespaces: frozenset[str]
+    services: frozenset[str] = frozenset()
+    ingresses: frozenset[str] = frozenset()
+    hosts: frozenset[str] = frozenset()
 
     def may_use(self, namespace: str) -> bool:
         return namespace in self.namespaces or ALL_NAMESPACES in self.namespaces
+
+    def reaches(self, namespace: str, service: str) -> bool:
+        return self.may_use(namespace) or f"{namespace}/{service}" in self.services
 
 
 @dataclass(frozen=True, slots=True)
@@ -45,14 +53,13 @@ class Devices:
         """The address of the resolver and of private ingresses, which is the same on every gateway."""
         return str(self.network[1])
 
-    def addresses_in(self, namespace: str) -> list[str]:
-        return [address for address, device in self.by_address.items() if device.may_use(namespace)]
-
 
 def admitted(table: AccessTable, *, now_ms: int) -> Devices:
     """The valid devices that have not expired. Pure. Raises ValueError for an invalid network."""
     found = {
-        peer.address: Device(peer.public_key, frozenset(peer.namespaces))
+        peer.address: Device(
+            peer.public_key, *map(frozenset, (peer.namespaces, peer.services, peer.ingresses, peer.hosts))
+        )
         for peer in table.peers
         if is_key(peer.public_key) and holds([table.network], peer.address) and not 0 < peer.expires_at_ms <= now_ms
     }

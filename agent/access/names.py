@@ -1,4 +1,4 @@
-"""Answers the DNS queries of devices: private hosts, and the services of their own namespaces."""
+"""Answers the DNS queries of devices: private hosts, and the services of their own namespaces and apps."""
 
 from __future__ import annotations
 
@@ -25,13 +25,14 @@ def answer(
     if device is None:
         return dns.answer(query, code=dns.REFUSED, bytes_max=bytes_max)
     if zone := zone_of(labels):
-        if labels != zone and not device.may_use(labels[-len(zone) - 1]):
+        service, namespace = ("", "", *labels[: -len(zone)])[-2:]
+        if labels != zone and not device.reaches(namespace, service):
             return dns.answer(query, code=dns.NO_SUCH_NAME, bytes_max=bytes_max)
         if query.type == dns.AAAA:  # the tunnel carries only IPv4
             return dns.answer(query, bytes_max=bytes_max)
         return services.answer(query, bytes_max=bytes_max)
-    namespace = devices.hosts.get(".".join(labels), devices.hosts.get(".".join(("*", *labels[1:]))))
-    if not namespace or not device.may_use(namespace):
+    host = exact if (exact := ".".join(labels)) in devices.hosts else ".".join(("*", *labels[1:]))
+    if not (namespace := devices.hosts.get(host, "")) or not (device.may_use(namespace) or host in device.hosts):
         return None
     # Other types stay empty: a public AAAA or HTTPS record would lead a browser around the tunnel.
     records = [dns.a(devices.gateway, ttl_s=TTL_S)] if query.type in (dns.A, dns.ANY) else []

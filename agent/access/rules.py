@@ -14,7 +14,7 @@ import hashlib
 from collections import defaultdict
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
-from typing import Final
+from typing import Final, TypeAlias
 
 from cloudless.agent.access.devices import Devices
 from cloudless.agent.network import policies, ports
@@ -25,6 +25,7 @@ from cloudless.core.service import CatalogueService
 
 _PARTS: Final = ("arrival", "redirect", "input", "forward", "policies", "source")
 _DNS: Final = "meta l4proto { tcp, udp } th dport 53"
+_Addresses: TypeAlias = Iterable[tuple[CatalogueService, str]]
 
 
 @dataclass(frozen=True, slots=True)
@@ -54,20 +55,21 @@ def tables(bridge: str, devices: Devices, fabric: Fabric) -> list[Table]:
     source = (f"iifname {link} snat to {fabric.sender}",)
     served = {each.replica_id: (s.namespace, each.address) for s in fabric.services for each in s.endpoints}
     served.pop("", None)
+    replicas = [(s, each.address) for s in fabric.services for each in s.endpoints if each.replica_id]
     return [
         _arrival(names["arrival"], link, devices, fabric),
         Table(names["redirect"], "entry", "type nat hook prerouting priority dstnat - 5", {"entry": redirects}, {}),
         Table(names["input"], "entry", "type filter hook input priority filter", {"entry": local}, {}),
-        _forward(names["forward"], bridge, devices, served.values()),
+        _forward(names["forward"], bridge, devices, replicas),
         policies.for_link(names["policies"], access_link(bridge), fabric.policies, Topology(served, fabric.inside)),
         Table(names["source"], "entry", "type nat hook postrouting priority srcnat - 5", {"entry": source}, {}),
     ]
 
 
 def _arrival(name: str, link: str, devices: Devices, fabric: Fabric) -> Table:
-    addresses = [(each.namespace, each.virtual_ip) for each in fabric.services if each.virtual_ip]
+    addresses = [(each, each.virtual_ip) for each in fabric.services if each.virtual_ip]
     for headless in (each for each in fabric.services if not each.virtual_ip):
-        addresses += [(headless.namespace, each.address) for each in headless.endpoints if each.replica_id]
+        addresses += [(headless, each.address) for each in headless.endpoints if each.replica_id]
     chains, sets = _by_device(devices, addresses)
     offered = (_DNS, "icmp type echo-request", *(f"tcp dport {port}" for port in fabric.proxy))
     entry = (
@@ -80,7 +82,7 @@ def _arrival(name: str, link: str, devices: Devices, fabric: Fabric) -> Table:
     return Table(name, "entry", "type filter hook prerouting priority raw", {"entry": entry, **chains}, sets)
 
 
-def _forward(name: str, bridge: str, devices: Devices, replicas: Iterable[tuple[str, str]]) -> Table:
+def _forward(name: str, bridge: str, devices: Devices, replicas: _Addresses) -> Table:
     link = f'"{access_link(bridge)}"'
     chains, sets = _by_device(devices, replicas)
     inward = f'oifname {{ "{bridge}", "{mesh_link(bridge)}" }}'
@@ -97,18 +99,20 @@ def _forward(name: str, bridge: str, devices: Devices, replicas: Iterable[tuple[
     return Table(name, "entry", "type filter hook forward priority filter - 2", {"entry": entry, **chains}, sets)
 
 
-def _by_device(devices: Devices, addresses: Iterable[tuple[str, str]]) -> tuple[dict[str, tuple[str, ...]], Sets]:
-    """The map `senders`, which accepts a packet to one of the (namespace, address) pairs that its sender may use.
-    Devices with the same namespaces share a chain."""
-    by_namespace: defaultdict[str, set[str]] = defaultdict(set)
-    for namespace, address in addresses:
-        by_namespace[namespace].add(address)
+def _by_device(devices: Devices, addresses: _Addresses) -> tuple[dict[str, tuple[str, ...]], Sets]:
+    """The map `senders`, which accepts a packet to one of the (service, address) pairs that its sender may use.
+    Devices with the same reach share a chain."""
+    by_service: defaultdict[tuple[str, str], set[str]] = defaultdict(set)
+    for service, address in addresses:
+        by_service[service.namespace, service.name].add(address)
     chains: dict[str, tuple[str, ...]] = {}
     sets, verdicts = {}, set()
     for address, device in devices.by_address.items():
-        name = f"reach_{hashlib.sha256(' '.join(sorted(device.namespaces)).encode()).hexdigest()[:24]}"
+        name = (
+            f"reach_{hashlib.sha256(' '.join(sorted(device.namespaces | device.services)).encode()).hexdigest()[:24]}"
+        )
         verdicts.add(f"{address} : jump {name}")
         if name not in chains:
-            allowed = (each for namespace, found in by_namespace.items() if device.may_use(namespace) for each in found)
+            allowed = (each for key, found in by_service.items() if device.reaches(*key) for each in found)
             chains[name], sets[name] = (f"ip daddr @{name} accept",), ("ipv4_addr", frozenset(allowed))
     return chains, {**sets, "senders": ("ipv4_addr : verdict", frozenset(verdicts))}

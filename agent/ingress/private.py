@@ -6,12 +6,12 @@ addresses. Only a gateway can trust them: it drops such packets unless they come
 
 from __future__ import annotations
 
-import functools
 from collections.abc import Iterator
 from dataclasses import replace
 from ipaddress import IPv4Network
 from typing import TYPE_CHECKING
 
+from cloudless.agent.access.routes import addresses_for
 from cloudless.agent.ingress.routes import Route, Routing
 from cloudless.agent.ingress.syntax import network_acl
 
@@ -23,8 +23,7 @@ def admitting(routing: Routing, devices: Devices | None) -> Routing:
     """`devices` is None unless this node is a gateway."""
     if devices is None:
         return routing
-    allowed = functools.cache(lambda namespace: tuple(sorted(devices.addresses_in(namespace))))
-    routes = (_admitting(route, devices.network, allowed(route.namespace)) for route in routing.routes)
+    routes = (_admitting(route, devices.network, addresses_for(devices, route)) for route in routing.routes)
     return replace(routing, routes=tuple(routes))
 
 

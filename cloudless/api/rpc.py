@@ -40,6 +40,7 @@ if TYPE_CHECKING:
     from cloudless.api.v1 import notification_pb2
     from cloudless.api.v1 import object_pb2
     from cloudless.api.v1 import offsite_pb2
+    from cloudless.api.v1 import people_pb2
     from cloudless.api.v1 import policy_pb2
     from cloudless.api.v1 import problem_pb2
     from cloudless.api.v1 import protection_pb2
@@ -73,6 +74,7 @@ if TYPE_CHECKING:
 
 AbortAuthorityRotation: Unary[authority_pb2.AbortAuthorityRotationRequest, authority_pb2.AbortAuthorityRotationResponse] = Unary("authority_pb2", "Authority", "AbortAuthorityRotation", write=True)
 AbortUpload: Unary[object_pb2.AbortUploadRequest, object_pb2.AbortUploadResponse] = Unary("object_pb2", "Object", "AbortUpload", write=True)
+AcceptInvitation: Unary[login_pb2.AcceptInvitationRequest, login_pb2.AcceptInvitationResponse] = Unary("login_pb2", "Login", "AcceptInvitation")
 AddAccessDevice: Unary[access_pb2.AddAccessDeviceRequest, access_pb2.AddAccessDeviceResponse] = Unary("access_pb2", "AccessDevice", "AddAccessDevice", write=True)
 AddCoordinator: Unary[control_pb2.AddCoordinatorRequest, control_pb2.AddCoordinatorResponse] = Unary("control_pb2", "Cluster", "AddCoordinator", write=True)
 AddLearner: Unary[member_pb2.AddLearnerRequest, member_pb2.AddLearnerResponse] = Unary("member_pb2", "Member", "AddLearner", write=True)
@@ -81,6 +83,7 @@ ApplyApp: Unary[app_pb2.ApplyAppRequest, app_pb2.ApplyAppResponse] = Unary("app_
 ApplyGitCommit: Unary[app_follower_pb2.ApplyGitCommitRequest, app_follower_pb2.ApplyGitCommitResponse] = Unary("app_follower_pb2", "GitFollower", "ApplyGitCommit", write=True)
 ApplyWorkloads: Unary[control_pb2.ApplyWorkloadsRequest, control_pb2.ApplyWorkloadsResponse] = Unary("control_pb2", "Workload", "ApplyWorkloads", write=True)
 ApproveAppCommit: Unary[app_git_pb2.ApproveAppCommitRequest, app_git_pb2.ApproveAppCommitResponse] = Unary("app_git_pb2", "AppGit", "ApproveAppCommit", write=True)
+AuthorizeSiteLogin: Unary[people_pb2.AuthorizeSiteLoginRequest, people_pb2.AuthorizeSiteLoginResponse] = Unary("people_pb2", "People", "AuthorizeSiteLogin")
 Backup: Streaming[control_pb2.BackupRequest, control_pb2.BackupResponse] = Streaming("control_pb2", "Cluster", "Backup", write=True)
 BeginBucketSnapshot: Unary[bucket_snapshot_pb2.BeginBucketSnapshotRequest, bucket_snapshot_pb2.BeginBucketSnapshotResponse] = Unary("bucket_snapshot_pb2", "BucketSnapshot", "BeginBucketSnapshot", write=True)
 CallPublicWebhook: Unary[webhook_pb2.CallPublicWebhookRequest, webhook_pb2.CallPublicWebhookResponse] = Unary("webhook_pb2", "Webhook", "CallPublicWebhook")
@@ -191,6 +194,7 @@ GetObject: Unary[object_pb2.GetObjectRequest, object_pb2.GetObjectResponse] = Un
 GetOffsiteStatus: Unary[offsite_pb2.GetOffsiteStatusRequest, offsite_pb2.GetOffsiteStatusResponse] = Unary("offsite_pb2", "Offsite", "GetOffsiteStatus")
 GetPath: Unary[control_pb2.GetPathRequest, control_pb2.GetPathResponse] = Unary("control_pb2", "Node", "GetPath")
 GetPolicy: Unary[policy_pb2.GetPolicyRequest, policy_pb2.GetPolicyResponse] = Unary("policy_pb2", "Policy", "GetPolicy")
+GetProfile: Unary[people_pb2.GetProfileRequest, people_pb2.GetProfileResponse] = Unary("people_pb2", "People", "GetProfile")
 GetProtection: Unary[protection_pb2.GetProtectionRequest, protection_pb2.GetProtectionResponse] = Unary("protection_pb2", "Protection", "GetProtection")
 GetPullCredentials: Unary[session_pb2.GetPullCredentialsRequest, session_pb2.GetPullCredentialsResponse] = Unary("session_pb2", "Session", "GetPullCredentials")
 GetQuota: Unary[quota_pb2.GetQuotaRequest, quota_pb2.GetQuotaResponse] = Unary("quota_pb2", "Quota", "GetQuota")
@@ -223,6 +227,8 @@ ImportBuiltImage: Streaming[app_follower_pb2.ImportBuiltImageRequest, app_follow
 ImportImage: Streaming[control_pb2.ImportImageRequest, control_pb2.ImportImageResponse] = Streaming("control_pb2", "Image", "ImportImage")
 ImportVolumeSnapshot: Unary[snapshot_import_pb2.ImportVolumeSnapshotRequest, snapshot_import_pb2.ImportVolumeSnapshotResponse] = Unary("snapshot_import_pb2", "SnapshotImport", "ImportVolumeSnapshot", write=True)
 Infer: Unary[builtin_pb2.InferRequest, builtin_pb2.InferResponse] = Unary("builtin_pb2", "Inference", "Infer", write=True)
+InspectLogin: Unary[login_pb2.InspectLoginRequest, login_pb2.InspectLoginResponse] = Unary("login_pb2", "Login", "InspectLogin")
+InvitePerson: Unary[people_pb2.InvitePersonRequest, people_pb2.InvitePersonResponse] = Unary("people_pb2", "People", "InvitePerson", write=True, at_most_once=True)
 IssueBucketKey: Unary[bucket_pb2.IssueBucketKeyRequest, bucket_pb2.IssueBucketKeyResponse] = Unary("bucket_pb2", "Bucket", "IssueBucketKey", write=True)
 IssueReplicaToken: Unary[auth_pb2.IssueReplicaTokenRequest, auth_pb2.IssueReplicaTokenResponse] = Unary("auth_pb2", "ReplicaToken", "IssueReplicaToken")
 JoinCoordinator: Unary[control_pb2.JoinCoordinatorRequest, control_pb2.JoinCoordinatorResponse] = Unary("control_pb2", "Enrollment", "JoinCoordinator", write=True)
@@ -255,6 +261,7 @@ ListNodes: Paged[control_pb2.ListNodesRequest, control_pb2.ListNodesResponse, co
 ListNotificationChannels: Unary[notification_pb2.ListNotificationChannelsRequest, notification_pb2.ListNotificationChannelsResponse] = Unary("notification_pb2", "NotificationChannel", "ListNotificationChannels")
 ListObjects: Unary[object_pb2.ListObjectsRequest, object_pb2.ListObjectsResponse] = Unary("object_pb2", "Object", "ListObjects")
 ListParts: Unary[object_pb2.ListPartsRequest, object_pb2.ListPartsResponse] = Unary("object_pb2", "Object", "ListParts")
+ListPeople: Unary[people_pb2.ListPeopleRequest, people_pb2.ListPeopleResponse] = Unary("people_pb2", "People", "ListPeople")
 ListPipelines: Paged[trigger_pb2.ListPipelinesRequest, trigger_pb2.ListPipelinesResponse, trigger_pb2.Pipeline] = Paged("trigger_pb2", "Trigger", "ListPipelines", items="pipelines")
 ListPolicies: Paged[policy_pb2.ListPoliciesRequest, policy_pb2.ListPoliciesResponse, policy_pb2.Policy] = Paged("policy_pb2", "Policy", "ListPolicies", items="policies")
 ListPools: Unary[trigger_pb2.ListPoolsRequest, trigger_pb2.ListPoolsResponse] = Unary("trigger_pb2", "Trigger", "ListPools")
@@ -283,6 +290,7 @@ ListWorkflowRuns: Paged[run_pb2.ListWorkflowRunsRequest, run_pb2.ListWorkflowRun
 ListWorkflowVersions: Paged[workflow_pb2.ListWorkflowVersionsRequest, workflow_pb2.ListWorkflowVersionsResponse, workflow_pb2.WorkflowVersionView] = Paged("workflow_pb2", "Workflow", "ListWorkflowVersions", items="versions")
 ListWorkflows: Paged[workflow_pb2.ListWorkflowsRequest, workflow_pb2.ListWorkflowsResponse, workflow_pb2.Workflow] = Paged("workflow_pb2", "Workflow", "ListWorkflows", items="workflows")
 ListWorkloads: Paged[control_pb2.ListWorkloadsRequest, control_pb2.ListWorkloadsResponse, types_pb2.Workload] = Paged("control_pb2", "Workload", "ListWorkloads", items="workloads")
+LogInWithPassword: Unary[login_pb2.LogInWithPasswordRequest, login_pb2.LogInWithPasswordResponse] = Unary("login_pb2", "Login", "LogInWithPassword")
 Logs: Streaming[control_pb2.LogsRequest, control_pb2.LogsResponse] = Streaming("control_pb2", "Workload", "Logs")
 MigrateMasterKey: Unary[secret_pb2.MigrateMasterKeyRequest, secret_pb2.MigrateMasterKeyResponse] = Unary("secret_pb2", "Secret", "MigrateMasterKey", write=True)
 MigrateWorkflowRun: Unary[run_pb2.MigrateWorkflowRunRequest, run_pb2.MigrateWorkflowRunResponse] = Unary("run_pb2", "WorkflowRun", "MigrateWorkflowRun", write=True)
@@ -337,11 +345,13 @@ ReachVolumeCopy: Streaming[session_pb2.ReachVolumeCopyRequest, session_pb2.Reach
 ReadLogs: Streaming[replica_log_pb2.ReadLogsRequest, replica_log_pb2.ReadLogsResponse] = Streaming("replica_log_pb2", "Log", "ReadLogs")
 ReadSnapshotPath: Streaming[snapshot_files_pb2.ReadSnapshotPathRequest, snapshot_files_pb2.ReadSnapshotPathResponse] = Streaming("snapshot_files_pb2", "SnapshotFile", "ReadSnapshotPath")
 Readmit: Unary[control_pb2.ReadmitRequest, control_pb2.ReadmitResponse] = Unary("control_pb2", "Enrollment", "Readmit", write=True)
+ReadmitPerson: Unary[people_pb2.ReadmitPersonRequest, people_pb2.ReadmitPersonResponse] = Unary("people_pb2", "People", "ReadmitPerson", write=True)
 ReissueCertificate: Unary[authority_pb2.ReissueCertificateRequest, authority_pb2.ReissueCertificateResponse] = Unary("authority_pb2", "Authority", "ReissueCertificate")
 RelayChannel: Streaming[member_pb2.RelayChannelRequest, member_pb2.RelayChannelResponse] = Streaming("member_pb2", "Member", "RelayChannel")
 ReleaseHumanTask: Unary[task_pb2.ReleaseHumanTaskRequest, task_pb2.ReleaseHumanTaskResponse] = Unary("task_pb2", "HumanTask", "ReleaseHumanTask", write=True)
 RemoveCoordinator: Unary[control_pb2.RemoveCoordinatorRequest, control_pb2.RemoveCoordinatorResponse] = Unary("control_pb2", "Cluster", "RemoveCoordinator", write=True)
 RemoveNode: Unary[control_pb2.RemoveNodeRequest, control_pb2.RemoveNodeResponse] = Unary("control_pb2", "Node", "RemoveNode", write=True)
+RemovePerson: Unary[people_pb2.RemovePersonRequest, people_pb2.RemovePersonResponse] = Unary("people_pb2", "People", "RemovePerson", write=True)
 RenewBuiltinTask: Unary[builtin_pb2.RenewBuiltinTaskRequest, builtin_pb2.RenewBuiltinTaskResponse] = Unary("builtin_pb2", "BuiltinWorker", "RenewBuiltinTask", write=True)
 RenewCertificate: Unary[session_pb2.RenewCertificateRequest, session_pb2.RenewCertificateResponse] = Unary("session_pb2", "Session", "RenewCertificate", write=True)
 RenewTask: Unary[task_pb2.RenewTaskRequest, task_pb2.RenewTaskResponse] = Unary("task_pb2", "Worker", "RenewTask", write=True)
@@ -376,6 +386,7 @@ ScaleWorkload: Unary[control_pb2.ScaleWorkloadRequest, control_pb2.ScaleWorkload
 ScrubVolume: Unary[volumesnapshot_pb2.ScrubVolumeRequest, volumesnapshot_pb2.ScrubVolumeResponse] = Unary("volumesnapshot_pb2", "VolumeScrub", "ScrubVolume", write=True)
 SearchDagRuns: Unary[airflow_pb2.SearchDagRunsRequest, airflow_pb2.SearchDagRunsResponse] = Unary("airflow_pb2", "Airflow", "SearchDagRuns")
 SetLogArchive: Unary[replica_log_pb2.SetLogArchiveRequest, replica_log_pb2.SetLogArchiveResponse] = Unary("replica_log_pb2", "Log", "SetLogArchive", write=True)
+SetPassword: Unary[people_pb2.SetPasswordRequest, people_pb2.SetPasswordResponse] = Unary("people_pb2", "People", "SetPassword", write=True)
 SetWorkflowRunVariables: Unary[run_pb2.SetWorkflowRunVariablesRequest, run_pb2.SetWorkflowRunVariablesResponse] = Unary("run_pb2", "WorkflowRun", "SetWorkflowRunVariables", write=True)
 SettleBuiltinTask: Unary[builtin_pb2.SettleBuiltinTaskRequest, builtin_pb2.SettleBuiltinTaskResponse] = Unary("builtin_pb2", "BuiltinWorker", "SettleBuiltinTask", write=True)
 Simulate: Unary[control_pb2.SimulateRequest, control_pb2.SimulateResponse] = Unary("control_pb2", "Planning", "Simulate")

@@ -20,6 +20,9 @@ class NewDevice(Form, frozen=True):
     name: str = ""
     public_key: str = ""
     namespaces: tuple[str, ...] = ()
+    apps: tuple[str, ...] = ()
+    owner: str = ""
+    replace: bool = False
     ttl_ms: Annotated[int, msgspec.Meta(ge=0, lt=2**53)] = 0
     gateway: str = ""
     endpoint: str = ""
@@ -28,6 +31,8 @@ class NewDevice(Form, frozen=True):
 async def add_device(exchange: Exchange) -> web.Response:
     form = await read_form(exchange.request, NewDevice)
     configuration.check_endpoint(form.endpoint)
+    if form.apps or form.owner or form.replace:
+        configuration.check_knows_apps(await ask(exchange.api, "ListAccessDevices"))
     private_key = "" if form.public_key else keys.generate()
     added = await ask(
         exchange.api,
@@ -35,6 +40,9 @@ async def add_device(exchange: Exchange) -> web.Response:
         name=form.name,
         public_key=form.public_key or keys.public_of(private_key),
         namespaces=form.namespaces,
+        apps=form.apps,
+        owner=form.owner,
+        replace=form.replace,
         ttl_ms=form.ttl_ms,
         gateway=form.gateway,
     )
@@ -44,7 +52,7 @@ async def add_device(exchange: Exchange) -> web.Response:
         {
             "configuration": text,
             "qrCode": await asyncio.to_thread(qr_code, text) if private_key else "",
-            "warning": configuration.warning(endpoint),
+            "warning": "; ".join(filter(None, (configuration.warning(endpoint), added.warning))),
             "device": json.loads(to_json(added.device)),
         }
     )

@@ -33,7 +33,7 @@ class Api(Protocol):
 class Host(Protocol):
     """A credential is the text that a session keeps, sealed, in its cookie. Only the host knows what it means."""
 
-    methods: tuple[str, ...]  # of login: "key", "token", "oidc"
+    methods: tuple[str, ...]  # of login: "key", "password", "token", "oidc"
     namespace: str  # the default one
     context: str  # its name; empty on a coordinator
 

@@ -11,8 +11,9 @@ from cloudless.console import sessions
 from cloudless.console.account import ask
 from cloudless.console.exchange import Exchange, Form, answer, read_form
 from cloudless.console.guards import origin_of
-from cloudless.console.host import Host
+from cloudless.console.host import Api, Host
 from cloudless.errors import FailedPrecondition, InvalidArgument, Unauthenticated
+from cloudless.transcoding.messages import to_json
 
 CALLBACK: Final = "/callback"
 _Secret = Annotated[str, msgspec.Meta(max_length=2048)]  # sealed, it must fit into a cookie
@@ -21,9 +22,26 @@ _Secret = Annotated[str, msgspec.Meta(max_length=2048)]  # sealed, it must fit i
 class Login(Form, frozen=True):
     key: _Secret = ""
     token: _Secret = ""
+    name: str = ""
+    invitation: _Secret = ""  # instead of the name: the password is a new one
+    password: _Secret = ""
     code: str = ""
     state: str = ""
     iss: str | None = None
+
+
+class Inspection(Form, frozen=True):
+    invitation: _Secret = ""
+    site_request: str = ""
+
+
+async def inspect(host: Host, request: web.BaseRequest) -> web.Response:
+    _check(host, "password")
+    form = await read_form(request, Inspection)
+    found = await ask(
+        host.anonymous(request), "InspectLogin", invitation=form.invitation, site_request=form.site_request
+    )
+    return answer(to_json(found))
 
 
 async def methods(host: Host, _request: web.BaseRequest) -> web.Response:
@@ -32,13 +50,16 @@ async def methods(host: Host, _request: web.BaseRequest) -> web.Response:
 
 async def log_in(host: Host, request: web.BaseRequest) -> web.Response:
     form = await read_form(request, Login)
-    given = {method: text for method, text in (("key", form.key), ("token", form.token), ("oidc", form.code)) if text}
+    offered = {"key": form.key, "token": form.token, "oidc": form.code, "password": form.password}
+    given = {method: text for method, text in offered.items() if text}
     if len(given) != 1:
-        raise InvalidArgument("give one of key, token and code", reason="FieldRequired")
+        raise InvalidArgument("give one of key, token, code and password", reason="FieldRequired")
     ((method, secret),) = given.items()
     _check(host, method)
     if method == "oidc":
         credential = await _finish_oidc(host, request, form)
+    elif method == "password":
+        credential = await _by_password(host.anonymous(request), form)
     else:
         credential = await host.log_in(request, secret.strip())
     cookie, csrf_token = sessions.begin(host.secret(), credential)
@@ -47,6 +68,14 @@ async def log_in(host: Host, request: web.BaseRequest) -> web.Response:
     if method == "oidc":
         sessions.set_cookie(request, response, sessions.LOGIN, "")
     return response
+
+
+async def _by_password(api: Api, form: Login) -> str:
+    if form.invitation:
+        done = await ask(api, "AcceptInvitation", invitation=form.invitation, password=form.password)
+    else:
+        done = await ask(api, "LogInWithPassword", name=form.name, password=form.password)
+    return str(done.result.bearer_token)
 
 
 async def start_oidc(host: Host, request: web.BaseRequest) -> web.Response:
@@ -73,9 +102,9 @@ async def _finish_oidc(host: Host, request: web.BaseRequest, form: Login) -> str
 
 
 async def log_out(exchange: Exchange) -> web.Response:
-    """Revokes the token of an OIDC login. Any other token may have other uses, and stays valid."""
-    user = await ask(exchange.api, "WhoAmI") if "oidc" in exchange.host.methods else None
-    if user is not None and user.actor.startswith("oidc/"):
+    """Revokes the token of a login. Any other token may have other uses, and stays valid."""
+    user = await ask(exchange.api, "WhoAmI") if "password" in exchange.host.methods else None
+    if user is not None and (user.in_person or user.actor.startswith("oidc/")):
         await ask(exchange.api, "RevokeApiToken", id=user.token_id)
     else:
         await exchange.host.log_out(exchange.api, exchange.credential)

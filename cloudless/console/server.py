@@ -59,6 +59,7 @@ _WITH_SESSION: Final[Mapping[tuple[str, str], _Handler]] = {
 _WITHOUT_SESSION: Final = {
     ("GET", "login"): logins.methods,
     ("POST", "login"): logins.log_in,
+    ("POST", "login:inspect"): logins.inspect,
     ("POST", "login:oidc"): logins.start_oidc,
 }
 

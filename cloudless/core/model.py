@@ -614,6 +614,7 @@ class User:
     created_at_ms: int = 0
     revoked: bool = False
     revision: int = 0
+    invited_by: Annotated[str, Since(18)] = ""  # such a user may have no certificate
 
 
 @quick_frozen

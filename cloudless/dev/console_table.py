@@ -23,7 +23,8 @@ def text() -> bytes:
     alike: dict[object, list[str]] = {}
     for path, method in sorted(METHODS.items()):
         if path.startswith(API) and USER in (rule := method.access).kinds:
-            alike.setdefault((rule.role, rule.scope is Scope.CLUSTER, rule.by_certificate), []).append(method.name)
+            key = rule.role, rule.scope is Scope.CLUSTER, rule.by_certificate, rule.or_password
+            alike.setdefault(key, []).append(method.name)
     lists = (b",\n".join(map(msgspec.json.encode, items)) for items in (routes, alike.values()))
     return b'{"routes": [\n%s\n], "alike": [\n%s\n]}\n' % tuple(lists)
 

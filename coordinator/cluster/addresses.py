@@ -24,6 +24,7 @@ class Directory:
         self.own_api: tuple[str, ...] = ()
         self.own_enroll: tuple[str, ...] = ()
         self.own_member = ""  # empty: no member listener
+        self.own_http = ""  # as it is bound; empty: no HTTP listener
         self._state = state
         self._seen: Any = None  # the coordinator map from which the cached results below were computed
         self._others: tuple[Coordinator, ...] = ()

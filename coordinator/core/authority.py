@@ -165,7 +165,7 @@ def _members(state: State, *, rotating: bool) -> Iterator[Dependent]:
     if rotating:
         known = {record.member for record in records}
         for name, user in state.users.items():
-            if not user.revoked and f"user/{name}" not in known:
+            if not (user.revoked or user.invited_by) and f"user/{name}" not in known:
                 yield Dependent(f"user/{name}", "", True, "key unknown: must run a command, or get a new context later")
 
 

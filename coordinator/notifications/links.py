@@ -12,4 +12,4 @@ def console_url(backend: Backend) -> str:
         return config.notifications.console_url.rstrip("/")
     names = (name for name in config.listen.names if "*" not in name and ":" not in name)
     host = next(names, "") or backend.api_addresses[0].rpartition(":")[0]
-    return f"https://{host}:{config.listen.http.rpartition(':')[2]}"
+    return f"https://{host}:{(backend.directory.own_http or config.listen.http).rpartition(':')[2]}"

@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from typing import Any, Final, Protocol, TypeAlias
 
 from cloudless.coordinator.access.core.rbac import EVERYWHERE
-from cloudless.coordinator.rpc.call import ANONYMOUS
+from cloudless.coordinator.rpc.call import ANONYMOUS, Principal
 from cloudless.core.model import Role
 from cloudless.identity.spiffe import COORDINATOR, NODE, USER
 
@@ -39,6 +39,7 @@ class Rule:
     """The kinds of caller that are admitted, and the role that a user needs. `namespaces` reads them from a request
     (for a stream, from its first message); it returns None if the request asks for all namespaces.
     `by_certificate` refuses tokens: the call yields a credential or key that would outlive the token.
+    `or_password` exempts the session of a login by password from that.
     `yields_credentials` marks such a call that accepts tokens, within limits that its handler sets."""
 
     kinds: frozenset[str]
@@ -47,6 +48,10 @@ class Rule:
     namespaces: Namespaces = lambda request: ()
     by_certificate: bool = False
     yields_credentials: bool = False
+    or_password: bool = False
+
+    def refuses_token_of(self, caller: Principal) -> bool:
+        return self.by_certificate and bool(caller.token_id) and not (self.or_password and caller.by_password)
 
 
 def namespace_or_default(namespace: str) -> str:
@@ -95,6 +100,8 @@ CLUSTER_OPERATOR: Final = Rule(_USERS, Role.OPERATOR, Scope.CLUSTER)
 CLUSTER_VIEWER: Final = Rule(_USERS, Role.VIEWER, Scope.CLUSTER)
 CERTIFIED_USER: Final = Rule(_USERS, by_certificate=True)
 CERTIFIED_ADMIN: Final = Rule(_USERS, Role.ADMIN, Scope.CLUSTER, by_certificate=True)
+IN_PERSON: Final = Rule(_USERS, by_certificate=True, or_password=True)
+ADMIN_IN_PERSON: Final = Rule(_USERS, Role.ADMIN, Scope.CLUSTER, by_certificate=True, or_password=True)
 INVITING_ADMIN: Final = Rule(_USERS, Role.ADMIN, Scope.CLUSTER, yields_credentials=True)
 DELEGATING_USER: Final = Rule(_USERS, yields_credentials=True)
 # For unary login RPCs on the API listener. Credentials are ignored, and the caller is `call.ANONYMOUS`.

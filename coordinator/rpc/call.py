@@ -35,10 +35,16 @@ class Principal:
     claims: Any = None  # data that a verifier passes to the handlers of its own RPCs
     groups: tuple[str, ...] = ()  # for a login: the user's groups at the identity provider
     logouts: int | None = None  # how often the console sessions of its API token were ended; None: not an API token
+    by_password: bool = False  # the token is the session of a login by password
 
     def __post_init__(self) -> None:
         if not self.actor:
             object.__setattr__(self, "actor", f"{self.kind}/{self.name}")
+
+    @property
+    def in_person(self) -> bool:
+        """Whether the credential stands for one of the fabric's own users as a whole, and not for a script."""
+        return self.kind == "user" and (self.by_password or not self.token_id)
 
     @property
     def share(self) -> str:

@@ -193,7 +193,7 @@ class RpcServer:
         console = Console(CoordinatorHost(self._backend, pipeline, authentication, self._certificate))
         self._gateway = Gateway(pipeline, authentication, self._probation, self._auditing.denied_early, console)
         await self._gateway.start(address, self._certificate)
-        self.http_address = self._gateway.address
+        self.http_address = self._backend.directory.own_http = self._gateway.address
 
     def _bind(self, server: Http2Server | ProxiedServer | GrpcioServer, address: str, setting: str) -> str:
         host, port = addresses.split(address, setting)

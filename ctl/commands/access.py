@@ -2,9 +2,6 @@
 
 from __future__ import annotations
 
-import contextlib
-import os
-import stat
 import sys
 from typing import Annotated, Any
 
@@ -17,18 +14,20 @@ from cloudless.ctl.app import App
 from cloudless.ctl.arguments import positive, usage
 from cloudless.ctl.cli import options
 from cloudless.ctl.cli.tree import command, group
+from cloudless.ctl.commands import access_files as delivery
 from cloudless.ctl.commands.join import qr_code
 from cloudless.ctl.output import formats
 from cloudless.ctl.output.times import age, instant
 from cloudless.ctl.resources.namespace.typos import warn_of_unknown
 from cloudless.ctl.terminal import terminal
-from cloudless.errors import FailedPrecondition, NotFound, PermissionDenied
+from cloudless.errors import AlreadyExists, FailedPrecondition, NotFound, PermissionDenied
 from cloudless.resources.access import configuration, keys
 from cloudless.resources.access.model import ALL_NAMESPACES, GATEWAY_LABEL
 
 access = group("access", "Reach services from laptops and phones, with the WireGuard app.")
 
 Name = Annotated[str, typer.Argument(metavar="NAME")]
+Owner = Annotated[str, typer.Option("--owner", metavar="OWNER", help="Another user, as `list` shows.")]
 Ttl = Annotated[str, typer.Option("--ttl", metavar="DURATION", help="Let it expire after this time, such as 30d.")]
 
 
@@ -40,6 +39,20 @@ def add(
     only: Annotated[
         tuple[str, ...], typer.Option("--only", metavar="NAMESPACE", help="Reach only this namespace; repeatable.")
     ] = (),
+    apps: Annotated[
+        tuple[str, ...],
+        typer.Option("--app", metavar="[NAMESPACE/]APP", help="Reach only this app's services and routes; repeatable."),
+    ] = (),
+    owner: Annotated[
+        str, typer.Option("--owner", metavar="PERSON", help="Add it for another person; it ends when they are removed.")
+    ] = "",
+    replace: Annotated[
+        bool, typer.Option("--replace", help="Give an existing device a new key. Its old configuration stops working.")
+    ] = False,
+    file: Annotated[
+        str,
+        typer.Option("--out", metavar="FILE", help="Write the configuration to this file, unless the command fails."),
+    ] = "",
     ttl: Ttl = "",
     public_key: Annotated[
         str, typer.Option("--public-key", metavar="KEY", help="The device's own key, instead of a new one.")
@@ -54,36 +67,47 @@ def add(
     """Add a device, and print its WireGuard configuration and QR code once.
 
     The device reaches the services and private ingresses of the namespaces in which you are an operator, and nothing
-    else. Scan the code with the WireGuard app, or give the file to wg-quick.
+    else. --only and --app narrow that, and --replace keeps those limits unless you give new ones. Scan the code with
+    the WireGuard app, or give the file to wg-quick.
 
     \b
     cloudlessctl access add phone
-    cloudlessctl access add laptop --endpoint home.example.com > cloudless.conf
+    cloudlessctl access add laptop --endpoint home.example.com --out cloudless.conf
+    cloudlessctl access add laptop --replace --out cloudless.conf
+    cloudlessctl access add tablet --owner grandma --app photos
     cloudlessctl access add guest --only photos --ttl 7d
     """
     configuration.check_endpoint(endpoint)
     private_key = "" if public_key else keys.generate()
     public_key = public_key or keys.public_of(private_key)
     # `-n` must not be ignored: the device would get more than the user meant.
-    namespaces = only or tuple(filter(None, [app.explicit_namespace]))
+    namespaces = only or tuple(filter(None, [] if apps else [app.explicit_namespace]))
+    limits = {"namespaces": namespaces, "apps": [each if "/" in each else f"{app.namespace}/{each}" for each in apps]}
+    if apps or owner or replace:
+        configuration.check_knows_apps(_listed(app))
+    deliver = delivery.destination(app, file, name=name, replace=replace)
     try:
-        added = _add(app, ttl, name=name, public_key=public_key, namespaces=namespaces, gateway=gateway)
+        added = _add(
+            app, ttl, name=name, public_key=public_key, gateway=gateway, owner=owner, replace=replace, **limits
+        )
     except (FailedPrecondition, PermissionDenied):  # nobody has a role in a misspelled namespace
         warn_of_unknown(app, namespaces)
         raise
+    except AlreadyExists as error:
+        raise delivery.explained(error, name=name, owner=owner) from None
     endpoint = configuration.endpoint_of(added, endpoint)
     text = configuration.render(added, private_key=private_key, endpoint=endpoint)
-    _print_configuration(app, format, formats.plain(added), text, name=name)
-    if private_key and (qr or (format == "table" and sys.stdout.isatty())):
+    deliver(format, formats.plain(added), text)
+    if private_key and (qr or (format == "table" and not file and sys.stdout.isatty())):
         app.note(qr_code(text, columns=terminal.size()[0]))
     app.note(f"# {_summary(added.device)}{'; its private key is shown only now' if private_key else ''}")
-    if warning := configuration.warning(endpoint):
+    for warning in filter(None, (configuration.warning(endpoint), added.warning)):
         app.note(f"# {warning}")
     warn_of_unknown(app, namespaces)  # last, so that the QR code does not push it off the screen
 
 
 @command("renew")
-def renew(app: App, *, name: Name, ttl: Ttl = "", format: options.DataOutput = "table") -> None:
+def renew(app: App, *, name: Name, ttl: Ttl = "", owner: Owner = "", format: options.DataOutput = "table") -> None:
     """Set a new expiry for one of your devices. Its configuration stays valid.
 
     With --ttl max, it lasts as long as your credential allows: with a certificate, it never expires.
@@ -93,11 +117,16 @@ def renew(app: App, *, name: Name, ttl: Ttl = "", format: options.DataOutput = "
     """
     if not ttl:  # a default would make a guest's device permanent
         raise usage("--ttl is missing", "give a time such as --ttl 30d, or --ttl max for the longest possible")
-    device = next((each.device for each in _listed(app).devices if each.own and each.device.name == name), None)
+    theirs = (each for each in _listed(app).devices if (each.device.owner == _actor(owner) if owner else each.own))
+    device = next((each.device for each in theirs if each.device.name == name), None)
     if device is None:
-        raise NotFound(f"you have no device named {name}", remedy="see `cloudlessctl access list`")
+        raise NotFound(
+            f"{f'{owner} has' if owner else 'you have'} no device named {name}", remedy="see `cloudlessctl access list`"
+        )
     namespaces = [each for each in device.namespaces if each != ALL_NAMESPACES]
-    renewed = _add(app, ttl, name=name, public_key=device.public_key, namespaces=namespaces).device
+    renewed = _add(
+        app, ttl, name=name, public_key=device.public_key, namespaces=namespaces, apps=device.apps, owner=owner
+    ).device
     formats.print_result(app, format, formats.plain(renewed), _summary(renewed))
 
 
@@ -105,7 +134,7 @@ def renew(app: App, *, name: Name, ttl: Ttl = "", format: options.DataOutput = "
 def list_(app: App, *, format: options.DataOutput = "table", no_headers: options.NoHeaders = False) -> None:
     """List your devices, or all devices for an administrator.
 
-    The last handshake is up to 5 minutes behind.
+    An app is listed among the namespaces, as NAMESPACE/APP. The last handshake is up to 5 minutes behind.
 
     \b
     cloudlessctl access list
@@ -155,7 +184,7 @@ def revoke(
     app: App,
     *,
     names: Annotated[tuple[str, ...], typer.Argument(metavar="NAME...")],
-    owner: Annotated[str, typer.Option("--owner", metavar="OWNER", help="Another user, as `list` shows.")] = "",
+    owner: Owner = "",
 ) -> None:
     """Delete devices, and cut off their open connections.
 
@@ -163,26 +192,10 @@ def revoke(
     cloudlessctl access revoke phone
     cloudlessctl access revoke laptop --owner user/alice
     """
-    owner = owner if "/" in owner or not owner else f"user/{owner}"
     for name in names:
-        request = pb.RevokeAccessDeviceRequest(name=name, owner=owner)
+        request = pb.RevokeAccessDeviceRequest(name=name, owner=_actor(owner))
         rpc.RevokeAccessDevice(app.client, request)
         app.print(f"device {name} revoked")
-
-
-def _print_configuration(app: App, format: str, added: dict[str, Any], text: str, *, name: str) -> None:
-    # A shell creates the file for everyone to read. Some streams have no descriptor, and some file systems no modes.
-    with contextlib.suppress(OSError):
-        if os.name == "posix" and stat.S_ISREG(os.fstat(sys.stdout.fileno()).st_mode):
-            os.fchmod(sys.stdout.fileno(), 0o600)
-    try:
-        formats.print_result(app, format, {**added, "configuration": text}, *text.splitlines())
-        sys.stdout.flush()
-    except OSError as error:
-        raise FailedPrecondition(
-            f"device {name} was added, but its configuration cannot be written: {error.strerror}",
-            remedy=f"run `cloudlessctl access revoke {name}`, and add it again",
-        ) from error
 
 
 def _add(app: App, ttl: str, **fields: Any) -> pb.AddAccessDeviceResponse:
@@ -191,12 +204,17 @@ def _add(app: App, ttl: str, **fields: Any) -> pb.AddAccessDeviceResponse:
     return rpc.AddAccessDevice(app.client, request)
 
 
+def _actor(owner: str) -> str:
+    return owner if "/" in owner or not owner else f"user/{owner}"
+
+
 def _listed(app: App) -> pb.ListAccessDevicesResponse:
     return rpc.ListAccessDevices(app.client, pb.ListAccessDevicesRequest())
 
 
 def _summary(device: pb.AccessDevice) -> str:
-    where = "all your namespaces" if ALL_NAMESPACES in device.namespaces else ", ".join(device.namespaces)
+    parts = (*device.namespaces, *(f"app {each}" for each in device.apps))
+    where = "all your namespaces" if ALL_NAMESPACES in device.namespaces else ", ".join(parts)
     until = instant(device.expires_at_ms) if device.expires_at_ms else "it is revoked"
     return f"device {device.name} reaches {where} until {until}"
 

@@ -13,9 +13,10 @@ from cloudless.ctl.app import App
 from cloudless.ctl.arguments import duration_ms, usage
 from cloudless.ctl.cli import options
 from cloudless.ctl.cli.tree import command, group
-from cloudless.ctl.commands.user import Roles, role_bindings, whoami
+from cloudless.ctl.commands.user import whoami
 from cloudless.ctl.output import formats
 from cloudless.ctl.output.times import instant
+from cloudless.ctl.resources.user.bindings import Roles, role_bindings
 from cloudless.ctl.resources.user.resource import roles
 from cloudless.resources import KINDS, NODE, WORKLOAD, Kind
 

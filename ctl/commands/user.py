@@ -6,56 +6,25 @@ import shutil
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
-from typing import Annotated, Any, Final
+from typing import Annotated
 
 import typer
 
 from cloudless.api import rpc
-from cloudless.api.v1 import control_pb2, types_pb2
+from cloudless.api.v1 import control_pb2
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import positive_duration_ms, usage
 from cloudless.ctl.cli import options
 from cloudless.ctl.cli.tree import command, group
-from cloudless.ctl.commands import delete as delete_
 from cloudless.ctl.commands import get as get_
+from cloudless.ctl.commands import people
 from cloudless.ctl.output import formats
 from cloudless.ctl.output.times import instant
+from cloudless.ctl.resources.user.bindings import Roles, role_bindings
 from cloudless.ctl.resources.user.resource import roles
 from cloudless.errors import InvalidArgument
 
-user = group("user", "Manage users and role bindings.")
-_ROLES: Final = {
-    "tasks": types_pb2.ROLE_TASKS,
-    "viewer": types_pb2.ROLE_VIEWER,
-    "operator": types_pb2.ROLE_OPERATOR,
-    "admin": types_pb2.ROLE_ADMIN,
-}
-
-
-_ROLE_HELP: Final = "tasks, viewer, operator or admin; repeatable. Without a namespace, it applies to all."
-Roles = Annotated[tuple[str, ...], typer.Option("--role", metavar="ROLE[@NAMESPACE]", help=_ROLE_HELP)]
-
-
-def _binding(text: str) -> Any:
-    """`ROLE` (everywhere) or `ROLE@NAMESPACE`."""
-    role, at, namespace = text.replace(":", "@", 1).partition("@")
-    if role not in _ROLES or (at and not namespace):
-        raise usage(
-            f"--role: {text!r} is not a valid role",
-            "use tasks, viewer, operator or admin, optionally with a namespace: operator@shop",
-        )
-    return types_pb2.RoleBinding(role=_ROLES[role], namespace=namespace or "*")
-
-
-def role_bindings(app: App, texts: Sequence[str]) -> list[Any]:
-    bindings = [_binding(text) for text in texts]
-    namespace = app.explicit_namespace
-    if namespace and any(binding.namespace == "*" for binding in bindings):
-        raise usage(
-            f"-n {namespace} does not limit a role: a role without a namespace applies to all namespaces",
-            f"write --role ROLE@{namespace}, or omit -n",
-        )
-    return bindings
+user = group("user", "Invite, list and remove people, and manage their roles.")
 
 
 @command("put")
@@ -163,22 +132,15 @@ def _home(namespaces: Sequence[str], preferred: str) -> str:
 
 @command("list")
 def list_(app: App, *, format: options.Output = "table", no_headers: options.NoHeaders = False) -> None:
-    """List users and their roles.
+    """List people, with their roles, sessions, tokens, certificates, devices and the sites that admit them.
+
+    People of the identity provider appear as oidc/NAME, while they have a session or a device, or a site names them.
 
     \b
     cloudlessctl user list
+    cloudlessctl describe user ann
     """
     get_.show(app, ("users",), format=format, no_headers=no_headers)
-
-
-@command("revoke")
-def revoke(app: App, *, names: options.GroupNames) -> int:
-    """Revoke all access of users, effective immediately.
-
-    \b
-    cloudlessctl user revoke ann
-    """
-    return delete_.run(app, tuple(f"user/{name}" for name in names))
 
 
 @command("whoami")
@@ -200,4 +162,4 @@ def whoami(app: App, *, format: options.DataOutput = "table") -> None:
         app.print(f"certificate until {instant(answer.certificate_expires_at_ms)}")
 
 
-user.add(put, list_, revoke, whoami)
+user.add(list_, people.invite, put, people.password, people.remove, people.revoke, people.readmit, whoami)

@@ -77,16 +77,17 @@ EXPECTED = {
         PutHostGrant DeleteHostGrant PutQuota DeleteQuota ResumeCollection SetLogArchive
         DeleteOffsiteTarget UploadRelease DownloadRelease PlanUpgrade StartUpgrade CancelUpgrade CreateToken
         PutNotificationChannel DeleteNotificationChannel TestNotificationChannel PutDefaultProtection
+        ListPeople RemovePerson ReadmitPerson
     """,
     "admin* certificate": """
         PutUser AddCoordinator Backup RotateAuthority FinishAuthorityRotation AbortAuthorityRotation
-        ResetAuditLog PutRecoveryKey PutOffsiteTarget
+        ResetAuditLog PutRecoveryKey PutOffsiteTarget InvitePerson
     """,
     "user": """
         WhoAmI CanI GetLogArchive ListApiTokens RevokeApiToken EndConsoleSessions GetStatus ServerReflectionInfo
-        AddAccessDevice ListAccessDevices RevokeAccessDevice GetProtection
+        AddAccessDevice ListAccessDevices RevokeAccessDevice GetProtection GetProfile
     """,
-    "user certificate": "RenewUserCertificate CreateApiToken",
+    "user certificate": "RenewUserCertificate CreateApiToken SetPassword AuthorizeSiteLogin",
     "user node": "ListCoordinators Check Watch",
     "node": """
         ConnectStorage PollRepair FinishRepair GetChunkDigests CompareChunks ReportChunks
@@ -106,7 +107,7 @@ EXPECTED = {
     "secret-token": "ValidateAccessToken GetSecretValue",
     "anyone": """
         GetTrustBundle ReissueCertificate StartDeviceLogin PollDeviceLogin StartBrowserLogin FinishBrowserLogin
-        ExchangeCiToken NotifyAppPush CallPublicWebhook
+        ExchangeCiToken NotifyAppPush CallPublicWebhook InspectLogin AcceptInvitation LogInWithPassword
     """,
 }
 NEEDS = {name: set(needs.split()) for needs, names in EXPECTED.items() for name in names.split()}

@@ -22,6 +22,7 @@ from cloudless.core.rules.security import PRIVILEGED_FEATURE, USER_NAMESPACES_FE
 from cloudless.core.storage import volume_locations, volume_tasks
 from cloudless.core.storage.volume_damage import SCRUB_FEATURE
 from cloudless.findings import ROOTLESS_FEATURE
+from cloudless.resources.access.model import APPS_FEATURE
 from cloudless.resources.volume import thin
 
 _NO_INIT = "no static init is installed: install the package tini or catatonit"
@@ -136,6 +137,7 @@ def features(
             _unless(program.feature, builtin_images.why_unavailable(program), "assembled on this node")
             for program in builtin_images.PROGRAMS
         ),
+        Feature(APPS_FEATURE, True, "as a gateway, limits devices to apps"),
         Feature("containerd.shm-size", True, "tmpfs shared by the replica"),
         _feature("containerd.init", bool(host.init_program), host.init_program, _NO_INIT),
         _unless("containerd.shared-processes", _why_no_shared_processes(host), host.pause_program),

@@ -8,7 +8,7 @@ from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
 DESCRIPTOR: _descriptor.FileDescriptor
 
 class AccessDevice(_message.Message):
-    __slots__ = ("name", "owner", "public_key", "address", "namespaces", "token_id", "created_at_ms", "expires_at_ms", "last_handshake_ms", "revision")
+    __slots__ = ("name", "owner", "public_key", "address", "namespaces", "token_id", "created_at_ms", "expires_at_ms", "last_handshake_ms", "revision", "apps", "added_by")
     NAME_FIELD_NUMBER: _ClassVar[int]
     OWNER_FIELD_NUMBER: _ClassVar[int]
     PUBLIC_KEY_FIELD_NUMBER: _ClassVar[int]
@@ -19,6 +19,8 @@ class AccessDevice(_message.Message):
     EXPIRES_AT_MS_FIELD_NUMBER: _ClassVar[int]
     LAST_HANDSHAKE_MS_FIELD_NUMBER: _ClassVar[int]
     REVISION_FIELD_NUMBER: _ClassVar[int]
+    APPS_FIELD_NUMBER: _ClassVar[int]
+    ADDED_BY_FIELD_NUMBER: _ClassVar[int]
     name: str
     owner: str
     public_key: str
@@ -29,7 +31,9 @@ class AccessDevice(_message.Message):
     expires_at_ms: int
     last_handshake_ms: int
     revision: int
-    def __init__(self, name: _Optional[str] = ..., owner: _Optional[str] = ..., public_key: _Optional[str] = ..., address: _Optional[str] = ..., namespaces: _Optional[_Iterable[str]] = ..., token_id: _Optional[str] = ..., created_at_ms: _Optional[int] = ..., expires_at_ms: _Optional[int] = ..., last_handshake_ms: _Optional[int] = ..., revision: _Optional[int] = ...) -> None: ...
+    apps: _containers.RepeatedScalarFieldContainer[str]
+    added_by: str
+    def __init__(self, name: _Optional[str] = ..., owner: _Optional[str] = ..., public_key: _Optional[str] = ..., address: _Optional[str] = ..., namespaces: _Optional[_Iterable[str]] = ..., token_id: _Optional[str] = ..., created_at_ms: _Optional[int] = ..., expires_at_ms: _Optional[int] = ..., last_handshake_ms: _Optional[int] = ..., revision: _Optional[int] = ..., apps: _Optional[_Iterable[str]] = ..., added_by: _Optional[str] = ...) -> None: ...
 
 class AccessDeviceStatus(_message.Message):
     __slots__ = ("device", "reaches", "expired", "own")
@@ -62,42 +66,52 @@ class AccessGateway(_message.Message):
     def __init__(self, node_id: _Optional[str] = ..., public_key: _Optional[str] = ..., endpoint: _Optional[str] = ..., implementation: _Optional[str] = ..., problem: _Optional[str] = ..., enrolled_at_ms: _Optional[int] = ..., revision: _Optional[int] = ...) -> None: ...
 
 class AddAccessDeviceRequest(_message.Message):
-    __slots__ = ("name", "public_key", "namespaces", "ttl_ms", "gateway")
+    __slots__ = ("name", "public_key", "namespaces", "ttl_ms", "gateway", "apps", "owner", "replace")
     NAME_FIELD_NUMBER: _ClassVar[int]
     PUBLIC_KEY_FIELD_NUMBER: _ClassVar[int]
     NAMESPACES_FIELD_NUMBER: _ClassVar[int]
     TTL_MS_FIELD_NUMBER: _ClassVar[int]
     GATEWAY_FIELD_NUMBER: _ClassVar[int]
+    APPS_FIELD_NUMBER: _ClassVar[int]
+    OWNER_FIELD_NUMBER: _ClassVar[int]
+    REPLACE_FIELD_NUMBER: _ClassVar[int]
     name: str
     public_key: str
     namespaces: _containers.RepeatedScalarFieldContainer[str]
     ttl_ms: int
     gateway: str
-    def __init__(self, name: _Optional[str] = ..., public_key: _Optional[str] = ..., namespaces: _Optional[_Iterable[str]] = ..., ttl_ms: _Optional[int] = ..., gateway: _Optional[str] = ...) -> None: ...
+    apps: _containers.RepeatedScalarFieldContainer[str]
+    owner: str
+    replace: bool
+    def __init__(self, name: _Optional[str] = ..., public_key: _Optional[str] = ..., namespaces: _Optional[_Iterable[str]] = ..., ttl_ms: _Optional[int] = ..., gateway: _Optional[str] = ..., apps: _Optional[_Iterable[str]] = ..., owner: _Optional[str] = ..., replace: bool = ...) -> None: ...
 
 class AddAccessDeviceResponse(_message.Message):
-    __slots__ = ("device", "gateway", "dns", "allowed_ips")
+    __slots__ = ("device", "gateway", "dns", "allowed_ips", "warning")
     DEVICE_FIELD_NUMBER: _ClassVar[int]
     GATEWAY_FIELD_NUMBER: _ClassVar[int]
     DNS_FIELD_NUMBER: _ClassVar[int]
     ALLOWED_IPS_FIELD_NUMBER: _ClassVar[int]
+    WARNING_FIELD_NUMBER: _ClassVar[int]
     device: AccessDevice
     gateway: AccessGateway
     dns: str
     allowed_ips: _containers.RepeatedScalarFieldContainer[str]
-    def __init__(self, device: _Optional[_Union[AccessDevice, _Mapping]] = ..., gateway: _Optional[_Union[AccessGateway, _Mapping]] = ..., dns: _Optional[str] = ..., allowed_ips: _Optional[_Iterable[str]] = ...) -> None: ...
+    warning: str
+    def __init__(self, device: _Optional[_Union[AccessDevice, _Mapping]] = ..., gateway: _Optional[_Union[AccessGateway, _Mapping]] = ..., dns: _Optional[str] = ..., allowed_ips: _Optional[_Iterable[str]] = ..., warning: _Optional[str] = ...) -> None: ...
 
 class ListAccessDevicesRequest(_message.Message):
     __slots__ = ()
     def __init__(self) -> None: ...
 
 class ListAccessDevicesResponse(_message.Message):
-    __slots__ = ("devices", "gateways")
+    __slots__ = ("devices", "gateways", "knows_apps")
     DEVICES_FIELD_NUMBER: _ClassVar[int]
     GATEWAYS_FIELD_NUMBER: _ClassVar[int]
+    KNOWS_APPS_FIELD_NUMBER: _ClassVar[int]
     devices: _containers.RepeatedCompositeFieldContainer[AccessDeviceStatus]
     gateways: _containers.RepeatedCompositeFieldContainer[AccessGateway]
-    def __init__(self, devices: _Optional[_Iterable[_Union[AccessDeviceStatus, _Mapping]]] = ..., gateways: _Optional[_Iterable[_Union[AccessGateway, _Mapping]]] = ...) -> None: ...
+    knows_apps: bool
+    def __init__(self, devices: _Optional[_Iterable[_Union[AccessDeviceStatus, _Mapping]]] = ..., gateways: _Optional[_Iterable[_Union[AccessGateway, _Mapping]]] = ..., knows_apps: bool = ...) -> None: ...
 
 class RevokeAccessDeviceRequest(_message.Message):
     __slots__ = ("name", "owner")
@@ -129,16 +143,22 @@ class AccessTable(_message.Message):
     def __init__(self, network: _Optional[str] = ..., peers: _Optional[_Iterable[_Union[AccessPeer, _Mapping]]] = ..., hosts: _Optional[_Mapping[str, str]] = ...) -> None: ...
 
 class AccessPeer(_message.Message):
-    __slots__ = ("public_key", "address", "namespaces", "expires_at_ms")
+    __slots__ = ("public_key", "address", "namespaces", "expires_at_ms", "services", "ingresses", "hosts")
     PUBLIC_KEY_FIELD_NUMBER: _ClassVar[int]
     ADDRESS_FIELD_NUMBER: _ClassVar[int]
     NAMESPACES_FIELD_NUMBER: _ClassVar[int]
     EXPIRES_AT_MS_FIELD_NUMBER: _ClassVar[int]
+    SERVICES_FIELD_NUMBER: _ClassVar[int]
+    INGRESSES_FIELD_NUMBER: _ClassVar[int]
+    HOSTS_FIELD_NUMBER: _ClassVar[int]
     public_key: str
     address: str
     namespaces: _containers.RepeatedScalarFieldContainer[str]
     expires_at_ms: int
-    def __init__(self, public_key: _Optional[str] = ..., address: _Optional[str] = ..., namespaces: _Optional[_Iterable[str]] = ..., expires_at_ms: _Optional[int] = ...) -> None: ...
+    services: _containers.RepeatedScalarFieldContainer[str]
+    ingresses: _containers.RepeatedScalarFieldContainer[str]
+    hosts: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, public_key: _Optional[str] = ..., address: _Optional[str] = ..., namespaces: _Optional[_Iterable[str]] = ..., expires_at_ms: _Optional[int] = ..., services: _Optional[_Iterable[str]] = ..., ingresses: _Optional[_Iterable[str]] = ..., hosts: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class AccessReport(_message.Message):
     __slots__ = ("public_key", "endpoint", "implementation", "problem", "handshakes_ms")
@@ -162,12 +182,14 @@ class AccessReport(_message.Message):
     def __init__(self, public_key: _Optional[str] = ..., endpoint: _Optional[str] = ..., implementation: _Optional[str] = ..., problem: _Optional[str] = ..., handshakes_ms: _Optional[_Mapping[str, int]] = ...) -> None: ...
 
 class AddAccessDevice(_message.Message):
-    __slots__ = ("device", "network")
+    __slots__ = ("device", "network", "replace")
     DEVICE_FIELD_NUMBER: _ClassVar[int]
     NETWORK_FIELD_NUMBER: _ClassVar[int]
+    REPLACE_FIELD_NUMBER: _ClassVar[int]
     device: AccessDevice
     network: str
-    def __init__(self, device: _Optional[_Union[AccessDevice, _Mapping]] = ..., network: _Optional[str] = ...) -> None: ...
+    replace: bool
+    def __init__(self, device: _Optional[_Union[AccessDevice, _Mapping]] = ..., network: _Optional[str] = ..., replace: bool = ...) -> None: ...
 
 class RevokeAccessDevice(_message.Message):
     __slots__ = ("owner", "name")

@@ -56,7 +56,7 @@ class AccessDeviceServiceServicer(object):
     """Missing associated documentation comment in .proto file."""
 
     def AddAccessDevice(self, request, context):
-        """Adds a device of the caller. With the name and key of an existing device, replaces its namespaces and expiry.
+        """Adds a device. With the name and key of an existing device, replaces its reach and expiry.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

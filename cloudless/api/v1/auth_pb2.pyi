@@ -9,7 +9,7 @@ from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
 DESCRIPTOR: _descriptor.FileDescriptor
 
 class ApiToken(_message.Message):
-    __slots__ = ("id", "owner", "description", "bindings", "secret_sha256", "created_at_ms", "expires_at_ms", "revision", "groups", "logouts")
+    __slots__ = ("id", "owner", "description", "bindings", "secret_sha256", "created_at_ms", "expires_at_ms", "revision", "groups", "logouts", "purpose", "issuer")
     ID_FIELD_NUMBER: _ClassVar[int]
     OWNER_FIELD_NUMBER: _ClassVar[int]
     DESCRIPTION_FIELD_NUMBER: _ClassVar[int]
@@ -20,6 +20,8 @@ class ApiToken(_message.Message):
     REVISION_FIELD_NUMBER: _ClassVar[int]
     GROUPS_FIELD_NUMBER: _ClassVar[int]
     LOGOUTS_FIELD_NUMBER: _ClassVar[int]
+    PURPOSE_FIELD_NUMBER: _ClassVar[int]
+    ISSUER_FIELD_NUMBER: _ClassVar[int]
     id: str
     owner: str
     description: str
@@ -30,7 +32,9 @@ class ApiToken(_message.Message):
     revision: int
     groups: _containers.RepeatedScalarFieldContainer[str]
     logouts: int
-    def __init__(self, id: _Optional[str] = ..., owner: _Optional[str] = ..., description: _Optional[str] = ..., bindings: _Optional[_Iterable[_Union[_types_pb2.RoleBinding, _Mapping]]] = ..., secret_sha256: _Optional[str] = ..., created_at_ms: _Optional[int] = ..., expires_at_ms: _Optional[int] = ..., revision: _Optional[int] = ..., groups: _Optional[_Iterable[str]] = ..., logouts: _Optional[int] = ...) -> None: ...
+    purpose: str
+    issuer: str
+    def __init__(self, id: _Optional[str] = ..., owner: _Optional[str] = ..., description: _Optional[str] = ..., bindings: _Optional[_Iterable[_Union[_types_pb2.RoleBinding, _Mapping]]] = ..., secret_sha256: _Optional[str] = ..., created_at_ms: _Optional[int] = ..., expires_at_ms: _Optional[int] = ..., revision: _Optional[int] = ..., groups: _Optional[_Iterable[str]] = ..., logouts: _Optional[int] = ..., purpose: _Optional[str] = ..., issuer: _Optional[str] = ...) -> None: ...
 
 class CreateApiTokenRequest(_message.Message):
     __slots__ = ("bindings", "ttl_ms", "description")

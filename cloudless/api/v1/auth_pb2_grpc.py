@@ -61,7 +61,7 @@ class ApiTokenServiceServicer(object):
     """Missing associated documentation comment in .proto file."""
 
     def CreateApiToken(self, request, context):
-        """Creates a token with some or all of the caller's roles. Needs a client certificate.
+        """Creates a token with some or all of the caller's roles. Needs a client certificate or a login by password.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

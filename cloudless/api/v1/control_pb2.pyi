@@ -983,20 +983,22 @@ class WhoAmIRequest(_message.Message):
     def __init__(self) -> None: ...
 
 class WhoAmIResponse(_message.Message):
-    __slots__ = ("id", "bindings", "certificate_expires_at_ms", "actor", "token_id", "token_expires_at_ms")
+    __slots__ = ("id", "bindings", "certificate_expires_at_ms", "actor", "token_id", "token_expires_at_ms", "in_person")
     ID_FIELD_NUMBER: _ClassVar[int]
     BINDINGS_FIELD_NUMBER: _ClassVar[int]
     CERTIFICATE_EXPIRES_AT_MS_FIELD_NUMBER: _ClassVar[int]
     ACTOR_FIELD_NUMBER: _ClassVar[int]
     TOKEN_ID_FIELD_NUMBER: _ClassVar[int]
     TOKEN_EXPIRES_AT_MS_FIELD_NUMBER: _ClassVar[int]
+    IN_PERSON_FIELD_NUMBER: _ClassVar[int]
     id: str
     bindings: _containers.RepeatedCompositeFieldContainer[_types_pb2.RoleBinding]
     certificate_expires_at_ms: int
     actor: str
     token_id: str
     token_expires_at_ms: int
-    def __init__(self, id: _Optional[str] = ..., bindings: _Optional[_Iterable[_Union[_types_pb2.RoleBinding, _Mapping]]] = ..., certificate_expires_at_ms: _Optional[int] = ..., actor: _Optional[str] = ..., token_id: _Optional[str] = ..., token_expires_at_ms: _Optional[int] = ...) -> None: ...
+    in_person: bool
+    def __init__(self, id: _Optional[str] = ..., bindings: _Optional[_Iterable[_Union[_types_pb2.RoleBinding, _Mapping]]] = ..., certificate_expires_at_ms: _Optional[int] = ..., actor: _Optional[str] = ..., token_id: _Optional[str] = ..., token_expires_at_ms: _Optional[int] = ..., in_person: bool = ...) -> None: ...
 
 class RenewUserCertificateRequest(_message.Message):
     __slots__ = ("csr_der",)

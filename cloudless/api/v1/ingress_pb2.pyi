@@ -146,20 +146,22 @@ class IngressStatus(_message.Message):
     def __init__(self, addresses: _Optional[_Iterable[str]] = ..., https_addresses: _Optional[_Iterable[str]] = ..., ready: bool = ..., problems: _Optional[_Iterable[_Union[IngressProblem, _Mapping]]] = ..., certificates: _Optional[_Iterable[_Union[_certificate_pb2.CertificateStatus, _Mapping]]] = ..., nodes: _Optional[_Iterable[_Union[IngressNodeStatus, _Mapping]]] = ...) -> None: ...
 
 class Ingress(_message.Message):
-    __slots__ = ("metadata", "spec", "revision", "created_at_ms", "updated_at_ms", "status")
+    __slots__ = ("metadata", "spec", "revision", "created_at_ms", "updated_at_ms", "status", "own_names")
     METADATA_FIELD_NUMBER: _ClassVar[int]
     SPEC_FIELD_NUMBER: _ClassVar[int]
     REVISION_FIELD_NUMBER: _ClassVar[int]
     CREATED_AT_MS_FIELD_NUMBER: _ClassVar[int]
     UPDATED_AT_MS_FIELD_NUMBER: _ClassVar[int]
     STATUS_FIELD_NUMBER: _ClassVar[int]
+    OWN_NAMES_FIELD_NUMBER: _ClassVar[int]
     metadata: _spec_pb2.Metadata
     spec: IngressSpec
     revision: int
     created_at_ms: int
     updated_at_ms: int
     status: IngressStatus
-    def __init__(self, metadata: _Optional[_Union[_spec_pb2.Metadata, _Mapping]] = ..., spec: _Optional[_Union[IngressSpec, _Mapping]] = ..., revision: _Optional[int] = ..., created_at_ms: _Optional[int] = ..., updated_at_ms: _Optional[int] = ..., status: _Optional[_Union[IngressStatus, _Mapping]] = ...) -> None: ...
+    own_names: bool
+    def __init__(self, metadata: _Optional[_Union[_spec_pb2.Metadata, _Mapping]] = ..., spec: _Optional[_Union[IngressSpec, _Mapping]] = ..., revision: _Optional[int] = ..., created_at_ms: _Optional[int] = ..., updated_at_ms: _Optional[int] = ..., status: _Optional[_Union[IngressStatus, _Mapping]] = ..., own_names: bool = ...) -> None: ...
 
 class PutIngressRequest(_message.Message):
     __slots__ = ("metadata", "spec", "expected_revision", "dry_run", "take_over")
@@ -285,14 +287,16 @@ class IngressNode(_message.Message):
     def __init__(self, metadata: _Optional[_Union[_spec_pb2.Metadata, _Mapping]] = ..., report: _Optional[_Union[IngressNodeReport, _Mapping]] = ..., enrolled_at_ms: _Optional[int] = ..., revision: _Optional[int] = ...) -> None: ...
 
 class PutIngress(_message.Message):
-    __slots__ = ("metadata", "spec", "expected_revision")
+    __slots__ = ("metadata", "spec", "expected_revision", "own_names")
     METADATA_FIELD_NUMBER: _ClassVar[int]
     SPEC_FIELD_NUMBER: _ClassVar[int]
     EXPECTED_REVISION_FIELD_NUMBER: _ClassVar[int]
+    OWN_NAMES_FIELD_NUMBER: _ClassVar[int]
     metadata: _spec_pb2.Metadata
     spec: IngressSpec
     expected_revision: int
-    def __init__(self, metadata: _Optional[_Union[_spec_pb2.Metadata, _Mapping]] = ..., spec: _Optional[_Union[IngressSpec, _Mapping]] = ..., expected_revision: _Optional[int] = ...) -> None: ...
+    own_names: bool
+    def __init__(self, metadata: _Optional[_Union[_spec_pb2.Metadata, _Mapping]] = ..., spec: _Optional[_Union[IngressSpec, _Mapping]] = ..., expected_revision: _Optional[int] = ..., own_names: bool = ...) -> None: ...
 
 class DeleteIngress(_message.Message):
     __slots__ = ("namespace", "name")

@@ -101,3 +101,51 @@ class ExchangeCiTokenResponse(_message.Message):
     RESULT_FIELD_NUMBER: _ClassVar[int]
     result: LoginResult
     def __init__(self, result: _Optional[_Union[LoginResult, _Mapping]] = ...) -> None: ...
+
+class InspectLoginRequest(_message.Message):
+    __slots__ = ("invitation", "site_request")
+    INVITATION_FIELD_NUMBER: _ClassVar[int]
+    SITE_REQUEST_FIELD_NUMBER: _ClassVar[int]
+    invitation: str
+    site_request: str
+    def __init__(self, invitation: _Optional[str] = ..., site_request: _Optional[str] = ...) -> None: ...
+
+class InspectLoginResponse(_message.Message):
+    __slots__ = ("name", "invited_by", "site", "provider_url")
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    INVITED_BY_FIELD_NUMBER: _ClassVar[int]
+    SITE_FIELD_NUMBER: _ClassVar[int]
+    PROVIDER_URL_FIELD_NUMBER: _ClassVar[int]
+    name: str
+    invited_by: str
+    site: str
+    provider_url: str
+    def __init__(self, name: _Optional[str] = ..., invited_by: _Optional[str] = ..., site: _Optional[str] = ..., provider_url: _Optional[str] = ...) -> None: ...
+
+class AcceptInvitationRequest(_message.Message):
+    __slots__ = ("invitation", "password")
+    INVITATION_FIELD_NUMBER: _ClassVar[int]
+    PASSWORD_FIELD_NUMBER: _ClassVar[int]
+    invitation: str
+    password: str
+    def __init__(self, invitation: _Optional[str] = ..., password: _Optional[str] = ...) -> None: ...
+
+class AcceptInvitationResponse(_message.Message):
+    __slots__ = ("result",)
+    RESULT_FIELD_NUMBER: _ClassVar[int]
+    result: LoginResult
+    def __init__(self, result: _Optional[_Union[LoginResult, _Mapping]] = ...) -> None: ...
+
+class LogInWithPasswordRequest(_message.Message):
+    __slots__ = ("name", "password")
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    PASSWORD_FIELD_NUMBER: _ClassVar[int]
+    name: str
+    password: str
+    def __init__(self, name: _Optional[str] = ..., password: _Optional[str] = ...) -> None: ...
+
+class LogInWithPasswordResponse(_message.Message):
+    __slots__ = ("result",)
+    RESULT_FIELD_NUMBER: _ClassVar[int]
+    result: LoginResult
+    def __init__(self, result: _Optional[_Union[LoginResult, _Mapping]] = ...) -> None: ...

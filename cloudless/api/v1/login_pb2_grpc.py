@@ -60,6 +60,21 @@ class LoginServiceStub(object):
                 request_serializer=cloudless_dot_api_dot_v1_dot_login__pb2.ExchangeCiTokenRequest.SerializeToString,
                 response_deserializer=cloudless_dot_api_dot_v1_dot_login__pb2.ExchangeCiTokenResponse.FromString,
                 _registered_method=True)
+        self.InspectLogin = channel.unary_unary(
+                '/cloudless.api.v1.LoginService/InspectLogin',
+                request_serializer=cloudless_dot_api_dot_v1_dot_login__pb2.InspectLoginRequest.SerializeToString,
+                response_deserializer=cloudless_dot_api_dot_v1_dot_login__pb2.InspectLoginResponse.FromString,
+                _registered_method=True)
+        self.AcceptInvitation = channel.unary_unary(
+                '/cloudless.api.v1.LoginService/AcceptInvitation',
+                request_serializer=cloudless_dot_api_dot_v1_dot_login__pb2.AcceptInvitationRequest.SerializeToString,
+                response_deserializer=cloudless_dot_api_dot_v1_dot_login__pb2.AcceptInvitationResponse.FromString,
+                _registered_method=True)
+        self.LogInWithPassword = channel.unary_unary(
+                '/cloudless.api.v1.LoginService/LogInWithPassword',
+                request_serializer=cloudless_dot_api_dot_v1_dot_login__pb2.LogInWithPasswordRequest.SerializeToString,
+                response_deserializer=cloudless_dot_api_dot_v1_dot_login__pb2.LogInWithPasswordResponse.FromString,
+                _registered_method=True)
 
 
 class LoginServiceServicer(object):
@@ -100,6 +115,27 @@ class LoginServiceServicer(object):
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def InspectLogin(self, request, context):
+        """Says whom an invitation is for, or which site asks for a login. It uses neither up.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def AcceptInvitation(self, request, context):
+        """Uses an invitation up, sets its user's password, and logs that user in.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def LogInWithPassword(self, request, context):
+        """Logs one of the fabric's own users in.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
 
 def add_LoginServiceServicer_to_server(servicer, server):
     rpc_method_handlers = {
@@ -127,6 +163,21 @@ def add_LoginServiceServicer_to_server(servicer, server):
                     servicer.ExchangeCiToken,
                     request_deserializer=cloudless_dot_api_dot_v1_dot_login__pb2.ExchangeCiTokenRequest.FromString,
                     response_serializer=cloudless_dot_api_dot_v1_dot_login__pb2.ExchangeCiTokenResponse.SerializeToString,
+            ),
+            'InspectLogin': grpc.unary_unary_rpc_method_handler(
+                    servicer.InspectLogin,
+                    request_deserializer=cloudless_dot_api_dot_v1_dot_login__pb2.InspectLoginRequest.FromString,
+                    response_serializer=cloudless_dot_api_dot_v1_dot_login__pb2.InspectLoginResponse.SerializeToString,
+            ),
+            'AcceptInvitation': grpc.unary_unary_rpc_method_handler(
+                    servicer.AcceptInvitation,
+                    request_deserializer=cloudless_dot_api_dot_v1_dot_login__pb2.AcceptInvitationRequest.FromString,
+                    response_serializer=cloudless_dot_api_dot_v1_dot_login__pb2.AcceptInvitationResponse.SerializeToString,
+            ),
+            'LogInWithPassword': grpc.unary_unary_rpc_method_handler(
+                    servicer.LogInWithPassword,
+                    request_deserializer=cloudless_dot_api_dot_v1_dot_login__pb2.LogInWithPasswordRequest.FromString,
+                    response_serializer=cloudless_dot_api_dot_v1_dot_login__pb2.LogInWithPasswordResponse.SerializeToString,
             ),
     }
     generic_handler = grpc.method_handlers_generic_handler(
@@ -264,6 +315,87 @@ class LoginService(object):
             '/cloudless.api.v1.LoginService/ExchangeCiToken',
             cloudless_dot_api_dot_v1_dot_login__pb2.ExchangeCiTokenRequest.SerializeToString,
             cloudless_dot_api_dot_v1_dot_login__pb2.ExchangeCiTokenResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def InspectLogin(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/cloudless.api.v1.LoginService/InspectLogin',
+            cloudless_dot_api_dot_v1_dot_login__pb2.InspectLoginRequest.SerializeToString,
+            cloudless_dot_api_dot_v1_dot_login__pb2.InspectLoginResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def AcceptInvitation(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/cloudless.api.v1.LoginService/AcceptInvitation',
+            cloudless_dot_api_dot_v1_dot_login__pb2.AcceptInvitationRequest.SerializeToString,
+            cloudless_dot_api_dot_v1_dot_login__pb2.AcceptInvitationResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def LogInWithPassword(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/cloudless.api.v1.LoginService/LogInWithPassword',
+            cloudless_dot_api_dot_v1_dot_login__pb2.LogInWithPasswordRequest.SerializeToString,
+            cloudless_dot_api_dot_v1_dot_login__pb2.LogInWithPasswordResponse.FromString,
             options,
             channel_credentials,
             insecure,

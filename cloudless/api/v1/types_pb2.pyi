@@ -985,18 +985,20 @@ class RoleBinding(_message.Message):
     def __init__(self, role: _Optional[_Union[Role, str]] = ..., namespace: _Optional[str] = ...) -> None: ...
 
 class User(_message.Message):
-    __slots__ = ("name", "bindings", "created_at_ms", "revoked", "revision")
+    __slots__ = ("name", "bindings", "created_at_ms", "revoked", "revision", "invited_by")
     NAME_FIELD_NUMBER: _ClassVar[int]
     BINDINGS_FIELD_NUMBER: _ClassVar[int]
     CREATED_AT_MS_FIELD_NUMBER: _ClassVar[int]
     REVOKED_FIELD_NUMBER: _ClassVar[int]
     REVISION_FIELD_NUMBER: _ClassVar[int]
+    INVITED_BY_FIELD_NUMBER: _ClassVar[int]
     name: str
     bindings: _containers.RepeatedCompositeFieldContainer[RoleBinding]
     created_at_ms: int
     revoked: bool
     revision: int
-    def __init__(self, name: _Optional[str] = ..., bindings: _Optional[_Iterable[_Union[RoleBinding, _Mapping]]] = ..., created_at_ms: _Optional[int] = ..., revoked: bool = ..., revision: _Optional[int] = ...) -> None: ...
+    invited_by: str
+    def __init__(self, name: _Optional[str] = ..., bindings: _Optional[_Iterable[_Union[RoleBinding, _Mapping]]] = ..., created_at_ms: _Optional[int] = ..., revoked: bool = ..., revision: _Optional[int] = ..., invited_by: _Optional[str] = ...) -> None: ...
 
 class Event(_message.Message):
     __slots__ = ("index", "sequence", "type", "severity", "time_ms", "request_id", "actor", "resource", "namespace", "description", "metadata")

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from ipaddress import IPv4Address, IPv4Network
 
-from cloudless.api.v1.access_pb2 import AddAccessDeviceResponse
+from cloudless.api.v1.access_pb2 import AddAccessDeviceResponse, ListAccessDevicesResponse
 from cloudless.core.syntax.host_names import parse_address
-from cloudless.errors import Internal, InvalidArgument
+from cloudless.errors import FailedPrecondition, Internal, InvalidArgument
 from cloudless.resources.access.model import MTU, is_endpoint, is_key
 
 
@@ -63,3 +63,13 @@ def warning(endpoint: str) -> str:
         f"{host} is a private address, so the device connects only from that network. To connect from anywhere, "
         f"forward UDP port {port} on the router to the gateway, and use the router's public name as the endpoint."
     )
+
+
+def check_knows_apps(listed: ListAccessDevicesResponse) -> None:
+    """An older coordinator would ignore the limit, and add a device that reaches everything."""
+    if not listed.knows_apps:
+        raise FailedPrecondition(
+            "the coordinator is too old to limit a device to apps, to add one for another person, or to replace one",
+            reason="UpgradeNotFinished",
+            remedy="upgrade the coordinators",
+        )

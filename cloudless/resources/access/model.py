@@ -3,13 +3,15 @@
 from __future__ import annotations
 
 import re
-from typing import Final
+from typing import Annotated, Final
 
 from cloudless.core.quick import quick_frozen
+from cloudless.core.since import Since
 from cloudless.core.syntax.host_names import is_host_name, parse_address
 
 GATEWAY_LABEL: Final = "access.cloudless.io/gateway"
 ALL_NAMESPACES: Final = "*"
+APPS_FEATURE: Final = "containerd.access-apps"
 NODE_NOT_READY: Final = "the node is not ready"  # a problem of a gateway
 MTU: Final = 1280  # fits mobile networks and other tunnels
 
@@ -31,6 +33,8 @@ class AccessDevice:
     expires_at_ms: int = 0  # 0: never
     last_handshake_ms: int = 0
     revision: int = 0
+    apps: Annotated[tuple[str, ...], Since(18)] = ()  # NAMESPACE/APP, beside `namespaces`
+    added_by: Annotated[str, Since(18)] = ""  # the administrator whose roles apply instead of the owner's
 
     def is_expired(self, now_ms: int) -> bool:
         return 0 < self.expires_at_ms <= now_ms

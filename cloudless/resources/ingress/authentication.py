@@ -46,7 +46,7 @@ class IngressForwardAuth:
 
 @quick_frozen
 class IngressLogin:
-    """Requires a login at the fabric's OpenID Connect provider."""
+    """Requires a login as one of the fabric's users, or at its OpenID Connect provider."""
 
     users: tuple[str, ...] = ()
     groups: tuple[str, ...] = ()
@@ -67,7 +67,10 @@ DOCS: Final[dict[type, dict[str, str]]] = {
         "insecure_skip_verify": "Accepts any certificate of a service that speaks HTTPS.",
     },
     IngressLogin: {
-        "users": "Users that are admitted, such as ada@example.org, or *@example.org for a whole domain.",
+        "users": (
+            "Users that are admitted: user/ann for one of the fabric's own, and from its identity provider a name such "
+            "as ada@example.org, or *@example.org for a whole domain. Without a provider, ann means user/ann."
+        ),
         "groups": "Groups at the provider whose members are admitted.",
     },
 }

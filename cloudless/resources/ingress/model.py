@@ -139,6 +139,7 @@ class Ingress:
     created_at_ms: int = 0
     updated_at_ms: int = 0
     status: IngressStatus | None = None  # computed when read
+    own_names: Annotated[bool, Since(18)] = False  # a bare name in `login.users` is one of the fabric's own users
 
 
 @quick_frozen

@@ -19,7 +19,7 @@ from cloudless.coordinator.access.api_tokens.state import (
 )
 from cloudless.coordinator.access.core.rbac import EVERYWHERE
 from cloudless.coordinator.rpc import listing
-from cloudless.coordinator.rpc.access import ANY_USER, CERTIFIED_USER
+from cloudless.coordinator.rpc.access import ANY_USER, IN_PERSON
 from cloudless.coordinator.rpc.backend import BaseHandlers, refuse_violations, required
 from cloudless.coordinator.rpc.call import Principal, current
 from cloudless.coordinator.rpc.collection import Collection
@@ -74,7 +74,7 @@ class ApiTokens(BaseHandlers):
 def _manages(caller: Principal, token: ApiToken) -> bool:
     if caller.may(Role.ADMIN, EVERYWHERE):
         return True
-    return token.id == caller.token_id if caller.token_id else token.owner == caller.actor
+    return token.owner == caller.actor if caller.in_person else token.id == caller.token_id
 
 
 def _violations(request: pb.CreateApiTokenRequest, holder: User) -> Iterator[Violation]:
@@ -96,7 +96,7 @@ SERVICER: Final = Servicer(
     pb.DESCRIPTOR.services_by_name["ApiTokenService"],
     ApiTokens,
     (
-        Method("CreateApiToken", CERTIFIED_USER, WRITE, "POST /v1/apitokens"),
+        Method("CreateApiToken", IN_PERSON, WRITE, "POST /v1/apitokens"),
         Method("ListApiTokens", ANY_USER, READ, "GET /v1/apitokens"),
         Method("RevokeApiToken", ANY_USER, WRITE, "DELETE /v1/apitokens/{id}"),
         Method("EndConsoleSessions", ANY_USER, WRITE, None),

@@ -14,13 +14,14 @@ from typing import Final
 
 from cloudless.coordinator.access.api_tokens.state import (
     GROUPS_SCHEMA,
+    SESSION,
     ApiToken,
     CreateApiToken,
     find,
+    granted,
     is_usable,
     owner_bindings,
 )
-from cloudless.coordinator.access.core import rbac
 from cloudless.coordinator.core import versions
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.rpc.backend import Backend
@@ -42,6 +43,7 @@ async def issue(
     ttl_ms: int,
     description: str = "",
     groups: Sequence[str] = (),
+    purpose: str = "",
 ) -> tuple[ApiToken, str]:
     """Stores a new token for the current call, and returns its record and its text. The caller validates the arguments.
 
@@ -51,7 +53,9 @@ async def issue(
     # drop the groups: logins must keep working during an upgrade
     if versions.schema_of_all(backend.state) < GROUPS_SCHEMA:
         groups = ()
-    token = ApiToken(token_id, owner, description, tuple(bindings), _sha256(secret), groups=tuple(groups))
+    token = ApiToken(
+        token_id, owner, description, tuple(bindings), _sha256(secret), groups=tuple(groups), purpose=purpose
+    )
     note_for_audit(resource=f"apitoken/{token_id}")
     await backend.write(CreateApiToken(token, ttl_ms), suffix=f"/{token_id}")
     return find(backend.state, token_id) or token, f"{PREFIX}{token_id}_{secret}"
@@ -85,11 +89,12 @@ def verify(state: State, text: str, now_ms: int) -> Principal:
         token.owner.partition("/")[2],
         "",
         token.expires_at_ms,
-        bindings=rbac.limited(token.bindings, held),
+        bindings=granted(token, held),
         token_id=token.id,
         actor=token.owner,
         groups=token.groups,
         logouts=token.logouts,
+        by_password=token.purpose == SESSION,
     )
 
 

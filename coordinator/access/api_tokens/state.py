@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Annotated, Final
 
-from cloudless.coordinator.access.core import rbac
+from cloudless.coordinator.access.core import accounts, rbac
 from cloudless.coordinator.core.command_type import CommandType
 from cloudless.coordinator.core.commands import Command
 from cloudless.coordinator.core.outcome import ApplyResult
@@ -22,6 +22,8 @@ TOKENS_MAX: Final = 10_000
 TOKENS_PER_OWNER_MAX: Final = 100
 GROUPS_SCHEMA: Final = 16
 _USER: Final = "user/"
+# The purposes of tokens of the fabric's own users. A session has whatever roles its user has.
+SESSION, SITE, INVITATION = "session", "site", "invitation"
 
 
 @quick_frozen
@@ -36,6 +38,8 @@ class ApiToken:
     revision: int = 0
     groups: tuple[str, ...] = ()
     logouts: Annotated[int, Since(17)] = 0  # a console session that began at a lower count has ended
+    purpose: Annotated[str, Since(18)] = ""
+    issuer: Annotated[str, Since(18)] = ""  # of an invitation
 
 
 @quick_frozen
@@ -72,17 +76,28 @@ def owner_bindings(state: State, token: ApiToken) -> tuple[RoleBinding, ...] | N
     """The most that the token may grant now; None if its owner was revoked. The roles of an external identity are known
     only at its login."""
     if not token.owner.startswith(_USER):
-        return token.bindings
+        return None if accounts.is_removed(state, token.owner) else token.bindings
     user = state.users.get(token.owner.removeprefix(_USER))
     return None if user is None or user.revoked else user.bindings
 
 
+def granted(token: ApiToken, held: tuple[RoleBinding, ...]) -> tuple[RoleBinding, ...]:
+    """`held`: from `owner_bindings`."""
+    return held if token.purpose == SESSION else rbac.limited(token.bindings, held)
+
+
 def is_usable(state: State, token: ApiToken, now_ms: int) -> bool:
+    if token.issuer:  # an invitation lapses with the right to make it
+        issuer = state.users.get(token.issuer.removeprefix(_USER))
+        if issuer is None or not rbac.is_cluster_admin(issuer):
+            return False
     return now_ms < token.expires_at_ms and owner_bindings(state, token) is not None
 
 
 def create_api_token(t: Transition, command: CreateApiToken) -> ApplyResult:
     token = replace(command.token, created_at_ms=t.now_ms, expires_at_ms=t.now_ms + command.ttl_ms)
+    if accounts.is_removed(t.state, token.owner) or (token.purpose and owner_bindings(t.state, token) is None):
+        raise accounts.removed(token.owner)
     held = owner_bindings(t.state, token) or ()
     for binding in token.bindings:
         if binding.role is None or not rbac.grants(held, binding.role, binding.namespace):
@@ -100,9 +115,12 @@ def create_api_token(t: Transition, command: CreateApiToken) -> ApplyResult:
         elif other.owner == token.owner:
             own.append(other)
     if len(own) >= TOKENS_PER_OWNER_MAX:
-        if token.owner.startswith(_USER):
+        # Evict the oldest session: a user who cannot log in could not revoke one.
+        sessions = [each for each in own if each.purpose in (SESSION, SITE) or not each.owner.startswith(_USER)]
+        if sessions:
+            t.remove(TABLE, TABLE.key(sessions[0]))
+        elif not token.purpose:
             raise _too_many(f"{token.owner} has {TOKENS_PER_OWNER_MAX}")
-        t.remove(TABLE, TABLE.key(own[0]))  # evict the oldest: a user who cannot log in could not revoke one
     if len(t.state.table(ApiToken)) >= TOKENS_MAX:
         raise _too_many(f"the fabric has {TOKENS_MAX}")
     t.put(TABLE, token)

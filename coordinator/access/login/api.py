@@ -152,18 +152,18 @@ class Logins:
             token, text = await issuing.issue(
                 self._backend, owner=job.actor, bindings=job.bindings, ttl_ms=ttl_ms, description=job.description
             )
-        return pb.ExchangeCiTokenResponse(result=self._result(token, text))
+        return pb.ExchangeCiTokenResponse(result=result_of(self._backend, token, text))
 
     @contextmanager
-    def _limited(self, context: Any, *, peer: str = "") -> Iterator[Provider]:
-        """`peer`: the client, if the caller speaks for another."""
+    def _limited(self, context: Any) -> Iterator[Provider]:
         if self._provider is None:
             raise FailedPrecondition(
                 "this coordinator has no identity provider",
                 reason="LoginNotConfigured",
-                remedy="ask an administrator for a context or an API token, or to set oidc.issuer",
+                remedy="log in with your password (--user NAME), or ask an administrator for an invitation or to set "
+                "oidc.issuer",
             )
-        with self._limit.call(source_of(peer or context.peer())):
+        with self._limit.call(source_of(context.peer())):
             yield self._provider
 
     def _tickets(self) -> tickets.Tickets:
@@ -192,16 +192,7 @@ class Logins:
             description=description,
             groups=identity.groups_of(claims, config),
         )
-        return self._result(token, text)
-
-    def _result(self, token: ApiToken, text: str) -> pb.LoginResult:
-        backend = self._backend
-        return pb.LoginResult(
-            token=to_proto(replace(token, secret_sha256=""), auth_pb2.ApiToken),
-            bearer_token=text,
-            coordinators=backend.api_addresses,
-            trust_bundle_pem=backend.authority.trust_bundle_pem.decode(),
-        )
+        return result_of(self._backend, token, text)
 
     async def _claims(self, provider: Provider, answer: Mapping[str, Any], nonce: str) -> dict[str, Any]:
         """The user's claims, from the token endpoint's answer."""
@@ -219,6 +210,15 @@ class Logins:
         if identity.is_complete(claims, self._config):
             return claims
         return identity.completed(claims, await provider.user_info(answer.get("access_token"), subject=claims["sub"]))
+
+
+def result_of(backend: Backend, token: ApiToken, text: str) -> pb.LoginResult:
+    return pb.LoginResult(
+        token=to_proto(replace(token, secret_sha256=""), auth_pb2.ApiToken),
+        bearer_token=text,
+        coordinators=backend.api_addresses,
+        trust_bundle_pem=backend.authority.trust_bundle_pem.decode(),
+    )
 
 
 def _challenge(verifier: str) -> dict[str, str]:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from cloudless.coordinator.access.core import rbac
+from cloudless.coordinator.access.core import accounts, rbac
 from cloudless.coordinator.apps.core.following import secret_version
 from cloudless.coordinator.core.state import State
 from cloudless.core.model import Role, RoleBinding
@@ -40,7 +40,8 @@ def _held(state: State, actor: str, limit: tuple[RoleBinding, ...]) -> tuple[Rol
         account = state.table(ServiceAccount).get((namespace, name))
         role = account and ROLES.get(account.spec.role)
         return (RoleBinding(role, namespace),) if role else None
-    return limit  # the roles of an external identity are known only at its login
+    # The roles of an external identity are known only at its login.
+    return None if accounts.is_removed(state, actor) else limit
 
 
 def _stopped(message: str, remedy: str) -> FailedPrecondition:

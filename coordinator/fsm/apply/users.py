@@ -6,6 +6,7 @@ from typing import Final
 
 from cloudless.coordinator.access.core import rbac as roles
 from cloudless.coordinator.core import versions
+from cloudless.coordinator.core.authority import MemberCertificate
 from cloudless.coordinator.core.command_type import CommandType
 from cloudless.coordinator.core.commands import PutUser, RevokeUser
 from cloudless.coordinator.core.outcome import ApplyResult
@@ -60,10 +61,20 @@ def revoke_user(t: Transition, command: RevokeUser) -> ApplyResult:
 
 
 def _keep_an_admin(t: Transition, before: User, after: User) -> None:
-    """Refuses a change that would leave the fabric without an administrator."""
+    """Refuses a change that would leave the fabric without an administrator. One who has only a password does not
+    count: backups, the CA and new certificates need a certificate."""
     if not roles.is_cluster_admin(before) or roles.is_cluster_admin(after):
         return
-    if not any(roles.is_cluster_admin(user) for user in t.state.users.values() if user.name != before.name):
+    others = [user for user in t.state.users.values() if user.name != before.name and roles.is_cluster_admin(user)]
+    certified = {each.member for each in t.state.table(MemberCertificate).values()}
+    if others and all(user.invited_by and f"user/{user.name}" not in certified for user in others):
+        raise FailedPrecondition(
+            f"user {before.name} is the last administrator with a certificate",
+            reason="LastAdmin",
+            remedy=f"first give one to another: cloudlessctl user put {min(each.name for each in others)} "
+            "--role admin --out FILE",
+        )
+    if not others:
         raise FailedPrecondition(
             f"user {before.name} is the last administrator of the fabric",
             reason="LastAdmin",

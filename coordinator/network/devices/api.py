@@ -21,6 +21,8 @@ from cloudless.errors import FailedPrecondition
 from cloudless.resources.access.model import AccessDevice, is_key
 
 NAMESPACES_MAX: Final = 20
+APPS_MAX: Final = 20
+_OWNER_LENGTH_MAX: Final = 205
 TTL_MS_MAX: Final = 3650 * 24 * 3_600_000
 
 
@@ -30,8 +32,9 @@ class AccessDevices(BaseHandlers):
         refuse_violations(_violations(request))
         wanted = rights.granted(backend.state, current().caller, request, now_ms=backend.clock.now_ms())
         routed, gateway = _routed(plan), gateways.choose(backend.state, request.gateway)
-        note_for_audit(detail=f"public_key={wanted.public_key} namespaces={','.join(wanted.namespaces)}")
-        await backend.write(AddAccessDevice(wanted, plan.devices))
+        reach = ",".join((*wanted.namespaces, *wanted.apps))
+        note_for_audit(detail=f"public_key={wanted.public_key} namespaces={reach} owner={wanted.owner}")
+        await backend.write(AddAccessDevice(wanted, plan.devices, request.replace))
         if (device := find(backend.state, owner=wanted.owner, name=wanted.name)) is None:  # revoked meanwhile
             raise not_found()
         return pb.AddAccessDeviceResponse(
@@ -39,13 +42,14 @@ class AccessDevices(BaseHandlers):
             gateway=to_proto(gateway, pb.AccessGateway),
             dns=str(IPv4Network(plan.devices)[1]),
             allowed_ips=routed,
+            warning=gateways.too_old_for_apps(backend.state, gateway.node_id) if device.apps else "",
         )
 
     async def ListAccessDevices(
         self, request: pb.ListAccessDevicesRequest, context: Any
     ) -> pb.ListAccessDevicesResponse:
         state, caller, now_ms = self._backend.state, current().caller, self._backend.clock.now_ms()
-        response = pb.ListAccessDevicesResponse()
+        response = pb.ListAccessDevicesResponse(knows_apps=True)
         for device in sorted(state.table(AccessDevice).values(), key=lambda each: (each.owner, each.name)):
             if rights.manages(caller, device) and (namespaces := reaches(state, device)) is not None:
                 expired, own = device.is_expired(now_ms), device.owner == caller.actor
@@ -75,6 +79,11 @@ def _violations(request: pb.AddAccessDeviceRequest) -> Iterator[Violation]:
         yield Violation("public_key", "it is not a WireGuard key", "give the 44 characters that `wg pubkey` prints")
     if len(request.namespaces) > NAMESPACES_MAX or not all(map(is_dns_label, request.namespaces)):
         yield Violation("namespaces", f"it must be at most {NAMESPACES_MAX} names", "leave it out for all of yours")
+    parts = [each.split("/") for each in request.apps]
+    if len(parts) > APPS_MAX or not all(len(each) == 2 and all(map(is_dns_label, each)) for each in parts):
+        yield Violation("apps", f"it must be at most {APPS_MAX} names", "write each as NAMESPACE/APP")
+    if len(request.owner) > _OWNER_LENGTH_MAX or not request.owner.isprintable() or request.owner.endswith("/"):
+        yield Violation("owner", "it is not a person's name", "see `cloudlessctl user list`")
     if not 0 <= request.ttl_ms <= TTL_MS_MAX:
         yield Violation("ttl_ms", "it must be between 0 and 10 years", "leave it out for no expiry")
 

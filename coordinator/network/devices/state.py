@@ -8,10 +8,10 @@ from __future__ import annotations
 
 import hashlib
 from ipaddress import IPv4Network
-from typing import Final
+from typing import Annotated, Final
 
 from cloudless.coordinator.access.api_tokens import state as tokens
-from cloudless.coordinator.access.core import rbac
+from cloudless.coordinator.access.core import accounts, rbac
 from cloudless.coordinator.core.command_type import CommandType
 from cloudless.coordinator.core.commands import Command
 from cloudless.coordinator.core.outcome import ApplyResult
@@ -22,6 +22,7 @@ from cloudless.coordinator.core.transition import Transition
 from cloudless.core.model import Role, RoleBinding
 from cloudless.core.quick import quick_frozen
 from cloudless.core.replacing import replace
+from cloudless.core.since import Since
 from cloudless.core.spec import Metadata
 from cloudless.errors import AlreadyExists, InvalidArgument, NotFound, ResourceExhausted
 from cloudless.resources.access.model import ALL_NAMESPACES, AccessDevice, AccessGateway
@@ -38,6 +39,7 @@ _RESERVED: Final = 2  # the network's own address and the gateway's
 class AddAccessDevice(Command):
     device: AccessDevice = AccessDevice()
     network: str = ""
+    replace: Annotated[bool, Since(18)] = False
 
 
 @quick_frozen
@@ -91,18 +93,26 @@ def find(state: State, *, owner: str, name: str) -> AccessDevice | None:
 
 
 def reaches(state: State, device: AccessDevice) -> tuple[str, ...] | None:
-    """The namespaces that the device may use until it expires; None if its owner or token was revoked. The roles of an
-    external identity are known only at its login."""
+    """The namespaces, and the apps as NAMESPACE/APP, that the device may use until it expires. None if its owner, its
+    token or whoever added it was revoked."""
     if device.token_id and tokens.find(state, device.token_id) is None:
         return None
-    if not device.owner.startswith(USER):
-        return device.namespaces
-    user = state.users.get(device.owner.removeprefix(USER))
-    if user is None or user.revoked:
+    if not all(is_present(state, each) for each in (device.owner, device.added_by or device.owner)):
         return None
-    common = rbac.limited((RoleBinding(ROLE, each) for each in device.namespaces), user.bindings)
+    if not (sponsor := device.added_by or device.owner).startswith(USER):
+        return (*device.namespaces, *device.apps)  # the roles of an external identity are known only at its login
+    held = state.users[sponsor.removeprefix(USER)].bindings
+    common = rbac.limited((RoleBinding(ROLE, each) for each in device.namespaces), held)
     found = {each.namespace for each in common if each.role is ROLE}
-    return (ALL_NAMESPACES,) if ALL_NAMESPACES in found else tuple(sorted(found))
+    apps = (each for each in device.apps if rbac.grants(held, ROLE, each.partition("/")[0]))
+    return (ALL_NAMESPACES,) if ALL_NAMESPACES in found else (*sorted(found), *apps)
+
+
+def is_present(state: State, actor: str) -> bool:
+    if not actor.startswith(USER):
+        return not accounts.is_removed(state, actor)
+    user = state.users.get(actor.removeprefix(USER))
+    return user is not None and not user.revoked
 
 
 def add_device(t: Transition, command: AddAccessDevice) -> ApplyResult:
@@ -110,13 +120,19 @@ def add_device(t: Transition, command: AddAccessDevice) -> ApplyResult:
         if reaches(t.state, each) is None:
             t.remove(TABLE, key)
     device = command.device
+    for actor in (device.owner, device.added_by):
+        if accounts.is_removed(t.state, actor):
+            raise accounts.removed(actor)
     before = find(t.state, owner=device.owner, name=device.name)
     if before is not None and before.public_key == device.public_key:
         device = replace(
-            before, namespaces=device.namespaces, expires_at_ms=device.expires_at_ms, token_id=device.token_id
+            device,
+            address=before.address,
+            created_at_ms=before.created_at_ms,
+            last_handshake_ms=before.last_handshake_ms,
         )
         changed = "updated"
-    elif before is not None and not before.is_expired(t.now_ms):
+    elif before is not None and not before.is_expired(t.now_ms) and not command.replace:
         raise AlreadyExists(
             f"{device.owner} already has a device named {device.name}",
             reason="AccessDeviceExists",
@@ -128,7 +144,7 @@ def add_device(t: Transition, command: AddAccessDevice) -> ApplyResult:
         device = replace(device, address=_free_address(command, others), created_at_ms=t.now_ms)
         changed = "created"
     t.put(TABLE, device)
-    _emit(t, changed, device, f"at {device.address}, for {', '.join(device.namespaces)}")
+    _emit(t, changed, device, f"at {device.address}, for {', '.join((*device.namespaces, *device.apps))}")
     return t.accepted(changed)
 
 

@@ -2,24 +2,49 @@
 
 from __future__ import annotations
 
+import functools
+
 from cloudless.api.v1 import access_pb2 as pb
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.network.devices.state import reaches
+from cloudless.core.service import Service
+from cloudless.core.spec import Metadata
+from cloudless.core.syntax.labels import APP
 from cloudless.resources.access.model import AccessDevice
 from cloudless.resources.ingress.model import Ingress
 
 
 def build(state: State, network: str) -> pb.AccessTable:
     table = pb.AccessTable(network=network, hosts=_hosts(state))
+    parts_of = functools.cache(functools.partial(_parts_of, state))
     for _, device in sorted(state.table(AccessDevice).items()):
-        if namespaces := reaches(state, device):
-            table.peers.add(
+        if reach := reaches(state, device):
+            peer = table.peers.add(
                 public_key=device.public_key,
                 address=device.address,
-                namespaces=namespaces,
+                namespaces=[each for each in reach if "/" not in each],
                 expires_at_ms=device.expires_at_ms,
             )
+            for app in (each for each in reach if "/" in each):
+                peer.MergeFrom(parts_of(app))
     return table
+
+
+def _parts_of(state: State, app: str) -> pb.AccessPeer:
+    """An app's services, its ingresses, and the hosts of those and of other routes to its services."""
+    namespace, _, name = app.partition("/")
+
+    def is_own(metadata: Metadata) -> bool:
+        return metadata.namespace == namespace and metadata.labels.get(APP) == name
+
+    services = {each.metadata.name for each in state.table(Service).values() if is_own(each.metadata)}
+    nearby = [each for each in state.table(Ingress).values() if each.metadata.namespace == namespace]
+    rules = (rule for each in nearby for rule in each.spec.rules if is_own(each.metadata) or rule.service in services)
+    return pb.AccessPeer(
+        services=sorted(f"{namespace}/{each}" for each in services),
+        ingresses=sorted(f"{namespace}/{each.metadata.name}" for each in nearby if is_own(each.metadata)),
+        hosts=sorted({rule.host for rule in rules if rule.host}),
+    )
 
 
 def _hosts(state: State) -> dict[str, str]:

@@ -25,6 +25,7 @@ from cloudless.coordinator.rpc.access import Named
 from cloudless.coordinator.rpc.backend import Backend
 from cloudless.coordinator.rpc.call import current
 from cloudless.coordinator.rpc.kind import KindHandlers, PutRequest
+from cloudless.coordinator.rpc.request_reading import expected_revision
 from cloudless.coordinator.rpc.services.admission import Admissions, role_in
 from cloudless.core import allowance
 from cloudless.core.policy import PolicyFinding
@@ -77,8 +78,10 @@ class Ingresses(KindHandlers[Ingress, IngressSpec]):
         return result, state
 
     async def _write(self, request: PutRequest, metadata: Metadata, spec: IngressSpec) -> tuple[ApplyResult, State]:
+        own_names = site_api.has_own_names(self._backend, (metadata.namespace, metadata.name), spec)
+        command = PutIngress(metadata, spec, expected_revision(request), own_names)
         try:
-            return await super().write(request, metadata, spec)
+            return await self._backend.write_or_dry_run(command, dry_run=request.dry_run)
         except AlreadyExists as error:
             if error.reason != "HostTaken" or not all(hosts_of(spec)):
                 raise

@@ -2,30 +2,27 @@
 
 from __future__ import annotations
 
-import re
 import secrets
-from collections.abc import Mapping, Sequence
 from typing import Any, Final
 
 from cloudless.api.v1 import site_pb2 as pb
-from cloudless.coordinator.access.api_tokens.state import ApiToken, CreateApiToken, RevokeApiToken
+from cloudless.coordinator.access.api_tokens.state import SITE, ApiToken, CreateApiToken, RevokeApiToken
 from cloudless.coordinator.access.core.rbac import EVERYWHERE
-from cloudless.coordinator.access.login import identity, site_sessions
+from cloudless.coordinator.access.login import audiences, identity, site_codes, site_sessions
 from cloudless.coordinator.access.login.api import LOGIN_MS, Logins
+from cloudless.coordinator.access.login.password_api import SESSION_TTL_MS
 from cloudless.coordinator.core.table import Key
 from cloudless.coordinator.rpc.access import AGENT
 from cloudless.coordinator.rpc.backend import Backend
 from cloudless.coordinator.rpc.call import current, note_for_audit
 from cloudless.coordinator.rpc.method import LOCAL, READ, WRITE, Audit, Method, Servicer
 from cloudless.coordinator.rpc.services.published_console import require_ingress_node
-from cloudless.coordinator.rpc.sources import peer_name
+from cloudless.coordinator.rpc.sources import peer_name, source_of
 from cloudless.core.model import Role
-from cloudless.errors import FailedPrecondition, NotFound, PermissionDenied
-from cloudless.resources.ingress.authentication import CALLBACK_PATH, IngressLogin, admits
-from cloudless.resources.ingress.hosts import hosts_of, wildcard_of
+from cloudless.core.replacing import replace
+from cloudless.errors import CloudlessError, FailedPrecondition, PermissionDenied
+from cloudless.resources.ingress.authentication import CALLBACK_PATH, IngressLogin
 from cloudless.resources.ingress.model import Ingress, IngressSpec
-
-_ORIGIN: Final = re.compile(r"https?://([a-z0-9._-]{1,253})(:[0-9]{1,5})?")
 
 
 def admit_change(backend: Backend, key: Key, spec: IngressSpec) -> None:
@@ -39,11 +36,22 @@ def admit_change(backend: Backend, key: Key, spec: IngressSpec) -> None:
             remedy="ask an administrator",
         )
     if spec.login is not None and not backend.config.oidc.issuer:
-        raise FailedPrecondition(
-            "spec.login needs an identity provider, and this coordinator has none",
-            reason="LoginNotConfigured",
-            remedy="set oidc.issuer and oidc.client_id on every coordinator, or use forwardAuth or basicAuth",
-        )
+        wanted = Ingress(spec=spec, own_names=has_own_names(backend, key, spec))
+        if spec.login.groups or len(audiences.names(wanted, backend.config.oidc)) < len(spec.login.users):
+            raise FailedPrecondition(
+                "spec.login names groups or people of an identity provider, and this coordinator has none",
+                reason="LoginNotConfigured",
+                remedy="list the fabric's own users as user/NAME (`cloudlessctl user invite NAME` adds one), "
+                "or set oidc.issuer and oidc.client_id on every coordinator",
+            )
+
+
+def has_own_names(backend: Backend, key: Key, spec: IngressSpec) -> bool:
+    """The value of `Ingress.own_names` after a put."""
+    stored = backend.state.table(Ingress).get(key)
+    if spec.login is None:
+        return False
+    return stored.own_names if stored and stored.spec.login else not backend.config.oidc.issuer
 
 
 def _flow(origin: str) -> str:
@@ -53,35 +61,62 @@ def _flow(origin: str) -> str:
 
 class Sites(Logins):
     async def StartSiteLogin(self, request: pb.StartSiteLoginRequest, context: Any) -> pb.StartSiteLoginResponse:
-        require_ingress_node(self._backend.state)
-        self._login_of(request.ingress, origin=request.origin)
-        with self._limited(context, peer=peer_name((request.client, 0))) as provider:
-            url, login = await self._authorization(provider, request.origin + CALLBACK_PATH)
+        backend, origin = self._backend, request.origin
+        require_ingress_node(backend.state)
+        ingress = audiences.ingress_of(backend.state, request.ingress, origin=origin)
+        url, login = "", {"state": secrets.token_urlsafe(32)}
+        has_own_people = audiences.has_own_people(ingress, self._config)
+        with self._limit.call(_source(request.client)):
+            try:
+                if self._provider is not None and audiences.of_provider(ingress, self._config) is not None:
+                    url, login = await self._authorization(self._provider, origin + CALLBACK_PATH)
+            except CloudlessError:  # the fabric's own people do not need the provider
+                if not has_own_people:
+                    raise
+        if has_own_people:
+            asked = site_codes.SiteRequest(origin, request.ingress, login["state"], provider_url=url)
+            url = site_codes.page_for(backend, asked, LOGIN_MS) or url
+        if not url:
+            raise PermissionDenied(
+                "this site has no page to log in at",
+                reason="LoginNotConfigured",
+                remedy="its owner sees the cause in `cloudlessctl get problems`",
+            )
         login |= {"ingress": request.ingress, "target": request.target}
-        ticket = self._seal(_flow(request.origin), login, LOGIN_MS)
+        ticket = self._seal(_flow(origin), login, LOGIN_MS)
         return pb.StartSiteLoginResponse(
             login=ticket, authorization_url=url, state=login["state"], expires_in_ms=LOGIN_MS
         )
 
     async def FinishSiteLogin(self, request: pb.FinishSiteLoginRequest, context: Any) -> pb.FinishSiteLoginResponse:
-        require_ingress_node(self._backend.state)
-        with self._limited(context, peer=peer_name((request.client, 0))) as provider:
-            login = self._open(_flow(request.origin), request.login)
-            allowed, target = self._login_of(login.pop("ingress"), origin=request.origin), login.pop("target")
-            answer, nonce = await self._redeem(provider, login, code=request.code, state=request.state, iss=request.iss)
-            session = await self._begin(await self._claims(provider, answer, nonce), allowed, request.origin)
-        return pb.FinishSiteLoginResponse(session=session, target=target, expires_in_ms=self._config.token_ttl_ms)
+        backend, origin = self._backend, request.origin
+        require_ingress_node(backend.state)
+        with self._limit.call(_source(request.client)):
+            login = self._open(_flow(origin), request.login)
+            ingress = audiences.ingress_of(backend.state, login.pop("ingress"), origin=origin)
+            target = login.pop("target")
+            if request.iss == site_codes.ISSUER or self._provider is None or "nonce" not in login:
+                actor, token_id = site_codes.redeem(backend, request.code, origin=origin, state=login["state"])
+                token, ttl_ms = ApiToken(token_id, actor, purpose=SITE), SESSION_TTL_MS
+            else:
+                redirect = {"code": request.code, "state": request.state, "iss": request.iss}
+                claims = await self._claims(self._provider, *await self._redeem(self._provider, login, **redirect))
+                actor, groups = identity.actor_of(claims, self._config), identity.groups_of(claims, self._config)
+                token, ttl_ms = ApiToken(secrets.token_hex(6), actor, groups=groups), self._config.token_ttl_ms
+            session = await self._begin(token, ingress, origin, ttl_ms)
+        return pb.FinishSiteLoginResponse(session=session, target=target, expires_in_ms=ttl_ms)
 
     async def CheckSiteSession(self, request: pb.CheckSiteSessionRequest, context: Any) -> pb.CheckSiteSessionResponse:
         if (token := self._session(request.session, origin=request.origin)) is None:
             return pb.CheckSiteSessionResponse()
-        allowed = self._login_of(request.ingress, origin=request.origin)
-        user = token.owner.removeprefix(identity.PREFIX)
+        ingress = audiences.ingress_of(self._backend.state, request.ingress, origin=request.origin)
+        user = audiences.name_for_site(ingress, token.owner, self._config)
+        named = (ingress.spec.login or IngressLogin()).groups
         return pb.CheckSiteSessionResponse(
             user=user,
-            admitted=self._admits(allowed, user, token.groups),
-            email=user if self._config.user_claim == "email" else "",
-            groups=sorted(token.groups, key=lambda group: (group not in allowed.groups, group)),
+            admitted=audiences.admits(ingress, token.owner, token.groups, self._config),
+            email=user if self._config.user_claim == "email" and token.owner.startswith(identity.PREFIX) else "",
+            groups=sorted(token.groups, key=lambda group: (group not in named, group)),
         )
 
     async def EndSiteSession(self, request: pb.EndSiteSessionRequest, context: Any) -> pb.EndSiteSessionResponse:
@@ -90,33 +125,27 @@ class Sites(Logins):
             await self._backend.write(RevokeApiToken(token.id))
         return pb.EndSiteSessionResponse()
 
-    async def _begin(self, claims: Mapping[str, Any], allowed: IngressLogin, origin: str) -> str:
+    async def _begin(self, token: ApiToken, ingress: Ingress, origin: str, ttl_ms: int) -> str:
         backend, description = self._backend, f"login to {origin}"
-        actor, groups = identity.actor_of(claims, self._config), identity.groups_of(claims, self._config)
-        note_for_audit(actor=actor, detail=description)
-        if not self._admits(allowed, user := actor.removeprefix(identity.PREFIX), groups):
-            raise PermissionDenied(f"{user} may not use this page", reason="NotAdmitted", remedy="ask its owner")
+        note_for_audit(actor=token.owner, detail=description)
+        if not audiences.admits(ingress, token.owner, token.groups, self._config):
+            raise site_codes.not_admitted(token.owner.removeprefix(identity.PREFIX))
         site_sessions.check_capacity(backend.state, backend.clock.now_ms())
-        token_id, secret = secrets.token_hex(6), secrets.token_hex(32)
-        hashed = site_sessions.secret_sha256(secret, origin=origin)
-        token = ApiToken(token_id, actor, description, secret_sha256=hashed, groups=groups)
-        note_for_audit(resource=f"apitoken/{token_id}")
-        await backend.write(CreateApiToken(token, self._config.token_ttl_ms), suffix=f"/{token_id}")
-        return f"{token_id}_{secret}"
-
-    def _admits(self, allowed: IngressLogin, user: str, groups: Sequence[str]) -> bool:
-        return admits(allowed, user, groups, by_email=self._config.user_claim == "email")
+        secret = secrets.token_hex(32)
+        token = replace(
+            token, description=description, secret_sha256=site_sessions.secret_sha256(secret, origin=origin)
+        )
+        note_for_audit(resource=f"apitoken/{token.id}")
+        await backend.write(CreateApiToken(token, ttl_ms), suffix=f"/{token.id}")
+        return f"{token.id}_{secret}"
 
     def _session(self, text: str, *, origin: str) -> ApiToken | None:
         require_ingress_node(state := self._backend.state)
         return site_sessions.session_of(state, text, origin=origin, now_ms=self._backend.clock.now_ms())
 
-    def _login_of(self, ingress: str, *, origin: str) -> IngressLogin:
-        namespace, _, name = ingress.partition("/")
-        found, parsed = self._backend.state.table(Ingress).get((namespace, name)), _ORIGIN.fullmatch(origin)
-        if found and found.spec.login and parsed and {parsed[1], wildcard_of(parsed[1])} & {*hosts_of(found.spec)}:
-            return found.spec.login
-        raise NotFound("no ingress has a login for this site", reason="IngressNotFound")
+
+def _source(client: str) -> str:
+    return source_of(peer_name((client, 0)))
 
 
 SERVICER: Final = Servicer(

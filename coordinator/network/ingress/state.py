@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Final
+from typing import Annotated, Final
 
 from cloudless.coordinator.apps.core.former_routes import remember_route
 from cloudless.coordinator.core.command_type import CommandType
@@ -13,6 +13,8 @@ from cloudless.coordinator.core.table import Table
 from cloudless.coordinator.core.transition import Transition
 from cloudless.coordinator.network.ingress.ownership import check_claim
 from cloudless.core.quick import quick_frozen
+from cloudless.core.replacing import replace
+from cloudless.core.since import Since
 from cloudless.core.spec import Metadata
 from cloudless.errors import NotFound
 from cloudless.resources.ingress.model import Ingress, IngressNodeReport, IngressSpec
@@ -26,6 +28,7 @@ class PutIngress(Command):
     metadata: Metadata = Metadata()
     spec: IngressSpec = IngressSpec()
     expected_revision: int | None = None
+    own_names: Annotated[bool, Since(18)] = False
 
 
 @quick_frozen
@@ -61,6 +64,14 @@ def _check_hosts(t: Transition, before: Ingress | None, record: Ingress) -> Ingr
 _KIND: Final = PlainKind(TABLE, "ingress", "ingresses", INGRESSES_MAX, prepare=_check_hosts)
 
 
+def put_ingress(t: Transition, command: PutIngress) -> ApplyResult:
+    result = _KIND.put(t, command)
+    if command.own_names and result.changed != "unchanged":
+        stored = t.state.table(Ingress)[command.metadata.namespace, command.metadata.name]
+        t.put(TABLE, replace(stored, own_names=True))
+    return result
+
+
 def delete_ingress(t: Transition, command: DeleteIngress) -> ApplyResult:
     if (ingress := t.state.table(Ingress).get((command.namespace, command.name))) is not None:
         remember_route(t, ingress)
@@ -78,7 +89,7 @@ def report_ingress(t: Transition, command: ReportIngress) -> ApplyResult:
 
 
 COMMANDS: Final = (
-    CommandType(PutIngress, _KIND.put, since=SCHEMA),
+    CommandType(PutIngress, put_ingress, since=SCHEMA),
     CommandType(DeleteIngress, delete_ingress, since=SCHEMA),
     CommandType(ReportIngress, report_ingress, since=SCHEMA),
 )

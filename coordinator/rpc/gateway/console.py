@@ -67,7 +67,7 @@ class CoordinatorHost:
     ) -> None:
         self._backend, self._pipeline = backend, pipeline
         self._authentication, self._certificate = authentication, certificate
-        self.methods: tuple[str, ...] = ("token", "oidc") if backend.config.oidc.issuer else ("token",)
+        self.methods: tuple[str, ...] = ("password", "token", *(["oidc"] if backend.config.oidc.issuer else []))
 
     def secret(self) -> bytes:
         return self._backend.signer.derive("cloudless console sessions")

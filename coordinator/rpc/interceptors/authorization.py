@@ -83,7 +83,7 @@ class Authorization:
             caller = call.caller
             if caller.kind not in rule.kinds:
                 self._deny(call, f"{call.method.lstrip('/')} is not for a {caller.kind}", "NotForThisCaller")
-            if rule.by_certificate and caller.token_id:
+            if rule.by_certificate and rule.refuses_token_of(caller):
                 what = call.method.rpartition("/")[2]
                 self._deny(call, f"{what} yields credentials, so a token may not call it", "CertificateRequired")
             if streaming or isinstance(request, Unread):

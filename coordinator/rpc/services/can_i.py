@@ -43,8 +43,8 @@ def _why_not(caller: Principal, rule: Rule, namespace: str) -> str:
         return ""
     if caller.kind not in rule.kinds:
         return "it is not for users"
-    if rule.by_certificate and caller.token_id:
-        return "it needs a client certificate"
+    if rule.refuses_token_of(caller):
+        return "it needs a client certificate" + (" or a login by password" if rule.or_password else "")
     where = EVERYWHERE if rule.scope is Scope.CLUSTER else namespace
     return "" if rule.role is None or caller.may(rule.role, where) else f"it needs {described(rule, where)}"
 

@@ -1,4 +1,4 @@
-"""UserService: users, their role bindings and their certificates."""
+"""UserService: users, their role bindings and their certificates. `access.people` serves RevokeUser."""
 
 from __future__ import annotations
 
@@ -11,14 +11,14 @@ from cloudless.api.v1 import control_pb2 as pb
 from cloudless.api.v1 import types_pb2
 from cloudless.api.v1.convert import from_proto, to_proto
 from cloudless.coordinator.cluster.member_certificates import record_issued
-from cloudless.coordinator.core.commands import PutUser, RevokeUser
-from cloudless.coordinator.rpc.access import ANY_USER, CERTIFIED_ADMIN, CERTIFIED_USER, CLUSTER_ADMIN
-from cloudless.coordinator.rpc.backend import BaseHandlers, refuse_violations, required
+from cloudless.coordinator.core.commands import PutUser
+from cloudless.coordinator.rpc.access import ADMIN_IN_PERSON, ANY_USER, CERTIFIED_USER, CLUSTER_ADMIN
+from cloudless.coordinator.rpc.backend import BaseHandlers, refuse_violations
 from cloudless.coordinator.rpc.call import current
 from cloudless.coordinator.rpc.method import LOCAL, READ, WRITE, Audit, Method, Servicer
 from cloudless.coordinator.rpc.validation import user_violations
 from cloudless.core.model import RoleBinding, User
-from cloudless.core.rules.validation import validate_name
+from cloudless.errors import PermissionDenied
 from cloudless.identity.ca import IssuedCertificate
 from cloudless.identity.csr import read_certificate
 from cloudless.identity.spiffe import COORDINATOR, NODE, USER, SpiffeId
@@ -38,6 +38,12 @@ class Users(BaseHandlers):
         user = User(name=request.name, bindings=bindings, created_at_ms=backend.clock.now_ms())
         refuse_violations(user_violations(user, ttl_ms=request.ttl_ms))
         issued, root_sha256 = None, backend.authority.root_sha256
+        if request.csr_der and current().caller.token_id:
+            raise PermissionDenied(
+                "only a caller with a certificate can have one issued",
+                reason="CertificateRequired",
+                remedy="use a context with a client certificate",
+            )
         if request.csr_der:
             # Sign before proposing, so that a bad request changes nothing. Return the certificate only afterwards.
             issued = self._sign(request.csr_der, request.name, request.ttl_ms)
@@ -57,11 +63,6 @@ class Users(BaseHandlers):
         users = sorted(self._backend.state.users.values(), key=lambda user: user.name)
         return pb.ListUsersResponse(users=[to_proto(user, types_pb2.User) for user in users])
 
-    async def RevokeUser(self, request: pb.RevokeUserRequest, context: Any) -> pb.RevokeUserResponse:
-        refuse_violations(validate_name(required(request.name, "name"), "name"))
-        await self._backend.write(RevokeUser(name=request.name))
-        return pb.RevokeUserResponse()
-
     async def WhoAmI(self, request: pb.WhoAmIRequest, context: Any) -> pb.WhoAmIResponse:
         caller = current().caller
         return pb.WhoAmIResponse(
@@ -71,6 +72,7 @@ class Users(BaseHandlers):
             actor=caller.actor,
             token_id=caller.token_id,
             token_expires_at_ms=caller.certificate_expires_at_ms if caller.token_id else 0,
+            in_person=caller.in_person,
         )
 
     async def RenewUserCertificate(
@@ -101,9 +103,8 @@ SERVICER: Final = Servicer(
     pb.DESCRIPTOR.services_by_name["UserService"],
     Users,
     (
-        Method("PutUser", CERTIFIED_ADMIN, WRITE, "PUT /v1/users/{name}"),
+        Method("PutUser", ADMIN_IN_PERSON, WRITE, "PUT /v1/users/{name}"),
         Method("ListUsers", CLUSTER_ADMIN, READ, "GET /v1/users"),
-        Method("RevokeUser", CLUSTER_ADMIN, WRITE, "DELETE /v1/users/{name}"),
         Method("WhoAmI", ANY_USER, READ, "GET /v1/whoami"),
         Method("RenewUserCertificate", CERTIFIED_USER, LOCAL, "POST /v1/whoami:renew", audit=Audit.CALLS),
     ),

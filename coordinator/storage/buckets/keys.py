@@ -66,7 +66,7 @@ def works(state: State, key: BucketKey, now_ms: int) -> bool:
         token = api_tokens.find(state, key.token_id)
         if token is None or not api_tokens.is_usable(state, token, now_ms):
             return False
-        bindings = rbac.limited(token.bindings, api_tokens.owner_bindings(state, token) or ())
+        bindings = api_tokens.granted(token, api_tokens.owner_bindings(state, token) or ())
     else:
         user = state.users.get(key.owner.removeprefix("user/"))
         bindings = () if user is None or user.revoked else user.bindings

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import dataclasses
+import sys
 from typing import TYPE_CHECKING, Annotated
 
 import typer
@@ -18,6 +19,7 @@ from cloudless.ctl.commands.login import ci_tokens, flows, trust
 from cloudless.ctl.output.times import instant
 from cloudless.ctl.resources.user.resource import roles
 from cloudless.errors import FailedPrecondition, NotFound, Unauthenticated
+from cloudless.resources.access.invitations import parse_link
 
 if TYPE_CHECKING:
     from cloudless.api.v1 import login_pb2
@@ -27,7 +29,8 @@ if TYPE_CHECKING:
 def login(
     app: App,
     *,
-    address: Annotated[str, typer.Argument(metavar="[HOST[:PORT]]", show_default=False)] = "",
+    address: Annotated[str, typer.Argument(metavar="[HOST[:PORT] | LINK]", show_default=False)] = "",
+    user: Annotated[str, typer.Option("--user", metavar="NAME", help="Log in with this user's password.")] = "",
     ca_file: Annotated[str, typer.Option("--ca-file", metavar="FILE", help="The fabric's trust bundle.")] = "",
     ca_hash: Annotated[
         str, typer.Option("--ca-hash", metavar="sha256:HEX", help="Hash of the fabric's root certificate.")
@@ -43,16 +46,19 @@ def login(
         str, typer.Option("--audience", help="With --ci on GitHub Actions: the setting oidc.ci_audience, if not HOST.")
     ] = "",
 ) -> None:
-    """Log in through the fabric's identity provider.
+    """Log in with an invitation, a password or an identity provider.
 
-    Prints a link and a code to confirm in a browser on any device. It then stores an expiring token in a context, and
-    selects that context. The first login needs a coordinator's address and --ca-file or --ca-hash; later ones use the
-    current context. A context with a certificate is never replaced.
+    With the LINK of an invitation, you choose a password; `-` reads the link from standard input. With a provider, it
+    prints a link and a code to confirm in a browser on any device. It then stores an expiring token in a context, and
+    selects that context. The first login needs a link, or a coordinator's address and --ca-file or --ca-hash; later
+    ones use the current context. A context with a certificate is never replaced.
 
     With --ci it needs no browser and no stored secret. On GitHub Actions, give the job the permission
     `id-token: write`. On GitLab and other systems, put the job's ID token into CLOUDLESS_ID_TOKEN.
 
     \b
+    cloudlessctl login 'https://console.example.org/invitation#...'
+    cloudlessctl login fabric.example.com --ca-file ca.pem --user ann
     cloudlessctl login fabric.example.com --ca-file ca.pem
     cloudlessctl login
     cloudlessctl login --browser
@@ -62,11 +68,20 @@ def login(
         raise usage("--ci and --browser exclude each other", "remove one")
     if audience and not ci:
         raise usage("--audience applies only to a CI job", "add --ci")
+    invitation = ""
+    if address == "-" or "://" in address:
+        invitation, address, ca_hash = parse_link(sys.stdin.readline(4096) if address == "-" else address)
+    if sum(map(bool, (invitation, user, ci or browser))) > 1:
+        raise usage("a link, --user, and --ci or --browser exclude each other", "give one")
     if not address and (ca_file or ca_hash or not app.contexts.contexts):
         raise usage("the fabric's address is missing", "run `cloudlessctl login HOST[:PORT] --ca-file FILE`")
     fabric = trust.first_contact(address, ca_file=ca_file, ca_hash=ca_hash) if address else _stored(app)
     app.contexts  # noqa: B018 (an unreadable file should fail before the user logs in)
-    if ci:
+    if invitation:
+        result = flows.by_invitation(app, fabric, invitation)
+    elif user or (fabric.user.startswith("user/") and not (ci or browser)):
+        result = flows.by_password(app, fabric, user or fabric.user.removeprefix("user/"))
+    elif ci:
         host = next(iter(fabric.coordinators), "").rpartition(":")[0]
         result = flows.by_ci_token(app, fabric, ci_tokens.of_job(app.environment, audience=audience or host))
     else:
@@ -83,7 +98,9 @@ def login(
 
     change_contexts(app, store)
     token = result.token
-    app.print(f"Logged in as {token.owner} ({roles(token.bindings)}) until {instant(token.expires_at_ms)}.")
+    app.print(
+        f"Logged in as {token.owner} ({roles(token.bindings) or 'no role'}) until {instant(token.expires_at_ms)}."
+    )
     app.print(f"The current context is {context.name}.")
 
 
@@ -124,7 +141,7 @@ def _context_of(fabric: Context, result: login_pb2.LoginResult) -> Context:
         name=owner.partition("/")[2],
         coordinators=tuple(dict.fromkeys((*fabric.coordinators, *result.coordinators))),
         trust_domain=fabric.trust_domain,
-        namespace="default" if {"*", "default"} & set(namespaces) else namespaces[0],
+        namespace="default" if {"*", "default"} & set(namespaces) or not namespaces else namespaces[0],
         user=owner,
         bundle=result.trust_bundle_pem,
         token=result.bearer_token,

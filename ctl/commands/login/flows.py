@@ -15,6 +15,7 @@ from cloudless.api.methods import Request, Response, Unary
 from cloudless.api.v1 import login_pb2, login_pb2_grpc
 from cloudless.contexts import Context
 from cloudless.ctl.app import App
+from cloudless.ctl.commands.login import passwords
 from cloudless.errors import DeadlineExceeded, FailedPrecondition, ResourceExhausted, Unauthenticated, Unavailable
 from cloudless.identity.channel import error_from_rpc, explain_distrust, open_sync_channel
 
@@ -70,6 +71,18 @@ def by_browser(app: App, context: Context, *, port: int) -> login_pb2.LoginResul
 
 def by_ci_token(app: App, context: Context, id_token: str) -> login_pb2.LoginResult:
     return _call(app, context, rpc.ExchangeCiToken, login_pb2.ExchangeCiTokenRequest(id_token=id_token)).result
+
+
+def by_invitation(app: App, context: Context, invitation: str) -> login_pb2.LoginResult:
+    invited = _call(app, context, rpc.InspectLogin, login_pb2.InspectLoginRequest(invitation=invitation))
+    app.note(f"{invited.invited_by} invites you as {invited.name}.")
+    request = login_pb2.AcceptInvitationRequest(invitation=invitation, password=passwords.choose())
+    return _call(app, context, rpc.AcceptInvitation, request).result
+
+
+def by_password(app: App, context: Context, name: str) -> login_pb2.LoginResult:
+    request = login_pb2.LogInWithPasswordRequest(name=name, password=passwords.read(f"Password of {name}: "))
+    return _call(app, context, rpc.LogInWithPassword, request).result
 
 
 def has_display(app: App) -> bool:

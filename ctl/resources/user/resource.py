@@ -1,17 +1,18 @@
-"""The User type, with its role bindings."""
+"""The User type: people, with their role bindings and credentials."""
 
 from __future__ import annotations
 
 from typing import Any, Final
 
 from cloudless.api import rpc
-from cloudless.api.v1 import control_pb2
+from cloudless.api.v1 import control_pb2, people_pb2
 from cloudless.ctl.app import App
 from cloudless.ctl.output.formats import field_word, plain
 from cloudless.ctl.output.times import age
 from cloudless.ctl.resources import kinds
 from cloudless.ctl.resources.describe import fields
 from cloudless.ctl.resources.resource import Column, Query, Resource, by_prefix
+from cloudless.errors import CloudlessError
 
 
 def roles(bindings: Any) -> str:
@@ -24,7 +25,17 @@ def roles(bindings: Any) -> str:
 
 
 def _list_users(app: App, _query: Query) -> tuple[list[Any], int]:
-    return list(rpc.ListUsers(app.client, control_pb2.ListUsersRequest()).users), 0
+    try:
+        return list(rpc.ListPeople(app.client, people_pb2.ListPeopleRequest()).people), 0
+    except CloudlessError as error:
+        if not is_older_coordinator(error):
+            raise
+    users = rpc.ListUsers(app.client, control_pb2.ListUsersRequest()).users
+    return [people_pb2.Person.FromString(user.SerializeToString()) for user in users], 0
+
+
+def is_older_coordinator(error: CloudlessError) -> bool:
+    return error.reason == "UpgradeNotFinished"
 
 
 def _get_user(app: App, name: str) -> Any:
@@ -39,9 +50,14 @@ USER: Final = Resource(
     kinds.USER,
     (
         Column("NAME", lambda u, _: u.name),
-        Column("ROLES", lambda u, _: roles(u.bindings)),
-        Column("STATUS", lambda u, _: "revoked" if u.revoked else "active"),
-        Column("AGE", lambda u, at: age(u.created_at_ms, at.now_ms)),
+        Column("ROLES", lambda u, _: roles(u.bindings) or "-"),
+        Column("STATUS", lambda u, _: u.status or ("revoked" if u.revoked else "active")),
+        Column("AGE", lambda u, at: age(u.created_at_ms, at.now_ms) if u.created_at_ms else "-"),
+        Column("SESSIONS", lambda u, _: str(len(u.sessions))),
+        Column("TOKENS", lambda u, _: str(len(u.tokens))),
+        Column("CERTIFICATES", lambda u, _: str(len(u.certificates))),
+        Column("DEVICES", lambda u, _: ",".join(each.name for each in u.devices) or "-"),
+        Column("SITES", lambda u, _: ",".join(dict.fromkeys(each.host for each in u.sites)) or "-"),
     ),
     _list_users,
     _get_user,

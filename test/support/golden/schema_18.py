@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Final
 
+from cloudless.coordinator.access.api_tokens.state import ApiToken, CreateApiToken
+from cloudless.coordinator.access.people.state import CloseAccount, InviteUser, PutPassword, ReopenAccount
 from cloudless.coordinator.access.policies.state import PutPolicy
 from cloudless.coordinator.apps.definitions.state import AddAppRevision, PutApp
 from cloudless.coordinator.apps.git.state import RecordAppGit
@@ -12,6 +14,7 @@ from cloudless.coordinator.apps.offsite.state import RecordSavedApps, SetOffsite
 from cloudless.coordinator.apps.updates.state import AdvanceAppUpdate, AdvancePreparation, JudgeAppRevision
 from cloudless.coordinator.core import commands as c
 from cloudless.coordinator.fsm.apply.imports import RecordImport
+from cloudless.coordinator.network.devices.state import AddAccessDevice
 from cloudless.coordinator.network.ingress.state import DeleteIngress, PutIngress, ReportIngress
 from cloudless.coordinator.volumes.core.protection import OffsiteTarget, SavedApp
 from cloudless.coordinator.volumes.persistent.state import PutVolume
@@ -39,9 +42,11 @@ from cloudless.core.storage.volume_damage import SCRUB_FEATURE, DamagedFile, Dam
 from cloudless.core.storage.volume_locations import VolumeDirectory, VolumeShare
 from cloudless.core.storage.volume_tasks import CHECK_FEATURE, FEATURE, VolumeTaskState, VolumeTaskStatus
 from cloudless.core.syntax.labels import APP
+from cloudless.resources.access.model import AccessDevice
 from cloudless.resources.app.git import AppGitState
 from cloudless.resources.app.model import AppRevision
 from cloudless.resources.app.updates import AppUpdate, AppUpdatePhase, AppUpdateState
+from cloudless.resources.ingress.authentication import IngressLogin
 from cloudless.resources.ingress.backend_checks import IngressBackendChecks, IngressBackendFailure, ReplicaListeners
 from cloudless.resources.ingress.model import IngressNodeReport, IngressRule, IngressSpec
 from cloudless.resources.volume.model import VolumeSpec
@@ -169,6 +174,7 @@ def commands() -> Iterator[tuple[str, c.Command]]:
         "shop/site/1", "2", "r", 80, "Protocol", "h2c", 20, 60, ReplicaListeners((1,), (2,))
     )
     yield "node/a", ReportIngress("a", IngressNodeReport(backends=IngressBackendChecks(("3",), (failure,))))
+    yield from _people()
 
 
 def _failures_and_defaults() -> Iterator[tuple[str, c.Command]]:
@@ -224,6 +230,23 @@ def _offsite() -> Iterator[tuple[str, c.Command]]:
     yield admin, ImportVolumeSnapshot(s.Metadata("old", "shop"), found, SealedKey("import/shop/old", "", b"2", 0))
     yield admin, DeleteVolumeSnapshot("shop", "old")
     yield admin, SetOffsiteTarget()
+
+
+def _people() -> Iterator[tuple[str, c.Command]]:
+    admin, key = "user/admin", "A" * 42 + "E="
+    yield admin, c.PutUser(m.User("admin", (m.RoleBinding(m.Role.ADMIN, "*"),)))
+    yield admin, InviteUser(m.User("ann"), ApiToken("i1", issuer=admin), 2**40)
+    yield "anonymous", PutPassword("user/ann", "hash", invitation_id="i1")
+    yield "anonymous", CreateApiToken(ApiToken("s1", "user/ann", purpose="session"), 2**40)
+    yield "user/ann", PutPassword("user/ann", "other", session_id="s1")
+    yield admin, InviteUser(m.User("ann"), ApiToken("i2", issuer=admin), 2**40, reset=True)
+    tablet = AccessDevice("tablet", "user/ann", key, apps=("shop/shop",), added_by=admin)
+    yield admin, AddAccessDevice(tablet, "10.193.0.0/20", replace=True)
+    site = IngressSpec((IngressRule("wiki.example.org", service="wiki"),), login=IngressLogin(("ann",)))
+    yield admin, PutIngress(s.Metadata("wiki", "shop"), site, own_names=True)
+    yield admin, CloseAccount("oidc/bob")
+    yield admin, ReopenAccount("oidc/bob")
+    yield admin, CloseAccount("oidc/eve")
 
 
 def _db(image: str) -> c.PutWorkload:

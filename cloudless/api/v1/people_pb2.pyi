@@ -1,0 +1,213 @@
+# mypy: ignore-errors
+from cloudless.api.v1 import access_pb2 as _access_pb2
+from cloudless.api.v1 import auth_pb2 as _auth_pb2
+from cloudless.api.v1 import types_pb2 as _types_pb2
+from google.protobuf.internal import containers as _containers
+from google.protobuf import descriptor as _descriptor
+from google.protobuf import message as _message
+from collections.abc import Iterable as _Iterable, Mapping as _Mapping
+from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
+
+DESCRIPTOR: _descriptor.FileDescriptor
+
+class Person(_message.Message):
+    __slots__ = ("name", "bindings", "created_at_ms", "revoked", "revision", "actor", "status", "has_password", "invited_by", "invitation_expires_at_ms", "sessions", "tokens", "certificates", "devices", "sites")
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    BINDINGS_FIELD_NUMBER: _ClassVar[int]
+    CREATED_AT_MS_FIELD_NUMBER: _ClassVar[int]
+    REVOKED_FIELD_NUMBER: _ClassVar[int]
+    REVISION_FIELD_NUMBER: _ClassVar[int]
+    ACTOR_FIELD_NUMBER: _ClassVar[int]
+    STATUS_FIELD_NUMBER: _ClassVar[int]
+    HAS_PASSWORD_FIELD_NUMBER: _ClassVar[int]
+    INVITED_BY_FIELD_NUMBER: _ClassVar[int]
+    INVITATION_EXPIRES_AT_MS_FIELD_NUMBER: _ClassVar[int]
+    SESSIONS_FIELD_NUMBER: _ClassVar[int]
+    TOKENS_FIELD_NUMBER: _ClassVar[int]
+    CERTIFICATES_FIELD_NUMBER: _ClassVar[int]
+    DEVICES_FIELD_NUMBER: _ClassVar[int]
+    SITES_FIELD_NUMBER: _ClassVar[int]
+    name: str
+    bindings: _containers.RepeatedCompositeFieldContainer[_types_pb2.RoleBinding]
+    created_at_ms: int
+    revoked: bool
+    revision: int
+    actor: str
+    status: str
+    has_password: bool
+    invited_by: str
+    invitation_expires_at_ms: int
+    sessions: _containers.RepeatedCompositeFieldContainer[_auth_pb2.ApiToken]
+    tokens: _containers.RepeatedCompositeFieldContainer[_auth_pb2.ApiToken]
+    certificates: _containers.RepeatedCompositeFieldContainer[PersonCertificate]
+    devices: _containers.RepeatedCompositeFieldContainer[_access_pb2.AccessDevice]
+    sites: _containers.RepeatedCompositeFieldContainer[PersonSite]
+    def __init__(self, name: _Optional[str] = ..., bindings: _Optional[_Iterable[_Union[_types_pb2.RoleBinding, _Mapping]]] = ..., created_at_ms: _Optional[int] = ..., revoked: bool = ..., revision: _Optional[int] = ..., actor: _Optional[str] = ..., status: _Optional[str] = ..., has_password: bool = ..., invited_by: _Optional[str] = ..., invitation_expires_at_ms: _Optional[int] = ..., sessions: _Optional[_Iterable[_Union[_auth_pb2.ApiToken, _Mapping]]] = ..., tokens: _Optional[_Iterable[_Union[_auth_pb2.ApiToken, _Mapping]]] = ..., certificates: _Optional[_Iterable[_Union[PersonCertificate, _Mapping]]] = ..., devices: _Optional[_Iterable[_Union[_access_pb2.AccessDevice, _Mapping]]] = ..., sites: _Optional[_Iterable[_Union[PersonSite, _Mapping]]] = ...) -> None: ...
+
+class PersonCertificate(_message.Message):
+    __slots__ = ("public_key_sha256", "expires_at_ms")
+    PUBLIC_KEY_SHA256_FIELD_NUMBER: _ClassVar[int]
+    EXPIRES_AT_MS_FIELD_NUMBER: _ClassVar[int]
+    public_key_sha256: str
+    expires_at_ms: int
+    def __init__(self, public_key_sha256: _Optional[str] = ..., expires_at_ms: _Optional[int] = ...) -> None: ...
+
+class PersonSite(_message.Message):
+    __slots__ = ("namespace", "ingress", "host", "url")
+    NAMESPACE_FIELD_NUMBER: _ClassVar[int]
+    INGRESS_FIELD_NUMBER: _ClassVar[int]
+    HOST_FIELD_NUMBER: _ClassVar[int]
+    URL_FIELD_NUMBER: _ClassVar[int]
+    namespace: str
+    ingress: str
+    host: str
+    url: str
+    def __init__(self, namespace: _Optional[str] = ..., ingress: _Optional[str] = ..., host: _Optional[str] = ..., url: _Optional[str] = ...) -> None: ...
+
+class ListPeopleRequest(_message.Message):
+    __slots__ = ()
+    def __init__(self) -> None: ...
+
+class ListPeopleResponse(_message.Message):
+    __slots__ = ("people", "console_url")
+    PEOPLE_FIELD_NUMBER: _ClassVar[int]
+    CONSOLE_URL_FIELD_NUMBER: _ClassVar[int]
+    people: _containers.RepeatedCompositeFieldContainer[Person]
+    console_url: str
+    def __init__(self, people: _Optional[_Iterable[_Union[Person, _Mapping]]] = ..., console_url: _Optional[str] = ...) -> None: ...
+
+class GetProfileRequest(_message.Message):
+    __slots__ = ()
+    def __init__(self) -> None: ...
+
+class GetProfileResponse(_message.Message):
+    __slots__ = ("person", "login_command")
+    PERSON_FIELD_NUMBER: _ClassVar[int]
+    LOGIN_COMMAND_FIELD_NUMBER: _ClassVar[int]
+    person: Person
+    login_command: str
+    def __init__(self, person: _Optional[_Union[Person, _Mapping]] = ..., login_command: _Optional[str] = ...) -> None: ...
+
+class InvitePersonRequest(_message.Message):
+    __slots__ = ("name", "bindings", "ttl_ms", "reset")
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    BINDINGS_FIELD_NUMBER: _ClassVar[int]
+    TTL_MS_FIELD_NUMBER: _ClassVar[int]
+    RESET_FIELD_NUMBER: _ClassVar[int]
+    name: str
+    bindings: _containers.RepeatedCompositeFieldContainer[_types_pb2.RoleBinding]
+    ttl_ms: int
+    reset: bool
+    def __init__(self, name: _Optional[str] = ..., bindings: _Optional[_Iterable[_Union[_types_pb2.RoleBinding, _Mapping]]] = ..., ttl_ms: _Optional[int] = ..., reset: bool = ...) -> None: ...
+
+class InvitePersonResponse(_message.Message):
+    __slots__ = ("person", "link", "invitation", "expires_at_ms")
+    PERSON_FIELD_NUMBER: _ClassVar[int]
+    LINK_FIELD_NUMBER: _ClassVar[int]
+    INVITATION_FIELD_NUMBER: _ClassVar[int]
+    EXPIRES_AT_MS_FIELD_NUMBER: _ClassVar[int]
+    person: Person
+    link: str
+    invitation: str
+    expires_at_ms: int
+    def __init__(self, person: _Optional[_Union[Person, _Mapping]] = ..., link: _Optional[str] = ..., invitation: _Optional[str] = ..., expires_at_ms: _Optional[int] = ...) -> None: ...
+
+class SetPasswordRequest(_message.Message):
+    __slots__ = ("password", "current_password")
+    PASSWORD_FIELD_NUMBER: _ClassVar[int]
+    CURRENT_PASSWORD_FIELD_NUMBER: _ClassVar[int]
+    password: str
+    current_password: str
+    def __init__(self, password: _Optional[str] = ..., current_password: _Optional[str] = ...) -> None: ...
+
+class SetPasswordResponse(_message.Message):
+    __slots__ = ()
+    def __init__(self) -> None: ...
+
+class RemovePersonRequest(_message.Message):
+    __slots__ = ("name", "dry_run")
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    DRY_RUN_FIELD_NUMBER: _ClassVar[int]
+    name: str
+    dry_run: bool
+    def __init__(self, name: _Optional[str] = ..., dry_run: bool = ...) -> None: ...
+
+class RemovePersonResponse(_message.Message):
+    __slots__ = ("actor", "ended", "remaining")
+    ACTOR_FIELD_NUMBER: _ClassVar[int]
+    ENDED_FIELD_NUMBER: _ClassVar[int]
+    REMAINING_FIELD_NUMBER: _ClassVar[int]
+    actor: str
+    ended: _containers.RepeatedScalarFieldContainer[str]
+    remaining: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, actor: _Optional[str] = ..., ended: _Optional[_Iterable[str]] = ..., remaining: _Optional[_Iterable[str]] = ...) -> None: ...
+
+class ReadmitPersonRequest(_message.Message):
+    __slots__ = ("name",)
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    name: str
+    def __init__(self, name: _Optional[str] = ...) -> None: ...
+
+class ReadmitPersonResponse(_message.Message):
+    __slots__ = ()
+    def __init__(self) -> None: ...
+
+class AuthorizeSiteLoginRequest(_message.Message):
+    __slots__ = ("site_request",)
+    SITE_REQUEST_FIELD_NUMBER: _ClassVar[int]
+    site_request: str
+    def __init__(self, site_request: _Optional[str] = ...) -> None: ...
+
+class AuthorizeSiteLoginResponse(_message.Message):
+    __slots__ = ("redirect_url",)
+    REDIRECT_URL_FIELD_NUMBER: _ClassVar[int]
+    redirect_url: str
+    def __init__(self, redirect_url: _Optional[str] = ...) -> None: ...
+
+class Account(_message.Message):
+    __slots__ = ("actor", "password_hash", "removed_at_ms", "revision")
+    ACTOR_FIELD_NUMBER: _ClassVar[int]
+    PASSWORD_HASH_FIELD_NUMBER: _ClassVar[int]
+    REMOVED_AT_MS_FIELD_NUMBER: _ClassVar[int]
+    REVISION_FIELD_NUMBER: _ClassVar[int]
+    actor: str
+    password_hash: str
+    removed_at_ms: int
+    revision: int
+    def __init__(self, actor: _Optional[str] = ..., password_hash: _Optional[str] = ..., removed_at_ms: _Optional[int] = ..., revision: _Optional[int] = ...) -> None: ...
+
+class InviteUser(_message.Message):
+    __slots__ = ("user", "invitation", "ttl_ms", "reset")
+    USER_FIELD_NUMBER: _ClassVar[int]
+    INVITATION_FIELD_NUMBER: _ClassVar[int]
+    TTL_MS_FIELD_NUMBER: _ClassVar[int]
+    RESET_FIELD_NUMBER: _ClassVar[int]
+    user: _types_pb2.User
+    invitation: _auth_pb2.ApiToken
+    ttl_ms: int
+    reset: bool
+    def __init__(self, user: _Optional[_Union[_types_pb2.User, _Mapping]] = ..., invitation: _Optional[_Union[_auth_pb2.ApiToken, _Mapping]] = ..., ttl_ms: _Optional[int] = ..., reset: bool = ...) -> None: ...
+
+class PutPassword(_message.Message):
+    __slots__ = ("actor", "password_hash", "invitation_id", "session_id")
+    ACTOR_FIELD_NUMBER: _ClassVar[int]
+    PASSWORD_HASH_FIELD_NUMBER: _ClassVar[int]
+    INVITATION_ID_FIELD_NUMBER: _ClassVar[int]
+    SESSION_ID_FIELD_NUMBER: _ClassVar[int]
+    actor: str
+    password_hash: str
+    invitation_id: str
+    session_id: str
+    def __init__(self, actor: _Optional[str] = ..., password_hash: _Optional[str] = ..., invitation_id: _Optional[str] = ..., session_id: _Optional[str] = ...) -> None: ...
+
+class CloseAccount(_message.Message):
+    __slots__ = ("actor",)
+    ACTOR_FIELD_NUMBER: _ClassVar[int]
+    actor: str
+    def __init__(self, actor: _Optional[str] = ...) -> None: ...
+
+class ReopenAccount(_message.Message):
+    __slots__ = ("actor",)
+    ACTOR_FIELD_NUMBER: _ClassVar[int]
+    actor: str
+    def __init__(self, actor: _Optional[str] = ...) -> None: ...

@@ -1,0 +1,65 @@
+"""What the fabric stores about a person beside the roles: the hash of a password, or that the person was removed."""
+
+from __future__ import annotations
+
+import hashlib
+from typing import Final
+
+from cloudless.coordinator.core.state import State
+from cloudless.coordinator.core.table import Key, Table
+from cloudless.core.quick import quick_frozen
+from cloudless.core.spec import Metadata
+from cloudless.errors import PermissionDenied
+
+SCHEMA: Final = 18
+OWN: Final = "user/"
+PROVIDED: Final = "oidc/"
+
+
+@quick_frozen
+class Account:
+    actor: str = ""
+    password_hash: str = ""
+    removed_at_ms: int = 0  # only for a person of the provider; `User.revoked` says it of the others
+    revision: int = 0
+
+
+def folded(actor: str) -> str:
+    """Sites admit an e-mail address in any capitalisation, so a removal must cover them all."""
+    return actor.lower() if "@" in actor else actor
+
+
+def key_of(actor: str) -> Key:
+    """Hashed, because an external identity may contain any character."""
+    return "", hashlib.sha256(folded(actor).encode()).hexdigest()[:32]
+
+
+TABLE: Final = Table(
+    kind="account",
+    record=Account,
+    field="accounts",
+    since=12,
+    metadata=lambda each: Metadata(key_of(each.actor)[1], ""),
+)
+
+
+def find(state: State, actor: str) -> Account | None:
+    accounts = state.table(Account)
+    return accounts.get(key_of(actor)) if accounts else None
+
+
+def password_hash(state: State, actor: str) -> str:
+    account = find(state, actor)
+    return "" if account is None else account.password_hash
+
+
+def is_removed(state: State, actor: str) -> bool:
+    """For an external identity."""
+    account = find(state, actor)
+    return account is not None and account.removed_at_ms > 0
+
+
+def removed(actor: str) -> PermissionDenied:
+    return PermissionDenied(
+        f"{actor} was removed from this fabric", reason="UserRevoked", remedy="ask an administrator"
+    )

@@ -1,0 +1,113 @@
+"""The logins of the fabric's own people: by invitation once, and by password afterwards."""
+
+from __future__ import annotations
+
+import hashlib
+import hmac
+import secrets
+from typing import Any, Final
+
+from cloudless.api.v1 import login_pb2 as pb
+from cloudless.coordinator.access.api_tokens import issuing
+from cloudless.coordinator.access.api_tokens.state import SESSION, ApiToken, find, is_usable
+from cloudless.coordinator.access.core import accounts
+from cloudless.coordinator.access.core.accounts import OWN
+from cloudless.coordinator.access.login import site_codes
+from cloudless.coordinator.access.login.api import result_of
+from cloudless.coordinator.access.login.limits import LoginLimit
+from cloudless.coordinator.access.login.passwords import Passwords
+from cloudless.coordinator.access.people.state import PutPassword, invitation_refused
+from cloudless.coordinator.rpc.access import LOGIN
+from cloudless.coordinator.rpc.backend import Backend
+from cloudless.coordinator.rpc.call import note_for_audit
+from cloudless.coordinator.rpc.method import READ, Audit, Method, Servicer
+from cloudless.coordinator.rpc.sources import source_of
+from cloudless.core.syntax.labels import is_dns_label
+from cloudless.errors import Unauthenticated
+
+SESSION_TTL_MS: Final = 30 * 24 * 3_600_000
+
+
+def new_invitation(*, issuer: str) -> tuple[ApiToken, str]:
+    """Its record, and its text. That has the form of an API token, so that logs redact it."""
+    token_id, secret = secrets.token_hex(6), secrets.token_hex(32)
+    token = ApiToken(token_id, description=f"invitation by {issuer}", secret_sha256=_sha256(secret), issuer=issuer)
+    return token, f"{issuing.PREFIX}{token_id}_{secret}"
+
+
+def _sha256(secret: str) -> str:
+    """The API cuts a secret off at a dot, so no bearer token has this hash."""
+    return hashlib.sha256(f"invitation.{secret}".encode()).hexdigest()
+
+
+class OwnLogins:
+    def __init__(self, backend: Backend) -> None:
+        self._backend = backend
+        self._limit = LoginLimit(backend.clock)
+        self._passwords = Passwords(backend.clock)
+
+    async def InspectLogin(self, request: pb.InspectLoginRequest, context: Any) -> pb.InspectLoginResponse:
+        with self._limit.call(source_of(context.peer())):
+            if request.site_request:
+                asked = site_codes.request_of(self._backend, request.site_request)
+                return pb.InspectLoginResponse(site=asked.origin, provider_url=asked.provider_url)
+            token = self._invitation(request.invitation)
+            return pb.InspectLoginResponse(name=token.owner.removeprefix(OWN), invited_by=token.issuer)
+
+    async def AcceptInvitation(self, request: pb.AcceptInvitationRequest, context: Any) -> pb.AcceptInvitationResponse:
+        with self._limit.call(source_of(context.peer())):
+            token = self._invitation(request.invitation)
+            note_for_audit(actor=token.owner, resource=token.owner)
+            hashed = await self._passwords.hashed(request.password)
+            # Anonymous callers share their request ids. Each attempt is an entry of its own, so only one can succeed.
+            command = PutPassword(token.owner, hashed, invitation_id=token.id)
+            await self._backend.write(command, suffix=f"/{secrets.token_hex(8)}")
+            return pb.AcceptInvitationResponse(result=await self._session(token.owner, "login by invitation"))
+
+    async def LogInWithPassword(
+        self, request: pb.LogInWithPasswordRequest, context: Any
+    ) -> pb.LogInWithPasswordResponse:
+        name = request.name.strip().lower().removeprefix(OWN)
+        actor = OWN + (name if is_dns_label(name) else "")
+        with self._limit.call(source := source_of(context.peer())):
+            stored = accounts.password_hash(self._backend.state, actor)
+            if stored:  # any other name may be a password in the wrong field
+                note_for_audit(resource=actor)
+            is_right = await self._passwords.matches(request.password, stored, name=actor, source=source)
+            if not is_right or stored != accounts.password_hash(self._backend.state, actor):
+                raise Unauthenticated(
+                    "the name or the password is wrong",
+                    reason="PasswordRefused",
+                    remedy="if you forgot it, ask an administrator for a new link",
+                )
+            note_for_audit(actor=actor)
+            return pb.LogInWithPasswordResponse(result=await self._session(actor, "login by password"))
+
+    def _invitation(self, text: str) -> ApiToken:
+        token_id, _, secret = text.removeprefix(issuing.PREFIX).partition("_")
+        state = self._backend.state
+        token = find(state, token_id)
+        if token is None or not hmac.compare_digest(token.secret_sha256, _sha256(secret)):
+            raise invitation_refused()
+        if not is_usable(state, token, self._backend.clock.now_ms()):
+            raise invitation_refused()
+        return token
+
+    async def _session(self, actor: str, description: str) -> pb.LoginResult:
+        backend = self._backend
+        bindings = backend.state.users[actor.removeprefix(OWN)].bindings
+        token, text = await issuing.issue(
+            backend, owner=actor, bindings=bindings, ttl_ms=SESSION_TTL_MS, description=description, purpose=SESSION
+        )
+        return result_of(backend, token, text)
+
+
+SERVICER: Final = Servicer(
+    pb.DESCRIPTOR.services_by_name["LoginService"],
+    OwnLogins,
+    (
+        Method("InspectLogin", LOGIN, READ, "POST /v1/login:inspect"),
+        Method("AcceptInvitation", LOGIN, READ, "POST /v1/login/invitation", audit=Audit.CALLS),
+        Method("LogInWithPassword", LOGIN, READ, "POST /v1/login/password", audit=Audit.CALLS),
+    ),
+)

@@ -1,0 +1,156 @@
+"""PeopleService."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Any, Final
+
+from cloudless.api.v1 import control_pb2
+from cloudless.api.v1 import people_pb2 as pb
+from cloudless.api.v1.convert import from_proto
+from cloudless.coordinator.access.core import accounts
+from cloudless.coordinator.access.core.accounts import OWN, PROVIDED
+from cloudless.coordinator.access.login import password_api, site_codes
+from cloudless.coordinator.access.login.passwords import Passwords
+from cloudless.coordinator.access.people import links, removal
+from cloudless.coordinator.access.people.directory import Directory
+from cloudless.coordinator.access.people.state import InviteUser, PutPassword, ReopenAccount
+from cloudless.coordinator.core.commands import Command, PutUser
+from cloudless.coordinator.fsm.registry import Batch
+from cloudless.coordinator.rpc.access import ADMIN_IN_PERSON, ANY_USER, CLUSTER_ADMIN, IN_PERSON
+from cloudless.coordinator.rpc.backend import Backend, BaseHandlers, refuse_violations, required
+from cloudless.coordinator.rpc.call import current, note_for_audit
+from cloudless.coordinator.rpc.method import READ, WRITE, Audit, Method, Servicer
+from cloudless.coordinator.rpc.sources import source_of
+from cloudless.coordinator.rpc.validation import user_violations
+from cloudless.core.model import RoleBinding, User
+from cloudless.core.rules.validation import validate_name
+from cloudless.core.violations import Violation
+from cloudless.errors import FailedPrecondition, PermissionDenied
+
+_DAY_MS: Final = 24 * 3_600_000
+INVITATION_TTL_MS: Final = 7 * _DAY_MS
+INVITATION_TTL_MS_MAX: Final = 30 * _DAY_MS
+
+
+class People(BaseHandlers):
+    def __init__(self, backend: Backend) -> None:
+        super().__init__(backend)
+        self._passwords = Passwords(backend.clock)
+
+    async def ListPeople(self, request: pb.ListPeopleRequest, context: Any) -> pb.ListPeopleResponse:
+        directory = self._directory()
+        people = map(directory.person, directory.actors())
+        return pb.ListPeopleResponse(people=people, console_url=links.console_url(self._backend))
+
+    async def GetProfile(self, request: pb.GetProfileRequest, context: Any) -> pb.GetProfileResponse:
+        caller = current().caller
+        if not (caller.in_person or caller.actor.startswith(PROVIDED)):
+            return pb.GetProfileResponse()  # a script's token sees nothing of its creator
+        command = links.login_command(self._backend, caller.name) if caller.in_person else ""
+        return pb.GetProfileResponse(person=self._directory().person(caller.actor), login_command=command)
+
+    async def InvitePerson(self, request: pb.InvitePersonRequest, context: Any) -> pb.InvitePersonResponse:
+        backend = self._backend
+        user = User(request.name, tuple(from_proto(binding, RoleBinding) for binding in request.bindings))
+        refuse_violations(_violations(user, request.ttl_ms))
+        token, text = password_api.new_invitation(issuer=current().caller.actor)
+        command: Command = InviteUser(user, token, request.ttl_ms or INVITATION_TTL_MS, request.reset)
+        if user.bindings or not request.reset:  # a repeated invitation may name other roles
+            command = Batch.of([command, PutUser(user)])
+        note_for_audit(resource=OWN + user.name)
+        await backend.write(command, suffix=f"/{token.id}")
+        person = self._directory().person(OWN + user.name)
+        link, expires_at_ms = links.invitation_link(backend, text), person.invitation_expires_at_ms
+        return pb.InvitePersonResponse(person=person, link=link, invitation=text, expires_at_ms=expires_at_ms)
+
+    async def SetPassword(self, request: pb.SetPasswordRequest, context: Any) -> pb.SetPasswordResponse:
+        backend, caller = self._backend, current().caller
+        note_for_audit(resource=caller.actor)
+        if caller.token_id and not backend.remembers():  # a stolen session must not become the password
+            stored, source = accounts.password_hash(backend.state, caller.actor), source_of(context.peer())
+            if not await self._passwords.matches(request.current_password, stored, name=caller.name, source=source):
+                raise PermissionDenied("the current password is wrong", reason="PasswordRefused")
+        hashed = await self._passwords.hashed(request.password)
+        await backend.write(PutPassword(caller.actor, hashed, session_id=caller.token_id))
+        return pb.SetPasswordResponse()
+
+    async def RemovePerson(self, request: pb.RemovePersonRequest, context: Any) -> pb.RemovePersonResponse:
+        return await remove(self._backend, required(request.name, "name"), dry_run=request.dry_run)
+
+    async def ReadmitPerson(self, request: pb.ReadmitPersonRequest, context: Any) -> pb.ReadmitPersonResponse:
+        await self._backend.store.read_barrier()
+        actor = removal.actor_named(self._directory(), required(request.name, "name"))
+        if actor.startswith(OWN):
+            raise FailedPrecondition(
+                f"{actor} is not from the identity provider, and the name of a removed user is not used again",
+                reason="UserRevoked",
+                remedy="invite the person under another name",
+            )
+        note_for_audit(resource=actor)
+        await self._backend.write(ReopenAccount(actor))
+        return pb.ReadmitPersonResponse()
+
+    async def AuthorizeSiteLogin(
+        self, request: pb.AuthorizeSiteLoginRequest, context: Any
+    ) -> pb.AuthorizeSiteLoginResponse:
+        url = site_codes.authorize(self._backend, request.site_request, current().caller)
+        return pb.AuthorizeSiteLoginResponse(redirect_url=url)
+
+    def _directory(self) -> Directory:
+        return _directory(self._backend)
+
+
+async def remove(backend: Backend, name: str, *, dry_run: bool = False) -> pb.RemovePersonResponse:
+    await backend.store.read_barrier()  # the person may just have been invited through another coordinator
+    state, directory, now_ms = backend.state, _directory(backend), backend.clock.now_ms()
+    actor = removal.actor_named(directory, name)
+    note_for_audit(resource=actor, detail="dry_run=true" if dry_run else "")
+    response = pb.RemovePersonResponse(
+        actor=actor,
+        ended=removal.ended(state, directory, actor, now_ms=now_ms),
+        remaining=removal.remaining(state, directory, actor, now_ms=now_ms),
+    )
+    await backend.write_or_dry_run(removal.command(state, actor), dry_run=dry_run)
+    return response
+
+
+class Revocations(BaseHandlers):
+    async def RevokeUser(self, request: control_pb2.RevokeUserRequest, context: Any) -> control_pb2.RevokeUserResponse:
+        if not required(request.name, "name").startswith(PROVIDED):
+            refuse_violations(validate_name(request.name, "name"))
+        await remove(self._backend, request.name if "/" in request.name else OWN + request.name)
+        return control_pb2.RevokeUserResponse()
+
+
+def _directory(backend: Backend) -> Directory:
+    return Directory(backend.state, backend.config.oidc, now_ms=backend.clock.now_ms())
+
+
+def _violations(user: User, ttl_ms: int) -> Iterator[Violation]:
+    yield from user_violations(user, ttl_ms=0)
+    if ttl_ms and not 1000 <= ttl_ms <= INVITATION_TTL_MS_MAX:
+        yield Violation("ttl", "the lifetime of an invitation is out of range", "use 1s to 30 days")
+
+
+SERVICERS: Final = (
+    Servicer(
+        pb.DESCRIPTOR.services_by_name["PeopleService"],
+        People,
+        (
+            Method("ListPeople", CLUSTER_ADMIN, READ, "GET /v1/people"),
+            Method("GetProfile", ANY_USER, READ, "GET /v1/profile"),
+            Method("InvitePerson", ADMIN_IN_PERSON, WRITE, "POST /v1/people:invite", at_most_once=True),
+            Method("SetPassword", IN_PERSON, WRITE, "POST /v1/profile:setPassword"),
+            Method("RemovePerson", CLUSTER_ADMIN, WRITE, "POST /v1/people:remove"),
+            Method("ReadmitPerson", CLUSTER_ADMIN, WRITE, "POST /v1/people:readmit"),
+            Method("AuthorizeSiteLogin", IN_PERSON, READ, "POST /v1/profile:authorizeSite", audit=Audit.CALLS),
+        ),
+    ),
+    Servicer(
+        control_pb2.DESCRIPTOR.services_by_name["UserService"],
+        Revocations,
+        (Method("RevokeUser", CLUSTER_ADMIN, WRITE, "DELETE /v1/users/{name}"),),
+    ),
+    password_api.SERVICER,
+)

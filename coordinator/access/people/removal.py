@@ -1,0 +1,93 @@
+"""Whom a name means, the command that removes that person, and what it does and does not end. Pure."""
+
+from __future__ import annotations
+
+import difflib
+from collections.abc import Iterator
+
+from cloudless.coordinator.access.api_tokens.state import INVITATION, is_usable
+from cloudless.coordinator.access.core import rbac
+from cloudless.coordinator.access.core.accounts import OWN, PROVIDED, SCHEMA, folded
+from cloudless.coordinator.access.login.identity import NAME_LENGTH_MAX
+from cloudless.coordinator.access.people.directory import Directory
+from cloudless.coordinator.access.people.state import CloseAccount, devices_of, join_tokens_of, tokens_of
+from cloudless.coordinator.core import versions
+from cloudless.coordinator.core.commands import Command, RevokeUser
+from cloudless.coordinator.core.state import State
+from cloudless.coordinator.fsm.registry import Batch
+from cloudless.coordinator.storage.buckets import keys
+from cloudless.core.model import Role
+from cloudless.core.secret import SecretTokens
+from cloudless.errors import InvalidArgument, NotFound
+from cloudless.resources.app.model import App
+from cloudless.resources.bucket.model import BucketKey
+
+
+def actor_named(directory: Directory, name: str) -> str:
+    """A bare name is one of the fabric's own users, or else a known person of the provider. With `oidc/` it need not be
+    known, because the fabric forgets such a person between logins. Raises InvalidArgument, NotFound."""
+    if not 0 < len(name.removeprefix(PROVIDED)) <= NAME_LENGTH_MAX or not name.isprintable() or "*" in name:
+        raise InvalidArgument("this is not a person's name", reason="InvalidSpec", remedy="write NAME or oidc/NAME")
+    if name.startswith(PROVIDED):
+        return name
+    known = directory.actors()
+    for actor in (OWN + name.removeprefix(OWN), folded(PROVIDED + name)):
+        if actor in known:
+            return actor
+    similar = difflib.get_close_matches(name, [each.removeprefix(OWN) for each in known], n=1)
+    hint = f"did you mean {similar[0]}?" if similar else "see `cloudlessctl user list`"
+    remedy = f"for a person of the identity provider, write {PROVIDED}{name}" if "@" in name and not similar else hint
+    raise NotFound(f"user {name.removeprefix(OWN)} does not exist", reason="UserUnknown", remedy=remedy)
+
+
+def command(state: State, actor: str) -> Command:
+    if not actor.startswith(OWN):
+        return CloseAccount(actor)
+    revocation = RevokeUser(actor.removeprefix(OWN))
+    # During an upgrade this alone must do. It ends all that a user can have before the upgrade, except join tokens.
+    return revocation if versions.schema_of_all(state) < SCHEMA else Batch.of([revocation, CloseAccount(actor)])
+
+
+def ended(state: State, directory: Directory, actor: str, *, now_ms: int) -> Iterator[str]:
+    person, own = directory.person(actor), folded(actor)
+    s3_keys = (each for each in state.table(BucketKey).values() if folded(each.owner) == own)
+    counts = {
+        "session": len(person.sessions),
+        "API token": len(person.tokens),
+        "certificate": len(person.certificates),
+        "device": len(person.devices),
+        "invitation": sum(e.purpose == INVITATION and is_usable(state, e, now_ms) for e in tokens_of(state, actor)),
+        "S3 key": sum(keys.works(state, each, now_ms) for each in s3_keys),
+        "join token": len(join_tokens_of(state, actor, now_ms)) if versions.schema_of_all(state) >= SCHEMA else 0,
+    }
+    yield from ["the password"] if person.has_password else ()
+    yield from (f"{count} {noun}{'s' * (count > 1)}" for noun, count in counts.items() if count)
+    for device in devices_of(state, actor):
+        if folded(device.owner) != own:
+            yield f"device {device.name}, which they added for {device.owner}"
+    for (namespace, name), app in sorted(state.table(App).items()):
+        if app.git is not None and app.spec.git is not None and folded(app.git.owner) == own and not person.revoked:
+            yield f"the updates of app {namespace}/{name} from git (`cloudlessctl app follow` resumes them)"
+
+
+def remaining(state: State, directory: Directory, actor: str, *, now_ms: int) -> Iterator[str]:
+    known = directory.actors()
+    if folded(actor) not in known:
+        yield f"{actor} had no session, device or site here. Check the spelling: only this name is shut out."
+    if actor.startswith(OWN) and (namesake := PROVIDED + actor.removeprefix(OWN)) in known:
+        yield f"{namesake} is another person, and stays."
+    if invited := sorted(name for name, each in state.users.items() if each.invited_by == actor and not each.revoked):
+        yield f"The people whom they invited stay: {', '.join(invited)}."
+    for (namespace, name), record in sorted(state.table(SecretTokens).items()):
+        own = (each for each in record.tokens if folded(each.created_by) == folded(actor))
+        if any(not each.revoked and now_ms < each.expires_at_ms for each in own):
+            yield f"Their access tokens for secret {namespace}/{name} stay; see `cloudlessctl secret --help`."
+    if versions.schema_of_all(state) < SCHEMA and (joins := join_tokens_of(state, actor, now_ms)):
+        yield f"Their join tokens stay: cloudlessctl token revoke {' '.join(each.id for each in joins)}"
+    bindings = directory.person(actor).bindings if folded(actor) in known else ()
+    user = state.users.get(actor.removeprefix(OWN))
+    if rbac.grants_somewhere(user.bindings, Role.OPERATOR) if user else bindings:
+        yield (
+            "What they deployed keeps running, with its service accounts, and so do nodes that they added. "
+            "Change the secrets that they could read."
+        )

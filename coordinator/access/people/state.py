@@ -1,0 +1,168 @@
+"""Applies invitations, passwords and removals. An invitation is stored as an API token that the API does not accept."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from cloudless.coordinator.access.api_tokens import state as tokens
+from cloudless.coordinator.access.api_tokens.state import INVITATION, ApiToken, CreateApiToken
+from cloudless.coordinator.access.core import accounts
+from cloudless.coordinator.access.core.accounts import OWN, SCHEMA, Account, folded
+from cloudless.coordinator.core.authority import MemberCertificate
+from cloudless.coordinator.core.command_type import CommandType
+from cloudless.coordinator.core.commands import Command
+from cloudless.coordinator.core.outcome import ApplyResult
+from cloudless.coordinator.core.state import State
+from cloudless.coordinator.core.transition import Transition
+from cloudless.coordinator.network.devices import state as devices
+from cloudless.core.model import JoinToken, Severity, User
+from cloudless.core.quick import quick_frozen
+from cloudless.core.replacing import replace
+from cloudless.core.syntax.labels import is_dns_label
+from cloudless.errors import AlreadyExists, FailedPrecondition, InvalidArgument, NotFound, Unauthenticated
+from cloudless.resources.access.model import AccessDevice
+
+TABLE: Final = accounts.TABLE
+
+
+@quick_frozen
+class InviteUser(Command):
+    """`user` is created if it does not exist. The roles of an existing one stay."""
+
+    user: User = User()
+    invitation: ApiToken = ApiToken()
+    ttl_ms: int = 0
+    reset: bool = False
+
+
+@quick_frozen
+class PutPassword(Command):
+    actor: str = ""
+    password_hash: str = ""
+    invitation_id: str = ""
+    session_id: str = ""
+
+
+@quick_frozen
+class CloseAccount(Command):
+    """For one of the fabric's own users, it shares an entry with RevokeUser."""
+
+    actor: str = ""
+
+
+@quick_frozen
+class ReopenAccount(Command):
+    actor: str = ""
+
+
+def invite_user(t: Transition, command: InviteUser) -> ApplyResult:
+    name = command.user.name
+    actor, before = OWN + name, t.state.users.get(name)
+    if not is_dns_label(name) or any(each.role is None or not each.namespace for each in command.user.bindings):
+        raise InvalidArgument(f"{name[:80]!r} is no user name, or a binding is incomplete", reason="BadUserName")
+    if before is None and command.reset:
+        raise NotFound(f"user {name} does not exist", reason="UserUnknown", remedy="leave out --reset")
+    if before is None:
+        t.put_user(User(name, command.user.bindings, created_at_ms=t.now_ms, invited_by=command.invitation.issuer))
+    elif before.revoked:  # its certificates may still exist, and sites may still name it
+        raise FailedPrecondition(
+            f"user {name} was removed, and a name is used once", reason="UserRevoked", remedy="choose another name"
+        )
+    elif not command.reset and (not before.invited_by or _has_logged_in(t.state, actor)):
+        raise AlreadyExists(
+            f"user {name} exists",
+            reason="UserExists",
+            remedy=f"choose another name, or for a link that replaces the password: user invite {name} --reset",
+        )
+    _end_tokens(t, [each for each in tokens_of(t.state, actor) if each.owner == actor and each.purpose == INVITATION])
+    invitation = replace(command.invitation, owner=actor, purpose=INVITATION, bindings=())
+    tokens.create_api_token(t, CreateApiToken(invitation, command.ttl_ms))
+    t.emit("security.user_invited", actor, f"by {invitation.issuer}")
+    return t.accepted("created")
+
+
+def _has_logged_in(state: State, actor: str) -> bool:
+    certificates = state.table(MemberCertificate).values()
+    return bool(accounts.password_hash(state, actor)) or any(each.member == actor for each in certificates)
+
+
+def put_password(t: Transition, command: PutPassword) -> ApplyResult:
+    actor = command.actor
+    if command.invitation_id:
+        invitation = tokens.find(t.state, command.invitation_id)
+        if invitation is None or invitation.owner != actor or not tokens.is_usable(t.state, invitation, t.now_ms):
+            raise invitation_refused()
+    user = t.state.users.get(actor.removeprefix(OWN))
+    if user is None or user.revoked or not actor.startswith(OWN):
+        raise accounts.removed(actor)
+    own = (each for each in tokens_of(t.state, actor) if each.owner == actor)
+    _end_tokens(t, [each for each in own if each.purpose and each.id != command.session_id])
+    t.put(TABLE, Account(actor, command.password_hash))
+    t.emit("security.password_set", actor, "with an invitation" if command.invitation_id else "by its user")
+    return t.accepted("updated")
+
+
+def close_account(t: Transition, command: CloseAccount) -> ApplyResult:
+    actor, before = command.actor, t.state
+    if not actor.startswith(OWN):  # a revoked user's tokens and invitations are dead, and say why while they exist
+        _end_tokens(t, tokens_of(t.state, actor))
+    for device in devices_of(t.state, actor):
+        t.remove(devices.TABLE, devices.TABLE.key(device))
+    for token in join_tokens_of(t.state, actor, t.now_ms):
+        t.put_token(replace(token, revoked=True))
+    if actor.startswith(OWN):
+        if accounts.find(t.state, actor) is not None:
+            t.remove(TABLE, accounts.key_of(actor))
+    elif not accounts.is_removed(t.state, actor):
+        t.put(TABLE, Account(actor, removed_at_ms=max(t.now_ms, 1)))
+        t.emit("security.user_removed", actor, "access revoked", severity=Severity.WARNING)
+    return t.outcome(before, revision=t.index)
+
+
+def reopen_account(t: Transition, command: ReopenAccount) -> ApplyResult:
+    if not accounts.is_removed(t.state, command.actor):
+        raise NotFound(f"{command.actor} was not removed", reason="UserUnknown", remedy="see `cloudlessctl user list`")
+    t.remove(TABLE, accounts.key_of(command.actor))
+    t.emit("security.user_readmitted", command.actor, "may log in again")
+    return t.accepted("deleted")
+
+
+def tokens_of(state: State, actor: str) -> list[ApiToken]:
+    """The person's own, and the invitations that the person made."""
+    found = (each for each in state.table(ApiToken).values() if folded(actor) in (folded(each.owner), each.issuer))
+    return sorted(found, key=lambda each: each.id)
+
+
+def devices_of(state: State, actor: str) -> list[AccessDevice]:
+    """The person's own, and those that the person added for others, whose private keys the person has seen."""
+    every = state.table(AccessDevice).values()
+    found = (each for each in every if folded(actor) in (folded(each.owner), folded(each.added_by)))
+    return sorted(found, key=lambda each: (each.owner, each.name))
+
+
+def join_tokens_of(state: State, actor: str, now_ms: int) -> list[JoinToken]:
+    """Those that the person created, and that would still admit a node."""
+    usable = (each for each in state.tokens.values() if not each.revoked and each.uses < each.max_uses)
+    found = (each for each in usable if now_ms < each.expires_at_ms and folded(each.created_by) == folded(actor))
+    return sorted(found, key=lambda each: each.id)
+
+
+def invitation_refused() -> Unauthenticated:
+    return Unauthenticated(
+        "the invitation was already used, has expired or was withdrawn",
+        reason="InvitationRefused",
+        remedy="log in with your password if you chose one, or ask for a new link",
+    )
+
+
+def _end_tokens(t: Transition, ending: list[ApiToken]) -> None:
+    for token in ending:
+        t.remove(tokens.TABLE, tokens.TABLE.key(token))
+
+
+COMMANDS: Final = (
+    CommandType(InviteUser, invite_user, since=SCHEMA),
+    CommandType(PutPassword, put_password, since=SCHEMA),
+    CommandType(CloseAccount, close_account, since=SCHEMA),
+    CommandType(ReopenAccount, reopen_account, since=SCHEMA),
+)

@@ -1,0 +1,179 @@
+"""The commands of `user` that let people in and shut them out."""
+
+from __future__ import annotations
+
+from typing import Annotated
+
+import typer
+
+from cloudless.api import rpc
+from cloudless.api.v1 import people_pb2 as pb
+from cloudless.core.syntax.quantity import parse_age
+from cloudless.ctl.app import App
+from cloudless.ctl.arguments import positive, usage
+from cloudless.ctl.cli import options
+from cloudless.ctl.cli.tree import command
+from cloudless.ctl.commands.login import passwords
+from cloudless.ctl.output import formats
+from cloudless.ctl.output.times import instant
+from cloudless.ctl.resources.user.bindings import Roles, role_bindings
+from cloudless.ctl.resources.user.resource import is_older_coordinator, roles
+from cloudless.errors import CloudlessError, NotFound
+
+Name = Annotated[str, typer.Argument(metavar="NAME")]
+
+
+@command("invite")
+def invite(
+    app: App,
+    *,
+    name: Name,
+    bindings: Roles = (),
+    ttl: Annotated[
+        str, typer.Option("--ttl", metavar="DURATION", help="Lifetime of the link, at most 30d.  [default: 7d]")
+    ] = "",
+    reset: Annotated[
+        bool, typer.Option("--reset", help="For an existing user: the link replaces the password.")
+    ] = False,
+    publish_console: Annotated[
+        str,
+        typer.Option("--publish-console", metavar="HOST", help="First put the console on the internet at this name."),
+    ] = "",
+    format: options.DataOutput = "table",
+) -> None:
+    """Create a user, and print a link that works once.
+
+    With the link, the person chooses a password for the console, cloudlessctl and the sites whose login names them.
+    Without --role, the person is a guest who uses only such sites, or a device that you add. Browsers log in at the
+    console, so it needs an address that they reach: give --publish-console once.
+
+    \b
+    cloudlessctl user invite ann --role operator@shop --publish-console console.example.org
+    cloudlessctl user invite grandma
+    cloudlessctl user invite ann --reset
+    """
+    ttl_ms = positive(parse_age, ttl, "--ttl") if ttl else 0
+    request = pb.InvitePersonRequest(name=name, bindings=role_bindings(app, bindings), ttl_ms=ttl_ms, reset=reset)
+    if publish_console:
+        _publish_console(app, publish_console)
+    answer = rpc.InvitePerson(app.client, request)
+    formats.print_result(app, format, formats.plain(answer), answer.link)
+    has = roles(answer.person.bindings) or "no role (a guest)"
+    app.note(f"# user/{name} has {has}. The link works once, until {instant(answer.expires_at_ms)}: send it privately")
+    if answer.link.startswith("https:"):
+        app.note("# it opens in a browser, or with: cloudlessctl login 'LINK'")
+    else:
+        app.note("# it works only with: cloudlessctl login 'LINK'")
+        app.note("# browsers reach no console, so they cannot log in to it or to a site; for that, repeat this command")
+        app.note("# with --publish-console HOST")
+
+
+def _publish_console(app: App, host: str) -> None:
+    from cloudless.api.v1 import ingress_pb2
+
+    if rpc.ListPeople(app.client, pb.ListPeopleRequest()).console_url.partition("//")[2].partition(":")[0] == host:
+        return
+    request = ingress_pb2.PutIngressRequest(expected_revision=0)
+    request.metadata.name, request.metadata.namespace, request.spec.console = "console", "default", True
+    request.spec.rules.add(host=host)
+    rpc.PutIngress(app.client, request)
+    app.note(f"# anyone now reaches the console's login at {host}, once its DNS record points to an ingress node")
+    app.note("# to check it: cloudlessctl describe ingress console -n default")
+
+
+@command("remove")
+def remove(
+    app: App,
+    *,
+    names: options.GroupNames,
+    dry_run: Annotated[bool, typer.Option("--dry-run", help="Only show what would end.")] = False,
+    format: options.DataOutput = "table",
+) -> int:
+    """Shut people out of everything, effective immediately.
+
+    Ends their sessions in the console and at sites, their password, tokens, certificates, devices, S3 keys and open
+    invitations, and lists what stays. A person of the identity provider (oidc/NAME) cannot log in until `user readmit`.
+    The name of any other user cannot be used again.
+
+    \b
+    cloudlessctl user remove ann --dry-run
+    cloudlessctl user remove ann oidc/bob@example.org
+    """
+    return remove_all(app, names, word="removed", dry_run=dry_run, format=format)
+
+
+@command("revoke")
+def revoke(app: App, *, names: options.GroupNames) -> int:
+    """Revoke all access of users, effective immediately. The same as `user remove`.
+
+    \b
+    cloudlessctl user revoke ann
+    """
+    return remove_all(app, names, word="revoked")
+
+
+def remove_all(app: App, names: tuple[str, ...], *, word: str, dry_run: bool = False, format: str = "table") -> int:
+    """Continues after a failure, and returns the exit status of the first."""
+    code, answers = 0, []
+    for name in names:
+        try:
+            answer = _remove(app, name, dry_run=dry_run)
+        except CloudlessError as error:
+            is_missing = isinstance(error, NotFound)
+            app.note_error(error, f"user {name!r} was not found" if is_missing else error.message)
+            code = code or error.exit_code
+            continue
+        answers.append(formats.plain(answer))
+        if format == "table":
+            app.print(f"{answer.actor} {f'would be {word}' if dry_run else word}")
+            if answer.ended:
+                app.note(f"# {'would end' if dry_run else 'ended'}: {', '.join(answer.ended)}")
+            for line in answer.remaining:
+                app.note(f"# {line}")
+    if format != "table":
+        formats.print_data(app, format, {"items": answers})
+    return code
+
+
+def _remove(app: App, name: str, *, dry_run: bool) -> pb.RemovePersonResponse:
+    try:
+        return rpc.RemovePerson(app.client, pb.RemovePersonRequest(name=name, dry_run=dry_run))
+    except CloudlessError as error:
+        if dry_run or "/" in name or not is_older_coordinator(error):
+            raise
+    from cloudless.api.v1 import control_pb2
+
+    rpc.RevokeUser(app.client, control_pb2.RevokeUserRequest(name=name))
+    return pb.RemovePersonResponse(actor=f"user/{name}")
+
+
+@command("readmit")
+def readmit(app: App, *, name: Name) -> None:
+    """Let a removed person of the identity provider log in again. Their sessions and devices do not return.
+
+    \b
+    cloudlessctl user readmit oidc/bob@example.org
+    """
+    rpc.ReadmitPerson(app.client, pb.ReadmitPersonRequest(name=name))
+    app.print(f"{name} may log in again")
+
+
+@command("password")
+def password(app: App) -> None:
+    """Set your own password, for the console and for sites that name you. It ends your other sessions.
+
+    It is asked for, or read from standard input. Without a certificate, your current password comes first.
+
+    \b
+    cloudlessctl user password
+    """
+    from cloudless.api.v1 import control_pb2
+
+    me = rpc.WhoAmI(app.client, control_pb2.WhoAmIRequest())
+    if not me.in_person:
+        raise usage(
+            "this credential is a token, which has no password", "use your certificate, or `cloudlessctl login`"
+        )
+    current = passwords.read("Current password: ") if me.token_id else ""
+    rpc.SetPassword(app.client, pb.SetPasswordRequest(password=passwords.choose(), current_password=current))
+    app.print(f"{me.actor} has a new password")
