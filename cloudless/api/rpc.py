@@ -30,6 +30,7 @@ if TYPE_CHECKING:
     from cloudless.api.v1 import control_pb2
     from cloudless.api.v1 import discovery_pb2
     from cloudless.api.v1 import disruptionbudget_pb2
+    from cloudless.api.v1 import exposure_pb2
     from cloudless.api.v1 import hostgrant_pb2
     from cloudless.api.v1 import ingress_pb2
     from cloudless.api.v1 import last_lines_pb2
@@ -95,6 +96,7 @@ CancelUpgrade: Unary[upgrade_pb2.CancelUpgradeRequest, upgrade_pb2.CancelUpgrade
 CancelVolumeTransfer: Unary[volumesnapshot_pb2.CancelVolumeTransferRequest, volumesnapshot_pb2.CancelVolumeTransferResponse] = Unary("volumesnapshot_pb2", "VolumeTransfer", "CancelVolumeTransfer", write=True)
 CancelWorkflowRun: Unary[run_pb2.CancelWorkflowRunRequest, run_pb2.CancelWorkflowRunResponse] = Unary("run_pb2", "WorkflowRun", "CancelWorkflowRun", write=True)
 Channel: Streaming[session_pb2.ChannelRequest, session_pb2.ChannelResponse] = Streaming("session_pb2", "Session", "Channel")
+CheckDomain: Unary[exposure_pb2.CheckDomainRequest, exposure_pb2.CheckDomainResponse] = Unary("exposure_pb2", "Exposure", "CheckDomain")
 CheckSiteSession: Unary[site_pb2.CheckSiteSessionRequest, site_pb2.CheckSiteSessionResponse] = Unary("site_pb2", "Site", "CheckSiteSession")
 ClaimHumanTask: Unary[task_pb2.ClaimHumanTaskRequest, task_pb2.ClaimHumanTaskResponse] = Unary("task_pb2", "HumanTask", "ClaimHumanTask", write=True)
 CompareChunks: Unary[repair_pb2.CompareChunksRequest, repair_pb2.CompareChunksResponse] = Unary("repair_pb2", "Repair", "CompareChunks")
@@ -124,6 +126,7 @@ DeleteAutoscaler: Unary[autoscaler_pb2.DeleteAutoscalerRequest, autoscaler_pb2.D
 DeleteBucket: Unary[bucket_pb2.DeleteBucketRequest, bucket_pb2.DeleteBucketResponse] = Unary("bucket_pb2", "Bucket", "DeleteBucket", write=True)
 DeleteConfigMap: Unary[configmap_pb2.DeleteConfigMapRequest, configmap_pb2.DeleteConfigMapResponse] = Unary("configmap_pb2", "ConfigMap", "DeleteConfigMap", write=True)
 DeleteDisruptionBudget: Unary[disruptionbudget_pb2.DeleteDisruptionBudgetRequest, disruptionbudget_pb2.DeleteDisruptionBudgetResponse] = Unary("disruptionbudget_pb2", "DisruptionBudget", "DeleteDisruptionBudget", write=True)
+DeleteDomain: Unary[exposure_pb2.DeleteDomainRequest, exposure_pb2.DeleteDomainResponse] = Unary("exposure_pb2", "Exposure", "DeleteDomain", write=True)
 DeleteHostGrant: Unary[hostgrant_pb2.DeleteHostGrantRequest, hostgrant_pb2.DeleteHostGrantResponse] = Unary("hostgrant_pb2", "HostGrant", "DeleteHostGrant", write=True)
 DeleteIngress: Unary[ingress_pb2.DeleteIngressRequest, ingress_pb2.DeleteIngressResponse] = Unary("ingress_pb2", "Ingress", "DeleteIngress", write=True)
 DeleteNetworkPolicy: Unary[networkpolicy_pb2.DeleteNetworkPolicyRequest, networkpolicy_pb2.DeleteNetworkPolicyResponse] = Unary("networkpolicy_pb2", "NetworkPolicy", "DeleteNetworkPolicy", write=True)
@@ -249,6 +252,7 @@ ListDags: Unary[airflow_pb2.ListDagsRequest, airflow_pb2.ListDagsResponse] = Una
 ListDatasets: Paged[lineage_pb2.ListDatasetsRequest, lineage_pb2.ListDatasetsResponse, lineage_pb2.Dataset] = Paged("lineage_pb2", "Lineage", "ListDatasets", items="datasets")
 ListDisruptionBudgets: Paged[disruptionbudget_pb2.ListDisruptionBudgetsRequest, disruptionbudget_pb2.ListDisruptionBudgetsResponse, disruptionbudget_pb2.DisruptionBudget] = Paged("disruptionbudget_pb2", "DisruptionBudget", "ListDisruptionBudgets", items="disruptionbudgets")
 ListEvents: Unary[control_pb2.ListEventsRequest, control_pb2.ListEventsResponse] = Unary("control_pb2", "Event", "ListEvents")
+ListExposures: Unary[exposure_pb2.ListExposuresRequest, exposure_pb2.ListExposuresResponse] = Unary("exposure_pb2", "Exposure", "ListExposures")
 ListExtents: Unary[object_pb2.ListExtentsRequest, object_pb2.ListExtentsResponse] = Unary("object_pb2", "Object", "ListExtents")
 ListHeldImages: Unary[session_pb2.ListHeldImagesRequest, session_pb2.ListHeldImagesResponse] = Unary("session_pb2", "Session", "ListHeldImages")
 ListHostGrants: Paged[hostgrant_pb2.ListHostGrantsRequest, hostgrant_pb2.ListHostGrantsResponse, hostgrant_pb2.HostGrant] = Paged("hostgrant_pb2", "HostGrant", "ListHostGrants", items="hostgrants")
@@ -320,6 +324,7 @@ PutBucket: Unary[bucket_pb2.PutBucketRequest, bucket_pb2.PutBucketResponse] = Un
 PutConfigMap: Unary[configmap_pb2.PutConfigMapRequest, configmap_pb2.PutConfigMapResponse] = Unary("configmap_pb2", "ConfigMap", "PutConfigMap", write=True)
 PutDefaultProtection: Unary[protection_pb2.PutDefaultProtectionRequest, protection_pb2.PutDefaultProtectionResponse] = Unary("protection_pb2", "Protection", "PutDefaultProtection", write=True)
 PutDisruptionBudget: Unary[disruptionbudget_pb2.PutDisruptionBudgetRequest, disruptionbudget_pb2.PutDisruptionBudgetResponse] = Unary("disruptionbudget_pb2", "DisruptionBudget", "PutDisruptionBudget", write=True)
+PutDomain: Unary[exposure_pb2.PutDomainRequest, exposure_pb2.PutDomainResponse] = Unary("exposure_pb2", "Exposure", "PutDomain", write=True)
 PutHostGrant: Unary[hostgrant_pb2.PutHostGrantRequest, hostgrant_pb2.PutHostGrantResponse] = Unary("hostgrant_pb2", "HostGrant", "PutHostGrant", write=True)
 PutIngress: Unary[ingress_pb2.PutIngressRequest, ingress_pb2.PutIngressResponse] = Unary("ingress_pb2", "Ingress", "PutIngress", write=True)
 PutNetworkPolicy: Unary[networkpolicy_pb2.PutNetworkPolicyRequest, networkpolicy_pb2.PutNetworkPolicyResponse] = Unary("networkpolicy_pb2", "NetworkPolicy", "PutNetworkPolicy", write=True)

@@ -29,6 +29,7 @@ class Way(NamedTuple):
     place: Hashable = ()  # two ways with the same place get the same clients
     host: str = ""
     path: str = ""
+    port: int = 0
 
 
 def ways_of(resource: Resource | None, find: Find) -> list[Way]:
@@ -74,7 +75,7 @@ def _port(resource: Resource, number: int, protocol: Any, node_address: str, tar
     bound = f" of {node_address}" if node_address not in ("", "0.0.0.0", "::") else ""  # noqa: S104 - only compared
     address = f"port {number}{suffix}{bound}" if number else f"a port that the fabric chooses{bound}"
     place = (number or target, suffix)
-    return Way(PORT, resource, address, target + suffix, of_port(node_address), place)
+    return Way(PORT, resource, address, target + suffix, of_port(node_address), place, port=number)
 
 
 def _node_ports(service: Resource) -> Iterator[Way]:
@@ -93,7 +94,7 @@ def _host_ports(workload: Resource) -> Iterator[Way]:
 
 def _bucket(bucket: Resource) -> Iterator[Way]:
     access = bucket.spec.public_access
-    yield Way(BUCKET, bucket, "its objects", str(bucket), of_bucket("" if access == "policy" else access), str(bucket))
+    yield Way(BUCKET, bucket, "every object", str(bucket), of_bucket("" if access == "policy" else access), str(bucket))
     if access in ("policy", "read"):
         address = "what its policy or ACLs allow"
         yield Way(BUCKET, bucket, address, f"{bucket} by policy", of_bucket(access), (str(bucket), address))

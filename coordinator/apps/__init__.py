@@ -1,6 +1,7 @@
 """Apps: the resources of a Compose project, a Helm chart or a set of manifests, changed as one unit.
 
 definitions  the App kind, and the RPCs that apply, update, roll back and delete an app in one log entry
+domains      the host names that apps have beside their files, and the list of all ways in
 git          apps that follow a repository: their follower, their builds and their webhook
 offsite      the fabric's off-site target, which gets a copy of each app
 updates      the steps of every change: pulls, snapshots, a verdict, and a rollback
@@ -44,7 +45,7 @@ def _loops(backend: Backend) -> list[Loop]:
 
 SUBSYSTEM: Final = Subsystem(
     state=("definitions", "git", "offsite", "updates"),
-    api=("definitions", "git", "offsite"),
+    api=("definitions", "domains", "git", "offsite"),
     routes=("git",),
     loops=_loops,
 )

@@ -30,6 +30,9 @@ class StoredState:
     def all(self, kind: str, namespace: str) -> Iterator[Resource]:
         return filter(None, (_resource(kind, each) for key, each in self._records(kind).items() if key[0] == namespace))
 
+    def everywhere(self, kind: str) -> Iterator[Resource]:
+        return filter(None, (_resource(kind, each) for each in self._records(kind).values()))
+
     def _records(self, kind: str) -> Mapping[tuple[str, str], Any]:
         return self._state.workloads if kind == "Workload" else self._state.table(_RECORDS[kind.lower()])
 

@@ -61,6 +61,8 @@ TOP: Final[Mapping[str, tuple[str, str]]] = {
     "backup": ("backup:backup", "Show which data has copies, and recover from them."),
     "image": ("image.command:image", "Manage images on nodes."),
     "doctor": ("doctor.command:doctor", "Diagnose problems in the fabric and suggest fixes."),
+    "domain": ("domain:domain", "Give an app a host name, and choose who gets in."),
+    "exposure": ("exposure:exposure", "List every route, port and public bucket, and who gets in."),
     "access": ("access:access", "Reach services from laptops and phones, with the WireGuard app."),
     "notify": ("notify:notify", "Send problems to ntfy, mail, chat or a webhook."),
     "dev": ("dev:dev", "Run a local fabric for development."),

@@ -34,7 +34,7 @@ EXPECTED = {
         WatchServices GetConfigMap ListConfigMaps WatchConfigMaps GetVolume ListVolumes WatchVolumes GetNetworkPolicy
         ListNetworkPolicies WatchNetworkPolicies GetDisruptionBudget ListDisruptionBudgets WatchDisruptionBudgets
         GetAutoscaler ListAutoscalers WatchAutoscalers GetServiceAccount ListServiceAccounts WatchServiceAccounts
-        GetVolumeSnapshot ListVolumeSnapshots WatchVolumeSnapshots ListProblems
+        GetVolumeSnapshot ListVolumeSnapshots WatchVolumeSnapshots ListProblems ListExposures
         GetApp ListApps WatchApps
         GetQuota ListQuotas WatchQuotas GetIngress ListIngresses WatchIngresses
         GetSnapshotSchedule ListSnapshotSchedules WatchSnapshotSchedules GetBackupStatus ListUnmanagedData
@@ -54,7 +54,7 @@ EXPECTED = {
         PutIngress DeleteIngress PutVolumeSnapshot DeleteVolumeSnapshot TransferVolume CancelVolumeTransfer
         PutSnapshotSchedule DeleteSnapshotSchedule ScrubVolume
         ListSnapshotFiles ReadSnapshotPath ImportVolumeSnapshot GenerateAccessToken ListAccessTokens RevokeAccessToken
-        PutApp DeleteApp ApplyApp RollbackApp GetAppContent PullAppImages ReadLogs
+        PutApp DeleteApp ApplyApp RollbackApp GetAppContent PullAppImages ReadLogs PutDomain DeleteDomain CheckDomain
         SyncApp ApproveAppCommit
         UpdateApp UndoAppUpdate CancelAppUpdate
         PutBucket DeleteBucket IssueBucketKey RevokeBucketKey RequestBucketSnapshot GetStepLogs

@@ -40,7 +40,7 @@ def knot(tmp_path, monkeypatch):
     with running_knot(tmp_path / "knot", *RECORDS) as knot:
         monkeypatch.setattr(lookup, "PORT", knot.port)
         monkeypatch.setattr(lookup, "TIMEOUT_S", 60)
-        monkeypatch.setattr("cloudless.ctl.resources.ingress.dns.addresses_of", lambda name: set())
+        monkeypatch.setattr("cloudless.host.dns.addresses_of", lambda name: set())
         yield knot
 
 

@@ -11,8 +11,8 @@ from pathlib import Path
 
 import pytest
 
-from cloudless.ctl.resources.ingress import dns
 from cloudless.dev.fabric import AgentPlan
+from cloudless.host import dns
 from cloudless.resources.ingress.model import INGRESS_LABEL
 from cloudless.testing.addresses import free_port
 from cloudless.testing.fabric import running_fabric

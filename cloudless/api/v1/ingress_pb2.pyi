@@ -130,20 +130,24 @@ class IngressNodeStatus(_message.Message):
     def __init__(self, node: _Optional[str] = ..., serving: bool = ..., message: _Optional[str] = ...) -> None: ...
 
 class IngressStatus(_message.Message):
-    __slots__ = ("addresses", "https_addresses", "ready", "problems", "certificates", "nodes")
+    __slots__ = ("addresses", "https_addresses", "ready", "problems", "certificates", "nodes", "audience", "open_to")
     ADDRESSES_FIELD_NUMBER: _ClassVar[int]
     HTTPS_ADDRESSES_FIELD_NUMBER: _ClassVar[int]
     READY_FIELD_NUMBER: _ClassVar[int]
     PROBLEMS_FIELD_NUMBER: _ClassVar[int]
     CERTIFICATES_FIELD_NUMBER: _ClassVar[int]
     NODES_FIELD_NUMBER: _ClassVar[int]
+    AUDIENCE_FIELD_NUMBER: _ClassVar[int]
+    OPEN_TO_FIELD_NUMBER: _ClassVar[int]
     addresses: _containers.RepeatedScalarFieldContainer[str]
     https_addresses: _containers.RepeatedScalarFieldContainer[str]
     ready: bool
     problems: _containers.RepeatedCompositeFieldContainer[IngressProblem]
     certificates: _containers.RepeatedCompositeFieldContainer[_certificate_pb2.CertificateStatus]
     nodes: _containers.RepeatedCompositeFieldContainer[IngressNodeStatus]
-    def __init__(self, addresses: _Optional[_Iterable[str]] = ..., https_addresses: _Optional[_Iterable[str]] = ..., ready: bool = ..., problems: _Optional[_Iterable[_Union[IngressProblem, _Mapping]]] = ..., certificates: _Optional[_Iterable[_Union[_certificate_pb2.CertificateStatus, _Mapping]]] = ..., nodes: _Optional[_Iterable[_Union[IngressNodeStatus, _Mapping]]] = ...) -> None: ...
+    audience: str
+    open_to: str
+    def __init__(self, addresses: _Optional[_Iterable[str]] = ..., https_addresses: _Optional[_Iterable[str]] = ..., ready: bool = ..., problems: _Optional[_Iterable[_Union[IngressProblem, _Mapping]]] = ..., certificates: _Optional[_Iterable[_Union[_certificate_pb2.CertificateStatus, _Mapping]]] = ..., nodes: _Optional[_Iterable[_Union[IngressNodeStatus, _Mapping]]] = ..., audience: _Optional[str] = ..., open_to: _Optional[str] = ...) -> None: ...
 
 class Ingress(_message.Message):
     __slots__ = ("metadata", "spec", "revision", "created_at_ms", "updated_at_ms", "status", "own_names")

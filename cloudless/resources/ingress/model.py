@@ -129,6 +129,8 @@ class IngressStatus:
     problems: tuple[IngressProblem, ...] = ()
     certificates: tuple[CertificateStatus, ...] = ()
     nodes: tuple[IngressNodeStatus, ...] = ()
+    audience: str = ""
+    open_to: str = ""
 
 
 @quick_frozen

@@ -12,7 +12,7 @@ from cloudless.coordinator.volumes.core import inventory
 from cloudless.core.model import WorkloadRecord
 from cloudless.core.replacing import replace
 from cloudless.core.spec import Metadata
-from cloudless.core.syntax.labels import COMPOSE_ONE_OFF
+from cloudless.core.syntax.labels import COMPOSE_ONE_OFF, DOMAIN
 from cloudless.resources.app.model import MEMBER_KINDS
 from cloudless.resources.volume.model import PersistentVolume
 
@@ -51,6 +51,11 @@ def owned(resources: Members, app: Metadata) -> dict[Name, Any]:
 def without_one_offs(resources: Members) -> dict[Name, Any]:
     """The job of a `compose run` is in no revision, but it is no orphan: only the app's deletion ends it."""
     return {name: each for name, each in resources.items() if metadata_of(each).labels.get(COMPOSE_ONE_OFF) != "True"}
+
+
+def is_domain(record: Any) -> bool:
+    """It is in no revision either."""
+    return DOMAIN in metadata_of(record).annotations
 
 
 def workloads_of(state: State, app: Metadata) -> list[WorkloadRecord]:

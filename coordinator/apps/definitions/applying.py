@@ -99,7 +99,7 @@ class Applying:
         await self._put_app()
         self._check_owners()
         own = members.without_one_offs(members.owned(self._existing, self._metadata))
-        left = {k: v for k, v in own.items() if k not in self._wanted}
+        left = {k: v for k, v in own.items() if k not in self._wanted and not members.is_domain(v)}
         staying = (record for name, record in self._existing.items() if name[0] == "Workload" and name in self._wanted)
         unmerged = {k: v for k, v in left.items() if k[0] != "Workload" or k[1] not in request.merged}
         orphans = leftovers.orphans(unmerged, staying) if request.keep_orphans else set()

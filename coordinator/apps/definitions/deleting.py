@@ -45,7 +45,7 @@ async def delete_app(stage: Stage, namespace: str, request: pb.DeleteAppRequest)
     for name in reversed(resources.in_order(own)):
         if name in orphans:
             changes[name] = "orphaned"
-        elif leftovers.is_kept(name, own[name]):
+        elif leftovers.is_kept(name, own[name]) or (keeps_record and members.is_domain(own[name])):
             changes[name] = "kept"
         elif name[0] not in leftovers.CONFIGURATION:
             await delete(name)

@@ -64,6 +64,7 @@ def backup_of(state: State, envelope: Envelope, app: App, present: Members) -> p
     } & present.keys()  # they are filled before the app is applied
     # Otherwise a restore would open a route that a user has restricted.
     beside |= {name for name, each in own.items() if name[0] == "Ingress" and _is_changed(name, each)}
+    beside |= {name for name, each in own.items() if members.is_domain(each)}
     backup.resources.extend(
         _resource(envelope, name[0], present[name])
         for name in resources.in_order(beside | routes.keys())

@@ -5,10 +5,12 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from typing import Final
 
+from cloudless.changes.change import Resource
 from cloudless.coordinator.access.core.policy.messages import format_finding
 from cloudless.coordinator.core.outcome import Change
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.core.table import Key
+from cloudless.coordinator.fsm.changes import StoredState
 from cloudless.coordinator.network.certificates import serving
 from cloudless.coordinator.network.certificates.state import find
 from cloudless.coordinator.network.core.endpoints import services_touched
@@ -22,6 +24,8 @@ from cloudless.core import allowance
 from cloudless.core.access.certificate import READY, CertificateStatus
 from cloudless.core.model import Node
 from cloudless.core.replacing import replace
+from cloudless.exposure.audience import KINDS, NOBODY
+from cloudless.exposure.ways import ways_of
 from cloudless.resources.ingress.backend_checks import FAILING, PENDING
 from cloudless.resources.ingress.hosts import hosts_of, tls_of
 from cloudless.resources.ingress.matching import Route, routes_of
@@ -37,6 +41,7 @@ from cloudless.resources.ingress.model import (
 
 PROBLEMS_MAX: Final = 32
 _DENIALS_MAX: Final = 5
+_AUDIENCES_MAX: Final = 5
 _RULE_UNITS: Final = 10  # work allowance per rule, including conversion to a message
 _REMEDIES: Final = {
     "ProxyMissing": "install haproxy on node {node}",
@@ -90,7 +95,11 @@ class Statuses:
         if not all(problem.warning or problem.reason == FAILING for problem in problems):  # no probe may follow
             problems = [problem for problem in problems if problem.reason != PENDING]
         ranked = sorted(dict.fromkeys(problems), key=lambda problem: problem.warning)
+        ways = ways_of(Resource("Ingress", ingress.metadata, ingress.spec), StoredState(self.state).get)
+        audiences = sorted(dict.fromkeys(each.audience for each in ways), key=lambda each: KINDS.index(each.kind))
         return IngressStatus(
+            audience=audiences[0].kind if audiences else NOBODY,
+            open_to="; ".join(map(str, audiences[:_AUDIENCES_MAX])) or NOBODY,
             addresses=tuple(dict.fromkeys(each for report in answering for each in report.addresses)),
             https_addresses=tuple(dict.fromkeys(each for report in answering for each in report.https_addresses)),
             ready=all(problem.warning for problem in ranked),

@@ -13,6 +13,7 @@ import typer
 
 from cloudless.api import rpc
 from cloudless.api.v1 import control_pb2
+from cloudless.changes.finding import Reason
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import usage
 from cloudless.ctl.cli import options
@@ -136,6 +137,8 @@ def up(
         for each in deployment.orphans:
             app.note(compose_apps.orphan_warning(each, "add --remove-orphans"))
     earlier = {each.id for each in project.all_replicas()}
+    if (detach or wait) and not dry_run:  # it ends with the audiences of all ways in
+        app.expects = lambda finding: finding.reason == Reason.REACH_OPENED
     try:
         (answer,) = deployment.run().checked().apps
     except CloudlessError as error:
@@ -170,6 +173,9 @@ def up(
     image_volumes.warn_of_ephemeral(app, keys)
     note_protection(app, keys)  # also of the volumes that their images have asked for meanwhile
     _report_addresses(app, project, chosen, wait_ms=timeout_ms if wait else 0)
+    from cloudless.ctl.resources.app.audiences import audience_lines
+
+    app.print_lines(audience_lines(app, app.namespace, answer.app.metadata.name))
     return 0
 
 

@@ -6,9 +6,9 @@ from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from typing import Any, Final
 
-from cloudless.ctl.resources.ingress import dns
 from cloudless.ctl.resources.ingress.resource import hosts, some
 from cloudless.findings import OK, PROBLEM, WARNING, Finding
+from cloudless.host import dns
 from cloudless.problems.find import find_problems
 from cloudless.problems.model import Facts, Problem, Severity
 from cloudless.problems.rules.backups import good_backup

@@ -52,6 +52,7 @@ def _status(item: Any) -> dict[str, Any]:
 
 
 def _describe(app: App, item: Any) -> Iterator[str]:
+    from cloudless.ctl.resources.app.audiences import audience_lines
     from cloudless.ctl.resources.app.git import git_lines
 
     revision, status = current(item), item.status
@@ -63,6 +64,7 @@ def _describe(app: App, item: Any) -> Iterator[str]:
     yield from git_lines(item, app.clock.now_ms())
     if status.orphans:
         yield pair("Orphans", ", ".join(f"{each.kind.lower()}/{each.name}" for each in status.orphans))
+    yield from block("Ways in", audience_lines(app, item.metadata.namespace, item.metadata.name))
     yield from block("Resources", [f"{each.kind.lower()}/{each.name}" for each in revision.members])
     yield from block("Images", rows(("IMAGE", "DIGEST"), sorted(revision.images.items())))
     yield from updates.update_lines(item, app.clock.now_ms())

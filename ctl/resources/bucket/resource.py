@@ -85,6 +85,13 @@ def _expiry(rule: bucket_pb2.ExpiryRule) -> str:
     return f"{scope}: {what}" + (" (disabled)" if rule.disabled else "")
 
 
+def _audience(bucket: Any) -> str:
+    from cloudless.exposure.audience import of_bucket
+
+    access = bucket.spec.public_access
+    return f"{of_bucket(access)}{ {'policy': ', by policy', 'site': ', and its routes'}.get(access, '') }"
+
+
 _COLUMNS: Final = (
     NAME_COLUMN,
     Column("CLASS", lambda bucket, _: bucket.spec.storage_class),
@@ -92,6 +99,7 @@ _COLUMNS: Final = (
     Column("OBJECTS", lambda bucket, _: str(bucket.status.objects)),
     Column("SIZE", lambda bucket, _: _size(bucket)),
     AGE_COLUMN,
+    Column("OPEN TO", lambda bucket, _: _audience(bucket)),
     Column("VERSIONING", lambda bucket, _: bucket.spec.versioning or "off", wide=True),
     Column("PUBLIC", lambda bucket, _: bucket.spec.public_access or "blocked", wide=True),
 )

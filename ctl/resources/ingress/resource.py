@@ -107,11 +107,12 @@ def _problems(status: Any) -> Iterator[str]:
 
 def _describe(_app: App, ingress: Any) -> Iterator[str]:
     from cloudless.ctl.output.table import safe
-    from cloudless.ctl.resources.ingress.dns import REMEDY, misdirected
+    from cloudless.host.dns import REMEDY, misdirected
 
     spec, status = ingress.spec, ingress.status
     yield from metadata_lines(ingress)
     yield pair("Status", _verdict(ingress))
+    yield pair("Open to", safe(status.open_to) or "unknown")
     yield pair("HTTP", ", ".join(status.addresses))
     yield pair("HTTPS", ", ".join(status.https_addresses))
     yield from _options(spec)
@@ -143,6 +144,7 @@ INGRESS: Final = standard(
         Column("TLS", lambda ingress, _: _tls(ingress)),
         Column("STATUS", lambda ingress, _: _verdict(ingress)),
         AGE_COLUMN,
+        Column("OPEN TO", lambda ingress, _: ingress.status.open_to or "unknown"),
         Column("HTTPS", lambda ingress, _: some(ingress.status.https_addresses), wide=True),
         Column("SERVICES", lambda ingress, _: some(_services(ingress)), wide=True),
     ),

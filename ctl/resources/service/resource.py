@@ -138,6 +138,14 @@ def _targets(service: Any, endpoint: Any) -> str:
     return f"{numbers} (it has no port {', '.join(missing)})" if missing else numbers
 
 
+def _audience(service: Any) -> str:
+    """Of its published ports."""
+    from cloudless.exposure.audience import of_port
+
+    published = (each for each in service.spec.ports if each.node_port or each.auto_node_port)
+    return ", ".join(sorted({str(of_port(each.node_address)) for each in published})) or "-"
+
+
 _COLUMNS: Final = (
     NAME_COLUMN,
     Column("VIRTUAL IP", lambda s, _: s.virtual_ip or "None"),
@@ -145,6 +153,7 @@ _COLUMNS: Final = (
     Column("ENDPOINTS", lambda s, _: str(len(s.endpoints))),
     AGE_COLUMN,
     Column("PUBLISHED", lambda s, _: summary_of(s) or "-"),
+    Column("OPEN TO", lambda s, _: _audience(s)),
     Column("SERVES", lambda s, _: selects(s), wide=True),
     Column("DNS NAME", lambda s, _: name(s), wide=True),
 )

@@ -30,6 +30,7 @@ import {
   workloadStatus,
 } from "../workloads/status";
 import { READY } from "../workloads/workload-list";
+import { AppDomains } from "./domains";
 import { GitCard } from "./git";
 import { serviceOf, useWorkloads } from "./members";
 
@@ -163,6 +164,7 @@ export function AppOverview({ app }: { app: App }) {
         </Card>
         <Facts app={app} />
       </div>
+      <AppDomains app={app} />
       {app.spec?.git?.url && <GitCard app={app} />}
       <Card title="Events" flush>
         <EventList namespace={namespace} resource={`app/${namespace}/${name}`} limit={20} filter={false} />

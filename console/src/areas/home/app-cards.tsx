@@ -1,7 +1,8 @@
-import { CircleArrowUp, Globe, type LucideIcon, Shield, ShieldAlert, ShieldCheck } from "lucide-react";
+import { CircleArrowUp, EyeOff, type LucideIcon, Shield, ShieldAlert, ShieldCheck } from "lucide-react";
 import { type ReactNode, useState } from "react";
 import { Button, Empty, formatCount, Link, plural, SearchInput, type Tone, useParam } from "@/ui";
 import { hrefIn, keyOf, nameOf, StatusBadge } from "@/ui/resource";
+import { audienceOf } from "../workloads/audience";
 import { type Address, type App, appStatus, updateOf, useAppFacts } from "./app-facts";
 
 const CARDS_AT_ONCE = 48;
@@ -18,10 +19,12 @@ function Fact({ icon: Icon, tone, children }: { icon: LucideIcon; tone?: Tone; c
 }
 
 function Addresses({ addresses }: { addresses: Address[] }) {
-  if (!addresses.length) return <Fact icon={Globe}>Not published</Fact>;
+  if (!addresses.length) return <Fact icon={EyeOff}>Not published</Fact>;
+  const shown = addresses.toSorted((a, b) => Number(b.audience === "anyone") - Number(a.audience === "anyone"));
   const more = addresses.length - ADDRESSES_MAX;
-  return addresses.slice(0, ADDRESSES_MAX).map(({ text, url }, index) => (
-    <Fact key={text} icon={Globe}>
+  return shown.slice(0, ADDRESSES_MAX).map(({ text, url, audience }, index) => (
+    <Fact key={text} icon={audienceOf(audience)[0]}>
+      {audience && `${audienceOf(audience)[1]}: `}
       {url ? (
         <a href={url} target="_blank" rel="noopener noreferrer">
           {url.replace(/^\w+:\/\/|\/$/g, "")}

@@ -2,6 +2,7 @@
 import { type Schema, useApi, useCan, useLive, useNamespace } from "@/api";
 import type { Tone } from "@/ui";
 import { nameOf, type Status } from "@/ui/resource";
+import type { Exposure } from "../workloads/audience";
 import { routesOf } from "../workloads/ingresses";
 import type { Workload } from "../workloads/status";
 
@@ -33,6 +34,7 @@ export interface Address {
   text: string;
   /** Absent where a browser cannot open it. */
   url?: string;
+  audience?: string;
 }
 
 // A published port has no declared protocol. These usually are not HTTP, so they get no link.
@@ -44,22 +46,24 @@ function addressOf(node: Schema<"Node"> | undefined): string | undefined {
   return node?.device?.addresses.toSorted((a, b) => rank(a) - rank(b))[0];
 }
 
-function nodePortsOf({ spec, nodePorts, publication, endpoints }: Service, nodes: Schema<"NodeView">[]): Address[] {
+function nodePortsOf(service: Service, nodes: Schema<"NodeView">[], exposures: Exposure[]): Address[] {
+  const { spec, nodePorts, publication, endpoints } = service;
   return (spec?.ports ?? []).flatMap(({ port, nodePort, nodeAddress, protocol }, index) => {
     const number = nodePorts[index] || nodePort;
     if (!number) return [];
     const open = publication?.nodes.filter(({ closed, absent }) => !closed[index] && !absent.includes(index)) ?? [];
     const id = (open.find(({ nodeId }) => endpoints.some((each) => each.nodeId === nodeId)) ?? open[0])?.nodeId;
     if (!id) return { text: `Port ${number} is not open` };
+    const audience = exposures.find((each) => each.name === nameOf(service).name && each.port === number)?.audienceKind;
     const bound = ["0.0.0.0", "::"].includes(nodeAddress) ? "" : nodeAddress;
     const host = bound || addressOf(nodes.find(({ node }) => node?.id === id)?.node);
     const udp = protocol === "PROTOCOL_UDP" ? "/udp" : "";
     if (!host || !/^[\da-f.:]+$/i.test(host) || /^(127\.|::1$)/.test(host)) {
-      return { text: `${bound ? `${bound}:` : "Port "}${number}${udp} on ${id}` };
+      return { text: `${bound ? `${bound}:` : "Port "}${number}${udp} on ${id}`, audience };
     }
     const text = `${host.includes(":") ? `[${host}]` : host}:${number}${udp}`;
     const scheme = [443, 8443].includes(port) ? "https" : "http";
-    return { text, url: udp || NOT_HTTP.includes(port) ? undefined : `${scheme}://${text}/` };
+    return { text, audience, url: udp || NOT_HTTP.includes(port) ? undefined : `${scheme}://${text}/` };
   });
 }
 
@@ -105,6 +109,11 @@ export function useAppFacts(namespace?: string) {
   const published = useCan("WatchNodes", "*") && services?.some(({ publication }) => publication);
   const nodes = useLive("WatchNodes", published ? {} : null).data ?? [];
   const backups = useApi("GetBackupStatus", scope, { everyMs: 15_000 }).data;
+  const hasPorts = services?.some(({ publication }) => publication);
+  const exposuresIn = grouped(
+    useApi("ListExposures", hasPorts ? scope : null).data?.exposures,
+    (each) => each.namespace,
+  );
   const [servicesOf, workloadsOf] = [grouped(services, ownerOf), grouped(workloads, ownerOf)];
   const routesIn = grouped(ingresses?.flatMap(routesOf), (route) => route.namespace);
   const dataIn = grouped(backups?.data, (each) => each.namespace);
@@ -112,7 +121,7 @@ export function useAppFacts(namespace?: string) {
     const { namespace, name } = nameOf(app);
     const own = servicesOf(`${namespace}/${name}`);
     const routes = routesIn(namespace).filter(({ service }) => own.some(({ metadata }) => metadata?.name === service));
-    const addresses = [...routes, ...own.flatMap((service) => nodePortsOf(service, nodes))];
+    const addresses = [...routes, ...own.flatMap((service) => nodePortsOf(service, nodes, exposuresIn(namespace)))];
     const data = dataIn(namespace).filter((each) => isDataOf(app, workloadsOf(`${namespace}/${name}`), each));
     return {
       addresses: services && ingresses && [...new Map(addresses.map((each) => [each.text, each])).values()],

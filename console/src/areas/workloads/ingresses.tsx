@@ -30,6 +30,7 @@ import {
   StatusBadge,
   statusColumn,
 } from "@/ui/resource";
+import { AudienceBadge } from "./audience";
 
 type Ingress = Schema<"Ingress">;
 type Certificate = NonNullable<Ingress["status"]>["certificates"][number];
@@ -43,6 +44,8 @@ interface Route {
   service: string;
   bucket: string;
   port: string;
+  /** The widest one of its ingress. */
+  audience: string | undefined;
 }
 
 /** The scheme is ours, and the host is checked, so no manifest can make a link run a script. */
@@ -70,6 +73,7 @@ export function routesOf(ingress: Ingress): Route[] {
     service,
     bucket: bucket?.name ?? "",
     port,
+    audience: ingress.status?.audience,
   }));
 }
 
@@ -119,7 +123,13 @@ const COLUMNS: Column<Ingress>[] = [
     cell: (ingress) => <RouteLinks routes={routesOf(ingress).slice(0, 5)} />,
     wrap: true,
   },
-  CREATED,
+  {
+    header: "Open to",
+    value: ({ status }) => status?.openTo ?? "",
+    cell: ({ status }) => <AudienceBadge kind={status?.audience} />,
+    width: 150,
+  },
+  { ...CREATED, hide: "phone" },
 ];
 
 export function IngressesPage() {
@@ -184,6 +194,7 @@ function IngressView({ ingress }: { ingress: Ingress }) {
         <Card title="Ingress">
           <KeyValue
             items={[
+              ["Audience", <AudienceBadge key="audience" kind={status?.audience} text={status?.openTo} />],
               ["Served by", status?.nodes.flatMap(({ node, serving }) => (serving ? node : [])).join(", ")],
               ["HTTP", status?.addresses.join(", ")],
               ["HTTPS", status?.httpsAddresses.join(", ")],
@@ -191,8 +202,10 @@ function IngressView({ ingress }: { ingress: Ingress }) {
               spec?.forwardAuth?.url && ["Forward auth", spec.forwardAuth.url],
               !!spec?.login?.users?.length && ["Login for users", spec.login.users.join(", ")],
               !!spec?.login?.groups?.length && ["Login for groups", spec.login.groups.join(", ")],
-              ["Open to", spec?.allowFrom.join(", ") || "Any address"],
+              !!spec?.allowFrom.length && ["Allowed networks", spec.allowFrom.join(", ")],
+              !!spec?.denyFrom.length && ["Denied networks", spec.denyFrom.join(", ")],
               Number(spec?.maxBodySizeBytes) > 0 && ["Largest body", formatBytes(spec?.maxBodySizeBytes)],
+              ["Name", nameOf(ingress).name],
               ...metadataRows(ingress),
             ]}
           />
@@ -206,7 +219,7 @@ export function IngressPage(wanted: ResourceName) {
   const found = oneOf(useLive("WatchIngresses", { namespace: wanted.namespace }), "ingress", wanted);
   return (
     <Page
-      title={wanted.name}
+      title={(found.data && routesOf(found.data)[0]?.text) || wanted.name}
       crumbs={[["Ingresses", "/ingresses"]]}
       badge={found.data && <StatusBadge status={ingressStatus(found.data)} />}
     >

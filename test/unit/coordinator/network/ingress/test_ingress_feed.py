@@ -14,8 +14,8 @@ from cloudless.coordinator.network.certificates import serving
 from cloudless.coordinator.network.ingress import shares
 from cloudless.coordinator.network.ingress import table as tables
 from cloudless.core.service import Service, ServiceEndpoint
-from cloudless.ctl.resources.ingress import dns
 from cloudless.errors import DeadlineExceeded, Unavailable
+from cloudless.host import dns
 from cloudless.resources.ingress.backend_checks import backend_id, endpoint_id
 from cloudless.resources.ingress.model import INGRESS_LABEL
 from cloudless.testing.coordinator import running_coordinator, running_coordinators

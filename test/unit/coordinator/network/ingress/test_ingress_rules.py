@@ -13,8 +13,8 @@ from cloudless.coordinator.network.ingress.reports import report_of
 from cloudless.coordinator.network.ingress.shares import check_shares
 from cloudless.coordinator.network.ingress.table import parts_of, routes_message
 from cloudless.core.spec import Metadata
-from cloudless.ctl.resources.ingress import dns
 from cloudless.errors import AlreadyExists, ResourceExhausted
+from cloudless.host import dns
 from cloudless.resources.ingress import passwords
 from cloudless.resources.ingress.hosts import tls_of
 from cloudless.resources.ingress.matching import match

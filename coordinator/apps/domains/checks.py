@@ -1,0 +1,84 @@
+"""Explains whether a host works, from the statuses of its ingresses and its DNS records. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from typing import Final, NamedTuple
+
+from cloudless.core.access.certificate import READY
+from cloudless.exposure import ways
+from cloudless.exposure.audience import DEVICES
+from cloudless.exposure.ways import Way
+from cloudless.resources.ingress.model import FABRIC, IngressProblem, IngressStatus
+from cloudless.wording import listed
+
+OK: Final = "ok"
+PENDING: Final = "pending"
+WARNING: Final = "warning"
+FAILED: Final = "failed"
+_PASSING: Final = ("NotApplied", "NodeSilent", "CertificatePending")
+_OF_BACKEND: Final = ("Backend", "Service", "Port", "NoEndpoint", "NoReadyReplica", "Bucket", "RouteRejected")
+
+
+class Check(NamedTuple):
+    name: str
+    state: str
+    message: str
+    remedy: str = ""
+
+
+def of_dns(host: str, routes: Sequence[Way], addresses: Sequence[str], wrong: str | None) -> Check:
+    """`wrong` is empty if the records are right, and None if they are not known."""
+    nodes = listed(sorted({each.rpartition(":")[0].strip("[]") for each in addresses}))
+    if all(each.audience.kind == DEVICES and not each.audience.networks for each in routes):
+        return Check("DNS", OK, "the gateway resolves the name for private devices")
+    if host.endswith(".localhost"):
+        return Check("DNS", OK, "browsers resolve the name to their own machine")
+    if not addresses:
+        return Check("DNS", PENDING, "it is checked once an ingress node serves")
+    if wrong is None:
+        return Check("DNS", WARNING, f"{host} could not be looked up", f"check that it points to {nodes}")
+    if wrong:
+        remedy = f"at your DNS provider, point {host} to {nodes}; behind a router or a CDN, to that instead"
+        return Check("DNS", WARNING, wrong, remedy)
+    return Check("DNS", OK, f"{host} points to an ingress node")
+
+
+def of_statuses(host: str, statuses: Sequence[IngressStatus]) -> Iterator[Check]:
+    problems = [each for status in statuses for each in status.problems if each.host in ("", host)]
+    of_certificate = [each for each in problems if each.reason.startswith("Certificate")]
+    of_backend = [each for each in problems if each.reason.startswith(_OF_BACKEND) and each.reason != "PortTaken"]
+    of_proxy = [each for each in problems if each not in (*of_certificate, *of_backend)]
+    nodes = sorted({each.node for status in statuses for each in status.nodes if each.serving})
+    yield (proxy := _check("Proxy", of_proxy, f"it is served by {listed(nodes)}"))
+    issuers = {e.issuer for status in statuses for e in status.certificates if e.host == host and e.state == READY}
+    if not of_certificate and not issuers:
+        yield Check("Certificate", WARNING, "it has none, so it is served without HTTPS")
+    elif not of_certificate and FABRIC in issuers:
+        yield Check("Certificate", OK, "it is from the fabric's CA, so browsers warn until they trust that")
+    else:
+        yield _check("Certificate", of_certificate, "it is valid")
+    if proxy.state in (PENDING, FAILED) and not of_backend:
+        yield Check("Backend", PENDING, "it is checked once an ingress node serves")
+    else:
+        yield _check("Backend", of_backend, "it is ready")
+
+
+def _check(name: str, problems: Sequence[IngressProblem], otherwise: str) -> Check:
+    if not problems:
+        return Check(name, OK, otherwise)
+    worst = min(problems, key=lambda each: (each.reason in _PASSING, each.warning))
+    state = PENDING if worst.reason in _PASSING else WARNING if worst.warning else FAILED
+    return Check(name, state, worst.message, worst.remedy)
+
+
+def of_other_ways(routes: Sequence[Way], others: Sequence[Way]) -> Iterator[Check]:
+    """A login is of little use if a published port or another host leads to the same service without one."""
+    roots = [each for each in routes if each.path == "/"]
+    for other in others:
+        is_whole = other.type == ways.PORT or other.path == "/"
+        bypassed = (each for each in roots if each.target == other.target.partition(":")[0])
+        if is_whole and any(other.audience.drops_a_restriction(each.audience) for each in bypassed):
+            message = f"{other.address} leads to the same service, and is open to {other.audience}"
+            remedy = "in a Compose file, replace ports with expose" if other.type == ways.PORT else "restrict it too"
+            yield Check("Bypass", WARNING, message, remedy)

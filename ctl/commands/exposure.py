@@ -1,0 +1,49 @@
+"""`exposure`: lists the ways into the fabric, with their audiences."""
+
+from __future__ import annotations
+
+from typing import Annotated
+
+import typer
+
+from cloudless.api import rpc
+from cloudless.api.v1 import exposure_pb2 as pb
+from cloudless.ctl.app import App
+from cloudless.ctl.cli import options
+from cloudless.ctl.cli.tree import command
+from cloudless.ctl.output import formats
+from cloudless.wording import counted
+
+_HEADER = ("OPEN TO", "TYPE", "ADDRESS", "LEADS TO", "APP", "NAMESPACE")
+
+
+@command("exposure")
+def exposure(
+    app: App,
+    *,
+    anyone: Annotated[bool, typer.Option("--anyone", help="List only what a stranger can reach.")] = False,
+    name: Annotated[str, typer.Option("--app", metavar="NAME", help="List only this app.")] = "",
+    _: Annotated[bool, typer.Option("-A", "--all-namespaces", hidden=True)] = False,
+    format: options.DataOutput = "table",
+) -> None:
+    """List every route, published port and public bucket, and who gets in.
+
+    What is open to anyone comes first. Without -n, the list has all namespaces that you may see. The fabric does not
+    know a firewall or a router in front of a node, or an application's own login.
+
+    \b
+    cloudlessctl exposure
+    cloudlessctl exposure --anyone
+    cloudlessctl exposure --app photos -o json
+    """
+    request = pb.ListExposuresRequest(namespace=app.namespace, all_namespaces=not app.explicit_namespace, app=name)
+    answer = rpc.ListExposures(app.client, request)
+    public = [each for each in answer.exposures if each.audience_kind == "anyone"]
+    shown = public if anyone else answer.exposures
+    rows = [(e.open_to, e.type, e.address, e.target or "-", e.app or "-", e.namespace) for e in shown]
+    empty = "nothing is open to anyone" if anyone else "no route, published port or public bucket was found"
+    formats.print_list(app, format, map(formats.plain, shown), _HEADER, rows, empty=empty)
+    if answer.omitted:
+        app.note(f"warning: {counted(answer.omitted, 'more way')} in are not listed; select a namespace with -n")
+    elif shown and not anyone and format == "table":
+        app.note(f"open to anyone: {len(public)} of {len(shown)}")
