@@ -23,6 +23,8 @@ from typing import Any
 
 import aiohttp
 import grpc.aio
+from google.protobuf import descriptor_pool
+from google.protobuf.message_factory import GetMessageClass
 
 from cloudless import config as settings
 from cloudless import contexts
@@ -32,6 +34,7 @@ from cloudless.api.v1.convert import fill
 from cloudless.config import CoordinatorConfig
 from cloudless.coordinator.assembly import Coordinator
 from cloudless.coordinator.core.state import State
+from cloudless.coordinator.rpc.registry import METHODS
 from cloudless.coordinator.sessions.hub import SessionHub
 from cloudless.coordinator.store.store import Store
 from cloudless.core.model import Role, RoleBinding
@@ -88,6 +91,17 @@ class RunningCoordinator:
     def channel(self, credentials: Credentials | None = None) -> grpc.aio.Channel:
         """A channel to the mTLS listener, as the admin unless told otherwise."""
         return open_channel(self.api_address, credentials or self.admin)
+
+    async def call(self, method: str, by: Credentials | str | None = None, /, **fields: Any) -> Any:
+        """As the admin, or with these credentials or this token. An empty token is none. Raises CloudlessError."""
+        path = next(path for path, each in METHODS.items() if each.name == method)
+        rpc = descriptor_pool.Default().FindMethodByName(path[1:].replace("/", "."))
+        request, response = GetMessageClass(rpc.input_type)(**fields), GetMessageClass(rpc.output_type)
+        async with self.channel(self.bearer(by) if isinstance(by, str) else by) as channel:
+            try:
+                return response.FromString(await channel.unary_unary(path)(request.SerializeToString()))
+            except grpc.aio.AioRpcError as error:
+                raise error_from_rpc(error) from None
 
     @contextlib.asynccontextmanager
     async def http(

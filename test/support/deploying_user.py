@@ -50,6 +50,10 @@ class User:
         login = state.table(SecretRecord).get(("default", "login"))
         return [*({key[1]: each.spec for key, each in table.items()} for table in tables), login, self.revision]
 
+    def hosts(self):
+        """The name of each one's ingress."""
+        return {rule.host: name for name, spec in self.stored()[2].items() for rule in spec.rules}
+
     def volume(self, name):
         return self.c.state.table(PersistentVolume)["default", name].spec
 

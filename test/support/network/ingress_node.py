@@ -15,6 +15,7 @@ from pathlib import Path
 from typing import Any
 
 from cloudless.agent.ingress import processes, proxy
+from cloudless.agent.ingress.auth.sockets import no_coordinator
 from cloudless.agent.ingress.node import IngressNode, NodeContext
 from cloudless.agent.network.catalogue import CatalogueCache
 from cloudless.api.v1.ingress_table_pb2 import IngressReport, IngressRoute, IngressTable
@@ -73,11 +74,19 @@ class LocalIngress:
         }
         self.catalogue = CatalogueCache(directory / "catalogue", fabric="test")
         self.report = IngressReport()
+        self.coordinator: Any = None  # answers for logins
         self._revision = 0
 
     def start(self) -> None:
         """As the agent starts."""
-        around = NodeContext("here", "test", self.catalogue, self.catalogue.services.copy, meshed=True)
+        around = NodeContext(
+            "here",
+            "test",
+            self.catalogue,
+            self.catalogue.services.copy,
+            meshed=True,
+            coordinator=lambda: self.coordinator or no_coordinator(),
+        )
         self.report = IngressReport()
         self.node = IngressNode(IngressConfig(**self.settings), self.directory, around, self._told)
         self.task = asyncio.create_task(self.node.run())
@@ -149,13 +158,20 @@ class Answer:
     headers: Mapping[str, str]
     body: bytes
     echo: Mapping[str, Any]
+    cookies: tuple[str, ...] = ()  # NAME=VALUE of each that is set
 
 
 async def ask(
-    port: int, host: str, target: str = "/", *headers: str, address: str = "127.0.0.1", method: str = "GET"
+    port: int,
+    host: str,
+    target: str = "/",
+    *headers: str,
+    address: str = "127.0.0.1",
+    method: str = "GET",
+    source: str = "",
 ) -> Answer:
     """A request whose text no client library has tidied."""
-    reader, writer = await asyncio.open_connection(address, port)
+    reader, writer = await asyncio.open_connection(address, port, local_addr=(source, 0) if source else None)
     with contextlib.closing(writer):
         writer.write(
             "\r\n".join(
@@ -166,7 +182,8 @@ async def ask(
     first, *lines = head.decode().split("\r\n")
     fields = {name.lower(): value for name, _, value in (line.partition(": ") for line in lines)}
     echo = json.loads(body) if "json" in fields.get("content-type", "") else {}
-    return Answer(int(first.split()[1]), fields, body, echo)
+    cookies = (line.partition(": ")[2].partition(";")[0] for line in lines if line.lower().startswith("set-cookie:"))
+    return Answer(int(first.split()[1]), fields, body, echo, tuple(cookies))
 
 
 async def output(*argv: str, stdin: bytes = b"") -> str:
