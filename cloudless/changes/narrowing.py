@@ -1,21 +1,25 @@
 """Remembers that a way in was closed or restricted beside the user's files, so that those files do not undo it.
 
 An annotation says where it was done. The next deployment of the files removes it: by then they agree, or the user has
-consented.
+consented. While an app is down, it has that annotation for all its resources.
 """
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from typing import Final
 
 from cloudless.changes import protection
 from cloudless.changes.change import CONSOLE, Change, Intent, Resource, Stored
+from cloudless.changes.finding import Finding, Reason
 from cloudless.core.replacing import replace
+from cloudless.core.spec import Metadata
 from cloudless.core.syntax.labels import RESTRICTED_BY
 from cloudless.exposure.audience import ANYONE
 from cloudless.exposure.ways import Way, ways_of
 
 EDIT: Final = "edit"
+_REMEMBERED_MAX: Final = 200
 _UNDONE: Final = {EDIT: "that undoes an edit", CONSOLE: "that undoes a change that was made in the console"}
 
 
@@ -64,6 +68,8 @@ def _deleted_by(change: Change, way: Way) -> str:
     """What `compose down` or `rm` deleted went together with its workload, and is meant to return."""
     namespace, member = way.resource.metadata.namespace, (way.resource.kind, way.resource.metadata.name)
     app = change.before.get(("App", namespace, way.resource.app)) if way.resource.app else None
+    if app is not None and (mark := _at_down(app.metadata).get(str(way.resource))):
+        return mark
     kind, _, name = way.target.partition(":")[0].partition("/")
     service = change.after(("Service", namespace, name)) if app is not None and kind == "service" else None
     if app is None or service is None or not _has_workload(change, service):
@@ -74,6 +80,36 @@ def _deleted_by(change: Change, way: Way) -> str:
         if revision.cause != CONSOLE:
             break
     return ""
+
+
+def to_remember(before: Stored, app: Resource) -> str:
+    """The annotation of an app that is taken down: its resources with a mark, and those that were deleted by hand."""
+    found, namespace = _at_down(app.metadata), app.metadata.namespace
+    members = [(each.kind, namespace, each.name) for each in app.spec.current.members]
+    is_whole = all(before.get(key) for key in members if key[0] == "Workload")
+    for key in (key for key in members if key[0] in ("Ingress", "Service")):
+        stored = before.get(key)
+        if mark := stored.metadata.annotations.get(RESTRICTED_BY) if stored else EDIT * is_whole:
+            found[f"{key[0].lower()}/{key[2]}"] = mark
+    for revision in reversed(app.spec.history[:-1] if app.spec.current.cause == CONSOLE else ()):
+        dropped = (e for e in revision.members if e.kind == "Ingress" and (e.kind, namespace, e.name) not in members)
+        found = {f"ingress/{each.name}": CONSOLE for each in dropped} | found
+        if revision.cause != CONSOLE:
+            break
+    return ",".join(f"{name}={mark}" for name, mark in sorted(found.items())[:_REMEMBERED_MAX])
+
+
+def _at_down(app: Metadata) -> dict[str, str]:
+    pairs = (each.partition("=") for each in app.annotations.get(RESTRICTED_BY, "").split(","))
+    return {name: mark for name, _, mark in pairs if mark}
+
+
+def forgotten(change: Change) -> Iterator[Finding]:
+    """Only the app's own `down` remembers a mark."""
+    for old, new in change.replaced("Ingress", "Service") if change.intent.app is None else ():
+        if new is None and old.app and RESTRICTED_BY in old.metadata.annotations:
+            message = f"{old} is deleted with a restriction that your files may lack"
+            yield old.finding(Reason.PROTECTION_REDUCED, message, "add it to them before you deploy them again")
 
 
 def _has_workload(change: Change, service: Resource) -> bool:

@@ -35,6 +35,7 @@ _SETTINGS: Final[Mapping[str, Mapping[str, str]]] = {
     "Bucket": _SNAPSHOTS | {"versioning": "versioning"},
     "Ingress": LOGINS | {"allowFrom": "allow_from", "denyFrom": "deny_from", "private": "private"},
 }
+_ORIGINS: Final = frozenset({"allowFrom", "private"})
 KINDS: Final = tuple(_SETTINGS)
 _RESTRICTIONS: Final = attrgetter(*_SETTINGS["Ingress"].values())
 _EFFECTS: Final = {
@@ -101,6 +102,9 @@ def _is_valid(resource: Resource) -> bool:
 
 def keeping(stored: Resource, wanted: Resource, names: Collection[str]) -> Resource:
     """Leaves out a setting that cannot stand beside the wanted ones, such as a retention without a schedule."""
+    # `allowFrom` and `private` admit the clients of both, so to keep one would widen the other where it is new.
+    if (settings(wanted).keys() - settings(stored).keys()) & _ORIGINS:
+        names = [each for each in names if each not in _ORIGINS]
     whole = copied(names, source=stored, target=wanted)
     if not names or _is_valid(whole):
         return whole

@@ -15,7 +15,7 @@ from cloudless.changes.owners import has_app
 from cloudless.changes.protection import undeclared
 from cloudless.core.syntax.labels import DECLARED
 from cloudless.exposure import ways
-from cloudless.exposure.audience import ACCESS_KEY, NOBODY
+from cloudless.exposure.audience import ACCESS_KEY, ANYONE, NOBODY
 from cloudless.exposure.ways import Way, ways_of
 from cloudless.wording import listed
 
@@ -31,6 +31,7 @@ def findings(change: Change) -> Iterator[Finding]:
         if is_forgotten and not any(change.puts("Ingress")) and (lost := undeclared(old)):
             message = f"{old} is deleted with its {listed(lost)}, which its files do not set"
             yield old.finding(Reason.PROTECTION_REDUCED, message, "add that to the files before you apply them again")
+    yield from narrowing.forgotten(change)
     for old, new in change.replaced("Secret"):
         if new is not None and old.spec and not new.spec and not change.intent.is_edit:
             message = f"{old} loses its audiences, so every workload of its namespace may read it"
@@ -99,8 +100,10 @@ class _Comparison:
         above = here or _nearest(way, self._old)
         elsewhere = [each for each in self._old if each.target == way.target and way.path.startswith(each.path)]
         narrower = [each for each in above if not way.audience.is_within(each.audience)]
-        is_wider = bool(narrower) or not any(way.audience.is_within(each.audience) for each in elsewhere)
-        earlier = next(iter(narrower or elsewhere), None) if is_wider else None
+        covering = [each for each in elsewhere if way.audience.is_within(each.audience)]
+        # A port may move, but a server may show something else under each host.
+        is_wider = bool(narrower) or all(each.host != way.host for each in covering)
+        earlier = next(iter(narrower or (() if covering else elsewhere)), None)
         message = f"{way.resource} opens {way.address} to {way.audience}"
         if earlier is not None and earlier.audience.kind != NOBODY:
             is_moved = earlier.type == ways.ROUTE and earlier.address != way.address
@@ -111,7 +114,11 @@ class _Comparison:
             )
         if is_wider and (finding := self._unasked(way, earlier, message)):
             yield finding
-        elif earlier is not None and way.audience.drops_a_restriction(earlier.audience):
+        elif (
+            earlier is not None
+            and way.audience.drops_a_restriction(earlier.audience)
+            and (above or way.audience.kind == ANYONE)
+        ):
             yield way.resource.finding(Reason.REACH_WIDENED, message, "if you did not mean that, restrict it again")
         else:
             yield way.resource.finding(Reason.REACH_OPENED, message, level=Level.NOTE)

@@ -584,13 +584,15 @@ UNDONE = {
 }
 
 
-@pytest.mark.parametrize("entry", ["compose_up", "client", "git"])
+@pytest.mark.parametrize("entry", ["compose_up", "client", "git", "down"])
 @pytest.mark.parametrize("name", UNDONE)
 async def test_unchanged_files_do_not_undo_a_restriction_without_consent(user, name, entry):
-    (text, narrow), deploy = UNDONE[name], getattr(user, entry)
+    (text, narrow), deploy = UNDONE[name], getattr(user, entry.replace("down", "compose_up"))
     assert (await deploy(text)).is_applied
     opened = audiences(user)
     await narrow(user)
+    if entry == "down":
+        await user.fabric.ctl("compose", "-f", user.write(text), "down")
     narrowed, text = audiences(user), text.replace(":1", ":2", 1)
     said = await deploy(text)
     assert (said.is_applied, "that undoes" in said.text, audiences(user)) == (False, True, narrowed), said.text

@@ -41,7 +41,7 @@ from cloudless.core.model import Role, WorkloadRecord
 from cloudless.core.replacing import replace
 from cloudless.core.rules import defaults
 from cloudless.core.spec import Metadata
-from cloudless.core.syntax.labels import APP, COMPOSE_PROJECT
+from cloudless.core.syntax.labels import APP, COMPOSE_PROJECT, RESTRICTED_BY
 from cloudless.core.violations import Violation
 from cloudless.errors import Conflict, FailedPrecondition
 from cloudless.resources.app.git import AppCommit
@@ -132,7 +132,10 @@ class Applying:
         projects = {put.metadata.labels[COMPOSE_PROJECT] for put in puts if COMPOSE_PROJECT in put.metadata.labels}
         is_project = self._request.content.source.type == "compose" and len(projects) == 1
         labels = {**before.labels, **asked.labels, **({COMPOSE_PROJECT: min(projects)} if is_project else {})}
-        return replace(asked, labels=labels, annotations={**before.annotations, **asked.annotations})
+        annotations = {**before.annotations, **asked.annotations}
+        if not any(each.HasField("stored") for name, each in self._wanted.items() if name[0] == "Workload"):
+            annotations.pop(RESTRICTED_BY, None)  # the planner reads it in the state before
+        return replace(asked, labels=labels, annotations=annotations)
 
     async def _put_app(self) -> None:
         request, before = self._request, self._before or App()

@@ -6,19 +6,23 @@ from contextlib import suppress
 from typing import Any
 
 from cloudless.api.v1 import app_pb2 as pb
-from cloudless.changes.change import Intent
+from cloudless.changes import narrowing
+from cloudless.changes.change import Intent, Resource
 from cloudless.coordinator.access.host_grants.state import DeleteHostGrant
 from cloudless.coordinator.access.secrets.encryption import Envelope
 from cloudless.coordinator.apps.core import leftovers, members
 from cloudless.coordinator.apps.core.history import find_app, require_no_update
 from cloudless.coordinator.apps.definitions import contents, resources
 from cloudless.coordinator.apps.definitions.applying import Outcome
-from cloudless.coordinator.apps.definitions.state import DeleteApp
+from cloudless.coordinator.apps.definitions.state import DeleteApp, PutApp
 from cloudless.coordinator.apps.updates.trial import last_verdict
+from cloudless.coordinator.fsm.changes import StoredState
+from cloudless.coordinator.rpc.call import current as current_call
+from cloudless.coordinator.rpc.services.admission import role_in
 from cloudless.coordinator.rpc.staging import Stage
 from cloudless.coordinator.volumes.core.inventory import mounting
 from cloudless.core.replacing import replace
-from cloudless.core.syntax.labels import GIT_OF
+from cloudless.core.syntax.labels import GIT_OF, RESTRICTED_BY
 from cloudless.errors import FailedPrecondition
 from cloudless.resources.app.model import App
 from cloudless.resources.hostgrant.model import HostGrant
@@ -31,6 +35,8 @@ async def delete_app(stage: Stage, namespace: str, request: pb.DeleteAppRequest)
     keeps_record = request.keep_record or request.keep_orphans
     for verdict in last_verdict(stage.state, app) if keeps_record else ():
         await stage.backend.write(verdict)
+    if keeps_record:
+        await _remember_restrictions(stage, find_app(stage.state, namespace, request.name))
     volumes = members.volumes_of(stage.state, app.metadata)
     external = _external_volumes(stage, app) if request.volumes else set()
     own = members.owned(members.resources_in(stage.state, namespace), app.metadata)
@@ -76,6 +82,14 @@ async def delete_app(stage: Stage, namespace: str, request: pb.DeleteAppRequest)
             await stage.backend.write(DeleteHostGrant(namespace, request.name))
             changes["HostGrant", request.name] = "deleted"
     return Outcome("deleted", changes)
+
+
+async def _remember_restrictions(stage: Stage, app: App) -> None:
+    if text := narrowing.to_remember(StoredState(stage.state), Resource("App", app.metadata, app)):
+        metadata = replace(app.metadata, annotations={**app.metadata.annotations, RESTRICTED_BY: text})
+        await stage.backend.write(
+            PutApp(metadata, app.spec, app.revision, role_in(current_call().caller, metadata.namespace))
+        )
 
 
 def _external_volumes(stage: Stage, app: App) -> set[str]:

@@ -126,6 +126,7 @@ async def roll_back(m: Model) -> None:
     m.record(m.revisions[number - 1])
     await m.fabric.serve()
     for name, host in SITES.items():
+        m.allowed[host] |= AUDIENCES[m.deployed[name]]  # files may undo a rollback: they still ask for that
         if flag == CONSENT:
             m.allowed[host] |= AUDIENCES[m.revisions[-1][name]]
         elif gained := await m.visitors(host) - m.seen[host]:
