@@ -444,6 +444,7 @@ class Agent:
             admit_round=rounds.admit,
             snapshot_files=SnapshotFiles(self._storage.endpoint),
             access_log=self._ingress.access_log,
+            last_clients=self._ingress.last_clients,
             ask_held=calls.held_images,
             chunk_call=self._storage.chunk_call,
             receive_release=upgrades.receive,

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import time
 from collections.abc import AsyncGenerator, Awaitable, Callable, Sequence
 from functools import partial
 from typing import TYPE_CHECKING
@@ -13,6 +14,7 @@ from cloudless.agent.proxy.dialer import Relay
 from cloudless.agent.proxy.relays import Relays
 from cloudless.api.v1.ingress_table_pb2 import IngressReport, IngressTable
 from cloudless.api.v1.session_pb2 import AccessLogOpen
+from cloudless.api.v1.sleep_pb2 import RecentClient, TrafficOpen
 from cloudless.config import AgentConfig
 
 if TYPE_CHECKING:
@@ -94,6 +96,16 @@ class IngressRole:
 
     async def take_request_counts(self) -> dict[tuple[str, str, str], tuple[int, int]]:
         return {} if self._node is None else await self._node.proxy.take_request_counts()
+
+    async def last_clients(self, asked: TrafficOpen) -> list[RecentClient]:
+        """Raises OSError."""
+        if self._node is None:
+            return []
+        from cloudless.agent.ingress import sleep
+
+        _, shown = await self._node.proxy.stats([f"show map {sleep.CLIENTS_MAP}"])
+        wanted = {f"{asked.namespace}/{each}" for each in asked.services}
+        return [client for service, client in sleep.last_clients(shown, now_s=time.time()) if service in wanted]
 
     def access_log(self, asked: AccessLogOpen) -> AsyncGenerator[bytes, None]:
         from cloudless.agent.ingress import log_reader

@@ -48,6 +48,7 @@ from cloudless.api.v1 import session_pb2 as pb
 from cloudless.api.v1.convert import to_proto
 from cloudless.api.v1.ingress_backends_pb2 import ReplicaListeners
 from cloudless.api.v1.recovery_copy_pb2 import RecoveryCopyOpen
+from cloudless.api.v1.sleep_pb2 import RecentClient, TrafficOpen
 from cloudless.core.model import Assignment, ReplicaPhase
 from cloudless.core.rules.exec_user import context_as
 from cloudless.core.spec import running_containers
@@ -108,6 +109,7 @@ class ChannelServer:
     volumes: VolumeCopies | None = None
     admit_round: volume_rounds.Admit | None = None
     access_log: Callable[[pb.AccessLogOpen], AsyncGenerator[bytes, None]] | None = None
+    last_clients: Callable[[TrafficOpen], Awaitable[list[RecentClient]]] | None = None
     receive_release: Callable[[pb.ReleaseOpen, Stream], Awaitable[None]] | None = None
     receive_recovery_copy: Callable[[RecoveryCopyOpen, Stream], Awaitable[None]] | None = None
     ask_held: holds.AskHeld | None = None
@@ -179,6 +181,9 @@ class ChannelServer:
                     await volume_rounds.serve(self.admit_round, order.volume_round, stream)
                 case "idle" if self.sleep is not None:
                     await send(stream, pb.ChannelRequest(idle_ms=await self.sleep.idle_ms(order.idle)))
+                case "traffic" if self.sleep is not None and self.last_clients is not None:
+                    for client in (*await self.last_clients(order.traffic), *self.sleep.last_clients(order.traffic)):
+                        await send(stream, pb.ChannelRequest(client=client))
                 case "listeners":
                     await self._listeners(order.listeners.replica_id, stream)
                 case "usage":

@@ -7,7 +7,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from typing import Final
 from urllib.parse import unquote_to_bytes
 
-from cloudless.agent.ingress import buckets, forwarding, middlewares, passthrough, private
+from cloudless.agent.ingress import buckets, forwarding, middlewares, passthrough, private, sleep
 from cloudless.agent.ingress.auth import rules as auth
 from cloudless.agent.ingress.auth.checks import Checker
 from cloudless.agent.ingress.endpoints import Endpoints
@@ -54,6 +54,7 @@ def lines(
     if route.trusted_proxies:
         yield from forwarding.believe((*proxies, *route.trusted_proxies))
     yield from private.checks(route)
+    yield from sleep.recognition(route) if endpoints.wakes else ()
     yield from auth.on_entry(route.check, near_login=route.near_login)
     checks = {ADDRESSES: _address_checks(route), CREDENTIALS: _credential_checks(route)}
     placed = {step.check: checks.pop(step.check) for step in route.middlewares if step.check}
@@ -71,6 +72,7 @@ def lines(
     if not (route.service or route.bucket or route.console) and any(step.redirect for step in route.middlewares):
         yield "http-request deny deny_status 404"
     yield from buckets.lines(route)
+    yield from sleep.exemption(route) if endpoints.wakes else ()
     yield f"http-request disable-l7-retry unless {{ method GET HEAD OPTIONS }} {{ be_sess_rate lt {_BUSY_PER_S} }}"
     yield from _servers(route, endpoints)
 
@@ -128,6 +130,9 @@ def _servers(route: Route, endpoints: Endpoints) -> Iterator[str]:
         yield f"server s{slot} {address} weight {weight}{protocol}"
     for slot in range(len(endpoints.weights), slots_for(endpoints)):
         yield f"server s{slot} {UNUSED} disabled{protocol}"
+    if endpoints.wakes and route.monitors is not None:
+        cookie = f" cookie {sleep.SERVER}" if route.sticky_cookie else ""  # not the value of the replica's own server
+        yield sleep.server(endpoints, unused=UNUSED) + protocol + cookie
 
 
 def _address_checks(route: Route) -> Iterator[str]:

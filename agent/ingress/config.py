@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
-from cloudless.agent.ingress import backends, forwarding, frontends, limits, passthrough, scripts
+from cloudless.agent.ingress import backends, forwarding, frontends, limits, passthrough, scripts, sleep
 from cloudless.agent.ingress.auth import rules as auth
 from cloudless.agent.ingress.endpoints import Endpoints
 from cloudless.agent.ingress.listeners import Listener
@@ -103,6 +103,7 @@ def files(routing: Routing, endpoints: Mapping[str, Endpoints], setup: Setup) ->
     apache = sorted((name, *entry) for name, users in lists.items() for entry in users.apache)
     return {
         MAIN_FILE: "".join(sections),
+        sleep.CLIENTS_MAP: "",
         "users.map": "".join(f"{user.encode().hex().upper()}:{name} {hashed}\n" for name, user, hashed in apache),
         **frontends.maps(routes, routing.challenges),
         **_certificates(routing.certificates, http2_hosts),

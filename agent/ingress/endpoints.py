@@ -12,6 +12,7 @@ from cloudless.agent.core.backends import targets_of
 from cloudless.agent.core.locality import Distance
 from cloudless.agent.ingress.routes import Route
 from cloudless.core.service import CatalogueService, ServiceEndpoint, SessionAffinity
+from cloudless.core.sleep import DORMANT
 from cloudless.resources.ingress.matching import port_index
 
 _WEIGHT_MAX: Final = 256  # HAProxy's limit
@@ -25,6 +26,9 @@ class Endpoints:
     sticky: bool = False
     problem: str = ""
     wakes: bool = False  # the service may sleep
+    quiet: str = ""  # of such a service, the address:port of the replica that gets the requests of monitors
+    source: str = ""  # of such a service, this node's address among replicas; HAProxy binds no port without one
+    asleep: bool = False  # the proxy answers monitors
 
 
 def endpoints_of(
@@ -59,7 +63,9 @@ def of_port(
     most = max([_WEIGHT_MAX, *turns.values()])
     weights = {f"{host}:{number}": max(1, count * _WEIGHT_MAX // most) for (host, number), count in turns.items()}
     problem = next((problem for _, problem in judged if problem), "")
+    asleep = service.sleep is not None and service.sleep.phase in DORMANT and not problem
+    quiet = min(weights, default="") if service.sleep is not None and not asleep else ""
     if service.holds_connections and service.virtual_ip and not problem:
         weights = {f"{service.virtual_ip}:{service.ports[at].port}": 1}  # where the node holds connections
     sticky = service.session_affinity is SessionAffinity.CLIENT_IP
-    return Endpoints(weights, sticky, problem, wakes=service.sleep is not None)
+    return Endpoints(weights, sticky, problem, wakes=service.sleep is not None, quiet=quiet, asleep=asleep)

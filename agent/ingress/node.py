@@ -7,7 +7,7 @@ import contextlib
 import functools
 import time
 from collections.abc import Awaitable, Callable, Iterable, Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from ipaddress import IPv4Address, IPv4Network
 from pathlib import Path
 from typing import Final
@@ -24,8 +24,9 @@ from cloudless.agent.ingress.checker_endpoints import checker_endpoints, obstacl
 from cloudless.agent.ingress.endpoints import Endpoints, endpoints_of
 from cloudless.agent.ingress.health.monitor import BackendMonitor
 from cloudless.agent.ingress.health.probe import probe
-from cloudless.agent.ingress.health.targets import backends_of
+from cloudless.agent.ingress.health.targets import backend_of, backends_of
 from cloudless.agent.ingress.routes import Routing, checked
+from cloudless.agent.network import addresses
 from cloudless.agent.network.catalogue import CatalogueCache
 from cloudless.agent.runtime.process import memory
 from cloudless.aio.backoff import Backoff
@@ -226,7 +227,14 @@ class IngressNode:
         checkers = checker_endpoints(routing.checkers, services, distance, self._obstacle, self._public.known)
         routed = {(route.namespace, route.service) for route in routing.routes}
         self._services = {**services, **context.with_relayed(services[key] for key in routed if key in services)}
-        return checkers | endpoints_of(routing.routes, self._services, distance, self._obstacle)
+        found = checkers | endpoints_of(routing.routes, self._services, distance, self._obstacle)
+        if (here := context.catalogue.nodes.get(context.node_id)) is not None and here.subnets:
+            source = str(addresses.gateway(_network(here.subnets[0])).ip)
+            found |= {route: replace(each, source=source) for route, each in found.items() if each.wakes}
+        if failing := {each.backend for each in self._checks.failures}:  # a monitor must not be told that all is well
+            dead = (each.id for each in routing.routes if backend_of(each) in failing)
+            found |= {route: replace(found[route], asleep=False) for route in dead}
+        return found
 
     def _follow_backends(self) -> None:
         self._monitor.follow(backends_of(self.proxy.serving.routes, self._services, self._obstacle))
@@ -271,8 +279,8 @@ class IngressNode:
         report = IngressReport(revision=self._served_revision if running else 0, reason=reason, message=message)
         rejected = {**self._obstacles, **self.proxy.serving.rejected}
         if running:
-            for scheme, addresses in (("http", report.addresses), ("https", report.https_addresses)):
-                addresses.extend(self.proxy.listeners[scheme].advertised if scheme in self.proxy.listeners else ())
+            for scheme, listed in (("http", report.addresses), ("https", report.https_addresses)):
+                listed.extend(self.proxy.listeners[scheme].advertised if scheme in self.proxy.listeners else ())
             report.challenge_tokens.extend(self.proxy.serving.challenges)
         for name, why in sorted(rejected.items())[:_REJECTIONS_MAX]:
             report.rejected.add(id=name, message=why)

@@ -18,7 +18,7 @@ from typing import Final
 
 import structlog
 
-from cloudless.agent.ingress import access_log, config, listeners, metrics, processes, request_counts, servers
+from cloudless.agent.ingress import access_log, config, listeners, metrics, processes, request_counts, servers, sleep
 from cloudless.agent.ingress.auth.sockets import Sockets
 from cloudless.agent.ingress.draining import DrainingProcesses
 from cloudless.agent.ingress.endpoints import Endpoints
@@ -145,8 +145,12 @@ class Proxy:
             orders, done = [], {}
             for name, each in changed.items():
                 self._steered.pop(name, None)
-                commands, enough = servers.commands(name, present[name], each.weights)
+                regular = [row for row in present[name] if row["svname"] != sleep.SERVER]
+                commands, enough = servers.commands(name, regular, each.weights)
+                # First, so that no monitor reaches the virtual IP of a service that has just gone to sleep.
+                orders += [c for row in present[name] if row not in regular for c in sleep.commands(name, row, each)]
                 orders += commands
+                enough = enough and (not each.source or f"{name} {each.source}" in self._sticky)
                 if enough and (each.sticky, each.wakes) == (name in self._sticky, name + _WAKES in self._sticky):
                     done[name] = each
                 else:
@@ -254,6 +258,8 @@ class Proxy:
         ports = {scheme: each.port for scheme, each in setup.listeners.items()}
         sticky = [route.backend for route in routing.routes if route.id in endpoints and endpoints[route.id].sticky]
         sticky += [each.backend + _WAKES for each in routing.routes if endpoints.get(each.id, Endpoints()).wakes]
+        sources = ((each.backend, endpoints.get(each.id, Endpoints()).source) for each in routing.routes)
+        sticky += [f"{backend} {source}" for backend, source in sources if source]  # likewise needs a reload
         note = json.dumps({"version": _NOTE_VERSION, "digest": digest, "ports": ports, "sticky": sticky})
 
         def start() -> str:
@@ -297,7 +303,8 @@ class Proxy:
 
 
 def _digest(routing: Routing, setup: config.Setup) -> str:
-    return hashlib.sha256(json.dumps(config.files(routing, {}, setup), sort_keys=True).encode()).hexdigest()
+    exempt = [repr(route.monitors) for route in routing.routes]  # only the files of a service that may sleep have them
+    return hashlib.sha256(json.dumps([config.files(routing, {}, setup), exempt], sort_keys=True).encode()).hexdigest()
 
 
 def _remove_old_generations(root: Path, earlier: Sequence[Path]) -> None:

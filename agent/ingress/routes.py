@@ -21,6 +21,7 @@ from cloudless.api.v1 import ingress_table_pb2 as pb
 from cloudless.api.v1.convert import from_proto
 from cloudless.core.violations import Violation
 from cloudless.resources.ingress import model, option_rules, options, strict
+from cloudless.resources.ingress.monitors import IngressMonitors, validate_monitors
 
 GUARDED: Final = ":guarded"  # suffix of a protected route's backend name
 
@@ -79,6 +80,7 @@ class Route:
     near_login: bool = False  # see `Checks.is_near_login`
     console: bool = False
     bucket: BucketBackend | None = None
+    monitors: IngressMonitors | None = None
 
     @property
     def backend(self) -> str:
@@ -148,7 +150,7 @@ def checked(table: pb.IngressTable) -> Routing:
     lists = within_budget(lists)
     routes: dict[str, Route] = {}
     certificates, rejected = [], {}
-    checks = Checks(table.routes)
+    checks, exempt = Checks(table.routes), _monitors(table)
     for entry in (*checks.login_routes(), *table.routes):
         if not (_HOST.fullmatch(entry.host) and _PATH.fullmatch(entry.path)):
             rejected[entry.id] = "its host or path is not valid"
@@ -164,6 +166,8 @@ def checked(table: pb.IngressTable) -> Routing:
             )
         except ValueError as error:
             route, rejected[entry.id] = replace(base, closed=True), str(error)
+        if route.service and not route.passthrough and (namespace, ingress) in exempt:
+            route = replace(route, monitors=exempt[namespace, ingress])
         if route.users is not None and route.users.problem:
             rejected[entry.id] = route.users.problem
         routes.setdefault(route.backend, route)
@@ -183,6 +187,12 @@ def checked(table: pb.IngressTable) -> Routing:
         if _TOKEN.fullmatch(each.token) and _TOKEN.fullmatch(each.key_authorization)
     }
     return Routing(tuple(routes.values()), tuple(certificates), challenges, rejected)
+
+
+def _monitors(table: pb.IngressTable) -> dict[tuple[str, str], IngressMonitors]:
+    """By ingress. Without a list that is not valid, monitors are merely traffic."""
+    found = {(each.namespace, each.ingress): from_proto(each.monitors, IngressMonitors) for each in table.exemptions}
+    return {key: each for key, each in found.items() if each != IngressMonitors() and not any(validate_monitors(each))}
 
 
 def _conflicts(routes: Sequence[Route]) -> Iterator[tuple[Route, str]]:

@@ -23,7 +23,10 @@ _VERSION: Final = 1
 
 def save(table: IngressTable, directory: Path, *, fabric: str, secrets: bool) -> None:
     """Blocks. Raises OSError."""
-    kept = table if secrets else IngressTable(revision=table.revision, enabled=table.enabled, routes=table.routes)
+    public = IngressTable(
+        revision=table.revision, enabled=table.enabled, routes=table.routes, exemptions=table.exemptions
+    )
+    kept = table if secrets else public
     write_private(directory / FILE, frame(kept.SerializeToString(), fabric=fabric, version=_VERSION))
 
 

@@ -57,6 +57,7 @@ class Connection:
     client: str
     port: int
     is_open: bool
+    client_port: int = 0
 
 
 def served_by(servers: Iterable[IPv4Address], ipv6: Embedding | None = None) -> dict[Address, list[Connection]]:
@@ -69,7 +70,7 @@ def served_by(servers: Iterable[IPv4Address], ipv6: Embedding | None = None) -> 
             if server and server[0] in found and (client := _direction(entry[_TUPLE_ORIG], ipv6)[1]):
                 state = attributes(attributes(entry.get(_PROTOINFO, b"")).get(_PROTOINFO_TCP, b"")).get(_TCP_STATE)
                 identity, is_open = entry.get(_ID, b"") + client[1].to_bytes(2), not state or state[0] in _TCP_OPEN
-                found[server[0]].append(Connection(identity, str(client[0]), server[1], is_open))
+                found[server[0]].append(Connection(identity, str(client[0]), server[1], is_open, client[1]))
     return found
 
 

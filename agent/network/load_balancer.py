@@ -23,6 +23,7 @@ from cloudless.agent.network import nft, ports, reservations
 from cloudless.agent.network.addresses import access_link, mesh_link
 from cloudless.agent.network.conntrack import Address, End, Flow
 from cloudless.agent.network.families import IPV4, Family, remove_tables
+from cloudless.agent.network.sleep.quiet import QUIET_PORTS
 from cloudless.core.service import WILDCARDS
 
 # All tables use this seed, so that a client keeps its replica when the table is rewritten.
@@ -101,6 +102,10 @@ def ruleset(
     enter_locally = enter if family.embedding else "fib daddr type local jump node_ports"
     # Source NAT for node ports, so that replies from replicas on other nodes return through this node.
     leave = f'oifname "{mesh_link(bridge)}" ct status dnat ct original {ip} daddr != {virtual} snat to '
+    # A client that happens to use one of these ports would not count as traffic of a workload that may sleep.
+    quiet = f"meta l4proto {{ tcp, udp }} th sport {QUIET_PORTS[0]}-{QUIET_PORTS[-1]}"
+    own = family.address(sender) if sender else ""
+    remapped = f"{f'[{own}]' if ':' in own else own}:32768-{QUIET_PORTS[0] - 1}"
     return "\n".join(
         [
             f"add table {table}",
@@ -130,7 +135,7 @@ def ruleset(
             "  }",
             "  chain leaving {",
             "    type nat hook postrouting priority srcnat;",
-            *([f"    {leave}{family.address(sender)}"] if sender else ()),
+            *([f"    {quiet} {leave}{remapped}", f"    {leave}{own}"] if sender else ()),
             "  }",
             "  chain refuse {",
             "    meta l4proto tcp reject with tcp reset",

@@ -57,6 +57,7 @@ if TYPE_CHECKING:
     from cloudless.api.v1 import serviceaccount_pb2
     from cloudless.api.v1 import session_pb2
     from cloudless.api.v1 import site_pb2
+    from cloudless.api.v1 import sleep_pb2
     from cloudless.api.v1 import snapshot_files_pb2
     from cloudless.api.v1 import snapshot_import_pb2
     from cloudless.api.v1 import snapshotschedule_pb2
@@ -214,6 +215,7 @@ GetStepCheckpoint: Unary[artifact_pb2.GetStepCheckpointRequest, artifact_pb2.Get
 GetStepInput: Unary[step_job_pb2.GetStepInputRequest, step_job_pb2.GetStepInputResponse] = Unary("step_job_pb2", "StepJob", "GetStepInput")
 GetStepLogs: Streaming[step_job_pb2.GetStepLogsRequest, step_job_pb2.GetStepLogsResponse] = Streaming("step_job_pb2", "StepJob", "GetStepLogs")
 GetStorageStatus: Unary[repair_pb2.GetStorageStatusRequest, repair_pb2.GetStorageStatusResponse] = Unary("repair_pb2", "Repair", "GetStorageStatus")
+GetTraffic: Unary[sleep_pb2.GetTrafficRequest, sleep_pb2.GetTrafficResponse] = Unary("sleep_pb2", "Sleep", "GetTraffic")
 GetTriggers: Unary[trigger_pb2.GetTriggersRequest, trigger_pb2.GetTriggersResponse] = Unary("trigger_pb2", "Trigger", "GetTriggers")
 GetTrustBundle: Unary[authority_pb2.GetTrustBundleRequest, authority_pb2.GetTrustBundleResponse] = Unary("authority_pb2", "Authority", "GetTrustBundle")
 GetUpgrade: Unary[upgrade_pb2.GetUpgradeRequest, upgrade_pb2.GetUpgradeResponse] = Unary("upgrade_pb2", "Upgrade", "GetUpgrade")

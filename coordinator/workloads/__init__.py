@@ -38,6 +38,6 @@ def _loops(backend: Backend) -> list[Loop]:
 
 SUBSYSTEM: Final = Subsystem(
     state=("autoscalers", "budgets", "config_maps", "last_lines", "sleep"),
-    api=("autoscalers", "budgets", "config_maps", "last_lines"),
+    api=("autoscalers", "budgets", "config_maps", "last_lines", "sleep"),
     loops=_loops,
 )

@@ -29,6 +29,7 @@ TOP: Final[Mapping[str, tuple[str, str]]] = {
     "label": ("label:label", "Set and remove labels."),
     "delete": ("delete:delete", "Delete resources by name, by label or from manifests."),
     "scale": ("scale:scale", "Set a workload's number of replicas."),
+    "wake": ("wake:wake", "Wake a sleeping app or workload."),
     "logs": ("logs.command:logs", "Print the logs of replicas, or of a run's steps."),
     "log-archive": ("log_archive:log_archive", "Keep the logs of replicas after their node is gone."),
     "lineage": ("lineage:lineage", "Show the sources, dependents and freshness of a dataset."),

@@ -38,7 +38,7 @@ EXPECTED = {
         GetApp ListApps WatchApps
         GetQuota ListQuotas WatchQuotas GetIngress ListIngresses WatchIngresses
         GetSnapshotSchedule ListSnapshotSchedules WatchSnapshotSchedules GetBackupStatus ListUnmanagedData
-        GetHostGrant ListHostGrants WatchHostGrants GetUsageHistory
+        GetHostGrant ListHostGrants WatchHostGrants GetUsageHistory GetTraffic
         GetBucket ListBuckets WatchBuckets ListBucketKeys ListS3Endpoints GetBucketHealth
         GetWorkflowRun ListWorkflowRuns WatchWorkflowRun ListWorkflowRunHistory GetWorkflowRunContext ListIncidents
         GetWorkflow ListWorkflows WatchWorkflows ListWorkflowVersions GetWorkflowVersion

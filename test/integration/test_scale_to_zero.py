@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import http.client
 import json
 import re
@@ -291,3 +292,37 @@ def test_a_failed_start_is_a_clear_error(wiki: Site) -> None:
     assert (status, text.partition(",")[0]) == (503, "The application did not start")
     assert isinstance(direct.exception(), ConnectionRefusedError)
     assert "workload.wake_failed" in wiki.fabric.ctl("events").stdout
+
+
+def test_a_monitor_neither_wakes_nor_keeps_awake_and_another_client_is_named(site: Site) -> None:
+    def request(user_agent: str) -> tuple[int, str | None]:
+        with contextlib.closing(http.client.HTTPConnection(site.net.address("edge"), INGRESS, timeout=180)) as client:
+            client.request("GET", "/status", headers={"Host": "shop.test", "User-Agent": user_agent})
+            return (response := client.getresponse()).status, response.getheader("cloudless-state")
+
+    def is_named() -> bool:
+        assert request("Checker/1") == (200, None)
+        return "(Checker/1) requested /status" in site.fabric.ctl("describe", "app", "shop").stdout
+
+    site.until_asleep()
+    assert request("Uptime-Kuma/1.23") == (200, "sleeping")
+    assert "app/shop woken" in site.fabric.ctl("wake", "shop").stdout
+    site.fabric.wait_for(is_named, what="the client's name")
+    assert request("Uptime-Kuma/1.23") == (200, None)
+    site.fabric.wait_for(lambda: request("Uptime-Kuma/1.23") == (200, "sleeping"), what="sleep", timeout_s=180)
+
+
+@pytest.mark.soak
+def test_a_dead_route_names_the_listener_and_its_probes_do_not_prevent_sleep(site: Site) -> None:
+    ports = [{"port": 80, "targetPort": 8080}]
+    site.apply(
+        on_edge("local", "exec httpd -f -p 127.0.0.1:8080 -h /tmp"),
+        resource("Service", "local", workload="local", ports=ports),
+        resource("Ingress", "local", rules=[{"host": "local.test", "service": "local"}]),
+    )
+    assert "port 8080: it listens there only on 127.0.0.1" in site.fabric.ctl("get", "problems", "-o", "wide").stdout
+    site.apply(resource("Autoscaler", "local", workload="local", minReplicas=0, maxReplicas=1, sleepAfter="2s"))
+    site.until_asleep("local")
+    assert "BackendFailing" in site.fabric.ctl("get", "ingress", "local").stdout
+    for kind in ("ingress", "autoscaler", "service", "workload"):
+        site.fabric.ctl("delete", kind, "local")

@@ -49,8 +49,7 @@ def backends_of(
     grouped: defaultdict[str, list[Route]] = defaultdict(list)
     for each in routes:
         if each.service and not each.closed:
-            names = {"namespace": each.namespace, "ingress": each.ingress, "service": each.service}
-            grouped[backend_id(**names, port=each.port, protocol=_protocol(each))].append(each)
+            grouped[backend_of(each)].append(each)
     found = {}
     for key, alike in grouped.items():
         route = min(alike, key=lambda each: (not _name(each), len(each.path)))
@@ -58,6 +57,11 @@ def backends_of(
         targets = () if service is None else _targets(key, route, service, obstacle)
         found[key] = Backend(tuple(each.backend for each in alike), targets)
     return found
+
+
+def backend_of(route: Route) -> str:
+    names = {"namespace": route.namespace, "ingress": route.ingress, "service": route.service}
+    return backend_id(**names, port=route.port, protocol=_protocol(route))
 
 
 def _targets(

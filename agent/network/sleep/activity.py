@@ -7,6 +7,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass, field
 
 from cloudless.agent.network.conntrack import Connection
+from cloudless.agent.network.sleep.quiet import QUIET_PORTS
 
 
 @dataclass(slots=True)
@@ -18,11 +19,21 @@ class Activity:
     asked_at_s: float
     own: frozenset[str] = frozenset()  # the addresses of its group
     checks: Counter[int] = field(default_factory=Counter)  # by port, since the last list
+    last: tuple[str, int, float] | None = None  # the last client (empty: a node), its port here, and the time
     _late_checks: Counter[int] = field(default_factory=Counter)  # their connections were not in the last list yet
     _known: frozenset[bytes] = frozenset()
 
-    def observe(self, connections: Iterable[Connection], *, node_addresses: frozenset[str], now_s: float) -> None:
+    def observe(
+        self,
+        connections: Iterable[Connection],
+        *,
+        node_addresses: frozenset[str],
+        now_s: float,
+        all_nodes: frozenset[str] = frozenset(),
+    ) -> None:
+        """`node_addresses`: of this node. `all_nodes`: of every node."""
         foreign = [each for each in connections if each.client not in self.own]
+        foreign = [each for each in foreign if not (each.client_port in QUIET_PORTS and each.client in all_nodes)]
         for each in foreign:
             if each.id in self._known:
                 is_traffic = each.is_open
@@ -30,6 +41,7 @@ class Activity:
                 is_traffic = not (each.client in node_addresses and self._take_check(each.port))
             if is_traffic:
                 self.active_at_s = now_s
+                self.last = "" if each.client in all_nodes else each.client, each.port, now_s
         self._known = frozenset(each.id for each in foreign)
         self._late_checks, self.checks = self.checks, Counter()
 

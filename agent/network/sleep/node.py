@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import functools
 import time
 from collections import Counter
 from collections.abc import Callable, Container, Iterator, Mapping
@@ -14,7 +15,7 @@ from typing import TYPE_CHECKING, Final
 import structlog
 
 from cloudless.agent.network.sleep.gate import Gate, Key
-from cloudless.api.v1.sleep_pb2 import IdleOpen, WakeRequest
+from cloudless.api.v1.sleep_pb2 import IdleOpen, RecentClient, TrafficOpen, WakeRequest
 from cloudless.core.model import Assignment
 from cloudless.core.service import CatalogueService
 from cloudless.core.sleep import SleepPhase
@@ -123,6 +124,12 @@ class NodeSleep:
             return 0
         return max(0, round((now_s - max(each.active_at_s for each in asked)) * 1000))
 
+    def last_clients(self, asked: TrafficOpen) -> Iterator[RecentClient]:
+        for activity in filter(None, map(self._watched.get, asked.replica_ids)):
+            if activity.last is not None:
+                address, port, at_s = activity.last
+                yield RecentClient(address=address, port=port, age_ms=round((time.monotonic() - at_s) * 1000))
+
     async def run(self) -> None:
         """Runs until cancelled."""
         pause_s = _POLL_S
@@ -145,12 +152,20 @@ class NodeSleep:
     async def _poll(self) -> None:
         if self._isolation is None or self._catalogue is None or not self._watched:
             return
-        from cloudless.agent.network import addresses, conntrack
+        from cloudless.agent.network import conntrack
 
         async with self._polling:
             residents, here = self._isolation.residents, self._catalogue.nodes.get(self._node_id)
             watched = {residents[i].address: each for i, each in self._watched.items() if i in residents}
             found = await asyncio.to_thread(conntrack.served_by, watched, self._isolation.families[-1].embedding)
-            own = frozenset(str(addresses.gateway(IPv4Network(each)).ip) for each in (here.subnets if here else ()))
+            own = frozenset(map(_gateway, here.subnets if here else ()))
+            nodes = frozenset(_gateway(each) for node in self._catalogue.nodes.values() for each in node.subnets)
             for address, activity in watched.items():
-                activity.observe(found[address], node_addresses=own, now_s=time.monotonic())
+                activity.observe(found[address], node_addresses=own, now_s=time.monotonic(), all_nodes=nodes)
+
+
+@functools.lru_cache(maxsize=4096)
+def _gateway(subnet: str) -> str:
+    from cloudless.agent.network import addresses
+
+    return str(addresses.gateway(IPv4Network(subnet)).ip)

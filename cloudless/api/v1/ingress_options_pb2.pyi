@@ -174,3 +174,15 @@ class IngressBucket(_message.Message):
     name: str
     mode: str
     def __init__(self, name: _Optional[str] = ..., mode: _Optional[str] = ...) -> None: ...
+
+class IngressMonitors(_message.Message):
+    __slots__ = ("paths", "user_agents", "addresses", "known")
+    PATHS_FIELD_NUMBER: _ClassVar[int]
+    USER_AGENTS_FIELD_NUMBER: _ClassVar[int]
+    ADDRESSES_FIELD_NUMBER: _ClassVar[int]
+    KNOWN_FIELD_NUMBER: _ClassVar[int]
+    paths: _containers.RepeatedScalarFieldContainer[str]
+    user_agents: _containers.RepeatedScalarFieldContainer[str]
+    addresses: _containers.RepeatedScalarFieldContainer[str]
+    known: bool
+    def __init__(self, paths: _Optional[_Iterable[str]] = ..., user_agents: _Optional[_Iterable[str]] = ..., addresses: _Optional[_Iterable[str]] = ..., known: bool = ...) -> None: ...

@@ -28,7 +28,7 @@ from cloudless.api.v1 import ingress_backends_pb2 as cloudless_dot_api_dot_v1_do
 from cloudless.api.v1 import ingress_options_pb2 as cloudless_dot_api_dot_v1_dot_ingress__options__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n$cloudless/api/v1/ingress_table.proto\x12\x10\x63loudless.api.v1\x1a#cloudless/api/v1/ingress_auth.proto\x1a\'cloudless/api/v1/ingress_backends.proto\x1a&cloudless/api/v1/ingress_options.proto\"\x9a\x02\n\x0cIngressTable\x12\x10\n\x08revision\x18\x01 \x01(\x03\x12\x0c\n\x04more\x18\x02 \x01(\x08\x12\x0f\n\x07\x65nabled\x18\x03 \x01(\x08\x12.\n\x06routes\x18\x04 \x03(\x0b\x32\x1e.cloudless.api.v1.IngressRoute\x12:\n\x0c\x63\x65rtificates\x18\x05 \x03(\x0b\x32$.cloudless.api.v1.IngressCertificate\x12\x35\n\nuser_lists\x18\x06 \x03(\x0b\x32!.cloudless.api.v1.IngressUserList\x12\x36\n\nchallenges\x18\x07 \x03(\x0b\x32\".cloudless.api.v1.IngressChallenge\"\x86\x06\n\x0cIngressRoute\x12\n\n\x02id\x18\x01 \x01(\t\x12\x11\n\tnamespace\x18\x02 \x01(\t\x12\x0f\n\x07ingress\x18\x03 \x01(\t\x12\x0c\n\x04host\x18\x04 \x01(\t\x12\x0c\n\x04path\x18\x05 \x01(\t\x12\x11\n\tpath_type\x18\x06 \x01(\t\x12\x0f\n\x07service\x18\x07 \x01(\t\x12\x0c\n\x04port\x18\x08 \x01(\t\x12\x10\n\x08protocol\x18\t \x01(\t\x12\x14\n\x0cstrip_prefix\x18\n \x01(\t\x12\x19\n\x11redirect_to_https\x18\x0b \x01(\x08\x12\x1b\n\x13max_body_size_bytes\x18\x0c \x01(\x03\x12\x12\n\ntimeout_ms\x18\r \x01(\x03\x12\x11\n\tuser_list\x18\x0e \x01(\t\x12\r\n\x05realm\x18\x0f \x01(\t\x12\x12\n\nallow_from\x18\x10 \x03(\t\x12\x0e\n\x06\x63losed\x18\x11 \x01(\t\x12\x38\n\x0bmiddlewares\x18\x12 \x03(\x0b\x32#.cloudless.api.v1.IngressMiddleware\x12<\n\rsticky_cookie\x18\x13 \x01(\x0b\x32%.cloudless.api.v1.IngressStickyCookie\x12\x38\n\x0b\x62\x61\x63kend_tls\x18\x14 \x01(\x0b\x32#.cloudless.api.v1.IngressBackendTls\x12\x11\n\tdeny_from\x18\x15 \x03(\t\x12\x0f\n\x07private\x18\x16 \x01(\x08\x12\x17\n\x0ftrusted_proxies\x18\x17 \x03(\t\x12\x30\n\x04when\x18\x18 \x03(\x0b\x32\".cloudless.api.v1.IngressCondition\x12\x10\n\x08priority\x18\x19 \x01(\x03\x12:\n\x0c\x66orward_auth\x18\x1a \x01(\x0b\x32$.cloudless.api.v1.IngressForwardAuth\x12\r\n\x05login\x18\x1b \x01(\x08\x12\x0f\n\x07\x63onsole\x18\x1c \x01(\x08\x12/\n\x06\x62ucket\x18\x1d \x01(\x0b\x32\x1f.cloudless.api.v1.IngressBucket\"S\n\x12IngressCertificate\x12\n\n\x02id\x18\x01 \x01(\t\x12\r\n\x05hosts\x18\x02 \x03(\t\x12\x11\n\tchain_pem\x18\x03 \x01(\t\x12\x0f\n\x07key_pem\x18\x04 \x01(\t\"K\n\x0fIngressUserList\x12\n\n\x02id\x18\x01 \x01(\t\x12,\n\x05users\x18\x02 \x03(\x0b\x32\x1d.cloudless.api.v1.IngressUser\"2\n\x0bIngressUser\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x15\n\rpassword_hash\x18\x02 \x01(\t\"J\n\x10IngressChallenge\x12\x0c\n\x04host\x18\x01 \x01(\t\x12\r\n\x05token\x18\x02 \x01(\t\x12\x19\n\x11key_authorization\x18\x03 \x01(\t\"\xf8\x01\n\rIngressReport\x12\x10\n\x08revision\x18\x01 \x01(\x03\x12\x11\n\taddresses\x18\x02 \x03(\t\x12\x17\n\x0fhttps_addresses\x18\x03 \x03(\t\x12\x0e\n\x06reason\x18\x04 \x01(\t\x12\x0f\n\x07message\x18\x05 \x01(\t\x12\x34\n\x08rejected\x18\x06 \x03(\x0b\x32\".cloudless.api.v1.IngressRejection\x12\x18\n\x10\x63hallenge_tokens\x18\x07 \x03(\t\x12\x38\n\x08\x62\x61\x63kends\x18\x46 \x01(\x0b\x32&.cloudless.api.v1.IngressBackendChecks\"/\n\x10IngressRejection\x12\n\n\x02id\x18\x01 \x01(\t\x12\x0f\n\x07message\x18\x02 \x01(\tb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n$cloudless/api/v1/ingress_table.proto\x12\x10\x63loudless.api.v1\x1a#cloudless/api/v1/ingress_auth.proto\x1a\'cloudless/api/v1/ingress_backends.proto\x1a&cloudless/api/v1/ingress_options.proto\"\xd2\x02\n\x0cIngressTable\x12\x10\n\x08revision\x18\x01 \x01(\x03\x12\x0c\n\x04more\x18\x02 \x01(\x08\x12\x0f\n\x07\x65nabled\x18\x03 \x01(\x08\x12.\n\x06routes\x18\x04 \x03(\x0b\x32\x1e.cloudless.api.v1.IngressRoute\x12:\n\x0c\x63\x65rtificates\x18\x05 \x03(\x0b\x32$.cloudless.api.v1.IngressCertificate\x12\x35\n\nuser_lists\x18\x06 \x03(\x0b\x32!.cloudless.api.v1.IngressUserList\x12\x36\n\nchallenges\x18\x07 \x03(\x0b\x32\".cloudless.api.v1.IngressChallenge\x12\x36\n\nexemptions\x18\x46 \x03(\x0b\x32\".cloudless.api.v1.IngressExemption\"k\n\x10IngressExemption\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0f\n\x07ingress\x18\x02 \x01(\t\x12\x33\n\x08monitors\x18\x03 \x01(\x0b\x32!.cloudless.api.v1.IngressMonitors\"\x86\x06\n\x0cIngressRoute\x12\n\n\x02id\x18\x01 \x01(\t\x12\x11\n\tnamespace\x18\x02 \x01(\t\x12\x0f\n\x07ingress\x18\x03 \x01(\t\x12\x0c\n\x04host\x18\x04 \x01(\t\x12\x0c\n\x04path\x18\x05 \x01(\t\x12\x11\n\tpath_type\x18\x06 \x01(\t\x12\x0f\n\x07service\x18\x07 \x01(\t\x12\x0c\n\x04port\x18\x08 \x01(\t\x12\x10\n\x08protocol\x18\t \x01(\t\x12\x14\n\x0cstrip_prefix\x18\n \x01(\t\x12\x19\n\x11redirect_to_https\x18\x0b \x01(\x08\x12\x1b\n\x13max_body_size_bytes\x18\x0c \x01(\x03\x12\x12\n\ntimeout_ms\x18\r \x01(\x03\x12\x11\n\tuser_list\x18\x0e \x01(\t\x12\r\n\x05realm\x18\x0f \x01(\t\x12\x12\n\nallow_from\x18\x10 \x03(\t\x12\x0e\n\x06\x63losed\x18\x11 \x01(\t\x12\x38\n\x0bmiddlewares\x18\x12 \x03(\x0b\x32#.cloudless.api.v1.IngressMiddleware\x12<\n\rsticky_cookie\x18\x13 \x01(\x0b\x32%.cloudless.api.v1.IngressStickyCookie\x12\x38\n\x0b\x62\x61\x63kend_tls\x18\x14 \x01(\x0b\x32#.cloudless.api.v1.IngressBackendTls\x12\x11\n\tdeny_from\x18\x15 \x03(\t\x12\x0f\n\x07private\x18\x16 \x01(\x08\x12\x17\n\x0ftrusted_proxies\x18\x17 \x03(\t\x12\x30\n\x04when\x18\x18 \x03(\x0b\x32\".cloudless.api.v1.IngressCondition\x12\x10\n\x08priority\x18\x19 \x01(\x03\x12:\n\x0c\x66orward_auth\x18\x1a \x01(\x0b\x32$.cloudless.api.v1.IngressForwardAuth\x12\r\n\x05login\x18\x1b \x01(\x08\x12\x0f\n\x07\x63onsole\x18\x1c \x01(\x08\x12/\n\x06\x62ucket\x18\x1d \x01(\x0b\x32\x1f.cloudless.api.v1.IngressBucket\"S\n\x12IngressCertificate\x12\n\n\x02id\x18\x01 \x01(\t\x12\r\n\x05hosts\x18\x02 \x03(\t\x12\x11\n\tchain_pem\x18\x03 \x01(\t\x12\x0f\n\x07key_pem\x18\x04 \x01(\t\"K\n\x0fIngressUserList\x12\n\n\x02id\x18\x01 \x01(\t\x12,\n\x05users\x18\x02 \x03(\x0b\x32\x1d.cloudless.api.v1.IngressUser\"2\n\x0bIngressUser\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x15\n\rpassword_hash\x18\x02 \x01(\t\"J\n\x10IngressChallenge\x12\x0c\n\x04host\x18\x01 \x01(\t\x12\r\n\x05token\x18\x02 \x01(\t\x12\x19\n\x11key_authorization\x18\x03 \x01(\t\"\xf8\x01\n\rIngressReport\x12\x10\n\x08revision\x18\x01 \x01(\x03\x12\x11\n\taddresses\x18\x02 \x03(\t\x12\x17\n\x0fhttps_addresses\x18\x03 \x03(\t\x12\x0e\n\x06reason\x18\x04 \x01(\t\x12\x0f\n\x07message\x18\x05 \x01(\t\x12\x34\n\x08rejected\x18\x06 \x03(\x0b\x32\".cloudless.api.v1.IngressRejection\x12\x18\n\x10\x63hallenge_tokens\x18\x07 \x03(\t\x12\x38\n\x08\x62\x61\x63kends\x18\x46 \x01(\x0b\x32&.cloudless.api.v1.IngressBackendChecks\"/\n\x10IngressRejection\x12\n\n\x02id\x18\x01 \x01(\t\x12\x0f\n\x07message\x18\x02 \x01(\tb\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -36,19 +36,21 @@ _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'cloudless.api.v1.ingress_ta
 if not _descriptor._USE_C_DESCRIPTORS:
   DESCRIPTOR._loaded_options = None
   _globals['_INGRESSTABLE']._serialized_start=177
-  _globals['_INGRESSTABLE']._serialized_end=459
-  _globals['_INGRESSROUTE']._serialized_start=462
-  _globals['_INGRESSROUTE']._serialized_end=1236
-  _globals['_INGRESSCERTIFICATE']._serialized_start=1238
-  _globals['_INGRESSCERTIFICATE']._serialized_end=1321
-  _globals['_INGRESSUSERLIST']._serialized_start=1323
-  _globals['_INGRESSUSERLIST']._serialized_end=1398
-  _globals['_INGRESSUSER']._serialized_start=1400
-  _globals['_INGRESSUSER']._serialized_end=1450
-  _globals['_INGRESSCHALLENGE']._serialized_start=1452
-  _globals['_INGRESSCHALLENGE']._serialized_end=1526
-  _globals['_INGRESSREPORT']._serialized_start=1529
-  _globals['_INGRESSREPORT']._serialized_end=1777
-  _globals['_INGRESSREJECTION']._serialized_start=1779
-  _globals['_INGRESSREJECTION']._serialized_end=1826
+  _globals['_INGRESSTABLE']._serialized_end=515
+  _globals['_INGRESSEXEMPTION']._serialized_start=517
+  _globals['_INGRESSEXEMPTION']._serialized_end=624
+  _globals['_INGRESSROUTE']._serialized_start=627
+  _globals['_INGRESSROUTE']._serialized_end=1401
+  _globals['_INGRESSCERTIFICATE']._serialized_start=1403
+  _globals['_INGRESSCERTIFICATE']._serialized_end=1486
+  _globals['_INGRESSUSERLIST']._serialized_start=1488
+  _globals['_INGRESSUSERLIST']._serialized_end=1563
+  _globals['_INGRESSUSER']._serialized_start=1565
+  _globals['_INGRESSUSER']._serialized_end=1615
+  _globals['_INGRESSCHALLENGE']._serialized_start=1617
+  _globals['_INGRESSCHALLENGE']._serialized_end=1691
+  _globals['_INGRESSREPORT']._serialized_start=1694
+  _globals['_INGRESSREPORT']._serialized_end=1942
+  _globals['_INGRESSREJECTION']._serialized_start=1944
+  _globals['_INGRESSREJECTION']._serialized_end=1991
 # @@protoc_insertion_point(module_scope)

@@ -11,7 +11,7 @@ from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
 DESCRIPTOR: _descriptor.FileDescriptor
 
 class IngressTable(_message.Message):
-    __slots__ = ("revision", "more", "enabled", "routes", "certificates", "user_lists", "challenges")
+    __slots__ = ("revision", "more", "enabled", "routes", "certificates", "user_lists", "challenges", "exemptions")
     REVISION_FIELD_NUMBER: _ClassVar[int]
     MORE_FIELD_NUMBER: _ClassVar[int]
     ENABLED_FIELD_NUMBER: _ClassVar[int]
@@ -19,6 +19,7 @@ class IngressTable(_message.Message):
     CERTIFICATES_FIELD_NUMBER: _ClassVar[int]
     USER_LISTS_FIELD_NUMBER: _ClassVar[int]
     CHALLENGES_FIELD_NUMBER: _ClassVar[int]
+    EXEMPTIONS_FIELD_NUMBER: _ClassVar[int]
     revision: int
     more: bool
     enabled: bool
@@ -26,7 +27,18 @@ class IngressTable(_message.Message):
     certificates: _containers.RepeatedCompositeFieldContainer[IngressCertificate]
     user_lists: _containers.RepeatedCompositeFieldContainer[IngressUserList]
     challenges: _containers.RepeatedCompositeFieldContainer[IngressChallenge]
-    def __init__(self, revision: _Optional[int] = ..., more: bool = ..., enabled: bool = ..., routes: _Optional[_Iterable[_Union[IngressRoute, _Mapping]]] = ..., certificates: _Optional[_Iterable[_Union[IngressCertificate, _Mapping]]] = ..., user_lists: _Optional[_Iterable[_Union[IngressUserList, _Mapping]]] = ..., challenges: _Optional[_Iterable[_Union[IngressChallenge, _Mapping]]] = ...) -> None: ...
+    exemptions: _containers.RepeatedCompositeFieldContainer[IngressExemption]
+    def __init__(self, revision: _Optional[int] = ..., more: bool = ..., enabled: bool = ..., routes: _Optional[_Iterable[_Union[IngressRoute, _Mapping]]] = ..., certificates: _Optional[_Iterable[_Union[IngressCertificate, _Mapping]]] = ..., user_lists: _Optional[_Iterable[_Union[IngressUserList, _Mapping]]] = ..., challenges: _Optional[_Iterable[_Union[IngressChallenge, _Mapping]]] = ..., exemptions: _Optional[_Iterable[_Union[IngressExemption, _Mapping]]] = ...) -> None: ...
+
+class IngressExemption(_message.Message):
+    __slots__ = ("namespace", "ingress", "monitors")
+    NAMESPACE_FIELD_NUMBER: _ClassVar[int]
+    INGRESS_FIELD_NUMBER: _ClassVar[int]
+    MONITORS_FIELD_NUMBER: _ClassVar[int]
+    namespace: str
+    ingress: str
+    monitors: _ingress_options_pb2.IngressMonitors
+    def __init__(self, namespace: _Optional[str] = ..., ingress: _Optional[str] = ..., monitors: _Optional[_Union[_ingress_options_pb2.IngressMonitors, _Mapping]] = ...) -> None: ...
 
 class IngressRoute(_message.Message):
     __slots__ = ("id", "namespace", "ingress", "host", "path", "path_type", "service", "port", "protocol", "strip_prefix", "redirect_to_https", "max_body_size_bytes", "timeout_ms", "user_list", "realm", "allow_from", "closed", "middlewares", "sticky_cookie", "backend_tls", "deny_from", "private", "trusted_proxies", "when", "priority", "forward_auth", "login", "console", "bucket")

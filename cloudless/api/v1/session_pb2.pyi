@@ -556,7 +556,7 @@ class Assignment(_message.Message):
     def __init__(self, replica_id: _Optional[str] = ..., workload: _Optional[str] = ..., namespace: _Optional[str] = ..., generation: _Optional[int] = ..., spec: _Optional[_Union[_spec_pb2.WorkloadSpec, _Mapping]] = ..., stopping: bool = ..., stop_reason: _Optional[str] = ..., signatures: _Optional[_Iterable[_Union[_types_pb2.SignatureDemand, _Mapping]]] = ..., name: _Optional[str] = ..., labels: _Optional[_Mapping[str, str]] = ..., volumes: _Optional[_Iterable[_Union[_types_pb2.VolumeAttachment, _Mapping]]] = ..., config_maps: _Optional[_Iterable[_Union[ConfigMapData, _Mapping]]] = ..., host_grant: _Optional[_Union[_types_pb2.NodeGrant, _Mapping]] = ..., granted_paths: _Optional[_Iterable[str]] = ..., more_capabilities: _Optional[_Iterable[str]] = ..., unsandboxed: bool = ..., image_digests: _Optional[_Mapping[str, str]] = ..., gpus: _Optional[_Iterable[_Union[_types_pb2.GpuAllocation, _Mapping]]] = ..., stopped_containers: _Optional[_Iterable[_Union[_types_pb2.StoppedContainer, _Mapping]]] = ...) -> None: ...
 
 class OpenChannel(_message.Message):
-    __slots__ = ("channel_id", "logs", "exec", "import_image", "list_images", "pull_image", "prune_images", "serve_blob", "resolve_image", "port", "copy", "usage", "idle", "listeners", "usage_samples", "volume_round", "meet", "path", "ping", "diagnose", "access_log", "release", "recovery_copy", "chunk_call", "snapshot_files")
+    __slots__ = ("channel_id", "logs", "exec", "import_image", "list_images", "pull_image", "prune_images", "serve_blob", "resolve_image", "port", "copy", "usage", "idle", "listeners", "traffic", "usage_samples", "volume_round", "meet", "path", "ping", "diagnose", "access_log", "release", "recovery_copy", "chunk_call", "snapshot_files")
     CHANNEL_ID_FIELD_NUMBER: _ClassVar[int]
     LOGS_FIELD_NUMBER: _ClassVar[int]
     EXEC_FIELD_NUMBER: _ClassVar[int]
@@ -571,6 +571,7 @@ class OpenChannel(_message.Message):
     USAGE_FIELD_NUMBER: _ClassVar[int]
     IDLE_FIELD_NUMBER: _ClassVar[int]
     LISTENERS_FIELD_NUMBER: _ClassVar[int]
+    TRAFFIC_FIELD_NUMBER: _ClassVar[int]
     USAGE_SAMPLES_FIELD_NUMBER: _ClassVar[int]
     VOLUME_ROUND_FIELD_NUMBER: _ClassVar[int]
     MEET_FIELD_NUMBER: _ClassVar[int]
@@ -596,6 +597,7 @@ class OpenChannel(_message.Message):
     usage: UsageOpen
     idle: _sleep_pb2.IdleOpen
     listeners: _ingress_backends_pb2.ListenersOpen
+    traffic: _sleep_pb2.TrafficOpen
     usage_samples: _usage_pb2.UsageSamplesOpen
     volume_round: VolumeRoundOpen
     meet: MeetOpen
@@ -607,7 +609,7 @@ class OpenChannel(_message.Message):
     recovery_copy: _recovery_copy_pb2.RecoveryCopyOpen
     chunk_call: ChunkCallOpen
     snapshot_files: _snapshot_files_pb2.SnapshotFilesOpen
-    def __init__(self, channel_id: _Optional[str] = ..., logs: _Optional[_Union[LogsOpen, _Mapping]] = ..., exec: _Optional[_Union[ExecOpen, _Mapping]] = ..., import_image: _Optional[_Union[ImportOpen, _Mapping]] = ..., list_images: _Optional[_Union[ListImagesOpen, _Mapping]] = ..., pull_image: _Optional[_Union[PullImageOpen, _Mapping]] = ..., prune_images: _Optional[_Union[PruneImagesOpen, _Mapping]] = ..., serve_blob: _Optional[_Union[ServeBlobOpen, _Mapping]] = ..., resolve_image: _Optional[_Union[ResolveImageOpen, _Mapping]] = ..., port: _Optional[_Union[PortOpen, _Mapping]] = ..., copy: _Optional[_Union[CopyOpen, _Mapping]] = ..., usage: _Optional[_Union[UsageOpen, _Mapping]] = ..., idle: _Optional[_Union[_sleep_pb2.IdleOpen, _Mapping]] = ..., listeners: _Optional[_Union[_ingress_backends_pb2.ListenersOpen, _Mapping]] = ..., usage_samples: _Optional[_Union[_usage_pb2.UsageSamplesOpen, _Mapping]] = ..., volume_round: _Optional[_Union[VolumeRoundOpen, _Mapping]] = ..., meet: _Optional[_Union[MeetOpen, _Mapping]] = ..., path: _Optional[_Union[PathOpen, _Mapping]] = ..., ping: _Optional[_Union[PingOpen, _Mapping]] = ..., diagnose: _Optional[_Union[DiagnoseOpen, _Mapping]] = ..., access_log: _Optional[_Union[AccessLogOpen, _Mapping]] = ..., release: _Optional[_Union[ReleaseOpen, _Mapping]] = ..., recovery_copy: _Optional[_Union[_recovery_copy_pb2.RecoveryCopyOpen, _Mapping]] = ..., chunk_call: _Optional[_Union[ChunkCallOpen, _Mapping]] = ..., snapshot_files: _Optional[_Union[_snapshot_files_pb2.SnapshotFilesOpen, _Mapping]] = ...) -> None: ...
+    def __init__(self, channel_id: _Optional[str] = ..., logs: _Optional[_Union[LogsOpen, _Mapping]] = ..., exec: _Optional[_Union[ExecOpen, _Mapping]] = ..., import_image: _Optional[_Union[ImportOpen, _Mapping]] = ..., list_images: _Optional[_Union[ListImagesOpen, _Mapping]] = ..., pull_image: _Optional[_Union[PullImageOpen, _Mapping]] = ..., prune_images: _Optional[_Union[PruneImagesOpen, _Mapping]] = ..., serve_blob: _Optional[_Union[ServeBlobOpen, _Mapping]] = ..., resolve_image: _Optional[_Union[ResolveImageOpen, _Mapping]] = ..., port: _Optional[_Union[PortOpen, _Mapping]] = ..., copy: _Optional[_Union[CopyOpen, _Mapping]] = ..., usage: _Optional[_Union[UsageOpen, _Mapping]] = ..., idle: _Optional[_Union[_sleep_pb2.IdleOpen, _Mapping]] = ..., listeners: _Optional[_Union[_ingress_backends_pb2.ListenersOpen, _Mapping]] = ..., traffic: _Optional[_Union[_sleep_pb2.TrafficOpen, _Mapping]] = ..., usage_samples: _Optional[_Union[_usage_pb2.UsageSamplesOpen, _Mapping]] = ..., volume_round: _Optional[_Union[VolumeRoundOpen, _Mapping]] = ..., meet: _Optional[_Union[MeetOpen, _Mapping]] = ..., path: _Optional[_Union[PathOpen, _Mapping]] = ..., ping: _Optional[_Union[PingOpen, _Mapping]] = ..., diagnose: _Optional[_Union[DiagnoseOpen, _Mapping]] = ..., access_log: _Optional[_Union[AccessLogOpen, _Mapping]] = ..., release: _Optional[_Union[ReleaseOpen, _Mapping]] = ..., recovery_copy: _Optional[_Union[_recovery_copy_pb2.RecoveryCopyOpen, _Mapping]] = ..., chunk_call: _Optional[_Union[ChunkCallOpen, _Mapping]] = ..., snapshot_files: _Optional[_Union[_snapshot_files_pb2.SnapshotFilesOpen, _Mapping]] = ...) -> None: ...
 
 class ChunkCallOpen(_message.Message):
     __slots__ = ()
@@ -960,7 +962,7 @@ class TerminalSize(_message.Message):
     def __init__(self, columns: _Optional[int] = ..., rows: _Optional[int] = ...) -> None: ...
 
 class ChannelRequest(_message.Message):
-    __slots__ = ("channel_id", "stdout", "stderr", "log", "end", "ready", "image", "pulling", "data", "data_end", "copied", "idle_ms", "listeners", "usage", "usage_sample", "requests", "received_bytes", "path", "pong", "finding", "wanted", "recovery_listing")
+    __slots__ = ("channel_id", "stdout", "stderr", "log", "end", "ready", "image", "pulling", "data", "data_end", "copied", "idle_ms", "listeners", "client", "usage", "usage_sample", "requests", "received_bytes", "path", "pong", "finding", "wanted", "recovery_listing")
     CHANNEL_ID_FIELD_NUMBER: _ClassVar[int]
     STDOUT_FIELD_NUMBER: _ClassVar[int]
     STDERR_FIELD_NUMBER: _ClassVar[int]
@@ -974,6 +976,7 @@ class ChannelRequest(_message.Message):
     COPIED_FIELD_NUMBER: _ClassVar[int]
     IDLE_MS_FIELD_NUMBER: _ClassVar[int]
     LISTENERS_FIELD_NUMBER: _ClassVar[int]
+    CLIENT_FIELD_NUMBER: _ClassVar[int]
     USAGE_FIELD_NUMBER: _ClassVar[int]
     USAGE_SAMPLE_FIELD_NUMBER: _ClassVar[int]
     REQUESTS_FIELD_NUMBER: _ClassVar[int]
@@ -996,6 +999,7 @@ class ChannelRequest(_message.Message):
     copied: CopyReport
     idle_ms: int
     listeners: _ingress_backends_pb2.ReplicaListeners
+    client: _sleep_pb2.RecentClient
     usage: ContainerUsage
     usage_sample: _usage_pb2.UsageSample
     requests: RequestsInFlight
@@ -1005,7 +1009,7 @@ class ChannelRequest(_message.Message):
     finding: NetworkFinding
     wanted: BundleRange
     recovery_listing: _recovery_copy_pb2.RecoveryListing
-    def __init__(self, channel_id: _Optional[str] = ..., stdout: _Optional[bytes] = ..., stderr: _Optional[bytes] = ..., log: _Optional[_Union[LogChunk, _Mapping]] = ..., end: _Optional[_Union[ChannelEnd, _Mapping]] = ..., ready: _Optional[_Union[ChannelReady, _Mapping]] = ..., image: _Optional[_Union[ImageInfo, _Mapping]] = ..., pulling: _Optional[_Union[PullProgress, _Mapping]] = ..., data: _Optional[bytes] = ..., data_end: bool = ..., copied: _Optional[_Union[CopyReport, _Mapping]] = ..., idle_ms: _Optional[int] = ..., listeners: _Optional[_Union[_ingress_backends_pb2.ReplicaListeners, _Mapping]] = ..., usage: _Optional[_Union[ContainerUsage, _Mapping]] = ..., usage_sample: _Optional[_Union[_usage_pb2.UsageSample, _Mapping]] = ..., requests: _Optional[_Union[RequestsInFlight, _Mapping]] = ..., received_bytes: _Optional[int] = ..., path: _Optional[_Union[NetworkPath, _Mapping]] = ..., pong: _Optional[_Union[Pong, _Mapping]] = ..., finding: _Optional[_Union[NetworkFinding, _Mapping]] = ..., wanted: _Optional[_Union[BundleRange, _Mapping]] = ..., recovery_listing: _Optional[_Union[_recovery_copy_pb2.RecoveryListing, _Mapping]] = ...) -> None: ...
+    def __init__(self, channel_id: _Optional[str] = ..., stdout: _Optional[bytes] = ..., stderr: _Optional[bytes] = ..., log: _Optional[_Union[LogChunk, _Mapping]] = ..., end: _Optional[_Union[ChannelEnd, _Mapping]] = ..., ready: _Optional[_Union[ChannelReady, _Mapping]] = ..., image: _Optional[_Union[ImageInfo, _Mapping]] = ..., pulling: _Optional[_Union[PullProgress, _Mapping]] = ..., data: _Optional[bytes] = ..., data_end: bool = ..., copied: _Optional[_Union[CopyReport, _Mapping]] = ..., idle_ms: _Optional[int] = ..., listeners: _Optional[_Union[_ingress_backends_pb2.ReplicaListeners, _Mapping]] = ..., client: _Optional[_Union[_sleep_pb2.RecentClient, _Mapping]] = ..., usage: _Optional[_Union[ContainerUsage, _Mapping]] = ..., usage_sample: _Optional[_Union[_usage_pb2.UsageSample, _Mapping]] = ..., requests: _Optional[_Union[RequestsInFlight, _Mapping]] = ..., received_bytes: _Optional[int] = ..., path: _Optional[_Union[NetworkPath, _Mapping]] = ..., pong: _Optional[_Union[Pong, _Mapping]] = ..., finding: _Optional[_Union[NetworkFinding, _Mapping]] = ..., wanted: _Optional[_Union[BundleRange, _Mapping]] = ..., recovery_listing: _Optional[_Union[_recovery_copy_pb2.RecoveryListing, _Mapping]] = ...) -> None: ...
 
 class ChannelResponse(_message.Message):
     __slots__ = ("stdin", "stdin_closed", "resize", "data", "data_end", "signal", "received_bytes")

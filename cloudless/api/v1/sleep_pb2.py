@@ -25,15 +25,15 @@ _sym_db = _symbol_database.Default()
 
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1c\x63loudless/api/v1/sleep.proto\x12\x10\x63loudless.api.v1\"\x91\x01\n\rWorkloadSleep\x12+\n\x05phase\x18\x01 \x01(\x0e\x32\x1c.cloudless.api.v1.SleepPhase\x12\r\n\x05\x65poch\x18\x02 \x01(\x03\x12\x0f\n\x07members\x18\x03 \x03(\t\x12\x12\n\ngeneration\x18\x04 \x01(\x03\x12\r\n\x05nodes\x18\x05 \x03(\t\x12\x10\n\x08obstacle\x18\x06 \x01(\t\"\x97\x01\n\x0b\x43hangeSleep\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\r\n\x05names\x18\x02 \x03(\t\x12+\n\x05phase\x18\x03 \x01(\x0e\x32\x1c.cloudless.api.v1.SleepPhase\x12\x18\n\x10\x64\x65\x63ided_at_index\x18\x04 \x01(\x03\x12\r\n\x05\x63\x61use\x18\x05 \x01(\t\x12\x10\n\x08obstacle\x18\x06 \x01(\t\"z\n\x0cServiceSleep\x12+\n\x05phase\x18\x01 \x01(\x0e\x32\x1c.cloudless.api.v1.SleepPhase\x12\r\n\x05\x65poch\x18\x02 \x01(\x03\x12\x0f\n\x07members\x18\x03 \x03(\t\x12\r\n\x05nodes\x18\x04 \x03(\t\x12\x0e\n\x06images\x18\x05 \x03(\t\"1\n\x0bWakeRequest\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0f\n\x07service\x18\x02 \x01(\t\"j\n\x08IdleOpen\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x10\n\x08services\x18\x02 \x03(\t\x12\r\n\x05\x65poch\x18\x03 \x01(\x03\x12\x13\n\x0breplica_ids\x18\x04 \x03(\t\x12\x15\n\rown_addresses\x18\x05 \x03(\t*\x89\x01\n\nSleepPhase\x12\x1b\n\x17SLEEP_PHASE_UNSPECIFIED\x10\x00\x12\x15\n\x11SLEEP_PHASE_AWAKE\x10\x01\x12\x17\n\x13SLEEP_PHASE_CLOSING\x10\x02\x12\x16\n\x12SLEEP_PHASE_ASLEEP\x10\x03\x12\x16\n\x12SLEEP_PHASE_WAKING\x10\x04\x62\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1c\x63loudless/api/v1/sleep.proto\x12\x10\x63loudless.api.v1\"\x91\x01\n\rWorkloadSleep\x12+\n\x05phase\x18\x01 \x01(\x0e\x32\x1c.cloudless.api.v1.SleepPhase\x12\r\n\x05\x65poch\x18\x02 \x01(\x03\x12\x0f\n\x07members\x18\x03 \x03(\t\x12\x12\n\ngeneration\x18\x04 \x01(\x03\x12\r\n\x05nodes\x18\x05 \x03(\t\x12\x10\n\x08obstacle\x18\x06 \x01(\t\"\x97\x01\n\x0b\x43hangeSleep\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\r\n\x05names\x18\x02 \x03(\t\x12+\n\x05phase\x18\x03 \x01(\x0e\x32\x1c.cloudless.api.v1.SleepPhase\x12\x18\n\x10\x64\x65\x63ided_at_index\x18\x04 \x01(\x03\x12\r\n\x05\x63\x61use\x18\x05 \x01(\t\x12\x10\n\x08obstacle\x18\x06 \x01(\t\"z\n\x0cServiceSleep\x12+\n\x05phase\x18\x01 \x01(\x0e\x32\x1c.cloudless.api.v1.SleepPhase\x12\r\n\x05\x65poch\x18\x02 \x01(\x03\x12\x0f\n\x07members\x18\x03 \x03(\t\x12\r\n\x05nodes\x18\x04 \x03(\t\x12\x0e\n\x06images\x18\x05 \x03(\t\"1\n\x0bWakeRequest\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0f\n\x07service\x18\x02 \x01(\t\"j\n\x08IdleOpen\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x10\n\x08services\x18\x02 \x03(\t\x12\r\n\x05\x65poch\x18\x03 \x01(\x03\x12\x13\n\x0breplica_ids\x18\x04 \x03(\t\x12\x15\n\rown_addresses\x18\x05 \x03(\t\"G\n\x0bTrafficOpen\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x10\n\x08services\x18\x02 \x03(\t\x12\x13\n\x0breplica_ids\x18\x03 \x03(\t\"_\n\x0cRecentClient\x12\x0f\n\x07\x61\x64\x64ress\x18\x01 \x01(\t\x12\x0e\n\x06\x61ge_ms\x18\x02 \x01(\x03\x12\x0c\n\x04path\x18\x03 \x01(\t\x12\x12\n\nuser_agent\x18\x04 \x01(\t\x12\x0c\n\x04port\x18\x05 \x01(\x03\"9\n\x11GetTrafficRequest\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x11\n\tworkloads\x18\x02 \x03(\t\"]\n\x12GetTrafficResponse\x12\x16\n\x0esleep_after_ms\x18\x01 \x01(\x03\x12/\n\x07\x63lients\x18\x02 \x03(\x0b\x32\x1e.cloudless.api.v1.RecentClient*\x89\x01\n\nSleepPhase\x12\x1b\n\x17SLEEP_PHASE_UNSPECIFIED\x10\x00\x12\x15\n\x11SLEEP_PHASE_AWAKE\x10\x01\x12\x17\n\x13SLEEP_PHASE_CLOSING\x10\x02\x12\x16\n\x12SLEEP_PHASE_ASLEEP\x10\x03\x12\x16\n\x12SLEEP_PHASE_WAKING\x10\x04\x32g\n\x0cSleepService\x12W\n\nGetTraffic\x12#.cloudless.api.v1.GetTrafficRequest\x1a$.cloudless.api.v1.GetTrafficResponseb\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
 _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'cloudless.api.v1.sleep_pb2', _globals)
 if not _descriptor._USE_C_DESCRIPTORS:
   DESCRIPTOR._loaded_options = None
-  _globals['_SLEEPPHASE']._serialized_start=636
-  _globals['_SLEEPPHASE']._serialized_end=773
+  _globals['_SLEEPPHASE']._serialized_start=960
+  _globals['_SLEEPPHASE']._serialized_end=1097
   _globals['_WORKLOADSLEEP']._serialized_start=51
   _globals['_WORKLOADSLEEP']._serialized_end=196
   _globals['_CHANGESLEEP']._serialized_start=199
@@ -44,4 +44,14 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_WAKEREQUEST']._serialized_end=525
   _globals['_IDLEOPEN']._serialized_start=527
   _globals['_IDLEOPEN']._serialized_end=633
+  _globals['_TRAFFICOPEN']._serialized_start=635
+  _globals['_TRAFFICOPEN']._serialized_end=706
+  _globals['_RECENTCLIENT']._serialized_start=708
+  _globals['_RECENTCLIENT']._serialized_end=803
+  _globals['_GETTRAFFICREQUEST']._serialized_start=805
+  _globals['_GETTRAFFICREQUEST']._serialized_end=862
+  _globals['_GETTRAFFICRESPONSE']._serialized_start=864
+  _globals['_GETTRAFFICRESPONSE']._serialized_end=957
+  _globals['_SLEEPSERVICE']._serialized_start=1099
+  _globals['_SLEEPSERVICE']._serialized_end=1202
 # @@protoc_insertion_point(module_scope)

@@ -3,7 +3,7 @@ from google.protobuf.internal import containers as _containers
 from google.protobuf.internal import enum_type_wrapper as _enum_type_wrapper
 from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
-from collections.abc import Iterable as _Iterable
+from collections.abc import Iterable as _Iterable, Mapping as _Mapping
 from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
 
 DESCRIPTOR: _descriptor.FileDescriptor
@@ -88,3 +88,43 @@ class IdleOpen(_message.Message):
     replica_ids: _containers.RepeatedScalarFieldContainer[str]
     own_addresses: _containers.RepeatedScalarFieldContainer[str]
     def __init__(self, namespace: _Optional[str] = ..., services: _Optional[_Iterable[str]] = ..., epoch: _Optional[int] = ..., replica_ids: _Optional[_Iterable[str]] = ..., own_addresses: _Optional[_Iterable[str]] = ...) -> None: ...
+
+class TrafficOpen(_message.Message):
+    __slots__ = ("namespace", "services", "replica_ids")
+    NAMESPACE_FIELD_NUMBER: _ClassVar[int]
+    SERVICES_FIELD_NUMBER: _ClassVar[int]
+    REPLICA_IDS_FIELD_NUMBER: _ClassVar[int]
+    namespace: str
+    services: _containers.RepeatedScalarFieldContainer[str]
+    replica_ids: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, namespace: _Optional[str] = ..., services: _Optional[_Iterable[str]] = ..., replica_ids: _Optional[_Iterable[str]] = ...) -> None: ...
+
+class RecentClient(_message.Message):
+    __slots__ = ("address", "age_ms", "path", "user_agent", "port")
+    ADDRESS_FIELD_NUMBER: _ClassVar[int]
+    AGE_MS_FIELD_NUMBER: _ClassVar[int]
+    PATH_FIELD_NUMBER: _ClassVar[int]
+    USER_AGENT_FIELD_NUMBER: _ClassVar[int]
+    PORT_FIELD_NUMBER: _ClassVar[int]
+    address: str
+    age_ms: int
+    path: str
+    user_agent: str
+    port: int
+    def __init__(self, address: _Optional[str] = ..., age_ms: _Optional[int] = ..., path: _Optional[str] = ..., user_agent: _Optional[str] = ..., port: _Optional[int] = ...) -> None: ...
+
+class GetTrafficRequest(_message.Message):
+    __slots__ = ("namespace", "workloads")
+    NAMESPACE_FIELD_NUMBER: _ClassVar[int]
+    WORKLOADS_FIELD_NUMBER: _ClassVar[int]
+    namespace: str
+    workloads: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, namespace: _Optional[str] = ..., workloads: _Optional[_Iterable[str]] = ...) -> None: ...
+
+class GetTrafficResponse(_message.Message):
+    __slots__ = ("sleep_after_ms", "clients")
+    SLEEP_AFTER_MS_FIELD_NUMBER: _ClassVar[int]
+    CLIENTS_FIELD_NUMBER: _ClassVar[int]
+    sleep_after_ms: int
+    clients: _containers.RepeatedCompositeFieldContainer[RecentClient]
+    def __init__(self, sleep_after_ms: _Optional[int] = ..., clients: _Optional[_Iterable[_Union[RecentClient, _Mapping]]] = ...) -> None: ...

@@ -22,6 +22,7 @@ from cloudless.manifest.foreign.route_effects import (
     realm_of,
 )
 from cloudless.manifest.foreign.traefik_rules import entry_point
+from cloudless.resources.ingress import monitors
 from cloudless.resources.ingress.model import H2C, HTTPS, TIMEOUT_MS_NONE
 
 _CONTROLLERS: Final = re.compile(
@@ -94,6 +95,8 @@ def read_annotations(source: Reader, namespace: str, ingress_class: str = "") ->
     found.options.update(defaults)
     if PRIVATE in source and asks_privacy(source.word(PRIVATE)):
         found.options["private"] = True
+    if monitors.LABEL in source:
+        found.options["monitors"] = monitors.from_label(source.word(monitors.LABEL))
     for key in filter(misspells_private, source.names()):
         source.refuse(key, *MISSPELT_PRIVATE)
     auth: dict[str, tuple[str, str]] = {}

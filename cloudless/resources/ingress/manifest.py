@@ -6,7 +6,7 @@ from dataclasses import dataclass
 
 from cloudless.resources import registered
 from cloudless.resources.document import Document
-from cloudless.resources.ingress import authentication
+from cloudless.resources.ingress import authentication, monitors
 from cloudless.resources.ingress.buckets import IngressBucket
 from cloudless.resources.ingress.model import IngressBackend, IngressBasicAuth, IngressRule, IngressSpec, IngressTls
 from cloudless.resources.ingress.option_docs import OPTION_DOCS
@@ -22,6 +22,7 @@ class IngressManifest(Document):
     field_docs = {"metadata": "Name, namespace and labels of the ingress.", "spec": "The routes and their options."}
     spec_docs = {
         **authentication.DOCS,
+        **monitors.DOCS,
         **OPTION_DOCS,
         IngressRule: {
             "host": (
@@ -89,6 +90,7 @@ class IngressManifest(Document):
             "backend_tls": "How replicas with the protocol https are verified.",
             "deny_from": "Client addresses or networks that may not use the routes.",
             "private": "Answers only private devices (`cloudlessctl access`) and the networks of allowFrom.",
+            "monitors": "Uptime monitors, whose requests neither wake a sleeping service nor keep it awake.",
             "trusted_proxies": "Addresses or networks of proxies in front, whose X-Forwarded-* headers are believed.",
         },
     }

@@ -15,6 +15,7 @@ from cloudless.core.syntax.quantity import parse_timeout
 from cloudless.resources.ingress.authentication import IngressForwardAuth, IngressLogin
 from cloudless.resources.ingress.backend_checks import IngressBackendChecks
 from cloudless.resources.ingress.buckets import IngressBucket
+from cloudless.resources.ingress.monitors import IngressMonitors
 from cloudless.resources.ingress.options import (
     IngressBackendTls,
     IngressCondition,
@@ -101,6 +102,7 @@ class IngressSpec:
     login: Annotated[IngressLogin | None, Since(17)] = None
     console: Annotated[bool, Since(17)] = False
     private: Annotated[bool, Since(17)] = False
+    monitors: Annotated[IngressMonitors | None, Since(18)] = None
 
 
 @quick_frozen
@@ -142,6 +144,7 @@ class Ingress:
     updated_at_ms: int = 0
     status: IngressStatus | None = None  # computed when read
     own_names: Annotated[bool, Since(18)] = False  # a bare name in `login.users` is one of the fabric's own users
+    exempts_known_monitors: Annotated[bool, Since(18)] = False  # the default of `spec.monitors.known`
 
 
 @quick_frozen

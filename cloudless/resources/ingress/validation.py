@@ -17,6 +17,7 @@ from cloudless.resources.ingress.bucket_rules import validate_bucket_rule
 from cloudless.resources.ingress.hosts import hosts_of, is_private, tls_of
 from cloudless.resources.ingress.matching import routes_of
 from cloudless.resources.ingress.model import IngressBackend, IngressRule, IngressSpec
+from cloudless.resources.ingress.monitors import validate_monitors
 from cloudless.resources.ingress.option_rules import (
     NETWORKS_MAX,
     validate_conditions,
@@ -43,6 +44,7 @@ def validate_ingress(metadata: Metadata, spec: IngressSpec) -> Iterator[Violatio
     yield from validate_metadata(metadata)
     yield from _spec(spec)
     yield from authentication_violations(spec)
+    yield from validate_monitors(spec.monitors)
     if (count := len(spec.share_hosts_with)) > SHARERS_MAX:
         yield Violation("spec.shareHostsWith", f"{count} namespaces are too many", f"use at most {SHARERS_MAX}")
     for index, namespace in enumerate(spec.share_hosts_with[:SHARERS_MAX]):

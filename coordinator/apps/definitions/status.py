@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from cloudless.coordinator.apps.core.members import Members, belongs, owned
+from cloudless.coordinator.apps.core.members import Members, owned
 from cloudless.coordinator.apps.core.status import app_status, apps_touched
 from cloudless.coordinator.core.outcome import Change
 from cloudless.coordinator.core.state import State
-from cloudless.coordinator.network.ingress.backends import Backends, ingresses_affected
+from cloudless.coordinator.network.ingress.backends import Backends, namespaces_affected
 from cloudless.core.replacing import replace
 from cloudless.resources.app.model import App, AppStatus
 
@@ -16,18 +16,17 @@ from cloudless.resources.app.model import App, AppStatus
 def status_with_routes(backends: Backends, app: App, resources: Members) -> AppStatus:
     status = app_status(backends.state, app, resources)
     if status.phase in ("Running", "Sleeping"):
-        for (kind, _), record in owned(resources, app.metadata).items():
-            if kind == "Ingress" and (outage := backends.outage(record)):
+        own = owned(resources, app.metadata)
+        services = {name for kind, name in own if kind == "Service"}
+        for name, record in resources.items():
+            # Of an ingress that is not its own, only the routes to its services count.
+            if name[0] == "Ingress" and (outage := backends.outage(record, None if name in own else services)):
                 return replace(status, phase="Degraded", message="; ".join(filter(None, (outage, status.message))))
     return status
 
 
 def statuses_touched(before: State, after: State, changes: Iterable[Change]) -> Iterable[tuple[str, str]]:
     changes = tuple(changes)
-    routed = [each.metadata for each in ingresses_affected(before, after, changes)]
-    owners = (
-        key
-        for key, app in (after.table(App).items() if routed else ())
-        if any(each.namespace == key[0] and belongs(each, app.metadata) for each in routed)
-    )
-    return sorted({*apps_touched(before, after, changes), *owners})
+    namespaces = namespaces_affected(before, after, changes)
+    routed = (key for key in (after.table(App) if namespaces else ()) if key[0] in namespaces)
+    return sorted({*apps_touched(before, after, changes), *routed})

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Container, Iterator, Sequence
 
 from cloudless.coordinator.core.outcome import Change
 from cloudless.coordinator.core.state import State
@@ -36,10 +36,11 @@ class Backends:
         }
         self._verdicts = Verdicts({node: each.backends for node, each in self._reports.items() if each.backends})
 
-    def problems(self, ingress: Ingress) -> Iterator[IngressProblem]:
+    def problems(self, ingress: Ingress, services: Container[str] | None = None) -> Iterator[IngressProblem]:
+        """`services`: only of the routes to these."""
         namespace, name = ingress.metadata.namespace, ingress.metadata.name
         routes = {(each.service, each.port, each.protocol): each for each in routes_of(ingress.spec) if each.service}
-        for route in routes.values():
+        for route in (each for each in routes.values() if services is None or each.service in services):
             if (problem := self._backend_problem(namespace, route)) is not None:
                 yield problem
                 continue
@@ -48,15 +49,18 @@ class Backends:
             )
             yield from self._verdicts.problems(key, route, self._ports(key, namespace, route))
 
-    def outage(self, ingress: Ingress) -> str:
-        """Why a route of the ingress does not reach its service; empty if all do, or if no node serves it."""
-        found = (each.message for each in self.problems(ingress) if not each.warning)
-        prefix = f"{ingress.metadata.namespace}/{ingress.metadata.name}/"
-        rejected = [
-            next((why for route, why in report.rejected.items() if route.startswith(prefix)), "")
-            for report in self._reports.values()
-        ]
-        return next(found, rejected[0] if all(rejected) else "") if self._reports else ""
+    def outage(self, ingress: Ingress, services: Container[str] | None) -> str:
+        """Why a route does not reach its service; empty if all do, or if no node serves them. `services`: as above."""
+        if not self._reports:
+            return ""
+        if found := next((each for each in self.problems(ingress, services) if not each.warning), None):
+            return found.message
+        for route in routes_of(ingress.spec) if all(each.rejected for each in self._reports.values()) else ():
+            key = f"{ingress.metadata.namespace}/{ingress.metadata.name}/{route.number}"
+            reasons = [each.rejected.get(key, "") for each in self._reports.values()]
+            if all(reasons) and (services is None or route.service in services):
+                return f"{route.host}{route.path}: {reasons[0]}"
+        return ""
 
     def _ports(self, backend: str, namespace: str, route: Route) -> dict[str, int]:
         service = self.state.table(Service)[namespace, route.service]
@@ -110,14 +114,14 @@ def report_of_node(state: State, node: Node) -> IngressNodeReport | None:
     return record.report if record and is_present(node) and record.enrolled_at_ms == node.enrolled_at_ms else None
 
 
-def ingresses_affected(before: State, after: State, changes: Iterable[Change]) -> Iterator[Ingress]:
-    """Those whose `outage` may differ, apart from changes of workloads."""
-    changes = tuple(changes)
+def namespaces_affected(before: State, after: State, changes: Sequence[Change]) -> set[str]:
+    """Those in which an `outage` may differ, apart from changes of workloads."""
+    if not (before.table(Ingress) or after.table(Ingress)):
+        return set()
     namespaces = {each.namespace for each in changes if each.kind in ("ingress", "service", "networkpolicy")}
     for node_id in (each.key for each in changes if each.kind == NODES.kind):
         namespaces.update(name.partition("/")[0] for name, _ in _faults(before, node_id) ^ _faults(after, node_id))
-    for state in (before, after) if namespaces else ():
-        yield from (each for key, each in state.table(Ingress).items() if key[0] in namespaces)
+    return namespaces
 
 
 def _faults(state: State, node_id: str) -> set[tuple[str, object]]:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import Annotated, Final
 
 from cloudless.coordinator.apps.core.former_routes import remember_route
+from cloudless.coordinator.core import versions
 from cloudless.coordinator.core.command_type import CommandType
 from cloudless.coordinator.core.commands import Command
 from cloudless.coordinator.core.outcome import ApplyResult
@@ -17,6 +18,7 @@ from cloudless.core.replacing import replace
 from cloudless.core.since import Since
 from cloudless.core.spec import Metadata
 from cloudless.errors import NotFound
+from cloudless.resources.ingress import monitors
 from cloudless.resources.ingress.model import Ingress, IngressNodeReport, IngressSpec
 
 SCHEMA: Final = 16
@@ -56,12 +58,13 @@ NODES: Final = Table(kind="ingressnode", record=IngressNode, field="ingress_node
 TABLES: Final = (NODES,)
 
 
-def _check_hosts(t: Transition, before: Ingress | None, record: Ingress) -> Ingress:
+def _prepare(t: Transition, before: Ingress | None, record: Ingress) -> Ingress:
     check_claim(t.state.table(Ingress), TABLE.key(record), record.spec)
-    return record
+    is_exempt = versions.level(t.state) >= monitors.SCHEMA if before is None else before.exempts_known_monitors
+    return replace(record, exempts_known_monitors=is_exempt)
 
 
-_KIND: Final = PlainKind(TABLE, "ingress", "ingresses", INGRESSES_MAX, prepare=_check_hosts)
+_KIND: Final = PlainKind(TABLE, "ingress", "ingresses", INGRESSES_MAX, prepare=_prepare)
 
 
 def put_ingress(t: Transition, command: PutIngress) -> ApplyResult:

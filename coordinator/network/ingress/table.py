@@ -24,7 +24,7 @@ from cloudless.core.replacing import replace
 from cloudless.core.secret import SecretRecord
 from cloudless.core.syntax.host_names import parse_network
 from cloudless.errors import CloudlessError
-from cloudless.resources.ingress import strict
+from cloudless.resources.ingress import monitors, strict
 from cloudless.resources.ingress.hosts import tls_of
 from cloudless.resources.ingress.matching import Route, precedence, routes_of
 from cloudless.resources.ingress.model import (
@@ -159,6 +159,10 @@ def build(state: State, envelope: Envelope, users: Users, *, now_ms: int) -> Rou
                 lists[key[0], auth.secret] = found
                 deadlines += filter(None, [state.table(SecretRecord)[key[0], auth.secret].secret.expires_at_ms])
         routes += _routes(key, ingress.spec, certified, closed)
+        if exempt := monitors.effective(ingress.spec.monitors, known_by_default=ingress.exempts_known_monitors):
+            table.exemptions.add(
+                namespace=key[0], ingress=key[1], monitors=to_proto(exempt, options_pb.IngressMonitors)
+            )
     with_default = ((key, each) for key, each in state.table(Ingress).items() if each.spec.default_backend is not None)
     confined = {key for key, each in with_default if not may_serve_any_host(state, each.metadata)}
     table.routes.extend(_ordered(routes, confined))
@@ -171,7 +175,7 @@ def build(state: State, envelope: Envelope, users: Users, *, now_ms: int) -> Rou
 def parts_of(table: pb.IngressTable, revision: int) -> list[pb.IngressTable]:
     parts = [pb.IngressTable(revision=revision, enabled=table.enabled)]
     size = 0
-    for field in ("routes", "certificates", "user_lists", "challenges"):
+    for field in ("routes", "certificates", "user_lists", "challenges", "exemptions"):
         item: Any
         for item in getattr(table, field):
             if size >= PART_BYTES:

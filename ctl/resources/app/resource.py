@@ -51,6 +51,19 @@ def _status(item: Any) -> dict[str, Any]:
     return dict(record.get("status", {})) | {key: record[key] for key in ("history", "update", "git") if key in record}
 
 
+def _ready(status: Any, form: str) -> str:
+    """The API counts a sleeping workload as ready, because it needs no attention."""
+    return form.format(0 if status.phase == "Sleeping" else status.ready_workloads, status.workloads)
+
+
+def _traffic(app: App, item: Any) -> Iterator[str]:
+    from cloudless.ctl.resources.workload import traffic
+
+    names = [each.name for each in current(item).members if each.kind == "Workload"]
+    if item.status.phase == "Running":
+        yield from traffic.described(app, item.metadata.namespace, names)
+
+
 def _describe(app: App, item: Any) -> Iterator[str]:
     from cloudless.ctl.resources.app.audiences import audience_lines
     from cloudless.ctl.resources.app.git import git_lines
@@ -58,13 +71,14 @@ def _describe(app: App, item: Any) -> Iterator[str]:
     revision, status = current(item), item.status
     yield from metadata_lines(item)
     yield pair("Status", ": ".join(filter(None, (status.phase, status.message))))
-    yield pair("Ready", f"{status.ready_workloads} of {status.workloads} workloads")
+    yield pair("Ready", _ready(status, "{} of {} workloads"))
     if revision.number:
         yield pair("Source", ", ".join(filter(None, (revision.source_type, revision.origin))))
     yield from git_lines(item, app.clock.now_ms())
     if status.orphans:
         yield pair("Orphans", ", ".join(f"{each.kind.lower()}/{each.name}" for each in status.orphans))
     yield from block("Ways in", audience_lines(app, item.metadata.namespace, item.metadata.name))
+    yield from _traffic(app, item)
     yield from block("Resources", [f"{each.kind.lower()}/{each.name}" for each in revision.members])
     yield from block("Images", rows(("IMAGE", "DIGEST"), sorted(revision.images.items())))
     yield from updates.update_lines(item, app.clock.now_ms())
@@ -74,7 +88,7 @@ def _describe(app: App, item: Any) -> Iterator[str]:
 _COLUMNS: Final = (
     NAME_COLUMN,
     Column("STATUS", lambda item, _: item.status.phase),
-    Column("READY", lambda item, _: f"{item.status.ready_workloads}/{item.status.workloads}"),
+    Column("READY", lambda item, _: _ready(item.status, "{}/{}")),
     Column("REVISION", lambda item, _: str(current(item).number or "-")),
     Column("SOURCE", lambda item, _: current(item).source_type or "-"),
     Column("UPDATE", lambda item, _: updates.column(item.update)),

@@ -82,6 +82,11 @@ def _options(spec: Any) -> Iterator[str]:
     for title, networks in (("Deny from", spec.deny_from), ("Proxies", spec.trusted_proxies)):
         if networks:
             yield pair(title, ", ".join(networks))
+    if spec.HasField("monitors"):
+        known = ["well-known ones"] if spec.monitors.known else []
+        yield pair(
+            "Monitors", ", ".join((*spec.monitors.paths, *spec.monitors.user_agents, *spec.monitors.addresses, *known))
+        )
     if spec.HasField("sticky_cookie"):
         yield pair("Sessions", f"by cookie {spec.sticky_cookie.name}".strip())
     if spec.middlewares:

@@ -33,6 +33,10 @@ def describe(app: App, item: Any) -> Iterator[str]:
     yield from block("Replicas", rows(["NAME", "STATUS", "NODE", "RESTARTS", "AGE"], cells))
     if any(r.attempt or last_lines.has_failed(r) for r in replicas) or any(run.failed for run in item.runs):
         yield from last_lines.described(app, namespace, workload=name)
+    if item.status.ready:
+        from cloudless.ctl.resources.workload import traffic
+
+        yield from traffic.described(app, namespace, [name])
     nowhere = [r for r in replicas if not r.node_id and not r.stopping]
     if nowhere:
         more = f" (and {len(nowhere) - 1} more like it)" if len(nowhere) > 1 else ""

@@ -49,6 +49,7 @@ from cloudless.resources.app.updates import AppUpdate, AppUpdatePhase, AppUpdate
 from cloudless.resources.ingress.authentication import IngressLogin
 from cloudless.resources.ingress.backend_checks import IngressBackendChecks, IngressBackendFailure, ReplicaListeners
 from cloudless.resources.ingress.model import IngressNodeReport, IngressRule, IngressSpec
+from cloudless.resources.ingress.monitors import IngressMonitors
 from cloudless.resources.volume.model import VolumeSpec
 from cloudless.resources.volume.policy import SnapshotDestination, VolumeSource
 from cloudless.resources.volume.transfer import TransferKind
@@ -175,6 +176,8 @@ def commands() -> Iterator[tuple[str, c.Command]]:
     )
     yield "node/a", ReportIngress("a", IngressNodeReport(backends=IngressBackendChecks(("3",), (failure,))))
     yield from _people()
+    watched = replace(route, monitors=IngressMonitors(("/health",), ("probe",), ("192.0.2.7",), known=False))
+    yield admin, PutIngress(s.Metadata("watched", "shop"), watched)
 
 
 def _failures_and_defaults() -> Iterator[tuple[str, c.Command]]:

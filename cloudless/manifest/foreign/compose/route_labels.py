@@ -8,6 +8,7 @@ from typing import Final
 from cloudless.manifest.foreign.compose.routers import Labelled, Router
 from cloudless.manifest.foreign.reading import Translation
 from cloudless.manifest.foreign.route_effects import MISSPELT_PRIVATE, PRIVATE, listed, misspells_private
+from cloudless.resources.ingress import monitors
 
 _PREFIX: Final = "cloudless.dev/"
 _LOGIN: Final = {f"{_PREFIX}login-users": "users", f"{_PREFIX}login-groups": "groups"}
@@ -25,6 +26,8 @@ def apply(router: Router, services: Mapping[str, Labelled]) -> None:
             options["private"] = True
         if login := {field: listed(labels[key][0]) for key, field in _LOGIN.items() if key in labels}:
             options["login"] = login
+        if monitors.LABEL in labels:
+            options["monitors"] = monitors.from_label(labels[monitors.LABEL][0])
         options |= {field: labels[key][0] for key, field in _LIMITS.items() if key in labels}
         options |= {field: labels[key][0].replace(",", " ").split() for key, field in _LISTS.items() if key in labels}
 

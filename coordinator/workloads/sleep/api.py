@@ -1,0 +1,84 @@
+"""SleepService."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections import defaultdict
+from typing import Any, Final
+
+from cloudless.api.v1 import sleep_pb2 as pb
+from cloudless.api.v1.session_pb2 import OpenChannel
+from cloudless.coordinator.network.core.endpoints import Selection
+from cloudless.coordinator.rpc import access
+from cloudless.coordinator.rpc.backend import Backend
+from cloudless.coordinator.rpc.call import current
+from cloudless.coordinator.rpc.method import READ, Method, Servicer
+from cloudless.coordinator.rpc.services.admission import role_in
+from cloudless.coordinator.rpc.services.channels import frames
+from cloudless.coordinator.workloads.sleep.groups import groups_of
+from cloudless.core.model import Role
+from cloudless.errors import CloudlessError
+from cloudless.resources.ingress.model import INGRESS_LABEL
+
+_TIMEOUT_S: Final = 3.0
+_WORKLOADS_MAX: Final = 500
+_NODES_MAX: Final = 32
+_CLIENTS_MAX: Final = 5
+_TEXT_MAX: Final = 120
+
+
+class SleepService:
+    def __init__(self, backend: Backend) -> None:
+        self._backend = backend
+
+    async def GetTraffic(self, request: pb.GetTrafficRequest, context: Any) -> pb.GetTrafficResponse:
+        state, namespace = self._backend.state, access.namespace_or_default(request.namespace)
+        names, groups = set(request.workloads[:_WORKLOADS_MAX]), groups_of(state, Selection(state))
+        group = next((each for each in groups if each.namespace == namespace and names & set(each.names)), None)
+        if group is None:
+            return pb.GetTrafficResponse()
+        if role_in(current().caller, namespace) not in (Role.OPERATOR, Role.ADMIN):  # as for access logs
+            return pb.GetTrafficResponse(sleep_after_ms=group.after_ms)
+        services = [each.metadata.name for each in group.services]
+        questions: defaultdict[str, pb.TrafficOpen] = defaultdict(lambda: pb.TrafficOpen(namespace=namespace))
+        for node in state.nodes.values():
+            if node.labels.get(INGRESS_LABEL) == "true":
+                questions[node.id].services.extend(services)
+        for replica in group.replicas(state):
+            questions[replica.node_id].replica_ids.append(replica.id)
+        answers = await asyncio.gather(*(self._ask(*each) for each in list(questions.items())[:_NODES_MAX]))
+        clients = sorted((each for answer in answers for each in answer), key=lambda each: each.age_ms)
+        if any(each.path and each.age_ms < group.after_ms for each in clients):
+            # The replica's node saw the ingress node, which knows more about that client.
+            clients = [each for each in clients if each.path or each.address]
+        return pb.GetTrafficResponse(sleep_after_ms=group.after_ms, clients=clients[:_CLIENTS_MAX])
+
+    async def _ask(self, node_id: str, question: pb.TrafficOpen) -> list[pb.RecentClient]:
+        """A node that is away or of an earlier release names no client."""
+        found = []
+        with contextlib.suppress(CloudlessError, TimeoutError):
+            async with asyncio.timeout(_TIMEOUT_S):
+                async with await self._backend.hub.open_channel(node_id, OpenChannel(traffic=question)) as channel:
+                    async for frame in frames(channel):
+                        found.append(_checked(frame.client))
+                        if len(found) >= _CLIENTS_MAX:
+                            break
+        return found
+
+
+def _checked(client: pb.RecentClient) -> pb.RecentClient:
+    address, path, user_agent = (
+        "".join(each if each.isprintable() else " " for each in text[:_TEXT_MAX])
+        for text in (client.address, client.path, client.user_agent)
+    )
+    return pb.RecentClient(address=address, path=path, user_agent=user_agent, port=client.port, age_ms=client.age_ms)
+
+
+SERVICERS: Final = (
+    Servicer(
+        pb.DESCRIPTOR.services_by_name["SleepService"],
+        SleepService,
+        (Method("GetTraffic", access.view(access.in_namespace), READ, "GET /v1/traffic"),),
+    ),
+)

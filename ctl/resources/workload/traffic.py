@@ -1,0 +1,34 @@
+"""Describes the clients that keep a workload awake."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+
+from cloudless.api import rpc
+from cloudless.api.v1 import sleep_pb2
+from cloudless.core.syntax.quantity import format_duration
+from cloudless.ctl.app import App
+from cloudless.ctl.output.table import safe
+from cloudless.ctl.resources.describe import block
+from cloudless.errors import CloudlessError
+from cloudless.wording import span
+
+_HINT = "to exempt an uptime monitor, list its path, user agent or address in the label cloudless.dev/monitors"
+
+
+def described(app: App, namespace: str, workloads: Sequence[str]) -> Iterator[str]:
+    """`workloads`: one, or those of an app, which sleep together."""
+    try:
+        answer = rpc.GetTraffic(app.client, sleep_pb2.GetTrafficRequest(namespace=namespace, workloads=workloads))
+    except CloudlessError:  # a coordinator of an earlier release
+        return
+    recent = [each for each in answer.clients if each.age_ms < answer.sleep_after_ms + 1000]
+    lines = [safe(f"{_client(each)}, {span(each.age_ms)} ago") for each in recent]
+    lines += [f"hint: {_HINT}"] if any(each.path for each in recent) else []
+    yield from block(f"Kept awake by (it sleeps after {format_duration(answer.sleep_after_ms)} without traffic)", lines)
+
+
+def _client(client: sleep_pb2.RecentClient) -> str:
+    if client.path:
+        return f"{client.address} ({client.user_agent or 'no user agent'}) requested {client.path}"
+    return f"{client.address or 'a client of a node'} connected to port {client.port}"
