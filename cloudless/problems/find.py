@@ -27,6 +27,7 @@ from cloudless.problems.rules import (
     volumes,
     workloads,
 )
+from cloudless.problems.subjects import completed
 
 RULES: Final[tuple[Callable[[Facts], Iterable[Problem]], ...]] = (
     coordinators.problems,
@@ -57,4 +58,4 @@ def find_problems(facts: Facts) -> list[Problem]:
     ranks = list(Severity)
     for problem in sorted((each for rule in RULES for each in rule(facts)), key=lambda p: ranks.index(p.severity)):
         found.setdefault(problem.id, problem)
-    return list(found.values())
+    return completed(found.values(), facts)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dataclasses import asdict
 from typing import Any, Final
 
 from cloudless.api.v1 import problem_pb2
@@ -20,4 +21,7 @@ def to_message(problem: Problem) -> Any:
         reason=problem.reason,
         cause=problem.cause[:CAUSE_CHARACTERS_MAX],
         next_step=problem.next_step[:CAUSE_CHARACTERS_MAX],
+        app=problem.app,
+        title=problem.title,
+        actions=[problem_pb2.ProblemAction(**asdict(each)) for each in problem.actions],
     )

@@ -42,6 +42,17 @@ class Severity(enum.StrEnum):
 
 
 @dataclass(frozen=True, slots=True)
+class Action:
+    """A next step that is one call of the API."""
+
+    label: str  # of its button
+    rpc: str
+    request_json: str
+    warning: str = ""  # its consequence, which the user must confirm; empty: it is harmless
+    destructive: bool = False  # it may lose data or interrupt a service
+
+
+@dataclass(frozen=True, slots=True)
 class Problem:
     severity: Severity
     kind: str  # one of FABRIC_KINDS or NAMESPACED_KINDS
@@ -51,6 +62,10 @@ class Problem:
     next_step: str
     namespace: str = ""  # empty: fabric-wide, and shown only to viewers of every namespace
     part: str = ""  # tells problems of one resource and reason apart, such as a host or a port
+    # The rules leave these to `subjects`.
+    app: str = ""
+    title: str = ""  # a name that users know better than `name`
+    actions: tuple[Action, ...] = ()
 
     @property
     def id(self) -> str:

@@ -95,6 +95,12 @@ def do_the_jobs(fabric: LocalFabric, page: Page, directory: Path) -> None:
     expect(state).to_have_text("Running")
     assert in_db("cat /data/note") == "first"
 
+    def change() -> None:
+        """The values are hidden, so the entry begins with the click that shows them."""
+        expect(variables).to_have_value("GREETING=••••••\nMODE=••••••\n")
+        button(page, "Show values and edit").click()
+        variables.fill(ENV.replace("good", "bad"))
+
     def review() -> None:
         page.go_back()
         page.go_forward()
@@ -109,7 +115,7 @@ def do_the_jobs(fabric: LocalFabric, page: Page, directory: Path) -> None:
         page,
         app,
         tab("Source"),
-        lambda: variables.fill(ENV.replace("good", "bad")),
+        change,
         review,
         button(page, "Apply").click,
     )
@@ -128,6 +134,7 @@ def do_the_jobs(fabric: LocalFabric, page: Page, directory: Path) -> None:
     crash = page.get_by_role("alert").filter(has_text="web is failing")
     expect(crash).to_contain_text("exited with status 3")
     expect(crash).to_contain_text("no mode bad")
+    expect(page.get_by_role("table", name="events")).to_contain_text("web exited: restarted on")
     tab("Logs")()
     log = page.get_by_role("log")
     expect(log).to_contain_text(re.compile(r"\d\d:\d\d:\d\d db-\S+ │ has first"))
@@ -142,6 +149,8 @@ def do_the_jobs(fabric: LocalFabric, page: Page, directory: Path) -> None:
     expect(page.get_by_role("figure", name="Memory")).to_contain_text(re.compile(r"notes-web.*\d [KM]iB"))
 
     def confirm_rollback() -> None:
+        expect(dialog.locator("del, ins")).to_have_text(["-MODE=••••••", "+MODE=••••••"])
+        button(dialog, "Show values").click()
         expect(dialog.locator("del, ins")).to_have_text(["-MODE=bad", "+MODE=good"])
         button(dialog, "Roll back").click()
 

@@ -28,7 +28,7 @@ class Site:
 
     def __init__(self):
         self.replicas, self.probes, self.reports, self.failed, self.history = {}, 0, 0, 0, []
-        self.checks, self.listeners = IngressBackendChecks(), {}
+        self.checks, self.listeners, self.thorough = IngressBackendChecks(), {}, 0
         self.monitor = BackendMonitor(self._probe, self._stats, self._report)
 
     def run_only(self, **replicas):
@@ -39,6 +39,7 @@ class Site:
 
     async def _probe(self, target, *, thorough):
         self.probes += 1
+        self.thorough += thorough
         await asyncio.sleep(0.01)
         return Outcome() if self.replicas.get(target.id) == RIGHT else Outcome("Refused")
 
@@ -145,5 +146,18 @@ def test_a_server_that_dies_later_is_found_by_its_failing_requests():
         site.replicas["b"], site.failed = WRONG, 2
         await asyncio.sleep(30)
         assert site.history == [True]
+
+    simulate(story)
+
+
+def test_requests_that_fail_during_a_start_cause_no_get_request():
+    async def story(site):
+        site.run_only(a=NOWHERE)
+        while site.failed < 30 or not site.checks.answered:
+            site.failed += 1
+            site.replicas["a"] = RIGHT if site.failed >= 30 else NOWHERE
+            await asyncio.sleep(0.3)
+        await asyncio.sleep(60)
+        assert site.thorough == 0
 
     simulate(story)

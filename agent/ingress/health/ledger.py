@@ -4,19 +4,22 @@ from __future__ import annotations
 
 import math
 from collections.abc import Iterator, Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import Final
 
 from cloudless.agent.ingress.health.targets import Backend, Target
 from cloudless.resources.ingress.backend_checks import (
     ERRORS,
     GRACE_S,
+    REFUSED,
     START_S,
+    UNREACHABLE,
     IngressBackendChecks,
     IngressBackendFailure,
 )
 
 RECHECK_S: Final = 10.0  # between the probes that failing requests cause
+_STALLED_READINGS: Final = 2  # one or two requests that do not end are WebSockets or downloads
 _FIRST_STEP_S: Final = 2
 _RETRY_S_MIN: Final = 0.2
 _RETRY_S_MAX: Final = 5.0
@@ -38,10 +41,15 @@ class Counters:
     ended: int = 0
     errors: int = 0
     broken: int = 0
+    stalled: int = 0  # the readings in which requests began, since one last ended
+
+    def after(self, before: Counters) -> Counters:
+        began = self.begun > before.begun
+        return replace(self, stalled=before.stalled + began if self.ended == before.ended else 0)
 
     def look_bad_since(self, before: Counters) -> bool:
         ended, errors = self.ended - before.ended, self.errors - before.errors
-        hangs = self.begun > before.begun and not ended
+        hangs = self.stalled > before.stalled >= _STALLED_READINGS
         return self.broken > before.broken or 2 * errors >= ended > 0 or hangs
 
 
@@ -51,7 +59,8 @@ class _Endpoint:
     due_s: float = -math.inf  # inf: no probe is wanted, or one is under way
     probed_s: float = -math.inf  # when the last probe began
     probing: bool = False
-    suspected: bool = False
+    suspected: bool = False  # it answered a probe, and requests failed afterwards
+    answered_s: float = math.inf
     outcome: Outcome | None = None  # None: not known yet
     failing_since_s: float = 0.0
 
@@ -95,7 +104,7 @@ class Ledger:
         due = sorted((each for each in self._endpoints() if each[1].due_s <= now_s), key=lambda each: each[1].due_s)
         for _, endpoint in due[:limit]:
             endpoint.due_s, endpoint.probed_s, endpoint.probing = math.inf, now_s, True
-        return [(key, each.target, each.suspected or each.fails) for key, each in due[:limit]]
+        return [(key, each.target, each.suspected) for key, each in due[:limit]]
 
     def record(self, key: str, target: Target, outcome: Outcome, now_s: float) -> None:
         backend = self._backends.get(key)
@@ -104,8 +113,9 @@ class Ledger:
         if outcome.cause == ERRORS and not endpoint.suspected:  # no client has met them
             outcome = Outcome()
         if not outcome.cause:
-            self._answered(backend, endpoint)
+            self._answered(backend, endpoint, now_s)
             return
+        endpoint.suspected &= outcome.cause not in (REFUSED, UNREACHABLE)  # that explains the failed requests
         if not endpoint.fails:
             endpoint.failing_since_s = endpoint.probed_s
         endpoint.outcome, endpoint.probing = outcome, False
@@ -113,25 +123,25 @@ class Ledger:
         endpoint.due_s = now_s + min(max(age_s / 10, _RETRY_S_MIN), _RETRY_S_MAX)
         self._note_failure(key, backend, now_s)
 
-    def suspect(self, proxies: set[str]) -> None:
-        """Requests fail in these HAProxy backends."""
+    def suspect(self, proxies: set[str], *, since_s: float) -> None:
+        """Requests have failed in these HAProxy backends since then. An endpoint that started meanwhile is spared."""
         for backend in self._backends.values():
             for endpoint in () if proxies.isdisjoint(backend.proxies) else backend.endpoints.values():
-                endpoint.suspected = True
-                if not endpoint.probing:
+                if _answers(endpoint) and endpoint.answered_s < since_s and not endpoint.probing:
+                    endpoint.suspected = True
                     endpoint.due_s = min(endpoint.due_s, endpoint.probed_s + RECHECK_S)
 
     def failing_proxies(self) -> list[str]:
         failing = (each for each in self._backends.values() if any(e.fails for e in each.endpoints.values()))
         return [name for each in failing for name in each.proxies]
 
-    def served(self, servers: set[tuple[str, str]]) -> None:
+    def served(self, servers: set[tuple[str, str]], now_s: float) -> None:
         """These servers, by HAProxy backend and address:port, have answered clients. That outweighs a probe, which an
         application may treat differently."""
         for backend in self._backends.values():
             for target, endpoint in backend.endpoints.items():
                 if endpoint.fails and any((n, f"{target.address}:{target.port}") in servers for n in backend.proxies):
-                    self._answered(backend, endpoint)
+                    self._answered(backend, endpoint, now_s)
 
     def checks(self) -> IngressBackendChecks:
         answered, failures = [], []
@@ -149,7 +159,8 @@ class Ledger:
     def _endpoints(self) -> Iterator[tuple[str, _Endpoint]]:
         return ((key, each) for key, backend in self._backends.items() for each in backend.endpoints.values())
 
-    def _answered(self, backend: _Backend, endpoint: _Endpoint) -> None:
+    def _answered(self, backend: _Backend, endpoint: _Endpoint, now_s: float) -> None:
+        endpoint.answered_s = now_s
         endpoint.outcome, endpoint.due_s, endpoint.probing, endpoint.suspected = Outcome(), math.inf, False, False
         backend.failing_s, backend.failure = 0.0, None if _is_about(backend.failure, endpoint) else backend.failure
 

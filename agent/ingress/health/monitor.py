@@ -40,7 +40,7 @@ class BackendMonitor:
         self._probe, self._stats, self._on_change = probe, stats, on_change
         self._wake = asyncio.Event()
         self._probes = 0
-        self._pid = 0
+        self._pid, self._read_s = 0, 0.0
         self._counters: dict[str, Counters] = {}
         self._answers: dict[tuple[str, str], int] = {}
 
@@ -86,16 +86,18 @@ class BackendMonitor:
         for row in rows(answer, ("pxname", "svname", "addr", "stot", *_ENDED, *_BROKEN)):
             if row["svname"] == "BACKEND":
                 totals = (("stot",), _ENDED, ("hrsp_5xx",), _BROKEN)
-                counters[row["pxname"]] = Counters(*(_sum(row, columns) for columns in totals))
+                now = Counters(*(_sum(row, columns) for columns in totals))
+                counters[row["pxname"]] = now.after(self._counters.get(row["pxname"], Counters()))
             else:
                 server = row["pxname"], row["addr"]
                 answers[server] = answers.get(server, 0) + _sum(row, _ANSWERS)
         bad = {name for name, now in counters.items() if now.look_bad_since(self._counters.get(name, Counters()))}
         served = {server for server, count in answers.items() if count > self._answers.get(server, count)}
         self._counters, self._answers = counters, answers
+        since_s, self._read_s = self._read_s, asyncio.get_running_loop().time()
         if bad or served:
-            self.ledger.suspect(bad)
-            self.ledger.served(served)
+            self.ledger.suspect(bad, since_s=since_s)
+            self.ledger.served(served, self._read_s)
             self._wake.set()
 
 

@@ -25,7 +25,7 @@ _sym_db = _symbol_database.Default()
 
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1e\x63loudless/api/v1/problem.proto\x12\x10\x63loudless.api.v1\"\x88\x01\n\x07Problem\x12\n\n\x02id\x18\x01 \x01(\t\x12\x10\n\x08severity\x18\x02 \x01(\t\x12\x0c\n\x04kind\x18\x03 \x01(\t\x12\x11\n\tnamespace\x18\x04 \x01(\t\x12\x0c\n\x04name\x18\x05 \x01(\t\x12\x0e\n\x06reason\x18\x06 \x01(\t\x12\r\n\x05\x63\x61use\x18\x07 \x01(\t\x12\x11\n\tnext_step\x18\x08 \x01(\t\"@\n\x13ListProblemsRequest\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x16\n\x0e\x61ll_namespaces\x18\x02 \x01(\x08\"T\n\x14ListProblemsResponse\x12+\n\x08problems\x18\x01 \x03(\x0b\x32\x19.cloudless.api.v1.Problem\x12\x0f\n\x07omitted\x18\x02 \x01(\x05\x32o\n\x0eProblemService\x12]\n\x0cListProblems\x12%.cloudless.api.v1.ListProblemsRequest\x1a&.cloudless.api.v1.ListProblemsResponseb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1e\x63loudless/api/v1/problem.proto\x12\x10\x63loudless.api.v1\"\xd6\x01\n\x07Problem\x12\n\n\x02id\x18\x01 \x01(\t\x12\x10\n\x08severity\x18\x02 \x01(\t\x12\x0c\n\x04kind\x18\x03 \x01(\t\x12\x11\n\tnamespace\x18\x04 \x01(\t\x12\x0c\n\x04name\x18\x05 \x01(\t\x12\x0e\n\x06reason\x18\x06 \x01(\t\x12\r\n\x05\x63\x61use\x18\x07 \x01(\t\x12\x11\n\tnext_step\x18\x08 \x01(\t\x12\x0b\n\x03\x61pp\x18\x46 \x01(\t\x12\r\n\x05title\x18G \x01(\t\x12\x30\n\x07\x61\x63tions\x18H \x03(\x0b\x32\x1f.cloudless.api.v1.ProblemAction\"g\n\rProblemAction\x12\r\n\x05label\x18\x01 \x01(\t\x12\x0b\n\x03rpc\x18\x02 \x01(\t\x12\x14\n\x0crequest_json\x18\x03 \x01(\t\x12\x0f\n\x07warning\x18\x04 \x01(\t\x12\x13\n\x0b\x64\x65structive\x18\x05 \x01(\x08\"@\n\x13ListProblemsRequest\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x16\n\x0e\x61ll_namespaces\x18\x02 \x01(\x08\"T\n\x14ListProblemsResponse\x12+\n\x08problems\x18\x01 \x03(\x0b\x32\x19.cloudless.api.v1.Problem\x12\x0f\n\x07omitted\x18\x02 \x01(\x05\x32o\n\x0eProblemService\x12]\n\x0cListProblems\x12%.cloudless.api.v1.ListProblemsRequest\x1a&.cloudless.api.v1.ListProblemsResponseb\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -33,11 +33,13 @@ _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'cloudless.api.v1.problem_pb
 if not _descriptor._USE_C_DESCRIPTORS:
   DESCRIPTOR._loaded_options = None
   _globals['_PROBLEM']._serialized_start=53
-  _globals['_PROBLEM']._serialized_end=189
-  _globals['_LISTPROBLEMSREQUEST']._serialized_start=191
-  _globals['_LISTPROBLEMSREQUEST']._serialized_end=255
-  _globals['_LISTPROBLEMSRESPONSE']._serialized_start=257
-  _globals['_LISTPROBLEMSRESPONSE']._serialized_end=341
-  _globals['_PROBLEMSERVICE']._serialized_start=343
-  _globals['_PROBLEMSERVICE']._serialized_end=454
+  _globals['_PROBLEM']._serialized_end=267
+  _globals['_PROBLEMACTION']._serialized_start=269
+  _globals['_PROBLEMACTION']._serialized_end=372
+  _globals['_LISTPROBLEMSREQUEST']._serialized_start=374
+  _globals['_LISTPROBLEMSREQUEST']._serialized_end=438
+  _globals['_LISTPROBLEMSRESPONSE']._serialized_start=440
+  _globals['_LISTPROBLEMSRESPONSE']._serialized_end=524
+  _globals['_PROBLEMSERVICE']._serialized_start=526
+  _globals['_PROBLEMSERVICE']._serialized_end=637
 # @@protoc_insertion_point(module_scope)

@@ -8,7 +8,7 @@ from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
 DESCRIPTOR: _descriptor.FileDescriptor
 
 class Problem(_message.Message):
-    __slots__ = ("id", "severity", "kind", "namespace", "name", "reason", "cause", "next_step")
+    __slots__ = ("id", "severity", "kind", "namespace", "name", "reason", "cause", "next_step", "app", "title", "actions")
     ID_FIELD_NUMBER: _ClassVar[int]
     SEVERITY_FIELD_NUMBER: _ClassVar[int]
     KIND_FIELD_NUMBER: _ClassVar[int]
@@ -17,6 +17,9 @@ class Problem(_message.Message):
     REASON_FIELD_NUMBER: _ClassVar[int]
     CAUSE_FIELD_NUMBER: _ClassVar[int]
     NEXT_STEP_FIELD_NUMBER: _ClassVar[int]
+    APP_FIELD_NUMBER: _ClassVar[int]
+    TITLE_FIELD_NUMBER: _ClassVar[int]
+    ACTIONS_FIELD_NUMBER: _ClassVar[int]
     id: str
     severity: str
     kind: str
@@ -25,7 +28,24 @@ class Problem(_message.Message):
     reason: str
     cause: str
     next_step: str
-    def __init__(self, id: _Optional[str] = ..., severity: _Optional[str] = ..., kind: _Optional[str] = ..., namespace: _Optional[str] = ..., name: _Optional[str] = ..., reason: _Optional[str] = ..., cause: _Optional[str] = ..., next_step: _Optional[str] = ...) -> None: ...
+    app: str
+    title: str
+    actions: _containers.RepeatedCompositeFieldContainer[ProblemAction]
+    def __init__(self, id: _Optional[str] = ..., severity: _Optional[str] = ..., kind: _Optional[str] = ..., namespace: _Optional[str] = ..., name: _Optional[str] = ..., reason: _Optional[str] = ..., cause: _Optional[str] = ..., next_step: _Optional[str] = ..., app: _Optional[str] = ..., title: _Optional[str] = ..., actions: _Optional[_Iterable[_Union[ProblemAction, _Mapping]]] = ...) -> None: ...
+
+class ProblemAction(_message.Message):
+    __slots__ = ("label", "rpc", "request_json", "warning", "destructive")
+    LABEL_FIELD_NUMBER: _ClassVar[int]
+    RPC_FIELD_NUMBER: _ClassVar[int]
+    REQUEST_JSON_FIELD_NUMBER: _ClassVar[int]
+    WARNING_FIELD_NUMBER: _ClassVar[int]
+    DESTRUCTIVE_FIELD_NUMBER: _ClassVar[int]
+    label: str
+    rpc: str
+    request_json: str
+    warning: str
+    destructive: bool
+    def __init__(self, label: _Optional[str] = ..., rpc: _Optional[str] = ..., request_json: _Optional[str] = ..., warning: _Optional[str] = ..., destructive: bool = ...) -> None: ...
 
 class ListProblemsRequest(_message.Message):
     __slots__ = ("namespace", "all_namespaces")

@@ -4,4 +4,4 @@ export { type LiveList, useLive } from "./live";
 export { refresh, useAction, useApi, useList } from "./queries";
 export * from "./session";
 export { follow, socketUrl } from "./streams";
-export type { Input, Output, Schema } from "./types";
+export type { Input, Output, Rpc, Schema } from "./types";

@@ -3,6 +3,7 @@ import { call } from "@/api/client";
 import type { Permission } from "@/api/session";
 import type { Input, Output, Rpc, Schema } from "@/api/types";
 import { path } from "@/ui/navigation";
+import { routeName } from "@/ui/resource";
 
 export interface Found {
   name: string;
@@ -73,7 +74,12 @@ export const KINDS = {
     withPage("workloads", page.workloads, ({ spec }) => spec?.containers.map(({ image }) => image)),
   ),
   ingresses: kind("Ingress", "ListIngresses", ALL, (page) =>
-    withPage("ingresses", page.ingresses, ({ spec }) => spec?.rules.map(({ host }) => host)),
+    page.ingresses.flatMap((ingress) =>
+      withPage("ingresses", [ingress], ({ metadata, spec }) => [
+        metadata?.name ?? "",
+        ...(spec?.rules.slice(1).map(({ host }) => host) ?? []),
+      ]).map((found) => ({ ...found, name: routeName(ingress) })),
+    ),
   ),
   services: kind("Service", "ListServices", ALL, (page) => withPage("services", page.services)),
   volumes: kind("Volume", "ListVolumes", ALL, (page) => withPage("volumes", page.volumes)),

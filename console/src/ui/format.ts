@@ -16,7 +16,8 @@ export function formatBytes(bytes: Numeric): string {
 
 export function formatCpu(millicores: Numeric): string {
   const value = Number(millicores ?? 0);
-  return value > 0 && value < 1000 ? `${Math.round(value)}m` : plural(Number(rounded(value / 1000)), "core");
+  if (value > 0 && value < 10) return "under 0.01 cores";
+  return plural(Number((value / 1000).toFixed(value < 1000 ? 2 : 1)), "core");
 }
 
 /** At most two units: 850ms, 4.2s, 3m 5s, 2h 10m, 3d 4h. */

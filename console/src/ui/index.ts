@@ -12,3 +12,4 @@ export * from "./states";
 export * from "./table";
 export * from "./time";
 export { toast, toastError } from "./toast";
+export { HIDDEN, maskLine, maskText, ShowValues, useValuesShown } from "./values";

@@ -3,6 +3,7 @@ import { type KeyboardEvent, type ReactNode, useEffect, useId } from "react";
 import { LinkButton } from "./button";
 import { Link, useParam } from "./navigation";
 import { Empty } from "./states";
+import { ValuesProvider } from "./values";
 
 interface PageProps {
   title: string;
@@ -42,7 +43,7 @@ export function Page({ title, crumbs, badge, description, actions, children }: P
         </div>
         {actions && <div className="row">{actions}</div>}
       </header>
-      {children}
+      <ValuesProvider>{children}</ValuesProvider>
     </div>
   );
 }

@@ -139,3 +139,10 @@ export function ListPage<Row extends Resource>({
     </Page>
   );
 }
+
+/** An ingress by its first host and path: one that comes from a proxy's labels has a generated name. */
+export function routeName({ metadata, spec }: Schema<"Ingress">): string {
+  const named = spec?.rules.filter(({ host }) => host) ?? [];
+  const routes = [...new Set(named.map(({ host, path }) => host + path.replace(/\/$/, "")))];
+  return routes.length > 1 ? `${routes[0]} and ${routes.length - 1} more` : (routes[0] ?? metadata?.name ?? "");
+}

@@ -4,7 +4,7 @@ import { useMemo } from "react";
 import { type Schema, useApi } from "@/api";
 import { Chart, type Series } from "./chart";
 import { Select } from "./form";
-import { formatBytes, formatCpu, plural } from "./format";
+import { formatBytes, plural } from "./format";
 import { useParam } from "./navigation";
 import { Async, Empty } from "./states";
 
@@ -24,7 +24,7 @@ const POINTS = 240;
 const LINES_MAX = 6;
 
 const SHORT = new Intl.NumberFormat("en", { maximumSignificantDigits: 3, notation: "compact" });
-const cpu = (millis: number) => (millis >= 1000 ? formatCpu(millis) : `${SHORT.format(millis)}m`);
+const cpu = (millis: number) => (millis > 0 && millis < 1 ? "<0.1%" : `${Number((millis / 10).toFixed(1))}%`);
 const bytesPerSecond = (bytes: number) => `${formatBytes(bytes)}/s`;
 const perSecond = (count: number) => `${SHORT.format(count)}/s`;
 
@@ -52,7 +52,7 @@ function chartsOf({ startMs, endMs, stepMs, series }: History) {
     return peakField && step >= 600_000 ? [sum("Mean", field), sum("Peak", peakField)] : [sum("Used", field)];
   };
   const always = [
-    { title: "CPU", series: lines("cpuMillis", "cpuPeakMillis"), format: cpu, floor: 10 },
+    { title: "CPU, in % of one core", series: lines("cpuMillis", "cpuPeakMillis"), format: cpu, floor: 10 },
     { title: "Memory", series: lines("memoryBytes", "memoryPeakBytes"), format: formatBytes, bytes: true, floor: 1024 },
   ];
   const ifUsed = [

@@ -5,6 +5,7 @@ import { call, useAction, usePermissions } from "@/api";
 import { Async, Button, Checkbox, Confirm, KeyValue, Menu, navigate, TextField, toast } from "@/ui";
 import { nameOf } from "@/ui/resource";
 import type { App } from "../home/app-facts";
+import { WakeButton } from "../home/wake";
 import { hasRuns } from "../workloads/status";
 import { useWorkloads } from "./members";
 
@@ -121,6 +122,7 @@ export function AppActions({ app }: { app: App }) {
     allowed?.has(rpc) && { label, icon, danger: dialog === "delete", onSelect: () => setOpen(dialog) };
   return (
     <>
+      <WakeButton name={name} workloads={workloads} />
       {allowed?.has("StartWorkloads") && stopped.length > 0 && (
         <Button
           icon={Play}

@@ -9,6 +9,7 @@ import { useDraft } from "./drafts";
 import { serviceOf, useWorkloads } from "./members";
 import { AppOverview } from "./overview";
 import { AppRevisions } from "./revisions";
+import { AppShell } from "./shell";
 import { AppSource } from "./source";
 import { AppVolumes } from "./volumes";
 
@@ -32,6 +33,7 @@ function AppView({ app }: { app: App }) {
         { label: "Overview", content: <AppOverview app={app} /> },
         useCan("GetAppContent", namespace) && source,
         useCan("ReadLogs", namespace) && { label: "Logs", content: <AppLogs app={app} /> },
+        useCan("Exec", namespace) && { label: "Shell", content: <AppShell app={app} /> },
         { label: "Usage", content: <UsageCharts of={{ app: name, namespace }} /> },
         { label: "Volumes", content: <AppVolumes app={app} /> },
         { label: "Revisions", content: <AppRevisions app={app} /> },

@@ -1,4 +1,4 @@
-import { Tag } from "@/ui";
+import { maskLine, ShowValues, Tag, useValuesShown } from "@/ui";
 
 /** As cloudless/console/diffs.py makes it. */
 export interface Difference {
@@ -14,14 +14,17 @@ function Line({ text }: { text: string }) {
 }
 
 export function Diffs({ of }: { of: Difference[] }) {
-  return of.map(({ name, change, lines }) => (
+  const [shown] = useValuesShown();
+  const masked = (line: string) => (shown || line.startsWith("@") ? line : line.slice(0, 1) + maskLine(line.slice(1)));
+  return of.map(({ name, change, lines }, at) => (
     <figure key={name} className="diff" aria-label={`Changes of ${name}`}>
       <figcaption>
         <span className="strong">{name}</span> {change !== "changed" && <Tag>{change}</Tag>}
+        {at === 0 && <ShowValues />}
       </figcaption>
       <pre>
         {lines.map((line, index) => (
-          <Line key={index} text={line} />
+          <Line key={index} text={masked(line)} />
         ))}
       </pre>
     </figure>

@@ -12,13 +12,16 @@ import {
   ErrorNotice,
   KeyValue,
   Message,
+  maskText,
   Notice,
   navigate,
   path,
+  ShowValues,
   TextArea,
   TextField,
   Time,
   toast,
+  useValuesShown,
 } from "@/ui";
 import { nameOf, type ResourceName } from "@/ui/resource";
 import type { App } from "../home/app-facts";
@@ -58,6 +61,7 @@ function settingsOf({ url, branch, path, token }: Follow): string[] {
 
 /** Without `app` it creates one. `variables` are those of the app's current revision. */
 export function FollowForm({ app, variables }: { app?: App; variables?: string }) {
+  const hidden = !useValuesShown()[0] && !!variables;
   const { target } = useNamespace();
   const { url = "", branch = "", path: directory = "" } = app?.spec?.git ?? {};
   const named = app ? nameOf(app) : { namespace: target, name: "" };
@@ -119,9 +123,15 @@ export function FollowForm({ app, variables }: { app?: App; variables?: string }
           hint={`Appended to the project's .env.${app ? " An edit replaces all that were entered before." : ""}`}
           className="mono"
           placeholder="NAME=value"
-          value={form.variables ?? variables ?? ""}
+          readOnly={hidden}
+          value={hidden ? maskText(form.variables ?? variables ?? "") : (form.variables ?? variables ?? "")}
           onChange={(text) => edit({ variables: text })}
         />
+        {variables && (
+          <div className="row">
+            <ShowValues label="Show values and edit" />
+          </div>
+        )}
         {app && <Diffs of={changes} />}
         <ErrorNotice error={follow.error} />
         <div className="row">

@@ -1,5 +1,5 @@
 // Why an app's services fail, where it answers, and what it runs.
-import { useCan, useLive } from "@/api";
+import { useApi, useCan, useLive } from "@/api";
 import {
   Card,
   type Column,
@@ -14,10 +14,10 @@ import {
   Time,
   withParams,
 } from "@/ui";
-import { EventList } from "@/ui/events";
 import { LastLines } from "@/ui/merged-logs";
 import { hrefIn, keyOf, nameOf, StatusBadge, statusColumn } from "@/ui/resource";
 import { type App, updateOf, useAppFacts } from "../home/app-facts";
+import { ProblemItem } from "../home/problems";
 import { WhyPending } from "../workloads/placement";
 import {
   hasRuns,
@@ -31,8 +31,10 @@ import {
 } from "../workloads/status";
 import { READY } from "../workloads/workload-list";
 import { AppDomains } from "./domains";
+import { AppEvents } from "./events";
 import { GitCard } from "./git";
 import { serviceOf, useWorkloads } from "./members";
+import { useSleepRows } from "./sleep";
 
 const EXPLAINED_MAX = 4;
 const RECENT_MS = 60_000;
@@ -101,6 +103,7 @@ function Facts({ app }: { app: App }) {
       <span key={text}>{text}</span>
     ),
   );
+  const sleep = useSleepRows(app);
   const source = current?.origin.startsWith("/console") ? "console" : current?.origin;
   return (
     <Card title="App">
@@ -116,6 +119,7 @@ function Facts({ app }: { app: App }) {
               ""
             ),
           ],
+          ...sleep,
           protection && ["Data", <StatusBadge key="data" status={protection} />],
           update && ["Images", <StatusBadge key="update" status={update} />],
           latest && [
@@ -140,16 +144,35 @@ export function AppOverview({ app }: { app: App }) {
   const workloads = useWorkloads(app);
   const rank = (workload: Workload) => ["danger", "warn", "info"].indexOf(workloadStatus(workload)[0]);
   const unwell = workloads.data?.filter((each) => rank(each) >= 0).sort((a, b) => rank(a) - rank(b)) ?? [];
+  // `Trouble` explains a failing workload better.
+  const problems = useApi("ListProblems", { namespace }).data?.problems.filter(
+    (each) => each.app === name && each.namespace === namespace && (each.kind !== "workload" || each.actions.length),
+  );
+  const message = app.status?.message;
   return (
     <>
-      {!unwell.length && app.status?.message && (
+      {app.status?.phase === "Sleeping" && (
+        <Notice tone="neutral" title="The app is asleep">
+          It has no containers now. The next request wakes it.
+        </Notice>
+      )}
+      {!unwell.length && app.status && message && !problems?.some(({ cause }) => cause === message) && (
         <Notice tone={app.status.phase === "Degraded" ? "danger" : "info"}>
-          <Message text={app.status.message} />
+          <Message text={message} />
         </Notice>
       )}
       {unwell.slice(0, EXPLAINED_MAX).map((workload) => (
         <Trouble key={keyOf(workload)} workload={workload} />
       ))}
+      {!!problems?.length && (
+        <Card title="Needs attention" flush>
+          <ul className="list">
+            {problems.map((problem) => (
+              <ProblemItem key={problem.id} problem={problem} />
+            ))}
+          </ul>
+        </Card>
+      )}
       <div className="columns">
         <Card title="Services" flush>
           <Table
@@ -167,7 +190,7 @@ export function AppOverview({ app }: { app: App }) {
       <AppDomains app={app} />
       {app.spec?.git?.url && <GitCard app={app} />}
       <Card title="Events" flush>
-        <EventList namespace={namespace} resource={`app/${namespace}/${name}`} limit={20} filter={false} />
+        <AppEvents app={app} />
       </Card>
     </>
   );

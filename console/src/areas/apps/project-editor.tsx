@@ -2,7 +2,18 @@
 import { FilePlus2, FileUp, FolderUp, Trash2 } from "lucide-react";
 import { type Ref, useImperativeHandle, useRef, useState } from "react";
 import { flushSync } from "react-dom";
-import { Confirm, Empty, Menu, plural, Select, TextField, toastError } from "@/ui";
+import {
+  Confirm,
+  Empty,
+  Menu,
+  maskText,
+  plural,
+  Select,
+  ShowValues,
+  TextField,
+  toastError,
+  useValuesShown,
+} from "@/ui";
 import { type Dropped, DropZone, FileButton } from "@/ui/file-drop";
 import type { Problem } from "./deploy-outcome";
 import { type EditorHandle, ManifestEditor } from "./manifest-editor";
@@ -28,6 +39,8 @@ interface EditorProps {
   omitted?: string[];
   /** Whether .env has a meaning. */
   hasVariables: boolean;
+  /** The files are an app's, not the user's own input, so their values are hidden at first. */
+  stored?: boolean;
   marks?: (Problem & { tone: "danger" | "warn" })[];
   /** Absent: it is read-only. */
   onChange?(changes: Record<string, Content>): void;
@@ -55,6 +68,7 @@ export function ProjectEditor({
   files,
   omitted = [],
   hasVariables,
+  stored,
   marks = [],
   onChange,
   onDropped,
@@ -63,16 +77,23 @@ export function ProjectEditor({
   const [chosen, choose] = useState("");
   const [adding, setAdding] = useState(false);
   const path = paths.includes(chosen) ? chosen : (paths.find((each) => COMPOSE_FILE.test(each)) ?? paths[0] ?? "");
+  const [shown, show] = useValuesShown();
+  const hidden = stored && !shown;
   const main = useRef<EditorHandle>(null);
   const env = useRef<EditorHandle>(null);
   useImperativeHandle(ref, () => ({
     show({ file, line }) {
+      flushSync(() => show(true));
       if (hasVariables && file === ENV) return env.current?.show(line);
       flushSync(() => choose(file));
       main.current?.show(line);
     },
   }));
   const onFiles = (dropped: Dropped) => void readProject(dropped).then(onDropped).catch(toastError);
+  const edit = (name: string, text: string) => {
+    if (hidden) show(true); // an empty file can be edited at once
+    onChange?.({ [name]: text });
+  };
   const editor = (name: string, handle: Ref<EditorHandle>, label: string, placeholder: string) => {
     const content = files[name] ?? "";
     if (typeof content !== "string") return <Empty title="This file is not text" />;
@@ -82,9 +103,9 @@ export function ProjectEditor({
         ref={handle}
         label={label}
         placeholder={onChange ? placeholder : ""}
-        value={content}
+        value={hidden ? maskText(content) : content}
         marks={marks.filter(({ file }) => file === name)}
-        onChange={onChange && ((text) => onChange({ [name]: text }))}
+        onChange={onChange && !(hidden && content) ? (text) => edit(name, text) : undefined}
       />
     );
   };
@@ -98,6 +119,7 @@ export function ProjectEditor({
             <span className="strong">{path}</span>
           )}
         </div>
+        {stored && <ShowValues label={onChange && "Show values and edit"} />}
         {onChange && (
           <>
             <FileButton icon={FileUp} multiple onFiles={(each) => onFiles(each.map((file) => [file.name, file]))}>

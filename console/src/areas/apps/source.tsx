@@ -57,6 +57,7 @@ function Editable({ app, source, revision }: { app: App; source: Source; revisio
         editor={{
           files: { ...stored, ...change.files },
           omitted: change.omitted,
+          stored: true,
           hasVariables: app.history.at(-1)?.sourceType === "compose",
           onChange: edit,
           onDropped({ files, omitted }) {
@@ -86,7 +87,7 @@ function Fixed({ app, source }: { app: App; source: Source | undefined }) {
       <Notice tone="neutral">
         <Message text={source.readOnly} />
       </Notice>
-      <ProjectEditor files={files} hasVariables={false} />
+      <ProjectEditor files={files} hasVariables={false} stored />
     </div>
   );
   if (!app.spec?.git?.url) return editor || <Empty title="Nothing was applied yet" />;

@@ -1,9 +1,11 @@
-import { CircleArrowUp, EyeOff, type LucideIcon, Shield, ShieldAlert, ShieldCheck } from "lucide-react";
+import { CircleArrowUp, EyeOff, type LucideIcon, Shield, ShieldAlert, ShieldCheck, Unplug } from "lucide-react";
 import { type ReactNode, useState } from "react";
 import { Button, Empty, formatCount, Link, plural, SearchInput, type Tone, useParam } from "@/ui";
 import { hrefIn, keyOf, nameOf, StatusBadge } from "@/ui/resource";
 import { audienceOf } from "../workloads/audience";
+import { isAsleep } from "../workloads/status";
 import { type Address, type App, appStatus, updateOf, useAppFacts } from "./app-facts";
+import { WakeButton } from "./wake";
 
 const CARDS_AT_ONCE = 48;
 const FILTER_ABOVE = 9;
@@ -22,8 +24,9 @@ function Addresses({ addresses }: { addresses: Address[] }) {
   if (!addresses.length) return <Fact icon={EyeOff}>Not published</Fact>;
   const shown = addresses.toSorted((a, b) => Number(b.audience === "anyone") - Number(a.audience === "anyone"));
   const more = addresses.length - ADDRESSES_MAX;
-  return shown.slice(0, ADDRESSES_MAX).map(({ text, url, audience }, index) => (
-    <Fact key={text} icon={audienceOf(audience)[0]}>
+  return shown.slice(0, ADDRESSES_MAX).map(({ text, url, audience, outage }, index) => (
+    <Fact key={text} icon={outage ? Unplug : audienceOf(audience)[0]} tone={outage ? "danger" : undefined}>
+      {outage && "Down · "}
       {audience && `${audienceOf(audience)[1]}: `}
       {url ? (
         <a href={url} target="_blank" rel="noopener noreferrer">
@@ -37,14 +40,22 @@ function Addresses({ addresses }: { addresses: Address[] }) {
   ));
 }
 
+function summaryOf({ status }: App, outage: string | undefined): string {
+  if (status?.phase === "Sleeping") return " · Asleep until the next request";
+  if (!status?.workloads) return "";
+  if (outage && status.readyWorkloads === status.workloads) return " · Its site does not answer";
+  return ` · ${status.readyWorkloads} of ${plural(status.workloads, "workload")} ready`;
+}
+
 function AppCard({ app, facts }: { app: App; facts: ReturnType<ReturnType<typeof useAppFacts>> }) {
   const { namespace, name } = nameOf(app);
-  const { readyWorkloads = 0, workloads = 0, message } = app.status ?? {};
   const { addresses, protection } = facts;
+  const outage = addresses?.find((each) => each.outage)?.outage;
+  const message = app.status?.message || outage;
   const update = updateOf(app);
   const shield = protection?.[0] === "ok" ? ShieldCheck : protection?.[0] === "warn" ? ShieldAlert : Shield;
   return (
-    <li className="card app-card" aria-busy={!addresses}>
+    <li className={`card app-card${appStatus(app)[0] === "danger" ? " app-failing" : ""}`} aria-busy={!addresses}>
       <div className="app-heading">
         <h3 className="truncate">
           <Link href={hrefIn("apps")(app)}>{name}</Link>
@@ -53,7 +64,7 @@ function AppCard({ app, facts }: { app: App; facts: ReturnType<ReturnType<typeof
       </div>
       <p className="hint">
         {namespace}
-        {workloads > 0 && ` · ${readyWorkloads} of ${plural(workloads, "workload")} ready`}
+        {summaryOf(app, outage)}
       </p>
       {message && <p className="app-message">{message}</p>}
       <div className="app-facts">
@@ -69,6 +80,11 @@ function AppCard({ app, facts }: { app: App; facts: ReturnType<ReturnType<typeof
           </Fact>
         )}
       </div>
+      {facts.workloads.some(isAsleep) && (
+        <div className="app-wake">
+          <WakeButton name={name} workloads={facts.workloads} small />
+        </div>
+      )}
     </li>
   );
 }

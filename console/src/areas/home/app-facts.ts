@@ -35,6 +35,8 @@ export interface Address {
   /** Absent where a browser cannot open it. */
   url?: string;
   audience?: string;
+  /** Why its requests fail. */
+  outage?: string;
 }
 
 // A published port has no declared protocol. These usually are not HTTP, so they get no link.
@@ -90,6 +92,18 @@ function protectionOf(data: Schema<"ProtectedData">[], complete: boolean): Statu
   ];
 }
 
+/** A problem that names a service or a host concerns only the routes to it. */
+function judgedRoutesOf(ingress: Schema<"Ingress">) {
+  const problems = ingress.status?.problems.filter(({ warning, reason }) => !warning && reason !== "NotApplied") ?? [];
+  return routesOf(ingress).map((route) => {
+    const found = problems.find(({ message, host }) => {
+      const service = /^service (\S+) /.exec(message)?.[1] ?? route.service;
+      return service === route.service && route.text.startsWith(host);
+    });
+    return { ...route, outage: found?.message };
+  });
+}
+
 function grouped<T>(items: T[] | undefined, key: (item: T) => string | undefined) {
   const groups = new Map<string | undefined, T[]>();
   for (const item of items ?? []) groups.get(key(item))?.push(item) ?? groups.set(key(item), [item]);
@@ -115,9 +129,9 @@ export function useAppFacts(namespace?: string) {
     (each) => each.namespace,
   );
   const [servicesOf, workloadsOf] = [grouped(services, ownerOf), grouped(workloads, ownerOf)];
-  const routesIn = grouped(ingresses?.flatMap(routesOf), (route) => route.namespace);
+  const routesIn = grouped(ingresses?.flatMap(judgedRoutesOf), (route) => route.namespace);
   const dataIn = grouped(backups?.data, (each) => each.namespace);
-  return (app: App): { addresses?: Address[]; protection?: Status } => {
+  return (app: App): { addresses?: Address[]; protection?: Status; workloads: Workload[] } => {
     const { namespace, name } = nameOf(app);
     const own = servicesOf(`${namespace}/${name}`);
     const routes = routesIn(namespace).filter(({ service }) => own.some(({ metadata }) => metadata?.name === service));
@@ -125,6 +139,7 @@ export function useAppFacts(namespace?: string) {
     const data = dataIn(namespace).filter((each) => isDataOf(app, workloadsOf(`${namespace}/${name}`), each));
     return {
       addresses: services && ingresses && [...new Map(addresses.map((each) => [each.text, each])).values()],
+      workloads: workloadsOf(`${namespace}/${name}`),
       protection: backups && workloads && protectionOf(data, !backups.omittedData),
     };
   };

@@ -88,7 +88,13 @@ export function HomePage() {
     <Page
       title="Apps"
       badge={
-        found.data && <Badge tone={worst ? toneOf(worst) : "ok"}>{worst ? plural(count, "problem") : "Healthy"}</Badge>
+        worst ? (
+          <Link href="/problems">
+            <Badge tone={toneOf(worst)}>{plural(count, "problem")}</Badge>
+          </Link>
+        ) : (
+          found.data && <Badge tone="ok">Healthy</Badge>
+        )
       }
       description={<Summary />}
       actions={
@@ -102,9 +108,11 @@ export function HomePage() {
         </>
       }
     >
-      {!empty && <Attention found={found} />}
-      <Guide />
-      {empty && <Attention found={found} />}
+      <div className={empty ? "home-notes" : "home-notes home-notes-after"}>
+        {!empty && <Attention found={found} />}
+        <Guide />
+        {empty && <Attention found={found} />}
+      </div>
       <h2 className="visually-hidden">All apps</h2>
       <Async of={apps}>
         {(list) =>

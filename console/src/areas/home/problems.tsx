@@ -1,10 +1,12 @@
 // What needs attention. The coordinator decides what is a problem.
+import "./problems.css";
 import { BellOff, CircleAlert, CircleCheck, TriangleAlert } from "lucide-react";
 import { type ReactNode, useState } from "react";
 import { Can, type Schema, useApi, useNamespace } from "@/api";
 import { Async, Card, capitalize, Empty, formatCount, IconButton, Link, Page, Prose, path } from "@/ui";
 import { pageOf } from "@/ui/resource";
 import { SilenceForm } from "../notify/silences";
+import { ProblemActions } from "./problem-actions";
 
 export type Problem = Schema<"Problem">;
 
@@ -16,7 +18,8 @@ export function toneOf({ severity }: Problem): "danger" | "warn" {
   return severity === "warning" ? "warn" : "danger";
 }
 
-function subjectOf({ kind, namespace, name }: Problem): string {
+function subjectOf({ kind, namespace, name, title }: Problem): string {
+  if (title) return title;
   return [capitalize(kind), namespace && name ? `${namespace}/${name}` : name].filter(Boolean).join(" ");
 }
 
@@ -52,6 +55,7 @@ export function ProblemItem({ problem, action }: { problem: Problem; action?: Re
         <div className="hint">
           <Prose text={`Next: ${problem.nextStep}`} />
         </div>
+        <ProblemActions problem={problem} subject={subject} />
       </div>
       {action}
     </li>

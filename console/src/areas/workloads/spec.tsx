@@ -1,6 +1,18 @@
 // What a workload asks for, and the services and ingresses in front of it.
 import { type Schema, useLive } from "@/api";
-import { Card, CodeBlock, enumLabel, formatBytes, formatCpu, formatTime, KeyValue, Labels } from "@/ui";
+import {
+  Card,
+  CodeBlock,
+  enumLabel,
+  formatBytes,
+  formatCpu,
+  formatTime,
+  HIDDEN,
+  KeyValue,
+  Labels,
+  ShowValues,
+  useValuesShown,
+} from "@/ui";
 import { linksTo, nameOf } from "@/ui/resource";
 import { IngressLinks } from "./ingresses";
 import { type Container, hasRuns, sourceOf, type Workload } from "./status";
@@ -11,26 +23,27 @@ export function amounts(amount: Schema<"ResourceAmounts"> | undefined): string {
   return [cpu && `CPU ${formatCpu(cpu)}`, memory && `memory ${formatBytes(memory)}`].filter(Boolean).join(", ");
 }
 
-function variable({ name, value, valueFrom: from }: Schema<"EnvVar">): string {
+function variable({ name, value, valueFrom: from }: Schema<"EnvVar">, shown: boolean): string {
   if (from?.secretKeyRef) return `${name}=<secret ${from.secretKeyRef.name}/${from.secretKeyRef.key}>`;
   if (from?.configMapKeyRef) return `${name}=<config map ${from.configMapKeyRef.name}/${from.configMapKeyRef.key}>`;
   const field = from?.fieldRef?.fieldPath ?? from?.resourceFieldRef?.resource;
-  return `${name}=${field ? `<${field}>` : value}`;
+  return `${name}=${field ? `<${field}>` : shown ? value : HIDDEN}`;
 }
 
 function ContainerCard({ container, title }: { container: Container; title: string }) {
   const { command, args, ports, resources, env, volumeMounts } = container;
   const words = [...command, ...args].map((word) => (/[\s"]/.test(word) ? JSON.stringify(word) : word));
+  const [shown] = useValuesShown();
   const portList = ports.map((port) => `${port.containerPort}/${enumLabel(port.protocol, "PROTOCOL_").toUpperCase()}`);
   return (
-    <Card title={`${title} ${container.name}`}>
+    <Card title={`${title} ${container.name}`} actions={(env.length > 0 || words.length > 1) && <ShowValues />}>
       <KeyValue
         items={[
           [container.image ? "Image" : "Program", sourceOf(container)],
           words.length > 0 && [
             "Command",
             <span key="command" className="mono">
-              {words.join(" ")}
+              {shown || words.length < 2 ? words.join(" ") : `${words[0]} ${HIDDEN}`}
             </span>,
           ],
           ["Ports", portList.join(", ")],
@@ -51,7 +64,11 @@ function ContainerCard({ container, title }: { container: Container; title: stri
         ]}
       />
       {env.length > 0 && (
-        <CodeBlock label={`environment of ${container.name}`} text={env.map(variable).join("\n")} wrap />
+        <CodeBlock
+          label={`environment of ${container.name}`}
+          text={env.map((each) => variable(each, shown)).join("\n")}
+          wrap
+        />
       )}
     </Card>
   );
@@ -74,9 +91,12 @@ export function WorkloadDetails({ workload }: { workload: Workload }) {
     .filter((service) => selects(service, workload))
     .map((service) => nameOf(service).name);
   const volumes = spec?.volumes.flatMap(({ persistent }) => persistent?.name || []) ?? [];
+  const [shown] = useValuesShown();
+  // Those of a Compose service include the labels of its file, such as a proxy's password hashes.
+  const annotations = Object.entries(metadata?.annotations ?? {}).map(([key, value]) => [key, shown ? value : HIDDEN]);
   return (
     <div className="columns">
-      <Card title="Workload">
+      <Card title="Workload" actions={annotations.length > 0 && <ShowValues />}>
         <KeyValue
           items={[
             ["Services", linksTo("services", namespace, services)],
@@ -95,7 +115,7 @@ export function WorkloadDetails({ workload }: { workload: Workload }) {
             !hasRuns(workload) && ["Strategy", enumLabel(spec?.rollout?.strategy, "ROLLOUT_STRATEGY_")],
             ["Priority", spec?.priority],
             ["Labels", <Labels key="labels" labels={metadata?.labels} />],
-            ["Annotations", <Labels key="annotations" labels={metadata?.annotations} />],
+            ["Annotations", <Labels key="annotations" labels={Object.fromEntries(annotations)} />],
             ["Created", formatTime(workload.createdAtMs)],
           ]}
         />

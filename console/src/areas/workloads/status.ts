@@ -92,3 +92,7 @@ export function restartsOf({ status }: Replica): number {
   const ofContainers = status?.containers.reduce((sum, each) => sum + each.restartCount, 0) ?? 0;
   return Math.max(status?.restartCount ?? 0, ofContainers);
 }
+
+export function isAsleep({ stoppedBy }: Workload): boolean {
+  return stoppedBy.includes("sleep");
+}

@@ -3,6 +3,7 @@ import { useState } from "react";
 import { call, useAction, useCan } from "@/api";
 import { Button, Confirm, Menu, navigate, plural, TextField } from "@/ui";
 import { nameOf } from "@/ui/resource";
+import { WakeButton } from "../home/wake";
 import { UndoDialog } from "./rollouts";
 import { hasRuns, typeOf, type Workload } from "./status";
 
@@ -79,6 +80,7 @@ export function WorkloadActions({ workload }: { workload: Workload }) {
   const Dialog = open && DIALOGS[open];
   return (
     <>
+      <WakeButton name={target.name} workloads={[workload]} />
       {useCan("ScaleWorkload", namespace) && typeOf(workload) === "Service" && (
         <Button icon={Scaling} onClick={() => setOpen("scale")}>
           Scale

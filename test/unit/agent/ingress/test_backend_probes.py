@@ -105,8 +105,10 @@ async def test_failing_requests_cause_a_probe_and_real_answers_outweigh_it(tmp_p
         async with server(answer, port):
             await ingress.until(lambda: ingress.report.backends.answered and not causes())
             serves.clear()
-            assert (await ask(ingress.port, "a.test", method="POST")).status == 502
-            await ingress.until(lambda: causes() == ["Closed"] and not ingress.report.backends.answered)
+            async with asyncio.timeout(60):
+                while causes() != ["Closed"]:
+                    assert (await ask(ingress.port, "a.test", method="POST")).status == 502
+            assert not ingress.report.backends.answered
             serves.add("clients")
             async with asyncio.timeout(60):
                 while causes():

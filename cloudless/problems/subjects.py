@@ -1,0 +1,48 @@
+"""Adds to each problem what a page needs: a name that users know, its app, and its actions."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from dataclasses import replace
+from typing import Any
+
+from cloudless.core.syntax.labels import APP
+from cloudless.problems.actions import actions_of
+from cloudless.problems.model import Facts, Problem
+
+
+def completed(problems: Iterable[Problem], facts: Facts) -> list[Problem]:
+    if not (problems := list(problems)):
+        return []
+    resources = _resources(facts)
+    return [_completed(each, resources.get((each.kind, each.namespace, each.name)), facts) for each in problems]
+
+
+def _resources(facts: Facts) -> dict[tuple[str, str, str], Any]:
+    lists = {
+        "app": facts.apps,
+        "bucket": facts.buckets,
+        "ingress": facts.ingresses,
+        "service": facts.services,
+        "volume": facts.volumes,
+        "workload": facts.workloads or (),
+    }
+    found = {(kind, e.metadata.namespace, e.metadata.name): e for kind, items in lists.items() for e in items}
+    found |= {("node", "", each.node.id): each for each in facts.nodes or ()}
+    return found | {("workflow", each.namespace, each.workflow): each for each in facts.pipelines}
+
+
+def _completed(problem: Problem, resource: Any, facts: Facts) -> Problem:
+    app = resource.metadata.labels.get(APP, "") if hasattr(resource, "metadata") else ""
+    return replace(
+        problem,
+        app=problem.name if problem.kind == "app" else app,
+        title=_routes(resource) if problem.kind == "ingress" else "",
+        actions=actions_of(problem, resource, facts),
+    )
+
+
+def _routes(ingress: Any) -> str:
+    """The names of the ingresses that a proxy's labels become end in a digest."""
+    routes = list(dict.fromkeys(rule.host + rule.path.rstrip("/") for rule in ingress.spec.rules if rule.host))
+    return f"{routes[0]} and {len(routes) - 1} more" if len(routes) > 1 else "".join(routes)
