@@ -90,7 +90,7 @@ def test_a_problems_button_asks_first_and_a_dead_site_looks_dead(
 
         phone = visit("/", size="phone")
         expect(card(phone, "dead")).to_contain_text("Its site does not answer")
-        expect(card(phone, "dead")).to_contain_text("Down · Anyone: dead.test")
+        expect(card(phone, "dead")).to_contain_text("Down · Public: dead.test")
         expect(phone.get_by_text("Needs attention")).to_be_visible()
         expect(card(phone, "dead")).to_be_in_viewport(ratio=1)
         assert not overflows(phone)
@@ -109,7 +109,7 @@ def test_values_are_hidden_until_asked_on_each_page(fabric: LocalFabric, visit: 
         return PASSWORD in page.get_by_role("main").inner_text() + typed
 
     with deployed(fabric, tmp_path, "vault", service):
-        for path in ("/apps/default/vault?tab=source", "/workloads/default/vault-web"):
+        for path in ("/apps/default/vault?tab=source", "/workloads/default/vault-web?tab=details"):
             page = visit(path, user="olga")
             reveal = page.get_by_role("button", name="Show values").last
             expect(reveal).to_be_visible()

@@ -24,7 +24,8 @@ const POINTS = 240;
 const LINES_MAX = 6;
 
 const SHORT = new Intl.NumberFormat("en", { maximumSignificantDigits: 3, notation: "compact" });
-const cpu = (millis: number) => (millis > 0 && millis < 1 ? "<0.1%" : `${Number((millis / 10).toFixed(1))}%`);
+const cpu = (millis: number) =>
+  millis > 0 && millis < 1 ? "<0.1%" : `${Number((millis / 10).toFixed(millis < 100 ? 2 : 0))}%`;
 const bytesPerSecond = (bytes: number) => `${formatBytes(bytes)}/s`;
 const perSecond = (count: number) => `${SHORT.format(count)}/s`;
 

@@ -74,7 +74,9 @@ def alert_of(state: State, problem: Problem) -> Alert:
         namespace=problem.namespace,
         name=problem.name,
         reason=problem.reason,
-        cause=problem.cause[:CAUSE_CHARACTERS_MAX],
+        cause=(problem.cause if problem.title in problem.cause else f"{problem.title}: {problem.cause}")[
+            :CAUSE_CHARACTERS_MAX
+        ],
         next_step=problem.next_step[:CAUSE_CHARACTERS_MAX],
         app=record.metadata.labels.get(APP, "") if record is not None else "",
     )

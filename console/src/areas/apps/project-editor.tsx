@@ -120,7 +120,7 @@ export function ProjectEditor({
           )}
         </div>
         {stored && <ShowValues label={onChange && "Show values and edit"} />}
-        {onChange && (
+        {onChange && !hidden && (
           <>
             <FileButton icon={FileUp} multiple onFiles={(each) => onFiles(each.map((file) => [file.name, file]))}>
               Files

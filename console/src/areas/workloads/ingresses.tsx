@@ -21,11 +21,11 @@ import {
   hrefIn,
   ListPage,
   metadataRows,
-  NAME,
   NAMESPACE,
   nameOf,
   oneOf,
   type ResourceName,
+  routeName,
   type Status,
   StatusBadge,
   statusColumn,
@@ -111,7 +111,7 @@ function ingressStatus({ status }: Ingress): Status {
 }
 
 const COLUMNS: Column<Ingress>[] = [
-  NAME,
+  { header: "Name", value: routeName },
   NAMESPACE,
   { ...statusColumn(ingressStatus, 170), hide: "phone" },
   {

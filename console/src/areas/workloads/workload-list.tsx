@@ -1,12 +1,12 @@
 import { Boxes, Plus } from "lucide-react";
 import { Can, useCan, useLive, useNamespace } from "@/api";
-import { type Column, LinkButton, Meter } from "@/ui";
+import { type Column, LinkButton, Meter, NONE } from "@/ui";
 import { CREATED, hrefIn, ListPage, NAME, NAMESPACE, statusColumn } from "@/ui/resource";
 import { isAsleep, readiness, sourcesOf, typeOf, type Workload, workloadStatus } from "./status";
 
 function Readiness({ workload }: { workload: Workload }) {
   const [have, want] = readiness(workload) ?? [];
-  if (isAsleep(workload)) return <span className="muted">Asleep</span>;
+  if (isAsleep(workload)) return <span className="muted">{NONE}</span>;
   if (have === undefined) return <span className="muted">Not run yet</span>;
   return (
     <Meter label="Ready replicas" value={have} max={want} text={`${have}/${want}`} tone={workloadStatus(workload)[0]} />
