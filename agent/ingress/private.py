@@ -8,12 +8,13 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from dataclasses import replace
-from ipaddress import IPv4Network
+from ipaddress import IPv4Network, ip_network
 from typing import TYPE_CHECKING
 
 from cloudless.agent.access.routes import addresses_for
 from cloudless.agent.ingress.routes import Route, Routing
 from cloudless.agent.ingress.syntax import network_acl
+from cloudless.exposure.networks import ALL, common
 
 if TYPE_CHECKING:
     from cloudless.agent.access.devices import Devices
@@ -28,7 +29,8 @@ def admitting(routing: Routing, devices: Devices | None) -> Routing:
 
 
 def _admitting(route: Route, network: IPv4Network, allowed: tuple[str, ...]) -> Route:
-    allow_from = (*route.allow_from, network) if route.private else route.allow_from
+    admitted = common((str(network),), route.devices_from or ALL) if route.private else ()
+    allow_from = (*route.allow_from, *(ip_network(each, strict=False) for each in admitted))
     return replace(route, allow_from=allow_from, device_network=str(network), devices=allowed)
 
 

@@ -40,7 +40,7 @@ _ORDERED_MAX: Final = 1000  # of a namespace
 _REGEXES_MAX: Final = 64  # in the conditions of a host
 _PASSTHROUGH_FIELDS: Final = frozenset(
     ("id", "namespace", "ingress", "host", "path", "path_type", "service", "port", "protocol", "priority",
-     "timeout_ms", "allow_from", "deny_from")
+     "timeout_ms", "allow_from", "deny_from", "private", "devices_from")
 )  # fmt: skip
 
 
@@ -73,6 +73,7 @@ class Route:
     realm: str = ""
     allow_from: tuple[IPv4Network | IPv6Network, ...] = ()
     private: bool = False
+    devices_from: tuple[str, ...] = ()  # if set, the only networks whose devices a private route admits
     device_network: str = ""  # only on a gateway
     devices: tuple[str, ...] = ()  # the addresses in that network that may use the route
     closed: bool = False
@@ -236,6 +237,9 @@ def _with_middlewares(base: Route, entry: pb.IngressRoute) -> Route:
         trusted_proxies=tuple(entry.trusted_proxies),
     )
     _require(option_rules.validate_options(route))
+    _require(option_rules.validate_networks(entry.devices_from, "devicesFrom"))
+    if any(step.use for step in route.middlewares):
+        raise ValueError("one of its middlewares is only a name")
     if route.passthrough and (others := {each.name for each, _ in entry.ListFields()} - _PASSTHROUGH_FIELDS):
         raise ValueError(f"passthrough cannot honour {min(others)}")
     return route
@@ -269,4 +273,5 @@ def _with_options(base: Route, entry: pb.IngressRoute, lists: Mapping[str, Users
         realm=entry.realm if entry.user_list else "",
         allow_from=networks,
         private=entry.private,
+        devices_from=tuple(entry.devices_from),
     )

@@ -45,6 +45,7 @@ if TYPE_CHECKING:
     from cloudless.api.v1 import policy_pb2
     from cloudless.api.v1 import problem_pb2
     from cloudless.api.v1 import protection_pb2
+    from cloudless.api.v1 import proxyconfig_pb2
     from cloudless.api.v1 import quota_pb2
     from cloudless.api.v1 import recovery_copy_pb2
     from cloudless.api.v1 import release_pb2
@@ -136,6 +137,7 @@ DeleteObjects: Unary[object_pb2.DeleteObjectsRequest, object_pb2.DeleteObjectsRe
 DeleteOffsiteTarget: Unary[offsite_pb2.DeleteOffsiteTargetRequest, offsite_pb2.DeleteOffsiteTargetResponse] = Unary("offsite_pb2", "Offsite", "DeleteOffsiteTarget", write=True)
 DeletePolicy: Unary[policy_pb2.DeletePolicyRequest, policy_pb2.DeletePolicyResponse] = Unary("policy_pb2", "Policy", "DeletePolicy", write=True)
 DeletePool: Unary[trigger_pb2.DeletePoolRequest, trigger_pb2.DeletePoolResponse] = Unary("trigger_pb2", "Trigger", "DeletePool", write=True)
+DeleteProxyConfig: Unary[proxyconfig_pb2.DeleteProxyConfigRequest, proxyconfig_pb2.DeleteProxyConfigResponse] = Unary("proxyconfig_pb2", "ProxyConfig", "DeleteProxyConfig", write=True)
 DeleteQuota: Unary[quota_pb2.DeleteQuotaRequest, quota_pb2.DeleteQuotaResponse] = Unary("quota_pb2", "Quota", "DeleteQuota", write=True)
 DeleteReplica: Unary[control_pb2.DeleteReplicaRequest, control_pb2.DeleteReplicaResponse] = Unary("control_pb2", "Workload", "DeleteReplica", write=True)
 DeleteS3Bucket: Unary[s3_gateway_pb2.DeleteS3BucketRequest, s3_gateway_pb2.DeleteS3BucketResponse] = Unary("s3_gateway_pb2", "S3Gateway", "DeleteS3Bucket", write=True)
@@ -200,6 +202,7 @@ GetPath: Unary[control_pb2.GetPathRequest, control_pb2.GetPathResponse] = Unary(
 GetPolicy: Unary[policy_pb2.GetPolicyRequest, policy_pb2.GetPolicyResponse] = Unary("policy_pb2", "Policy", "GetPolicy")
 GetProfile: Unary[people_pb2.GetProfileRequest, people_pb2.GetProfileResponse] = Unary("people_pb2", "People", "GetProfile")
 GetProtection: Unary[protection_pb2.GetProtectionRequest, protection_pb2.GetProtectionResponse] = Unary("protection_pb2", "Protection", "GetProtection")
+GetProxyConfig: Unary[proxyconfig_pb2.GetProxyConfigRequest, proxyconfig_pb2.GetProxyConfigResponse] = Unary("proxyconfig_pb2", "ProxyConfig", "GetProxyConfig")
 GetPullCredentials: Unary[session_pb2.GetPullCredentialsRequest, session_pb2.GetPullCredentialsResponse] = Unary("session_pb2", "Session", "GetPullCredentials")
 GetQuota: Unary[quota_pb2.GetQuotaRequest, quota_pb2.GetQuotaResponse] = Unary("quota_pb2", "Quota", "GetQuota")
 GetReplica: Unary[control_pb2.GetReplicaRequest, control_pb2.GetReplicaResponse] = Unary("control_pb2", "Workload", "GetReplica")
@@ -272,6 +275,7 @@ ListPipelines: Paged[trigger_pb2.ListPipelinesRequest, trigger_pb2.ListPipelines
 ListPolicies: Paged[policy_pb2.ListPoliciesRequest, policy_pb2.ListPoliciesResponse, policy_pb2.Policy] = Paged("policy_pb2", "Policy", "ListPolicies", items="policies")
 ListPools: Unary[trigger_pb2.ListPoolsRequest, trigger_pb2.ListPoolsResponse] = Unary("trigger_pb2", "Trigger", "ListPools")
 ListProblems: Unary[problem_pb2.ListProblemsRequest, problem_pb2.ListProblemsResponse] = Unary("problem_pb2", "Problem", "ListProblems")
+ListProxyConfigs: Paged[proxyconfig_pb2.ListProxyConfigsRequest, proxyconfig_pb2.ListProxyConfigsResponse, proxyconfig_pb2.ProxyConfig] = Paged("proxyconfig_pb2", "ProxyConfig", "ListProxyConfigs", items="proxyconfigs")
 ListQuotas: Paged[quota_pb2.ListQuotasRequest, quota_pb2.ListQuotasResponse, quota_pb2.Quota] = Paged("quota_pb2", "Quota", "ListQuotas", items="quotas")
 ListReleases: Unary[release_pb2.ListReleasesRequest, release_pb2.ListReleasesResponse] = Unary("release_pb2", "Release", "ListReleases")
 ListReplicas: Paged[control_pb2.ListReplicasRequest, control_pb2.ListReplicasResponse, types_pb2.Replica] = Paged("control_pb2", "Workload", "ListReplicas", items="replicas")
@@ -336,6 +340,7 @@ PutOffsiteTarget: Unary[offsite_pb2.PutOffsiteTargetRequest, offsite_pb2.PutOffs
 PutPart: Unary[object_pb2.PutPartRequest, object_pb2.PutPartResponse] = Unary("object_pb2", "Object", "PutPart", write=True)
 PutPolicy: Unary[policy_pb2.PutPolicyRequest, policy_pb2.PutPolicyResponse] = Unary("policy_pb2", "Policy", "PutPolicy", write=True)
 PutPool: Unary[trigger_pb2.PutPoolRequest, trigger_pb2.PutPoolResponse] = Unary("trigger_pb2", "Trigger", "PutPool", write=True)
+PutProxyConfig: Unary[proxyconfig_pb2.PutProxyConfigRequest, proxyconfig_pb2.PutProxyConfigResponse] = Unary("proxyconfig_pb2", "ProxyConfig", "PutProxyConfig", write=True)
 PutQuota: Unary[quota_pb2.PutQuotaRequest, quota_pb2.PutQuotaResponse] = Unary("quota_pb2", "Quota", "PutQuota", write=True)
 PutRecoveryKey: Unary[recovery_copy_pb2.PutRecoveryKeyRequest, recovery_copy_pb2.PutRecoveryKeyResponse] = Unary("recovery_copy_pb2", "RecoveryKey", "PutRecoveryKey", write=True)
 PutSecret: Unary[secret_pb2.PutSecretRequest, secret_pb2.PutSecretResponse] = Unary("secret_pb2", "Secret", "PutSecret", write=True)
@@ -434,6 +439,7 @@ WatchHostGrants: Streaming[hostgrant_pb2.WatchHostGrantsRequest, hostgrant_pb2.W
 WatchIngresses: Streaming[ingress_pb2.WatchIngressesRequest, ingress_pb2.WatchIngressesResponse] = Streaming("ingress_pb2", "Ingress", "WatchIngresses")
 WatchNetworkPolicies: Streaming[networkpolicy_pb2.WatchNetworkPoliciesRequest, networkpolicy_pb2.WatchNetworkPoliciesResponse] = Streaming("networkpolicy_pb2", "NetworkPolicy", "WatchNetworkPolicies")
 WatchNodes: Streaming[control_pb2.WatchNodesRequest, control_pb2.WatchNodesResponse] = Streaming("control_pb2", "Node", "WatchNodes")
+WatchProxyConfigs: Streaming[proxyconfig_pb2.WatchProxyConfigsRequest, proxyconfig_pb2.WatchProxyConfigsResponse] = Streaming("proxyconfig_pb2", "ProxyConfig", "WatchProxyConfigs")
 WatchQuotas: Streaming[quota_pb2.WatchQuotasRequest, quota_pb2.WatchQuotasResponse] = Streaming("quota_pb2", "Quota", "WatchQuotas")
 WatchReplicas: Streaming[control_pb2.WatchReplicasRequest, control_pb2.WatchReplicasResponse] = Streaming("control_pb2", "Workload", "WatchReplicas")
 WatchServiceAccounts: Streaming[serviceaccount_pb2.WatchServiceAccountsRequest, serviceaccount_pb2.WatchServiceAccountsResponse] = Streaming("serviceaccount_pb2", "ServiceAccount", "WatchServiceAccounts")

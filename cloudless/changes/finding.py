@@ -27,6 +27,8 @@ class Reason(StrEnum):
     PROTECTION_REDUCED = "ProtectionReduced"
     REACH_OPENED = "ReachOpened"
     REACH_WIDENED = "ReachWidened"
+    ROUTE_CLOSED = "RouteClosed"
+    PROXY_NOT_APPLIED = "ProxyNotApplied"
     SOURCE_DROPPED = "SourceDropped"
     AHEAD_OF_IMAGE = "AheadOfImage"
     DEPENDENCY_MISSING = "DependencyMissing"

@@ -7,6 +7,7 @@ consented. While an app is down, it has that annotation for all its resources.
 from __future__ import annotations
 
 from collections.abc import Iterator
+from functools import partial
 from typing import Final
 
 from cloudless.changes import protection
@@ -38,12 +39,13 @@ def marked(before: Stored, stored: Resource | None, new: Resource, intent: Inten
 
 
 def _narrows(before: Stored, stored: Resource | None, new: Resource) -> bool:
-    has = ways_of(new, before.get)
+    configs = partial(before.all, "ProxyConfig", new.metadata.namespace)
+    has = ways_of(new, before.get, configs)
     if stored is None:
         return new.kind == "Ingress" and any(each.audience.kind != ANYONE for each in has)
     return not all(
         any(each.place == old.place and old.audience.is_within(each.audience) for each in has)
-        for old in ways_of(stored, before.get)
+        for old in ways_of(stored, before.get, configs)
     )
 
 

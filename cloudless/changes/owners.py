@@ -21,7 +21,7 @@ from cloudless.core.translated.config_digest import KUBERNETES_KIND
 # What an app can own, in the order in which conflicts are reported.
 KINDS: Final = (
     *("Workload", "Volume", "Service", "Ingress", "Secret", "ConfigMap", "NetworkPolicy"),
-    *("Bucket", "ServiceAccount", "DisruptionBudget", "Autoscaler", "Workflow"),
+    *("Bucket", "ServiceAccount", "DisruptionBudget", "Autoscaler", "Workflow", "ProxyConfig"),
 )
 PASTED_DIRECTORY: Final = "/console"  # stands for the directory of every text that is pasted into the console
 _RENAME: Final = "give yours another name or namespace"

@@ -46,6 +46,10 @@ def plan(change: Change) -> list[Finding]:
         from cloudless.changes import reach
 
         rules.append(reach.findings)
+    if any(key[0] in ("Ingress", "ProxyConfig") for key in change.written):
+        from cloudless.changes import proxy_configs
+
+        rules.append(proxy_configs.findings)
     rules.append(dependencies.findings)
     if any(change.puts("Service", "Ingress")):
         from cloudless.changes import entrances  # the CLI applies a lone workload without it

@@ -129,8 +129,18 @@ def merged(stored: Resource, wanted: Resource, intent: Intent, *, is_source: boo
         kept = [name for name in had if name not in stated or wanted.kind != "Ingress"]
     else:
         kept = [name for name in had if name not in stated and not (intent.is_edit or (is_source and name in declared))]
-    result = keeping(stored, wanted, kept)
+    result = keeping(stored, wanted, [name for name in kept if not _has_moved(name, stored, wanted)])
     return _declaring(result, stated if is_source else declared & settings(result).keys())
+
+
+def _has_moved(name: str, stored: Resource, wanted: Resource) -> bool:
+    """An earlier release wrote into a route what now has another place. Kept, it would count twice."""
+    if wanted.kind != "Ingress":
+        return False
+    if name == "allowFrom":
+        return bool(stored.spec.allow_from == wanted.spec.devices_from)
+    is_first = stored.spec.proxy is None and wanted.spec.proxy is not None and bool(wanted.spec.proxy.config)
+    return name == "basicAuth" and is_first and stored.spec.basic_auth.secret == stored.metadata.name
 
 
 def lasts(old: Resource, new: Resource) -> bool:

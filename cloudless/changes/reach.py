@@ -6,6 +6,7 @@ What the user's own edit opens is stated. What opens as a side effect is refused
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
+from functools import cache, partial
 from typing import Final
 
 from cloudless.changes import narrowing
@@ -20,7 +21,7 @@ from cloudless.exposure.ways import Way, ways_of
 from cloudless.wording import listed
 
 CONSENT: Final = "--allow-wider"
-_ROLLBACK: Final = "the rollback"
+ROLLBACK: Final = "the rollback"
 
 
 def findings(change: Change) -> Iterator[Finding]:
@@ -36,7 +37,7 @@ def findings(change: Change) -> Iterator[Finding]:
         if new is not None and old.spec and not new.spec and not change.intent.is_edit:
             message = f"{old} loses its audiences, so every workload of its namespace may read it"
             if change.intent.is_rollback:
-                yield side_effect(change, old, message, _ROLLBACK)
+                yield side_effect(change, old, message, ROLLBACK)
             else:
                 yield old.finding(Reason.REACH_WIDENED, message, f"to restrict it again, set them: {listed(old.spec)}")
     yield from _inside_the_fabric(change) if change.intent.is_rollback else ()
@@ -44,7 +45,7 @@ def findings(change: Change) -> Iterator[Finding]:
 
 def side_effect(change: Change, resource: Resource, message: str, cause: str, remedy: str = "") -> Finding:
     """A refusal, or with consent a warning."""
-    if cause == _ROLLBACK:
+    if cause == ROLLBACK:
         message = f"after the rollback, {message}"
         remedy = "to roll back without that, add --keep-closed" if change.intent.app else ""
     else:
@@ -60,9 +61,12 @@ class _Comparison:
 
     def __init__(self, change: Change, namespace: str) -> None:
         self._change, self._namespace = change, namespace
+        stored = cache(lambda: list(change.before.all("ProxyConfig", namespace)))
+        self._before = partial(ways_of, find=change.before.get, configs=stored)
+        self._after = partial(ways_of, find=change.after, configs=partial(change.all_after, "ProxyConfig", namespace))
         keys = [key for key in change.written if key[0] in ways.KINDS and key[1] == namespace]
-        self._old = [way for key in keys for way in ways_of(change.before.get(key), change.before.get)]
-        self._new = [way for key in keys for way in ways_of(change.after(key), change.after)]
+        self._old = [way for key in keys for way in self._before(change.before.get(key))]
+        self._new = [way for key in keys for way in self._after(change.after(key))]
         self._buckets = {f"bucket/{key[2]}" for key in keys if key[0] == "Bucket" and change.before.get(key)}
 
     def findings(self) -> Iterator[Finding]:
@@ -88,8 +92,8 @@ class _Comparison:
             if other.key not in change.written and any(
                 each.host in hosts or each.target in targets for each in routes_of(other.spec)
             ):
-                self._old += ways_of(other, change.before.get)
-                self._new += ways_of(other, change.after)
+                self._old += self._before(other)
+                self._new += self._after(other)
 
     def _of_opened(self, way: Way) -> Iterator[Finding]:
         here = [each for each in self._old if each.place == way.place]
@@ -137,7 +141,7 @@ class _Comparison:
     def _unasked(self, way: Way, earlier: Way | None, message: str) -> Finding | None:
         change = self._change
         if change.intent.is_rollback:
-            return side_effect(change, way.resource, message, _ROLLBACK)
+            return side_effect(change, way.resource, message, ROLLBACK)
         if undone := narrowing.undone(change, way, earlier):
             return side_effect(change, way.resource, message, undone, "to keep it closed, change your files too")
         if earlier is not None and (idle := _unselected(change, way)):
@@ -169,8 +173,8 @@ def _inside_the_fabric(change: Change) -> Iterator[Finding]:
         old = change.before.get(new.key)
         had = old.spec.allow_from if old else ()
         if "*" not in had and (gained := [each for each in new.spec.allow_from if each not in had]):
-            yield side_effect(change, new, f"{new} admits namespace {listed(gained)}", _ROLLBACK)
+            yield side_effect(change, new, f"{new} admits namespace {listed(gained)}", ROLLBACK)
     for old, successor in change.replaced("NetworkPolicy"):
         others = change.all_after("NetworkPolicy", old.metadata.namespace) if successor is None else ()
         if successor is None and all(each.spec.selector != old.spec.selector for each in others):
-            yield side_effect(change, old, f"{old} no longer restricts connections", _ROLLBACK)
+            yield side_effect(change, old, f"{old} no longer restricts connections", ROLLBACK)

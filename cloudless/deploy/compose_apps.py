@@ -15,7 +15,9 @@ if TYPE_CHECKING:
     from cloudless.manifest.compose_model import ComposeModel
 
 Name = tuple[str, str]  # a kind, as in a manifest, and a name
-KINDS: Final = ("Ingress", "Workload", "Service", "NetworkPolicy", "Secret", "ConfigMap", "Volume")  # users come first
+KINDS: Final = (  # users come first
+    *("Ingress", "ProxyConfig", "Workload", "Service", "NetworkPolicy", "Secret", "ConfigMap", "Volume"),
+)
 
 
 def _listed(deployed: Deployed, kind: str, namespace: str, label: str = "") -> list[Any]:
@@ -168,10 +170,23 @@ def needed_by(resources: Mapping[Name, Any], workloads: Collection[str]) -> set[
         if (kind == "Service" and name in services) or (kind == "NetworkPolicy" and workloads):
             found.add((kind, name))
         elif kind == "Ingress" and any(rule.service in services for rule in each.spec.rules):
-            found |= {(kind, name), ("Secret", name)}
+            found |= {(kind, name), ("Secret", name), ("Secret", getattr(each.spec.basic_auth, "secret", name))}
         elif kind == "Workload" and name in workloads:
             found |= _mounted(each.spec)
     return found & resources.keys()
+
+
+def with_secrets(resources: Mapping[Name, Any], configs: Iterable[Any]) -> set[Name]:
+    """These proxy configs, and the secrets of their middlewares."""
+    found = set()
+    for each in configs:
+        found.add(("ProxyConfig", each.metadata.name))
+        found |= {("Secret", one.basic_auth.secret) for one in each.spec.middlewares if one.basic_auth}
+    return found & resources.keys()
+
+
+def proxy_configs(resources: Mapping[Name, Any]) -> list[Any]:
+    return [each for (kind, _), each in resources.items() if kind == "ProxyConfig"]
 
 
 def _mounted(given: Any) -> set[Name]:

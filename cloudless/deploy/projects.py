@@ -99,12 +99,16 @@ def app_write(
     ]
     joined = [each for each in others if compose_apps.service_of(each) in services]
     staying = {each.metadata.name for each in others if each not in joined}
+    # A proxy that is not selected keeps its settings. So do shared middlewares while some services are left out.
+    defined = {*map(label_value, model.services), *([""] if staying else [])}
+    configs = (each for each in compose_apps.proxy_configs(stored) if compose_apps.service_of(each) in defined)
+    kept = compose_apps.with_secrets(stored, (e for e in configs if ("ProxyConfig", e.metadata.name) not in applied))
     request, uploads = app_request(
         dns_label(model.name),
         namespace,
         read.documents,
         _source(model, settings),
-        stored=sorted(compose_apps.needed_by(stored, staying) - applied),
+        stored=sorted((compose_apps.needed_by(stored, staying) | kept) - applied),
     )
     request.metadata.labels[COMPOSE_PROJECT] = label_value(model.name)
     request.keep_orphans = True

@@ -186,7 +186,12 @@ class Deployment:
         self.refuse()
         taken = {(e.kind, e.namespace, e.name) for e in self._of_plain if e.reason == Reason.TAKEN_OVER}
         writes = Writes(
-            self._fabric, self._plain.documents, dry_run=options.dry_run, erase_data=options.erase_data, taken=taken
+            self._fabric,
+            self._plain.documents,
+            dry_run=options.dry_run,
+            erase_data=options.erase_data,
+            allow_wider=options.allow_wider,
+            taken=taken,
         )
         if options.dry_run:
             self._note_unpulled()

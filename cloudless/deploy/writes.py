@@ -43,6 +43,7 @@ class Writes:
         *,
         dry_run: bool,
         erase_data: bool,
+        allow_wider: bool = False,
         taken: Collection[tuple[str, str, str]] = (),
     ) -> None:
         self._fabric, self._dry_run = fabric, dry_run
@@ -55,6 +56,8 @@ class Writes:
         for document, request in self._puts:
             if (document.kind.name, *document.key) in taken:
                 request.take_over = True
+            if document.kind.name == "ProxyConfig":
+                request.allow_wider = allow_wider
             check_request_size(request)
 
     def workloads(self) -> Iterator[Outcome]:

@@ -47,6 +47,7 @@ class Audience:
     password_secret: str = ""
     checker: str = ""
     credential: str = ""  # what the fabric itself asks for: "an access key" or "a role"
+    device_networks: tuple[str, ...] = ()  # with `devices`, only those in these networks
 
     @property
     def kind(self) -> str:
@@ -71,7 +72,8 @@ class Audience:
         return " who are also ".join(self._checks()) + origin + excepted
 
     def admits(self, visitor: Visitor) -> bool:
-        is_placed = networks.contains(self.networks, visitor.address) or (self.devices and visitor.has_device)
+        is_device = visitor.has_device and networks.contains(self.device_networks or ALL, visitor.address)
+        is_placed = networks.contains(self.networks, visitor.address) or (self.devices and is_device)
         return (
             is_placed
             and not networks.contains(self.except_networks, visitor.address)
@@ -88,7 +90,8 @@ class Audience:
         if networks.minus(self._addresses, other._addresses):
             return False
         if self.devices:  # their addresses are a setting of the fabric
-            is_placed = other.devices or not networks.minus(networks.spans(ALL[:1]), networks.spans(other.networks))
+            theirs = other.networks + ((other.device_networks or ALL) if other.devices else ())
+            is_placed = not networks.minus(networks.spans(self.device_networks or ALL[:1]), networks.spans(theirs))
             if not is_placed or networks.minus(
                 networks.spans(other.except_networks), networks.spans(self.except_networks)
             ):
@@ -136,7 +139,8 @@ class Audience:
 
     def _places(self) -> str:
         named = {LOOPBACK: "its own node", PRIVATE: "private networks"}.get(self.networks)
-        places = ["private devices"] * self.devices + [named or listed(self.networks, _NAMED_MAX)]
+        limit = f" in {listed(self.device_networks, _NAMED_MAX)}" if self.device_networks else ""
+        places = [f"private devices{limit}"] * self.devices + [named or listed(self.networks, _NAMED_MAX)]
         return " and ".join(filter(None, places))
 
 
@@ -150,6 +154,7 @@ def of_ingress(spec: IngressSpec, when: Collection[IngressCondition] = ()) -> Au
     audience = Audience(
         networks=allowed,
         devices=spec.private,
+        device_networks=spec.devices_from if spec.private else (),
         except_networks=spec.deny_from,
         login_users=spec.login.users if spec.login else (),
         login_groups=spec.login.groups if spec.login else (),

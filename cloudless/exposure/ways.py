@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Hashable, Iterator
+from collections.abc import Callable, Hashable, Iterable, Iterator
 from typing import TYPE_CHECKING, Any, Final, NamedTuple, TypeAlias
 
 from cloudless.core.replacing import replace
@@ -32,13 +32,13 @@ class Way(NamedTuple):
     port: int = 0
 
 
-def ways_of(resource: Resource | None, find: Find) -> list[Way]:
-    """`find` gives the other resources that an audience depends on."""
+def ways_of(resource: Resource | None, find: Find, configs: Callable[[], Iterable[Any]] = tuple) -> list[Way]:
+    """`find` gives the other resources that an audience depends on, and `configs` its namespace's proxy configs."""
     if resource is None:
         return []
     match resource.kind:
         case "Ingress":
-            return list(_routes(resource, find))
+            return list(_routes(resource, find, configs))
         case "Service":
             return list(_node_ports(resource))
         case "Workload":
@@ -48,11 +48,16 @@ def ways_of(resource: Resource | None, find: Find) -> list[Way]:
     return []
 
 
-def _routes(ingress: Resource, find: Find) -> Iterator[Way]:
+def _routes(ingress: Resource, find: Find, configs: Callable[[], Iterable[Any]]) -> Iterator[Way]:
     from cloudless.resources.ingress.matching import routes_of
 
+    served = ingress.spec
+    if served.proxy is not None:
+        from cloudless.exposure.proxies import effective
+
+        served = effective(ingress.metadata, served, configs()).spec
     for route in routes_of(ingress.spec):
-        audience, target = of_ingress(ingress.spec, route.when), route.service and f"service/{route.service}"
+        audience, target = of_ingress(served, route.when), route.service and f"service/{route.service}"
         if route.bucket is not None:
             target = f"bucket/{route.bucket.name}"
             bucket = find(("Bucket", ingress.metadata.namespace, route.bucket.name))

@@ -26,6 +26,12 @@ def _each(outcome: str, names: str) -> dict[str, str]:
 # listed here.
 REPLACED: Final[Mapping[str, str]] = {
     "Metadata.namespace": "the default namespace applies, if the kind needs one",
+    # Proxies
+    "IngressProxy.config": "the namespace's proxy config applies",
+    "IngressRouter.entryPoints": "the proxy's default entry points apply",
+    "ProxyConfigSpec.program": "the config only shares middlewares",
+    "ProxyMiddleware.allowFrom": "all addresses may pass",
+    "ProxyMiddleware.maxBodySize": "the body has no limit",
     # Workloads
     **_each("the image's own applies", "Container.command Container.workingDir Container.stopSignal"),
     **_each("the image's own applies, or else the default", "HealthCheck.command HealthCheck.interval"),

@@ -67,6 +67,7 @@ KINDS: Final[tuple[Kind, ...]] = (
     Kind("Bucket", "buckets", 33, command_help="Manage buckets, their objects and access keys."),
     Kind("Workflow", "workflows", 120, ("wf",)),
     Kind("Ingress", "ingresses", 105, ("ing",)),
+    Kind("ProxyConfig", "proxyconfigs", 104),
     Kind("HostGrant", "hostgrants", 22, ("grant", "grants")),
     Kind("App", "apps", 130, command_help="Manage apps: their revisions, updates and sources."),
 )

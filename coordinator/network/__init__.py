@@ -4,6 +4,7 @@ services      the Service kind, with its virtual IPs and node ports
 policies      the NetworkPolicy kind, which nodes evaluate
 core          pure: the endpoints of services, the subnets of nodes, and access to tunnels and images
 ingress       the Ingress kind; `ingress.table` builds the routes, and `ingress.feed` sends them to the ingress nodes
+proxy_configs the ProxyConfig kind, which `core.served` applies to the routes that come from a proxy's labels
 certificates  the stored certificates of ingresses, which `ingress.issuance` orders and renews on the leader
 devices       private access: the devices of users, and the table of their WireGuard gateways
 relay         serves STUN, and relays overlay packets between nodes that have no direct path
@@ -29,7 +30,7 @@ def _loops(backend: Backend) -> list[Loop]:
 
 
 SUBSYSTEM: Final = Subsystem(
-    state=("certificates", "devices", "ingress", "policies", "services"),
-    api=("devices", "ingress", "policies", "services"),
+    state=("certificates", "devices", "ingress", "policies", "proxy_configs", "services"),
+    api=("devices", "ingress", "policies", "proxy_configs", "services"),
     loops=_loops,
 )

@@ -66,6 +66,7 @@ def run(
     ] = False,
     erase_data: options.EraseData = False,
     force: Annotated[bool, typer.Option("--force", help="Remove a node even if it has replicas.")] = False,
+    allow_wider: options.AllowWider = False,
     ignore_not_found: options.IgnoreNotFound = False,
     wait: Annotated[bool, typer.Option("--wait", help="Wait until workloads, replicas and volumes are gone.")] = False,
     timeout: options.Timeout = "2m",
@@ -119,7 +120,14 @@ def run(
     going = {(resource.kind.name, namespace, name) for resource, namespace, name in (*planned.others, *planned.volumes)}
     app.expects = partial(_is_asked_for, going, from_files=bool(files))
     # A selected resource that is gone by now was deleted concurrently.
-    remove = partial(delete_all, app, force=force, ignore_not_found=ignore_not_found or many, notes=planned.destroyed)
+    remove = partial(
+        delete_all,
+        app,
+        force=force,
+        allow_wider=allow_wider,
+        ignore_not_found=ignore_not_found or many,
+        notes=planned.destroyed,
+    )
     code = remove(planned.others)
     if planned.volumes:
         code = remove(planned.volumes) or code
@@ -174,14 +182,21 @@ def _cause(target: Target, error: CloudlessError) -> str:
 
 
 def delete_all(
-    app: App, chosen: Sequence[Target], *, force: bool, ignore_not_found: bool, notes: Callable[[Target], Iterable[str]]
+    app: App,
+    chosen: Sequence[Target],
+    *,
+    force: bool,
+    ignore_not_found: bool,
+    notes: Callable[[Target], Iterable[str]],
+    allow_wider: bool = False,
 ) -> int:
     """Deletes them concurrently and prints each result. Returns the exit status of the first failure, or 0."""
     jobs = []
     for resource, namespace, name in chosen:
         if resource.delete is None:
             raise usage(f"{resource.plural} cannot be deleted")
-        jobs.append(partial(resource.delete, app, namespace, name, force))
+        insists = allow_wider if resource.kind.name == "ProxyConfig" else force
+        jobs.append(partial(resource.delete, app, namespace, name, insists))
     code = deleted = 0
     for target, outcome in zip(chosen, gather(jobs), strict=True):
         resource, _, name = target

@@ -38,6 +38,7 @@ EXPECTED = {
         GetApp ListApps WatchApps
         GetQuota ListQuotas WatchQuotas GetIngress ListIngresses WatchIngresses
         GetSnapshotSchedule ListSnapshotSchedules WatchSnapshotSchedules GetBackupStatus ListUnmanagedData
+        GetProxyConfig ListProxyConfigs WatchProxyConfigs
         GetHostGrant ListHostGrants WatchHostGrants GetUsageHistory GetTraffic
         GetBucket ListBuckets WatchBuckets ListBucketKeys ListS3Endpoints GetBucketHealth
         GetWorkflowRun ListWorkflowRuns WatchWorkflowRun ListWorkflowRunHistory GetWorkflowRunContext ListIncidents
@@ -55,6 +56,7 @@ EXPECTED = {
         PutSnapshotSchedule DeleteSnapshotSchedule ScrubVolume
         ListSnapshotFiles ReadSnapshotPath ImportVolumeSnapshot GenerateAccessToken ListAccessTokens RevokeAccessToken
         PutApp DeleteApp ApplyApp RollbackApp GetAppContent PullAppImages ReadLogs PutDomain DeleteDomain CheckDomain
+        PutProxyConfig DeleteProxyConfig
         SyncApp ApproveAppCommit
         UpdateApp UndoAppUpdate CancelAppUpdate
         PutBucket DeleteBucket IssueBucketKey RevokeBucketKey RequestBucketSnapshot GetStepLogs

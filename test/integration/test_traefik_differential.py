@@ -2,15 +2,21 @@
 
 from __future__ import annotations
 
+import http.client
+import json
 import re
 from functools import partial
 from pathlib import Path
 
 import pytest
 
+from cloudless.testing.addresses import free_port
+from cloudless.testing.network.projects import SOCKET, project, translated
+from cloudless.testing.network.projects import traefik as traefik_service
 from cloudless.testing.network.traefik import Container, running_traefik
 from cloudless.testing.network.traefik_cases import CASES
-from cloudless.testing.network.translated_sites import backends, exchange, serving
+from cloudless.testing.network.traefik_layouts import FILE, Layout, layout
+from cloudless.testing.network.translated_sites import AUTHORIZATION, backends, exchange, serving, serving_documents
 from cloudless.testing.waiting import eventually
 
 pytestmark = pytest.mark.timeout(300)
@@ -87,6 +93,68 @@ async def test_the_ingress_answers_as_traefik_does(tmp_path: Path) -> None:
     assert not unknown, "\n".join(unknown)
     for row, pattern in DIFFERENCES.items():
         assert any(re.search(pattern, line) for line in found), f"no longer a difference: {row}"
+
+
+def read_projects(directory: Path, made: Layout, flags: list[str], ports: list[str]) -> list[object]:
+    """The documents of the projects that are not refused."""
+    (directory / "dynamic.yml").write_text(json.dumps(FILE))
+    own = [*flags, "--providers.file.filename=/c/dynamic.yml"]
+    proxy = traefik_service(*own, labels=replaced(made.proxy_labels, "$", "$$"), ports=ports, volumes=[SOCKET, ".:/c"])
+    edge = translated(project("edge", proxy=proxy), directory)
+    assert not edge.problems
+    others = (
+        translated(project(name, **{k: {"image": "a:1", "expose": [80], "labels": v} for k, v in services.items()}))
+        for name, services in made.projects.items()
+    )
+    return [*edge.documents, *(document for each in others if not each.problems for document in each.documents)]
+
+
+async def reaches(port: int, request: str) -> bool:
+    try:
+        return "backend" in await exchange({"http": port, "https": port}, request)
+    except (OSError, http.client.HTTPException):  # no certificate, or the other protocol
+        return False
+
+
+@pytest.mark.parametrize("seed", [1, *(pytest.param(each, marks=pytest.mark.soak) for each in range(2, 22))])
+async def test_no_request_is_served_that_traefik_refuses(tmp_path: Path, seed: int) -> None:
+    """Traefik reads the labels of all projects itself. Its entry points lan and websecure-wg are not public."""
+    made = layout(seed, projects=20 if seed == 1 else 60)
+    labels = {name: each for services in made.projects.values() for name, each in services.items()}
+    addresses = {"web": ":80", "websecure": ":443", "lan": "10.8.0.1:80", "websecure-wg": ":8443"}
+    stated = [f"--entrypoints.{name}.address={address}" for name, address in addresses.items()]
+    documents = read_projects(tmp_path, made, stated + made.flags, ["80:80", "443:443", "10.8.0.1:8443:8443"])
+    own = {name: free_port() for name in ("lan", "websecure-wg", "traefik")}
+    flags = [f"--entrypoints.{name}.address=127.0.0.1:{port}" for name, port in own.items()]
+    flags += ["--api.insecure", f"--providers.file.filename={tmp_path}/dynamic.yml", *made.flags]
+    async with backends(tmp_path) as listening:
+        containers = {name: Container(each, listening["web"]) for name, each in labels.items()}
+        containers |= {"proxy": Container(made.proxy_labels, 1), "last": Container({"traefik.enable": "true"}, 1)}
+        async with (
+            running_traefik(tmp_path, containers, *flags, "--providers.providersThrottleDuration=10ms") as theirs,
+            serving_documents(tmp_path, dict.fromkeys(labels, listening["web"]), documents) as ours,
+        ):
+            for name in ("routers/last@docker", "middlewares/far@file"):
+                ask = partial(exchange, {"http": own["traefik"]}, f"http://traefik/api/http/{name}")
+                await eventually(ask, lambda answer: "provider" in answer, what=name, retry=(OSError,))
+            requests = [
+                (name, scheme, f"://{name}.test/{more}")
+                for name in labels
+                for scheme in ours
+                for more in ("", f" | {AUTHORIZATION}")
+            ]
+            served = [each for each in requests if await reaches(ours[each[1]], each[1] + each[2])]
+            wider = []
+            for name, scheme, rest in served:
+                # HTTPS here also stands for a router with TLS on web, and for one without it on websecure.
+                ways = [(scheme, scheme), *[("https", "http"), ("http", "https")] * (scheme == "https")]
+                if not any([await reaches(theirs[port], spoken + rest) for port, spoken in ways]):
+                    wider.append(f"{scheme}{rest}: {labels[name]}")
+            assert not wider, "\n".join([str(made.flags), *wider])
+            # The comparison means something only if the ingress serves much of what Traefik does.
+            expected = {name for name, scheme, rest in requests if await reaches(theirs[scheme], scheme + rest)}
+    assert 2 * len(expected & {name for name, _, _ in served}) >= len(expected)
+    assert seed > 1 or 5 < len(expected) < len(labels) - 5
 
 
 def test_each_difference_is_documented() -> None:

@@ -34,6 +34,7 @@ from cloudless.api.v1 import discovery_pb2 as cloudless_dot_api_dot_v1_dot_disco
 from cloudless.api.v1 import disruptionbudget_pb2 as cloudless_dot_api_dot_v1_dot_disruptionbudget__pb2
 from cloudless.api.v1 import ingress_pb2 as cloudless_dot_api_dot_v1_dot_ingress__pb2
 from cloudless.api.v1 import networkpolicy_pb2 as cloudless_dot_api_dot_v1_dot_networkpolicy__pb2
+from cloudless.api.v1 import proxyconfig_pb2 as cloudless_dot_api_dot_v1_dot_proxyconfig__pb2
 from cloudless.api.v1 import secret_pb2 as cloudless_dot_api_dot_v1_dot_secret__pb2
 from cloudless.api.v1 import serviceaccount_pb2 as cloudless_dot_api_dot_v1_dot_serviceaccount__pb2
 from cloudless.api.v1 import spec_pb2 as cloudless_dot_api_dot_v1_dot_spec__pb2
@@ -41,7 +42,7 @@ from cloudless.api.v1 import volume_pb2 as cloudless_dot_api_dot_v1_dot_volume__
 from cloudless.api.v1 import workflow_pb2 as cloudless_dot_api_dot_v1_dot_workflow__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1a\x63loudless/api/v1/app.proto\x12\x10\x63loudless.api.v1\x1a\x1e\x63loudless/api/v1/app_git.proto\x1a!cloudless/api/v1/app_update.proto\x1a!cloudless/api/v1/autoscaler.proto\x1a\x1d\x63loudless/api/v1/bucket.proto\x1a\x1d\x63loudless/api/v1/change.proto\x1a cloudless/api/v1/configmap.proto\x1a\x1e\x63loudless/api/v1/control.proto\x1a cloudless/api/v1/discovery.proto\x1a\'cloudless/api/v1/disruptionbudget.proto\x1a\x1e\x63loudless/api/v1/ingress.proto\x1a$cloudless/api/v1/networkpolicy.proto\x1a\x1d\x63loudless/api/v1/secret.proto\x1a%cloudless/api/v1/serviceaccount.proto\x1a\x1b\x63loudless/api/v1/spec.proto\x1a\x1d\x63loudless/api/v1/volume.proto\x1a\x1f\x63loudless/api/v1/workflow.proto\"j\n\x07\x41ppSpec\x12\x32\n\x07updates\x18\x01 \x01(\x0b\x32!.cloudless.api.v1.AppUpdatePolicy\x12+\n\x03git\x18\x02 \x01(\x0b\x32\x1e.cloudless.api.v1.AppGitSource\"7\n\tAppMember\x12\x0c\n\x04kind\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12\x0e\n\x06stored\x18\x03 \x01(\x08\"\xdb\x03\n\x0b\x41ppRevision\x12\x0e\n\x06number\x18\x01 \x01(\x03\x12\x15\n\rcreated_at_ms\x18\x02 \x01(\x03\x12\r\n\x05\x61\x63tor\x18\x03 \x01(\t\x12\r\n\x05\x63\x61use\x18\x04 \x01(\t\x12\x13\n\x0bsource_type\x18\x05 \x01(\t\x12\x0e\n\x06origin\x18\x06 \x01(\t\x12\x16\n\x0e\x63ontent_secret\x18\x07 \x01(\t\x12,\n\x07members\x18\x08 \x03(\x0b\x32\x1b.cloudless.api.v1.AppMember\x12\x39\n\x06images\x18\t \x03(\x0b\x32).cloudless.api.v1.AppRevision.ImagesEntry\x12+\n\x06\x63ommit\x18\n \x01(\x0b\x32\x1b.cloudless.api.v1.AppCommit\x12\x16\n\x0e\x63ontent_digest\x18\x0b \x01(\t\x12\x0f\n\x07outcome\x18\x0c \x01(\t\x12\x0f\n\x07\x66\x61ilure\x18\r \x01(\t\x12\x0f\n\x07watched\x18\x0e \x03(\t\x12\x12\n\nreferences\x18\x0f \x03(\t\x12\x12\n\nunattended\x18\x10 \x01(\x08\x12\x12\n\nreturns_to\x18\x11 \x01(\x03\x1a-\n\x0bImagesEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\"\x85\x01\n\tAppStatus\x12\r\n\x05phase\x18\x01 \x01(\t\x12\x0f\n\x07message\x18\x02 \x01(\t\x12\x11\n\tworkloads\x18\x03 \x01(\x05\x12\x17\n\x0fready_workloads\x18\x04 \x01(\x05\x12,\n\x07orphans\x18\x05 \x03(\x0b\x32\x1b.cloudless.api.v1.AppMember\"W\n\x08\x41ppRoute\x12\x0c\n\x04name\x18\x01 \x01(\t\x12+\n\x04spec\x18\x02 \x01(\x0b\x32\x1d.cloudless.api.v1.IngressSpec\x12\x10\n\x08revision\x18\x03 \x01(\x03\"\xff\x03\n\x03\x41pp\x12,\n\x08metadata\x18\x01 \x01(\x0b\x32\x1a.cloudless.api.v1.Metadata\x12\'\n\x04spec\x18\x02 \x01(\x0b\x32\x19.cloudless.api.v1.AppSpec\x12\x10\n\x08revision\x18\x03 \x01(\x03\x12\x15\n\rcreated_at_ms\x18\x04 \x01(\x03\x12\x15\n\rupdated_at_ms\x18\x05 \x01(\x03\x12.\n\x07history\x18\x06 \x03(\x0b\x32\x1d.cloudless.api.v1.AppRevision\x12\x30\n\x06update\x18\x07 \x01(\x0b\x32 .cloudless.api.v1.AppUpdateState\x12*\n\x03git\x18\x08 \x01(\x0b\x32\x1d.cloudless.api.v1.AppGitState\x12+\n\x06status\x18\t \x01(\x0b\x32\x1b.cloudless.api.v1.AppStatus\x12>\n\rpulled_images\x18\x1e \x03(\x0b\x32\'.cloudless.api.v1.App.PulledImagesEntry\x12\x31\n\rformer_routes\x18\x1f \x03(\x0b\x32\x1a.cloudless.api.v1.AppRoute\x1a\x33\n\x11PulledImagesEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\"\x92\x02\n\tAppSource\x12\x0c\n\x04type\x18\x01 \x01(\t\x12\x0e\n\x06origin\x18\x02 \x01(\t\x12\x35\n\x05\x66iles\x18\x03 \x03(\x0b\x32&.cloudless.api.v1.AppSource.FilesEntry\x12=\n\tvariables\x18\x04 \x03(\x0b\x32*.cloudless.api.v1.AppSource.VariablesEntry\x12\x11\n\targuments\x18\x05 \x03(\t\x1a,\n\nFilesEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\x0c:\x02\x38\x01\x1a\x30\n\x0eVariablesEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\"\x9a\x06\n\x0b\x41ppResource\x12\x36\n\x08workload\x18\x01 \x01(\x0b\x32\".cloudless.api.v1.WorkloadManifestH\x00\x12\x36\n\x07service\x18\x02 \x01(\x0b\x32#.cloudless.api.v1.PutServiceRequestH\x00\x12:\n\tconfigmap\x18\x03 \x01(\x0b\x32%.cloudless.api.v1.PutConfigMapRequestH\x00\x12\x34\n\x06secret\x18\x04 \x01(\x0b\x32\".cloudless.api.v1.PutSecretRequestH\x00\x12\x34\n\x06volume\x18\x05 \x01(\x0b\x32\".cloudless.api.v1.PutVolumeRequestH\x00\x12\x42\n\rnetworkpolicy\x18\x06 \x01(\x0b\x32).cloudless.api.v1.PutNetworkPolicyRequestH\x00\x12\x36\n\x07ingress\x18\x07 \x01(\x0b\x32#.cloudless.api.v1.PutIngressRequestH\x00\x12H\n\x10\x64isruptionbudget\x18\x08 \x01(\x0b\x32,.cloudless.api.v1.PutDisruptionBudgetRequestH\x00\x12<\n\nautoscaler\x18\t \x01(\x0b\x32&.cloudless.api.v1.PutAutoscalerRequestH\x00\x12\x44\n\x0eserviceaccount\x18\n \x01(\x0b\x32*.cloudless.api.v1.PutServiceAccountRequestH\x00\x12\x34\n\x06\x62ucket\x18\x0b \x01(\x0b\x32\".cloudless.api.v1.PutBucketRequestH\x00\x12\x38\n\x08workflow\x18\x0c \x01(\x0b\x32$.cloudless.api.v1.PutWorkflowRequestH\x00\x12-\n\x06stored\x18\x14 \x01(\x0b\x32\x1b.cloudless.api.v1.AppMemberH\x00\x42\n\n\x08resource\"\x9f\x01\n\nAppContent\x12+\n\x06source\x18\x01 \x01(\x0b\x32\x1b.cloudless.api.v1.AppSource\x12\x30\n\tresources\x18\x02 \x03(\x0b\x32\x1d.cloudless.api.v1.AppResource\x12\x32\n\x07updates\x18\n \x01(\x0b\x32!.cloudless.api.v1.AppUpdatePolicy\"\xc8\x04\n\x0f\x41pplyAppRequest\x12,\n\x08metadata\x18\x01 \x01(\x0b\x32\x1a.cloudless.api.v1.Metadata\x12-\n\x07\x63ontent\x18\x02 \x01(\x0b\x32\x1c.cloudless.api.v1.AppContent\x12\'\n\x04spec\x18\x03 \x01(\x0b\x32\x19.cloudless.api.v1.AppSpec\x12\x0f\n\x07\x64ry_run\x18\x04 \x01(\x08\x12\x14\n\x0ckeep_orphans\x18\x05 \x01(\x08\x12\x12\n\nerase_data\x18\x06 \x01(\x08\x12\x11\n\ttake_over\x18\x07 \x01(\x08\x12\x0c\n\x04pull\x18\x08 \x01(\t\x12\r\n\x05\x63\x61use\x18\t \x01(\t\x12+\n\x06\x63ommit\x18\n \x01(\x0b\x32\x1b.cloudless.api.v1.AppCommit\x12\x1c\n\x0f\x65xpected_number\x18\x0b \x01(\x03H\x00\x88\x01\x01\x12\x13\n\x0b\x63heck_start\x18\x14 \x01(\x08\x12\x14\n\x0c\x61wait_images\x18\x15 \x01(\x08\x12\x18\n\x10uploaded_volumes\x18\x16 \x03(\t\x12\r\n\x05start\x18\x1e \x03(\t\x12=\n\x06images\x18\x32 \x03(\x0b\x32-.cloudless.api.v1.ApplyAppRequest.ImagesEntry\x12\x13\n\x0b\x61llow_wider\x18\r \x01(\x08\x12\x0e\n\x06merged\x18\x0c \x03(\t\x1a-\n\x0bImagesEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\x42\x12\n\x10_expected_number\"8\n\tAppChange\x12\x0c\n\x04kind\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12\x0f\n\x07\x63hanged\x18\x03 \x01(\t\"\xb3\x01\n\x10\x41pplyAppResponse\x12\"\n\x03\x61pp\x18\x01 \x01(\x0b\x32\x15.cloudless.api.v1.App\x12\x0f\n\x07\x63hanged\x18\x02 \x01(\t\x12,\n\x07\x63hanges\x18\x03 \x03(\x0b\x32\x1b.cloudless.api.v1.AppChange\x12\x10\n\x08warnings\x18\x04 \x03(\t\x12*\n\x04plan\x18\x0f \x01(\x0b\x32\x1c.cloudless.api.v1.ChangePlan\"\xaa\x01\n\x12RollbackAppRequest\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12\x0e\n\x06number\x18\x03 \x01(\x03\x12\x0f\n\x07\x64ry_run\x18\x04 \x01(\x08\x12\x12\n\nerase_data\x18\x05 \x01(\x08\x12\x14\n\x0c\x61wait_images\x18\x06 \x01(\x08\x12\x13\n\x0b\x61llow_wider\x18\x07 \x01(\x08\x12\x13\n\x0bkeep_closed\x18\x08 \x01(\x08\"\xb6\x01\n\x13RollbackAppResponse\x12\"\n\x03\x61pp\x18\x01 \x01(\x0b\x32\x15.cloudless.api.v1.App\x12\x0f\n\x07\x63hanged\x18\x02 \x01(\t\x12,\n\x07\x63hanges\x18\x03 \x03(\x0b\x32\x1b.cloudless.api.v1.AppChange\x12\x10\n\x08warnings\x18\x04 \x03(\t\x12*\n\x04plan\x18\x0f \x01(\x0b\x32\x1c.cloudless.api.v1.ChangePlan\"G\n\x14GetAppContentRequest\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12\x0e\n\x06number\x18\x03 \x01(\x03\"w\n\x15GetAppContentResponse\x12/\n\x08revision\x18\x01 \x01(\x0b\x32\x1d.cloudless.api.v1.AppRevision\x12-\n\x07\x63ontent\x18\x02 \x01(\x0b\x32\x1c.cloudless.api.v1.AppContent\"n\n\x14PullAppImagesRequest\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12\x35\n\tworkloads\x18\x03 \x03(\x0b\x32\".cloudless.api.v1.WorkloadManifest\"z\n\x15PullAppImagesResponse\x12\x11\n\treference\x18\x01 \x01(\t\x12\x0e\n\x06\x64igest\x18\x02 \x01(\t\x12\x0f\n\x07node_id\x18\x03 \x01(\t\x12\x0f\n\x07message\x18\x04 \x01(\t\x12\x0c\n\x04\x64one\x18\x05 \x01(\x08\x12\x0e\n\x06\x66\x61iled\x18\x06 \x01(\x08\"\xad\x01\n\rPutAppRequest\x12,\n\x08metadata\x18\x01 \x01(\x0b\x32\x1a.cloudless.api.v1.Metadata\x12\'\n\x04spec\x18\x02 \x01(\x0b\x32\x19.cloudless.api.v1.AppSpec\x12\x1e\n\x11\x65xpected_revision\x18\x03 \x01(\x03H\x00\x88\x01\x01\x12\x0f\n\x07\x64ry_run\x18\x04 \x01(\x08\x42\x14\n\x12_expected_revision\"E\n\x0ePutAppResponse\x12\"\n\x03\x61pp\x18\x01 \x01(\x0b\x32\x15.cloudless.api.v1.App\x12\x0f\n\x07\x63hanged\x18\x02 \x01(\t\"0\n\rGetAppRequest\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\"4\n\x0eGetAppResponse\x12\"\n\x03\x61pp\x18\x01 \x01(\x0b\x32\x15.cloudless.api.v1.App\"A\n\x0fListAppsRequest\x12.\n\x07options\x18\x01 \x01(\x0b\x32\x1d.cloudless.api.v1.ListOptions\"b\n\x10ListAppsResponse\x12#\n\x04\x61pps\x18\x01 \x03(\x0b\x32\x15.cloudless.api.v1.App\x12\x17\n\x0fnext_page_token\x18\x02 \x01(\t\x12\x10\n\x08revision\x18\x03 \x01(\x03\"Y\n\x10WatchAppsRequest\x12.\n\x07options\x18\x01 \x01(\x0b\x32\x1d.cloudless.api.v1.ListOptions\x12\x15\n\rfrom_revision\x18\x02 \x01(\x03\"\x8a\x01\n\x11WatchAppsResponse\x12\"\n\x03\x61pp\x18\x01 \x01(\x0b\x32\x15.cloudless.api.v1.App\x12\x19\n\x11\x64\x65leted_namespace\x18\x02 \x01(\t\x12\x14\n\x0c\x64\x65leted_name\x18\x03 \x01(\t\x12\x10\n\x08revision\x18\x04 \x01(\x03\x12\x0e\n\x06synced\x18\x05 \x01(\x08\"\x80\x01\n\x10\x44\x65leteAppRequest\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12\x0f\n\x07volumes\x18\x03 \x01(\x08\x12\x13\n\x0bkeep_record\x18\x04 \x01(\x08\x12\x14\n\x0ckeep_orphans\x18\x05 \x01(\x08\x12\x0f\n\x07\x64ry_run\x18\x06 \x01(\x08\"A\n\x11\x44\x65leteAppResponse\x12,\n\x07\x63hanges\x18\x01 \x03(\x0b\x32\x1b.cloudless.api.v1.AppChange\"\xa3\x01\n\x06PutApp\x12,\n\x08metadata\x18\x01 \x01(\x0b\x32\x1a.cloudless.api.v1.Metadata\x12\'\n\x04spec\x18\x02 \x01(\x0b\x32\x19.cloudless.api.v1.AppSpec\x12\x1e\n\x11\x65xpected_revision\x18\x03 \x01(\x03H\x00\x88\x01\x01\x12\x0c\n\x04role\x18\x04 \x01(\tB\x14\n\x12_expected_revision\"b\n\x0e\x41\x64\x64\x41ppRevision\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12/\n\x08revision\x18\x03 \x01(\x0b\x32\x1d.cloudless.api.v1.AppRevision\"\xa9\x01\n\x12RecordPulledImages\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12\x42\n\x07\x64igests\x18\x03 \x03(\x0b\x32\x31.cloudless.api.v1.RecordPulledImages.DigestsEntry\x1a.\n\x0c\x44igestsEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\",\n\tDeleteApp\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t2\x9c\x06\n\nAppService\x12Q\n\x08\x41pplyApp\x12!.cloudless.api.v1.ApplyAppRequest\x1a\".cloudless.api.v1.ApplyAppResponse\x12Z\n\x0bRollbackApp\x12$.cloudless.api.v1.RollbackAppRequest\x1a%.cloudless.api.v1.RollbackAppResponse\x12`\n\rGetAppContent\x12&.cloudless.api.v1.GetAppContentRequest\x1a\'.cloudless.api.v1.GetAppContentResponse\x12\x62\n\rPullAppImages\x12&.cloudless.api.v1.PullAppImagesRequest\x1a\'.cloudless.api.v1.PullAppImagesResponse0\x01\x12K\n\x06PutApp\x12\x1f.cloudless.api.v1.PutAppRequest\x1a .cloudless.api.v1.PutAppResponse\x12K\n\x06GetApp\x12\x1f.cloudless.api.v1.GetAppRequest\x1a .cloudless.api.v1.GetAppResponse\x12Q\n\x08ListApps\x12!.cloudless.api.v1.ListAppsRequest\x1a\".cloudless.api.v1.ListAppsResponse\x12V\n\tWatchApps\x12\".cloudless.api.v1.WatchAppsRequest\x1a#.cloudless.api.v1.WatchAppsResponse0\x01\x12T\n\tDeleteApp\x12\".cloudless.api.v1.DeleteAppRequest\x1a#.cloudless.api.v1.DeleteAppResponseb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1a\x63loudless/api/v1/app.proto\x12\x10\x63loudless.api.v1\x1a\x1e\x63loudless/api/v1/app_git.proto\x1a!cloudless/api/v1/app_update.proto\x1a!cloudless/api/v1/autoscaler.proto\x1a\x1d\x63loudless/api/v1/bucket.proto\x1a\x1d\x63loudless/api/v1/change.proto\x1a cloudless/api/v1/configmap.proto\x1a\x1e\x63loudless/api/v1/control.proto\x1a cloudless/api/v1/discovery.proto\x1a\'cloudless/api/v1/disruptionbudget.proto\x1a\x1e\x63loudless/api/v1/ingress.proto\x1a$cloudless/api/v1/networkpolicy.proto\x1a\"cloudless/api/v1/proxyconfig.proto\x1a\x1d\x63loudless/api/v1/secret.proto\x1a%cloudless/api/v1/serviceaccount.proto\x1a\x1b\x63loudless/api/v1/spec.proto\x1a\x1d\x63loudless/api/v1/volume.proto\x1a\x1f\x63loudless/api/v1/workflow.proto\"j\n\x07\x41ppSpec\x12\x32\n\x07updates\x18\x01 \x01(\x0b\x32!.cloudless.api.v1.AppUpdatePolicy\x12+\n\x03git\x18\x02 \x01(\x0b\x32\x1e.cloudless.api.v1.AppGitSource\"7\n\tAppMember\x12\x0c\n\x04kind\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12\x0e\n\x06stored\x18\x03 \x01(\x08\"\xdb\x03\n\x0b\x41ppRevision\x12\x0e\n\x06number\x18\x01 \x01(\x03\x12\x15\n\rcreated_at_ms\x18\x02 \x01(\x03\x12\r\n\x05\x61\x63tor\x18\x03 \x01(\t\x12\r\n\x05\x63\x61use\x18\x04 \x01(\t\x12\x13\n\x0bsource_type\x18\x05 \x01(\t\x12\x0e\n\x06origin\x18\x06 \x01(\t\x12\x16\n\x0e\x63ontent_secret\x18\x07 \x01(\t\x12,\n\x07members\x18\x08 \x03(\x0b\x32\x1b.cloudless.api.v1.AppMember\x12\x39\n\x06images\x18\t \x03(\x0b\x32).cloudless.api.v1.AppRevision.ImagesEntry\x12+\n\x06\x63ommit\x18\n \x01(\x0b\x32\x1b.cloudless.api.v1.AppCommit\x12\x16\n\x0e\x63ontent_digest\x18\x0b \x01(\t\x12\x0f\n\x07outcome\x18\x0c \x01(\t\x12\x0f\n\x07\x66\x61ilure\x18\r \x01(\t\x12\x0f\n\x07watched\x18\x0e \x03(\t\x12\x12\n\nreferences\x18\x0f \x03(\t\x12\x12\n\nunattended\x18\x10 \x01(\x08\x12\x12\n\nreturns_to\x18\x11 \x01(\x03\x1a-\n\x0bImagesEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\"\x85\x01\n\tAppStatus\x12\r\n\x05phase\x18\x01 \x01(\t\x12\x0f\n\x07message\x18\x02 \x01(\t\x12\x11\n\tworkloads\x18\x03 \x01(\x05\x12\x17\n\x0fready_workloads\x18\x04 \x01(\x05\x12,\n\x07orphans\x18\x05 \x03(\x0b\x32\x1b.cloudless.api.v1.AppMember\"W\n\x08\x41ppRoute\x12\x0c\n\x04name\x18\x01 \x01(\t\x12+\n\x04spec\x18\x02 \x01(\x0b\x32\x1d.cloudless.api.v1.IngressSpec\x12\x10\n\x08revision\x18\x03 \x01(\x03\"\xff\x03\n\x03\x41pp\x12,\n\x08metadata\x18\x01 \x01(\x0b\x32\x1a.cloudless.api.v1.Metadata\x12\'\n\x04spec\x18\x02 \x01(\x0b\x32\x19.cloudless.api.v1.AppSpec\x12\x10\n\x08revision\x18\x03 \x01(\x03\x12\x15\n\rcreated_at_ms\x18\x04 \x01(\x03\x12\x15\n\rupdated_at_ms\x18\x05 \x01(\x03\x12.\n\x07history\x18\x06 \x03(\x0b\x32\x1d.cloudless.api.v1.AppRevision\x12\x30\n\x06update\x18\x07 \x01(\x0b\x32 .cloudless.api.v1.AppUpdateState\x12*\n\x03git\x18\x08 \x01(\x0b\x32\x1d.cloudless.api.v1.AppGitState\x12+\n\x06status\x18\t \x01(\x0b\x32\x1b.cloudless.api.v1.AppStatus\x12>\n\rpulled_images\x18\x1e \x03(\x0b\x32\'.cloudless.api.v1.App.PulledImagesEntry\x12\x31\n\rformer_routes\x18\x1f \x03(\x0b\x32\x1a.cloudless.api.v1.AppRoute\x1a\x33\n\x11PulledImagesEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\"\x92\x02\n\tAppSource\x12\x0c\n\x04type\x18\x01 \x01(\t\x12\x0e\n\x06origin\x18\x02 \x01(\t\x12\x35\n\x05\x66iles\x18\x03 \x03(\x0b\x32&.cloudless.api.v1.AppSource.FilesEntry\x12=\n\tvariables\x18\x04 \x03(\x0b\x32*.cloudless.api.v1.AppSource.VariablesEntry\x12\x11\n\targuments\x18\x05 \x03(\t\x1a,\n\nFilesEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\x0c:\x02\x38\x01\x1a\x30\n\x0eVariablesEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\"\xda\x06\n\x0b\x41ppResource\x12\x36\n\x08workload\x18\x01 \x01(\x0b\x32\".cloudless.api.v1.WorkloadManifestH\x00\x12\x36\n\x07service\x18\x02 \x01(\x0b\x32#.cloudless.api.v1.PutServiceRequestH\x00\x12:\n\tconfigmap\x18\x03 \x01(\x0b\x32%.cloudless.api.v1.PutConfigMapRequestH\x00\x12\x34\n\x06secret\x18\x04 \x01(\x0b\x32\".cloudless.api.v1.PutSecretRequestH\x00\x12\x34\n\x06volume\x18\x05 \x01(\x0b\x32\".cloudless.api.v1.PutVolumeRequestH\x00\x12\x42\n\rnetworkpolicy\x18\x06 \x01(\x0b\x32).cloudless.api.v1.PutNetworkPolicyRequestH\x00\x12\x36\n\x07ingress\x18\x07 \x01(\x0b\x32#.cloudless.api.v1.PutIngressRequestH\x00\x12H\n\x10\x64isruptionbudget\x18\x08 \x01(\x0b\x32,.cloudless.api.v1.PutDisruptionBudgetRequestH\x00\x12<\n\nautoscaler\x18\t \x01(\x0b\x32&.cloudless.api.v1.PutAutoscalerRequestH\x00\x12\x44\n\x0eserviceaccount\x18\n \x01(\x0b\x32*.cloudless.api.v1.PutServiceAccountRequestH\x00\x12\x34\n\x06\x62ucket\x18\x0b \x01(\x0b\x32\".cloudless.api.v1.PutBucketRequestH\x00\x12\x38\n\x08workflow\x18\x0c \x01(\x0b\x32$.cloudless.api.v1.PutWorkflowRequestH\x00\x12>\n\x0bproxyconfig\x18\r \x01(\x0b\x32\'.cloudless.api.v1.PutProxyConfigRequestH\x00\x12-\n\x06stored\x18\x14 \x01(\x0b\x32\x1b.cloudless.api.v1.AppMemberH\x00\x42\n\n\x08resource\"\x9f\x01\n\nAppContent\x12+\n\x06source\x18\x01 \x01(\x0b\x32\x1b.cloudless.api.v1.AppSource\x12\x30\n\tresources\x18\x02 \x03(\x0b\x32\x1d.cloudless.api.v1.AppResource\x12\x32\n\x07updates\x18\n \x01(\x0b\x32!.cloudless.api.v1.AppUpdatePolicy\"\xc8\x04\n\x0f\x41pplyAppRequest\x12,\n\x08metadata\x18\x01 \x01(\x0b\x32\x1a.cloudless.api.v1.Metadata\x12-\n\x07\x63ontent\x18\x02 \x01(\x0b\x32\x1c.cloudless.api.v1.AppContent\x12\'\n\x04spec\x18\x03 \x01(\x0b\x32\x19.cloudless.api.v1.AppSpec\x12\x0f\n\x07\x64ry_run\x18\x04 \x01(\x08\x12\x14\n\x0ckeep_orphans\x18\x05 \x01(\x08\x12\x12\n\nerase_data\x18\x06 \x01(\x08\x12\x11\n\ttake_over\x18\x07 \x01(\x08\x12\x0c\n\x04pull\x18\x08 \x01(\t\x12\r\n\x05\x63\x61use\x18\t \x01(\t\x12+\n\x06\x63ommit\x18\n \x01(\x0b\x32\x1b.cloudless.api.v1.AppCommit\x12\x1c\n\x0f\x65xpected_number\x18\x0b \x01(\x03H\x00\x88\x01\x01\x12\x13\n\x0b\x63heck_start\x18\x14 \x01(\x08\x12\x14\n\x0c\x61wait_images\x18\x15 \x01(\x08\x12\x18\n\x10uploaded_volumes\x18\x16 \x03(\t\x12\r\n\x05start\x18\x1e \x03(\t\x12=\n\x06images\x18\x32 \x03(\x0b\x32-.cloudless.api.v1.ApplyAppRequest.ImagesEntry\x12\x13\n\x0b\x61llow_wider\x18\r \x01(\x08\x12\x0e\n\x06merged\x18\x0c \x03(\t\x1a-\n\x0bImagesEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\x42\x12\n\x10_expected_number\"8\n\tAppChange\x12\x0c\n\x04kind\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12\x0f\n\x07\x63hanged\x18\x03 \x01(\t\"\xb3\x01\n\x10\x41pplyAppResponse\x12\"\n\x03\x61pp\x18\x01 \x01(\x0b\x32\x15.cloudless.api.v1.App\x12\x0f\n\x07\x63hanged\x18\x02 \x01(\t\x12,\n\x07\x63hanges\x18\x03 \x03(\x0b\x32\x1b.cloudless.api.v1.AppChange\x12\x10\n\x08warnings\x18\x04 \x03(\t\x12*\n\x04plan\x18\x0f \x01(\x0b\x32\x1c.cloudless.api.v1.ChangePlan\"\xaa\x01\n\x12RollbackAppRequest\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12\x0e\n\x06number\x18\x03 \x01(\x03\x12\x0f\n\x07\x64ry_run\x18\x04 \x01(\x08\x12\x12\n\nerase_data\x18\x05 \x01(\x08\x12\x14\n\x0c\x61wait_images\x18\x06 \x01(\x08\x12\x13\n\x0b\x61llow_wider\x18\x07 \x01(\x08\x12\x13\n\x0bkeep_closed\x18\x08 \x01(\x08\"\xb6\x01\n\x13RollbackAppResponse\x12\"\n\x03\x61pp\x18\x01 \x01(\x0b\x32\x15.cloudless.api.v1.App\x12\x0f\n\x07\x63hanged\x18\x02 \x01(\t\x12,\n\x07\x63hanges\x18\x03 \x03(\x0b\x32\x1b.cloudless.api.v1.AppChange\x12\x10\n\x08warnings\x18\x04 \x03(\t\x12*\n\x04plan\x18\x0f \x01(\x0b\x32\x1c.cloudless.api.v1.ChangePlan\"G\n\x14GetAppContentRequest\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12\x0e\n\x06number\x18\x03 \x01(\x03\"w\n\x15GetAppContentResponse\x12/\n\x08revision\x18\x01 \x01(\x0b\x32\x1d.cloudless.api.v1.AppRevision\x12-\n\x07\x63ontent\x18\x02 \x01(\x0b\x32\x1c.cloudless.api.v1.AppContent\"n\n\x14PullAppImagesRequest\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12\x35\n\tworkloads\x18\x03 \x03(\x0b\x32\".cloudless.api.v1.WorkloadManifest\"z\n\x15PullAppImagesResponse\x12\x11\n\treference\x18\x01 \x01(\t\x12\x0e\n\x06\x64igest\x18\x02 \x01(\t\x12\x0f\n\x07node_id\x18\x03 \x01(\t\x12\x0f\n\x07message\x18\x04 \x01(\t\x12\x0c\n\x04\x64one\x18\x05 \x01(\x08\x12\x0e\n\x06\x66\x61iled\x18\x06 \x01(\x08\"\xad\x01\n\rPutAppRequest\x12,\n\x08metadata\x18\x01 \x01(\x0b\x32\x1a.cloudless.api.v1.Metadata\x12\'\n\x04spec\x18\x02 \x01(\x0b\x32\x19.cloudless.api.v1.AppSpec\x12\x1e\n\x11\x65xpected_revision\x18\x03 \x01(\x03H\x00\x88\x01\x01\x12\x0f\n\x07\x64ry_run\x18\x04 \x01(\x08\x42\x14\n\x12_expected_revision\"E\n\x0ePutAppResponse\x12\"\n\x03\x61pp\x18\x01 \x01(\x0b\x32\x15.cloudless.api.v1.App\x12\x0f\n\x07\x63hanged\x18\x02 \x01(\t\"0\n\rGetAppRequest\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\"4\n\x0eGetAppResponse\x12\"\n\x03\x61pp\x18\x01 \x01(\x0b\x32\x15.cloudless.api.v1.App\"A\n\x0fListAppsRequest\x12.\n\x07options\x18\x01 \x01(\x0b\x32\x1d.cloudless.api.v1.ListOptions\"b\n\x10ListAppsResponse\x12#\n\x04\x61pps\x18\x01 \x03(\x0b\x32\x15.cloudless.api.v1.App\x12\x17\n\x0fnext_page_token\x18\x02 \x01(\t\x12\x10\n\x08revision\x18\x03 \x01(\x03\"Y\n\x10WatchAppsRequest\x12.\n\x07options\x18\x01 \x01(\x0b\x32\x1d.cloudless.api.v1.ListOptions\x12\x15\n\rfrom_revision\x18\x02 \x01(\x03\"\x8a\x01\n\x11WatchAppsResponse\x12\"\n\x03\x61pp\x18\x01 \x01(\x0b\x32\x15.cloudless.api.v1.App\x12\x19\n\x11\x64\x65leted_namespace\x18\x02 \x01(\t\x12\x14\n\x0c\x64\x65leted_name\x18\x03 \x01(\t\x12\x10\n\x08revision\x18\x04 \x01(\x03\x12\x0e\n\x06synced\x18\x05 \x01(\x08\"\x80\x01\n\x10\x44\x65leteAppRequest\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12\x0f\n\x07volumes\x18\x03 \x01(\x08\x12\x13\n\x0bkeep_record\x18\x04 \x01(\x08\x12\x14\n\x0ckeep_orphans\x18\x05 \x01(\x08\x12\x0f\n\x07\x64ry_run\x18\x06 \x01(\x08\"A\n\x11\x44\x65leteAppResponse\x12,\n\x07\x63hanges\x18\x01 \x03(\x0b\x32\x1b.cloudless.api.v1.AppChange\"\xa3\x01\n\x06PutApp\x12,\n\x08metadata\x18\x01 \x01(\x0b\x32\x1a.cloudless.api.v1.Metadata\x12\'\n\x04spec\x18\x02 \x01(\x0b\x32\x19.cloudless.api.v1.AppSpec\x12\x1e\n\x11\x65xpected_revision\x18\x03 \x01(\x03H\x00\x88\x01\x01\x12\x0c\n\x04role\x18\x04 \x01(\tB\x14\n\x12_expected_revision\"b\n\x0e\x41\x64\x64\x41ppRevision\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12/\n\x08revision\x18\x03 \x01(\x0b\x32\x1d.cloudless.api.v1.AppRevision\"\xa9\x01\n\x12RecordPulledImages\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12\x42\n\x07\x64igests\x18\x03 \x03(\x0b\x32\x31.cloudless.api.v1.RecordPulledImages.DigestsEntry\x1a.\n\x0c\x44igestsEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\",\n\tDeleteApp\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t2\x9c\x06\n\nAppService\x12Q\n\x08\x41pplyApp\x12!.cloudless.api.v1.ApplyAppRequest\x1a\".cloudless.api.v1.ApplyAppResponse\x12Z\n\x0bRollbackApp\x12$.cloudless.api.v1.RollbackAppRequest\x1a%.cloudless.api.v1.RollbackAppResponse\x12`\n\rGetAppContent\x12&.cloudless.api.v1.GetAppContentRequest\x1a\'.cloudless.api.v1.GetAppContentResponse\x12\x62\n\rPullAppImages\x12&.cloudless.api.v1.PullAppImagesRequest\x1a\'.cloudless.api.v1.PullAppImagesResponse0\x01\x12K\n\x06PutApp\x12\x1f.cloudless.api.v1.PutAppRequest\x1a .cloudless.api.v1.PutAppResponse\x12K\n\x06GetApp\x12\x1f.cloudless.api.v1.GetAppRequest\x1a .cloudless.api.v1.GetAppResponse\x12Q\n\x08ListApps\x12!.cloudless.api.v1.ListAppsRequest\x1a\".cloudless.api.v1.ListAppsResponse\x12V\n\tWatchApps\x12\".cloudless.api.v1.WatchAppsRequest\x1a#.cloudless.api.v1.WatchAppsResponse0\x01\x12T\n\tDeleteApp\x12\".cloudless.api.v1.DeleteAppRequest\x1a#.cloudless.api.v1.DeleteAppResponseb\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -60,82 +61,82 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_APPLYAPPREQUEST_IMAGESENTRY']._serialized_options = b'8\001'
   _globals['_RECORDPULLEDIMAGES_DIGESTSENTRY']._loaded_options = None
   _globals['_RECORDPULLEDIMAGES_DIGESTSENTRY']._serialized_options = b'8\001'
-  _globals['_APPSPEC']._serialized_start=586
-  _globals['_APPSPEC']._serialized_end=692
-  _globals['_APPMEMBER']._serialized_start=694
-  _globals['_APPMEMBER']._serialized_end=749
-  _globals['_APPREVISION']._serialized_start=752
-  _globals['_APPREVISION']._serialized_end=1227
-  _globals['_APPREVISION_IMAGESENTRY']._serialized_start=1182
-  _globals['_APPREVISION_IMAGESENTRY']._serialized_end=1227
-  _globals['_APPSTATUS']._serialized_start=1230
-  _globals['_APPSTATUS']._serialized_end=1363
-  _globals['_APPROUTE']._serialized_start=1365
-  _globals['_APPROUTE']._serialized_end=1452
-  _globals['_APP']._serialized_start=1455
-  _globals['_APP']._serialized_end=1966
-  _globals['_APP_PULLEDIMAGESENTRY']._serialized_start=1915
-  _globals['_APP_PULLEDIMAGESENTRY']._serialized_end=1966
-  _globals['_APPSOURCE']._serialized_start=1969
-  _globals['_APPSOURCE']._serialized_end=2243
-  _globals['_APPSOURCE_FILESENTRY']._serialized_start=2149
-  _globals['_APPSOURCE_FILESENTRY']._serialized_end=2193
-  _globals['_APPSOURCE_VARIABLESENTRY']._serialized_start=2195
-  _globals['_APPSOURCE_VARIABLESENTRY']._serialized_end=2243
-  _globals['_APPRESOURCE']._serialized_start=2246
-  _globals['_APPRESOURCE']._serialized_end=3040
-  _globals['_APPCONTENT']._serialized_start=3043
-  _globals['_APPCONTENT']._serialized_end=3202
-  _globals['_APPLYAPPREQUEST']._serialized_start=3205
-  _globals['_APPLYAPPREQUEST']._serialized_end=3789
-  _globals['_APPLYAPPREQUEST_IMAGESENTRY']._serialized_start=1182
-  _globals['_APPLYAPPREQUEST_IMAGESENTRY']._serialized_end=1227
-  _globals['_APPCHANGE']._serialized_start=3791
-  _globals['_APPCHANGE']._serialized_end=3847
-  _globals['_APPLYAPPRESPONSE']._serialized_start=3850
-  _globals['_APPLYAPPRESPONSE']._serialized_end=4029
-  _globals['_ROLLBACKAPPREQUEST']._serialized_start=4032
-  _globals['_ROLLBACKAPPREQUEST']._serialized_end=4202
-  _globals['_ROLLBACKAPPRESPONSE']._serialized_start=4205
-  _globals['_ROLLBACKAPPRESPONSE']._serialized_end=4387
-  _globals['_GETAPPCONTENTREQUEST']._serialized_start=4389
-  _globals['_GETAPPCONTENTREQUEST']._serialized_end=4460
-  _globals['_GETAPPCONTENTRESPONSE']._serialized_start=4462
-  _globals['_GETAPPCONTENTRESPONSE']._serialized_end=4581
-  _globals['_PULLAPPIMAGESREQUEST']._serialized_start=4583
-  _globals['_PULLAPPIMAGESREQUEST']._serialized_end=4693
-  _globals['_PULLAPPIMAGESRESPONSE']._serialized_start=4695
-  _globals['_PULLAPPIMAGESRESPONSE']._serialized_end=4817
-  _globals['_PUTAPPREQUEST']._serialized_start=4820
-  _globals['_PUTAPPREQUEST']._serialized_end=4993
-  _globals['_PUTAPPRESPONSE']._serialized_start=4995
-  _globals['_PUTAPPRESPONSE']._serialized_end=5064
-  _globals['_GETAPPREQUEST']._serialized_start=5066
-  _globals['_GETAPPREQUEST']._serialized_end=5114
-  _globals['_GETAPPRESPONSE']._serialized_start=5116
-  _globals['_GETAPPRESPONSE']._serialized_end=5168
-  _globals['_LISTAPPSREQUEST']._serialized_start=5170
-  _globals['_LISTAPPSREQUEST']._serialized_end=5235
-  _globals['_LISTAPPSRESPONSE']._serialized_start=5237
-  _globals['_LISTAPPSRESPONSE']._serialized_end=5335
-  _globals['_WATCHAPPSREQUEST']._serialized_start=5337
-  _globals['_WATCHAPPSREQUEST']._serialized_end=5426
-  _globals['_WATCHAPPSRESPONSE']._serialized_start=5429
-  _globals['_WATCHAPPSRESPONSE']._serialized_end=5567
-  _globals['_DELETEAPPREQUEST']._serialized_start=5570
-  _globals['_DELETEAPPREQUEST']._serialized_end=5698
-  _globals['_DELETEAPPRESPONSE']._serialized_start=5700
-  _globals['_DELETEAPPRESPONSE']._serialized_end=5765
-  _globals['_PUTAPP']._serialized_start=5768
-  _globals['_PUTAPP']._serialized_end=5931
-  _globals['_ADDAPPREVISION']._serialized_start=5933
-  _globals['_ADDAPPREVISION']._serialized_end=6031
-  _globals['_RECORDPULLEDIMAGES']._serialized_start=6034
-  _globals['_RECORDPULLEDIMAGES']._serialized_end=6203
-  _globals['_RECORDPULLEDIMAGES_DIGESTSENTRY']._serialized_start=6157
-  _globals['_RECORDPULLEDIMAGES_DIGESTSENTRY']._serialized_end=6203
-  _globals['_DELETEAPP']._serialized_start=6205
-  _globals['_DELETEAPP']._serialized_end=6249
-  _globals['_APPSERVICE']._serialized_start=6252
-  _globals['_APPSERVICE']._serialized_end=7048
+  _globals['_APPSPEC']._serialized_start=622
+  _globals['_APPSPEC']._serialized_end=728
+  _globals['_APPMEMBER']._serialized_start=730
+  _globals['_APPMEMBER']._serialized_end=785
+  _globals['_APPREVISION']._serialized_start=788
+  _globals['_APPREVISION']._serialized_end=1263
+  _globals['_APPREVISION_IMAGESENTRY']._serialized_start=1218
+  _globals['_APPREVISION_IMAGESENTRY']._serialized_end=1263
+  _globals['_APPSTATUS']._serialized_start=1266
+  _globals['_APPSTATUS']._serialized_end=1399
+  _globals['_APPROUTE']._serialized_start=1401
+  _globals['_APPROUTE']._serialized_end=1488
+  _globals['_APP']._serialized_start=1491
+  _globals['_APP']._serialized_end=2002
+  _globals['_APP_PULLEDIMAGESENTRY']._serialized_start=1951
+  _globals['_APP_PULLEDIMAGESENTRY']._serialized_end=2002
+  _globals['_APPSOURCE']._serialized_start=2005
+  _globals['_APPSOURCE']._serialized_end=2279
+  _globals['_APPSOURCE_FILESENTRY']._serialized_start=2185
+  _globals['_APPSOURCE_FILESENTRY']._serialized_end=2229
+  _globals['_APPSOURCE_VARIABLESENTRY']._serialized_start=2231
+  _globals['_APPSOURCE_VARIABLESENTRY']._serialized_end=2279
+  _globals['_APPRESOURCE']._serialized_start=2282
+  _globals['_APPRESOURCE']._serialized_end=3140
+  _globals['_APPCONTENT']._serialized_start=3143
+  _globals['_APPCONTENT']._serialized_end=3302
+  _globals['_APPLYAPPREQUEST']._serialized_start=3305
+  _globals['_APPLYAPPREQUEST']._serialized_end=3889
+  _globals['_APPLYAPPREQUEST_IMAGESENTRY']._serialized_start=1218
+  _globals['_APPLYAPPREQUEST_IMAGESENTRY']._serialized_end=1263
+  _globals['_APPCHANGE']._serialized_start=3891
+  _globals['_APPCHANGE']._serialized_end=3947
+  _globals['_APPLYAPPRESPONSE']._serialized_start=3950
+  _globals['_APPLYAPPRESPONSE']._serialized_end=4129
+  _globals['_ROLLBACKAPPREQUEST']._serialized_start=4132
+  _globals['_ROLLBACKAPPREQUEST']._serialized_end=4302
+  _globals['_ROLLBACKAPPRESPONSE']._serialized_start=4305
+  _globals['_ROLLBACKAPPRESPONSE']._serialized_end=4487
+  _globals['_GETAPPCONTENTREQUEST']._serialized_start=4489
+  _globals['_GETAPPCONTENTREQUEST']._serialized_end=4560
+  _globals['_GETAPPCONTENTRESPONSE']._serialized_start=4562
+  _globals['_GETAPPCONTENTRESPONSE']._serialized_end=4681
+  _globals['_PULLAPPIMAGESREQUEST']._serialized_start=4683
+  _globals['_PULLAPPIMAGESREQUEST']._serialized_end=4793
+  _globals['_PULLAPPIMAGESRESPONSE']._serialized_start=4795
+  _globals['_PULLAPPIMAGESRESPONSE']._serialized_end=4917
+  _globals['_PUTAPPREQUEST']._serialized_start=4920
+  _globals['_PUTAPPREQUEST']._serialized_end=5093
+  _globals['_PUTAPPRESPONSE']._serialized_start=5095
+  _globals['_PUTAPPRESPONSE']._serialized_end=5164
+  _globals['_GETAPPREQUEST']._serialized_start=5166
+  _globals['_GETAPPREQUEST']._serialized_end=5214
+  _globals['_GETAPPRESPONSE']._serialized_start=5216
+  _globals['_GETAPPRESPONSE']._serialized_end=5268
+  _globals['_LISTAPPSREQUEST']._serialized_start=5270
+  _globals['_LISTAPPSREQUEST']._serialized_end=5335
+  _globals['_LISTAPPSRESPONSE']._serialized_start=5337
+  _globals['_LISTAPPSRESPONSE']._serialized_end=5435
+  _globals['_WATCHAPPSREQUEST']._serialized_start=5437
+  _globals['_WATCHAPPSREQUEST']._serialized_end=5526
+  _globals['_WATCHAPPSRESPONSE']._serialized_start=5529
+  _globals['_WATCHAPPSRESPONSE']._serialized_end=5667
+  _globals['_DELETEAPPREQUEST']._serialized_start=5670
+  _globals['_DELETEAPPREQUEST']._serialized_end=5798
+  _globals['_DELETEAPPRESPONSE']._serialized_start=5800
+  _globals['_DELETEAPPRESPONSE']._serialized_end=5865
+  _globals['_PUTAPP']._serialized_start=5868
+  _globals['_PUTAPP']._serialized_end=6031
+  _globals['_ADDAPPREVISION']._serialized_start=6033
+  _globals['_ADDAPPREVISION']._serialized_end=6131
+  _globals['_RECORDPULLEDIMAGES']._serialized_start=6134
+  _globals['_RECORDPULLEDIMAGES']._serialized_end=6303
+  _globals['_RECORDPULLEDIMAGES_DIGESTSENTRY']._serialized_start=6257
+  _globals['_RECORDPULLEDIMAGES_DIGESTSENTRY']._serialized_end=6303
+  _globals['_DELETEAPP']._serialized_start=6305
+  _globals['_DELETEAPP']._serialized_end=6349
+  _globals['_APPSERVICE']._serialized_start=6352
+  _globals['_APPSERVICE']._serialized_end=7148
 # @@protoc_insertion_point(module_scope)

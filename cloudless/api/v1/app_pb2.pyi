@@ -10,6 +10,7 @@ from cloudless.api.v1 import discovery_pb2 as _discovery_pb2
 from cloudless.api.v1 import disruptionbudget_pb2 as _disruptionbudget_pb2
 from cloudless.api.v1 import ingress_pb2 as _ingress_pb2
 from cloudless.api.v1 import networkpolicy_pb2 as _networkpolicy_pb2
+from cloudless.api.v1 import proxyconfig_pb2 as _proxyconfig_pb2
 from cloudless.api.v1 import secret_pb2 as _secret_pb2
 from cloudless.api.v1 import serviceaccount_pb2 as _serviceaccount_pb2
 from cloudless.api.v1 import spec_pb2 as _spec_pb2
@@ -172,7 +173,7 @@ class AppSource(_message.Message):
     def __init__(self, type: _Optional[str] = ..., origin: _Optional[str] = ..., files: _Optional[_Mapping[str, bytes]] = ..., variables: _Optional[_Mapping[str, str]] = ..., arguments: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class AppResource(_message.Message):
-    __slots__ = ("workload", "service", "configmap", "secret", "volume", "networkpolicy", "ingress", "disruptionbudget", "autoscaler", "serviceaccount", "bucket", "workflow", "stored")
+    __slots__ = ("workload", "service", "configmap", "secret", "volume", "networkpolicy", "ingress", "disruptionbudget", "autoscaler", "serviceaccount", "bucket", "workflow", "proxyconfig", "stored")
     WORKLOAD_FIELD_NUMBER: _ClassVar[int]
     SERVICE_FIELD_NUMBER: _ClassVar[int]
     CONFIGMAP_FIELD_NUMBER: _ClassVar[int]
@@ -185,6 +186,7 @@ class AppResource(_message.Message):
     SERVICEACCOUNT_FIELD_NUMBER: _ClassVar[int]
     BUCKET_FIELD_NUMBER: _ClassVar[int]
     WORKFLOW_FIELD_NUMBER: _ClassVar[int]
+    PROXYCONFIG_FIELD_NUMBER: _ClassVar[int]
     STORED_FIELD_NUMBER: _ClassVar[int]
     workload: _control_pb2.WorkloadManifest
     service: _discovery_pb2.PutServiceRequest
@@ -198,8 +200,9 @@ class AppResource(_message.Message):
     serviceaccount: _serviceaccount_pb2.PutServiceAccountRequest
     bucket: _bucket_pb2.PutBucketRequest
     workflow: _workflow_pb2.PutWorkflowRequest
+    proxyconfig: _proxyconfig_pb2.PutProxyConfigRequest
     stored: AppMember
-    def __init__(self, workload: _Optional[_Union[_control_pb2.WorkloadManifest, _Mapping]] = ..., service: _Optional[_Union[_discovery_pb2.PutServiceRequest, _Mapping]] = ..., configmap: _Optional[_Union[_configmap_pb2.PutConfigMapRequest, _Mapping]] = ..., secret: _Optional[_Union[_secret_pb2.PutSecretRequest, _Mapping]] = ..., volume: _Optional[_Union[_volume_pb2.PutVolumeRequest, _Mapping]] = ..., networkpolicy: _Optional[_Union[_networkpolicy_pb2.PutNetworkPolicyRequest, _Mapping]] = ..., ingress: _Optional[_Union[_ingress_pb2.PutIngressRequest, _Mapping]] = ..., disruptionbudget: _Optional[_Union[_disruptionbudget_pb2.PutDisruptionBudgetRequest, _Mapping]] = ..., autoscaler: _Optional[_Union[_autoscaler_pb2.PutAutoscalerRequest, _Mapping]] = ..., serviceaccount: _Optional[_Union[_serviceaccount_pb2.PutServiceAccountRequest, _Mapping]] = ..., bucket: _Optional[_Union[_bucket_pb2.PutBucketRequest, _Mapping]] = ..., workflow: _Optional[_Union[_workflow_pb2.PutWorkflowRequest, _Mapping]] = ..., stored: _Optional[_Union[AppMember, _Mapping]] = ...) -> None: ...
+    def __init__(self, workload: _Optional[_Union[_control_pb2.WorkloadManifest, _Mapping]] = ..., service: _Optional[_Union[_discovery_pb2.PutServiceRequest, _Mapping]] = ..., configmap: _Optional[_Union[_configmap_pb2.PutConfigMapRequest, _Mapping]] = ..., secret: _Optional[_Union[_secret_pb2.PutSecretRequest, _Mapping]] = ..., volume: _Optional[_Union[_volume_pb2.PutVolumeRequest, _Mapping]] = ..., networkpolicy: _Optional[_Union[_networkpolicy_pb2.PutNetworkPolicyRequest, _Mapping]] = ..., ingress: _Optional[_Union[_ingress_pb2.PutIngressRequest, _Mapping]] = ..., disruptionbudget: _Optional[_Union[_disruptionbudget_pb2.PutDisruptionBudgetRequest, _Mapping]] = ..., autoscaler: _Optional[_Union[_autoscaler_pb2.PutAutoscalerRequest, _Mapping]] = ..., serviceaccount: _Optional[_Union[_serviceaccount_pb2.PutServiceAccountRequest, _Mapping]] = ..., bucket: _Optional[_Union[_bucket_pb2.PutBucketRequest, _Mapping]] = ..., workflow: _Optional[_Union[_workflow_pb2.PutWorkflowRequest, _Mapping]] = ..., proxyconfig: _Optional[_Union[_proxyconfig_pb2.PutProxyConfigRequest, _Mapping]] = ..., stored: _Optional[_Union[AppMember, _Mapping]] = ...) -> None: ...
 
 class AppContent(_message.Message):
     __slots__ = ("source", "resources", "updates")

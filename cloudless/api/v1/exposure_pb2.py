@@ -26,7 +26,7 @@ _sym_db = _symbol_database.Default()
 from cloudless.api.v1 import change_pb2 as cloudless_dot_api_dot_v1_dot_change__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1f\x63loudless/api/v1/exposure.proto\x12\x10\x63loudless.api.v1\x1a\x1d\x63loudless/api/v1/change.proto\"\xaf\x01\n\x08\x41udience\x12\x10\n\x08networks\x18\x01 \x03(\t\x12\x0f\n\x07\x64\x65vices\x18\x02 \x01(\x08\x12\x17\n\x0f\x65xcept_networks\x18\x03 \x03(\t\x12\x13\n\x0blogin_users\x18\x04 \x03(\t\x12\x14\n\x0clogin_groups\x18\x05 \x03(\t\x12\x17\n\x0fpassword_secret\x18\x06 \x01(\t\x12\x0f\n\x07\x63hecker\x18\x07 \x01(\t\x12\x12\n\ncredential\x18\x08 \x01(\t\"\xf7\x01\n\x08\x45xposure\x12\x0c\n\x04type\x18\x01 \x01(\t\x12\x0c\n\x04kind\x18\x02 \x01(\t\x12\x11\n\tnamespace\x18\x03 \x01(\t\x12\x0c\n\x04name\x18\x04 \x01(\t\x12\x0b\n\x03\x61pp\x18\x05 \x01(\t\x12\x0f\n\x07\x61\x64\x64ress\x18\x06 \x01(\t\x12\x0e\n\x06target\x18\x07 \x01(\t\x12,\n\x08\x61udience\x18\x08 \x01(\x0b\x32\x1a.cloudless.api.v1.Audience\x12\x15\n\raudience_kind\x18\t \x01(\t\x12\x0f\n\x07open_to\x18\n \x01(\t\x12\x0c\n\x04host\x18\x0b \x01(\t\x12\x0c\n\x04port\x18\x0c \x01(\x05\x12\x0e\n\x06\x64omain\x18\r \x01(\x08\"N\n\x14ListExposuresRequest\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x16\n\x0e\x61ll_namespaces\x18\x02 \x01(\x08\x12\x0b\n\x03\x61pp\x18\x03 \x01(\t\"W\n\x15ListExposuresResponse\x12-\n\texposures\x18\x01 \x03(\x0b\x32\x1a.cloudless.api.v1.Exposure\x12\x0f\n\x07omitted\x18\x02 \x01(\x05\"\xc3\x01\n\x10PutDomainRequest\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12\x0c\n\x04host\x18\x03 \x01(\t\x12\x0f\n\x07service\x18\x04 \x01(\t\x12\x0c\n\x04port\x18\x05 \x01(\x05\x12\x0e\n\x06\x61nyone\x18\x06 \x01(\x08\x12\x10\n\x08networks\x18\x07 \x03(\t\x12\x0f\n\x07\x64\x65vices\x18\x08 \x01(\x08\x12\r\n\x05users\x18\t \x03(\t\x12\x0e\n\x06groups\x18\n \x03(\t\x12\x0f\n\x07\x64ry_run\x18\x0b \x01(\x08\"\x7f\n\x11PutDomainResponse\x12\x0f\n\x07\x63hanged\x18\x01 \x01(\t\x12-\n\texposures\x18\x02 \x03(\x0b\x32\x1a.cloudless.api.v1.Exposure\x12*\n\x04plan\x18\x03 \x01(\x0b\x32\x1c.cloudless.api.v1.ChangePlan\"D\n\x13\x44\x65leteDomainRequest\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12\x0c\n\x04host\x18\x03 \x01(\t\"\x16\n\x14\x44\x65leteDomainResponse\"K\n\x0b\x44omainCheck\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\r\n\x05state\x18\x02 \x01(\t\x12\x0f\n\x07message\x18\x03 \x01(\t\x12\x0e\n\x06remedy\x18\x04 \x01(\t\"5\n\x12\x43heckDomainRequest\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0c\n\x04host\x18\x02 \x01(\t\"D\n\x13\x43heckDomainResponse\x12-\n\x06\x63hecks\x18\x01 \x03(\x0b\x32\x1d.cloudless.api.v1.DomainCheck2\x84\x03\n\x0f\x45xposureService\x12`\n\rListExposures\x12&.cloudless.api.v1.ListExposuresRequest\x1a\'.cloudless.api.v1.ListExposuresResponse\x12T\n\tPutDomain\x12\".cloudless.api.v1.PutDomainRequest\x1a#.cloudless.api.v1.PutDomainResponse\x12]\n\x0c\x44\x65leteDomain\x12%.cloudless.api.v1.DeleteDomainRequest\x1a&.cloudless.api.v1.DeleteDomainResponse\x12Z\n\x0b\x43heckDomain\x12$.cloudless.api.v1.CheckDomainRequest\x1a%.cloudless.api.v1.CheckDomainResponseb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1f\x63loudless/api/v1/exposure.proto\x12\x10\x63loudless.api.v1\x1a\x1d\x63loudless/api/v1/change.proto\"\xc8\x01\n\x08\x41udience\x12\x10\n\x08networks\x18\x01 \x03(\t\x12\x0f\n\x07\x64\x65vices\x18\x02 \x01(\x08\x12\x17\n\x0f\x65xcept_networks\x18\x03 \x03(\t\x12\x13\n\x0blogin_users\x18\x04 \x03(\t\x12\x14\n\x0clogin_groups\x18\x05 \x03(\t\x12\x17\n\x0fpassword_secret\x18\x06 \x01(\t\x12\x0f\n\x07\x63hecker\x18\x07 \x01(\t\x12\x12\n\ncredential\x18\x08 \x01(\t\x12\x17\n\x0f\x64\x65vice_networks\x18\x32 \x03(\t\"\xf7\x01\n\x08\x45xposure\x12\x0c\n\x04type\x18\x01 \x01(\t\x12\x0c\n\x04kind\x18\x02 \x01(\t\x12\x11\n\tnamespace\x18\x03 \x01(\t\x12\x0c\n\x04name\x18\x04 \x01(\t\x12\x0b\n\x03\x61pp\x18\x05 \x01(\t\x12\x0f\n\x07\x61\x64\x64ress\x18\x06 \x01(\t\x12\x0e\n\x06target\x18\x07 \x01(\t\x12,\n\x08\x61udience\x18\x08 \x01(\x0b\x32\x1a.cloudless.api.v1.Audience\x12\x15\n\raudience_kind\x18\t \x01(\t\x12\x0f\n\x07open_to\x18\n \x01(\t\x12\x0c\n\x04host\x18\x0b \x01(\t\x12\x0c\n\x04port\x18\x0c \x01(\x05\x12\x0e\n\x06\x64omain\x18\r \x01(\x08\"N\n\x14ListExposuresRequest\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x16\n\x0e\x61ll_namespaces\x18\x02 \x01(\x08\x12\x0b\n\x03\x61pp\x18\x03 \x01(\t\"W\n\x15ListExposuresResponse\x12-\n\texposures\x18\x01 \x03(\x0b\x32\x1a.cloudless.api.v1.Exposure\x12\x0f\n\x07omitted\x18\x02 \x01(\x05\"\xc3\x01\n\x10PutDomainRequest\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12\x0c\n\x04host\x18\x03 \x01(\t\x12\x0f\n\x07service\x18\x04 \x01(\t\x12\x0c\n\x04port\x18\x05 \x01(\x05\x12\x0e\n\x06\x61nyone\x18\x06 \x01(\x08\x12\x10\n\x08networks\x18\x07 \x03(\t\x12\x0f\n\x07\x64\x65vices\x18\x08 \x01(\x08\x12\r\n\x05users\x18\t \x03(\t\x12\x0e\n\x06groups\x18\n \x03(\t\x12\x0f\n\x07\x64ry_run\x18\x0b \x01(\x08\"\x7f\n\x11PutDomainResponse\x12\x0f\n\x07\x63hanged\x18\x01 \x01(\t\x12-\n\texposures\x18\x02 \x03(\x0b\x32\x1a.cloudless.api.v1.Exposure\x12*\n\x04plan\x18\x03 \x01(\x0b\x32\x1c.cloudless.api.v1.ChangePlan\"D\n\x13\x44\x65leteDomainRequest\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12\x0c\n\x04host\x18\x03 \x01(\t\"\x16\n\x14\x44\x65leteDomainResponse\"K\n\x0b\x44omainCheck\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\r\n\x05state\x18\x02 \x01(\t\x12\x0f\n\x07message\x18\x03 \x01(\t\x12\x0e\n\x06remedy\x18\x04 \x01(\t\"5\n\x12\x43heckDomainRequest\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0c\n\x04host\x18\x02 \x01(\t\"D\n\x13\x43heckDomainResponse\x12-\n\x06\x63hecks\x18\x01 \x03(\x0b\x32\x1d.cloudless.api.v1.DomainCheck2\x84\x03\n\x0f\x45xposureService\x12`\n\rListExposures\x12&.cloudless.api.v1.ListExposuresRequest\x1a\'.cloudless.api.v1.ListExposuresResponse\x12T\n\tPutDomain\x12\".cloudless.api.v1.PutDomainRequest\x1a#.cloudless.api.v1.PutDomainResponse\x12]\n\x0c\x44\x65leteDomain\x12%.cloudless.api.v1.DeleteDomainRequest\x1a&.cloudless.api.v1.DeleteDomainResponse\x12Z\n\x0b\x43heckDomain\x12$.cloudless.api.v1.CheckDomainRequest\x1a%.cloudless.api.v1.CheckDomainResponseb\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -34,27 +34,27 @@ _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'cloudless.api.v1.exposure_p
 if not _descriptor._USE_C_DESCRIPTORS:
   DESCRIPTOR._loaded_options = None
   _globals['_AUDIENCE']._serialized_start=85
-  _globals['_AUDIENCE']._serialized_end=260
-  _globals['_EXPOSURE']._serialized_start=263
-  _globals['_EXPOSURE']._serialized_end=510
-  _globals['_LISTEXPOSURESREQUEST']._serialized_start=512
-  _globals['_LISTEXPOSURESREQUEST']._serialized_end=590
-  _globals['_LISTEXPOSURESRESPONSE']._serialized_start=592
-  _globals['_LISTEXPOSURESRESPONSE']._serialized_end=679
-  _globals['_PUTDOMAINREQUEST']._serialized_start=682
-  _globals['_PUTDOMAINREQUEST']._serialized_end=877
-  _globals['_PUTDOMAINRESPONSE']._serialized_start=879
-  _globals['_PUTDOMAINRESPONSE']._serialized_end=1006
-  _globals['_DELETEDOMAINREQUEST']._serialized_start=1008
-  _globals['_DELETEDOMAINREQUEST']._serialized_end=1076
-  _globals['_DELETEDOMAINRESPONSE']._serialized_start=1078
-  _globals['_DELETEDOMAINRESPONSE']._serialized_end=1100
-  _globals['_DOMAINCHECK']._serialized_start=1102
-  _globals['_DOMAINCHECK']._serialized_end=1177
-  _globals['_CHECKDOMAINREQUEST']._serialized_start=1179
-  _globals['_CHECKDOMAINREQUEST']._serialized_end=1232
-  _globals['_CHECKDOMAINRESPONSE']._serialized_start=1234
-  _globals['_CHECKDOMAINRESPONSE']._serialized_end=1302
-  _globals['_EXPOSURESERVICE']._serialized_start=1305
-  _globals['_EXPOSURESERVICE']._serialized_end=1693
+  _globals['_AUDIENCE']._serialized_end=285
+  _globals['_EXPOSURE']._serialized_start=288
+  _globals['_EXPOSURE']._serialized_end=535
+  _globals['_LISTEXPOSURESREQUEST']._serialized_start=537
+  _globals['_LISTEXPOSURESREQUEST']._serialized_end=615
+  _globals['_LISTEXPOSURESRESPONSE']._serialized_start=617
+  _globals['_LISTEXPOSURESRESPONSE']._serialized_end=704
+  _globals['_PUTDOMAINREQUEST']._serialized_start=707
+  _globals['_PUTDOMAINREQUEST']._serialized_end=902
+  _globals['_PUTDOMAINRESPONSE']._serialized_start=904
+  _globals['_PUTDOMAINRESPONSE']._serialized_end=1031
+  _globals['_DELETEDOMAINREQUEST']._serialized_start=1033
+  _globals['_DELETEDOMAINREQUEST']._serialized_end=1101
+  _globals['_DELETEDOMAINRESPONSE']._serialized_start=1103
+  _globals['_DELETEDOMAINRESPONSE']._serialized_end=1125
+  _globals['_DOMAINCHECK']._serialized_start=1127
+  _globals['_DOMAINCHECK']._serialized_end=1202
+  _globals['_CHECKDOMAINREQUEST']._serialized_start=1204
+  _globals['_CHECKDOMAINREQUEST']._serialized_end=1257
+  _globals['_CHECKDOMAINRESPONSE']._serialized_start=1259
+  _globals['_CHECKDOMAINRESPONSE']._serialized_end=1327
+  _globals['_EXPOSURESERVICE']._serialized_start=1330
+  _globals['_EXPOSURESERVICE']._serialized_end=1718
 # @@protoc_insertion_point(module_scope)

@@ -9,7 +9,7 @@ from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
 DESCRIPTOR: _descriptor.FileDescriptor
 
 class Audience(_message.Message):
-    __slots__ = ("networks", "devices", "except_networks", "login_users", "login_groups", "password_secret", "checker", "credential")
+    __slots__ = ("networks", "devices", "except_networks", "login_users", "login_groups", "password_secret", "checker", "credential", "device_networks")
     NETWORKS_FIELD_NUMBER: _ClassVar[int]
     DEVICES_FIELD_NUMBER: _ClassVar[int]
     EXCEPT_NETWORKS_FIELD_NUMBER: _ClassVar[int]
@@ -18,6 +18,7 @@ class Audience(_message.Message):
     PASSWORD_SECRET_FIELD_NUMBER: _ClassVar[int]
     CHECKER_FIELD_NUMBER: _ClassVar[int]
     CREDENTIAL_FIELD_NUMBER: _ClassVar[int]
+    DEVICE_NETWORKS_FIELD_NUMBER: _ClassVar[int]
     networks: _containers.RepeatedScalarFieldContainer[str]
     devices: bool
     except_networks: _containers.RepeatedScalarFieldContainer[str]
@@ -26,7 +27,8 @@ class Audience(_message.Message):
     password_secret: str
     checker: str
     credential: str
-    def __init__(self, networks: _Optional[_Iterable[str]] = ..., devices: bool = ..., except_networks: _Optional[_Iterable[str]] = ..., login_users: _Optional[_Iterable[str]] = ..., login_groups: _Optional[_Iterable[str]] = ..., password_secret: _Optional[str] = ..., checker: _Optional[str] = ..., credential: _Optional[str] = ...) -> None: ...
+    device_networks: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, networks: _Optional[_Iterable[str]] = ..., devices: bool = ..., except_networks: _Optional[_Iterable[str]] = ..., login_users: _Optional[_Iterable[str]] = ..., login_groups: _Optional[_Iterable[str]] = ..., password_secret: _Optional[str] = ..., checker: _Optional[str] = ..., credential: _Optional[str] = ..., device_networks: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class Exposure(_message.Message):
     __slots__ = ("type", "kind", "namespace", "name", "app", "address", "target", "audience", "audience_kind", "open_to", "host", "port", "domain")

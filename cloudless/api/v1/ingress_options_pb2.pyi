@@ -122,7 +122,7 @@ class IngressInFlightLimit(_message.Message):
     def __init__(self, requests: _Optional[int] = ..., by: _Optional[str] = ...) -> None: ...
 
 class IngressMiddleware(_message.Message):
-    __slots__ = ("request_headers", "response_headers", "redirect", "rewrite", "cors", "compress", "rate_limit", "in_flight_limit", "check")
+    __slots__ = ("request_headers", "response_headers", "redirect", "rewrite", "cors", "compress", "rate_limit", "in_flight_limit", "check", "use")
     REQUEST_HEADERS_FIELD_NUMBER: _ClassVar[int]
     RESPONSE_HEADERS_FIELD_NUMBER: _ClassVar[int]
     REDIRECT_FIELD_NUMBER: _ClassVar[int]
@@ -132,6 +132,7 @@ class IngressMiddleware(_message.Message):
     RATE_LIMIT_FIELD_NUMBER: _ClassVar[int]
     IN_FLIGHT_LIMIT_FIELD_NUMBER: _ClassVar[int]
     CHECK_FIELD_NUMBER: _ClassVar[int]
+    USE_FIELD_NUMBER: _ClassVar[int]
     request_headers: IngressHeaders
     response_headers: IngressHeaders
     redirect: IngressRedirect
@@ -141,7 +142,8 @@ class IngressMiddleware(_message.Message):
     rate_limit: IngressRateLimit
     in_flight_limit: IngressInFlightLimit
     check: str
-    def __init__(self, request_headers: _Optional[_Union[IngressHeaders, _Mapping]] = ..., response_headers: _Optional[_Union[IngressHeaders, _Mapping]] = ..., redirect: _Optional[_Union[IngressRedirect, _Mapping]] = ..., rewrite: _Optional[_Union[IngressRewrite, _Mapping]] = ..., cors: _Optional[_Union[IngressCors, _Mapping]] = ..., compress: _Optional[_Union[IngressCompress, _Mapping]] = ..., rate_limit: _Optional[_Union[IngressRateLimit, _Mapping]] = ..., in_flight_limit: _Optional[_Union[IngressInFlightLimit, _Mapping]] = ..., check: _Optional[str] = ...) -> None: ...
+    use: str
+    def __init__(self, request_headers: _Optional[_Union[IngressHeaders, _Mapping]] = ..., response_headers: _Optional[_Union[IngressHeaders, _Mapping]] = ..., redirect: _Optional[_Union[IngressRedirect, _Mapping]] = ..., rewrite: _Optional[_Union[IngressRewrite, _Mapping]] = ..., cors: _Optional[_Union[IngressCors, _Mapping]] = ..., compress: _Optional[_Union[IngressCompress, _Mapping]] = ..., rate_limit: _Optional[_Union[IngressRateLimit, _Mapping]] = ..., in_flight_limit: _Optional[_Union[IngressInFlightLimit, _Mapping]] = ..., check: _Optional[str] = ..., use: _Optional[str] = ...) -> None: ...
 
 class IngressStickyCookie(_message.Message):
     __slots__ = ("name", "secure", "http_only", "same_site", "max_age_ms")

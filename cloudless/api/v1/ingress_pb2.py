@@ -28,10 +28,11 @@ from cloudless.api.v1 import control_pb2 as cloudless_dot_api_dot_v1_dot_control
 from cloudless.api.v1 import ingress_auth_pb2 as cloudless_dot_api_dot_v1_dot_ingress__auth__pb2
 from cloudless.api.v1 import ingress_backends_pb2 as cloudless_dot_api_dot_v1_dot_ingress__backends__pb2
 from cloudless.api.v1 import ingress_options_pb2 as cloudless_dot_api_dot_v1_dot_ingress__options__pb2
+from cloudless.api.v1 import ingress_proxy_pb2 as cloudless_dot_api_dot_v1_dot_ingress__proxy__pb2
 from cloudless.api.v1 import spec_pb2 as cloudless_dot_api_dot_v1_dot_spec__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1e\x63loudless/api/v1/ingress.proto\x12\x10\x63loudless.api.v1\x1a\"cloudless/api/v1/certificate.proto\x1a\x1e\x63loudless/api/v1/control.proto\x1a#cloudless/api/v1/ingress_auth.proto\x1a\'cloudless/api/v1/ingress_backends.proto\x1a&cloudless/api/v1/ingress_options.proto\x1a\x1b\x63loudless/api/v1/spec.proto\"\xf8\x01\n\x0bIngressRule\x12\x0c\n\x04host\x18\x01 \x01(\t\x12\x0c\n\x04path\x18\x02 \x01(\t\x12\x11\n\tpath_type\x18\x03 \x01(\t\x12\x0f\n\x07service\x18\x04 \x01(\t\x12\x0c\n\x04port\x18\x05 \x01(\t\x12\x10\n\x08protocol\x18\x06 \x01(\t\x12\x14\n\x0cstrip_prefix\x18\x07 \x01(\t\x12\x30\n\x04when\x18\x08 \x03(\x0b\x32\".cloudless.api.v1.IngressCondition\x12\x10\n\x08priority\x18\t \x01(\x03\x12/\n\x06\x62ucket\x18\n \x01(\x0b\x32\x1f.cloudless.api.v1.IngressBucket\"A\n\x0eIngressBackend\x12\x0f\n\x07service\x18\x01 \x01(\t\x12\x0c\n\x04port\x18\x02 \x01(\t\x12\x10\n\x08protocol\x18\x03 \x01(\t\";\n\nIngressTls\x12\r\n\x05hosts\x18\x01 \x03(\t\x12\x0e\n\x06issuer\x18\x02 \x01(\t\x12\x0e\n\x06secret\x18\x03 \x01(\t\"1\n\x10IngressBasicAuth\x12\x0e\n\x06secret\x18\x01 \x01(\t\x12\r\n\x05realm\x18\x02 \x01(\t\"\x8e\x06\n\x0bIngressSpec\x12,\n\x05rules\x18\x01 \x03(\x0b\x32\x1d.cloudless.api.v1.IngressRule\x12\x39\n\x0f\x64\x65\x66\x61ult_backend\x18\x02 \x01(\x0b\x32 .cloudless.api.v1.IngressBackend\x12)\n\x03tls\x18\x03 \x03(\x0b\x32\x1c.cloudless.api.v1.IngressTls\x12\x1e\n\x11redirect_to_https\x18\x04 \x01(\x08H\x00\x88\x01\x01\x12\x1b\n\x13max_body_size_bytes\x18\x05 \x01(\x03\x12\x12\n\ntimeout_ms\x18\x06 \x01(\x03\x12\x36\n\nbasic_auth\x18\x07 \x01(\x0b\x32\".cloudless.api.v1.IngressBasicAuth\x12\x12\n\nallow_from\x18\x08 \x03(\t\x12\x18\n\x10share_hosts_with\x18\x14 \x03(\t\x12\x38\n\x0bmiddlewares\x18\x15 \x03(\x0b\x32#.cloudless.api.v1.IngressMiddleware\x12<\n\rsticky_cookie\x18\x16 \x01(\x0b\x32%.cloudless.api.v1.IngressStickyCookie\x12\x38\n\x0b\x62\x61\x63kend_tls\x18\x17 \x01(\x0b\x32#.cloudless.api.v1.IngressBackendTls\x12\x11\n\tdeny_from\x18\x18 \x03(\t\x12\x0f\n\x07private\x18\x19 \x01(\x08\x12\x17\n\x0ftrusted_proxies\x18\x1a \x03(\t\x12:\n\x0c\x66orward_auth\x18\x1b \x01(\x0b\x32$.cloudless.api.v1.IngressForwardAuth\x12-\n\x05login\x18\x1c \x01(\x0b\x32\x1e.cloudless.api.v1.IngressLogin\x12\x0f\n\x07\x63onsole\x18\x1d \x01(\x08\x12\x33\n\x08monitors\x18\x46 \x01(\x0b\x32!.cloudless.api.v1.IngressMonitorsB\x14\n\x12_redirect_to_https\"`\n\x0eIngressProblem\x12\x0e\n\x06reason\x18\x01 \x01(\t\x12\x0f\n\x07message\x18\x02 \x01(\t\x12\x0e\n\x06remedy\x18\x03 \x01(\t\x12\x0c\n\x04host\x18\x04 \x01(\t\x12\x0f\n\x07warning\x18\x05 \x01(\x08\"C\n\x11IngressNodeStatus\x12\x0c\n\x04node\x18\x01 \x01(\t\x12\x0f\n\x07serving\x18\x02 \x01(\x08\x12\x0f\n\x07message\x18\x03 \x01(\t\"\x90\x02\n\rIngressStatus\x12\x11\n\taddresses\x18\x01 \x03(\t\x12\x17\n\x0fhttps_addresses\x18\x02 \x03(\t\x12\r\n\x05ready\x18\x03 \x01(\x08\x12\x32\n\x08problems\x18\x04 \x03(\x0b\x32 .cloudless.api.v1.IngressProblem\x12\x39\n\x0c\x63\x65rtificates\x18\x05 \x03(\x0b\x32#.cloudless.api.v1.CertificateStatus\x12\x32\n\x05nodes\x18\x06 \x03(\x0b\x32#.cloudless.api.v1.IngressNodeStatus\x12\x10\n\x08\x61udience\x18( \x01(\t\x12\x0f\n\x07open_to\x18) \x01(\t\"\x88\x02\n\x07Ingress\x12,\n\x08metadata\x18\x01 \x01(\x0b\x32\x1a.cloudless.api.v1.Metadata\x12+\n\x04spec\x18\x02 \x01(\x0b\x32\x1d.cloudless.api.v1.IngressSpec\x12\x10\n\x08revision\x18\x03 \x01(\x03\x12\x15\n\rcreated_at_ms\x18\x04 \x01(\x03\x12\x15\n\rupdated_at_ms\x18\x05 \x01(\x03\x12/\n\x06status\x18\x06 \x01(\x0b\x32\x1f.cloudless.api.v1.IngressStatus\x12\x11\n\town_names\x18< \x01(\x08\x12\x1e\n\x16\x65xempts_known_monitors\x18\x46 \x01(\x08\"\xc8\x01\n\x11PutIngressRequest\x12,\n\x08metadata\x18\x01 \x01(\x0b\x32\x1a.cloudless.api.v1.Metadata\x12+\n\x04spec\x18\x02 \x01(\x0b\x32\x1d.cloudless.api.v1.IngressSpec\x12\x1e\n\x11\x65xpected_revision\x18\x03 \x01(\x03H\x00\x88\x01\x01\x12\x0f\n\x07\x64ry_run\x18\x04 \x01(\x08\x12\x11\n\ttake_over\x18\x0f \x01(\x08\x42\x14\n\x12_expected_revision\"Q\n\x12PutIngressResponse\x12*\n\x07ingress\x18\x01 \x01(\x0b\x32\x19.cloudless.api.v1.Ingress\x12\x0f\n\x07\x63hanged\x18\x02 \x01(\t\"4\n\x11GetIngressRequest\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\"@\n\x12GetIngressResponse\x12*\n\x07ingress\x18\x01 \x01(\x0b\x32\x19.cloudless.api.v1.Ingress\"F\n\x14ListIngressesRequest\x12.\n\x07options\x18\x01 \x01(\x0b\x32\x1d.cloudless.api.v1.ListOptions\"p\n\x15ListIngressesResponse\x12,\n\tingresses\x18\x01 \x03(\x0b\x32\x19.cloudless.api.v1.Ingress\x12\x17\n\x0fnext_page_token\x18\x02 \x01(\t\x12\x10\n\x08revision\x18\x03 \x01(\x03\"^\n\x15WatchIngressesRequest\x12.\n\x07options\x18\x01 \x01(\x0b\x32\x1d.cloudless.api.v1.ListOptions\x12\x15\n\rfrom_revision\x18\x02 \x01(\x03\"\x97\x01\n\x16WatchIngressesResponse\x12*\n\x07ingress\x18\x01 \x01(\x0b\x32\x19.cloudless.api.v1.Ingress\x12\x19\n\x11\x64\x65leted_namespace\x18\x02 \x01(\t\x12\x14\n\x0c\x64\x65leted_name\x18\x03 \x01(\t\x12\x10\n\x08revision\x18\x04 \x01(\x03\x12\x0e\n\x06synced\x18\x05 \x01(\x08\"7\n\x14\x44\x65leteIngressRequest\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\"\x17\n\x15\x44\x65leteIngressResponse\"\xa8\x02\n\x11IngressNodeReport\x12\x16\n\x0etable_revision\x18\x01 \x01(\x03\x12\x11\n\taddresses\x18\x02 \x03(\t\x12\x17\n\x0fhttps_addresses\x18\x03 \x03(\t\x12\x0e\n\x06reason\x18\x04 \x01(\t\x12\x0f\n\x07message\x18\x05 \x01(\t\x12\x43\n\x08rejected\x18\x06 \x03(\x0b\x32\x31.cloudless.api.v1.IngressNodeReport.RejectedEntry\x12\x38\n\x08\x62\x61\x63kends\x18\x46 \x01(\x0b\x32&.cloudless.api.v1.IngressBackendChecks\x1a/\n\rRejectedEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\"\x9a\x01\n\x0bIngressNode\x12,\n\x08metadata\x18\x01 \x01(\x0b\x32\x1a.cloudless.api.v1.Metadata\x12\x33\n\x06report\x18\x02 \x01(\x0b\x32#.cloudless.api.v1.IngressNodeReport\x12\x16\n\x0e\x65nrolled_at_ms\x18\x03 \x01(\x03\x12\x10\n\x08revision\x18\x04 \x01(\x03\"\xb0\x01\n\nPutIngress\x12,\n\x08metadata\x18\x01 \x01(\x0b\x32\x1a.cloudless.api.v1.Metadata\x12+\n\x04spec\x18\x02 \x01(\x0b\x32\x1d.cloudless.api.v1.IngressSpec\x12\x1e\n\x11\x65xpected_revision\x18\x03 \x01(\x03H\x00\x88\x01\x01\x12\x11\n\town_names\x18< \x01(\x08\x42\x14\n\x12_expected_revision\"0\n\rDeleteIngress\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\"U\n\rReportIngress\x12\x0f\n\x07node_id\x18\x01 \x01(\t\x12\x33\n\x06report\x18\x02 \x01(\x0b\x32#.cloudless.api.v1.IngressNodeReport2\xed\x03\n\x0eIngressService\x12W\n\nPutIngress\x12#.cloudless.api.v1.PutIngressRequest\x1a$.cloudless.api.v1.PutIngressResponse\x12W\n\nGetIngress\x12#.cloudless.api.v1.GetIngressRequest\x1a$.cloudless.api.v1.GetIngressResponse\x12`\n\rListIngresses\x12&.cloudless.api.v1.ListIngressesRequest\x1a\'.cloudless.api.v1.ListIngressesResponse\x12\x65\n\x0eWatchIngresses\x12\'.cloudless.api.v1.WatchIngressesRequest\x1a(.cloudless.api.v1.WatchIngressesResponse0\x01\x12`\n\rDeleteIngress\x12&.cloudless.api.v1.DeleteIngressRequest\x1a\'.cloudless.api.v1.DeleteIngressResponseb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1e\x63loudless/api/v1/ingress.proto\x12\x10\x63loudless.api.v1\x1a\"cloudless/api/v1/certificate.proto\x1a\x1e\x63loudless/api/v1/control.proto\x1a#cloudless/api/v1/ingress_auth.proto\x1a\'cloudless/api/v1/ingress_backends.proto\x1a&cloudless/api/v1/ingress_options.proto\x1a$cloudless/api/v1/ingress_proxy.proto\x1a\x1b\x63loudless/api/v1/spec.proto\"\xf8\x01\n\x0bIngressRule\x12\x0c\n\x04host\x18\x01 \x01(\t\x12\x0c\n\x04path\x18\x02 \x01(\t\x12\x11\n\tpath_type\x18\x03 \x01(\t\x12\x0f\n\x07service\x18\x04 \x01(\t\x12\x0c\n\x04port\x18\x05 \x01(\t\x12\x10\n\x08protocol\x18\x06 \x01(\t\x12\x14\n\x0cstrip_prefix\x18\x07 \x01(\t\x12\x30\n\x04when\x18\x08 \x03(\x0b\x32\".cloudless.api.v1.IngressCondition\x12\x10\n\x08priority\x18\t \x01(\x03\x12/\n\x06\x62ucket\x18\n \x01(\x0b\x32\x1f.cloudless.api.v1.IngressBucket\"A\n\x0eIngressBackend\x12\x0f\n\x07service\x18\x01 \x01(\t\x12\x0c\n\x04port\x18\x02 \x01(\t\x12\x10\n\x08protocol\x18\x03 \x01(\t\";\n\nIngressTls\x12\r\n\x05hosts\x18\x01 \x03(\t\x12\x0e\n\x06issuer\x18\x02 \x01(\t\x12\x0e\n\x06secret\x18\x03 \x01(\t\"1\n\x10IngressBasicAuth\x12\x0e\n\x06secret\x18\x01 \x01(\t\x12\r\n\x05realm\x18\x02 \x01(\t\"\xd3\x06\n\x0bIngressSpec\x12,\n\x05rules\x18\x01 \x03(\x0b\x32\x1d.cloudless.api.v1.IngressRule\x12\x39\n\x0f\x64\x65\x66\x61ult_backend\x18\x02 \x01(\x0b\x32 .cloudless.api.v1.IngressBackend\x12)\n\x03tls\x18\x03 \x03(\x0b\x32\x1c.cloudless.api.v1.IngressTls\x12\x1e\n\x11redirect_to_https\x18\x04 \x01(\x08H\x00\x88\x01\x01\x12\x1b\n\x13max_body_size_bytes\x18\x05 \x01(\x03\x12\x12\n\ntimeout_ms\x18\x06 \x01(\x03\x12\x36\n\nbasic_auth\x18\x07 \x01(\x0b\x32\".cloudless.api.v1.IngressBasicAuth\x12\x12\n\nallow_from\x18\x08 \x03(\t\x12\x18\n\x10share_hosts_with\x18\x14 \x03(\t\x12\x38\n\x0bmiddlewares\x18\x15 \x03(\x0b\x32#.cloudless.api.v1.IngressMiddleware\x12<\n\rsticky_cookie\x18\x16 \x01(\x0b\x32%.cloudless.api.v1.IngressStickyCookie\x12\x38\n\x0b\x62\x61\x63kend_tls\x18\x17 \x01(\x0b\x32#.cloudless.api.v1.IngressBackendTls\x12\x11\n\tdeny_from\x18\x18 \x03(\t\x12\x0f\n\x07private\x18\x19 \x01(\x08\x12\x17\n\x0ftrusted_proxies\x18\x1a \x03(\t\x12:\n\x0c\x66orward_auth\x18\x1b \x01(\x0b\x32$.cloudless.api.v1.IngressForwardAuth\x12-\n\x05login\x18\x1c \x01(\x0b\x32\x1e.cloudless.api.v1.IngressLogin\x12\x0f\n\x07\x63onsole\x18\x1d \x01(\x08\x12-\n\x05proxy\x18\x32 \x01(\x0b\x32\x1e.cloudless.api.v1.IngressProxy\x12\x14\n\x0c\x64\x65vices_from\x18\x33 \x03(\t\x12\x33\n\x08monitors\x18\x46 \x01(\x0b\x32!.cloudless.api.v1.IngressMonitorsB\x14\n\x12_redirect_to_https\"`\n\x0eIngressProblem\x12\x0e\n\x06reason\x18\x01 \x01(\t\x12\x0f\n\x07message\x18\x02 \x01(\t\x12\x0e\n\x06remedy\x18\x03 \x01(\t\x12\x0c\n\x04host\x18\x04 \x01(\t\x12\x0f\n\x07warning\x18\x05 \x01(\x08\"C\n\x11IngressNodeStatus\x12\x0c\n\x04node\x18\x01 \x01(\t\x12\x0f\n\x07serving\x18\x02 \x01(\x08\x12\x0f\n\x07message\x18\x03 \x01(\t\"\xd8\x02\n\rIngressStatus\x12\x11\n\taddresses\x18\x01 \x03(\t\x12\x17\n\x0fhttps_addresses\x18\x02 \x03(\t\x12\r\n\x05ready\x18\x03 \x01(\x08\x12\x32\n\x08problems\x18\x04 \x03(\x0b\x32 .cloudless.api.v1.IngressProblem\x12\x39\n\x0c\x63\x65rtificates\x18\x05 \x03(\x0b\x32#.cloudless.api.v1.CertificateStatus\x12\x32\n\x05nodes\x18\x06 \x03(\x0b\x32#.cloudless.api.v1.IngressNodeStatus\x12\x10\n\x08\x61udience\x18( \x01(\t\x12\x0f\n\x07open_to\x18) \x01(\t\x12\x30\n\teffective\x18\x32 \x01(\x0b\x32\x1d.cloudless.api.v1.IngressSpec\x12\x14\n\x0cproxy_config\x18\x33 \x01(\t\"\x88\x02\n\x07Ingress\x12,\n\x08metadata\x18\x01 \x01(\x0b\x32\x1a.cloudless.api.v1.Metadata\x12+\n\x04spec\x18\x02 \x01(\x0b\x32\x1d.cloudless.api.v1.IngressSpec\x12\x10\n\x08revision\x18\x03 \x01(\x03\x12\x15\n\rcreated_at_ms\x18\x04 \x01(\x03\x12\x15\n\rupdated_at_ms\x18\x05 \x01(\x03\x12/\n\x06status\x18\x06 \x01(\x0b\x32\x1f.cloudless.api.v1.IngressStatus\x12\x11\n\town_names\x18< \x01(\x08\x12\x1e\n\x16\x65xempts_known_monitors\x18\x46 \x01(\x08\"\xc8\x01\n\x11PutIngressRequest\x12,\n\x08metadata\x18\x01 \x01(\x0b\x32\x1a.cloudless.api.v1.Metadata\x12+\n\x04spec\x18\x02 \x01(\x0b\x32\x1d.cloudless.api.v1.IngressSpec\x12\x1e\n\x11\x65xpected_revision\x18\x03 \x01(\x03H\x00\x88\x01\x01\x12\x0f\n\x07\x64ry_run\x18\x04 \x01(\x08\x12\x11\n\ttake_over\x18\x0f \x01(\x08\x42\x14\n\x12_expected_revision\"Q\n\x12PutIngressResponse\x12*\n\x07ingress\x18\x01 \x01(\x0b\x32\x19.cloudless.api.v1.Ingress\x12\x0f\n\x07\x63hanged\x18\x02 \x01(\t\"4\n\x11GetIngressRequest\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\"@\n\x12GetIngressResponse\x12*\n\x07ingress\x18\x01 \x01(\x0b\x32\x19.cloudless.api.v1.Ingress\"F\n\x14ListIngressesRequest\x12.\n\x07options\x18\x01 \x01(\x0b\x32\x1d.cloudless.api.v1.ListOptions\"p\n\x15ListIngressesResponse\x12,\n\tingresses\x18\x01 \x03(\x0b\x32\x19.cloudless.api.v1.Ingress\x12\x17\n\x0fnext_page_token\x18\x02 \x01(\t\x12\x10\n\x08revision\x18\x03 \x01(\x03\"^\n\x15WatchIngressesRequest\x12.\n\x07options\x18\x01 \x01(\x0b\x32\x1d.cloudless.api.v1.ListOptions\x12\x15\n\rfrom_revision\x18\x02 \x01(\x03\"\x97\x01\n\x16WatchIngressesResponse\x12*\n\x07ingress\x18\x01 \x01(\x0b\x32\x19.cloudless.api.v1.Ingress\x12\x19\n\x11\x64\x65leted_namespace\x18\x02 \x01(\t\x12\x14\n\x0c\x64\x65leted_name\x18\x03 \x01(\t\x12\x10\n\x08revision\x18\x04 \x01(\x03\x12\x0e\n\x06synced\x18\x05 \x01(\x08\"7\n\x14\x44\x65leteIngressRequest\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\"\x17\n\x15\x44\x65leteIngressResponse\"\xa8\x02\n\x11IngressNodeReport\x12\x16\n\x0etable_revision\x18\x01 \x01(\x03\x12\x11\n\taddresses\x18\x02 \x03(\t\x12\x17\n\x0fhttps_addresses\x18\x03 \x03(\t\x12\x0e\n\x06reason\x18\x04 \x01(\t\x12\x0f\n\x07message\x18\x05 \x01(\t\x12\x43\n\x08rejected\x18\x06 \x03(\x0b\x32\x31.cloudless.api.v1.IngressNodeReport.RejectedEntry\x12\x38\n\x08\x62\x61\x63kends\x18\x46 \x01(\x0b\x32&.cloudless.api.v1.IngressBackendChecks\x1a/\n\rRejectedEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\"\x9a\x01\n\x0bIngressNode\x12,\n\x08metadata\x18\x01 \x01(\x0b\x32\x1a.cloudless.api.v1.Metadata\x12\x33\n\x06report\x18\x02 \x01(\x0b\x32#.cloudless.api.v1.IngressNodeReport\x12\x16\n\x0e\x65nrolled_at_ms\x18\x03 \x01(\x03\x12\x10\n\x08revision\x18\x04 \x01(\x03\"\xb0\x01\n\nPutIngress\x12,\n\x08metadata\x18\x01 \x01(\x0b\x32\x1a.cloudless.api.v1.Metadata\x12+\n\x04spec\x18\x02 \x01(\x0b\x32\x1d.cloudless.api.v1.IngressSpec\x12\x1e\n\x11\x65xpected_revision\x18\x03 \x01(\x03H\x00\x88\x01\x01\x12\x11\n\town_names\x18< \x01(\x08\x42\x14\n\x12_expected_revision\"0\n\rDeleteIngress\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\"U\n\rReportIngress\x12\x0f\n\x07node_id\x18\x01 \x01(\t\x12\x33\n\x06report\x18\x02 \x01(\x0b\x32#.cloudless.api.v1.IngressNodeReport2\xed\x03\n\x0eIngressService\x12W\n\nPutIngress\x12#.cloudless.api.v1.PutIngressRequest\x1a$.cloudless.api.v1.PutIngressResponse\x12W\n\nGetIngress\x12#.cloudless.api.v1.GetIngressRequest\x1a$.cloudless.api.v1.GetIngressResponse\x12`\n\rListIngresses\x12&.cloudless.api.v1.ListIngressesRequest\x1a\'.cloudless.api.v1.ListIngressesResponse\x12\x65\n\x0eWatchIngresses\x12\'.cloudless.api.v1.WatchIngressesRequest\x1a(.cloudless.api.v1.WatchIngressesResponse0\x01\x12`\n\rDeleteIngress\x12&.cloudless.api.v1.DeleteIngressRequest\x1a\'.cloudless.api.v1.DeleteIngressResponseb\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -40,56 +41,56 @@ if not _descriptor._USE_C_DESCRIPTORS:
   DESCRIPTOR._loaded_options = None
   _globals['_INGRESSNODEREPORT_REJECTEDENTRY']._loaded_options = None
   _globals['_INGRESSNODEREPORT_REJECTEDENTRY']._serialized_options = b'8\001'
-  _globals['_INGRESSRULE']._serialized_start=268
-  _globals['_INGRESSRULE']._serialized_end=516
-  _globals['_INGRESSBACKEND']._serialized_start=518
-  _globals['_INGRESSBACKEND']._serialized_end=583
-  _globals['_INGRESSTLS']._serialized_start=585
-  _globals['_INGRESSTLS']._serialized_end=644
-  _globals['_INGRESSBASICAUTH']._serialized_start=646
-  _globals['_INGRESSBASICAUTH']._serialized_end=695
-  _globals['_INGRESSSPEC']._serialized_start=698
-  _globals['_INGRESSSPEC']._serialized_end=1480
-  _globals['_INGRESSPROBLEM']._serialized_start=1482
-  _globals['_INGRESSPROBLEM']._serialized_end=1578
-  _globals['_INGRESSNODESTATUS']._serialized_start=1580
-  _globals['_INGRESSNODESTATUS']._serialized_end=1647
-  _globals['_INGRESSSTATUS']._serialized_start=1650
-  _globals['_INGRESSSTATUS']._serialized_end=1922
-  _globals['_INGRESS']._serialized_start=1925
-  _globals['_INGRESS']._serialized_end=2189
-  _globals['_PUTINGRESSREQUEST']._serialized_start=2192
-  _globals['_PUTINGRESSREQUEST']._serialized_end=2392
-  _globals['_PUTINGRESSRESPONSE']._serialized_start=2394
-  _globals['_PUTINGRESSRESPONSE']._serialized_end=2475
-  _globals['_GETINGRESSREQUEST']._serialized_start=2477
-  _globals['_GETINGRESSREQUEST']._serialized_end=2529
-  _globals['_GETINGRESSRESPONSE']._serialized_start=2531
-  _globals['_GETINGRESSRESPONSE']._serialized_end=2595
-  _globals['_LISTINGRESSESREQUEST']._serialized_start=2597
-  _globals['_LISTINGRESSESREQUEST']._serialized_end=2667
-  _globals['_LISTINGRESSESRESPONSE']._serialized_start=2669
-  _globals['_LISTINGRESSESRESPONSE']._serialized_end=2781
-  _globals['_WATCHINGRESSESREQUEST']._serialized_start=2783
-  _globals['_WATCHINGRESSESREQUEST']._serialized_end=2877
-  _globals['_WATCHINGRESSESRESPONSE']._serialized_start=2880
-  _globals['_WATCHINGRESSESRESPONSE']._serialized_end=3031
-  _globals['_DELETEINGRESSREQUEST']._serialized_start=3033
-  _globals['_DELETEINGRESSREQUEST']._serialized_end=3088
-  _globals['_DELETEINGRESSRESPONSE']._serialized_start=3090
-  _globals['_DELETEINGRESSRESPONSE']._serialized_end=3113
-  _globals['_INGRESSNODEREPORT']._serialized_start=3116
-  _globals['_INGRESSNODEREPORT']._serialized_end=3412
-  _globals['_INGRESSNODEREPORT_REJECTEDENTRY']._serialized_start=3365
-  _globals['_INGRESSNODEREPORT_REJECTEDENTRY']._serialized_end=3412
-  _globals['_INGRESSNODE']._serialized_start=3415
-  _globals['_INGRESSNODE']._serialized_end=3569
-  _globals['_PUTINGRESS']._serialized_start=3572
-  _globals['_PUTINGRESS']._serialized_end=3748
-  _globals['_DELETEINGRESS']._serialized_start=3750
-  _globals['_DELETEINGRESS']._serialized_end=3798
-  _globals['_REPORTINGRESS']._serialized_start=3800
-  _globals['_REPORTINGRESS']._serialized_end=3885
-  _globals['_INGRESSSERVICE']._serialized_start=3888
-  _globals['_INGRESSSERVICE']._serialized_end=4381
+  _globals['_INGRESSRULE']._serialized_start=306
+  _globals['_INGRESSRULE']._serialized_end=554
+  _globals['_INGRESSBACKEND']._serialized_start=556
+  _globals['_INGRESSBACKEND']._serialized_end=621
+  _globals['_INGRESSTLS']._serialized_start=623
+  _globals['_INGRESSTLS']._serialized_end=682
+  _globals['_INGRESSBASICAUTH']._serialized_start=684
+  _globals['_INGRESSBASICAUTH']._serialized_end=733
+  _globals['_INGRESSSPEC']._serialized_start=736
+  _globals['_INGRESSSPEC']._serialized_end=1587
+  _globals['_INGRESSPROBLEM']._serialized_start=1589
+  _globals['_INGRESSPROBLEM']._serialized_end=1685
+  _globals['_INGRESSNODESTATUS']._serialized_start=1687
+  _globals['_INGRESSNODESTATUS']._serialized_end=1754
+  _globals['_INGRESSSTATUS']._serialized_start=1757
+  _globals['_INGRESSSTATUS']._serialized_end=2101
+  _globals['_INGRESS']._serialized_start=2104
+  _globals['_INGRESS']._serialized_end=2368
+  _globals['_PUTINGRESSREQUEST']._serialized_start=2371
+  _globals['_PUTINGRESSREQUEST']._serialized_end=2571
+  _globals['_PUTINGRESSRESPONSE']._serialized_start=2573
+  _globals['_PUTINGRESSRESPONSE']._serialized_end=2654
+  _globals['_GETINGRESSREQUEST']._serialized_start=2656
+  _globals['_GETINGRESSREQUEST']._serialized_end=2708
+  _globals['_GETINGRESSRESPONSE']._serialized_start=2710
+  _globals['_GETINGRESSRESPONSE']._serialized_end=2774
+  _globals['_LISTINGRESSESREQUEST']._serialized_start=2776
+  _globals['_LISTINGRESSESREQUEST']._serialized_end=2846
+  _globals['_LISTINGRESSESRESPONSE']._serialized_start=2848
+  _globals['_LISTINGRESSESRESPONSE']._serialized_end=2960
+  _globals['_WATCHINGRESSESREQUEST']._serialized_start=2962
+  _globals['_WATCHINGRESSESREQUEST']._serialized_end=3056
+  _globals['_WATCHINGRESSESRESPONSE']._serialized_start=3059
+  _globals['_WATCHINGRESSESRESPONSE']._serialized_end=3210
+  _globals['_DELETEINGRESSREQUEST']._serialized_start=3212
+  _globals['_DELETEINGRESSREQUEST']._serialized_end=3267
+  _globals['_DELETEINGRESSRESPONSE']._serialized_start=3269
+  _globals['_DELETEINGRESSRESPONSE']._serialized_end=3292
+  _globals['_INGRESSNODEREPORT']._serialized_start=3295
+  _globals['_INGRESSNODEREPORT']._serialized_end=3591
+  _globals['_INGRESSNODEREPORT_REJECTEDENTRY']._serialized_start=3544
+  _globals['_INGRESSNODEREPORT_REJECTEDENTRY']._serialized_end=3591
+  _globals['_INGRESSNODE']._serialized_start=3594
+  _globals['_INGRESSNODE']._serialized_end=3748
+  _globals['_PUTINGRESS']._serialized_start=3751
+  _globals['_PUTINGRESS']._serialized_end=3927
+  _globals['_DELETEINGRESS']._serialized_start=3929
+  _globals['_DELETEINGRESS']._serialized_end=3977
+  _globals['_REPORTINGRESS']._serialized_start=3979
+  _globals['_REPORTINGRESS']._serialized_end=4064
+  _globals['_INGRESSSERVICE']._serialized_start=4067
+  _globals['_INGRESSSERVICE']._serialized_end=4560
 # @@protoc_insertion_point(module_scope)

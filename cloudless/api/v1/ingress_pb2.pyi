@@ -4,6 +4,7 @@ from cloudless.api.v1 import control_pb2 as _control_pb2
 from cloudless.api.v1 import ingress_auth_pb2 as _ingress_auth_pb2
 from cloudless.api.v1 import ingress_backends_pb2 as _ingress_backends_pb2
 from cloudless.api.v1 import ingress_options_pb2 as _ingress_options_pb2
+from cloudless.api.v1 import ingress_proxy_pb2 as _ingress_proxy_pb2
 from cloudless.api.v1 import spec_pb2 as _spec_pb2
 from google.protobuf.internal import containers as _containers
 from google.protobuf import descriptor as _descriptor
@@ -66,7 +67,7 @@ class IngressBasicAuth(_message.Message):
     def __init__(self, secret: _Optional[str] = ..., realm: _Optional[str] = ...) -> None: ...
 
 class IngressSpec(_message.Message):
-    __slots__ = ("rules", "default_backend", "tls", "redirect_to_https", "max_body_size_bytes", "timeout_ms", "basic_auth", "allow_from", "share_hosts_with", "middlewares", "sticky_cookie", "backend_tls", "deny_from", "private", "trusted_proxies", "forward_auth", "login", "console", "monitors")
+    __slots__ = ("rules", "default_backend", "tls", "redirect_to_https", "max_body_size_bytes", "timeout_ms", "basic_auth", "allow_from", "share_hosts_with", "middlewares", "sticky_cookie", "backend_tls", "deny_from", "private", "trusted_proxies", "forward_auth", "login", "console", "proxy", "devices_from", "monitors")
     RULES_FIELD_NUMBER: _ClassVar[int]
     DEFAULT_BACKEND_FIELD_NUMBER: _ClassVar[int]
     TLS_FIELD_NUMBER: _ClassVar[int]
@@ -85,6 +86,8 @@ class IngressSpec(_message.Message):
     FORWARD_AUTH_FIELD_NUMBER: _ClassVar[int]
     LOGIN_FIELD_NUMBER: _ClassVar[int]
     CONSOLE_FIELD_NUMBER: _ClassVar[int]
+    PROXY_FIELD_NUMBER: _ClassVar[int]
+    DEVICES_FROM_FIELD_NUMBER: _ClassVar[int]
     MONITORS_FIELD_NUMBER: _ClassVar[int]
     rules: _containers.RepeatedCompositeFieldContainer[IngressRule]
     default_backend: IngressBackend
@@ -104,8 +107,10 @@ class IngressSpec(_message.Message):
     forward_auth: _ingress_auth_pb2.IngressForwardAuth
     login: _ingress_auth_pb2.IngressLogin
     console: bool
+    proxy: _ingress_proxy_pb2.IngressProxy
+    devices_from: _containers.RepeatedScalarFieldContainer[str]
     monitors: _ingress_options_pb2.IngressMonitors
-    def __init__(self, rules: _Optional[_Iterable[_Union[IngressRule, _Mapping]]] = ..., default_backend: _Optional[_Union[IngressBackend, _Mapping]] = ..., tls: _Optional[_Iterable[_Union[IngressTls, _Mapping]]] = ..., redirect_to_https: bool = ..., max_body_size_bytes: _Optional[int] = ..., timeout_ms: _Optional[int] = ..., basic_auth: _Optional[_Union[IngressBasicAuth, _Mapping]] = ..., allow_from: _Optional[_Iterable[str]] = ..., share_hosts_with: _Optional[_Iterable[str]] = ..., middlewares: _Optional[_Iterable[_Union[_ingress_options_pb2.IngressMiddleware, _Mapping]]] = ..., sticky_cookie: _Optional[_Union[_ingress_options_pb2.IngressStickyCookie, _Mapping]] = ..., backend_tls: _Optional[_Union[_ingress_options_pb2.IngressBackendTls, _Mapping]] = ..., deny_from: _Optional[_Iterable[str]] = ..., private: bool = ..., trusted_proxies: _Optional[_Iterable[str]] = ..., forward_auth: _Optional[_Union[_ingress_auth_pb2.IngressForwardAuth, _Mapping]] = ..., login: _Optional[_Union[_ingress_auth_pb2.IngressLogin, _Mapping]] = ..., console: bool = ..., monitors: _Optional[_Union[_ingress_options_pb2.IngressMonitors, _Mapping]] = ...) -> None: ...
+    def __init__(self, rules: _Optional[_Iterable[_Union[IngressRule, _Mapping]]] = ..., default_backend: _Optional[_Union[IngressBackend, _Mapping]] = ..., tls: _Optional[_Iterable[_Union[IngressTls, _Mapping]]] = ..., redirect_to_https: bool = ..., max_body_size_bytes: _Optional[int] = ..., timeout_ms: _Optional[int] = ..., basic_auth: _Optional[_Union[IngressBasicAuth, _Mapping]] = ..., allow_from: _Optional[_Iterable[str]] = ..., share_hosts_with: _Optional[_Iterable[str]] = ..., middlewares: _Optional[_Iterable[_Union[_ingress_options_pb2.IngressMiddleware, _Mapping]]] = ..., sticky_cookie: _Optional[_Union[_ingress_options_pb2.IngressStickyCookie, _Mapping]] = ..., backend_tls: _Optional[_Union[_ingress_options_pb2.IngressBackendTls, _Mapping]] = ..., deny_from: _Optional[_Iterable[str]] = ..., private: bool = ..., trusted_proxies: _Optional[_Iterable[str]] = ..., forward_auth: _Optional[_Union[_ingress_auth_pb2.IngressForwardAuth, _Mapping]] = ..., login: _Optional[_Union[_ingress_auth_pb2.IngressLogin, _Mapping]] = ..., console: bool = ..., proxy: _Optional[_Union[_ingress_proxy_pb2.IngressProxy, _Mapping]] = ..., devices_from: _Optional[_Iterable[str]] = ..., monitors: _Optional[_Union[_ingress_options_pb2.IngressMonitors, _Mapping]] = ...) -> None: ...
 
 class IngressProblem(_message.Message):
     __slots__ = ("reason", "message", "remedy", "host", "warning")
@@ -132,7 +137,7 @@ class IngressNodeStatus(_message.Message):
     def __init__(self, node: _Optional[str] = ..., serving: bool = ..., message: _Optional[str] = ...) -> None: ...
 
 class IngressStatus(_message.Message):
-    __slots__ = ("addresses", "https_addresses", "ready", "problems", "certificates", "nodes", "audience", "open_to")
+    __slots__ = ("addresses", "https_addresses", "ready", "problems", "certificates", "nodes", "audience", "open_to", "effective", "proxy_config")
     ADDRESSES_FIELD_NUMBER: _ClassVar[int]
     HTTPS_ADDRESSES_FIELD_NUMBER: _ClassVar[int]
     READY_FIELD_NUMBER: _ClassVar[int]
@@ -141,6 +146,8 @@ class IngressStatus(_message.Message):
     NODES_FIELD_NUMBER: _ClassVar[int]
     AUDIENCE_FIELD_NUMBER: _ClassVar[int]
     OPEN_TO_FIELD_NUMBER: _ClassVar[int]
+    EFFECTIVE_FIELD_NUMBER: _ClassVar[int]
+    PROXY_CONFIG_FIELD_NUMBER: _ClassVar[int]
     addresses: _containers.RepeatedScalarFieldContainer[str]
     https_addresses: _containers.RepeatedScalarFieldContainer[str]
     ready: bool
@@ -149,7 +156,9 @@ class IngressStatus(_message.Message):
     nodes: _containers.RepeatedCompositeFieldContainer[IngressNodeStatus]
     audience: str
     open_to: str
-    def __init__(self, addresses: _Optional[_Iterable[str]] = ..., https_addresses: _Optional[_Iterable[str]] = ..., ready: bool = ..., problems: _Optional[_Iterable[_Union[IngressProblem, _Mapping]]] = ..., certificates: _Optional[_Iterable[_Union[_certificate_pb2.CertificateStatus, _Mapping]]] = ..., nodes: _Optional[_Iterable[_Union[IngressNodeStatus, _Mapping]]] = ..., audience: _Optional[str] = ..., open_to: _Optional[str] = ...) -> None: ...
+    effective: IngressSpec
+    proxy_config: str
+    def __init__(self, addresses: _Optional[_Iterable[str]] = ..., https_addresses: _Optional[_Iterable[str]] = ..., ready: bool = ..., problems: _Optional[_Iterable[_Union[IngressProblem, _Mapping]]] = ..., certificates: _Optional[_Iterable[_Union[_certificate_pb2.CertificateStatus, _Mapping]]] = ..., nodes: _Optional[_Iterable[_Union[IngressNodeStatus, _Mapping]]] = ..., audience: _Optional[str] = ..., open_to: _Optional[str] = ..., effective: _Optional[_Union[IngressSpec, _Mapping]] = ..., proxy_config: _Optional[str] = ...) -> None: ...
 
 class Ingress(_message.Message):
     __slots__ = ("metadata", "spec", "revision", "created_at_ms", "updated_at_ms", "status", "own_names", "exempts_known_monitors")

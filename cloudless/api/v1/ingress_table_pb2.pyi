@@ -41,7 +41,7 @@ class IngressExemption(_message.Message):
     def __init__(self, namespace: _Optional[str] = ..., ingress: _Optional[str] = ..., monitors: _Optional[_Union[_ingress_options_pb2.IngressMonitors, _Mapping]] = ...) -> None: ...
 
 class IngressRoute(_message.Message):
-    __slots__ = ("id", "namespace", "ingress", "host", "path", "path_type", "service", "port", "protocol", "strip_prefix", "redirect_to_https", "max_body_size_bytes", "timeout_ms", "user_list", "realm", "allow_from", "closed", "middlewares", "sticky_cookie", "backend_tls", "deny_from", "private", "trusted_proxies", "when", "priority", "forward_auth", "login", "console", "bucket")
+    __slots__ = ("id", "namespace", "ingress", "host", "path", "path_type", "service", "port", "protocol", "strip_prefix", "redirect_to_https", "max_body_size_bytes", "timeout_ms", "user_list", "realm", "allow_from", "closed", "middlewares", "sticky_cookie", "backend_tls", "deny_from", "private", "trusted_proxies", "when", "priority", "forward_auth", "login", "console", "bucket", "devices_from")
     ID_FIELD_NUMBER: _ClassVar[int]
     NAMESPACE_FIELD_NUMBER: _ClassVar[int]
     INGRESS_FIELD_NUMBER: _ClassVar[int]
@@ -71,6 +71,7 @@ class IngressRoute(_message.Message):
     LOGIN_FIELD_NUMBER: _ClassVar[int]
     CONSOLE_FIELD_NUMBER: _ClassVar[int]
     BUCKET_FIELD_NUMBER: _ClassVar[int]
+    DEVICES_FROM_FIELD_NUMBER: _ClassVar[int]
     id: str
     namespace: str
     ingress: str
@@ -100,7 +101,8 @@ class IngressRoute(_message.Message):
     login: bool
     console: bool
     bucket: _ingress_options_pb2.IngressBucket
-    def __init__(self, id: _Optional[str] = ..., namespace: _Optional[str] = ..., ingress: _Optional[str] = ..., host: _Optional[str] = ..., path: _Optional[str] = ..., path_type: _Optional[str] = ..., service: _Optional[str] = ..., port: _Optional[str] = ..., protocol: _Optional[str] = ..., strip_prefix: _Optional[str] = ..., redirect_to_https: bool = ..., max_body_size_bytes: _Optional[int] = ..., timeout_ms: _Optional[int] = ..., user_list: _Optional[str] = ..., realm: _Optional[str] = ..., allow_from: _Optional[_Iterable[str]] = ..., closed: _Optional[str] = ..., middlewares: _Optional[_Iterable[_Union[_ingress_options_pb2.IngressMiddleware, _Mapping]]] = ..., sticky_cookie: _Optional[_Union[_ingress_options_pb2.IngressStickyCookie, _Mapping]] = ..., backend_tls: _Optional[_Union[_ingress_options_pb2.IngressBackendTls, _Mapping]] = ..., deny_from: _Optional[_Iterable[str]] = ..., private: bool = ..., trusted_proxies: _Optional[_Iterable[str]] = ..., when: _Optional[_Iterable[_Union[_ingress_options_pb2.IngressCondition, _Mapping]]] = ..., priority: _Optional[int] = ..., forward_auth: _Optional[_Union[_ingress_auth_pb2.IngressForwardAuth, _Mapping]] = ..., login: bool = ..., console: bool = ..., bucket: _Optional[_Union[_ingress_options_pb2.IngressBucket, _Mapping]] = ...) -> None: ...
+    devices_from: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, id: _Optional[str] = ..., namespace: _Optional[str] = ..., ingress: _Optional[str] = ..., host: _Optional[str] = ..., path: _Optional[str] = ..., path_type: _Optional[str] = ..., service: _Optional[str] = ..., port: _Optional[str] = ..., protocol: _Optional[str] = ..., strip_prefix: _Optional[str] = ..., redirect_to_https: bool = ..., max_body_size_bytes: _Optional[int] = ..., timeout_ms: _Optional[int] = ..., user_list: _Optional[str] = ..., realm: _Optional[str] = ..., allow_from: _Optional[_Iterable[str]] = ..., closed: _Optional[str] = ..., middlewares: _Optional[_Iterable[_Union[_ingress_options_pb2.IngressMiddleware, _Mapping]]] = ..., sticky_cookie: _Optional[_Union[_ingress_options_pb2.IngressStickyCookie, _Mapping]] = ..., backend_tls: _Optional[_Union[_ingress_options_pb2.IngressBackendTls, _Mapping]] = ..., deny_from: _Optional[_Iterable[str]] = ..., private: bool = ..., trusted_proxies: _Optional[_Iterable[str]] = ..., when: _Optional[_Iterable[_Union[_ingress_options_pb2.IngressCondition, _Mapping]]] = ..., priority: _Optional[int] = ..., forward_auth: _Optional[_Union[_ingress_auth_pb2.IngressForwardAuth, _Mapping]] = ..., login: bool = ..., console: bool = ..., bucket: _Optional[_Union[_ingress_options_pb2.IngressBucket, _Mapping]] = ..., devices_from: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class IngressCertificate(_message.Message):
     __slots__ = ("id", "hosts", "chain_pem", "key_pem")

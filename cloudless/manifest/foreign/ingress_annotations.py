@@ -13,11 +13,13 @@ from cloudless.manifest.foreign.route_effects import (
     LONG_TIMEOUT,
     MISSPELT_PRIVATE,
     NGINX_BODY_BYTES,
+    NO_DEVICES,
     PRIVATE,
     PROTECT,
     UNPROTECTED,
     Effects,
     asks_privacy,
+    lacks_devices,
     misspells_private,
     realm_of,
 )
@@ -28,7 +30,11 @@ from cloudless.resources.ingress.model import H2C, HTTPS, TIMEOUT_MS_NONE
 _CONTROLLERS: Final = re.compile(
     r"ingress|nginx\.(org|com)|haproxy|konghq|contour|apisix|traefik|networking\.gke|pomerium|tailscale|skipper|zalando"
 )
-_PRIVATE_CLASS: Final = re.compile(r"intern|intranet|private|tailscale|pomerium|vpn|(^|[-.])lan($|[-.])")
+# The classes that controllers install for their public address. Any other may belong to a private one.
+_STOCK_CLASSES: Final = (
+    "", "nginx", "traefik", "haproxy", "kong", "contour", "cilium", "istio", "apisix", "caddy", "public", "alb", "gce",
+    "openshift-default", "webapprouting.kubernetes.azure.com", "azure-application-gateway", "azure/application-gateway",
+)  # fmt: skip
 # Annotations of ingress-nginx; unknown ones are refused.
 _TUNING: Final = re.compile(
     r"proxy-(buffer.*|busy-buffers-size|connect-timeout|send-timeout|http-version|max-temp-file-size|next-upstream.*"
@@ -65,6 +71,7 @@ _SIZE: Final = re.compile(r"([0-9]{1,12})([kmg]?)", re.IGNORECASE)
 class Annotations:
     at: tuple[int, int]
     effects: Effects = field(default_factory=Effects)
+    states_privacy: bool = False
     passthrough: bool = False
     issued: bool = False  # cert-manager would write the TLS secrets
     https_only: bool = False
@@ -83,17 +90,19 @@ class Annotations:
         return self.effects.options
 
 
-def check_class(source: Reader, key: str, name: str, *, is_private: bool = False) -> None:
-    if not is_private and _PRIVATE_CLASS.search(name.lower()):
-        what = f"the class {name[:60]!r} seems to be private, but every ingress node would serve the routes"
-        source.refuse(key, what, f'add the annotation {PRIVATE}: "true", or remove the class')
+def check_class(source: Reader, key: str, name: str, *, is_stated: bool = False) -> None:
+    """`is_stated`: an annotation says whether the routes are private."""
+    if not is_stated and name not in _STOCK_CLASSES:
+        what = f"the class {name[:60]!r} may be private, but every ingress node would serve the routes"
+        source.refuse(key, what, f'add the annotation {PRIVATE}: "true" for private devices, or "false" for anyone')
 
 
 def read_annotations(source: Reader, namespace: str, ingress_class: str = "") -> Annotations:
     defaults = _defaults(source, ingress_class or source.peek("kubernetes.io/ingress.class"))
     found = Annotations(source.at, take_effects(source))
     found.options.update(defaults)
-    if PRIVATE in source and asks_privacy(source.word(PRIVATE)):
+    found.states_privacy = PRIVATE in source
+    if found.states_privacy and asks_privacy(source.word(PRIVATE)):
         found.options["private"] = True
     if monitors.LABEL in source:
         found.options["monitors"] = monitors.from_label(source.word(monitors.LABEL))
@@ -105,7 +114,7 @@ def read_annotations(source: Reader, namespace: str, ingress_class: str = "") ->
         if key in ("cert-manager.io/cluster-issuer", "cert-manager.io/issuer", "kubernetes.io/tls-acme"):
             found.issued |= not is_off(value)
         elif key == "kubernetes.io/ingress.class":
-            check_class(source, key, value, is_private="private" in found.options)
+            check_class(source, key, value, is_stated=found.states_privacy)
         elif key == "kubernetes.io/ingress.allow-http":
             found.https_only |= is_off(value)
         elif domain in NGINX and name in ("auth-type", "auth-secret", "auth-realm", "auth-secret-type"):
@@ -121,6 +130,9 @@ def read_annotations(source: Reader, namespace: str, ingress_class: str = "") ->
                 source.refuse(key, UNPROTECTED, PROTECT)
     if auth:
         _basic_auth(source, auth, namespace, found)
+    found.effects.limit_devices()
+    if lacks_devices(found.effects):
+        source.warn(PRIVATE, *NO_DEVICES)
     return found
 
 
@@ -159,7 +171,7 @@ def _honour(source: Reader, key: str, value: str, found: Annotations) -> bool:
         case "router.entrypoints":
             kinds = {entry_point(each) for each in value.split(",")}
             found.https_only |= kinds == {"https"}
-            return None not in kinds
+            return None not in kinds or found.states_privacy
         case "scheme":
             return value == "internet-facing"
         case "satisfy":

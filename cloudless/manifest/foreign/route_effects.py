@@ -9,14 +9,21 @@ from dataclasses import dataclass, field, replace
 from itertools import dropwhile
 from typing import Any, Final
 
+from cloudless.exposure.networks import common, spans
 from cloudless.resources.ingress import passwords
 from cloudless.resources.ingress.options import ADDRESSES, CREDENTIALS
+from cloudless.resources.ingress.proxy import PRIVATE_LABEL
 
 UNPROTECTED: Final = "it may protect the routes, and cannot be honoured"
 PROTECT: Final = "remove it, and use a login, forward or basic authentication, or an allow list"
 LONG_TIMEOUT: Final = "24h"  # for a proxy without one: the longest that coordinators of every release accept
-PRIVATE: Final = "cloudless.dev/private"  # a label or an annotation
+PRIVATE: Final = PRIVATE_LABEL  # a label or an annotation
 MISSPELT_PRIVATE: Final = ("this key is unknown, so the routes would be public", f"write {PRIVATE}")
+_DEVICE_NETWORK: Final = "10.193.0.0/20"  # the default of network.devices
+NO_DEVICES: Final = (
+    f"only private devices whose address is in the allow list get in; by default they are in {_DEVICE_NETWORK}",
+    f"add their network to the list; to admit the list's networks instead, remove {PRIVATE}",
+)
 NGINX_BODY_BYTES: Final = 2**20  # the default of client_max_body_size
 _EVERYONE: Final = ("0.0.0.0/0", "::/0")
 _PROTECTIONS: Final = ("allowFrom", "denyFrom", "basicAuth", "forwardAuth", "login", "private")
@@ -31,13 +38,20 @@ class Effects:
     redirects: bool = False  # from HTTP to HTTPS
     users: str = ""  # an htpasswd file
     realm: str = ""
+    users_from: str = ""  # the middleware that lists them
     steps: list[dict[str, Any]] = field(default_factory=list)  # spec.middlewares
     options: dict[str, Any] = field(default_factory=dict)  # other fields of the spec
     obstacle: str = ""  # why the routes would not work
+    names: tuple[str, ...] = ()  # of the middlewares that these come from
 
     @property
     def protects(self) -> bool:
         return bool(self.users) or any(key in self.options for key in _PROTECTIONS)
+
+    @property
+    def may_protect(self) -> bool:
+        """Also through a middleware of another project."""
+        return self.protects or self.has("use")
 
     def has(self, kind: str) -> bool:
         return any(kind in step for step in self.steps)
@@ -78,9 +92,22 @@ class Effects:
         self.check(CREDENTIALS)
 
     def allow_only(self, networks: tuple[str, ...]) -> None:
-        if not networks or self.options.setdefault("allowFrom", networks) != networks:
-            raise Refused("the allow list is empty, or the route's second one", "give the route one list of networks")
+        """A client must pass every allow list of its route."""
+        if not networks:
+            raise Refused("the allow list is empty", "list addresses or networks")
+        earlier = self.options.get("allowFrom", networks)
+        if not all(spans((each,)) for each in (*earlier, *networks)):
+            self.options["allowFrom"] = tuple(dict.fromkeys((*earlier, *networks)))  # validation names the wrong one
+        elif both := common(tuple(earlier), networks):
+            self.options["allowFrom"] = both
+        else:
+            self.options["denyFrom"] = _EVERYONE
         self.check(ADDRESSES)
+
+    def limit_devices(self) -> None:
+        """A manifest's `private` admits the networks of `allowFrom` too. Beside the label, a client must pass both."""
+        if self.options.get("private") and "allowFrom" in self.options:
+            self.options["devicesFrom"] = self.options.pop("allowFrom")
 
     def limit_body(self, size_bytes: int) -> None:
         if size_bytes:
@@ -89,6 +116,11 @@ class Effects:
     def middlewares(self) -> list[dict[str, Any]]:
         """The steps, without the checks that are at their default place."""
         return list(dropwhile(lambda step: "check" in step, self.steps))
+
+
+def lacks_devices(effects: Effects) -> bool:
+    allowed = tuple(effects.options.get("devicesFrom", ()))
+    return bool(allowed) and not common(allowed, (_DEVICE_NETWORK,))
 
 
 def denial() -> Effects:

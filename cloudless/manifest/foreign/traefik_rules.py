@@ -9,6 +9,7 @@ from typing import Final
 from cloudless.manifest.foreign.route_matches import Match, both, negated, of_host, of_host_regex, of_path_regex, where
 from cloudless.resources.ingress.model import EXACT, STRING_PREFIX
 from cloudless.resources.ingress.option_rules import CONDITIONS_MAX
+from cloudless.resources.ingress.proxy import USUAL_ENTRY_POINTS
 
 LENGTH_MAX: Final = 8192
 DEPTH_MAX: Final = 16
@@ -16,7 +17,6 @@ MATCHES_MAX: Final = 128
 
 _TOKEN: Final = re.compile(r"""\s*(&&|\|\||[!(),]|[A-Za-z]+|`[^`]*`|"[^"\\]*")""")
 _VARIABLE: Final = re.compile(r"\{[A-Za-z_]\w*(?::((?:[^{}]|\{[0-9,]*\})*+))?\}")
-_PRIVATE: Final = re.compile(r"intern|intra|priv|lan\b|local|vpn|tail|admin|mgmt")
 
 
 class BadRule(ValueError):
@@ -25,10 +25,7 @@ class BadRule(ValueError):
 
 def entry_point(name: str) -> str | None:
     """http or https for the usual names of public entry points. Any other may listen on a private address."""
-    name = name.strip().lower()
-    if _PRIVATE.search(name) or not re.search("web|http|secure|public|external", name):
-        return None
-    return "https" if re.search("https|(?<!in)(?<!un)secure|tls|ssl", name) else "http"
+    return USUAL_ENTRY_POINTS.get(name.strip().lower())
 
 
 def parse_rule(text: str) -> list[Match]:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Any, Final
 
+from cloudless.exposure.closed import NOT_ENABLED, REMOVED
 from cloudless.problems.model import Facts, Problem, Severity
 from cloudless.wording import span
 
@@ -19,8 +20,10 @@ def problems(facts: Facts) -> Iterator[Problem]:
         for each in status.problems:
             if each.reason == "BackendPending":  # every start of a replica has it
                 continue
+            if each.reason == NOT_ENABLED:  # that is what its labels ask for
+                continue
             # A fabric need not have an ingress node, although its Kubernetes manifests contain an Ingress.
-            mild = each.warning or not status.nodes or each.reason == "NotApplied"
+            mild = each.warning or not status.nodes or each.reason in ("NotApplied", REMOVED)
             # Several services or nodes may have the same reason; their order is stable.
             number = seen[each.reason, each.host] = seen.get((each.reason, each.host), 0) + 1
             yield Problem(

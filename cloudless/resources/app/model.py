@@ -22,7 +22,7 @@ SOURCE_TYPES: Final = ("compose", "helm", "manifests")
 # Each has a field in `AppResource`, named in lower case.
 MEMBER_KINDS: Final = (
     *("Secret", "ServiceAccount", "ConfigMap", "Bucket", "Volume", "NetworkPolicy", "DisruptionBudget", "Service"),
-    *("Workload", "Ingress", "Autoscaler", "Workflow"),
+    *("Workload", "ProxyConfig", "Ingress", "Autoscaler", "Workflow"),
 )
 
 

@@ -6,7 +6,7 @@ from dataclasses import dataclass
 
 from cloudless.resources import registered
 from cloudless.resources.document import Document
-from cloudless.resources.ingress import authentication, monitors
+from cloudless.resources.ingress import authentication, monitors, proxy
 from cloudless.resources.ingress.buckets import IngressBucket
 from cloudless.resources.ingress.model import IngressBackend, IngressBasicAuth, IngressRule, IngressSpec, IngressTls
 from cloudless.resources.ingress.option_docs import OPTION_DOCS
@@ -23,6 +23,7 @@ class IngressManifest(Document):
     spec_docs = {
         **authentication.DOCS,
         **monitors.DOCS,
+        **proxy.DOCS,
         **OPTION_DOCS,
         IngressRule: {
             "host": (
@@ -91,6 +92,8 @@ class IngressManifest(Document):
             "deny_from": "Client addresses or networks that may not use the routes.",
             "private": "Answers only private devices (`cloudlessctl access`) and the networks of allowFrom.",
             "monitors": "Uptime monitors, whose requests neither wake a sleeping service nor keep it awake.",
+            "devices_from": "With private: admits only the devices whose address is in these networks.",
+            "proxy": "Written for a route from a proxy's labels: what it needs from that proxy's ProxyConfig.",
             "trusted_proxies": "Addresses or networks of proxies in front, whose X-Forwarded-* headers are believed.",
         },
     }

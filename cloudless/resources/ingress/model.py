@@ -22,6 +22,7 @@ from cloudless.resources.ingress.options import (
     IngressMiddleware,
     IngressStickyCookie,
 )
+from cloudless.resources.ingress.proxy import IngressProxy
 
 INGRESS_LABEL: Final = "ingress.cloudless.io/enabled"  # of the nodes that run the proxy; its value is "true"
 EXACT: Final = "Exact"
@@ -103,6 +104,8 @@ class IngressSpec:
     console: Annotated[bool, Since(17)] = False
     private: Annotated[bool, Since(17)] = False
     monitors: Annotated[IngressMonitors | None, Since(18)] = None
+    proxy: Annotated[IngressProxy | None, Since(18)] = None
+    devices_from: Annotated[tuple[str, ...], Since(18)] = ()
 
 
 @quick_frozen
@@ -131,8 +134,10 @@ class IngressStatus:
     problems: tuple[IngressProblem, ...] = ()
     certificates: tuple[CertificateStatus, ...] = ()
     nodes: tuple[IngressNodeStatus, ...] = ()
-    audience: str = ""
-    open_to: str = ""
+    audience: Annotated[str, Since(18)] = ""
+    open_to: Annotated[str, Since(18)] = ""
+    effective: Annotated[IngressSpec | None, Since(18)] = None
+    proxy_config: Annotated[str, Since(18)] = ""
 
 
 @quick_frozen

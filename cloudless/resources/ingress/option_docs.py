@@ -70,6 +70,7 @@ OPTION_DOCS: Final[dict[type, dict[str, str]]] = {
         "compress": "Compresses responses with gzip.",
         "rate_limit": "Limits the rate of requests.",
         "in_flight_limit": "Limits the requests in progress.",
+        "use": "Name of a middleware of a ProxyConfig. It needs the field proxy.",
         "check": "addresses (allowFrom and denyFrom) or credentials: checks them here, instead of before all steps.",
     },
     options.IngressStickyCookie: {

@@ -132,6 +132,7 @@ def regexes_in(step: options.IngressMiddleware) -> list[str]:
 def _step(step: options.IngressMiddleware, at: str) -> Iterator[Violation]:
     if sum(bool(getattr(step, field.name)) for field in dataclasses.fields(step)) != 1:
         yield Violation(at, "a middleware must do exactly one thing", "give each its own entry in the list")
+    yield from _texts(_WORD, f"{at}.use", *filter(None, [step.use]))
     yield from _texts(_CHECK, f"{at}.check", step.check)
     if step.request_headers is not None:
         yield from _headers(step.request_headers, f"{at}.requestHeaders")

@@ -4,10 +4,11 @@ from __future__ import annotations
 
 import dataclasses
 from collections.abc import Mapping
-from typing import Final
+from typing import Annotated, Final
 
 from cloudless.core.fields import quantity
 from cloudless.core.quick import quick_frozen
+from cloudless.core.since import Since
 
 ADDRESSES: Final = "addresses"
 CREDENTIALS: Final = "credentials"
@@ -108,6 +109,7 @@ class IngressMiddleware:
     rate_limit: IngressRateLimit | None = None
     in_flight_limit: IngressInFlightLimit | None = None
     check: str = ""
+    use: Annotated[str, Since(18)] = ""
 
 
 @quick_frozen

@@ -24,9 +24,20 @@ from cloudless.resources.ingress.option_rules import (
     validate_networks,
     validate_options,
 )
+from cloudless.resources.ingress.proxy import proxy_violations
 
 RULES_MAX: Final = 1000
-_PASSTHROUGH_FIELDS: Final = ("rules", "tls", "timeout_ms", "allow_from", "deny_from", "private", "share_hosts_with")
+_PASSTHROUGH_FIELDS: Final = (
+    "rules",
+    "tls",
+    "timeout_ms",
+    "allow_from",
+    "deny_from",
+    "private",
+    "share_hosts_with",
+    "proxy",
+    "devices_from",
+)
 HOST_LENGTH_MAX: Final = 253
 PATH_LENGTH_MAX: Final = 512
 TIMEOUT_MS_MAX: Final = model.TIMEOUT_MS_NONE
@@ -45,10 +56,21 @@ def validate_ingress(metadata: Metadata, spec: IngressSpec) -> Iterator[Violatio
     yield from _spec(spec)
     yield from authentication_violations(spec)
     yield from validate_monitors(spec.monitors)
+    yield from _proxy(spec)
     if (count := len(spec.share_hosts_with)) > SHARERS_MAX:
         yield Violation("spec.shareHostsWith", f"{count} namespaces are too many", f"use at most {SHARERS_MAX}")
     for index, namespace in enumerate(spec.share_hosts_with[:SHARERS_MAX]):
         yield from validate_name(namespace, f"spec.shareHostsWith[{index}]")
+
+
+def _proxy(spec: IngressSpec) -> Iterator[Violation]:
+    if spec.proxy is None:
+        if any(step.use for step in spec.middlewares):
+            yield Violation("spec.middlewares", "use needs spec.proxy", "write the middleware's steps instead")
+        return
+    yield from proxy_violations(spec.proxy)
+    if len(hosts_of(spec)) > 1 or spec.console:
+        yield Violation("spec.proxy", "a route of a proxy has one host, and is not the console", "use another ingress")
 
 
 def host_problem(host: str) -> tuple[str, str] | None:
@@ -181,6 +203,7 @@ def _options(spec: IngressSpec) -> Iterator[Violation]:
             remedy = "use at most 128 printable ASCII characters, without double quotes or backslashes"
             yield Violation("spec.basicAuth.realm", "the realm cannot be sent in a header", remedy)
     yield from validate_networks(spec.allow_from, "spec.allowFrom")
+    yield from validate_networks(spec.devices_from, "spec.devicesFrom")
     yield from validate_options(spec)
 
 

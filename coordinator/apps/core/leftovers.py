@@ -43,6 +43,8 @@ def orphans(leftovers: Members, staying: Iterable[WorkloadRecord]) -> set[Name]:
         match kind:
             case "Workload" | "Service":
                 return kind == "Workload" or name in services
+            case "ProxyConfig":  # its service has left the files, as an orphan's has
+                return bool(spec.program)
             case "Autoscaler":
                 return spec.workload in workloads
             case "Ingress":
@@ -68,6 +70,8 @@ def in_use(state: State, resources: Members, app: App) -> set[Name]:
                 used.update(("Secret", each.name) for each in spec.image_pull_secrets)
         elif kind == "Ingress":
             used.update(("Secret", each.secret) for each in (*record.spec.tls, record.spec.basic_auth) if each)
+        elif kind == "ProxyConfig":
+            used.update(("Secret", each.basic_auth.secret) for each in record.spec.middlewares if each.basic_auth)
         elif kind in ("Volume", "Bucket") and record.spec.snapshots and record.spec.snapshots.destination:
             used.add(("Secret", record.spec.snapshots.destination.secret))
     for schedule in schedules_in(state, app.metadata.namespace):

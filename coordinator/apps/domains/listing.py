@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator
+from functools import partial
 
 from cloudless.api.v1 import exposure_pb2 as pb
 from cloudless.api.v1.convert import to_proto
@@ -26,9 +27,11 @@ def ways_in(state: State, is_shown: Callable[[str], bool]) -> list[Way]:
 
 def ways_of_all(state: State, resources: Iterable[Resource]) -> Iterator[Way]:
     """Without the buckets that need a key. One whose objects are all public needs no line for its policy."""
-    find = StoredState(state).get
+    stored = StoredState(state)
     for resource in resources:
-        found = ways_of(_with_chosen_ports(state, resource), find)
+        found = ways_of(
+            _with_chosen_ports(state, resource), stored.get, partial(stored.all, "ProxyConfig", resource.key[1])
+        )
         allowance.spend(1 + len(found))
         yield from [each for each in found if not each.audience.credential][:1] if resource.kind == "Bucket" else found
 

@@ -24,7 +24,7 @@ log = structlog.get_logger(__name__)
 
 _GATHER_S: Final = 0.1  # batches the ingresses of one `apply` into few tables
 _RECORD_PAUSE_S: Final = 1.0  # between two entries of one node
-_SOURCES: Final = frozenset({"accessdevice", "account", "apitoken", "ingress", "service", "user"})
+_SOURCES: Final = frozenset({"accessdevice", "account", "apitoken", "ingress", "proxyconfig", "service", "user"})
 
 
 class GatewayFeed:

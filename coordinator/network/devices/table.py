@@ -6,6 +6,7 @@ import functools
 
 from cloudless.api.v1 import access_pb2 as pb
 from cloudless.coordinator.core.state import State
+from cloudless.coordinator.network.core.served import served
 from cloudless.coordinator.network.devices.state import reaches
 from cloudless.core.service import Service
 from cloudless.core.spec import Metadata
@@ -48,6 +49,6 @@ def _parts_of(state: State, app: str) -> pb.AccessPeer:
 
 
 def _hosts(state: State) -> dict[str, str]:
-    rules = [(rule.host, each) for each in state.table(Ingress).values() for rule in each.spec.rules if rule.host]
+    rules = [(rule.host, each) for _, each in served(state) for rule in each.spec.rules if rule.host]
     private = {host: ingress.metadata.namespace for host, ingress in rules if ingress.spec.private}
     return {host: "" for host, _ in rules if f"*.{host.partition('.')[2]}" in private} | private

@@ -26,8 +26,10 @@ from cloudless.coordinator.rpc.backend import Backend
 from cloudless.coordinator.rpc.call import current
 from cloudless.coordinator.rpc.kind import KindHandlers, PutRequest
 from cloudless.coordinator.rpc.request_reading import expected_revision
+from cloudless.coordinator.rpc.services import compose_values
 from cloudless.coordinator.rpc.services.admission import Admissions, role_in
 from cloudless.core import allowance
+from cloudless.core.model import Role
 from cloudless.core.policy import PolicyFinding
 from cloudless.core.replacing import replace
 from cloudless.core.spec import Metadata
@@ -94,7 +96,15 @@ class Ingresses(KindHandlers[Ingress, IngressSpec]):
 
     def renderer(self, state: State) -> Callable[[Ingress], Message]:
         statuses = self._statuses_of(state)
-        return lambda ingress: to_proto(replace(ingress, status=statuses.of(ingress)), ingress_pb2.Ingress)
+        caller = current().caller  # the work pool has no current call
+
+        def render(ingress: Ingress) -> Message:
+            message = to_proto(replace(ingress, status=statuses.of(ingress)), ingress_pb2.Ingress)
+            if ingress.spec.proxy is not None and not caller.may(Role.OPERATOR, ingress.metadata.namespace):
+                compose_values.hide_labels(message.spec.proxy.services)
+            return message
+
+        return render
 
     async def compute(self, share: str, function: Callable[[], T]) -> T:
         return await work_pool.compute(share, function)

@@ -9,6 +9,7 @@ from cloudless.coordinator.core.state import State
 from cloudless.coordinator.core.table import Key
 from cloudless.coordinator.network.core.endpoints import Selection, endpoints_of, obstacles_of
 from cloudless.coordinator.network.core.policies import admits_process
+from cloudless.coordinator.network.core.served import effective_of
 from cloudless.coordinator.network.ingress.failures import Verdicts
 from cloudless.coordinator.network.ingress.state import NODES, IngressNode
 from cloudless.coordinator.network.ingress.wanted import is_ingress_node, is_present
@@ -16,6 +17,7 @@ from cloudless.coordinator.workloads.core.waking import phase_of
 from cloudless.core.model import Node
 from cloudless.core.service import Service, ServiceEndpoint
 from cloudless.core.sleep import SleepPhase
+from cloudless.exposure.closed import NOT_ENABLED
 from cloudless.resources.ingress.backend_checks import backend_id, endpoint_id
 from cloudless.resources.ingress.matching import Route, port_index, routes_of
 from cloudless.resources.ingress.model import Ingress, IngressNodeReport, IngressProblem
@@ -53,6 +55,9 @@ class Backends:
         """Why a route does not reach its service; empty if all do, or if no node serves them. `services`: as above."""
         if not self._reports:
             return ""
+        if (closed := effective_of(self.state, ingress).closed) is not None:
+            is_meant = services is None or any(each.service in services for each in ingress.spec.rules)
+            return closed.message if is_meant and closed.reason != NOT_ENABLED else ""
         if found := next((each for each in self.problems(ingress, services) if not each.warning), None):
             return found.message
         for route in routes_of(ingress.spec) if all(each.rejected for each in self._reports.values()) else ():
@@ -118,7 +123,9 @@ def namespaces_affected(before: State, after: State, changes: Sequence[Change]) 
     """Those in which an `outage` may differ, apart from changes of workloads."""
     if not (before.table(Ingress) or after.table(Ingress)):
         return set()
-    namespaces = {each.namespace for each in changes if each.kind in ("ingress", "service", "networkpolicy")}
+    namespaces = {
+        each.namespace for each in changes if each.kind in ("ingress", "service", "networkpolicy", "proxyconfig")
+    }
     for node_id in (each.key for each in changes if each.kind == NODES.kind):
         namespaces.update(name.partition("/")[0] for name, _ in _faults(before, node_id) ^ _faults(after, node_id))
     return namespaces

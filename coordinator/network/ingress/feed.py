@@ -7,6 +7,7 @@ table is built in the work pool.
 from __future__ import annotations
 
 import asyncio
+import operator
 from collections.abc import Callable, Sequence
 from functools import partial
 from typing import Final
@@ -34,6 +35,7 @@ from cloudless.coordinator.store.store import Store
 from cloudless.core.allowance import Allowance, Exceeded
 from cloudless.errors import CloudlessError
 from cloudless.resources.ingress.model import Ingress
+from cloudless.resources.proxyconfig.model import ProxyConfig
 
 log = structlog.get_logger(__name__)
 
@@ -42,7 +44,7 @@ RECORD_PAUSE_S: Final = 0.2  # between two entries of one node
 RETRY_S: Final = 1.0
 TOKENS_MAX: Final = 1024
 _SHARE: Final = "system/ingress"
-_SOURCES: Final = frozenset({"ingress", "certificate", "secret", "policy"})
+_SOURCES: Final = frozenset({"ingress", "certificate", "secret", "policy", "proxyconfig"})
 
 _Result = tuple[table.RouteTable, list[pb.IngressTable] | None]
 
@@ -64,7 +66,7 @@ class Feed:
         self._envelope = envelope
         self._users: Users | None = None
         self._built: table.RouteTable | None = None
-        self._ingresses: object = None  # the records that it was built from
+        self._records: tuple[object, object] = None, None  # those that it was built from
         self._parts: list[pb.IngressTable] = []
         self._stale = True
         self._index = 0  # of the state that it was last compared with
@@ -112,7 +114,8 @@ class Feed:
             snapshot, envelope = self.store.snapshot, self._envelope()
             self._users = self._users or Users(envelope)
             # A status compares the revision with its ingress's, so a change of labels makes a new table too.
-            before = self._built if snapshot.state.table(Ingress) is self._ingresses else None
+            is_same = all(map(operator.is_, _records(snapshot.state), self._records))
+            before = self._built if is_same else None
             build = partial(_build, snapshot, envelope, self._users, before, self._clock.now_ms())
             began_ms = self._clock.monotonic_ms()
             try:
@@ -150,12 +153,16 @@ class Feed:
             delay_s = max((built.stale_at_ms - self._clock.now_ms()) / 1000, GATHER_S)
             self._deadline = asyncio.get_running_loop().call_later(delay_s, self.changed, None)
         self._built, self._parts = built, parts or self._parts
-        self._ingresses, self._index = snapshot.state.table(Ingress), snapshot.index
+        self._records, self._index = _records(snapshot.state), snapshot.index
         self._pause_s = min(max(GATHER_S, 3 * (self._clock.monotonic_ms() - began_ms) / 1000), 2.0)
         # Building takes at most a quarter of the coordinator's time, also if a change came meanwhile.
         if self._stale:
             self._stale = False
             self.changed(None)
+
+
+def _records(state: State) -> tuple[object, object]:
+    return state.table(Ingress), state.table(ProxyConfig)
 
 
 def _build(

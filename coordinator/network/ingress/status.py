@@ -14,6 +14,7 @@ from cloudless.coordinator.fsm.changes import StoredState
 from cloudless.coordinator.network.certificates import serving
 from cloudless.coordinator.network.certificates.state import find
 from cloudless.coordinator.network.core.endpoints import services_touched
+from cloudless.coordinator.network.core.served import effective_of, served
 from cloudless.coordinator.network.ingress.backends import Backends, report_of_node
 from cloudless.coordinator.network.ingress.buckets import bucket_problems
 from cloudless.coordinator.network.ingress.policies import decide_hosts
@@ -38,6 +39,7 @@ from cloudless.resources.ingress.model import (
     IngressProblem,
     IngressStatus,
 )
+from cloudless.resources.proxyconfig.model import ProxyConfig
 
 PROBLEMS_MAX: Final = 32
 _DENIALS_MAX: Final = 5
@@ -61,6 +63,15 @@ class Statuses:
         self._backends = Backends(state)
 
     def of(self, ingress: Ingress) -> IngressStatus:
+        if ingress.spec.proxy is None:
+            return self._of(ingress, None)
+        spec, closed, config = effective_of(self.state, ingress)
+        configs = (each for key, each in self.state.table(ProxyConfig).items() if key[0] == ingress.metadata.namespace)
+        revision = max([ingress.revision, *(each.revision for each in configs)])  # the nodes need theirs too
+        status = self._of(replace(ingress, spec=spec, revision=revision), closed)
+        return replace(status, effective=spec, proxy_config=config)
+
+    def _of(self, ingress: Ingress, closed: IngressProblem | None) -> IngressStatus:
         allowance.spend(_RULE_UNITS * (len(ingress.spec.rules) + 1 + len(self._nodes)))
         key = (ingress.metadata.namespace, ingress.metadata.name)
         reports = {node.id: report_of_node(self.state, node) for node in self._nodes}
@@ -78,7 +89,7 @@ class Statuses:
             )
         problems += bucket_problems(self.state, ingress, self._nodes)
         routes = list(routes_of(ingress.spec))
-        problems += self._backends.problems(ingress)
+        problems = [closed, *problems] if closed else [*problems, *self._backends.problems(ingress)]
         if (auth := ingress.spec.basic_auth) is not None:
             users = self._users.of(self.state, key, auth.secret, now_ms=self._now_ms)
             if isinstance(users, IngressProblem):
@@ -169,7 +180,7 @@ def ingresses_touched(before: State, after: State, changes: Iterable[Change]) ->
     changes, ingresses = tuple(changes), after.table(Ingress)
     if not ingresses:
         return ()
-    if any(change.kind in ("policy", "bucket", "networkpolicy") for change in changes):
+    if any(change.kind in ("policy", "bucket", "networkpolicy", "proxyconfig") for change in changes):
         return sorted(ingresses)
     applied_before: int | None = None
     for node_id in {change.key for change in changes if change.kind in ("node", NODES.kind)}:
@@ -183,10 +194,11 @@ def ingresses_touched(before: State, after: State, changes: Iterable[Change]) ->
     hosts = {change.key for change in changes if change.kind == "certificate"}
     if applied_before is None and not (services or secrets or hosts):
         return ()
+    newest_config = max((each.revision for each in after.table(ProxyConfig).values()), default=0)
     return sorted(
         key
-        for key, each in ingresses.items()
-        if (applied_before is not None and each.revision > applied_before)
+        for key, each in served(after)
+        if (applied_before is not None and max(each.revision, newest_config) > applied_before)
         or (each.spec.basic_auth is not None and (key[0], each.spec.basic_auth.secret) in secrets)
         or any(route.host in hosts or (key[0], route.service) in services for route in routes_of(each.spec))
     )

@@ -16,6 +16,7 @@ from cloudless.coordinator.access.secrets.encryption import Envelope
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.core.table import Key
 from cloudless.coordinator.network.certificates import serving
+from cloudless.coordinator.network.core.served import effective_of
 from cloudless.coordinator.network.ingress.policies import may_serve_any_host
 from cloudless.coordinator.network.ingress.users import UNREADABLE, Users
 from cloudless.core import allowance
@@ -53,7 +54,7 @@ class RouteTable:
 
 
 def routes_message(specs: Mapping[Key, IngressSpec]) -> list[pb.IngressRoute]:
-    """The routes of some ingresses in order of precedence, as if no host had a certificate."""
+    """The routes of some effective specs in order of precedence, as if no host had a certificate."""
     return _ordered([pair for key, spec in specs.items() for pair in _routes(key, spec, (), "")])
 
 
@@ -113,6 +114,7 @@ def _routes(
             timeout_ms=spec.timeout_ms or TIMEOUT_MS_DEFAULT,
             allow_from=networks or ([_NO_CLIENT] if spec.private else []),
             private=spec.private,
+            devices_from=spec.devices_from if spec.private else (),
             closed=closed,
             forward_auth=to_proto(spec.forward_auth, auth_pb.IngressForwardAuth) if spec.forward_auth else None,
             login=spec.login is not None,
@@ -149,8 +151,9 @@ def build(state: State, envelope: Envelope, users: Users, *, now_ms: int) -> Rou
     routes: list[tuple[Route, pb.IngressRoute]] = []
     lists: dict[Key, Mapping[str, str]] = {}
     for key, ingress in state.table(Ingress).items():
-        closed = ""
-        if (auth := ingress.spec.basic_auth) is not None:
+        spec, problem, _ = effective_of(state, ingress)
+        closed = problem.reason if problem else ""
+        if (auth := spec.basic_auth) is not None:
             found = users.of(state, key, auth.secret, now_ms=now_ms)
             if isinstance(found, IngressProblem):
                 closed = found.reason
@@ -158,7 +161,7 @@ def build(state: State, envelope: Envelope, users: Users, *, now_ms: int) -> Rou
             else:
                 lists[key[0], auth.secret] = found
                 deadlines += filter(None, [state.table(SecretRecord)[key[0], auth.secret].secret.expires_at_ms])
-        routes += _routes(key, ingress.spec, certified, closed)
+        routes += _routes(key, spec, certified, closed)
         if exempt := monitors.effective(ingress.spec.monitors, known_by_default=ingress.exempts_known_monitors):
             table.exemptions.add(
                 namespace=key[0], ingress=key[1], monitors=to_proto(exempt, options_pb.IngressMonitors)

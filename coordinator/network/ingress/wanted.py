@@ -5,10 +5,11 @@ from __future__ import annotations
 from typing import Final
 
 from cloudless.coordinator.core.state import State
+from cloudless.coordinator.network.core.served import served
 from cloudless.core.model import Node, NodeState
 from cloudless.core.quick import quick_frozen
 from cloudless.resources.ingress.hosts import tls_of
-from cloudless.resources.ingress.model import ACME, FABRIC, INGRESS_LABEL, NONE, SECRET, Ingress
+from cloudless.resources.ingress.model import ACME, FABRIC, INGRESS_LABEL, NONE, SECRET
 
 _RANKS: Final = {SECRET: 0, ACME: 1, FABRIC: 2}
 
@@ -25,7 +26,7 @@ def tls_hosts(state: State) -> dict[str, TlsHost]:
     """A host has one certificate. Where its ingresses disagree, a stated source wins over the default,
     then a secret over ACME over the fabric's CA, then the first name. Only a secret can serve the empty host."""
     best: dict[str, tuple[tuple[bool, int, str, str], TlsHost]] = {}
-    for (namespace, name), ingress in state.table(Ingress).items():
+    for (namespace, name), ingress in served(state):
         for host, source in tls_of(ingress.spec).items():
             if source.issuer != NONE:
                 rank = (not source.explicit, _RANKS.get(source.issuer, len(_RANKS)), name, namespace)

@@ -6,7 +6,7 @@ message in place.
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from typing import Any, Final
 
 from cloudless.coordinator.rpc.call import current
@@ -46,6 +46,13 @@ def hide_spec(message: Any) -> None:
         elif field.message_type is not None and not field.message_type.GetOptions().map_entry:
             for each in [value] if hasattr(value, "ListFields") else value:
                 hide_spec(each)
+
+
+def hide_labels(services: Iterable[Any]) -> None:
+    """Of `LabelledService` messages."""
+    for labels in (each.labels for each in services):
+        for key in [key for key in labels if not key.startswith(_OWN_ANNOTATIONS)]:
+            labels[key] = HIDDEN
 
 
 def hide_files(config_map: Any) -> None:

@@ -18,7 +18,7 @@ from cloudless.ctl.app import App
 from cloudless.ctl.cli import options
 from cloudless.ctl.cli.tree import command
 from cloudless.ctl.commands import delete
-from cloudless.ctl.commands.compose import DryRun, RemoveOrphans, Services, guests, stopping
+from cloudless.ctl.commands.compose import DryRun, RemoveOrphans, Services, guests, proxy, stopping
 from cloudless.ctl.commands.compose.project import Project
 from cloudless.ctl.resources.volume import deletion
 from cloudless.ctl.resources.volume import wait as volume_wait
@@ -71,6 +71,8 @@ def down(
         raise updates.in_progress(namespace, name, step)
     stored = compose_apps.stored_resources(deployed, namespace, project.name)
     workloads = {key[1]: each for key, each in stored.items() if key[0] == "Workload"}
+    configs = [e for e in compose_apps.proxy_configs(stored) if service_of(e) in map(label_value, names)]
+    proxy.refuse_unrecorded(project, names)
     services = project.services(names)
     chosen = {label_value(each.name) for each in services}
     orphans = compose_apps.orphans(workloads.values(), project.model) if project.has_file else []
@@ -82,9 +84,11 @@ def down(
     staying = workloads.keys() - going.keys()
     if not (volumes or erase_data):
         refuse_erasure(deployed, {(namespace, each) for each in going}, consequence=_NOTHING)
-    own = compose_apps.needed_by(stored, going) if names else stored.keys()
+    own = compose_apps.needed_by(stored, going) | compose_apps.with_secrets(stored, configs) if names else stored.keys()
     gone = [key for key in stored if key in own and key[0] != "Volume"]
     gone = [key for key in gone if key not in compose_apps.needed_by(stored, staying)]
+    left = [each for each in compose_apps.proxy_configs(stored) if ("ProxyConfig", each.metadata.name) not in gone]
+    gone = [key for key in gone if key not in compose_apps.with_secrets(stored, left)]
     destroyed, kept = _volumes(project, deployed, record, stored, going, destroy=volumes, names=names)
     for each in orphans:
         if each.metadata.name in staying:

@@ -149,6 +149,8 @@ class Project:
         profiles, or without a file all. Raises NotFound for a name that is neither in the file nor deployed."""
         deployed = self.deployed()
         known = {*(each.name for each in deployed), *(self.model.services if self.has_file else ())}
+        if not self.has_file and not known.issuperset(names):
+            known.update(filter(None, map(compose_apps.service_of, self.listed("ProxyConfig"))))
         self._require(names, known)
         wanted = names or (self.model.enabled if self.has_file else known)
         return [each for each in deployed if each.name in wanted]

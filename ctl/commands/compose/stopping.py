@@ -14,7 +14,7 @@ from cloudless.ctl.app import App
 from cloudless.ctl.arguments import usage
 from cloudless.ctl.cli import options
 from cloudless.ctl.cli.tree import command
-from cloudless.ctl.commands.compose import Services, guests
+from cloudless.ctl.commands.compose import Services, guests, proxy
 from cloudless.ctl.commands.compose.project import Project, Service
 from cloudless.ctl.resources.workload import wait as waiting
 from cloudless.errors import FailedPrecondition, NotFound
@@ -44,6 +44,7 @@ def stop(app: App, *, names: Services = (), grace_s: Grace = -1, erase_data: opt
     cloudlessctl compose stop -t 60 db
     """
     project = Project.of(app)
+    _mind_proxy(app, project, names)
     _stop(app, project, project.services(names), grace_ms=_grace_ms(grace_s), erase_data=erase_data)
 
 
@@ -111,6 +112,7 @@ def kill(
     from cloudless.ctl.commands.exec import execute
 
     number, project = _signal_number(signal_name), Project.of(app)
+    _mind_proxy(app, project, names)
     services = project.deployed() if orphans and not names else project.services(names)
     if number == _signal_number("KILL"):
         _stop(app, project, services, grace_ms=1, erase_data=erase_data)
@@ -122,6 +124,11 @@ def kill(
         extras = session_pb2.ExecOptions(signal=number)
         execute(app, replica, service.container, (), extras, interactive=False, tty=False)
         app.print(f"replica/{replica.id} was sent signal {number}")
+
+
+def _mind_proxy(app: App, project: Project, names: Sequence[str]) -> None:
+    if note := proxy.refuse_stop(project, names):
+        app.note(note)
 
 
 def runs(service: Service, replica: types_pb2.Replica) -> bool:

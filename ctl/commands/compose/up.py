@@ -14,6 +14,7 @@ import typer
 from cloudless.api import rpc
 from cloudless.api.v1 import control_pb2
 from cloudless.changes.finding import Reason
+from cloudless.core.translated.compose_names import label_value
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import usage
 from cloudless.ctl.cli import options
@@ -101,14 +102,20 @@ def up(
     project.require([exit_code_from] if exit_code_from else [])
     read = project.render(names, more=_scaled(project, scale), consequence=NOTHING)
     chosen = chosen_workloads(read, names, with_dependencies=not no_deps)
-    if not chosen:
+    configs = [each for each in read.documents if each.kind.name == "ProxyConfig"]
+    if not chosen and not _named_among(configs, names):
         raise usage("no service is selected", "enable a profile with --profile, or name a service")
     before = {each.metadata.name: each for each in project.listed("Workload")}
     if not before:
         for warning in renamed.warnings(app.fabric, read):
             app.note(warning)
     if names or no_recreate:
-        read = restricted(read, chosen - before.keys() if no_recreate else chosen, deployed=before.keys())
+        # A proxy that is not named stays as it is, unless the project's routes have never had it.
+        is_known = any(each.spec.proxy.config for each in project.listed("Ingress")) or project.listed("ProxyConfig")
+        configs = _named_among(configs, names) if is_known and names else configs
+        read = restricted(
+            read, chosen - before.keys() if no_recreate else chosen, deployed=before.keys(), configs=configs
+        )
     timeout_ms = 1000 * (wait_s or _TIMEOUT_S)
     front_end = Terminal(
         app,
@@ -146,6 +153,11 @@ def up(
             error.remedy = "choose another published port"
         raise
     _print_changes(app, answer.changes, dry_run=dry_run)
+    for each in (each for each in answer.changes if (each.kind, each.changed) == ("ProxyConfig", "orphaned")):
+        what = "the proxy is not in the project's files, and still applies; to remove it: add --remove-orphans"
+        app.note(f"warning: proxyconfig/{each.name} is an orphan: {what}")
+    if not (dry_run or wait):
+        _note_closed(app, project, {e.name for e in answer.changes if (e.kind, e.changed) == ("Ingress", "unchanged")})
     if dry_run:
         return 0
     services = [each for each in project.deployed() if each.key[1] in chosen]
@@ -160,7 +172,7 @@ def up(
             app.print_lines(f"workload/{name} restarted" for name in sorted(due))
     keys = {each.key for each in services}
     with_data = {each.key for each in services if each.workload.spec.volumes}
-    if not (detach or wait):
+    if chosen and not (detach or wait):
         note_protection(app, with_data)
         following = logs.ServiceLogs(app, project, services, prefix=not no_prefix, timestamps=timestamps)
         return _attach(app, project, following, earlier, abort=abort, exit_code_from=exit_code_from)
@@ -177,6 +189,10 @@ def up(
 
     app.print_lines(audience_lines(app, app.namespace, answer.app.metadata.name))
     return 0
+
+
+def _named_among(configs: Sequence[Any], names: Sequence[str]) -> list[Any]:
+    return [each for each in configs if not names or compose_apps.service_of(each) in map(label_value, names)]
 
 
 def _is_set(app: App, variable: str) -> bool:
@@ -197,10 +213,12 @@ def _scaled(project: Project, texts: Sequence[str]) -> list[Source]:
     return [Source("scale.override.json", json.dumps({"services": services}))] if services else []
 
 
-def restricted(read: Parsed, workloads: Collection[str], *, deployed: Collection[str]) -> Parsed:
+def restricted(
+    read: Parsed, workloads: Collection[str], *, deployed: Collection[str], configs: Sequence[Any] = ()
+) -> Parsed:
     """With --no-deps, a service must not wait for one that does not exist."""
     documents = {(each.kind.name, each.metadata.name): each for each in read.documents}
-    needed = compose_apps.needed_by(documents, workloads)
+    needed = compose_apps.needed_by(documents, workloads) | compose_apps.with_secrets(documents, configs)
     read = only(read, [each for name, each in documents.items() if name in needed or name[0] == "App"])
 
     def startable(spec: Any) -> Any:
@@ -214,6 +232,15 @@ def _print_changes(app: App, changes: Sequence[app_pb2.AppChange], *, dry_run: b
         if each.changed != "orphaned" and (each.changed != "unchanged" or each.kind == "Workload"):
             word = _WORDS.get(each.changed, each.changed)
             app.print(f"{each.kind.lower()}/{each.name} {word}{' (dry run)' if dry_run else ''}")
+
+
+def _note_closed(app: App, project: Project, unchanged: Collection[str]) -> None:
+    """The planner has reported the routes that were written."""
+    from cloudless.exposure.closed import REASONS
+
+    for each in (each for each in project.listed("Ingress") if each.metadata.name in unchanged) if unchanged else ():
+        for problem in (problem for problem in each.status.problems if problem.reason in REASONS):
+            app.note(f"warning: ingress/{each.metadata.name}: {problem.message}; {problem.remedy}")
 
 
 def _report_addresses(app: App, project: Project, workloads: Collection[str], *, wait_ms: int) -> None:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 from collections import Counter
+from collections.abc import Sequence
 from dataclasses import dataclass
 from functools import partial
 from typing import Any, Final
@@ -11,6 +12,7 @@ from typing import Any, Final
 from cloudless import build
 from cloudless.api import rpc
 from cloudless.api.v1 import control_pb2
+from cloudless.core.syntax.labels import COMPOSE_SERVICE
 from cloudless.ctl import renewal
 from cloudless.ctl.app import App
 from cloudless.ctl.cli import options
@@ -130,7 +132,19 @@ def _fabric(app: App, statuses: list[Any]) -> list[Finding]:
     if (error := unread.get("nodes")) is not None and is_expected(error):
         # Having a role in only some namespaces is not an error, but the report is incomplete.
         failures.append(Finding(WARNING, "nodes", f"not checked: {error.message}", error.remedy))
-    return [*findings_of(facts), *failures]
+    return [*findings_of(facts), *_earlier_routes(app, facts.ingresses), *failures]
+
+
+def _earlier_routes(app: App, ingresses: Sequence[Any]) -> list[Finding]:
+    translated = (each for each in ingresses if COMPOSE_SERVICE in each.metadata.labels)
+    if not (routes := [each for each in translated if not each.spec.HasField("proxy")]):
+        return []
+    from cloudless.ctl.commands.doctor import earlier_routes  # it loads the Compose translator
+
+    try:
+        return list(earlier_routes.findings(app, routes))
+    except CloudlessError as error:
+        return [Finding(WARNING, "exposure", f"earlier routes are not checked: {error.message}", error.remedy)]
 
 
 def _compare(asked: list[StatusReply]) -> list[Finding]:

@@ -73,6 +73,8 @@ def _options(spec: Any) -> Iterator[str]:
         yield pair("Serves", "the console")
     if spec.private:
         yield pair("Private", "yes; see `cloudlessctl access list`")
+    if spec.private and spec.devices_from:
+        yield pair("Devices in", ", ".join(spec.devices_from))
     if spec.allow_from:
         yield pair("Allow from", ", ".join(spec.allow_from))
     if spec.max_body_size_bytes:
@@ -120,7 +122,10 @@ def _describe(_app: App, ingress: Any) -> Iterator[str]:
     yield pair("Open to", safe(status.open_to) or "unknown")
     yield pair("HTTP", ", ".join(status.addresses))
     yield pair("HTTPS", ", ".join(status.https_addresses))
-    yield from _options(spec)
+    if status.proxy_config:
+        yield pair("Proxy", f"with the settings of proxyconfig/{status.proxy_config}")
+    is_served = status.HasField("effective") and status.audience != "nobody"
+    yield from _options(status.effective if is_served else spec)
     routes = [
         (rule.host or "*", rule.path or "/", _match(rule), _backend(rule), rule.strip_prefix) for rule in spec.rules
     ]

@@ -50,6 +50,8 @@ from cloudless.resources.ingress.authentication import IngressLogin
 from cloudless.resources.ingress.backend_checks import IngressBackendChecks, IngressBackendFailure, ReplicaListeners
 from cloudless.resources.ingress.model import IngressNodeReport, IngressRule, IngressSpec
 from cloudless.resources.ingress.monitors import IngressMonitors
+from cloudless.resources.ingress.options import IngressMiddleware
+from cloudless.resources.ingress.proxy import IngressProxy, IngressRouter, LabelledService
 from cloudless.resources.volume.model import VolumeSpec
 from cloudless.resources.volume.policy import SnapshotDestination, VolumeSource
 from cloudless.resources.volume.transfer import TransferKind
@@ -178,6 +180,9 @@ def commands() -> Iterator[tuple[str, c.Command]]:
     yield from _people()
     watched = replace(route, monitors=IngressMonitors(("/health",), ("probe",), ("192.0.2.7",), known=False))
     yield admin, PutIngress(s.Metadata("watched", "shop"), watched)
+    proxy = IngressProxy("traefik", "edge", True, (IngressRouter(("web",), True),), (LabelledService("a"),), ("edge",))
+    routed = replace(route, middlewares=(IngressMiddleware(use="sec"),), proxy=proxy, devices_from=("10.0.0.0/8",))
+    yield admin, PutIngress(s.Metadata("watched", "shop"), routed)
 
 
 def _failures_and_defaults() -> Iterator[tuple[str, c.Command]]:

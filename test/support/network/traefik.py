@@ -54,7 +54,9 @@ async def _docker_api(containers: Mapping[str, Container]) -> AsyncIterator[int]
 
 
 @contextlib.asynccontextmanager
-async def running_traefik(directory: Path, containers: Mapping[str, Container]) -> AsyncIterator[dict[str, int]]:
+async def running_traefik(
+    directory: Path, containers: Mapping[str, Container], *flags: str
+) -> AsyncIterator[dict[str, int]]:
     """Yields its port for each scheme, before it has read the labels."""
     if not _PROGRAM.exists():
         missing("Traefik is not installed; run scripts/setup --dev --system")
@@ -69,6 +71,7 @@ async def running_traefik(directory: Path, containers: Mapping[str, Container]) 
             f"--providers.docker.endpoint=tcp://127.0.0.1:{api}",
             "--providers.docker.watch=false",
             "--serversTransport.insecureSkipVerify=true",
+            *flags,
             cwd=directory,
             env={"HOME": str(directory)},
         )

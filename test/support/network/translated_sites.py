@@ -9,7 +9,7 @@ import http.client
 import json
 import socket
 import ssl
-from collections.abc import AsyncIterator, Mapping
+from collections.abc import AsyncIterator, Iterable, Mapping
 from pathlib import Path
 from typing import Final
 
@@ -20,9 +20,9 @@ from cloudless.api.v1.ingress_table_pb2 import IngressCertificate, IngressUser, 
 from cloudless.coordinator.network.ingress.table import routes_message
 from cloudless.manifest import Source, parse
 from cloudless.resources.ingress.hosts import tls_of
-from cloudless.resources.ingress.manifest import IngressManifest
 from cloudless.testing.network.certificates import self_signed
 from cloudless.testing.network.ingress_node import NAMESPACE, local_ingress
+from cloudless.testing.network.projects import effective_specs
 
 HASH: Final = "{SHA}GpHWL3ymc5liWkNopqtdSjuqYHM="
 AUTHORIZATION: Final = "Authorization: Basic YWw6cHc="  # al, with the password of HASH
@@ -66,7 +66,15 @@ async def serving(directory: Path, services: Mapping[str, int], *documents: obje
     """Yields the proxy's port for each scheme. Each service's port is 80, and each secret has the user of HASH."""
     parsed = parse([Source("site.yaml", yaml.safe_dump_all(documents, sort_keys=False))])
     assert not parsed.problems, "\n".join(map(str, parsed.problems))
-    specs = {(NAMESPACE, each.key[1]): each.spec for each in parsed.rest if isinstance(each, IngressManifest)}
+    async with serving_documents(directory, services, parsed.documents) as ports:
+        yield ports
+
+
+@contextlib.asynccontextmanager
+async def serving_documents(
+    directory: Path, services: Mapping[str, int], documents: Iterable[object]
+) -> AsyncIterator[dict[str, int]]:
+    specs = {(NAMESPACE, name): spec for name, spec in effective_specs(documents).items()}
     routes, user = routes_message(specs), IngressUser(name="al", password_hash=HASH)
     users = [IngressUserList(id=name, users=[user]) for name in {each.user_list for each in routes} - {""}]
     hosts = sorted({host for spec in specs.values() for host, tls in tls_of(spec).items() if tls.issuer != "none"})

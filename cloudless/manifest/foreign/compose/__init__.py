@@ -15,10 +15,10 @@ from cloudless.manifest.foreign.compose import (
     app_names,
     fields,
     private_files,
+    proxy_config,
     sharing,
     sleeping,
     static_addresses,
-    traefik_defaults,
 )
 from cloudless.manifest.foreign.compose.binds import note_local_paths
 from cloudless.manifest.foreign.compose.build import built
@@ -40,7 +40,7 @@ from cloudless.manifest.foreign.compose.networks import (
 from cloudless.manifest.foreign.compose.origins import At
 from cloudless.manifest.foreign.compose.ports import Ports, ports_of, service_of
 from cloudless.manifest.foreign.compose.project import Project, dns_label, label_value, short_names
-from cloudless.manifest.foreign.compose.proxies import TRAEFIK, Proxy, behind, take_proxies
+from cloudless.manifest.foreign.compose.proxies import Proxy, docker_networks, proxy_program, take_proxies
 from cloudless.manifest.foreign.compose.registries import add_pull_secrets
 from cloudless.manifest.foreign.compose.routers import FROM_IMAGE, Labelled
 from cloudless.manifest.foreign.compose.routes import routed
@@ -108,9 +108,11 @@ def documents_of(project: Project, tree: Node) -> list[Mapping]:
     root = Reader(project.translation, tree, "", fields.PROJECT)
     root.take("name")
     project.sections = {key: root.take(key) for key in ("volumes", "configs", "secrets")}
+    project.sections["networks"] = root.node.items.get("networks") if root.node is not None else None
     defined = root.detached("services")
     declared = list(defined.names())
-    enabled = dict(_enabled(defined, project))
+    unselected: set[str] = set()
+    enabled = dict(_enabled(defined, project, unselected))
     proxies = take_proxies(project, enabled)
     used = {"default", *(name for each in enabled.values() for name in _networks(each))}
     networks = networks_of(Reader(root.translation, root.take("networks"), "networks"), used, of_app=bool(project.app))
@@ -142,7 +144,7 @@ def documents_of(project: Project, tree: Node) -> list[Mapping]:
     _order(project, services, hosts)
     members = {name: Member(each.name, each.workload, each.attachment, each.ports) for name, each in hosts.items()}
     static_addresses.redirect(project, members)
-    for name, numbers in _routes(project, services, proxies).items():
+    for name, numbers in _routes(project, services, proxies, frozenset(unselected)).items():
         services[name].routed = numbers
         members[project.workloads[name]].routed.update(numbers)
     isolate(project, list(members.values()), networks)
@@ -152,16 +154,16 @@ def documents_of(project: Project, tree: Node) -> list[Mapping]:
     return made + [each.node for each in project.documents.values()]
 
 
-def _routes(project: Project, services: dict[str, _Service], proxies: dict[str, Proxy]) -> dict[str, dict[int, At]]:
-    labelled = {name: _labelled(each) for name, each in services.items()}
-    if proxy := next((each for each in proxies.values() if each.program), None):
-        labelled = behind(proxy, labelled)
-        if proxy.program == TRAEFIK:
-            labelled = traefik_defaults.configured(project, proxy, labelled)
-    return routed(project, labelled, {name: each.label for name, each in services.items()})
+def _routes(
+    project: Project, services: dict[str, _Service], proxies: dict[str, Proxy], unselected: frozenset[str]
+) -> dict[str, dict[int, At]]:
+    labelled = {name: _labelled(project, each) for name, each in services.items()}
+    proxy = next((each for each in proxies.values() if each.program), None)
+    context, labelled = proxy_config.context_of(project, proxy, labelled, unselected)
+    return routed(project, labelled, {name: each.label for name, each in services.items()}, context)
 
 
-def _labelled(service: _Service) -> Labelled:
+def _labelled(project: Project, service: _Service) -> Labelled:
     variables = items_below(items_below(service.workload.node, "spec", "containers")[0], "env")
     return Labelled(
         service.labels,
@@ -170,11 +172,13 @@ def _labelled(service: _Service) -> Labelled:
         names=frozenset(name.lower() for name in (service.name, *service.aliases)),
         is_guest=bool(service.attachment.guest_of),
         is_published=bool(service.ports.published),
+        networks=docker_networks(project, service.source),
     )
 
 
-def _enabled(defined: Reader, project: Project) -> Iterator[tuple[str, Reader]]:
-    """The services of the enabled profiles. The others' mounts still decide which directories hold data."""
+def _enabled(defined: Reader, project: Project, unselected: set[str]) -> Iterator[tuple[str, Reader]]:
+    """The services of the enabled profiles. The others' mounts still decide which directories hold data, and the
+    programs of their proxies are added to `unselected`."""
     profiles: set[str] = set()
     is_empty = bool(defined.names())
     for name in defined.names():
@@ -190,6 +194,8 @@ def _enabled(defined: Reader, project: Project) -> Iterator[tuple[str, Reader]]:
         elif not own or own & project.profiles or "*" in project.profiles:
             is_empty = False
             yield name, source
+        elif proxy := proxy_program(source):
+            unselected.add(proxy)
     if is_empty and profiles:
         remedy = f"enable one with --profile: {', '.join(sorted(profiles))[:200]}"
         project.translation.warn(defined.at, "services", "every service is in a profile that is not enabled", remedy)

@@ -14,6 +14,7 @@ from cloudless.manifest.foreign.reading import Translation
 from cloudless.manifest.foreign.route_effects import LONG_TIMEOUT, UNPROTECTED, Effects, Refused, denial
 from cloudless.manifest.foreign.route_matches import Match, both, covers, of_host, path_regex, where
 from cloudless.resources.ingress.model import FABRIC
+from cloudless.resources.ingress.proxy import CADDY
 
 DIRECTIVES_MAX: Final = 128  # of a site, including imported ones
 _BLOCKS: Final = ("handle", "handle_path", "route")
@@ -49,7 +50,7 @@ def routers_of(translation: Translation, services: Mapping[str, Labelled]) -> It
         # The most specific site gets a request, and in it the first way that matches.
         priority = -10_000 * (found[2].startswith("*") + 2 * (not found[2]))
         start = Router(address, at, Effects(options={"timeout": LONG_TIMEOUT}), priority, plain, not plain)
-        start.owner = directives[0].owner
+        start.owner, start.program = directives[0].owner, CADDY
         site = _Site(translation, services, sites, start)
         try:
             yield from site.routers(directives, of_host(found[2]) if found[2] else Match())

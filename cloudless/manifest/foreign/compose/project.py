@@ -33,7 +33,7 @@ class Project:
     is_named: bool = False
     is_loaded: bool = True  # false if a file or variable was missing
     profiles: frozenset[str] = frozenset()
-    sections: dict[str, Node | None] = field(default_factory=dict)  # volumes, configs and secrets
+    sections: dict[str, Node | None] = field(default_factory=dict)  # volumes, configs, secrets and networks
     workloads: dict[str, str] = field(default_factory=dict)  # the workload of each enabled service
     documents: dict[tuple[str, str], Writer] = field(default_factory=dict)  # other than workloads and services
     volumes: dict[str, str] = field(default_factory=dict)  # Compose's name of each named Volume

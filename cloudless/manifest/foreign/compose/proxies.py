@@ -12,15 +12,16 @@ from cloudless.manifest.foreign.compose.binds import ENGINE_SOCKET, local_path
 from cloudless.manifest.foreign.compose.container import labels_of
 from cloudless.manifest.foreign.compose.mounts import Mount, clean, mounts_of
 from cloudless.manifest.foreign.compose.ports import ports_of
-from cloudless.manifest.foreign.compose.project import Project
+from cloudless.manifest.foreign.compose.project import Project, label_value
 from cloudless.manifest.foreign.compose.route_labels import TRUSTED_PROXIES
 from cloudless.manifest.foreign.compose.routers import Labelled
-from cloudless.manifest.foreign.compose.values import at_of
+from cloudless.manifest.foreign.compose.values import as_mapping, at_of
+from cloudless.manifest.foreign.kubernetes_values import below, text_below
 from cloudless.manifest.foreign.reading import Reader, Translation, word
 from cloudless.manifest.foreign.route_effects import PRIVATE
+from cloudless.resources.ingress.proxy import TRAEFIK
 from cloudless.yamlfile.loader import Mapping
 
-TRAEFIK: Final = "traefik"
 _IMAGE: Final = re.compile(
     r"(?:.*/)?(?:(traefik(?!:v?1\b)|caddy-docker-proxy|nginx-proxy)|acme-companion|letsencrypt-nginx-proxy-companion)"
     r"(?:[:@][^/]*)?"
@@ -37,28 +38,46 @@ class Proxy:
     source: Reader
     labelled: Labelled
     mounts: dict[str, Mount]  # including configs and secrets
-    public_ports: frozenset[int] | range  # of the container, published on every address
+    public_ports: dict[int, int]  # the container's ports that are published on every address, with the node's
+    bound_ports: frozenset[int]  # those that are published only on some address
+    is_on_host: bool
+
+    def published(self, port: int) -> int | None:
+        """None unless it is published on every address."""
+        return port if self.is_on_host else self.public_ports.get(port)
+
+    @property
+    def is_public(self) -> bool:
+        return self.is_on_host or bool(self.public_ports)
+
+
+def program_of(image: str) -> str | None:
+    """Empty for a companion that only gets certificates; None for any other image."""
+    found = _IMAGE.fullmatch(image[:500])
+    return found and (found[1] or "")
+
+
+def proxy_program(source: Reader) -> str | None:
+    """One without Docker's socket is an ordinary service."""
+    program = program_of(source.peek("image"))
+    if program is None or "build" in source:
+        return None
+    mounts = mounts_of(Reader(Translation(""), source.node, "")).values()
+    return program if any(ENGINE_SOCKET.search(each.source) for each in mounts) else None
 
 
 def take_proxies(project: Project, enabled: dict[str, Reader]) -> dict[str, Proxy]:
-    """Removes the proxies that watch Docker from `enabled`. One without the socket is an ordinary service."""
+    """Removes the proxies that watch Docker from `enabled`."""
     found = {}
     for name, source in list(enabled.items()):
-        image = _IMAGE.fullmatch(source.peek("image")[:500])
-        if image is None or "build" in source:
-            continue
-        if any(ENGINE_SOCKET.search(m.source) for m in mounts_of(Reader(Translation(""), source.node, "")).values()):
-            found[name] = _proxy(project, name, image[1] or "", enabled.pop(name))
+        if (program := proxy_program(source)) is not None:
+            found[name] = _proxy(project, name, program, enabled.pop(name))
     for index, proxy in enumerate(each for each in found.values() if each.program):
-        if not enabled:
-            what = "the project has only a proxy, and the fabric's ingress does that work"
-            remedy = f"apply the applications' projects instead, and {_BY_HAND}"
-            project.translation.report(proxy.source.at, "", what, remedy)
-        elif index:
+        if index:
             what = "the ingress can replace only one proxy of a project"
-            project.translation.report(proxy.source.at, "", what, f"remove this service, and {_BY_HAND}")
+            project.translation.report(proxy.source.at, "", what, "move this service to a project of its own")
         else:
-            _check(project, proxy)
+            _check(project, proxy, is_alone=not enabled)
     return found
 
 
@@ -72,14 +91,32 @@ def _proxy(project: Project, name: str, program: str, source: Reader) -> Proxy:
             given = word(node, "target") or word(node, "source") if is_long else source.text_of(node, section)
             target = clean(str(PurePosixPath(directory, given)))
             mounts[target] = Mount(section, "", target, at_of(node))
-    ports = frozenset(each.target for each in ports_of(source).published if not each.address)
-    labelled = Labelled(labels_of(source, source.inner("deploy"), project), (), is_replaced=True)
-    is_on_host = source.peek("network_mode") == "host"
-    return Proxy(name, program, source, labelled, mounts, range(1 << 16) if is_on_host else ports)
+    published = [each for each in ports_of(source).published if each.protocol == "TCP"]
+    public = {each.target: each.node_port for each in published if not each.address}
+    bound = frozenset(each.target for each in published) - public.keys()
+    labels = labels_of(source, source.inner("deploy"), project)
+    labelled = Labelled(labels, (), is_replaced=True, networks=docker_networks(project, source))
+    return Proxy(name, program, source, labelled, mounts, public, bound, source.peek("network_mode") == "host")
 
 
-def _check(project: Project, proxy: Proxy) -> None:
-    if not proxy.public_ports and not proxy.labelled.is_private:
+def docker_networks(project: Project, source: Reader) -> tuple[str, ...]:
+    """The names that Docker would give a service's networks."""
+    listed = as_mapping(source.node.items.get("networks")) if source.node is not None else None
+    names = list(listed.items) if isinstance(listed, Mapping) and listed.items else ["default"]
+    defined, found = project.sections.get("networks"), []
+    for name in names:
+        own = below(defined, name)
+        is_external = below(own, "external") is not None and text_below(own, "external").lower() != "false"
+        stated = text_below(own, "name") or text_below(own, "external", "name") or (name if is_external else "")
+        found.append(label_value(stated or project.scoped(name)))
+    return tuple(found)
+
+
+def _check(project: Project, proxy: Proxy, *, is_alone: bool) -> None:
+    if not proxy.is_public and not proxy.labelled.is_private and is_alone:  # a refusal would leave its routes open
+        what = "the proxy publishes no port on all addresses, so only the private routes of other projects are served"
+        project.translation.warn(proxy.source.at, "", what, f"publish its ports, or give it the label {PRIVATE}=true")
+    elif not proxy.is_public and not proxy.labelled.is_private:
         what = "the proxy publishes no port on all addresses, but every ingress node would serve its routes"
         remedy = (
             f"publish its ports as in 80:80, or give it the label {PRIVATE}=true; point a tunnel at an ingress node"

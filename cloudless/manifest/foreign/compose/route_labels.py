@@ -7,7 +7,14 @@ from typing import Final
 
 from cloudless.manifest.foreign.compose.routers import Labelled, Router
 from cloudless.manifest.foreign.reading import Translation
-from cloudless.manifest.foreign.route_effects import MISSPELT_PRIVATE, PRIVATE, listed, misspells_private
+from cloudless.manifest.foreign.route_effects import (
+    MISSPELT_PRIVATE,
+    NO_DEVICES,
+    PRIVATE,
+    lacks_devices,
+    listed,
+    misspells_private,
+)
 from cloudless.resources.ingress import monitors
 
 _PREFIX: Final = "cloudless.dev/"
@@ -30,6 +37,7 @@ def apply(router: Router, services: Mapping[str, Labelled]) -> None:
             options["monitors"] = monitors.from_label(labels[monitors.LABEL][0])
         options |= {field: labels[key][0] for key, field in _LIMITS.items() if key in labels}
         options |= {field: labels[key][0].replace(",", " ").split() for key, field in _LISTS.items() if key in labels}
+    router.effects.limit_devices()
 
 
 def _check_privacy(translation: Translation, service: Labelled) -> None:
@@ -40,8 +48,14 @@ def _check_privacy(translation: Translation, service: Labelled) -> None:
         translation.warn(service.labels[PRIVATE][1], "", what, "replace ports with expose")
 
 
+def _check_devices(translation: Translation, routers: list[Router]) -> None:
+    for router in (each for each in routers if lacks_devices(each.effects)):
+        translation.warn(router.at, "", *NO_DEVICES)
+
+
 def check(translation: Translation, services: Mapping[str, Labelled], routers: list[Router]) -> None:
     """A label that protects nothing must not go unnoticed."""
+    _check_devices(translation, routers)
     routed = {name for router in routers for name in (router.owner, router.service)}
     for name, service in services.items():
         _check_privacy(translation, service)

@@ -30,6 +30,7 @@ class Route:
     secure: bool
     scheme: str = ""  # if another route has the requests of the other scheme
     priority: int = 0
+    twin: Router | None = None  # another router that serves the same over HTTP
 
 
 def arrange(translation: Translation, routers: list[Router]) -> list[Route]:
@@ -53,7 +54,7 @@ def _specificity(match: Match) -> tuple[int, bool, int]:
 
 
 def _rank(match: Match, router: Router) -> tuple[object, ...]:
-    return router.protocol == PASSTHROUGH, router.priority, router.effects.protects, _specificity(match)
+    return router.protocol == PASSTHROUGH, router.priority, router.effects.may_protect, _specificity(match)
 
 
 def _reachable(translation: Translation, routers: list[Router], hosts: list[str | None]) -> dict[Match, Router]:
@@ -95,7 +96,7 @@ def _merged(translation: Translation, plain: dict[Match, Router], secure: dict[M
     for match, router in secure.items():
         twin = None if match.name in passed else plain.pop(match, None)
         if twin is None or twin.outcome == router.outcome:
-            yield Route(match, router, plain=twin is not None, secure=True)
+            yield Route(match, router, plain=twin is not None, secure=True, twin=None if twin is router else twin)
             continue
         if twin.effects.protects and not router.effects.protects:
             what = f"{title(twin.name)} protects the same host and path, but this one treats them differently"

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Final, TypeAlias
 
@@ -10,9 +11,11 @@ from cloudless.manifest.foreign.compose.origins import At
 from cloudless.manifest.foreign.route_effects import PRIVATE, Effects, asks_privacy
 from cloudless.manifest.foreign.route_matches import Match
 from cloudless.resources.ingress.model import HTTP
+from cloudless.resources.ingress.proxy import TRAEFIK
 
 Settings: TypeAlias = dict[str, tuple[str, At]]  # labels or variables
 
+FILE_PROVIDER: Final = "@file"  # stands for a service whose labels are the middlewares in Traefik's files
 FROM_IMAGE: Final = 0  # as a port: the one that the image exposes
 
 
@@ -27,6 +30,8 @@ class Labelled:
     is_guest: bool = False  # it runs in the replica of another service
     is_published: bool = False
     is_replaced: bool = False  # a proxy that does not run, but whose labels count
+    networks: tuple[str, ...] = ()  # by their names in Docker
+    schemes: Mapping[str, frozenset[str]] = field(default_factory=dict)  # by router, if the project has the proxy
 
     @property
     def is_private(self) -> bool:
@@ -48,6 +53,10 @@ class Router:
     obstacle: str = ""
     owner: str = ""  # the Compose service whose labels state it
     issuer: str = ""
+    program: str = TRAEFIK
+    entry_points: tuple[str, ...] = ()
+    tls: bool = False  # its own labels ask for TLS
+    definers: tuple[str, ...] = ()  # the Compose services whose labels define its middlewares
 
     @property
     def only_redirects(self) -> bool:

@@ -7,13 +7,14 @@ its protection, when a later version of the project renames, splits or joins rou
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
+from functools import partial
 from itertools import chain
 from typing import Any, Final
 
 from cloudless.core.image_port import IMAGE_PORT
 from cloudless.core.syntax.labels import COMPOSE_SERVICE
-from cloudless.manifest.foreign.compose import caddy_sites, route_labels, traefik_routers, virtual_hosts
+from cloudless.manifest.foreign.compose import caddy_sites, proxy_config, route_labels, traefik_routers, virtual_hosts
 from cloudless.manifest.foreign.compose.origins import At
 from cloudless.manifest.foreign.compose.project import Project, dns_label, label_value
 from cloudless.manifest.foreign.compose.route_table import ROUTES_MAX, Route, TooManyRoutes, arrange
@@ -27,33 +28,51 @@ from cloudless.resources.ingress.model import ACME, HTTP, HTTPS, NONE, PASSTHROU
 from cloudless.resources.ingress.options import CREDENTIALS
 from cloudless.resources.ingress.validation import host_problem, path_problem
 
-_READING_PATH: Final = {"rewrite", "redirect", CREDENTIALS}  # of the steps
+_READING_PATH: Final = {"rewrite", "redirect", "use", CREDENTIALS}  # of the steps
 _URL: Final = re.compile(r"(https?)://([\w.-]+)(?::([1-9][0-9]{0,4}))?([/?].*)?")
 
 
-def routed(project: Project, services: Mapping[str, Labelled], names: Mapping[str, str]) -> dict[str, dict[int, At]]:
-    """Declares the ingresses. `names` has each service's name as a resource. Returns the ports that they route to."""
-    routes = _routes(project.translation, services)
+def routed(
+    project: Project, services: Mapping[str, Labelled], names: Mapping[str, str], context: proxy_config.Context
+) -> dict[str, dict[int, At]]:
+    """Declares the ingresses and the ProxyConfig. `names` has each service's name as a resource. Returns the ports that
+    they route to."""
+    inherited = {name for entry in context.settings.entry_points for name in entry.middlewares}
+    routes = _routes(project.translation, services, inherited)
     route_labels.check(project.translation, services, [route.router for route in routes])
     secured = {route.match.host: route.router for route in routes if route.secure}
     by_name = {name: service for service, each in services.items() for name in each.names}
     ports: dict[str, dict[int, At]] = {}
+
+    def checker_url(text: str, at: At) -> str:
+        url = _URL.fullmatch(text)
+        if not url or not (checker := by_name.get(url[2].lower())):
+            return text
+        port = int(url[3] or (443 if url[1] == HTTPS else 80))
+        ports.setdefault(checker, {}).setdefault(port, at)
+        return f"{url[1]}://{names[checker]}:{port}{url[4] or ''}"
+
     for route in routes:
         router = route.router
-        target = _declare(project, route, names.get(router.service))
+        target = _declare(
+            project, route, names.get(router.service), proxy_config.shared_secret(project, context, router.effects)
+        )
         _tls(target, route, secured.get(route.match.host))
+        put(target, "spec.proxy", proxy_config.needs_of(project, context, route, services), router.at)
         if router.service:
             ports.setdefault(router.service, {}).setdefault(router.port, router.at)
-        url = _URL.fullmatch(router.effects.options.get("forwardAuth", {}).get("url", ""))
-        if url and (checker := by_name.get(url[2].lower())):
-            port = int(url[3] or (443 if url[1] == HTTPS else 80))
-            ports.setdefault(checker, {}).setdefault(port, router.at)
-            put(target, "spec.forwardAuth.url", f"{url[1]}://{names[checker]}:{port}{url[4] or ''}", router.at)
+        if url := router.effects.options.get("forwardAuth", {}).get("url", ""):
+            put(target, "spec.forwardAuth.url", checker_url(url, router.at), router.at)
+    proxy_config.declare(project, context, services, routes, checker_url)
     return ports
 
 
-def _routes(translation: Translation, services: Mapping[str, Labelled]) -> list[Route]:
-    readers = (traefik_routers.routers_of, caddy_sites.routers_of, virtual_hosts.routers_of)
+def _routes(translation: Translation, services: Mapping[str, Labelled], inherited: Collection[str]) -> list[Route]:
+    readers = (
+        partial(traefik_routers.routers_of, inherited=inherited),
+        caddy_sites.routers_of,
+        virtual_hosts.routers_of,
+    )
     routers: list[Router] = []
     count = 0
     try:
@@ -85,7 +104,7 @@ def _check(translation: Translation, router: Router, services: Mapping[str, Labe
         router.obstacle = "its port is not known; name it in the labels"
 
 
-def _declare(project: Project, route: Route, service: str | None) -> Writer:
+def _declare(project: Project, route: Route, service: str | None, secret: str) -> Writer:
     match, router, at = route.match, route.router, route.router.at
     effects = router.effects
     identity = f"{project.name} {match[:3]}{conditions_of(match) or ''}{HTTP if route.scheme == HTTP else ''}"
@@ -109,8 +128,8 @@ def _declare(project: Project, route: Route, service: str | None) -> Writer:
     for key, value in effects.options.items():
         put(target, f"spec.{key}", value, at)
     if effects.users:
-        set_entry(project.declare("Secret", name, at), "stringData", "users", effects.users, at)
-        put(target, "spec.basicAuth", {"secret": name, "realm": effects.realm or None}, at)
+        set_entry(project.declare("Secret", secret or name, at), "stringData", "users", effects.users, at)
+        put(target, "spec.basicAuth", {"secret": secret or name, "realm": effects.realm or None}, at)
     return target
 
 

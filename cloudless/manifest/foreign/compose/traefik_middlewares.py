@@ -77,9 +77,13 @@ def effects_of(translation: Translation, names: str, at: At, defined: Mapping[st
             break
         name = waiting.pop(0)
         if not (left := dict(defined.get(own_name(name), {}))):
-            what = f"the middleware {name[:60]!r} is not defined in these labels: {UNPROTECTED}"
-            translation.report(at, "", what, "define it with labels on any service of this project, or remove it")
+            effects.steps.append({"use": own_name(name)})  # the coordinators look for it in the other projects
             continue
+        effects.names += (own_name(name),)
+        effects.users_from = effects.users_from or own_name(name) * ("basicauth.users" in left)
+        if len(kinds := sorted({key.partition(".")[0] for key in left})) > 1:
+            what = f"Traefik refuses the middleware {name[:60]!r}: it is both {kinds[0][:40]} and {kinds[1][:40]}"
+            translation.report(at, "", what, "give each its own name, and list both")
         translation.count(at, *(value for value, _ in left.values()), values=len(left))
         waiting[:0] = listed(Options(left, "chain").text("middlewares"))
         _apply(translation, left, effects)
@@ -180,8 +184,9 @@ def _strip_prefix(options: Options, effects: Effects) -> None:
 
 
 def _compress(options: Options, effects: Effects) -> None:
-    if options.text("").lower() != "false":
-        effects.add("compress", types=listed(options.text("includedcontenttypes")))
+    if options.text("").lower() == "false":
+        raise Refused("Traefik refuses a middleware that is switched off", "remove it from its routers")
+    effects.add("compress", types=listed(options.text("includedcontenttypes")))
 
 
 def _rate_limit(options: Options, effects: Effects) -> None:

@@ -4,18 +4,28 @@ from __future__ import annotations
 
 import re
 from collections import defaultdict
-from collections.abc import Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping
 from dataclasses import replace
-from typing import Final
+from typing import Final, NamedTuple
 
-from cloudless.manifest.foreign.compose.routers import FROM_IMAGE, Labelled, Router, Settings, texts_of, title
+from cloudless.manifest.foreign.compose import traefik_values
+from cloudless.manifest.foreign.compose.origins import At
+from cloudless.manifest.foreign.compose.routers import (
+    FILE_PROVIDER,
+    FROM_IMAGE,
+    Labelled,
+    Router,
+    Settings,
+    texts_of,
+    title,
+)
 from cloudless.manifest.foreign.compose.traefik_middlewares import Options, effects_of, own_name
 from cloudless.manifest.foreign.reading import Translation
 from cloudless.manifest.foreign.route_effects import (
     LONG_TIMEOUT,
-    PRIVATE,
     PROTECT,
     UNPROTECTED,
+    Effects,
     Refused,
     denial,
     listed,
@@ -46,7 +56,7 @@ class _Labels:
 
     def add(self, owner: str, service: Labelled) -> None:
         labels = {key.lower(): value for key, value in service.labels.items() if key.lower().startswith("traefik.")}
-        if labels.get("traefik.enable", ("true",))[0].lower() in ("false", "0", "f"):
+        if owner != FILE_PROVIDER and not traefik_values.counts(self.translation, service.labels):
             return
         own: dict[tuple[str, str], Settings] = {}
         for key, (value, at) in labels.items():
@@ -67,28 +77,61 @@ class _Labels:
                 self.translation.report(next(iter(settings.values()))[1], "", what, "rename one of them")
 
 
-def routers_of(translation: Translation, services: Mapping[str, Labelled]) -> Iterator[Router]:
+class Definition(NamedTuple):
+    """A middleware, with those that it chains."""
+
+    name: str
+    owner: str
+    at: At
+    effects: Effects
+    unsupported: str
+
+
+def definitions_of(translation: Translation, services: Mapping[str, Labelled]) -> Iterator[Definition]:
+    """It reports nothing: `routers_of` does, for those that the project uses."""
+    quiet = Translation(translation.file)
+    labels = _Labels(quiet)
+    for owner, service in services.items():
+        labels.add(owner, service)
+    defined = labels.defined["http.middlewares"]
+    for name, settings in defined.items():
+        at, known = next(iter(settings.values()))[1], len(quiet.problems)
+        effects = effects_of(quiet, name, at, defined)
+        why = next((each.message.removesuffix(f": {UNPROTECTED}") for each in quiet.problems[known:]), effects.obstacle)
+        unsupported = why and f"a setting that cannot be honoured ({why})"
+        yield Definition(name, labels.owners["http.middlewares", name], at, effects, unsupported)
+
+
+def routers_of(
+    translation: Translation, services: Mapping[str, Labelled], inherited: Collection[str] = ()
+) -> Iterator[Router]:
+    """`inherited`: the middlewares of the entry points."""
     labels = _Labels(translation)
     for owner, service in services.items():
         labels.add(owner, service)
     for layer in ("http", "tcp"):
         for name, settings in labels.defined[f"{layer}.routers"].items():
-            if why := _why_not_served(layer, texts_of(settings)):
+            known = services[labels.owners[f"{layer}.routers", name]].schemes.get(name)
+            if why := _why_not_served(layer, texts_of(settings), known):
                 translation.warn(next(iter(settings.values()))[1], "", f"{title(name)} is not served: {why}")
                 continue
             router = _router(translation, name, settings, labels.defined[f"{layer}.middlewares"])
             router.owner = labels.owners[f"{layer}.routers", name]
-            if not services[router.owner].is_private:
-                _check_entry_points(translation, settings)
+            router.definers = tuple(labels.owners[f"{layer}.middlewares", each] for each in router.effects.names)
+            if schemes := services[router.owner].schemes.get(name):
+                router.plain, router.secure = HTTP in schemes and not router.tls, HTTPS in schemes or router.tls
+            if layer == "tcp" and router.effects.has("use"):
+                what = f"a TCP middleware is not defined in these labels: {UNPROTECTED}"
+                translation.report(router.at, "", what, "define it with labels in this project, or remove it")
             if not router.only_redirects:
                 _connect(labels, router, f"{layer}.services", own_name(texts_of(settings).get("service", "")), services)
             if layer == "tcp":
                 router.protocol = PASSTHROUGH
             yield router
-    _warn_of_unused_guards(labels)
+    _warn_of_unused_guards(labels, inherited)
 
 
-def _warn_of_unused_guards(labels: _Labels) -> None:
+def _warn_of_unused_guards(labels: _Labels, inherited: Collection[str]) -> None:
     """Traefik ignores them too, but some platforms attach the middlewares of a service to its routers."""
     middlewares, routers = labels.defined["http.middlewares"], labels.defined["http.routers"]
     lists = (texts_of(each) for each in (*routers.values(), *middlewares.values()))
@@ -100,29 +143,26 @@ def _warn_of_unused_guards(labels: _Labels) -> None:
     }
     for name, settings in middlewares.items():
         guard = next((at for key, (_, at) in settings.items() if key.startswith(_GUARDS)), None)
-        if guard is not None and name not in used and (router := served.get(labels.owners["http.middlewares", name])):
+        if (
+            guard is not None
+            and name not in {*used, *inherited}
+            and (router := served.get(labels.owners["http.middlewares", name]))
+        ):
             what = f"the middleware {name[:60]!r} protects no route, because no router names it"
             labels.translation.warn(guard, "", what, f"add it to traefik.http.routers.{router[:60]}.middlewares")
 
 
-def _why_not_served(layer: str, texts: Mapping[str, str]) -> str:
+def _why_not_served(layer: str, texts: Mapping[str, str], schemes: Collection[str] | None = None) -> str:
     if "rule" not in texts:
         return "it has no rule"
     if (service := texts.get("service", "").lower()).endswith("@internal") and service != "noop@internal":
         return "it routes to Traefik itself"
     if layer == "tcp":
-        is_https = "https" in map(entry_point, listed(texts.get("entrypoints", "https")))
+        named = listed(texts.get("entrypoints", ""))
+        is_https = not named or HTTPS in (schemes or map(entry_point, named))
         if not is_https or texts.get("tls.passthrough", "").lower() != "true" or "`*`" in texts["rule"]:
             return f"a TCP router can only pass on TLS from the HTTPS port, by name; {_PUBLISH}"
     return ""
-
-
-def _check_entry_points(translation: Translation, settings: Settings) -> None:
-    if (names := listed(texts_of(settings).get("entrypoints", ""))) and not any(map(entry_point, names)):
-        what = f"the entry point {names[0][:60]!r} may be private, but every ingress node would serve the route"
-        translation.report(
-            settings["entrypoints"][1], "", what, f"use web or websecure, or add the label {PRIVATE}=true"
-        )
 
 
 def _router(translation: Translation, name: str, settings: Settings, middlewares: Mapping[str, Settings]) -> Router:
@@ -138,6 +178,7 @@ def _router(translation: Translation, name: str, settings: Settings, middlewares
     priority = (int(texts["priority"]) if re.fullmatch("-?[0-9]{1,19}", texts.get("priority", "")) else 0) or len(rule)
     plain = not tls and (not any(entries.values()) or "http" in entries.values())
     router = Router(name, at, effects, priority, plain, tls or "https" in entries.values(), obstacle=effects.obstacle)
+    router.entry_points, router.tls = tuple(each.lower() for each in entries), tls
     if wildcard := next((key for key, value in texts.items() if key.startswith("tls.domains") and "*" in value), ""):
         what = "each host of the rule gets its own certificate, and only a wildcard host a wildcard certificate"
         translation.warn(settings[wildcard][1], "", what, "for the DNS challenge, list the domain in acme.dns_domains")

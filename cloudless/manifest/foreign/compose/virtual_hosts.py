@@ -12,6 +12,7 @@ from cloudless.manifest.foreign.reading import Translation
 from cloudless.manifest.foreign.route_effects import NGINX_BODY_BYTES, PROTECT, UNPROTECTED, Effects, Refused, listed
 from cloudless.manifest.foreign.route_matches import Match, both, of_host, of_host_regex, of_path_regex, path_regex
 from cloudless.resources.ingress.model import EXACT, H2C, HTTP, HTTPS
+from cloudless.resources.ingress.proxy import NGINX
 from cloudless.yamlfile import loader
 
 _MULTIPORTS: Final = "VIRTUAL_HOST_MULTIPORTS"
@@ -51,6 +52,9 @@ def _read(translation: Translation, service: Labelled) -> Iterator[tuple[At, _Lo
         return
     if _VERIFY_CLIENT in service.labels:
         translation.report(service.labels[_VERIFY_CLIENT][1], "", f"ssl_verify_client: {UNPROTECTED}", PROTECT)
+    if variables.get("NETWORK_ACCESS", "").strip().lower() not in ("", "internal", "external"):
+        place = service.environment["NETWORK_ACCESS"][1]
+        translation.report(place, "", "this is neither internal nor external", "write one of the two")
     what = f"{key} becomes a route, without any passwords or limits in nginx-proxy's own files (htpasswd, vhost.d)"
     remedy = "if it had some, use the labels cloudless.dev/login-users and cloudless.dev/max-body-size"
     translation.warn(at, "", what, remedy)
@@ -78,7 +82,7 @@ def _router(name: str, at: At, location: _Location, service: Labelled) -> Router
     host, path, options = location
     match, priority = _path(path)
     effects = Effects(options={"maxBodySize": NGINX_BODY_BYTES})
-    router = Router(name, at, effects, priority, plain=True, secure=False, service=name, owner=name)
+    router = Router(name, at, effects, priority, plain=True, secure=False, service=name, owner=name, program=NGINX)
     hosts = of_host_regex(host[1:]) if host.startswith("~") else [of_host(host)]
     router.matches = [both(each, match) or match._replace(name=each.name) for each in hosts]
     # The most specific host gets a request, whatever the paths of the others.

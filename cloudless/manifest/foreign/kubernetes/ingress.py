@@ -73,7 +73,7 @@ def _is_overlapped(source: Reader, configs: ObjectIndex) -> bool:
 
 
 def _spec(spec: Reader, target: Writer, backends: _Backends, notes: Annotations) -> None:
-    check_class(spec, "ingressClassName", spec.word("ingressClassName"), is_private="private" in notes.options)
+    check_class(spec, "ingressClassName", spec.word("ingressClassName"), is_stated=notes.states_privacy)
     if notes.passthrough:
         _passthrough(spec, target, backends, notes)
         return
@@ -135,7 +135,14 @@ def _passthrough(spec: Reader, target: Writer, backends: _Backends, notes: Annot
             rules.setdefault(host, native(fields, entry.at))
     spec.take("tls")
     target.list("spec.rules", rules.values(), spec.place("rules"))
-    for name in ("allowFrom", "denyFrom", "private", "basicAuth", "forwardAuth"):  # validation refuses the last two
+    for name in (
+        "allowFrom",
+        "denyFrom",
+        "private",
+        "devicesFrom",
+        "basicAuth",
+        "forwardAuth",
+    ):  # validation refuses the last two
         put(target, f"spec.{name}", notes.options.get(name), notes.at)
     put(target, "spec.timeout", LONG_TIMEOUT, notes.at)
 

@@ -26,7 +26,9 @@ _PATH: Final = table(
 _RULE: Final = table("IngressRule", "host", http=honoured(of=table("HTTPIngressRuleValue", paths=honoured(of=_PATH))))
 INGRESS_SPEC: Final = table(
     "IngressSpec",
-    ingressClassName=honoured("every class is served; one with a name such as internal or private is refused"),
+    ingressClassName=honoured(
+        "the default class of a controller is served; any other needs the annotation cloudless.dev/private"
+    ),
     defaultBackend=_BACKEND,
     rules=honoured(of=_RULE),
     tls=honoured(of=table("IngressTLS", "hosts", secretName=honoured("not used with cert-manager's annotations"))),

@@ -32,7 +32,7 @@ def test_tags_are_permanent():
         "put_service": 37, "delete_service": 38, "report_network": 39,
         "put_config_map": 40, "delete_config_map": 41, "put_volume": 42, "delete_volume": 43,
         "put_snapshot_schedule": 238, "delete_snapshot_schedule": 239, "begin_snapshot_check": 252,
-        "put_host_grant": 248, "delete_host_grant": 249,
+        "put_host_grant": 248, "delete_host_grant": 249, "put_proxy_config": 52, "delete_proxy_config": 53,
         "put_network_policy": 44, "delete_network_policy": 45, "put_disruption_budget": 46,
         "delete_disruption_budget": 47, "put_autoscaler": 48, "delete_autoscaler": 49,
         "put_volume_snapshot": 158, "delete_volume_snapshot": 159, "schedule_volume_snapshot": 160,

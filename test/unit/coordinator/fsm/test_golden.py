@@ -94,6 +94,7 @@ def test_every_declared_field_is_set_in_a_golden_log():
     found.add("workflow:VolumeTemplate.protection")  # a job has no ordinals
     found.add("Upgrade.metadata")  # the only record has a fixed name
     found.add("json:Header.format")  # only format 0 exists, which is the default
+    found |= {name for name in declared if name.startswith("IngressStatus.")}  # never stored
     found |= {name for name in declared if name.startswith("StandbyStatus.") and "message" not in name}  # never stored
     found |= {
         "SnapshotSchedule.volumes",

@@ -8,6 +8,7 @@ import yaml
 from cloudless.core.translated.compose_settings import ComposeSettings
 from cloudless.manifest import Source, parse
 from cloudless.manifest.workstation import Workstation
+from cloudless.testing.network.projects import effective_specs
 
 ROUTER = {"traefik.http.routers.r.rule": "Host(`a.test`)"}
 LAN = {"traefik.http.middlewares.lan.ipallowlist.sourcerange": "10.0.0.0/8"}
@@ -43,7 +44,7 @@ def read(tmp_path):
 def ingresses(parsed):
     assert parsed.problems == ()
     assert [each.metadata.name for each in parsed.manifests] == ["web"]
-    return [each.spec for each in parsed.documents if each.kind.name == "Ingress"]
+    return list(effective_specs(parsed.documents).values())
 
 
 @pytest.mark.parametrize(
@@ -108,7 +109,7 @@ def test_labels_of_the_proxy_apply_to_the_project(read):
         ({"ports": ["127.0.0.1:80:80"]}, "publishes no port"),
         ({"ports": ["127.0.0.1:80:80", "8080:8080"]}, "not published on all"),
         ({"command": ["--entrypoints.web.address=10.0.0.1:80"]}, "not published on all"),
-        ({"command": ["--providers.docker.constraints=Label(`a`,`b`)"]}, "constraints"),
+        ({"command": ["--providers.docker.constraints=Tag(`a`)"]}, "constraints"),
         ({"command": [WEB, "--entrypoints.web.http.tls.options=mtls@file"]}, "tls.options"),
         ({"command": ["--providers.file.filename=/c/mtls.yml"], "volumes": [".:/c"]}, "clientAuth"),
         ({"command": ["--providers.file.filename=/c/router.yml"], "volumes": [".:/c"]}, "http.routers.admin"),
@@ -122,7 +123,7 @@ def test_labels_of_the_proxy_apply_to_the_project(read):
         ({"image": "nginx-proxy", "volumes": ["./etc:/etc/nginx/htpasswd"]}, "may protect"),
         ({"image": "traefik/whoami"}, "nodes do not run Docker"),
         ({"web": {"network_mode": "service:proxy"}}, "no network or volumes"),
-        ({"web": {"profiles": ["off"]}}, "only a proxy"),
+        ({"command": [WEB, "--entrypoints.web.http.middlewares=,lan@docker"]}, "is empty"),
     ],
 )
 def test_refusals(read, proxy, message):

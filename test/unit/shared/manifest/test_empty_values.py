@@ -24,7 +24,7 @@ HAS_DEFAULT = re.compile(r"by default|left out|[Tt]he default|\(default\)")
 AS_WRITTEN = """
     ServiceSpec.allowFrom AutoscalerSpec.minReplicas
     SnapshotPolicy.schedule ServiceAccountSpec.role BucketSpec.versioning
-    AppUpdatePolicy.schedule IngressRule.priority
+    AppUpdatePolicy.schedule IngressRule.priority ProxyEntryPoint.port ProxyConfigSpec.trustedProxies
     WorkloadSpec.replicas WorkloadSpec.priority ContainerPort.hostPort Probe.initialDelay Ulimit.soft Ulimit.hard
     RestartPolicy.maxRetries Rollout.maxUnavailable Rollout.minAvailable Rollout.minReady Rollout.minReadySeconds
     CanaryStep.pause Ordinals.start Ordinals.partition PolicySpec.priority ServicePort.nodePort

@@ -538,13 +538,15 @@ CASES: dict[str, tuple[str, str, int, str, str, str]] = {
     "kind of a later version": (
         "kind: Workload", "kind: CronJob", 2, "kind", "the kind CronJob is not supported by this version",
         "it reads kind Workload, Policy, Quota, Secret, Service, ConfigMap, Volume, VolumeSnapshot, SnapshotSchedule, "
-        "NetworkPolicy, DisruptionBudget, ServiceAccount, Autoscaler, Bucket, Workflow, Ingress, HostGrant, App, Node "
+        "NetworkPolicy, DisruptionBudget, ServiceAccount, Autoscaler, Bucket, Workflow, Ingress, ProxyConfig, "
+        "HostGrant, App, Node "
         "and Namespace",
     ),
     "kind of Kubernetes": (
         "kind: Workload", "kind: Deployment", 2, "kind", "the kind Deployment is not supported by this version",
         "it reads kind Workload, Policy, Quota, Secret, Service, ConfigMap, Volume, VolumeSnapshot, SnapshotSchedule, "
-        "NetworkPolicy, DisruptionBudget, ServiceAccount, Autoscaler, Bucket, Workflow, Ingress, HostGrant, App, Node "
+        "NetworkPolicy, DisruptionBudget, ServiceAccount, Autoscaler, Bucket, Workflow, Ingress, ProxyConfig, "
+        "HostGrant, App, Node "
         "and Namespace",
     ),
     "unknown kind": (

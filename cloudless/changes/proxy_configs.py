@@ -1,0 +1,86 @@
+"""Finds the routes that a proxy's settings keep closed, and those that a change of the settings opens."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+
+from cloudless.changes.change import Change, Resource
+from cloudless.changes.finding import Finding, Level, Reason
+from cloudless.changes.reach import ROLLBACK, side_effect
+from cloudless.core.syntax.labels import COMPOSE_SERVICE
+from cloudless.exposure.audience import NOBODY, of_ingress
+from cloudless.exposure.closed import ON_PURPOSE
+from cloudless.exposure.proxies import Effective, effective, revived
+from cloudless.wording import listed
+
+_NAMED_MAX = 5
+
+
+def findings(change: Change) -> Iterator[Finding]:
+    for new in (each for each in change.puts("Ingress") if each.spec.proxy is not None):
+        configs = change.all_after("ProxyConfig", new.metadata.namespace)
+        if (closed := effective(new.metadata, new.spec, configs).closed) is not None:
+            yield new.finding(Reason.ROUTE_CLOSED, f"{new} for {_address(new)}: {closed.message}", closed.remedy)
+    for namespace in sorted({key[1] for key in change.written if key[0] == "ProxyConfig"}):
+        yield from _of_namespace(change, namespace)
+
+
+def _of_namespace(change: Change, namespace: str) -> Iterator[Finding]:
+    before, after = list(change.before.all("ProxyConfig", namespace)), change.all_after("ProxyConfig", namespace)
+    keys = (key for key in change.written if key[:2] == ("ProxyConfig", namespace))
+    changed = [(change.before.get(key), change.after(key)) for key in keys]
+    changed = [(old, new) for old, new in changed if (old and old.spec) != (new and new.spec)]
+    # Returning from `compose down` is no change, but returning with fewer restrictions is.
+    returned = {name: spec for name, spec in revived(before).items() if any(e.metadata.name == name for e in after)}
+    earlier = [each for each in before if each.spec.removed not in returned]
+    earlier += [each._replace(spec=returned[each.metadata.name]) for each in after if each.metadata.name in returned]
+    closing, unrecorded = [], []
+    for route in change.all_after("Ingress", namespace) if changed else ():
+        if route.spec.proxy is None:
+            unrecorded += [route] if COMPOSE_SERVICE in route.metadata.labels else []
+        elif (stored := change.before.get(route.key)) is not None and stored.spec.proxy is not None:
+            was, now = (effective(route.metadata, route.spec, each) for each in (earlier, after))
+            if now.closed is not None and was.closed is None and route.key not in change.written:
+                closing.append((route, now.closed))
+            elif finding := _opened(change, route, was, now, changed):
+                yield finding
+    for problem in dict.fromkeys(problem for _, problem in closing):
+        routes = [route for route, each in closing if each == problem]
+        yield routes[0].finding(Reason.ROUTE_CLOSED, f"{_addresses(routes)}: {problem.message}", problem.remedy)
+    for config in (new for _, new in changed if unrecorded and new and new.spec.program and not new.spec.removed):
+        message = f"{config} does not apply to {_addresses(unrecorded)}, which an earlier release deployed"
+        remedy = f"run `cloudlessctl compose up -d` in {listed(sorted({each.project for each in unrecorded}))}"
+        yield config.finding(Reason.PROXY_NOT_APPLIED, message, remedy)
+
+
+def _opened(
+    change: Change,
+    route: Resource,
+    was: Effective,
+    now: Effective,
+    changed: Sequence[tuple[Resource | None, Resource | None]],
+) -> Finding | None:
+    had, has = of_ingress(was.spec), of_ingress(now.spec)
+    if has.is_within(had):
+        return None
+    message = f"{route} opens {_address(route)} to {has}" + (f", and not only to {had}" if had.kind != NOBODY else "")
+    is_stated = route.key in change.written and change.before.get(route.key) != route  # by `reach`
+    if was.closed is not None and was.closed.reason not in ON_PURPOSE:
+        return None if is_stated else route.finding(Reason.REACH_OPENED, message, level=Level.NOTE)
+    if change.intent.is_rollback:
+        return side_effect(change, route, message, ROLLBACK)
+    if route.project and all(new is not None and new.project == route.project for _, new in changed):
+        remedy = "if you did not mean that, restore the proxy's setting"
+        return None if is_stated else route.finding(Reason.REACH_WIDENED, message, remedy)
+    old, new = next((each for each in changed if each[0] is not None), changed[0])
+    cause = f"that follows from the {'change' if new else 'deletion'} of {new or old}"
+    remedy = "to keep it closed, first restrict the route itself"
+    return side_effect(change, route, message, cause, remedy)
+
+
+def _address(route: Resource) -> str:
+    return "".join(f"{each.host or 'any host'}{each.path}" for each in route.spec.rules[:1]) or str(route)
+
+
+def _addresses(routes: Sequence[Resource]) -> str:
+    return listed(list(dict.fromkeys(map(_address, routes))), _NAMED_MAX)

@@ -1,0 +1,54 @@
+"""Ingresses as they are served: with the settings of their namespace's proxy configs."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Final
+
+from cloudless.coordinator.core.state import State
+from cloudless.coordinator.core.table import Key
+from cloudless.core import allowance
+from cloudless.core.replacing import replace
+from cloudless.core.syntax.labels import COMPOSE_PROJECT
+from cloudless.exposure.proxies import Effective, effective
+from cloudless.resources.ingress.model import Ingress
+from cloudless.resources.proxyconfig.model import USERS_MAX, ProxyConfig, ProxyConfigSpec
+
+_KEPT_MAX: Final = 10_000
+_ROUTE_UNITS: Final = 100  # work allowance for applying a proxy's settings to one route
+_known: dict[Key, tuple[Ingress, object, Effective]] = {}  # the last result, and the records that it came from
+
+
+def effective_of(state: State, ingress: Ingress) -> Effective:
+    if ingress.spec.proxy is None:
+        return Effective(ingress.spec)
+    key, configs = (ingress.metadata.namespace, ingress.metadata.name), state.table(ProxyConfig)
+    if (known := _known.get(key)) is not None and known[0] is ingress and known[1] is configs:
+        return known[2]
+    allowance.spend(_ROUTE_UNITS)
+    found = effective(ingress.metadata, ingress.spec, (each for at, each in configs.items() if at[0] == key[0]))
+    if len(_known) >= _KEPT_MAX:
+        _known.clear()
+    _known[key] = ingress, configs, found
+    return found
+
+
+def served(state: State) -> Iterator[tuple[Key, Ingress]]:
+    """Each ingress, with its effective spec."""
+    for key, each in state.table(Ingress).items():
+        yield key, each if each.spec.proxy is None else replace(each, spec=effective_of(state, each).spec)
+
+
+def remains_of(state: State, key: Key) -> ProxyConfigSpec | None:
+    """What must stay of a proxy config that is deleted, if other projects use it or can join its networks."""
+    config = state.table(ProxyConfig).get(key)
+    if config is None or config.spec.removed or not config.spec.program:
+        return None
+    project = config.metadata.labels.get(COMPOSE_PROJECT)
+    routes = (each for at, each in state.table(Ingress).items() if at[0] == key[0])
+    users = {e.metadata.labels.get(COMPOSE_PROJECT, "") for e in routes if effective_of(state, e).config == key[1]}
+    others = tuple(sorted(each for each in users if each != project))[:USERS_MAX]
+    if not others and all(each.startswith(f"{project}_") for each in config.spec.networks):
+        return None
+    middlewares = tuple(replace(each, defined_by=None) for each in config.spec.middlewares)  # viewers can read it
+    return replace(config.spec, middlewares=middlewares, removed=key[1], used_by=others)

@@ -1,0 +1,1 @@
+"""The ProxyConfig kind: storage and API. `ingress.served` applies the configs to routes."""

@@ -1,0 +1,52 @@
+"""The project's reverse proxy in `compose` commands. It has no replica: its ProxyConfig stands for it."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Any
+
+from cloudless.core.translated.compose_names import label_value
+from cloudless.ctl.commands.compose.project import Project
+from cloudless.deploy.compose_apps import service_of
+from cloudless.errors import FailedPrecondition
+
+
+def _configs(project: Project) -> list[Any]:
+    return [each for each in project.listed("ProxyConfig") if each.spec.program]
+
+
+def _unrecorded(project: Project, names: Sequence[str]) -> list[str]:
+    """Those that are proxies, although an earlier release stored nothing for them."""
+    from cloudless.manifest.foreign.compose.proxies import program_of
+
+    images = {name: str(project.model.services.get(name, {}).get("image", "")) for name in names if project.has_file}
+    found = [name for name, image in images.items() if program_of(image)]
+    if not found or all(each.spec.HasField("proxy") for each in project.listed("Ingress")):
+        return []
+    running = {each.name for each in project.deployed()}
+    return [name for name in found if name not in running]
+
+
+def refuse_unrecorded(project: Project, names: Sequence[str]) -> None:
+    """Raises FailedPrecondition if a name is that of a proxy whose routes do not depend on it yet."""
+    for name in _unrecorded(project, names):
+        raise FailedPrecondition(
+            f"the fabric's ingress does the work of {name}, so its routes still answer",
+            reason="ProxyReplaced",
+            remedy=f"to close them, run `cloudlessctl compose up -d` once, and then `cloudlessctl compose down {name}`",
+        )
+
+
+def refuse_stop(project: Project, names: Sequence[str]) -> str:
+    """Raises FailedPrecondition if the command would stop only the proxy, or names it. Otherwise returns a note if the
+    proxy's routes go on."""
+    refuse_unrecorded(project, names)
+    for config in _configs(project):
+        name = service_of(config)
+        what = f"the fabric's ingress does the work of {name} and does not stop, so its routes still answer"
+        remedy = f"to close them: cloudlessctl compose down {name}"
+        if name in map(label_value, names) or not (names or project.deployed()):
+            raise FailedPrecondition(f"{what}; nothing was stopped", reason="ProxyReplaced", remedy=remedy)
+        if not names:
+            return f"note: {what} for the other projects that use it; {remedy}"
+    return ""

@@ -1,0 +1,106 @@
+"""Finds the routes that an earlier release opened more widely than their project's proxy would have.
+
+Such a route has no `spec.proxy`, so no ProxyConfig applies to it, and an upgrade leaves it as it is. An app keeps its
+source, which this release translates again.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from typing import Any, Final
+
+from cloudless.api import rpc
+from cloudless.api.v1 import app_pb2
+from cloudless.api.v1.convert import from_proto
+from cloudless.console import app_source
+from cloudless.core.replacing import replace
+from cloudless.core.syntax.labels import APP, COMPOSE_PROJECT, COMPOSE_SERVICE
+from cloudless.ctl.app import App
+from cloudless.deploy.preview import Listed
+from cloudless.errors import CloudlessError
+from cloudless.exposure.audience import ANYONE, Audience, of_ingress
+from cloudless.exposure.proxies import effective
+from cloudless.findings import PROBLEM, WARNING, Finding
+from cloudless.manifest import Parsed, parse
+from cloudless.resources.ingress.model import IngressSpec
+from cloudless.wording import listed
+
+_CHECK: Final = "exposure"
+_NAMED_MAX: Final = 5
+
+
+def findings(app: App, routes: Sequence[Any]) -> Iterator[Finding]:
+    """`routes`: the ingresses of Compose projects that lack `spec.proxy`."""
+    for namespace in sorted({each.metadata.namespace for each in routes}):
+        projects: dict[str, list[Any]] = {}
+        for each in (each for each in routes if each.metadata.namespace == namespace):
+            projects.setdefault(each.metadata.labels.get(COMPOSE_PROJECT, ""), []).append(each)
+        names = {project: own[0].metadata.labels.get(APP, "") for project, own in projects.items()}
+        read = {project: _translated(app, namespace, name) for project, name in names.items()}
+        configs: dict[str, Any] = {e.metadata.name: e for e in Listed(app.fabric).all("ProxyConfig", namespace)}
+        for parsed in (each for each in read.values() if isinstance(each, Parsed)):
+            configs |= {each.metadata.name: each for each in parsed.documents if each.kind.name == "ProxyConfig"}
+        for project, own in sorted(projects.items()):
+            yield from _of_project(namespace, project, own, read[project], list(configs.values()))
+
+
+def _translated(app: App, namespace: str, name: str) -> Parsed | str:
+    """Or why that is not possible."""
+    if not name:
+        return "it is no app, so the fabric does not have its files"
+    try:
+        content = rpc.GetAppContent(app.client, app_pb2.GetAppContentRequest(namespace=namespace, name=name)).content
+        record = rpc.GetApp(app.client, app_pb2.GetAppRequest(namespace=namespace, name=name)).app
+        puts = ((kind, getattr(e, kind)) for e in content.resources if (kind := e.WhichOneof("resource")) != "stored")
+        resources = {(kind, each.metadata.name): each for kind, each in puts}
+        revision = app_source.Revision(record, source=content.source, resources=resources)
+        local = app_source.opened(revision, {})
+        parsed = parse(app_source.sources_of(revision, local), namespace=namespace, workstation=local)
+    except CloudlessError as error:
+        return error.message
+    except (OSError, ValueError):
+        return "its recorded files cannot be read"
+    return f"this release says of its files: {parsed.problems[0].message}" if parsed.problems else parsed
+
+
+def _of_project(
+    namespace: str, project: str, routes: Sequence[Any], parsed: Parsed | str, configs: Sequence[Any]
+) -> Iterator[Finding]:
+    step = f"run `cloudlessctl -n {namespace} compose up -d` in your proxy's project, if any, and in {project}"
+    doubtful = []
+    for route in routes:
+        stored = from_proto(route.spec, IngressSpec)
+        has, address = of_ingress(stored), _address(stored)
+        if isinstance(parsed, str):
+            doubtful += [address] * (has.kind == ANYONE)
+            continue
+        services = {each.metadata.labels.get(COMPOSE_SERVICE) for each in parsed.services}
+        documents: list[Any] = [each for each in parsed.documents if each.kind.name == "Ingress"]
+        same = [each for each in documents if _address(each.spec) == address]
+        now = [effective(each.metadata, each.spec, configs) for each in same]
+        if not same and route.metadata.labels[COMPOSE_SERVICE] not in services:
+            continue  # its profile was not enabled in the last deployment
+        if not any(_is_within(has, of_ingress(each.spec)) for each in now):
+            closed = now[0].closed.message if now and now[0].closed else ""
+            should = f"it is open only to {of_ingress(now[0].spec)}" if now else "its labels give no route"
+            what = f"an earlier release opened {address} to {has}; with this release {closed or should}"
+            yield Finding(PROBLEM, _CHECK, f"{namespace}/{route.metadata.name}: {what}", step)
+        elif has.kind == ANYONE and not now[0].config and _is_on_shared_network(project, same[0].spec):
+            doubtful.append(address)
+    if doubtful:
+        why = parsed if isinstance(parsed, str) else "a proxy in another project may have restricted that"
+        what = f"an earlier release opened {listed(list(dict.fromkeys(doubtful)), _NAMED_MAX)} to anyone; {why}"
+        yield Finding(WARNING, _CHECK, f"project {project} in namespace {namespace}: {what}", step)
+
+
+def _address(spec: IngressSpec) -> str:
+    return "".join(f"{each.host or 'any host'}{each.path}" for each in spec.rules[:1])
+
+
+def _is_within(one: Audience, other: Audience) -> bool:
+    """The secret of an entry point's password has a new name."""
+    return replace(one, password_secret=one.password_secret and other.password_secret).is_within(other)
+
+
+def _is_on_shared_network(project: str, spec: Any) -> bool:
+    return any(not each.startswith(f"{project}_") for each in spec.proxy.networks)

@@ -1,0 +1,1 @@
+"""The ProxyConfig kind in `cloudlessctl`."""

@@ -1,0 +1,47 @@
+"""The table columns of proxy configs."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from typing import Any, Final
+
+from cloudless.api import rpc
+from cloudless.ctl.app import App
+from cloudless.ctl.resources.ingress.resource import some
+from cloudless.ctl.resources.resource import Column
+from cloudless.ctl.resources.standard import AGE_COLUMN, NAME_COLUMN, standard
+from cloudless.ctl.resources.stub import Stub
+from cloudless.resources import registered
+
+
+def _serves(spec: Any) -> str:
+    if spec.removed:
+        return f"nothing until {spec.removed} is deployed again"
+    if not spec.program:
+        return ""
+    limits = ["enabled"] * spec.must_enable + ["matching"] * bool(spec.constraints)
+    return f"{' and '.join(limits) or 'all'} services"
+
+
+def _entry_points(spec: Any) -> str:
+    return some([each.name + ("" if each.public else " (not public)") for each in spec.entry_points])
+
+
+def _delete(app: App, namespace: str, name: str, allow_wider: bool) -> None:
+    request = rpc.DeleteProxyConfig.request(namespace=namespace, name=name, allow_wider=allow_wider)
+    rpc.DeleteProxyConfig(app.client, request)
+
+
+STUB: Final = Stub(registered("ProxyConfig"))
+_STANDARD: Final = standard(
+    STUB,
+    (
+        NAME_COLUMN,
+        Column("PROGRAM", lambda config, _: str(config.spec.program)),
+        Column("SERVES", lambda config, _: _serves(config.spec)),
+        Column("ENTRYPOINTS", lambda config, _: _entry_points(config.spec)),
+        Column("MIDDLEWARES", lambda config, _: some([each.name for each in config.spec.middlewares])),
+        AGE_COLUMN,
+    ),
+)
+PROXYCONFIG: Final = replace(_STANDARD, delete=_delete)
