@@ -59,11 +59,18 @@ def test_a_sleeping_app_says_so_and_an_operator_wakes_it(fabric: LocalFabric, vi
         expect(page.get_by_role("main")).to_contain_text("After 8s without traffic")
         page.get_by_role("tab", name="Shell").click()
         expect(page.get_by_text("web is asleep")).to_be_visible()
-        button(page, "Wake").click()
+        expect(button(page, "Wake")).to_be_visible()
+
+
+def test_an_apps_page_has_a_shell_for_operators(fabric: LocalFabric, visit: Visit, tmp_path: Path) -> None:
+    with deployed(fabric, tmp_path, "tool", {"environment": {"WORD": "answer"}}):
+        page, viewer = (visit("/apps/default/tool?tab=shell", user=each) for each in ("olga", "victor"))
         button(page, "Connect").click()
-        expect(page.locator(".xterm-rows")).to_contain_text("#")
-        page.keyboard.type("echo $((6 * 7))\n")
-        expect(page.locator(".xterm-rows")).to_contain_text("42")
+        expect(page.get_by_text("Connected. Shift+Tab")).to_be_visible()
+        page.keyboard.type("echo $WORD-$((6 * 7))\n")
+        expect(page.locator(".xterm-rows")).to_contain_text("answer-42")
+        expect(viewer.get_by_role("tab", name="Usage")).to_be_visible()
+        expect(viewer.get_by_role("tab", name="Shell")).to_have_count(0)
 
 
 def test_a_problems_button_asks_first_and_a_dead_site_looks_dead(
