@@ -59,6 +59,7 @@ nav:
           - Keep and search logs: logs.md
       - Connect them:
           - Reach a service: services.md
+          - Add a domain, and see who gets in: exposure.md
           - Publish with a host name and HTTPS: ingress.md
           - Headers, redirects and limits: ingress-middlewares.md
           - Proxy labels and annotations: proxy-labels.md

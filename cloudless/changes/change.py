@@ -76,6 +76,7 @@ class Intent:
     left_behind: Collection[Key] = ()  # resources that have left the source, and stay
     shared: Collection[Key] = ()  # volumes that the source names, and uses as they are
     uploaded: Collection[Key] = ()  # resources that a dry run does not find, but the real change will
+    rewritten: Collection[Key] = ()  # secrets that get other values
     restarted: Collection[Key] = ()  # workloads that keep their spec and get new replicas, as in an update of images
     # Whether both paths exist on the user's machine, and differ. None: the caller is not on that machine.
     are_two_directories: Callable[[str, str], bool] | None = None

@@ -63,7 +63,10 @@ def undone(change: Change, way: Way, earlier: Way | None) -> str:
     stored = change.before.get(way.resource.key)
     marks = [each.metadata.annotations.get(RESTRICTED_BY) for each in (stored, earlier and earlier.resource) if each]
     marks += [_deleted_by(change, way)] if stored is None else []
-    return next((_UNDONE[each] for each in _UNDONE if each in marks and (each == EDIT or not intent.from_console)), "")
+    # The console edits the files of the current revision. A deployment of some services may have replaced those.
+    app = change.before.get(("App", way.resource.metadata.namespace, way.resource.app)) if intent.from_console else None
+    is_continued = app is not None and app.spec.current.cause == CONSOLE
+    return next((_UNDONE[each] for each in _UNDONE if each in marks and (each == EDIT or not is_continued)), "")
 
 
 def _deleted_by(change: Change, way: Way) -> str:

@@ -5,7 +5,7 @@ What the user's own edit opens is stated. What opens as a side effect is refused
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from functools import cache, partial
 from typing import Final
 
@@ -40,7 +40,9 @@ def findings(change: Change) -> Iterator[Finding]:
                 yield side_effect(change, old, message, ROLLBACK)
             else:
                 yield old.finding(Reason.REACH_WIDENED, message, f"to restrict it again, set them: {listed(old.spec)}")
-    yield from _inside_the_fabric(change) if change.intent.is_rollback else ()
+    if change.intent.is_rollback:
+        yield from _earlier_passwords(change)
+        yield from _inside_the_fabric(change)
 
 
 def side_effect(change: Change, resource: Resource, message: str, cause: str, remedy: str = "") -> Finding:
@@ -166,6 +168,16 @@ def _unselected(change: Change, way: Way) -> str:
     service = change.after(("Service", namespace, name)) if kind == "service" and unselected else None
     is_left_out = service is not None and ("Workload", namespace, service.spec.workload) in unselected
     return f"workload/{service.spec.workload}" if service is not None and is_left_out else ""
+
+
+def password_users(ingresses: Iterable[Resource], secret: str) -> list[str]:
+    return [str(each) for each in ingresses if each.spec.basic_auth and each.spec.basic_auth.secret == secret]
+
+
+def _earlier_passwords(change: Change) -> Iterator[Finding]:
+    for secret in filter(None, map(change.after, change.intent.rewritten)):
+        if users := password_users(change.all_after("Ingress", secret.metadata.namespace), secret.metadata.name):
+            yield side_effect(change, secret, f"the earlier passwords of {secret} open {listed(users)}", _ROLLBACK)
 
 
 def _inside_the_fabric(change: Change) -> Iterator[Finding]:

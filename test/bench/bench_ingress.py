@@ -5,7 +5,7 @@ routes and one core. Routes are timed from the start of `cloudlessctl apply` unt
 0.9 of the requests per second, and 2 s.
 
 With PEERS=1 it compares HAProxy with Caddy instead, both configured by hand. With RELEASE=1 it compares a plain
-route with the same route in the configuration that release 0.1.0 writes. The bar: 0.95 of the requests per second.
+route with the same route in the configuration that the last release writes. The bar: 0.95 of the requests per second.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ from cloudless.resources.ingress.model import INGRESS_LABEL
 from cloudless.testing.addresses import free_port
 from cloudless.testing.fabric import running_fabric
 from cloudless.testing.fixtures.underlay import Underlay
-from cloudless.testing.last_release import V0_1
+from cloudless.testing.last_release import LAST
 from cloudless.testing.network.echo_server import http_echo
 from cloudless.testing.network.ingress_node import route, routes_from, site
 
@@ -112,13 +112,13 @@ def beside_by_hand(directory: Path) -> None:
 
 def beside_release(directory: Path) -> None:
     report, target = Report("ingress_release", f"a plain route among {ROUTES:,}"), f"127.0.0.1:{free_port()}"
-    names, release = hosts(0), f"release {V0_1.version}"
+    names, release = hosts(0), f"release {LAST.version}"
     plain = [route(name) for name in names]
     steps = {"rateLimit": {"requests": 10}}, {"compress": {}}, {"redirect": {"regex": "/a", "to": "/b"}}
     posts = {"when": [{"type": "method", "values": ["POST"]}]}
     other = routes_from(site("other.test", *steps, rule=posts, timeout="none", trustedProxies=["192.0.2.1"]))
     tables = {
-        release: (str(V0_1.programs() / "python"), plain),
+        release: (str(LAST.programs() / "python"), plain),
         "this version": (sys.executable, plain),
         "this version, beside a route with options": (sys.executable, plain + other),
     }

@@ -643,3 +643,36 @@ async def test_a_rollback_that_only_moves_a_port_needs_no_consent(user):
     await user.compose_up(OPEN_PORT)
     await user.compose_up(edit(OPEN_PORT, "5432:", "6432:"))
     assert (await user.cli("app", "rollback", "shop", "--no-wait")).is_applied
+
+
+async def test_a_rollback_does_not_bring_back_a_removed_password_unasked(user):
+    route = ROUTE % ", basicAuth: {secret: login}"
+    for name in ("eve", "ada"):
+        secret = f"{{apiVersion: v1, kind: Secret, metadata: {{name: login}}, stringData: {{auth: '{name}:{{SHA}}x'}}}}"
+        assert (await user.app_apply(f"{MANIFESTS}{route}\n---\n{secret}")).is_applied
+    before = user.stored()[4]
+    assert "the earlier passwords of secret/login" in (await user.cli("app", "rollback", "shop", "--no-wait")).text
+    await user.fabric.ctl("app", "rollback", "shop", "--no-wait", "--keep-closed")
+    assert user.stored()[4] == before
+
+
+async def test_some_services_do_not_make_the_console_undo_its_own_restriction(user):
+    def files(allowed, tag):
+        return site(allowed)[:-1] + f", db: {{image: 'db:{tag}'}}}}"
+
+    await user.compose_up(files("", 1))
+    await user.console(files("10.0.0.0/8", 1))
+    await user.fabric.ctl("compose", "-f", user.write(files("", 2)), "up", "-d", "db")
+    said = await user.console(files("", 3))
+    assert (said.reasons, audiences(user)) == ({"ReachWidened"}, ["10.0.0.0/8"])
+
+
+async def test_a_service_does_not_open_another_that_was_not_selected(user):
+    def files(allowed):
+        labels = f"traefik.http.middlewares.m.ipallowlist.sourcerange: {allowed}"
+        web = (SITE % HOST).replace("traefik", "traefik.http.routers.a.middlewares: m, traefik")
+        return web[:-1] + f", db: {{image: 'db:1', labels: {{{labels}}}}}}}"
+
+    await user.compose_up(files("10.0.0.0/8"))
+    await user.cli("compose", "-f", user.write(files("0.0.0.0/0")), "up", "-d", "db")
+    assert audiences(user) == ["10.0.0.0/8"]

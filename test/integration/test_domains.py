@@ -97,9 +97,9 @@ async def test_a_host_is_read_as_people_paste_it(user, text):
     [
         (ADD, "needs an audience"),
         ((*ADD, "--anyone", "--user", "ada"), "excludes every other audience"),
-        ((*ADD, "--network", ","), "allowFrom"),
+        ((*ADD, "--network", ","), "is not an address"),
         ((*ADD, "--user", ","), "is not a name"),
-        ((*ADD, "--network", "office"), "allowFrom"),
+        ((*ADD, "--network", "office"), "is not an address"),
         ((*ADD, "--anyone", "--service", "wbe"), "name one of: db, web"),
         ((*ADD, "--anyone", "--service", "db"), "declares no port"),
         (("domain", "add", "shop", "a.example/admin", "--anyone"), "is not a host name"),

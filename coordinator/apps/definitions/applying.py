@@ -188,7 +188,14 @@ class Applying:
         left = [(kind, namespace, name) for (kind, name), to in outcome.changes.items() if to in ("kept", "orphaned")]
         shared = [(kind, namespace, name) for kind, name in self._wanted if self._is_shared((kind, name))]
         uploaded = {(kind, namespace, name) for (kind, name), each in self._wanted.items() if each.HasField("stored")}
-        stage.intent = dataclasses.replace(stage.intent, left_behind=left, shared=shared, uploaded=uploaded)
+        rewritten = [
+            (kind, namespace, name)
+            for (kind, name), to in outcome.changes.items()
+            if (kind, to) == ("Secret", "updated")
+        ]
+        stage.intent = dataclasses.replace(
+            stage.intent, left_behind=left, shared=shared, uploaded=uploaded, rewritten=rewritten
+        )
         outcome.findings = stage.plan()
         # For a client that knows no findings.
         outcome.warnings += (str(each) for each in outcome.findings if each.reason != Reason.REACH_OPENED)

@@ -8,6 +8,7 @@ from typing import Any
 from cloudless.api.v1 import app_pb2 as pb
 from cloudless.changes.change import Resource, Stored
 from cloudless.changes.finding import Finding
+from cloudless.changes.reach import password_users
 from cloudless.coordinator.apps.definitions import resources
 from cloudless.core.spec import Metadata, all_containers
 
@@ -17,11 +18,12 @@ def keep_closed(before: Stored, app: Metadata, content: pb.AppContent, refusals:
     wanted = resources.by_name(content, app)
     for name in dict.fromkeys((each.kind, each.name) for each in refusals):
         present, earlier = before.get((name[0], app.namespace, name[1])), wanted.get(name)
+        has_passwords = name[0] == "Secret" and password_users(before.all("Ingress", app.namespace), name[1])
         if earlier is not None and name[0] == "Service":
             _publish_alike(earlier.service.spec, present)
         elif earlier is not None and name[0] == "Workload":
             _use_the_host_alike(earlier.workload.spec, present)
-        elif earlier is not None and name[0] == "Secret" and present is not None:
+        elif earlier is not None and name[0] == "Secret" and present is not None and not has_passwords:
             earlier.secret.audiences[:] = present.spec
         elif present is None:
             del wanted[name]

@@ -25,6 +25,7 @@ from cloudless.coordinator.rpc.method import READ, WRITE, Method, Servicer
 from cloudless.coordinator.rpc.review import plan_message
 from cloudless.coordinator.rpc.staging import Stage, transact
 from cloudless.core.model import Role
+from cloudless.core.syntax.host_names import parse_network
 from cloudless.errors import FailedPrecondition, InvalidArgument, NotFound
 from cloudless.exposure.ways import Way
 from cloudless.host import dns
@@ -132,6 +133,9 @@ def _wanted(request: pb.PutDomainRequest) -> resources.Wanted:
         raise InvalidArgument(message, reason="BadDomain", remedy="choose anyone, or users, networks or devices")
     if not 0 <= request.port <= _PORT_MAX:
         raise InvalidArgument(f"{request.port} is not a port", reason="BadDomain", remedy=f"use 1 to {_PORT_MAX}")
+    if wrong := [each for each in request.networks if parse_network(each) is None]:
+        message = f"{wrong[0][:80]!r} is not an address or a network"
+        raise InvalidArgument(message, reason="BadDomain", remedy="write it as 192.0.2.7 or 192.0.2.0/24")
     host = resources.host_of(request.host)
     return resources.Wanted(host, request.service, request.port, tuple(request.networks), request.devices, login)
 

@@ -62,7 +62,7 @@ def follow(
     """Deploy an app from a git repository, and again after each push.
 
     A node polls the repository, builds the services that have `build:`, and applies each new commit with your rights.
-    An invalid commit changes nothing, and one that would lose data waits for `app approve`.
+    An invalid commit changes nothing, and one that would lose data or undo a restriction waits for `app approve`.
 
     Run it again to change some settings; the others stay. Credentials and variables are stored as secrets.
 

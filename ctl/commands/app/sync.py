@@ -59,7 +59,7 @@ def approve(
     timeout: options.Timeout = "1h",
     format: options.DataOutput = "table",
 ) -> None:
-    """Apply a commit that waits because it would lose data.
+    """Apply a commit that waits because it would lose data or undo a restriction.
 
     `describe app` shows the commit and the data. Volumes that leave the app are kept; data outside volumes is erased.
 

@@ -66,7 +66,7 @@ function DomainDialog({ app, present, onClose }: { app: App; present?: Exposure;
       title={present ? `Change ${present.host}` : "Add a domain"}
       action={present ? "Save" : "Add domain"}
       disabled={!form.host.trim() || !isComplete}
-      done={`Saved ${form.host}`}
+      done="Domain saved"
       onClose={onClose}
       onConfirm={put}
     >

@@ -82,6 +82,8 @@ async def deploy_one_service(m: Model) -> None:
     if (await m.ctl("compose", "-f", file, "up", "-d", name)).is_applied:
         m.allowed |= {SITES[name]: AUDIENCES[m.files[name]]} if m.files[name] != m.deployed[name] else {}
         m.deployed[name] = m.files[name]
+        for other in (each for each in SITES if m.files[each] != m.deployed[each]):  # the console now has that edit
+            m.allowed[SITES[other]] |= AUDIENCES[m.files[other]]
         m.record(m.files)
 
 
