@@ -104,6 +104,7 @@ def do_the_jobs(fabric: LocalFabric, page: Page, directory: Path) -> None:
     def review() -> None:
         page.go_back()
         page.go_forward()
+        button(page, "Show values and edit").click()
         expect(variables).to_have_value(ENV.replace("good", "bad"))
         button(page, "Show plan").click()
         change = page.get_by_role("figure", name="Changes of .env")

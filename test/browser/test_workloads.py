@@ -183,6 +183,7 @@ def test_logs_are_bounded_and_users_text_stays_text(fabric: LocalFabric, visit: 
         go(page, "/workloads/default/noisy?tab=revisions")
         expect_as_text(rows(page, "revisions"))
         open_tab(page, "Details")
+        button(page, "Show values").first.click()
         expect_as_text(page.locator("dd .tags").last)
         expect_as_text(page.get_by_role("figure", name="environment of first"))
 
@@ -213,6 +214,8 @@ def test_revisions_and_a_plan_show_a_changed_variable(fabric: LocalFabric, visit
     )
     button(page, "Show plan").click()
     changed = page.get_by_role("figure", name="Changes of workload/api").locator("del, ins")
+    expect(changed).to_contain_text(["value: ••••••"] * 2)
+    button(page, "Show values").click()
     expect(changed).to_contain_text(['"1.5"', '"1.6"'])
 
 

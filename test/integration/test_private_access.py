@@ -272,6 +272,7 @@ def test_a_renewal_removes_the_expiry_only_on_request(world: World) -> None:
     world.fabric.ctl("access", "revoke", "visitor")
 
 
+@pytest.mark.soak
 def test_a_device_wakes_a_sleeping_service(world: World) -> None:
     ctl = world.fabric.ctl
     workload, service, *_ = APP.format(namespace="wiki", node="far", image=IMAGE, port=8083).split("---")
