@@ -21,6 +21,7 @@ IMAGE, MOUNT, DATA, MAPPED = "disk.img", "mount", "data", "mapped"
 POOL: Final = ".pool"  # beside the directories of the volumes
 RECEIVED: Final = "received"
 IMPORTING: Final = "importing"  # marker beside the data: an import has not ended; see `imports`
+OWN: Final = "own"  # a thin volume's new file system, while it gets one
 _FS_IOC_SETFLAGS: Final = 0x4000_6602 | struct.calcsize("l") << 16
 _FS_NOCOW_FL: Final = 0x0080_0000
 

@@ -22,22 +22,19 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import errno
-import json
 import os
-import re
 import shutil
 import threading
 import time
 from collections import defaultdict
 from collections.abc import AsyncIterator, Callable, Sequence
-from dataclasses import asdict, dataclass, replace
+from dataclasses import replace
 from pathlib import Path
 from typing import Final
 
 import structlog
 
 from cloudless.agent.core.volumes import VOLUME_MISSING, VOLUME_RESTORING, VOLUME_UNAVAILABLE, StoredVolume
-from cloudless.agent.paths import nearest_existing
 from cloudless.agent.volumes import (
     anchors,
     external,
@@ -51,6 +48,8 @@ from cloudless.agent.volumes import (
     pool_usage,
 )
 from cloudless.agent.volumes.access import Access
+from cloudless.agent.volumes.records import UID, Record, Records
+from cloudless.agent.volumes.space import Space
 from cloudless.backups.repository import about
 from cloudless.core.model import AssignedVolume
 from cloudless.core.syntax.quantity import format_bytes
@@ -64,49 +63,35 @@ log = structlog.get_logger(__name__)
 
 DIRECTORY: Final = "persistent"  # in the agent's data directory
 NEW_ROOT_MODE: Final = 0o777  # any user of a container can write to a new volume
-_RECORD, _IMAGE, _MOUNT, _DATA, _MAPPED = "volume.json", images.IMAGE, images.MOUNT, images.DATA, images.MAPPED
-_POOL, _OWN = pool.DIRECTORY, "own"
+_IMAGE, _MOUNT, _DATA, _MAPPED = images.IMAGE, images.MOUNT, images.DATA, images.MAPPED
+_POOL, _OWN = pool.DIRECTORY, images.OWN
 _SHORT: Final = "its node is running out of space for volumes; ask the owner to lend more disk space, or free some"
 _AT_RESTART: Final = "it gets its size when all its replicas have stopped or restarted (cloudlessctl rollout restart)"
 _COPY_TIMEOUT_S: Final = 48 * 3600
 _RESTORING, _RESTORED = "restoring", "restored"
 INCOMPLETE: Final = about.INCOMPLETE  # marker beside the data: the volume is only the advance copy of a move
 IMPORTING: Final = images.IMPORTING
-_FORMAT: Final = 1  # of the record and the directory's layout; also of a record that states none
 _UNFINISHED: Final = ".unfinished-"
-_UID: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,127}")
 _MIB: Final = 2**20
 _MOUNT_RETRY_SCANS, _HELD_RETRY_SCANS = 60, 10
 _RESERVE_INTERVAL_S: Final = 60.0
 
 
-@dataclass(frozen=True, slots=True)
-class _Record:
-    namespace: str
-    name: str
-    filesystem: str
-    size_bytes: int  # the file system's size; the image is larger during growth. Thin: its last known use
-    epoch: int = 0
-    format: int = _FORMAT
-
-
 class VolumeStore:
     """Implements VolumeDisk. Methods that are not async block; all may be called from several threads.
-
-    Volumes take at most `lent_bytes()` together, and leave `floor_bytes` of the disk free (0: a tenth, at most 2 GiB,
-    which is twice the default threshold of disk pressure)."""
+    `Space` explains `lent_bytes` and `floor_bytes`."""
 
     sample_interval_s = 0.25  # a volume that is not thin and has no size must grow before a fast writer fills it
 
     def __init__(self, data_dir: Path, *, floor_bytes: int = 0) -> None:
         self.root = Path(os.path.realpath(data_dir)) / DIRECTORY
         self.lent_bytes: Callable[[], int] = lambda: 2**63
-        self._floor_bytes = floor_bytes
+        self._space = Space(self.root, lambda: self.lent_bytes(), floor_bytes)
         self._locks: defaultdict[str, threading.RLock] = defaultdict(threading.RLock)
-        self._records: dict[str, _Record] = {}
+        self._records = Records(self.root)
         self._reserve_at_s: dict[str, float] = {}
         self._failed: dict[str, tuple[str, int]] = {}  # by uid: the mount error, and scans left until a retry
-        self._pool = pool.Pool(self.root / _POOL, self._room_bytes)
+        self._pool = pool.Pool(self.root / _POOL, self._space.room_bytes)
         self._pool_users = threading.Lock()  # held while a volume is added to the pool, or the pool is removed
         self._usage = pool_usage.Usage(self._pool)
         self._stated_bytes: dict[str, int] = {}  # by uid: the size that a thin volume gets once it is not in use
@@ -134,7 +119,7 @@ class VolumeStore:
                 self.external.record_epoch(uid, epoch)
                 return
             with self._locks[uid]:
-                self._write(uid, replace(self._record(uid), epoch=epoch))
+                self._records.write(uid, replace(self._records.get(uid), epoch=epoch))
 
         await asyncio.to_thread(record)
 
@@ -147,7 +132,7 @@ class VolumeStore:
     def uids(self) -> list[str]:
         """Raises OSError."""
         try:
-            return sorted(name for name in os.listdir(self.root) if _UID.fullmatch(name))
+            return sorted(name for name in os.listdir(self.root) if UID.fullmatch(name))
         except FileNotFoundError:
             return []
 
@@ -156,7 +141,7 @@ class VolumeStore:
         if self.external.has(uid):
             return self.external.describe(uid)
         with contextlib.suppress(OSError):
-            record = self._record(uid)
+            record = self._records.get(uid)
             return f"{record.namespace}/{record.name}"
         return uid
 
@@ -170,7 +155,7 @@ class VolumeStore:
                 directory = self.directory(uid)
                 if not directory.exists():
                     raise FailedPrecondition(f"volume {name} is missing from this node's disk", reason=VOLUME_MISSING)
-                record = self._record(uid)
+                record = self._records.get(uid)
                 self._mount(uid, record)
                 if (directory / _RESTORING).exists() or (directory / _MOUNT / INCOMPLETE).exists():
                     raise FailedPrecondition(
@@ -184,7 +169,7 @@ class VolumeStore:
                     if size_bytes := self._stated_bytes.pop(uid, 0):
                         with contextlib.suppress(OSError):  # `grow` reports the error
                             self._leave_pool(uid, size_bytes)
-                        self._mount(uid, self._record(uid))
+                        self._mount(uid, self._records.get(uid))
                 elif (directory / _IMAGE).stat().st_size > record.size_bytes:
                     with contextlib.suppress(OSError):  # `grow` reports the error
                         self._grow_filesystem(uid, record, may_unmount=True)
@@ -219,7 +204,7 @@ class VolumeStore:
             write_private(directory / _RESTORING, b"")
             if not receiving:
                 _forget_rounds(directory)
-            self._mount(uid, self._record(uid))
+            self._mount(uid, self._records.get(uid))
             return directory / _MOUNT
 
     def finish_restore(self, uid: str, digest: str) -> None:
@@ -232,13 +217,13 @@ class VolumeStore:
 
     def spare_for(self, uid: str) -> tuple[int, int]:
         """The bytes that the node's disk can spare, and those by which the volume grows as it fills. Raises OSError."""
-        thin = self._record(uid).filesystem == filesystems.POOL
-        return self._spare_bytes(), max(0, self._pool.growth_bytes()) if thin else 0
+        thin = self._records.get(uid).filesystem == filesystems.POOL
+        return self._space.spare_bytes(), max(0, self._pool.growth_bytes()) if thin else 0
 
     def room_bytes(self) -> int | None:
         """What the node's disk can still spare for volumes, whatever is lent; None: not known."""
         try:
-            return max(0, self._spare_bytes()) + self._pool.free_bytes()
+            return max(0, self._space.spare_bytes()) + self._pool.free_bytes()
         except OSError:
             return None
 
@@ -275,7 +260,7 @@ class VolumeStore:
                 sync_directory(self.root)
                 with contextlib.suppress(anchors.Absent):  # a scan removes it when its disk is back
                     self._remove_unfinished(uid)
-            self._records.pop(uid, None)
+            self._records.forget(uid)
             self._failed.pop(uid, None)
 
     def remove_all(self) -> None:
@@ -310,7 +295,7 @@ class VolumeStore:
         found, directory = StoredVolume(uid), self.root / uid
         with self._locks[uid]:
             try:
-                record = self._record(uid)
+                record = self._records.get(uid)
                 found = StoredVolume(uid, record.namespace, record.name, record.size_bytes, epoch=record.epoch)
                 if record.filesystem == filesystems.POOL:
                     found = self._measured(found, record)
@@ -337,11 +322,11 @@ class VolumeStore:
         # Usage is rounded, so that a change of a few bytes causes no report.
         return replace(found, used_bytes=record.size_bytes - usage.f_bavail * usage.f_frsize // _MIB * _MIB)
 
-    def _measured(self, found: StoredVolume, record: _Record) -> StoredVolume:
+    def _measured(self, found: StoredVolume, record: Record) -> StoredVolume:
         used = self._usage.used_bytes.get(found.uid, record.size_bytes)
         if abs(used - record.size_bytes) > max(16 * _MIB, used // 20):  # the first walk after a restart can take long
             with contextlib.suppress(OSError):
-                self._write(found.uid, replace(record, size_bytes=used))
+                self._records.write(found.uid, replace(record, size_bytes=used))
         warning = _SHORT if self._pool.is_short else ""
         return replace(found, size_bytes=thin_size(used), used_bytes=used, thin=True, warning=warning)
 
@@ -369,7 +354,7 @@ class VolumeStore:
             kind, size_bytes = (
                 (filesystems.POOL, 0) if volume.thin else (filesystems.choose(volume.size_bytes), volume.size_bytes)
             )
-            record = _Record(volume.namespace, volume.name, kind, size_bytes)
+            record = Record(volume.namespace, volume.name, kind, size_bytes)
             try:
                 if volume.thin:
                     self._join_pool(volume.uid, partial)
@@ -384,7 +369,7 @@ class VolumeStore:
                         sync_directory(each)
                 else:
                     linux.sync_filesystem(str(data))
-                write_private(partial / _RECORD, json.dumps(asdict(record)).encode())
+                record.save(partial)
                 if volume.restoring:
                     write_private(partial / _RESTORING, b"")
                 if volume.importing:
@@ -396,7 +381,7 @@ class VolumeStore:
             sync_directory(self.root)
             sync_directory(self.root.parent)
 
-    def _format(self, directory: Path, record: _Record, linked: Path | None = None) -> None:
+    def _format(self, directory: Path, record: Record, linked: Path | None = None) -> None:
         image = linked or images.create(directory)
         self._reserve(image, record.size_bytes)
         filesystems.make(record.filesystem, image)
@@ -419,7 +404,7 @@ class VolumeStore:
     def _leave_pool(self, uid: str, size_bytes: int) -> None:
         """Copies a thin volume into a file system of its own. The new record is the commit."""
         directory, source, own = self.root / uid, self._pool.path(uid), self.root / uid / _OWN
-        record = replace(self._record(uid), filesystem=filesystems.choose(size_bytes), size_bytes=size_bytes)
+        record = replace(self._records.get(uid), filesystem=filesystems.choose(size_bytes), size_bytes=size_bytes)
         if self._too_small.get(uid) == size_bytes:
             raise OSError(errno.ENOSPC, f"its files do not fit into {format_bytes(size_bytes)}; state a larger size")
         if pool_usage.is_in_use(source):
@@ -441,10 +426,10 @@ class VolumeStore:
             if filesystems.is_mounted(own / _MOUNT) and os.strerror(errno.ENOSPC) in str(error):
                 self._too_small[uid] = size_bytes
             images.remove(own)
-            self._mount(uid, self._record(uid))
+            self._mount(uid, self._records.get(uid))
             raise
-        self._records.pop(uid)  # if the write fails, only the disk knows which record holds
-        self._write(uid, record)
+        self._records.forget(uid)  # if the write fails, only the disk knows which record holds
+        self._records.write(uid, record)
         self._mount(uid, record)
         self._finish_leaving(uid)
 
@@ -468,7 +453,7 @@ class VolumeStore:
             images.remove(directory / _OWN)
             images.remove(directory)
 
-    def _mount(self, uid: str, record: _Record) -> None:
+    def _mount(self, uid: str, record: Record) -> None:
         """Idempotent."""
         directory = self.root / uid
         if record.filesystem != filesystems.POOL:
@@ -477,7 +462,7 @@ class VolumeStore:
             return
         target = directory / _MOUNT
         if filesystems.is_mounted(target) and not images.is_writable(self._pool.path("")):
-            for each in self._thin_uids():  # a pool that has failed is released by its last mount
+            for each in self._records.thin_uids():  # a pool that has failed is released by its last mount
                 images.unmount(self.root / each)
         self._pool.open()
         if not filesystems.is_mounted(target):
@@ -486,7 +471,7 @@ class VolumeStore:
 
     def _grow(self, uid: str, size_bytes: int, in_use: bool) -> None:
         with self._locks[uid]:
-            if self._record(uid).filesystem == filesystems.POOL:
+            if self._records.get(uid).filesystem == filesystems.POOL:
                 if in_use:
                     self._stated_bytes[uid] = size_bytes
                     raise OSError(errno.EBUSY, _AT_RESTART)
@@ -495,9 +480,9 @@ class VolumeStore:
             image = self.directory(uid) / _IMAGE
             if size_bytes > image.stat().st_size:
                 self._reserve(image, size_bytes)
-            self._grow_filesystem(uid, self._record(uid), may_unmount=not in_use)
+            self._grow_filesystem(uid, self._records.get(uid), may_unmount=not in_use)
 
-    def _grow_filesystem(self, uid: str, record: _Record, *, may_unmount: bool) -> None:
+    def _grow_filesystem(self, uid: str, record: Record, *, may_unmount: bool) -> None:
         """Grows the file system to the size of the image."""
         directory = self.root / uid
         size_bytes = (directory / _IMAGE).stat().st_size
@@ -520,7 +505,7 @@ class VolumeStore:
                     filesystems.grow_unmounted(device)
                 finally:
                     self._mount(uid, record)
-        self._write(uid, replace(record, size_bytes=size_bytes))
+        self._records.write(uid, replace(record, size_bytes=size_bytes))
 
     def _reserve(self, image: Path, size_bytes: int) -> None:
         more_bytes = size_bytes - image.stat().st_size
@@ -531,64 +516,13 @@ class VolumeStore:
         with self._pool.yielding(more_bytes):
             images.allocate(image, size_bytes)
 
-    def _reserved_bytes(self) -> int:
-        found = (*self.root.glob(f"*/{_IMAGE}"), *self.root.glob(f"*/{_OWN}/{_IMAGE}"))
-        total = 0
-        for image in found:
-            with contextlib.suppress(FileNotFoundError):  # it is being renamed or deleted
-                total += 0 if image.parent.name.startswith(_POOL) else image.lstat().st_size
-        return total
-
-    def _spare_bytes(self) -> int:
-        disk = os.statvfs(nearest_existing(self.root))
-        floor_bytes = self._floor_bytes or min(2 * 2**30, disk.f_blocks * disk.f_frsize // 10)
-        return disk.f_bavail * disk.f_frsize - floor_bytes
-
-    def _room_bytes(self, pool_bytes: int) -> int:
-        return min(self.lent_bytes() - self._reserved_bytes() - pool_bytes, self._spare_bytes())
-
-    def _thin_uids(self) -> list[str]:
-        return [uid for uid, record in list(self._records.items()) if record.filesystem == filesystems.POOL]
-
     def _check_space(self, more_bytes: int) -> None:
-        """The pool's headroom counts as free."""
-        taken_bytes = self._reserved_bytes() + sum(self._usage.used_bytes.get(uid, 0) for uid in self._thin_uids())
-        if taken_bytes + more_bytes > (lent_bytes := self.lent_bytes()):
-            raise OSError(
-                errno.EDQUOT,
-                f"the node's owner lends {format_bytes(lent_bytes)} for volumes, and {format_bytes(taken_bytes)} is "
-                "taken (cloudless-agent owner set --disk)",
-            )
-        if more_bytes > (spare_bytes := max(0, self._spare_bytes() + self._pool.free_bytes()) // _MIB * _MIB):
-            raise OSError(
-                errno.ENOSPC,
-                f"it needs {format_bytes(more_bytes)} more, and the node's disk can spare {format_bytes(spare_bytes)}",
-            )
+        thin_bytes = sum(self._usage.used_bytes.get(uid, 0) for uid in self._records.thin_uids())
+        self._space.check(more_bytes, thin_bytes=thin_bytes, pool_free_bytes=self._pool.free_bytes())
 
     def directory(self, uid: str) -> Path:
         """The volume's directory on the node's own disk. Raises OSError."""
-        if not _UID.fullmatch(uid):
-            raise OSError(errno.EINVAL, f"{uid!r:.80} is not a volume uid")
-        return self.root / uid
-
-    def _record(self, uid: str) -> _Record:
-        if uid not in self._records:
-            path = self.directory(uid) / _RECORD
-            try:
-                fields = json.loads(path.read_bytes())
-                if (found := dict(fields).get("format", _FORMAT)) > _FORMAT:
-                    raise OSError(errno.ENOTSUP, f"{path} has format {found}, which needs a newer agent; upgrade it")
-                namespace, name, kind = (str(fields[key]) for key in ("namespace", "name", "filesystem"))
-                if kind not in (filesystems.XFS, filesystems.EXT4, filesystems.POOL):
-                    raise ValueError(kind)
-                self._records[uid] = _Record(namespace, name, kind, int(fields["size_bytes"]), int(fields["epoch"]))
-            except (ValueError, LookupError, TypeError):
-                raise OSError(errno.EINVAL, f"{path} is damaged") from None
-        return self._records[uid]
-
-    def _write(self, uid: str, record: _Record) -> None:
-        write_private(self.root / uid / _RECORD, json.dumps(asdict(record)).encode())
-        self._records[uid] = record
+        return self._records.directory(uid)
 
 
 def _forget_rounds(directory: Path) -> None:
