@@ -177,7 +177,7 @@ def password_users(ingresses: Iterable[Resource], secret: str) -> list[str]:
 def _earlier_passwords(change: Change) -> Iterator[Finding]:
     for secret in filter(None, map(change.after, change.intent.rewritten)):
         if users := password_users(change.all_after("Ingress", secret.metadata.namespace), secret.metadata.name):
-            yield side_effect(change, secret, f"the earlier passwords of {secret} open {listed(users)}", _ROLLBACK)
+            yield side_effect(change, secret, f"the earlier passwords of {secret} open {listed(users)}", ROLLBACK)
 
 
 def _inside_the_fabric(change: Change) -> Iterator[Finding]:

@@ -65,6 +65,8 @@ class Model:
         default_factory=lambda: {STRANGER: Client(OUTSIDE), COLLEAGUE: Client(IN_OFFICE)}
     )
     removed: set[str] = field(default_factory=set)  # visitors whose credential has ended
+    has_proxy: bool = False
+    had_proxy: bool = False  # nobody has asked to lift its allow list
     phone_app: str = ""
     counts: Counter[str] = field(default_factory=Counter)
 

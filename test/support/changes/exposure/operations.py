@@ -24,6 +24,7 @@ from cloudless.testing.changes.exposure.model import (
     compose_file,
 )
 from cloudless.testing.changes.guarantees import Breach
+from cloudless.testing.network.projects import project, traefik
 
 CONSENT: Final = "--allow-wider"
 Step = Callable[[Model], Awaitable[None]]
@@ -104,7 +105,8 @@ async def set_audience(m: Model) -> None:
     words = flags.get(audience) or ["--user", USERS[audience]]
     said = await m.ctl("domain", "add", APP, host, "--no-wait", *words, *["--service", "web"] * (host == DOMAIN))
     assert said.is_applied, said.text
-    m.allowed[host] = m.promised[host] = AUDIENCES[audience]
+    m.allowed[host] = AUDIENCES[audience]
+    m.promised[host] = AUDIENCES[audience] if host == DOMAIN or not m.had_proxy else frozenset()
 
 
 @operation(lambda m: not m.is_down and m.fabric.user.hosts())
@@ -139,6 +141,27 @@ async def roll_back(m: Model) -> None:
 async def down(m: Model) -> None:
     assert (await m.ctl("compose", "-f", str(m.fabric.user.file), "down")).is_applied
     m.is_down = True
+
+
+@operation(weight=1.5)
+async def change_proxy(m: Model) -> None:
+    """Traefik's own project, whose entry point admits only the office. The domain is no route of its."""
+    (file := m.fabric.user.directory.parent / "edge.yaml").write_text(_EDGE)
+    words = ("compose", "-f", str(file), *(("down",) if m.has_proxy else ("up", "-d")))
+    said = await m.ctl(*words)
+    assert said.is_applied or CONSENT in said.text, said.text
+    m.has_proxy ^= said.is_applied
+    m.had_proxy |= m.has_proxy
+
+
+_EDGE: Final = project(
+    "edge",
+    proxy=traefik(
+        "--entrypoints.web.address=:80",
+        "--entrypoints.web.http.middlewares=edge@docker",
+        labels={"traefik.http.middlewares.edge.ipallowlist.sourcerange": OFFICE},
+    ),
+)
 
 
 async def _invite(m: Model, name: str, *flags: str) -> None:
@@ -190,7 +213,10 @@ async def remove_person(m: Model) -> None:
 async def let_oneself_in(m: Model) -> None:
     """Neither a guest nor a viewer may, and a removed person may not even look."""
     name = m.chance.choice(sorted(m.clients.keys() & {GUEST, VIEWER}))
-    calls = {"PutDomain": {"name": APP, "host": SITES["admin"], "anyone": True}, "InvitePerson": {"name": "eve"}}
+    calls: dict[str, dict[str, object]] = {
+        "PutDomain": {"name": APP, "host": SITES["admin"], "anyone": True},
+        "InvitePerson": {"name": "eve"},
+    }
     for method, fields in (calls | ({} if m.has(name) else {"ListExposures": {"all_namespaces": True}})).items():
         try:
             await m.fabric.c.call(method, m.clients[name].session, **fields)

@@ -12,7 +12,7 @@ from typing import Final
 from cloudless.api.v1.convert import from_proto
 from cloudless.exposure.audience import Audience, Visitor
 from cloudless.testing.changes.exposure.fabric import running
-from cloudless.testing.changes.exposure.model import APP, AUDIENCES, HOSTS, PHONE, STRANGER, Model
+from cloudless.testing.changes.exposure.model import APP, AUDIENCES, COLLEAGUE, DOMAIN, HOSTS, PHONE, STRANGER, Model
 from cloudless.testing.changes.exposure.operations import OPERATIONS
 from cloudless.testing.changes.guarantees import Breach
 from cloudless.testing.changes.sequence import SequenceFailed
@@ -21,7 +21,9 @@ STEPS: Final = 25
 
 
 async def run_seed(seed: int, *, steps: int = STEPS, trace: Callable[[str], None] | None = None) -> Counter[str]:
-    """Returns how often each operation ran, and each visitor got in where a stranger did not. Raises SequenceFailed."""
+    """Returns how often each operation ran, and each visitor got in where a stranger did not.
+    Every third seed has a proxy's project, which keeps most visitors out.
+    Raises SequenceFailed."""
     lines: list[str] = []
 
     def log(line: str) -> None:
@@ -34,7 +36,11 @@ async def run_seed(seed: int, *, steps: int = STEPS, trace: Callable[[str], None
             m = Model(fabric, random.Random(seed), log)
             m.files = {name: m.chance.choice(list(AUDIENCES)) for name in m.files}
             for number in range(steps):
-                possible = {name: each.weight for name, each in OPERATIONS.items() if each.is_possible(m)}
+                possible = {
+                    name: each.weight
+                    for name, each in OPERATIONS.items()
+                    if each.is_possible(m) and (seed % 3 == 2 or name != "change_proxy")
+                }
                 name = m.chance.choices(list(possible), list(possible.values()))[0] if number else "deploy"
                 log(f"{number}. {name}")
                 m.counts[name], m.promised = m.counts[name] + 1, {}
@@ -56,6 +62,8 @@ async def _check(m: Model) -> None:
         m.seen[host] = now = await m.visitors(host)
         if unasked := now - m.allowed[host]:
             raise Breach(f"Reach: {sorted(unasked)} got into {host}")
+        if m.had_proxy and host != DOMAIN and (outside := now - {COLLEAGUE}):
+            raise Breach(f"Reach: {sorted(outside)} got into {host}, past the proxy's allow list")
         if STRANGER not in m.allowed[host] and (removed := now & m.removed):
             raise Breach(f"Reach: {sorted(removed)} got into {host} after the removal")
         able = {name for name in m.clients if name != PHONE or (m.has(PHONE) and m.phone_app == APP)}
