@@ -101,6 +101,7 @@ nav:
           - Monitor: monitoring.md
       - Control access:
           - Issue tokens: authentication.md
+          - Invite and remove people: people.md
           - Set up single sign-on: oidc.md
           - Enforce policies: policy.md
           - Grant host access: host-access.md

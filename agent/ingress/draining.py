@@ -37,6 +37,9 @@ class DrainingProcesses:
                 self._connections[pid] = connection
                 self._added.set()
 
+    def predecessors(self) -> list[Predecessor]:
+        return list(self._connections.values())
+
     async def run(self) -> None:
         try:
             while await self._added.wait():

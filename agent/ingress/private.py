@@ -11,7 +11,7 @@ from dataclasses import replace
 from ipaddress import IPv4Network, ip_network
 from typing import TYPE_CHECKING
 
-from cloudless.agent.access.routes import addresses_for
+from cloudless.agent.ingress.device_routes import addresses_for
 from cloudless.agent.ingress.routes import Route, Routing
 from cloudless.agent.ingress.syntax import network_acl
 from cloudless.exposure.networks import ALL, common

@@ -178,6 +178,7 @@ class Predecessor:
 
     def __init__(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         self._reader, self._writer = reader, writer
+        self._turn = asyncio.Lock()
 
     @classmethod
     async def open(cls, directory: Path) -> Predecessor:
@@ -203,9 +204,9 @@ class Predecessor:
 
     async def ask(self, command: str) -> str:
         """Raises OSError."""
-        self._writer.write(f"{command}\n".encode())
         try:
-            async with asyncio.timeout(_TIMEOUT_S):
+            async with self._turn, asyncio.timeout(_TIMEOUT_S):
+                self._writer.write(f"{command}\n".encode())
                 return (await self._reader.readuntil(b"\n> ")).decode(errors="replace")
         except (asyncio.IncompleteReadError, asyncio.LimitOverrunError):
             raise ConnectionResetError("HAProxy does not respond") from None

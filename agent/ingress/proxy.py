@@ -12,7 +12,7 @@ import resource
 import shutil
 import time
 from collections import defaultdict
-from collections.abc import Mapping, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from pathlib import Path
 from typing import Final
 
@@ -113,7 +113,7 @@ class Proxy:
         setup = await asyncio.to_thread(self._setup, root, haproxy)
         routing = await asyncio.to_thread(with_placeholder, routing, root)
         if any(route.near_login or route.console for route in routing.routes):
-            await self.sockets.open(setup.jail, setup.user)
+            await self.sockets.open(setup.jail, setup.user, self._askers)
         present = {*routing.routes, *routing.certificates} if self._refused else set()
         self._refused = {item: why for item, why in self._refused.items() if item in present}
         failure = await self._launch(haproxy, self._accepted(routing), endpoints, setup, force=force)
@@ -170,6 +170,13 @@ class Proxy:
         if (current := self.generation) is None:
             return 0, ""
         return current.pid, await processes.ask(current.directory, commands)
+
+    def _askers(self) -> list[Callable[[str], Awaitable[str]]]:
+        """One for each process that may have clients."""
+        askers: list[Callable[[str], Awaitable[str]]] = [each.ask for each in self.draining.predecessors()]
+        if (generation := self.generation) is not None:
+            askers.append(lambda command: processes.ask(generation.directory, [command]))
+        return askers
 
     async def in_flight(self) -> dict[tuple[str, str], int]:
         """See `RequestCounts.in_flight`. Raises OSError."""

@@ -12,7 +12,7 @@ from cloudless.console.account import ask
 from cloudless.console.exchange import Exchange, Form, answer, read_form
 from cloudless.console.guards import origin_of
 from cloudless.console.host import Api, Host
-from cloudless.errors import FailedPrecondition, InvalidArgument, Unauthenticated
+from cloudless.errors import FailedPrecondition, InvalidArgument, PermissionDenied, Unauthenticated
 from cloudless.transcoding.messages import to_json
 
 CALLBACK: Final = "/callback"
@@ -38,9 +38,10 @@ class Inspection(Form, frozen=True):
 async def inspect(host: Host, request: web.BaseRequest) -> web.Response:
     _check(host, "password")
     form = await read_form(request, Inspection)
-    found = await ask(
-        host.anonymous(request), "InspectLogin", invitation=form.invitation, site_request=form.site_request
-    )
+    try:
+        found = await ask(host.anonymous(request), "InspectLogin", **msgspec.structs.asdict(form))
+    except Unauthenticated as error:  # a page takes that for the end of its session
+        raise PermissionDenied(error.message, reason=error.reason, remedy=error.remedy) from None
     return answer(to_json(found))
 
 

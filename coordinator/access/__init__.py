@@ -2,8 +2,7 @@
 
 In the order in which a call meets them:
 
-people            invites, lists and removes people
-login             exchanges a password or an OpenID Connect login for an API token
+login             exchanges an OpenID Connect login for an API token
 api_tokens        issues and verifies the bearer tokens of users and scripts
 service_accounts  the ServiceAccount kind, and the tokens of its replicas; it also registers the two packages above
 core.rbac         the permissions that role bindings grant, which `rpc` checks for each call
@@ -20,7 +19,7 @@ from typing import Final
 from cloudless.coordinator.core.subsystems import Subsystem
 
 SUBSYSTEM: Final = Subsystem(
-    state=("api_tokens", "host_grants", "people", "policies", "quotas", "secrets", "service_accounts"),
-    api=("host_grants", "people", "policies", "quotas", "secrets", "service_accounts"),
+    state=("api_tokens", "host_grants", "policies", "quotas", "secrets", "service_accounts"),
+    api=("host_grants", "policies", "quotas", "secrets", "service_accounts"),
     loops=lambda backend: [backend.audit_recorder, backend.audit_checkpoints],
 )

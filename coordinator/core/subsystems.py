@@ -23,6 +23,7 @@ NAMES: Final = (
     "releases",
     "recovery",
     "notifications",
+    "people",
 )
 
 Part = Literal["state", "api", "routes"]

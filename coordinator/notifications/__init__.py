@@ -18,7 +18,7 @@ def _loops(backend: Any) -> list[Loop]:
     from cloudless.coordinator.notifications.channels.heartbeat import Heartbeats
     from cloudless.coordinator.notifications.channels.sender import Sender
     from cloudless.coordinator.notifications.channels.workflows import WorkflowMessages
-    from cloudless.coordinator.notifications.links import console_url
+    from cloudless.coordinator.rpc.console_address import console_url
     from cloudless.coordinator.rpc.registry import SERVICERS
 
     alerts = AlertLoop(

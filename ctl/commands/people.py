@@ -18,7 +18,7 @@ from cloudless.ctl.output import formats
 from cloudless.ctl.output.times import instant
 from cloudless.ctl.resources.user.bindings import Roles, role_bindings
 from cloudless.ctl.resources.user.resource import is_older_coordinator, roles
-from cloudless.errors import CloudlessError, NotFound
+from cloudless.errors import CloudlessError, Conflict, NotFound
 
 Name = Annotated[str, typer.Argument(metavar="NAME")]
 
@@ -35,27 +35,21 @@ def invite(
     reset: Annotated[
         bool, typer.Option("--reset", help="For an existing user: the link replaces the password.")
     ] = False,
-    publish_console: Annotated[
-        str,
-        typer.Option("--publish-console", metavar="HOST", help="First put the console on the internet at this name."),
-    ] = "",
     format: options.DataOutput = "table",
 ) -> None:
     """Create a user, and print a link that works once.
 
     With the link, the person chooses a password for the console, cloudlessctl and the sites whose login names them.
     Without --role, the person is a guest who uses only such sites, or a device that you add. Browsers log in at the
-    console, so it needs an address that they reach: give --publish-console once.
+    console, so it needs an address that they reach: run `user publish-console` once.
 
     \b
-    cloudlessctl user invite ann --role operator@shop --publish-console console.example.org
+    cloudlessctl user invite ann --role operator@shop
     cloudlessctl user invite grandma
     cloudlessctl user invite ann --reset
     """
     ttl_ms = positive(parse_age, ttl, "--ttl") if ttl else 0
     request = pb.InvitePersonRequest(name=name, bindings=role_bindings(app, bindings), ttl_ms=ttl_ms, reset=reset)
-    if publish_console:
-        _publish_console(app, publish_console)
     answer = rpc.InvitePerson(app.client, request)
     formats.print_result(app, format, formats.plain(answer), answer.link)
     has = roles(answer.person.bindings) or "no role (a guest)"
@@ -64,20 +58,34 @@ def invite(
         app.note("# it opens in a browser, or with: cloudlessctl login 'LINK'")
     else:
         app.note("# it works only with: cloudlessctl login 'LINK'")
-        app.note("# browsers reach no console, so they cannot log in to it or to a site; for that, repeat this command")
-        app.note("# with --publish-console HOST")
+        app.note("# for a link that opens in a browser, give the console an address, and repeat this command:")
+        app.note("#   cloudlessctl user publish-console console.example.org")
 
 
-def _publish_console(app: App, host: str) -> None:
+@command("publish-console")
+def publish_console(app: App, *, host: Annotated[str, typer.Argument(metavar="HOST")]) -> None:
+    """Serve the console at a host name, so that browsers can log in to it and to sites.
+
+    This creates the ingress `console` in the namespace `default`. Anyone can reach its login page. Choose a name that
+    never served an application.
+
+    \b
+    cloudlessctl user publish-console console.example.org
+    """
     from cloudless.api.v1 import ingress_pb2
 
     if rpc.ListPeople(app.client, pb.ListPeopleRequest()).console_url.partition("//")[2].partition(":")[0] == host:
+        app.print(f"the console is already at {host}")
         return
     request = ingress_pb2.PutIngressRequest(expected_revision=0)
     request.metadata.name, request.metadata.namespace, request.spec.console = "console", "default", True
     request.spec.rules.add(host=host)
-    rpc.PutIngress(app.client, request)
-    app.note(f"# anyone now reaches the console's login at {host}, once its DNS record points to an ingress node")
+    try:
+        rpc.PutIngress(app.client, request)
+    except Conflict as error:
+        remedy = "change its host with `cloudlessctl edit ingress console -n default`"
+        raise Conflict("ingress default/console exists", reason=error.reason, remedy=remedy) from None
+    app.print(f"anyone reaches the console's login at {host}, once its DNS record points to an ingress node")
     app.note("# to check it: cloudlessctl describe ingress console -n default")
 
 

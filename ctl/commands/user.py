@@ -162,4 +162,14 @@ def whoami(app: App, *, format: options.DataOutput = "table") -> None:
         app.print(f"certificate until {instant(answer.certificate_expires_at_ms)}")
 
 
-user.add(list_, people.invite, put, people.password, people.remove, people.revoke, people.readmit, whoami)
+user.add(
+    list_,
+    people.invite,
+    put,
+    people.password,
+    people.remove,
+    people.revoke,
+    people.readmit,
+    people.publish_console,
+    whoami,
+)

@@ -23,7 +23,7 @@ MUTANTS = (
     Mutant(
         "a device of another app gets in",
         "which is not its app's",
-        (("agent.access.routes:_may_use", "if device.reaches(", "if True or device.reaches("),),
+        (("agent.ingress.device_routes:_may_use", "if device.reaches(", "if True or device.reaches("),),
     ),
     Mutant(
         "an audience omits private devices",

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import json
 from collections.abc import AsyncIterator
 from dataclasses import dataclass
@@ -22,7 +23,7 @@ from cloudless.coordinator.network.devices import table
 from cloudless.coordinator.network.devices.state import AddAccessDevice
 from cloudless.coordinator.rpc.registry import METHODS
 from cloudless.core.model import Role
-from cloudless.errors import CloudlessError
+from cloudless.errors import CloudlessError, Conflict
 from cloudless.identity.credentials import Credentials
 from cloudless.resources.access import keys
 from cloudless.resources.access.model import AccessDevice
@@ -110,9 +111,14 @@ async def test_a_link_works_once_and_the_password_afterwards(w: World, tmp_path:
     assert (await w.ctl("auth token create --role viewer@shop", file=anns)).code == 0
     ann = json.loads((await w.ctl("user list -o json")).out)["items"][1]
     assert (ann["name"], ann["status"], len(ann["sessions"]), len(ann["tokens"])) == ("ann", "active", 1, 1)
-    audit = (await w.ctl("audit list -o json")).out
+    assert len((await w.call("GetProfile")).person.certificates) == 1
+    assert await w.refusal("LogInWithPassword", "", name="misplaced-password", password="x") == "PasswordRefused"
+    audit = ""
+    async with asyncio.timeout(60):  # refusals are recorded in batches
+        while audit.count("PasswordRefused") < 2:
+            audit = (await w.ctl("audit list -o json")).out
     assert "AcceptInvitation" in audit
-    assert not [each for each in (secret, PASSWORD, OTHER, "argon2") if each in audit + json.dumps(ann)]
+    assert not [each for each in (secret, PASSWORD, OTHER, "argon2", "misplaced") if each in audit + json.dumps(ann)]
 
 
 async def test_a_link_expires_is_replaced_and_takes_over_nobody_unasked(w: World) -> None:
@@ -164,6 +170,25 @@ async def test_a_site_gets_a_session_that_works_nowhere_else(w: World) -> None:
     assert not (await w.call("CheckSiteSession", node, **elsewhere)).user
     assert await w.refusal("WhoAmI", f"clt_{session}") == "TokenUnknown"
     assert (await failure_of(w.site("mail", "ada@example.org"))).reason == "LoginNotConfigured"
+
+
+async def test_a_default_fabric_says_what_a_login_still_needs(tmp_path: Path) -> None:
+    async with running_coordinator(tmp_path) as running:
+        w = World(running, Ahead())
+
+        async def problems() -> set[str]:
+            status = (await w.site("wiki", "ann", "admin")).status
+            return {each.reason for each in status.problems} & {"NoLoginPage", "UserUnknown", "NoPassword"}
+
+        assert await problems() == {"NoLoginPage", "UserUnknown", "NoPassword"}
+        invited = await w.ctl("user invite ann")
+        assert "publish-console" in invited.err
+        assert (await w.ctl("login -", stdin=invited.out + PASSWORD, file=tmp_path / "ann.yaml")).code == 0
+        assert (await w.ctl("user password", stdin=PASSWORD)).code == 0
+        for host, code in (("console.test", 0), ("console.test", 0), ("other.test", Conflict.exit_code)):
+            assert (await w.ctl(f"user publish-console {host}")).code == code
+        assert await problems() == set()
+        assert (await w.ctl("user invite bob")).out.startswith("https://console.test/invitation#")
 
 
 async def test_one_entry_ends_everything_of_a_person(w: World) -> None:

@@ -28,6 +28,7 @@ from cloudless.testing.fixtures.routers import CONE, RESTRICTED, SYMMETRIC, Rout
 from cloudless.testing.fixtures.underlay import Underlay
 from cloudless.testing.network.ingress_node import require_haproxy
 from cloudless.testing.network.private_device import PrivateDevice, require_wireguard, status
+from cloudless.testing.soak import variations
 
 pytestmark = [pytest.mark.containerd, pytest.mark.xdist_group("private-access"), pytest.mark.timeout(600)]
 
@@ -229,6 +230,45 @@ def test_a_private_ingress_answers_its_devices_and_named_lans(world: World) -> N
     world.expect(403, world.phone.enter, TUNNEL_ADDRESS, *HOST)
 
 
+def test_a_guests_device_reaches_one_app_of_a_namespace(world: World, tmp_path: Path) -> None:
+    ctl, phone = world.fabric.ctl, world.phone
+    for app in ("album", "diary"):
+        web = {"image": IMAGE, "expose": ["8080"], "stop_grace_period": "1s"}
+        (file := tmp_path / f"{app}.yaml").write_text(json.dumps({"name": app, "services": {"web": web}}))
+        ctl("compose", "-n", "photos", "-f", str(file), "up", "-d")
+        world.apply("Ingress", app, {"private": True, "rules": [{"host": f"{app}.test", "service": f"{app}-web"}]})
+    ctl("user", "invite", "grandma")
+    phone.up(configuration := world.add("tablet", "--owner", "grandma", "--app", "photos/album"))
+    for url in ("http://album-web.photos.svc.cloudless:8080", "http://album.test"):
+        world.expect(200, phone.enter, url)
+    direct, routed = f"{world.resolve('diary-web.photos')}:8080", (TUNNEL_ADDRESS, "-H", "Host: diary.test")
+    for target, refusal in (((direct,), 0), (routed, 403)):
+        world.expect(200, world.laptop.enter, *target)
+        assert status(phone.enter, *target) == refusal
+    assert not phone.run("getent", "ahostsv4", "diary-web.photos.svc.cloudless").stdout
+    ctl("user", "remove", "grandma")
+    world.fabric.wait_for(lambda: not world.admits(configuration), what="the removal")
+    assert status(phone.enter, TUNNEL_ADDRESS, "-H", "Host: album.test") == 0
+
+
+def test_a_repeated_addition_says_what_happened_to_the_file_and_can_replace_it(world: World, tmp_path: Path) -> None:
+    fabric, file = world.fabric, tmp_path / "again.conf"
+    fabric.ctl("access", "add", "again", "--only", "books", "--out", str(file))
+    first = file.read_text()
+    assert "--replace" in fabric.ctl("access", "add", "again", "--out", str(file), check=False).stderr
+    assert file.read_text() == first
+    with file.open("w") as emptied:
+        argv = [str(fabric.programs / "cloudlessctl"), "--config", str(fabric.context_file), "access", "add", "again"]
+        error = subprocess.run(argv, stdout=emptied, stderr=subprocess.PIPE, text=True, check=False).stderr
+    assert "emptied" in error
+    assert "access add again --replace" in " ".join(error.split())
+    assert "reaches books until" in fabric.ctl("access", "add", "again", "--replace", "--out", str(file)).stderr
+    fabric.wait_for(lambda: world.admits(file.read_text()), what="the new key")
+    assert file.stat().st_mode & 0o077 == 0
+    assert file.read_text() != first
+
+
+@pytest.mark.soak
 def test_forwarding_headers_neither_make_nor_hide_a_device(world: World) -> None:
     rules, host = [{"host": "proxied.test", "service": "web"}], ("-H", "Host: proxied.test")
     proxies, lan = ["10.0.0.0/8", "192.168.1.1"], world.net.enter("home")
@@ -243,7 +283,7 @@ def test_forwarding_headers_neither_make_nor_hide_a_device(world: World) -> None
     world.expect(403, lan, LAN_ADDRESS, *host, *own)
 
 
-@pytest.mark.parametrize("end", ["revocation", "expiry", "user"])
+@pytest.mark.parametrize("end", variations(["revocation", "expiry", "user"]))
 def test_an_ended_device_loses_its_open_connections(world: World, tmp_path: Path, end: str) -> None:
     ctl, file = world.fabric.ctl, str(tmp_path / "user.yaml")
     ctl("user", "put", f"ann-{end}", "--role", "operator@photos", "--out", file)
@@ -264,6 +304,7 @@ def test_an_ended_device_loses_its_open_connections(world: World, tmp_path: Path
     world.expect(200, world.laptop.enter, PHOTOS)
 
 
+@pytest.mark.soak
 def test_a_renewal_removes_the_expiry_only_on_request(world: World) -> None:
     world.add("visitor", "--ttl", "1d")
     refused = world.fabric.ctl("access", "renew", "visitor", check=False)
@@ -305,6 +346,7 @@ def test_the_qr_code_holds_the_printed_configuration(world: World) -> None:
     assert done.stderr.startswith(qr_code(done.stdout, columns=80))
 
 
+@pytest.mark.soak
 def test_the_commands_of_the_guide_work(world: World, tmp_path: Path) -> None:
     script = "".join(re.findall(r"```sh\n(.*?)```", GUIDE, re.DOTALL))
     fabric = world.fabric
@@ -321,6 +363,7 @@ def test_the_commands_of_the_guide_work(world: World, tmp_path: Path) -> None:
     world.expect(200, world.phone.enter, PHOTOS)
 
 
+@pytest.mark.soak
 def test_the_gateway_restores_its_rules_and_opens_a_host_firewall(world: World) -> None:
     chain = "chain {0} {{ type filter hook {1} priority 0; policy drop; ct state established,related accept; }};"
     chains = " ".join(chain.format(name.upper(), name) for name in ("input", "forward"))

@@ -196,13 +196,14 @@ def world(tmp_path_factory):
         build_web_image(directory / "web.tar", IMAGE)
         fabric.ctl("image", "import", str(directory / "web.tar"))
         found.apply(*resources())
-        fabric.wait_for(found.assert_ready, what="the routes", retry=(AssertionError, CloudlessError), timeout_s=120)
+        fabric.ctl("rollout", "status", "servers")
         stack.enter_context(oauth2_proxy(directory, provider, replica_socket(fabric, PORTS["oauth2-proxy"])))
         application = stack.enter_context(ThreadingHTTPServer(("", 0), Application, bind_and_activate=False))
         application.socket.close()
         application.socket = replica_socket(fabric, PORTS["app"])
         threading.Thread(target=application.serve_forever, daemon=True).start()
         stack.callback(application.shutdown)
+        fabric.wait_for(found.assert_ready, what="the routes", retry=(AssertionError, CloudlessError), timeout_s=120)
         for site in (*CALLBACKS, "other"):
             found.get(site)
         yield found
@@ -289,11 +290,37 @@ def test_only_the_browser_and_the_site_that_began_a_login_can_finish_it_and_only
     assert [world.get(site, back, headers=cookie).status_code for site, cookie in attempts] == [403, 403, 302, 403]
 
 
+@pytest.mark.soak
 def test_a_user_needs_no_role_and_is_shut_out_when_the_ingress_drops_the_name(world):
     session = world.session("shop", "/admin", "bob")
     assert world.get("shop", "/admin", session).json()["remote-user"] == BOB
     world.apply(document("Ingress", "admin", rules=[rule("shop", "/admin")], login={"users": [ADA]}))
     world.fabric.wait_for(lambda: world.get("shop", "/admin", session).status_code == 403, what="the refusal")
+
+
+def test_a_removed_user_of_the_provider_cannot_log_in_until_readmitted(world):
+    session = world.session("shop", "/admin", "ada")
+    assert re.search(rf"oidc/{ADA} .* shop\.test", world.fabric.ctl("user", "list").stdout)
+    world.fabric.ctl("user", "remove", ADA)
+    try:
+        world.fabric.wait_for(lambda: world.get("shop", "/admin", session).status_code == 302, what="the removal")
+        back, pending = world.redirect_of("shop", "/admin", "ada")
+        assert "was removed" in world.get("shop", back, headers=pending).text
+    finally:
+        world.fabric.ctl("user", "readmit", f"oidc/{ADA}")
+    assert world.get("shop", "/admin", session).status_code == 302
+    assert world.session("shop", "/admin", "ada")
+
+
+@pytest.mark.soak
+def test_a_site_with_both_kinds_of_people_offers_the_provider_at_the_console(world, page):
+    world.apply(document("Ingress", "admin", rules=[rule("shop", "/admin")], login={"users": [ADA, "user/admin"]}))
+    page.goto(url := world.url("shop", "/admin"))
+    expect(page.get_by_role("heading")).to_have_text("Log in to shop.test")
+    page.get_by_role("button", name="Continue with single sign-on").click()
+    sign_in(page, "ada")
+    assert seen_at(page, url)["remote-user"] == ADA
+    world.apply(document("Ingress", "admin", rules=[rule("shop", "/admin")], login={"users": [ADA]}))
 
 
 @pytest.mark.parametrize("style", ["traefik", "nginx"])
@@ -310,6 +337,7 @@ def test_a_browser_logs_in_through_oauth2_proxy(world, page, style):
     assert (status, "forged" in text) == (200, False)
 
 
+@pytest.mark.soak
 def test_the_console_works_behind_its_ingress(world, page):
     page.goto(world.url("console", "/workloads"))
     page.get_by_role("button", name="Continue with single sign-on").click()
@@ -356,4 +384,4 @@ def test_the_console_gets_a_certificate_from_acme(tmp_path):
                 what="the console",
                 retry=(httpx.HTTPError,),
             )
-            assert got.json() == {"methods": ["token"]}
+            assert got.json() == {"methods": ["password", "token"]}

@@ -6,7 +6,7 @@ A 2xx answer admits the request. The browser gets any other answer.
 from __future__ import annotations
 
 import string
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from itertools import accumulate
 from typing import Final
 from urllib.parse import parse_qsl, quote
@@ -21,6 +21,7 @@ from cloudless.resources.ingress.authentication import CALLBACK_PATH, LOGOUT_PAT
 PENDING_MAX: Final = 4  # unfinished logins of one browser, one for each tab
 _TARGET_LENGTH_MAX: Final = 1024  # sealed, it must fit into a cookie
 _GROUPS_BYTES_MAX: Final = 2048
+_ADMITTED: Final = 204
 _STATE_IN_NAME: Final = 12
 _UNESCAPED: Final = string.punctuation.replace("%", "").replace(",", "")
 _HEADERS: Final = {"Cache-Control": "no-store", "X-Content-Type-Options": "nosniff", "Referrer-Policy": "no-referrer"}
@@ -48,16 +49,22 @@ class _Question:
         response.headers.add("Set-Cookie", f"{name}={value}; {flags}")
 
 
-async def answer(sessions: Sessions, request: web.BaseRequest) -> web.Response:
+async def answer(
+    sessions: Sessions, request: web.BaseRequest, *, on_stream: Callable[[str, Visit], None] = lambda *_: None
+) -> web.Response:
+    """`on_stream` gets the client's ADDRESS:PORT for each admitted request that will stay open."""
     question = _Question(request)
     handler = {CALLBACK_PATH: _finish, LOGOUT_PATH: _log_out}.get(question.target.partition("?")[0], _check)
     try:
-        return await handler(sessions, question)
+        response = await handler(sessions, question)
     except (Unauthenticated, PermissionDenied, ResourceExhausted) as error:
         text = "; ".join(filter(None, (error.message, error.remedy)))
         return _page(429 if isinstance(error, ResourceExhausted) else 403, f"Access denied: {text}.")
     except CloudlessError as error:  # its message may have internal addresses
         return _page(503, f"The login is unavailable ({error.reason}). Try again later.")
+    if response.status == _ADMITTED and (peer := request.headers.get("X-Cloudless-Stream")):
+        on_stream(peer, question.visit)
+    return response
 
 
 async def _check(sessions: Sessions, question: _Question) -> web.Response:
@@ -68,7 +75,7 @@ async def _check(sessions: Sessions, question: _Question) -> web.Response:
         raise PermissionDenied(f"{found.user} may not use this page", remedy=f"ask its owner, or open {LOGOUT_PATH}")
     identity = {"User": _escaped(found.user), "Email": _escaped(found.email), "Groups": _joined(found.groups)}
     headers = {start + part: text for start in ("Remote-", "X-Forwarded-") for part, text in identity.items() if text}
-    return web.Response(status=204, headers=headers)
+    return web.Response(status=_ADMITTED, headers=headers)
 
 
 async def _start(sessions: Sessions, question: _Question) -> web.Response:

@@ -63,6 +63,9 @@ local function question(txn, check, variables)
     own["x-original-method"], own["x-auth-request-redirect"] = method, variables.request_uri
   elseif check.style == "login" then
     own["x-forwarded-uri"], own.cookie = variables.request_uri, txn:get_var("txn.login_cookies")
+    if txn.f:req_fhdr_cnt("upgrade") > 0 or (txn.f:req_fhdr("accept") or ""):find("text/event-stream", 1, true) then
+      own["x-cloudless-stream"] = txn.f:src() .. ":" .. txn.f:src_port()
+    end
   else
     own["x-forwarded-uri"], own["x-forwarded-proto"] = txn.f:pathq(), txn.f:req_fhdr("x-forwarded-proto")
   end

@@ -5,15 +5,18 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import os
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from functools import partial
 from pathlib import Path
-from typing import Any, Final, Protocol
+from typing import TYPE_CHECKING, Any, Final, Protocol
 
 from cloudless.agent.ingress.auth.rules import CONSOLE_SOCKET, LOGIN_SOCKET
 from cloudless.aio.clock import SystemClock
 from cloudless.aio.tasks import cancel_all
 from cloudless.errors import CloudlessError, Unavailable
+
+if TYPE_CHECKING:
+    from cloudless.agent.ingress.auth.streams import Ask
 
 _CHUNK_BYTES: Final = 64 * 1024
 _HEADER_BYTES_MAX: Final = 1 << 20  # the proxy has the real limit
@@ -38,17 +41,21 @@ class Sockets:
         self._tunnels: set[asyncio.Task[None]] = set()
         self._is_open = False
 
-    async def open(self, jail: Path, user: int | None) -> None:
-        """Idempotent. `user`: the proxy's own. Raises OSError."""
+    async def open(self, jail: Path, user: int | None, processes: Callable[[], Sequence[Ask]]) -> None:
+        """Idempotent. `user`: the proxy's own. `processes`: as for `OpenStreams`. Raises OSError."""
         if self._is_open and (jail / LOGIN_SOCKET).exists():
             return
         from aiohttp import web  # most ingress nodes never need these modules
 
-        from cloudless.agent.ingress.auth import login, sessions
+        from cloudless.agent.ingress.auth import login, sessions, streams
 
         await self.close()
         known = sessions.Sessions(lambda *call: self._coordinator().site(*call), SystemClock().monotonic_ms)
-        checker = web.Server(partial(login.answer, known), access_log=None, max_field_size=_HEADER_BYTES_MAX)
+        lasting = streams.OpenStreams(known, processes)
+        self._stack.push_async_callback(cancel_all, [asyncio.create_task(lasting.run(), name="site-streams")])
+        checker = web.Server(
+            partial(login.answer, known, on_stream=lasting.add), access_log=None, max_field_size=_HEADER_BYTES_MAX
+        )
         self._stack.push_async_callback(checker.shutdown, 0.1)
         self._stack.callback((await asyncio.get_running_loop().create_unix_server(checker, jail / LOGIN_SOCKET)).close)
         self._stack.callback((await asyncio.start_unix_server(self._accept, jail / CONSOLE_SOCKET)).close)

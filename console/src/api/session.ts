@@ -27,7 +27,7 @@ export function useOnlyTasks(): boolean {
   return bindings.length > 0 && bindings.every(({ role }) => role === "ROLE_TASKS");
 }
 
-export const TASK_ROLE_SEGMENTS = ["tasks", "tokens"];
+export const TASK_ROLE_SEGMENTS = ["tasks", "tokens", "account"];
 
 export interface NamespaceSelection {
   /** Empty: all namespaces. */

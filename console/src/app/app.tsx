@@ -1,5 +1,6 @@
 import { QueryClientProvider, useQuery } from "@tanstack/react-query";
-import { useEffect } from "react";
+import { Suspense, useEffect } from "react";
+import { useLocation } from "wouter";
 import { csrfToken, request } from "@/api/client";
 import { forgetLiveLists } from "@/api/live";
 import { queryClient } from "@/api/queries";
@@ -7,15 +8,28 @@ import { type Session, SessionContext } from "@/api/session";
 import { useStore } from "@/api/store";
 import { ErrorState, Loading } from "@/ui/states";
 import { Toasts } from "@/ui/toast";
+import { AccountPage } from "./areas";
 import { ConnectionBanner } from "./connection";
+import { Invitation, SiteLogin } from "./entry";
 import { Layout } from "./layout";
-import { Login } from "./login";
+import { Login, SITE_LOGIN } from "./login";
+
+function Guest() {
+  return (
+    <main className="guest">
+      <Suspense fallback={<Loading />}>
+        <AccountPage />
+      </Suspense>
+    </main>
+  );
+}
 
 function LoggedIn({ token }: { token: string }) {
   const { data, error } = useQuery({
     queryKey: ["session", token],
     queryFn: () => request<Session>("GET", "/console/session"),
   });
+  const [path] = useLocation();
   useEffect(() => forgetLiveLists, []);
   if (!data) {
     return (
@@ -27,7 +41,7 @@ function LoggedIn({ token }: { token: string }) {
   }
   return (
     <SessionContext value={data}>
-      <Layout />
+      {path === SITE_LOGIN ? <SiteLogin /> : data.user.bindings.length > 0 ? <Layout /> : <Guest />}
     </SessionContext>
   );
 }
@@ -41,9 +55,11 @@ csrfToken.subscribe(() => {
 
 export function App({ loginError }: { loginError: unknown }) {
   const token = useStore(csrfToken);
+  const [path] = useLocation();
+  const inside = token ? <LoggedIn key={token} token={token} /> : <Login error={loginError} />;
   return (
     <QueryClientProvider client={queryClient}>
-      {token ? <LoggedIn key={token} token={token} /> : <Login error={loginError} />}
+      {path === "/invitation" ? <Invitation /> : inside}
       <Toasts />
     </QueryClientProvider>
   );

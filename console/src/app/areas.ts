@@ -1,7 +1,10 @@
 // The areas of the console. Each is one lazily loaded chunk that routes the paths below its first segments.
 import { lazy } from "react";
 
+export const AccountPage = lazy(() => import("./account"));
+
 export const AREAS = [
+  { segments: ["account"], Routes: AccountPage },
   { segments: ["", "problems"], Routes: lazy(() => import("@/areas/home/routes")) },
   { segments: ["apps", "deploy"], Routes: lazy(() => import("@/areas/apps/routes")) },
   { segments: ["nodes", "network", "events"], Routes: lazy(() => import("@/areas/fabric/routes")) },

@@ -94,7 +94,7 @@ export const KINDS = {
       "User",
       "ListUsers",
       () => ({}),
-      ({ users }) => users.map(({ name }) => ({ name, namespace: "", href: path`/users?q=${name}` })),
+      ({ users }) => users.map(({ name }) => ({ name, namespace: "", href: path`/users?person=${name}` })),
     ),
     needs: "ListUsers",
   },

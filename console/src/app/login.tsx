@@ -1,23 +1,73 @@
 import { useMutation, useQuery } from "@tanstack/react-query";
-import { type FormEvent, useState } from "react";
+import { type FormEvent, type ReactNode, useState } from "react";
 import { navigate } from "wouter/use-browser-location";
 import { ApiError, request, setCsrfToken } from "@/api/client";
 import { Button } from "@/ui/button";
 import { CodeBlock } from "@/ui/display";
 import { TextField } from "@/ui/form";
 import { Async, ErrorNotice } from "@/ui/states";
+import { toastError } from "@/ui/toast";
 import icon from "./icon.svg";
 
+interface Inspection {
+  name: string;
+  invitedBy: string;
+  site: string;
+  providerUrl: string;
+}
+
+export const SITE_LOGIN = "/site-login";
 const RETURN_KEY = "cloudless.return";
 const STATE_KEY = "cloudless.state";
 
-async function logIn(body: Record<string, string>): Promise<void> {
+export async function logIn(body: Record<string, string>): Promise<void> {
   setCsrfToken((await request<{ csrfToken: string }>("POST", "/console/login", { body })).csrfToken);
+}
+
+export function logOut(): void {
+  request("POST", "/console/logout", { body: {} }).then(() => setCsrfToken(""), toastError);
+}
+
+export function fromFragment(name: string): string {
+  return new URLSearchParams(location.hash.slice(1)).get(name) ?? "";
+}
+
+export function inspect(body: { invitation?: string; siteRequest?: string }) {
+  return request<Inspection>("POST", "/console/login:inspect", { body });
+}
+
+/** The site that sent the browser here, if any. */
+function useAskingSite() {
+  const siteRequest = location.pathname === SITE_LOGIN ? fromFragment("request") : "";
+  return useQuery({
+    queryKey: ["site", siteRequest],
+    queryFn: () => inspect({ siteRequest }),
+    enabled: Boolean(siteRequest),
+    staleTime: "static",
+    refetchInterval: false,
+  });
+}
+
+export function ProviderLink() {
+  const url = useAskingSite().data?.providerUrl;
+  return url ? <Button onClick={() => location.assign(url)}>Continue with single sign-on</Button> : null;
+}
+
+export function LoginCard({ title, children }: { title: string; children: ReactNode }) {
+  return (
+    <main className="login">
+      <div className="login-card">
+        <img src={icon} alt="" width={36} height={36} />
+        <h1>{title}</h1>
+        {children}
+      </div>
+    </main>
+  );
 }
 
 /** Completes a login whose credential is in the URL, and removes it from the browser's history. */
 export async function logInFromUrl(): Promise<void> {
-  const key = new URLSearchParams(location.hash.slice(1)).get("key");
+  const key = fromFragment("key");
   if (key) {
     navigate(location.pathname + location.search, { replace: true });
     await logIn({ key });
@@ -45,66 +95,73 @@ async function goToProvider(): Promise<void> {
 }
 
 export function Login({ error }: { error: unknown }) {
+  const [name, setName] = useState("");
+  const [password, setPassword] = useState("");
   const [token, setToken] = useState("");
   const offer = useQuery({
     queryKey: ["login"],
     queryFn: () => request<{ methods: string[] }>("GET", "/console/login"),
   });
+  const asking = useAskingSite();
+  const forSite = location.pathname === SITE_LOGIN;
   const attempt = useMutation({ mutationFn: (step: () => Promise<void>) => step() });
   const submit = (event: FormEvent) => {
     event.preventDefault();
-    attempt.mutate(() => logIn({ token: token.trim() }));
+    attempt.mutate(() => logIn(token ? { token: token.trim() } : { name, password }));
   };
   return (
-    <main className="login">
-      <div className="login-card">
-        <img src={icon} alt="" width={36} height={36} />
-        <h1>Log in to Cloudless</h1>
-        <ErrorNotice error={attempt.isIdle ? (error ?? offer.failureReason) : attempt.error} />
-        <Async of={offer}>
-          {({ methods }) => (
-            <>
-              {methods.includes("key") && (
-                <>
-                  <p className="muted">This console opens with a one-time link. Run this command for a new one:</p>
-                  <CodeBlock label="command" text="cloudlessctl console" />
-                </>
-              )}
-              {methods.includes("oidc") && (
-                <>
-                  <Button variant="primary" disabled={attempt.isPending} onClick={() => attempt.mutate(goToProvider)}>
-                    Continue with single sign-on
-                  </Button>
-                  <p className="login-or">or</p>
-                </>
-              )}
-              {methods.includes("token") && (
-                <form className="stack" onSubmit={submit}>
-                  <TextField
-                    label="API token"
-                    type="password"
-                    required
-                    value={token}
-                    onChange={setToken}
-                    hint={
-                      <>
-                        Create one with <code>cloudlessctl auth token create</code>.
-                      </>
-                    }
-                  />
-                  <Button
-                    type="submit"
-                    variant={methods.includes("oidc") ? "default" : "primary"}
-                    busy={attempt.isPending}
-                  >
-                    Log in
-                  </Button>
-                </form>
-              )}
-            </>
-          )}
-        </Async>
-      </div>
-    </main>
+    <LoginCard title={`Log in to ${asking.data ? new URL(asking.data.site).hostname : "Cloudless"}`}>
+      <ErrorNotice error={attempt.isIdle ? (error ?? asking.error ?? offer.failureReason) : attempt.error} />
+      <Async of={offer}>
+        {({ methods }) => (
+          <>
+            {methods.includes("key") && (
+              <>
+                <p className="muted">This console opens with a one-time link. Run this command for a new one:</p>
+                <CodeBlock label="command" text="cloudlessctl console" />
+              </>
+            )}
+            <ProviderLink />
+            {methods.includes("oidc") && !forSite && (
+              <>
+                <Button variant="primary" disabled={attempt.isPending} onClick={() => attempt.mutate(goToProvider)}>
+                  Continue with single sign-on
+                </Button>
+                <p className="login-or">or</p>
+              </>
+            )}
+            {methods.includes("password") && (
+              <form className="stack" onSubmit={submit}>
+                <TextField label="Name" autoComplete="username" required={!token} value={name} onChange={setName} />
+                <TextField
+                  label="Password"
+                  type="password"
+                  autoComplete="current-password"
+                  required={!token}
+                  value={password}
+                  onChange={setPassword}
+                />
+                {!forSite && (
+                  <>
+                    <p className="login-or">or</p>
+                    <TextField label="API token" type="password" value={token} onChange={setToken} />
+                  </>
+                )}
+                <Button
+                  type="submit"
+                  variant={methods.includes("oidc") && !forSite ? "default" : "primary"}
+                  busy={attempt.isPending}
+                >
+                  Log in
+                </Button>
+                <p className="hint">
+                  No password? Ask an administrator for a link, or run <code>cloudlessctl user password</code>.
+                </p>
+              </form>
+            )}
+          </>
+        )}
+      </Async>
+    </LoginCard>
   );
 }

@@ -92,7 +92,7 @@ export const SECTIONS: Section[] = [
     label: "Administration",
     icon: Settings,
     pages: [
-      { label: "Users", href: "/users", needs: "ListUsers" },
+      { label: "People", href: "/users", needs: "ListUsers" },
       { label: "Tokens", href: "/tokens" },
       { label: "Private access", href: "/access" },
       { label: "Policies", href: "/policies", uses: "policies" },

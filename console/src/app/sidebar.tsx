@@ -1,14 +1,13 @@
 import { BookOpen, KeyRound, LogOut, type LucideIcon, Monitor, Moon, Search, Sun } from "lucide-react";
 import { useLocation } from "wouter";
-import { request, setCsrfToken } from "@/api/client";
 import { useNamespace, useNamespaces, useOnlyTasks, useSession } from "@/api/session";
 import { useStore } from "@/api/store";
 import { Button, IconButton, LinkButton } from "@/ui/button";
 import { Select } from "@/ui/form";
 import { Link, setParams } from "@/ui/navigation";
 import { setTheme, type Theme, theme } from "@/ui/theme";
-import { toastError } from "@/ui/toast";
 import icon from "./icon.svg";
+import { logOut } from "./login";
 import { useSections } from "./sections";
 
 const NEXT_THEME: Record<Theme, [LucideIcon, Theme]> = {
@@ -24,10 +23,6 @@ export function Brand() {
       Cloudless
     </Link>
   );
-}
-
-function logOut(): void {
-  request("POST", "/console/logout", { body: {} }).then(() => setCsrfToken(""), toastError);
 }
 
 export function NamespaceSelect() {
@@ -97,7 +92,7 @@ export function Sidebar({ onSearch }: { onSearch?(): void }) {
       <div className="sidebar-user">
         <div className="grow">
           <p className="strong truncate" title={user.actor}>
-            {user.actor.replace(/^user\//, "")}
+            <Link href="/account">{user.actor.replace(/^user\//, "")}</Link>
           </p>
           <p className="hint truncate">{context || window.location.host}</p>
         </div>

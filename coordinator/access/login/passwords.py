@@ -15,6 +15,7 @@ from cloudless.core.token_bucket import TokenBuckets
 from cloudless.errors import ResourceExhausted
 from cloudless.resources.access.invitations import PASSWORD_LENGTH_MAX, check_password
 
+SESSION_TTL_MS: Final = 30 * 24 * 3_600_000  # of a login by password, and of one that it passes on to a site
 # Failures for one name. One address regains tries more slowly than the name does, so it cannot lock the user out.
 FROM_SOURCE_BURST: Final = 10
 FROM_SOURCE_INTERVAL_MS: Final = 60_000

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from functools import partial
 from typing import Final, TypeVar
 
 from google.protobuf.message import Message
@@ -16,7 +17,7 @@ from cloudless.coordinator.core.commands import Command
 from cloudless.coordinator.core.outcome import ApplyResult
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.core.table import Key
-from cloudless.coordinator.network.ingress import policies, site_api
+from cloudless.coordinator.network.ingress import login_status, policies, site_api
 from cloudless.coordinator.network.ingress.shares import check_shares
 from cloudless.coordinator.network.ingress.state import TABLE, DeleteIngress, PutIngress
 from cloudless.coordinator.network.ingress.status import Statuses, ingresses_touched
@@ -111,10 +112,12 @@ class Ingresses(KindHandlers[Ingress, IngressSpec]):
 
     def _statuses_of(self, state: State) -> Statuses:
         now_ms = self._backend.clock.now_ms()
+        serves_console = bool(self._backend.config.listen.http or self._backend.config.notifications.console_url)
+        of_login = partial(login_status.problems, config=self._backend.config.oidc, serves_console=serves_console)
         if allowance.is_background():  # the cached statuses are not thread-safe
-            return Statuses(state, self._users, now_ms=now_ms)
+            return Statuses(state, self._users, now_ms=now_ms, of_login=of_login)
         if self._statuses is None or self._statuses[0] != now_ms // 1000 or self._statuses[1].state is not state:
-            self._statuses = now_ms // 1000, Statuses(state, self._users, now_ms=now_ms)
+            self._statuses = now_ms // 1000, Statuses(state, self._users, now_ms=now_ms, of_login=of_login)
         return self._statuses[1]
 
     async def _admit(self, metadata: Metadata, spec: IngressSpec, *, dry_run: bool) -> tuple[PolicyFinding, ...]:

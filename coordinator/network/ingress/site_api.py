@@ -8,10 +8,11 @@ from typing import Any, Final
 from cloudless.api.v1 import site_pb2 as pb
 from cloudless.coordinator.access.api_tokens.state import SITE, ApiToken, CreateApiToken, RevokeApiToken
 from cloudless.coordinator.access.core.rbac import EVERYWHERE
-from cloudless.coordinator.access.login import audiences, identity, site_codes, site_sessions
+from cloudless.coordinator.access.login import audiences, identity, site_sessions
 from cloudless.coordinator.access.login.api import LOGIN_MS, Logins
-from cloudless.coordinator.access.login.password_api import SESSION_TTL_MS
+from cloudless.coordinator.access.login.passwords import SESSION_TTL_MS
 from cloudless.coordinator.core.table import Key
+from cloudless.coordinator.network.ingress import site_codes
 from cloudless.coordinator.rpc.access import AGENT
 from cloudless.coordinator.rpc.backend import Backend
 from cloudless.coordinator.rpc.call import current, note_for_audit

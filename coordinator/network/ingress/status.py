@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from typing import Final
 
 from cloudless.changes.change import Resource
@@ -50,13 +50,14 @@ _REMEDIES: Final = {
     "PortTaken": "free the port on node {node}, or change ingress.listen in its agent's settings",
     "ProxyFailed": "read the agent's log on node {node}",
 }
+OfLogin = Callable[[State, Ingress], Iterable[IngressProblem]]
 
 
 class Statuses:
     """The statuses of ingresses in one state."""
 
-    def __init__(self, state: State, users: Users, *, now_ms: int) -> None:
-        self.state = state
+    def __init__(self, state: State, users: Users, *, now_ms: int, of_login: OfLogin = lambda *_: ()) -> None:
+        self.state, self._of_login = state, of_login
         self._users = users
         self._now_ms = now_ms
         self._nodes = sorted(filter(is_ingress_node, state.nodes.values()), key=lambda node: node.id)
@@ -90,6 +91,7 @@ class Statuses:
         problems += bucket_problems(self.state, ingress, self._nodes)
         routes = list(routes_of(ingress.spec))
         problems = [closed, *problems] if closed else [*problems, *self._backends.problems(ingress)]
+        problems += self._of_login(self.state, ingress)
         if (auth := ingress.spec.basic_auth) is not None:
             users = self._users.of(self.state, key, auth.secret, now_ms=self._now_ms)
             if isinstance(users, IngressProblem):
@@ -180,7 +182,9 @@ def ingresses_touched(before: State, after: State, changes: Iterable[Change]) ->
     changes, ingresses = tuple(changes), after.table(Ingress)
     if not ingresses:
         return ()
-    if any(change.kind in ("policy", "bucket", "networkpolicy", "proxyconfig") for change in changes):
+    if any(
+        change.kind in ("policy", "bucket", "networkpolicy", "proxyconfig", "user", "account") for change in changes
+    ):
         return sorted(ingresses)
     applied_before: int | None = None
     for node_id in {change.key for change in changes if change.kind in ("node", NODES.kind)}:

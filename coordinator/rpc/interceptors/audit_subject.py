@@ -54,7 +54,7 @@ class Subjects:
         field = rpc.input_type.fields_by_name.get("start")
         start = None if field is None else field.message_type  # a numeric `start` field is not a stream's start message
         fields = (rpc.input_type if start is None else start).fields_by_name
-        service = re.sub(r"Service$", "", rpc.containing_service.name)
+        service = re.sub(r"Service$", "", rpc.containing_service.name).replace("People", "User")
         candidates = ("Replica" if rpc.name.endswith("Replica") else "", service, rpc.name)
         noun = next((noun for text in candidates for noun in _NOUNS if noun in text), "")
         self.kind = noun.lower()

@@ -1,4 +1,4 @@
-"""UserService: users, their role bindings and their certificates. `access.people` serves RevokeUser."""
+"""UserService: users, their role bindings and their certificates. `people.accounts` serves RevokeUser."""
 
 from __future__ import annotations
 

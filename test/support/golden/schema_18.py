@@ -6,7 +6,6 @@ from collections.abc import Iterator
 from typing import Final
 
 from cloudless.coordinator.access.api_tokens.state import ApiToken, CreateApiToken
-from cloudless.coordinator.access.people.state import CloseAccount, InviteUser, PutPassword, ReopenAccount
 from cloudless.coordinator.access.policies.state import PutPolicy
 from cloudless.coordinator.apps.definitions.state import AddAppRevision, PutApp
 from cloudless.coordinator.apps.git.state import RecordAppGit
@@ -16,6 +15,7 @@ from cloudless.coordinator.core import commands as c
 from cloudless.coordinator.fsm.apply.imports import RecordImport
 from cloudless.coordinator.network.devices.state import AddAccessDevice
 from cloudless.coordinator.network.ingress.state import DeleteIngress, PutIngress, ReportIngress
+from cloudless.coordinator.people.accounts.state import CloseAccount, InviteUser, PutPassword, ReopenAccount
 from cloudless.coordinator.volumes.core.protection import OffsiteTarget, SavedApp
 from cloudless.coordinator.volumes.persistent.state import PutVolume
 from cloudless.coordinator.volumes.protection.state import SetDefaultProtection

@@ -1,8 +1,8 @@
 import "../fabric/add-device.css";
 import { Download, Plus } from "lucide-react";
 import { useState } from "react";
-import { request, type Schema } from "@/api";
-import { Button, CodeBlock, Confirm, Dialog, Notice, SelectField, saveText, TextField, Time } from "@/ui";
+import { request, type Schema, useApi, useList, useSession } from "@/api";
+import { Button, Checkbox, CodeBlock, Confirm, Dialog, Notice, SelectField, saveText, TextField, Time } from "@/ui";
 
 interface Added {
   configuration: string;
@@ -24,15 +24,17 @@ export function LifetimeField(props: { value: string; onChange(ttlMs: string): v
   return <SelectField label="Valid for" options={LIFETIMES} {...props} />;
 }
 
-function DeviceForm({
-  gateways,
-  onAdded,
-  onClose,
-}: {
-  gateways: string[];
-  onAdded(added: Added): void;
+interface Props {
+  /** Another person, for whom an administrator adds it. */
+  owner?: string;
   onClose(): void;
-}) {
+}
+
+function DeviceForm({ owner, onAdded, onClose }: Props & { onAdded(added: Added): void }) {
+  const gateways = useApi("ListAccessDevices", {}).data?.gateways.map(({ nodeId }) => nodeId) ?? [];
+  const known = useList("ListApps", { allNamespaces: true }, (page) => page.apps).data ?? [];
+  const forOther = useSession().user.actor !== owner && owner;
+  const [apps, setApps] = useState<string[]>([]);
   const [name, setName] = useState("");
   const [namespaces, setNamespaces] = useState("");
   const [ttlMs, setTtlMs] = useState("0");
@@ -43,6 +45,8 @@ function DeviceForm({
     const body = {
       name: name.trim(),
       namespaces: namespaces.split(/[\s,]+/).filter(Boolean),
+      apps,
+      owner,
       ttlMs: Number(ttlMs),
       gateway,
       endpoint: endpoint.trim(),
@@ -52,11 +56,36 @@ function DeviceForm({
   };
   const choices = gateways.map((id): [string, string] => [id, id]);
   return (
-    <Confirm title="Add a phone or laptop" action="Add" stayOpen onConfirm={add} onClose={onClose}>
+    <Confirm
+      title={`Add a phone or laptop${forOther ? ` for ${forOther.replace(/^user\//, "")}` : ""}`}
+      action="Add"
+      stayOpen
+      onConfirm={add}
+      onClose={onClose}
+    >
       <TextField label="Device name" placeholder="phone" value={name} onChange={setName} />
+      {known.length > 0 && (
+        <fieldset className="choices">
+          <legend>Only these apps</legend>
+          {known
+            .map(({ metadata }) => `${metadata?.namespace}/${metadata?.name}`)
+            .map((app) => (
+              <Checkbox
+                key={app}
+                label={app.replace(/^default\//, "")}
+                checked={apps.includes(app)}
+                onChange={(on) => setApps(on ? [...apps, app] : apps.filter((each) => each !== app))}
+              />
+            ))}
+        </fieldset>
+      )}
       <TextField
         label="Namespaces"
-        hint="Empty: all in which you are an operator."
+        hint={
+          forOther || apps.length > 0
+            ? "It reaches everything in these, too."
+            : "Empty: all in which you are an operator."
+        }
         value={namespaces}
         onChange={setNamespaces}
       />
@@ -107,16 +136,19 @@ function Configuration({ added, onClose }: { added: Added; onClose(): void }) {
   );
 }
 
-export function AddAccessDevice({ gateways }: { gateways: string[] }) {
-  const [step, setStep] = useState<"closed" | "form" | Added>("closed");
-  const close = () => setStep("closed");
+export function DeviceDialog(props: Props) {
+  const [added, setAdded] = useState<Added>();
+  return added ? <Configuration added={added} onClose={props.onClose} /> : <DeviceForm {...props} onAdded={setAdded} />;
+}
+
+export function AddAccessDevice() {
+  const [open, setOpen] = useState(false);
   return (
     <>
-      <Button variant="primary" icon={Plus} onClick={() => setStep("form")}>
+      <Button variant="primary" icon={Plus} onClick={() => setOpen(true)}>
         Add phone or laptop
       </Button>
-      {step === "form" && <DeviceForm gateways={gateways} onAdded={setStep} onClose={close} />}
-      {typeof step === "object" && <Configuration added={step} onClose={close} />}
+      {open && <DeviceDialog onClose={() => setOpen(false)} />}
     </>
   );
 }

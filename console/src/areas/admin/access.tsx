@@ -3,6 +3,7 @@ import { useState } from "react";
 import { call, type Schema, useApi, useSession } from "@/api";
 import { Badge, type Column, Confirm, Empty, Menu, Notice, Page, Table, TableCard, timeColumn } from "@/ui";
 import { AddAccessDevice, LifetimeField } from "./access-form";
+import { reachText } from "./belongings";
 
 type Device = Schema<"AccessDevice"> & Omit<Schema<"AccessDeviceStatus">, "device">;
 type Gateway = Schema<"AccessGateway">;
@@ -20,7 +21,8 @@ function Actions({ device }: { device: Device }) {
         small
         label={`Actions for device ${name}`}
         items={[
-          device.own && expires && { label: "Renew", icon: RefreshCw, onSelect: () => setOpen("renew") },
+          (device.own || Boolean(device.addedBy)) &&
+            expires && { label: "Renew", icon: RefreshCw, onSelect: () => setOpen("renew") },
           { label: "Revoke", icon: Ban, danger: true, onSelect: () => setOpen("revoke") },
         ]}
       />
@@ -29,7 +31,7 @@ function Actions({ device }: { device: Device }) {
           title={`Renew ${name}`}
           action="Renew"
           done="Renewed the device"
-          onConfirm={() => call("AddAccessDevice", { name, publicKey, namespaces, ttlMs })}
+          onConfirm={() => call("AddAccessDevice", { name, publicKey, namespaces, apps: device.apps, owner, ttlMs })}
           onClose={close}
         >
           <LifetimeField value={ttlMs} onChange={setTtlMs} />
@@ -57,7 +59,8 @@ const DEVICE_COLUMNS: Column<Device>[] = [
   { header: "Address", hide: "tablet", value: ({ address }) => address },
   {
     header: "Reaches",
-    value: ({ expired, reaches }) => (expired ? "Expired" : reaches.join(", ").replace("*", "All namespaces")),
+    wrap: true,
+    value: ({ expired, reaches }) => (expired ? "Expired" : reachText(reaches)),
   },
   timeColumn("Last handshake", ({ lastHandshakeMs }) => lastHandshakeMs, { width: 150 }),
   timeColumn("Expires", ({ expiresAtMs }) => expiresAtMs),
@@ -80,7 +83,7 @@ export function AccessPage() {
     <Page
       title="Private access"
       description="Phones and laptops that reach services and private ingresses with the WireGuard app."
-      actions={mayAdd && gateways.length > 0 && <AddAccessDevice gateways={gateways.map(({ nodeId }) => nodeId)} />}
+      actions={mayAdd && gateways.length > 0 && <AddAccessDevice />}
     >
       {mayAdd && listed.data && gateways.length === 0 && (
         <Notice>

@@ -23,7 +23,14 @@ export const ROLES_COLUMN: Column<{ bindings: Binding[] }> = {
   cell: ({ bindings }) => <Tags texts={[...new Set(bindings.map(bindingText))]} />,
 };
 
-export function RolesEditor({ bindings, onChange }: { bindings: Binding[]; onChange(bindings: Binding[]): void }) {
+interface Props {
+  bindings: Binding[];
+  onChange(bindings: Binding[]): void;
+  /** The last role can be removed too. */
+  optional?: boolean;
+}
+
+export function RolesEditor({ bindings, onChange, optional }: Props) {
   return (
     <>
       {bindings.map((binding, index) => (
@@ -42,7 +49,7 @@ export function RolesEditor({ bindings, onChange }: { bindings: Binding[]; onCha
               onChange={(namespace) => onChange(bindings.with(index, { ...binding, namespace }))}
             />
           </div>
-          {bindings.length > 1 && (
+          {(optional || bindings.length > 1) && (
             <Button
               variant="ghost"
               icon={X}

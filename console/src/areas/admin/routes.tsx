@@ -2,16 +2,16 @@ import { Route, Switch } from "wouter";
 import { NotFound } from "@/ui";
 import { AccessPage } from "./access";
 import { AuditPage } from "./audit";
+import { PeoplePage } from "./people";
 import { PoliciesPage, PolicyPage } from "./policies";
 import { QuotasPage } from "./quotas";
 import { SecretsPage } from "./secrets";
 import { TokensPage } from "./tokens";
-import { UsersPage } from "./users";
 
 export default function Routes() {
   return (
     <Switch>
-      <Route path="/users" component={UsersPage} />
+      <Route path="/users" component={PeoplePage} />
       <Route path="/tokens" component={TokensPage} />
       <Route path="/access" component={AccessPage} />
       <Route path="/policies" component={PoliciesPage} />

@@ -27,7 +27,7 @@ type JoinToken = Schema<"JoinToken">;
 
 const DAY_MS = 86_400_000;
 
-function Revoke({ rpc, id }: { rpc: "RevokeApiToken" | "RevokeToken"; id: string }) {
+export function Revoke({ rpc, id }: { rpc: "RevokeApiToken" | "RevokeToken"; id: string }) {
   const [open, setOpen] = useState(false);
   const own = useSession().user.tokenId === id;
   const item = useCan(rpc) && { label: "Revoke", icon: Ban, danger: true, onSelect: () => setOpen(true) };
@@ -187,7 +187,7 @@ export function TokensPage() {
   return (
     <Page
       title="Tokens"
-      description="Credentials for programs, and for devices that join. Creating an API token needs a client certificate."
+      description="Credentials for programs, and for devices that join. Creating an API token needs a password login or a certificate."
       actions={tab === "join" ? <AddDevice /> : <CreateToken />}
     >
       <Tabs

@@ -73,6 +73,27 @@ def test_a_device_resolves_only_the_names_of_its_namespaces(source, name, kind, 
     assert (found and (dns.read_upstream(found).code, dns.read_addresses(found)[1])) == expected
 
 
+@pytest.mark.parametrize(
+    ("name", "expected"),
+    [
+        ("album.photos.svc.cloudless", {"10.192.0.1"}),
+        ("diary.photos.svc.cloudless", set()),
+        ("album.books.svc.cloudless", set()),
+        ("album.test", {"10.193.0.1"}),
+        ("diary.test", None),
+    ],
+)
+def test_a_device_of_one_app_resolves_only_its_names(name, expected):
+    peer = {"public_key": KEY, "address": PHONE, "services": ["photos/album"], "hosts": ["album.test"]}
+    table = AccessTable(network=TABLE.network, peers=[peer], hosts={"album.test": "photos", "diary.test": "photos"})
+    keys = (("photos", "album"), ("photos", "diary"), ("books", "album"))
+    services = ServiceResolver({key: CatalogueService(*key, f"10.192.0.{at}") for at, key in enumerate(keys, 1)})
+    services.renew(IPv4Network("10.192.0.0/16"))
+    query = dns.read_query(dns.question(name.split("."), dns.A))
+    found = names.answer(devices.admitted(table, now_ms=0), services, query, PHONE, 512)
+    assert (found and dns.read_addresses(found)[1]) == expected
+
+
 def test_the_advice_for_firewalld_opens_the_port_without_trusting_the_uplink():
     closed = Ruleset("nft", "inet firewalld", (BaseChain("filter_INPUT", "input", True),), {"filter_INPUT": []})
     (block,) = diagnosis.blockages([closed], list(diagnosis.device_flows("cl0", uplink="eth0", port=51820)))

@@ -7,6 +7,7 @@ import pytest
 from cloudless.api.v1 import access_pb2 as pb
 from cloudless.api.v1 import control_pb2, ingress_pb2
 from cloudless.coordinator.access.api_tokens.state import ApiToken, CreateApiToken, RevokeApiToken
+from cloudless.coordinator.apps.definitions.state import PutApp
 from cloudless.coordinator.core import commands as c
 from cloudless.coordinator.core import schemas
 from cloudless.coordinator.core.state import State
@@ -18,7 +19,8 @@ from cloudless.coordinator.network.ingress.table import routes_message
 from cloudless.coordinator.rpc.call import Principal
 from cloudless.core.model import JoinToken, Role, RoleBinding, User
 from cloudless.core.spec import Metadata
-from cloudless.errors import Internal, InvalidArgument, PermissionDenied
+from cloudless.core.syntax.labels import APP
+from cloudless.errors import Internal, InvalidArgument, NotFound, PermissionDenied
 from cloudless.problems.model import Facts
 from cloudless.problems.rules.gateways import problems
 from cloudless.resources.access import configuration, keys
@@ -74,6 +76,42 @@ def test_a_device_follows_the_roles_of_its_user(fabric):
     fabric.apply(c.PutUser(User("ann", (PHOTOS, VIEWER))))
     assert fabric.peers() == [(["photos"], 0)]
     fabric.apply(c.RevokeUser("ann"))
+    assert fabric.peers() == []
+
+
+def test_a_device_of_an_app_gives_an_older_gateway_nothing_and_is_not_widened_unasked(fabric):
+    fabric.apply(PutApp(Metadata("album", "photos")))
+    for name, labels in (("web", {APP: "album"}), ("other", {})):
+        rules = (IngressRule(f"{name}.test", service=name),)
+        assert not fabric.apply(PutIngress(Metadata(name, "photos", labels), IngressSpec(rules, private=True)))
+    fabric.add(ANN, apps=["photos/album"], public_key=KEY, ttl_ms=1000)
+    (peer,) = table.build(fabric.state, NETWORK).peers
+    assert (peer.namespaces, peer.ingresses, peer.hosts) == ([], ["photos/web"], ["web.test"])
+    assert "upgraded" in gateways.too_old_for_apps(fabric.state, "pi")
+    fabric.add(ANN, replace=True)
+    assert fabric.peers() == [([], NOW_MS + 1000)]
+    (device,) = fabric.state.table(AccessDevice).values()
+    fabric.add(ANN, public_key=device.public_key)  # as an older client renews it
+    assert fabric.peers() == [([], 0)]
+    fabric.apply(c.PutUser(User("ann", (BOOKS,))))
+    assert fabric.peers() == []
+
+
+def test_only_an_administrator_adds_a_device_for_a_guest_and_only_with_a_limit(fabric):
+    root = Principal("user", "root", "", 0, bindings=(RoleBinding(Role.ADMIN, "*"),))
+    for user in (User("root", root.bindings), User("second", root.bindings), User("guest")):
+        fabric.apply(c.PutUser(user))
+    for caller, fields, error in (
+        (ANN, {"owner": "guest", "namespaces": ["photos"]}, PermissionDenied),
+        (root, {"owner": "guest"}, InvalidArgument),
+        (root, {"owner": "nobody", "namespaces": ["photos"]}, NotFound),
+        (root, {"owner": "guest", "apps": ["photos/missing"]}, NotFound),
+    ):
+        with pytest.raises(error):
+            fabric.add(caller, **fields)
+    fabric.add(root, owner="guest", namespaces=["photos"])
+    assert fabric.peers() == [(["photos"], 0)]
+    fabric.apply(c.RevokeUser("root"))
     assert fabric.peers() == []
 
 

@@ -1,14 +1,11 @@
-"""The addresses that people get: those of the console, of sites and of invitations."""
+"""The URLs at which browsers reach sites and the console."""
 
 from __future__ import annotations
 
-from urllib.parse import urlencode
-
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.network.ingress.state import IngressNode
-from cloudless.coordinator.notifications import links as served
+from cloudless.coordinator.rpc import console_address as served
 from cloudless.coordinator.rpc.backend import Backend
-from cloudless.resources.access.invitations import PAGE, SCHEME
 from cloudless.resources.ingress.model import Ingress
 
 
@@ -31,15 +28,3 @@ def published_console(state: State) -> str:
 def console_url(backend: Backend) -> str:
     """Empty if browsers reach no console."""
     return published_console(backend.state) or served.console_url(backend)
-
-
-def invitation_link(backend: Backend, invitation: str) -> str:
-    """A browser sends no fragment, so neither a preview nor an access log gets the secret."""
-    address = backend.api_addresses[0]
-    values = {"invitation": invitation, "api": address, "ca": backend.authority.pinned_root_sha256}
-    return f"{console_url(backend) or f'{SCHEME}://{address}'}{PAGE}#{urlencode(values, safe=':')}"
-
-
-def login_command(backend: Backend, name: str) -> str:
-    pin = backend.authority.pinned_root_sha256
-    return f"cloudlessctl login {backend.api_addresses[0]} --user {name} --ca-hash sha256:{pin}"

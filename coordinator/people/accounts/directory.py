@@ -4,7 +4,7 @@ that person."""
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 
 from cloudless.api.v1 import access_pb2, auth_pb2, types_pb2
 from cloudless.api.v1 import people_pb2 as pb
@@ -14,10 +14,10 @@ from cloudless.coordinator.access.api_tokens.state import INVITATION, ApiToken, 
 from cloudless.coordinator.access.core import accounts
 from cloudless.coordinator.access.core.accounts import OWN, PROVIDED, Account, folded
 from cloudless.coordinator.access.login import audiences
-from cloudless.coordinator.access.people.links import site_url
-from cloudless.coordinator.core.authority import MemberCertificate
+from cloudless.coordinator.core.authority import MemberCertificate, recorded
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.network.devices.state import reaches
+from cloudless.coordinator.network.ingress.links import site_url
 from cloudless.core.replacing import replace
 from cloudless.resources.access.model import AccessDevice
 from cloudless.resources.ingress.hosts import hosts_of
@@ -25,7 +25,11 @@ from cloudless.resources.ingress.model import Ingress
 
 
 class Directory:
-    def __init__(self, state: State, config: OidcConfig, *, now_ms: int) -> None:
+    """`presented`: the caller's certificate. That of the first administrator is not recorded until it is renewed."""
+
+    def __init__(
+        self, state: State, config: OidcConfig, *, now_ms: int, presented: Sequence[MemberCertificate] = ()
+    ) -> None:
         self._state, self._config, self._now_ms = state, config, now_ms
         self._tokens: defaultdict[str, list[ApiToken]] = defaultdict(list)
         self._devices: defaultdict[str, list[AccessDevice]] = defaultdict(list)
@@ -37,7 +41,8 @@ class Directory:
         for device in sorted(state.table(AccessDevice).values(), key=lambda each: each.name):
             if reaches(state, device) is not None and not device.is_expired(now_ms):
                 self._devices[folded(device.owner)].append(device)
-        for _, certificate in sorted(state.table(MemberCertificate).items()):
+        unrecorded = (each for each in presented if recorded(state, each.member, each.public_key_sha256) is None)
+        for certificate in (*(each for _, each in sorted(state.table(MemberCertificate).items())), *unrecorded):
             self._certificates[certificate.member].append(certificate)
 
     def actors(self) -> list[str]:

@@ -14,7 +14,7 @@ from urllib.parse import urlencode
 from cloudless.coordinator.access.api_tokens.state import find
 from cloudless.coordinator.access.login import audiences, id_tokens
 from cloudless.coordinator.access.login.tickets import LOG_IN_AGAIN, Tickets
-from cloudless.coordinator.access.people.links import console_url
+from cloudless.coordinator.network.ingress.links import console_url
 from cloudless.coordinator.rpc.backend import Backend
 from cloudless.coordinator.rpc.call import Principal, note_for_audit
 from cloudless.errors import PermissionDenied, Unauthenticated
@@ -55,7 +55,7 @@ def authorize(backend: Backend, sealed: str, caller: Principal) -> str:
     note_for_audit(detail=f"login to {request.origin}")
     ingress = audiences.ingress_of(backend.state, request.ingress, origin=request.origin)
     if not audiences.admits(ingress, caller.actor, (), backend.config.oidc):
-        raise not_admitted(caller.actor)
+        raise not_admitted(f"user {caller.name}")
     values = {"actor": caller.actor, "state": request.state, "by": caller.token_id, "id": secrets.token_hex(6)}
     code = _tickets(backend).seal(_flow(request.origin), values, expires_at_ms=backend.clock.now_ms() + _CODE_MS)
     return f"{request.origin}{CALLBACK_PATH}?{urlencode({'code': code, 'state': request.state, 'iss': ISSUER})}"

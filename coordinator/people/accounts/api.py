@@ -10,13 +10,15 @@ from cloudless.api.v1 import people_pb2 as pb
 from cloudless.api.v1.convert import from_proto
 from cloudless.coordinator.access.core import accounts
 from cloudless.coordinator.access.core.accounts import OWN, PROVIDED
-from cloudless.coordinator.access.login import password_api, site_codes
 from cloudless.coordinator.access.login.passwords import Passwords
-from cloudless.coordinator.access.people import links, removal
-from cloudless.coordinator.access.people.directory import Directory
-from cloudless.coordinator.access.people.state import InviteUser, PutPassword, ReopenAccount
+from cloudless.coordinator.core.authority import MemberCertificate
 from cloudless.coordinator.core.commands import Command, PutUser
 from cloudless.coordinator.fsm.registry import Batch
+from cloudless.coordinator.network.ingress import site_codes
+from cloudless.coordinator.network.ingress.links import console_url
+from cloudless.coordinator.people.accounts import links, login_api, removal
+from cloudless.coordinator.people.accounts.directory import Directory
+from cloudless.coordinator.people.accounts.state import InviteUser, PutPassword, ReopenAccount
 from cloudless.coordinator.rpc.access import ADMIN_IN_PERSON, ANY_USER, CLUSTER_ADMIN, IN_PERSON
 from cloudless.coordinator.rpc.backend import Backend, BaseHandlers, refuse_violations, required
 from cloudless.coordinator.rpc.call import current, note_for_audit
@@ -41,7 +43,7 @@ class People(BaseHandlers):
     async def ListPeople(self, request: pb.ListPeopleRequest, context: Any) -> pb.ListPeopleResponse:
         directory = self._directory()
         people = map(directory.person, directory.actors())
-        return pb.ListPeopleResponse(people=people, console_url=links.console_url(self._backend))
+        return pb.ListPeopleResponse(people=people, console_url=console_url(self._backend))
 
     async def GetProfile(self, request: pb.GetProfileRequest, context: Any) -> pb.GetProfileResponse:
         caller = current().caller
@@ -54,7 +56,7 @@ class People(BaseHandlers):
         backend = self._backend
         user = User(request.name, tuple(from_proto(binding, RoleBinding) for binding in request.bindings))
         refuse_violations(_violations(user, request.ttl_ms))
-        token, text = password_api.new_invitation(issuer=current().caller.actor)
+        token, text = login_api.new_invitation(issuer=current().caller.actor)
         command: Command = InviteUser(user, token, request.ttl_ms or INVITATION_TTL_MS, request.reset)
         if user.bindings or not request.reset:  # a repeated invitation may name other roles
             command = Batch.of([command, PutUser(user)])
@@ -124,7 +126,10 @@ class Revocations(BaseHandlers):
 
 
 def _directory(backend: Backend) -> Directory:
-    return Directory(backend.state, backend.config.oidc, now_ms=backend.clock.now_ms())
+    caller = current().caller
+    own = MemberCertificate(caller.actor, caller.public_key_sha256, expires_at_ms=caller.certificate_expires_at_ms)
+    presented = () if caller.token_id else (own,)
+    return Directory(backend.state, backend.config.oidc, now_ms=backend.clock.now_ms(), presented=presented)
 
 
 def _violations(user: User, ttl_ms: int) -> Iterator[Violation]:
@@ -152,5 +157,5 @@ SERVICERS: Final = (
         Revocations,
         (Method("RevokeUser", CLUSTER_ADMIN, WRITE, "DELETE /v1/users/{name}"),),
     ),
-    password_api.SERVICER,
+    login_api.SERVICER,
 )

@@ -12,11 +12,11 @@ from cloudless.coordinator.access.api_tokens import issuing
 from cloudless.coordinator.access.api_tokens.state import SESSION, ApiToken, find, is_usable
 from cloudless.coordinator.access.core import accounts
 from cloudless.coordinator.access.core.accounts import OWN
-from cloudless.coordinator.access.login import site_codes
 from cloudless.coordinator.access.login.api import result_of
 from cloudless.coordinator.access.login.limits import LoginLimit
-from cloudless.coordinator.access.login.passwords import Passwords
-from cloudless.coordinator.access.people.state import PutPassword, invitation_refused
+from cloudless.coordinator.access.login.passwords import SESSION_TTL_MS, Passwords
+from cloudless.coordinator.network.ingress import site_codes
+from cloudless.coordinator.people.accounts.state import PutPassword, invitation_refused
 from cloudless.coordinator.rpc.access import LOGIN
 from cloudless.coordinator.rpc.backend import Backend
 from cloudless.coordinator.rpc.call import note_for_audit
@@ -24,8 +24,6 @@ from cloudless.coordinator.rpc.method import READ, Audit, Method, Servicer
 from cloudless.coordinator.rpc.sources import source_of
 from cloudless.core.syntax.labels import is_dns_label
 from cloudless.errors import Unauthenticated
-
-SESSION_TTL_MS: Final = 30 * 24 * 3_600_000
 
 
 def new_invitation(*, issuer: str) -> tuple[ApiToken, str]:
@@ -69,10 +67,9 @@ class OwnLogins:
     ) -> pb.LogInWithPasswordResponse:
         name = request.name.strip().lower().removeprefix(OWN)
         actor = OWN + (name if is_dns_label(name) else "")
+        stored = accounts.password_hash(self._backend.state, actor)
+        note_for_audit(resource=actor if stored else "user")  # any other name may be a password in the wrong field
         with self._limit.call(source := source_of(context.peer())):
-            stored = accounts.password_hash(self._backend.state, actor)
-            if stored:  # any other name may be a password in the wrong field
-                note_for_audit(resource=actor)
             is_right = await self._passwords.matches(request.password, stored, name=actor, source=source)
             if not is_right or stored != accounts.password_hash(self._backend.state, actor):
                 raise Unauthenticated(

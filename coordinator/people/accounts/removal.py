@@ -9,12 +9,12 @@ from cloudless.coordinator.access.api_tokens.state import INVITATION, is_usable
 from cloudless.coordinator.access.core import rbac
 from cloudless.coordinator.access.core.accounts import OWN, PROVIDED, SCHEMA, folded
 from cloudless.coordinator.access.login.identity import NAME_LENGTH_MAX
-from cloudless.coordinator.access.people.directory import Directory
-from cloudless.coordinator.access.people.state import CloseAccount, devices_of, join_tokens_of, tokens_of
 from cloudless.coordinator.core import versions
 from cloudless.coordinator.core.commands import Command, RevokeUser
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.fsm.registry import Batch
+from cloudless.coordinator.people.accounts.directory import Directory
+from cloudless.coordinator.people.accounts.state import CloseAccount, devices_of, join_tokens_of, tokens_of
 from cloudless.coordinator.storage.buckets import keys
 from cloudless.core.model import Role
 from cloudless.core.secret import SecretTokens
@@ -80,8 +80,9 @@ def remaining(state: State, directory: Directory, actor: str, *, now_ms: int) ->
         yield f"The people whom they invited stay: {', '.join(invited)}."
     for (namespace, name), record in sorted(state.table(SecretTokens).items()):
         own = (each for each in record.tokens if folded(each.created_by) == folded(actor))
-        if any(not each.revoked and now_ms < each.expires_at_ms for each in own):
-            yield f"Their access tokens for secret {namespace}/{name} stay; see `cloudlessctl secret --help`."
+        for token in (each for each in own if not each.revoked and now_ms < each.expires_at_ms):
+            revoke = f"cloudlessctl secret revoke {name} {token.id} -n {namespace}"
+            yield f"A token that they made for a secret stays, until you run `{revoke}`."
     if versions.schema_of_all(state) < SCHEMA and (joins := join_tokens_of(state, actor, now_ms)):
         yield f"Their join tokens stay: cloudlessctl token revoke {' '.join(each.id for each in joins)}"
     bindings = directory.person(actor).bindings if folded(actor) in known else ()
