@@ -14,7 +14,7 @@ from typing import Any, Final
 from cloudless.changes.change import Change, Intent, Resource
 from cloudless.changes.finding import Finding, Level, Reason
 from cloudless.core.replacing import replace
-from cloudless.core.syntax.labels import DECLARED
+from cloudless.core.syntax.labels import COMPOSE_SERVICE, DECLARED
 from cloudless.resources import registered
 from cloudless.resources.document import document_class
 from cloudless.wording import listed
@@ -122,6 +122,8 @@ def merged(stored: Resource, wanted: Resource, intent: Intent, *, is_source: boo
     """`is_source`: the write comes from the resource's own files, and not from an edit beside them."""
     if wanted.kind not in _SETTINGS:
         return wanted
+    if wanted.kind == "Ingress" and not intent.is_rollback:
+        wanted = _with_proxy(stored, wanted)
     had, stated, declared = settings(stored), settings(wanted), _declared(stored)
     if DECLARED not in stored.metadata.annotations and _as_stored(wanted) == _as_stored(stored):
         return wanted  # an unchanged manifest changes nothing after an upgrade
@@ -131,6 +133,14 @@ def merged(stored: Resource, wanted: Resource, intent: Intent, *, is_source: boo
         kept = [name for name in had if name not in stated and not (intent.is_edit or (is_source and name in declared))]
     result = keeping(stored, wanted, [name for name in kept if not _has_moved(name, stored, wanted)])
     return _declaring(result, stated if is_source else declared & settings(result).keys())
+
+
+def _with_proxy(stored: Resource, wanted: Resource) -> Resource:
+    """A client of an earlier release does not know the field, and must not take a route away from its proxy."""
+    if stored.spec.proxy is None or wanted.spec.proxy is not None or COMPOSE_SERVICE not in wanted.metadata.labels:
+        return wanted
+    kept = wanted._replace(spec=replace(wanted.spec, proxy=stored.spec.proxy))
+    return kept if _is_valid(kept) else wanted
 
 
 def _has_moved(name: str, stored: Resource, wanted: Resource) -> bool:

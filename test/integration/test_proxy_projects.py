@@ -27,6 +27,10 @@ PROTECTED = {"web.test": OFFICE, "admin.test": "nobody"}
 CLOSED = dict.fromkeys(PROTECTED, "nobody")
 
 
+def soak(*entries):
+    return (pytest.param(each, marks=pytest.mark.soak) for each in entries)
+
+
 async def run(user, *words):
     return await in_thread(user.c.admin_context, *words)
 
@@ -53,7 +57,7 @@ async def audiences(user, namespace="default"):
     return found
 
 
-@pytest.mark.parametrize("entry", ["compose_up", "apply", "client", "console", "git"])
+@pytest.mark.parametrize("entry", ["compose_up", *soak("apply", "client", "console", "git")])
 async def test_the_proxy_applies_to_an_app_that_was_deployed_before_it(user, entry):
     assert (await getattr(user, entry)(SHOP)).is_applied
     assert await audiences(user) == dict.fromkeys(PROTECTED, "anyone")
@@ -61,7 +65,7 @@ async def test_the_proxy_applies_to_an_app_that_was_deployed_before_it(user, ent
     assert await audiences(user) == PROTECTED
 
 
-@pytest.mark.parametrize("entry", ["compose_up", "client", "console", "git"])
+@pytest.mark.parametrize("entry", ["console", *soak("compose_up", "client", "git")])
 async def test_each_client_deploys_a_project_with_only_the_proxy(user, entry):
     said = await getattr(user, entry)(project("shop", proxy=PROXY))
     assert said.is_applied, said.text
@@ -70,6 +74,7 @@ async def test_each_client_deploys_a_project_with_only_the_proxy(user, entry):
     assert await audiences(user) == PROTECTED
 
 
+@pytest.mark.soak
 async def test_a_middleware_that_is_missing_closes_the_route_until_its_project_arrives(user):
     shop = project("shop", web=routed("web", "traefik.enable=true", ".middlewares=sec@docker"))
     for _ in range(2):
@@ -95,6 +100,26 @@ async def test_weakening_the_proxy_needs_consent_also_after_down(user):
     assert (await audiences(user))["web.test"] == "anyone"
 
 
+@pytest.mark.soak
+async def test_a_rollback_of_the_proxy_opens_nothing_unasked(user):
+    await up(user, OPEN_EDGE)
+    await up(user, SHOP)
+    await up(user, EDGE)
+    assert "--allow-wider" in (await run(user, "app", "rollback", "edge", "--no-wait")).err
+    assert (await run(user, "app", "rollback", "edge", "--no-wait", "--keep-closed")).code == 0
+    assert await audiences(user) == PROTECTED
+
+
+@pytest.mark.soak
+async def test_a_client_of_an_earlier_release_leaves_a_route_behind_its_proxy(user, monkeypatch):
+    await up(user, EDGE)
+    await up(user, SHOP)
+    monkeypatch.setattr(proxy_config, "needs_of", lambda *_: None)
+    await up(user, SHOP.replace("web:1", "web:2"))
+    assert await audiences(user) == PROTECTED
+
+
+@pytest.mark.soak
 async def test_the_routes_of_a_deleted_proxy_stay_closed_until_somebody_opens_them(user):
     await up(user, EDGE)
     await up(user, SHOP)
@@ -128,6 +153,7 @@ async def test_stopping_the_proxy_fails_and_names_the_command_that_closes_its_ro
         done = await compose(user, whole, verb, "proxy")
         assert done.code
         assert "cloudlessctl compose down proxy" in done.err
+    assert "compose up -d proxy" in (await compose(user, whole, "restart", "proxy")).err
     assert await audiences(user) == {"web.test": OFFICE}
     assert (await compose(user, whole, "down", "proxy")).code == 0
     await up(user, whole, "web")

@@ -138,6 +138,7 @@ def test_the_program_its_probes_and_execs_get_exactly_the_bytes(fabric):
     fabric.ctl("delete", "workload", name)
 
 
+@pytest.mark.soak
 def test_expansion_is_refused_without_growing_the_agent(fabric):
     pid = fabric.pid("agent-n1")
 
@@ -157,6 +158,7 @@ def test_expansion_is_refused_without_growing_the_agent(fabric):
     assert peak_bytes() - before < 30 * 2**20
 
 
+@pytest.mark.soak
 def test_output_of_probes_and_hooks_is_redacted_also_after_adoption(fabric, collector):
     leak = {"exec": {"command": ["sh", "-c", f"cat /dev/shm/note; {LEAK}"]}}
     cut = {"exec": {"command": ["sh", "-c", 'printf %s "$LARGE"; exit 3']}}

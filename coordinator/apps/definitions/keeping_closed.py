@@ -8,6 +8,7 @@ from typing import Any
 from cloudless.api.v1 import app_pb2 as pb
 from cloudless.changes.change import Resource, Stored
 from cloudless.changes.finding import Finding
+from cloudless.changes.owners import belongs
 from cloudless.changes.reach import password_users
 from cloudless.coordinator.apps.definitions import resources
 from cloudless.core.spec import Metadata, all_containers
@@ -19,6 +20,10 @@ def keep_closed(before: Stored, app: Metadata, content: pb.AppContent, refusals:
     for name in dict.fromkeys((each.kind, each.name) for each in refusals):
         present, earlier = before.get((name[0], app.namespace, name[1])), wanted.get(name)
         has_passwords = name[0] == "Secret" and password_users(before.all("Ingress", app.namespace), name[1])
+        if present is not None and name[0] == "Ingress" and present.spec.proxy is not None:
+            wanted |= _present_proxies(before, app)
+        if present is not None and earlier is None and not belongs(present.metadata, app):
+            continue  # another app's route, behind this one's proxy
         if earlier is not None and name[0] == "Service":
             _publish_alike(earlier.service.spec, present)
         elif earlier is not None and name[0] == "Workload":
@@ -32,6 +37,11 @@ def keep_closed(before: Stored, app: Metadata, content: pb.AppContent, refusals:
     kept = pb.AppContent(resources=wanted.values())
     content.ClearField("resources")
     content.MergeFrom(kept)
+
+
+def _present_proxies(before: Stored, app: Metadata) -> dict[tuple[str, str], pb.AppResource]:
+    names = (each.metadata.name for each in before.all("ProxyConfig", app.namespace) if belongs(each.metadata, app))
+    return {("ProxyConfig", name): pb.AppResource(stored={"kind": "ProxyConfig", "name": name}) for name in names}
 
 
 def _publish_alike(spec: Any, present: Resource | None) -> None:

@@ -50,3 +50,13 @@ def refuse_stop(project: Project, names: Sequence[str]) -> str:
         if not names:
             return f"note: {what} for the other projects that use it; {remedy}"
     return ""
+
+
+def refuse_start(project: Project, names: Sequence[str]) -> None:
+    """Raises FailedPrecondition if a name is that of the proxy."""
+    for name in (service_of(each) for each in _configs(project) if service_of(each) in map(label_value, names)):
+        raise FailedPrecondition(
+            f"the fabric's ingress does the work of {name}, so there is no container to start",
+            reason="ProxyReplaced",
+            remedy=f"to apply its changed settings: cloudlessctl compose up -d {name}",
+        )

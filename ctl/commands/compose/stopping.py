@@ -205,6 +205,7 @@ def _existing(project: Project, names: Sequence[str]) -> list[Service]:
     services = project.services(names)
     missing = [name for name in names if all(each.name != name for each in services)]
     if missing or not services:
+        proxy.refuse_start(project, missing)
         what = f"the service {missing[0]!r}" if missing else "the project"
         raise NotFound(f"{what} is not deployed", reason="ServiceNotRunning", remedy="run `cloudlessctl compose up -d`")
     return services

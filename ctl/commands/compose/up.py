@@ -156,8 +156,6 @@ def up(
     for each in (each for each in answer.changes if (each.kind, each.changed) == ("ProxyConfig", "orphaned")):
         what = "the proxy is not in the project's files, and still applies; to remove it: add --remove-orphans"
         app.note(f"warning: proxyconfig/{each.name} is an orphan: {what}")
-    if not (dry_run or wait):
-        _note_closed(app, project, {e.name for e in answer.changes if (e.kind, e.changed) == ("Ingress", "unchanged")})
     if dry_run:
         return 0
     services = [each for each in project.deployed() if each.key[1] in chosen]
@@ -232,15 +230,6 @@ def _print_changes(app: App, changes: Sequence[app_pb2.AppChange], *, dry_run: b
         if each.changed != "orphaned" and (each.changed != "unchanged" or each.kind == "Workload"):
             word = _WORDS.get(each.changed, each.changed)
             app.print(f"{each.kind.lower()}/{each.name} {word}{' (dry run)' if dry_run else ''}")
-
-
-def _note_closed(app: App, project: Project, unchanged: Collection[str]) -> None:
-    """The planner has reported the routes that were written."""
-    from cloudless.exposure.closed import REASONS
-
-    for each in (each for each in project.listed("Ingress") if each.metadata.name in unchanged) if unchanged else ():
-        for problem in (problem for problem in each.status.problems if problem.reason in REASONS):
-            app.note(f"warning: ingress/{each.metadata.name}: {problem.message}; {problem.remedy}")
 
 
 def _report_addresses(app: App, project: Project, workloads: Collection[str], *, wait_ms: int) -> None:

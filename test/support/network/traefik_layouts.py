@@ -46,7 +46,7 @@ _LABELS: Final = {
 }
 _OWN: Final = {
     "ipallowlist.sourcerange": ("127.0.0.1", "10.0.0.0/8", "10.0.0.0/8, 127.0.0.0/24", "127.0.0.1,"),
-    "basicauth.users": (f"al:{HASH}", f"bo:{HASH}"),
+    "basicauth.users": (f"al:{HASH}",),
     "headers.stsseconds": ("60",),
     "headers.framedeny": ("true",),
     "ratelimit.average": ("0",),

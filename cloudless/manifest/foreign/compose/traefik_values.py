@@ -80,6 +80,8 @@ def _remedy(spelled: str, value: str) -> str:
         return "write true or false"
     if _NUMBER.fullmatch(setting) and not re.fullmatch("-?(0|[1-9][0-9]{0,17})", value):
         return "write a number"
-    if _GUARDING_LIST.fullmatch(setting) and value and not all(each.strip() for each in value.split(",")):
+    entries = [each.strip() for each in value.split(",")]
+    has_gap = not all(entries) if _GUARDING_LIST.fullmatch(setting) else setting == "entrypoints" and not any(entries)
+    if value and has_gap:
         return "one of its entries is empty; set the variable that belongs there, or remove the comma"
     return ""

@@ -122,7 +122,9 @@ def test_a_value_that_traefik_cannot_read_publishes_nothing(label):
     assert any("not served" in str(each) for each in read.warnings) == (not label.endswith(("false", "0")))
 
 
-@pytest.mark.parametrize("label", ["traefik.enabled=true", "Traefik.enable=true", ".tls=yes", ".middlewares=,gzip"])
+@pytest.mark.parametrize(
+    "label", ["traefik.enabled=true", "Traefik.enable=true", ".tls=yes", ".middlewares=,gzip", ".entrypoints=,"]
+)
 def test_a_mistake_that_traefik_would_not_serve_is_refused(label):
     assert "Traefik cannot read" in str(translated(project("books", a=routed("a", label))).problems[0])
 
