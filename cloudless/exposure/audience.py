@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 from cloudless.core.quick import quick_frozen
 from cloudless.core.replacing import replace
 from cloudless.exposure import networks
-from cloudless.exposure.networks import ALL, LOOPBACK, PRIVATE
+from cloudless.exposure.networks import ALL, LOOPBACK, PRIVATE, Span
 from cloudless.wording import listed
 
 if TYPE_CHECKING:
@@ -116,7 +116,7 @@ class Audience:
         )
 
     @property
-    def _addresses(self) -> tuple[networks.Span, ...]:
+    def _addresses(self) -> tuple[Span, ...]:
         return networks.spans(self.networks, self.except_networks)
 
     @property

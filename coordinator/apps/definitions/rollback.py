@@ -80,9 +80,8 @@ async def _refused_reach(stage: Stage, request: pb.ApplyAppRequest, earlier: App
 def _kept_closed(refused: Finding) -> Finding:
     message = f"the rollback leaves the audience of {refused.resource} as it is"
     remedy = "to open it as it was, deploy the earlier files"
-    return Finding(
-        Reason.PROTECTION_KEPT.value, Level.WARNING.value, *dataclasses.astuple(refused)[2:5], message, remedy
-    )
+    reason, level = Reason.PROTECTION_KEPT.value, Level.WARNING.value
+    return dataclasses.replace(refused, reason=reason, level=level, message=message, remedy=remedy)
 
 
 async def undo_revision(
