@@ -212,6 +212,7 @@ async def test_one_entry_ends_everything_of_a_person(w: World) -> None:
         assert (await failure_of(watch.read())).reason == "UserRevoked"
     assert "1 API token, 1 certificate, 1 device, 1 invitation, 1 join token, device phone" in removed.err
     assert "invited stay: eve" in removed.err
+    assert "a download that has begun continues" in removed.err
     assert [await w.refusal("WhoAmI", each) for each in (session, token)] == ["UserRevoked"] * 2
     assert await w.refusal("WhoAmI", certificate) == "UserRevoked"
     assert await w.refusal("LogInWithPassword", "", name="ann", password=PASSWORD) == "PasswordRefused"

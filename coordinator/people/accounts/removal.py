@@ -85,7 +85,13 @@ def remaining(state: State, directory: Directory, actor: str, *, now_ms: int) ->
             yield f"A token that they made for a secret stays, until you run `{revoke}`."
     if versions.schema_of_all(state) < SCHEMA and (joins := join_tokens_of(state, actor, now_ms)):
         yield f"Their join tokens stay: cloudlessctl token revoke {' '.join(each.id for each in joins)}"
-    bindings = directory.person(actor).bindings if folded(actor) in known else ()
+    person = directory.person(actor)
+    if person.sites and person.sessions:
+        yield (
+            "At sites, a download that has begun continues, and so does a WebSocket that is older than the last start "
+            "of its node's agent. Accounts that an application keeps itself stay."
+        )
+    bindings = person.bindings
     user = state.users.get(actor.removeprefix(OWN))
     if rbac.grants_somewhere(user.bindings, Role.OPERATOR) if user else bindings:
         yield (
