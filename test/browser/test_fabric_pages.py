@@ -265,9 +265,9 @@ def test_markup_in_any_field_of_a_response_stays_text(visit: Visit) -> None:
         route.fulfill(response=response, json=with_markup(response.json()) if response.ok else response.json())
 
     page = visit("/policies")
-    page.route(re.compile(r"/v1/(status|problems|nodes/nas$|nodes:simulate|users|tokens|secrets|audit)"), rewrite)
+    page.route(re.compile(r"/v1/(status|problems|nodes/nas$|nodes:simulate|people|tokens|secrets|audit)"), rewrite)
     for path, text in {
-        "/problems": "Workload",
+        "/problems": "transcode",
         "/nodes": "Coordinators",
         "/users": "olga",
         "/tokens?tab=join": "Join tokens",
