@@ -14,7 +14,7 @@ from typing import Final
 from cloudless.agent.ingress.endpoints import Endpoints
 from cloudless.agent.ingress.routes import Route
 from cloudless.agent.ingress.syntax import network_acl, text_acl, word
-from cloudless.agent.network.sleep.quiet import QUIET_PORTS
+from cloudless.agent.network.quiet_ports import QUIET_PORTS
 from cloudless.api.v1.sleep_pb2 import RecentClient
 from cloudless.resources.ingress.monitors import KNOWN_USER_AGENTS
 

@@ -23,7 +23,7 @@ from cloudless.agent.network import nft, ports, reservations
 from cloudless.agent.network.addresses import access_link, mesh_link
 from cloudless.agent.network.conntrack import Address, End, Flow
 from cloudless.agent.network.families import IPV4, Family, remove_tables
-from cloudless.agent.network.sleep.quiet import QUIET_PORTS
+from cloudless.agent.network.quiet_ports import QUIET_PORTS
 from cloudless.core.service import WILDCARDS
 
 # All tables use this seed, so that a client keeps its replica when the table is rewritten.

@@ -11,7 +11,7 @@ from typing import Final
 
 from cloudless.agent.ingress.health.ledger import Outcome
 from cloudless.agent.ingress.health.targets import Target
-from cloudless.agent.network.sleep.quiet import quiet_socket
+from cloudless.agent.network.quiet_ports import quiet_socket
 from cloudless.resources.ingress import backend_checks as checks
 from cloudless.resources.ingress.model import H2C, HTTP, HTTPS, PASSTHROUGH
 

@@ -7,7 +7,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass, field
 
 from cloudless.agent.network.conntrack import Connection
-from cloudless.agent.network.sleep.quiet import QUIET_PORTS
+from cloudless.agent.network.quiet_ports import QUIET_PORTS
 
 
 @dataclass(slots=True)

@@ -16,7 +16,7 @@ from cloudless.agent.ingress.health.ledger import Outcome
 from cloudless.agent.ingress.health.probe import USER_AGENT, probe
 from cloudless.agent.ingress.health.targets import Target
 from cloudless.agent.ingress.placeholder import _pem
-from cloudless.agent.network.sleep.quiet import QUIET_PORTS
+from cloudless.agent.network.quiet_ports import QUIET_PORTS
 from cloudless.resources.ingress.options import IngressBackendTls
 from cloudless.testing.addresses import free_port
 from cloudless.testing.network.echo_server import grpc_echo, http_echo

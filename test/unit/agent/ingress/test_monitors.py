@@ -3,15 +3,17 @@
 from __future__ import annotations
 
 import asyncio
+import json
 import time
 
 import pytest
 
 from cloudless.agent.ingress import sleep
 from cloudless.agent.network.conntrack import Connection
+from cloudless.agent.network.quiet_ports import QUIET_PORTS
 from cloudless.agent.network.sleep.activity import Activity
-from cloudless.agent.network.sleep.quiet import QUIET_PORTS
 from cloudless.core.sleep import ServiceSleep, SleepPhase
+from cloudless.manifest import Source, parse
 from cloudless.resources.ingress import monitors
 from cloudless.resources.ingress.monitors import IngressMonitors
 from cloudless.testing.network.ingress_node import NAMESPACE, ask, local_ingress, parsed, route, site
@@ -97,3 +99,11 @@ def test_only_a_new_ingress_exempts_the_known_monitors_unasked():
     assert monitors.effective(None, known_by_default=False) is None
     assert monitors.effective(None, known_by_default=True) == IngressMonitors(known=True)
     assert monitors.effective(IngressMonitors(known=False), known_by_default=True) is None
+
+
+def test_a_compose_label_becomes_the_field():
+    labels = {"traefik.http.routers.a.rule": "Host(`a.test`)", monitors.LABEL: "/health, none"}
+    project = {"name": "a", "services": {"web": {"image": "web", "expose": [80], "labels": labels}}}
+    documents = parse([Source("compose.yaml", json.dumps(project))]).documents
+    (ingress,) = (each for each in documents if each.kind.name == "Ingress")
+    assert ingress.spec.monitors == IngressMonitors(paths=("/health",), known=False)
