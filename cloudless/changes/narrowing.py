@@ -13,11 +13,11 @@ from typing import Final
 from cloudless.changes import protection
 from cloudless.changes.change import CONSOLE, Change, Intent, Resource, Stored
 from cloudless.changes.finding import Finding, Reason
+from cloudless.changes.ways import Way, ways_of
 from cloudless.core.replacing import replace
 from cloudless.core.spec import Metadata
 from cloudless.core.syntax.labels import RESTRICTED_BY
 from cloudless.exposure.audience import ANYONE
-from cloudless.exposure.ways import Way, ways_of
 
 EDIT: Final = "edit"
 _REMEMBERED_MAX: Final = 200

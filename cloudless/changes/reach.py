@@ -9,15 +9,14 @@ from collections.abc import Iterable, Iterator, Sequence
 from functools import cache, partial
 from typing import Final
 
-from cloudless.changes import narrowing
+from cloudless.changes import narrowing, ways
 from cloudless.changes.change import Change, Resource
 from cloudless.changes.finding import Finding, Level, Reason
 from cloudless.changes.owners import has_app
 from cloudless.changes.protection import undeclared
+from cloudless.changes.ways import Way, ways_of
 from cloudless.core.syntax.labels import DECLARED
-from cloudless.exposure import ways
 from cloudless.exposure.audience import ACCESS_KEY, ANYONE, NOBODY
-from cloudless.exposure.ways import Way, ways_of
 from cloudless.wording import listed
 
 CONSENT: Final = "--allow-wider"

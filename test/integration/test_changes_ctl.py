@@ -11,6 +11,7 @@ import aiohttp
 import pytest
 
 from cloudless.changes.finding import NEEDS_APPROVAL
+from cloudless.changes.ways import ways_of
 from cloudless.client import AsyncClient, ChangeWarning, Client
 from cloudless.coordinator.core.commands import ReportNode
 from cloudless.coordinator.fsm.changes import StoredState
@@ -19,7 +20,6 @@ from cloudless.core.replacing import replace
 from cloudless.core.syntax.labels import APP, COMPOSE_PROJECT
 from cloudless.ctl.commands.compose.front_end import Terminal
 from cloudless.errors import Conflict, FailedPrecondition
-from cloudless.exposure.ways import ways_of
 from cloudless.resources.ingress.model import Ingress
 from cloudless.resources.volume.model import PersistentVolume
 from cloudless.resources.volume.policy import SnapshotPolicy

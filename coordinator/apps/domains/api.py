@@ -10,6 +10,7 @@ from cloudless.api.v1 import exposure_pb2 as pb
 from cloudless.api.v1.convert import fill
 from cloudless.changes.change import Intent
 from cloudless.changes.finding import Finding
+from cloudless.changes.ways import Way
 from cloudless.coordinator.access.secrets.encryption import Envelope
 from cloudless.coordinator.apps.core import members
 from cloudless.coordinator.apps.core.history import find_app
@@ -27,7 +28,6 @@ from cloudless.coordinator.rpc.staging import Stage, transact
 from cloudless.core.model import Role
 from cloudless.core.syntax.host_names import parse_network
 from cloudless.errors import FailedPrecondition, InvalidArgument, NotFound
-from cloudless.exposure.ways import Way
 from cloudless.host import dns
 from cloudless.resources.ingress.authentication import IngressLogin
 from cloudless.resources.ingress.hosts import hosts_of

@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from typing import Final, NamedTuple
 
+from cloudless.changes import ways
+from cloudless.changes.ways import Way
 from cloudless.core.access.certificate import READY
-from cloudless.exposure import ways
 from cloudless.exposure.audience import DEVICES
-from cloudless.exposure.ways import Way
 from cloudless.resources.ingress.model import FABRIC, IngressProblem, IngressStatus
 from cloudless.wording import listed
 

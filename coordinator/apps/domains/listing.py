@@ -7,15 +7,16 @@ from functools import partial
 
 from cloudless.api.v1 import exposure_pb2 as pb
 from cloudless.api.v1.convert import to_proto
+from cloudless.changes import ways
 from cloudless.changes.change import Resource
+from cloudless.changes.ways import Way, ways_of
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.fsm.changes import StoredState
 from cloudless.core import allowance
 from cloudless.core.replacing import replace
 from cloudless.core.service import Service
 from cloudless.core.syntax.labels import DOMAIN
-from cloudless.exposure import audience, ways
-from cloudless.exposure.ways import Way, ways_of
+from cloudless.exposure import audience
 
 
 def ways_in(state: State, is_shown: Callable[[str], bool]) -> list[Way]:

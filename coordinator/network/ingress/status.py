@@ -6,6 +6,7 @@ from collections.abc import Callable, Iterable, Iterator
 from typing import Final
 
 from cloudless.changes.change import Resource
+from cloudless.changes.ways import ways_of
 from cloudless.coordinator.access.core.policy.messages import format_finding
 from cloudless.coordinator.core.outcome import Change
 from cloudless.coordinator.core.state import State
@@ -26,7 +27,6 @@ from cloudless.core.access.certificate import READY, CertificateStatus
 from cloudless.core.model import Node
 from cloudless.core.replacing import replace
 from cloudless.exposure.audience import KINDS, NOBODY
-from cloudless.exposure.ways import ways_of
 from cloudless.resources.ingress.backend_checks import FAILING, PENDING
 from cloudless.resources.ingress.hosts import hosts_of, tls_of
 from cloudless.resources.ingress.matching import Route, routes_of
