@@ -66,7 +66,12 @@ def flags(help: str) -> set[tuple[str, str]]:
 
 @pytest.mark.parametrize("name", ["", "up", "down", "ps", "logs", "cp", "config", "pull", "ls", "build"])
 def test_each_flag_is_one_of_compose(ctl: Ctl, name: str) -> None:
-    own = flags(ctl("--help").out) | {("", "--take-over"), ("", "--erase-data"), ("-o", "--format")}
+    own = flags(ctl("--help").out) | {
+        ("", "--take-over"),
+        ("", "--allow-wider"),
+        ("", "--erase-data"),
+        ("-o", "--format"),
+    }
     own |= {("", "--import-data"), ("", "--with-registry-auth"), ("", "--read-with")}
     ours = flags(ctl("compose", *name.split(), "--help").out) - own
     assert ours
