@@ -332,6 +332,7 @@ def test_networks_restrict_what_enters_through_a_node_port(app: Application) -> 
             app.fetch("c1", node, 8001, timeout_s=3)
 
 
+@pytest.mark.soak
 def test_egress_is_restricted_from_a_replica_s_first_packet_and_without_coordinators(app: Application) -> None:
     only_web = "egress: {allow: [{peers: [{replicas: {matchLabels: {app: web}}}], ports: [{port: http}]}]}"
     selector = "selector: {matchExpressions: [{key: app, operator: In, values: [app, late]}]}"

@@ -165,7 +165,7 @@ async def test_a_rollback_restores_services_that_a_partial_apply_left_alone(apps
     others = [("Workload", "db"), ("Volume", "data"), ("Secret", "login"), ("Service", "web")]
     assert changes(await apps.apply(workload("web", "web:2"), stored=others)) == {"workload/web": "updated"}
     await apps.apply(workload("web", "web:3"))
-    back = await apps.stub.RollbackApp(pb.RollbackAppRequest(name="shop"))
+    back = await apps.stub.RollbackApp(pb.RollbackAppRequest(name="shop", allow_wider=True))
     assert (back.app.history[-1].number, back.app.history[-1].cause) == (4, "rollback to 2")
     assert (apps.image("web"), apps.image("db")) == ("web:2", "db:1")
     content = (await apps.stub.GetAppContent(pb.GetAppContentRequest(name="shop", number=1))).content

@@ -61,6 +61,7 @@ def test_a_dag_has_the_states_and_xcoms_of_airflow(running):
     }
 
 
+@pytest.mark.soak
 def test_an_asset_names_its_producer_by_the_ids_of_airflow(running):
     (producer,) = running[1].get("/assets").json()["assets"][0]["producing_tasks"]
     assert (producer["dag_id"], producer["task_id"]) == ("Daily_Orders", "report.large")

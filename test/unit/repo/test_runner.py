@@ -70,6 +70,7 @@ def test_a_part_is_stopped_at_its_limit(capfd):
 
 
 @pytest.mark.slow
+@pytest.mark.soak
 def test_the_summary_has_the_skips_and_a_command_that_repeats_only_the_failed_test(capfd):
     Path("test_some.py").write_text(
         "import pytest\n"
