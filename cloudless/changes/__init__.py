@@ -10,6 +10,9 @@ owners        which app or Compose project a resource belongs to, and its Kubern
 data          volumes that a workload would lose or share
 protection    snapshots, standbys and access restrictions
 routes        the restrictions that a new route gets from an earlier one
+ways          the routes, ports and buckets that a resource opens, with their audiences
+narrowing     the restrictions that were made beside the files
+proxy_configs the routes that a proxy's settings close
 reach         routes, ports, buckets and secrets that more clients could reach
 entrances     new ports and routes, which the previous version of a workload gets too
 endpoints     services that cannot reach a process or a module

@@ -56,7 +56,8 @@ export function plural(count: Numeric, noun: string, nouns = `${noun}s`): string
 }
 
 export function capitalize(text: string): string {
-  if (text.startsWith("cloudlessctl")) return text;
+  // A command, a host name and a resource keep their spelling.
+  if (/^(cloudlessctl|[\w-]+[./]\w)/.test(text)) return text;
   return text.charAt(0).toUpperCase() + text.slice(1);
 }
 
