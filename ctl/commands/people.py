@@ -64,7 +64,7 @@ def invite(
 
 @command("publish-console")
 def publish_console(app: App, *, host: Annotated[str, typer.Argument(metavar="HOST")]) -> None:
-    """Serve the console at a host name, so that browsers can log in to it and to sites.
+    """Serve the console at a host name, for logins to it and to sites.
 
     This creates the ingress `console` in the namespace `default`. Anyone can reach its login page. Choose a name that
     never served an application.

@@ -132,7 +132,7 @@ def _home(namespaces: Sequence[str], preferred: str) -> str:
 
 @command("list")
 def list_(app: App, *, format: options.Output = "table", no_headers: options.NoHeaders = False) -> None:
-    """List people, with their roles, sessions, tokens, certificates, devices and the sites that admit them.
+    """List people, with their roles and everything that lets them in.
 
     People of the identity provider appear as oidc/NAME, while they have a session or a device, or a site names them.
 
