@@ -40,7 +40,8 @@ from cloudless.manifest.foreign.compose.networks import (
 from cloudless.manifest.foreign.compose.origins import At
 from cloudless.manifest.foreign.compose.ports import Ports, ports_of, service_of
 from cloudless.manifest.foreign.compose.project import Project, dns_label, label_value, short_names
-from cloudless.manifest.foreign.compose.proxies import Proxy, docker_networks, proxy_program, take_proxies
+from cloudless.manifest.foreign.compose.proxies import Proxy, docker_networks
+from cloudless.manifest.foreign.compose.proxy_services import proxy_program, take_proxies
 from cloudless.manifest.foreign.compose.registries import add_pull_secrets
 from cloudless.manifest.foreign.compose.routers import FROM_IMAGE, Labelled
 from cloudless.manifest.foreign.compose.routes import routed
@@ -113,7 +114,7 @@ def documents_of(project: Project, tree: Node) -> list[Mapping]:
     declared = list(defined.names())
     unselected: set[str] = set()
     enabled = dict(_enabled(defined, project, unselected))
-    proxies = take_proxies(project, enabled)
+    proxies, replaced = take_proxies(project, enabled)
     used = {"default", *(name for each in enabled.values() for name in _networks(each))}
     networks = networks_of(Reader(root.translation, root.take("networks"), "networks"), used, of_app=bool(project.app))
     own = root.inner("x-cloudless")
@@ -129,7 +130,7 @@ def documents_of(project: Project, tree: Node) -> list[Mapping]:
         attachment = connected(source, workload, networks, ports)
         mounts = {target: replace(mount, owner=name) for target, mount in mounts_of(source).items()}
         services[name] = _Service(name, label, short[name], source, workload, attachment, ports, mounts)
-    if not _relate(project, services, defined, proxies):
+    if not _relate(project, services, defined, replaced):
         return []
     _check_aliases(project, services)
     for service in services.values():
@@ -194,7 +195,7 @@ def _enabled(defined: Reader, project: Project, unselected: set[str]) -> Iterato
         elif not own or own & project.profiles or "*" in project.profiles:
             is_empty = False
             yield name, source
-        elif proxy := proxy_program(source):
+        elif proxy := proxy_program(project, source):
             unselected.add(proxy)
     if is_empty and profiles:
         remedy = f"enable one with --profile: {', '.join(sorted(profiles))[:200]}"
@@ -206,7 +207,7 @@ def _networks(source: Reader) -> list[str]:
     return list(listed.items) if isinstance(listed, Mapping) else []
 
 
-def _relate(project: Project, services: dict[str, _Service], defined: Reader, proxies: dict[str, Proxy]) -> bool:
+def _relate(project: Project, services: dict[str, _Service], defined: Reader, replaced: set[str]) -> bool:
     """Resolves references between services. Returns False if that reported a problem."""
     lenders, before = {}, len(project.translation.problems)
     containers = {
@@ -222,7 +223,7 @@ def _relate(project: Project, services: dict[str, _Service], defined: Reader, pr
         joined.guest_of = sharing.service_named(joined.guest_of, containers, project.translation, joined.at)
         if joined.guest_of:
             service.needs[joined.guest_of] = replace(service.needs.get(joined.guest_of, Need(joined.at)), required=True)
-        for name in sorted(service.needs.keys() & proxies.keys()):
+        for name in sorted(service.needs.keys() & replaced):
             at = service.needs.pop(name).at
             if name in (joined.guest_of, *(each[0] for each in lenders[service.name])):
                 what = f"the ingress replaces {name[:60]}, so it has no network or volumes to share"

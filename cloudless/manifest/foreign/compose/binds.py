@@ -85,7 +85,7 @@ def bind(mounter: Mounter, mount: Mount, project: Project) -> None:
         what = "nodes do not run Docker, so this socket does not exist, and it would give full control of the node"
         remedy = (
             "remove the mount or the service; the ingress replaces Traefik, caddy-docker-proxy and nginx-proxy if "
-            "they have their usual image and mount the socket themselves"
+            "they have their usual image and watch Docker, also through a socket proxy"
         )
         mounter.refuse(mount.at, what, remedy)
         return

@@ -1,4 +1,4 @@
-"""Finds the reverse proxy of a Compose project, which the ingress replaces; see docs/proxy-labels.md."""
+"""Describes the reverse proxy of a Compose project, which the ingress replaces; see docs/proxy-labels.md."""
 
 from __future__ import annotations
 
@@ -8,16 +8,17 @@ from itertools import islice
 from pathlib import Path, PurePosixPath
 from typing import Final
 
-from cloudless.manifest.foreign.compose.binds import ENGINE_SOCKET, local_path
+from cloudless.manifest.foreign.compose.binds import local_path
 from cloudless.manifest.foreign.compose.container import labels_of
 from cloudless.manifest.foreign.compose.mounts import Mount, clean, mounts_of
+from cloudless.manifest.foreign.compose.origins import At
 from cloudless.manifest.foreign.compose.ports import ports_of
 from cloudless.manifest.foreign.compose.project import Project, label_value
 from cloudless.manifest.foreign.compose.route_labels import TRUSTED_PROXIES
 from cloudless.manifest.foreign.compose.routers import Labelled
 from cloudless.manifest.foreign.compose.values import as_mapping, at_of
 from cloudless.manifest.foreign.kubernetes_values import below, text_below
-from cloudless.manifest.foreign.reading import Reader, Translation, word
+from cloudless.manifest.foreign.reading import Reader, word
 from cloudless.manifest.foreign.route_effects import PRIVATE
 from cloudless.resources.ingress.proxy import TRAEFIK
 from cloudless.yamlfile.loader import Mapping
@@ -57,33 +58,7 @@ def program_of(image: str) -> str | None:
     return found and (found[1] or "")
 
 
-def proxy_program(source: Reader) -> str | None:
-    """One without Docker's socket is an ordinary service."""
-    program = program_of(source.peek("image"))
-    if program is None or "build" in source:
-        return None
-    mounts = mounts_of(Reader(Translation(""), source.node, "")).values()
-    return program if any(ENGINE_SOCKET.search(each.source) for each in mounts) else None
-
-
-def take_proxies(project: Project, enabled: dict[str, Reader]) -> dict[str, Proxy]:
-    """Removes the proxies that watch Docker from `enabled`."""
-    found = {}
-    for name, source in list(enabled.items()):
-        if (program := proxy_program(source)) is not None:
-            found[name] = _proxy(project, name, program, enabled.pop(name))
-    for index, proxy in enumerate(each for each in found.values() if each.program):
-        if index:
-            what = "the ingress can replace only one proxy of a project"
-            project.translation.report(proxy.source.at, "", what, "move this service to a project of its own")
-        else:
-            _check(project, proxy, is_alone=not enabled)
-    return found
-
-
-def _proxy(project: Project, name: str, program: str, source: Reader) -> Proxy:
-    what = f"not started: the fabric's ingress {'serves its routes' if program else 'gets the certificates'}"
-    project.translation.warn(source.at, "", what, "see `cloudlessctl get ingress`")
+def described(project: Project, name: str, program: str, source: Reader) -> Proxy:
     mounts = mounts_of(source)
     for section, directory in (("configs", "/"), ("secrets", "/run/secrets")):
         for node in source.nodes(section):
@@ -112,9 +87,22 @@ def docker_networks(project: Project, source: Reader) -> tuple[str, ...]:
     return tuple(found)
 
 
-def _check(project: Project, proxy: Proxy, *, is_alone: bool) -> None:
-    if not proxy.is_public and not proxy.labelled.is_private and is_alone:  # a refusal would leave its routes open
-        what = "the proxy publishes no port on all addresses, so only the private routes of other projects are served"
+def is_shared(project: Project, proxy: Proxy) -> bool:
+    """Whether other projects are meant to join it. Their routes would stay open if its project were refused."""
+    return proxy.is_on_host or not all(each.startswith(project.scoped("")) for each in proxy.labelled.networks)
+
+
+def close_or_refuse(project: Project, proxy: Proxy, at: At, what: str, remedy: str) -> None:
+    """For a setting because of which the coordinators close routes."""
+    if is_shared(project, proxy):
+        project.translation.warn(at, "", f"{what}; the routes that depend on it are closed", remedy)
+    else:
+        project.translation.report(at, "", what, remedy)
+
+
+def check(project: Project, proxy: Proxy, *, is_alone: bool) -> None:
+    if not proxy.is_public and not proxy.labelled.is_private and (is_alone or is_shared(project, proxy)):
+        what = "the proxy publishes no port on all addresses, so only private routes are served"
         project.translation.warn(proxy.source.at, "", what, f"publish its ports, or give it the label {PRIVATE}=true")
     elif not proxy.is_public and not proxy.labelled.is_private:
         what = "the proxy publishes no port on all addresses, but every ingress node would serve its routes"

@@ -12,7 +12,7 @@ from cloudless.manifest.decode import Decoder
 from cloudless.manifest.foreign.compose import traefik_defaults
 from cloudless.manifest.foreign.compose.origins import At
 from cloudless.manifest.foreign.compose.project import Project, dns_label, label_value
-from cloudless.manifest.foreign.compose.proxies import Proxy, behind
+from cloudless.manifest.foreign.compose.proxies import Proxy, behind, close_or_refuse
 from cloudless.manifest.foreign.compose.route_labels import TRUSTED_PROXIES
 from cloudless.manifest.foreign.compose.route_table import Route
 from cloudless.manifest.foreign.compose.routers import FILE_PROVIDER, Labelled
@@ -132,7 +132,7 @@ def declare(
     inherited = {name for entry in settings.entry_points for name in entry.middlewares} if routes else set()
     for each, made in zip(shared, middlewares, strict=True):
         if each.name in inherited and "unsupported" in made:
-            project.translation.report(each.at, "", f"{made['unsupported']}: {UNPROTECTED}", PROTECT)
+            close_or_refuse(project, proxy, each.at, f"{made['unsupported']}: {UNPROTECTED}", PROTECT)
     set_entry(target, "metadata.labels", COMPOSE_SERVICE, label_value(proxy.name), at)
     fields = stated(
         program=settings.program,

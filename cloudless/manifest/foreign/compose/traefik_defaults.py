@@ -8,7 +8,7 @@ from typing import Final
 
 from cloudless.exposure.proxies import entry_points_of, schemes_of, usable_among
 from cloudless.manifest.foreign.compose.project import Project
-from cloudless.manifest.foreign.compose.proxies import Proxy
+from cloudless.manifest.foreign.compose.proxies import Proxy, close_or_refuse
 from cloudless.manifest.foreign.compose.route_labels import TRUSTED_PROXIES
 from cloudless.manifest.foreign.compose.routers import FILE_PROVIDER, Labelled, Settings, texts_of
 from cloudless.manifest.foreign.compose.traefik_files import dynamic_settings, static_settings
@@ -22,6 +22,7 @@ from cloudless.resources.proxyconfig.model import ProxyConfigSpec, ProxyEntryPoi
 
 _RULE: Final = re.compile(r"traefik\.(?:http|tcp)\.routers\.([^.]+)\.rule")
 _ADDRESS: Final = re.compile(r"(.*):([0-9]{1,5})(?:/tcp)?")
+_ONE_HOST: Final = re.compile(r"Host\(`[^`]+`\)")
 _EVERY_ADDRESS: Final = ("", "0.0.0.0", "[::]")  # noqa: S104 - only compared
 _ELSEWHERE: Final = (  # a part of a key, its subject, and what replaces it
     ("certificatesresolvers.", "certificate resolvers", "the coordinators' acme settings choose the CA and challenge"),
@@ -48,9 +49,9 @@ def configured(
         constraints=" && ".join(
             f"({each})" if stated[1:] else each for each in stated if not constraints.problem(each)
         ),
-        entry_points=_entry_points(proxy, texts),
+        entry_points=_entry_points(proxy, texts, _plain_tls_options(dynamic)),
     )
-    found = {name: _served(translation, proxy, settings, each) for name, each in services.items()}
+    found = {name: _served(project, proxy, settings, each) for name, each in services.items()}
     return settings, found | {FILE_PROVIDER: Labelled(_middlewares(translation, dynamic), (), is_replaced=True)}
 
 
@@ -67,9 +68,28 @@ def _check(translation: Translation, settings: Settings) -> None:
             if not all(each.strip() for each in value.split(",")):
                 translation.report(at, "", f"an entry of {key[:80]} is empty", "set its variable, or remove the comma")
         elif key.startswith("http.routers.") and key.endswith(".middlewares"):
-            router = key.removesuffix(".middlewares")  # it may guard a path of a host that labels route
-            if settings.get(f"{router}.service", ("",))[0] != "api@internal":
+            router = key.removesuffix(".middlewares")
+            if _may_guard_labels(router, settings):
                 translation.report(at, "", f"{router[:80]}: {UNPROTECTED}", "state this router as labels, or remove it")
+
+
+def _is_own_page(service: str) -> bool:
+    return service.endswith("@internal") and service != "noop@internal"
+
+
+def _may_guard_labels(router: str, settings: Settings) -> bool:
+    """Whether a router in a file may take requests from one in labels. One that gives a whole host to a service of the
+    files, such as another machine, does not: no rule for that host is shorter."""
+    service, rule = (settings.get(f"{router}.{key}", ("",))[0].strip() for key in ("service", "rule"))
+    is_apart = service.partition("@")[2] in ("", "file") and _ONE_HOST.fullmatch(rule)
+    return not _is_own_page(service) and (not is_apart or f"{router}.priority" in settings)
+
+
+def _plain_tls_options(dynamic: Settings) -> set[str]:
+    """The names of the TLS options that ask for no client certificate."""
+    keys = [key.split(".")[2:4] for key in dynamic if key.startswith("tls.options.")]
+    names = {"default", *(key[0] for key in keys)} - {key[0] for key in keys if key[1:] == ["clientauth"]}
+    return {"default", *(f"{name}@file" for name in names)}
 
 
 def _middlewares(translation: Translation, dynamic: Settings) -> Settings:
@@ -83,7 +103,7 @@ def _middlewares(translation: Translation, dynamic: Settings) -> Settings:
     return labels
 
 
-def _entry_points(proxy: Proxy, static: dict[str, str]) -> tuple[ProxyEntryPoint, ...]:
+def _entry_points(proxy: Proxy, static: dict[str, str], plain: set[str]) -> tuple[ProxyEntryPoint, ...]:
     options: dict[str, dict[str, str]] = {}
     for key, value in static.items():
         if found := re.fullmatch(r"entrypoints\.([^.]+)\.(.+)", key):
@@ -91,10 +111,10 @@ def _entry_points(proxy: Proxy, static: dict[str, str]) -> tuple[ProxyEntryPoint
     options = options or {"http": {"address": ":80"}}
     chosen = [name for name, own in options.items() if own.get("asdefault", "false") not in FALSE]
     default = chosen or [name for name in options if name != "traefik"]  # that one is the dashboard's
-    return tuple(_entry_point(proxy, name, own, is_default=name in default) for name, own in options.items())
+    return tuple(_entry_point(proxy, name, own, plain, is_default=name in default) for name, own in options.items())
 
 
-def _entry_point(proxy: Proxy, name: str, own: dict[str, str], *, is_default: bool) -> ProxyEntryPoint:
+def _entry_point(proxy: Proxy, name: str, own: dict[str, str], plain: set[str], *, is_default: bool) -> ProxyEntryPoint:
     def has(section: str) -> bool:
         return any(key.startswith(section) and value not in FALSE for key, value in own.items())
 
@@ -109,13 +129,13 @@ def _entry_point(proxy: Proxy, name: str, own: dict[str, str], *, is_default: bo
         as_default=is_default,
         redirects=has("http.redirections"),
         middlewares=tuple(map(own_name, listed(own.get("http.middlewares", "")))),
-        unsupported="tls.options" * (own.get("http.tls.options", "default") != "default"),
+        unsupported="tls.options" * (own.get("http.tls.options", "default").lower() not in plain),
     )
 
 
-def _served(translation: Translation, proxy: Proxy, settings: ProxyConfigSpec, service: Labelled) -> Labelled:
+def _served(project: Project, proxy: Proxy, settings: ProxyConfigSpec, service: Labelled) -> Labelled:
     """The coordinators decide the same from the ProxyConfig. Here, the user learns it before anything is applied."""
-    labels, schemes = dict(service.labels), {}
+    translation, labels, schemes = project.translation, dict(service.labels), {}
     lowered = {key.lower(): each for key, each in labels.items()}
     rules = {found[0].removesuffix("rule"): found for found in map(_RULE.fullmatch, lowered) if found}
     if settings.must_enable and ENABLE_LABEL not in lowered:
@@ -125,6 +145,8 @@ def _served(translation: Translation, proxy: Proxy, settings: ProxyConfigSpec, s
             translation.warn(at, "", what, f"to serve it, add the label {ENABLE_LABEL}=true")
         return replace(service, labels=labels | {ENABLE_LABEL: ("false", proxy.source.at)})
     for prefix, rule in rules.items() if lowered.get(ENABLE_LABEL, ("true",))[0] in TRUE else ():
+        if _is_own_page(lowered.get(f"{prefix}service", ("",))[0].strip().lower()):
+            continue  # it is not served on any entry point
         text, at = lowered.get(f"{prefix}entrypoints", ("", lowered[rule[0]][1]))
         translation.count(at, values=len(settings.entry_points))
         router = IngressRouter(listed(text.lower()))
@@ -135,8 +157,8 @@ def _served(translation: Translation, proxy: Proxy, settings: ProxyConfigSpec, s
             translation.warn(at, "", "not served: as in Traefik, its entry points only redirect or do not exist")
             labels = {key: each for key, each in labels.items() if not key.lower().startswith(prefix)}
         elif not usable:
-            what = f"the entry point {entries[0].name[:60]!r} is not published on all addresses, but the route would be"
-            translation.report(at, "", what, f"publish it, or add the label {PRIVATE}=true")
+            what = f"the entry point {entries[0].name[:60]!r} is not published on all addresses"
+            close_or_refuse(project, proxy, at, what, f"publish it, or add the label {PRIVATE}=true")
         elif unsupported := next((each.unsupported for each in usable if each.unsupported), ""):
-            translation.report(at, "", f"{unsupported}: {UNPROTECTED}", PROTECT)
+            close_or_refuse(project, proxy, at, f"{unsupported}: {UNPROTECTED}", PROTECT)
     return replace(service, labels=labels, schemes=schemes)

@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import re
 import tomllib
 from collections.abc import Iterator
+from dataclasses import replace
 from pathlib import Path, PurePosixPath
 from typing import Final
 
@@ -15,10 +17,12 @@ from cloudless.manifest.foreign.compose.project import Project
 from cloudless.manifest.foreign.compose.proxies import Proxy, files_of
 from cloudless.manifest.foreign.compose.routers import Settings
 from cloudless.manifest.foreign.compose.values import as_list, at_of, native, pairs
+from cloudless.manifest.foreign.reading import Reader, Translation
 from cloudless.yamlfile import loader
 
 _SUFFIXES: Final = (".toml", ".yaml", ".yml")
 _SEARCHED: Final = [f"{each}/traefik{end}" for each in ("/etc/traefik", "/root/.config", "") for end in _SUFFIXES]
+_ENV_CALL: Final = re.compile(r'\{\{ *env +["`](\w+)["`] *\}\}')
 
 
 def static_settings(project: Project, proxy: Proxy) -> Settings:
@@ -45,28 +49,36 @@ def static_settings(project: Project, proxy: Proxy) -> Settings:
 
 def dynamic_settings(project: Project, proxy: Proxy, static: Settings) -> Settings:
     """The settings of the file provider."""
+    quiet = Translation("")  # its variables may only be for certificates, and their file absent
+    variables = environment(replace(project, translation=quiet), Reader(quiet, proxy.source.node, ""))
     if "providers.file.directory" in static:
-        return _mounted(project, proxy, static["providers.file.directory"][0]) or {}
-    return _required(project, proxy, *static["providers.file.filename"]) if "providers.file.filename" in static else {}
+        return _mounted(project, proxy, static["providers.file.directory"][0], variables) or {}
+    file = static.get("providers.file.filename")
+    return _required(project, proxy, *file, variables) if file else {}
+
+
+def environment(project: Project, source: Reader) -> Settings:
+    found = from_files(source, "env_file", project)
+    for name, value, at in pairs(source, "environment"):
+        found[name] = (scope_of(at).variables.get(name) if value is None else value) or "", at
+    return found
 
 
 def _variables(project: Project, proxy: Proxy) -> Settings:
-    found = from_files(proxy.source, "env_file", project)
-    for name, value, at in pairs(proxy.source, "environment"):
-        found[name] = (scope_of(at).variables.get(name) if value is None else value) or "", at
+    found = environment(project, proxy.source)
     ours = {name.removeprefix("TRAEFIK_"): each for name, each in found.items() if name.startswith("TRAEFIK_")}
     return {name.lower().replace("_", "."): each for name, each in ours.items()}
 
 
-def _required(project: Project, proxy: Proxy, target: str, at: At) -> Settings:
-    if (found := _mounted(project, proxy, target)) is None:
+def _required(project: Project, proxy: Proxy, target: str, at: At, variables: Settings | None = None) -> Settings:
+    if (found := _mounted(project, proxy, target, variables)) is None:
         what = f"no YAML or TOML file is mounted at {target[:200]}"
         project.translation.report(at, "", what, "mount it, or remove this setting")
     return found or {}
 
 
-def _mounted(project: Project, proxy: Proxy, target: str) -> Settings | None:
-    """The settings in a file or directory of the container; None if there is no file."""
+def _mounted(project: Project, proxy: Proxy, target: str, variables: Settings | None = None) -> Settings | None:
+    """The settings in a file or directory of the container; None if there is no file. `variables` are for templates."""
     wanted = PurePosixPath(clean(f"/{target}"))
     above = sorted(each for each in proxy.mounts if wanted.is_relative_to(each))[-1:]
     below = [each for each in proxy.mounts if wanted in PurePosixPath(each).parents]
@@ -78,15 +90,21 @@ def _mounted(project: Project, proxy: Proxy, target: str) -> Settings | None:
             project.translation.report(mount.at, "", what, remedy)
             return {}
         files |= {name: (path, mount.at) for name, path in found.items() if name.lower().endswith(_SUFFIXES)}
-    return dict(each for name, file in files.items() for each in _read(project, name, *file).items()) if files else None
+    read = [_read(project, name, *file, variables or {}) for name, file in files.items()]
+    return dict(pair for each in read for pair in each.items()) if files else None
 
 
-def _read(project: Project, name: str, path: Path, at: At) -> Settings:
+def _read(project: Project, name: str, path: Path, at: At, variables: Settings) -> Settings:
+    def value_of(call: re.Match[str]) -> str:
+        value = variables.get(call[1], ("",))[0]
+        project.translation.count(at, value)
+        return value or call[0]  # an empty one could drop a restriction
+
     data = project.read(path, at) or b""
     if len(data) <= RECORDED_BYTES_MAX:
         project.files[path] = data
     try:
-        text = data.decode("utf-8-sig")
+        text = _ENV_CALL.sub(value_of, data.decode("utf-8-sig"))
         project.translation.count(at, text)
         is_toml = name.lower().endswith(".toml")
         roots, problems = ([native(tomllib.loads(text), at)], []) if is_toml else loader.load(text, name)
