@@ -2,28 +2,35 @@
 
 from __future__ import annotations
 
+import json
 import logging
 import os
 import stat
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
 from functools import partial
 from pathlib import Path
 from typing import IO, Any, Final
 
 from cloudless.api.v1 import app_follower_pb2 as pb
+from cloudless.core.spec_passwords import passwords_among
 from cloudless.errors import CloudlessError, FailedPrecondition, Unauthenticated
 from cloudless.git_follower import build_script
 from cloudless.git_follower.api import Api
 from cloudless.git_follower.deploy import call, prepare
 from cloudless.git_follower.names import SCRIPT, build_name
+from cloudless.manifest.foreign.compose.files.dotenv import DotenvError, parse_dotenv
+from cloudless.manifest.local_work import ImageBuild
+from cloudless.observe.replica_text import ReplicaMask
 
 log = logging.getLogger(__name__)
 
 _PLAN: Final = "request"  # in the private directory
+_MASKED: Final = "masked"  # there too
 _CHUNK_BYTES: Final = 2**20
-_TAIL_BYTES: Final = 1200
+_READ_BYTES: Final = 2**16
+_TAIL_LENGTH: Final = 1200
 _TAIL_LINES: Final = 5
 _RETRY_S: Final = 5.0
 
@@ -40,8 +47,23 @@ def fetch(api: Api, directory: Path, private: Path) -> None:
         request, unbuilt = prepare(api, work, secrets, work.state.commit, directory / "commit")
         (directory / SCRIPT).write_text(build_script.script(unbuilt, directory))
         (private / _PLAN).write_bytes(request.SerializeToString())
+        (private / _MASKED).write_text(json.dumps([each.hex() for each in _secrets_of(unbuilt.values(), secrets.env)]))
 
     _insisting(attempt)
+
+
+def _secrets_of(builds: Iterable[ImageBuild], env: bytes) -> Iterator[bytes]:
+    """What a build may print and a status must not show. Read before the build, which can change the files."""
+    with suppress(DotenvError):  # then no build has got any of them
+        yield from (value.encode(errors="replace") for value, _ in parse_dotenv(env, lambda _: None).values())
+    for build in builds:
+        yield from (value.encode(errors="replace") for value in build.args.values())
+        files = (each.partition(",src=")[2] for each in build.options if each.startswith("--secret="))
+        for path in (Path(each) for each in files if each and Path(each).is_file()):
+            with path.open("rb") as file:
+                data = file.read(_READ_BYTES)
+            yield data
+            yield from passwords_among(line.partition("=")[::2] for line in data.decode(errors="replace").splitlines())
 
 
 def apply(api: Api, directory: Path, private: Path, *, namespace: str) -> None:
@@ -50,7 +72,8 @@ def apply(api: Api, directory: Path, private: Path, *, namespace: str) -> None:
     try:
         if not os.path.lexists(directory / build_script.DONE):
             remedy = f"its log: cloudlessctl logs {build_name(request.app)} -c build -n {namespace}"
-            raise FailedPrecondition(f"the build failed\n{_tail(directory / build_script.LOG)}\n{remedy}")
+            mask = ReplicaMask.of_values(map(bytes.fromhex, json.loads((private / _MASKED).read_text())))
+            raise FailedPrecondition(f"the build failed\n{_tail(directory / build_script.LOG, mask)}\n{remedy}")
         for key in sorted(key for key, image in request.images.items() if "@" not in image):
             _insisting(partial(_distribute, api, request, key, directory / f"{key}.tar"))
         _insisting(partial(call, api, "ApplyGitCommit", request))
@@ -101,10 +124,12 @@ def _regular(path: Path) -> IO[bytes]:
     raise FailedPrecondition(f"the build failed: it wrote no {path.name}")
 
 
-def _tail(path: Path) -> str:
+def _tail(path: Path, mask: ReplicaMask) -> str:
+    """It masks before it cuts."""
     with _regular(path) as file:
-        file.seek(max(0, os.fstat(file.fileno()).st_size - _TAIL_BYTES))
-        return "\n".join(file.read(_TAIL_BYTES).decode(errors="replace").splitlines()[-_TAIL_LINES:])
+        file.seek(max(0, os.fstat(file.fileno()).st_size - _READ_BYTES))
+        masked = mask.ending(file.read(_READ_BYTES).decode(errors="replace"))
+    return "\n".join(masked[-_TAIL_LENGTH:].splitlines()[-_TAIL_LINES:])
 
 
 def _insisting(step: Callable[[], object]) -> None:

@@ -47,6 +47,13 @@ class ReplicaMask:
         """For a coordinator."""
         return cls(replica_id, Assignment(replica_id, spec=spec))
 
+    @classmethod
+    def of_values(cls, values: Iterable[bytes]) -> ReplicaMask:
+        """For a build job, whose secrets are in no spec."""
+        made = cls("", None)
+        made._passwords = frozenset(values)
+        return made
+
     def message(self, text: str) -> str:
         """For a status, an event or an error. Fragments of a password count only in a program's own words: a password
         such as `photos-123` must not garble a runtime's error about the image `photos`."""
