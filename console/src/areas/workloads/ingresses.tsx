@@ -62,9 +62,14 @@ function urlOf({ status }: Ingress, host: string, pathname: string): string | un
   return url.href;
 }
 
+/** A proxy's settings can add restrictions to the ingress's own. */
+function servedSpec({ spec, status }: Ingress): Ingress["spec"] {
+  return status?.effective ?? spec;
+}
+
 export function routesOf(ingress: Ingress): Route[] {
   const { namespace } = nameOf(ingress);
-  const { rules = [], defaultBackend } = ingress.spec ?? {};
+  const { rules = [], defaultBackend } = servedSpec(ingress) ?? {};
   const fallback = defaultBackend?.service ? [{ ...defaultBackend, bucket: undefined, host: "", path: "/" }] : [];
   return [...rules, ...fallback].map(({ host, path: pathname, service, port, bucket }) => ({
     namespace,
@@ -169,7 +174,8 @@ const CERTIFICATES: Column<Certificate>[] = [
 ];
 
 function IngressView({ ingress }: { ingress: Ingress }) {
-  const { spec, status } = ingress;
+  const { status } = ingress;
+  const spec = servedSpec(ingress);
   const routes = routesOf(ingress);
   return (
     <>
@@ -203,6 +209,7 @@ function IngressView({ ingress }: { ingress: Ingress }) {
               !!spec?.login?.users?.length && ["Login for users", spec.login.users.join(", ")],
               !!spec?.login?.groups?.length && ["Login for groups", spec.login.groups.join(", ")],
               !!spec?.allowFrom.length && ["Allowed networks", spec.allowFrom.join(", ")],
+              !!spec?.devicesFrom.length && ["Private devices in", spec.devicesFrom.join(", ")],
               !!spec?.denyFrom.length && ["Denied networks", spec.denyFrom.join(", ")],
               Number(spec?.maxBodySizeBytes) > 0 && ["Largest body", formatBytes(spec?.maxBodySizeBytes)],
               ["Name", nameOf(ingress).name],
