@@ -81,7 +81,7 @@ def _may_guard_labels(router: str, settings: Settings) -> bool:
     """Whether a router in a file may take requests from one in labels. One that gives a whole host to a service of the
     files, such as another machine, does not: no rule for that host is shorter."""
     service, rule = (settings.get(f"{router}.{key}", ("",))[0].strip() for key in ("service", "rule"))
-    is_apart = service.partition("@")[2] in ("", "file") and _ONE_HOST.fullmatch(rule)
+    is_apart = service.partition("@")[2] in ("", "file", "internal") and _ONE_HOST.fullmatch(rule)
     return not _is_own_page(service) and (not is_apart or f"{router}.priority" in settings)
 
 

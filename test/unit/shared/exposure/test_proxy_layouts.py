@@ -17,6 +17,7 @@ http:
     bouncer: {plugin: {crowdsec: {enabled: true}}}
   routers:
     nas: {rule: "Host(`nas.test`)", service: nas, middlewares: [lan]}
+    www: {rule: "Host(`www.test`)", service: noop@internal, middlewares: [lan]}
 """
 
 

@@ -21,6 +21,7 @@ FILES = {
     " own: {ipAllowList: {sourceRange: [10.0.0.0/8]}}}}",
     "mtls.yml": "tls: {options: {default: {clientAuth: {caFiles: [ca]}}}}",
     "router.yml": "http: {routers: {admin: {service: web@docker, middlewares: [lan@docker]}}}",
+    "path.yml": "http: {routers: {admin: {rule: 'Host(`a.test`) && Path(`/a`)', service: s, middlewares: [lan]}}}",
     "broken": "a: [",
 }
 
@@ -113,6 +114,7 @@ def test_labels_of_the_proxy_apply_to_the_project(read):
         ({"command": [WEB, "--entrypoints.web.http.tls.options=mtls@file"]}, "tls.options"),
         ({"command": ["--providers.file.filename=/c/mtls.yml"], "volumes": [".:/c"]}, "clientAuth"),
         ({"command": ["--providers.file.filename=/c/router.yml"], "volumes": [".:/c"]}, "http.routers.admin"),
+        ({"command": ["--providers.file.filename=/c/path.yml"], "volumes": [".:/c"]}, "http.routers.admin"),
         ({"command": ["--configfile=/none.yml"]}, "is mounted at /none.yml"),
         ({"entrypoint": "sh -c start"}, "a script"),
         ({"volumes": ["/srv/traefik:/etc/traefik"]}, "cannot be read"),
