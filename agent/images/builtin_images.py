@@ -58,7 +58,7 @@ PROGRAMS: Final = (
         git_follower.IMAGE,
         git_follower.FEATURE,
         "git_follower",
-        (*_OWN, "changes", "client", "deploy", "manifest", "observe", "resources", "yamlfile"),
+        (*_OWN, "changes", "client", "deploy", "exposure", "manifest", "observe", "resources", "yamlfile"),
         (*_LIBRARIES, "dulwich", "paramiko", "PyYAML", "cronsim", "tzdata", "defusedxml", "cel-expr-python"),
     ),
     Program(batch_names.IMAGE, batch_names.IMAGE_FEATURE, "", (), ()),
