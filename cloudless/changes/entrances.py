@@ -3,7 +3,7 @@ gets their requests until a rollout has replaced it."""
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from functools import cache
 from typing import NamedTuple
 
@@ -12,6 +12,7 @@ from cloudless.changes.finding import Finding, Reason
 from cloudless.changes.routes import routes_of
 from cloudless.core.spec import all_containers
 from cloudless.core.syntax.label_matching import replica_labels
+from cloudless.core.syntax.labels import DOMAIN
 
 
 class Entrance(NamedTuple):
@@ -71,3 +72,32 @@ def behind(change: Change, service: Resource) -> Iterator[Key]:
 def _program(workload: Resource) -> object:
     containers = all_containers(workload.spec)
     return workload.spec.volumes, [(e.image, e.command, e.args, e.env, e.env_from) for e in containers]
+
+
+def dead_ends(change: Change) -> Iterator[Finding]:
+    """The routes that stay while their service, its port or its workload goes, as a domain does after a rename."""
+    from cloudless.resources.ingress import matching
+
+    ending = {old.key[1] for old, new in change.replaced("Service", "Workload") if new is None or _loses_port(old, new)}
+    for namespace in sorted(ending) if not change.intent.removes_app else ():
+        for ingress in (each for each in change.all_after("Ingress", namespace) if each.key not in change.written):
+            for route in (each for each in matching.routes_of(ingress.spec) if each.service):
+                key = "Service", namespace, route.service
+                if _leads_on(change.before.get, key, route.port) and not _leads_on(change.after, key, route.port):
+                    message = f"{route.host or ingress} will not answer, because what it leads to is removed"
+                    remedy = f"change or delete {ingress}"
+                    if DOMAIN in ingress.metadata.annotations:
+                        remedy = f"run `cloudlessctl domain add {ingress.app} {route.host}` with --service and --port"
+                    yield ingress.finding(Reason.DEPENDENCY_MISSING, message, remedy)
+
+
+def _loses_port(old: Resource, new: Resource) -> bool:
+    return old.kind == "Service" and not {e.port for e in old.spec.ports} <= {e.port for e in new.spec.ports}
+
+
+def _leads_on(get: Callable[[Key], Resource | None], key: Key, port: str) -> bool:
+    from cloudless.resources.ingress.matching import port_index
+
+    if (service := get(key)) is None or port_index(service.spec.ports, port) is None:
+        return False
+    return not service.spec.workload or get(("Workload", key[1], service.spec.workload)) is not None

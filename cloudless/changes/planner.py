@@ -51,10 +51,10 @@ def plan(change: Change) -> list[Finding]:
 
         rules.append(proxy_configs.findings)
     rules.append(dependencies.findings)
-    if any(change.puts("Service", "Ingress")):
+    if change.intent.app is not None or any(change.puts("Service", "Ingress")):
         from cloudless.changes import entrances  # the CLI applies a lone workload without it
 
-        rules.append(entrances.findings)
+        rules += [entrances.findings, entrances.dead_ends] if change.intent.app else [entrances.findings]
     imageless = [each for each in change.puts("Workload") if not _has_images(each.spec)]
     if imageless or any(change.puts("Service")):
         from cloudless.changes import endpoints

@@ -9,7 +9,7 @@ from cloudless.changes.finding import Finding, Level, Reason
 from cloudless.changes.reach import ROLLBACK, side_effect
 from cloudless.core.syntax.labels import COMPOSE_SERVICE
 from cloudless.exposure.audience import NOBODY, of_ingress
-from cloudless.exposure.closed import ON_PURPOSE
+from cloudless.exposure.closed import AMBIGUOUS, ON_PURPOSE
 from cloudless.exposure.proxies import Effective, effective, revived
 from cloudless.wording import listed
 
@@ -46,7 +46,12 @@ def _of_namespace(change: Change, namespace: str) -> Iterator[Finding]:
                 yield finding
     for problem in dict.fromkeys(problem for _, problem in closing):
         routes = [route for route, each in closing if each == problem]
-        yield routes[0].finding(Reason.ROUTE_CLOSED, f"{_addresses(routes)}: {problem.message}", problem.remedy)
+        if problem.reason == AMBIGUOUS and not change.intent.is_rollback:  # nobody has asked to restrict these
+            message = f"{_addresses(routes)} would stop working, because {problem.message.partition(': ')[2]}"
+            remedy = f"in its project, first {problem.remedy}; or use another namespace"
+            yield routes[0].finding(Reason.ROUTE_CLOSED, message, remedy, Level.REFUSAL)
+        else:
+            yield routes[0].finding(Reason.ROUTE_CLOSED, f"{_addresses(routes)}: {problem.message}", problem.remedy)
     for config in (new for _, new in changed if unrecorded and new and new.spec.program and not new.spec.removed):
         message = f"{config} does not apply to {_addresses(unrecorded)}, which an earlier release deployed"
         remedy = f"run `cloudlessctl compose up -d` in {listed(sorted({each.project for each in unrecorded}))}"
@@ -65,7 +70,9 @@ def _opened(
         return None
     message = f"{route} opens {_address(route)} to {has}" + (f", and not only to {had}" if had.kind != NOBODY else "")
     is_stated = route.key in change.written and change.before.get(route.key) != route  # by `reach`
-    if was.closed is not None and was.closed.reason not in ON_PURPOSE:
+    # Of two proxies or middlewares, the one that goes may be the stricter one.
+    is_awaited = was.closed is not None and was.closed.reason not in (*ON_PURPOSE, AMBIGUOUS)
+    if is_awaited or (is_stated and was.closed is not None and was.closed.reason == AMBIGUOUS):
         return None if is_stated else route.finding(Reason.REACH_OPENED, message, level=Level.NOTE)
     if change.intent.is_rollback:
         return side_effect(change, route, message, ROLLBACK)

@@ -12,7 +12,7 @@ from typing import Any, Final, NamedTuple
 from cloudless.changes import protection
 from cloudless.changes.change import Resource, Stored
 from cloudless.core.replacing import replace
-from cloudless.core.syntax.labels import DECLARED
+from cloudless.core.syntax.labels import DECLARED, DOMAIN
 
 FORMER_MAX: Final = 50  # of an app
 
@@ -64,6 +64,9 @@ def _earlier(before: Stored, wanted: Resource) -> Iterator[tuple[Resource, bool]
         if (each.project == wanted.project if wanted.project else each.app == wanted.app)
     }
     yield from ((present[name], True) for name in sorted(present))
+    if wanted.app:
+        domains = (each for each in before.all("Ingress", namespace) if DOMAIN in each.metadata.annotations)
+        yield from ((each, False) for each in domains if each.app == wanted.app)
     if not wanted.app or (app := before.get(("App", namespace, wanted.app))) is None:
         return
     for each in (each for each in reversed(app.spec.former_routes) if each.name not in present):

@@ -74,6 +74,7 @@ def publish_console(app: App, *, host: Annotated[str, typer.Argument(metavar="HO
     """
     from cloudless.api.v1 import ingress_pb2
 
+    host = host.strip().lower().removeprefix("https://").removeprefix("http://").removesuffix("/")
     if rpc.ListPeople(app.client, pb.ListPeopleRequest()).console_url.partition("//")[2].partition(":")[0] == host:
         app.print(f"the console is already at {host}")
         return

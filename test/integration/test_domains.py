@@ -4,7 +4,9 @@ import json
 
 import pytest
 
+from cloudless.coordinator.apps.domains import checks
 from cloudless.core.model import Role
+from cloudless.resources.ingress.model import IngressNodeStatus, IngressStatus
 from cloudless.resources.networkpolicy.model import NetworkPolicy
 from cloudless.testing.ctl import in_thread
 from cloudless.testing.deploying_user import user as user
@@ -68,7 +70,7 @@ async def test_the_proxy_reaches_a_service_on_a_separate_network(user):
         SHOP.replace("'}", "', networks: [b]}").replace("]}", "], networks: [a]}", 1) + "networks: {a: {}, b: {}}"
     )
     before = set(user.c.state.table(NetworkPolicy))
-    await user.fabric.ctl(*ADD, "--anyone")
+    assert "other networks, which need no login" in await user.fabric.ctl(*ADD, "--anyone")
     (key,) = set(user.c.state.table(NetworkPolicy)) - before
     (rule,) = user.c.state.table(NetworkPolicy)[key].spec.ingress.allow
     assert (rule.peers, [each.port for each in rule.ports]) == ((), ["80"])
@@ -119,6 +121,7 @@ async def test_the_checks_name_a_missing_ingress_node_and_a_port_around_the_logi
     done = await run(user, "domain", "check", "a.example", "-o", "json")
     checks = {each["name"]: each for each in json.loads(done.out)["checks"]}
     assert (done.code, checks["Proxy"]["state"], checks["Backend"]["state"]) == (1, "failed", "failed")
+    assert checks["Login"]["remedy"] == "cloudlessctl user invite ada"
     assert checks["Bypass"]["message"] == "port 8080 leads to the same service, and is open to anyone"
 
 
@@ -143,3 +146,36 @@ async def test_exposure_lists_each_kind_of_way_and_only_what_the_caller_may_see(
         ("describe app shop", "anyone"),
     ):
         assert text in await user.fabric.ctl(*words.split())
+
+
+@pytest.mark.parametrize("flags", [(), ("--service", "web", "--port", "81")])
+async def test_a_deployment_warns_when_it_removes_what_a_domain_leads_to(user, flags):
+    await user.compose_up(SHOP)
+    await user.fabric.ctl(*ADD, "--anyone", *flags)
+    assert "will not answer" not in (await user.compose_up(SHOP.replace("web:1", "web:2"))).text
+    file = user.write(SHOP.replace("  web:", "  www:"))
+    assert "a.example will not answer" in await user.fabric.ctl("compose", "-f", file, "up", "-d", "--remove-orphans")
+
+
+async def test_a_path_that_the_files_add_to_a_domain_gets_its_login(user):
+    await user.compose_up(SHOP)
+    await user.fabric.ctl(*ADD, "--user", "Ada")
+    rule = "traefik.http.routers.a.rule: 'Host(`a.example`) && PathPrefix(`/api`)'"
+    await user.compose_up(SHOP.replace("expose: [80]", f"expose: [80], labels: {{{rule}}}"))
+    assert await exposed(user) == {"a.example": "ada", "a.example/api": "ada"}
+
+
+async def test_the_checks_name_a_public_bucket_behind_a_login(user):
+    documents = (
+        "{apiVersion: cloudless.dev/v1, kind: Bucket, metadata: {name: docs}, spec: {publicAccess: read}}",
+        "{apiVersion: cloudless.dev/v1, kind: Ingress, metadata: {name: docs},"
+        " spec: {rules: [{host: a.example, bucket: {name: docs, mode: site}}]}}",
+    )
+    assert (await user.app_apply("\n---\n".join(documents))).is_applied
+    assert "the S3 endpoints serve the same objects to anyone" in await user.fabric.ctl(*ADD, "--user", "ada")
+
+
+def test_a_backend_that_sleeps_is_not_called_ready():
+    status = IngressStatus(nodes=(IngressNodeStatus("vps", serving=True),))
+    *_, backend = checks.of_statuses("a.example", [status], idle="workload/web sleeps")
+    assert (backend.state, backend.message) == ("warning", "it is not checked, because workload/web sleeps")

@@ -208,3 +208,35 @@ async def test_doctor_names_the_routes_that_an_earlier_release_opened(user, monk
     await up(user, shop)
     assert await named() == set()
     assert await audiences(user) == PROTECTED | {"hello.test": OFFICE, "vpn.test": "nobody"}
+
+
+SECOND = project("pub", proxy=traefik(WEB))
+
+
+async def test_a_second_proxy_does_not_stop_a_working_route(user):
+    await up(user, EDGE)
+    await up(user, project("shop", web=routed("web", "traefik.enable=true")))
+    done = await compose(user, SECOND, "up", "-d")
+    assert (done.code, "web.test would stop working" in done.err) == (1, True), done.err
+    assert await audiences(user) == {"web.test": OFFICE}
+
+
+async def test_removing_one_of_two_proxies_opens_nothing(user):
+    for text in (EDGE, SECOND, project("shop", web=routed("web", "traefik.enable=true"))):
+        await up(user, text)
+    await compose(user, EDGE, "down")
+    assert await audiences(user) == {"web.test": "nobody"}
+
+
+@pytest.mark.parametrize(
+    ("labels", "warning"),
+    [
+        (["traefik.frontend.whitelistSourceRange=10.0.0.0/8"], "this label of Traefik 1 protects nothing"),
+        (
+            ["traefik.http.routers.wbe.middlewares=m", "traefik.http.middlewares.m.ipallowlist.sourcerange=10.0.0.0/8"],
+            "the middleware 'm' protects no route",
+        ),
+    ],
+)
+async def test_a_restriction_that_traefik_would_ignore_is_named(user, labels, warning):
+    assert warning in (await up(user, project("shop", web=routed("web", *labels)))).err

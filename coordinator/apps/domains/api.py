@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Sequence
 from typing import Any, Final
 
 from cloudless.aio import work_pool
 from cloudless.api.v1 import exposure_pb2 as pb
 from cloudless.api.v1.convert import fill
 from cloudless.changes.change import Intent
-from cloudless.changes.finding import Finding
+from cloudless.changes.finding import Finding, Reason
 from cloudless.changes.ways import Way
 from cloudless.coordinator.access.secrets.encryption import Envelope
 from cloudless.coordinator.apps.core import members
@@ -17,6 +18,8 @@ from cloudless.coordinator.apps.core.history import find_app
 from cloudless.coordinator.apps.definitions import resources as writes
 from cloudless.coordinator.apps.domains import checks, listing, resources
 from cloudless.coordinator.core.state import State
+from cloudless.coordinator.network.core.endpoints import Selection
+from cloudless.coordinator.network.ingress.api import login_problems
 from cloudless.coordinator.network.ingress.status import Statuses
 from cloudless.coordinator.network.ingress.users import Users
 from cloudless.coordinator.rpc.access import in_filter, in_namespace, namespace_or_default, operate, view_visible
@@ -26,6 +29,8 @@ from cloudless.coordinator.rpc.method import READ, WRITE, Method, Servicer
 from cloudless.coordinator.rpc.review import plan_message
 from cloudless.coordinator.rpc.staging import Stage, transact
 from cloudless.core.model import Role
+from cloudless.core.service import Service
+from cloudless.core.sleep import SLEEP
 from cloudless.core.syntax.host_names import parse_network
 from cloudless.errors import FailedPrecondition, InvalidArgument, NotFound
 from cloudless.host import dns
@@ -35,6 +40,7 @@ from cloudless.resources.ingress.model import Ingress
 
 EXPOSURES_MAX: Final = 5000
 _PORT_MAX: Final = 65_535
+_OTHER_NETWORKS: Final = "the port also opens to the services on the project's other networks, which need no login"
 
 
 class Exposures:
@@ -55,7 +61,10 @@ class Exposures:
         return await work_pool.compute(caller.share, answer)
 
     async def PutDomain(self, request: pb.PutDomainRequest, context: Any) -> pb.PutDomainResponse:
-        namespace, wanted = namespace_or_default(request.namespace), _wanted(request)
+        namespace, wanted = (
+            namespace_or_default(request.namespace),
+            _wanted(request, has_provider=bool(self._backend.config.oidc.issuer)),
+        )
 
         async def write(stage: Stage) -> tuple[str, list[Finding]]:
             app, own = _app(stage, namespace, request.name)
@@ -68,8 +77,10 @@ class Exposures:
                 await writes.put(stage, name, put)
             for name in resources.created_for(own, wanted.host).keys() - planned.keys():
                 await writes.delete(stage, namespace, name, erase_data=False)
+            policies = (each for name, each in planned.items() if name[0] == "NetworkPolicy" and name not in own)
+            opened = [each.finding(Reason.REACH_WIDENED, _OTHER_NETWORKS) for each in policies]
             is_new = any(name[0] == "Ingress" and name not in own for name in planned)
-            return "created" if is_new else "updated" if stage.commands else "unchanged", stage.plan()
+            return "created" if is_new else "updated" if stage.commands else "unchanged", [*stage.plan(), *opened]
 
         outcome, state = await transact(self._backend, write, dry_run=request.dry_run)
         changed, findings = outcome or ("updated", [])
@@ -99,20 +110,31 @@ class Exposures:
         found = await _ways(state, namespace)
         if not (routes := [each for each in found if each.host == host]):
             raise _unknown(host, f"namespace {namespace}")
-        of = Statuses(state, self._users, now_ms=self._backend.clock.now_ms()).of
+        of = Statuses(
+            state, self._users, now_ms=self._backend.clock.now_ms(), of_login=login_problems(self._backend)
+        ).of
         statuses = [of(state.table(Ingress)[key[1:]]) for key in sorted({each.resource.key for each in routes})]
         addresses = sorted({each for status in statuses for each in status.addresses})
         verdicts = await asyncio.to_thread(dns.verdicts, [host], addresses, where="the coordinator")
         results = (
             checks.of_dns(host, routes, addresses, verdicts.get(host)),
-            *checks.of_statuses(host, statuses),
-            *checks.of_other_ways(routes, [each for each in found if each.host != host]),
+            *checks.of_statuses(host, statuses, idle=_why_idle(state, routes)),
+            *checks.of_other_ways(routes, found),
         )
         return pb.CheckDomainResponse(checks=[each._asdict() for each in results])
 
 
 async def _ways(state: State, namespace: str) -> list[Way]:
     return await work_pool.compute(current().caller.share, lambda: listing.ways_in(state, namespace.__eq__))
+
+
+def _why_idle(state: State, routes: Sequence[Way]) -> str:
+    selection, table = Selection(state), state.table(Service)
+    services = (table.get((each.resource.key[1], each.target.removeprefix("service/"))) for each in routes)
+    for record in (state.workloads.get(key) for each in services if each for key in selection.workloads_of(each)):
+        if record is not None and record.stopped_by:
+            return f"workload/{record.metadata.name} {'sleeps' if record.stopped_by == SLEEP else 'is stopped'}"
+    return ""
 
 
 def _app(stage: Stage, namespace: str, name: str) -> tuple[Any, members.Members]:
@@ -126,8 +148,9 @@ def _unknown(host: str, owner: str) -> NotFound:
     return NotFound(f"{owner} has no domain {host}", reason="DomainNotFound", remedy=remedy)
 
 
-def _wanted(request: pb.PutDomainRequest) -> resources.Wanted:
-    login = IngressLogin(tuple(request.users), tuple(request.groups)) if request.users or request.groups else None
+def _wanted(request: pb.PutDomainRequest, *, has_provider: bool) -> resources.Wanted:
+    users = tuple(each if has_provider else each.lower() for each in request.users)  # as the login page reads them
+    login = IngressLogin(users, tuple(request.groups)) if users or request.groups else None
     if request.anyone == bool(login or request.networks or request.devices):
         message = "anyone excludes every other audience" if request.anyone else "the domain needs an audience"
         raise InvalidArgument(message, reason="BadDomain", remedy="choose anyone, or users, networks or devices")

@@ -17,7 +17,13 @@ PENDING: Final = "pending"
 WARNING: Final = "warning"
 FAILED: Final = "failed"
 _PASSING: Final = ("NotApplied", "NodeSilent", "CertificatePending")
+_OF_LOGIN: Final = ("NoLoginPage", "UserUnknown", "NoPassword")
 _OF_BACKEND: Final = ("Backend", "Service", "Port", "NoEndpoint", "NoReadyReplica", "Bucket", "RouteRejected")
+_CLOSING: Final = {
+    ways.PORT: "in a Compose file, replace ports with expose",
+    ways.ROUTE: "unless that is meant, restrict it too",
+    ways.BUCKET: "set the bucket's publicAccess to site",
+}
 
 
 class Check(NamedTuple):
@@ -44,13 +50,16 @@ def of_dns(host: str, routes: Sequence[Way], addresses: Sequence[str], wrong: st
     return Check("DNS", OK, f"{host} points to an ingress node")
 
 
-def of_statuses(host: str, statuses: Sequence[IngressStatus]) -> Iterator[Check]:
+def of_statuses(host: str, statuses: Sequence[IngressStatus], *, idle: str = "") -> Iterator[Check]:
+    """`idle`: why the backend has no replica to ask, although nothing is wrong."""
     problems = [each for status in statuses for each in status.problems if each.host in ("", host)]
     of_certificate = [each for each in problems if each.reason.startswith("Certificate")]
     of_backend = [each for each in problems if each.reason.startswith(_OF_BACKEND) and each.reason != "PortTaken"]
-    of_proxy = [each for each in problems if each not in (*of_certificate, *of_backend)]
+    of_login = [each for each in problems if each.reason in _OF_LOGIN]
+    of_proxy = [each for each in problems if each not in (*of_certificate, *of_backend, *of_login)]
     nodes = sorted({each.node for status in statuses for each in status.nodes if each.serving})
     yield (proxy := _check("Proxy", of_proxy, f"it is served by {listed(nodes)}"))
+    yield from (_check("Login", [each], "") for each in dict.fromkeys(of_login))
     issuers = {e.issuer for status in statuses for e in status.certificates if e.host == host and e.state == READY}
     if not of_certificate and not issuers:
         yield Check("Certificate", WARNING, "it has none, so it is served without HTTPS")
@@ -60,6 +69,8 @@ def of_statuses(host: str, statuses: Sequence[IngressStatus]) -> Iterator[Check]
         yield _check("Certificate", of_certificate, "it is valid")
     if proxy.state in (PENDING, FAILED) and not of_backend:
         yield Check("Backend", PENDING, "it is checked once an ingress node serves")
+    elif idle and not of_backend:
+        yield Check("Backend", WARNING, f"it is not checked, because {idle}", "wake or start the app, and check again")
     else:
         yield _check("Backend", of_backend, "it is ready")
 
@@ -76,9 +87,9 @@ def of_other_ways(routes: Sequence[Way], others: Sequence[Way]) -> Iterator[Chec
     """A login is of little use if a published port or another host leads to the same service without one."""
     roots = [each for each in routes if each.path == "/"]
     for other in others:
-        is_whole = other.type == ways.PORT or other.path == "/"
-        bypassed = (each for each in roots if each.target == other.target.partition(":")[0])
-        if is_whole and any(other.audience.drops_a_restriction(each.audience) for each in bypassed):
+        bypassed = (each for each in roots if each.target == other.target.partition(":")[0].partition(" ")[0])
+        if any(other.audience.drops_a_restriction(each.audience) for each in bypassed):
             message = f"{other.address} leads to the same service, and is open to {other.audience}"
-            remedy = "in a Compose file, replace ports with expose" if other.type == ways.PORT else "restrict it too"
-            yield Check("Bypass", WARNING, message, remedy)
+            if other.type == ways.BUCKET:
+                message = f"the S3 endpoints serve the same objects to {other.audience}"
+            yield Check("Bypass", WARNING, message, _CLOSING[other.type])

@@ -10,6 +10,7 @@ from cloudless.coordinator.core.table import Key
 from cloudless.core import allowance
 from cloudless.core.replacing import replace
 from cloudless.core.syntax.labels import COMPOSE_PROJECT
+from cloudless.exposure.closed import AMBIGUOUS
 from cloudless.exposure.proxies import Effective, effective
 from cloudless.resources.ingress.model import Ingress
 from cloudless.resources.proxyconfig.model import USERS_MAX, ProxyConfig, ProxyConfigSpec
@@ -39,6 +40,11 @@ def served(state: State) -> Iterator[tuple[Key, Ingress]]:
         yield key, each if each.spec.proxy is None else replace(each, spec=effective_of(state, each).spec)
 
 
+def _may_use(route: Effective, config: str) -> bool:
+    is_undecided = not route.config and route.closed is not None and route.closed.reason == AMBIGUOUS
+    return is_undecided or route.config == config
+
+
 def remains_of(state: State, key: Key) -> ProxyConfigSpec | None:
     """What must stay of a proxy config that is deleted, if other projects use it or can join its networks."""
     config = state.table(ProxyConfig).get(key)
@@ -46,7 +52,7 @@ def remains_of(state: State, key: Key) -> ProxyConfigSpec | None:
         return None
     project = config.metadata.labels.get(COMPOSE_PROJECT)
     routes = (each for at, each in state.table(Ingress).items() if at[0] == key[0])
-    users = {e.metadata.labels.get(COMPOSE_PROJECT, "") for e in routes if effective_of(state, e).config == key[1]}
+    users = {e.metadata.labels.get(COMPOSE_PROJECT, "") for e in routes if _may_use(effective_of(state, e), key[1])}
     others = tuple(sorted(each for each in users if each != project))[:USERS_MAX]
     if not others and all(each.startswith(f"{project}_") for each in config.spec.networks):
         return None

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from functools import partial
 from typing import Final, TypeVar
 
@@ -36,7 +36,7 @@ from cloudless.core.replacing import replace
 from cloudless.core.spec import Metadata
 from cloudless.errors import AlreadyExists
 from cloudless.resources.ingress.hosts import hosts_of
-from cloudless.resources.ingress.model import Ingress, IngressSpec
+from cloudless.resources.ingress.model import Ingress, IngressProblem, IngressSpec
 from cloudless.resources.ingress.validation import validate_ingress
 
 T = TypeVar("T")
@@ -44,6 +44,14 @@ _SHARING: Final = (
     "To share a host, the ingresses of both namespaces must list each other in shareHostsWith, or in a Compose file "
     "in the label cloudless.dev/share-hosts-with"
 )
+
+
+def login_problems(backend: Backend) -> Callable[[State, Ingress], Iterator[IngressProblem]]:
+    return partial(
+        login_status.problems,
+        config=backend.config.oidc,
+        serves_console=bool(backend.config.listen.http or backend.config.notifications.console_url),
+    )
 
 
 class Ingresses(KindHandlers[Ingress, IngressSpec]):
@@ -112,8 +120,7 @@ class Ingresses(KindHandlers[Ingress, IngressSpec]):
 
     def _statuses_of(self, state: State) -> Statuses:
         now_ms = self._backend.clock.now_ms()
-        serves_console = bool(self._backend.config.listen.http or self._backend.config.notifications.console_url)
-        of_login = partial(login_status.problems, config=self._backend.config.oidc, serves_console=serves_console)
+        of_login = login_problems(self._backend)
         if allowance.is_background():  # the cached statuses are not thread-safe
             return Statuses(state, self._users, now_ms=now_ms, of_login=of_login)
         if self._statuses is None or self._statuses[0] != now_ms // 1000 or self._statuses[1].state is not state:

@@ -11,7 +11,7 @@ from cloudless.resources.ingress.backend_checks import IngressBackendChecks, Ing
 from cloudless.resources.ingress.matching import Route
 from cloudless.resources.ingress.model import IngressProblem
 
-_SET_PORT: Final = "in a Compose file with the proxy's port label, otherwise as the service's targetPort"
+_SET_PORT: Final = "with `domain add --port`, the proxy's port label or the service's targetPort"
 
 
 class Verdicts:

@@ -42,6 +42,7 @@ _ROUTER_KEYS: Final = re.compile(
     r"|observability\..*"
 )
 _GUARDS: Final = ("basicauth.", "digestauth.", "forwardauth.", "ipallowlist.", "ipwhitelist.")
+_OLD_GUARD: Final = re.compile(r"traefik\.([^.]+\.)?frontend\.(auth|whitelist)")
 _PUBLISH: Final = "publish the service's port with `ports`"
 
 
@@ -68,6 +69,9 @@ class _Labels:
                 self.translation.warn(at, "", "UDP routers are not served", _PUBLISH)
             elif key.endswith(".rule"):
                 self.translation.warn(at, "", "ignored: only the routers of Traefik 2 and 3 are served")
+            elif _OLD_GUARD.match(key):
+                what = "ignored: this label of Traefik 1 protects nothing"
+                self.translation.warn(at, "", what, "define a middleware, and name it in the router's middlewares")
         for (section, name), settings in own.items():
             first = self.defined[section].setdefault(name, settings)
             self.of_owner[section, owner].append(name)
@@ -134,7 +138,7 @@ def routers_of(
 def _warn_of_unused_guards(labels: _Labels, inherited: Collection[str]) -> None:
     """Traefik ignores them too, but some platforms attach the middlewares of a service to its routers."""
     middlewares, routers = labels.defined["http.middlewares"], labels.defined["http.routers"]
-    lists = (texts_of(each) for each in (*routers.values(), *middlewares.values()))
+    lists = (texts_of(each) for each in (*(e for e in routers.values() if "rule" in e), *middlewares.values()))
     used = {own_name(name) for e in lists for name in listed(e.get("middlewares") or e.get("chain.middlewares", ""))}
     served = {
         labels.owners["http.routers", name]: name
@@ -148,7 +152,7 @@ def _warn_of_unused_guards(labels: _Labels, inherited: Collection[str]) -> None:
             and name not in {*used, *inherited}
             and (router := served.get(labels.owners["http.middlewares", name]))
         ):
-            what = f"the middleware {name[:60]!r} protects no route, because no router names it"
+            what = f"the middleware {name[:60]!r} protects no route, because no router with a rule names it"
             labels.translation.warn(guard, "", what, f"add it to traefik.http.routers.{router[:60]}.middlewares")
 
 

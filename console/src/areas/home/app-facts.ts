@@ -100,7 +100,8 @@ function judgedRoutesOf(ingress: Schema<"Ingress">) {
       const service = /^service (\S+) /.exec(message)?.[1] ?? route.service;
       return service === route.service && route.text.startsWith(host);
     });
-    return { ...route, outage: found?.message };
+    // A route that its proxy is told to ignore is closed, and not down.
+    return { ...route, outage: found?.reason === "NotEnabled" ? undefined : found?.message };
   });
 }
 
