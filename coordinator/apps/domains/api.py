@@ -133,7 +133,7 @@ def _why_idle(state: State, routes: Sequence[Way]) -> str:
     services = (table.get((each.resource.key[1], each.target.removeprefix("service/"))) for each in routes)
     for record in (state.workloads.get(key) for each in services if each for key in selection.workloads_of(each)):
         if record is not None and record.stopped_by:
-            return f"workload/{record.metadata.name} {'sleeps' if record.stopped_by == SLEEP else 'is stopped'}"
+            return f"workload/{record.metadata.name} {'sleeps' if SLEEP in record.stopped_by else 'is stopped'}"
     return ""
 
 
