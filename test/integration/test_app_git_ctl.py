@@ -460,10 +460,11 @@ async def test_an_app_returns_from_a_commit_that_fails(fabric: Fabric, monkeypat
     await fabric.c.store.propose(ReportReplicas("n1", (ReportedReplica(replica.id, status),)), actor="node/n1")
     await eventually(lambda: fabric.app.git, lambda git: git.phase == "Failed", what="the return")
     assert "no such column), so the app returned to revision 1" in fabric.app.git.message
-    assert "the rollback opens port 8080 on all addresses" in fabric.app.git.message
+    assert "the rollback leaves the audience of service/shop-web as it is" in fabric.app.git.message
+    assert "8080" not in await fabric.ctl("exposure")
     assert "Failed: workload shop-migrate" in await fabric.ctl("app", "history", "shop")
     assert (await fabric.deploy(broken, README="docs")).phase == "Failed"
-    assert "revision 2 is skipped" in await fabric.ctl("app", "rollback", "shop", "--no-wait")
+    assert "revision 2 is skipped" in await fabric.ctl("app", "rollback", "shop", "--no-wait", "--keep-closed")
     assert fabric.images() == {"shop-web": "web:1"}
 
 

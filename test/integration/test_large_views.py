@@ -11,9 +11,9 @@ import pytest
 from cloudless.api.v1 import airflow_pb2, airflow_pb2_grpc, run_pb2, run_pb2_grpc, session_pb2, session_pb2_grpc
 from cloudless.coordinator.core.commands import UpdateNode
 from cloudless.coordinator.network.ingress import table
+from cloudless.coordinator.network.ingress.backends import Backends
 from cloudless.coordinator.network.ingress.issuance import decisions
 from cloudless.coordinator.network.ingress.state import PutIngress
-from cloudless.coordinator.network.ingress.status import Statuses
 from cloudless.coordinator.workflows.api.progress import Progress
 from cloudless.coordinator.workflows.compat.airflow import api as airflow
 from cloudless.core.spec import Metadata
@@ -94,7 +94,7 @@ async def test_the_table_status_and_certificates_of_many_hosts_are_computed_in_a
             while len((await session.read()).ingress.routes) != size:
                 pass
 
-    routes, backends = count(table, "precedence"), count(Statuses, "_backend_problem")
+    routes, backends = count(table, "precedence"), count(Backends, "_backend_problem")
     credentials = await c.node("vps")
     await c.store.propose(UpdateNode("vps", set_labels={INGRESS_LABEL: "true"}), actor="user/admin")
     await put(500, "none")

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextvars
 from collections.abc import Callable, Iterator
 from functools import partial
 from typing import Final, TypeVar
@@ -24,7 +25,7 @@ from cloudless.coordinator.network.ingress.status import Statuses, ingresses_tou
 from cloudless.coordinator.network.ingress.users import Users
 from cloudless.coordinator.rpc.access import Named
 from cloudless.coordinator.rpc.backend import Backend
-from cloudless.coordinator.rpc.call import current
+from cloudless.coordinator.rpc.call import current, enter
 from cloudless.coordinator.rpc.kind import KindHandlers, PutRequest
 from cloudless.coordinator.rpc.request_reading import expected_revision
 from cloudless.coordinator.rpc.services import compose_values
@@ -105,7 +106,7 @@ class Ingresses(KindHandlers[Ingress, IngressSpec]):
 
     def renderer(self, state: State) -> Callable[[Ingress], Message]:
         statuses = self._statuses_of(state)
-        caller = current().caller  # the work pool has no current call
+        caller = current().caller
 
         def render(ingress: Ingress) -> Message:
             message = to_proto(replace(ingress, status=statuses.of(ingress)), ingress_pb2.Ingress)
@@ -116,7 +117,13 @@ class Ingresses(KindHandlers[Ingress, IngressSpec]):
         return render
 
     async def compute(self, share: str, function: Callable[[], T]) -> T:
-        return await work_pool.compute(share, function)
+        call = current()
+
+        def as_caller() -> T:  # `renderer` asks what the caller may see, also in the pool's thread
+            enter(call)
+            return function()
+
+        return await work_pool.compute(share, lambda: contextvars.copy_context().run(as_caller))
 
     def _statuses_of(self, state: State) -> Statuses:
         now_ms = self._backend.clock.now_ms()
