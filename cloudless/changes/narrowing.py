@@ -88,7 +88,8 @@ def _deleted_by(change: Change, way: Way) -> str:
 
 
 def to_remember(before: Stored, app: Resource) -> str:
-    """The annotation of an app that is taken down: its resources with a mark, and those that were deleted by hand."""
+    """The annotation of an app that is taken down, or deployed in part: its resources with a mark, and those that
+    were deleted by hand."""
     found, namespace = _at_down(app.metadata), app.metadata.namespace
     members = [(each.kind, namespace, each.name) for each in app.spec.current.members]
     is_whole = all(before.get(key) for key in members if key[0] == "Workload")

@@ -676,3 +676,11 @@ async def test_a_service_does_not_open_another_that_was_not_selected(user):
     await user.compose_up(files("10.0.0.0/8"))
     await user.cli("compose", "-f", user.write(files("0.0.0.0/0")), "up", "-d", "db")
     assert audiences(user) == ["10.0.0.0/8"]
+
+
+async def test_a_deployment_of_another_service_does_not_forget_a_deleted_route(user):
+    text = site()[:-1] + ", db: {image: 'db:1'}}"
+    await user.compose_up(text)
+    await delete_route(user)
+    await user.fabric.ctl("compose", "-f", user.write(text.replace("db:1", "db:2")), "up", "-d", "db")
+    assert ((await user.compose_up(text)).is_applied, audiences(user)) == (False, [])

@@ -10,7 +10,7 @@ from typing import Any, Final
 
 from cloudless.api.v1 import app_pb2 as pb
 from cloudless.api.v1.convert import from_proto
-from cloudless.changes import owners
+from cloudless.changes import narrowing, owners
 from cloudless.changes.change import CONSOLE, Change, Intent, Resource
 from cloudless.changes.finding import Finding, Reason
 from cloudless.coordinator.access.secrets.encryption import Envelope
@@ -135,6 +135,10 @@ class Applying:
         annotations = {**before.annotations, **asked.annotations}
         if not any(each.HasField("stored") for name, each in self._wanted.items() if name[0] == "Workload"):
             annotations.pop(RESTRICTED_BY, None)  # the planner reads it in the state before
+        elif self._before is not None:  # the new revision does not list what was deleted by hand
+            app = Resource("App", before, self._before)
+            if text := narrowing.to_remember(StoredState(self._stage.before), app):
+                annotations[RESTRICTED_BY] = text
         return replace(asked, labels=labels, annotations=annotations)
 
     async def _put_app(self) -> None:
