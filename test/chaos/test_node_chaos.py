@@ -208,7 +208,6 @@ def test_replicas_of_a_lost_node_are_rescheduled_within_seconds(devices: Devices
     told(f"device {how} to replacements ready", took, p50_s=LOSS_P50_S, p95_s=LOSS_P95_S)
 
 
-@pytest.mark.soak
 def test_disconnected_node_keeps_running_and_one_copy_remains_after_reconnect(devices: Devices) -> None:
     for _ in range(ROUNDS):
         victim = devices.victim()
