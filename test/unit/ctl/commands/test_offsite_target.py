@@ -116,8 +116,10 @@ def test_an_app_returns_with_its_present_secrets_and_restrictions(ctl, control, 
     until(lambda: "(deleted)" in backup("list").out, what="the mark")
     outcome = backup("restore", "--all")
     assert "app/default/shop was deleted, and is left out" in outcome.err
-    assert "app/shop restored in namespace default" in (outcome := backup("restore", "app/shop")).out, outcome
-    assert "restored already" in backup("restore", "app/shop").err
+    outcome = backup("restore", "app/shop")
+    assert "app/shop restored in namespace default" in outcome.out, outcome
+    used = re.search(r"using snapshot (\w+)", outcome.err)[1]  # the restored app may have a newer copy by now
+    assert "restored already" in backup("restore", used).err
     assert ctl("backup", "target", "--wait").code == 0
     assert backup("extract", "app/shop", out := tmp_path / "out").code == 0
     assert "Y2hhbmdlZA==" in (out / "resources.yaml").read_text()
