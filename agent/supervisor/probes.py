@@ -201,7 +201,7 @@ class NetworkProber:
                 draining.cancel()
                 with contextlib.suppress(asyncio.CancelledError, CloudlessError):
                     await draining
-            words = tail.line(_DETAIL_MAX) if code else ""
+            words = tail.line(_DETAIL_MAX)
             return code == 0, f"exit code {code}" + (f": {words}" if words else "")
         finally:
             await session.close()

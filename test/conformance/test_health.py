@@ -47,7 +47,7 @@ def exec_probe(device, program, *, timeout_ms=10_000):
 
 async def test_exec_check_reports_exit_code_and_output_tail(device, runtime):
     replica = await Checked(runtime, device.container("main", RunForever())).start()
-    assert await replica.check(exec_probe(device, Print("well"))) == (True, "exit code 0")
+    assert await replica.check(exec_probe(device, Print("well"))) == (True, "exit code 0: well")
     passed, detail = await replica.check(exec_probe(device, Print("x" * 1000, "", 3)))
     assert passed is False
     assert detail.startswith("exit code 3: xxx")
@@ -79,8 +79,8 @@ async def test_check_of_a_stopped_container_gives_no_verdict(device, runtime):
 
 async def test_a_hook_runs_before_the_request_to_stop(device, runtime):
     replica = await Checked(runtime, device.container("main", IgnoreSigterm())).start()
-    hook = RunPreStop("main", 0, exec_probe(device, Print("drained", "", 1), timeout_ms=5_000), replica.address)
-    assert await replica.prober(replica.replica_id, replica.assignment, hook) == (False, "exit code 1: drained")
+    hook = RunPreStop("main", 0, exec_probe(device, Print("drained"), timeout_ms=5_000), replica.address)
+    assert await replica.prober(replica.replica_id, replica.assignment, hook) == (True, "exit code 0: drained")
 
 
 @pytest.mark.needs("real-processes")
