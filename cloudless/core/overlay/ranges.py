@@ -14,11 +14,12 @@ DEFAULTS: Final[Mapping[str, str]] = {REPLICAS: "10.160.0.0/11", SERVICES: "10.1
 # A wider route, such as a VPN's 0.0.0.0/1, stands for the default route and not for a network.
 WIDEST_PREFIX: Final = 8
 
-_PRIVATE: Final = tuple(map(IPv4Network, ("10.0.0.0/8", "172.16.0.0/12", "100.64.0.0/10", "198.18.0.0/15")))
+_PRIVATE: Final = ("10.0.0.0/8", "172.16.0.0/12", "100.64.0.0/10", "198.18.0.0/15", "192.168.0.0/16")
 # Later nodes are likely to have these: home and cloud networks, k3s, Podman, Kubernetes, Docker and Tailscale.
-_POPULAR: Final = tuple(
-    map(IPv4Network, ("10.0.0.0/11", "10.42.0.0/15", "10.88.0.0/15", "10.96.0.0/12", "10.128.0.0/10", "10.244.0.0/16"))
-) + tuple(map(IPv4Network, ("172.16.0.0/12", "100.64.0.0/10")))
+_POPULAR: Final = (
+    *("10.0.0.0/11", "10.42.0.0/15", "10.88.0.0/15", "10.96.0.0/12", "10.128.0.0/10", "10.244.0.0/16"),
+    *("172.16.0.0/12", "100.64.0.0/10", "192.168.0.0/16"),
+)
 _PREFIXES: Final = {REPLICAS: (11, 12, 13, 14, 16), SERVICES: (16, 18), DEVICES: (20,)}
 
 
@@ -65,9 +66,10 @@ def _networks(taken: Iterable[IPv4Network]) -> list[IPv4Network]:
 
 
 def _candidates(setting: str) -> Iterator[IPv4Network]:
-    for popular in (False, True):
+    popular = [IPv4Network(each) for each in _POPULAR]
+    for is_popular in (False, True):
         for prefix in _PREFIXES[setting]:
-            for space in (each for each in _PRIVATE if each.prefixlen <= prefix):
+            for space in (each for each in map(IPv4Network, _PRIVATE) if each.prefixlen <= prefix):
                 # From the top, because networks are usually numbered from the bottom.
                 found = reversed(list(space.subnets(new_prefix=prefix)))
-                yield from (each for each in found if any(map(each.overlaps, _POPULAR)) == popular)
+                yield from (each for each in found if any(map(each.overlaps, popular)) == is_popular)
