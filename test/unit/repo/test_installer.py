@@ -1,7 +1,10 @@
 """deployments/install rejects invalid arguments before it changes anything."""
 
+import json
 import os
+import shutil
 import subprocess
+import sys
 from pathlib import Path
 
 import pytest
@@ -69,7 +72,7 @@ def uninstall(tmp_path, *arguments, answer=None, role="coordinator"):
         ((), None, True),
         (("--yes",), "\n", True),
         ((), "yes\n", True),
-        ((), "", True),
+        ((), "", False),
         ((), "\n", False),
         ((), "\x04", False),
     ],
@@ -112,3 +115,64 @@ def test_root_is_used_where_sudo_works_and_an_installation_keeps_its_kind(tmp_pa
         if needs_root >&2; then say root; else say user; fi"""
     done = subprocess.run(["sh", "-c", script, INSTALL, *arguments.split()], capture_output=True, text=True, check=True)
     assert done.stdout == ("root\n" if as_root else "user\n")
+
+
+def with_functions(tmp_path, script, *, before=(), **programs):
+    """Runs a script that uses the installer's functions, with only these programs and a few basic ones."""
+    (tools := tmp_path / "bin").mkdir()
+    for name in ("sed", "grep", "head", "tail", "cat", "rm", "readlink", "find", "mount", "mkdir"):
+        (tools / name).symlink_to(shutil.which(name))
+    for name, text in programs.items():
+        (tools / name.replace("_", "-")).write_text(f"#!/bin/sh\n{text}\n")
+        (tools / name.replace("_", "-")).chmod(0o755)
+    functions = INSTALL.read_text().partition('\nread_arguments "$@"\n')[0]
+    places = f"PATH={tools} scratch={tmp_path} settings={tmp_path} state={tmp_path} file=/dev/null release={sys.prefix}"
+    command = [*before, "sh", "-c", f"{functions}\n{places}\n{script}", INSTALL]
+    return subprocess.run(command, capture_output=True, text=True, check=False, timeout=30, cwd=tmp_path)
+
+
+@pytest.mark.parametrize("mount", ["mount -t tmpfs none", "mount --bind disk"])
+def test_a_deletion_stops_at_a_mount_point(tmp_path, mount):
+    script = f"""mkdir -p disk 'state/.a b/back\\ups' state/other
+        {mount} 'state/.a b/back\\ups'; : >'state/.a b/back\\ups/photo'; : >'state/.a b/key'
+        delete state; say_kept; find state"""
+    done = with_functions(tmp_path, script, before=("unshare", "--map-root-user", "--mount"))
+    assert "mounted at: state/.a b/back\\ups." in done.stdout, done.stderr
+    assert done.stdout.splitlines()[2:] == ["state", "state/.a b", "state/.a b/back\\ups", "state/.a b/back\\ups/photo"]
+
+
+LOCKED = "E: Could not get lock /var/lib/apt/lists/lock. It is held by process 7 (unattended-upgr)"
+
+
+@pytest.mark.parametrize(
+    ("refusal", "said"),
+    [
+        (LOCKED, "busy with unattended-upgr (process 7)"),
+        ("E: dpkg was interrupted, you must manually run dpkg --configure -a to correct it.", "an interrupted run"),
+    ],
+)
+def test_a_busy_or_interrupted_package_manager_does_not_fail_the_installation(tmp_path, refusal, said):
+    apt_get = f'[ -e free ] || {{ echo "{refusal}"; exit 100; }}; echo "$@" >installed'
+    done = with_functions(tmp_path, "need_packages runc", apt_get=apt_get, sleep=": >free", dpkg=": >free")
+    assert (done.returncode, said in done.stdout) == (0, True), done.stderr
+    assert (tmp_path / "installed").read_text() == "install -y -q --no-remove runc\n"
+
+
+def test_a_lock_that_is_never_released_is_named(tmp_path):
+    done = with_functions(tmp_path, "lock_s=60; need_packages runc", apt_get=f'echo "{LOCKED}"; exit 100', sleep=":")
+    assert (done.returncode, "lock for 1 minutes" in done.stderr, "unattended-upgr" in done.stderr) == (1, True, True)
+
+
+@pytest.mark.parametrize(("enrolled", "status"), [("false", 1), ("true", 0)])
+def test_without_apt_get_the_missing_packages_are_named(tmp_path, enrolled, status):
+    script = f"enrolled() {{ {enrolled}; }}; role=agent signed=release; need_system"
+    done = with_functions(tmp_path, script, dnf="exit 9", nft=":")
+    assert done.returncode == status
+    assert "`sudo dnf install containerd haproxy e2fsprogs xfsprogs`" in done.stdout + done.stderr
+
+
+def test_the_log_of_a_service_that_does_not_start_is_shown_in_words(tmp_path):
+    failed = json.dumps({"level": "critical", "event": "coordinator.failed", "cause": "c2 exists", "remedy": "use c3"})
+    log = "\n".join(('{"level": "info", "event": "starting"}', failed, failed, "Traceback"))
+    done = with_functions(tmp_path, "last_lines coordinator", journalctl=f"echo '{log}'")
+    assert done.stdout == "c2 exists; use c3\nTraceback\n"
