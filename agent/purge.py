@@ -15,7 +15,6 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import os
-import shutil
 import sys
 from collections.abc import Sequence
 
@@ -45,6 +44,7 @@ from cloudless.agent.volumes.store import VolumeStore
 from cloudless.aio.clock import SystemClock
 from cloudless.config import AgentConfig, load
 from cloudless.errors import CloudlessError, Unavailable
+from cloudless.host.trees import remove_tree
 
 _PROGRAM = "cloudless-agent purge"
 _SWITCHES = ("--yes", "--delete-volumes", "--keep-chunks")
@@ -99,10 +99,10 @@ async def remove_all(config: AgentConfig, *, delete_volumes: bool = False, keep_
         await WasmRuntime(modules, clock=SystemClock(), cgroup_prefix=runtime.cgroup_prefix).purge()
     await asyncio.to_thread(cgroups.remove, runtime.cgroup_prefix)
     for logs in (retention.FOLDER, follower.FOLDER):
-        await asyncio.to_thread(shutil.rmtree, config.data_dir / logs, ignore_errors=True)
+        await asyncio.to_thread(remove_tree, config.data_dir / logs, ignore_errors=True)
     if not keep_chunks:
         await asyncio.to_thread(layout.remove, config.data_dir / layout.DIRECTORY)
-        await asyncio.to_thread(shutil.rmtree, RecoveryStore(config.data_dir).directory, ignore_errors=True)
+        await asyncio.to_thread(remove_tree, RecoveryStore(config.data_dir).directory, ignore_errors=True)
     await asyncio.to_thread(empty_spool, config.data_dir / "spool")
     # An agent waits at start for runtimes that it has used before. After a purge they hold no replicas.
     await asyncio.to_thread((config.data_dir / "runtimes").unlink, missing_ok=True)

@@ -24,6 +24,7 @@ from cloudless.agent.ingress.config import ADMIN_SOCKET, DIRECTORY_VARIABLE, LOG
 from cloudless.agent.runtime import ids
 from cloudless.errors import FailedPrecondition
 from cloudless.host import linux
+from cloudless.host.trees import remove_tree
 
 VERSION_MIN: Final = (2, 4)
 _SYSTEM_PATH: Final = "/usr/local/sbin:/usr/sbin:/sbin"
@@ -71,7 +72,7 @@ def program(name: str) -> Program:
 
 def write(directory: Path, files: Mapping[str, str]) -> None:
     """Replaces a directory. Blocks."""
-    shutil.rmtree(directory, ignore_errors=True)
+    remove_tree(directory, ignore_errors=True)
     directory.mkdir(mode=0o700)
     for name, text in files.items():
         (directory / name).write_bytes(text.encode())

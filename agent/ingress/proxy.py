@@ -9,7 +9,6 @@ import hashlib
 import json
 import os
 import resource
-import shutil
 import time
 from collections import defaultdict
 from collections.abc import Awaitable, Callable, Mapping, Sequence
@@ -31,6 +30,7 @@ from cloudless.agent.runtime.process import memory, users
 from cloudless.agent.storage.sockets import split
 from cloudless.config.agent import IngressConfig
 from cloudless.errors import FailedPrecondition
+from cloudless.host.trees import remove_tree
 
 log = structlog.get_logger(__name__)
 
@@ -50,7 +50,7 @@ def remove(directory: Path) -> None:
         while pids := processes.running(root):  # a launch may have forked meanwhile
             processes.stop(pids)
     memory.remove(directory)
-    shutil.rmtree(directory, ignore_errors=True)
+    remove_tree(directory, ignore_errors=True)
 
 
 class Proxy:
@@ -283,7 +283,7 @@ class Proxy:
                 stack.callback(predecessor.close)
             failure = await asyncio.to_thread(start)
             if failure or (new := await processes.adopt(directory)) is None:
-                shutil.rmtree(directory, ignore_errors=True)
+                remove_tree(directory, ignore_errors=True)
                 return failure or "it exited immediately"
             async with self._switching:
                 if old is not None and predecessor is not None:
@@ -316,7 +316,7 @@ def _digest(routing: Routing, setup: config.Setup) -> str:
 
 def _remove_old_generations(root: Path, earlier: Sequence[Path]) -> None:
     for directory in earlier:
-        shutil.rmtree(directory, ignore_errors=True)
+        remove_tree(directory, ignore_errors=True)
     replaced = processes.running(root)[:-1]
     if (excess := len(replaced) + 1 - PROCESSES_MAX) > 0:
         log.warning("ingress.old_connections_closed", processes=excess)
@@ -338,7 +338,7 @@ def _refusal(haproxy: Program, items: Sequence[Route | Certificate], setup: conf
         processes.write(directory, config.files(Routing(routes, certificates), {}, setup))
         return processes.check(haproxy, directory)
     finally:
-        shutil.rmtree(directory, ignore_errors=True)
+        remove_tree(directory, ignore_errors=True)
 
 
 def _find_rejected(

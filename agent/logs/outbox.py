@@ -10,7 +10,6 @@ import asyncio
 import contextlib
 import os
 import re
-import shutil
 import zlib
 from collections import deque
 from collections.abc import Awaitable, Callable, Sequence
@@ -27,6 +26,7 @@ from cloudless.aio.backoff import Backoff
 from cloudless.aio.waiting import run_to_completion, wait_for_event
 from cloudless.errors import CloudlessError, InvalidArgument
 from cloudless.host.files import make_private_directory, write_private
+from cloudless.host.trees import remove_tree
 
 log = structlog.get_logger(__name__)
 
@@ -143,7 +143,7 @@ class Outbox:
         """Deletes the queue and its directory."""
         async with self._files:
             self._segments.clear()
-            await asyncio.to_thread(shutil.rmtree, self._directory, ignore_errors=True)
+            await asyncio.to_thread(remove_tree, self._directory, ignore_errors=True)
         self._changed()
 
     def _failed(self, error: Exception) -> None:

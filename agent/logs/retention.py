@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import json
 import os
-import shutil
 import threading
 import time
 from collections.abc import Mapping, Sequence
@@ -19,6 +18,7 @@ import structlog
 
 from cloudless.agent.logs.files import base_of, index_of, rotated
 from cloudless.agent.logs.run_index import runs_of
+from cloudless.host.trees import remove_tree
 
 log = structlog.get_logger(__name__)
 
@@ -77,7 +77,7 @@ class RetainedLogs:
             (own / _ABOUT).write_text(json.dumps(about | {"redact": redact} if redact else about))
         except OSError as error:
             log.warning("log.not_kept", replica=replica_id, cause=str(error))
-            shutil.rmtree(own, ignore_errors=True)
+            remove_tree(own, ignore_errors=True)
             return
         with self._lock:
             looked = self._sizes is not None
@@ -125,7 +125,7 @@ class RetainedLogs:
 
     def _remove(self, names: Sequence[str]) -> None:
         for name in names:
-            shutil.rmtree(self._folder / name, ignore_errors=True)
+            remove_tree(self._folder / name, ignore_errors=True)
 
 
 def now_ms() -> int:

@@ -6,6 +6,7 @@ import asyncio
 import dataclasses
 import os
 import subprocess
+import sys
 from collections.abc import Iterator
 from typing import Final
 
@@ -130,7 +131,8 @@ def _remove_files(config: AgentConfig) -> None:
     """As root of a user namespace, because containerd has directories that their owner cannot read."""
     namespaces = Namespaces(config.data_dir)
     namespaces.stop()
-    command = ["rootlesskit", "rm", "-rf", "--one-file-system", "--", str(namespaces.containerd_root)]
+    remove = "import sys; from cloudless.host.trees import remove_tree; remove_tree(sys.argv[1])"
+    command = ["rootlesskit", sys.executable, "-P", "-c", remove, str(namespaces.containerd_root)]
     subprocess.run(command, stdin=subprocess.DEVNULL, capture_output=True, check=False)
 
 

@@ -7,7 +7,6 @@ import fcntl
 import hashlib
 import json
 import os
-import shutil
 import signal
 import subprocess
 import time
@@ -18,6 +17,7 @@ from cloudless.agent.rootless import delegation, host, prerequisites, published_
 from cloudless.errors import FailedPrecondition
 from cloudless.host import linux
 from cloudless.host.files import opened, write_private
+from cloudless.host.trees import remove_tree
 
 DIRECTORY: Final = "rootless"  # in the data directory
 # Reserved for benchmarks (RFC 2544). The default, 10.0.2.0/24, is the LAN of many virtual machines.
@@ -176,7 +176,7 @@ class Namespaces:
         rootless. Call it inside: many files belong to subordinate ids. Raises FailedPrecondition, OSError."""
         self.stop()
         linux.detach_mounts(self.containerd_root)
-        shutil.rmtree(self.containerd_root)
+        remove_tree(self.containerd_root)
         self.containerd_root.mkdir(mode=0o700)
 
     def trim_log(self) -> None:

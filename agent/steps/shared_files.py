@@ -7,13 +7,13 @@ from __future__ import annotations
 
 import contextlib
 import os
-import shutil
 import stat
 from collections.abc import Iterable, Iterator
 from typing import Final
 
 from cloudless.archive.packing import Packer
 from cloudless.errors import InvalidArgument
+from cloudless.host.trees import remove_tree
 
 RESULT_BYTES_MAX: Final = 64 * 2**30
 RESULT_FILES_MAX: Final = 100_000
@@ -54,17 +54,7 @@ def regular(parent: int, name: str) -> Iterator[int]:
 
 
 def remove(parent: int, name: str) -> None:
-    def make_removable(_function: object, path: str, _error: object) -> None:
-        """A replica of the agent's own user may have closed a directory. Root needs no rights."""
-        for each in (os.path.dirname(path), path) if os.geteuid() else ():
-            with contextlib.suppress(OSError, NotImplementedError, ValueError):
-                os.chmod(each, 0o700, dir_fd=parent, follow_symlinks=False)
-        failed.append(path)
-
-    failed: list[str] = []
-    shutil.rmtree(name, dir_fd=parent, onerror=make_removable)
-    if failed:
-        shutil.rmtree(name, dir_fd=parent, ignore_errors=True)
+    remove_tree(name, dir_fd=parent, ignore_errors=True)
 
 
 @contextlib.contextmanager

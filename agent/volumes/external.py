@@ -14,7 +14,6 @@ import contextlib
 import errno
 import json
 import os
-import shutil
 import threading
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import asdict, dataclass, replace
@@ -30,6 +29,7 @@ from cloudless.core.model import AssignedVolume
 from cloudless.core.storage.volume_locations import VolumeDirectory, VolumeShare
 from cloudless.errors import FailedPrecondition
 from cloudless.host.files import make_private_directory, sync_directory, write_private
+from cloudless.host.trees import remove_tree
 
 MOUNTS: Final = Path("/run/cloudless-volumes")
 DIRECTORY: Final = ".external"
@@ -123,7 +123,7 @@ class ExternalVolumes:
             self._release(uid)
             self._records.pop(uid, None)
             if self.directory(uid).exists():
-                shutil.rmtree(self.directory(uid))
+                remove_tree(self.directory(uid))
 
     def unmount_all(self) -> None:
         with self._lock:

@@ -6,7 +6,6 @@ import contextlib
 import errno
 import fcntl
 import os
-import shutil
 import struct
 from pathlib import Path
 from typing import Final
@@ -16,6 +15,7 @@ from cloudless.agent.volumes.health import FileSystemFailed
 from cloudless.agent.volumes.health import is_writable as is_writable
 from cloudless.core.syntax.quantity import format_bytes
 from cloudless.host import linux
+from cloudless.host.trees import remove_tree
 
 IMAGE, MOUNT, DATA, MAPPED = "disk.img", "mount", "data", "mapped"
 POOL: Final = ".pool"  # beside the directories of the volumes
@@ -81,4 +81,4 @@ def unmount(directory: Path) -> None:
 def remove(directory: Path) -> None:
     if directory.exists():
         unmount(directory)
-        shutil.rmtree(directory)
+        remove_tree(directory)

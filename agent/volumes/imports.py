@@ -12,7 +12,6 @@ from __future__ import annotations
 
 import json
 import os
-import shutil
 from dataclasses import asdict, dataclass, replace
 from pathlib import Path
 from typing import Final
@@ -22,6 +21,7 @@ from cloudless.agent.volumes.store import IMPORTING, NEW_ROOT_MODE
 from cloudless.errors import FailedPrecondition
 from cloudless.host import linux
 from cloudless.host.files import sync_directory, write_private
+from cloudless.host.trees import remove_tree
 
 _STAGING, _PROGRESS = "import", "import.json"
 _REPLACE: Final = "add --replace to delete them once the import is complete, or name another volume"
@@ -112,7 +112,7 @@ def _progress(data: Path) -> Progress:
     if is_importing(data) and found.inode == data.stat().st_ino:
         sync_directory(data.parent)  # the exchange, before the replaced files go
         (data.parent / copy_from.LEDGER).unlink(missing_ok=True)
-        remove_tree(data.parent / _STAGING)
+        discard(data.parent / _STAGING)
         (data.parent / IMPORTING).unlink()
         sync_directory(data.parent)
     return found
@@ -125,12 +125,12 @@ def _save(data: Path, found: Progress) -> None:
 def _discard(data: Path) -> None:
     (data.parent / _PROGRESS).unlink(missing_ok=True)
     sync_directory(data.parent)
-    remove_tree(data.parent / _STAGING)
+    discard(data.parent / _STAGING)
 
 
-def remove_tree(directory: Path) -> None:
+def discard(directory: Path) -> None:
     if directory.exists():
-        shutil.rmtree(directory)
+        remove_tree(directory)
 
 
 def _require_replaceable(data: Path, may_replace: bool) -> None:

@@ -34,7 +34,7 @@ def listing(data: Path) -> bytes:
 def stage(data: Path) -> Path:
     """An empty directory for the new entries. Each is named by the index of its path among the sorted digests."""
     staging = data.parent / _STAGING
-    imports.remove_tree(staging)
+    imports.discard(staging)
     staging.mkdir(mode=0o700)
     return staging
 
@@ -77,7 +77,7 @@ def apply(data: Path, digests: Mapping[str, str]) -> tuple[list[str], list[str]]
             newest[name] = wanted[name]
             withheld.pop(name, None)
         copy_from.write_ledger(data, ledger)
-    imports.remove_tree(data.parent / _STAGING)
+    imports.discard(data.parent / _STAGING)
     return changed, kept
 
 

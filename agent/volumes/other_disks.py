@@ -14,7 +14,6 @@ import contextlib
 import errno
 import json
 import os
-import shutil
 import stat
 from dataclasses import asdict
 from pathlib import Path
@@ -28,6 +27,7 @@ from cloudless.core.storage.volume_locations import DISK_DIRECTORY
 from cloudless.core.syntax.quantity import format_bytes
 from cloudless.errors import FailedPrecondition
 from cloudless.host.files import sync_directory, write_private
+from cloudless.host.trees import remove_tree
 
 _RECORD: Final = "disk.json"
 _FORMAT: Final = 1
@@ -94,7 +94,7 @@ def remove(directory: Path) -> None:
         home, anchor = _read(directory)
         with anchors.opened(str(home.parent.parent), anchor):
             if home.exists():
-                shutil.rmtree(home)
+                remove_tree(home)
             with contextlib.suppress(OSError):
                 home.parent.rmdir()
 

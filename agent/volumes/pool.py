@@ -12,7 +12,6 @@ from __future__ import annotations
 import contextlib
 import errno
 import os
-import shutil
 import threading
 import time
 from collections.abc import Callable, Iterator
@@ -23,8 +22,8 @@ import structlog
 
 from cloudless.agent.volumes import ballast, filesystems, images, loop
 from cloudless.host import linux
-from cloudless.host.commands import run_command
 from cloudless.host.files import sync_directory
+from cloudless.host.trees import remove_tree
 
 log = structlog.get_logger(__name__)
 
@@ -37,7 +36,6 @@ _FIRST_BYTES: Final = 8192 * _MIB  # fixes the size of an allocation group, of w
 _STEP_BYTES: Final = 128 * _MIB
 _SHORT_BYTES: Final = 512 * _MIB
 _INTERVAL_S, _RETRY_S, _REPAIR_INTERVAL_S = 0.1, 1.0, 60.0
-_WALK_TIMEOUT_S: Final = 6 * 3600
 
 
 class Pool:
@@ -102,8 +100,8 @@ class Pool:
         if not self.directory.exists():
             return
         self.open()
-        if self.path(uid).exists():  # unlike `shutil.rmtree`, find copes with any depth
-            run_command("find", str(self.path(uid)), "-delete", timeout_s=_WALK_TIMEOUT_S)
+        if self.path(uid).exists():
+            remove_tree(self.path(uid))
             sync_directory(self._volumes)
 
     def remove_if_empty(self) -> None:
@@ -111,7 +109,7 @@ class Pool:
             if self._keeper is not None and not os.listdir(self._volumes):
                 self.close()
                 doomed = self.directory.rename(self.directory.with_name(f"{self.directory.name}.partial"))
-                shutil.rmtree(doomed)
+                remove_tree(doomed)
 
     def free_bytes(self) -> int:
         """0 unless the pool is mounted."""

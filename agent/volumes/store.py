@@ -23,7 +23,6 @@ import asyncio
 import contextlib
 import errno
 import os
-import shutil
 import threading
 import time
 from collections import defaultdict
@@ -57,6 +56,7 @@ from cloudless.errors import FailedPrecondition
 from cloudless.host import linux
 from cloudless.host.commands import run_command
 from cloudless.host.files import make_private_directory, sync_directory, write_private
+from cloudless.host.trees import remove_tree
 from cloudless.resources.volume.thin import thin_size
 
 log = structlog.get_logger(__name__)
@@ -270,7 +270,10 @@ class VolumeStore:
             for directory in self.root.iterdir():
                 with contextlib.suppress(anchors.Absent):
                     other_disks.remove(directory)
-            shutil.rmtree(self.root)
+            for directory in (*(self.root / uid for uid in self.uids()), self._pool.directory):
+                with contextlib.suppress(FileNotFoundError):  # by name, as the root may be the mount point of a disk
+                    remove_tree(directory)
+            remove_tree(self.root, ignore_errors=True)
 
     def unmount_all(self) -> None:
         """Keeps the data. The loop devices detach themselves. Raises OSError."""
@@ -528,11 +531,11 @@ class VolumeStore:
 def _forget_rounds(directory: Path) -> None:
     """Durable before the files change, because a source would otherwise send only what differs from that round."""
     doomed = directory / f"{_UNFINISHED}{images.RECEIVED}"
-    shutil.rmtree(doomed, ignore_errors=True)
+    remove_tree(doomed, ignore_errors=True)
     if (directory / images.RECEIVED).exists():
         (directory / images.RECEIVED).rename(doomed)
         sync_directory(directory)
-        shutil.rmtree(doomed)
+        remove_tree(doomed)
 
 
 def _cause(error: OSError) -> str:

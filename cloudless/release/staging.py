@@ -13,7 +13,6 @@ from __future__ import annotations
 
 import contextlib
 import os
-import shutil
 import time
 from collections.abc import Mapping
 from functools import lru_cache
@@ -25,6 +24,7 @@ import msgspec
 from cloudless.core.model import ReleaseStatus
 from cloudless.errors import FailedPrecondition, InvalidArgument, Unavailable
 from cloudless.host.files import write_atomic, write_private
+from cloudless.host.trees import remove_tree
 from cloudless.release import metadata
 from cloudless.release.installation import (
     BUNDLE,
@@ -236,7 +236,7 @@ class Staging:
 
     def _clear(self) -> None:
         with contextlib.suppress(FileNotFoundError):
-            shutil.rmtree(self._directory)
+            remove_tree(self._directory)
 
 
 def _unmanaged(environment: Mapping[str, str]) -> str:

@@ -9,12 +9,12 @@ from __future__ import annotations
 
 import os
 import re
-import shutil
 import subprocess
 from pathlib import Path
 
 from cloudless.errors import FailedPrecondition
 from cloudless.host import linux
+from cloudless.host.trees import remove_tree
 
 # Anchored, because the OCI runtime's errors quote text from the workload.
 _EXISTS = re.compile(r"containerd: (?:failed to start shim: )?mkdir (/.+): file exists(?:: unknown)?")
@@ -39,7 +39,7 @@ def remove(bundle: Path, *, address: str) -> None:
         linux.detach_mounts(rootfs)
         if rootfs.exists():
             rootfs.rmdir()  # fails rather than delete the files of a mount
-        shutil.rmtree(bundle)
+        remove_tree(bundle)
     except (OSError, subprocess.SubprocessError) as error:
         raise FailedPrecondition(
             f"cannot start: containerd left the bundle {bundle} behind, and removing it failed: {error}",

@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import json
-import shutil
 import signal
 import uuid
 from collections.abc import AsyncIterator
@@ -26,6 +25,7 @@ from cloudless.aio.backoff import Backoff
 from cloudless.aio.tasks import cancel_all
 from cloudless.aio.waiting import outcome
 from cloudless.errors import CloudlessError, FailedPrecondition, Internal, NotFound, Unavailable
+from cloudless.host.trees import remove_tree
 
 _RECONNECT_S = 0.5
 _ABANDON_S = 2.0
@@ -293,4 +293,4 @@ class ContainerdExec:
         try:
             self._directory.rmdir()  # each stream has removed its file
         except OSError:  # a partly created stream left its file
-            shutil.rmtree(self._directory, ignore_errors=True)
+            remove_tree(self._directory, ignore_errors=True)

@@ -10,10 +10,10 @@ import asyncio
 import contextlib
 import os
 import select
-import shutil
 from pathlib import Path
 
 from cloudless.aio.waiting import ready
+from cloudless.host.trees import remove_tree
 
 _CHUNK = 1 << 16
 _READER_POLL_S = 0.005
@@ -126,7 +126,7 @@ class AbandonedFifos:
             with contextlib.suppress(OSError):  # opening both ends at once never blocks
                 self._descriptors.append(os.open(path, os.O_RDWR | os.O_NONBLOCK | os.O_CLOEXEC))
         for directory in folder.glob("*"):
-            shutil.rmtree(directory, ignore_errors=True)
+            remove_tree(directory, ignore_errors=True)
 
     def close(self) -> None:
         """Closes the FIFOs. Idempotent. Call only after any waiting shim has had time to open its FIFO."""

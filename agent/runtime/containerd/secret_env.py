@@ -10,7 +10,6 @@ from __future__ import annotations
 import json
 import os
 import shlex
-import shutil
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
@@ -18,6 +17,7 @@ from typing import Any, Final
 
 from cloudless.errors import FailedPrecondition
 from cloudless.host.files import write_atomic
+from cloudless.host.trees import remove_tree
 
 _CONFIGURATION: Final = "configuration"
 _BESIDE: Final = "beside"
@@ -84,7 +84,7 @@ class SecretWrapper:
 
     def store_configuration(self, container_id: str, spec: Mapping[str, Any], *, memory: Path) -> Process:
         """Stores the full configuration for a container's next start. `memory`: a directory on a tmpfs."""
-        shutil.rmtree(memory / _BESIDE, ignore_errors=True)  # a killed agent may have left files here
+        remove_tree(memory / _BESIDE, ignore_errors=True)  # a killed agent may have left files here
         (memory / _BESIDE).mkdir(mode=0o700)
         file, link = memory / _CONFIGURATION, self._folder / container_id
         keep_in_memory(file, spec)

@@ -9,12 +9,12 @@ from __future__ import annotations
 
 import os
 import secrets
-import shutil
 import stat
 from pathlib import Path
 from typing import Final
 
 from cloudless.errors import FailedPrecondition
+from cloudless.host.trees import remove_tree
 
 MOUNTED_AT: Final = "/dev/shm/cloudless"  # noqa: S108 (in the replica's own /dev/shm)
 _PARENT: Final = Path("/dev/shm")  # noqa: S108 (the name is random, and the owner is checked)
@@ -75,4 +75,4 @@ def problem() -> str:
 
 def remove(folder: Path) -> None:
     if (directory := find(folder)) is not None:
-        shutil.rmtree(directory.parent, ignore_errors=True)
+        remove_tree(directory.parent, ignore_errors=True)

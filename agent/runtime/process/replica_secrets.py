@@ -9,7 +9,6 @@ from __future__ import annotations
 
 import json
 import os
-import shutil
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -25,6 +24,7 @@ from cloudless.core.rules.file import relative_path_problem
 from cloudless.core.rules.volume import mount_target
 from cloudless.core.spec import Container, SecretVolume
 from cloudless.errors import FailedPrecondition, InvalidArgument
+from cloudless.host.trees import remove_tree
 from cloudless.observe.redaction import SecretValues
 
 DIRECTORY_VARIABLE: Final = "CLOUDLESS_SECRETS_DIR"
@@ -168,7 +168,7 @@ def _write_files(root: Path, container: Container, files: Mapping[str, bytes], *
         raise InvalidArgument(f"{bad!r:.80} is not a valid file name", reason="BadFileName")
     root.parent.mkdir(exist_ok=True)
     root.parent.chmod(0o711)
-    shutil.rmtree(root, ignore_errors=True)  # left by a killed agent
+    remove_tree(root, ignore_errors=True)  # left by a killed agent
     root.mkdir(mode=0o700)
     for directory in (*targets, *(os.path.dirname(path) for path in files)):
         (root / directory).mkdir(parents=True, exist_ok=True)

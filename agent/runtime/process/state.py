@@ -13,8 +13,6 @@ import contextlib
 import json
 import os
 import re
-import shutil
-import stat
 import uuid
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
@@ -27,6 +25,7 @@ from cloudless.core.model import PortBinding
 from cloudless.core.spec import HealthCheck, Protocol, running_containers
 from cloudless.errors import InvalidArgument
 from cloudless.host.files import write_private
+from cloudless.host.trees import remove_tree
 
 _NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.-]{0,127}")
 ADDRESS = "127.0.0.1"  # the device's own network: every container port is a port of the device
@@ -224,19 +223,8 @@ def _checked(name: str) -> str:
 
 def delete(path: Path) -> None:
     """Deletes a tree, including directories that a program has made inaccessible to its own user."""
-    try:
-        shutil.rmtree(path)
-        return
-    except FileNotFoundError:
-        return
-    except PermissionError:
-        os.chmod(path, stat.S_IRWXU)
-    for folder, names, _ in os.walk(path):
-        for name in names:
-            inside = os.path.join(folder, name)
-            if not os.path.islink(inside):
-                os.chmod(inside, stat.S_IRWXU)
-    shutil.rmtree(path)
+    with contextlib.suppress(FileNotFoundError):
+        remove_tree(path)
 
 
 def replicas(root: Path) -> Iterator[ReplicaDirectory]:

@@ -9,7 +9,6 @@ from __future__ import annotations
 
 import contextlib
 import os
-import shutil
 from collections.abc import Mapping
 from dataclasses import dataclass
 from pathlib import Path
@@ -21,6 +20,7 @@ from cloudless.core.downward import ReplicaFacts
 from cloudless.core.replacing import replace
 from cloudless.core.rules.file import path_parts
 from cloudless.core.spec import Container, Volume
+from cloudless.host.trees import remove_tree
 
 if TYPE_CHECKING:
     from cloudless.agent.runtime.containerd.file_mounts import FileMounts
@@ -82,7 +82,7 @@ def link_for_process(
         trees = file_mounts(sandbox, plain, facts, in_memory=in_memory, secrets={}).create({})
         targets |= {parts: seen_at / path.relative_to(in_memory) for parts, path in trees.items()}
     root = links_directory(in_memory, container.name)
-    shutil.rmtree(root, ignore_errors=True)
+    remove_tree(root, ignore_errors=True)
     for parts, target in sorted(targets.items()):
         if any(parts[:depth] in targets for depth in range(len(parts))):
             continue  # only a secret volume can be within another, whose directory has it

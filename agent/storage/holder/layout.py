@@ -16,17 +16,18 @@ import json
 import os
 import re
 import secrets
-import shutil
 from pathlib import Path
 from typing import Final
 
 from cloudless.errors import FailedPrecondition
 from cloudless.host.files import make_private_directory, sync_directory, write_private
+from cloudless.host.trees import remove_tree
 
 DIRECTORY: Final = "chunks"  # in the agent's data directory
 FORMAT_FILE: Final = "format.json"
 VERSION: Final = 1
 _DISK_ID: Final = re.compile(r"[0-9a-f]{32}")
+_NOTES: Final = ("usage.json", "scrub.json")
 _SUBDIRECTORIES: Final = ("incoming", "trash", "damaged", *(f"{first:02x}" for first in range(256)))
 
 
@@ -62,8 +63,9 @@ def remove(root: Path) -> None:
     """Deletes the description first, so that the remains of an interrupted removal count as another disk."""
     (root / FORMAT_FILE).unlink(missing_ok=True)
     if root.is_dir():
-        for entry in root.iterdir():  # the directory itself may be a mount point
-            shutil.rmtree(entry) if entry.is_dir() else entry.unlink()
+        for entry in root.iterdir():  # it may be the mount point of a disk with other files
+            if entry.name in _SUBDIRECTORIES or entry.name in _NOTES:
+                remove_tree(entry) if entry.is_dir() else entry.unlink()
         with contextlib.suppress(OSError):
             root.rmdir()
 
@@ -72,7 +74,7 @@ def prepare(root: Path, trust_domain: str) -> str:
     """Creates missing parts, removes unfinished writes, and returns the disk id. Raises as `read_disk_id`."""
     disk_id = read_disk_id(root, trust_domain)
     make_private_directory(root)
-    shutil.rmtree(root / "incoming", ignore_errors=True)
+    remove_tree(root / "incoming", ignore_errors=True)
     for name in _SUBDIRECTORIES:
         (root / name).mkdir(mode=0o700, exist_ok=True)
     sync_directory(root)

@@ -6,7 +6,6 @@ import contextlib
 import dataclasses
 import errno
 import secrets
-import shutil
 from pathlib import Path
 from typing import Final
 
@@ -14,6 +13,7 @@ import structlog
 
 from cloudless.errors import CloudlessError
 from cloudless.host.files import write_atomic
+from cloudless.host.trees import remove_tree
 from cloudless.release import metadata
 from cloudless.release.installation import (
     AGENT,
@@ -77,7 +77,7 @@ class Updater:
         role = record.attempt.role
         if after.attempt is None or after.attempt.phase != state.TRIAL:
             # Until now, the copy of the bundle has reserved the space that a rollback needs on a full disk.
-            shutil.rmtree(self._work, ignore_errors=True)
+            remove_tree(self._work, ignore_errors=True)
         if after.attempt is None and not after.results[role].retryable:
             self._inboxes[role].clear()
         self._installation.save(after)
@@ -118,7 +118,7 @@ class Updater:
         try:
             inbox.remove(REQUEST)
             for leftover in (self._work, candidate):
-                shutil.rmtree(leftover, ignore_errors=True)
+                remove_tree(leftover, ignore_errors=True)
             check_space(self._installation.programs, 0)
             release = unpack.verified_metadata(inbox, pin=self._installation.pin.read_bytes())
             version, installed = release.version, release_in(previous)
@@ -183,7 +183,7 @@ class Updater:
 
     def _tidy(self) -> None:
         installation = self._installation
-        shutil.rmtree(self._work, ignore_errors=True)
+        remove_tree(self._work, ignore_errors=True)
         try:
             releases.remove_old(installation.programs, keep=(installation.current, installation.good))
         except OSError as error:

@@ -6,7 +6,6 @@ from __future__ import annotations
 import contextlib
 import errno
 import os
-import shutil
 import stat
 from collections.abc import Iterator
 from pathlib import Path
@@ -15,6 +14,7 @@ from typing import BinaryIO, Final, TypeVar
 import msgspec
 
 from cloudless.host.files import opened
+from cloudless.host.trees import remove_tree
 
 T = TypeVar("T")
 
@@ -63,7 +63,7 @@ class Inbox:
         try:
             self._directory.unlink(missing_ok=True)
         except IsADirectoryError:
-            shutil.rmtree(self._directory)  # which follows no links, even if they appear meanwhile
+            remove_tree(self._directory)  # which follows no links, even if they appear meanwhile
 
     @contextlib.contextmanager
     def _open(self, name: str) -> Iterator[BinaryIO]:

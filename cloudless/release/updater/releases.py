@@ -4,11 +4,11 @@ and idempotent. Every function can raise OSError."""
 from __future__ import annotations
 
 import contextlib
-import shutil
 from collections.abc import Collection
 from pathlib import Path
 
 from cloudless.host.files import sync_directory, write_atomic
+from cloudless.host.trees import remove_tree
 from cloudless.release.installation import Installation
 
 
@@ -58,4 +58,4 @@ def remove_old(programs: Path, *, keep: Collection[Path]) -> None:
                 used = (process / name).read_bytes()
                 old = {path for path in old if bytes(path) + b"/" not in used}
     for path in old:
-        shutil.rmtree(path)
+        remove_tree(path)

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import os
-import shutil
 from collections.abc import Mapping
 from pathlib import Path
 
@@ -12,6 +11,7 @@ from cloudless.agent.runtime.containerd.oci import idmap, shared_namespaces
 from cloudless.agent.runtime.containerd.sandbox import sandbox_names
 from cloudless.agent.runtime.containerd.sandbox.sandbox_names import Addresses
 from cloudless.core.service import DOMAIN
+from cloudless.host.trees import remove_tree
 
 MOUNTED_FILES = ("/etc/hosts", "/etc/hostname", "/etc/resolv.conf")
 _LOOPBACK_RESOLVERS = ("127.", "::1")
@@ -101,13 +101,13 @@ class Directories:
         shared_namespaces.remove(self.shared(replica_id))
         namespaces.remove(users.namespace)
         for directory in (self._logs / replica_id, self._replicas / replica_id):
-            shutil.rmtree(directory, ignore_errors=True)
+            remove_tree(directory, ignore_errors=True)
 
     def remove_all(self) -> None:
         for replica_id in self.known():
             self.remove(replica_id)
         for directory in (self._logs, self._replicas, self.fifos, self.starts):
-            shutil.rmtree(directory, ignore_errors=True)
+            remove_tree(directory, ignore_errors=True)
 
 
 def resolver_configuration(*, keep_loopback: bool) -> str:

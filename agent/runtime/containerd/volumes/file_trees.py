@@ -12,7 +12,6 @@ import errno
 import hashlib
 import os
 import secrets
-import shutil
 import stat
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass
@@ -20,6 +19,7 @@ from pathlib import Path
 from typing import Final
 
 from cloudless.agent.runtime.containerd.volumes.volume_files import Files, Parts
+from cloudless.host.trees import remove_tree
 
 _DATA: Final = "..data"
 # Other users of the node may enter the parent directories but not list them, so a random name keeps them out.
@@ -52,7 +52,7 @@ def create(folder: Path, files: Files, owner: Ownership, *, mountpoints: Mapping
     """Replaces the contents of `folder` and returns the path to mount: a file if `files` has one at the root, else a
     directory. `mountpoints`: the mounts within this one, and whether each is a directory; the runtime cannot create
     them in a read-only mount. `follows`: prepare the tree for `update`."""
-    shutil.rmtree(folder, ignore_errors=True)
+    remove_tree(folder, ignore_errors=True)
     folder.mkdir(mode=0o711)
     root = folder / f"{_ROOT}{secrets.token_hex(16)}"
     if () in files:
@@ -85,7 +85,7 @@ def _publish(root: Path, files: Files, owner: Ownership, mountpoints: Collection
     version, link = _version(files), root / _DATA
     changed = not link.is_symlink() or os.readlink(link) != version
     if changed:
-        shutil.rmtree(root / version, ignore_errors=True)
+        remove_tree(root / version, ignore_errors=True)
         _write(root / version, files, owner)
         fresh = root / f"{_DATA}_tmp"
         fresh.unlink(missing_ok=True)
@@ -94,7 +94,7 @@ def _publish(root: Path, files: Files, owner: Ownership, mountpoints: Collection
     _link(root, files, owner, mountpoints)
     for entry in root.glob("..*"):
         if entry.name not in (_DATA, version) and not entry.is_symlink() and (entry.name,) not in mountpoints:
-            shutil.rmtree(entry)
+            remove_tree(entry)
     return changed
 
 

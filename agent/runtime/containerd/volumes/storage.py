@@ -28,6 +28,7 @@ from cloudless.errors import FailedPrecondition, InvalidArgument
 from cloudless.host import linux
 from cloudless.host.commands import run_command
 from cloudless.host.files import put_in_place, sync_directory
+from cloudless.host.trees import empty_tree, remove_tree
 from cloudless.observe.redaction import SecretValues
 
 # Minimal overhead: no journal, because this data need not survive a crash of the device.
@@ -173,8 +174,9 @@ class Storage:
             _remove(folder)
         self._folder(folder, size_bytes)
         try:
-            if earlier := [str(entry) for entry in folder.iterdir() if entry.name != "volumes"]:
-                _run("rm", "-rf", "--", *earlier)
+            for entry in folder.iterdir():
+                if entry.name != "volumes":
+                    remove_tree(entry) if entry.is_dir() and not entry.is_symlink() else entry.unlink()
         except OSError as error:
             raise _unavailable(folder, error) from None
         return folder
@@ -208,7 +210,7 @@ class Storage:
             if (own / kind).is_dir():
                 for name in {entry.removesuffix(_SUFFIX) for entry in os.listdir(own / kind)}:
                     _remove(own / kind / name)
-        shutil.rmtree(own, ignore_errors=True)
+        remove_tree(own, ignore_errors=True)
         self._redacted.pop(replica_id, None)
 
     def remove_all(self) -> None:
@@ -243,8 +245,7 @@ _SECRET_BYTES_MAX: Final = 32 * 2**20
 
 def empty(folder: Path) -> None:
     """Deletes a directory's contents recursively, without following links. Raises OSError."""
-    if any(folder.iterdir()):
-        _run("find", str(folder), "-mindepth", "1", "-delete")
+    empty_tree(folder)
 
 
 def mark(marker: Path) -> None:
@@ -274,7 +275,7 @@ def _fill(folder: Path, files: Mapping[str, bytes]) -> None:
     partial, content = folder / f"partial-{suffix}", folder / f"{_CONTENT}{suffix}"
     try:
         for left in folder.glob("partial-*"):  # left by a killed agent
-            shutil.rmtree(left, ignore_errors=True)
+            remove_tree(left, ignore_errors=True)
         partial.mkdir(mode=0o700)
         for name, data in files.items():
             if relative_path_problem(name):
@@ -329,4 +330,4 @@ def _remove(folder: Path) -> None:
         if linux.libc.umount2(os.fsencode(folder), 0) != 0:
             linux.checked(linux.libc.umount2(os.fsencode(folder), linux.MNT_DETACH), str(folder))
     folder.with_name(folder.name + _SUFFIX).unlink(missing_ok=True)
-    shutil.rmtree(folder, ignore_errors=True)
+    remove_tree(folder, ignore_errors=True)
