@@ -17,7 +17,7 @@ from prometheus_client import REGISTRY
 
 from cloudless.agent.access.devices import Devices
 from cloudless.agent.core.locality import distance_from
-from cloudless.agent.ingress import access_log, buckets, metrics, private, proxy, tables
+from cloudless.agent.ingress import access_log, buckets, closed_ports, metrics, private, proxy, tables
 from cloudless.agent.ingress.auth.addresses import PublicAddresses
 from cloudless.agent.ingress.auth.sockets import Coordinator, Sockets, no_coordinator
 from cloudless.agent.ingress.checker_endpoints import checker_endpoints, obstacles_of
@@ -37,12 +37,15 @@ from cloudless.config.agent import IngressConfig
 from cloudless.core.service import CatalogueService, ServiceEndpoint
 from cloudless.errors import CloudlessError
 from cloudless.resources.ingress.backend_checks import IngressBackendChecks
+from cloudless.resources.ingress.closed_ports import IngressClosedPort
 
 log = structlog.get_logger(__name__)
 
 _POLL_INTERVAL_S: Final = 0.5
 _RETRY_DELAY_S_MIN: Final = 0.5
 _PAUSE_S_MAX: Final = 0.3
+_FIREWALL_PERIOD_S: Final = 60.0
+_BLOCKED_PERIOD_S: Final = 5.0  # someone is probably mending it
 _REJECTIONS_MAX: Final = 1000  # per report
 _STEERED_FILE: Final = "steered"  # in memory: the catalog revision of the proxy's endpoints
 _network: Final = functools.cache(IPv4Network)
@@ -85,6 +88,8 @@ class IngressNode:
         self._public = PublicAddresses(self._needs_steering.set)
         self._monitor = BackendMonitor(probe, self.proxy.stats, self._report_checks)
         self._checks = IngressBackendChecks()
+        self._blocked: tuple[IngressClosedPort, ...] = ()
+        self._firewall_due_s = 0.0
 
     def take(self, table: IngressTable) -> None:
         self._table = table
@@ -154,6 +159,7 @@ class IngressNode:
             await self.proxy.load(routing, self._endpoints(routing), force=force)
         finally:
             self._needs_steering.set()
+        await self._check_firewall()
         self._follow_backends()  # the report of this revision must not have the verdicts of earlier routes
         self._served_revision = table.revision
         if keep:
@@ -272,6 +278,23 @@ class IngressNode:
                     metrics.FAILURES.inc()
                     log.error("ingress.proxy_exited")
                     self._needs_load.set()
+                elif not self._failure[0] and self._has_free_port():
+                    self._needs_load.set()
+            if await self._check_firewall():
+                self._report()
+
+    def _has_free_port(self) -> bool:
+        return any(closed_ports.taken(closed.scheme, each) is None for each, closed in self.proxy.taken.items())
+
+    async def _check_firewall(self) -> bool:
+        """Whether the result has changed."""
+        if self.proxy.generation is None or time.monotonic() < self._firewall_due_s:
+            return False
+        before, self._firewall_due_s = self._blocked, time.monotonic() + _BLOCKED_PERIOD_S
+        self._blocked = await asyncio.to_thread(closed_ports.blocked, self.proxy.listeners, self._settings)
+        if not self._blocked:
+            self._firewall_due_s = time.monotonic() + _FIREWALL_PERIOD_S
+        return self._blocked != before
 
     def _report(self) -> None:
         running = self.proxy.generation is not None
@@ -282,6 +305,8 @@ class IngressNode:
             for scheme, listed in (("http", report.addresses), ("https", report.https_addresses)):
                 listed.extend(self.proxy.listeners[scheme].advertised if scheme in self.proxy.listeners else ())
             report.challenge_tokens.extend(self.proxy.serving.challenges)
+            for closed in (*self.proxy.taken.values(), *self._blocked):
+                fill(closed, report.closed.add())
         for name, why in sorted(rejected.items())[:_REJECTIONS_MAX]:
             report.rejected.add(id=name, message=why)
         self._checks = self._monitor.ledger.checks()

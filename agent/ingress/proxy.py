@@ -17,7 +17,17 @@ from typing import Final
 
 import structlog
 
-from cloudless.agent.ingress import access_log, config, listeners, metrics, processes, request_counts, servers, sleep
+from cloudless.agent.ingress import (
+    access_log,
+    closed_ports,
+    config,
+    listeners,
+    metrics,
+    processes,
+    request_counts,
+    servers,
+    sleep,
+)
 from cloudless.agent.ingress.auth.sockets import Sockets
 from cloudless.agent.ingress.draining import DrainingProcesses
 from cloudless.agent.ingress.endpoints import Endpoints
@@ -31,6 +41,7 @@ from cloudless.agent.storage.sockets import split
 from cloudless.config.agent import IngressConfig
 from cloudless.errors import FailedPrecondition
 from cloudless.host.trees import remove_tree
+from cloudless.resources.ingress.closed_ports import IngressClosedPort
 
 log = structlog.get_logger(__name__)
 
@@ -66,6 +77,7 @@ class Proxy:
         self.draining = DrainingProcesses(self.metrics, self._requests)
         self._settings = settings
         self._directory = directory
+        self.taken: dict[Listener, IngressClosedPort] = {}  # the listeners that it lacks
         self._digest = ""
         self._ports: dict[str, int] = {}
         self._backends: dict[str, str] = {}  # by route id
@@ -216,6 +228,7 @@ class Proxy:
         ):
             if address:
                 found[scheme] = listeners.listener(address, advertise, last_port=self._ports.get(scheme, 0))
+        found = self._without_taken(found)
         user = None
         if users.is_root():
             user = ids.INGRESS if users.ids_available(range(ids.INGRESS, ids.INGRESS + 1)) else ids.NOBODY
@@ -232,6 +245,15 @@ class Proxy:
             proxy_protocol_from=settings.proxy_protocol_from,
             header_bytes=settings.header_size_bytes,
         )
+
+    def _without_taken(self, wanted: dict[str, Listener]) -> dict[str, Listener]:
+        """One port serves while another program has the other. HAProxy cannot be left to find that out: it pauses the
+        listeners of its predecessor while it tries."""
+        own = () if self.generation is None else self._ports or wanted
+        tried = {each: closed_ports.taken(scheme, each) for scheme, each in wanted.items() if scheme not in own}
+        taken = {each: closed for each, closed in tried.items() if closed is not None}
+        self.taken = taken if len(taken) < len(wanted) else {}
+        return {scheme: each for scheme, each in wanted.items() if each not in self.taken}
 
     def _accepted(self, routing: Routing) -> Routing:
         if not (refused := self._refused):

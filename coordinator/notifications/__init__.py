@@ -13,12 +13,12 @@ from cloudless.coordinator.core.subsystems import Loop, Subsystem
 
 
 def _loops(backend: Any) -> list[Loop]:
+    from cloudless.coordinator.network.ingress.links import console_url
     from cloudless.coordinator.notifications.alerts.controller import AlertLoop
     from cloudless.coordinator.notifications.alerts.facts import Observer
     from cloudless.coordinator.notifications.channels.heartbeat import Heartbeats
     from cloudless.coordinator.notifications.channels.sender import Sender
     from cloudless.coordinator.notifications.channels.workflows import WorkflowMessages
-    from cloudless.coordinator.rpc.console_address import console_url
     from cloudless.coordinator.rpc.registry import SERVICERS
 
     alerts = AlertLoop(

@@ -15,18 +15,19 @@ from cloudless.agent.network.firewall.rule_evaluation import BaseChain, Drop, Pa
 from cloudless.core.overlay.diagnosis import FirewallBlock
 
 _RULE_CHARS_MAX: Final = 200
-_TUNNEL: Final = "WireGuard gateway"  # the only flow whose link is not the agent's, and must not become trusted
 _FAMILIES: Final = {"ip": "ipv4", "ip6": "ipv6"}  # an `inet` table sees both families
 
 
 @dataclass(frozen=True, slots=True)
 class Flow:
-    """Traffic that replicas need. `side`: the field of `packet`, `iif` or `oif`, that names a link of the agent."""
+    """Traffic that replicas need. `side`: the field of `packet`, `iif` or `oif`, that names a link of the agent.
+    `public`: that link is the host's own instead, and must not become trusted."""
 
     name: str
     hook: str
     packet: Packet
     side: str = "iif"
+    public: bool = False
 
 
 def flows(bridge: str, gateways: Iterable[IPv4Interface | IPv6Interface], *, uplink: str) -> Iterator[Flow]:
@@ -55,11 +56,17 @@ def device_flows(bridge: str, *, uplink: str, port: int) -> Iterator[Flow]:
     first = {"family": "ipv4", "state": "new", "status": "", "iif": access_link(bridge)}
     local = {**first, "oif": "", "daddr_type": "local"}
     if uplink:
-        yield Flow(_TUNNEL, "input", {**local, "iif": uplink, "protocol": "udp", "dport": str(port)})
+        yield public_flow(uplink, "udp", port, name="WireGuard gateway")
     for protocol, offered in (("udp", "53"), ("tcp", "53"), ("tcp", "80"), ("tcp", "443")):
         yield Flow("traffic from private devices", "input", {**local, "protocol": protocol, "dport": offered})
     for link in (bridge, mesh_link(bridge)):
         yield Flow("traffic from private devices", "forward", {**first, "protocol": "tcp", "oif": link})
+
+
+def public_flow(link: str, protocol: str, port: int, *, name: str = "requests") -> Flow:
+    """From any client, through a link of the host, to a port of the host."""
+    first = {"family": "ipv4", "state": "new", "status": "", "oif": "", "daddr_type": "local"}
+    return Flow(name, "input", {**first, "iif": link, "protocol": protocol, "dport": str(port)}, public=True)
 
 
 def blockages(rulesets: Iterable[Ruleset], needed: Sequence[Flow]) -> tuple[FirewallBlock, ...]:
@@ -110,8 +117,8 @@ def _command(manager: str, drops: Sequence[tuple[Ruleset, BaseChain, Flow, Drop]
 
 
 def _firewalld(blocked: Sequence[Flow]) -> str:
-    links = _unique(f"--change-interface={flow.packet[flow.side]}" for flow in blocked if flow.name != _TUNNEL)
-    ports = _unique(f"--add-port={flow.packet['dport']}/udp" for flow in blocked if flow.name == _TUNNEL)
+    links = _unique(f"--change-interface={flow.packet[flow.side]}" for flow in blocked if not flow.public)
+    ports = _unique(f"--add-port={flow.packet['dport']}/{flow.packet['protocol']}" for flow in blocked if flow.public)
     changes = (("--zone=trusted", *links) if links else (), ports)
     commands = (shlex.join(["firewall-cmd", "--permanent", *each]) for each in changes if each)
     return " && ".join((*commands, "firewall-cmd --reload"))

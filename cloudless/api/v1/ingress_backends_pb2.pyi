@@ -50,3 +50,17 @@ class ListenersOpen(_message.Message):
     REPLICA_ID_FIELD_NUMBER: _ClassVar[int]
     replica_id: str
     def __init__(self, replica_id: _Optional[str] = ...) -> None: ...
+
+class IngressClosedPort(_message.Message):
+    __slots__ = ("scheme", "port", "reason", "cause", "remedy")
+    SCHEME_FIELD_NUMBER: _ClassVar[int]
+    PORT_FIELD_NUMBER: _ClassVar[int]
+    REASON_FIELD_NUMBER: _ClassVar[int]
+    CAUSE_FIELD_NUMBER: _ClassVar[int]
+    REMEDY_FIELD_NUMBER: _ClassVar[int]
+    scheme: str
+    port: int
+    reason: str
+    cause: str
+    remedy: str
+    def __init__(self, scheme: _Optional[str] = ..., port: _Optional[int] = ..., reason: _Optional[str] = ..., cause: _Optional[str] = ..., remedy: _Optional[str] = ...) -> None: ...

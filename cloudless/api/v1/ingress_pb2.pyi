@@ -267,7 +267,7 @@ class DeleteIngressResponse(_message.Message):
     def __init__(self) -> None: ...
 
 class IngressNodeReport(_message.Message):
-    __slots__ = ("table_revision", "addresses", "https_addresses", "reason", "message", "rejected", "backends")
+    __slots__ = ("table_revision", "addresses", "https_addresses", "reason", "message", "rejected", "backends", "closed")
     class RejectedEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -282,6 +282,7 @@ class IngressNodeReport(_message.Message):
     MESSAGE_FIELD_NUMBER: _ClassVar[int]
     REJECTED_FIELD_NUMBER: _ClassVar[int]
     BACKENDS_FIELD_NUMBER: _ClassVar[int]
+    CLOSED_FIELD_NUMBER: _ClassVar[int]
     table_revision: int
     addresses: _containers.RepeatedScalarFieldContainer[str]
     https_addresses: _containers.RepeatedScalarFieldContainer[str]
@@ -289,7 +290,8 @@ class IngressNodeReport(_message.Message):
     message: str
     rejected: _containers.ScalarMap[str, str]
     backends: _ingress_backends_pb2.IngressBackendChecks
-    def __init__(self, table_revision: _Optional[int] = ..., addresses: _Optional[_Iterable[str]] = ..., https_addresses: _Optional[_Iterable[str]] = ..., reason: _Optional[str] = ..., message: _Optional[str] = ..., rejected: _Optional[_Mapping[str, str]] = ..., backends: _Optional[_Union[_ingress_backends_pb2.IngressBackendChecks, _Mapping]] = ...) -> None: ...
+    closed: _containers.RepeatedCompositeFieldContainer[_ingress_backends_pb2.IngressClosedPort]
+    def __init__(self, table_revision: _Optional[int] = ..., addresses: _Optional[_Iterable[str]] = ..., https_addresses: _Optional[_Iterable[str]] = ..., reason: _Optional[str] = ..., message: _Optional[str] = ..., rejected: _Optional[_Mapping[str, str]] = ..., backends: _Optional[_Union[_ingress_backends_pb2.IngressBackendChecks, _Mapping]] = ..., closed: _Optional[_Iterable[_Union[_ingress_backends_pb2.IngressClosedPort, _Mapping]]] = ...) -> None: ...
 
 class IngressNode(_message.Message):
     __slots__ = ("metadata", "report", "enrolled_at_ms", "revision")

@@ -143,7 +143,7 @@ class IngressChallenge(_message.Message):
     def __init__(self, host: _Optional[str] = ..., token: _Optional[str] = ..., key_authorization: _Optional[str] = ...) -> None: ...
 
 class IngressReport(_message.Message):
-    __slots__ = ("revision", "addresses", "https_addresses", "reason", "message", "rejected", "challenge_tokens", "backends")
+    __slots__ = ("revision", "addresses", "https_addresses", "reason", "message", "rejected", "challenge_tokens", "backends", "closed")
     REVISION_FIELD_NUMBER: _ClassVar[int]
     ADDRESSES_FIELD_NUMBER: _ClassVar[int]
     HTTPS_ADDRESSES_FIELD_NUMBER: _ClassVar[int]
@@ -152,6 +152,7 @@ class IngressReport(_message.Message):
     REJECTED_FIELD_NUMBER: _ClassVar[int]
     CHALLENGE_TOKENS_FIELD_NUMBER: _ClassVar[int]
     BACKENDS_FIELD_NUMBER: _ClassVar[int]
+    CLOSED_FIELD_NUMBER: _ClassVar[int]
     revision: int
     addresses: _containers.RepeatedScalarFieldContainer[str]
     https_addresses: _containers.RepeatedScalarFieldContainer[str]
@@ -160,7 +161,8 @@ class IngressReport(_message.Message):
     rejected: _containers.RepeatedCompositeFieldContainer[IngressRejection]
     challenge_tokens: _containers.RepeatedScalarFieldContainer[str]
     backends: _ingress_backends_pb2.IngressBackendChecks
-    def __init__(self, revision: _Optional[int] = ..., addresses: _Optional[_Iterable[str]] = ..., https_addresses: _Optional[_Iterable[str]] = ..., reason: _Optional[str] = ..., message: _Optional[str] = ..., rejected: _Optional[_Iterable[_Union[IngressRejection, _Mapping]]] = ..., challenge_tokens: _Optional[_Iterable[str]] = ..., backends: _Optional[_Union[_ingress_backends_pb2.IngressBackendChecks, _Mapping]] = ...) -> None: ...
+    closed: _containers.RepeatedCompositeFieldContainer[_ingress_backends_pb2.IngressClosedPort]
+    def __init__(self, revision: _Optional[int] = ..., addresses: _Optional[_Iterable[str]] = ..., https_addresses: _Optional[_Iterable[str]] = ..., reason: _Optional[str] = ..., message: _Optional[str] = ..., rejected: _Optional[_Iterable[_Union[IngressRejection, _Mapping]]] = ..., challenge_tokens: _Optional[_Iterable[str]] = ..., backends: _Optional[_Union[_ingress_backends_pb2.IngressBackendChecks, _Mapping]] = ..., closed: _Optional[_Iterable[_Union[_ingress_backends_pb2.IngressClosedPort, _Mapping]]] = ...) -> None: ...
 
 class IngressRejection(_message.Message):
     __slots__ = ("id", "message")

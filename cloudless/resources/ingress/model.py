@@ -15,6 +15,7 @@ from cloudless.core.syntax.quantity import parse_timeout
 from cloudless.resources.ingress.authentication import IngressForwardAuth, IngressLogin
 from cloudless.resources.ingress.backend_checks import IngressBackendChecks
 from cloudless.resources.ingress.buckets import IngressBucket
+from cloudless.resources.ingress.closed_ports import IngressClosedPort
 from cloudless.resources.ingress.monitors import IngressMonitors
 from cloudless.resources.ingress.options import (
     IngressBackendTls,
@@ -163,3 +164,4 @@ class IngressNodeReport:
     message: str = ""
     rejected: Mapping[str, str] = dataclasses.field(default_factory=dict)  # why, by id of a route or a certificate
     backends: Annotated[IngressBackendChecks | None, Since(18)] = None  # None: the agent does not probe
+    closed: Annotated[tuple[IngressClosedPort, ...], Since(18)] = ()

@@ -15,6 +15,7 @@ from cloudless.coordinator.core.state import State
 from cloudless.coordinator.network.core.subnets import host_of_peer
 from cloudless.coordinator.network.devices import gateways, table
 from cloudless.coordinator.network.devices.state import SCHEMA
+from cloudless.coordinator.network.public_hosts import public_host
 from cloudless.coordinator.sessions.role_feed import RolePeer
 from cloudless.coordinator.store.store import Store
 from cloudless.core.model import Node
@@ -106,7 +107,9 @@ class Link:
         state = self._feed.store.snapshot.state
         if versions.schema_of_all(state) < SCHEMA:  # during an upgrade
             return False
-        command = gateways.command_for(state, node, report, seen_at=host_of_peer(self._peer.address))
+        command = gateways.command_for(
+            state, node, report, seen_at=public_host(state, host_of_peer(self._peer.address))
+        )
         try:
             if command is not None:
                 await self._feed.store.propose(command, actor=f"node/{node.id}")

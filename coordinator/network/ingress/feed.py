@@ -29,6 +29,7 @@ from cloudless.coordinator.network.ingress.reports import report_of
 from cloudless.coordinator.network.ingress.state import SCHEMA, IngressNode
 from cloudless.coordinator.network.ingress.users import Users
 from cloudless.coordinator.network.ingress.wanted import is_ingress_node
+from cloudless.coordinator.network.public_hosts import public_host
 from cloudless.coordinator.sessions.role_feed import RolePeer
 from cloudless.coordinator.store.snapshotter import Snapshot
 from cloudless.coordinator.store.store import Store
@@ -230,7 +231,7 @@ class Link:
         store, node_id = self._feed.store, self.peer.node_id
         while (report := self._report) is not None and self._is_labelled():
             state = store.snapshot.state
-            seen_at, schema = host_of_peer(self.peer.address), versions.schema_of_all(state)
+            seen_at, schema = public_host(state, host_of_peer(self.peer.address)), versions.schema_of_all(state)
             command = await self._listeners.added(state, report_of(node_id, report, seen_at=seen_at, schema=schema))
             known = state.table(IngressNode).get(("", node_id))
             if schema < SCHEMA:  # during an upgrade

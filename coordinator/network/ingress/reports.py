@@ -11,18 +11,20 @@ from cloudless.coordinator.network.ingress.state import ReportIngress
 from cloudless.core.syntax.host_names import is_host_name, parse_address
 from cloudless.resources.ingress import backend_checks
 from cloudless.resources.ingress.backend_checks import IngressBackendChecks, IngressBackendFailure
+from cloudless.resources.ingress.closed_ports import BLOCKED, TAKEN, IngressClosedPort
 from cloudless.resources.ingress.model import IngressNodeReport
 
 ADDRESSES_MAX: Final = 8
 REJECTIONS_MAX: Final = 256
 BACKENDS_MAX: Final = 25_000  # one for each rule and default backend
+_CLOSED_MAX: Final = 2
 _ID_MAX: Final = 16
 _TEXT_MAX: Final = 300
 _REASONS: Final = ("", "ProxyMissing", "PortTaken", "ProxyFailed")
 
 
 def report_of(node_id: str, report: pb.IngressReport, *, seen_at: str, schema: int = 0) -> ReportIngress:
-    """`seen_at`: the IP address that the node's session comes from. `schema`: the one that all coordinators know."""
+    """`seen_at`: the node's address as others see it. `schema`: the one that all coordinators know."""
     has_checks = report.HasField("backends") and schema >= backend_checks.SCHEMA
     return ReportIngress(
         node_id,
@@ -34,7 +36,18 @@ def report_of(node_id: str, report: pb.IngressReport, *, seen_at: str, schema: i
             message=_text(report.message),
             rejected={_text(each.id): _text(each.message) for each in report.rejected[:REJECTIONS_MAX]},
             backends=_checks(report.backends) if has_checks else None,
+            closed=tuple(map(_closed, report.closed[:_CLOSED_MAX])) if schema >= backend_checks.SCHEMA else (),
         ),
+    )
+
+
+def _closed(port: ingress_backends_pb2.IngressClosedPort) -> IngressClosedPort:
+    return IngressClosedPort(
+        "https" if port.scheme == "https" else "http",
+        port.port if 0 < port.port < 1 << 16 else 0,
+        TAKEN if port.reason == TAKEN else BLOCKED,
+        _text(port.cause),
+        _text(port.remedy),
     )
 
 

@@ -28,6 +28,7 @@ from cloudless.core.model import Node
 from cloudless.core.replacing import replace
 from cloudless.exposure.audience import KINDS, NOBODY
 from cloudless.resources.ingress.backend_checks import FAILING, PENDING
+from cloudless.resources.ingress.closed_ports import TAKEN, IngressClosedPort
 from cloudless.resources.ingress.hosts import hosts_of, tls_of
 from cloudless.resources.ingress.matching import Route, routes_of
 from cloudless.resources.ingress.model import (
@@ -80,6 +81,9 @@ class Statuses:
         answering = [report for report in reports.values() if report is not None and not report.reason]
         some_serve = None in faults.values()
         problems = [replace(fault, warning=some_serve) for fault in faults.values() if fault is not None]
+        for node_id, report in reports.items():
+            if report is not None and faults[node_id] is None:
+                problems += (_port_problem(node_id, each, warning=True) for each in _closed_for(ingress, report))
         if not self._nodes:
             remedy = f"cloudlessctl label node NAME {INGRESS_LABEL}=true"
             problems.append(IngressProblem("NoIngressNode", "no node is labelled for ingress", remedy))
@@ -141,9 +145,25 @@ def _node_problem(node: Node, report: IngressNodeReport | None, ingress: Ingress
     if report.reason:
         remedy = _REMEDIES.get(report.reason, "").format(node=node.id)
         return IngressProblem(report.reason, f"node {node.id} runs no proxy: {report.message}", remedy)
+    closed = _closed_for(ingress, report)
+    listening = {"http": report.addresses, "https": report.https_addresses}
+    if closed and {scheme for scheme, listed in listening.items() if listed} <= {each.scheme for each in closed}:
+        first = _port_problem(node.id, closed[0], warning=False)
+        others = closed[1:]
+        message = "; ".join((first.message, *(f"nor port {each.port}: {each.cause}" for each in others)))
+        return replace(first, message=message, remedy="; ".join(each.remedy for each in closed))
     if report.table_revision < ingress.revision:
         return IngressProblem("NotApplied", f"node {node.id} has not applied the last change yet")
     return None
+
+
+def _closed_for(ingress: Ingress, report: IngressNodeReport) -> list[IngressClosedPort]:
+    """Private devices come through a tunnel, for which the agent opens the firewall."""
+    return [each for each in report.closed if each.reason == TAKEN or not ingress.spec.private]
+
+
+def _port_problem(node_id: str, closed: IngressClosedPort, *, warning: bool) -> IngressProblem:
+    return IngressProblem(closed.reason, closed.on(node_id), closed.remedy, warning=warning)
 
 
 def _rejections(

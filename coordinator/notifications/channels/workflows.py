@@ -12,11 +12,11 @@ from typing import Final
 
 import structlog
 
+from cloudless.coordinator.network.ingress.links import console_url
 from cloudless.coordinator.notifications.channels.heartbeat import ACTOR
 from cloudless.coordinator.notifications.channels.sender import TIMEOUT_S, Sender
 from cloudless.coordinator.notifications.core.channel import Message, find_channel, refusal_of_workflows
 from cloudless.coordinator.rpc.backend import Backend
-from cloudless.coordinator.rpc.console_address import console_url
 from cloudless.coordinator.store.leader_loop import LeaderLoop
 from cloudless.coordinator.workflows.runs.engine import engine_of
 from cloudless.coordinator.workflows.runs.index import CHANNEL, Entry

@@ -48,6 +48,7 @@ from cloudless.resources.app.model import AppRevision
 from cloudless.resources.app.updates import AppUpdate, AppUpdatePhase, AppUpdateState
 from cloudless.resources.ingress.authentication import IngressLogin
 from cloudless.resources.ingress.backend_checks import IngressBackendChecks, IngressBackendFailure, ReplicaListeners
+from cloudless.resources.ingress.closed_ports import IngressClosedPort
 from cloudless.resources.ingress.model import IngressNodeReport, IngressRule, IngressSpec
 from cloudless.resources.ingress.monitors import IngressMonitors
 from cloudless.resources.ingress.options import IngressMiddleware
@@ -183,6 +184,8 @@ def commands() -> Iterator[tuple[str, c.Command]]:
     proxy = IngressProxy("traefik", "edge", True, (IngressRouter(("web",), True),), (LabelledService("a"),), ("edge",))
     routed = replace(route, middlewares=(IngressMiddleware(use="sec"),), proxy=proxy, devices_from=("10.0.0.0/8",))
     yield admin, PutIngress(s.Metadata("watched", "shop"), routed)
+    blocked = IngressClosedPort("http", 80, "PortBlocked", "cause", "remedy")
+    yield "node/a", ReportIngress("a", IngressNodeReport(closed=(blocked,)))
 
 
 def _failures_and_defaults() -> Iterator[tuple[str, c.Command]]:

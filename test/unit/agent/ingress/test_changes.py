@@ -222,7 +222,10 @@ async def test_an_external_address_cannot_be_a_replica(ingress: LocalIngress, re
 async def test_a_missing_program_and_a_taken_port_are_reported(tmp_path: Path) -> None:
     link = tmp_path / "haproxy"
     async with local_ingress(tmp_path, program=str(link)) as ingress:
-        with socket.create_server(("127.0.0.1", ingress.port), reuse_port=True):
+        with (
+            socket.create_server(("127.0.0.1", ingress.port), reuse_port=True),
+            socket.create_server(("127.0.0.1", ingress.https_port), reuse_port=True),
+        ):
             ingress.send(route("x.test"))
             await ingress.until(lambda: ingress.report.reason)
             assert (ingress.report.reason, ingress.report.revision) == ("ProxyMissing", 0)
@@ -231,8 +234,22 @@ async def test_a_missing_program_and_a_taken_port_are_reported(tmp_path: Path) -
             await ingress.until(lambda: ingress.report.reason != "ProxyMissing")
             assert ingress.report.reason == "PortTaken"
             assert str(ingress.port) in ingress.report.message
-        await ingress.until(lambda: ingress.report.revision)
+        await ingress.until(lambda: ingress.report.revision and not ingress.report.closed)
         assert (ingress.report.reason, ingress.report.addresses) == ("", [f"127.0.0.1:{ingress.port}"])
+
+
+async def test_https_is_served_while_another_program_has_the_port_of_http(tmp_path: Path) -> None:
+    async with local_ingress(tmp_path) as ingress:
+        with socket.create_server(("127.0.0.1", ingress.port), reuse_port=True):
+            for host in ("x.test", "y.test"):
+                await ingress.apply(route(host))
+                assert [(each.reason, each.port) for each in ingress.report.closed] == [("PortTaken", ingress.port)]
+                assert (ingress.report.addresses, len(ingress.report.https_addresses)) == ([], 1)
+                socket.create_connection(("127.0.0.1", ingress.https_port)).close()
+                await ingress.stop()
+                ingress.start()
+        await ingress.until(lambda: ingress.report.addresses)
+        assert (ingress.report.closed, len(ingress.report.https_addresses)) == ([], 1)
 
 
 async def test_metrics_outlast_a_reload_and_the_log_has_no_secrets(ingress: LocalIngress) -> None:

@@ -3,6 +3,7 @@
 import asyncio
 import contextlib
 import json
+from types import SimpleNamespace
 
 import pytest
 
@@ -13,6 +14,8 @@ from cloudless.coordinator.core.commands import RemoveNode, UpdateNode
 from cloudless.coordinator.network.certificates import serving
 from cloudless.coordinator.network.ingress import shares
 from cloudless.coordinator.network.ingress import table as tables
+from cloudless.coordinator.network.public_hosts import public_host
+from cloudless.core.model import Coordinator
 from cloudless.core.service import Service, ServiceEndpoint
 from cloudless.errors import DeadlineExceeded, Unavailable
 from cloudless.host import dns
@@ -136,6 +139,40 @@ async def test_every_coordinator_sends_tables_and_shows_reports(tmp_path):
             table = await agent.table(lambda table: table.routes[0].path == "/a")
             await agent.report(revision=table.revision, addresses=[":80"])
             assert (await in_thread(one.admin_context, "wait", "ingress/web", "--for", "ready")).code == 0
+
+
+async def test_a_firewall_that_blocks_the_sites_is_a_problem(coordinator, ctl):
+    await ctl("apply -f -", SERVICE + "---\n" + ingress("port: 80"))
+    credentials = await coordinator.node("vps")
+    await label(coordinator, "vps")
+    http = {"scheme": "http", "port": 80, "reason": "PortBlocked", "cause": "ufw blocks it", "remedy": "ufw allow 80"}
+    listening = {"revision": 10**6, "addresses": [":80"], "https_addresses": [":443"]}
+    async with connected(coordinator, credentials) as vps:
+        for closed, ready in (([http], True), ([http, http | {"scheme": "https", "port": 443}], False), ([], True)):
+            await vps.report(**listening, closed=closed)
+
+            def is_shown(text, closed=closed, ready=ready):
+                status = json.loads(text)["items"][0]["status"]
+                named = [each["remedy"] for each in status.get("problems", ()) if each["reason"] == "PortBlocked"]
+                return (status.get("ready", False), "".join(named).count("ufw allow")) == (ready, len(closed))
+
+            await eventually(lambda: ctl("get ingress -o json"), is_shown)
+            assert ("cannot reach port 80 (HTTP) of node vps" in await ctl("get problems -o wide")) is bool(closed)
+
+
+@pytest.mark.parametrize(
+    ("advertised", "seen_at", "shown"),
+    [
+        (("vps.example.org", "10.0.0.7"), "10.0.0.7", "vps.example.org"),
+        (("203.0.113.5", "10.0.0.7"), "10.0.0.7", "203.0.113.5"),
+        (("203.0.113.5", "10.0.0.7"), "203.0.113.5", "203.0.113.5"),
+        (("203.0.113.5", "10.0.0.7"), "10.0.0.8", "10.0.0.8"),
+        (("127.0.0.1", "10.0.0.7"), "10.0.0.7", "10.0.0.7"),
+    ],
+)
+def test_a_node_behind_nat_has_the_public_address_of_the_coordinator_beside_it(advertised, seen_at, shown):
+    coordinator = Coordinator("c1", api_addresses=tuple(f"{host}:8443" for host in advertised))
+    assert public_host(SimpleNamespace(coordinators={"c1": coordinator}), seen_at) == shown
 
 
 async def test_the_status_says_why_a_name_does_not_work(coordinator, ctl):
