@@ -619,6 +619,8 @@ class Agent:
         if network.services is not None:
             jobs.append(network.services.run(supervisor.reports, supervisor.ready, denied=session.egress_denied))
             jobs.append(BalancedRelays(network.services, node_id=credentials.spiffe_id.name, relay=reach).run())
+        if network.overlaps is not None:
+            jobs += [network.overlaps.run(overlay_changed), network.evict_cut_off(supervisor.evict, supervisor.ready)]
         if network.proxy is not None:
             jobs.append(
                 network.proxy.run(

@@ -12,7 +12,6 @@ import time
 from collections.abc import Callable, Mapping, Sequence
 from typing import TYPE_CHECKING
 
-from cloudless.agent.device.system import System
 from cloudless.agent.network.sleep.node import NodeSleep
 from cloudless.agent.network.subnets import Subnets
 from cloudless.agent.overlay.membership import Membership
@@ -30,6 +29,7 @@ if TYPE_CHECKING:
     from cloudless.agent.network.catalogue import CatalogueCache
     from cloudless.agent.network.isolation import AttachedReplica
     from cloudless.agent.network.services import ServiceNetwork
+    from cloudless.agent.overlay.overlaps import Overlaps
     from cloudless.agent.proxy.node import NodeProxy
 
 
@@ -65,7 +65,12 @@ class NodeNetwork:
         self.proxy = _proxy(config, node_id=node_id, fabric=fabric, services=self.services)
         self.sleep = self.services.sleep if self.services is not None else NodeSleep(node_id, self.catalogue)
         self.overlay: Overlay | None = None
+        self.overlaps: Overlaps | None = None
         if self.services is not None:
+            from cloudless.agent.overlay import overlaps
+
+            self.overlaps = overlaps.Overlaps(self.membership, self.services.catalogue, bridge=config.runtime.bridge)
+            self.services.subnets = self.subnets
             self.services.resolver.descriptors = descriptors
             self.membership.lookups.when_admitted = self.services.when_isolated
 
@@ -99,9 +104,10 @@ class NodeNetwork:
 
     def _load(self) -> None:
         self.membership.load()
-        if self.services is not None:
+        if self.services is not None and self.overlaps is not None:
             self.services.open(self.subnets.own)
             self.subnets.watch(self._listen_on_subnets)
+            self.overlaps.refresh()
             self._answer_devices(self.services)
 
     def _answer_devices(self, services: ServiceNetwork) -> None:
@@ -147,10 +153,9 @@ class NodeNetwork:
         coordinators: Callable[[], Sequence[str]],
     ) -> None:
         """Creates the `overlay` if replicas can have their own networks. The arguments are those of `Overlay`."""
-        if has_replica_networks(self._config):
-            from cloudless.agent.overlay import reserved_routes
-
-            self.membership.reserve_routes(lambda: reserved_routes.networks(System.here(), coordinators()))
+        if self.overlaps is not None:
+            self.overlaps.coordinators = coordinators
+            self.overlaps.refresh()
             self.overlay = Overlay(
                 self._config.mesh,
                 self.membership,
@@ -163,6 +168,21 @@ class NodeNetwork:
                 descriptors=self._descriptors,
             )
             self.overlay.access_port = self._config.access.port
+            overlaps = self.overlaps
+            self.overlay.overlaps = lambda: overlaps.features
+
+    async def evict_cut_off(self, evict: Callable[[str, str, str], bool], all_known: asyncio.Event) -> None:
+        """Evicts the replicas whose subnet the host needs, because they have no network. Runs until cancelled."""
+        changed = asyncio.Event()
+        self.subnets.watch(changed.set)
+        await all_known.wait()
+        while True:
+            changed.clear()
+            residents = self.services.isolation.residents if self.services is not None else {}
+            for replica_id, each in residents.items():
+                if self.subnets.host.needs(subnet := self.subnets.of(each.address)):
+                    evict(replica_id, "Evicted", f"its subnet {subnet} overlaps the network that the node is now in")
+            await changed.wait()
 
     @property
     def catalogue(self) -> CatalogueCache | None:
@@ -174,7 +194,8 @@ class NodeNetwork:
     def _listen_on_subnets(self) -> None:
         """Makes the resolver listen on all of the node's current subnets."""
         if self.services is not None:
-            self.services.listen({*self.subnets.own, *self.subnets.used})
+            self.services.listen({*self.subnets.own, *self.subnets.on_bridge})
+            self.services.catalogue.changed.set()  # the host's networks may have changed
 
 
 def has_replica_networks(config: AgentConfig) -> bool:

@@ -41,6 +41,10 @@ _MISSED: Final[Mapping[str, tuple[str, str]]] = {
     "seccomp": ("system calls of workloads are not filtered", "use a kernel with CONFIG_SECCOMP_FILTER"),
     "landlock": ("processes and modules have weaker isolation", "use Linux 5.13 or newer, with landlock in lsm="),
     "tun": ("replicas on this node cannot reach those on other nodes", "modprobe tun"),
+    "overlay.addresses": (
+        "a network of this host overlaps the fabric's",
+        'renumber that network, or change the setting in brackets: see "Overlapping networks" in docs/network.md',
+    ),
     "containerd.network": ("containers have no network namespace of their own", "run the agent as root"),
     "containerd.apparmor-profile": (
         "containers run without AppArmor confinement",

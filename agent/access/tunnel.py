@@ -10,15 +10,16 @@ from typing import Final
 
 from cloudless.agent.access import rules, wireguard
 from cloudless.agent.access.devices import Devices
-from cloudless.agent.network import netfilter, nft
+from cloudless.agent.network import netfilter, nft, survey
 from cloudless.agent.network.addresses import access_link, gateway
 from cloudless.agent.network.firewall import host_firewall
-from cloudless.agent.network.netlink import Netlink
+from cloudless.agent.network.netlink import Netlink, Network
 from cloudless.agent.network.tables import Table, script
 from cloudless.errors import CloudlessError, FailedPrecondition
 from cloudless.resources.access import keys
 
 _POLL_INTERVAL_S_MIN: Final = 1.0  # a rollout must not start a process with each of its changes
+_CHECK_INTERVAL_S: Final = 10.0  # the node may move to another network
 
 
 class Tunnel:
@@ -31,12 +32,13 @@ class Tunnel:
         self._compiled: tuple[Devices, rules.Fabric] | None = None
         self._admitted: Devices | None = None  # None: the link's state is unknown
         self._handshakes_ms: dict[str, int] = {}
-        self._polled_s = 0.0
+        self._polled_s = self._checked_s = 0.0
 
     def sync(self, devices: Devices, fabric: rules.Fabric) -> dict[str, int]:
         """Returns recent handshakes. After a failure the link is gone, because it might admit a revoked device."""
         try:
-            if self._admitted is None or self._admitted.network != devices.network:
+            is_new = self._admitted is None or self._admitted.network != devices.network
+            if is_new or time.monotonic() - self._checked_s >= _CHECK_INTERVAL_S:
                 self._check_unused(devices.network, fabric.inside)
             self._write_rules(devices, fabric)
             if devices != self._admitted or time.monotonic() - self._polled_s >= _POLL_INTERVAL_S_MIN:
@@ -59,9 +61,11 @@ class Tunnel:
 
     def _check_unused(self, network: IPv4Network, inside: Sequence[str]) -> None:
         """The rules drop packets from this network on every other link, which would cut the node off such a LAN."""
+        self._checked_s = time.monotonic()
+        used: list[Network] = list(survey.survey(self._bridge, survey.name_servers()).spared(network))
         with Netlink() as kernel:
-            others = (link for link in kernel.links() if link.name != self._link and not link.master)
-            used = [each.network for link in others for each in kernel.addresses(link.index)]
+            others = {link.index for link in kernel.links() if link.name != self._link and not link.master}
+            used += [each.network for link, each in kernel.all_addresses() if link in others and each.version == 4]
         if any(network.overlaps(each) for each in (*used, *map(IPv4Network, inside))):
             raise FailedPrecondition(
                 f"the node already uses addresses of {network}", remedy="change network.devices of the coordinators"

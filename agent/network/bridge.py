@@ -267,7 +267,7 @@ class ReplicaNetworks:
     def _note_subnets(self) -> None:
         self._allocator.network = next(iter(self._subnets.own), None)
         self._subnets.use(self._in_use())
-        self._ports.networks = merged({*self._subnets.used, *self._subnets.own[:1]})
+        self._ports.networks = merged(self._subnets.on_bridge)
         self._ports.fabric = self._subnets.fabric
         self._ports.chunk_port = self._subnets.chunk_port
 
@@ -332,7 +332,7 @@ class ReplicaNetworks:
                 raise OSError(errno.EEXIST, f"{self.bridge} exists and is not a bridge")
             kernel.set_group(link.index, addresses.LINK_GROUP)
             kernel.set_up(link.index)
-            gateways = sorted(addresses.gateway(subnet) for subnet in {*self._subnets.used, *self._subnets.own[:1]})
+            gateways = sorted(addresses.gateway(subnet) for subnet in self._subnets.on_bridge)
             for version, family in zip((4, 6), self._families, strict=False):
                 wanted = {ip_interface(family.address(str(gateway))) for gateway in gateways}
                 for gateway in wanted:

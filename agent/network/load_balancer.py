@@ -83,9 +83,11 @@ def ruleset(
     sender: IPv4Address | None = None,
     family: Family = IPV4,
     name_servers: Collection[str] = (),
+    spared: Collection[IPv4Network] = (),
 ) -> str:
     """The whole table as an nft script that replaces it atomically. Pure. `sender`: the address from which this host
-    sends to replicas of other nodes, where it has one. `name_servers`: as in `reservations.sparing`."""
+    sends to replicas of other nodes, where it has one. `name_servers`: as in `reservations.sparing`. `spared`: the
+    host's own networks among the virtual IPs, which only replicas use as such."""
     ip, table, virtual = family.name, f"{family.name} {table_name(bridge)}", family.address(network)
     chains = [
         f"  chain {_chain(key)} {{ {'; '.join(_rules(family, key, each))}; }}" for key, each in sorted(backends.items())
@@ -105,6 +107,7 @@ def ruleset(
     # A client that happens to use one of these ports would not count as traffic of a workload that may sleep.
     quiet = f"meta l4proto {{ tcp, udp }} th sport {QUIET_PORTS[0]}-{QUIET_PORTS[-1]}"
     own = family.address(sender) if sender else ""
+    hosts = f"{ip} daddr != {{ {', '.join(map(family.address, spared))} }} " if spared else ""
     remapped = f"{f'[{own}]' if ':' in own else own}:32768-{QUIET_PORTS[0] - 1}"
     return "\n".join(
         [
@@ -130,7 +133,7 @@ def ruleset(
             "  }",
             "  chain local {",
             "    type nat hook output priority -100;",
-            "    jump balance",
+            f"    {hosts}jump balance",
             f"    {enter_locally}",
             "  }",
             "  chain leaving {",
@@ -147,7 +150,7 @@ def ruleset(
             "  }",
             "  chain refuse_local {",
             "    type filter hook output priority filter;",
-            f"    {ip} daddr {virtual} jump refuse",
+            f"    {hosts}{ip} daddr {virtual} jump refuse",
             "  }",
             "}",
             "",

@@ -50,7 +50,7 @@ _NDA_DST, _NDA_LLADDR, _NUD_PERMANENT = 1, 2, 0x80
 _RTA_DST, _RTA_OIF, _RTA_GATEWAY, _RTA_PRIORITY, _RTA_PREFSRC = 1, 4, 5, 6, 7
 _RTA_METRICS, _RTAX_MTU = 8, 2
 _IFF_UP = 1
-_GROUP_IPV4_ADDRESSES, _GROUP_IPV6_ADDRESSES = 0x10, 0x100
+_GROUP_IPV4_ADDRESSES, _GROUP_IPV4_ROUTES, _GROUP_IPV6_ADDRESSES = 0x10, 0x40, 0x100
 _RT_TABLE_MAIN, _RTPROT_STATIC, _RT_SCOPE_UNIVERSE, _RT_SCOPE_LINK, _RTN_UNICAST = 254, 4, 0, 253, 1
 _NAME_BYTES_MAX = 15
 _TYPE_MASK = 0x3FFF
@@ -64,6 +64,14 @@ class Link:
     kind: str  # bridge, veth, ...; empty: a device
     master: int  # index of the bridge it belongs to; 0: none
     up: bool
+    group: int = 0
+
+
+@dataclass(frozen=True, slots=True)
+class Route:
+    network: IPv4Network
+    link: int  # its index; 0: several
+    gateway: IPv4Address | None
 
 
 class Netlink:
@@ -146,14 +154,17 @@ class Netlink:
         self._change(_RTM_NEWLINK, 0, _link(index) + _number(_IFLA_GROUP, group))
 
     def addresses(self, index: int, *, version: int = 4) -> list[Interface]:
+        return [each for link, each in self.all_addresses(version=version) if link == index]
+
+    def all_addresses(self, *, version: int = 4) -> list[tuple[int, Interface]]:
+        """Each with the index of its link."""
         found = []
         header = struct.pack("=BBBBi", _FAMILIES[version], 0, 0, 0, 0)
         for payload in self._request(_RTM_GETADDR, F_DUMP, header):
             _, prefix, _, _, link = struct.unpack_from("=BBBBi", payload)
-            if link == index:
-                fields = attributes(payload[8:])
-                if (local := fields.get(_IFA_LOCAL) or fields.get(_IFA_ADDRESS)) is not None:
-                    found.append(ip_interface((local, prefix)))
+            fields = attributes(payload[8:])
+            if (local := fields.get(_IFA_LOCAL) or fields.get(_IFA_ADDRESS)) is not None:
+                found.append((link, ip_interface((local, prefix))))
         return found
 
     def add_address(self, index: int, interface: Interface) -> None:
@@ -179,6 +190,17 @@ class Netlink:
             fields = attributes(payload[12:])
             if table == _RT_TABLE_MAIN and fields.get(_RTA_OIF) == struct.pack("=i", index):
                 found.append(ip_network((fields.get(_RTA_DST, bytes(4 if version == 4 else 16)), prefix)))
+        return found
+
+    def all_routes(self) -> list[Route]:
+        """The IPv4 unicast routes of all tables, because VPNs often have a table of their own."""
+        found = []
+        for payload in self._request(_RTM_GETROUTE, F_DUMP, struct.pack("=B11x", socket.AF_INET)):
+            if payload[7] == _RTN_UNICAST:
+                fields = attributes(payload[12:])
+                (link,) = struct.unpack("=i", fields.get(_RTA_OIF, bytes(4)))
+                gateway = IPv4Address(fields[_RTA_GATEWAY]) if _RTA_GATEWAY in fields else None
+                found.append(Route(IPv4Network((fields.get(_RTA_DST, bytes(4)), payload[1])), link, gateway))
         return found
 
     def add_route(self, index: int, network: Network, *, metric: int = 0, source: Address | None = None) -> None:
@@ -241,12 +263,21 @@ def request(kernel: socket.socket, kind: int, flags: int, body: bytes, *, sequen
 def watch_addresses() -> asyncio.Event:
     """An event that is set whenever this host's addresses may have changed, for the life of the event loop. It is never
     set if the system has no such notifications."""
+    return _watch(_GROUP_IPV4_ADDRESSES | _GROUP_IPV6_ADDRESSES)
+
+
+def watch_routes() -> asyncio.Event:
+    """Like `watch_addresses`, for IPv4 addresses and routes."""
+    return _watch(_GROUP_IPV4_ADDRESSES | _GROUP_IPV4_ROUTES)
+
+
+def _watch(groups: int) -> asyncio.Event:
     changed = asyncio.Event()
     loop = asyncio.get_running_loop()
     try:
         events = host_network.call(lambda: socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, socket.NETLINK_ROUTE))
         events.setblocking(False)
-        events.bind((0, _GROUP_IPV4_ADDRESSES | _GROUP_IPV6_ADDRESSES))
+        events.bind((0, groups))
     except (OSError, AttributeError):
         return changed
 
@@ -315,7 +346,8 @@ def _parse_link(payload: bytes) -> Link:
     fields = attributes(payload[16:])
     kind = text(attributes(fields.get(_IFLA_LINKINFO, b"")).get(_INFO_KIND, b""))
     (master,) = struct.unpack("=I", fields.get(_IFLA_MASTER, bytes(4)))
-    return Link(index, text(fields.get(_IFLA_IFNAME, b"")), kind, master, bool(flags & _IFF_UP))
+    (group,) = struct.unpack("=I", fields.get(_IFLA_GROUP, bytes(4)))
+    return Link(index, text(fields.get(_IFLA_IFNAME, b"")), kind, master, bool(flags & _IFF_UP), group)
 
 
 def text(value: bytes) -> str:

@@ -33,13 +33,15 @@ from cloudless.agent.network.netlink import Netlink
 from cloudless.agent.network.node_ports import NodePorts
 from cloudless.agent.network.outlier_detection import OutlierDetector
 from cloudless.agent.network.sleep.node import NodeSleep
+from cloudless.agent.network.subnets import Subnets
 from cloudless.agent.state.status import PacedReader, StatusReports
 from cloudless.aio.backoff import Backoff
 from cloudless.aio.waiting import run_to_completion
 from cloudless.api.v1.session_pb2 import EgressDenial
 from cloudless.core.model import ReplicaPhase
+from cloudless.core.overlay import host_networks
 from cloudless.core.overlay.embedded import Embedding
-from cloudless.core.overlay.subnets import merged
+from cloudless.core.overlay.subnets import holds, merged
 from cloudless.core.service import UNREADY_PHASES, CatalogueService, ServiceEndpoint, is_reachable
 from cloudless.errors import CloudlessError
 
@@ -88,8 +90,10 @@ class ServiceNetwork:
             app_replica_at=self.isolation.app_replica_at,
         )
         self._written: Sequence[Mapping[Key, Backends]] = ()  # by family
-        # The kernel table's virtual IP network, own address and name servers. None: unknown, so all is rewritten.
-        self._written_as: tuple[IPv4Network, IPv4Address | None, frozenset[str]] | None = None
+        # The kernel table's virtual IP network, own address, name servers and spared networks. None: unknown.
+        self._written_as: tuple[object, ...] | None = None
+        self._spared: Collection[IPv4Network] | None = None  # what the routes leave out; None: unknown
+        self.subnets = Subnets()  # for the host's networks
         self.entrances = NodePorts()
         self._programming = False  # keeps a newly reserved port from being reported before it is forwarded
         self._awaiting_isolation: list[Callable[[], None]] = []
@@ -250,7 +254,10 @@ class ServiceNetwork:
         return await self._write(backends)
 
     def _local_view(self, reports: StatusReports | None) -> dict[tuple[str, str], CatalogueService]:
-        return {key: self._as_seen(each, reports) for key, each in self.catalogue.services.items()}
+        seen = {key: self._as_seen(each, reports) for key, each in self.catalogue.services.items()}
+        if unrouted := [str(each) for each in self.subnets.unrouted]:  # such an address is that of a host on the LAN
+            return dict(zip(seen, within(seen.values(), lambda address: not holds(unrouted, address)), strict=True))
+        return seen
 
     def _isolate(self, seen: Mapping[tuple[str, str], CatalogueService]) -> None:
         known = self.catalogue
@@ -307,10 +314,13 @@ class ServiceNetwork:
         here = self.catalogue.nodes.get(self._node_id)
         sender = gateway(IPv4Network(here.subnets[0])).ip if here and here.subnets else None
         servers = self.entrances.name_servers
-        whole = (network, sender, servers) != self._written_as
+        spared = self.subnets.host.spared(network)
+        whole = (network, sender, servers, spared) != self._written_as
         if whole:
             script = "".join(
-                load_balancer.ruleset(self._bridge, network, each, sender=sender, family=family, name_servers=servers)
+                load_balancer.ruleset(
+                    self._bridge, network, each, sender=sender, family=family, name_servers=servers, spared=spared
+                )
                 for family, each in zip(self._families, wanted, strict=True)
             )
         else:
@@ -320,7 +330,7 @@ class ServiceNetwork:
             )
         if not script:
             return False
-        await run_to_completion(asyncio.to_thread(self._apply, script, network))
+        await run_to_completion(asyncio.to_thread(self._apply, script, network, spared))
         if whole or load_balancer.of_datagrams(before[0]) != load_balancer.of_datagrams(wanted[0]):
             # After the table is written, so that new flows go to a serving replica.
             try:
@@ -330,10 +340,10 @@ class ServiceNetwork:
                 await asyncio.to_thread(conntrack.forget_datagrams, stale_flows, self._ipv6)
             except OSError as error:
                 log.warning("services.flows_kept", cause=error.strerror)
-        self._written, self._written_as = wanted, (network, sender, servers)
+        self._written, self._written_as = wanted, (network, sender, servers, spared)
         return True
 
-    def _apply(self, script: str, network: IPv4Network) -> None:
+    def _apply(self, script: str, network: IPv4Network, spared: Collection[IPv4Network]) -> None:
         nft.run(script)
         with Netlink() as kernel:
             link = kernel.link(self._bridge)
@@ -342,8 +352,19 @@ class ServiceNetwork:
             # The route gives the node a source address that every replica can reply to. It may already exist, from this
             # agent or another agent on this machine.
             for family in self._families:
-                with contextlib.suppress(FileExistsError):
-                    kernel.add_link_route(link.index, ip_network(family.address(network)))
+                parts = (network,) if family.embedding else host_networks.without(network, spared)
+                for part in parts:
+                    with contextlib.suppress(FileExistsError):
+                        kernel.add_link_route(link.index, ip_network(family.address(part)))
+            if spared != self._spared:
+                self._remove_routes(kernel, link.index, network, spared)
+
+    def _remove_routes(self, kernel: Netlink, link: int, network: IPv4Network, spared: Collection[IPv4Network]) -> None:
+        """Removes the routes to virtual IPs that were made for other networks of the host."""
+        for each in set(kernel.routes(link)) - set(host_networks.without(network, spared)):
+            if isinstance(each, IPv4Network) and each.subnet_of(network):
+                kernel.delete_route(link, each, metric=0)
+        self._spared = spared
 
 
 def _present(endpoint: ServiceEndpoint, reports: StatusReports, *, not_ready: bool) -> ServiceEndpoint | None:

@@ -15,6 +15,8 @@ import structlog
 
 from cloudless.agent.network.addresses import parse_subnet
 from cloudless.core.overlay.embedded import Embedding
+from cloudless.core.overlay.host_networks import HostNetworks
+from cloudless.errors import Unavailable
 
 log = structlog.get_logger(__name__)
 
@@ -34,6 +36,10 @@ class Subnets:
         self.ipv6 = ipv6
         self.own: tuple[IPv4Network, ...] = (parse_subnet(configured),) if configured else ()
         """New replicas get their addresses from the first subnet."""
+        self.host = HostNetworks()
+        self.refused: tuple[IPv4Network, ...] = ()  # the subnets that would be `own` if the host did not need them
+        self.unrouted: tuple[IPv4Network, ...] = ()  # the subnets of peers that are left to the host
+        self._allocated: tuple[IPv4Network, ...] = self.own
         self.fabric: tuple[IPv4Network, ...] = ()  # traffic to these networks is not masqueraded
         self.used: frozenset[IPv4Network] = frozenset()  # the subnets in which replicas currently have addresses
         self.chunk_port = 0  # the chunk server's port on this node's first address; 0: none
@@ -45,14 +51,32 @@ class Subnets:
         self._watchers.append(watcher)
         return lambda: self._watchers.remove(watcher)
 
-    def give(self, own: Iterable[IPv4Network], fabric: Iterable[IPv4Network]) -> None:
-        """Records the coordinators' allocation."""
-        own, fabric = tuple(own) or self.own, tuple(fabric)
-        if own:
+    def give(
+        self,
+        own: Iterable[IPv4Network],
+        fabric: Iterable[IPv4Network],
+        *,
+        host: HostNetworks | None = None,
+        unrouted: Iterable[IPv4Network] = (),
+    ) -> None:
+        """Records the coordinators' allocation, and the host's networks. No `own`: they stay."""
+        before = (self.own, self.refused, self.fabric, self.host, self.unrouted)
+        self._allocated = tuple(own) or self._allocated
+        self.fabric, self.host, self.unrouted = tuple(fabric), host or self.host, tuple(unrouted)
+        asked = dict.fromkeys((*self._allocated, *([IPv4Network(self.configured)] if self.configured else ())))
+        self.refused = tuple(filter(self.host.needs, asked))
+        self.own = tuple(each for each in self._allocated if each not in self.refused)
+        if self.own:
             self._given.set()
-        if (own, fabric) != (self.own, self.fabric):
-            self.own, self.fabric = own, fabric
+        else:
+            self._given.clear()
+        if before != (self.own, self.refused, self.fabric, self.host, self.unrouted):
             self._tell()
+
+    @property
+    def on_bridge(self) -> frozenset[IPv4Network]:
+        """The subnets whose first address the bridge has."""
+        return frozenset(each for each in (*self.used, *self.own[:1]) if not self.host.needs(each))
 
     def use(self, used: frozenset[IPv4Network]) -> None:
         """Records the subnets that local replicas use."""
@@ -66,23 +90,27 @@ class Subnets:
             self._tell()
 
     async def first(self) -> IPv4Network:
-        """The subnet for new replicas. A new node waits briefly for its allocation."""
+        """The subnet for new replicas. A new node waits briefly for its allocation. Raises
+        Unavailable(reason="NoSubnet")."""
         if not self.own:
             try:
                 async with asyncio.timeout(_GIVEN_WITHIN_S):
                     await self._given.wait()
             except TimeoutError:
-                log.warning(
-                    "network.no_subnet_given", used=str(LOCAL), cause="the coordinators have not assigned a subnet yet"
-                )
-            if not self.own:
-                self.own = (LOCAL,)
-                self._tell()
+                log.warning("network.no_subnet_given", cause="the coordinators have not assigned a usable subnet yet")
+            if not self._allocated:
+                self.give([LOCAL], self.fabric, unrouted=self.unrouted)
+        if not self.own:
+            raise Unavailable(
+                f"this node's subnet {self.refused[0]} overlaps the host's own network",
+                reason="NoSubnet",
+                remedy="set runtime.subnet of the agent, or network.replicas of the coordinators, to an unused network",
+            )
         return self.own[0]
 
     def of(self, address: IPv4Address) -> IPv4Network:
         """The subnet of a local address; its /24 if that subnet is no longer known."""
-        known = next((subnet for subnet in self.own if address in subnet), None)
+        known = next((subnet for subnet in self._allocated if address in subnet), None)
         return known or IPv4Network(f"{address}/24", strict=False)
 
     def _tell(self) -> None:

@@ -18,6 +18,7 @@ from cloudless.agent.network.subnets import Subnets
 from cloudless.agent.overlay.lookups import Lookups
 from cloudless.agent.state.journal import frame, unframe
 from cloudless.api.v1.session_pb2 import NetworkMap, NetworkPeer, NodeEndpoints
+from cloudless.core.overlay.host_networks import HostNetworks
 from cloudless.core.overlay.paths import Endpoint
 from cloudless.core.overlay.routing import RELAYS_MAX, Peer, beside
 from cloudless.core.overlay.subnets import endpoint, merged, parse_endpoint
@@ -30,6 +31,7 @@ log = structlog.get_logger(__name__)
 FILE: Final = "network-map"
 _SETTLE_DELAY_S: Final = 1.0  # batches changes that come together
 _RETRY_DELAY_S: Final = 30.0
+_HOST_NETWORKS_MAX: Final = 256
 
 
 class Membership:
@@ -57,8 +59,7 @@ class Membership:
         self._addresses = addresses
         self._map: dict[str, NetworkPeer] = {}
         self._replicas, self._digest = "", b""
-        self._needed: Callable[[], Sequence[IPv4Network]] = tuple
-        self._conflicts: dict[str, list[str]] = {}
+        self.conflicts: dict[str, list[str]] = {}  # by peer, its subnets that are left to the host
         self._watchers: list[Callable[[], None]] = []
         self._tell_endpoints: Callable[[], None] = lambda: None
         self._dirty = asyncio.Event()
@@ -68,16 +69,17 @@ class Membership:
         """Calls `watcher` after each change of the members or their endpoints."""
         self._watchers.append(watcher)
 
-    def reserve_routes(self, needed: Callable[[], Sequence[IPv4Network]]) -> None:
-        """Never routes the networks that `needed` returns to a peer, as this device needs its own routes to them. The
-        fabric's replica network is chosen by the administrators, and is exempt."""
-        self._needed = needed
-        self.moved()
+    def keep_clear_of(self, host: HostNetworks) -> None:
+        """Leaves these networks to the host: neither the bridge nor a route to a peer takes their addresses."""
+        if host != self.subnets.host:
+            self._take(host)
 
-    def moved(self) -> None:
-        """Call when this device has moved to another network."""
-        if self._map:
-            self._take()
+    def is_bridge(self, address: str) -> bool:
+        """Whether this is the address of a node's bridge, at which a coordinator on that node also listens."""
+        subnet = f"{address.removesuffix('.1')}.0/"
+        return address.endswith(".1") and any(
+            each.startswith(subnet) for peer in self._map.values() for each in peer.subnets
+        )
 
     def on_endpoints_changed(self, tell: Callable[[], None]) -> None:
         """Calls `tell` whenever `endpoints` changes."""
@@ -102,7 +104,8 @@ class Membership:
     def endpoints(self) -> NodeEndpoints:
         """This node's overlay details, as reported to the coordinators."""
         return NodeEndpoints(
-            subnet=self.subnets.configured,
+            subnet="" if self.subnets.configured in map(str, self.subnets.refused) else self.subnets.configured,
+            host_networks=self._host_networks(),
             held=sorted(map(str, self.subnets.used)),
             port=self.port,
             addresses=[a for a in self._addresses() if not self._is_inside(ip_address(a))],
@@ -114,10 +117,24 @@ class Membership:
             wanted_blocks=self.lookups.blocks,
         )
 
+    def _host_networks(self) -> list[str]:
+        """Only those that matter to the fabric, once its range is known. The first subnet is given before that."""
+        subnets = self.subnets
+        ranges = (IPv4Network(self._replicas or "0.0.0.0/0"), *subnets.own, *subnets.refused)
+        found = sorted(subnets.host.spared(*ranges), key=lambda each: not any(map(each.overlaps, ranges[1:])))
+        return [str(each) for each in found[:_HOST_NETWORKS_MAX]]
+
+    def _shares_range(self, host: HostNetworks) -> bool:
+        """Whether the host has addresses in the replicas' range. Only the subnets of known nodes are routed then."""
+        ranges = [IPv4Network(self._replicas)] if self._replicas else []
+        return bool(host.spared(*ranges) or host.covering(*ranges))
+
     @property
     def takes_partial(self) -> bool:
         """A relay serves any node, and a node with the whole map may be using any part of it. Without a mesh, nothing
         looks peers up."""
+        if self._shares_range(self.subnets.host):
+            return False
         return bool(self.subnets.mtu) and not self._relays and (self.lookups.enabled or not self._map)
 
     def wanted_nodes(self) -> list[str]:
@@ -144,7 +161,7 @@ class Membership:
         self._replicas, self._digest = message.replicas, message.digest
         self.lookups.enabled = message.partial
         self._dirty.set()
-        self._take()
+        self._take(self.subnets.host)
 
     def load(self) -> None:
         """Loads the saved map. Call once, before `learn`."""
@@ -192,15 +209,17 @@ class Membership:
             return self.subnets.ipv6 is not None and address in self.subnets.ipv6.network
         return any(address in network for network in (*self.subnets.own, *self.subnets.fabric))
 
-    def _take(self) -> None:
+    def _take(self, host: HostNetworks) -> None:
         peers = {node_id: _peer(entry) for node_id, entry in self._map.items()}
         own = peers.pop(self.node_id, Peer(self.node_id))
-        self._drop_conflicts(peers)
+        self._drop_conflicts(peers, host)
         changed, self.peers = peers != self.peers, peers
         every = {IPv4Network(subnet) for peer in (own, *peers.values()) for subnet in peer.subnets}
-        fabric = merged({*every, *([IPv4Network(self._replicas)] if self._replicas else [])})
-        configured = self.subnets.configured
-        if configured and own.subnets and own.subnets[0] != configured and str(self.subnets.own[0]) == configured:
+        every -= {each for each in map(IPv4Network, own.subnets) if host.needs(each)}
+        whole = [IPv4Network(self._replicas)] if self._replicas and not self._shares_range(host) else []
+        fabric = merged({*every, *whole})
+        configured, used = self.subnets.configured, [str(each) for each in self.subnets.own[:1]]
+        if own.subnets and own.subnets[0] != configured and used == [configured]:
             log.warning(
                 "network.subnet_refused",
                 subnet=configured,
@@ -208,19 +227,19 @@ class Membership:
                 remedy=f"see `cloudlessctl describe node {self.node_id}` for the reason; change or unset "
                 "runtime.subnet",
             )
-        self.subnets.give([IPv4Network(subnet) for subnet in own.subnets], fabric)
+        unrouted = (IPv4Network(each) for found in self.conflicts.values() for each in found)
+        self.subnets.give(map(IPv4Network, own.subnets), fabric, host=host, unrouted=unrouted)
         if changed or (self.lookups.enabled and not peers):
             for watcher in self._watchers:
                 watcher()
 
-    def _drop_conflicts(self, peers: dict[str, Peer]) -> None:
+    def _drop_conflicts(self, peers: dict[str, Peer], host: HostNetworks) -> None:
         """Removes the peers' subnets that conflict with networks that this device needs."""
-        beyond = beside(peers.values(), self._replicas)
-        needed = self._needed() if beyond else ()
-        before, self._conflicts = self._conflicts, {}
-        for node_id, found in beyond.items():
-            if taken := [each for each in found if any(IPv4Network(each).overlaps(own) for own in needed)]:
-                self._conflicts[node_id] = taken
+        suspects = beside(peers.values(), "" if self._shares_range(host) else self._replicas)
+        before, self.conflicts = self.conflicts, {}
+        for node_id, found in suspects.items():
+            if taken := [each for each in found if host.spared(IPv4Network(each))]:
+                self.conflicts[node_id] = taken
                 kept = tuple(each for each in peers[node_id].subnets if each not in taken)
                 peers[node_id] = replace(peers[node_id], subnets=kept)
                 if before.get(node_id) != taken:

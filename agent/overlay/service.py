@@ -32,7 +32,7 @@ from cloudless.aio.datagrams import UdpSocket, bound
 from cloudless.api.v1.session_pb2 import NetworkPath
 from cloudless.config import MeshConfig
 from cloudless.core.model import Feature
-from cloudless.core.overlay import packets
+from cloudless.core.overlay import host_networks, packets
 from cloudless.core.overlay.diagnosis import Facts
 from cloudless.core.overlay.paths import Endpoint
 from cloudless.errors import CloudlessError, FailedPrecondition
@@ -50,7 +50,8 @@ log = structlog.get_logger(__name__)
 # The peers that have a session, the busiest first, each with its address; None: the path is relayed.
 Paths: TypeAlias = Mapping[str, Endpoint | None]
 
-REACH, FAST_PATH = FEATURES = "overlay", "overlay.fast-path"
+REACH, FAST_PATH = "overlay", "overlay.fast-path"
+FEATURES: Final = (REACH, FAST_PATH, host_networks.FEATURE)
 _RETRY_DELAY_S: Final = 30.0
 _ROUTES_S: Final = 30.0  # how often to check that the routes still exist
 _REPORT_DELAY_S: Final = 10.0  # a briefly unreachable peer is not reported
@@ -78,6 +79,7 @@ class Overlay:
         descriptors: Descriptors | None = None,
     ) -> None:
         self.directions = Directions()
+        self.overlaps: Callable[[], Sequence[Feature]] = tuple
         self.on_call: Callable[[bytes, Endpoint], None] = lambda datagram, source: None  # gets all that is not QUIC
         self._descriptors = descriptors
         self._paths: Paths = {}  # those of the last mesh, in this process or the previous one
@@ -105,7 +107,7 @@ class Overlay:
     @property
     def features(self) -> list[Feature]:
         """Whether replicas here reach those on other nodes, and how fast, for the node's description."""
-        return [self._reach, *self._fast]
+        return [self._reach, *self._fast, *self.overlaps()]
 
     @property
     def _reach(self) -> Feature:
@@ -177,7 +179,6 @@ class Overlay:
 
     def moved(self) -> None:
         """Call when this device's addresses have changed."""
-        self._membership.moved()
         if self._mesh is not None:
             self._mesh.moved()
         if self._mapper is not None:

@@ -281,6 +281,7 @@ class NodeNetwork:
     endpoints: tuple[str, ...] = ()
     refused: str = ""
     relays: bool = False
+    host_networks: Annotated[tuple[str, ...], Since(18)] = ()  # of its host, within the fabric's; subnets avoid them
 
 
 @quick_frozen

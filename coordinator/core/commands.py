@@ -390,3 +390,4 @@ class ReportNetwork(Command):
     endpoints: tuple[str, ...] = ()
     relays: bool = False
     subnet_refused: str = ""
+    host_networks: Annotated[tuple[str, ...], Since(18)] = ()  # as in `NodeNetwork`

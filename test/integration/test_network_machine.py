@@ -4,6 +4,7 @@ Each test runs in its own network namespace, so it may change any network settin
 """
 
 import asyncio
+import contextlib
 import select
 import socket
 import subprocess
@@ -22,6 +23,7 @@ from cloudless.agent.network.subnets import Subnets
 from cloudless.agent.overlay import service
 from cloudless.agent.overlay.device import Tun
 from cloudless.agent.overlay.membership import Membership
+from cloudless.agent.overlay.overlaps import Overlaps
 from cloudless.agent.overlay.service import Overlay
 from cloudless.agent.state.status import StatusReports
 from cloudless.api.v1.session_pb2 import Catalogue, NetworkMap, NetworkPeer
@@ -186,6 +188,43 @@ def test_deleted_service_tables_are_restored(on_machine, tmp_path):
         finally:
             running.cancel()
             await asyncio.gather(running, return_exceptions=True)
+
+    on_machine(body)
+
+
+@pytest.mark.parametrize("lan", ["10.160.1", pytest.param("10.192.0", marks=pytest.mark.soak)])
+def test_a_machine_that_moves_into_the_fabrics_addresses_keeps_its_router(on_machine, tmp_path, lan):
+    async def body(machine):
+        subnets = machine.networks._subnets
+        member = Membership("a", tmp_path, fabric="f", subnets=subnets, addresses=list)
+        member.learn(NetworkMap(full=True, replicas=str(FABRIC), peers=[NetworkPeer(node_id="a", subnets=[str(OWN)])]))
+        services = ServiceNetwork(bridge=BRIDGE, node_id="a", path=tmp_path / "catalogue", fabric="f")
+        services.subnets = subnets
+        subnets.watch(services.catalogue.changed.set)
+        services.catalogue.take([Catalogue(full=True, network="10.192.0.0/16", isolated=True)])
+        overlaps = Overlaps(member, services.catalogue, bridge=BRIDGE)
+        await machine.networks.ensure("one", [], owner="shop/web")
+        jobs = asyncio.gather(services.run(StatusReports(), asyncio.Event()), overlaps.run(lambda: None))
+        try:
+            await eventually(tables, lambda seen: f"ip {load_balancer.table_name(BRIDGE)}" in seen)
+            assert not overlaps.features
+            sh(
+                f"nsenter --net={machine.neighbour} ip addr add {lan}.1/24 dev line0",
+                f"nsenter --net={machine.neighbour} ip route flush {OWN} via {HERE}",
+                f"ip addr add {lan}.77/24 dev line && ip route replace default via {lan}.1 dev line",
+            )
+            router = machine.socket("", 53)
+
+            def reaches_router():
+                with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as host, contextlib.suppress(OSError):
+                    host.sendto(b"query", (f"{lan}.1", 53))
+                return hears(router)
+
+            await eventually(reaches_router)
+            assert f"{lan}.0/24" in overlaps.features[0].detail
+        finally:
+            jobs.cancel()
+            await asyncio.gather(jobs, return_exceptions=True)
 
     on_machine(body)
 

@@ -490,7 +490,7 @@ class ReportNode(_message.Message):
     def __init__(self, node_id: _Optional[str] = ..., state: _Optional[_Union[_types_pb2.NodeState, str]] = ..., reason: _Optional[str] = ..., device: _Optional[_Union[_types_pb2.DeviceInfo, _Mapping]] = ..., clock_skew_ms: _Optional[int] = ..., reliability: _Optional[_Union[_types_pb2.NodeReliability, _Mapping]] = ..., presence: _Optional[_Union[_types_pb2.NodePresence, _Mapping]] = ...) -> None: ...
 
 class ReportNetwork(_message.Message):
-    __slots__ = ("node_id", "replicas", "subnet", "held", "endpoints", "relays", "subnet_refused")
+    __slots__ = ("node_id", "replicas", "subnet", "held", "endpoints", "relays", "subnet_refused", "host_networks")
     NODE_ID_FIELD_NUMBER: _ClassVar[int]
     REPLICAS_FIELD_NUMBER: _ClassVar[int]
     SUBNET_FIELD_NUMBER: _ClassVar[int]
@@ -498,6 +498,7 @@ class ReportNetwork(_message.Message):
     ENDPOINTS_FIELD_NUMBER: _ClassVar[int]
     RELAYS_FIELD_NUMBER: _ClassVar[int]
     SUBNET_REFUSED_FIELD_NUMBER: _ClassVar[int]
+    HOST_NETWORKS_FIELD_NUMBER: _ClassVar[int]
     node_id: str
     replicas: str
     subnet: str
@@ -505,7 +506,8 @@ class ReportNetwork(_message.Message):
     endpoints: _containers.RepeatedScalarFieldContainer[str]
     relays: bool
     subnet_refused: str
-    def __init__(self, node_id: _Optional[str] = ..., replicas: _Optional[str] = ..., subnet: _Optional[str] = ..., held: _Optional[_Iterable[str]] = ..., endpoints: _Optional[_Iterable[str]] = ..., relays: bool = ..., subnet_refused: _Optional[str] = ...) -> None: ...
+    host_networks: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, node_id: _Optional[str] = ..., replicas: _Optional[str] = ..., subnet: _Optional[str] = ..., held: _Optional[_Iterable[str]] = ..., endpoints: _Optional[_Iterable[str]] = ..., relays: bool = ..., subnet_refused: _Optional[str] = ..., host_networks: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class PutWorkload(_message.Message):
     __slots__ = ("metadata", "spec", "expected_revision", "admission", "image_digests")

@@ -152,7 +152,7 @@ class ServiceName(_message.Message):
     def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ...) -> None: ...
 
 class NodeEndpoints(_message.Message):
-    __slots__ = ("subnet", "held", "port", "addresses", "known", "outside", "relays", "takes_partial", "wanted_nodes", "wanted_blocks")
+    __slots__ = ("subnet", "held", "port", "addresses", "known", "outside", "relays", "takes_partial", "wanted_nodes", "wanted_blocks", "host_networks")
     SUBNET_FIELD_NUMBER: _ClassVar[int]
     HELD_FIELD_NUMBER: _ClassVar[int]
     PORT_FIELD_NUMBER: _ClassVar[int]
@@ -163,6 +163,7 @@ class NodeEndpoints(_message.Message):
     TAKES_PARTIAL_FIELD_NUMBER: _ClassVar[int]
     WANTED_NODES_FIELD_NUMBER: _ClassVar[int]
     WANTED_BLOCKS_FIELD_NUMBER: _ClassVar[int]
+    HOST_NETWORKS_FIELD_NUMBER: _ClassVar[int]
     subnet: str
     held: _containers.RepeatedScalarFieldContainer[str]
     port: int
@@ -173,7 +174,8 @@ class NodeEndpoints(_message.Message):
     takes_partial: bool
     wanted_nodes: _containers.RepeatedScalarFieldContainer[str]
     wanted_blocks: _containers.RepeatedScalarFieldContainer[int]
-    def __init__(self, subnet: _Optional[str] = ..., held: _Optional[_Iterable[str]] = ..., port: _Optional[int] = ..., addresses: _Optional[_Iterable[str]] = ..., known: _Optional[bytes] = ..., outside: _Optional[_Iterable[str]] = ..., relays: bool = ..., takes_partial: bool = ..., wanted_nodes: _Optional[_Iterable[str]] = ..., wanted_blocks: _Optional[_Iterable[int]] = ...) -> None: ...
+    host_networks: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, subnet: _Optional[str] = ..., held: _Optional[_Iterable[str]] = ..., port: _Optional[int] = ..., addresses: _Optional[_Iterable[str]] = ..., known: _Optional[bytes] = ..., outside: _Optional[_Iterable[str]] = ..., relays: bool = ..., takes_partial: bool = ..., wanted_nodes: _Optional[_Iterable[str]] = ..., wanted_blocks: _Optional[_Iterable[int]] = ..., host_networks: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class CallBack(_message.Message):
     __slots__ = ("node_id",)

@@ -417,16 +417,18 @@ class NodePresence(_message.Message):
     def __init__(self, online_permille: _Optional[_Iterable[int]] = ..., updated_at_ms: _Optional[int] = ...) -> None: ...
 
 class NodeNetwork(_message.Message):
-    __slots__ = ("subnets", "endpoints", "refused", "relays")
+    __slots__ = ("subnets", "endpoints", "refused", "relays", "host_networks")
     SUBNETS_FIELD_NUMBER: _ClassVar[int]
     ENDPOINTS_FIELD_NUMBER: _ClassVar[int]
     REFUSED_FIELD_NUMBER: _ClassVar[int]
     RELAYS_FIELD_NUMBER: _ClassVar[int]
+    HOST_NETWORKS_FIELD_NUMBER: _ClassVar[int]
     subnets: _containers.RepeatedScalarFieldContainer[str]
     endpoints: _containers.RepeatedScalarFieldContainer[str]
     refused: str
     relays: bool
-    def __init__(self, subnets: _Optional[_Iterable[str]] = ..., endpoints: _Optional[_Iterable[str]] = ..., refused: _Optional[str] = ..., relays: bool = ...) -> None: ...
+    host_networks: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, subnets: _Optional[_Iterable[str]] = ..., endpoints: _Optional[_Iterable[str]] = ..., refused: _Optional[str] = ..., relays: bool = ..., host_networks: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class Node(_message.Message):
     __slots__ = ("id", "region", "zone", "labels", "taints", "cordoned", "draining", "state", "state_reason", "state_since_ms", "device", "public_key_sha256", "certificate_serial", "certificate_expires_at_ms", "enrolled_at_ms", "revision", "token_id", "reliability", "presence", "clock_skew_ms", "network", "headroom")

@@ -37,6 +37,18 @@ def lies_in(subnet: str, networks: Iterable[str]) -> bool:
     return any(start <= first and last <= end for start, end in map(_ends, networks))
 
 
+def is_network(text: str) -> bool:
+    try:
+        return "/" in text and str(IPv4Network(text)) == text
+    except ValueError:
+        return False
+
+
+def overlaps(subnet: str, networks: Iterable[str]) -> bool:
+    first, last = _ends(subnet)
+    return any(start <= last and first <= end for start, end in map(_ends, networks))
+
+
 def holds(subnets: Iterable[str], address: str) -> bool:
     try:
         number = int(IPv4Address(address))
@@ -51,15 +63,22 @@ def _ends(subnet: str) -> tuple[int, int]:
     return int(network.network_address), int(network.broadcast_address)
 
 
-def first_free(replicas: str, taken: Container[int]) -> str:
-    """The lowest free subnet of the fabric's network `replicas`; empty if it is full or invalid."""
+def first_free(replicas: str, taken: Container[int], avoided: Iterable[str] = ()) -> str:
+    """The lowest free subnet of the fabric's network `replicas` that overlaps none of `avoided`; empty if there is
+    none, or if `replicas` is invalid."""
     try:
         network = IPv4Network(replicas)
     except ValueError:
         return ""
     first, last = int(network.network_address) >> _BITS, int(network.broadcast_address) >> _BITS
-    block = next(filterfalse(taken.__contains__, range(first, last + 1)), None)  # each join scans all earlier nodes
-    return "" if block is None else str(IPv4Network((block << _BITS, BLOCK_PREFIX)))
+    gaps = sorted((start >> _BITS, end >> _BITS) for start, end in map(_ends, avoided))
+    for start, end in (*gaps, (last + 1, last + 1)):
+        # Each join scans all earlier nodes.
+        block = next(filterfalse(taken.__contains__, range(first, min(start, last + 1))), None)
+        if block is not None:
+            return str(IPv4Network((block << _BITS, BLOCK_PREFIX)))
+        first = max(first, end + 1)
+    return ""
 
 
 def merged(subnets: Iterable[IPv4Network]) -> tuple[IPv4Network, ...]:

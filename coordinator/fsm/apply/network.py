@@ -9,7 +9,7 @@ from cloudless.coordinator.core.command_type import CommandType
 from cloudless.coordinator.core.commands import ReportNetwork
 from cloudless.coordinator.core.outcome import ApplyResult
 from cloudless.coordinator.core.transition import Transition
-from cloudless.coordinator.network.core.subnets import ENDPOINTS_MAX, SUBNETS_MAX, placed
+from cloudless.coordinator.network.core.subnets import ENDPOINTS_MAX, HOST_NETWORKS_MAX, SUBNETS_MAX, placed
 from cloudless.core.model import NodeNetwork, Severity
 from cloudless.core.overlay import subnets
 from cloudless.core.replacing import replace
@@ -39,6 +39,8 @@ def _check(command: ReportNetwork) -> None:
         raise InvalidArgument(f"a node's endpoint: {error}", reason="BadEndpoint") from None
     if len(command.endpoints) > ENDPOINTS_MAX or len(command.held) > SUBNETS_MAX:
         raise InvalidArgument("a node has fewer endpoints and subnets than that", reason="BadEndpoint")
+    if len(command.host_networks) > HOST_NETWORKS_MAX or not all(map(subnets.is_network, command.host_networks)):
+        raise InvalidArgument(f"a host has at most {HOST_NETWORKS_MAX} IPv4 networks", reason="BadEndpoint")
 
 
 COMMANDS: Final = (CommandType(ReportNetwork, report_network, since=7, needs=schemas.of_network_report),)

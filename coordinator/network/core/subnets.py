@@ -18,7 +18,10 @@ from cloudless.core.overlay import subnets
 SCHEMA: Final = 7
 _SCHEMA_OF_RELAYS: Final = 9
 _SCHEMA_OF_REASONS: Final = 11
+_SCHEMA_OF_HOST_NETWORKS: Final = 18
 ENDPOINTS_MAX: Final = 16
+HOST_NETWORKS_MAX: Final = 64
+_REPORTED_MAX: Final = 256
 SUBNETS_MAX: Final = 8
 _SUBNET_LENGTH_MAX: Final = 32  # longer than any IPv4 CIDR; bounds node input that goes into the log
 
@@ -62,7 +65,11 @@ def report(
         subnet = ""
         if versions.schema_of_all(state) < _SCHEMA_OF_REASONS:
             refused = ""
-    return ReportNetwork(node_id, replicas, subnet, held, endpoints, relays, refused)
+    of_host: tuple[str, ...] = ()
+    if versions.schema_of_all(state) >= _SCHEMA_OF_HOST_NETWORKS:
+        valid = filter(subnets.is_network, reported.host_networks[:_REPORTED_MAX])
+        of_host = tuple(each for each in valid if subnets.overlaps(each, (replicas, *had)))[:HOST_NETWORKS_MAX]
+    return ReportNetwork(node_id, replicas, subnet, held, endpoints, relays, refused, of_host)
 
 
 def _outside(had: Sequence[str], subnet: str, networks: Sequence[str]) -> str:
@@ -94,20 +101,35 @@ def host_of_peer(peer: str) -> str:
 
 def placed(state: State, node: Node, command: ReportNetwork) -> NodeNetwork:
     """Computes the node's subnets and endpoints from its report. A node keeps its current subnet, unless its operator
-    configured another that is valid and does not overlap another node's. Old subnets are released once no replica uses
-    them."""
+    configured another that is valid and does not overlap another node's, or its host uses those addresses. Old
+    subnets are released once no replica uses them."""
     had = node.network.subnets if node.network else ()
     refused = command.subnet_refused
     if command.subnet:
         refused = _collision(state, node.id, command.subnet)
     if command.subnet and not refused:
         first = command.subnet
-    else:
-        first = had[0] if had else subnets.first_free(command.replicas, state.subnets)
+    elif had and not subnets.overlaps(had[0], command.host_networks):
+        first = had[0]
+    elif not (first := _free(state, command)):
+        if command.host_networks:  # the agent refuses such a subnet if it must, and reports that
+            first = had[0] if had else subnets.first_free(command.replicas, state.subnets)
+            refused = f"its host uses every free subnet of {command.replicas}: set runtime.subnet of the agent"
         if not first:
             refused = f"every subnet of {command.replicas} is taken: widen the coordinators' setting network.replicas"
     kept = [subnet for subnet in had if subnet != first and subnet in command.held]
-    return NodeNetwork(tuple(filter(None, [first, *kept])), command.endpoints, refused, command.relays)
+    return NodeNetwork(
+        tuple(filter(None, [first, *kept])), command.endpoints, refused, command.relays, command.host_networks
+    )
+
+
+def _free(state: State, command: ReportNetwork) -> str:
+    """Avoids the networks of all hosts if it can, because a node does not route a subnet that overlaps its own."""
+    others = (node.network for node in state.nodes.values() if node.network and node.id != command.node_id)
+    every = (*command.host_networks, *(each for network in others for each in network.host_networks))
+    return subnets.first_free(command.replicas, state.subnets, every) or subnets.first_free(
+        command.replicas, state.subnets, command.host_networks
+    )
 
 
 def _collision(state: State, node_id: str, subnet: str) -> str:

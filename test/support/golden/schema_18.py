@@ -186,6 +186,7 @@ def commands() -> Iterator[tuple[str, c.Command]]:
     yield admin, PutIngress(s.Metadata("watched", "shop"), routed)
     blocked = IngressClosedPort("http", 80, "PortBlocked", "cause", "remedy")
     yield "node/a", ReportIngress("a", IngressNodeReport(closed=(blocked,)))
+    yield node, c.ReportNetwork("a", "10.160.0.0/11", host_networks=("10.160.0.0/20",))
 
 
 def _failures_and_defaults() -> Iterator[tuple[str, c.Command]]:

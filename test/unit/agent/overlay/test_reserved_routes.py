@@ -1,60 +1,92 @@
-"""A peer's subnet is not routed if it overlaps a network that this device needs."""
+"""The fabric leaves the host's own networks alone, and reports what that costs."""
 
 from __future__ import annotations
 
-import socket
-import struct
-from ipaddress import IPv4Network
+from ipaddress import IPv4Address, IPv4Network
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 from structlog.testing import capture_logs
 
-from cloudless.agent.device.system import System
-from cloudless.agent.network.addresses import LINK_GROUP
+from cloudless.agent.network import subnets as subnets_module
 from cloudless.agent.network.subnets import Subnets
-from cloudless.agent.overlay import reserved_routes
 from cloudless.agent.overlay.membership import Membership
+from cloudless.agent.overlay.overlaps import Overlaps
 from cloudless.api.v1.session_pb2 import NetworkMap, NetworkPeer
+from cloudless.core.overlay.host_networks import HostNetworks, without
+from cloudless.errors import Unavailable
+from cloudless.findings import missed
 
 PLAN = "10.160.0.0/11"
 
 
-def as_the_kernel_has_it(address: str) -> str:
-    return f"{struct.unpack('=I', socket.inet_aton(address))[0]:08X}"
+def host(address: str, router: str, *routes: str) -> HostNetworks:
+    return HostNetworks.of(
+        on_link=[IPv4Network(address, strict=False)],
+        routes=map(IPv4Network, routes),
+        routers=[IPv4Address(router)],
+        hosts=[IPv4Address(address.partition("/")[0])],
+    )
 
 
-@pytest.fixture
-def system(tmp_path: Path) -> System:
-    """A device on a home network that also runs a second agent."""
-    lines = ["Iface Destination Gateway Flags RefCnt Use Metric Mask MTU Window IRTT"]
-    for link, network, gateway, mask in (
-        ("eth0", "0.0.0.0", "192.168.1.1", "0.0.0.0"),
-        ("eth0", "192.168.1.0", "0.0.0.0", "255.255.255.0"),
-        ("agent1", "10.201.2.0", "0.0.0.0", "255.255.255.0"),
-    ):
-        destination, by, of = map(as_the_kernel_has_it, (network, gateway, mask))
-        lines.append(f"{link} {destination} {by} 0003 0 0 0 {of} 0 0 0")
-    for path, text in (
-        ("proc/net/route", "\n".join(lines)),
-        ("etc/resolv.conf", "nameserver 9.9.9.9\nnameserver 2620:fe::fe\n"),
-        ("sys/class/net/eth0/netdev_group", "0"),
-        ("sys/class/net/agent1/netdev_group", str(LINK_GROUP)),
-    ):
-        (tmp_path / path).parent.mkdir(parents=True, exist_ok=True)
-        (tmp_path / path).write_text(text)
-    return System(tmp_path, "x86_64", "linux", "6.1", "host", 1, lambda _: None, dict)  # type: ignore[arg-type, return-value]
+def node(tmp_path: Path, networks: HostNetworks, configured: str = "") -> tuple[Membership, str]:
+    """The node n1 of two, and its warning."""
+    member = Membership("n1", tmp_path, fabric="f", subnets=Subnets(configured, mtu=1280), addresses=list)
+    member.keep_clear_of(networks)
+    peers = [NetworkPeer(node_id=f"n{n + 1}", subnets=[f"10.160.{n}.0/24"]) for n in range(2)]
+    member.learn(NetworkMap(full=True, replicas=PLAN, peers=peers))
+    features = Overlaps(member, SimpleNamespace(network="10.192.0.0/16"), bridge="b").features
+    return member, "".join(each.text for each in missed(features))
 
 
-def test_reserved_networks_include_lan_dns_and_coordinators(system: System) -> None:
-    found = reserved_routes.networks(system, ["203.0.113.5:8443", "[2001:db8::1]:8443", "c1.example.com:8443"])
-    assert list(map(str, found)) == ["192.168.1.0/24", "192.168.1.1/32", "9.9.9.9/32", "203.0.113.5/32"]
+@pytest.mark.parametrize(
+    ("networks", "own", "routed", "warning"),
+    [
+        (host("192.168.1.7/24", "192.168.1.1", "0.0.0.0/1"), True, PLAN, ""),
+        (host("10.170.0.7/24", "10.170.0.1"), True, "10.160.0.0/23", ""),
+        (host("10.160.0.7/24", "10.160.0.1"), False, "10.160.1.0/24", "no container can start"),
+        (host("10.160.9.2/32", "10.160.9.1"), False, "", "replicas on n2 are unreachable"),
+        (host("10.160.1.7/24", "10.160.1.1"), True, "10.160.0.0/24", "replicas on n2 are unreachable"),
+        (host("192.168.1.7/24", "192.168.1.1", "10.160.0.0/25"), True, "10.160.0.0/23", "reach its 10.160.0.0/25"),
+        (host("10.192.3.7/24", "10.192.3.1"), True, PLAN, "no virtual IP in 10.192.3.0/24"),
+        (host("10.0.0.7/8", "10.0.0.1"), True, "10.160.0.0/23", "hosts of 10.0.0.0/8"),
+    ],
+)
+def test_the_host_keeps_its_networks(tmp_path, networks, own, routed, warning) -> None:
+    member, said = node(tmp_path, networks)
+    assert bool(member.subnets.own) == bool(member.subnets.on_bridge) == own
+    assert " ".join(map(str, member.subnets.fabric)) == routed
+    assert warning in said
+    assert bool(said) == bool(warning)
+
+
+async def test_a_refused_subnet_is_not_replaced_by_the_fallback(tmp_path, monkeypatch) -> None:
+    monkeypatch.setattr(subnets_module, "_GIVEN_WITHIN_S", 0)
+    member, _ = node(tmp_path, host("10.160.0.7/24", "10.160.0.1"))
+    assert list(member.endpoints().host_networks) == ["10.160.0.0/24"]
+    with pytest.raises(Unavailable, match=r"10\.160\.0\.0/24 overlaps the host's own network"):
+        await member.subnets.first()
+    member.keep_clear_of(host("192.168.1.7/24", "192.168.1.1"))
+    assert str(await member.subnets.first()) == "10.160.0.0/24"
+
+
+def test_a_configured_subnet_that_the_host_needs_is_not_asked_for(tmp_path) -> None:
+    member, said = node(tmp_path, host("192.168.1.7/24", "192.168.1.1"), "192.168.1.0/25")
+    assert (member.endpoints().subnet, member.subnets.own) == ("", (IPv4Network("10.160.0.0/24"),))
+    assert "runtime.subnet 192.168.1.0/25 is not used" in said
+
+
+def test_a_range_without_its_spared_parts() -> None:
+    whole, half = IPv4Network("10.192.0.0/16"), IPv4Network("10.192.0.0/17")
+    assert without(whole, [half]) == (IPv4Network("10.192.128.0/17"),)
+    assert without(half, [whole]) == without(whole, [whole]) == ()
 
 
 def test_peer_subnets_that_overlap_reserved_networks_are_dropped(tmp_path: Path) -> None:
     subnets, own = Subnets(mtu=1280), [IPv4Network("192.168.1.0/24"), IPv4Network("9.9.9.9/32")]
     member = Membership("n1", tmp_path, fabric="f", subnets=subnets, addresses=list)
-    member.reserve_routes(lambda: own)
+    member.keep_clear_of(HostNetworks(vital=tuple(own)))
     peers = {
         "evil": ("10.160.1.0/24", "192.168.1.0/29", "9.9.9.0/24"),
         "good": ("10.201.2.0/24",),
@@ -72,6 +104,5 @@ def test_peer_subnets_that_overlap_reserved_networks_are_dropped(tmp_path: Path)
         "good": ("10.201.2.0/24",),
     }
     assert list(map(str, subnets.fabric)) == [PLAN, "10.201.2.0/24"]
-    own.clear()
-    member.moved()  # to a network without these overlaps
+    member.keep_clear_of(HostNetworks())  # to a network without these overlaps
     assert member.peers["evil"].subnets == peers["evil"]

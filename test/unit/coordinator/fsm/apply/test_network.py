@@ -153,3 +153,26 @@ def test_subnets_never_overlap(steps):
 
 def blocks_of(network):
     return {block for subnet in network.subnets for block in subnets.blocks(subnet)}
+
+
+def test_a_subnet_avoids_the_networks_of_every_host(fabric):
+    assert report(fabric, "a", host_networks=("10.160.0.0/20",)).subnets == ("10.160.16.0/24",)
+    assert report(fabric, "b").subnets == ("10.160.17.0/24",)
+    greedy = report(fabric, "a", host_networks=(REPLICAS,))
+    assert (greedy.subnets, greedy.refused[:31]) == (("10.160.16.0/24",), "its host uses every free subnet")
+    assert report(fabric, "c").subnets == ("10.160.0.0/24",), "one host cannot leave the others without a subnet"
+
+
+def test_only_the_node_that_moves_into_a_subnet_gets_another(fabric):
+    assert [report(fabric, name).subnets for name in "ab"] == [("10.160.0.0/24",), ("10.160.1.0/24",)]
+    moved = report(fabric, "a", host_networks=("10.160.0.0/23",), held=("10.160.0.0/24",))
+    assert moved.subnets == ("10.160.2.0/24", "10.160.0.0/24")
+    assert report(fabric, "b").subnets == ("10.160.1.0/24",)
+    assert report(fabric, "a").subnets == ("10.160.2.0/24",)
+
+
+@pytest.mark.parametrize(("schema", "kept"), [(17, ()), (18, ("10.160.0.1/32",))])
+def test_only_valid_host_networks_in_the_range_are_stored(fabric, schema, kept):
+    fabric.apply(c.AnnounceCoordinator("c1", "0.3.0", schema))
+    told = NodeEndpoints(host_networks=["192.168.1.0/24", "nonsense", "::/0", "10.160.0.1/24", "10.160.0.1/32"])
+    assert places.report(fabric.state, "a", told, replicas=REPLICAS, seen="").host_networks == kept
