@@ -4,6 +4,7 @@ Runs as root in `make test-hosts`. The tests build on each other, in the order o
 """
 
 import json
+import sys
 import threading
 import time
 from collections.abc import Iterator
@@ -17,7 +18,7 @@ import pytest
 
 from cloudless.coordinator.core.schemas import SCHEMA
 from cloudless.release import checkout, metadata, signing
-from cloudless.testing import releases, waiting
+from cloudless.testing import last_release, releases, waiting
 from cloudless.testing.fixtures import fleet as hosts
 from cloudless.testing.fixtures.fleet import Fleet
 from cloudless.testing.fixtures.registry import DebianRegistry, make_image, shell_layer
@@ -60,6 +61,13 @@ def release() -> Path:
 
 @pytest.fixture(scope="module")
 def fleet(tmp_path_factory: pytest.TempPathFactory, release: Path) -> Iterator[Fleet]:
+    with serving(tmp_path_factory, release, Path(sys.executable).parent) as fleet:
+        yield fleet
+
+
+@contextmanager
+def serving(tmp_path_factory: pytest.TempPathFactory, release: Path, programs: Path) -> Iterator[Fleet]:
+    """A fabric of this release with the app, set up by the `cloudlessctl` in `programs`."""
     assert not hosts.missing()
     with ExitStack() as stack:
         fleet = stack.enter_context(hosts.fresh_hosts(tmp_path_factory.mktemp("fleet")))
@@ -68,6 +76,7 @@ def fleet(tmp_path_factory: pytest.TempPathFactory, release: Path) -> Iterator[F
         registry.start()
         for name in hosts.HOSTS:
             fleet[name].run("tee", "-a", "/etc/ssl/certs/ca-certificates.crt", stdin=registry.authority.read_text())
+        fleet.programs = programs
         fleet.form(release)
         file = fleet.directory / "compose.yaml"
         file.write_text(COMPOSE.format(image=registry.push("hello", "1", make_image([shell_layer()]))))
@@ -165,6 +174,26 @@ def installed(fleet: Fleet) -> dict[str, str]:
 def agents(fleet: Fleet) -> dict[str, str]:
     show = ("systemctl", "show", "-P", "InvocationID", "cloudless-agent")
     return {name: fleet[name].run(*show).stdout for name in hosts.HOSTS}
+
+
+def test_a_fabric_of_the_last_release_is_upgraded_to_this_tree_under_load(
+    tmp_path_factory: pytest.TempPathFactory, request: pytest.FixtureRequest
+) -> None:
+    old = last_release.LAST.signed(metadata.this_architecture())
+    release = request.getfixturevalue("release")  # signed later, as a successor is
+    with serving(tmp_path_factory, old, last_release.LAST.programs()) as fleet:
+        assert installed(fleet) == dict.fromkeys(hosts.HOSTS, last_release.VERSION)
+        fleet.programs = Path(sys.executable).parent
+        with under_load(fleet, *hosts.HOSTS):
+            done = fleet.ctl("upgrade", str(release), "--yes")
+            print(done.stdout, done.stderr)
+        assert installed(fleet) == dict.fromkeys(hosts.HOSTS, metadata.load(release).version)
+        members = json.loads(fleet.ctl("cluster", "status", "-o", "json").stdout)["coordinators"]
+        assert [each["coordinator"]["schema"] for each in members] == [SCHEMA]
+        with under_load(fleet, *hosts.HOSTS):  # the same files mean the same to the new release
+            fleet.ctl("compose", "-f", str(fleet.directory / "compose.yaml"), "up", "-d")
+            time.sleep(5)
+        print(fleet.ctl("doctor").stdout)
 
 
 def test_one_command_upgrades_under_load_and_a_node_that_was_off_follows(

@@ -41,6 +41,20 @@ class Release:
         subprocess.run([sys.executable, "-m", "compileall", "-q", *trees], check=True)
         return venv / "bin"
 
+    def signed(self, architecture: str) -> Path:
+        """The directory of its release, which its own code builds, and signs with the user's key."""
+        source = (_ROOT / "build" / "releases" / f"{self.commit}-source").resolve()
+        if not (source / "extracted").exists():
+            source.mkdir(parents=True, exist_ok=True)
+            self.extract(source)
+            (source / "extracted").touch()
+        code = (
+            "import pathlib, sys; from cloudless.release import checkout;"
+            "print(checkout.ensure_release(pathlib.Path.cwd(), sys.argv[1:]))"
+        )
+        command = [self.programs() / "python", "-P", "-c", code, architecture]
+        return Path(subprocess.run(command, cwd=source, stdout=subprocess.PIPE, text=True, check=True).stdout.strip())
+
     def extract(self, directory: Path, *paths: str) -> None:
         """Writes the release's source into `directory`: these paths, or all."""
         archive = subprocess.run(["git", "archive", self.commit, *paths], cwd=_ROOT, capture_output=True, check=False)
