@@ -22,19 +22,26 @@ from cloudless.identity.ca import CertificateAuthority
 from cloudless.identity.credentials import Credentials
 from cloudless.identity.csr import make_csr
 from cloudless.identity.keys import key_pem, new_private_key
-from cloudless.identity.spiffe import USER, SpiffeId
+from cloudless.identity.spiffe import USER, SpiffeId, is_name
 
 FIRST_ADMIN: Final = "admin"  # the first user of a new fabric
 
 # Paths in a coordinator's data directory.
 AUTHORITY: Final = "ca"
 CONTEXT_FILE: Final = "admin.yaml"
+ADMINISTRATORS_FILE: Final = "administrators.json"
 LISTEN_FILE: Final = "listen.json"
 OTHERS_FILE: Final = "member/coordinators.json"
 
 
 def signed(
-    authority: CertificateAuthority, user: str, *, coordinators: Sequence[str], ttl_ms: int, name: str = ""
+    authority: CertificateAuthority,
+    user: str,
+    *,
+    coordinators: Sequence[str],
+    ttl_ms: int,
+    name: str = "",
+    description: str = "",
 ) -> Context:
     """Returns a context with a new key and certificate for `user`. `coordinators` are the host:port addresses of mTLS
     listeners. `name` defaults to the trust domain for the first admin, and to `USER@TRUST_DOMAIN` for others.
@@ -43,7 +50,7 @@ def signed(
     """
     domain = authority.trust_domain
     who, key = SpiffeId(domain, USER, user), new_private_key()
-    issued = authority.sign_csr(make_csr(key, who), who, ttl_ms)
+    issued = authority.sign_csr(make_csr(key, who), who, ttl_ms, description=description)
     credentials = Credentials.from_pem(
         key_pem=key_pem(key), chain_pem=issued.chain_pem, bundle_pem=authority.trust_bundle_pem
     )
@@ -87,6 +94,15 @@ def known_coordinators(data_dir: Path) -> tuple[str, ...]:
     # Loopback works only on this machine, so it comes last.
     found += [f"127.0.0.1:{port}"] if everywhere else []
     return tuple(dict.fromkeys(found))
+
+
+def known_administrators(data_dir: Path) -> tuple[str, ...]:
+    """The users who may be administrators, the most likely first. A coordinator of an earlier release lists none, but
+    after a restore it writes a context for one."""
+    found = [str(name) for name in _read_json(data_dir / ADMINISTRATORS_FILE, list)]
+    with contextlib.suppress(InvalidArgument):
+        found += [context.user for context in contexts.load(data_dir / CONTEXT_FILE).contexts]
+    return tuple(dict.fromkeys(name for name in (*found, FIRST_ADMIN) if is_name(USER, name)))
 
 
 def _read_json(path: Path, kind: type[Any]) -> Any:

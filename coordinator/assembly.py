@@ -31,6 +31,7 @@ from cloudless.coordinator.backup.schedule import ScheduledBackups
 from cloudless.coordinator.bootstrap import Identity
 from cloudless.coordinator.cluster import clone_detection, join, membership
 from cloudless.coordinator.cluster.addresses import Directory
+from cloudless.coordinator.cluster.administrators import AdministratorsFile
 from cloudless.coordinator.cluster.ca_renewal import IssuerRenewer
 from cloudless.coordinator.cluster.ca_rotation import RotationFollower
 from cloudless.coordinator.cluster.keyring import Keyring
@@ -275,6 +276,9 @@ class Coordinator:
             )
             if self.new_admin_context is not None and restored is None:
                 self.new_recovery_key = await first_key.create(store, config.data_dir)
+        administrators = AdministratorsFile(config.data_dir, lambda: store.snapshot.state)
+        await administrators.update()
+        self._run(administrators.run(), "administrators")
         self._serving = True
         try:
             write_private(listen_file, json.dumps(self._listening()).encode())

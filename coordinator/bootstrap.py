@@ -29,11 +29,11 @@ import structlog
 from cloudless import admin_context, contexts
 from cloudless.aio.clock import Clock
 from cloudless.config import CoordinatorConfig
-from cloudless.coordinator.access.core import rbac
 from cloudless.coordinator.access.core.policy.defaults import default_policies
 from cloudless.coordinator.access.core.rbac import EVERYWHERE
 from cloudless.coordinator.access.policies.state import PutPolicy
 from cloudless.coordinator.cluster import join
+from cloudless.coordinator.cluster.administrators import administrators
 from cloudless.coordinator.core.commands import PutUser
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.rpc import addresses
@@ -231,10 +231,13 @@ async def first_admin(
         )
     path = config.admin_context if config.admin_context != Path() else config.data_dir / admin_context.CONTEXT_FILE
     # In a restored fabric, the first admin may have been revoked.
-    admins = [name for name, user in store.snapshot.state.users.items() if rbac.is_cluster_admin(user)]
-    who = ADMIN if ADMIN in admins else min(admins, default=ADMIN)
+    who = next(iter(administrators(store.snapshot.state)), ADMIN)
     context = admin_context.signed(
-        identity.authority, who, coordinators=coordinators, ttl_ms=config.identity.user_certificate_ttl_ms
+        identity.authority,
+        who,
+        coordinators=coordinators,
+        ttl_ms=config.identity.user_certificate_ttl_ms,
+        description=f"{admin_context.CONTEXT_FILE} of the coordinator",
     )
     # Merge into an existing file, such as the user's own, and keep contexts of other fabrics with the same name.
     existing = contexts.load(path)

@@ -39,6 +39,7 @@ IN_MEMORY = {
     "integration/test_camunda.py",
     "integration/test_cluster_rpc.py",
     "integration/test_console_server.py",
+    "integration/test_credentials.py",
     "integration/test_delete_replica.py",
     "integration/test_enrollment.py",
     "integration/test_enrollment_limits.py",

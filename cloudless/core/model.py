@@ -568,6 +568,15 @@ class WorkloadRecord:
 
 
 @quick_frozen
+class CredentialUse:
+    """One link in the lineage of a credential: the use of another one to make it, or to make its ancestor."""
+
+    id: str = ""
+    actor: str = ""
+    at_ms: int = 0
+
+
+@quick_frozen
 class JoinToken:
     id: str = ""
     node_pattern: str = ""
@@ -583,6 +592,7 @@ class JoinToken:
     used_by: tuple[str, ...] = ()
     revision: int = 0
     coordinator_id: str = ""  # if set, the token admits this coordinator and no node
+    made_with: Annotated[tuple[CredentialUse, ...], Since(18)] = ()
 
 
 @quick_frozen
@@ -616,6 +626,9 @@ class User:
     revoked: bool = False
     revision: int = 0
     invited_by: Annotated[str, Since(18)] = ""  # such a user may have no certificate
+    revoked_credentials: Annotated[tuple[str, ...], Since(18)] = ()  # their ids, oldest first
+    # A certificate that was issued earlier works only if its key is recorded.
+    unrecorded_since_ms: Annotated[int, Since(18)] = 0
 
 
 @quick_frozen

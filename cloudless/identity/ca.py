@@ -52,6 +52,7 @@ _YEAR_MS = 365 * 24 * 3_600_000
 ROOT_TTL_MS = 10 * _YEAR_MS
 ISSUING_TTL_MS = 2 * _YEAR_MS
 BACKDATE_MS_MAX = 5 * 60_000
+DESCRIPTION_BYTES_MAX = 64  # RFC 5280's bound for an organizational unit, in which it is stored
 _NEVER_ROTATED = Authority()
 _FILES = ("root.pem", "issuing.key", "issuing.pem")
 
@@ -307,12 +308,13 @@ class CertificateAuthority:
         ttl_ms: int,
         dns_names: Sequence[str] = (),
         ip_addresses: Sequence[str] = (),
+        description: str = "",
     ) -> IssuedCertificate:
         """Signs a leaf for `expected`; only the request's key is used. It expires after `ttl_ms` or with the
         intermediate, whichever is first. Names and addresses are for coordinators only (ValueError otherwise).
 
-        Raises InvalidArgument with reason `CsrInvalid` or `CsrIdMismatch` (the request asks for another id), and
-        FailedPrecondition with reason `IssuerExpired` or `IssuerNotYetValid`.
+        Raises InvalidArgument with reason `CsrInvalid`, `BadDescription` or `CsrIdMismatch` (the request asks for
+        another id), and FailedPrecondition with reason `IssuerExpired` or `IssuerNotYetValid`.
         """
         if expected.kind != COORDINATOR and (dns_names or ip_addresses):
             raise ValueError("only a coordinator's certificate carries DNS names or addresses")
@@ -322,8 +324,14 @@ class CertificateAuthority:
         usages = [ExtendedKeyUsageOID.CLIENT_AUTH]
         if expected.kind == COORDINATOR:
             usages.append(ExtendedKeyUsageOID.SERVER_AUTH)
+        if not description.isprintable() or len(description.encode()) > DESCRIPTION_BYTES_MAX:
+            raise InvalidArgument(
+                f"a certificate's description must be one line of at most {DESCRIPTION_BYTES_MAX} bytes",
+                reason="BadDescription",
+                remedy="shorten it",
+            )
         key = self._requested_key(csr_der, expected)
-        return self._certify(key, ttl_ms, subject=expected.name, names=names, usages=usages)
+        return self._certify(key, ttl_ms, subject=expected.name, names=names, usages=usages, unit=description)
 
     def sign_server(self, csr_der: bytes, requester: SpiffeId, ttl_ms: int, hosts: Sequence[str]) -> IssuedCertificate:
         """Signs a leaf for a TLS server at these DNS names and addresses. It has no SPIFFE id and is not valid for
@@ -359,6 +367,7 @@ class CertificateAuthority:
         subject: str,
         names: list[x509.GeneralName],
         usages: list[x509.ObjectIdentifier],
+        unit: str = "",
     ) -> IssuedCertificate:
         issuing, now_ms = self._issuing, self._clock.now_ms()
         issuing_begins_at_ms, issuing_expires_at_ms = begins_at_ms(issuing), ends_at_ms(issuing)
@@ -381,9 +390,10 @@ class CertificateAuthority:
         begin_ms = begin_ms // 1000 * 1000
         expires_at_ms = max(min(now_ms + ttl_ms, issuing_expires_at_ms) // 1000 * 1000, begin_ms + 1000)
         serial = x509.random_serial_number()
+        units = [x509.NameAttribute(NameOID.ORGANIZATIONAL_UNIT_NAME, unit)] if unit else []
         leaf = (
             x509.CertificateBuilder()
-            .subject_name(x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, subject)]))
+            .subject_name(x509.Name([*units, x509.NameAttribute(NameOID.COMMON_NAME, subject)]))
             .issuer_name(issuing.subject)
             .public_key(key)
             .serial_number(serial)

@@ -35,6 +35,7 @@ class CertificateInfo:
     serial: str
     not_before_ms: int
     expires_at_ms: int
+    description: str = ""  # of a user's certificate, such as the device that it was issued for
 
     def __hash__(self) -> int:  # called for every RPC
         return hash(self.serial)
@@ -93,6 +94,7 @@ def read_certificate(pem: bytes) -> CertificateInfo:
         serial = f"{certificate.serial_number:x}"
         not_before_ms = int(certificate.not_valid_before_utc.timestamp() * 1000)
         expires_at_ms = int(certificate.not_valid_after_utc.timestamp() * 1000)
+        units = certificate.subject.get_attributes_for_oid(x509.NameOID.ORGANIZATIONAL_UNIT_NAME)
     except Exception as error:
         raise Unauthenticated("the certificate cannot be parsed", reason="CertificateInvalid") from error
     if not isinstance(key, ec.EllipticCurvePublicKey) or len(uris) != 1:
@@ -101,7 +103,8 @@ def read_certificate(pem: bytes) -> CertificateInfo:
         spiffe_id = spiffe.parse(uris[0])
     except InvalidArgument as error:
         raise Unauthenticated(f"certificate: {error.message}", reason="CertificateInvalid") from None
-    return CertificateInfo(spiffe_id, public_key_sha256(key), serial, not_before_ms, expires_at_ms)
+    description = str(units[0].value) if units else ""
+    return CertificateInfo(spiffe_id, public_key_sha256(key), serial, not_before_ms, expires_at_ms, description)
 
 
 def _uris(extensions: x509.Extensions) -> list[str]:

@@ -22,8 +22,8 @@ from cloudless.api.v1 import member_pb2
 from cloudless.config import CoordinatorConfig
 from cloudless.coordinator.cluster import join
 from cloudless.coordinator.cluster.addresses import Directory
-from cloudless.coordinator.cluster.member_certificates import CertificateRecorder
-from cloudless.coordinator.core.authority import AcknowledgeAuthority, authority_of
+from cloudless.coordinator.cluster.member_certificates import CertificateRecorder, record_of
+from cloudless.coordinator.core.authority import AcknowledgeAuthority, authority_of, is_member
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.store.store import Store
 from cloudless.core.access.authority import PREPARING, STABLE, Authority, AuthorityRoot
@@ -137,6 +137,8 @@ class RotationFollower:
                 if not authority.rotation.accepts(root):
                     continue
                 info, fresh = read_certificate(old.chain_pem), authority.with_trust(old)
+                if not is_member(self.store.snapshot.state, record_of(info, root)):
+                    continue  # a new certificate would let the copies of a revoked key return
                 left_ms = info.expires_at_ms - self.clock.now_ms()
                 if root != authority.root_sha256 and left_ms > 0:
                     self.recorder.saw(info, root)

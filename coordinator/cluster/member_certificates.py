@@ -11,6 +11,7 @@ from typing import Final
 
 import structlog
 
+from cloudless.coordinator.access.core import lineage
 from cloudless.coordinator.core import versions
 from cloudless.coordinator.core.authority import (
     SINCE,
@@ -21,6 +22,7 @@ from cloudless.coordinator.core.authority import (
 )
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.store.store import Store
+from cloudless.core.replacing import replace
 from cloudless.errors import CloudlessError
 from cloudless.identity.ca import issued_at_ms
 from cloudless.identity.csr import CertificateInfo
@@ -39,11 +41,19 @@ def record_of(certificate: CertificateInfo, root_sha256: str) -> MemberCertifica
     return MemberCertificate(f"{who.kind}/{who.name}", certificate.public_key_sha256, root_sha256, ends_ms, ttl_ms)
 
 
+def described(certificate: CertificateInfo, root_sha256: str) -> MemberCertificate:
+    """As `record_of`, with the fields that need `lineage.SCHEMA`."""
+    record = record_of(certificate, root_sha256)
+    return replace(record, description=certificate.description, created_at_ms=issued_at_ms(certificate))
+
+
 async def record_issued(store: Store[State], certificate: CertificateInfo, root_sha256: str) -> None:
     """Records a user's key. The certificate is issued even if this fails, because renewal works without a leader."""
     state, record = store.snapshot.state, record_of(certificate, root_sha256)
     if versions.schema_of_all(state) < SINCE or not changes_record(state, record):
         return
+    if versions.schema_of_all(state) >= lineage.SCHEMA:
+        record = described(certificate, root_sha256)
     try:
         async with asyncio.timeout(RECORD_TIMEOUT_S):
             await store.propose(RecordCertificates((record,)), actor=_ACTOR)

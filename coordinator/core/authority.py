@@ -4,14 +4,15 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from dataclasses import dataclass
-from typing import Final
+from typing import Annotated, Final
 
 from cloudless.coordinator.core.commands import Command
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.core.table import Key, Table
 from cloudless.core.access.authority import FEATURE, PREPARING, STABLE, Authority, AuthorityRoot
-from cloudless.core.model import Node, NodeState
+from cloudless.core.model import CredentialUse, Node, NodeState, User
 from cloudless.core.quick import quick_frozen
+from cloudless.core.since import Since
 from cloudless.core.spec import Metadata
 
 SINCE: Final = 15  # the log schema
@@ -28,6 +29,11 @@ class MemberCertificate:
     ttl_ms: int = 0
     reissuable: bool = False  # the certificate was valid when its root was replaced
     revision: int = 0
+    # For a user's key:
+    description: Annotated[str, Since(18)] = ""
+    created_at_ms: Annotated[int, Since(18)] = 0
+    used_at_ms: Annotated[int, Since(18)] = 0
+    made_with: Annotated[tuple[CredentialUse, ...], Since(18)] = ()
 
 
 @quick_frozen
@@ -85,11 +91,27 @@ def recorded(state: State, member: str, public_key_sha256: str) -> MemberCertifi
 
 
 def is_member(state: State, certificate: MemberCertificate) -> bool:
-    """Whether the certificate belongs to a user that is not revoked, or to a node with that key."""
+    """Whether the certificate belongs to a node with that key, or to a user and a key that are not revoked."""
     kind, _, name = certificate.member.partition("/")
     if kind == "node":
         return name in state.nodes and state.nodes[name].public_key_sha256 == certificate.public_key_sha256
-    return kind == "user" and name in state.users and not state.users[name].revoked
+    user = state.users.get(name) if kind == "user" else None
+    if user is None or user.revoked:
+        return False
+    issued_at_ms = certificate.expires_at_ms - certificate.ttl_ms
+    return not is_key_revoked(state, user, certificate.public_key_sha256, issued_at_ms=issued_at_ms)
+
+
+def certificate_id(public_key_sha256: str) -> str:
+    """As a credential, a certificate is identified by its key, which a renewal keeps."""
+    return public_key_sha256[:16]
+
+
+def is_key_revoked(state: State, user: User, public_key_sha256: str, *, issued_at_ms: int) -> bool:
+    if certificate_id(public_key_sha256) in user.revoked_credentials:
+        return True
+    is_earlier = user.unrecorded_since_ms > 0 and issued_at_ms < user.unrecorded_since_ms
+    return is_earlier and recorded(state, f"user/{user.name}", public_key_sha256) is None
 
 
 def changes_record(state: State, certificate: MemberCertificate) -> bool:

@@ -1,7 +1,16 @@
 """People: invitations, passwords and removal. It is above the subsystems whose records a removal ends or names."""
 
-from typing import Final
+from __future__ import annotations
+
+from typing import Any, Final
 
 from cloudless.coordinator.core.subsystems import Subsystem
 
-SUBSYSTEM: Final = Subsystem(state=("accounts",), api=("accounts",), loops=lambda backend: [])
+
+def _loops(backend: Any) -> list[Any]:
+    from cloudless.coordinator.people.accounts.last_use import UseRecorder
+
+    return [UseRecorder(backend)]
+
+
+SUBSYSTEM: Final = Subsystem(state=("accounts",), api=("accounts",), loops=_loops)

@@ -30,6 +30,7 @@ from cloudless.coordinator.rpc.call import Call, current
 from cloudless.coordinator.rpc.peers import GrpcPeers
 from cloudless.coordinator.rpc.pulls_ahead import PullsAhead
 from cloudless.coordinator.rpc.review import intent_of, review
+from cloudless.coordinator.rpc.sightings import Sightings
 from cloudless.coordinator.sessions.hub import SessionHub
 from cloudless.coordinator.store.store import Store
 from cloudless.coordinator.usage.history import UsageHistory
@@ -79,6 +80,7 @@ class Backend:
     audit_recorder: Recorder = field(kw_only=True)
     audit_checkpoints: Checkpoints = field(kw_only=True)
     pulls_ahead: PullsAhead = field(default_factory=PullsAhead, kw_only=True)
+    sightings: Sightings = field(default_factory=Sightings, kw_only=True)
     # Set on a `Stage`, which plans its writes as one change.
     staged: Callable[[], Intent] | None = field(default=None, kw_only=True)
 

@@ -97,6 +97,7 @@ class RpcServer:
             admit=self._probation.admit,
             authority=backend.authority,
             saw=self.recorder.saw,
+            sightings=backend.sightings,
         )
         self._authorization = Authorization(registry.METHODS, authentication, state=state, clock=clock)
         observation = Observation()

@@ -2,6 +2,10 @@
 
 from __future__ import annotations
 
+import itertools
+import os
+import time
+from collections.abc import Callable, Sequence
 from contextlib import closing
 from dataclasses import replace
 from pathlib import Path
@@ -24,16 +28,26 @@ if TYPE_CHECKING:
 
 ASK_TIMEOUT_MS: Final = 5_000
 STDOUT: Final = "-"
-# Error reasons for users whom no certificate gives access.
-_LOCKED_OUT: Final = ("UserRevoked", "UserUnknown")
+DATA_DIR: Final = Path("/var/lib/cloudless/coordinator")
+# For `machine init`, which may run the cloudlessctl of a release that has no --description.
+DESCRIPTION_VARIABLE: Final = "CLOUDLESS_CONTEXT_DESCRIPTION"
+_ATTEMPTS: Final = 4
+_LOCKED_OUT: Final = ("UserRevoked", "UserUnknown", "RoleRequired", "CredentialRevoked")
 
 
 @command("admin-context")
 def admin_context(
     app: App,
     *,
-    directory: Annotated[Path, options.directory("--data-dir", "The coordinator's data directory.")],
-    user: Annotated[str, typer.Option("--user", metavar="NAME", help="An existing user to issue it for.")] = "admin",
+    directory: Annotated[Path, options.directory("--data-dir", "The coordinator's data directory.")] = DATA_DIR,
+    user: Annotated[
+        str,
+        typer.Option("--user", metavar="NAME", help="An existing user.  [default: admin, or another administrator]"),
+    ] = "",
+    description: Annotated[
+        str,
+        typer.Option("--description", metavar="TEXT", help="Its name in `user credentials`, such as a device."),
+    ] = "",
     output: Annotated[
         str, typer.Option("--output", metavar="FILE", help="Output file, or - for stdout.  [default: NAME.yaml]")
     ] = "",
@@ -52,11 +66,11 @@ def admin_context(
 
     The certificate is signed by the CA in the coordinator's data directory, so this needs no context, no leader and no
     running coordinator. It grants no roles: the user keeps their existing roles, and a revoked user stays locked out.
-    The file contains a private key: transfer it securely.
+    If `admin` was revoked or is no administrator, the context is for the oldest user who is one. The file contains a
+    private key: transfer it securely.
 
     \b
-    sudo cloudlessctl cluster admin-context --data-dir /var/lib/cloudless/coordinator --output - |
-      cloudlessctl config import -
+    sudo cloudlessctl cluster admin-context --output - | cloudlessctl config import -
     """
     from cloudless import admin_context as local
     from cloudless.config import IdentityConfig
@@ -66,9 +80,8 @@ def admin_context(
         kinds.DIALLED.check(coordinators)
     except ValueError as error:
         raise usage(f"--coordinator: {error}") from None
-    path = Path(output or f"{user}.yaml").expanduser()
-    if output != STDOUT:
-        _check_free(path, force=force)
+    if output not in ("", STDOUT):
+        _check_free(Path(output).expanduser(), force=force)
     ttl_ms = positive_duration_ms(ttl, "--ttl") or IdentityConfig().user_certificate_ttl_ms
     authority = local.open_authority(directory, app.clock)
     known = coordinators or local.known_coordinators(directory)
@@ -78,13 +91,26 @@ def admin_context(
             reason="NoCoordinators",
             remedy="pass --coordinator HOST:PORT with the address of an API listener (listen.api)",
         )
-    context = _checked(app, local.signed(authority, user, coordinators=known, ttl_ms=ttl_ms), keep=bool(coordinators))
+    description = description or os.environ.get(DESCRIPTION_VARIABLE, "") or "from cluster admin-context"
+
+    def issue(name: str) -> Context:
+        signed = local.signed(authority, name, coordinators=known, ttl_ms=ttl_ms, description=description)
+        return _checked(app, signed, keep=bool(coordinators), as_administrator=not user)
+
+    context = _first_that_works(
+        issue, lambda: (user,) if user else local.known_administrators(directory), named=bool(user)
+    )
+    if not user and context.user != local.FIRST_ADMIN:
+        app.note(f"# {local.FIRST_ADMIN} is not an administrator of this fabric, so the context is for {context.user}")
+    path = Path(output or f"{context.user}.yaml").expanduser()
+    if not output:
+        _check_free(path, force=force)
     made = Contexts().merge(context, make_current=True)
     if output == STDOUT:
         app.print(encode(made).decode(), end="")
     else:
         made.save(path)
-        app.print(f"{path}: context {context.name!r} of user/{user}")
+        app.print(f"{path}: context {context.name!r} of user/{context.user}")
         app.note(f"# the file contains a key; run `cloudlessctl config import {path}`, then delete the file")
     app.note(f"# the certificate is valid until {instant(context.expires_at_ms)} and is renewed while in use")
 
@@ -102,7 +128,27 @@ def _check_free(path: Path, *, force: bool) -> None:
         )
 
 
-def _checked(app: App, context: Context, *, keep: bool) -> Context:
+def _first_that_works(issue: Callable[[str], Context], names: Callable[[], Sequence[str]], *, named: bool) -> Context:
+    """A coordinator notes a change of its administrators within a second, and one whose clock is ahead refuses a new
+    certificate for as long after `revoke-credential --others`. So this tries again."""
+    for attempt in itertools.count(1):
+        refusals = []
+        for name in names():
+            try:
+                return issue(name)
+            except CloudlessError as error:
+                if error.reason not in _LOCKED_OUT:
+                    raise
+                refusals.append(error)
+        first = refusals[0]
+        if attempt == _ATTEMPTS or (named and first.reason != "CredentialRevoked"):
+            break
+        time.sleep(1)
+    remedy = "no context was issued: pass --user NAME for a user who can still manage the fabric"
+    raise type(first)(first.message, reason=first.reason, remedy=remedy)
+
+
+def _checked(app: App, context: Context, *, keep: bool, as_administrator: bool) -> Context:
     """Tests the context against a running coordinator and, unless `keep` is set, adopts the addresses that it reports.
     Raises if the user is revoked or unknown. If no coordinator answers, the context is still returned."""
     app.context = context
@@ -110,13 +156,11 @@ def _checked(app: App, context: Context, *, keep: bool) -> Context:
     try:
         with closing(app.client_at(context.coordinators, timeout_ms=ASK_TIMEOUT_MS)) as client:
             answer = rpc.GetStatus(client, control_pb2.GetStatusRequest())
+            if as_administrator:
+                rpc.ListUsers(client, control_pb2.ListUsersRequest())
     except CloudlessError as error:
         if error.reason in _LOCKED_OUT:
-            raise type(error)(
-                error.message,
-                reason=error.reason,
-                remedy="nothing was written: pass --user NAME for a user who can still manage the fabric",
-            ) from None
+            raise
         app.note(f"# not verified, because no coordinator answers: {error.message}")
         return context
     views = sorted((view for view in answer.coordinators if view.role != "removed"), key=lambda view: not view.asked)

@@ -115,6 +115,8 @@ def remove(
 def revoke(app: App, *, names: options.GroupNames) -> int:
     """Revoke all access of users, effective immediately. The same as `user remove`.
 
+    For a lost device, revoke only its credential, with `user revoke-credential`.
+
     \b
     cloudlessctl user revoke ann
     """

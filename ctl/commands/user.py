@@ -16,8 +16,8 @@ from cloudless.ctl.app import App
 from cloudless.ctl.arguments import positive_duration_ms, usage
 from cloudless.ctl.cli import options
 from cloudless.ctl.cli.tree import command, group
+from cloudless.ctl.commands import credentials, people
 from cloudless.ctl.commands import get as get_
-from cloudless.ctl.commands import people
 from cloudless.ctl.output import formats
 from cloudless.ctl.output.times import instant
 from cloudless.ctl.resources.user.bindings import Roles, role_bindings
@@ -48,6 +48,12 @@ def put(
     ttl: Annotated[
         str, typer.Option("--ttl", metavar="DURATION", help="Certificate lifetime.  [default: the coordinator's]")
     ] = "",
+    description: Annotated[
+        str,
+        typer.Option(
+            "--description", metavar="TEXT", help="Tells the certificate apart in `user credentials`.  [default: FILE]"
+        ),
+    ] = "",
 ) -> None:
     """Create a user, or replace a user's roles.
 
@@ -72,6 +78,7 @@ def put(
     path = Path(out or pem).expanduser()
     if path.exists():
         raise InvalidArgument(f"{path} exists", remedy="choose another path, or remove it first")
+    request.description = description or path.name.encode(errors="replace")[:64].decode(errors="ignore")
     _put_with_key(app, name, request, path, pem=bool(pem))
 
 
@@ -167,6 +174,8 @@ user.add(
     people.invite,
     put,
     people.password,
+    credentials.credentials,
+    credentials.revoke_credential,
     people.remove,
     people.revoke,
     people.readmit,

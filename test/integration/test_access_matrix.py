@@ -87,7 +87,7 @@ EXPECTED = {
     """,
     "user": """
         WhoAmI CanI GetLogArchive ListApiTokens RevokeApiToken EndConsoleSessions GetStatus ServerReflectionInfo
-        AddAccessDevice ListAccessDevices RevokeAccessDevice GetProtection GetProfile
+        AddAccessDevice ListAccessDevices RevokeAccessDevice GetProtection GetProfile ListCredentials RevokeCredential
     """,
     "user certificate": "RenewUserCertificate CreateApiToken SetPassword AuthorizeSiteLogin",
     "user node": "ListCoordinators Check Watch",

@@ -75,11 +75,11 @@ async def test_admin_context_grants_no_roles(tmp_path: Path) -> None:
     async with running_coordinator(tmp_path) as c:
         command = ("cluster", "admin-context", "--data-dir", str(c.config.data_dir), "--output", str(made))
         stranger = await ctl(tmp_path, *command, "--user", "nobody")
-        assert stranger.err.startswith("error: user nobody is not known here\nhint: nothing was written")
+        assert stranger.err.startswith("error: user nobody is not known here\nhint: no context was issued")
         await c.user("ann", (Role.ADMIN, "*"))
         await revoke(c, "admin")
-        revoked = await ctl(tmp_path, *command)
-        assert revoked.err.startswith("error: user admin has been revoked\nhint: nothing was written")
+        revoked = await ctl(tmp_path, *command, "--user", "admin")
+        assert revoked.err.startswith("error: user admin has been revoked\nhint: no context was issued")
         assert (stranger.code, revoked.code, made.exists()) == (1, 1, False)
         # To stdout, for a pipe into `config import -`. The addresses are those that the coordinator advertises.
         shown = await ctl(tmp_path, *command[:-1], "-", "--user", "ann", "--ttl", "1h")
@@ -94,6 +94,23 @@ async def test_admin_context_grants_no_roles(tmp_path: Path) -> None:
         told = await ctl(tmp_path, *command, "--user", "ann", "--coordinator", elsewhere)
         assert told.code == 0, told.err
         assert contexts.load(made).get().coordinators == (elsewhere,)
+
+
+async def test_the_default_is_an_administrator_after_admin_was_revoked(tmp_path: Path) -> None:
+    async with running_coordinator(tmp_path) as c:
+        command = ("cluster", "admin-context", "--data-dir", str(c.config.data_dir), "--output", "-")
+        await c.user("ann", (Role.VIEWER, "*"))
+        await c.user("owner", (Role.ADMIN, "*"))
+        await revoke(c, "admin")
+        shown = await ctl(tmp_path, *command)
+        assert contexts.decode(shown.out.encode(), source="stdout").get().user == "owner", shown.err
+        assert "not verified" not in shown.err
+    # An earlier release wrote no such file, and neither does a recovery.
+    (c.config.data_dir / admin_context.ADMINISTRATORS_FILE).unlink()
+    async with running_coordinator(tmp_path):
+        pass
+    offline = await ctl(tmp_path, *command)
+    assert contexts.decode(offline.out.encode(), source="stdout").get().user == "owner", offline.err
 
 
 async def test_coordinator_addresses_are_read_from_the_data_directory(tmp_path: Path) -> None:

@@ -23,9 +23,10 @@ _runtime_version.ValidateProtobufRuntimeVersion(
 _sym_db = _symbol_database.Default()
 
 
+from cloudless.api.v1 import types_pb2 as cloudless_dot_api_dot_v1_dot_types__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1d\x63loudless/api/v1/access.proto\x12\x10\x63loudless.api.v1\"\xf1\x01\n\x0c\x41\x63\x63\x65ssDevice\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\r\n\x05owner\x18\x02 \x01(\t\x12\x12\n\npublic_key\x18\x03 \x01(\t\x12\x0f\n\x07\x61\x64\x64ress\x18\x04 \x01(\t\x12\x12\n\nnamespaces\x18\x05 \x03(\t\x12\x10\n\x08token_id\x18\x06 \x01(\t\x12\x15\n\rcreated_at_ms\x18\x07 \x01(\x03\x12\x15\n\rexpires_at_ms\x18\x08 \x01(\x03\x12\x19\n\x11last_handshake_ms\x18\t \x01(\x03\x12\x10\n\x08revision\x18\n \x01(\x03\x12\x0c\n\x04\x61pps\x18\x0b \x03(\t\x12\x10\n\x08\x61\x64\x64\x65\x64_by\x18\x0c \x01(\t\"s\n\x12\x41\x63\x63\x65ssDeviceStatus\x12.\n\x06\x64\x65vice\x18\x01 \x01(\x0b\x32\x1e.cloudless.api.v1.AccessDevice\x12\x0f\n\x07reaches\x18\x02 \x03(\t\x12\x0f\n\x07\x65xpired\x18\x03 \x01(\x08\x12\x0b\n\x03own\x18\x04 \x01(\x08\"\x99\x01\n\rAccessGateway\x12\x0f\n\x07node_id\x18\x01 \x01(\t\x12\x12\n\npublic_key\x18\x02 \x01(\t\x12\x10\n\x08\x65ndpoint\x18\x03 \x01(\t\x12\x16\n\x0eimplementation\x18\x04 \x01(\t\x12\x0f\n\x07problem\x18\x05 \x01(\t\x12\x16\n\x0e\x65nrolled_at_ms\x18\x06 \x01(\x03\x12\x10\n\x08revision\x18\x07 \x01(\x03\"\x9d\x01\n\x16\x41\x64\x64\x41\x63\x63\x65ssDeviceRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x12\n\npublic_key\x18\x02 \x01(\t\x12\x12\n\nnamespaces\x18\x03 \x03(\t\x12\x0e\n\x06ttl_ms\x18\x04 \x01(\x03\x12\x0f\n\x07gateway\x18\x05 \x01(\t\x12\x0c\n\x04\x61pps\x18\x06 \x03(\t\x12\r\n\x05owner\x18\x07 \x01(\t\x12\x0f\n\x07replace\x18\x08 \x01(\x08\"\xae\x01\n\x17\x41\x64\x64\x41\x63\x63\x65ssDeviceResponse\x12.\n\x06\x64\x65vice\x18\x01 \x01(\x0b\x32\x1e.cloudless.api.v1.AccessDevice\x12\x30\n\x07gateway\x18\x02 \x01(\x0b\x32\x1f.cloudless.api.v1.AccessGateway\x12\x0b\n\x03\x64ns\x18\x03 \x01(\t\x12\x13\n\x0b\x61llowed_ips\x18\x04 \x03(\t\x12\x0f\n\x07warning\x18\x05 \x01(\t\"\x1a\n\x18ListAccessDevicesRequest\"\x99\x01\n\x19ListAccessDevicesResponse\x12\x35\n\x07\x64\x65vices\x18\x01 \x03(\x0b\x32$.cloudless.api.v1.AccessDeviceStatus\x12\x31\n\x08gateways\x18\x02 \x03(\x0b\x32\x1f.cloudless.api.v1.AccessGateway\x12\x12\n\nknows_apps\x18\x03 \x01(\x08\"8\n\x19RevokeAccessDeviceRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\r\n\x05owner\x18\x02 \x01(\t\"\x1c\n\x1aRevokeAccessDeviceResponse\"\xb2\x01\n\x0b\x41\x63\x63\x65ssTable\x12\x0f\n\x07network\x18\x01 \x01(\t\x12+\n\x05peers\x18\x02 \x03(\x0b\x32\x1c.cloudless.api.v1.AccessPeer\x12\x37\n\x05hosts\x18\x03 \x03(\x0b\x32(.cloudless.api.v1.AccessTable.HostsEntry\x1a,\n\nHostsEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\"\x90\x01\n\nAccessPeer\x12\x12\n\npublic_key\x18\x01 \x01(\t\x12\x0f\n\x07\x61\x64\x64ress\x18\x02 \x01(\t\x12\x12\n\nnamespaces\x18\x03 \x03(\t\x12\x15\n\rexpires_at_ms\x18\x04 \x01(\x03\x12\x10\n\x08services\x18\x05 \x03(\t\x12\x11\n\tingresses\x18\x06 \x03(\t\x12\r\n\x05hosts\x18\x07 \x03(\t\"\xdb\x01\n\x0c\x41\x63\x63\x65ssReport\x12\x12\n\npublic_key\x18\x01 \x01(\t\x12\x10\n\x08\x65ndpoint\x18\x02 \x01(\t\x12\x16\n\x0eimplementation\x18\x03 \x01(\t\x12\x0f\n\x07problem\x18\x04 \x01(\t\x12G\n\rhandshakes_ms\x18\x05 \x03(\x0b\x32\x30.cloudless.api.v1.AccessReport.HandshakesMsEntry\x1a\x33\n\x11HandshakesMsEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\x03:\x02\x38\x01\"c\n\x0f\x41\x64\x64\x41\x63\x63\x65ssDevice\x12.\n\x06\x64\x65vice\x18\x01 \x01(\x0b\x32\x1e.cloudless.api.v1.AccessDevice\x12\x0f\n\x07network\x18\x02 \x01(\t\x12\x0f\n\x07replace\x18\x03 \x01(\x08\"1\n\x12RevokeAccessDevice\x12\r\n\x05owner\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\"~\n\x13ReportAccessGateway\x12\x30\n\x07gateway\x18\x01 \x01(\x0b\x32\x1f.cloudless.api.v1.AccessGateway\x12\x35\n\nhandshakes\x18\x02 \x03(\x0b\x32!.cloudless.api.v1.AccessHandshake\"4\n\x0f\x41\x63\x63\x65ssHandshake\x12\x12\n\npublic_key\x18\x01 \x01(\t\x12\r\n\x05\x61t_ms\x18\x02 \x01(\x03\x32\xdc\x02\n\x13\x41\x63\x63\x65ssDeviceService\x12\x66\n\x0f\x41\x64\x64\x41\x63\x63\x65ssDevice\x12(.cloudless.api.v1.AddAccessDeviceRequest\x1a).cloudless.api.v1.AddAccessDeviceResponse\x12l\n\x11ListAccessDevices\x12*.cloudless.api.v1.ListAccessDevicesRequest\x1a+.cloudless.api.v1.ListAccessDevicesResponse\x12o\n\x12RevokeAccessDevice\x12+.cloudless.api.v1.RevokeAccessDeviceRequest\x1a,.cloudless.api.v1.RevokeAccessDeviceResponseb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1d\x63loudless/api/v1/access.proto\x12\x10\x63loudless.api.v1\x1a\x1c\x63loudless/api/v1/types.proto\"\xa5\x02\n\x0c\x41\x63\x63\x65ssDevice\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\r\n\x05owner\x18\x02 \x01(\t\x12\x12\n\npublic_key\x18\x03 \x01(\t\x12\x0f\n\x07\x61\x64\x64ress\x18\x04 \x01(\t\x12\x12\n\nnamespaces\x18\x05 \x03(\t\x12\x10\n\x08token_id\x18\x06 \x01(\t\x12\x15\n\rcreated_at_ms\x18\x07 \x01(\x03\x12\x15\n\rexpires_at_ms\x18\x08 \x01(\x03\x12\x19\n\x11last_handshake_ms\x18\t \x01(\x03\x12\x10\n\x08revision\x18\n \x01(\x03\x12\x0c\n\x04\x61pps\x18\x0b \x03(\t\x12\x10\n\x08\x61\x64\x64\x65\x64_by\x18\x0c \x01(\t\x12\x32\n\tmade_with\x18\r \x03(\x0b\x32\x1f.cloudless.api.v1.CredentialUse\"s\n\x12\x41\x63\x63\x65ssDeviceStatus\x12.\n\x06\x64\x65vice\x18\x01 \x01(\x0b\x32\x1e.cloudless.api.v1.AccessDevice\x12\x0f\n\x07reaches\x18\x02 \x03(\t\x12\x0f\n\x07\x65xpired\x18\x03 \x01(\x08\x12\x0b\n\x03own\x18\x04 \x01(\x08\"\x99\x01\n\rAccessGateway\x12\x0f\n\x07node_id\x18\x01 \x01(\t\x12\x12\n\npublic_key\x18\x02 \x01(\t\x12\x10\n\x08\x65ndpoint\x18\x03 \x01(\t\x12\x16\n\x0eimplementation\x18\x04 \x01(\t\x12\x0f\n\x07problem\x18\x05 \x01(\t\x12\x16\n\x0e\x65nrolled_at_ms\x18\x06 \x01(\x03\x12\x10\n\x08revision\x18\x07 \x01(\x03\"\x9d\x01\n\x16\x41\x64\x64\x41\x63\x63\x65ssDeviceRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x12\n\npublic_key\x18\x02 \x01(\t\x12\x12\n\nnamespaces\x18\x03 \x03(\t\x12\x0e\n\x06ttl_ms\x18\x04 \x01(\x03\x12\x0f\n\x07gateway\x18\x05 \x01(\t\x12\x0c\n\x04\x61pps\x18\x06 \x03(\t\x12\r\n\x05owner\x18\x07 \x01(\t\x12\x0f\n\x07replace\x18\x08 \x01(\x08\"\xae\x01\n\x17\x41\x64\x64\x41\x63\x63\x65ssDeviceResponse\x12.\n\x06\x64\x65vice\x18\x01 \x01(\x0b\x32\x1e.cloudless.api.v1.AccessDevice\x12\x30\n\x07gateway\x18\x02 \x01(\x0b\x32\x1f.cloudless.api.v1.AccessGateway\x12\x0b\n\x03\x64ns\x18\x03 \x01(\t\x12\x13\n\x0b\x61llowed_ips\x18\x04 \x03(\t\x12\x0f\n\x07warning\x18\x05 \x01(\t\"\x1a\n\x18ListAccessDevicesRequest\"\x99\x01\n\x19ListAccessDevicesResponse\x12\x35\n\x07\x64\x65vices\x18\x01 \x03(\x0b\x32$.cloudless.api.v1.AccessDeviceStatus\x12\x31\n\x08gateways\x18\x02 \x03(\x0b\x32\x1f.cloudless.api.v1.AccessGateway\x12\x12\n\nknows_apps\x18\x03 \x01(\x08\"8\n\x19RevokeAccessDeviceRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\r\n\x05owner\x18\x02 \x01(\t\"\x1c\n\x1aRevokeAccessDeviceResponse\"\xb2\x01\n\x0b\x41\x63\x63\x65ssTable\x12\x0f\n\x07network\x18\x01 \x01(\t\x12+\n\x05peers\x18\x02 \x03(\x0b\x32\x1c.cloudless.api.v1.AccessPeer\x12\x37\n\x05hosts\x18\x03 \x03(\x0b\x32(.cloudless.api.v1.AccessTable.HostsEntry\x1a,\n\nHostsEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\"\x90\x01\n\nAccessPeer\x12\x12\n\npublic_key\x18\x01 \x01(\t\x12\x0f\n\x07\x61\x64\x64ress\x18\x02 \x01(\t\x12\x12\n\nnamespaces\x18\x03 \x03(\t\x12\x15\n\rexpires_at_ms\x18\x04 \x01(\x03\x12\x10\n\x08services\x18\x05 \x03(\t\x12\x11\n\tingresses\x18\x06 \x03(\t\x12\r\n\x05hosts\x18\x07 \x03(\t\"\xdb\x01\n\x0c\x41\x63\x63\x65ssReport\x12\x12\n\npublic_key\x18\x01 \x01(\t\x12\x10\n\x08\x65ndpoint\x18\x02 \x01(\t\x12\x16\n\x0eimplementation\x18\x03 \x01(\t\x12\x0f\n\x07problem\x18\x04 \x01(\t\x12G\n\rhandshakes_ms\x18\x05 \x03(\x0b\x32\x30.cloudless.api.v1.AccessReport.HandshakesMsEntry\x1a\x33\n\x11HandshakesMsEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\x03:\x02\x38\x01\"c\n\x0f\x41\x64\x64\x41\x63\x63\x65ssDevice\x12.\n\x06\x64\x65vice\x18\x01 \x01(\x0b\x32\x1e.cloudless.api.v1.AccessDevice\x12\x0f\n\x07network\x18\x02 \x01(\t\x12\x0f\n\x07replace\x18\x03 \x01(\x08\"1\n\x12RevokeAccessDevice\x12\r\n\x05owner\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\"~\n\x13ReportAccessGateway\x12\x30\n\x07gateway\x18\x01 \x01(\x0b\x32\x1f.cloudless.api.v1.AccessGateway\x12\x35\n\nhandshakes\x18\x02 \x03(\x0b\x32!.cloudless.api.v1.AccessHandshake\"4\n\x0f\x41\x63\x63\x65ssHandshake\x12\x12\n\npublic_key\x18\x01 \x01(\t\x12\r\n\x05\x61t_ms\x18\x02 \x01(\x03\x32\xdc\x02\n\x13\x41\x63\x63\x65ssDeviceService\x12\x66\n\x0f\x41\x64\x64\x41\x63\x63\x65ssDevice\x12(.cloudless.api.v1.AddAccessDeviceRequest\x1a).cloudless.api.v1.AddAccessDeviceResponse\x12l\n\x11ListAccessDevices\x12*.cloudless.api.v1.ListAccessDevicesRequest\x1a+.cloudless.api.v1.ListAccessDevicesResponse\x12o\n\x12RevokeAccessDevice\x12+.cloudless.api.v1.RevokeAccessDeviceRequest\x1a,.cloudless.api.v1.RevokeAccessDeviceResponseb\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -36,42 +37,42 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_ACCESSTABLE_HOSTSENTRY']._serialized_options = b'8\001'
   _globals['_ACCESSREPORT_HANDSHAKESMSENTRY']._loaded_options = None
   _globals['_ACCESSREPORT_HANDSHAKESMSENTRY']._serialized_options = b'8\001'
-  _globals['_ACCESSDEVICE']._serialized_start=52
-  _globals['_ACCESSDEVICE']._serialized_end=293
-  _globals['_ACCESSDEVICESTATUS']._serialized_start=295
-  _globals['_ACCESSDEVICESTATUS']._serialized_end=410
-  _globals['_ACCESSGATEWAY']._serialized_start=413
-  _globals['_ACCESSGATEWAY']._serialized_end=566
-  _globals['_ADDACCESSDEVICEREQUEST']._serialized_start=569
-  _globals['_ADDACCESSDEVICEREQUEST']._serialized_end=726
-  _globals['_ADDACCESSDEVICERESPONSE']._serialized_start=729
-  _globals['_ADDACCESSDEVICERESPONSE']._serialized_end=903
-  _globals['_LISTACCESSDEVICESREQUEST']._serialized_start=905
-  _globals['_LISTACCESSDEVICESREQUEST']._serialized_end=931
-  _globals['_LISTACCESSDEVICESRESPONSE']._serialized_start=934
-  _globals['_LISTACCESSDEVICESRESPONSE']._serialized_end=1087
-  _globals['_REVOKEACCESSDEVICEREQUEST']._serialized_start=1089
-  _globals['_REVOKEACCESSDEVICEREQUEST']._serialized_end=1145
-  _globals['_REVOKEACCESSDEVICERESPONSE']._serialized_start=1147
-  _globals['_REVOKEACCESSDEVICERESPONSE']._serialized_end=1175
-  _globals['_ACCESSTABLE']._serialized_start=1178
-  _globals['_ACCESSTABLE']._serialized_end=1356
-  _globals['_ACCESSTABLE_HOSTSENTRY']._serialized_start=1312
-  _globals['_ACCESSTABLE_HOSTSENTRY']._serialized_end=1356
-  _globals['_ACCESSPEER']._serialized_start=1359
-  _globals['_ACCESSPEER']._serialized_end=1503
-  _globals['_ACCESSREPORT']._serialized_start=1506
-  _globals['_ACCESSREPORT']._serialized_end=1725
-  _globals['_ACCESSREPORT_HANDSHAKESMSENTRY']._serialized_start=1674
-  _globals['_ACCESSREPORT_HANDSHAKESMSENTRY']._serialized_end=1725
-  _globals['_ADDACCESSDEVICE']._serialized_start=1727
-  _globals['_ADDACCESSDEVICE']._serialized_end=1826
-  _globals['_REVOKEACCESSDEVICE']._serialized_start=1828
-  _globals['_REVOKEACCESSDEVICE']._serialized_end=1877
-  _globals['_REPORTACCESSGATEWAY']._serialized_start=1879
-  _globals['_REPORTACCESSGATEWAY']._serialized_end=2005
-  _globals['_ACCESSHANDSHAKE']._serialized_start=2007
-  _globals['_ACCESSHANDSHAKE']._serialized_end=2059
-  _globals['_ACCESSDEVICESERVICE']._serialized_start=2062
-  _globals['_ACCESSDEVICESERVICE']._serialized_end=2410
+  _globals['_ACCESSDEVICE']._serialized_start=82
+  _globals['_ACCESSDEVICE']._serialized_end=375
+  _globals['_ACCESSDEVICESTATUS']._serialized_start=377
+  _globals['_ACCESSDEVICESTATUS']._serialized_end=492
+  _globals['_ACCESSGATEWAY']._serialized_start=495
+  _globals['_ACCESSGATEWAY']._serialized_end=648
+  _globals['_ADDACCESSDEVICEREQUEST']._serialized_start=651
+  _globals['_ADDACCESSDEVICEREQUEST']._serialized_end=808
+  _globals['_ADDACCESSDEVICERESPONSE']._serialized_start=811
+  _globals['_ADDACCESSDEVICERESPONSE']._serialized_end=985
+  _globals['_LISTACCESSDEVICESREQUEST']._serialized_start=987
+  _globals['_LISTACCESSDEVICESREQUEST']._serialized_end=1013
+  _globals['_LISTACCESSDEVICESRESPONSE']._serialized_start=1016
+  _globals['_LISTACCESSDEVICESRESPONSE']._serialized_end=1169
+  _globals['_REVOKEACCESSDEVICEREQUEST']._serialized_start=1171
+  _globals['_REVOKEACCESSDEVICEREQUEST']._serialized_end=1227
+  _globals['_REVOKEACCESSDEVICERESPONSE']._serialized_start=1229
+  _globals['_REVOKEACCESSDEVICERESPONSE']._serialized_end=1257
+  _globals['_ACCESSTABLE']._serialized_start=1260
+  _globals['_ACCESSTABLE']._serialized_end=1438
+  _globals['_ACCESSTABLE_HOSTSENTRY']._serialized_start=1394
+  _globals['_ACCESSTABLE_HOSTSENTRY']._serialized_end=1438
+  _globals['_ACCESSPEER']._serialized_start=1441
+  _globals['_ACCESSPEER']._serialized_end=1585
+  _globals['_ACCESSREPORT']._serialized_start=1588
+  _globals['_ACCESSREPORT']._serialized_end=1807
+  _globals['_ACCESSREPORT_HANDSHAKESMSENTRY']._serialized_start=1756
+  _globals['_ACCESSREPORT_HANDSHAKESMSENTRY']._serialized_end=1807
+  _globals['_ADDACCESSDEVICE']._serialized_start=1809
+  _globals['_ADDACCESSDEVICE']._serialized_end=1908
+  _globals['_REVOKEACCESSDEVICE']._serialized_start=1910
+  _globals['_REVOKEACCESSDEVICE']._serialized_end=1959
+  _globals['_REPORTACCESSGATEWAY']._serialized_start=1961
+  _globals['_REPORTACCESSGATEWAY']._serialized_end=2087
+  _globals['_ACCESSHANDSHAKE']._serialized_start=2089
+  _globals['_ACCESSHANDSHAKE']._serialized_end=2141
+  _globals['_ACCESSDEVICESERVICE']._serialized_start=2144
+  _globals['_ACCESSDEVICESERVICE']._serialized_end=2492
 # @@protoc_insertion_point(module_scope)

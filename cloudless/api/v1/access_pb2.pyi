@@ -1,4 +1,5 @@
 # mypy: ignore-errors
+from cloudless.api.v1 import types_pb2 as _types_pb2
 from google.protobuf.internal import containers as _containers
 from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
@@ -8,7 +9,7 @@ from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
 DESCRIPTOR: _descriptor.FileDescriptor
 
 class AccessDevice(_message.Message):
-    __slots__ = ("name", "owner", "public_key", "address", "namespaces", "token_id", "created_at_ms", "expires_at_ms", "last_handshake_ms", "revision", "apps", "added_by")
+    __slots__ = ("name", "owner", "public_key", "address", "namespaces", "token_id", "created_at_ms", "expires_at_ms", "last_handshake_ms", "revision", "apps", "added_by", "made_with")
     NAME_FIELD_NUMBER: _ClassVar[int]
     OWNER_FIELD_NUMBER: _ClassVar[int]
     PUBLIC_KEY_FIELD_NUMBER: _ClassVar[int]
@@ -21,6 +22,7 @@ class AccessDevice(_message.Message):
     REVISION_FIELD_NUMBER: _ClassVar[int]
     APPS_FIELD_NUMBER: _ClassVar[int]
     ADDED_BY_FIELD_NUMBER: _ClassVar[int]
+    MADE_WITH_FIELD_NUMBER: _ClassVar[int]
     name: str
     owner: str
     public_key: str
@@ -33,7 +35,8 @@ class AccessDevice(_message.Message):
     revision: int
     apps: _containers.RepeatedScalarFieldContainer[str]
     added_by: str
-    def __init__(self, name: _Optional[str] = ..., owner: _Optional[str] = ..., public_key: _Optional[str] = ..., address: _Optional[str] = ..., namespaces: _Optional[_Iterable[str]] = ..., token_id: _Optional[str] = ..., created_at_ms: _Optional[int] = ..., expires_at_ms: _Optional[int] = ..., last_handshake_ms: _Optional[int] = ..., revision: _Optional[int] = ..., apps: _Optional[_Iterable[str]] = ..., added_by: _Optional[str] = ...) -> None: ...
+    made_with: _containers.RepeatedCompositeFieldContainer[_types_pb2.CredentialUse]
+    def __init__(self, name: _Optional[str] = ..., owner: _Optional[str] = ..., public_key: _Optional[str] = ..., address: _Optional[str] = ..., namespaces: _Optional[_Iterable[str]] = ..., token_id: _Optional[str] = ..., created_at_ms: _Optional[int] = ..., expires_at_ms: _Optional[int] = ..., last_handshake_ms: _Optional[int] = ..., revision: _Optional[int] = ..., apps: _Optional[_Iterable[str]] = ..., added_by: _Optional[str] = ..., made_with: _Optional[_Iterable[_Union[_types_pb2.CredentialUse, _Mapping]]] = ...) -> None: ...
 
 class AccessDeviceStatus(_message.Message):
     __slots__ = ("device", "reaches", "expired", "own")

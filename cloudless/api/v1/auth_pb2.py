@@ -26,7 +26,7 @@ _sym_db = _symbol_database.Default()
 from cloudless.api.v1 import types_pb2 as cloudless_dot_api_dot_v1_dot_types__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1b\x63loudless/api/v1/auth.proto\x12\x10\x63loudless.api.v1\x1a\x1c\x63loudless/api/v1/types.proto\"\x84\x02\n\x08\x41piToken\x12\n\n\x02id\x18\x01 \x01(\t\x12\r\n\x05owner\x18\x02 \x01(\t\x12\x13\n\x0b\x64\x65scription\x18\x03 \x01(\t\x12/\n\x08\x62indings\x18\x04 \x03(\x0b\x32\x1d.cloudless.api.v1.RoleBinding\x12\x15\n\rsecret_sha256\x18\x05 \x01(\t\x12\x15\n\rcreated_at_ms\x18\x06 \x01(\x03\x12\x15\n\rexpires_at_ms\x18\x07 \x01(\x03\x12\x10\n\x08revision\x18\x08 \x01(\x03\x12\x0e\n\x06groups\x18\t \x03(\t\x12\x0f\n\x07logouts\x18\n \x01(\x03\x12\x0f\n\x07purpose\x18\x0b \x01(\t\x12\x0e\n\x06issuer\x18\x0c \x01(\t\"m\n\x15\x43reateApiTokenRequest\x12/\n\x08\x62indings\x18\x01 \x03(\x0b\x32\x1d.cloudless.api.v1.RoleBinding\x12\x0e\n\x06ttl_ms\x18\x02 \x01(\x03\x12\x13\n\x0b\x64\x65scription\x18\x03 \x01(\t\"Y\n\x16\x43reateApiTokenResponse\x12)\n\x05token\x18\x01 \x01(\x0b\x32\x1a.cloudless.api.v1.ApiToken\x12\x14\n\x0c\x62\x65\x61rer_token\x18\x02 \x01(\t\"=\n\x14ListApiTokensRequest\x12\x11\n\tpage_size\x18\x01 \x01(\x05\x12\x12\n\npage_token\x18\x02 \x01(\t\"\\\n\x15ListApiTokensResponse\x12*\n\x06tokens\x18\x01 \x03(\x0b\x32\x1a.cloudless.api.v1.ApiToken\x12\x17\n\x0fnext_page_token\x18\x02 \x01(\t\"#\n\x15RevokeApiTokenRequest\x12\n\n\x02id\x18\x01 \x01(\t\"\x18\n\x16RevokeApiTokenResponse\"\x1b\n\x19\x45ndConsoleSessionsRequest\"\x1c\n\x1a\x45ndConsoleSessionsResponse\"0\n\x0b\x43\x61nIRequest\x12\x0e\n\x06method\x18\x01 \x01(\t\x12\x11\n\tnamespace\x18\x02 \x01(\t\"D\n\x0c\x43\x61nIResponse\x12\x0f\n\x07\x61llowed\x18\x01 \x01(\x08\x12\x0e\n\x06method\x18\x02 \x01(\t\x12\x13\n\x0b\x65xplanation\x18\x03 \x01(\t\".\n\x18IssueReplicaTokenRequest\x12\x12\n\nreplica_id\x18\x01 \x01(\t\"A\n\x19IssueReplicaTokenResponse\x12\x14\n\x0c\x62\x65\x61rer_token\x18\x01 \x01(\t\x12\x0e\n\x06ttl_ms\x18\x02 \x01(\x03\"K\n\x0e\x43reateApiToken\x12)\n\x05token\x18\x01 \x01(\x0b\x32\x1a.cloudless.api.v1.ApiToken\x12\x0e\n\x06ttl_ms\x18\x02 \x01(\x03\"\x1c\n\x0eRevokeApiToken\x12\n\n\x02id\x18\x01 \x01(\t\"&\n\x12\x45ndConsoleSessions\x12\x10\n\x08token_id\x18\x01 \x01(\t2\xae\x03\n\x0f\x41piTokenService\x12\x63\n\x0e\x43reateApiToken\x12\'.cloudless.api.v1.CreateApiTokenRequest\x1a(.cloudless.api.v1.CreateApiTokenResponse\x12`\n\rListApiTokens\x12&.cloudless.api.v1.ListApiTokensRequest\x1a\'.cloudless.api.v1.ListApiTokensResponse\x12\x63\n\x0eRevokeApiToken\x12\'.cloudless.api.v1.RevokeApiTokenRequest\x1a(.cloudless.api.v1.RevokeApiTokenResponse\x12o\n\x12\x45ndConsoleSessions\x12+.cloudless.api.v1.EndConsoleSessionsRequest\x1a,.cloudless.api.v1.EndConsoleSessionsResponse2V\n\rAccessService\x12\x45\n\x04\x43\x61nI\x12\x1d.cloudless.api.v1.CanIRequest\x1a\x1e.cloudless.api.v1.CanIResponse2\x83\x01\n\x13ReplicaTokenService\x12l\n\x11IssueReplicaToken\x12*.cloudless.api.v1.IssueReplicaTokenRequest\x1a+.cloudless.api.v1.IssueReplicaTokenResponseb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1b\x63loudless/api/v1/auth.proto\x12\x10\x63loudless.api.v1\x1a\x1c\x63loudless/api/v1/types.proto\"\xb8\x02\n\x08\x41piToken\x12\n\n\x02id\x18\x01 \x01(\t\x12\r\n\x05owner\x18\x02 \x01(\t\x12\x13\n\x0b\x64\x65scription\x18\x03 \x01(\t\x12/\n\x08\x62indings\x18\x04 \x03(\x0b\x32\x1d.cloudless.api.v1.RoleBinding\x12\x15\n\rsecret_sha256\x18\x05 \x01(\t\x12\x15\n\rcreated_at_ms\x18\x06 \x01(\x03\x12\x15\n\rexpires_at_ms\x18\x07 \x01(\x03\x12\x10\n\x08revision\x18\x08 \x01(\x03\x12\x0e\n\x06groups\x18\t \x03(\t\x12\x0f\n\x07logouts\x18\n \x01(\x03\x12\x0f\n\x07purpose\x18\x0b \x01(\t\x12\x0e\n\x06issuer\x18\x0c \x01(\t\x12\x32\n\tmade_with\x18\r \x03(\x0b\x32\x1f.cloudless.api.v1.CredentialUse\"m\n\x15\x43reateApiTokenRequest\x12/\n\x08\x62indings\x18\x01 \x03(\x0b\x32\x1d.cloudless.api.v1.RoleBinding\x12\x0e\n\x06ttl_ms\x18\x02 \x01(\x03\x12\x13\n\x0b\x64\x65scription\x18\x03 \x01(\t\"Y\n\x16\x43reateApiTokenResponse\x12)\n\x05token\x18\x01 \x01(\x0b\x32\x1a.cloudless.api.v1.ApiToken\x12\x14\n\x0c\x62\x65\x61rer_token\x18\x02 \x01(\t\"=\n\x14ListApiTokensRequest\x12\x11\n\tpage_size\x18\x01 \x01(\x05\x12\x12\n\npage_token\x18\x02 \x01(\t\"\\\n\x15ListApiTokensResponse\x12*\n\x06tokens\x18\x01 \x03(\x0b\x32\x1a.cloudless.api.v1.ApiToken\x12\x17\n\x0fnext_page_token\x18\x02 \x01(\t\"#\n\x15RevokeApiTokenRequest\x12\n\n\x02id\x18\x01 \x01(\t\"\x18\n\x16RevokeApiTokenResponse\"\x1b\n\x19\x45ndConsoleSessionsRequest\"\x1c\n\x1a\x45ndConsoleSessionsResponse\"0\n\x0b\x43\x61nIRequest\x12\x0e\n\x06method\x18\x01 \x01(\t\x12\x11\n\tnamespace\x18\x02 \x01(\t\"D\n\x0c\x43\x61nIResponse\x12\x0f\n\x07\x61llowed\x18\x01 \x01(\x08\x12\x0e\n\x06method\x18\x02 \x01(\t\x12\x13\n\x0b\x65xplanation\x18\x03 \x01(\t\".\n\x18IssueReplicaTokenRequest\x12\x12\n\nreplica_id\x18\x01 \x01(\t\"A\n\x19IssueReplicaTokenResponse\x12\x14\n\x0c\x62\x65\x61rer_token\x18\x01 \x01(\t\x12\x0e\n\x06ttl_ms\x18\x02 \x01(\x03\"K\n\x0e\x43reateApiToken\x12)\n\x05token\x18\x01 \x01(\x0b\x32\x1a.cloudless.api.v1.ApiToken\x12\x0e\n\x06ttl_ms\x18\x02 \x01(\x03\"\x1c\n\x0eRevokeApiToken\x12\n\n\x02id\x18\x01 \x01(\t\"&\n\x12\x45ndConsoleSessions\x12\x10\n\x08token_id\x18\x01 \x01(\t2\xae\x03\n\x0f\x41piTokenService\x12\x63\n\x0e\x43reateApiToken\x12\'.cloudless.api.v1.CreateApiTokenRequest\x1a(.cloudless.api.v1.CreateApiTokenResponse\x12`\n\rListApiTokens\x12&.cloudless.api.v1.ListApiTokensRequest\x1a\'.cloudless.api.v1.ListApiTokensResponse\x12\x63\n\x0eRevokeApiToken\x12\'.cloudless.api.v1.RevokeApiTokenRequest\x1a(.cloudless.api.v1.RevokeApiTokenResponse\x12o\n\x12\x45ndConsoleSessions\x12+.cloudless.api.v1.EndConsoleSessionsRequest\x1a,.cloudless.api.v1.EndConsoleSessionsResponse2V\n\rAccessService\x12\x45\n\x04\x43\x61nI\x12\x1d.cloudless.api.v1.CanIRequest\x1a\x1e.cloudless.api.v1.CanIResponse2\x83\x01\n\x13ReplicaTokenService\x12l\n\x11IssueReplicaToken\x12*.cloudless.api.v1.IssueReplicaTokenRequest\x1a+.cloudless.api.v1.IssueReplicaTokenResponseb\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -34,41 +34,41 @@ _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'cloudless.api.v1.auth_pb2',
 if not _descriptor._USE_C_DESCRIPTORS:
   DESCRIPTOR._loaded_options = None
   _globals['_APITOKEN']._serialized_start=80
-  _globals['_APITOKEN']._serialized_end=340
-  _globals['_CREATEAPITOKENREQUEST']._serialized_start=342
-  _globals['_CREATEAPITOKENREQUEST']._serialized_end=451
-  _globals['_CREATEAPITOKENRESPONSE']._serialized_start=453
-  _globals['_CREATEAPITOKENRESPONSE']._serialized_end=542
-  _globals['_LISTAPITOKENSREQUEST']._serialized_start=544
-  _globals['_LISTAPITOKENSREQUEST']._serialized_end=605
-  _globals['_LISTAPITOKENSRESPONSE']._serialized_start=607
-  _globals['_LISTAPITOKENSRESPONSE']._serialized_end=699
-  _globals['_REVOKEAPITOKENREQUEST']._serialized_start=701
-  _globals['_REVOKEAPITOKENREQUEST']._serialized_end=736
-  _globals['_REVOKEAPITOKENRESPONSE']._serialized_start=738
-  _globals['_REVOKEAPITOKENRESPONSE']._serialized_end=762
-  _globals['_ENDCONSOLESESSIONSREQUEST']._serialized_start=764
-  _globals['_ENDCONSOLESESSIONSREQUEST']._serialized_end=791
-  _globals['_ENDCONSOLESESSIONSRESPONSE']._serialized_start=793
-  _globals['_ENDCONSOLESESSIONSRESPONSE']._serialized_end=821
-  _globals['_CANIREQUEST']._serialized_start=823
-  _globals['_CANIREQUEST']._serialized_end=871
-  _globals['_CANIRESPONSE']._serialized_start=873
-  _globals['_CANIRESPONSE']._serialized_end=941
-  _globals['_ISSUEREPLICATOKENREQUEST']._serialized_start=943
-  _globals['_ISSUEREPLICATOKENREQUEST']._serialized_end=989
-  _globals['_ISSUEREPLICATOKENRESPONSE']._serialized_start=991
-  _globals['_ISSUEREPLICATOKENRESPONSE']._serialized_end=1056
-  _globals['_CREATEAPITOKEN']._serialized_start=1058
-  _globals['_CREATEAPITOKEN']._serialized_end=1133
-  _globals['_REVOKEAPITOKEN']._serialized_start=1135
-  _globals['_REVOKEAPITOKEN']._serialized_end=1163
-  _globals['_ENDCONSOLESESSIONS']._serialized_start=1165
-  _globals['_ENDCONSOLESESSIONS']._serialized_end=1203
-  _globals['_APITOKENSERVICE']._serialized_start=1206
-  _globals['_APITOKENSERVICE']._serialized_end=1636
-  _globals['_ACCESSSERVICE']._serialized_start=1638
-  _globals['_ACCESSSERVICE']._serialized_end=1724
-  _globals['_REPLICATOKENSERVICE']._serialized_start=1727
-  _globals['_REPLICATOKENSERVICE']._serialized_end=1858
+  _globals['_APITOKEN']._serialized_end=392
+  _globals['_CREATEAPITOKENREQUEST']._serialized_start=394
+  _globals['_CREATEAPITOKENREQUEST']._serialized_end=503
+  _globals['_CREATEAPITOKENRESPONSE']._serialized_start=505
+  _globals['_CREATEAPITOKENRESPONSE']._serialized_end=594
+  _globals['_LISTAPITOKENSREQUEST']._serialized_start=596
+  _globals['_LISTAPITOKENSREQUEST']._serialized_end=657
+  _globals['_LISTAPITOKENSRESPONSE']._serialized_start=659
+  _globals['_LISTAPITOKENSRESPONSE']._serialized_end=751
+  _globals['_REVOKEAPITOKENREQUEST']._serialized_start=753
+  _globals['_REVOKEAPITOKENREQUEST']._serialized_end=788
+  _globals['_REVOKEAPITOKENRESPONSE']._serialized_start=790
+  _globals['_REVOKEAPITOKENRESPONSE']._serialized_end=814
+  _globals['_ENDCONSOLESESSIONSREQUEST']._serialized_start=816
+  _globals['_ENDCONSOLESESSIONSREQUEST']._serialized_end=843
+  _globals['_ENDCONSOLESESSIONSRESPONSE']._serialized_start=845
+  _globals['_ENDCONSOLESESSIONSRESPONSE']._serialized_end=873
+  _globals['_CANIREQUEST']._serialized_start=875
+  _globals['_CANIREQUEST']._serialized_end=923
+  _globals['_CANIRESPONSE']._serialized_start=925
+  _globals['_CANIRESPONSE']._serialized_end=993
+  _globals['_ISSUEREPLICATOKENREQUEST']._serialized_start=995
+  _globals['_ISSUEREPLICATOKENREQUEST']._serialized_end=1041
+  _globals['_ISSUEREPLICATOKENRESPONSE']._serialized_start=1043
+  _globals['_ISSUEREPLICATOKENRESPONSE']._serialized_end=1108
+  _globals['_CREATEAPITOKEN']._serialized_start=1110
+  _globals['_CREATEAPITOKEN']._serialized_end=1185
+  _globals['_REVOKEAPITOKEN']._serialized_start=1187
+  _globals['_REVOKEAPITOKEN']._serialized_end=1215
+  _globals['_ENDCONSOLESESSIONS']._serialized_start=1217
+  _globals['_ENDCONSOLESESSIONS']._serialized_end=1255
+  _globals['_APITOKENSERVICE']._serialized_start=1258
+  _globals['_APITOKENSERVICE']._serialized_end=1688
+  _globals['_ACCESSSERVICE']._serialized_start=1690
+  _globals['_ACCESSSERVICE']._serialized_end=1776
+  _globals['_REPLICATOKENSERVICE']._serialized_start=1779
+  _globals['_REPLICATOKENSERVICE']._serialized_end=1910
 # @@protoc_insertion_point(module_scope)

@@ -9,7 +9,7 @@ from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
 DESCRIPTOR: _descriptor.FileDescriptor
 
 class ApiToken(_message.Message):
-    __slots__ = ("id", "owner", "description", "bindings", "secret_sha256", "created_at_ms", "expires_at_ms", "revision", "groups", "logouts", "purpose", "issuer")
+    __slots__ = ("id", "owner", "description", "bindings", "secret_sha256", "created_at_ms", "expires_at_ms", "revision", "groups", "logouts", "purpose", "issuer", "made_with")
     ID_FIELD_NUMBER: _ClassVar[int]
     OWNER_FIELD_NUMBER: _ClassVar[int]
     DESCRIPTION_FIELD_NUMBER: _ClassVar[int]
@@ -22,6 +22,7 @@ class ApiToken(_message.Message):
     LOGOUTS_FIELD_NUMBER: _ClassVar[int]
     PURPOSE_FIELD_NUMBER: _ClassVar[int]
     ISSUER_FIELD_NUMBER: _ClassVar[int]
+    MADE_WITH_FIELD_NUMBER: _ClassVar[int]
     id: str
     owner: str
     description: str
@@ -34,7 +35,8 @@ class ApiToken(_message.Message):
     logouts: int
     purpose: str
     issuer: str
-    def __init__(self, id: _Optional[str] = ..., owner: _Optional[str] = ..., description: _Optional[str] = ..., bindings: _Optional[_Iterable[_Union[_types_pb2.RoleBinding, _Mapping]]] = ..., secret_sha256: _Optional[str] = ..., created_at_ms: _Optional[int] = ..., expires_at_ms: _Optional[int] = ..., revision: _Optional[int] = ..., groups: _Optional[_Iterable[str]] = ..., logouts: _Optional[int] = ..., purpose: _Optional[str] = ..., issuer: _Optional[str] = ...) -> None: ...
+    made_with: _containers.RepeatedCompositeFieldContainer[_types_pb2.CredentialUse]
+    def __init__(self, id: _Optional[str] = ..., owner: _Optional[str] = ..., description: _Optional[str] = ..., bindings: _Optional[_Iterable[_Union[_types_pb2.RoleBinding, _Mapping]]] = ..., secret_sha256: _Optional[str] = ..., created_at_ms: _Optional[int] = ..., expires_at_ms: _Optional[int] = ..., revision: _Optional[int] = ..., groups: _Optional[_Iterable[str]] = ..., logouts: _Optional[int] = ..., purpose: _Optional[str] = ..., issuer: _Optional[str] = ..., made_with: _Optional[_Iterable[_Union[_types_pb2.CredentialUse, _Mapping]]] = ...) -> None: ...
 
 class CreateApiTokenRequest(_message.Message):
     __slots__ = ("bindings", "ttl_ms", "description")

@@ -23,61 +23,62 @@ _runtime_version.ValidateProtobufRuntimeVersion(
 _sym_db = _symbol_database.Default()
 
 
+from cloudless.api.v1 import types_pb2 as cloudless_dot_api_dot_v1_dot_types__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n cloudless/api/v1/authority.proto\x12\x10\x63loudless.api.v1\"Y\n\rAuthorityRoot\x12\x0e\n\x06sha256\x18\x01 \x01(\t\x12\x10\n\x08root_pem\x18\x02 \x01(\t\x12\x13\n\x0bissuing_pem\x18\x03 \x01(\t\x12\x11\n\tcross_pem\x18\x04 \x01(\t\"\xb7\x01\n\tAuthority\x12.\n\x05roots\x18\x01 \x03(\x0b\x32\x1f.cloudless.api.v1.AuthorityRoot\x12\r\n\x05phase\x18\x02 \x01(\t\x12\x0f\n\x07signing\x18\x03 \x01(\t\x12\r\n\x05other\x18\x04 \x01(\t\x12\x0c\n\x04step\x18\x05 \x01(\x03\x12\x15\n\rchanged_at_ms\x18\x06 \x01(\x03\x12\x14\n\x0c\x61\x63knowledged\x18\x07 \x03(\t\x12\x10\n\x08revision\x18\x08 \x01(\x03\"\xa0\x01\n\x11MemberCertificate\x12\x0e\n\x06member\x18\x01 \x01(\t\x12\x19\n\x11public_key_sha256\x18\x02 \x01(\t\x12\x13\n\x0broot_sha256\x18\x03 \x01(\t\x12\x15\n\rexpires_at_ms\x18\x04 \x01(\x03\x12\x0e\n\x06ttl_ms\x18\x05 \x01(\x03\x12\x12\n\nreissuable\x18\x06 \x01(\x08\x12\x10\n\x08revision\x18\x07 \x01(\x03\"\x87\x01\n\x16StartAuthorityRotation\x12\x30\n\x07\x63urrent\x18\x01 \x01(\x0b\x32\x1f.cloudless.api.v1.AuthorityRoot\x12-\n\x04next\x18\x02 \x01(\x0b\x32\x1f.cloudless.api.v1.AuthorityRoot\x12\x0c\n\x04step\x18\x03 \x01(\x03\"<\n\x14\x41\x63knowledgeAuthority\x12\x16\n\x0e\x63oordinator_id\x18\x01 \x01(\t\x12\x0c\n\x04step\x18\x02 \x01(\x03\"\'\n\x17\x46inishAuthorityRotation\x12\x0c\n\x04step\x18\x01 \x01(\x03\"&\n\x16\x41\x62ortAuthorityRotation\x12\x0c\n\x04step\x18\x01 \x01(\x03\"O\n\x12RecordCertificates\x12\x39\n\x0c\x63\x65rtificates\x18\x01 \x03(\x0b\x32#.cloudless.api.v1.MemberCertificate\"A\n\nRootStatus\x12\x0e\n\x06sha256\x18\x01 \x01(\t\x12\x0c\n\x04role\x18\x02 \x01(\t\x12\x15\n\rexpires_at_ms\x18\x03 \x01(\x03\"\\\n\rRootDependent\x12\x0e\n\x06member\x18\x01 \x01(\t\x12\x19\n\x11public_key_sha256\x18\x02 \x01(\t\x12\x10\n\x08\x62locking\x18\x03 \x01(\x08\x12\x0e\n\x06\x64\x65tail\x18\x04 \x01(\t\"\x99\x01\n\x0f\x41uthorityStatus\x12\r\n\x05phase\x18\x01 \x01(\t\x12\x15\n\rchanged_at_ms\x18\x02 \x01(\x03\x12+\n\x05roots\x18\x03 \x03(\x0b\x32\x1c.cloudless.api.v1.RootStatus\x12\x33\n\ndependents\x18\x04 \x03(\x0b\x32\x1f.cloudless.api.v1.RootDependent\"\x1b\n\x19GetAuthorityStatusRequest\"O\n\x1aGetAuthorityStatusResponse\x12\x31\n\x06status\x18\x01 \x01(\x0b\x32!.cloudless.api.v1.AuthorityStatus\"D\n\x16RotateAuthorityRequest\x12\x1b\n\x13\x63urrent_root_sha256\x18\x01 \x01(\t\x12\r\n\x05\x66orce\x18\x02 \x01(\x08\"L\n\x17RotateAuthorityResponse\x12\x31\n\x06status\x18\x01 \x01(\x0b\x32!.cloudless.api.v1.AuthorityStatus\"/\n\x1e\x46inishAuthorityRotationRequest\x12\r\n\x05\x66orce\x18\x01 \x01(\x08\"T\n\x1f\x46inishAuthorityRotationResponse\x12\x31\n\x06status\x18\x01 \x01(\x0b\x32!.cloudless.api.v1.AuthorityStatus\"\x1f\n\x1d\x41\x62ortAuthorityRotationRequest\"S\n\x1e\x41\x62ortAuthorityRotationResponse\x12\x31\n\x06status\x18\x01 \x01(\x0b\x32!.cloudless.api.v1.AuthorityStatus\"\x17\n\x15GetTrustBundleRequest\"s\n\x16GetTrustBundleResponse\x12\x18\n\x10trust_bundle_pem\x18\x01 \x01(\t\x12\x13\n\x0bissuing_pem\x18\x02 \x01(\t\x12\x13\n\x0bhistory_pem\x18\x03 \x01(\t\x12\x15\n\rwall_clock_ms\x18\x04 \x01(\x03\"D\n\x19ReissueCertificateRequest\x12\x0f\n\x07\x63sr_der\x18\x01 \x01(\x0c\x12\x16\n\x0eheld_chain_pem\x18\x02 \x01(\t\"R\n\x1aReissueCertificateResponse\x12\x1d\n\x15\x63\x65rtificate_chain_pem\x18\x01 \x01(\t\x12\x15\n\rexpires_at_ms\x18\x02 \x01(\x03\x32\xbe\x05\n\x10\x41uthorityService\x12o\n\x12GetAuthorityStatus\x12+.cloudless.api.v1.GetAuthorityStatusRequest\x1a,.cloudless.api.v1.GetAuthorityStatusResponse\x12\x66\n\x0fRotateAuthority\x12(.cloudless.api.v1.RotateAuthorityRequest\x1a).cloudless.api.v1.RotateAuthorityResponse\x12~\n\x17\x46inishAuthorityRotation\x12\x30.cloudless.api.v1.FinishAuthorityRotationRequest\x1a\x31.cloudless.api.v1.FinishAuthorityRotationResponse\x12{\n\x16\x41\x62ortAuthorityRotation\x12/.cloudless.api.v1.AbortAuthorityRotationRequest\x1a\x30.cloudless.api.v1.AbortAuthorityRotationResponse\x12\x63\n\x0eGetTrustBundle\x12\'.cloudless.api.v1.GetTrustBundleRequest\x1a(.cloudless.api.v1.GetTrustBundleResponse\x12o\n\x12ReissueCertificate\x12+.cloudless.api.v1.ReissueCertificateRequest\x1a,.cloudless.api.v1.ReissueCertificateResponseb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n cloudless/api/v1/authority.proto\x12\x10\x63loudless.api.v1\x1a\x1c\x63loudless/api/v1/types.proto\"Y\n\rAuthorityRoot\x12\x0e\n\x06sha256\x18\x01 \x01(\t\x12\x10\n\x08root_pem\x18\x02 \x01(\t\x12\x13\n\x0bissuing_pem\x18\x03 \x01(\t\x12\x11\n\tcross_pem\x18\x04 \x01(\t\"\xb7\x01\n\tAuthority\x12.\n\x05roots\x18\x01 \x03(\x0b\x32\x1f.cloudless.api.v1.AuthorityRoot\x12\r\n\x05phase\x18\x02 \x01(\t\x12\x0f\n\x07signing\x18\x03 \x01(\t\x12\r\n\x05other\x18\x04 \x01(\t\x12\x0c\n\x04step\x18\x05 \x01(\x03\x12\x15\n\rchanged_at_ms\x18\x06 \x01(\x03\x12\x14\n\x0c\x61\x63knowledged\x18\x07 \x03(\t\x12\x10\n\x08revision\x18\x08 \x01(\x03\"\x94\x02\n\x11MemberCertificate\x12\x0e\n\x06member\x18\x01 \x01(\t\x12\x19\n\x11public_key_sha256\x18\x02 \x01(\t\x12\x13\n\x0broot_sha256\x18\x03 \x01(\t\x12\x15\n\rexpires_at_ms\x18\x04 \x01(\x03\x12\x0e\n\x06ttl_ms\x18\x05 \x01(\x03\x12\x12\n\nreissuable\x18\x06 \x01(\x08\x12\x10\n\x08revision\x18\x07 \x01(\x03\x12\x13\n\x0b\x64\x65scription\x18\x08 \x01(\t\x12\x15\n\rcreated_at_ms\x18\t \x01(\x03\x12\x12\n\nused_at_ms\x18\n \x01(\x03\x12\x32\n\tmade_with\x18\x0b \x03(\x0b\x32\x1f.cloudless.api.v1.CredentialUse\"\x87\x01\n\x16StartAuthorityRotation\x12\x30\n\x07\x63urrent\x18\x01 \x01(\x0b\x32\x1f.cloudless.api.v1.AuthorityRoot\x12-\n\x04next\x18\x02 \x01(\x0b\x32\x1f.cloudless.api.v1.AuthorityRoot\x12\x0c\n\x04step\x18\x03 \x01(\x03\"<\n\x14\x41\x63knowledgeAuthority\x12\x16\n\x0e\x63oordinator_id\x18\x01 \x01(\t\x12\x0c\n\x04step\x18\x02 \x01(\x03\"\'\n\x17\x46inishAuthorityRotation\x12\x0c\n\x04step\x18\x01 \x01(\x03\"&\n\x16\x41\x62ortAuthorityRotation\x12\x0c\n\x04step\x18\x01 \x01(\x03\"O\n\x12RecordCertificates\x12\x39\n\x0c\x63\x65rtificates\x18\x01 \x03(\x0b\x32#.cloudless.api.v1.MemberCertificate\"A\n\nRootStatus\x12\x0e\n\x06sha256\x18\x01 \x01(\t\x12\x0c\n\x04role\x18\x02 \x01(\t\x12\x15\n\rexpires_at_ms\x18\x03 \x01(\x03\"\\\n\rRootDependent\x12\x0e\n\x06member\x18\x01 \x01(\t\x12\x19\n\x11public_key_sha256\x18\x02 \x01(\t\x12\x10\n\x08\x62locking\x18\x03 \x01(\x08\x12\x0e\n\x06\x64\x65tail\x18\x04 \x01(\t\"\x99\x01\n\x0f\x41uthorityStatus\x12\r\n\x05phase\x18\x01 \x01(\t\x12\x15\n\rchanged_at_ms\x18\x02 \x01(\x03\x12+\n\x05roots\x18\x03 \x03(\x0b\x32\x1c.cloudless.api.v1.RootStatus\x12\x33\n\ndependents\x18\x04 \x03(\x0b\x32\x1f.cloudless.api.v1.RootDependent\"\x1b\n\x19GetAuthorityStatusRequest\"O\n\x1aGetAuthorityStatusResponse\x12\x31\n\x06status\x18\x01 \x01(\x0b\x32!.cloudless.api.v1.AuthorityStatus\"D\n\x16RotateAuthorityRequest\x12\x1b\n\x13\x63urrent_root_sha256\x18\x01 \x01(\t\x12\r\n\x05\x66orce\x18\x02 \x01(\x08\"L\n\x17RotateAuthorityResponse\x12\x31\n\x06status\x18\x01 \x01(\x0b\x32!.cloudless.api.v1.AuthorityStatus\"/\n\x1e\x46inishAuthorityRotationRequest\x12\r\n\x05\x66orce\x18\x01 \x01(\x08\"T\n\x1f\x46inishAuthorityRotationResponse\x12\x31\n\x06status\x18\x01 \x01(\x0b\x32!.cloudless.api.v1.AuthorityStatus\"\x1f\n\x1d\x41\x62ortAuthorityRotationRequest\"S\n\x1e\x41\x62ortAuthorityRotationResponse\x12\x31\n\x06status\x18\x01 \x01(\x0b\x32!.cloudless.api.v1.AuthorityStatus\"\x17\n\x15GetTrustBundleRequest\"s\n\x16GetTrustBundleResponse\x12\x18\n\x10trust_bundle_pem\x18\x01 \x01(\t\x12\x13\n\x0bissuing_pem\x18\x02 \x01(\t\x12\x13\n\x0bhistory_pem\x18\x03 \x01(\t\x12\x15\n\rwall_clock_ms\x18\x04 \x01(\x03\"D\n\x19ReissueCertificateRequest\x12\x0f\n\x07\x63sr_der\x18\x01 \x01(\x0c\x12\x16\n\x0eheld_chain_pem\x18\x02 \x01(\t\"R\n\x1aReissueCertificateResponse\x12\x1d\n\x15\x63\x65rtificate_chain_pem\x18\x01 \x01(\t\x12\x15\n\rexpires_at_ms\x18\x02 \x01(\x03\x32\xbe\x05\n\x10\x41uthorityService\x12o\n\x12GetAuthorityStatus\x12+.cloudless.api.v1.GetAuthorityStatusRequest\x1a,.cloudless.api.v1.GetAuthorityStatusResponse\x12\x66\n\x0fRotateAuthority\x12(.cloudless.api.v1.RotateAuthorityRequest\x1a).cloudless.api.v1.RotateAuthorityResponse\x12~\n\x17\x46inishAuthorityRotation\x12\x30.cloudless.api.v1.FinishAuthorityRotationRequest\x1a\x31.cloudless.api.v1.FinishAuthorityRotationResponse\x12{\n\x16\x41\x62ortAuthorityRotation\x12/.cloudless.api.v1.AbortAuthorityRotationRequest\x1a\x30.cloudless.api.v1.AbortAuthorityRotationResponse\x12\x63\n\x0eGetTrustBundle\x12\'.cloudless.api.v1.GetTrustBundleRequest\x1a(.cloudless.api.v1.GetTrustBundleResponse\x12o\n\x12ReissueCertificate\x12+.cloudless.api.v1.ReissueCertificateRequest\x1a,.cloudless.api.v1.ReissueCertificateResponseb\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
 _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'cloudless.api.v1.authority_pb2', _globals)
 if not _descriptor._USE_C_DESCRIPTORS:
   DESCRIPTOR._loaded_options = None
-  _globals['_AUTHORITYROOT']._serialized_start=54
-  _globals['_AUTHORITYROOT']._serialized_end=143
-  _globals['_AUTHORITY']._serialized_start=146
-  _globals['_AUTHORITY']._serialized_end=329
-  _globals['_MEMBERCERTIFICATE']._serialized_start=332
-  _globals['_MEMBERCERTIFICATE']._serialized_end=492
-  _globals['_STARTAUTHORITYROTATION']._serialized_start=495
-  _globals['_STARTAUTHORITYROTATION']._serialized_end=630
-  _globals['_ACKNOWLEDGEAUTHORITY']._serialized_start=632
-  _globals['_ACKNOWLEDGEAUTHORITY']._serialized_end=692
-  _globals['_FINISHAUTHORITYROTATION']._serialized_start=694
-  _globals['_FINISHAUTHORITYROTATION']._serialized_end=733
-  _globals['_ABORTAUTHORITYROTATION']._serialized_start=735
-  _globals['_ABORTAUTHORITYROTATION']._serialized_end=773
-  _globals['_RECORDCERTIFICATES']._serialized_start=775
-  _globals['_RECORDCERTIFICATES']._serialized_end=854
-  _globals['_ROOTSTATUS']._serialized_start=856
-  _globals['_ROOTSTATUS']._serialized_end=921
-  _globals['_ROOTDEPENDENT']._serialized_start=923
-  _globals['_ROOTDEPENDENT']._serialized_end=1015
-  _globals['_AUTHORITYSTATUS']._serialized_start=1018
-  _globals['_AUTHORITYSTATUS']._serialized_end=1171
-  _globals['_GETAUTHORITYSTATUSREQUEST']._serialized_start=1173
-  _globals['_GETAUTHORITYSTATUSREQUEST']._serialized_end=1200
-  _globals['_GETAUTHORITYSTATUSRESPONSE']._serialized_start=1202
-  _globals['_GETAUTHORITYSTATUSRESPONSE']._serialized_end=1281
-  _globals['_ROTATEAUTHORITYREQUEST']._serialized_start=1283
-  _globals['_ROTATEAUTHORITYREQUEST']._serialized_end=1351
-  _globals['_ROTATEAUTHORITYRESPONSE']._serialized_start=1353
-  _globals['_ROTATEAUTHORITYRESPONSE']._serialized_end=1429
-  _globals['_FINISHAUTHORITYROTATIONREQUEST']._serialized_start=1431
-  _globals['_FINISHAUTHORITYROTATIONREQUEST']._serialized_end=1478
-  _globals['_FINISHAUTHORITYROTATIONRESPONSE']._serialized_start=1480
-  _globals['_FINISHAUTHORITYROTATIONRESPONSE']._serialized_end=1564
-  _globals['_ABORTAUTHORITYROTATIONREQUEST']._serialized_start=1566
-  _globals['_ABORTAUTHORITYROTATIONREQUEST']._serialized_end=1597
-  _globals['_ABORTAUTHORITYROTATIONRESPONSE']._serialized_start=1599
-  _globals['_ABORTAUTHORITYROTATIONRESPONSE']._serialized_end=1682
-  _globals['_GETTRUSTBUNDLEREQUEST']._serialized_start=1684
-  _globals['_GETTRUSTBUNDLEREQUEST']._serialized_end=1707
-  _globals['_GETTRUSTBUNDLERESPONSE']._serialized_start=1709
-  _globals['_GETTRUSTBUNDLERESPONSE']._serialized_end=1824
-  _globals['_REISSUECERTIFICATEREQUEST']._serialized_start=1826
-  _globals['_REISSUECERTIFICATEREQUEST']._serialized_end=1894
-  _globals['_REISSUECERTIFICATERESPONSE']._serialized_start=1896
-  _globals['_REISSUECERTIFICATERESPONSE']._serialized_end=1978
-  _globals['_AUTHORITYSERVICE']._serialized_start=1981
-  _globals['_AUTHORITYSERVICE']._serialized_end=2683
+  _globals['_AUTHORITYROOT']._serialized_start=84
+  _globals['_AUTHORITYROOT']._serialized_end=173
+  _globals['_AUTHORITY']._serialized_start=176
+  _globals['_AUTHORITY']._serialized_end=359
+  _globals['_MEMBERCERTIFICATE']._serialized_start=362
+  _globals['_MEMBERCERTIFICATE']._serialized_end=638
+  _globals['_STARTAUTHORITYROTATION']._serialized_start=641
+  _globals['_STARTAUTHORITYROTATION']._serialized_end=776
+  _globals['_ACKNOWLEDGEAUTHORITY']._serialized_start=778
+  _globals['_ACKNOWLEDGEAUTHORITY']._serialized_end=838
+  _globals['_FINISHAUTHORITYROTATION']._serialized_start=840
+  _globals['_FINISHAUTHORITYROTATION']._serialized_end=879
+  _globals['_ABORTAUTHORITYROTATION']._serialized_start=881
+  _globals['_ABORTAUTHORITYROTATION']._serialized_end=919
+  _globals['_RECORDCERTIFICATES']._serialized_start=921
+  _globals['_RECORDCERTIFICATES']._serialized_end=1000
+  _globals['_ROOTSTATUS']._serialized_start=1002
+  _globals['_ROOTSTATUS']._serialized_end=1067
+  _globals['_ROOTDEPENDENT']._serialized_start=1069
+  _globals['_ROOTDEPENDENT']._serialized_end=1161
+  _globals['_AUTHORITYSTATUS']._serialized_start=1164
+  _globals['_AUTHORITYSTATUS']._serialized_end=1317
+  _globals['_GETAUTHORITYSTATUSREQUEST']._serialized_start=1319
+  _globals['_GETAUTHORITYSTATUSREQUEST']._serialized_end=1346
+  _globals['_GETAUTHORITYSTATUSRESPONSE']._serialized_start=1348
+  _globals['_GETAUTHORITYSTATUSRESPONSE']._serialized_end=1427
+  _globals['_ROTATEAUTHORITYREQUEST']._serialized_start=1429
+  _globals['_ROTATEAUTHORITYREQUEST']._serialized_end=1497
+  _globals['_ROTATEAUTHORITYRESPONSE']._serialized_start=1499
+  _globals['_ROTATEAUTHORITYRESPONSE']._serialized_end=1575
+  _globals['_FINISHAUTHORITYROTATIONREQUEST']._serialized_start=1577
+  _globals['_FINISHAUTHORITYROTATIONREQUEST']._serialized_end=1624
+  _globals['_FINISHAUTHORITYROTATIONRESPONSE']._serialized_start=1626
+  _globals['_FINISHAUTHORITYROTATIONRESPONSE']._serialized_end=1710
+  _globals['_ABORTAUTHORITYROTATIONREQUEST']._serialized_start=1712
+  _globals['_ABORTAUTHORITYROTATIONREQUEST']._serialized_end=1743
+  _globals['_ABORTAUTHORITYROTATIONRESPONSE']._serialized_start=1745
+  _globals['_ABORTAUTHORITYROTATIONRESPONSE']._serialized_end=1828
+  _globals['_GETTRUSTBUNDLEREQUEST']._serialized_start=1830
+  _globals['_GETTRUSTBUNDLEREQUEST']._serialized_end=1853
+  _globals['_GETTRUSTBUNDLERESPONSE']._serialized_start=1855
+  _globals['_GETTRUSTBUNDLERESPONSE']._serialized_end=1970
+  _globals['_REISSUECERTIFICATEREQUEST']._serialized_start=1972
+  _globals['_REISSUECERTIFICATEREQUEST']._serialized_end=2040
+  _globals['_REISSUECERTIFICATERESPONSE']._serialized_start=2042
+  _globals['_REISSUECERTIFICATERESPONSE']._serialized_end=2124
+  _globals['_AUTHORITYSERVICE']._serialized_start=2127
+  _globals['_AUTHORITYSERVICE']._serialized_end=2829
 # @@protoc_insertion_point(module_scope)

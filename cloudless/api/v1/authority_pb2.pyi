@@ -1,4 +1,5 @@
 # mypy: ignore-errors
+from cloudless.api.v1 import types_pb2 as _types_pb2
 from google.protobuf.internal import containers as _containers
 from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
@@ -40,7 +41,7 @@ class Authority(_message.Message):
     def __init__(self, roots: _Optional[_Iterable[_Union[AuthorityRoot, _Mapping]]] = ..., phase: _Optional[str] = ..., signing: _Optional[str] = ..., other: _Optional[str] = ..., step: _Optional[int] = ..., changed_at_ms: _Optional[int] = ..., acknowledged: _Optional[_Iterable[str]] = ..., revision: _Optional[int] = ...) -> None: ...
 
 class MemberCertificate(_message.Message):
-    __slots__ = ("member", "public_key_sha256", "root_sha256", "expires_at_ms", "ttl_ms", "reissuable", "revision")
+    __slots__ = ("member", "public_key_sha256", "root_sha256", "expires_at_ms", "ttl_ms", "reissuable", "revision", "description", "created_at_ms", "used_at_ms", "made_with")
     MEMBER_FIELD_NUMBER: _ClassVar[int]
     PUBLIC_KEY_SHA256_FIELD_NUMBER: _ClassVar[int]
     ROOT_SHA256_FIELD_NUMBER: _ClassVar[int]
@@ -48,6 +49,10 @@ class MemberCertificate(_message.Message):
     TTL_MS_FIELD_NUMBER: _ClassVar[int]
     REISSUABLE_FIELD_NUMBER: _ClassVar[int]
     REVISION_FIELD_NUMBER: _ClassVar[int]
+    DESCRIPTION_FIELD_NUMBER: _ClassVar[int]
+    CREATED_AT_MS_FIELD_NUMBER: _ClassVar[int]
+    USED_AT_MS_FIELD_NUMBER: _ClassVar[int]
+    MADE_WITH_FIELD_NUMBER: _ClassVar[int]
     member: str
     public_key_sha256: str
     root_sha256: str
@@ -55,7 +60,11 @@ class MemberCertificate(_message.Message):
     ttl_ms: int
     reissuable: bool
     revision: int
-    def __init__(self, member: _Optional[str] = ..., public_key_sha256: _Optional[str] = ..., root_sha256: _Optional[str] = ..., expires_at_ms: _Optional[int] = ..., ttl_ms: _Optional[int] = ..., reissuable: bool = ..., revision: _Optional[int] = ...) -> None: ...
+    description: str
+    created_at_ms: int
+    used_at_ms: int
+    made_with: _containers.RepeatedCompositeFieldContainer[_types_pb2.CredentialUse]
+    def __init__(self, member: _Optional[str] = ..., public_key_sha256: _Optional[str] = ..., root_sha256: _Optional[str] = ..., expires_at_ms: _Optional[int] = ..., ttl_ms: _Optional[int] = ..., reissuable: bool = ..., revision: _Optional[int] = ..., description: _Optional[str] = ..., created_at_ms: _Optional[int] = ..., used_at_ms: _Optional[int] = ..., made_with: _Optional[_Iterable[_Union[_types_pb2.CredentialUse, _Mapping]]] = ...) -> None: ...
 
 class StartAuthorityRotation(_message.Message):
     __slots__ = ("current", "next", "step")

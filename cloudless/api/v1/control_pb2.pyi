@@ -935,16 +935,18 @@ class ListImagesResponse(_message.Message):
     def __init__(self, images: _Optional[_Iterable[_Union[_session_pb2.ImageInfo, _Mapping]]] = ...) -> None: ...
 
 class PutUserRequest(_message.Message):
-    __slots__ = ("name", "bindings", "csr_der", "ttl_ms")
+    __slots__ = ("name", "bindings", "csr_der", "ttl_ms", "description")
     NAME_FIELD_NUMBER: _ClassVar[int]
     BINDINGS_FIELD_NUMBER: _ClassVar[int]
     CSR_DER_FIELD_NUMBER: _ClassVar[int]
     TTL_MS_FIELD_NUMBER: _ClassVar[int]
+    DESCRIPTION_FIELD_NUMBER: _ClassVar[int]
     name: str
     bindings: _containers.RepeatedCompositeFieldContainer[_types_pb2.RoleBinding]
     csr_der: bytes
     ttl_ms: int
-    def __init__(self, name: _Optional[str] = ..., bindings: _Optional[_Iterable[_Union[_types_pb2.RoleBinding, _Mapping]]] = ..., csr_der: _Optional[bytes] = ..., ttl_ms: _Optional[int] = ...) -> None: ...
+    description: str
+    def __init__(self, name: _Optional[str] = ..., bindings: _Optional[_Iterable[_Union[_types_pb2.RoleBinding, _Mapping]]] = ..., csr_der: _Optional[bytes] = ..., ttl_ms: _Optional[int] = ..., description: _Optional[str] = ...) -> None: ...
 
 class PutUserResponse(_message.Message):
     __slots__ = ("user", "certificate_chain_pem", "trust_bundle_pem", "expires_at_ms")

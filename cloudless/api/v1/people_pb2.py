@@ -25,60 +25,73 @@ _sym_db = _symbol_database.Default()
 
 from cloudless.api.v1 import access_pb2 as cloudless_dot_api_dot_v1_dot_access__pb2
 from cloudless.api.v1 import auth_pb2 as cloudless_dot_api_dot_v1_dot_auth__pb2
+from cloudless.api.v1 import authority_pb2 as cloudless_dot_api_dot_v1_dot_authority__pb2
 from cloudless.api.v1 import types_pb2 as cloudless_dot_api_dot_v1_dot_types__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1d\x63loudless/api/v1/people.proto\x12\x10\x63loudless.api.v1\x1a\x1d\x63loudless/api/v1/access.proto\x1a\x1b\x63loudless/api/v1/auth.proto\x1a\x1c\x63loudless/api/v1/types.proto\"\xdf\x03\n\x06Person\x12\x0c\n\x04name\x18\x01 \x01(\t\x12/\n\x08\x62indings\x18\x02 \x03(\x0b\x32\x1d.cloudless.api.v1.RoleBinding\x12\x15\n\rcreated_at_ms\x18\x03 \x01(\x03\x12\x0f\n\x07revoked\x18\x04 \x01(\x08\x12\x10\n\x08revision\x18\x05 \x01(\x03\x12\r\n\x05\x61\x63tor\x18\x06 \x01(\t\x12\x0e\n\x06status\x18\x07 \x01(\t\x12\x14\n\x0chas_password\x18\x08 \x01(\x08\x12\x12\n\ninvited_by\x18\t \x01(\t\x12 \n\x18invitation_expires_at_ms\x18\n \x01(\x03\x12,\n\x08sessions\x18\x0b \x03(\x0b\x32\x1a.cloudless.api.v1.ApiToken\x12*\n\x06tokens\x18\x0c \x03(\x0b\x32\x1a.cloudless.api.v1.ApiToken\x12\x39\n\x0c\x63\x65rtificates\x18\r \x03(\x0b\x32#.cloudless.api.v1.PersonCertificate\x12/\n\x07\x64\x65vices\x18\x0e \x03(\x0b\x32\x1e.cloudless.api.v1.AccessDevice\x12+\n\x05sites\x18\x0f \x03(\x0b\x32\x1c.cloudless.api.v1.PersonSite\"E\n\x11PersonCertificate\x12\x19\n\x11public_key_sha256\x18\x01 \x01(\t\x12\x15\n\rexpires_at_ms\x18\x02 \x01(\x03\"K\n\nPersonSite\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0f\n\x07ingress\x18\x02 \x01(\t\x12\x0c\n\x04host\x18\x03 \x01(\t\x12\x0b\n\x03url\x18\x04 \x01(\t\"\x13\n\x11ListPeopleRequest\"S\n\x12ListPeopleResponse\x12(\n\x06people\x18\x01 \x03(\x0b\x32\x18.cloudless.api.v1.Person\x12\x13\n\x0b\x63onsole_url\x18\x02 \x01(\t\"\x13\n\x11GetProfileRequest\"U\n\x12GetProfileResponse\x12(\n\x06person\x18\x01 \x01(\x0b\x32\x18.cloudless.api.v1.Person\x12\x15\n\rlogin_command\x18\x02 \x01(\t\"s\n\x13InvitePersonRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\x12/\n\x08\x62indings\x18\x02 \x03(\x0b\x32\x1d.cloudless.api.v1.RoleBinding\x12\x0e\n\x06ttl_ms\x18\x03 \x01(\x03\x12\r\n\x05reset\x18\x04 \x01(\x08\"y\n\x14InvitePersonResponse\x12(\n\x06person\x18\x01 \x01(\x0b\x32\x18.cloudless.api.v1.Person\x12\x0c\n\x04link\x18\x02 \x01(\t\x12\x12\n\ninvitation\x18\x03 \x01(\t\x12\x15\n\rexpires_at_ms\x18\x04 \x01(\x03\"@\n\x12SetPasswordRequest\x12\x10\n\x08password\x18\x01 \x01(\t\x12\x18\n\x10\x63urrent_password\x18\x02 \x01(\t\"\x15\n\x13SetPasswordResponse\"4\n\x13RemovePersonRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0f\n\x07\x64ry_run\x18\x02 \x01(\x08\"G\n\x14RemovePersonResponse\x12\r\n\x05\x61\x63tor\x18\x01 \x01(\t\x12\r\n\x05\x65nded\x18\x02 \x03(\t\x12\x11\n\tremaining\x18\x03 \x03(\t\"$\n\x14ReadmitPersonRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\"\x17\n\x15ReadmitPersonResponse\"1\n\x19\x41uthorizeSiteLoginRequest\x12\x14\n\x0csite_request\x18\x01 \x01(\t\"2\n\x1a\x41uthorizeSiteLoginResponse\x12\x14\n\x0credirect_url\x18\x01 \x01(\t\"X\n\x07\x41\x63\x63ount\x12\r\n\x05\x61\x63tor\x18\x01 \x01(\t\x12\x15\n\rpassword_hash\x18\x02 \x01(\t\x12\x15\n\rremoved_at_ms\x18\x03 \x01(\x03\x12\x10\n\x08revision\x18\x04 \x01(\x03\"\x81\x01\n\nInviteUser\x12$\n\x04user\x18\x01 \x01(\x0b\x32\x16.cloudless.api.v1.User\x12.\n\ninvitation\x18\x02 \x01(\x0b\x32\x1a.cloudless.api.v1.ApiToken\x12\x0e\n\x06ttl_ms\x18\x03 \x01(\x03\x12\r\n\x05reset\x18\x04 \x01(\x08\"^\n\x0bPutPassword\x12\r\n\x05\x61\x63tor\x18\x01 \x01(\t\x12\x15\n\rpassword_hash\x18\x02 \x01(\t\x12\x15\n\rinvitation_id\x18\x03 \x01(\t\x12\x12\n\nsession_id\x18\x04 \x01(\t\"\x1d\n\x0c\x43loseAccount\x12\r\n\x05\x61\x63tor\x18\x01 \x01(\t\"\x1e\n\rReopenAccount\x12\r\n\x05\x61\x63tor\x18\x01 \x01(\t2\xae\x05\n\rPeopleService\x12W\n\nListPeople\x12#.cloudless.api.v1.ListPeopleRequest\x1a$.cloudless.api.v1.ListPeopleResponse\x12W\n\nGetProfile\x12#.cloudless.api.v1.GetProfileRequest\x1a$.cloudless.api.v1.GetProfileResponse\x12]\n\x0cInvitePerson\x12%.cloudless.api.v1.InvitePersonRequest\x1a&.cloudless.api.v1.InvitePersonResponse\x12Z\n\x0bSetPassword\x12$.cloudless.api.v1.SetPasswordRequest\x1a%.cloudless.api.v1.SetPasswordResponse\x12]\n\x0cRemovePerson\x12%.cloudless.api.v1.RemovePersonRequest\x1a&.cloudless.api.v1.RemovePersonResponse\x12`\n\rReadmitPerson\x12&.cloudless.api.v1.ReadmitPersonRequest\x1a\'.cloudless.api.v1.ReadmitPersonResponse\x12o\n\x12\x41uthorizeSiteLogin\x12+.cloudless.api.v1.AuthorizeSiteLoginRequest\x1a,.cloudless.api.v1.AuthorizeSiteLoginResponseb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1d\x63loudless/api/v1/people.proto\x12\x10\x63loudless.api.v1\x1a\x1d\x63loudless/api/v1/access.proto\x1a\x1b\x63loudless/api/v1/auth.proto\x1a cloudless/api/v1/authority.proto\x1a\x1c\x63loudless/api/v1/types.proto\"\xdf\x03\n\x06Person\x12\x0c\n\x04name\x18\x01 \x01(\t\x12/\n\x08\x62indings\x18\x02 \x03(\x0b\x32\x1d.cloudless.api.v1.RoleBinding\x12\x15\n\rcreated_at_ms\x18\x03 \x01(\x03\x12\x0f\n\x07revoked\x18\x04 \x01(\x08\x12\x10\n\x08revision\x18\x05 \x01(\x03\x12\r\n\x05\x61\x63tor\x18\x06 \x01(\t\x12\x0e\n\x06status\x18\x07 \x01(\t\x12\x14\n\x0chas_password\x18\x08 \x01(\x08\x12\x12\n\ninvited_by\x18\t \x01(\t\x12 \n\x18invitation_expires_at_ms\x18\n \x01(\x03\x12,\n\x08sessions\x18\x0b \x03(\x0b\x32\x1a.cloudless.api.v1.ApiToken\x12*\n\x06tokens\x18\x0c \x03(\x0b\x32\x1a.cloudless.api.v1.ApiToken\x12\x39\n\x0c\x63\x65rtificates\x18\r \x03(\x0b\x32#.cloudless.api.v1.PersonCertificate\x12/\n\x07\x64\x65vices\x18\x0e \x03(\x0b\x32\x1e.cloudless.api.v1.AccessDevice\x12+\n\x05sites\x18\x0f \x03(\x0b\x32\x1c.cloudless.api.v1.PersonSite\"E\n\x11PersonCertificate\x12\x19\n\x11public_key_sha256\x18\x01 \x01(\t\x12\x15\n\rexpires_at_ms\x18\x02 \x01(\x03\"K\n\nPersonSite\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0f\n\x07ingress\x18\x02 \x01(\t\x12\x0c\n\x04host\x18\x03 \x01(\t\x12\x0b\n\x03url\x18\x04 \x01(\t\"\x13\n\x11ListPeopleRequest\"S\n\x12ListPeopleResponse\x12(\n\x06people\x18\x01 \x03(\x0b\x32\x18.cloudless.api.v1.Person\x12\x13\n\x0b\x63onsole_url\x18\x02 \x01(\t\"\x13\n\x11GetProfileRequest\"U\n\x12GetProfileResponse\x12(\n\x06person\x18\x01 \x01(\x0b\x32\x18.cloudless.api.v1.Person\x12\x15\n\rlogin_command\x18\x02 \x01(\t\"s\n\x13InvitePersonRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\x12/\n\x08\x62indings\x18\x02 \x03(\x0b\x32\x1d.cloudless.api.v1.RoleBinding\x12\x0e\n\x06ttl_ms\x18\x03 \x01(\x03\x12\r\n\x05reset\x18\x04 \x01(\x08\"y\n\x14InvitePersonResponse\x12(\n\x06person\x18\x01 \x01(\x0b\x32\x18.cloudless.api.v1.Person\x12\x0c\n\x04link\x18\x02 \x01(\t\x12\x12\n\ninvitation\x18\x03 \x01(\t\x12\x15\n\rexpires_at_ms\x18\x04 \x01(\x03\"@\n\x12SetPasswordRequest\x12\x10\n\x08password\x18\x01 \x01(\t\x12\x18\n\x10\x63urrent_password\x18\x02 \x01(\t\"\x15\n\x13SetPasswordResponse\"4\n\x13RemovePersonRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0f\n\x07\x64ry_run\x18\x02 \x01(\x08\"G\n\x14RemovePersonResponse\x12\r\n\x05\x61\x63tor\x18\x01 \x01(\t\x12\r\n\x05\x65nded\x18\x02 \x03(\t\x12\x11\n\tremaining\x18\x03 \x03(\t\"$\n\x14ReadmitPersonRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\"\x17\n\x15ReadmitPersonResponse\"\xb0\x01\n\nCredential\x12\n\n\x02id\x18\x01 \x01(\t\x12\x0c\n\x04kind\x18\x02 \x01(\t\x12\r\n\x05owner\x18\x03 \x01(\t\x12\x13\n\x0b\x64\x65scription\x18\x04 \x01(\t\x12\x15\n\rcreated_at_ms\x18\x05 \x01(\x03\x12\x15\n\rexpires_at_ms\x18\x06 \x01(\x03\x12\x12\n\nused_at_ms\x18\x07 \x01(\x03\x12\x11\n\tmade_with\x18\x08 \x01(\t\x12\x0f\n\x07\x63urrent\x18\t \x01(\x08\"9\n\x16ListCredentialsRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x11\n\tall_users\x18\x02 \x01(\x08\"L\n\x17ListCredentialsResponse\x12\x31\n\x0b\x63redentials\x18\x01 \x03(\x0b\x32\x1c.cloudless.api.v1.Credential\"u\n\x17RevokeCredentialRequest\x12\x0b\n\x03ids\x18\x01 \x03(\t\x12\x0e\n\x06others\x18\x02 \x01(\x08\x12\x0c\n\x04name\x18\x03 \x01(\t\x12\x0c\n\x04keep\x18\x04 \x03(\t\x12\x10\n\x08since_ms\x18\x05 \x01(\x03\x12\x0f\n\x07\x64ry_run\x18\x06 \x01(\x08\"Z\n\x18RevokeCredentialResponse\x12+\n\x05\x65nded\x18\x01 \x03(\x0b\x32\x1c.cloudless.api.v1.Credential\x12\x11\n\tremaining\x18\x02 \x03(\t\"1\n\x19\x41uthorizeSiteLoginRequest\x12\x14\n\x0csite_request\x18\x01 \x01(\t\"2\n\x1a\x41uthorizeSiteLoginResponse\x12\x14\n\x0credirect_url\x18\x01 \x01(\t\"\x8c\x01\n\x07\x41\x63\x63ount\x12\r\n\x05\x61\x63tor\x18\x01 \x01(\t\x12\x15\n\rpassword_hash\x18\x02 \x01(\t\x12\x15\n\rremoved_at_ms\x18\x03 \x01(\x03\x12\x10\n\x08revision\x18\x04 \x01(\x03\x12\x32\n\tmade_with\x18\x05 \x03(\x0b\x32\x1f.cloudless.api.v1.CredentialUse\"\x81\x01\n\nInviteUser\x12$\n\x04user\x18\x01 \x01(\x0b\x32\x16.cloudless.api.v1.User\x12.\n\ninvitation\x18\x02 \x01(\x0b\x32\x1a.cloudless.api.v1.ApiToken\x12\x0e\n\x06ttl_ms\x18\x03 \x01(\x03\x12\r\n\x05reset\x18\x04 \x01(\x08\"\x92\x01\n\x0bPutPassword\x12\r\n\x05\x61\x63tor\x18\x01 \x01(\t\x12\x15\n\rpassword_hash\x18\x02 \x01(\t\x12\x15\n\rinvitation_id\x18\x03 \x01(\t\x12\x12\n\nsession_id\x18\x04 \x01(\t\x12\x32\n\tmade_with\x18\x05 \x03(\x0b\x32\x1f.cloudless.api.v1.CredentialUse\"\x1d\n\x0c\x43loseAccount\x12\r\n\x05\x61\x63tor\x18\x01 \x01(\t\"\x1e\n\rReopenAccount\x12\r\n\x05\x61\x63tor\x18\x01 \x01(\t\"\xaa\x01\n\x11RevokeCredentials\x12\x0b\n\x03ids\x18\x01 \x03(\t\x12\x0e\n\x06\x61ll_of\x18\x02 \x01(\t\x12\x0c\n\x04keep\x18\x03 \x03(\t\x12\x10\n\x08since_ms\x18\x04 \x01(\x03\x12\x0e\n\x06within\x18\x05 \x01(\t\x12\x39\n\x0c\x63\x65rtificates\x18\x06 \x03(\x0b\x32#.cloudless.api.v1.MemberCertificate\x12\r\n\x05\x61t_ms\x18\x07 \x01(\x03\x32\x81\x07\n\rPeopleService\x12W\n\nListPeople\x12#.cloudless.api.v1.ListPeopleRequest\x1a$.cloudless.api.v1.ListPeopleResponse\x12W\n\nGetProfile\x12#.cloudless.api.v1.GetProfileRequest\x1a$.cloudless.api.v1.GetProfileResponse\x12]\n\x0cInvitePerson\x12%.cloudless.api.v1.InvitePersonRequest\x1a&.cloudless.api.v1.InvitePersonResponse\x12Z\n\x0bSetPassword\x12$.cloudless.api.v1.SetPasswordRequest\x1a%.cloudless.api.v1.SetPasswordResponse\x12]\n\x0cRemovePerson\x12%.cloudless.api.v1.RemovePersonRequest\x1a&.cloudless.api.v1.RemovePersonResponse\x12`\n\rReadmitPerson\x12&.cloudless.api.v1.ReadmitPersonRequest\x1a\'.cloudless.api.v1.ReadmitPersonResponse\x12\x66\n\x0fListCredentials\x12(.cloudless.api.v1.ListCredentialsRequest\x1a).cloudless.api.v1.ListCredentialsResponse\x12i\n\x10RevokeCredential\x12).cloudless.api.v1.RevokeCredentialRequest\x1a*.cloudless.api.v1.RevokeCredentialResponse\x12o\n\x12\x41uthorizeSiteLogin\x12+.cloudless.api.v1.AuthorizeSiteLoginRequest\x1a,.cloudless.api.v1.AuthorizeSiteLoginResponseb\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
 _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'cloudless.api.v1.people_pb2', _globals)
 if not _descriptor._USE_C_DESCRIPTORS:
   DESCRIPTOR._loaded_options = None
-  _globals['_PERSON']._serialized_start=142
-  _globals['_PERSON']._serialized_end=621
-  _globals['_PERSONCERTIFICATE']._serialized_start=623
-  _globals['_PERSONCERTIFICATE']._serialized_end=692
-  _globals['_PERSONSITE']._serialized_start=694
-  _globals['_PERSONSITE']._serialized_end=769
-  _globals['_LISTPEOPLEREQUEST']._serialized_start=771
-  _globals['_LISTPEOPLEREQUEST']._serialized_end=790
-  _globals['_LISTPEOPLERESPONSE']._serialized_start=792
-  _globals['_LISTPEOPLERESPONSE']._serialized_end=875
-  _globals['_GETPROFILEREQUEST']._serialized_start=877
-  _globals['_GETPROFILEREQUEST']._serialized_end=896
-  _globals['_GETPROFILERESPONSE']._serialized_start=898
-  _globals['_GETPROFILERESPONSE']._serialized_end=983
-  _globals['_INVITEPERSONREQUEST']._serialized_start=985
-  _globals['_INVITEPERSONREQUEST']._serialized_end=1100
-  _globals['_INVITEPERSONRESPONSE']._serialized_start=1102
-  _globals['_INVITEPERSONRESPONSE']._serialized_end=1223
-  _globals['_SETPASSWORDREQUEST']._serialized_start=1225
-  _globals['_SETPASSWORDREQUEST']._serialized_end=1289
-  _globals['_SETPASSWORDRESPONSE']._serialized_start=1291
-  _globals['_SETPASSWORDRESPONSE']._serialized_end=1312
-  _globals['_REMOVEPERSONREQUEST']._serialized_start=1314
-  _globals['_REMOVEPERSONREQUEST']._serialized_end=1366
-  _globals['_REMOVEPERSONRESPONSE']._serialized_start=1368
-  _globals['_REMOVEPERSONRESPONSE']._serialized_end=1439
-  _globals['_READMITPERSONREQUEST']._serialized_start=1441
-  _globals['_READMITPERSONREQUEST']._serialized_end=1477
-  _globals['_READMITPERSONRESPONSE']._serialized_start=1479
-  _globals['_READMITPERSONRESPONSE']._serialized_end=1502
-  _globals['_AUTHORIZESITELOGINREQUEST']._serialized_start=1504
-  _globals['_AUTHORIZESITELOGINREQUEST']._serialized_end=1553
-  _globals['_AUTHORIZESITELOGINRESPONSE']._serialized_start=1555
-  _globals['_AUTHORIZESITELOGINRESPONSE']._serialized_end=1605
-  _globals['_ACCOUNT']._serialized_start=1607
-  _globals['_ACCOUNT']._serialized_end=1695
-  _globals['_INVITEUSER']._serialized_start=1698
-  _globals['_INVITEUSER']._serialized_end=1827
-  _globals['_PUTPASSWORD']._serialized_start=1829
-  _globals['_PUTPASSWORD']._serialized_end=1923
-  _globals['_CLOSEACCOUNT']._serialized_start=1925
-  _globals['_CLOSEACCOUNT']._serialized_end=1954
-  _globals['_REOPENACCOUNT']._serialized_start=1956
-  _globals['_REOPENACCOUNT']._serialized_end=1986
-  _globals['_PEOPLESERVICE']._serialized_start=1989
-  _globals['_PEOPLESERVICE']._serialized_end=2675
+  _globals['_PERSON']._serialized_start=176
+  _globals['_PERSON']._serialized_end=655
+  _globals['_PERSONCERTIFICATE']._serialized_start=657
+  _globals['_PERSONCERTIFICATE']._serialized_end=726
+  _globals['_PERSONSITE']._serialized_start=728
+  _globals['_PERSONSITE']._serialized_end=803
+  _globals['_LISTPEOPLEREQUEST']._serialized_start=805
+  _globals['_LISTPEOPLEREQUEST']._serialized_end=824
+  _globals['_LISTPEOPLERESPONSE']._serialized_start=826
+  _globals['_LISTPEOPLERESPONSE']._serialized_end=909
+  _globals['_GETPROFILEREQUEST']._serialized_start=911
+  _globals['_GETPROFILEREQUEST']._serialized_end=930
+  _globals['_GETPROFILERESPONSE']._serialized_start=932
+  _globals['_GETPROFILERESPONSE']._serialized_end=1017
+  _globals['_INVITEPERSONREQUEST']._serialized_start=1019
+  _globals['_INVITEPERSONREQUEST']._serialized_end=1134
+  _globals['_INVITEPERSONRESPONSE']._serialized_start=1136
+  _globals['_INVITEPERSONRESPONSE']._serialized_end=1257
+  _globals['_SETPASSWORDREQUEST']._serialized_start=1259
+  _globals['_SETPASSWORDREQUEST']._serialized_end=1323
+  _globals['_SETPASSWORDRESPONSE']._serialized_start=1325
+  _globals['_SETPASSWORDRESPONSE']._serialized_end=1346
+  _globals['_REMOVEPERSONREQUEST']._serialized_start=1348
+  _globals['_REMOVEPERSONREQUEST']._serialized_end=1400
+  _globals['_REMOVEPERSONRESPONSE']._serialized_start=1402
+  _globals['_REMOVEPERSONRESPONSE']._serialized_end=1473
+  _globals['_READMITPERSONREQUEST']._serialized_start=1475
+  _globals['_READMITPERSONREQUEST']._serialized_end=1511
+  _globals['_READMITPERSONRESPONSE']._serialized_start=1513
+  _globals['_READMITPERSONRESPONSE']._serialized_end=1536
+  _globals['_CREDENTIAL']._serialized_start=1539
+  _globals['_CREDENTIAL']._serialized_end=1715
+  _globals['_LISTCREDENTIALSREQUEST']._serialized_start=1717
+  _globals['_LISTCREDENTIALSREQUEST']._serialized_end=1774
+  _globals['_LISTCREDENTIALSRESPONSE']._serialized_start=1776
+  _globals['_LISTCREDENTIALSRESPONSE']._serialized_end=1852
+  _globals['_REVOKECREDENTIALREQUEST']._serialized_start=1854
+  _globals['_REVOKECREDENTIALREQUEST']._serialized_end=1971
+  _globals['_REVOKECREDENTIALRESPONSE']._serialized_start=1973
+  _globals['_REVOKECREDENTIALRESPONSE']._serialized_end=2063
+  _globals['_AUTHORIZESITELOGINREQUEST']._serialized_start=2065
+  _globals['_AUTHORIZESITELOGINREQUEST']._serialized_end=2114
+  _globals['_AUTHORIZESITELOGINRESPONSE']._serialized_start=2116
+  _globals['_AUTHORIZESITELOGINRESPONSE']._serialized_end=2166
+  _globals['_ACCOUNT']._serialized_start=2169
+  _globals['_ACCOUNT']._serialized_end=2309
+  _globals['_INVITEUSER']._serialized_start=2312
+  _globals['_INVITEUSER']._serialized_end=2441
+  _globals['_PUTPASSWORD']._serialized_start=2444
+  _globals['_PUTPASSWORD']._serialized_end=2590
+  _globals['_CLOSEACCOUNT']._serialized_start=2592
+  _globals['_CLOSEACCOUNT']._serialized_end=2621
+  _globals['_REOPENACCOUNT']._serialized_start=2623
+  _globals['_REOPENACCOUNT']._serialized_end=2653
+  _globals['_REVOKECREDENTIALS']._serialized_start=2656
+  _globals['_REVOKECREDENTIALS']._serialized_end=2826
+  _globals['_PEOPLESERVICE']._serialized_start=2829
+  _globals['_PEOPLESERVICE']._serialized_end=3726
 # @@protoc_insertion_point(module_scope)

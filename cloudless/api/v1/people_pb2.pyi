@@ -1,6 +1,7 @@
 # mypy: ignore-errors
 from cloudless.api.v1 import access_pb2 as _access_pb2
 from cloudless.api.v1 import auth_pb2 as _auth_pb2
+from cloudless.api.v1 import authority_pb2 as _authority_pb2
 from cloudless.api.v1 import types_pb2 as _types_pb2
 from google.protobuf.internal import containers as _containers
 from google.protobuf import descriptor as _descriptor
@@ -152,6 +153,66 @@ class ReadmitPersonResponse(_message.Message):
     __slots__ = ()
     def __init__(self) -> None: ...
 
+class Credential(_message.Message):
+    __slots__ = ("id", "kind", "owner", "description", "created_at_ms", "expires_at_ms", "used_at_ms", "made_with", "current")
+    ID_FIELD_NUMBER: _ClassVar[int]
+    KIND_FIELD_NUMBER: _ClassVar[int]
+    OWNER_FIELD_NUMBER: _ClassVar[int]
+    DESCRIPTION_FIELD_NUMBER: _ClassVar[int]
+    CREATED_AT_MS_FIELD_NUMBER: _ClassVar[int]
+    EXPIRES_AT_MS_FIELD_NUMBER: _ClassVar[int]
+    USED_AT_MS_FIELD_NUMBER: _ClassVar[int]
+    MADE_WITH_FIELD_NUMBER: _ClassVar[int]
+    CURRENT_FIELD_NUMBER: _ClassVar[int]
+    id: str
+    kind: str
+    owner: str
+    description: str
+    created_at_ms: int
+    expires_at_ms: int
+    used_at_ms: int
+    made_with: str
+    current: bool
+    def __init__(self, id: _Optional[str] = ..., kind: _Optional[str] = ..., owner: _Optional[str] = ..., description: _Optional[str] = ..., created_at_ms: _Optional[int] = ..., expires_at_ms: _Optional[int] = ..., used_at_ms: _Optional[int] = ..., made_with: _Optional[str] = ..., current: bool = ...) -> None: ...
+
+class ListCredentialsRequest(_message.Message):
+    __slots__ = ("name", "all_users")
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    ALL_USERS_FIELD_NUMBER: _ClassVar[int]
+    name: str
+    all_users: bool
+    def __init__(self, name: _Optional[str] = ..., all_users: bool = ...) -> None: ...
+
+class ListCredentialsResponse(_message.Message):
+    __slots__ = ("credentials",)
+    CREDENTIALS_FIELD_NUMBER: _ClassVar[int]
+    credentials: _containers.RepeatedCompositeFieldContainer[Credential]
+    def __init__(self, credentials: _Optional[_Iterable[_Union[Credential, _Mapping]]] = ...) -> None: ...
+
+class RevokeCredentialRequest(_message.Message):
+    __slots__ = ("ids", "others", "name", "keep", "since_ms", "dry_run")
+    IDS_FIELD_NUMBER: _ClassVar[int]
+    OTHERS_FIELD_NUMBER: _ClassVar[int]
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    KEEP_FIELD_NUMBER: _ClassVar[int]
+    SINCE_MS_FIELD_NUMBER: _ClassVar[int]
+    DRY_RUN_FIELD_NUMBER: _ClassVar[int]
+    ids: _containers.RepeatedScalarFieldContainer[str]
+    others: bool
+    name: str
+    keep: _containers.RepeatedScalarFieldContainer[str]
+    since_ms: int
+    dry_run: bool
+    def __init__(self, ids: _Optional[_Iterable[str]] = ..., others: bool = ..., name: _Optional[str] = ..., keep: _Optional[_Iterable[str]] = ..., since_ms: _Optional[int] = ..., dry_run: bool = ...) -> None: ...
+
+class RevokeCredentialResponse(_message.Message):
+    __slots__ = ("ended", "remaining")
+    ENDED_FIELD_NUMBER: _ClassVar[int]
+    REMAINING_FIELD_NUMBER: _ClassVar[int]
+    ended: _containers.RepeatedCompositeFieldContainer[Credential]
+    remaining: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, ended: _Optional[_Iterable[_Union[Credential, _Mapping]]] = ..., remaining: _Optional[_Iterable[str]] = ...) -> None: ...
+
 class AuthorizeSiteLoginRequest(_message.Message):
     __slots__ = ("site_request",)
     SITE_REQUEST_FIELD_NUMBER: _ClassVar[int]
@@ -165,16 +226,18 @@ class AuthorizeSiteLoginResponse(_message.Message):
     def __init__(self, redirect_url: _Optional[str] = ...) -> None: ...
 
 class Account(_message.Message):
-    __slots__ = ("actor", "password_hash", "removed_at_ms", "revision")
+    __slots__ = ("actor", "password_hash", "removed_at_ms", "revision", "made_with")
     ACTOR_FIELD_NUMBER: _ClassVar[int]
     PASSWORD_HASH_FIELD_NUMBER: _ClassVar[int]
     REMOVED_AT_MS_FIELD_NUMBER: _ClassVar[int]
     REVISION_FIELD_NUMBER: _ClassVar[int]
+    MADE_WITH_FIELD_NUMBER: _ClassVar[int]
     actor: str
     password_hash: str
     removed_at_ms: int
     revision: int
-    def __init__(self, actor: _Optional[str] = ..., password_hash: _Optional[str] = ..., removed_at_ms: _Optional[int] = ..., revision: _Optional[int] = ...) -> None: ...
+    made_with: _containers.RepeatedCompositeFieldContainer[_types_pb2.CredentialUse]
+    def __init__(self, actor: _Optional[str] = ..., password_hash: _Optional[str] = ..., removed_at_ms: _Optional[int] = ..., revision: _Optional[int] = ..., made_with: _Optional[_Iterable[_Union[_types_pb2.CredentialUse, _Mapping]]] = ...) -> None: ...
 
 class InviteUser(_message.Message):
     __slots__ = ("user", "invitation", "ttl_ms", "reset")
@@ -189,16 +252,18 @@ class InviteUser(_message.Message):
     def __init__(self, user: _Optional[_Union[_types_pb2.User, _Mapping]] = ..., invitation: _Optional[_Union[_auth_pb2.ApiToken, _Mapping]] = ..., ttl_ms: _Optional[int] = ..., reset: bool = ...) -> None: ...
 
 class PutPassword(_message.Message):
-    __slots__ = ("actor", "password_hash", "invitation_id", "session_id")
+    __slots__ = ("actor", "password_hash", "invitation_id", "session_id", "made_with")
     ACTOR_FIELD_NUMBER: _ClassVar[int]
     PASSWORD_HASH_FIELD_NUMBER: _ClassVar[int]
     INVITATION_ID_FIELD_NUMBER: _ClassVar[int]
     SESSION_ID_FIELD_NUMBER: _ClassVar[int]
+    MADE_WITH_FIELD_NUMBER: _ClassVar[int]
     actor: str
     password_hash: str
     invitation_id: str
     session_id: str
-    def __init__(self, actor: _Optional[str] = ..., password_hash: _Optional[str] = ..., invitation_id: _Optional[str] = ..., session_id: _Optional[str] = ...) -> None: ...
+    made_with: _containers.RepeatedCompositeFieldContainer[_types_pb2.CredentialUse]
+    def __init__(self, actor: _Optional[str] = ..., password_hash: _Optional[str] = ..., invitation_id: _Optional[str] = ..., session_id: _Optional[str] = ..., made_with: _Optional[_Iterable[_Union[_types_pb2.CredentialUse, _Mapping]]] = ...) -> None: ...
 
 class CloseAccount(_message.Message):
     __slots__ = ("actor",)
@@ -211,3 +276,21 @@ class ReopenAccount(_message.Message):
     ACTOR_FIELD_NUMBER: _ClassVar[int]
     actor: str
     def __init__(self, actor: _Optional[str] = ...) -> None: ...
+
+class RevokeCredentials(_message.Message):
+    __slots__ = ("ids", "all_of", "keep", "since_ms", "within", "certificates", "at_ms")
+    IDS_FIELD_NUMBER: _ClassVar[int]
+    ALL_OF_FIELD_NUMBER: _ClassVar[int]
+    KEEP_FIELD_NUMBER: _ClassVar[int]
+    SINCE_MS_FIELD_NUMBER: _ClassVar[int]
+    WITHIN_FIELD_NUMBER: _ClassVar[int]
+    CERTIFICATES_FIELD_NUMBER: _ClassVar[int]
+    AT_MS_FIELD_NUMBER: _ClassVar[int]
+    ids: _containers.RepeatedScalarFieldContainer[str]
+    all_of: str
+    keep: _containers.RepeatedScalarFieldContainer[str]
+    since_ms: int
+    within: str
+    certificates: _containers.RepeatedCompositeFieldContainer[_authority_pb2.MemberCertificate]
+    at_ms: int
+    def __init__(self, ids: _Optional[_Iterable[str]] = ..., all_of: _Optional[str] = ..., keep: _Optional[_Iterable[str]] = ..., since_ms: _Optional[int] = ..., within: _Optional[str] = ..., certificates: _Optional[_Iterable[_Union[_authority_pb2.MemberCertificate, _Mapping]]] = ..., at_ms: _Optional[int] = ...) -> None: ...

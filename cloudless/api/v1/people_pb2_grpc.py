@@ -65,6 +65,16 @@ class PeopleServiceStub(object):
                 request_serializer=cloudless_dot_api_dot_v1_dot_people__pb2.ReadmitPersonRequest.SerializeToString,
                 response_deserializer=cloudless_dot_api_dot_v1_dot_people__pb2.ReadmitPersonResponse.FromString,
                 _registered_method=True)
+        self.ListCredentials = channel.unary_unary(
+                '/cloudless.api.v1.PeopleService/ListCredentials',
+                request_serializer=cloudless_dot_api_dot_v1_dot_people__pb2.ListCredentialsRequest.SerializeToString,
+                response_deserializer=cloudless_dot_api_dot_v1_dot_people__pb2.ListCredentialsResponse.FromString,
+                _registered_method=True)
+        self.RevokeCredential = channel.unary_unary(
+                '/cloudless.api.v1.PeopleService/RevokeCredential',
+                request_serializer=cloudless_dot_api_dot_v1_dot_people__pb2.RevokeCredentialRequest.SerializeToString,
+                response_deserializer=cloudless_dot_api_dot_v1_dot_people__pb2.RevokeCredentialResponse.FromString,
+                _registered_method=True)
         self.AuthorizeSiteLogin = channel.unary_unary(
                 '/cloudless.api.v1.PeopleService/AuthorizeSiteLogin',
                 request_serializer=cloudless_dot_api_dot_v1_dot_people__pb2.AuthorizeSiteLoginRequest.SerializeToString,
@@ -117,6 +127,20 @@ class PeopleServiceServicer(object):
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def ListCredentials(self, request, context):
+        """Lists the credentials of the caller, or for an administrator those of anyone.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def RevokeCredential(self, request, context):
+        """Ends single credentials and all that were made with them. Their users stay.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
     def AuthorizeSiteLogin(self, request, context):
         """Logs the caller in to a site that sent the browser to the console.
         """
@@ -156,6 +180,16 @@ def add_PeopleServiceServicer_to_server(servicer, server):
                     servicer.ReadmitPerson,
                     request_deserializer=cloudless_dot_api_dot_v1_dot_people__pb2.ReadmitPersonRequest.FromString,
                     response_serializer=cloudless_dot_api_dot_v1_dot_people__pb2.ReadmitPersonResponse.SerializeToString,
+            ),
+            'ListCredentials': grpc.unary_unary_rpc_method_handler(
+                    servicer.ListCredentials,
+                    request_deserializer=cloudless_dot_api_dot_v1_dot_people__pb2.ListCredentialsRequest.FromString,
+                    response_serializer=cloudless_dot_api_dot_v1_dot_people__pb2.ListCredentialsResponse.SerializeToString,
+            ),
+            'RevokeCredential': grpc.unary_unary_rpc_method_handler(
+                    servicer.RevokeCredential,
+                    request_deserializer=cloudless_dot_api_dot_v1_dot_people__pb2.RevokeCredentialRequest.FromString,
+                    response_serializer=cloudless_dot_api_dot_v1_dot_people__pb2.RevokeCredentialResponse.SerializeToString,
             ),
             'AuthorizeSiteLogin': grpc.unary_unary_rpc_method_handler(
                     servicer.AuthorizeSiteLogin,
@@ -325,6 +359,60 @@ class PeopleService(object):
             '/cloudless.api.v1.PeopleService/ReadmitPerson',
             cloudless_dot_api_dot_v1_dot_people__pb2.ReadmitPersonRequest.SerializeToString,
             cloudless_dot_api_dot_v1_dot_people__pb2.ReadmitPersonResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def ListCredentials(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/cloudless.api.v1.PeopleService/ListCredentials',
+            cloudless_dot_api_dot_v1_dot_people__pb2.ListCredentialsRequest.SerializeToString,
+            cloudless_dot_api_dot_v1_dot_people__pb2.ListCredentialsResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def RevokeCredential(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/cloudless.api.v1.PeopleService/RevokeCredential',
+            cloudless_dot_api_dot_v1_dot_people__pb2.RevokeCredentialRequest.SerializeToString,
+            cloudless_dot_api_dot_v1_dot_people__pb2.RevokeCredentialResponse.FromString,
             options,
             channel_credentials,
             insecure,

@@ -914,7 +914,7 @@ class WorkloadStatus(_message.Message):
     def __init__(self, phase: _Optional[_Union[WorkloadPhase, str]] = ..., desired: _Optional[int] = ..., ready: _Optional[int] = ..., running: _Optional[int] = ..., pending: _Optional[int] = ..., updated: _Optional[int] = ..., message: _Optional[str] = ..., completed: _Optional[int] = ..., failed: _Optional[int] = ..., exit_code: _Optional[int] = ..., reason: _Optional[str] = ...) -> None: ...
 
 class JoinToken(_message.Message):
-    __slots__ = ("id", "node_pattern", "region", "zone", "labels", "max_uses", "uses", "created_at_ms", "expires_at_ms", "revoked", "created_by", "used_by", "revision", "coordinator_id")
+    __slots__ = ("id", "node_pattern", "region", "zone", "labels", "max_uses", "uses", "created_at_ms", "expires_at_ms", "revoked", "created_by", "used_by", "revision", "coordinator_id", "made_with")
     class LabelsEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -936,6 +936,7 @@ class JoinToken(_message.Message):
     USED_BY_FIELD_NUMBER: _ClassVar[int]
     REVISION_FIELD_NUMBER: _ClassVar[int]
     COORDINATOR_ID_FIELD_NUMBER: _ClassVar[int]
+    MADE_WITH_FIELD_NUMBER: _ClassVar[int]
     id: str
     node_pattern: str
     region: str
@@ -950,7 +951,8 @@ class JoinToken(_message.Message):
     used_by: _containers.RepeatedScalarFieldContainer[str]
     revision: int
     coordinator_id: str
-    def __init__(self, id: _Optional[str] = ..., node_pattern: _Optional[str] = ..., region: _Optional[str] = ..., zone: _Optional[str] = ..., labels: _Optional[_Mapping[str, str]] = ..., max_uses: _Optional[int] = ..., uses: _Optional[int] = ..., created_at_ms: _Optional[int] = ..., expires_at_ms: _Optional[int] = ..., revoked: bool = ..., created_by: _Optional[str] = ..., used_by: _Optional[_Iterable[str]] = ..., revision: _Optional[int] = ..., coordinator_id: _Optional[str] = ...) -> None: ...
+    made_with: _containers.RepeatedCompositeFieldContainer[CredentialUse]
+    def __init__(self, id: _Optional[str] = ..., node_pattern: _Optional[str] = ..., region: _Optional[str] = ..., zone: _Optional[str] = ..., labels: _Optional[_Mapping[str, str]] = ..., max_uses: _Optional[int] = ..., uses: _Optional[int] = ..., created_at_ms: _Optional[int] = ..., expires_at_ms: _Optional[int] = ..., revoked: bool = ..., created_by: _Optional[str] = ..., used_by: _Optional[_Iterable[str]] = ..., revision: _Optional[int] = ..., coordinator_id: _Optional[str] = ..., made_with: _Optional[_Iterable[_Union[CredentialUse, _Mapping]]] = ...) -> None: ...
 
 class Coordinator(_message.Message):
     __slots__ = ("id", "version", "schema", "api_addresses", "enroll_addresses", "member_address", "public_key_sha256", "certificate_serial", "joined_at_ms", "removed", "revision")
@@ -987,20 +989,34 @@ class RoleBinding(_message.Message):
     def __init__(self, role: _Optional[_Union[Role, str]] = ..., namespace: _Optional[str] = ...) -> None: ...
 
 class User(_message.Message):
-    __slots__ = ("name", "bindings", "created_at_ms", "revoked", "revision", "invited_by")
+    __slots__ = ("name", "bindings", "created_at_ms", "revoked", "revision", "invited_by", "revoked_credentials", "unrecorded_since_ms")
     NAME_FIELD_NUMBER: _ClassVar[int]
     BINDINGS_FIELD_NUMBER: _ClassVar[int]
     CREATED_AT_MS_FIELD_NUMBER: _ClassVar[int]
     REVOKED_FIELD_NUMBER: _ClassVar[int]
     REVISION_FIELD_NUMBER: _ClassVar[int]
     INVITED_BY_FIELD_NUMBER: _ClassVar[int]
+    REVOKED_CREDENTIALS_FIELD_NUMBER: _ClassVar[int]
+    UNRECORDED_SINCE_MS_FIELD_NUMBER: _ClassVar[int]
     name: str
     bindings: _containers.RepeatedCompositeFieldContainer[RoleBinding]
     created_at_ms: int
     revoked: bool
     revision: int
     invited_by: str
-    def __init__(self, name: _Optional[str] = ..., bindings: _Optional[_Iterable[_Union[RoleBinding, _Mapping]]] = ..., created_at_ms: _Optional[int] = ..., revoked: bool = ..., revision: _Optional[int] = ..., invited_by: _Optional[str] = ...) -> None: ...
+    revoked_credentials: _containers.RepeatedScalarFieldContainer[str]
+    unrecorded_since_ms: int
+    def __init__(self, name: _Optional[str] = ..., bindings: _Optional[_Iterable[_Union[RoleBinding, _Mapping]]] = ..., created_at_ms: _Optional[int] = ..., revoked: bool = ..., revision: _Optional[int] = ..., invited_by: _Optional[str] = ..., revoked_credentials: _Optional[_Iterable[str]] = ..., unrecorded_since_ms: _Optional[int] = ...) -> None: ...
+
+class CredentialUse(_message.Message):
+    __slots__ = ("id", "actor", "at_ms")
+    ID_FIELD_NUMBER: _ClassVar[int]
+    ACTOR_FIELD_NUMBER: _ClassVar[int]
+    AT_MS_FIELD_NUMBER: _ClassVar[int]
+    id: str
+    actor: str
+    at_ms: int
+    def __init__(self, id: _Optional[str] = ..., actor: _Optional[str] = ..., at_ms: _Optional[int] = ...) -> None: ...
 
 class Event(_message.Message):
     __slots__ = ("index", "sequence", "type", "severity", "time_ms", "request_id", "actor", "resource", "namespace", "description", "metadata")

@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 from typing import Annotated, Final
 
+from cloudless.core.model import CredentialUse
 from cloudless.core.quick import quick_frozen
 from cloudless.core.since import Since
 from cloudless.core.syntax.host_names import is_host_name, parse_address
@@ -35,6 +36,7 @@ class AccessDevice:
     revision: int = 0
     apps: Annotated[tuple[str, ...], Since(18)] = ()  # NAMESPACE/APP, beside `namespaces`
     added_by: Annotated[str, Since(18)] = ""  # the administrator whose roles apply instead of the owner's
+    made_with: Annotated[tuple[CredentialUse, ...], Since(18)] = ()
 
     def is_expired(self, now_ms: int) -> bool:
         return 0 < self.expires_at_ms <= now_ms

@@ -7,7 +7,7 @@ from typing import Any, Final
 
 from cloudless.api.v1 import auth_pb2 as pb
 from cloudless.api.v1.convert import from_proto, to_proto
-from cloudless.coordinator.access.api_tokens import issuing
+from cloudless.coordinator.access.api_tokens import issuing, origin
 from cloudless.coordinator.access.api_tokens.state import (
     TABLE,
     ApiToken,
@@ -45,6 +45,7 @@ class ApiTokens(BaseHandlers):
             bindings=bindings,
             ttl_ms=request.ttl_ms or TTL_MS,
             description=request.description,
+            made_with=origin.of_caller(self._backend),
         )
         return pb.CreateApiTokenResponse(token=_to_proto(token), bearer_token=text)
 

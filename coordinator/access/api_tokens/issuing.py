@@ -27,7 +27,7 @@ from cloudless.coordinator.core.state import State
 from cloudless.coordinator.rpc.backend import Backend
 from cloudless.coordinator.rpc.bearer import Verifier
 from cloudless.coordinator.rpc.call import Principal, note_for_audit
-from cloudless.core.model import RoleBinding
+from cloudless.core.model import CredentialUse, RoleBinding
 from cloudless.errors import Unauthenticated
 from cloudless.identity.spiffe import USER
 
@@ -44,6 +44,7 @@ async def issue(
     description: str = "",
     groups: Sequence[str] = (),
     purpose: str = "",
+    made_with: tuple[CredentialUse, ...] = (),
 ) -> tuple[ApiToken, str]:
     """Stores a new token for the current call, and returns its record and its text. The caller validates the arguments.
 
@@ -54,7 +55,14 @@ async def issue(
     if versions.schema_of_all(backend.state) < GROUPS_SCHEMA:
         groups = ()
     token = ApiToken(
-        token_id, owner, description, tuple(bindings), _sha256(secret), groups=tuple(groups), purpose=purpose
+        token_id,
+        owner,
+        description,
+        tuple(bindings),
+        _sha256(secret),
+        groups=tuple(groups),
+        purpose=purpose,
+        made_with=made_with,
     )
     note_for_audit(resource=f"apitoken/{token_id}")
     await backend.write(CreateApiToken(token, ttl_ms), suffix=f"/{token_id}")

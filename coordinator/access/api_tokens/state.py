@@ -4,14 +4,14 @@ from __future__ import annotations
 
 from typing import Annotated, Final
 
-from cloudless.coordinator.access.core import accounts, rbac
+from cloudless.coordinator.access.core import accounts, lineage, rbac
 from cloudless.coordinator.core.command_type import CommandType
 from cloudless.coordinator.core.commands import Command
 from cloudless.coordinator.core.outcome import ApplyResult
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.core.table import Table
 from cloudless.coordinator.core.transition import Transition
-from cloudless.core.model import RoleBinding
+from cloudless.core.model import CredentialUse, RoleBinding
 from cloudless.core.quick import quick_frozen
 from cloudless.core.replacing import replace
 from cloudless.core.since import Since
@@ -40,6 +40,7 @@ class ApiToken:
     logouts: Annotated[int, Since(17)] = 0  # a console session that began at a lower count has ended
     purpose: Annotated[str, Since(18)] = ""
     issuer: Annotated[str, Since(18)] = ""  # of an invitation
+    made_with: Annotated[tuple[CredentialUse, ...], Since(18)] = ()
 
 
 @quick_frozen
@@ -98,6 +99,7 @@ def create_api_token(t: Transition, command: CreateApiToken) -> ApplyResult:
     token = replace(command.token, created_at_ms=t.now_ms, expires_at_ms=t.now_ms + command.ttl_ms)
     if accounts.is_removed(t.state, token.owner) or (token.purpose and owner_bindings(t.state, token) is None):
         raise accounts.removed(token.owner)
+    lineage.check_maker(t.state, token.made_with)
     held = owner_bindings(t.state, token) or ()
     for binding in token.bindings:
         if binding.role is None or not rbac.grants(held, binding.role, binding.namespace):

@@ -7,6 +7,7 @@ from typing import Final
 
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.core.table import Key, Table
+from cloudless.core.model import CredentialUse
 from cloudless.core.quick import quick_frozen
 from cloudless.core.spec import Metadata
 from cloudless.errors import PermissionDenied
@@ -22,6 +23,7 @@ class Account:
     password_hash: str = ""
     removed_at_ms: int = 0  # only for a person of the provider; `User.revoked` says it of the others
     revision: int = 0
+    made_with: tuple[CredentialUse, ...] = ()
 
 
 def folded(actor: str) -> str:

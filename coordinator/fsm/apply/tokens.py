@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 from typing import Final
 
+from cloudless.coordinator.access.core import lineage
 from cloudless.coordinator.core import schemas, versions
 from cloudless.coordinator.core.command_type import CommandType
 from cloudless.coordinator.core.commands import CreateToken, RevokeToken
@@ -43,6 +44,7 @@ def create_token(t: Transition, command: CreateToken) -> ApplyResult:
         raise InvalidArgument("a join token must expire in the future", reason="BadExpiry")
     if token.id in t.state.tokens:
         raise AlreadyExists(f"join token {token.id} exists", reason="TokenExists")
+    lineage.check_maker(t.state, token.made_with)
     _forget_old(t)
     t.put_token(
         replace(

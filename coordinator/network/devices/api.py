@@ -9,12 +9,14 @@ from typing import Any, Final
 from cloudless.api.v1 import access_pb2 as pb
 from cloudless.api.v1.convert import to_proto
 from cloudless.config.coordinator import NetworkConfig
+from cloudless.coordinator.access.api_tokens import origin
 from cloudless.coordinator.network.devices import gateways, rights
 from cloudless.coordinator.network.devices.state import AddAccessDevice, RevokeAccessDevice, find, not_found, reaches
 from cloudless.coordinator.rpc.access import ANY_USER, DELEGATING_USER
 from cloudless.coordinator.rpc.backend import BaseHandlers, refuse_violations, required
 from cloudless.coordinator.rpc.call import current, note_for_audit
 from cloudless.coordinator.rpc.method import READ, WRITE, Method, Servicer
+from cloudless.core.replacing import replace
 from cloudless.core.syntax.labels import is_dns_label
 from cloudless.core.violations import Violation
 from cloudless.errors import FailedPrecondition
@@ -31,6 +33,7 @@ class AccessDevices(BaseHandlers):
         backend, plan = self._backend, self._backend.config.network
         refuse_violations(_violations(request))
         wanted = rights.granted(backend.state, current().caller, request, now_ms=backend.clock.now_ms())
+        wanted = replace(wanted, made_with=origin.of_caller(backend))
         routed, gateway = _routed(plan), gateways.choose(backend.state, request.gateway)
         reach = ",".join((*wanted.namespaces, *wanted.apps))
         note_for_audit(detail=f"public_key={wanted.public_key} namespaces={reach} owner={wanted.owner}")

@@ -11,7 +11,7 @@ from ipaddress import IPv4Network
 from typing import Annotated, Final
 
 from cloudless.coordinator.access.api_tokens import state as tokens
-from cloudless.coordinator.access.core import accounts, rbac
+from cloudless.coordinator.access.core import accounts, lineage, rbac
 from cloudless.coordinator.core.command_type import CommandType
 from cloudless.coordinator.core.commands import Command
 from cloudless.coordinator.core.outcome import ApplyResult
@@ -123,6 +123,7 @@ def add_device(t: Transition, command: AddAccessDevice) -> ApplyResult:
     for actor in (device.owner, device.added_by):
         if accounts.is_removed(t.state, actor):
             raise accounts.removed(actor)
+    lineage.check_maker(t.state, device.made_with)
     before = find(t.state, owner=device.owner, name=device.name)
     if before is not None and before.public_key == device.public_key:
         device = replace(

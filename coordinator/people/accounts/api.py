@@ -8,6 +8,7 @@ from typing import Any, Final
 from cloudless.api.v1 import control_pb2
 from cloudless.api.v1 import people_pb2 as pb
 from cloudless.api.v1.convert import from_proto
+from cloudless.coordinator.access.api_tokens import origin
 from cloudless.coordinator.access.core import accounts
 from cloudless.coordinator.access.core.accounts import OWN, PROVIDED
 from cloudless.coordinator.access.login.passwords import Passwords
@@ -16,7 +17,7 @@ from cloudless.coordinator.core.commands import Command, PutUser
 from cloudless.coordinator.fsm.registry import Batch
 from cloudless.coordinator.network.ingress import site_codes
 from cloudless.coordinator.network.ingress.links import console_url
-from cloudless.coordinator.people.accounts import links, login_api, removal
+from cloudless.coordinator.people.accounts import credentials_api, links, login_api, removal
 from cloudless.coordinator.people.accounts.directory import Directory
 from cloudless.coordinator.people.accounts.state import InviteUser, PutPassword, ReopenAccount
 from cloudless.coordinator.rpc.access import ADMIN_IN_PERSON, ANY_USER, CLUSTER_ADMIN, IN_PERSON
@@ -26,6 +27,7 @@ from cloudless.coordinator.rpc.method import READ, WRITE, Audit, Method, Service
 from cloudless.coordinator.rpc.sources import source_of
 from cloudless.coordinator.rpc.validation import user_violations
 from cloudless.core.model import RoleBinding, User
+from cloudless.core.replacing import replace
 from cloudless.core.rules.validation import validate_name
 from cloudless.core.violations import Violation
 from cloudless.errors import FailedPrecondition, PermissionDenied
@@ -57,6 +59,7 @@ class People(BaseHandlers):
         user = User(request.name, tuple(from_proto(binding, RoleBinding) for binding in request.bindings))
         refuse_violations(_violations(user, request.ttl_ms))
         token, text = login_api.new_invitation(issuer=current().caller.actor)
+        token = replace(token, made_with=origin.of_caller(backend))
         command: Command = InviteUser(user, token, request.ttl_ms or INVITATION_TTL_MS, request.reset)
         if user.bindings or not request.reset:  # a repeated invitation may name other roles
             command = Batch.of([command, PutUser(user)])
@@ -74,7 +77,8 @@ class People(BaseHandlers):
             if not await self._passwords.matches(request.current_password, stored, name=caller.name, source=source):
                 raise PermissionDenied("the current password is wrong", reason="PasswordRefused")
         hashed = await self._passwords.hashed(request.password)
-        await backend.write(PutPassword(caller.actor, hashed, session_id=caller.token_id))
+        made_with = () if caller.token_id else origin.of_caller(backend)  # a session has proved the earlier password
+        await backend.write(PutPassword(caller.actor, hashed, session_id=caller.token_id, made_with=made_with))
         return pb.SetPasswordResponse()
 
     async def RemovePerson(self, request: pb.RemovePersonRequest, context: Any) -> pb.RemovePersonResponse:
@@ -158,4 +162,5 @@ SERVICERS: Final = (
         (Method("RevokeUser", CLUSTER_ADMIN, WRITE, "DELETE /v1/users/{name}"),),
     ),
     login_api.SERVICER,
+    credentials_api.SERVICER,
 )

@@ -10,18 +10,20 @@ from typing import Any, Final
 from cloudless.api.v1 import login_pb2 as pb
 from cloudless.coordinator.access.api_tokens import issuing
 from cloudless.coordinator.access.api_tokens.state import SESSION, ApiToken, find, is_usable
-from cloudless.coordinator.access.core import accounts
+from cloudless.coordinator.access.core import accounts, lineage
 from cloudless.coordinator.access.core.accounts import OWN
 from cloudless.coordinator.access.login.api import result_of
 from cloudless.coordinator.access.login.limits import LoginLimit
 from cloudless.coordinator.access.login.passwords import SESSION_TTL_MS, Passwords
 from cloudless.coordinator.network.ingress import site_codes
+from cloudless.coordinator.people.accounts.credentials import password_id
 from cloudless.coordinator.people.accounts.state import PutPassword, invitation_refused
 from cloudless.coordinator.rpc.access import LOGIN
 from cloudless.coordinator.rpc.backend import Backend
 from cloudless.coordinator.rpc.call import note_for_audit
 from cloudless.coordinator.rpc.method import READ, Audit, Method, Servicer
 from cloudless.coordinator.rpc.sources import source_of
+from cloudless.core.model import CredentialUse
 from cloudless.core.syntax.labels import is_dns_label
 from cloudless.errors import Unauthenticated
 
@@ -58,7 +60,7 @@ class OwnLogins:
             note_for_audit(actor=token.owner, resource=token.owner)
             hashed = await self._passwords.hashed(request.password)
             # Anonymous callers share their request ids. Each attempt is an entry of its own, so only one can succeed.
-            command = PutPassword(token.owner, hashed, invitation_id=token.id)
+            command = PutPassword(token.owner, hashed, invitation_id=token.id, made_with=token.made_with)
             await self._backend.write(command, suffix=f"/{secrets.token_hex(8)}")
             return pb.AcceptInvitationResponse(result=await self._session(token.owner, "login by invitation"))
 
@@ -93,8 +95,17 @@ class OwnLogins:
     async def _session(self, actor: str, description: str) -> pb.LoginResult:
         backend = self._backend
         bindings = backend.state.users[actor.removeprefix(OWN)].bindings
+        if (account := accounts.find(backend.state, actor)) is None:  # revoked meanwhile
+            raise accounts.removed(actor)
+        use = CredentialUse(password_id(account), actor, backend.clock.now_ms())
         token, text = await issuing.issue(
-            backend, owner=actor, bindings=bindings, ttl_ms=SESSION_TTL_MS, description=description, purpose=SESSION
+            backend,
+            owner=actor,
+            bindings=bindings,
+            ttl_ms=SESSION_TTL_MS,
+            description=description,
+            purpose=SESSION,
+            made_with=lineage.extended(account.made_with, use),
         )
         return result_of(backend, token, text)
 

@@ -6,7 +6,7 @@ from typing import Final
 
 from cloudless.coordinator.access.api_tokens import state as tokens
 from cloudless.coordinator.access.api_tokens.state import INVITATION, ApiToken, CreateApiToken
-from cloudless.coordinator.access.core import accounts
+from cloudless.coordinator.access.core import accounts, lineage
 from cloudless.coordinator.access.core.accounts import OWN, SCHEMA, Account, folded
 from cloudless.coordinator.core.authority import MemberCertificate
 from cloudless.coordinator.core.command_type import CommandType
@@ -15,7 +15,9 @@ from cloudless.coordinator.core.outcome import ApplyResult
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.core.transition import Transition
 from cloudless.coordinator.network.devices import state as devices
-from cloudless.core.model import JoinToken, Severity, User
+from cloudless.coordinator.people.accounts.credentials import RevokeCredentials
+from cloudless.coordinator.people.accounts.revocation import revoke_credentials
+from cloudless.core.model import CredentialUse, JoinToken, Severity, User
 from cloudless.core.quick import quick_frozen
 from cloudless.core.replacing import replace
 from cloudless.core.syntax.labels import is_dns_label
@@ -41,6 +43,7 @@ class PutPassword(Command):
     password_hash: str = ""
     invitation_id: str = ""
     session_id: str = ""
+    made_with: tuple[CredentialUse, ...] = ()  # empty: as the password before it
 
 
 @quick_frozen
@@ -95,9 +98,13 @@ def put_password(t: Transition, command: PutPassword) -> ApplyResult:
     user = t.state.users.get(actor.removeprefix(OWN))
     if user is None or user.revoked or not actor.startswith(OWN):
         raise accounts.removed(actor)
+    if not command.invitation_id:
+        lineage.check_maker(t.state, command.made_with)
     own = (each for each in tokens_of(t.state, actor) if each.owner == actor)
     _end_tokens(t, [each for each in own if each.purpose and each.id != command.session_id])
-    t.put(TABLE, Account(actor, command.password_hash))
+    before = accounts.find(t.state, actor)
+    made_with = command.made_with or (before.made_with if before else ())
+    t.put(TABLE, Account(actor, command.password_hash, made_with=made_with))
     t.emit("security.password_set", actor, "with an invitation" if command.invitation_id else "by its user")
     return t.accepted("updated")
 
@@ -165,4 +172,5 @@ COMMANDS: Final = (
     CommandType(PutPassword, put_password, since=SCHEMA),
     CommandType(CloseAccount, close_account, since=SCHEMA),
     CommandType(ReopenAccount, reopen_account, since=SCHEMA),
+    CommandType(RevokeCredentials, revoke_credentials, since=SCHEMA),
 )

@@ -10,11 +10,14 @@ from typing import Any
 from prometheus_client import Counter
 
 from cloudless.aio.clock import Clock
+from cloudless.coordinator.access.core import lineage
+from cloudless.coordinator.core.authority import certificate_id, is_key_revoked
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.rpc import bearer
 from cloudless.coordinator.rpc.call import ANONYMOUS, Call, Principal, Signature
 from cloudless.coordinator.rpc.interceptors.failure_limit import FailureLimit
 from cloudless.coordinator.rpc.pipeline import Proceed
+from cloudless.coordinator.rpc.sightings import Sighting, Sightings
 from cloudless.core.model import Node, RoleBinding
 from cloudless.errors import CloudlessError, Unauthenticated, Unavailable
 from cloudless.identity.ca import CertificateAuthority, issued_at_ms
@@ -33,20 +36,21 @@ _ROUNDING_MS = 2000
 class _CachedCertificate:
     """A parsed certificate. `principal`: its user, valid while the state's `users` are unchanged."""
 
-    __slots__ = ("certificate", "principal", "root_sha256", "users")
+    __slots__ = ("certificate", "principal", "root_sha256", "sighting", "users")
 
     def __init__(self, certificate: CertificateInfo, root_sha256: str) -> None:
         self.root_sha256 = root_sha256
         self.certificate = certificate
         self.principal: Principal | None = None
         self.users: Any = None
+        self.sighting: Sighting | None = None  # set with `principal`
 
 
 class Authentication:
     """Sets `call.principal`. Raises Unauthenticated with a reason: CertificateMissing, CertificateInvalid,
     CertificateExpired (TLS checks it at the handshake only), WrongTrustDomain, UserRevoked, UserUnknown, NodeRemoved,
-    CertificateSuperseded, CoordinatorRemoved; or a token verifier's reason. A token takes precedence over a
-    certificate. `admit` is called with the peer of each valid token. The methods in `login` need no credential.
+    CredentialRevoked, CertificateSuperseded, CoordinatorRemoved; or a token verifier's reason. A token takes precedence
+    over a certificate. `admit` is called with the peer of each valid token. The methods in `login` need no credential.
 
     After a CA rotation, a certificate of a retired root is refused (CertificateRetired) on open connections too. `saw`
     is called with each accepted certificate and its root.
@@ -66,7 +70,9 @@ class Authentication:
         admit: Callable[[str], None] = lambda peer: None,
         authority: CertificateAuthority | None = None,
         saw: Callable[[CertificateInfo, str], None] = lambda certificate, root_sha256: None,
+        sightings: Sightings | None = None,
     ) -> None:
+        self._sightings = sightings or Sightings()
         self._authority = authority
         self._saw = saw
         self._verifiers = verifiers
@@ -97,6 +103,8 @@ class Authentication:
             if (token := bearer.presented(context)) is not None:
                 principal = bearer.verify(token, self._verifiers)
                 self._admit(context.peer())
+                if principal.logouts is not None:  # an API token
+                    self._sightings.saw_token(principal.token_id, self._clock.now_ms())
                 return principal
             if not pems:
                 raise Unauthenticated(
@@ -109,14 +117,18 @@ class Authentication:
             self.failures.check(context.peer())
             raise
         known = self._known.get(pems[0]) or self._read(pems[0])
-        users = self._state().users
-        if known.users is users and known.certificate.expires_at_ms > self._clock.now_ms():
+        users, now_ms = self._state().users, self._clock.now_ms()
+        if known.users is users and known.certificate.expires_at_ms > now_ms:
             assert known.principal is not None
+            assert known.sighting is not None
+            known.sighting.used_at_ms = now_ms
             return known.principal
         principal = self.principal(known.certificate, known.root_sha256)
         self._saw(known.certificate, known.root_sha256)
         if principal.kind == USER:
             known.principal, known.users = principal, users
+            known.sighting = self._sightings.of_certificate(known.certificate, known.root_sha256)
+            known.sighting.used_at_ms = now_ms
         return principal
 
     def root_of(self, context: Any) -> str:
@@ -151,6 +163,7 @@ class Authentication:
             return max(principal.certificate_expires_at_ms, node.certificate_expires_at_ms)
         if principal.kind == USER:
             self._user_bindings(state, principal.name)
+            _check_key(state, principal)
         elif principal.kind == COORDINATOR:
             _check_coordinator(state, principal.name)
         return principal.certificate_expires_at_ms
@@ -220,6 +233,8 @@ class Authentication:
         )
         if who.kind == NODE:
             _node(self._state(), principal)
+        elif who.kind == USER:
+            _check_key(self._state(), principal)
         return principal
 
     @staticmethod
@@ -238,6 +253,12 @@ def expired(kind: str) -> Unauthenticated:
     """The refusal of a certificate that has expired since the handshake."""
     remedy = "reconnect with the renewed certificate" if kind != USER else NEW_FOR_A_PERSON
     return Unauthenticated("the client certificate has expired", reason="CertificateExpired", remedy=remedy)
+
+
+def _check_key(state: State, principal: Principal) -> None:
+    key = principal.public_key_sha256
+    if is_key_revoked(state, state.users[principal.name], key, issued_at_ms=principal.issued_at_ms):
+        raise lineage.revoked(certificate_id(key), principal.name)
 
 
 def _removed(name: str) -> Unauthenticated:

@@ -8,6 +8,7 @@ from typing import Any, Final
 from cloudless.api.v1 import control_pb2 as pb
 from cloudless.api.v1 import types_pb2
 from cloudless.api.v1.convert import to_proto
+from cloudless.coordinator.access.api_tokens import origin
 from cloudless.coordinator.core.commands import CreateToken, RevokeToken
 from cloudless.coordinator.rpc import join_downloads, listing
 from cloudless.coordinator.rpc.access import CLUSTER_ADMIN, INVITING_ADMIN
@@ -68,6 +69,7 @@ class Tokens(BaseHandlers):
 
 async def issue_join_token(backend: Backend, token: JoinToken) -> tuple[types_pb2.JoinToken, str]:
     """Stores the token. Returns its record and its JWT."""
+    token = dataclasses.replace(token, made_with=origin.of_caller(backend))
     await backend.write(CreateToken(token=token))
     # A retry with the same request id finds the first token, and signs the same claims.
     stored = backend.state.tokens.get(token.id, token)

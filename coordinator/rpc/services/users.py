@@ -10,7 +10,9 @@ from prometheus_client import Counter
 from cloudless.api.v1 import control_pb2 as pb
 from cloudless.api.v1 import types_pb2
 from cloudless.api.v1.convert import from_proto, to_proto
-from cloudless.coordinator.cluster.member_certificates import record_issued
+from cloudless.coordinator.access.api_tokens import origin
+from cloudless.coordinator.cluster.member_certificates import described, record_issued
+from cloudless.coordinator.core.authority import RecordCertificates, certificate_id, is_member, recorded
 from cloudless.coordinator.core.commands import PutUser
 from cloudless.coordinator.rpc.access import ADMIN_IN_PERSON, ANY_USER, CERTIFIED_USER, CLUSTER_ADMIN
 from cloudless.coordinator.rpc.backend import BaseHandlers, refuse_violations
@@ -18,7 +20,8 @@ from cloudless.coordinator.rpc.call import current
 from cloudless.coordinator.rpc.method import LOCAL, READ, WRITE, Audit, Method, Servicer
 from cloudless.coordinator.rpc.validation import user_violations
 from cloudless.core.model import RoleBinding, User
-from cloudless.errors import PermissionDenied
+from cloudless.core.replacing import replace
+from cloudless.errors import FailedPrecondition, PermissionDenied, Unavailable
 from cloudless.identity.ca import IssuedCertificate
 from cloudless.identity.csr import read_certificate
 from cloudless.identity.spiffe import COORDINATOR, NODE, USER, SpiffeId
@@ -46,7 +49,7 @@ class Users(BaseHandlers):
             )
         if request.csr_der:
             # Sign before proposing, so that a bad request changes nothing. Return the certificate only afterwards.
-            issued = self._sign(request.csr_der, request.name, request.ttl_ms)
+            issued = self._sign(request.csr_der, request.name, request.ttl_ms, request.description)
         await backend.write(PutUser(user=user))
         response = pb.PutUserResponse(
             user=to_proto(backend.state.users.get(request.name, user), types_pb2.User),
@@ -54,7 +57,7 @@ class Users(BaseHandlers):
         )
         if issued is not None:
             _log_issued(issued, request.name)
-            await record_issued(backend.store, read_certificate(issued.chain_pem), root_sha256)
+            await self._record(issued, root_sha256)
             response.certificate_chain_pem = issued.chain_pem.decode()
             response.expires_at_ms = issued.expires_at_ms
         return response
@@ -83,15 +86,30 @@ class Users(BaseHandlers):
         issued = self._sign(request.csr_der, name, current().caller.certificate_ttl_ms)
         _log_issued(issued, name)
         # Record the certificate under the caller's current root, because this response may be lost.
-        await record_issued(self._backend.store, read_certificate(issued.chain_pem), current().caller.root_sha256)
+        await self._record(issued, current().caller.root_sha256)
         return pb.RenewUserCertificateResponse(
             certificate_chain_pem=issued.chain_pem.decode(), expires_at_ms=issued.expires_at_ms
         )
 
-    def _sign(self, csr_der: bytes, name: str, ttl_ms: int) -> IssuedCertificate:
+    async def _record(self, issued: IssuedCertificate, root_sha256: str) -> None:
+        """A certificate for another key than the caller's is handed out only once the log knows what made it."""
+        backend, caller, certificate = self._backend, current().caller, read_certificate(issued.chain_pem)
+        record = replace(described(certificate, root_sha256), made_with=origin.of_caller(backend))
+        if not is_member(backend.state, record):
+            raise FailedPrecondition("this key was revoked", reason="KeyRevoked", remedy="create a new key")
+        is_renewal = (record.member, record.public_key_sha256) == (caller.actor, caller.public_key_sha256)
+        if is_renewal or not record.made_with:
+            await record_issued(backend.store, certificate, root_sha256)
+            return
+        await backend.write(RecordCertificates((record,)), suffix=f"/{certificate_id(record.public_key_sha256)}")
+        if recorded(backend.state, record.member, record.public_key_sha256) is None:
+            raise Unavailable("the new key could not be recorded", reason="KeyNotRecorded", remedy="try again")
+
+    def _sign(self, csr_der: bytes, name: str, ttl_ms: int, description: str = "") -> IssuedCertificate:
         backend = self._backend
         expected = SpiffeId(backend.trust_domain, USER, name)
-        return backend.authority.sign_csr(csr_der, expected, ttl_ms or backend.config.identity.user_certificate_ttl_ms)
+        ttl_ms = ttl_ms or backend.config.identity.user_certificate_ttl_ms
+        return backend.authority.sign_csr(csr_der, expected, ttl_ms, description=description)
 
 
 def _log_issued(issued: IssuedCertificate, name: str) -> None:

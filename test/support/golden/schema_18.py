@@ -12,9 +12,11 @@ from cloudless.coordinator.apps.git.state import RecordAppGit
 from cloudless.coordinator.apps.offsite.state import RecordSavedApps, SetOffsiteTarget
 from cloudless.coordinator.apps.updates.state import AdvanceAppUpdate, AdvancePreparation, JudgeAppRevision
 from cloudless.coordinator.core import commands as c
+from cloudless.coordinator.core.authority import MemberCertificate, RecordCertificates
 from cloudless.coordinator.fsm.apply.imports import RecordImport
 from cloudless.coordinator.network.devices.state import AddAccessDevice
 from cloudless.coordinator.network.ingress.state import DeleteIngress, PutIngress, ReportIngress
+from cloudless.coordinator.people.accounts.credentials import RevokeCredentials
 from cloudless.coordinator.people.accounts.state import CloseAccount, InviteUser, PutPassword, ReopenAccount
 from cloudless.coordinator.volumes.core.protection import OffsiteTarget, SavedApp
 from cloudless.coordinator.volumes.persistent.state import PutVolume
@@ -187,6 +189,7 @@ def commands() -> Iterator[tuple[str, c.Command]]:
     blocked = IngressClosedPort("http", 80, "PortBlocked", "cause", "remedy")
     yield "node/a", ReportIngress("a", IngressNodeReport(closed=(blocked,)))
     yield node, c.ReportNetwork("a", "10.160.0.0/11", host_networks=("10.160.0.0/20",))
+    yield from _credentials()
 
 
 def _failures_and_defaults() -> Iterator[tuple[str, c.Command]]:
@@ -259,6 +262,25 @@ def _people() -> Iterator[tuple[str, c.Command]]:
     yield admin, CloseAccount("oidc/bob")
     yield admin, ReopenAccount("oidc/bob")
     yield admin, CloseAccount("oidc/eve")
+
+
+def _credentials() -> Iterator[tuple[str, c.Command]]:
+    admin, by_laptop = "user/admin", (m.CredentialUse("a" * 16, "user/admin", 5),)
+    laptop = MemberCertificate(
+        admin, "a" * 64, "root", 2**50, 2**30, description="laptop", created_at_ms=1, used_at_ms=2
+    )
+    yield admin, RecordCertificates((laptop, replace(laptop, public_key_sha256="b" * 64, made_with=by_laptop)))
+    yield admin, CreateApiToken(ApiToken("t1", admin, made_with=by_laptop), 2**40)
+    yield admin, c.CreateToken(m.JoinToken("stolen", "*", max_uses=1, expires_at_ms=2**60, made_with=by_laptop))
+    yield (
+        admin,
+        AddAccessDevice(
+            AccessDevice("phone", admin, "B" * 42 + "E=", namespaces=("*",), made_with=by_laptop), "10.193.0.0/20"
+        ),
+    )
+    yield admin, PutPassword(admin, "third", made_with=by_laptop)
+    desktop = replace(laptop, public_key_sha256="c" * 64)
+    yield admin, RevokeCredentials(("a" * 16,), admin, ("b" * 16, "c" * 16), 3, admin, (desktop,), 4000)
 
 
 def _db(image: str) -> c.PutWorkload:

@@ -44,6 +44,7 @@ DIRECT = {
         "network/ingress/feed.py": 1,
         "notifications/alerts/controller.py": 4,
         "notifications/channels/heartbeat.py": 1,
+        "people/accounts/last_use.py": 1,
         "recovery/keys/first_key.py": 1,
         "releases/upgrades/controller.py": 1,
         "releases/upgrades/own_machine.py": 1,

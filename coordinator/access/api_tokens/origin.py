@@ -1,0 +1,25 @@
+"""The lineage of a credential that the current call makes."""
+
+from __future__ import annotations
+
+from cloudless.coordinator.access.api_tokens.state import find
+from cloudless.coordinator.access.core import lineage
+from cloudless.coordinator.core import versions
+from cloudless.coordinator.core.authority import certificate_id, recorded
+from cloudless.coordinator.rpc.backend import Backend
+from cloudless.coordinator.rpc.call import Principal, current
+from cloudless.core.model import CredentialUse
+
+
+def credential_id(caller: Principal) -> str:
+    return caller.token_id or certificate_id(caller.public_key_sha256)
+
+
+def of_caller(backend: Backend) -> tuple[CredentialUse, ...]:
+    """Empty during an upgrade, while a coordinator could not store it."""
+    state, caller = backend.state, current().caller
+    if versions.schema_of_all(state) < lineage.SCHEMA:
+        return ()
+    own = find(state, caller.token_id) if caller.token_id else recorded(state, caller.actor, caller.public_key_sha256)
+    use = CredentialUse(credential_id(caller), caller.actor, backend.clock.now_ms())
+    return lineage.extended(own.made_with if own else (), use)

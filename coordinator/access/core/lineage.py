@@ -1,0 +1,41 @@
+"""Records which credentials a credential was made with, so that a revocation also ends what the revoked one made."""
+
+from __future__ import annotations
+
+import hashlib
+from typing import Final
+
+from cloudless.coordinator.core.state import State
+from cloudless.core.model import CredentialUse
+from cloudless.errors import Unauthenticated
+
+SCHEMA: Final = 18
+LINKS_MAX: Final = 16
+
+
+def derived_id(text: str) -> str:
+    """For a credential that has no id of its own."""
+    return hashlib.sha256(text.encode()).hexdigest()[:16]
+
+
+def extended(earlier: tuple[CredentialUse, ...], use: CredentialUse) -> tuple[CredentialUse, ...]:
+    """The lineage of a new credential. A long one loses its middle, which its ancestors' own records still have."""
+    links, half = (*earlier, use), LINKS_MAX // 2
+    return links if len(links) <= LINKS_MAX else (*links[:half], *links[-half:])
+
+
+def check_maker(state: State, made_with: tuple[CredentialUse, ...]) -> None:
+    """Refuses an entry whose call was authenticated before its credential was revoked. Raises Unauthenticated."""
+    if made_with:
+        user = state.users.get(made_with[-1].actor.removeprefix("user/"))
+        if user is not None and made_with[-1].id in user.revoked_credentials:
+            raise revoked(made_with[-1].id, user.name)
+
+
+def revoked(credential_id: str, user: str) -> Unauthenticated:
+    return Unauthenticated(
+        f"credential {credential_id} of user {user} has been revoked",
+        reason="CredentialRevoked",
+        remedy="ask an administrator for a new context, or run `cloudlessctl cluster admin-context` on a "
+        "coordinator's machine",
+    )

@@ -1,0 +1,57 @@
+"""Records the certificates that users present, and their last use, so that each coordinator can list them."""
+
+from __future__ import annotations
+
+import asyncio
+from typing import Final
+
+import structlog
+
+from cloudless.coordinator.access.core import lineage
+from cloudless.coordinator.cluster.member_certificates import BATCH_MAX, described
+from cloudless.coordinator.core import versions
+from cloudless.coordinator.core.authority import MemberCertificate, RecordCertificates, is_member, recorded
+from cloudless.coordinator.rpc.backend import Backend
+from cloudless.core.replacing import replace
+from cloudless.errors import CloudlessError
+
+INTERVAL_S: Final = 600.0
+PRECISION_MS: Final = 3_600_000  # a later use is recorded only after this time, to spare the log
+
+log = structlog.get_logger(__name__)
+
+
+def seen(backend: Backend) -> tuple[MemberCertificate, ...]:
+    """The certificates that this coordinator has accepted since its start, and that are not revoked."""
+    records = (
+        replace(described(each.certificate, each.root_sha256), used_at_ms=each.used_at_ms)
+        for each in backend.sightings.certificates.values()
+    )
+    return tuple(each for each in records if is_member(backend.state, each))
+
+
+class UseRecorder:
+    """Runs on every coordinator."""
+
+    def __init__(self, backend: Backend) -> None:
+        self._backend = backend
+
+    async def run(self) -> None:
+        while True:
+            await asyncio.sleep(INTERVAL_S)
+            try:
+                await self.record()
+            except CloudlessError as error:
+                log.info("credentials.use_not_recorded", cause=str(error))
+
+    async def record(self) -> None:
+        """Raises the errors of `Store.propose`."""
+        state = self._backend.state
+
+        def is_news(each: MemberCertificate) -> bool:
+            known = recorded(state, each.member, each.public_key_sha256)
+            return known is None or each.used_at_ms >= known.used_at_ms + PRECISION_MS
+
+        news = tuple(filter(is_news, seen(self._backend)))[:BATCH_MAX]
+        if news and versions.schema_of_all(state) >= lineage.SCHEMA:
+            await self._backend.store.propose(RecordCertificates(news), actor="system/authority")

@@ -1,0 +1,97 @@
+"""Applies the revocation of single credentials, and says what it leaves. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from typing import Final
+
+from cloudless.coordinator.access.api_tokens import state as tokens
+from cloudless.coordinator.access.core import accounts, rbac
+from cloudless.coordinator.access.core.accounts import OWN, folded
+from cloudless.coordinator.core.authority import CERTIFICATES, RecordCertificates
+from cloudless.coordinator.core.outcome import ApplyResult
+from cloudless.coordinator.core.state import State
+from cloudless.coordinator.core.transition import Transition
+from cloudless.coordinator.fsm.apply import authority
+from cloudless.coordinator.network.devices import state as devices
+from cloudless.coordinator.people.accounts import credentials as c
+from cloudless.coordinator.people.accounts.credentials import Credential, RevokeCredentials
+from cloudless.coordinator.storage.buckets import keys
+from cloudless.core.model import Role, Severity
+from cloudless.core.replacing import replace
+from cloudless.core.secret import SecretTokens
+
+REVOKED_PER_USER_MAX: Final = 2_000
+
+
+def revoke_credentials(t: Transition, command: RevokeCredentials) -> ApplyResult:
+    before = t.state
+    authority.record(t, RecordCertificates(command.certificates))
+    ended = c.selected(c.inventory(t.state, t.now_ms), command)
+    for each in ended:
+        _end(t, each)
+    for actor in sorted({each.owner for each in ended} | {command.all_of} - {""}):
+        own = [each for each in ended if each.owner == actor]
+        _remember(t, actor, [each.id for each in own if each.kind in c.PERSONAL], command)
+        if own:
+            listed = ", ".join(f"{each.kind} {each.id}" for each in own[:10]) + (", ..." if own[10:] else "")
+            t.emit("security.credentials_revoked", actor, listed, severity=Severity.WARNING)
+    return t.outcome(before, revision=t.index)
+
+
+def _end(t: Transition, credential: Credential) -> None:
+    record = credential.record
+    if credential.kind == c.JOIN_TOKEN:
+        t.put_token(replace(record, revoked=True))
+    elif credential.kind == c.S3_KEY:
+        keys.remove(t, record.id)
+    else:
+        tables = {c.CERTIFICATE: CERTIFICATES, c.PASSWORD: accounts.TABLE, c.DEVICE: devices.TABLE}
+        table = tables.get(credential.kind, tokens.TABLE)
+        t.remove(table, table.key(record))  # type: ignore[attr-defined, arg-type, unused-ignore]
+
+
+def _remember(t: Transition, actor: str, ids: Sequence[str], command: RevokeCredentials) -> None:
+    """A certificate stays valid for TLS, so the user's record must refuse it. That change also makes each coordinator
+    check its open streams."""
+    user = t.state.users.get(actor.removeprefix(OWN)) if actor.startswith(OWN) else None
+    unseen = actor == command.all_of
+    if user is None or not (ids or unseen):
+        return
+    revoked, since_ms = (*user.revoked_credentials, *ids), user.unrecorded_since_ms
+    if unseen or len(revoked) > REVOKED_PER_USER_MAX:  # a revoked key has no record, so this refuses a dropped one too
+        since_ms = max(since_ms, command.at_ms // 1000 * 1000)  # certificates have whole seconds
+    t.put_user(replace(user, revoked_credentials=revoked[-REVOKED_PER_USER_MAX:], unrecorded_since_ms=since_ms))
+
+
+def remaining(state: State, command: RevokeCredentials, ended: Sequence[Credential], *, now_ms: int) -> Iterator[str]:
+    """What the holder of the credentials may still have, with the next step. `state` is from before the revocation."""
+    owners = {folded(each.owner) for each in ended if each.kind in (*c.PERSONAL, c.TOKEN)} | {command.all_of} - {""}
+    certified, gone = {each.owner for each in ended if each.kind == c.CERTIFICATE}, {each.id for each in ended}
+    left = [each for each in c.inventory(state, now_ms) if each.id not in gone and each.id not in command.keep]
+    unknown = (each for each in left if each.owner in certified and not each.made_with)
+    if listed := [f"{each.kind} {each.id}" for each in unknown if each.kind in (c.TOKEN, c.DEVICE, c.CERTIFICATE)]:
+        yield f"The fabric does not know what made these, and they stay: {', '.join(listed)}."
+    if foreign := [each.id for each in left if c.descends(each.made_with, command, set())]:
+        yield f"It also made credentials of other users. An administrator must revoke them: {' '.join(foreign)}."
+    joins = (each for each in state.tokens.values() if c.descends(each.made_with, command, set()))
+    joined = {name for each in joins for name in each.used_by}
+    if machines := sorted(name for name in joined if name in state.nodes or name in state.coordinators):
+        yield f"These machines joined with its tokens, and stay. Remove any that is not yours: {', '.join(machines)}."
+    for (namespace, name), record in sorted(state.table(SecretTokens).items()):
+        for token in record.tokens:
+            if folded(token.created_by) in owners and not token.revoked and now_ms < token.expires_at_ms:
+                revoke = f"cloudlessctl secret revoke {name} {token.id} -n {namespace}"
+                yield f"A token that {token.created_by} made for a secret stays, until you run `{revoke}`."
+    users = [user for each in owners if each.startswith(OWN) and (user := state.users.get(each.removeprefix(OWN)))]
+    if any(rbac.grants_somewhere(user.bindings, Role.OPERATOR) for user in users):
+        yield (
+            "Workloads and roles that it changed stay: `cloudlessctl audit` shows its calls. "
+            "If somebody else has used it, change the secrets that it could read."
+        )
+    if any(rbac.is_cluster_admin(user) and OWN + user.name in certified for user in users):
+        yield (
+            "If its device was stolen, also replace what else it held: its SSH keys on every machine, the release key "
+            "(`cloudlessctl machine trust`) and a stored recovery key (`cloudlessctl backup key --replace`). "
+            'See "A laptop was stolen" in docs/disasters.md.'
+        )
