@@ -1,8 +1,11 @@
 """Authenticates registry requests: anonymously, with a user name and password, or with a bearer token.
 
 No credentials are sent before the registry asks for them (401 with WWW-Authenticate). Tokens are cached by host,
-repository and identity until shortly before they expire; a token that the registry rejects is replaced. Sources: the
-distribution project's token authentication specification, and its OAuth2 specification for identity tokens.
+repository and identity until shortly before they expire; a token that the registry rejects is replaced. A host that
+a registry redirects to may ask for its own token, which is requested anonymously.
+
+Sources: the distribution project's token authentication specification, and its OAuth2 specification for identity
+tokens.
 """
 
 from __future__ import annotations
@@ -24,7 +27,7 @@ from cloudless.agent.images.reference import PullSecrets, Reference
 from cloudless.agent.images.settings import Host
 from cloudless.agent.images.transport import Transport, origin, quoted, read_all
 from cloudless.core.syntax.registry_credentials import Credential
-from cloudless.errors import FailedPrecondition
+from cloudless.errors import CloudlessError, FailedPrecondition
 from cloudless.observe.redaction import SecretValues
 
 UNAUTHORIZED: Final = "RegistryUnauthorized"
@@ -56,37 +59,59 @@ class RegistryAuth:
         self._now_s = now_s
         self._cached: dict[_Key, _Authorization] = {}
         self._redacted: dict[_Key, SecretValues] = {}  # redacted from messages while referenced here
+        self._offered: dict[_Key, Credential | None] = {}  # at the last challenge
         self._locks: WeakValueDictionary[_Key, asyncio.Lock] = WeakValueDictionary()
 
     def header(self, host: Host, reference: Reference) -> str:
         """The Authorization header for the next request; empty: none."""
-        authorization = self._cached.get((host.url, reference.repository, reference.secrets))
+        authorization = self._cached.get(_key(host, reference))
         return authorization.header if authorization is not None and self._now_s() < authorization.until_s else ""
 
     def secrets(self, host: Host, reference: Reference) -> tuple[str, ...]:
         """The credentials behind `header`, which no message may repeat."""
-        authorization = self._cached.get((host.url, reference.repository, reference.secrets))
+        authorization = self._cached.get(_key(host, reference))
         return authorization.secrets if authorization is not None else ()
 
     def forget(self, host: Host, reference: Reference) -> None:
         """Drops the cached header, so that the next request is anonymous and is challenged again."""
-        self._cached.pop((host.url, reference.repository, reference.secrets), None)
+        self._cached.pop(_key(host, reference), None)
 
     def close(self) -> None:
         """Drops all passwords and tokens."""
         self._cached.clear()
         self._redacted.clear()
+        self._offered.clear()
+
+    async def changed(self, host: Host, reference: Reference) -> bool:
+        """Whether the credentials differ from those for the host's last challenge. If so, their token is dropped."""
+        key = _key(host, reference)
+        if key not in self._offered:
+            return False
+        offered = self._offered[key]
+        try:
+            if await self._credentials.find(host.account, reference.repository, reference.secrets) == offered:
+                return False
+        except CloudlessError:
+            return False
+        self.forget(host, reference)
+        return True
 
     async def answer(self, host: Host, reference: Reference, challenges: Sequence[Challenge], *, refused: str) -> None:
         """Answers the registry's challenge; `refused` is the header that it rejected. Afterwards `header` returns a new
         value. Raises FailedPrecondition(RegistryUnauthorized), Unavailable, and the errors of `Credentials.find`."""
         repository = reference.repository
-        key = (host.url, repository, reference.secrets)
+        key = _key(host, reference)
         async with self._locks.setdefault(key, asyncio.Lock()):
             known = self.header(host, reference)
             if known and known != refused:
                 return
-            credential = await self._credentials.find(host.account, repository, reference.secrets)
+            credential = None
+            # Not even the target's own: a registry could then name any private image of it, past every image policy.
+            if not host.redirected_from:
+                credential = await self._credentials.find(host.account, repository, reference.secrets)
+                if len(self._offered) >= _KEPT_MAX:
+                    self._offered.clear()
+                self._offered[key] = credential
             self._redact(key, credential, refused)
             for challenge in challenges:
                 if challenge.scheme == "bearer" and challenge.parameters.get("realm"):
@@ -151,6 +176,11 @@ class RegistryAuth:
         return _Authorization(f"Bearer {token}", self._now_s() + life_s * _USED_SHARE, (token, *_secrets(credential)))
 
 
+def _key(host: Host, reference: Reference) -> _Key:
+    """A redirect must not use a token that credentials for its target have obtained."""
+    return f"{host.redirected_from} {host.url}", reference.repository, reference.secrets
+
+
 def _read_token(data: bytes) -> tuple[str, float]:
     """The token and its lifetime in seconds; an empty token if there is none."""
     try:
@@ -185,8 +215,18 @@ def _secrets(credential: Credential | None) -> tuple[str, ...]:
     return credential.password, credential.identity_token, _basic(credential).removeprefix("Basic ")
 
 
+def denied_after_redirect(host: Host, repository: str, text: str) -> FailedPrecondition:
+    return FailedPrecondition(
+        f"{host.redirected_from} redirects {repository} to {host.address}, which denies anonymous access{text}",
+        reason=UNAUTHORIZED,
+        remedy=f"credentials do not follow a redirect: name the image at {host.address}, and log in there",
+    )
+
+
 def _unauthorized(host: Host, repository: str, credential: Credential | None, text: str = "") -> FailedPrecondition:
     """`text`: from `registry_errors.explanation`."""
+    if host.redirected_from:
+        return denied_after_redirect(host, repository, text)
     if credential is None:
         return FailedPrecondition(
             f"{host.address} requires credentials for {repository}{text}",

@@ -2,7 +2,8 @@
 
 Replicas share a pull only if they have the same pull secrets, because one workload's access implies nothing about
 another's. A pull is cancelled when its last waiter leaves. After a failure, the delay before the next attempt doubles
-from 1 s to 30 s for all replicas. A pull requested by a user skips the delay.
+from 1 s to 30 s for all replicas. After a failure that a retry alone does not fix, it grows to many minutes, unless a
+new replica asks or the credentials change. A pull requested by a user skips the delay.
 """
 
 from __future__ import annotations
@@ -17,11 +18,14 @@ from typing import Final, TypeAlias
 import structlog
 from prometheus_client import Counter, Histogram
 
+from cloudless.agent.images.login import UNAUTHORIZED
 from cloudless.agent.images.progress import PULLING, Progress
 from cloudless.agent.images.reference import Reference, parse
+from cloudless.agent.images.registry import BAD_MANIFEST, MISMATCH, NOT_FOUND
+from cloudless.agent.images.selection import PLATFORM_MISSING
 from cloudless.agent.runtime_api import Image
 from cloudless.aio.backoff import exponential_delay
-from cloudless.errors import CloudlessError, Internal
+from cloudless.errors import CloudlessError, Internal, InvalidArgument
 from cloudless.observe.counters import from_zero
 
 log = structlog.get_logger(__name__)
@@ -48,6 +52,13 @@ BACK_OFF: Final = "ImagePullBackOff"
 DISK_FULL: Final = "DiskFull"
 _PAUSE_S: Final = 1.0
 _PAUSE_S_MAX: Final = 30.0
+_LASTING_PAUSE_S: Final = 10.0
+# The longest pause, by the reason of a failure that lasts. An image is often pushed just after its deploy.
+_LASTING_PAUSES_S_MAX: Final = {
+    NOT_FOUND: 300.0,
+    **dict.fromkeys((UNAUTHORIZED, PLATFORM_MISSING, MISMATCH, BAD_MANIFEST), 1800.0),
+}
+_REPLICAS_KEPT: Final = 4096
 _FAILURES_KEPT: Final = 512
 _FORGOTTEN_S: Final = 600.0
 _POLL_S: Final = 1.0
@@ -79,6 +90,7 @@ class _Failed:
     error: CloudlessError
     times: int
     until_s: float
+    check_at_s: float  # when the credentials are compared next
 
 
 @dataclass(slots=True)
@@ -96,10 +108,23 @@ class _ReportSchedule:
         return now_s
 
 
+def _transient_pause_s(failures: int) -> float:
+    return exponential_delay(failures - 1, first=_PAUSE_S, limit=_PAUSE_S_MAX)
+
+
 class Pulls:
     """Event loop only. `pull` does the work; `now_s` is monotonic."""
 
-    def __init__(self, pull: Pull, *, at_once: int, now_s: Callable[[], float] = time.monotonic) -> None:
+    def __init__(
+        self,
+        pull: Pull,
+        *,
+        at_once: int,
+        credentials_changed: Callable[[Reference], Awaitable[bool]] | None = None,
+        now_s: Callable[[], float] = time.monotonic,
+    ) -> None:
+        self._credentials_changed = credentials_changed
+        self._replicas: dict[tuple[str, str], None] = {}  # the replicas and images of `note_replica`, oldest first
         self._pull = pull
         self._slots = asyncio.Semaphore(at_once)
         self._now_s = now_s
@@ -126,10 +151,27 @@ class Pulls:
 
     def end_backoff(self, name: str) -> None:
         """Lets the next pull from this image's repository begin at once."""
-        wanted = parse(name)
-        for reference, failed in self._failed.items():
-            if (reference.registry, reference.repository) == (wanted.registry, wanted.repository):
-                failed.until_s = min(failed.until_s, self._now_s())
+        for failed in self._failures_of(name):
+            failed.until_s = min(failed.until_s, self._now_s())
+
+    def note_replica(self, replica_id: str, name: str) -> None:
+        """A new replica gets one attempt without the long backoff: its deploy may follow a fix at the registry."""
+        if (replica_id, name) in self._replicas:
+            return
+        if len(self._replicas) >= _REPLICAS_KEPT:
+            del self._replicas[next(iter(self._replicas))]
+        self._replicas[replica_id, name] = None
+        for failed in self._failures_of(name):
+            if failed.error.reason in _LASTING_PAUSES_S_MAX:
+                failed.until_s = min(failed.until_s, self._now_s() + _PAUSE_S)
+
+    def _failures_of(self, name: str) -> list[_Failed]:
+        try:
+            wanted = parse(name)
+        except InvalidArgument:  # such a name was never pulled
+            return []
+        repository = (wanted.registry, wanted.repository)
+        return [failed for each, failed in self._failed.items() if (each.registry, each.repository) == repository]
 
     async def get(
         self, reference: Reference, *, tell: Tell, every_s: float = NEXT_REPORT_S, backs_off: bool = True
@@ -172,8 +214,20 @@ class Pulls:
                 return
             if failed is not reported:
                 reported = failed
-                tell(BACK_OFF, f"{failed.error.message}; retrying in {left_s:.0f} s")
-            await asyncio.sleep(min(left_s, _POLL_S))
+                sooner = ", or after a new deploy or new credentials" if left_s > _PAUSE_S_MAX else ""
+                tell(BACK_OFF, f"{failed.error.message}; retrying in {left_s:.0f} s{sooner}")
+            if await self._has_new_credentials(reference, failed):
+                failed.until_s = self._now_s()
+            else:
+                await asyncio.sleep(min(left_s, _POLL_S))
+
+    async def _has_new_credentials(self, reference: Reference, failed: _Failed) -> bool:
+        """Some registries hide a private image behind "not found". Each comparison may be a call to a coordinator."""
+        now_s = self._now_s()
+        if failed.error.reason not in (UNAUTHORIZED, NOT_FOUND) or now_s < failed.check_at_s:
+            return False
+        failed.check_at_s = now_s + _transient_pause_s(failed.times)
+        return self._credentials_changed is not None and await self._credentials_changed(reference)
 
     def _result(self, flight: _RunningPull) -> Image:
         error = flight.error()
@@ -198,8 +252,11 @@ class Pulls:
             times = before.times + 1 if before is not None and lately else 1
             if len(self._failed) >= _FAILURES_KEPT:
                 self._failed.clear()
-            pause_s = exponential_delay(times - 1, first=_PAUSE_S, limit=_PAUSE_S_MAX)
-            self._failed[reference] = _Failed(error, times, self._now_s() + pause_s)
+            pause_s = short_s = _transient_pause_s(times)
+            if limit_s := _LASTING_PAUSES_S_MAX.get(error.reason):
+                times = times if before is not None and before.error.reason == error.reason else 1
+                pause_s = exponential_delay(times - 1, first=_LASTING_PAUSE_S, limit=limit_s)
+            self._failed[reference] = _Failed(error, times, self._now_s() + pause_s, self._now_s() + short_s)
 
     async def _run(self, reference: Reference, progress: Progress) -> Image:
         progress.step = "Waiting for other pulls"

@@ -31,15 +31,16 @@ from cloudless.agent.images.documents import (
     check_digest,
     digest_of,
 )
-from cloudless.agent.images.login import UNAUTHORIZED, RegistryAuth
+from cloudless.agent.images.login import UNAUTHORIZED, RegistryAuth, denied_after_redirect
+from cloudless.agent.images.manifest_cache import ManifestCache
 from cloudless.agent.images.reference import PullSecrets, Reference
 from cloudless.agent.images.settings import Host, hosts_of
 from cloudless.agent.images.slow_source import ThroughputMonitor
-from cloudless.agent.images.transport import UNAVAILABLE, Transport, read_all, unreachable
+from cloudless.agent.images.transport import UNAVAILABLE, Transport, read_all, redirect_target, unreachable
 from cloudless.aio.backoff import exponential_delay
 from cloudless.config import RegistriesConfig
 from cloudless.core.access.signatures import SIGNATURE_INVALID, SIGNATURE_MISSING
-from cloudless.core.rules.image import BUILT_REGISTRY
+from cloudless.core.rules.image import BUILT_REGISTRY, is_digest
 from cloudless.errors import CloudlessError, FailedPrecondition, Unavailable
 
 log = structlog.get_logger(__name__)
@@ -58,6 +59,7 @@ ELSEWHERE: Final = (
 ACCEPT: Final = ", ".join((*MANIFESTS, *INDEXES))
 _ATTEMPTS: Final = 4
 _MIRROR_ATTEMPTS: Final = 2
+_LOGINS_MAX: Final = 2  # for one request and host: the first token may expire
 _AVOIDED_S: Final = 60.0
 _AVOIDED_MAX: Final = 256
 _DELAY_S: Final = 0.5
@@ -78,7 +80,8 @@ class Document:
 
 class Registry:
     """Event loop only. `credentials`: the node's credentials, by default from the configured file. `ask_secrets`
-    fetches workloads' credentials. `jitter` gives numbers in [0, 1), `now_s` is monotonic."""
+    fetches workloads' credentials. Without a `cache`, each manifest is downloaded. `jitter` gives numbers in
+    [0, 1), `now_s` is monotonic."""
 
     def __init__(
         self,
@@ -86,11 +89,16 @@ class Registry:
         *,
         credentials: Credentials | None = None,
         ask_secrets: AskSecrets | None = None,
+        cache: ManifestCache | None = None,
         jitter: Callable[[], float] = random.random,
         now_s: Callable[[], float] = time.monotonic,
     ) -> None:
         self._config = config
         self._now_s = now_s
+        self._cache = cache
+        self._refused: dict[
+            tuple[str, Reference, str], CloudlessError
+        ] = {}  # by host URL and name: its last GET's error
         self._avoided: dict[str, tuple[float, CloudlessError]] = {}  # by host URL: avoided until when, and why
         # Hosts paused by a long Retry-After. Rate limits are per account, so other secrets are not affected.
         self._paused: dict[tuple[str, PullSecrets | None], tuple[float, CloudlessError]] = {}
@@ -132,6 +140,10 @@ class Registry:
         log.info("image.mirror_passed_over", mirror=host.address, image=str(reference), cause=error.message)
         return True
 
+    async def credentials_changed(self, reference: Reference) -> bool:
+        """Whether a host would get other credentials than at its last challenge."""
+        return any([await self._login.changed(host, reference) for host in hosts_of(reference, self._config)])
+
     async def digest(self, reference: Reference) -> str:
         """Resolves the name to a digest without fetching its document; empty if the registry gives none. One attempt
         per host."""
@@ -149,19 +161,47 @@ class Registry:
         `fail_fast`: each host is tried once, and a recently unreachable registry not at all. Raises FailedPrecondition
         (ImageNotFound, RegistryUnauthorized, DigestMismatch, BadManifest), Unavailable."""
         wanted = wanted or reference.wanted
+        return await self.first(reference, lambda host: self._manifest_at(host, reference, wanted), fail_fast=fail_fast)
 
-        async def ask(host: Host) -> Document:
-            async with self._get(host, reference, f"manifests/{wanted}", accept=ACCEPT) as response:
-                data = await read_all(host, response, limit=DOCUMENT_BYTES_MAX)
-                announced = _header_digest(response)
-                media_type = str(response.headers.get("content-type", "")).partition(";")[0].strip()
-            digest = digest_of(data)
-            expected = wanted if wanted.startswith("sha256:") else announced or digest
-            if digest != expected:
-                raise mismatch(f"the manifest of {reference} from {host.address} is {digest}, not {expected}")
-            return Document(digest, media_type, data)
+    async def _manifest_at(self, host: Host, reference: Reference, name: str, *, accept: str = ACCEPT) -> Document:
+        """The document with this tag or digest at `host`. It is downloaded only if its digest is not cached, but the
+        host is always asked, because it decides who may have it. Raises as `manifest`."""
+        if self._cache is None:
+            return await self._download(host, reference, name, accept)
+        key = (host.url, reference, name)
+        earlier = self._refused.get(key)
+        if earlier is not None or await asyncio.to_thread(self._cache.knows, reference):  # or else a HEAD saves nothing
+            try:
+                async with self._get(host, reference, f"manifests/{name}", method="HEAD", accept=accept) as response:
+                    digest, media_type = name if is_digest(name) else _header_digest(response), _media_type(response)
+            except CloudlessError as error:
+                if error.reason != BAD_MANIFEST:  # which is also the answer of a host without HEAD
+                    if earlier is not None and earlier.message.startswith(error.message):
+                        raise earlier.copy() from None  # only a GET has the registry's explanation
+                    raise
+            else:
+                if digest and (data := await asyncio.to_thread(self._cache.get, reference, digest)) is not None:
+                    return Document(digest, media_type, data)
+        try:
+            document = await self._download(host, reference, name, accept)
+        except FailedPrecondition as error:
+            if len(self._refused) >= _AVOIDED_MAX:
+                self._refused.clear()
+            self._refused[key] = error.copy()
+            raise
+        self._refused.pop(key, None)
+        await asyncio.to_thread(self._cache.put, reference, document.data)
+        return document
 
-        return await self.first(reference, ask, attempts=_ATTEMPTS, fail_fast=fail_fast)
+    async def _download(self, host: Host, reference: Reference, name: str, accept: str) -> Document:
+        async with self._get(host, reference, f"manifests/{name}", accept=accept) as response:
+            data = await read_all(host, response, limit=DOCUMENT_BYTES_MAX)
+            announced, media_type = _header_digest(response), _media_type(response)
+        digest = digest_of(data)
+        expected = name if is_digest(name) else announced or digest
+        if digest != expected:
+            raise mismatch(f"the manifest of {reference} from {host.address} is {digest}, not {expected}")
+        return Document(digest, media_type, data)
 
     async def small_blob(self, reference: Reference, *, digest: str, size: int, fail_fast: bool = False) -> bytes:
         """A document that a manifest names, checked. Raises as `manifest`."""
@@ -231,6 +271,8 @@ class Registry:
     async def read(self, host: Host, reference: Reference, what: str, *, limit: int, accept: str = "") -> bytes:
         """A document of `host`, of at most `limit` bytes, not checked: `manifests/TAG`, `blobs/DIGEST`. Raises as
         `manifest`."""
+        if what.startswith("manifests/"):
+            return (await self._manifest_at(host, reference, what.removeprefix("manifests/"), accept=accept)).data
         async with self._get(host, reference, what, accept=accept) as response:
             return await read_all(host, response, limit=limit)
 
@@ -306,22 +348,35 @@ class Registry:
         wanted = {"Accept": accept} if accept else {}
         if start:
             wanted["Range"] = f"bytes={start}-"
+
+        def for_redirect(target: str) -> str:
+            return self._login.header(redirect_target(host, target), reference)
+
+        logins: dict[Host, int] = {}
         with self._observing_pauses(host, reference):
-            for attempt in range(3):  # anonymous, with an expired token, with a fresh one
-                shown, secrets = self._login.header(host, reference), self._login.secrets(host, reference)
-                headers = {**wanted, "Authorization": shown} if shown else wanted
-                async with self._transport.request(host, method, url, headers=headers) as response:
-                    if response.status_code == 403 and shown and attempt == 0:
-                        self._login.forget(host, reference)  # the token may have expired, or its rights changed
+            while True:
+                own = self._login.header(host, reference)
+                headers = {**wanted, "Authorization": own} if own else wanted
+                async with self._transport.request(host, method, url, headers=headers, authorize=for_redirect) as got:
+                    asker, shown = redirect_target(host, str(got.url)), got.request.headers.get("Authorization", "")
+                    earlier, exhausted = logins.get(asker, 0), sum(logins.values()) >= 2 * _LOGINS_MAX
+                    logins[asker] = earlier + 1
+                    if got.status_code == 403 and shown and not (earlier or exhausted):
+                        self._login.forget(asker, reference)  # the token may have expired, or its rights changed
                         continue
-                    if response.status_code != 401 or attempt == 2:
-                        if response.status_code not in (200, _PARTIAL):
-                            text = await registry_errors.explanation(host, response, secrets)
-                            raise _refusal(host, reference, what, response, text)
-                        yield response
+                    if got.status_code != 401 or earlier == _LOGINS_MAX or exhausted:
+                        if got.status_code not in (200, _PARTIAL):
+                            secrets = (*self._login.secrets(host, reference), *self._login.secrets(asker, reference))
+                            text = await registry_errors.explanation(asker, got, secrets)
+                            raise _refusal(asker, reference, what, got, text)
+                        yield got
                         return
-                    asked = challenge.parse(", ".join(response.headers.get_list("www-authenticate")))
-                await self._login.answer(host, reference, asked, refused=shown)
+                    asked = challenge.parse(", ".join(got.headers.get_list("www-authenticate")))
+                await self._login.answer(asker, reference, asked, refused=shown)
+
+
+def _media_type(response: Any) -> str:
+    return str(response.headers.get("content-type", "")).partition(";")[0].strip()
 
 
 def _header_digest(response: Any) -> str:
@@ -342,6 +397,8 @@ def _refusal(host: Host, reference: Reference, what: str, response: Any, text: s
             reason=NOT_FOUND,
             remedy="check the name and the tag",
         )
+    if status in (401, 403) and host.redirected_from:
+        return denied_after_redirect(host, reference.repository, f" ({status}){text}")
     if status in (401, 403):
         return FailedPrecondition(
             f"{host.address} denies access to {reference.repository} ({status}){text}",

@@ -33,7 +33,10 @@ class Busy(Unavailable):
 def busy(message: str, response: Any) -> Busy:
     pause_s = _retry_after_s(response.headers)
     remedy = ""
+    if response.status_code == 429:
+        message += "; this is a rate limit, which credentials or a mirror may raise"
     if pause_s > WAIT_S_MAX:
+        message += f"; it asks for a pause of {pause_s:.0f} s (Retry-After)"
         remedy = (
             f"wait {pause_s:.0f} s, during which this node sends the registry no requests (Retry-After), or use a "
             "mirror"

@@ -18,6 +18,7 @@ class Host:
     scheme: str = "https"
     verify: bool = True
     mirrors: str = ""  # the registry that this host mirrors; empty: it is the registry itself
+    redirected_from: str = ""  # the host that redirected to this one, which then gets no credentials
 
     @property
     def url(self) -> str:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import ssl
-from collections.abc import AsyncIterator, Mapping
+from collections.abc import AsyncIterator, Callable, Mapping
 from ipaddress import ip_address, ip_network
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
@@ -42,6 +42,16 @@ def origin(url: str) -> Origin:
     return Origin(parts.scheme, parts.hostname or "", port)
 
 
+def redirect_target(host: Host, url: str) -> Host:
+    """The host that serves `url`, where a request to `host` ended."""
+    found = origin(url)
+    if found == origin(host.url):
+        return host
+    name = f"[{found.host}]" if ":" in found.host else found.host
+    address = name if found.port == _PORTS.get(found.scheme) else f"{name}:{found.port}"
+    return Host(address, "", found.scheme, host.verify, redirected_from=host.address)
+
+
 class Transport:
     """Event loop only. `ca_file`: CAs in addition to the device's own."""
 
@@ -63,9 +73,11 @@ class Transport:
         *,
         headers: Mapping[str, str],
         data: Mapping[str, str] | None = None,
+        authorize: Callable[[str], str] = lambda _: "",
     ) -> AsyncIterator[httpx.Response]:
         """The response, with any status and an unread body. Follows redirects, but never from TLS to plain HTTP. The
-        Authorization header is sent only to its original host. Raises Unavailable(RegistryUnavailable)."""
+        Authorization header is sent only to its original host; `authorize` gives the one for the URL of another
+        host, if any. Raises Unavailable(RegistryUnavailable)."""
         import httpx
 
         sent = {"User-Agent": f"cloudless-agent/{__version__}", "Accept-Encoding": "identity", **headers}
@@ -97,6 +109,8 @@ class Transport:
                 )
             if before != after:
                 sent.pop("Authorization", None)
+                if header := authorize(url):
+                    sent["Authorization"] = header
         raise Unavailable(f"{host.address} redirects too many times", reason=UNAVAILABLE)
 
     def _client(self, verify: bool, proxy: str) -> httpx.AsyncClient:

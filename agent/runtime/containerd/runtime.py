@@ -20,6 +20,7 @@ import structlog
 from google.protobuf import empty_pb2
 from opentelemetry import trace
 
+from cloudless.agent.images import manifest_cache
 from cloudless.agent.images.credentials import AskSecrets
 from cloudless.agent.images.peers import Neighbours
 from cloudless.agent.images.pins import Origin
@@ -218,6 +219,7 @@ class ContainerdRuntime:
                 ask_secrets=self._ask_secrets,
                 neighbours=self._neighbours,
                 spool=self._folders.root / "spool",
+                manifests=self._folders.root / manifest_cache.DIRECTORY,
             ),
         )
         await self._remove_strays(records)
@@ -431,6 +433,7 @@ class ContainerdRuntime:
             record = await self._tasks.find(labels.container_id(sandbox.replica_id, container.name))
         ran = labels.container_view(record.labels).image_digest if record is not None else ""
         secrets = PullSecrets.of(sandbox.namespace, sandbox.spec)
+        self._images.manager.pulls.note_replica(sandbox.replica_id, container.image)
         return await self._images.pins.prepare(
             container,
             sandbox.image_digests.get(container.image, ""),

@@ -9,6 +9,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
+from cloudless.agent.images import manifest_cache
 from cloudless.agent.images.builtin_images import PROGRAMS, BuiltinImage
 from cloudless.agent.images.credentials import AskSecrets
 from cloudless.agent.images.documents import BadDocument
@@ -57,8 +58,13 @@ class Images:
         ask_secrets: AskSecrets | None = None,
     ) -> None:
         store = self.store = ImageStore(directory, now_ms=now_ms)
-        registry = Registry(registries, ask_secrets=ask_secrets)
-        pulls = Pulls(Puller(store, Sources(registry, neighbours)).pull, at_once=registries.pulls_at_once)
+        cache = manifest_cache.ManifestCache(directory / manifest_cache.DIRECTORY)
+        registry = Registry(registries, ask_secrets=ask_secrets, cache=cache)
+        pulls = Pulls(
+            Puller(store, Sources(registry, neighbours)).pull,
+            at_once=registries.pulls_at_once,
+            credentials_changed=registry.credentials_changed,
+        )
         self.manager = ImageManager(store, registry, pulls, SignatureVerifier(store, registry))
         self.pins = Pins(store, self.manager, MissedImports(store, pulls, neighbours))
         architecture = this_platform().architecture
@@ -84,6 +90,7 @@ class Images:
             sandbox.image_digests.get(container.image, ""),
             PullSecrets.of(sandbox.namespace, sandbox.spec),
         )
+        self.manager.pulls.note_replica(sandbox.replica_id, container.image)
         return await self.pins.prepare(
             container, digest, tell=tell, secrets=secrets, demands=sandbox.signatures, ran=ran
         )

@@ -14,6 +14,7 @@ from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 from typing import Any, Final
 
+from cloudless.agent.images import manifest_cache
 from cloudless.agent.images.credentials import AskSecrets
 from cloudless.agent.images.pull_policy import ImageManager
 from cloudless.agent.images.pulls import Pulls
@@ -86,9 +87,13 @@ class WasmRuntime(ProcessRuntime):
         self._top.mkdir(mode=0o711, parents=True, exist_ok=True)
         await super().start()
         if self._manager is None:
-            registry, store = Registry(self._registries, ask_secrets=self._ask_secrets), ModuleStore(self._modules)
+            cache = manifest_cache.ManifestCache(self._top / manifest_cache.DIRECTORY)
+            registry = Registry(self._registries, ask_secrets=self._ask_secrets, cache=cache)
+            store = ModuleStore(self._modules)
             puller = ModulePuller(self._modules, registry, now_ms=self._clock.now_ms)
-            pulls = Pulls(puller.pull, at_once=self._registries.pulls_at_once)
+            pulls = Pulls(
+                puller.pull, at_once=self._registries.pulls_at_once, credentials_changed=registry.credentials_changed
+            )
             self._manager = ImageManager(store, registry, pulls, SignatureVerifier(store, registry))
             await asyncio.to_thread(self._modules.drop_partial, older_than_s=_PARTIAL_KEPT_S, now_s=time.time())
 
@@ -226,6 +231,7 @@ class WasmRuntime(ProcessRuntime):
         ran = self._ran(sandbox, container) if demands else ""
         if names_registry(container.module):
             secrets = PullSecrets.of(sandbox.namespace, sandbox.spec)
+            manager.pulls.note_replica(sandbox.replica_id, container.module)
             return await manager.prepare(container, tell=tell, secrets=secrets, demands=demands, ran=ran)
         _, module = await asyncio.to_thread(self._modules.find, container.module)
         if demands and ran != module.identity:

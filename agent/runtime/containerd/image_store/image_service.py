@@ -8,6 +8,7 @@ from typing import Final
 
 from cloudless.agent.images.builtin_images import PROGRAMS, BuiltinImage
 from cloudless.agent.images.credentials import AskSecrets
+from cloudless.agent.images.manifest_cache import ManifestCache
 from cloudless.agent.images.missed_imports import MissedImports
 from cloudless.agent.images.peers import Neighbours
 from cloudless.agent.images.pins import Pins
@@ -46,11 +47,14 @@ class ImageService:
         ask_secrets: AskSecrets | None,
         neighbours: Neighbours,
         spool: Path,
+        manifests: Path,
     ) -> None:
         self._client = client
-        registry = Registry(registries, ask_secrets=ask_secrets)
+        registry = Registry(registries, ask_secrets=ask_secrets, cache=ManifestCache(manifests))
         puller = Puller(client, store, Sources(registry, neighbours), layers_at_once=registries.layers_at_once)
-        self._pulls = Pulls(puller.pull, at_once=registries.pulls_at_once)
+        self._pulls = Pulls(
+            puller.pull, at_once=registries.pulls_at_once, credentials_changed=registry.credentials_changed
+        )
         self.store = store
         self.manager = ImageManager(store, registry, self._pulls, SignatureVerifier(store.signatures, registry))
         self.pins = Pins(store, self.manager, MissedImports(store, self._pulls, neighbours))

@@ -252,3 +252,45 @@ def test_prepare_and_pull_errors_keep_their_cause():
         assert told.reason == "RegistryUnavailable"
 
     story(tell)
+
+
+@pytest.mark.parametrize(
+    ("reason", "longest_s"),
+    [
+        ("ImageNotFound", 300),
+        *((each, 1800) for each in ("PlatformMissing", "RegistryUnauthorized", "DigestMismatch", "BadManifest")),
+    ],
+)
+def test_a_permanent_failure_backs_off_for_minutes_until_a_new_replica_asks(reason, longest_s):
+    async def tell(world):
+        world.error, world.took_s = FailedPrecondition("no", reason=reason), 0.0
+        for _ in range(10):
+            world.pulls.note_replica("first", str(APP))
+            await failure(world.get())
+        gaps = [round(b[0] - a[0]) for a, b in zip(world.begun, world.begun[1:], strict=False)]
+        assert gaps == [min(10 * 2**each, longest_s) for each in range(9)]
+        assert world.told[-1][2].endswith("or after a new deploy or new credentials")
+        before = world.loop.time()
+        world.pulls.note_replica("second", str(APP))
+        await failure(world.get())
+        assert world.loop.time() - before <= 1
+
+    story(tell)
+
+
+def test_new_credentials_end_the_long_backoff():
+    async def tell(world):
+        compared = []
+
+        async def changed(_):
+            compared.append(world.loop.time())
+            return world.loop.time() > 1500
+
+        world.pulls = Pulls(world.pull, at_once=1, credentials_changed=changed, now_s=world.loop.time)
+        world.error, world.took_s = FailedPrecondition("denied", reason="RegistryUnauthorized"), 0.0
+        while world.loop.time() < 1500:
+            await failure(world.get())
+        assert [round(at) for at, _ in world.begun][-2:] == [1270, 1510]
+        assert round(compared[-1] - compared[-2]) == 30
+
+    story(tell)

@@ -24,8 +24,9 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 from cryptography.x509.oid import NameOID
 
-from cloudless.agent.images import login
+from cloudless.agent.images import login, manifest_cache
 from cloudless.agent.images import registry as client
+from cloudless.agent.images.manifest_cache import ManifestCache
 from cloudless.agent.images.reference import PullSecrets, Reference
 from cloudless.agent.images.registry import Registry
 from cloudless.agent.images.settings import Host
@@ -133,13 +134,15 @@ def hurried(monkeypatch):
     monkeypatch.setattr(client, "_DELAY_S", 0.001)
 
 
-def run(server, work, *, credential=None, credentials=None, mirrors=None, insecure=(), now_s=time.monotonic):
+def run(server, work, *, credential=None, credentials=None, mirrors=None, insecure=(), now_s=time.monotonic, **more):
     """Runs `work(registry, reference)` with a registry client that connects to `server`."""
     plain = (f"http://{server.address}", *insecure)
     config = RegistriesConfig(insecure=plain, mirrors=mirrors or {})
 
     async def go():
-        registry = Registry(config, credentials=credentials or Known(credential), jitter=lambda: 0.5, now_s=now_s)
+        registry = Registry(
+            config, credentials=credentials or Known(credential), jitter=lambda: 0.5, now_s=now_s, **more
+        )
         try:
             return await work(registry, Reference(server.address, "team/app", "1"))
         finally:
@@ -630,6 +633,7 @@ def test_no_request_is_sent_during_the_pause_that_a_registry_asks_for(serve, lim
             with pytest.raises(Unavailable, match=r"429.*You have reached your pull rate limit") as refused:
                 await (layer if limited == "layer" else manifest)(registry, reference)
             assert "Retry-After" in refused.value.remedy
+            assert "Retry-After" in refused.value.message  # a replica's status has only the message
             return len(server.seen)
 
         once = 2 if limited == "token" else 1
@@ -714,3 +718,115 @@ def test_credentials_that_a_registry_echoes_are_not_in_the_message(serve, echo):
     assert password[:6] not in said
     assert sent[:6] not in said
     assert echo != "status line" or redaction.REDACTED in said
+
+
+def methods(server):
+    return [method for method, _, _ in server.seen]
+
+
+def serving_manifest(handler, data=MANIFEST):
+    digest = "sha256:" + hashlib.sha256(data).hexdigest()
+    handler.reply(200, data, Docker_Content_Digest=digest, Content_Type="application/x")
+
+
+def test_a_manifest_is_downloaded_once_also_across_restarts(serve, tmp_path):
+    current = [MANIFEST]
+    server, cache = serve(lambda h: serving_manifest(h, current[0])), ManifestCache(tmp_path)
+
+    async def signature(registry, reference):
+        return await registry.read(registry.hosts(reference)[0], reference, "manifests/x.sig", limit=100)
+
+    first = run(server, manifest, cache=cache)  # each run has a new client
+    assert run(server, manifest, cache=cache) == first
+    assert run(server, lambda r, ref: r.manifest(ref, MANIFEST_DIGEST), cache=cache) == first
+    assert run(server, signature, cache=cache) == MANIFEST
+    assert methods(server) == ["GET", "HEAD", "HEAD", "HEAD"]
+    (kept,) = tmp_path.iterdir()
+    kept.write_bytes(b"damaged")
+    assert run(server, manifest, cache=cache) == first
+    current[0] = b"{}"
+    assert run(server, manifest, cache=cache).data == b"{}"
+    assert methods(server)[4:] == ["HEAD", "GET"] * 2
+
+
+@pytest.mark.parametrize(("status", "reason"), [(403, "RegistryUnauthorized"), (404, "ImageNotFound"), (405, "")])
+def test_the_registry_decides_about_a_cached_manifest(serve, tmp_path, status, reason):
+    server = serve(lambda h: h.reply(status) if h.command == "HEAD" else serving_manifest(h))
+    cache = ManifestCache(tmp_path)
+    run(server, manifest, cache=cache)
+    if reason:
+        assert fails(server, lambda r, ref: r.manifest(ref, MANIFEST_DIGEST), cache=cache).reason == reason
+    else:
+        assert run(server, manifest, cache=cache).data == MANIFEST
+
+
+def test_a_missing_tag_is_retried_with_head_and_keeps_its_explanation(serve, tmp_path):
+    server = serve(lambda h: h.reply(404, refusal("no such tag")))
+
+    async def thrice(registry, reference):
+        for _ in range(3):
+            with pytest.raises(CloudlessError, match="no such tag"):
+                await registry.manifest(reference)
+
+    run(server, thrice, cache=ManifestCache(tmp_path))
+    assert methods(server) == ["GET", "HEAD", "HEAD"]
+
+
+def test_the_manifest_cache_is_bounded_and_optional(tmp_path, monkeypatch):
+    monkeypatch.setattr(manifest_cache, "FILES_MAX", 3)
+    reference, cache = Reference("r.lan", "app", "1"), ManifestCache(tmp_path / "cache")
+    for number in range(6):
+        cache.put(reference, bytes(number))
+    assert len(list(cache.directory.iterdir())) == 3
+    assert not cache.knows(Reference("r.lan", "other", "1"))
+    (tmp_path / "file").touch()
+    unwritable = ManifestCache(tmp_path / "file")
+    unwritable.put(reference, MANIFEST)
+    assert unwritable.get(reference, MANIFEST_DIGEST) is None
+
+
+def test_changed_credentials_are_noticed_without_a_request(serve):
+    server = serve(lambda h: h.reply(401, WWW_Authenticate='Basic realm="x"'))
+    known = Known(Credential("alice", "wrong"))
+
+    async def work(registry, reference):
+        with pytest.raises(CloudlessError):
+            await registry.manifest(reference)
+        server.seen.clear()
+        assert not await registry.credentials_changed(reference)
+        known.credential = Credential("alice", "right")
+        assert await registry.credentials_changed(reference)
+
+    run(server, work, credentials=known)
+    assert not server.seen
+
+
+@pytest.mark.parametrize("has_login", [False, True])
+def test_a_redirect_target_gets_its_own_token_and_no_credentials(serve, has_login):
+    target, tokens, _ = registry_with_tokens(serve)
+
+    def answer(handler):
+        if has_login and "Authorization" not in handler.headers:
+            handler.reply(401, WWW_Authenticate='Basic realm="x"')
+        else:
+            handler.reply(307, Location=f"http://{target.address}{handler.path}")
+
+    async def twice(registry, reference):
+        await registry.manifest(reference)
+        return await registry.manifest(reference)
+
+    front = serve(answer)
+    assert run(front, twice, credential=Credential("alice", "secret")).data == MANIFEST
+    assert [headers.get("Authorization") for _, _, headers in tokens.seen] == [None]
+    assert [headers.get("Authorization") for _, _, headers in target.seen] == [None, "Bearer t0", "Bearer t0"]
+    assert all("Bearer" not in headers.get("Authorization", "") for _, _, headers in front.seen)
+
+
+@pytest.mark.parametrize("scheme", ["Basic", "Bearer"])
+def test_a_redirect_target_that_needs_a_login_is_named(serve, scheme):
+    target = serve(lambda h: h.reply(401, WWW_Authenticate=f'{scheme} realm="http://{h.headers["Host"]}/token"'))
+    front = serve(lambda h: h.reply(307, Location=f"http://{target.address}{h.path}"))
+    refused = fails(front, manifest, credential=Credential("alice", "secret"))
+    assert refused.reason == "RegistryUnauthorized"
+    assert f"{front.address} redirects team/app to {target.address}" in refused.message
+    assert all("Authorization" not in headers for _, _, headers in target.seen)
