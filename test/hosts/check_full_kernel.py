@@ -1,12 +1,13 @@
 """A node on Debian's kernel with AppArmor and cgroup v2. Runs in the guest of `make test-hosts`."""
 
 import subprocess
+import sys
 from pathlib import Path
 
 import pytest
 
 from cloudless.dev import demo
-from cloudless.testing.fixtures.guest_node import PAGE, GuestNode
+from cloudless.testing.fixtures.guest_node import NAME, PAGE, GuestNode
 
 LABEL = "/proc/self/attr/apparmor/current"
 DEFAULT = "cloudless-default (enforce)"
@@ -60,6 +61,23 @@ def test_the_last_of_many_profiles_can_be_scheduled_on(node: GuestNode) -> None:
     node.apply("local", [{"name": "main"}], securityContext={"appArmorProfile": {"type": "Localhost", "path": LAST}})
     node.ready("local")
     assert node.shell("local", f"cat {LABEL}").stdout == f"{LAST} (enforce)\n"
+
+
+def test_a_granted_disk_can_be_opened_and_no_other(node: GuestNode) -> None:
+    owner = [str(Path(sys.executable).with_name("cloudless-agent")), "owner", "set", "--dedicated", "true"]
+    subprocess.run([*owner, "--config", "/etc/cloudless/agent.yaml"], check=True)
+    node.ctl("app", "grant", "disk", "--node", NAME, "--device", "/dev/vda")
+    devices = [{"hostPath": "/dev/vda", "containerPath": "/dev/sda", "permissions": "r"}]
+    node.apply("disk", [{"name": "main", "devices": devices}, {"name": "other"}], shareProcessNamespace=True)
+    node.ready("disk")
+    read = node.shell("disk", f"cat {LABEL}; head -c 4096 /dev/sda | wc -c; sleep 9 >&- 2>&- & kill $!")
+    assert (read.stdout.split(), read.stderr) == (["cloudless-devices-sd", "(enforce)", "4096"], "")
+    assert "not permitted" in node.shell("disk", ": >>/dev/sda").stderr
+    assert "Permission denied" in node.shell("disk", "head -n 1 /proc/kallsyms").stderr
+    assert "Permission denied" in node.shell("disk", "echo >/dev/vdb").stderr
+    other = node.shell("disk", f"cat {LABEL}; kill -0 $(pidof sleep); echo >/dev/sda", container="other")
+    assert other.stdout == f"{DEFAULT}\n"
+    assert [line.partition("create ")[2] for line in other.stderr.splitlines()] == ["/dev/sda: Permission denied"]
 
 
 def signal_a_child(profile: str) -> subprocess.CompletedProcess[str]:

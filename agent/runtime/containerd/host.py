@@ -14,7 +14,7 @@ from cloudless.agent.network import egress, families, isolation, load_balancer, 
 from cloudless.agent.rootless import delegation
 from cloudless.agent.rootless import host as host_network
 from cloudless.agent.runtime.containerd.oci import apparmor, cgroups, classes, idmap, init, profiles, security, selinux
-from cloudless.agent.runtime.containerd.oci.spec import APP_ARMOR_PROFILE, CONTROLLERS, Host
+from cloudless.agent.runtime.containerd.oci.spec import APP_ARMOR_PROFILE, CONTROLLERS, DEVICE_PROFILES, Host
 from cloudless.agent.runtime.containerd.volumes import storage
 from cloudless.agent.volumes import filesystems, shares
 from cloudless.core.model import Feature
@@ -164,7 +164,9 @@ def _app_armor(host: Host, failure: str) -> list[Feature]:
     found = [_feature("apparmor", loaded, APP_ARMOR_PROFILE, cause)]
     if not apparmor.why_unavailable():
         found.append(_feature("containerd.apparmor-profile", loaded, APP_ARMOR_PROFILE, cause))
-    names = sorted(filter(is_profile_name, host.app_armor_profiles))
+    names = sorted(
+        each for each in filter(is_profile_name, host.app_armor_profiles) if not each.startswith(DEVICE_PROFILES)
+    )
     return found + [Feature(f"apparmor.{name}", True, "loaded") for name in names]
 
 

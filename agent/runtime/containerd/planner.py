@@ -13,6 +13,7 @@ from cloudless.agent.runtime.containerd import labels
 from cloudless.agent.runtime.containerd.image_store.images import ImageStore, ResolvedImage
 from cloudless.agent.runtime.containerd.mounts import Mounter
 from cloudless.agent.runtime.containerd.oci import classes, profiles, selinux, spec
+from cloudless.agent.runtime.containerd.oci.apparmor import DefaultProfile
 from cloudless.agent.runtime.containerd.oci.devices import with_devices
 from cloudless.agent.runtime.containerd.oci.shared_namespaces import SharedNamespaces
 from cloudless.agent.runtime.containerd.persistent_volumes import PersistentVolumes
@@ -72,6 +73,7 @@ class Planner:
     persistent: PersistentVolumes
     accounts: ServiceAccounts
     sandboxes: Sandboxes
+    app_armor: DefaultProfile
 
     def __post_init__(self) -> None:
         self.sub_paths = SubPaths(self.folders.sub_paths)
@@ -304,6 +306,9 @@ class Planner:
             cdi_dirs=cdi_dirs,
             allocated=[each.device.name for each in sandbox.gpus if each.container == container.name],
         )
+        if edited["process"].get("apparmorProfile") == spec.APP_ARMOR_PROFILE:
+            paths = [each["path"] for each in edited["linux"].get("devices", ())]
+            edited["process"]["apparmorProfile"] = await asyncio.to_thread(self.app_armor.for_devices, paths)
         return replace(plan, spec=edited)
 
     def _with_secrets(self, plan: Plan, replica_id: str, resolved: environment.Resolved) -> tuple[Plan, Process]:

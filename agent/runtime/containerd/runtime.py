@@ -20,7 +20,6 @@ import structlog
 from google.protobuf import empty_pb2
 from opentelemetry import trace
 
-from cloudless.agent.images import manifest_cache
 from cloudless.agent.images.credentials import AskSecrets
 from cloudless.agent.images.peers import Neighbours
 from cloudless.agent.images.pins import Origin
@@ -170,6 +169,7 @@ class ContainerdRuntime:
             persistent=PersistentVolumes(volume_store or VolumeStore(data_dir), self._storage),
             accounts=accounts or ServiceAccounts(),
             sandboxes=self._sandboxes,
+            app_armor=self._app_armor,
         )
         self._processes: dict[str, Process] = {}  # by container id
         self._listeners: set[asyncio.Task[Any]] = set()
@@ -219,7 +219,7 @@ class ContainerdRuntime:
                 ask_secrets=self._ask_secrets,
                 neighbours=self._neighbours,
                 spool=self._folders.root / "spool",
-                manifests=self._folders.root / manifest_cache.DIRECTORY,
+                manifests=self._folders.manifests,
             ),
         )
         await self._remove_strays(records)

@@ -1,20 +1,24 @@
-"""Lists the AppArmor profiles loaded on this node, and loads the default container profile."""
+"""Lists the AppArmor profiles loaded on this node, and loads the container profiles."""
 
 from __future__ import annotations
 
 import contextlib
 import importlib.resources
 import os
+import re
 import shutil
 import subprocess
 import threading
+from collections.abc import Callable, Collection
+from fnmatch import fnmatchcase
 from pathlib import Path
 from typing import Final
 
 import structlog
 
 from cloudless.agent.rootless import host as host_network
-from cloudless.agent.runtime.containerd.oci.spec import APP_ARMOR_PROFILE
+from cloudless.agent.runtime.containerd.oci.spec import APP_ARMOR_PROFILE, DEVICE_PROFILES
+from cloudless.errors import FailedPrecondition
 
 log = structlog.get_logger(__name__)
 
@@ -26,6 +30,8 @@ _PARSER: Final = "apparmor_parser"
 _NO_PARSER: Final = f"{_PARSER} is not installed"
 _PARSER_TIMEOUT_S: Final = 60.0
 _ERROR_CHARS_MAX: Final = 300
+# The shipped profile denies these. What an operator's version denies besides stays denied.
+_DENIED_DEVICES: Final = ("mem", "kmem", "port", "kmsg", "sd*", "nvme*", "vd*", "mmcblk*", "loop*", "dm-*")
 
 
 def why_unavailable() -> str:
@@ -59,6 +65,7 @@ class DefaultProfile:
     def __init__(self) -> None:
         self.failure = ""  # why the last attempt to load the profile failed; empty if none failed
         self._replaced = False
+        self._copies: set[str] = set()  # those that this process has loaded
         self._lock = threading.Lock()
 
     def ensure_loaded(self) -> None:
@@ -80,13 +87,39 @@ class DefaultProfile:
                 log.warning("apparmor.not_loaded", profile=APP_ARMOR_PROFILE, cause=failure)
             self.failure = failure
 
+    def for_devices(self, paths: Collection[str]) -> str:
+        """The name of the loaded profile that lets a container open these device files. An allow rule cannot override
+        a deny rule, so that may be a copy of the default profile. Blocks. Raises FailedPrecondition."""
+        lifted = [each for each in _DENIED_DEVICES if any(fnmatchcase(path, f"/dev/{each}") for path in paths)]
+        if not lifted:
+            return APP_ARMOR_PROFILE
+        name = DEVICE_PROFILES + "-".join(each.rstrip("-*") for each in lifted)
+        with self._lock:
+            if name not in self._copies or name not in loaded_profiles():
+                failure = _load(lambda text: _copy(text, name, lifted))
+                if failure or name not in loaded_profiles():
+                    what = f"the AppArmor profile for the container's devices is missing: {failure or name}"
+                    raise FailedPrecondition(what, reason="FeatureMissing")
+                self._copies.add(name)
+        return name
+
+
+def _copy(profile: bytes, name: str, lifted: Collection[str]) -> bytes:
+    text = profile.decode(errors="surrogateescape")
+    for each in lifted:
+        text = re.sub(rf"(?m)^\s*deny /dev/{re.escape(each)} rwklx,$", "", text)
+    # Its own processes may debug each other, as under the default profile.
+    own = f"\n  signal peer={name}{{,//&*}},\n  ptrace peer={name}{{,//&*}},"
+    text = re.sub(rf"(?m)^profile {APP_ARMOR_PROFILE}\b(.*{{)", rf"profile {name}\1{own}", text, count=1)
+    return text.encode(errors="surrogateescape")
+
 
 def _find_parser() -> str | None:
     return shutil.which(_PARSER) or shutil.which(_PARSER, path="/usr/sbin:/sbin")
 
 
-def _load() -> str:
-    """Loads or replaces the profile. Returns the cause of a failure, or an empty string."""
+def _load(edit: Callable[[bytes], bytes] = lambda text: text) -> str:
+    """Loads or replaces the profile, or an edited copy. Returns the cause of a failure, or an empty string."""
     if (parser := _find_parser()) is None:
         return _NO_PARSER
     shipped = importlib.resources.files("cloudless").joinpath(f"profiles/apparmor/{APP_ARMOR_PROFILE}")
@@ -94,7 +127,7 @@ def _load() -> str:
     try:
         done = subprocess.run(
             [parser, "--replace", "--skip-cache"],
-            input=source.read_bytes(),
+            input=edit(source.read_bytes()),
             capture_output=True,
             timeout=_PARSER_TIMEOUT_S,
             check=False,

@@ -27,6 +27,7 @@ from cloudless.errors import FailedPrecondition, InvalidArgument
 DEFAULT_PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 # A project-specific name, so that no other program's profile is used by accident.
 APP_ARMOR_PROFILE = "cloudless-default"
+DEVICE_PROFILES = "cloudless-devices-"  # the prefix of its copies for granted devices; no workload can name one
 SELINUX_FILE_TYPE = "cloudless_file_t"
 CONTROLLERS = frozenset({"cpu", "memory", "pids"})  # the cgroup controllers that enforce limits
 _RLIM_INFINITY = 2**64 - 1
@@ -339,7 +340,7 @@ def _app_armor(context: SecurityContext, host: Host) -> str:
     if kind == "Unconfined" or (context.privileged and not kind):
         return "unconfined" if host.app_armor_profiles else ""
     name = profile.path if profile is not None and kind == "Localhost" else APP_ARMOR_PROFILE
-    if name in host.app_armor_profiles:
+    if name in host.app_armor_profiles and not name.startswith(DEVICE_PROFILES):
         return name
     if kind:
         raise FailedPrecondition(f"the AppArmor profile {name!r} is not loaded on this node", reason="FeatureMissing")

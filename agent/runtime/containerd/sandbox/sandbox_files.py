@@ -30,6 +30,7 @@ class Directories:
         self.fifos = self.root / "fifo"
         self.volumes = self.root / "volumes"
         self.starts = self.root / "starts"
+        self.manifests = self.root / "manifests"
         self.sub_paths = self.root / "subpaths"
         self._logs = self.root / "logs"
         self._replicas = self.root / "replicas"
@@ -106,7 +107,7 @@ class Directories:
     def remove_all(self) -> None:
         for replica_id in self.known():
             self.remove(replica_id)
-        for directory in (self._logs, self._replicas, self.fifos, self.starts):
+        for directory in (self._logs, self._replicas, self.fifos, self.starts, self.manifests):
             remove_tree(directory, ignore_errors=True)
 
 

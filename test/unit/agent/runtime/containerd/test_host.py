@@ -4,6 +4,7 @@ Files stand in for the kernel here. `make test-hosts` checks the same behaviour 
 """
 
 import os
+import re
 import shutil
 from pathlib import Path
 
@@ -184,3 +185,24 @@ def test_init_is_reported_only_where_one_is_installed(
     found = features(tmp_path)["containerd.init"]
     assert found.available == bool(program)
     assert (program or "install the package tini") in found.detail
+
+
+def denied_devices(profile: str) -> set[str]:
+    return set(re.findall(r"deny (/dev/\S+)", profile))
+
+
+def test_a_granted_device_lifts_only_its_own_rule_in_a_copy_that_no_workload_can_name(kernel: Path) -> None:
+    shipped, profile = (ROOT / "config/apparmor/cloudless-default").read_text(), apparmor.DefaultProfile()
+    assert profile.for_devices(["/dev/ttyUSB0", "/dev/dri/card0"]) == "cloudless-default"
+    assert profile.for_devices(["/dev/sda", "/dev/sdb", "/dev/dm-0"]) == "cloudless-devices-sd-dm"
+    assert apparmor.loaded_profiles() == {"cloudless-devices-sd-dm"}
+    assert denied_devices(shipped) - denied_devices((kernel / "input").read_text()) == {"/dev/sd*", "/dev/dm-*"}
+    assert not [name for name in features(kernel) if name.startswith("apparmor.")]
+    profile.for_devices([each.replace("*", "0") for each in denied_devices(shipped)])
+    assert not denied_devices((kernel / "input").read_text())
+
+
+def test_an_operators_own_denial_of_a_device_stays(kernel: Path) -> None:
+    (kernel / "override").write_text("profile cloudless-default {\n  deny /dev/sd* rwklx,\n  deny /dev/sda w,\n}\n")
+    apparmor.DefaultProfile().for_devices(["/dev/sda"])
+    assert denied_devices((kernel / "input").read_text()) == {"/dev/sda"}
