@@ -114,3 +114,12 @@ def test_the_core_extras_have_wheels_for_musl(tools, machine):
     resolve = [tools / "uv", "--system-certs", "pip", "compile", "pyproject.toml", "-c", "constraints/constraints.txt"]
     resolve += ["--extra=agent-core", "--extra=coordinator-core", "--extra=tracing", "--only-binary=:all:"]
     assert "grpcio==" in output(*resolve, f"--python-platform={machine}-unknown-linux-musl", cwd=ROOT)
+
+
+@pytest.mark.parametrize("python", ["3.11", "3.14"])
+@pytest.mark.parametrize("machine", ["x86_64", "aarch64"])
+def test_the_pins_have_wheels_for_macs(tools, machine, python, monkeypatch):
+    monkeypatch.setenv("MACOSX_DEPLOYMENT_TARGET", "13.0")
+    resolve = [tools / "uv", "--system-certs", "pip", "compile", "pyproject.toml", "-c", "constraints/constraints.txt"]
+    resolve += ["--extra=dev", "--only-binary=:all:", f"--python-version={python}"]
+    assert "grpcio==" in output(*resolve, f"--python-platform={machine}-apple-darwin", cwd=ROOT)

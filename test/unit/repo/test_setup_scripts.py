@@ -1,0 +1,111 @@
+"""`scripts/setup` chooses a Python for which the pins have wheels, and the scripts wait for apt's locks."""
+
+import fcntl
+import os
+import re
+import shutil
+import subprocess
+import sys
+import tomllib
+from pathlib import Path
+
+import pytest
+from packaging.requirements import Requirement
+from packaging.specifiers import SpecifierSet
+
+from cloudless.testing.missing import require_program
+
+ROOT = Path(__file__).parents[3]
+# Runs the version check as that version, and stops the script where it would create .venv.
+PYTHON = """#!/bin/sh
+case $1 in
+  --version) echo Python 3.{minor}.0 ;;
+  -c) exec {real} -S -c "import sys, sysconfig; sys.version_info = (3, {minor}); sys.modules['ensurepip'] = sys
+sysconfig.get_config_var = sysconfig.get_path = lambda _: None
+$2" ;;
+  *) kill $PPID ;;
+esac
+"""
+
+
+def python(path: Path, minor: int) -> str:
+    path.parent.mkdir(parents=True, exist_ok=True)
+    path.write_text(PYTHON.format(minor=minor, real=sys.executable))
+    path.chmod(0o755)
+    return str(path)
+
+
+def setup_with(tree: Path, *minors: int) -> subprocess.CompletedProcess[str]:
+    (tree / "scripts").mkdir()
+    shutil.copy(ROOT / "scripts/setup", tree / "scripts")
+    named = " ".join(python(tree / f"python{minor}", minor) for minor in minors)
+    return subprocess.run([tree / "scripts/setup"], env=os.environ | {"PYTHON": named}, capture_output=True, text=True)
+
+
+@pytest.mark.parametrize("minor", [10, 11, 14, 15])
+def test_setup_accepts_the_versions_that_the_package_declares(tmp_path, minor):
+    declared = SpecifierSet(tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]["requires-python"])
+    done = setup_with(tmp_path, minor)
+    if f"3.{minor}" in declared:
+        assert f"making .venv with Python 3.{minor}.0" in done.stderr
+    else:
+        assert done.returncode == 1
+        assert re.search(rf"found Python 3.{minor}.0, .* 3.11 to 3.14.*\n.*install one", done.stderr)
+
+
+def test_setup_passes_over_a_python_that_is_too_new(tmp_path):
+    assert "making .venv with Python 3.13.0" in setup_with(tmp_path, 15, 13).stderr
+
+
+def test_setup_names_an_environment_of_an_unsupported_python(tmp_path):
+    python(tmp_path / ".venv/bin/python", 15)
+    done = setup_with(tmp_path, 13)
+    assert (done.returncode, "remove .venv" in done.stderr) == (1, True)
+
+
+@pytest.mark.parametrize("system", ["linux", "darwin"])
+@pytest.mark.parametrize("machine", ["x86_64", "arm64"])
+def test_each_package_has_one_pin_on_each_platform(system, machine):
+    def pins(name):
+        return [Requirement(line) for line in (ROOT / "constraints" / name).read_text().splitlines()[1:]]
+
+    every, here = pins("constraints.txt"), {"sys_platform": system, "platform_machine": machine}
+    applying = [each.name for each in every if each.marker is None or each.marker.evaluate(here)]
+    assert sorted(applying) == sorted({each.name for each in every})
+    assert set(pins("macos.txt")) <= set(every)
+
+
+@pytest.fixture
+def apt(tmp_path):
+    """The environment of an apt with an empty database of its own."""
+    require_program("apt-get")
+    for name in ("dpkg", "lists/partial", "cache/archives/partial", "etc/apt.conf.d", "etc/preferences.d"):
+        (tmp_path / name).mkdir(parents=True)
+    (tmp_path / "dpkg/status").touch()
+    (tmp_path / "etc/sources.list").touch()
+    (tmp_path / "apt.conf").write_text(
+        f'Dir::Etc "{tmp_path}/etc"; Dir::State "{tmp_path}"; Dir::State::status "{tmp_path}/dpkg/status"; '
+        f'Dir::Cache "{tmp_path}/cache"; Dir::Log "{tmp_path}";'
+    )
+    return os.environ | {"APT_CONFIG": str(tmp_path / "apt.conf")}
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("lock", "command"), [("lists/lock", "update"), ("dpkg/lock-frontend", "install")])
+def test_apt_waits_for_a_lock_and_says_so(tmp_path, apt, lock, command):
+    run = [ROOT / "scripts/apt-get", command]
+    with (tmp_path / lock).open("w") as held:
+        fcntl.lockf(held, fcntl.LOCK_EX)
+        impatient = subprocess.run(run, env=apt | {"APT_LOCK_TIMEOUT": "0"}, capture_output=True, text=True)
+        assert (impatient.returncode, "still locked" in impatient.stderr) == (100, True)
+        with subprocess.Popen(run, env=apt, stdout=subprocess.DEVNULL, stderr=subprocess.PIPE, text=True) as waiting:
+            said = waiting.stderr.readline()
+            held.close()
+    assert "waiting for another program" in said
+    assert waiting.returncode == 0
+
+
+def test_no_script_takes_a_lock_of_apt_directly():
+    scripts = [ROOT / ".ci/run", *(each for each in (ROOT / "scripts").iterdir() if each.is_file())]
+    direct = re.compile(r"^[^#\n]*(?<!scripts/)(?<!sudo )apt-get (install|update)", re.MULTILINE)
+    assert [each.name for each in scripts if direct.search(each.read_text())] == []
