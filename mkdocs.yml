@@ -96,6 +96,7 @@ nav:
           - Replicate, back up and upgrade: cluster.md
           - Recover from the loss of every coordinator: recovery.md
           - Change a coordinator's IP address: discovery.md
+          - Boot without a coordinator: offline.md
           - The updater: updater.md
           - Usage history: usage-history.md
           - Monitor: monitoring.md

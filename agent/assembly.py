@@ -35,9 +35,12 @@ from cloudless.agent.logs.recorder import LogRecorder
 from cloudless.agent.logs.retention import RetainedLogs
 from cloudless.agent.logs.watcher import LogWatcher
 from cloudless.agent.node_network import NodeNetwork
+from cloudless.agent.offline.keeper import Keeper, uses_of
+from cloudless.agent.offline.terms import offline_refusal
 from cloudless.agent.owner.contribution import ContributionRecorder
 from cloudless.agent.owner.enforcer import OwnerRules
 from cloudless.agent.owner.watcher import OwnerWatch
+from cloudless.agent.paths import SEALED_DIRECTORY
 from cloudless.agent.proxy.balanced import BalancedRelays
 from cloudless.agent.recovery.receiver import RecoveryReceiver
 from cloudless.agent.recovery.server import RecoveryServer
@@ -149,12 +152,14 @@ class Agent:
                 self._storage.subnets = network.subnets
                 self._storage.firewall = StorageFirewall(network.services.isolation)
             neighbours = Neighbours(jitter=self._random.random)
+            fabric = fabric_of(credentials.first_bundle_pem)
+            keeper = self._ingress.keeper = Keeper(config.data_dir / SEALED_DIRECTORY, fabric, self._calls)
             runtimes = Runtimes(
                 config,
                 self._clock,
                 node_name=name,
                 ask_secrets=self._calls.pull_credentials,
-                read_secret=self._calls.secret_data,
+                read_secret=keeper.read,
                 neighbours=neighbours,
                 resolver=network.services.resolver.server_for if network.services is not None else None,
                 subnets=network.subnets,
@@ -166,7 +171,7 @@ class Agent:
             try:
                 await self._until_stopped(runtimes.open())
                 metrics = serving.address if serving else ""
-                await self._serve(credentials, enrolled_with, runtimes, neighbours, network, metrics=metrics)
+                await self._serve(credentials, enrolled_with, runtimes, neighbours, network, keeper, metrics=metrics)
             finally:
                 await network.close()
                 runtimes.accounts.close()
@@ -200,6 +205,7 @@ class Agent:
         runtimes: Runtimes,
         neighbours: Neighbours,
         network: NodeNetwork,
+        keeper: Keeper,
         *,
         metrics: str,
     ) -> None:
@@ -281,6 +287,11 @@ class Agent:
         runtimes.host_access.terms = lambda: owner.reported
         runtimes.host_access.is_dedicated = lambda: owner.terms is not None and owner.terms.dedicated
         runtimes.host_access.allows_privileged = lambda: owner.terms is not None and owner.terms.allow_privileged
+        keeper.refusal = lambda: None if owner.terms is None else offline_refusal(config, owner.terms)
+        keeper.uses = lambda: set(uses_of(supervisor.assigned(), supervisor.volumes.assigned))
+        keeper.is_connected = lambda: session.connected
+        supervisor.on_assigned = device.on_terms = keeper.wake
+        device.take_offline_boot(keeper.feature)
         rules = OwnerRules(owner, supervisor)
         rules.apply()  # before anything is started
         rules.fit(device.known.capacity)
@@ -480,13 +491,21 @@ class Agent:
             coordinator=lambda: next(iter(calls.connected_first(())), ""),
         )
 
+        def learn_membership(*, is_member: bool) -> None:
+            owner.learn_membership(is_member=is_member)
+            keeper.learn_membership(is_member=is_member)
+
         def on_removed() -> None:
             lease_tracker.shorten()
-            owner.learn_membership(is_member=False)
+            learn_membership(is_member=False)
+
+        def offline_boot_changed() -> None:
+            device.take_offline_boot(keeper.feature)
+            session.device_changed()
 
         def on_established(address: str) -> None:
             discovery.finder.established(address)
-            owner.learn_membership(is_member=True)
+            learn_membership(is_member=True)
 
         trust = TrustFollower(tunnel, on_removed=on_removed)
         link_services = LinkServices(
@@ -520,7 +539,7 @@ class Agent:
             addresses=addresses,
             jitter=jitter,
             on_established=on_established,
-            on_removed=lambda: owner.learn_membership(is_member=False),
+            on_removed=lambda: learn_membership(is_member=False),
         )
         network.membership.on_endpoints_changed(session.endpoints_changed)
         network.sleep.ask, network.sleep.assignment = session.wake, supervisor.assignment
@@ -583,6 +602,7 @@ class Agent:
             warm.run(supervisor),
             discovery.run(session),
             handout.run(),
+            keeper.run(offline_boot_changed),
             network.sleep.run(),
             session.run(),
             renewer.run(),

@@ -22,6 +22,7 @@ if TYPE_CHECKING:
     from cloudless.agent.ingress.auth.sockets import Coordinator
     from cloudless.agent.ingress.node import IngressNode
     from cloudless.agent.node_network import NodeNetwork
+    from cloudless.agent.offline.keeper import Keeper
 
 
 class IngressRole:
@@ -37,6 +38,7 @@ class IngressRole:
         self._s3_gateway = s3_gateway
         self._config = config
         self.on_change: Callable[[], None] = lambda: None  # called when `device_ports` may have changed
+        self.keeper: Keeper | None = None
         self._devices: Devices | None = None
         self._directory = config.data_dir / INGRESS_DIRECTORY
         self._node: IngressNode | None = None
@@ -55,6 +57,8 @@ class IngressRole:
             table.MergeFrom(part)
         table.more = False
         self._table = table
+        if self.keeper is not None:
+            self.keeper.learn_table(table)
         if self._node is not None:
             self._node.take(table)
         elif table.enabled or self.running:
@@ -133,6 +137,7 @@ class IngressRole:
                 meshed,
                 coordinator=self._coordinator,
                 s3_gateway=self._s3_gateway,
+                sealed=self.keeper.ingress_table if self.keeper is not None else None,
                 with_relayed=partial(relays.expose, address="127.0.0.1"),
             )
             self._node = IngressNode(self._config.ingress, self._directory, around, self._publish)

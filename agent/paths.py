@@ -9,6 +9,7 @@ from typing import Final
 JOINED_FILE: Final = "owner.defaults-v1"
 
 INGRESS_DIRECTORY: Final = "ingress"  # in the data directory of an ingress node
+SEALED_DIRECTORY: Final = "sealed"  # in the data directory of a node that boots without a coordinator
 ACCESS_TABLE_FILE: Final = "access-table"  # in the data directory of a gateway
 ACCESS_KEY_FILE: Final = "access-key"
 

@@ -23,7 +23,7 @@ from cloudless.agent.images.archive_import import empty_spool
 from cloudless.agent.ingress import proxy
 from cloudless.agent.logs import follower, retention
 from cloudless.agent.network.bridge import ReplicaNetworks
-from cloudless.agent.paths import ACCESS_KEY_FILE, ACCESS_TABLE_FILE, INGRESS_DIRECTORY
+from cloudless.agent.paths import ACCESS_KEY_FILE, ACCESS_TABLE_FILE, INGRESS_DIRECTORY, SEALED_DIRECTORY
 from cloudless.agent.recovery.store import RecoveryStore
 from cloudless.agent.rootless import mode
 from cloudless.agent.rootless.namespaces import Namespaces
@@ -58,6 +58,7 @@ async def remove_all(config: AgentConfig, *, delete_volumes: bool = False, keep_
     folders = Directories(config.data_dir)
     await asyncio.to_thread(stand_in.remove, config.data_dir)
     await asyncio.to_thread(proxy.remove, config.data_dir / INGRESS_DIRECTORY)
+    await asyncio.to_thread(remove_tree, config.data_dir / SEALED_DIRECTORY, ignore_errors=True)
     await asyncio.to_thread(freezer.thaw_cgroups, runtime.cgroup_prefix)
     fifos = await asyncio.to_thread(AbandonedFifos, folders.fifos)
     client = Client(runtime.containerd_address, runtime.containerd_namespace)

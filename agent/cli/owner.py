@@ -23,6 +23,7 @@ from typing import Any, Final
 
 from cloudless.agent.cli import owner_status
 from cloudless.agent.core.owner import DeviceDefaults, Terms, Verdict, with_defaults
+from cloudless.agent.offline.terms import offline_refusal
 from cloudless.agent.owner import contribution, device_defaults, terms_file
 from cloudless.agent.owner.watcher import SETTINGS, STATE_FILE, local_time
 from cloudless.config import AgentConfig, OwnerTermsConfig, leaves, load
@@ -44,7 +45,7 @@ _EXAMPLES: Final = """examples:
   cloudless-agent owner set --battery-floor-percent 40 --allow-metered false
   cloudless-agent owner set --disk 100Gi --object-disk 200Gi
   cloudless-agent owner set --host-paths /srv/media:ro,/srv/backup --devices '/dev/ttyUSB*'
-  cloudless-agent owner set --dedicated true
+  cloudless-agent owner set --dedicated true --keep-secrets sealed
   cloudless-agent owner set --allow-upgrades false
   cloudless-agent owner set --unset hours
   cloudless-agent owner pause --for 2h
@@ -273,6 +274,7 @@ def _as_json(config: AgentConfig, terms: Terms) -> dict[str, Any]:
         "hostPaths": terms.host_paths,
         "devices": terms.devices,
         "dedicated": terms.dedicated,
+        "keepSecrets": terms.keep_secrets,
         "allowUpgrades": terms.allow_upgrades,  # the updater reads this
     }
 
@@ -306,6 +308,7 @@ def _described(config: AgentConfig, terms: Terms) -> list[tuple[str, str]]:
         ("metered link", "new work is accepted" if terms.allow_metered else "no new work"),
         ("namespaces", ", ".join(terms.namespaces) or "all"),
         ("dedicated", "yes: an admin's grant is enough for host access" if terms.dedicated else "no, lent"),
+        ("offline boot", f"no: {why}" if (why := offline_refusal(config, terms)) else "keeps its secrets sealed"),
         ("privileged", "allowed" if terms.allow_privileged else "not allowed"),
         ("unsandboxed", "images may run under proot" if terms.allow_unsandboxed else "not allowed"),
         ("volumes", _volumes(terms)),

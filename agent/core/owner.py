@@ -56,6 +56,7 @@ class Terms:
     allow_upgrades: bool = True
     recovery_disk_bytes: int = 4 * 2**30
     allow_unsandboxed: bool = False
+    keep_secrets: str = "auto"  # sealed, never; see `core.offline_boot`
 
     @property
     def limits_capacity(self) -> bool:

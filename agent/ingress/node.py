@@ -62,6 +62,7 @@ class NodeContext:
     meshed: bool
     coordinator: Callable[[], Coordinator] = field(default=no_coordinator, kw_only=True)
     s3_gateway: Callable[[], Awaitable[tuple[str, str]]] | None = field(default=None, kw_only=True)  # address, token
+    sealed: Callable[[], Awaitable[IngressTable | None]] | None = field(default=None, kw_only=True)
     # Gives the relayed endpoints of these services local addresses; the others of earlier calls lose theirs.
     with_relayed: Callable[[Iterable[CatalogueService]], Mapping[tuple[str, str], CatalogueService]] = field(
         default=lambda _: {}, kw_only=True
@@ -102,8 +103,11 @@ class IngressNode:
 
     async def run(self) -> None:
         """Returns after removing the proxy when a route table disables it. Cancellation leaves the proxy running."""
-        places = (memory.find(self._directory), self._directory)
-        kept = await asyncio.to_thread(tables.load, *places, fabric=self._context.fabric)
+        fabric = self._context.fabric
+        kept = await asyncio.to_thread(tables.load, memory.find(self._directory), fabric=fabric)
+        if kept is None and self._table is None:
+            public = await asyncio.to_thread(tables.load, self._directory, fabric=fabric)
+            kept = tables.with_sealed(public, await self._context.sealed() if self._context.sealed else None)
         self._table = self._table or kept
         self._needs_load.set()
         REGISTRY.register(self.proxy.metrics)

@@ -1,7 +1,8 @@
 """Keeps a node's route table, for an agent that starts while no coordinator is reachable.
 
 Keys and password hashes stay in memory (tmpfs), like the secrets of replicas. The copy on disk has only the routes:
-after a reboot, routes serve plain HTTP (503 if they have a password) until a coordinator sends the rest.
+after a reboot, routes serve plain HTTP (503 if they have a password) until a coordinator sends the rest, unless the
+node keeps a sealed copy (`agent.offline`).
 """
 
 from __future__ import annotations
@@ -28,6 +29,14 @@ def save(table: IngressTable, directory: Path, *, fabric: str, secrets: bool) ->
     )
     kept = table if secrets else public
     write_private(directory / FILE, frame(kept.SerializeToString(), fabric=fabric, version=_VERSION))
+
+
+def with_sealed(public: IngressTable | None, sealed: IngressTable | None) -> IngressTable | None:
+    """A sealed copy that a power cut has left behind may admit more clients, so only its certificates are used."""
+    if public is None or sealed is None or sealed.revision >= public.revision:
+        return public if sealed is None else sealed
+    public.certificates.extend(sealed.certificates)
+    return public
 
 
 def load(*directories: Path | None, fabric: str) -> IngressTable | None:

@@ -108,7 +108,8 @@ class Dialer:
             neighbour.drop(attempt, now=time.monotonic())
 
     def _begin_round(self, neighbour: PeerState, now: float, *, relays_at: float) -> None:
-        direct = paths.in_order(neighbour.peer.endpoints, own=self.own(), worked=neighbour.worked)
+        known = (*neighbour.peer.endpoints, *neighbour.nearby)
+        direct = paths.in_order(known, own=self.own(), worked=neighbour.worked)
         neighbour.to_try = [Path(*endpoint) for endpoint in direct]
         neighbour.relays_at, neighbour.give_up_at = relays_at, now + paths.DIAL_S
         neighbour.refusal = ""

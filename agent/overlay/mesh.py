@@ -157,6 +157,16 @@ class Mesh:
         if not self._closed and (neighbour := self._roster.neighbours.get(node_id)) is not None:
             self._dialler.meet(neighbour)
 
+    def found_at(self, node_id: str, endpoints: Sequence[Endpoint]) -> None:
+        """Adds unverified endpoints of a peer, and dials it. Both sides do, which also opens their firewalls."""
+        if (neighbour := self._roster.neighbours.get(node_id)) is not None:
+            is_new, neighbour.nearby = tuple(endpoints) != neighbour.nearby, tuple(endpoints)
+            if neighbour.current is None and (is_new or neighbour.unreachable):
+                neighbour.retry_at = 0.0
+                if neighbour.trying is not None:
+                    neighbour.to_try += [Path(*each) for each in endpoints]
+                self._dialler.dial(neighbour, time.monotonic())
+
     def unreachable(self) -> dict[str, str]:
         """The peers that were unreachable at the last attempt, with the reason."""
         return {name: found.unreachable for name, found in self._roster.neighbours.items() if found.unreachable}

@@ -67,6 +67,7 @@ class PeerState:
         self.relays_at = self.give_up_at = 0.0  # when the current round tries the relays, and when it ends
         self.calling: asyncio.TimerHandle | None = None  # timer for asking the peer to dial this node
         self.worked: Endpoint | None = None
+        self.nearby: tuple[Endpoint, ...] = ()  # where it was announced on the LAN; anyone can claim that
         self.decided = asyncio.Event()  # set when a round of attempts ends, successfully or not
         self.failures = 0
         self.retry_at = 0.0

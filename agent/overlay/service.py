@@ -140,6 +140,11 @@ class Overlay:
         if self._mesh is not None:
             self._mesh.meet(node_id)
 
+    def found_at(self, node_id: str, endpoints: Sequence[Endpoint]) -> None:
+        """Dials a peer that is announced at these endpoints on the LAN."""
+        if self._mesh is not None:
+            self._mesh.found_at(node_id, endpoints)
+
     async def path(self, node_id: str) -> NetworkPath:
         """The path to a peer. Raises as `present` and `Mesh.path` do."""
         return await self.present().path(node_id)

@@ -10,6 +10,7 @@ from cloudless.agent.images.reference import PullSecrets
 from cloudless.agent.runtime import bucket_variables
 from cloudless.agent.session.client import Session
 from cloudless.agent.session.transport import Connection, GrpcStream
+from cloudless.api.v1.session_pb2 import GetSecretDataResponse
 from cloudless.core.syntax.registry_credentials import Credential
 from cloudless.errors import DeadlineExceeded, FailedPrecondition, Unavailable
 
@@ -49,13 +50,17 @@ class CoordinatorCalls:
                 remedy=_REMEDY,
             ) from None
 
-    async def secret_data(self, namespace: str, name: str, replica_id: str) -> Mapping[str, bytes]:
-        """Implements `ReadSecret`."""
+    async def secret_revisions(self, uses: Sequence[tuple[str, str, str]]) -> Sequence[int]:
+        return await self.connection().secret_revisions(uses)
+
+    async def secret(self, namespace: str, name: str, replica_id: str) -> GetSecretDataResponse:
+        """Raises as `ReadSecret` does."""
         of_bucket = name == bucket_variables.SOURCE
         try:
             if of_bucket:
-                return bucket_variables.key_variables(*await self.connection().bucket_key(replica_id))
-            return await self.connection().secret_data(namespace, name, replica_id)
+                key = await self.connection().bucket_key(replica_id)
+                return GetSecretDataResponse(data=bucket_variables.key_variables(*key), version=1)
+            return await self.connection().secret(namespace, name, replica_id)
         except (Unavailable, DeadlineExceeded) as error:
             what = "the bucket's access key" if of_bucket else f"secret {namespace}/{name}"
             raise FailedPrecondition(

@@ -121,6 +121,10 @@ class Session:
         if self._live is not None:
             self._live.link.device_changed()
 
+    def is_served(self) -> bool:
+        """Whether the connected coordinator answers, and knows a leader."""
+        return self.connected and self._live is not None and not self._live.link.suspicion
+
     def endpoints_changed(self) -> None:
         """Sends the current endpoints of `services.network` to the coordinator."""
         if self._live is not None:

@@ -11,11 +11,14 @@ from typing import Final
 
 import structlog
 
+from cloudless.agent.device.network import addresses
+from cloudless.agent.device.system import System
 from cloudless.agent.node_network import NodeNetwork
 from cloudless.agent.overlay.service import bind, read_into
 from cloudless.agent.rootless import host as host_network
 from cloudless.agent.session.client import Session
 from cloudless.agent.session.finder import Finder, Source
+from cloudless.agent.session.nearby import NearbyPeers
 from cloudless.aio.datagrams import UdpSocket
 from cloudless.config import AgentConfig
 from cloudless.core.overlay.paths import Endpoint
@@ -52,8 +55,8 @@ class Discovery:
         }
 
         def reachable() -> Sequence[str]:  # the storage process dials them too
-            host_network.reach(addresses := learnt())
-            return addresses
+            host_network.reach(known := learnt())
+            return known
 
         self.finder = Finder(
             configured=config.coordinators,
@@ -79,7 +82,15 @@ class Discovery:
                 overlay.on_call = self._take
             elif choice.CALLS in self._methods and self._config.mesh.listen:
                 self._listen(stack)
-            await self.finder.run(session)
+            async with asyncio.TaskGroup() as group:
+                if overlay is not None and choice.MDNS in self._methods:
+                    membership = self._network.membership
+                    nearby = NearbyPeers(membership, self._key_sha256, session.is_served, self._own, overlay.found_at)
+                    group.create_task(nearby.run())
+                await self.finder.run(session)
+
+    def _own(self) -> Sequence[str]:
+        return addresses(System.here(), bridge=self._config.runtime.bridge)
 
     def _listen(self, stack: contextlib.ExitStack) -> None:
         try:

@@ -45,6 +45,8 @@ class DeviceWatch:
         self.object_bytes = 0  # disk space that the owner lends for chunks
         self.recovery_bytes = 0  # and for a recovery copy
         self.storage_features: Callable[[int], Sequence[Feature]] = lambda object_bytes: ()
+        self.on_terms: Callable[[], None] = lambda: None  # called when the owner's terms change
+        self._offline_boot: list[Feature] = []
         self._config = config
         self._clock = clock
         self._overlay: Overlay | None = None
@@ -88,8 +90,13 @@ class DeviceWatch:
         copy."""
         lent = self.recovery_bytes > 0
         features = {each.name: each for each in (*self.known.features, *self.storage_features(self.object_bytes))}
+        features |= {each.name: each for each in self._offline_boot}
         features[parts.FEATURE] = Feature(parts.FEATURE, lent, "" if lent else "the owner lends no disk space")
         self.known = dataclasses.replace(self.known, features=tuple(features[name] for name in sorted(features)))
+
+    def take_offline_boot(self, feature: Feature) -> None:
+        self._offline_boot = [feature]
+        self.take_storage()
 
     def take_release(self, status: ReleaseStatus) -> None:
         self.known = dataclasses.replace(self.known, release=status)
@@ -112,6 +119,7 @@ class DeviceWatch:
 
         def note() -> None:
             rules.apply()
+            self.on_terms()
             changed.set()
 
         async def report() -> None:

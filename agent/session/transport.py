@@ -17,6 +17,7 @@ from cloudless.api.v1 import session_pb2 as pb
 from cloudless.api.v1 import session_pb2_grpc, step_job_pb2_grpc, volume_task_pb2_grpc
 from cloudless.api.v1.convert import to_proto
 from cloudless.core.last_lines import LastLines
+from cloudless.core.offline_boot import USES_MAX
 from cloudless.core.storage.bucket_access import REPLICA_KEY_PREFIX
 from cloudless.core.syntax.registry_credentials import Credential
 from cloudless.errors import CloudlessError, Unavailable
@@ -103,11 +104,22 @@ class Connection:
             found.setdefault(each.registry, Credential(each.username, each.password, each.identity_token))
         return found
 
-    async def secret_data(self, namespace: str, name: str, replica_id: str) -> Mapping[str, bytes]:
-        """A secret's values, by key. Raises as `pull_credentials` does."""
+    async def secret(self, namespace: str, name: str, replica_id: str) -> pb.GetSecretDataResponse:
+        """Raises as `pull_credentials` does."""
         request = pb.GetSecretDataRequest(namespace=namespace, name=name, replica_id=replica_id)
+        answer: pb.GetSecretDataResponse
         answer = await self._ask(self._stub.GetSecretData, request, timeout_s=_SECRET_DATA_TIMEOUT_S)
-        return dict(answer.data)
+        return answer
+
+    async def secret_revisions(self, uses: Sequence[tuple[str, str, str]]) -> list[int]:
+        """`uses`: the arguments of `secret`."""
+        found: list[int] = []
+        for at in range(0, len(uses), USES_MAX):
+            request = pb.GetSecretRevisionsRequest()
+            for namespace, name, replica_id in uses[at : at + USES_MAX]:
+                request.secrets.add(namespace=namespace, name=name, replica_id=replica_id)
+            found += (await self._ask(self._stub.GetSecretRevisions, request)).revisions
+        return found
 
     async def replica_token(self, replica_id: str) -> tuple[str, int]:
         """A service account token and its lifetime in ms. Raises NotFound (ServiceAccountMissing), PermissionDenied."""

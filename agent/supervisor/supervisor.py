@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import asyncio
 from collections import deque
-from collections.abc import Awaitable, Callable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Final
 
@@ -130,6 +130,7 @@ class Supervisor:
         self._assigning = asyncio.Lock()
         self._hold: _Hold | None = None
         self._freeze: m.Held | None = None
+        self.on_assigned: Callable[[], None] = lambda: None
         self._lease_tracker = lease_tracker or LeaseTracker(clock)
 
     def load(self) -> None:
@@ -198,6 +199,7 @@ class Supervisor:
             self.volumes.assign_tasks(granted.volume_tasks if granted else ())
             self._lease_tracker.take(granted.lease if granted else None)
             log.info("assignments.received", revision=revision, assignments=len(wanted))
+            self.on_assigned()
             if self.ready.is_set():
                 self._reconcile(self._unclaimed)
                 self._unclaimed = frozenset()
@@ -345,6 +347,10 @@ class Supervisor:
     def running(self) -> Mapping[str, Assignment]:
         """Every assigned replica on this node, by id."""
         return {r: h.state.assignment for r, h in self._replicas.items() if h.state.assignment is not None}
+
+    def assigned(self) -> Collection[Assignment]:
+        """The latest assignments, including those of replicas that have not been observed yet."""
+        return (self._assignments or {}).values()
 
     def images(self) -> frozenset[str]:
         """The images and modules of all assigned replicas, as named in their specs, including replicas that have not

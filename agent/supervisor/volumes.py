@@ -9,7 +9,7 @@ import asyncio
 import contextlib
 import math
 from collections import defaultdict
-from collections.abc import AsyncIterator, Callable, Iterable, Sequence
+from collections.abc import AsyncIterator, Callable, Collection, Iterable, Sequence
 from dataclasses import KW_ONLY, dataclass
 from typing import Final, Protocol
 
@@ -96,6 +96,10 @@ class Volumes:
             self._see(volumes)
             self._assigned_changed.set()
             self.replicas_changed()
+
+    @property
+    def assigned(self) -> Collection[AssignedVolume]:
+        return self._assigned.values()
 
     def assign_tasks(self, tasks: Sequence[VolumeTask]) -> None:
         self.tasks = {task.id: task for task in tasks}

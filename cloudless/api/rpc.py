@@ -209,6 +209,7 @@ GetReplica: Unary[control_pb2.GetReplicaRequest, control_pb2.GetReplicaResponse]
 GetSecret: Unary[secret_pb2.GetSecretRequest, secret_pb2.GetSecretResponse] = Unary("secret_pb2", "Secret", "GetSecret")
 GetSecretAuditLog: Paged[audit_pb2.GetSecretAuditLogRequest, audit_pb2.GetSecretAuditLogResponse, audit_pb2.AuditRecord] = Paged("secret_pb2", "Secret", "GetSecretAuditLog", items="records")
 GetSecretData: Unary[session_pb2.GetSecretDataRequest, session_pb2.GetSecretDataResponse] = Unary("session_pb2", "Session", "GetSecretData")
+GetSecretRevisions: Unary[session_pb2.GetSecretRevisionsRequest, session_pb2.GetSecretRevisionsResponse] = Unary("session_pb2", "Session", "GetSecretRevisions")
 GetSecretValue: Unary[secret_pb2.GetSecretValueRequest, secret_pb2.GetSecretValueResponse] = Unary("secret_pb2", "Secret", "GetSecretValue", at_most_once=True)
 GetService: Unary[discovery_pb2.GetServiceRequest, discovery_pb2.GetServiceResponse] = Unary("discovery_pb2", "Discovery", "GetService")
 GetServiceAccount: Unary[serviceaccount_pb2.GetServiceAccountRequest, serviceaccount_pb2.GetServiceAccountResponse] = Unary("serviceaccount_pb2", "ServiceAccount", "GetServiceAccount")

@@ -95,6 +95,13 @@ class OwnerTermsConfig:
         "The device is the fabric's own, not lent: host access that an admin grants to an app needs no consent here. "
         "The fabric's admins can then become root on it.",
     )
+    keep_secrets: str = setting(
+        "auto",
+        "With sealed, a dedicated device keeps the secrets and certificates of its apps on its disk, sealed with "
+        "systemd-creds, and starts them after a reboot without a coordinator. auto: sealed on a systemd host that "
+        "joined with release 0.3 or later, otherwise never.",
+        kinds.one_of("auto", "sealed", "never"),
+    )
     allow_upgrades: bool = setting(
         True,
         "Install the releases that the fabric sends, if they are signed by the key that was pinned at installation.",

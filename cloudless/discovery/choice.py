@@ -36,6 +36,11 @@ def is_on_lan(host: str) -> bool:
     return _is_ip(host) and any(ip_address(host) in lan for lan in _LANS)
 
 
+def node_name(key_sha256: str) -> str:
+    """The name under which a node is announced. Only members of its fabric can tell which node has it."""
+    return hashlib.sha256(f"node {key_sha256}".encode()).hexdigest()[:24]
+
+
 def any_on_lan(addresses: Iterable[str]) -> bool:
     return any(is_on_lan(host_of(address)) for address in addresses)
 

@@ -1,4 +1,4 @@
-"""Announces and finds coordinators on a LAN with DNS-SD over multicast DNS (RFC 6762, RFC 6763).
+"""Announces and finds coordinators and nodes on a LAN with DNS-SD over multicast DNS (RFC 6762, RFC 6763).
 
 A record holds an address, a port and the fabric's tags (`choice.fabric_tags`). Import this module only when it is
 needed: zeroconf is large. `python -m cloudless.discovery.mdns TAG...` prints the addresses that it finds.
@@ -20,6 +20,7 @@ from zeroconf.asyncio import AsyncServiceBrowser, AsyncServiceInfo, AsyncZerocon
 from cloudless.discovery.choice import is_on_lan
 
 SERVICE: Final = "_cloudless._tcp.local."
+NODES: Final = "_cloudless-node._udp.local."
 LISTEN_S: Final = 1.5  # a responder may wait for a second before it repeats a record
 _SERVICES_MAX: Final = 256
 _ADDRESSES_MAX: Final = 4  # of one service
@@ -37,13 +38,17 @@ async def announced(
 ) -> AsyncIterator[None]:
     """Answers queries on the interfaces with these addresses during the block. Raises OSError."""
     name = "cloudless-" + hashlib.sha256(f"{tags[-1]} {coordinator_id}".encode()).hexdigest()[:12]
+    async with responding(SERVICE, name, hosts=hosts, port=port, properties={"fabric": ",".join(tags)}):
+        yield
+
+
+@contextlib.asynccontextmanager
+async def responding(
+    kind: str, name: str, *, hosts: Sequence[str], port: int, properties: dict[str, str]
+) -> AsyncIterator[None]:
+    """As `announced`, for any service."""
     service = AsyncServiceInfo(
-        SERVICE,
-        f"{name}.{SERVICE}",
-        port=port,
-        properties={"fabric": ",".join(tags)},
-        server=f"{name}.local.",
-        parsed_addresses=list(hosts),
+        kind, f"{name}.{kind}", port=port, properties=properties, server=f"{name}.local.", parsed_addresses=list(hosts)
     )
     async with AsyncZeroconf(interfaces=list(hosts)) as responder:
         await responder.zeroconf.async_wait_for_start()
@@ -69,7 +74,21 @@ class _OnlyFromLan(asyncio.DatagramProtocol):
 async def query(tags: Collection[str]) -> list[str]:
     """The addresses (host:port) that are announced under one of these tags; not verified. Takes `LISTEN_S`. Raises
     OSError."""
-    if not (hosts := lan_hosts()):
+    return [
+        f"{host}:{service.port}"
+        for service in await browse(SERVICE, lan_hosts())
+        if set(tags) & set((service.decoded_properties.get("fabric") or "").split(","))
+        for host in hosts_of(service)
+    ]
+
+
+def hosts_of(service: AsyncServiceInfo) -> list[str]:
+    return [host for host in service.parsed_addresses()[:_ADDRESSES_MAX] if service.port and is_on_lan(host)]
+
+
+async def browse(kind: str, hosts: list[str]) -> list[AsyncServiceInfo]:
+    """The services of this kind that answer on the interfaces with these addresses. Raises OSError."""
+    if not hosts:
         return []
     services: dict[str, AsyncServiceInfo] = {}
     requests: list[asyncio.Task[bool]] = []
@@ -80,22 +99,16 @@ async def query(tags: Collection[str]) -> list[str]:
         def seen(name: str, state_change: ServiceStateChange, **_: object) -> None:
             if state_change is ServiceStateChange.Added and name not in services and len(services) < _SERVICES_MAX:
                 with contextlib.suppress(Exception):  # untrusted input: a malformed name hides only its own service
-                    service = services[name] = AsyncServiceInfo(SERVICE, name)
+                    service = services[name] = AsyncServiceInfo(kind, name)
                     request = service.async_request(querier.zeroconf, LISTEN_S * 1000, question)
                     requests.append(asyncio.ensure_future(request))
 
-        async with AsyncServiceBrowser(querier.zeroconf, SERVICE, handlers=[seen], question_type=question):
+        async with AsyncServiceBrowser(querier.zeroconf, kind, handlers=[seen], question_type=question):
             await asyncio.sleep(LISTEN_S)
         for request in requests:
             request.cancel()
         await asyncio.gather(*requests, return_exceptions=True)
-    return [
-        f"{host}:{service.port}"
-        for service in services.values()
-        if service.port and set(tags) & set((service.decoded_properties.get("fabric") or "").split(","))
-        for host in service.parsed_addresses()[:_ADDRESSES_MAX]
-        if is_on_lan(host)
-    ]
+    return list(services.values())
 
 
 if __name__ == "__main__":

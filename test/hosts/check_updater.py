@@ -3,12 +3,9 @@
 from __future__ import annotations
 
 import contextlib
-import fcntl
 import itertools
 import json
-import os
 import shutil
-import struct
 import subprocess
 from collections.abc import Iterator, Sequence
 from functools import partial
@@ -19,26 +16,14 @@ import pytest
 
 from cloudless.core.model import UpgradeResult
 from cloudless.dev.image import build_image
-from cloudless.host.files import opened
 from cloudless.release import checkout, metadata, signing
 from cloudless.release.installation import Record
 from cloudless.testing import devices, power_cuts, waiting
 from cloudless.testing.fixtures.fleet import Fleet, fresh_hosts, missing
+from cloudless.testing.power_cuts import KEEP_JOURNAL, LOSE_JOURNAL, cut_power
 from cloudless.testing.releases import new_key, tiny_release, variant
 
 pytestmark = pytest.mark.timeout(1800)
-
-EXT4_IOC_SHUTDOWN = 0x8004587D
-KEEP_JOURNAL, LOSE_JOURNAL = 1, 2  # either way, file data that was not synced is lost
-LOOP_MAJOR = 7
-
-
-def cut_power(directory: Path, mode: int = LOSE_JOURNAL) -> None:
-    """Stops all writes to the test's ext4 image that contains `directory`."""
-    with opened(directory) as descriptor:
-        assert os.major(os.fstat(descriptor).st_dev) == LOOP_MAJOR
-        assert os.fstat(descriptor).st_dev != os.stat("/").st_dev
-        fcntl.ioctl(descriptor, EXT4_IOC_SHUTDOWN, struct.pack("I", mode))
 
 
 @contextlib.contextmanager

@@ -94,6 +94,7 @@ EXPECTED = {
     "node": """
         ConnectStorage PollRepair FinishRepair GetChunkDigests CompareChunks ReportChunks
         Connect Channel RenewCertificate FetchBlob ReachReplica GetPullCredentials GetSecretData IssueReplicaToken
+        GetSecretRevisions
         ListHeldImages GetImportedImage GetStepCheckpoint SaveStepCheckpoint UseReplicaArtifact ExchangeItems
         ReachVolumeCopy StartSiteLogin FinishSiteLogin CheckSiteSession EndSiteSession ReachConsole
         OpenVolumeTask ReportVolumeTask GetStepInput ReportStepResult SaveStepLogs SaveLastLines

@@ -1,20 +1,34 @@
-"""Interrupts an upgrade before each of its changes to the disk."""
+"""Cuts the power of a test's disk, and interrupts an upgrade before each of its changes to it."""
 
 from __future__ import annotations
 
+import fcntl
 import os
+import struct
 import sys
 import traceback
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
+from cloudless.host.files import opened
 from cloudless.release import metadata
 from cloudless.release.installation import AGENT, Installation
 from cloudless.testing.devices import SERVICES, Device
 
 _CHANGES = frozenset({"os.rename", "os.remove", "os.symlink", "os.mkdir", "os.rmdir", "os.chmod", "os.utime"})
 _CUT, _FINISHED = 70, 71
+EXT4_IOC_SHUTDOWN = 0x8004587D
+KEEP_JOURNAL, LOSE_JOURNAL = 1, 2  # either way, file data that was not synced is lost
+LOOP_MAJOR = 7
+
+
+def cut_power(directory: Path, mode: int = LOSE_JOURNAL) -> None:
+    """Stops all writes to the test's ext4 image that contains `directory`."""
+    with opened(directory) as descriptor:
+        assert os.major(os.fstat(descriptor).st_dev) == LOOP_MAJOR
+        assert os.fstat(descriptor).st_dev != os.stat("/").st_dev
+        fcntl.ioctl(descriptor, EXT4_IOC_SHUTDOWN, struct.pack("I", mode))
 
 
 def upgrade_until(root: Path, source: Path, *, step: int, cut: Callable[[], None] = lambda: None) -> bool:

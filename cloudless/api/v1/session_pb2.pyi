@@ -1218,7 +1218,7 @@ class GetSecretDataRequest(_message.Message):
     def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ..., replica_id: _Optional[str] = ...) -> None: ...
 
 class GetSecretDataResponse(_message.Message):
-    __slots__ = ("data", "version")
+    __slots__ = ("data", "version", "revision")
     class DataEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -1228,9 +1228,23 @@ class GetSecretDataResponse(_message.Message):
         def __init__(self, key: _Optional[str] = ..., value: _Optional[bytes] = ...) -> None: ...
     DATA_FIELD_NUMBER: _ClassVar[int]
     VERSION_FIELD_NUMBER: _ClassVar[int]
+    REVISION_FIELD_NUMBER: _ClassVar[int]
     data: _containers.ScalarMap[str, bytes]
     version: int
-    def __init__(self, data: _Optional[_Mapping[str, bytes]] = ..., version: _Optional[int] = ...) -> None: ...
+    revision: int
+    def __init__(self, data: _Optional[_Mapping[str, bytes]] = ..., version: _Optional[int] = ..., revision: _Optional[int] = ...) -> None: ...
+
+class GetSecretRevisionsRequest(_message.Message):
+    __slots__ = ("secrets",)
+    SECRETS_FIELD_NUMBER: _ClassVar[int]
+    secrets: _containers.RepeatedCompositeFieldContainer[GetSecretDataRequest]
+    def __init__(self, secrets: _Optional[_Iterable[_Union[GetSecretDataRequest, _Mapping]]] = ...) -> None: ...
+
+class GetSecretRevisionsResponse(_message.Message):
+    __slots__ = ("revisions",)
+    REVISIONS_FIELD_NUMBER: _ClassVar[int]
+    revisions: _containers.RepeatedScalarFieldContainer[int]
+    def __init__(self, revisions: _Optional[_Iterable[int]] = ...) -> None: ...
 
 class FetchBlobRequest(_message.Message):
     __slots__ = ("start", "received_bytes")

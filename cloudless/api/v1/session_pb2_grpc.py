@@ -70,6 +70,11 @@ class SessionServiceStub(object):
                 request_serializer=cloudless_dot_api_dot_v1_dot_session__pb2.GetSecretDataRequest.SerializeToString,
                 response_deserializer=cloudless_dot_api_dot_v1_dot_session__pb2.GetSecretDataResponse.FromString,
                 _registered_method=True)
+        self.GetSecretRevisions = channel.unary_unary(
+                '/cloudless.api.v1.SessionService/GetSecretRevisions',
+                request_serializer=cloudless_dot_api_dot_v1_dot_session__pb2.GetSecretRevisionsRequest.SerializeToString,
+                response_deserializer=cloudless_dot_api_dot_v1_dot_session__pb2.GetSecretRevisionsResponse.FromString,
+                _registered_method=True)
         self.FetchBlob = channel.stream_stream(
                 '/cloudless.api.v1.SessionService/FetchBlob',
                 request_serializer=cloudless_dot_api_dot_v1_dot_session__pb2.FetchBlobRequest.SerializeToString,
@@ -139,6 +144,13 @@ class SessionServiceServicer(object):
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def GetSecretRevisions(self, request, context):
+        """Tells a node that keeps sealed copies of its secrets which of them are outdated. It returns no values.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
     def FetchBlob(self, request_iterator, context):
         """Fetches an image blob (manifest, config or layer) by digest from another node. Allowed only for images that the
         caller was assigned or told to pull.
@@ -199,6 +211,11 @@ def add_SessionServiceServicer_to_server(servicer, server):
                     servicer.GetSecretData,
                     request_deserializer=cloudless_dot_api_dot_v1_dot_session__pb2.GetSecretDataRequest.FromString,
                     response_serializer=cloudless_dot_api_dot_v1_dot_session__pb2.GetSecretDataResponse.SerializeToString,
+            ),
+            'GetSecretRevisions': grpc.unary_unary_rpc_method_handler(
+                    servicer.GetSecretRevisions,
+                    request_deserializer=cloudless_dot_api_dot_v1_dot_session__pb2.GetSecretRevisionsRequest.FromString,
+                    response_serializer=cloudless_dot_api_dot_v1_dot_session__pb2.GetSecretRevisionsResponse.SerializeToString,
             ),
             'FetchBlob': grpc.stream_stream_rpc_method_handler(
                     servicer.FetchBlob,
@@ -405,6 +422,33 @@ class SessionService(object):
             '/cloudless.api.v1.SessionService/GetSecretData',
             cloudless_dot_api_dot_v1_dot_session__pb2.GetSecretDataRequest.SerializeToString,
             cloudless_dot_api_dot_v1_dot_session__pb2.GetSecretDataResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def GetSecretRevisions(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/cloudless.api.v1.SessionService/GetSecretRevisions',
+            cloudless_dot_api_dot_v1_dot_session__pb2.GetSecretRevisionsRequest.SerializeToString,
+            cloudless_dot_api_dot_v1_dot_session__pb2.GetSecretRevisionsResponse.FromString,
             options,
             channel_credentials,
             insecure,

@@ -7,6 +7,7 @@ from dataclasses import replace
 from typing import Any, Final
 
 from cloudless.api.v1 import types_pb2
+from cloudless.core import offline_boot
 from cloudless.findings import missed
 from cloudless.problems.model import Facts, Problem, Severity
 from cloudless.problems.rules.coordinators import MOVED_STEP
@@ -87,5 +88,10 @@ def _of_node(view: Any, *, now_ms: int, window_ms: int, left_behind: bool) -> It
         settings = " and ".join(f"log_shipping.{each}_url" for each in failing)
         cause = f"cannot push logs to {settings}; the oldest lines are dropped once its buffer is full"
         yield Problem(Severity.WARNING, "node", name, "LogPushFailing", cause, "run on it: cloudless-agent doctor")
+    for each in node.device.features:
+        if each.name == offline_boot.FEATURE and each.detail.startswith(offline_boot.FAILED):
+            cause = f"{each.detail}; after a reboot its apps wait for a coordinator"
+            step = "fix that cause, or run on it: sudo cloudless-agent owner set --keep-secrets never"
+            yield Problem(Severity.WARNING, "node", name, "SealingFailed", cause, step)
     for lack in missed([*node.device.runtimes, *node.device.features]):
         yield Problem(Severity.WARNING, "node", name, "FeatureMissing", lack.text, lack.remedy, part=lack.check)

@@ -15,14 +15,15 @@ from cloudless.coordinator.access.secrets.encryption import Envelope
 from cloudless.coordinator.rpc.access import AGENT
 from cloudless.coordinator.rpc.backend import Backend
 from cloudless.coordinator.rpc.call import current, note_for_audit
-from cloudless.coordinator.rpc.method import LOCAL, Audit, Method, Servicer
+from cloudless.coordinator.rpc.method import LOCAL, READ, Audit, Method, Servicer
 from cloudless.coordinator.volumes.core.inventory import share_secrets
 from cloudless.coordinator.workloads.core.assignments import may_have_data, may_have_secrets
 from cloudless.coordinator.workloads.core.start_obstacles import pulls_ahead_with
+from cloudless.core import offline_boot
 from cloudless.core.references import secret_names
 from cloudless.core.secret import REGISTRY, Secret, SecretRecord
 from cloudless.core.syntax import registry_credentials
-from cloudless.errors import FailedPrecondition, NotFound, PermissionDenied
+from cloudless.errors import CloudlessError, FailedPrecondition, InvalidArgument, NotFound, PermissionDenied
 
 GIVEN = Counter("cloudless_secrets_given_total", "Requests of nodes for secrets of their workloads.", ["result"])
 
@@ -80,14 +81,38 @@ class Delivery:
     async def GetSecretData(self, request: pb.GetSecretDataRequest, context: Any) -> pb.GetSecretDataResponse:
         """Serves only a secret that a replica assigned to the calling node uses as a volume or in its environment.
         Raises as `GetPullCredentials` does."""
-        backend, node = self._backend, current().caller.name
-        state, namespace, name = backend.state, request.namespace, request.name
+        node, namespace, name = current().caller.name, request.namespace, request.name
+        try:
+            record = self._deliverable(node, request)
+        except CloudlessError as error:
+            GIVEN.labels("missing" if isinstance(error, NotFound) else "denied").inc()
+            raise
+        secret = record.secret
+        values = self._envelope.open(record)
+        GIVEN.labels("given").inc()
+        log.info("security.secrets_given", node=node, namespace=namespace, secrets=(name,))
+        return pb.GetSecretDataResponse(data=values, version=secret.version, revision=secret.revision)
+
+    async def GetSecretRevisions(
+        self, request: pb.GetSecretRevisionsRequest, context: Any
+    ) -> pb.GetSecretRevisionsResponse:
+        """Needs a quorum, because a node erases its copies on this answer. Raises InvalidArgument."""
+        if len(request.secrets) > offline_boot.USES_MAX:
+            raise InvalidArgument(f"ask for at most {offline_boot.USES_MAX} secrets", reason="TooMany")
+        node, answer = current().caller.name, pb.GetSecretRevisionsResponse()
+        for each in request.secrets:
+            try:
+                answer.revisions.append(self._deliverable(node, each).secret.revision)
+            except CloudlessError as error:
+                answer.revisions.append(0 if isinstance(error, NotFound) else offline_boot.REFUSED)
+        return answer
+
+    def _deliverable(self, node: str, request: pb.GetSecretDataRequest) -> SecretRecord:
+        state, namespace, name = self._backend.state, request.namespace, request.name
         if not may_have_data(state, node, namespace=namespace, name=name, replica_id=request.replica_id):
-            GIVEN.labels("denied").inc()
             raise PermissionDenied(f"no replica assigned to node {node} uses this secret", reason="SecretNotAssigned")
         record = state.table(SecretRecord).get((namespace, name))
         if record is None:
-            GIVEN.labels("missing").inc()
             raise NotFound(
                 f"secret {namespace}/{name} does not exist",
                 reason="SecretMissing",
@@ -95,34 +120,32 @@ class Delivery:
             )
         if not request.replica_id:  # for a share, or from an older agent, which may ask for any of its replicas
             if record.secret.audiences and (namespace, name) in share_secrets(state, node):
-                GIVEN.labels("denied").inc()
                 what, remedy = f"secret {namespace}/{name} is only for its audiences", "write it without --audience"
                 raise PermissionDenied(what, reason="SecretWrongAudience", remedy=remedy)
-            self._check(record.secret, consumers.outsiders(state, node, record.secret, secret_names))
+            self._refuse(record.secret, consumers.outsiders(state, node, record.secret, secret_names))
         else:
             workload = state.replicas[request.replica_id].workload
             note_for_audit(detail=f"version {record.secret.version} for workload {workload}")
-            self._check(record.secret, [] if consumers.admits(record.secret, workload) else [workload])
-        answer = pb.GetSecretDataResponse(data=self._envelope.open(record), version=record.secret.version)
-        GIVEN.labels("given").inc()
-        log.info("security.secrets_given", node=node, namespace=namespace, secrets=(name,))
-        return answer
+            self._refuse(record.secret, [] if consumers.admits(record.secret, workload) else [workload])
+        return record
 
     def _check(self, secret: Secret, outsiders: Sequence[str]) -> None:
+        try:
+            self._refuse(secret, outsiders)
+        except CloudlessError:
+            GIVEN.labels("denied").inc()
+            raise
+
+    def _refuse(self, secret: Secret, outsiders: Sequence[str]) -> None:
         """`outsiders`: the workloads that would get the values, and are not among the audiences."""
         if outsiders:
-            GIVEN.labels("denied").inc()
             raise PermissionDenied(
                 f"workload {outsiders[0]} is not an audience of secret {secret.metadata.namespace}/"
                 f"{secret.metadata.name}",
                 reason="SecretWrongAudience",
                 remedy=f"write the secret again, with --audience {outsiders[0]} too",
             )
-        try:
-            refuse_expired(secret, now_ms=self._backend.clock.now_ms())
-        except FailedPrecondition:
-            GIVEN.labels("denied").inc()
-            raise
+        refuse_expired(secret, now_ms=self._backend.clock.now_ms())
 
 
 SERVICER: Final = Servicer(
@@ -131,5 +154,6 @@ SERVICER: Final = Servicer(
     (
         Method("GetPullCredentials", AGENT, LOCAL, None, audit=Audit.SECRET),
         Method("GetSecretData", AGENT, LOCAL, None, audit=Audit.SECRET),
+        Method("GetSecretRevisions", AGENT, READ, None),
     ),
 )

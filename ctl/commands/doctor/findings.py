@@ -6,6 +6,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from typing import Any, Final
 
+from cloudless.ctl.commands.doctor.offline_boot import offline_findings
 from cloudless.ctl.resources.ingress.resource import hosts, some
 from cloudless.findings import OK, PROBLEM, WARNING, Finding
 from cloudless.host import dns
@@ -43,7 +44,11 @@ def findings_of(facts: Facts) -> list[Finding]:
         step = f"{TURN_ON} for a standby and snapshots of each; `cloudlessctl backup defaults off` ends this warning"
         found.setdefault("protection", []).append(Finding(WARNING, "protection", text, step))
     well = [Finding(OK, check, text) for check, text in _summaries(facts) if check not in found]
-    return [*well, *(finding for findings in found.values() for finding in findings)]
+    return [
+        *well,
+        *offline_findings(facts.nodes or ()),
+        *(finding for findings in found.values() for finding in findings),
+    ]
 
 
 def _check(problem: Problem) -> str:

@@ -1,0 +1,277 @@
+"""Keeps the sealed store equal to what the coordinators would give this node, and answers from it while they cannot."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from functools import cached_property
+from pathlib import Path
+from typing import TYPE_CHECKING, Any, Final, NamedTuple, Protocol, TypeVar
+
+import structlog
+
+from cloudless.agent.offline import systemd_creds
+from cloudless.agent.runtime import bucket_variables
+from cloudless.aio.waiting import run_to_completion, wait_for_event
+from cloudless.api.v1.ingress_table_pb2 import IngressTable
+from cloudless.api.v1.session_pb2 import GetSecretDataResponse
+from cloudless.core import offline_boot
+from cloudless.core.model import AssignedVolume, Assignment, Feature
+from cloudless.core.references import secret_names
+from cloudless.errors import CloudlessError, Corrupt, NotFound
+
+if TYPE_CHECKING:
+    from cloudless.agent.offline.store import SealedStore
+
+T = TypeVar("T")
+log = structlog.get_logger(__name__)
+
+_INGRESS: Final = "ingress"
+_CHECK_INTERVAL_S: Final = 30.0
+_FIRST_SESSION_S: Final = 5.0  # after a reboot, current values are worth this wait
+_UNAVAILABLE, _MISSING = "SecretUnavailable", "SecretMissing"
+
+
+class Use(NamedTuple):
+    """A secret that a replica needs, or a share if `replica_id` is empty."""
+
+    namespace: str
+    name: str
+    replica_id: str
+
+    @property
+    def entry(self) -> str:
+        return "/".join(("secret", *self))
+
+
+class Coordinators(Protocol):
+    async def secret(self, namespace: str, name: str, replica_id: str) -> GetSecretDataResponse:
+        """Raises as `ReadSecret` does."""
+
+    async def secret_revisions(self, uses: Sequence[tuple[str, str, str]]) -> Sequence[int]:
+        """As in GetSecretRevisionsResponse. Raises CloudlessError."""
+
+
+def uses_of(assignments: Iterable[Assignment], volumes: Iterable[AssignedVolume]) -> Iterator[Use]:
+    for each in assignments:
+        names = (*secret_names(each.spec), *([bucket_variables.SOURCE] if each.spec.bucket is not None else ()))
+        yield from (Use(each.namespace, name, each.replica_id) for name in names)
+    for volume in volumes:
+        if volume.share is not None and volume.share.secret and not volume.deleted:
+            yield Use(volume.namespace, volume.share.secret, "")
+
+
+@dataclass(eq=False, repr=False)
+class Keeper:
+    """Event loop only. Set `refusal`, `uses` and `is_connected` before anything starts, and call `wake` when their
+    results may have changed."""
+
+    directory: Path
+    fabric: str
+    coordinators: Coordinators
+
+    def __post_init__(self) -> None:
+        # Why this node keeps nothing; empty: it keeps. None: unknown, so the store is read and not changed.
+        self.refusal: Callable[[], str | None] = lambda: None
+        self.uses: Callable[[], Collection[Use]] = tuple
+        self.is_connected: Callable[[], bool] = lambda: False
+        self._is_member = True
+        self._table: IngressTable | None = None  # from a coordinator
+        self._sealed_table: IngressTable | None = None
+        self._revisions: dict[Use, int] = {}  # of the entries that are known to be in the store
+        self._failure = ""
+        self._is_complete = False
+        self._lock = asyncio.Lock()
+        self._due, self._waited = asyncio.Event(), asyncio.Event()
+
+    @cached_property
+    def _store(self) -> SealedStore:
+        from cloudless.agent.offline.store import SealedStore  # most nodes keep nothing
+
+        return SealedStore(self.directory, fabric=self.fabric)
+
+    def wake(self) -> None:
+        self._due.set()
+
+    def learn_membership(self, *, is_member: bool) -> None:
+        """Call with each new session, and when a coordinator answers that the node is not a member."""
+        self._is_member = is_member
+        self._waited.set()
+        self.wake()
+
+    def learn_table(self, table: IngressTable) -> None:
+        self._table = table
+        self.wake()
+
+    @property
+    def feature(self) -> Feature:
+        if why := self._why_not():
+            return Feature(offline_boot.FEATURE, False, why)
+        if self._failure:
+            return Feature(offline_boot.FEATURE, False, offline_boot.FAILED + self._failure)
+        if not self._is_complete:
+            return Feature(offline_boot.FEATURE, False, offline_boot.PENDING)
+        how = offline_boot.BY_TPM if self._store.kind == systemd_creds.TPM else offline_boot.BY_HOST_KEY
+        unused = f"{offline_boot.TPM_UNUSED}{self._store.why_no_tpm}" if self._store.why_no_tpm else ""
+        return Feature(offline_boot.FEATURE, True, how + unused)
+
+    async def read(self, namespace: str, name: str, replica_id: str) -> Mapping[str, bytes]:
+        """Implements `ReadSecret`."""
+        use = Use(namespace, name, replica_id)
+        if self._why_not():
+            return dict((await self.coordinators.secret(*use)).data)
+        await wait_for_event(self._waited, _FIRST_SESSION_S)
+        self._waited.set()
+        try:
+            answer = await self._fetch(use)
+        except CloudlessError as error:
+            kept = await self._get(use.entry)
+            if kept is None or (error.reason != _UNAVAILABLE and await self._is_confirmed(use)):
+                raise
+            answer = GetSecretDataResponse.FromString(kept)
+            log.info("offline.secret_unsealed", namespace=namespace, secret=name, replica=replica_id)
+            if not answer.version:
+                raise NotFound(
+                    f"secret {namespace}/{name} did not exist at the last contact", reason=_MISSING
+                ) from None
+        return dict(answer.data)
+
+    async def _is_confirmed(self, use: Use) -> bool:
+        """Whether a refusal stands. A coordinator that has restarted without a quorum may know less than this node."""
+        try:
+            return (await self.coordinators.secret_revisions([use]))[0] <= 0
+        except CloudlessError:
+            return False
+
+    async def ingress_table(self) -> IngressTable | None:
+        kept = await self._get(_INGRESS)
+        return None if kept is None else IngressTable.FromString(kept)
+
+    async def run(self, changed: Callable[[], None]) -> None:
+        """Calls `changed` when `feature` does. Runs until cancelled."""
+        reported, checked_s, clock = None, 0.0, asyncio.get_running_loop().time
+        while True:
+            self._due.clear()
+            if check := clock() - checked_s >= _CHECK_INTERVAL_S:
+                checked_s = clock()
+            await self.sync(check=check)
+            if self.feature != reported:
+                reported = self.feature
+                changed()
+            await wait_for_event(self._due, None if self._why_not() and not self._failure else _CHECK_INTERVAL_S)
+
+    async def sync(self, *, check: bool = True) -> None:
+        """Adds and removes entries. With `check`, also asks whether the kept secrets have changed."""
+        try:
+            if self._why_not():
+                await self._erase()
+            elif self.refusal() is not None:
+                await self._sync(check=check)
+            self._failure = ""
+        except (OSError, Corrupt) as error:
+            self._failed(error)
+        except CloudlessError as error:
+            log.debug("offline.not_checked", cause=error.message)
+
+    async def _sync(self, *, check: bool) -> None:
+        await self._retain()
+        await self._open(replace=self.is_connected())
+        if not self.is_connected():
+            return
+        if (table := self._table) is not None and table is not self._sealed_table and table.enabled:
+            await self._call(self._store.put, _INGRESS, table.SerializeToString())
+            self._sealed_table = table
+        uses = sorted(each for each in self.uses() if check or each not in self._revisions)
+        secrets = [each for each in uses if each.name != bucket_variables.SOURCE]
+        current = dict(zip(secrets, await self.coordinators.secret_revisions(secrets) if secrets else (), strict=True))
+        is_complete = True
+        for use in uses:
+            if use not in self._revisions and (kept := await self._get(use.entry)) is not None:
+                self._revisions[use] = GetSecretDataResponse.FromString(kept).revision
+            revision = current.get(use, 0)
+            if revision <= 0 and use in current:
+                await self._put(use, GetSecretDataResponse() if revision == 0 else None)
+            elif self._revisions.get(use) != revision:
+                try:
+                    await self._fetch(use)
+                except CloudlessError as error:
+                    is_complete &= error.reason != _UNAVAILABLE
+        self._is_complete = is_complete
+
+    async def _fetch(self, use: Use) -> GetSecretDataResponse:
+        """Seals the value before a replica gets it, so that a power cut finds none that runs without."""
+        answer = await self.coordinators.secret(*use)
+        try:
+            if self.refusal() == "" and self._is_member:
+                await self._open(replace=True)
+                await self._put(use, answer)
+        except (OSError, Corrupt) as error:  # the replica starts anyway
+            self._failed(error)
+            self.wake()
+        return answer
+
+    async def _put(self, use: Use, answer: GetSecretDataResponse | None) -> None:
+        """An empty answer records that the secret does not exist, and None that the node may not have it."""
+        revision = offline_boot.REFUSED if answer is None else answer.revision
+        if self._revisions.get(use) != revision or (answer is not None and answer.version and not revision):
+            self._revisions.pop(use, None)
+            if answer is None:
+                await self._call(self._store.remove, use.entry)
+            else:
+                await self._call(self._store.put, use.entry, answer.SerializeToString())
+            self._revisions[use] = revision
+
+    async def _get(self, entry: str) -> bytes | None:
+        if self._why_not():
+            return None
+        try:
+            await self._open(replace=False)
+            return await self._call(self._store.get, entry)
+        except (OSError, Corrupt) as error:
+            self._failed(error)
+            return None
+
+    async def _open(self, *, replace: bool) -> None:
+        """With `replace`, a key that cannot be unsealed gives way to a new one: a coordinator has all that it held."""
+        async with self._lock:
+            if self._store.kind or not (replace or self.directory.exists()):
+                return
+            try:
+                await run_to_completion(asyncio.to_thread(self._store.open))
+            except (OSError, Corrupt) as error:
+                if not replace:
+                    raise
+                if self.directory.exists():
+                    log.warning("offline.key_replaced", cause=str(error))
+                self._forget()
+                await run_to_completion(asyncio.to_thread(self._store.create))
+
+    async def _retain(self) -> None:
+        async with self._lock:  # a secret that is being sealed belongs to a replica in `uses`
+            uses = set(self.uses())
+            self._revisions = {use: revision for use, revision in self._revisions.items() if use in uses}
+            ingress = [_INGRESS] if self._table is None or self._table.enabled else []
+            await run_to_completion(asyncio.to_thread(self._store.retain, [*ingress, *(use.entry for use in uses)]))
+
+    async def _erase(self) -> None:
+        self._forget()
+        if self.directory.exists():
+            await self._call(self._store.erase)
+            log.info("offline.erased", cause=self._why_not())
+
+    def _forget(self) -> None:
+        self._revisions, self._sealed_table, self._is_complete = {}, None, False
+
+    def _why_not(self) -> str:
+        return (self.refusal() or "") if self._is_member else "the node was removed from the fabric"
+
+    def _failed(self, error: OSError | Corrupt) -> None:
+        cause = error.message if isinstance(error, Corrupt) else error.strerror or str(error)
+        if cause != self._failure:
+            log.warning("offline.not_sealed", cause=cause)
+        self._failure = cause
+
+    async def _call(self, work: Callable[..., T], *arguments: Any) -> T:
+        async with self._lock:
+            return await run_to_completion(asyncio.to_thread(work, *arguments))

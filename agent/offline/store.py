@@ -1,0 +1,113 @@
+"""A directory of encrypted entries, whose key only this machine can unseal.
+
+The entries are not sealed one by one, because `systemd-creds` takes at most 1 MiB, and a TPM is slow. Each is encrypted
+with AES-256-GCM, and bound to its name and to the fabric.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import hashlib
+import os
+from collections.abc import Iterable
+from pathlib import Path
+from typing import Final
+
+from cryptography.exceptions import InvalidTag
+from cryptography.hazmat.primitives.ciphers.aead import AESGCM
+
+from cloudless.agent.offline import systemd_creds
+from cloudless.agent.state.journal import frame, unframe
+from cloudless.errors import Corrupt
+from cloudless.host.files import make_private_directory, sync_directory, write_private
+from cloudless.host.trees import remove_tree
+
+KEY_FILE: Final = "key"
+_VERSION: Final = 1
+_NONCE_BYTES: Final = 12
+
+
+class SealedStore:
+    """For one thread at a time. Its methods block, and raise OSError. Entries need `open` or `create` first."""
+
+    def __init__(self, directory: Path, *, fabric: str) -> None:
+        self.kind = ""  # how the key is sealed; empty: there is no usable key
+        self.why_no_tpm = ""  # on a machine that has one
+        self._directory, self._fabric = directory, fabric
+        self._key = b""
+
+    def open(self) -> None:
+        """Unseals the key, and seals it again if a TPM has become usable. Raises Corrupt too."""
+        kind, _, sealed = self._read(KEY_FILE).partition(b"\n")
+        self._key, self.kind = systemd_creds.unseal(sealed), kind.decode()
+        if self.kind == systemd_creds.HOST:
+            self._seal_with_tpm(self._key)
+
+    def create(self) -> None:
+        """Replaces the key, and with it all entries."""
+        self.erase()
+        make_private_directory(self._directory)
+        key = AESGCM.generate_key(256)
+        if not self._seal_with_tpm(key):
+            self._seal(key, systemd_creds.HOST)
+
+    def erase(self) -> None:
+        self.kind, self._key = "", b""
+        if self._directory.exists():
+            (self._directory / KEY_FILE).unlink(missing_ok=True)
+            sync_directory(self._directory)
+            remove_tree(self._directory)
+
+    def get(self, name: str) -> bytes | None:
+        """None if the entry is missing or damaged."""
+        with contextlib.suppress(FileNotFoundError, Corrupt, InvalidTag, ValueError):
+            data = self._read(_file(name))
+            return AESGCM(self._key).decrypt(data[:_NONCE_BYTES], data[_NONCE_BYTES:], self._context(name))
+        return None
+
+    def put(self, name: str, value: bytes) -> None:
+        """After a failure the entry is gone, so that an outdated value is not used."""
+        nonce = os.urandom(_NONCE_BYTES)
+        try:
+            self._write(_file(name), nonce + AESGCM(self._key).encrypt(nonce, value, self._context(name)))
+        except OSError:
+            self.remove(name)
+            raise
+
+    def remove(self, name: str) -> None:
+        (self._directory / _file(name)).unlink(missing_ok=True)
+        sync_directory(self._directory)
+
+    def retain(self, names: Iterable[str]) -> None:
+        """Removes all other entries. Needs no key."""
+        with contextlib.suppress(FileNotFoundError):
+            if others := set(os.listdir(self._directory)) - {KEY_FILE, *map(_file, names)}:
+                for each in others:
+                    (self._directory / each).unlink()
+                sync_directory(self._directory)
+
+    def _seal_with_tpm(self, key: bytes) -> bool:
+        self.why_no_tpm = ""
+        try:
+            if systemd_creds.has_tpm():
+                self._seal(key, systemd_creds.TPM)
+        except OSError as error:
+            self.why_no_tpm = error.strerror or ""
+        return self.kind == systemd_creds.TPM
+
+    def _seal(self, key: bytes, kind: str) -> None:
+        self._write(KEY_FILE, kind.encode() + b"\n" + systemd_creds.seal(key, kind))
+        self._key, self.kind = key, kind
+
+    def _context(self, name: str) -> bytes:
+        return f"{self._fabric} {name}".encode()
+
+    def _read(self, file: str) -> bytes:
+        return unframe((self._directory / file).read_bytes(), fabric=self._fabric, version=_VERSION)
+
+    def _write(self, file: str, data: bytes) -> None:
+        write_private(self._directory / file, frame(data, fabric=self._fabric, version=_VERSION))
+
+
+def _file(name: str) -> str:
+    return hashlib.sha256(name.encode()).hexdigest()[:32]

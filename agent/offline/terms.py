@@ -1,0 +1,19 @@
+"""Applies the owner's terms to this device: whether it keeps secrets."""
+
+from __future__ import annotations
+
+from cloudless.agent.core.owner import Terms
+from cloudless.agent.offline import systemd_creds
+from cloudless.agent.paths import JOINED_FILE
+from cloudless.config import AgentConfig
+from cloudless.core import offline_boot
+
+
+def offline_refusal(config: AgentConfig, terms: Terms) -> str:
+    """Why this device keeps nothing; empty if it keeps."""
+    return offline_boot.refusal(
+        dedicated=terms.dedicated,
+        keep_secrets=terms.keep_secrets,
+        is_new=(config.data_dir / JOINED_FILE).exists(),
+        has_systemd=systemd_creds.is_expected(),
+    )

@@ -1,0 +1,32 @@
+"""Tells which dedicated nodes start their apps after a reboot without a coordinator."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from typing import Any, Final
+
+from cloudless.core import offline_boot
+from cloudless.ctl.resources.ingress.resource import some
+from cloudless.findings import OK, WARNING, Finding
+
+_CHECK: Final = "offline boot"
+_OPT_IN: Final = "sudo cloudless-agent owner set --keep-secrets sealed"
+
+
+def offline_findings(nodes: Sequence[Any]) -> Iterator[Finding]:
+    """A node that fails to seal is a problem of that node, and is left out."""
+    by_detail: dict[tuple[bool, str], list[str]] = {}
+    for view in nodes:
+        for each in view.node.device.features:
+            if each.name == offline_boot.FEATURE:
+                by_detail.setdefault((each.available, each.detail), []).append(view.node.id)
+    for (available, detail), names in sorted(by_detail.items()):
+        if detail == offline_boot.NOT_OPTED_IN:
+            text = f"{some(names)}: after a reboot, apps with secrets and HTTPS wait for a coordinator"
+            step = f"to keep them sealed on its disk (docs/offline.md), run there: {_OPT_IN}; `never` ends this warning"
+            yield Finding(WARNING, _CHECK, text, step)
+        elif available and offline_boot.TPM_UNUSED in detail:
+            step = "install the TPM libraries (Debian: apt-get install tpm2-tools), then restart the agent"
+            yield Finding(WARNING, _CHECK, f"{some(names)}: {detail}", step)
+        elif available:
+            yield Finding(OK, _CHECK, f"{some(names)}: secrets and certificates are {detail}")
