@@ -69,7 +69,7 @@ from cloudless.agent.storage import sockets
 from cloudless.agent.storage.firewall import StorageFirewall
 from cloudless.agent.storage.launcher import NodeFacts, StorageLauncher
 from cloudless.agent.supervisor.config_watch import follow_config, follow_logs
-from cloudless.agent.supervisor.leases import LeaseTracker, boottime_ms
+from cloudless.agent.supervisor.leases import LeaseTracker, boottime_ms, hardware_clock_ms
 from cloudless.agent.supervisor.node_limits import NodeLimits
 from cloudless.agent.supervisor.owner_priority import OwnerPriority
 from cloudless.agent.supervisor.probes import NetworkProber
@@ -219,7 +219,7 @@ class Agent:
         grants = AssignmentVerifier(credentials.history_pem, credentials.spiffe_id)
         journal = Journal(config.data_dir / "journal", fabric=fabric_of(credentials.first_bundle_pem), grants=grants)
         prober = NetworkProber(router, connecting=network.sleep.note_check)
-        lease_tracker = LeaseTracker(clock, boottime=boottime_ms, boot_id=boot_id())
+        lease_tracker = LeaseTracker(clock, boottime=boottime_ms, boot_id=boot_id(), hardware_ms=hardware_clock_ms())
         kept = RetainedLogs(
             config.data_dir / retention.FOLDER,
             bytes_max=config.runtime.log_kept_bytes,

@@ -9,6 +9,7 @@ restart:
   issue time. With a correct wall clock, the time that the device was off counts. With a clock that is behind it does
   not: each power-off extends the leases by its duration, and by the time since the last save. A wall clock that is
   ahead at a reboot expires leases early.
+- A lease that fences a volume must never be extended. Without a running hardware clock, it ends with the boot.
 """
 
 from __future__ import annotations
@@ -64,6 +65,10 @@ def resumed(lease: Lease, saved: TimePoint | None, *, wall_ms: int, boottime_ms:
 def rebooted(saved: TimePoint | None, *, boot_id: str) -> bool:
     """Whether the device has rebooted since `saved`; False if unknown."""
     return saved is not None and bool(saved.boot_id and boot_id) and saved.boot_id != boot_id
+
+
+def is_of_earlier_boot(lease: Lease, time: TimePoint) -> bool:
+    return lease.issued_at_ms <= time.trusted_ms - time.boottime_ms
 
 
 def ends_at_ms(lease: Lease, assignment: Assignment) -> int:

@@ -10,6 +10,7 @@ from __future__ import annotations
 import asyncio
 import time
 from collections.abc import Awaitable, Callable, Iterable
+from pathlib import Path
 from typing import Final
 
 import structlog
@@ -39,14 +40,30 @@ def boottime_ms() -> int:
     return time.clock_gettime_ns(clock) // 1_000_000
 
 
+def hardware_clock_ms() -> int:
+    """The time of the real-time clock; 0 without one. One that has no battery starts from a date long past."""
+    try:
+        return int(Path("/sys/class/rtc/rtc0/since_epoch").read_text()) * 1000
+    except (OSError, ValueError):
+        return 0
+
+
 class LeaseTracker:
     """The node's lease and trusted time; one per supervisor. `boottime` is a clock like `boottime_ms`, and `boot_id`
-    identifies this boot. Event loop only.
+    identifies this boot. `hardware_ms` is as `hardware_clock_ms`; None: the clock is known to run. Event loop only.
 
     Without a lease (an older coordinator sent an unsigned set) nothing expires.
     """
 
-    def __init__(self, clock: Clock, *, boottime: Callable[[], int] | None = None, boot_id: str = "") -> None:
+    def __init__(
+        self,
+        clock: Clock,
+        *,
+        boottime: Callable[[], int] | None = None,
+        boot_id: str = "",
+        hardware_ms: int | None = None,
+    ) -> None:
+        self._hardware_ms = hardware_ms
         self.lease: Lease | None = None
         self.rebooted = False  # the device has rebooted since the agent last ran
         self._clock = clock
@@ -98,7 +115,13 @@ class LeaseTracker:
     def worth_saving(self, lease: Lease, assignments: Iterable[Assignment]) -> bool:
         """Whether a renewal is far enough ahead of the saved lease to justify a write. A flapping link brings a renewal
         with each reconnect."""
-        return self._saved is None or rules.worth_saving(self._saved, lease, assignments)
+        saved = self._saved
+        return saved is None or self._has_unknown_age(saved) or rules.worth_saving(saved, lease, assignments)
+
+    def _has_unknown_age(self, lease: Lease) -> bool:
+        """Whether the device was off for an unknown time since the lease was issued."""
+        stood_still = self._hardware_ms is not None and self._hardware_ms < lease.issued_at_ms
+        return stood_still and rules.is_of_earlier_boot(lease, self._time)
 
     def saved(self, lease: Lease | None) -> None:
         """Records the lease that the journal holds. None: the journaled set is unsigned, or unknown."""
@@ -110,7 +133,11 @@ class LeaseTracker:
 
     def expired(self, assignment: Assignment) -> bool:
         """Whether this replica may not run now."""
-        return self.lease is not None and rules.expired(self.lease, assignment, now_ms=self.now_ms())
+        if self.lease is None:
+            return False
+        if assignment.fails_over and not assignment.stopping and self._has_unknown_age(self.lease):
+            return True
+        return rules.expired(self.lease, assignment, now_ms=self.now_ms())
 
     async def run(
         self,

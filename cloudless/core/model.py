@@ -730,3 +730,4 @@ class Assignment:
     image_digests: Mapping[str, str] = dataclasses.field(default_factory=dict)  # the generation's, by tag
     gpus: tuple[GpuAllocation, ...] = ()
     stopped_containers: tuple[StoppedContainer, ...] = ()
+    fails_over: bool = False  # one of its volumes gets another writer after its lease

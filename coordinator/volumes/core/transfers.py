@@ -101,6 +101,10 @@ def with_volume_lease(state: State, replica: Replica, spec: WorkloadSpec) -> Wor
     return replace(spec, disruption=replace(spec.disruption, lease_duration_ms=shortest_ms))
 
 
+def fails_over(state: State, replica: Replica) -> bool:
+    return bool(replica.volumes) and any(map(lease_ms, _attached(state, replica)))
+
+
 def _attached(state: State, replica: Replica) -> Iterator[PersistentVolume]:
     for held in replica.volumes:
         volume = state.table(PersistentVolume).get((replica.namespace, held.volume))

@@ -12,7 +12,7 @@ from cloudless.coordinator.core.state import State, WorkloadKey, spec_of_generat
 from cloudless.coordinator.volumes.core.attachments import current_attachments
 from cloudless.coordinator.volumes.core.inventory import nodes_holding, share_secrets
 from cloudless.coordinator.volumes.core.tasks import nodes_with_new_tasks
-from cloudless.coordinator.volumes.core.transfers import with_volume_lease
+from cloudless.coordinator.volumes.core.transfers import fails_over, with_volume_lease
 from cloudless.coordinator.workloads.core.config_maps import config_maps_of, nodes_using
 from cloudless.coordinator.workloads.core.image_digests import digests_of, digests_of_replica
 from cloudless.coordinator.workloads.core.records.runs import is_result
@@ -62,6 +62,7 @@ def assignments_for(state: State, node_id: str) -> tuple[Assignment, ...]:
         assignments.append(
             Assignment(
                 replica_id=replica.id,
+                fails_over=fails_over(state, replica),
                 workload=replica.workload,
                 namespace=replica.namespace,
                 generation=replica.generation,

@@ -1,21 +1,27 @@
 """A dedicated node answers from sealed copies while no coordinator can, and keeps no more than it may."""
 
 import shutil
+from dataclasses import replace
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
+from cloudless.agent.core.leases import Lease, TimePoint
 from cloudless.agent.ingress import tables
 from cloudless.agent.offline import systemd_creds
 from cloudless.agent.offline.keeper import Keeper, Use
 from cloudless.agent.offline.store import SealedStore
+from cloudless.agent.supervisor.leases import LeaseTracker
 from cloudless.api.v1.ingress_table_pb2 import IngressTable
 from cloudless.api.v1.session_pb2 import GetSecretDataResponse
 from cloudless.core import offline_boot
+from cloudless.core.model import Assignment
 from cloudless.errors import CloudlessError, FailedPrecondition, NotFound, PermissionDenied, Unavailable
 from cloudless.testing.missing import missing
 
 DB = Use("shop", "db", "web-1")
+NOW_MS = 1_800_000_000_000
 GOLDEN = Path(__file__).parents[2] / "golden/sealed-1"
 
 
@@ -181,6 +187,22 @@ async def test_an_ingress_keeps_its_certificates_but_never_older_routes(fabric):
 )
 def test_new_dedicated_nodes_keep_and_existing_ones_opt_in(dedicated, term, is_new, keeps):
     assert keeps != bool(offline_boot.refusal(dedicated=dedicated, keep_secrets=term, is_new=is_new, has_systemd=True))
+
+
+@pytest.mark.parametrize(("hardware_ms", "waits"), [(0, True), (NOW_MS + 1, False)])
+def test_a_device_without_a_clock_does_not_trust_a_fencing_lease_after_a_reboot(hardware_ms, waits):
+    clock = SimpleNamespace(now_ms=lambda: NOW_MS)
+    lease, fenced = Lease(1, b"", NOW_MS, NOW_MS + 10**9), Assignment(fails_over=True)
+    saved = TimePoint(NOW_MS, 500, "first")
+    for boot_id, expired in (("first", False), ("second", waits), ("second", waits)):  # the agent restarts too
+        tracker = LeaseTracker(clock, boottime=lambda: 1000, boot_id=boot_id, hardware_ms=hardware_ms)
+        tracker.resume(lease, saved)
+        assert (tracker.expired(fenced), tracker.expired(Assignment())) == (expired, False)
+        saved = TimePoint(tracker.now_ms(), 1000, boot_id)
+    renewed = replace(lease, issued_at_ms=NOW_MS + 2000)
+    assert tracker.worth_saving(renewed, [fenced]) == waits
+    tracker.take(renewed)
+    assert not tracker.expired(fenced)
 
 
 async def test_version_1_of_the_store_is_read(fabric):

@@ -243,6 +243,7 @@ def test_failover_is_opt_in(fabric):
 def test_a_failover_waits_states_its_loss_and_keeps_the_returning_copy(fabric):
     fabric.declare("data", PROTECTED)
     assert assignments_for(fabric.state, "a")[0].spec.disruption.lease_duration_ms == 300_000
+    assert assignments_for(fabric.state, "a")[0].fails_over
     fabric.advance(120_000)
     fabric.write("data", "two")
     fabric.set_state("a", NodeState.UNREACHABLE)
