@@ -58,6 +58,8 @@ owner:
   devices: []
   # The device is the fabric's own, not lent: host access that an admin grants to an app needs no consent here. The fabric's admins can then become root on it.
   dedicated: false
+  # With sealed, a dedicated device keeps the secrets and certificates of its apps on its disk, sealed with systemd-creds, and starts them after a reboot without a coordinator. auto: sealed on a systemd host that joined with release 0.3 or later, otherwise never.
+  keep_secrets: auto
   # Install the releases that the fabric sends, if they are signed by the key that was pinned at installation.
   allow_upgrades: true
   # File written by `cloudless-agent owner`. It overrides the other owner settings and is reloaded when it changes; empty: DATA_DIR/owner.yaml.
