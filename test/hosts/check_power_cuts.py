@@ -45,7 +45,7 @@ stringData: {key: %(key)s}
 apiVersion: cloudless.dev/v1
 kind: ConfigMap
 metadata: {name: db}
-data: {mode: configured}
+spec: {data: {mode: configured}}
 ---
 apiVersion: cloudless.dev/v1
 kind: Volume
