@@ -3,16 +3,13 @@
 The tests build on each other, in the order of this file.
 """
 
-import functools
-import hashlib
-import http.server
 import json
 import os
 import signal
 import subprocess
 import sys
-import threading
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 from pathlib import Path
 
@@ -22,6 +19,7 @@ import pytest
 from cloudless.release import checkout, metadata
 from cloudless.testing import releases
 from cloudless.testing.fixtures import fleet as hosts
+from cloudless.testing.fixtures import mirror
 from cloudless.testing.fixtures.fleet import PASSWORD, Fleet
 from cloudless.testing.fixtures.registry import DebianRegistry, make_image, shell_layer
 
@@ -38,16 +36,6 @@ services:
     deploy: {{mode: global}}
     labels: ["traefik.http.routers.web.rule=Host(`hello.test`)"]
 """
-PACKAGES = ("catatonit", "containerd", "haproxy", "nftables", "runc", "tini", "xfsprogs")
-# Arguments: the mirror's address and port, and the packages that a fresh Debian lacks.
-ONLY_DEBIAN = """
-rm -rf /etc/apt/sources.list.d/* /var/lib/apt/lists/* /usr/sbin/policy-rc.d
-echo "deb [trusted=yes] http://$1:$2/ ./" >/etc/apt/sources.list
-echo "Acquire::http::Proxy::$1 DIRECT;" >/etc/apt/apt.conf.d/mirror
-shift 2
-dpkg --remove --force-depends "$@"
-"""
-UNINSTALL = ("/opt/cloudless/current/install", "--uninstall", "--purge")
 FIREWALL = "table inet closed { chain in { type filter hook input priority 0; tcp dport %s drop; }; }"
 
 
@@ -81,21 +69,8 @@ def image(fleet: Fleet, tmp_path_factory: pytest.TempPathFactory) -> Iterator[st
 @pytest.fixture(scope="module")
 def debian(fleet: Fleet) -> Iterator[None]:
     """Removes the packages that a node needs from pi, and serves Debian's files of them as its only package index."""
-    directory = checkout.find() / "build/hosts/debs"
-    directory.mkdir(parents=True, exist_ok=True)
-    if absent := [name for name in PACKAGES if not any(directory.glob(f"{name}_*.deb"))]:
-        subprocess.run(["apt-get", "download", "-q", *absent], cwd=directory, check=True)
-    with (directory / "Packages").open("w") as index:
-        for file in directory.glob("*.deb"):
-            index.write(subprocess.check_output(["dpkg-deb", "--field", file], text=True))
-            digest = hashlib.sha256(file.read_bytes()).hexdigest()
-            index.write(f"Filename: ./{file.name}\nSize: {file.stat().st_size}\nSHA256: {digest}\n\n")
-    handler = functools.partial(http.server.SimpleHTTPRequestHandler, directory=directory)
-    with http.server.ThreadingHTTPServer((fleet.net.gateway, 0), handler) as server:
-        fleet["pi"].run("sh", "-ec", ONLY_DEBIAN, "sh", fleet.net.gateway, str(server.server_port), *PACKAGES)
-        threading.Thread(target=server.serve_forever).start()
+    with mirror.without_packages(fleet, "pi"):
         yield
-        server.shutdown()
 
 
 def containers(fleet: Fleet, name: str) -> str:
@@ -121,8 +96,7 @@ def join(fleet: Fleet, line: str) -> subprocess.CompletedProcess[str]:
 
 
 def remove_pi(fleet: Fleet) -> None:
-    fleet["pi"].run(*UNINSTALL)
-    fleet.ctl("node", "remove", "pi", "--force", "--abandon-volumes")
+    fleet.ctl("machine", "remove", "pi")
 
 
 @pytest.mark.usefixtures("debian")
@@ -218,3 +192,14 @@ def test_a_second_coordinator_becomes_a_voter(fleet: Fleet) -> None:
     assert (added.stdout, "add a third" in added.stderr) == ("coordinator/c2 is ready\n", True)
     views = json.loads(fleet.ctl("cluster", "status", "-o", "json").stdout)["coordinators"]
     assert sorted(view["role"] for view in views) == ["leader", "voter"]
+
+
+def test_two_coordinators_that_are_added_at_once_get_different_names(fleet: Fleet) -> None:
+    fleet.ctl("machine", "remove", "pc", "--yes", stdin=PASSWORD + "\n")
+    with ThreadPoolExecutor() as pool:
+        runs = [
+            pool.submit(fleet.ctl, "machine", "add", host, "--role", "coordinator", stdin=PASSWORD + "\n")
+            for host in ("pc", "pi", "pi")
+        ]
+    assert {run.result().stdout for run in runs} == {"coordinator/c3 is ready\n", "coordinator/c4 is ready\n"}
+    assert "differs" not in fleet.ctl("doctor", check=False).stdout

@@ -1083,7 +1083,7 @@ class CoordinatorView(_message.Message):
     def __init__(self, coordinator: _Optional[_Union[_types_pb2.Coordinator, _Mapping]] = ..., role: _Optional[str] = ..., match_index: _Optional[int] = ..., contact_age_ms: _Optional[int] = ..., asked: bool = ..., round_trip_us: _Optional[int] = ...) -> None: ...
 
 class GetStatusResponse(_message.Message):
-    __slots__ = ("version", "coordinator_id", "trust_domain", "commit_index", "applied_index", "term", "state_hash", "nodes_ready", "nodes_total", "workloads", "replicas_ready", "replicas_desired", "score_weights", "store_engine", "wall_clock_ms", "role", "leader_id", "coordinators", "first_index", "last_index", "data_free_bytes", "data_total_bytes", "backup_interval_ms", "last_backup_at_ms", "backup_failure", "authority_expires_at_ms", "master_key_source", "master_key_problem", "master_key_notice", "heartbeat_interval_ms", "heartbeat_interval_cause", "heartbeat_interval_battery_ms", "machine_id", "fabric_changed_at_ms", "backup_copies", "recovery_key_id", "recovery_key_file", "recovery_failures", "node_readmission_window_ms", "left_behind")
+    __slots__ = ("version", "coordinator_id", "trust_domain", "commit_index", "applied_index", "term", "state_hash", "nodes_ready", "nodes_total", "workloads", "replicas_ready", "replicas_desired", "score_weights", "store_engine", "wall_clock_ms", "role", "leader_id", "coordinators", "first_index", "last_index", "data_free_bytes", "data_total_bytes", "backup_interval_ms", "last_backup_at_ms", "backup_failure", "authority_expires_at_ms", "master_key_source", "master_key_problem", "master_key_notice", "heartbeat_interval_ms", "heartbeat_interval_cause", "heartbeat_interval_battery_ms", "machine_id", "fabric_changed_at_ms", "backup_copies", "recovery_key_id", "recovery_key_file", "recovery_failures", "node_readmission_window_ms", "left_behind", "shared_settings", "console_url")
     class ScoreWeightsEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -1092,6 +1092,13 @@ class GetStatusResponse(_message.Message):
         value: float
         def __init__(self, key: _Optional[str] = ..., value: _Optional[float] = ...) -> None: ...
     class LeftBehindEntry(_message.Message):
+        __slots__ = ("key", "value")
+        KEY_FIELD_NUMBER: _ClassVar[int]
+        VALUE_FIELD_NUMBER: _ClassVar[int]
+        key: str
+        value: str
+        def __init__(self, key: _Optional[str] = ..., value: _Optional[str] = ...) -> None: ...
+    class SharedSettingsEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
         VALUE_FIELD_NUMBER: _ClassVar[int]
@@ -1138,6 +1145,8 @@ class GetStatusResponse(_message.Message):
     RECOVERY_FAILURES_FIELD_NUMBER: _ClassVar[int]
     NODE_READMISSION_WINDOW_MS_FIELD_NUMBER: _ClassVar[int]
     LEFT_BEHIND_FIELD_NUMBER: _ClassVar[int]
+    SHARED_SETTINGS_FIELD_NUMBER: _ClassVar[int]
+    CONSOLE_URL_FIELD_NUMBER: _ClassVar[int]
     version: str
     coordinator_id: str
     trust_domain: str
@@ -1178,7 +1187,9 @@ class GetStatusResponse(_message.Message):
     recovery_failures: _containers.RepeatedScalarFieldContainer[str]
     node_readmission_window_ms: int
     left_behind: _containers.ScalarMap[str, str]
-    def __init__(self, version: _Optional[str] = ..., coordinator_id: _Optional[str] = ..., trust_domain: _Optional[str] = ..., commit_index: _Optional[int] = ..., applied_index: _Optional[int] = ..., term: _Optional[int] = ..., state_hash: _Optional[str] = ..., nodes_ready: _Optional[int] = ..., nodes_total: _Optional[int] = ..., workloads: _Optional[int] = ..., replicas_ready: _Optional[int] = ..., replicas_desired: _Optional[int] = ..., score_weights: _Optional[_Mapping[str, float]] = ..., store_engine: _Optional[str] = ..., wall_clock_ms: _Optional[int] = ..., role: _Optional[str] = ..., leader_id: _Optional[str] = ..., coordinators: _Optional[_Iterable[_Union[CoordinatorView, _Mapping]]] = ..., first_index: _Optional[int] = ..., last_index: _Optional[int] = ..., data_free_bytes: _Optional[int] = ..., data_total_bytes: _Optional[int] = ..., backup_interval_ms: _Optional[int] = ..., last_backup_at_ms: _Optional[int] = ..., backup_failure: _Optional[str] = ..., authority_expires_at_ms: _Optional[int] = ..., master_key_source: _Optional[str] = ..., master_key_problem: _Optional[str] = ..., master_key_notice: _Optional[str] = ..., heartbeat_interval_ms: _Optional[int] = ..., heartbeat_interval_cause: _Optional[str] = ..., heartbeat_interval_battery_ms: _Optional[int] = ..., machine_id: _Optional[str] = ..., fabric_changed_at_ms: _Optional[int] = ..., backup_copies: _Optional[_Iterable[_Union[BackupCopy, _Mapping]]] = ..., recovery_key_id: _Optional[str] = ..., recovery_key_file: _Optional[str] = ..., recovery_failures: _Optional[_Iterable[str]] = ..., node_readmission_window_ms: _Optional[int] = ..., left_behind: _Optional[_Mapping[str, str]] = ...) -> None: ...
+    shared_settings: _containers.ScalarMap[str, str]
+    console_url: str
+    def __init__(self, version: _Optional[str] = ..., coordinator_id: _Optional[str] = ..., trust_domain: _Optional[str] = ..., commit_index: _Optional[int] = ..., applied_index: _Optional[int] = ..., term: _Optional[int] = ..., state_hash: _Optional[str] = ..., nodes_ready: _Optional[int] = ..., nodes_total: _Optional[int] = ..., workloads: _Optional[int] = ..., replicas_ready: _Optional[int] = ..., replicas_desired: _Optional[int] = ..., score_weights: _Optional[_Mapping[str, float]] = ..., store_engine: _Optional[str] = ..., wall_clock_ms: _Optional[int] = ..., role: _Optional[str] = ..., leader_id: _Optional[str] = ..., coordinators: _Optional[_Iterable[_Union[CoordinatorView, _Mapping]]] = ..., first_index: _Optional[int] = ..., last_index: _Optional[int] = ..., data_free_bytes: _Optional[int] = ..., data_total_bytes: _Optional[int] = ..., backup_interval_ms: _Optional[int] = ..., last_backup_at_ms: _Optional[int] = ..., backup_failure: _Optional[str] = ..., authority_expires_at_ms: _Optional[int] = ..., master_key_source: _Optional[str] = ..., master_key_problem: _Optional[str] = ..., master_key_notice: _Optional[str] = ..., heartbeat_interval_ms: _Optional[int] = ..., heartbeat_interval_cause: _Optional[str] = ..., heartbeat_interval_battery_ms: _Optional[int] = ..., machine_id: _Optional[str] = ..., fabric_changed_at_ms: _Optional[int] = ..., backup_copies: _Optional[_Iterable[_Union[BackupCopy, _Mapping]]] = ..., recovery_key_id: _Optional[str] = ..., recovery_key_file: _Optional[str] = ..., recovery_failures: _Optional[_Iterable[str]] = ..., node_readmission_window_ms: _Optional[int] = ..., left_behind: _Optional[_Mapping[str, str]] = ..., shared_settings: _Optional[_Mapping[str, str]] = ..., console_url: _Optional[str] = ...) -> None: ...
 
 class BackupCopy(_message.Message):
     __slots__ = ("place", "current_at_ms", "fabric_changed_at_ms", "continuous", "node_id", "machine_id", "size_bytes")

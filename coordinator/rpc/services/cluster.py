@@ -17,6 +17,7 @@ from cloudless.api.v1 import control_pb2 as pb
 from cloudless.api.v1 import types_pb2
 from cloudless.api.v1.convert import to_proto
 from cloudless.build import version
+from cloudless.config.coordinator import NetworkConfig
 from cloudless.coordinator.access.core.rbac import EVERYWHERE
 from cloudless.coordinator.backup import coverage
 from cloudless.coordinator.backup.create import Backups
@@ -28,6 +29,7 @@ from cloudless.coordinator.fsm.snapshot import state_hash
 from cloudless.coordinator.rpc.access import CERTIFIED_ADMIN, CLUSTER_ADMIN, Rule
 from cloudless.coordinator.rpc.backend import Backend, derived_id, refuse_violations, required
 from cloudless.coordinator.rpc.call import current
+from cloudless.coordinator.rpc.console_address import console_url
 from cloudless.coordinator.rpc.method import LOCAL, WRITE, Method, Servicer
 from cloudless.coordinator.rpc.services.tokens import issue_join_token
 from cloudless.coordinator.rpc.validation import coordinator_violations
@@ -142,6 +144,8 @@ class Cluster:
             recovery_key_file=recovery.key_file if sees_nodes else "",
             recovery_failures=recovery.failures if sees_nodes else (),
             machine_id=machine_id(),
+            shared_settings=_shared_settings(backend.config.network) if sees_nodes else {},
+            console_url=console_url(backend),
             left_behind=dict(islice(backend.left_behind().items(), _LEFT_BEHIND_MAX)) if sees_nodes else {},
             fabric_changed_at_ms=counts.fabric_changed_at_ms,
             master_key_source=backend.keyring.source,
@@ -298,6 +302,12 @@ class Cluster:
         except FailedPrecondition as refusal:
             if refusal.reason not in _NO_MEMBER:
                 raise
+
+
+def _shared_settings(network: NetworkConfig) -> dict[str, str]:
+    ranges = {"replicas": network.replicas, "services": network.services, "devices": network.devices}
+    ranges["own_subnets"] = ",".join(network.own_subnets)
+    return {f"network.{name}": value for name, value in ranges.items() if value}
 
 
 def _is_remote(client_machine_id: str, peer: str) -> bool:

@@ -16,6 +16,7 @@ from cloudless.api.v1 import bucket_pb2
 from cloudless.core.storage.bucket_access import GATEWAY_LABEL
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import usage
+from cloudless.ctl.commands.doctor import from_outside
 from cloudless.ctl.output.progress import Progress
 from cloudless.errors import FailedPrecondition, Unavailable
 from cloudless.host.tls_clients import client_context
@@ -28,6 +29,7 @@ Endpoint = Annotated[
 _CONNECT_TIMEOUT_S: Final = 3.0
 _START_WAIT_MS: Final = 15_000  # for storage nodes; without them, the first objects would get fewer copies
 _POLL_S: Final = 0.25
+_FILTERED: Final = (": timed out", ": No route to host", ": Network is unreachable")
 
 
 class GatewayAccess(NamedTuple):
@@ -106,12 +108,17 @@ def _reachable_endpoint(app: App, bundle: str) -> str:
                 found, problems = _first_reachable(list(gateways.endpoints), bundle)
                 if found:
                     return found
-            if waited_ms >= timeout_ms:
+                app.note_once(f"waiting for an S3 gateway ({problems[0]})")
+            # A gateway that restarts refuses connections, so waiting does not help against a firewall.
+            is_filtered = all(each.endswith(_FILTERED) for each in problems)
+            if waited_ms >= timeout_ms or is_filtered:
+                step = f"see `cloudlessctl describe node {gateways.nodes[0] if gateways.nodes else 'NAME'}`"
+                if is_filtered:
+                    step = from_outside.how_to_open(gateways.endpoints)
                 raise Unavailable(
                     f"no S3 gateway answers ({'; '.join(problems[:5])})",
                     reason="GatewayUnreachable",
-                    remedy=f"see `cloudlessctl describe node {gateways.nodes[0] if gateways.nodes else 'NAME'}`, or "
-                    "give an address that reaches it with --endpoint",
+                    remedy=f"{step}, or give an address that reaches it with --endpoint",
                 )
             progress.show("waiting for an S3 gateway")
             time.sleep(_POLL_S)

@@ -5,9 +5,11 @@ from __future__ import annotations
 import contextlib
 from collections import Counter
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import partial
-from typing import Any, Final
+from typing import Annotated, Any, Final
+
+import typer
 
 from cloudless import build
 from cloudless.api import rpc
@@ -18,6 +20,7 @@ from cloudless.ctl.app import App
 from cloudless.ctl.cli import options
 from cloudless.ctl.cli.tree import command
 from cloudless.ctl.client.client import gather
+from cloudless.ctl.commands.doctor import from_outside, shared_settings
 from cloudless.ctl.commands.doctor.findings import findings_of
 from cloudless.ctl.commands.version import skew
 from cloudless.ctl.output import formats
@@ -32,6 +35,7 @@ from cloudless.problems.rules.coordinators import UNREACHABLE_STEP
 SKEW_MS: Final = 2_000
 BEHIND_ENTRIES: Final = 10_000
 ASK_TIMEOUT_MS: Final = 3_000
+_ADD_COORDINATOR: Final = "`cloudlessctl machine add USER@HOST --role coordinator`"
 _MOVED_STEP: Final = "if its address has changed, correct `coordinators` in the contexts file"
 
 
@@ -46,7 +50,15 @@ class StatusReply:
 
 
 @command("doctor")
-def doctor(app: App, *, format: options.DataOutput = "table") -> int:
+def doctor(
+    app: App,
+    *,
+    smoke_test: Annotated[
+        bool, typer.Option("--smoke-test", help="Also run a container on each node, and call it as an app's users do.")
+    ] = False,
+    node: Annotated[str, typer.Option("--node", metavar="NODE", help="Run the smoke test, on this node only.")] = "",
+    format: options.DataOutput = "table",
+) -> int:
     """Diagnose problems in the fabric and suggest fixes.
 
     Checks your certificate and clock and every coordinator, and reports all that `get problems -A` lists: backups,
@@ -54,8 +66,12 @@ def doctor(app: App, *, format: options.DataOutput = "table") -> int:
     `cloudless-agent doctor` on the device. Exits with status 1 if data, an ingress or the fabric itself fails;
     warnings, such as a failing workload, do not count.
 
+    It also connects to the ingress from this computer. --smoke-test repeats the last step of `machine add`, which
+    needs an administrator: a container must start, resolve names, and answer another node and the ingress.
+
     \b
     cloudlessctl doctor
+    cloudlessctl doctor --smoke-test
     cloudlessctl doctor -o json
     """
     app.settings.update({"stale": True})  # so that nodes are reported even without a leader
@@ -63,6 +79,7 @@ def doctor(app: App, *, format: options.DataOutput = "table") -> int:
     findings = [*_certificate(app), *_own_clock(asked), *_compare(asked), *_log_rollback(app, asked)]
     if statuses := _statuses(asked):
         findings += _fabric(app, statuses)
+        findings += _smoke_tests(app, node) if smoke_test or node else ()
     return _show(app, [*findings, *_versions(statuses, findings)], format)
 
 
@@ -132,7 +149,22 @@ def _fabric(app: App, statuses: list[Any]) -> list[Finding]:
     if (error := unread.get("nodes")) is not None and is_expected(error):
         # Having a role in only some namespaces is not an error, but the report is incomplete.
         failures.append(Finding(WARNING, "nodes", f"not checked: {error.message}", error.remedy))
-    return [*findings_of(facts), *_earlier_routes(app, facts.ingresses), *failures]
+    settings = shared_settings.compare(statuses, [view.node for view in facts.nodes or ()])
+    routes = [*from_outside.of_ingresses(facts.ingresses), *_earlier_routes(app, facts.ingresses)]
+    return [*findings_of(facts), *settings, *routes, *failures]
+
+
+def _smoke_tests(app: App, only: str) -> list[Finding]:
+    from cloudless.ctl.commands.doctor import smoke_test
+
+    app.settings.update({"stale": False})
+    views = rpc.ListNodes.pages(app.client, control_pb2.ListNodesRequest())[0]
+    found: list[Finding] = []
+    for name in [only] if only else [view.node.id for view in views]:
+        found += (
+            replace(each, check=f"smoke test of {name}") for each in smoke_test.run(app, name, needs_ingress=True)
+        )
+    return found
 
 
 def _earlier_routes(app: App, ingresses: Sequence[Any]) -> list[Finding]:
@@ -233,7 +265,7 @@ def _quorum(answered: list[StatusReply], views: Any) -> list[Finding]:
         text = f"the engine is {engine}: " + (
             "etcd provides the quorum" if engine == "etcd" else "it supports only one coordinator"
         )
-        remedy = "" if engine == "etcd" else "use store.engine raft and add two more: `cloudlessctl cluster add`"
+        remedy = "" if engine == "etcd" else f"use store.engine raft and add two more: {_ADD_COORDINATOR}"
         return [Finding(OK if engine == "etcd" else WARNING, "quorum", text, remedy)]
     voters = [view.coordinator.id for view in views if view.role in ("leader", "voter")]
     here = {one.status.coordinator_id for one in answered}
@@ -245,7 +277,7 @@ def _quorum(answered: list[StatusReply], views: Any) -> list[Finding]:
         newest = max(answered, key=lambda one: one.status.applied_index).status.coordinator_id
         return [Finding(PROBLEM, "quorum", text, _after_loss(newest))]
     if len(voters) == 1:
-        return [Finding(WARNING, "quorum", "a single coordinator", "add two more: `cloudlessctl cluster add ID`")]
+        return [Finding(WARNING, "quorum", "a single coordinator", f"add two more: {_ADD_COORDINATOR}")]
     if alive == needed:
         text += "; one more loss stops writes"
     missing = [name for name in voters if name not in here]

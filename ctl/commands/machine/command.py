@@ -1,4 +1,4 @@
-"""`machine init` and `machine add`."""
+"""`machine init`, `machine add` and `machine remove`."""
 
 from __future__ import annotations
 
@@ -10,13 +10,19 @@ from typing import Annotated, Any, Final, Literal
 
 import typer
 
+from cloudless.api import rpc
+from cloudless.api.v1 import control_pb2
+from cloudless.core.overlay import ranges
+from cloudless.core.storage.bucket_access import GATEWAY_LABEL
 from cloudless.ctl.app import App
-from cloudless.ctl.arguments import pairs, usage
+from cloudless.ctl.arguments import duration_ms, pairs, usage
 from cloudless.ctl.cli import options
 from cloudless.ctl.cli.tree import command, group
 from cloudless.ctl.commands.backup import key as recovery_key
 from cloudless.ctl.commands.backup import recover
-from cloudless.ctl.commands.machine import ports, roles, ssh
+from cloudless.ctl.commands.doctor import shared_settings
+from cloudless.ctl.commands.doctor.from_outside import is_for_others
+from cloudless.ctl.commands.machine import checks, ports, preflight, removal, roles, ssh
 from cloudless.ctl.commands.machine.installation import Installation
 from cloudless.ctl.commands.machine.survey import survey
 from cloudless.ctl.commands.token import Labels, Region, Zone
@@ -25,7 +31,7 @@ from cloudless.errors import CloudlessError, FailedPrecondition
 from cloudless.release import metadata
 from cloudless.resources.ingress.model import INGRESS_LABEL
 
-machine = group("machine", "Install Cloudless on machines over SSH.")
+machine = group("machine", "Install Cloudless on machines over SSH, and remove it.")
 
 _LEAVE: Final = 'uninstall it and delete its identity: see "Adding a machine again" in docs/install.md'
 _Host = Annotated[str, typer.Argument(metavar="[USER@]HOST[:PORT]")]
@@ -40,7 +46,13 @@ _Advertise = Annotated[
 ]
 _Dedicated = Annotated[
     bool,
-    typer.Option("--dedicated", help="The machine is the fabric's own, not lent: `app grant` needs no consent there."),
+    typer.Option(
+        "--dedicated",
+        help="The machine is the fabric's own, not lent: it keeps secrets to boot offline, and trusts `app grant`.",
+    ),
+]
+_SkipChecks = Annotated[
+    bool, typer.Option("--skip-checks", help="Only warn of what the survey finds, and try no container afterwards.")
 ]
 _Downgrade = Annotated[bool, typer.Option("--downgrade", help="Accept a release older than the machine's.")]
 _ReplaceKey = Annotated[
@@ -59,6 +71,17 @@ def init(
     labels: Labels = (),
     dedicated: _Dedicated = False,
     advertise: _Advertise = (),
+    ingress: Annotated[bool, typer.Option("--ingress/--no-ingress", help="Serve the fabric's sites there.")] = True,
+    http_port: Annotated[
+        int, options.number("--http-port", "The ingress's port for HTTP, instead of 80.", metavar="PORT", max=65535)
+    ] = 0,
+    https_port: Annotated[
+        int, options.number("--https-port", "The ingress's port for HTTPS, instead of 443.", metavar="PORT", max=65535)
+    ] = 0,
+    console: Annotated[
+        bool, typer.Option("--console/--no-console", help="Serve a new fabric's console, with a login, on port 8441.")
+    ] = True,
+    skip_checks: _SkipChecks = False,
     sources: Annotated[
         tuple[str, ...],
         typer.Option(
@@ -79,15 +102,19 @@ def init(
     """Create a fabric on a machine, as its coordinator, first node and ingress.
 
     The machine needs 64-bit Linux with systemd, and a login as root or with sudo. Your own `ssh` and its configuration
-    make the connection. Other machines must reach its ports 8442/tcp, 8443/tcp and 8443/udp. With --recover, it
-    continues a fabric that has lost its coordinators; it may be one of that fabric's nodes.
+    make the connection. Others must reach its ports 80, 443, 8442, 8443 and 8443/udp; the console has 8441, and buckets
+    have 8447. With --recover, it continues a fabric that has lost its coordinators; it may be one of that fabric's
+    nodes.
+
+    The command first checks ports, firewall, networks, clock and disk, and changes nothing if one of them is in the
+    way. It ends by running a container, and calling that through the ingress from this computer.
 
     The fabric's admin context is imported and becomes the current one; --context names it. Without --release, a
     release is built from the source checkout that cloudlessctl runs from. The fabric keeps it for `machine add` and
     `join`. The fabric's recovery key is printed once, at the end. The command is safe to interrupt and to repeat.
 
     \b
-    cloudlessctl machine init me@vps.example.org
+    cloudlessctl machine init me@vps.example.org --dedicated
     cloudlessctl machine init pi@192.168.1.10 --release ./cloudless-release --context home
     cloudlessctl machine init me@new.example.org --recover 192.168.1.20
     """
@@ -103,6 +130,8 @@ def init(
         recovery = roles.Recovery(recover.read_key(key_file), [*sources, *flags], files)
     elif key_file or endpoint or credentials_file or bucket_region or ca_file or force:
         raise usage("the options for a recovery need --recover SOURCE")
+    if (http_port or https_port) and (not ingress or http_port == https_port):
+        raise usage("--http-port and --https-port take two different ports of an ingress", "omit one of the options")
     with _opened(app, host, release, downgrade=downgrade, replace_key=replace_key) as target:
         found = target.machine
         if (found.node or found.joining) and not found.coordinator_roots and recovery is None:
@@ -112,18 +141,38 @@ def init(
                 remedy=f"use `cloudlessctl machine add` for that fabric, or {_LEAVE}",
             )
         name = roles.node_name(target, name)
+        plan, hosts = preflight.Plan.of(found, now_s=app.clock.now_ms() / 1000), roles.reached_at(target, advertise)
+        is_new = recovery is None and not found.coordinator_roots
+        shared = preflight.ranges_for(found) if is_new else {}
+        plan.add_coordinator(shared=shared, console=console and is_new, is_first=True)
+        plan.add_node()
+        if recovery is None:
+            plan.add_gateway(hosts=hosts)
+        if ingress:
+            plan.add_ingress(http_port=http_port, https_port=https_port)
+        checks.before(app, target.remote, plan, hosts=_probed(target, hosts), lenient=skip_checks)
         target.prepare(from_fabric=False)
+        checks.write_settings(target.remote, plan)
+        for key in shared:
+            app.note(f"the machine uses the default of {key}, so the fabric has {plan.coordinator.get(key)}")
         context = roles.start_fabric(app, target, advertise=advertise, recovery=recovery)
         ports.check_from_here(roles.listeners(roles.members(app)), found)
         roles.check_node(app, target, name)
         target.offer_to_fabric()
-        node = roles.NodeOptions(name, region, zone, (f"{INGRESS_LABEL}=true", *labels), dedicated)
-        roles.add_node(app, target, node)
+        serves = (*[f"{INGRESS_LABEL}=true"] * ingress, *[f"{GATEWAY_LABEL}=true"] * (recovery is None))
+        roles.add_node(app, target, roles.NodeOptions(name, region, zone, (*serves, *labels), dedicated))
+        status = rpc.GetStatus(app.client, control_pb2.GetStatusRequest(omit_state_hash=True))
+        for finding in shared_settings.findings(app, [status]) if recovery else ():
+            app.note(f"warning: {finding.text}\nhint: {finding.remedy}")
+        checks.after(app, name, needs_ingress=ingress and recovery is None, lenient=skip_checks)
     result, ready = {"context": context, "node": name}, f"node/{name} is ready"
     if (unseen := recovery_key.unseen_key_id(app)) is None:
         formats.print_result(app, format, result, ready)
     else:
         recovery_key.print_and_register(app, format, result, ready, replaces=unseen)
+    _note_lent(app, host, is_lent=not (dedicated or found.node))
+    if status.console_url:
+        app.note(f"# the console is at {status.console_url}; to log in there, run: cloudlessctl user password")
     app.note("# add more machines with: cloudlessctl machine add USER@HOST")
 
 
@@ -141,6 +190,7 @@ def add(
     labels: Labels = (),
     dedicated: _Dedicated = False,
     advertise: _Advertise = (),
+    skip_checks: _SkipChecks = False,
     release: _Release = None,
     downgrade: _Downgrade = False,
     replace_key: _ReplaceKey = False,
@@ -151,11 +201,13 @@ def add(
     The machine needs 64-bit Linux with systemd, and a login as root or with sudo. A node needs no open port. Without
     --release, it gets the fabric's release or, if that has no bundle for it, one built from the source checkout.
 
-    The command is safe to interrupt and to repeat. A machine that was installed from source keeps its identity and
-    workloads, and can afterwards be upgraded with `cloudlessctl upgrade`.
+    The command first checks the machine, and changes nothing if something is in the way. For a node, it ends by running
+    a container there, and calling that from another node and through the ingress. It is safe to interrupt and to
+    repeat. A machine that was installed from source keeps its identity and workloads, and can afterwards be upgraded
+    with `cloudlessctl upgrade`.
 
     \b
-    cloudlessctl machine add pi@192.168.1.20 --name pi-garage --zone garage
+    cloudlessctl machine add pi@192.168.1.20 --name pi-garage --zone garage --dedicated
     cloudlessctl machine add me@vps2.example.org --role coordinator
     """
     if role == "node" and advertise:
@@ -172,7 +224,7 @@ def add(
                 reason="MachineInUse",
                 remedy=f"choose its fabric with --context. To move it, {_LEAVE}",
             )
-        needed = roles.listeners(views)
+        plan, needed = preflight.Plan.of(found, now_s=app.clock.now_ms() / 1000), roles.listeners(views)
         if role == "node":
             name = roles.node_name(target, name)
             roles.check_node(app, target, name)
@@ -180,7 +232,16 @@ def add(
             needed += [[view.coordinator.member_address] for view in views if view.role == "leader"]
         if not (found.node if role == "node" else found.coordinator_roots):
             ports.check_from(target.remote, needed)
+        if role == "node":
+            plan.add_node()
+        else:
+            status = rpc.GetStatus(app.client, control_pb2.GetStatusRequest(omit_state_hash=True))
+            shared = {key: value for key, value in status.shared_settings.items() if value != ranges.DEFAULTS.get(key)}
+            has_console = status.console_url.endswith(f":{preflight.CONSOLE_PORT}")
+            plan.add_coordinator(shared=shared, console=has_console, is_first=False)
+        checks.before(app, target.remote, plan, hosts=(), lenient=skip_checks)
         target.prepare(from_fabric=True)
+        checks.write_settings(target.remote, plan)
         if role == "node":
             roles.add_node(app, target, roles.NodeOptions(name, region, zone, labels, dedicated))
         else:
@@ -190,7 +251,84 @@ def add(
             target.offer_to_fabric()
         except CloudlessError as error:
             app.note(f"warning: the fabric has no release for more machines like this: {error}")
+        if role == "node":
+            checks.after(app, name, needs_ingress=False, lenient=skip_checks)
     formats.print_result(app, format, {role: name}, f"{role}/{name} is ready")
+    _note_lent(app, host, is_lent=role == "node" and not (dedicated or found.node))
+
+
+@command("remove")
+def remove(
+    app: App,
+    *,
+    host: _Host,
+    dry_run: Annotated[bool, typer.Option("--dry-run", help="Only say what would happen.")] = False,
+    yes: Annotated[bool, typer.Option("--yes", help="Do not ask. Deleting data still needs its option.")] = False,
+    delete_volumes: Annotated[
+        bool, typer.Option("--delete-volumes", help="Destroy the volumes that cannot move to another node.")
+    ] = False,
+    abandon_objects: Annotated[
+        bool, typer.Option("--abandon-objects", help="Go on even if objects cannot be read without the node.")
+    ] = False,
+    erase_data: options.EraseData = False,
+    destroy_fabric: Annotated[
+        bool, typer.Option("--destroy-fabric", help="Remove even the only coordinator, with the fabric's keys.")
+    ] = False,
+    timeout: options.Timeout = "30m",
+    format: options.DataOutput = "table",
+) -> None:
+    """Take a machine out of the fabric, and uninstall Cloudless from it.
+
+    The command says what would stop or be lost, and asks. It then moves the node's replicas, volumes and objects to
+    other nodes, removes the node and the coordinator, and deletes their programs, settings and state. Packages,
+    mounted disks and the machine's own containers stay. It is safe to interrupt and to repeat.
+
+    Without a terminal it does not ask, and needs --yes if anything would stop. For a machine that is gone, use
+    `cloudlessctl node remove` or `cloudlessctl cluster remove`.
+
+    \b
+    cloudlessctl machine remove pi@192.168.1.20 --dry-run
+    cloudlessctl machine remove pi@192.168.1.20
+    """
+    timeout_ms = duration_ms(timeout, "--timeout")
+    consent = removal.Consent(delete_volumes, abandon_objects, erase_data, destroy_fabric)
+    with _opened(app, host, None, downgrade=False, replace_key=False) as target:
+        found = target.machine
+        if not found.installed:
+            text = f"{host} has no Cloudless that was installed as root"
+            formats.print_result(app, format, {"host": host, "removed": False, "steps": [], "losses": []}, text)
+            return
+        if found.is_foreign_to(app.context):
+            raise FailedPrecondition(
+                f"{host} belongs to another fabric than that of context {app.context.name!r}",
+                reason="MachineInUse",
+                remedy="choose its fabric with --context. If that is lost, run there: "
+                "sudo /opt/cloudless/current/install --uninstall --purge",
+            )
+        planned = removal.Removal(app, target.remote, found, consent)
+        steps, losses = planned.forecast()
+        for line in (*steps, *(f"warning: {each}" for each in losses)):
+            app.note(line)
+        if not dry_run:
+            planned.check()
+            removal.confirm(app, losses, yes=yes)
+            planned.run(timeout_ms=timeout_ms)
+            if planned.coordinator and not planned.is_last:
+                _advise_on_quorum(app, roles.members(app))
+    result = {"host": host, "removed": not dry_run, "steps": steps, "losses": losses}
+    formats.print_result(app, format, result, f"machine {host} removed{' (dry run)' * dry_run}")
+
+
+def _probed(target: Installation, advertised: Sequence[str]) -> list[str]:
+    return [host for host in dict.fromkeys((*advertised, target.remote.host_name())) if is_for_others(host)]
+
+
+def _note_lent(app: App, host: str, *, is_lent: bool) -> None:
+    if is_lent:
+        app.note(
+            "# the machine is lent: it keeps no secrets, so after a reboot the apps with secrets wait for a "
+            f"coordinator.\n# If it is the fabric's own, run: cloudlessctl machine add {host} --dedicated"
+        )
 
 
 @contextmanager
@@ -200,7 +338,11 @@ def _opened(app: App, host: str, release: Path | None, *, downgrade: bool, repla
         metadata.load(release)  # before the user types a password
     allowances = ["--downgrade"] * downgrade + ["--replace-key"] * replace_key
     app.note(f"connecting to {host}")
-    with ssh.connected(host) as remote, tempfile.TemporaryDirectory(prefix="cloudless-") as scratch:
+    with (
+        ssh.connected(host) as remote,
+        remote.locked(lambda: app.note(f"waiting for another `machine` command on {host}")),
+        tempfile.TemporaryDirectory(prefix="cloudless-") as scratch,
+    ):
         yield Installation(app, remote, survey(remote), given=release, scratch=Path(scratch), allowances=allowances)
 
 
@@ -209,4 +351,4 @@ def _advise_on_quorum(app: App, views: Sequence[Any]) -> None:
         app.note("warning: with two coordinators, the failure of either stops all writes; add a third")
 
 
-machine.add(init, add)
+machine.add(init, add, remove)

@@ -1,14 +1,16 @@
-"""Names the closed port when a coordinator is unreachable."""
+"""Names the closed ports of a machine, and the command that opens them."""
 
 from __future__ import annotations
 
-import socket
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import Final
 
+from cloudless.ctl.commands.doctor import from_outside
+from cloudless.ctl.commands.machine.preflight import Port
 from cloudless.ctl.commands.machine.ssh import Remote
-from cloudless.ctl.commands.machine.survey import Survey
+from cloudless.ctl.commands.machine.survey import Survey, bracketed
 from cloudless.errors import Unavailable
+from cloudless.findings import PROBLEM, WARNING, Finding
 
 _TIMEOUT_S: Final = 5
 # Without these programs nothing is known, and the installer reports the failure later.
@@ -22,11 +24,7 @@ def check_from_here(listeners: Iterable[Sequence[str]], machine: Survey) -> None
     """Each listener has several addresses (host:port), of which one must accept a connection. Raises Unavailable."""
 
     def connects(host: str, port: str) -> bool:
-        try:
-            socket.create_connection((host, int(port)), timeout=_TIMEOUT_S).close()
-        except OSError:
-            return False
-        return True
+        return from_outside.OPEN in from_outside.states([f"{bracketed(host)}:{port}"]).values()
 
     _check(listeners, connects, "this computer", machine)
 
@@ -36,9 +34,23 @@ def check_from(remote: Remote, listeners: Iterable[Sequence[str]]) -> None:
     _check(listeners, lambda host, port: remote.attempt(_CONNECT, host, port)[0] == 0, remote.name, Survey())
 
 
+def filtered(hosts: Sequence[str], wanted: Sequence[Port], machine: Survey) -> Iterator[Finding]:
+    """Tries ports on which nothing listens yet. One of `hosts` must refuse the connection, rather than drop it."""
+    found = from_outside.states(f"{bracketed(host)}:{port.number}" for host in hosts for port in wanted)
+    passed = {address.rpartition(":")[2] for address, state in found.items() if state != from_outside.FILTERED}
+    if hosts and (closed := [port for port in wanted if str(port.number) not in passed]):
+        named = ", ".join(f"{port.number} ({port.use})" for port in closed)
+        yield Finding(
+            PROBLEM if any(port.needed for port in closed) else WARNING,
+            "firewall",
+            f"a firewall keeps this computer from {hosts[0]}, port {named}",
+            how_to_open([str(port.number) for port in closed], machine),
+        )
+
+
 def how_to_open(ports: Sequence[str], machine: Survey) -> str:
     rules = [f"{port}/tcp" for port in ports] + ["8443/udp"] * ("8443" in ports)  # the relay for nodes behind NAT
-    text = f"open {', '.join(rules)} in the coordinator's firewall and in that of its provider or router"
+    text = f"open {', '.join(rules)} in the machine's firewall and in that of its provider or router"
     if machine.ufw:
         return f"{text} ({' && '.join(f'sudo ufw allow {rule}' for rule in rules)})"
     if machine.firewalld:

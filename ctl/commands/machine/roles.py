@@ -26,6 +26,7 @@ from cloudless.ctl.commands.machine.survey import bracketed
 from cloudless.ctl.resources.node.resource import exact_node
 from cloudless.ctl.resources.node.wait import node_ready
 from cloudless.errors import AlreadyExists, CloudlessError, DeadlineExceeded, FailedPrecondition, NotFound
+from cloudless.identity.channel import LINEARIZABLE
 
 _TOKEN_TTL_MS: Final = 3_600_000  # a slow device installs Debian packages first
 _READY_MS: Final = 120_000
@@ -150,16 +151,20 @@ def add_node(app: App, target: Installation, options: NodeOptions) -> None:
 
 def add_coordinator(app: App, target: Installation, *, name: str, advertise: Sequence[str]) -> str:
     """Installs a coordinator, and waits until it votes. Returns its id."""
-    machine, taken = target.machine, {view.coordinator.id for view in members(app)}
-    if machine.coordinator_roots or (machine.joining and machine.coordinator_setting in taken):
-        name = name or machine.coordinator_setting or "c1"
+    machine = target.machine
+    if admitted := machine.coordinator_id or (machine.coordinator_roots and (machine.coordinator_setting or "c1")):
+        name = name or admitted
+        if any(view.coordinator.id == admitted and view.role == "removed" for view in members(app)):
+            raise FailedPrecondition(
+                f"{target.remote.name} has the state of coordinator {admitted}, which was removed from the fabric",
+                reason="CoordinatorRemoved",
+                remedy="there, run `sudo systemctl stop cloudless-coordinator`, and move "
+                f"{machine.coordinator_directory}/ away. Then run this command again",
+            )
         target.install("coordinator", "--name", name, *_advertising(target, advertise))
     else:
-        free = next(each for number in itertools.count(2) if (each := f"c{number}") not in taken)
-        name = name or free
-        request = control_pb2.AddCoordinatorRequest(id=name, ttl_ms=_TOKEN_TTL_MS)
-        made = rpc.AddCoordinator(app.client, request)
-        target.install("coordinator", "--name", name, *_advertising(target, advertise), token=made.jwt)
+        name, jwt = _reserve(app, name)
+        target.install("coordinator", "--name", name, *_advertising(target, advertise), token=jwt)
     end_ms = app.clock.monotonic_ms() + _READY_MS
     while not any(view.coordinator.id == name and view.role not in ("learner", "removed") for view in members(app)):
         if app.clock.monotonic_ms() > end_ms:
@@ -176,11 +181,37 @@ def add_coordinator(app: App, target: Installation, *, name: str, advertise: Seq
     return name
 
 
+def _reserve(app: App, wanted: str) -> tuple[str, str]:
+    """An id and its token. Of simultaneous commands, the one whose token the log has first keeps a default id."""
+    app.client.consistency = LINEARIZABLE
+    taken = {view.coordinator.id for view in members(app)}
+    for name in [wanted] if wanted else (f"c{number}" for number in itertools.count(2)):
+        if not wanted and (name in taken or _claims(app, name)):
+            continue
+        made = rpc.AddCoordinator(app.client, control_pb2.AddCoordinatorRequest(id=name, ttl_ms=_TOKEN_TTL_MS))
+        rivals = (each for each in _claims(app, name) if each.id != made.token.id)
+        if wanted or not any(each.uses or each.revision < made.token.revision for each in rivals):
+            return name, made.jwt
+        rpc.RevokeToken(app.client, control_pb2.RevokeTokenRequest(id=made.token.id))
+    raise AssertionError
+
+
+def _claims(app: App, coordinator_id: str) -> list[Any]:
+    """The tokens for this id that have not expired."""
+    listed = rpc.ListTokens.pages(app.client, control_pb2.ListTokensRequest())[0]
+    valid = (each for each in listed if not each.revoked and each.expires_at_ms > app.clock.now_ms())
+    return [each for each in valid if each.coordinator_id == coordinator_id]
+
+
+def reached_at(target: Installation, given: Sequence[str]) -> Sequence[str]:
+    """The hosts that a new coordinator advertises; empty if its own address serves."""
+    if given:
+        return given
+    dialled, resolved = target.remote.host_name(), set[Any]()
+    with suppress(OSError, UnicodeError):  # only a jump host may know the name
+        resolved = {found[4][0] for found in socket.getaddrinfo(dialled, None)}
+    return target.machine.advertised(dialled=dialled, resolved=resolved, accepted_at=target.remote.address)
+
+
 def _advertising(target: Installation, given: Sequence[str]) -> list[str]:
-    hosts = given
-    if not hosts:
-        dialled, resolved = target.remote.host_name(), set[Any]()
-        with suppress(OSError, UnicodeError):  # only a jump host may know the name
-            resolved = {found[4][0] for found in socket.getaddrinfo(dialled, None)}
-        hosts = target.machine.advertised(dialled=dialled, resolved=resolved, accepted_at=target.remote.address)
-    return [word for host in hosts for word in ("--advertise", bracketed(host))]
+    return [word for host in reached_at(target, given) for word in ("--advertise", bracketed(host))]

@@ -35,6 +35,12 @@ d=$(mktemp -d /var/tmp/cloudless.XXXXXX) || {{ echo; echo {_MARK}; exit; }}
 trap 'rm -rf "$d"' EXIT; trap exit HUP TERM PIPE
 echo; echo {_MARK} "$d" "$(id -u)" $SSH_CONNECTION; cat >/dev/null
 """
+# The installer has a lock of its own, which is on /etc/systemd/system.
+_LOCK: Final = f"""
+exec 9</run/systemd; echo
+flock -n 9 || {{ echo {_MARK} waiting; flock 9; }}
+echo {_MARK}; cat >/dev/null
+"""
 _SSH_FAILED: Final = 255
 _NOT_FOUND: Final = 127
 _CLEAN_UP_S: Final = 10
@@ -118,6 +124,20 @@ class Remote:
         if status != 0:
             raise FailedPrecondition(f"{self.name}: {output or f'exit status {status}'}", reason="RemoteFailed")
         return output
+
+    @contextmanager
+    def locked(self, on_wait: Callable[[], None]) -> Iterator[None]:
+        """Waits until no other `machine` command works on the machine. The lock ends with the connection."""
+        with self._started([*self._sudo, "sh", "-c", _LOCK], stderr=subprocess.DEVNULL) as process:
+            assert process.stdin is not None
+            assert process.stdout is not None
+            with suppress(BrokenPipeError):
+                process.stdin.write(self._password)
+                process.stdin.flush()
+            if _skip_to_mark(process.stdout).split()[1:]:
+                on_wait()
+                _skip_to_mark(process.stdout)
+            yield
 
     def upload(self, file: Path, progress: Callable[[int], None]) -> None:
         """Copies a file into `directory`. `progress` gets the bytes sent."""

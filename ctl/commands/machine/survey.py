@@ -2,14 +2,17 @@
 
 from __future__ import annotations
 
+import base64
 import dataclasses
 import ipaddress
 import re
 from collections.abc import Collection
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Any, Final
 
+from cloudless.ctl.commands.doctor.from_outside import is_for_others
 from cloudless.ctl.commands.machine.ssh import Remote
 from cloudless.errors import FailedPrecondition
+from cloudless.machine import machine_id_of
 
 if TYPE_CHECKING:
     from cloudless.contexts import Context
@@ -40,6 +43,21 @@ field coordinator_directory "$coordinator"
 field coordinator_setting "$(setting coordinator id)"
 field coordinator_roots "$(sed 's/$/\\n/' "$coordinator/ca/root.pem" | tr -d '\n')"
 flag joining grep ^join_token_file: /etc/cloudless/coordinator.yaml
+field node_certificate "$(sed -n 's|^ *"certificate_chain": "\(.*\)",$|\1|p' "$identity/credentials.json")"
+field coordinator_id "$(cat "$coordinator/member/id")"
+field boot_id "$(cat /proc/sys/kernel/random/boot_id)"
+flag installed test -e /opt/cloudless -o -e /etc/cloudless -o -e /var/lib/cloudless -o -e /var/lib/private/cloudless
+flag synchronised test "$(timedatectl show -p NTPSynchronized --value)" = yes
+free() { for place; do [ ! -e "$place" ] || { df -Pk "$place" | awk 'NR == 2 { print $4 }'; return; }; done; }
+field programs_free_kib "$(free /opt/cloudless /opt /)"
+field state_free_kib "$(free "${agent:-/var/lib/cloudless/agent}" /var/lib/cloudless /var/lib)"
+field listening "$(ss -Hltnp | sed 's/$/\\n/' | tr -d '\n')"
+field routes "$(ip -4 route show table all | sed 's/$/\\n/' | tr -d '\n')"
+field addresses "$(ip -o address | awk '{ sub("/.*", "", $4); printf "%s ", $4 }')"
+field name_servers "$(sed -n 's/^nameserver *//p' /etc/resolv.conf /run/systemd/resolve/resolv.conf | tr '\n' ' ')"
+field agent_file "$(base64 -w 0 /etc/cloudless/agent.yaml)"
+field coordinator_file "$(base64 -w 0 /etc/cloudless/coordinator.yaml)"
+field clock_s "$(date +%s)"
 flag own_addresses grep -E '^[^#]*advertise(_enroll|_member)?:|^listen: *[^ #]' /etc/cloudless/coordinator.yaml
 """
 
@@ -66,6 +84,57 @@ class Survey:
     coordinator_roots: str = ""  # PEM; empty until its coordinator belongs to a fabric
     joining: str = ""  # its coordinator was given a join token
     own_addresses: str = ""  # its settings decide what the coordinator advertises
+    node_certificate: str = ""  # PEM
+    coordinator_id: str = ""  # under which a fabric has admitted its coordinator
+    boot_id: str = ""
+    installed: str = ""  # it has programs, settings or state of Cloudless
+    synchronised: str = ""  # its clock, by NTP
+    clock_s: str = ""
+    programs_free_kib: str = ""
+    state_free_kib: str = ""
+    listening: str = ""  # as `ss` lists TCP sockets
+    routes: str = ""  # as `ip` lists those of IPv4
+    addresses: str = ""
+    name_servers: str = ""
+    agent_file: str = ""  # base64
+    coordinator_file: str = ""
+
+    @property
+    def agent_yaml(self) -> str:
+        return base64.b64decode(self.agent_file).decode(errors="replace")
+
+    @property
+    def coordinator_yaml(self) -> str:
+        return base64.b64decode(self.coordinator_file).decode(errors="replace")
+
+    @property
+    def machine_id(self) -> str:
+        return machine_id_of(self.boot_id)
+
+    def node_key_sha256(self) -> str:
+        from cryptography import x509
+
+        from cloudless.identity.keys import public_key_sha256
+
+        try:
+            key: Any = x509.load_pem_x509_certificate(self.node_certificate.encode()).public_key()
+        except ValueError:
+            return ""
+        return public_key_sha256(key)
+
+    def listener(self, port: int) -> str:
+        """The program that listens on this TCP port, at any address; empty if none does."""
+        for fields in map(str.split, self.listening.splitlines()):
+            if fields[3:] and fields[3].endswith(f":{port}"):
+                named = re.search(r'"([\w.+-]+)', " ".join(fields[5:]))
+                return named[1] if named else "another program"
+        return ""
+
+    def networks(self) -> list[ipaddress.IPv4Network]:
+        """Those that it routes, and its routers and name servers. The routes of an agent are not the host's."""
+        own = (line for line in self.routes.splitlines() if " dev cloudless" not in line)
+        texts = re.findall(r"\b\d+\.\d+\.\d+\.\d+(?:/\d+)?", " ".join((*own, self.name_servers)))
+        return sorted({ipaddress.IPv4Network(text, strict=False) for text in texts})
 
     @property
     def architecture(self) -> str:
@@ -86,12 +155,12 @@ class Survey:
     def advertised(self, *, dialled: str, resolved: Collection[str], accepted_at: str) -> list[str]:
         """The addresses for a new coordinator: the one that the user dialled, and the machine's end of that connection,
         for nodes that cannot resolve the first. Empty if the default serves, which also follows an address change."""
-        if self.own_addresses or self.coordinator_roots or not _is_for_others(dialled):
+        if self.own_addresses or self.coordinator_roots or not is_for_others(dialled):
             return []
         own = self.outbound_address
         if dialled == own or (own in resolved and ipaddress.ip_address(own).is_private):  # a name on its LAN
             return []
-        return [each for each in dict.fromkeys((dialled, accepted_at)) if _is_for_others(each)]
+        return [each for each in dict.fromkeys((dialled, accepted_at)) if is_for_others(each)]
 
 
 def survey(remote: Remote) -> Survey:
@@ -116,12 +185,3 @@ def survey(remote: Remote) -> Survey:
 
 def bracketed(host: str) -> str:
     return f"[{host}]" if ":" in host and not host.startswith("[") else host
-
-
-def _is_for_others(host: str) -> bool:
-    """False for the near end of a tunnel, for example."""
-    try:
-        address = ipaddress.ip_address(host)
-    except ValueError:
-        return host not in ("", "localhost")
-    return not (address.is_loopback or address.is_link_local)

@@ -32,12 +32,12 @@ class VolumeMoves:
     def __init__(self, app: App, node: Any, held: Sequence[HeldVolume]) -> None:
         self._app = app
         self._node = node
-        self._leaving = [(each.namespace, each.name) for each in held if not self._obstacle(each)]
+        self._leaving = [(each.namespace, each.name) for each in held if not self.obstacle(each)]
         self._seen: dict[Key, Any] = {}
         self._noted: set[str] = set()
 
     def forecast(self, volume: HeldVolume) -> str:
-        why = self._obstacle(volume)
+        why = self.obstacle(volume)
         return f"stays on {self._node.id}: {why}" if why else "moves to another node"
 
     def has_moved(self, volume: HeldVolume) -> bool:
@@ -106,7 +106,8 @@ class VolumeMoves:
             self._noted.add(text)
             self._app.note(text)
 
-    def _obstacle(self, volume: HeldVolume) -> str:
+    def obstacle(self, volume: HeldVolume) -> str:
+        """Why it cannot move; empty if it may."""
         if volume.location:
             return "its files are not Cloudless's to move"
         if volume.stays:

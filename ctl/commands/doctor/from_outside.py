@@ -1,0 +1,58 @@
+"""Tries the fabric's public ports from this computer. Only that shows a provider's firewall or a router."""
+
+from __future__ import annotations
+
+import socket
+from collections.abc import Iterable, Iterator, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from ipaddress import ip_address
+from typing import Any, Final
+
+from cloudless.findings import OK, WARNING, Finding
+
+OPEN, REFUSED, FILTERED = "open", "refused", "filtered"
+TIMEOUT_S: Final = 4.0
+_ADDRESSES_MAX: Final = 32
+
+
+def states(addresses: Iterable[str]) -> dict[str, str]:
+    """The state of each host:port. A refusal comes from the machine itself, so no firewall is in the way."""
+    tried = list(dict.fromkeys(addresses))[:_ADDRESSES_MAX]
+    with ThreadPoolExecutor(_ADDRESSES_MAX) as pool:
+        return dict(zip(tried, pool.map(_state, tried), strict=True))
+
+
+def _state(address: str) -> str:
+    host, _, port = address.rpartition(":")
+    try:
+        socket.create_connection((host.strip("[]"), int(port)), timeout=TIMEOUT_S).close()
+    except ConnectionRefusedError:
+        return REFUSED
+    except (OSError, UnicodeError):
+        return FILTERED
+    return OPEN
+
+
+def is_for_others(host: str) -> bool:
+    """False for the near end of a tunnel, for example."""
+    try:
+        address = ip_address(host.strip("[]"))
+    except ValueError:
+        return host not in ("", "localhost")
+    return not (address.is_loopback or address.is_link_local)
+
+
+def how_to_open(addresses: Iterable[str]) -> str:
+    ports = ", ".join(dict.fromkeys(f"{each.rpartition(':')[2]}/tcp" for each in addresses))
+    return f"open {ports} in the machine's firewall and in that of its provider, or forward it in the router"
+
+
+def of_ingresses(ingresses: Sequence[Any]) -> Iterator[Finding]:
+    public = [each.status for each in ingresses if not each.spec.private]
+    listed = (address for each in public for address in (*each.addresses, *each.https_addresses))
+    found = states(each for each in listed if is_for_others(each.rpartition(":")[0]))
+    if closed := [address for address, state in found.items() if state != OPEN]:
+        text = f"this computer cannot connect to the ingress at {', '.join(closed)}, so visitors may not either"
+        yield Finding(WARNING, "from outside", text, how_to_open(closed))
+    elif found:
+        yield Finding(OK, "from outside", f"this computer reaches the ingress at {', '.join(found)}")

@@ -1,0 +1,250 @@
+"""Tries a node as an app would use it: runs a container there, and calls it from another node and through the ingress.
+
+The image is the one that each agent assembles itself, so no registry is needed. The container serves a random word.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import http.client
+import secrets
+import time
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import suppress
+from dataclasses import replace
+from typing import Any, Final, TypeVar
+
+from cloudless.api import rpc
+from cloudless.api.v1 import control_pb2, problem_pb2
+from cloudless.ctl.app import App
+from cloudless.ctl.commands.doctor import from_outside
+from cloudless.ctl.output.formats import field_word
+from cloudless.ctl.output.progress import Progress
+from cloudless.ctl.resources.node.resource import exact_node
+from cloudless.ctl.resources.replica.calls import list_replicas
+from cloudless.errors import CloudlessError
+from cloudless.findings import OK, PROBLEM, WARNING, Finding
+from cloudless.resources.ingress.model import INGRESS_LABEL
+from cloudless.workflow import batch_names
+
+NAMESPACE: Final = "cloudless-check"
+_START_MS: Final = 300_000  # a slow device first assembles the image
+_SETTLE_MS: Final = 30_000
+_POLL_S: Final = 0.5
+_PEERS_MAX: Final = 3
+_NO_DNS: Final = 53  # the container's exit status
+_SERVER: Final = f"""
+import http.server, os, signal, socket, sys, time
+signal.signal(signal.SIGTERM, lambda *_: os._exit(0))
+name, word = sys.argv[1:]
+end = time.monotonic() + 20
+while True:
+    try:
+        socket.gethostbyname(name)
+        break
+    except OSError:
+        if time.monotonic() > end:
+            sys.exit({_NO_DNS})
+        time.sleep(0.2)
+class Word(http.server.BaseHTTPRequestHandler):
+    def do_GET(self):
+        self.send_response(200)
+        self.end_headers()
+        self.wfile.write(word.encode())
+class Server(http.server.ThreadingHTTPServer):
+    server_bind = http.server.socketserver.TCPServer.server_bind
+Server(("", 8080), Word).serve_forever()
+"""
+T = TypeVar("T")
+
+
+def run(app: App, node_id: str, *, needs_ingress: bool = False) -> list[Finding]:
+    """`needs_ingress`: it is a problem, not a warning, if this computer cannot connect to the ingress."""
+    node = exact_node(app, node_id).node
+    if obstacle := _obstacle(node):
+        return [obstacle, *_known_faults(app, node_id, is_cause=False)]
+    trial = _Trial(app, node_id)
+    try:
+        with app.in_namespace(NAMESPACE):
+            findings = list(trial.findings(needs_ingress=needs_ingress))
+    except CloudlessError as error:  # such as a policy, a quota or a missing role
+        if error.retryable:
+            raise
+        findings = [Finding(WARNING, "container", f"not tried on {node_id}: {error.message}", error.remedy)]
+    finally:
+        trial.remove()
+    known = _known_faults(app, node_id, is_cause=any(each.level == PROBLEM for each in findings))
+    return [*findings, *(each for each in known if each.text not in {found.text for found in findings})]
+
+
+def _obstacle(node: Any) -> Finding | None:
+    device = node.device
+    features = {each.name: each for each in (*device.runtimes, *device.features)}
+    if (runtime := features.get("containerd")) is not None and not runtime.available:
+        remedy = "run `sudo cloudless-agent doctor` there"
+        return Finding(PROBLEM, "container", f"{node.id} cannot run containers: {runtime.detail}", remedy)
+    if (state := field_word(node, "state")) != "Ready":
+        why = f"it is {state}"
+    elif node.cordoned or node.draining:
+        why = "it is cordoned"
+    elif device.owner.not_accepting_reason or device.owner.namespaces:
+        why = f"its owner's terms exclude it ({device.owner.not_accepting_reason or 'namespaces'})"
+    elif (image := features.get(batch_names.IMAGE_FEATURE)) is None or not image.available:
+        why = (image and image.detail) or "it runs no containers, or its agent is too old for the check"
+    else:
+        return None
+    return Finding(WARNING, "container", f"not tried on {node.id}: {why}")
+
+
+def _known_faults(app: App, node_id: str, *, is_cause: bool) -> Iterator[Finding]:
+    """What the node says of itself. It is only a warning if the container worked."""
+    with suppress(CloudlessError):
+        for answer in rpc.DiagnoseNetwork(app.client, control_pb2.DiagnoseNetworkRequest(id=node_id))[0]:
+            for each in (found for found in answer.findings if found.level == PROBLEM):
+                yield Finding(PROBLEM if is_cause else WARNING, each.check, each.text, each.remedy)
+        for problem in rpc.ListProblems(app.client, problem_pb2.ListProblemsRequest(all_namespaces=True)).problems:
+            if (problem.kind, problem.name) == ("node", node_id):
+                yield Finding(WARNING, "node", problem.cause, problem.next_step)
+
+
+class _Trial:
+    """Its name follows from the node's, so that it replaces what an interrupted one has left."""
+
+    def __init__(self, app: App, node_id: str) -> None:
+        self._app, self._node = app, node_id
+        self._name = f"check-{hashlib.sha256(node_id.encode()).hexdigest()[:10]}"
+        self._host, self._word = f"{self._name}.cloudless.invalid", secrets.token_hex(8)
+
+    def findings(self, *, needs_ingress: bool) -> Iterator[Finding]:
+        from cloudless.client import _apply
+
+        listed = rpc.ListNodes.pages(self._app.client, control_pb2.ListNodesRequest())[0]
+        ready = [view.node for view in listed if field_word(view.node, "state") == "Ready"]
+        has_ingress = any(node.labels.get(INGRESS_LABEL) == "true" for node in ready)
+        self.remove()
+        quiet = replace(self._app.fabric, show=lambda _: None)
+        _apply.apply(quiet, self._manifests()[: 3 if has_ingress else 2], app="", profiles=())
+        yield (started := self._start())
+        if started.level != OK:
+            return
+        peers = [node for node in ready if node.id != self._node and node.network.subnets]
+        if peers:
+            yield self._from_peers([node.id for node in sorted(peers, key=lambda n: INGRESS_LABEL not in n.labels)])
+        if has_ingress:
+            yield from self._through_ingress(PROBLEM if needs_ingress else WARNING)
+
+    def remove(self) -> None:
+        for kind in ("Ingress", "Service", "Workload"):
+            with suppress(CloudlessError):
+                self._app.fabric.delete(kind, NAMESPACE, self._name)
+
+    def _manifests(self) -> list[dict[str, Any]]:
+        container = {
+            "name": "main",
+            "image": batch_names.IMAGE,
+            "command": ["python3", "-c", _SERVER, self._name, self._word],
+            "resources": {"requests": {"cpu": "10m", "memory": "32Mi"}},
+            "readinessProbe": {"tcp": {"port": 8080}, "period": "1s"},
+        }
+        placement = {"nodeSelector": {"node": self._node}, "tolerations": [{"operator": "Exists"}]}
+        specs = {
+            "Workload": {"containers": [container], "placement": placement, "priority": 0},
+            "Service": {"workload": self._name, "ports": [{"port": 80, "targetPort": 8080}]},
+            "Ingress": {"rules": [{"host": self._host, "service": self._name}], "tls": [{"issuer": "none"}]},
+        }
+        head = {"apiVersion": "cloudless.dev/v1", "metadata": {"name": self._name, "namespace": NAMESPACE}}
+        return [{**head, "kind": kind, "spec": spec} for kind, spec in specs.items()]
+
+    def _start(self) -> Finding:
+        began_ms = self._app.clock.monotonic_ms()
+
+        def verdict() -> Finding:
+            replicas = list_replicas(self._app, namespace=NAMESPACE, workload=self._name)
+            replica = next((each for each in replicas if not each.stopping), None)
+            if replica is None or not replica.node_id:
+                why = replica.placement.summary if replica else "it has no replica"
+                return Finding(WARNING, "container", f"not tried on {self._node}: {why}")
+            status = replica.status
+            if field_word(status, "phase") == "Ready":
+                return Finding(OK, "container", f"a container runs on {self._node}, and finds services by name")
+            if any(_NO_DNS in (each.exit_code, each.last_exit_code) for each in status.containers):
+                remedy = f"see `cloudlessctl network doctor {self._node}`"
+                return Finding(PROBLEM, "container", f"containers on {self._node} cannot resolve names", remedy)
+            text = f"a container does not start on {self._node}: {status.message or field_word(status, 'phase')}"
+            remedy = "run `sudo cloudless-agent doctor` there, and read `journalctl -u cloudless-agent`"
+            return Finding(
+                PROBLEM, "start" if not status.restart_count and not status.reason else "container", text, remedy
+            )
+
+        def is_final(found: Finding) -> bool:
+            is_late = self._app.clock.monotonic_ms() - began_ms > _SETTLE_MS
+            return found.level == OK or (is_late and found.check == "container")
+
+        return self._until(verdict, is_final, _START_MS)
+
+    def _from_peers(self, peers: Sequence[str]) -> Finding:
+        def verdict() -> Finding:
+            causes = []
+            for peer in peers[:_PEERS_MAX]:
+                if not (cause := self._ping(peer)):
+                    return Finding(OK, "network", f"{peer} reaches it")
+                causes.append(f"{peer}: {cause}")
+            text = f"no other node reaches a container on {self._node} ({'; '.join(causes)})"
+            return Finding(PROBLEM, "network", text, "see `cloudlessctl network doctor`")
+
+        return self._until(verdict, lambda found: found.level == OK, _SETTLE_MS)
+
+    def _ping(self, peer: str) -> str:
+        request = control_pb2.PingRequest(source=peer, service=self._name, namespace=NAMESPACE, count=1)
+        try:
+            return "".join(answer.pong.lost for answer in rpc.Ping(self._app.client, request)[0])
+        except CloudlessError as error:
+            return error.message
+
+    def _through_ingress(self, unreachable: str) -> Iterator[Finding]:
+        def is_judged(ingress: Any) -> bool:
+            passing = ("NotApplied", "NodeSilent", "BackendPending", "NoReadyReplica")
+            return not any(each.reason in passing for each in ingress.status.problems)
+
+        status = self._until(
+            lambda: self._app.fabric.get("Ingress", NAMESPACE, self._name), is_judged, _SETTLE_MS
+        ).status
+        for each in status.problems:
+            of_ports = each.reason in ("PortTaken", "PortBlocked", "ProxyMissing", "ProxyFailed")
+            level = unreachable if of_ports else WARNING if each.warning else PROBLEM
+            yield Finding(level, "ingress", each.message, each.remedy)
+        found = from_outside.states((*status.addresses, *status.https_addresses))
+        closed = [address for address, state in found.items() if state != from_outside.OPEN]
+        if closed and not any(each.reason == "PortBlocked" for each in status.problems):
+            text = f"this computer cannot connect to the ingress at {', '.join(closed)}"
+            is_usual = any(each.endswith((":80", ":443")) for each in closed)  # other ports may be behind a proxy
+            yield Finding(unreachable if is_usual else WARNING, "ingress", text, from_outside.how_to_open(closed))
+        for address in (each for each in status.addresses if found.get(each) == from_outside.OPEN):
+            yield self._until(lambda at=address: self._call(at, unreachable), lambda f: f.level == OK, _SETTLE_MS)  # type: ignore[misc]
+
+    def _call(self, address: str, misdirected: str) -> Finding:
+        connection = http.client.HTTPConnection(address, timeout=from_outside.TIMEOUT_S)
+        try:
+            connection.request("GET", "/", headers={"Host": self._host})
+            response = connection.getresponse()
+            if response.read(len(self._word)) == self._word.encode():
+                return Finding(OK, "ingress", f"this computer reaches it through the ingress at {address}")
+            status, answer = response.status, f"status {response.status}"
+        except (OSError, http.client.HTTPException) as error:
+            status, answer = 0, type(error).__name__
+        finally:
+            connection.close()
+        if status in (502, 503, 504):
+            text = f"the ingress at {address} does not reach a container on {self._node} ({answer})"
+            return Finding(PROBLEM, "ingress", text, "see `cloudlessctl network doctor`")
+        text = f"something other than the ingress answers at {address} ({answer})"
+        remedy = "remove the forwarding rule that takes this port, in the router or on the machine (Docker, k3s)"
+        return Finding(misdirected, "ingress", text, remedy)
+
+    def _until(self, read: Callable[[], T], is_final: Callable[[T], bool], timeout_ms: int) -> T:
+        end_ms = self._app.clock.monotonic_ms() + timeout_ms
+        with Progress(self._app) as progress:
+            while not is_final(found := read()) and self._app.clock.monotonic_ms() < end_ms:
+                progress.show(f"checking node/{self._node}")
+                time.sleep(_POLL_S)
+        return found

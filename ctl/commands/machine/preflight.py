@@ -1,0 +1,145 @@
+"""Decides from a survey what a machine lacks for a role, and which settings suit it. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
+from ipaddress import IPv4Network
+from typing import Final
+
+from cloudless.core.overlay import ranges
+from cloudless.ctl.commands.machine.settings_file import SettingsFile
+from cloudless.ctl.commands.machine.survey import Survey
+from cloudless.findings import PROBLEM, WARNING, Finding
+from cloudless.wording import span
+
+CONSOLE_PORT: Final = 8441
+_SKEW_WARNED_S: Final = 30
+_SKEW_REFUSED_S: Final = 300  # certificates are backdated by this much
+_MIB: Final = 2**10  # in KiB
+_PROGRAMS_KIB: Final = 1024 * _MIB  # the bundle, unpacked, and the distribution's packages
+_STATE_KIB: Final = 512 * _MIB
+_COMFORTABLE_KIB: Final = 4096 * _MIB
+_INGRESS_CHOICES: Final = (
+    "stop it, or put the ingress behind it with --http-port PORT --https-port PORT, or add --no-ingress"
+)
+
+
+@dataclass(frozen=True, slots=True)
+class Port:
+    """A TCP port that others connect to. The fabric works without one that is not `needed`."""
+
+    number: int
+    use: str
+    needed: bool = True
+
+
+@dataclass
+class Plan:
+    """`findings` has only warnings and problems."""
+
+    machine: Survey
+    coordinator: SettingsFile
+    agent: SettingsFile
+    findings: list[Finding] = field(default_factory=list)
+    ports: list[Port] = field(default_factory=list)
+
+    @classmethod
+    def of(cls, machine: Survey, *, now_s: float) -> Plan:
+        """Raises FailedPrecondition for a settings file that cannot be read."""
+        files = SettingsFile("coordinator", machine.coordinator_yaml), SettingsFile("agent", machine.agent_yaml)
+        return cls(machine, *files, findings=[*_clock(machine, now_s), *_disk(machine)])
+
+    def add_coordinator(self, *, shared: Mapping[str, str], console: bool, is_first: bool) -> None:
+        """`shared`: the settings that must be the same on all coordinators."""
+        file = self.coordinator
+        if self.machine.coordinator_roots:
+            return
+        file.propose(shared)
+        if console and self._is_free(CONSOLE_PORT, file, "listen.http", "there is no console", level=WARNING):
+            file.propose({"listen.http": f"0.0.0.0:{CONSOLE_PORT}"})
+        for key, default, use in (("listen.enroll", 8442, "enrolment"), ("listen.api", 8443, "the API")):
+            self._need(file, key, default, use, is_probed=not self.machine.own_addresses)
+        self._need(file, "listen.member", 8444, "replication", is_probed=False)
+        if is_first and (port := file.port("listen.http", 0)):
+            self.ports.append(Port(port, "the console", needed=False))
+        self._move_metrics(file, 9090)
+
+    def add_node(self) -> None:
+        if not self.machine.node:
+            self._move_metrics(self.agent, 9092)
+
+    def add_ingress(self, *, http_port: int, https_port: int) -> None:
+        """Port 0: as the machine's settings have it."""
+        for key, given, default, use in (
+            ("ingress.listen", http_port, 80, "HTTP"),
+            ("ingress.https_listen", https_port, 443, "HTTPS"),
+        ):
+            is_own = self.machine.node and self.agent.port(key, default) == (given or self.agent.port(key, default))
+            if given:
+                self.agent.set(key, f"[::]:{given}")
+            if not (port := self.agent.port(key, default)) or is_own:  # its proxy may have the port
+                continue
+            if program := self.machine.listener(port):
+                text = f"{program} listens on port {port}, which the ingress needs for {use}"
+                self.findings.append(Finding(PROBLEM, "ports", text, _INGRESS_CHOICES))
+            elif str(self.agent.get(key) or "[::]").startswith(("[::]", "0.0.0.0", ":")):  # noqa: S104
+                self.ports.append(Port(port, use, needed=port == default))  # a proxy on the machine may serve it
+
+    def add_gateway(self, *, hosts: Sequence[str]) -> None:
+        """`hosts`: those at which the machine is reached; empty if its own addresses serve."""
+        if not self.machine.node:
+            self.agent.propose({"storage.s3_advertise": list(hosts)} if hosts else {})
+            if (port := self.agent.port("storage.s3_listen", 8447)) and not self.machine.listener(port):
+                self.ports.append(Port(port, "buckets", needed=False))
+
+    def _need(self, file: SettingsFile, key: str, default: int, use: str, *, is_probed: bool) -> None:
+        port = file.port(key, default)
+        if port and self._is_free(port, file, key, f"the coordinator needs it for {use}", level=PROBLEM) and is_probed:
+            self.ports.append(Port(port, use))
+
+    def _is_free(self, port: int, file: SettingsFile, key: str, consequence: str, *, level: str) -> bool:
+        if program := self.machine.listener(port):
+            remedy = f"stop it, or set {key} to another port in {file.path}"
+            self.findings.append(Finding(level, "ports", f"{program} listens on port {port}; {consequence}", remedy))
+        return not program
+
+    def _move_metrics(self, file: SettingsFile, default: int) -> None:
+        """Cockpit and Prometheus have 9090, and Kafka has 9092."""
+        if file.get("metrics.listen") is None and (program := self.machine.listener(default)):
+            free = next(port for port in range(default + 10_000, 2**16, 10) if not self.machine.listener(port))
+            file.set("metrics.listen", f"127.0.0.1:{free}")
+            text = f"{program} listens on port {default}, so metrics are on port {free}"
+            self.findings.append(Finding(WARNING, "ports", text))
+
+
+def ranges_for(machine: Survey) -> Mapping[str, str]:
+    """The settings that keep a new fabric off the machine's networks. Raises FailedPrecondition."""
+    replicas = IPv4Network(ranges.DEFAULTS[ranges.REPLICAS])
+    # Nodes get their subnets around a network that takes only a part of that range.
+    return ranges.free_ranges(each for each in machine.networks() if each == replicas or not each.subnet_of(replicas))
+
+
+def _clock(machine: Survey, now_s: float) -> Iterator[Finding]:
+    skew_s = int(machine.clock_s) - now_s if machine.clock_s.isdecimal() else 0
+    if abs(skew_s) > _SKEW_WARNED_S:
+        text = f"its clock is {span(int(abs(skew_s) * 1000))} {'ahead of' if skew_s > 0 else 'behind'} this computer's"
+        wrong = "this computer" if machine.synchronised else "the machine"
+        remedy = f"certificates depend on it: run `sudo timedatectl set-ntp true` on {wrong}"
+        yield Finding(PROBLEM if abs(skew_s) > _SKEW_REFUSED_S else WARNING, "clock", text, remedy)
+
+
+def _disk(machine: Survey) -> Iterator[Finding]:
+    if machine.signed:  # a full disk must not keep its owner from mending the installation
+        return
+    for place, free, needed in (
+        ("/opt", machine.programs_free_kib, _PROGRAMS_KIB),
+        ("/var/lib", machine.state_free_kib, _STATE_KIB),
+    ):
+        if free.isdecimal() and int(free) < needed:
+            text = f"{place} has {int(free) // _MIB} MiB free, and needs {needed // _MIB} MiB"
+            yield Finding(PROBLEM, "disk", text, "free some space, for example with `sudo apt-get clean`")
+            return
+    if machine.state_free_kib.isdecimal() and int(machine.state_free_kib) < _COMFORTABLE_KIB:
+        text = f"/var/lib has only {int(machine.state_free_kib) // _MIB} MiB free for images, volumes and logs"
+        yield Finding(WARNING, "disk", text)

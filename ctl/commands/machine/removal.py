@@ -1,0 +1,229 @@
+"""`machine remove`: takes a machine out of the fabric, and uninstalls it. Each step can be repeated."""
+
+from __future__ import annotations
+
+import select
+import sys
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any, Final
+
+from cloudless.api import rpc
+from cloudless.api.v1 import control_pb2
+from cloudless.core.storage.bucket_access import GATEWAY_LABEL as S3_LABEL
+from cloudless.ctl.app import App
+from cloudless.ctl.commands import node as nodes
+from cloudless.ctl.commands.machine import roles
+from cloudless.ctl.commands.machine.ssh import Remote
+from cloudless.ctl.commands.machine.survey import Survey
+from cloudless.ctl.resources.node import chunks
+from cloudless.ctl.resources.node.data import HeldVolume, volumes_on
+from cloudless.ctl.resources.node.drain import Drain
+from cloudless.ctl.resources.node.moves import VolumeMoves
+from cloudless.ctl.resources.node.resource import exact_node
+from cloudless.ctl.resources.replica.calls import unready_nodes
+from cloudless.ctl.resources.resource import Query
+from cloudless.ctl.resources.volume import resource as volumes
+from cloudless.errors import CloudlessError, FailedPrecondition, NotFound
+from cloudless.release import checkout, metadata
+from cloudless.resources.access.model import GATEWAY_LABEL as ACCESS_LABEL
+from cloudless.resources.ingress.model import INGRESS_LABEL
+from cloudless.wording import counted
+
+ANSWER_S: Final = 60
+_ROLES: Final = {
+    INGRESS_LABEL: "the only ingress node: every site stops",
+    S3_LABEL: "the only S3 gateway: clients outside the fabric lose the buckets",
+    ACCESS_LABEL: "the only gateway for private access: private devices lose their apps",
+}
+_INSTALLED: Final = f"/opt/cloudless/current/{metadata.INSTALLER}"
+
+
+@dataclass(frozen=True, slots=True)
+class Consent:
+    delete_volumes: bool = False
+    abandon_objects: bool = False
+    erase_data: bool = False
+    destroy_fabric: bool = False
+
+
+class Removal:
+    """Reads the fabric, and changes nothing before `run`. `node` is None unless the machine is that node now."""
+
+    def __init__(self, app: App, remote: Remote, machine: Survey, consent: Consent) -> None:
+        self._app, self._remote, self._machine, self._consent = app, remote, machine, consent
+        try:
+            members = [view for view in roles.members(app) if view.role != "removed"]
+            self.node = self._own_node()
+        except CloudlessError as error:
+            if not (consent.destroy_fabric and error.retryable):  # an interrupted run has stopped the coordinator
+                raise
+            members, self.node = [], None
+        ids = [view.coordinator.id for view in members]
+        self.coordinator = machine.coordinator_id if machine.coordinator_id in ids else ""
+        self._voters = sum(v.role in ("leader", "voter") and v.coordinator.id != self.coordinator for v in members)
+        self.is_last = bool(self.coordinator) and not self._voters
+        self._volumes = [] if self.node is None else volumes_on(app, self.node)
+
+    def _own_node(self) -> Any:
+        """A clone, or a device that another has replaced, has the node's name too."""
+        try:
+            view = exact_node(self._app, self._machine.node) if self._machine.node else None
+        except NotFound:
+            return None
+        if view is None or view.node.public_key_sha256 != self._machine.node_key_sha256():
+            return None
+        return view.node if view.machine_id in ("", self._machine.machine_id) else None
+
+    def forecast(self) -> tuple[list[str], list[str]]:
+        """The steps, and what stops or is lost."""
+        steps = []
+        if self.node is not None and not self.is_last:
+            staying = self._staying()
+            steps.append(f"node/{self.node.id} is drained and removed")
+            steps += [f"volume {each} moves to another node" for each in self._volumes if each not in staying]
+        if self.coordinator and not self.is_last:
+            steps.append(f"coordinator/{self.coordinator} is removed, which leaves {counted(self._voters, 'voter')}")
+        steps.append(f"Cloudless is uninstalled from {self._remote.name}, with its identity, state and settings")
+        return steps, list(self._losses())
+
+    def _staying(self) -> dict[HeldVolume, str]:
+        moves = VolumeMoves(self._app, self.node, self._volumes)
+        whys = {each: moves.obstacle(each) for each in self._volumes}
+        return {each: why for each, why in whys.items() if why or self.is_last}
+
+    def _losses(self) -> Iterator[str]:
+        if self.is_last:
+            yield "it is the only coordinator: the fabric is destroyed, with its apps, secrets, users and buckets"
+        if self.node is None:
+            return
+        for volume, why in self._staying().items():
+            if volume.location:
+                yield f"volume {volume} becomes unavailable; its files stay on the machine"
+            else:
+                yield f"volume {volume} is deleted" + ("" if self.is_last else f", and cannot move: {why}")
+        if self.is_last:
+            return
+        for name, is_last_copy in self._standbys().items():
+            consequence = "its own node does not serve it" if is_last_copy else "it gets another if a node has room"
+            yield f"the standby of volume {name} is deleted; {consequence}"
+        outlook = rpc.Simulate(self._app.client, control_pb2.SimulateRequest(drop_nodes=[self.node.id]))
+        moving = {(v.namespace, name) for v in self._volumes if v not in self._staying() for name in v.workloads}
+        for each in outlook.workloads:
+            if each.placed_after < min(each.placed_before, each.desired) and (each.namespace, each.name) not in moving:
+                left = f"{each.placed_after} of {counted(each.desired, 'replica')}"
+                yield f"workload {each.namespace}/{each.name} keeps {left}: {each.message}"
+        for data in outlook.data:
+            if data.effect == "erased" and data.protected:
+                yield f"{data.name} of replica {data.replica_id} is erased, which needs --erase-data"
+        others = [view.node for view in rpc.ListNodes.pages(self._app.client, control_pb2.ListNodesRequest())[0]]
+        for label, consequence in _ROLES.items():
+            if [each.id for each in others if each.labels.get(label) == "true"] == [self.node.id]:
+                yield f"it is {consequence}"
+
+    def _standbys(self) -> dict[str, bool]:
+        """The volumes with a standby on the node, and whether that may be their last copy."""
+        listed = volumes.VOLUME.items(self._app, Query(all_namespaces=True))[0] if self.node.device.spec_schema else []
+        away = unready_nodes(self._app, {each.status.node_id for each in listed})
+        served = {
+            (each.metadata.namespace, each.metadata.name)
+            for each in listed
+            if volumes.phase(each) == "Ready" and each.status.node_id not in away
+        }
+        here = (each for each in listed if each.status.node_id == self.node.id and each.status.sync.standby_for)
+        keys = ((each.metadata.namespace, each.status.copy_of) for each in here if each.status.copy_of)
+        return {"/".join(key): key not in served for key in keys}
+
+    def check(self) -> None:
+        """Raises FailedPrecondition for a loss of data that needs its flag."""
+        if self.is_last and not self._consent.destroy_fabric:
+            raise _kept(
+                f"{self._remote.name} is the only coordinator",
+                "first run `cloudlessctl machine add HOST --role coordinator` on another machine. To give the fabric "
+                "up, remove its other machines, then add --destroy-fabric",
+            )
+        if self.node is not None:
+            self._refuse_volumes(list(self._staying()))
+
+    def run(self, *, timeout_ms: int) -> None:
+        deletes_volumes = self._consent.delete_volumes
+        if self.node is not None and not self.is_last:
+            self._remove_node(timeout_ms)
+            deletes_volumes = True  # what is left there are standbys, and the old copies of volumes that have moved
+        if self.coordinator and not self.is_last:
+            rpc.RemoveCoordinator(self._app.client, control_pb2.RemoveCoordinatorRequest(id=self.coordinator))
+            self._app.note(f"coordinator/{self.coordinator} removed")
+        self._uninstall(deletes_volumes=deletes_volumes)
+
+    def _remove_node(self, timeout_ms: int) -> None:
+        app, consent, name = self._app, self._consent, self.node.id
+        drained = nodes.update(app, name, cordoned=True, draining=True, erase_data=consent.erase_data).node
+        drain = Drain(app, drained, (), quiet=True)
+        app.note(f"draining node/{name}")
+        if is_online := bool(exact_node(app, name).machine_id):  # otherwise nothing on it can move or stop
+            drain.finish(timeout_ms=timeout_ms)
+        try:
+            self._refuse_volumes(volumes_on(app, drained))
+            if not consent.abandon_objects:
+                chunks.refuse_last_copy(name, chunks.held_chunks(app, drained, current=True))
+        except FailedPrecondition as error:
+            if not self.node.cordoned:  # so that what the drain has stopped starts again
+                nodes.update(app, name, cordoned=False, draining=False)
+            if error.reason == "NodeHoldsObjects":
+                raise _kept(
+                    f"node/{name}: {error.message}", "add a node with disk space, or --abandon-objects"
+                ) from None
+            raise
+        request = control_pb2.RemoveNodeRequest(
+            id=name, force=not is_online, abandon_volumes=True, abandon_objects=consent.abandon_objects
+        )
+        rpc.RemoveNode(app.client, request)
+        app.note(f"node/{name} removed")
+
+    def _refuse_volumes(self, held: Sequence[HeldVolume]) -> None:
+        doomed = [str(each) for each in held if not each.location]
+        doomed += [f"the standby of {name}" for name, is_last_copy in self._standbys().items() if is_last_copy]
+        if doomed and not self._consent.delete_volumes:
+            raise _kept(
+                f"the only data of these volumes is on {self._remote.name}: {'; '.join(doomed)}",
+                "`cloudlessctl describe volume NAME` says why one cannot move; --delete-volumes destroys them",
+            )
+
+    def _uninstall(self, *, deletes_volumes: bool) -> None:
+        remote, flags = self._remote, ["--uninstall", "--purge", "--yes", *["--delete-volumes"] * deletes_volumes]
+        self._app.note(f"uninstalling Cloudless from {remote.name}")
+        if (own := _own_installer()) is not None:  # the machine's may be older, or gone with an interrupted run
+            remote.upload(own, lambda _: None)
+            installer = f"{remote.directory}/{own.name}"
+        elif remote.attempt('grep -q mountinfo "$1"', installer := _INSTALLED)[0] != 0:
+            raise FailedPrecondition(
+                f"{remote.name} has left the fabric, but has no installer that spares mounted disks",
+                reason="MachineUnsupported",
+                remedy=f"copy the file `install` of this release there, and run: sudo sh install {' '.join(flags)}",
+            )
+        for line in remote.run('exec sh "$@"', installer, *flags).splitlines():
+            if line.startswith(("warning", "The agent's")):
+                self._app.note(line)
+
+
+def confirm(app: App, losses: Sequence[str], *, yes: bool) -> None:
+    """Without a terminal nobody is asked, so a loss needs --yes. Raises FailedPrecondition."""
+    if yes or not (losses or sys.stdin.isatty()):
+        return
+    if sys.stdin.isatty():
+        app.note(f"Type yes to go on. No answer in {ANSWER_S} s means no.")
+        is_answered = sys.platform == "win32" or select.select([sys.stdin], [], [], ANSWER_S)[0]
+        if is_answered and sys.stdin.readline(16).strip().lower() == "yes":
+            return
+    raise _kept("the removal was not confirmed", "add --yes to accept the above")
+
+
+def _own_installer() -> Path | None:
+    root = checkout.find()
+    path = root / "deployments/install" if root else Path(sys.prefix, metadata.INSTALLER)
+    return path if path.is_file() else None
+
+
+def _kept(cause: str, remedy: str) -> FailedPrecondition:
+    return FailedPrecondition(f"nothing was removed: {cause}", reason="MachineKept", remedy=remedy)

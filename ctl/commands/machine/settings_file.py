@@ -1,0 +1,84 @@
+"""Adds settings to a machine's settings file, and keeps its comments and the values that its owner wrote."""
+
+from __future__ import annotations
+
+import json
+import re
+from collections.abc import Mapping
+from typing import Any, Final
+
+import yaml
+
+from cloudless.errors import FailedPrecondition
+
+_WRITE: Final = 'umask 022; mkdir -p /etc/cloudless && text=$(cat) && printf "%s\\n" "$text" >"$1"'
+
+
+class SettingsFile:
+    """Keys are `section.name`. Raises FailedPrecondition if the text is no YAML mapping."""
+
+    def __init__(self, role: str, text: str) -> None:
+        self.path = f"/etc/cloudless/{role}.yaml"
+        self._saved = self.text = text.removeprefix("\ufeff").replace("\r\n", "\n")
+        self._role = role
+        self._values()
+
+    def get(self, key: str) -> Any:
+        """None if the file does not set it."""
+        section, _, name = key.partition(".")
+        values = self._values().get(section)
+        return values.get(name) if isinstance(values, dict) else None
+
+    def port(self, key: str, default: int) -> int:
+        """Of a listener; 0 if it is off, or picks a free one."""
+        if (address := self.get(key)) is None:
+            return default
+        return int(port) if (port := str(address).rpartition(":")[2]).isdecimal() else 0
+
+    def propose(self, settings: Mapping[str, object]) -> None:
+        """Sets those that the file does not have."""
+        for key, value in settings.items():
+            if self.get(key) is None:
+                self.set(key, value)
+
+    def set(self, key: str, value: object) -> None:
+        section, _, name = key.partition(".")
+        before, values = self.text, self._values()
+        wanted = values | {section: {**(values.get(section) or {}), name: value}}
+        line = f"{name}: {json.dumps(value)}\n"
+        text = (before or f"# Every setting, with its default: cloudless-{self._role} --help").rstrip("\n") + "\n"
+        if block := re.search(rf"^{section}:[ \t]*(?:#.*)?\n((?:(?:[ \t].*|#.*|)\n)*)", text, re.MULTILINE):
+            indent = next(iter(re.findall(r"^( +)[^ #]", block[1], re.MULTILINE)), "  ")
+            others = re.sub(rf"^{indent}{name}:.*\n", "", block[1], flags=re.MULTILINE)
+            self.text = text[: block.start(1)] + indent + line + others + text[block.end(1) :]
+        elif flow := re.search(rf"^{section}: *\{{", text, re.MULTILINE):
+            self.text = f"{text[: flow.end()]}{line.strip()}, {text[flow.end() :]}"
+        else:
+            self.text = f"{text}{section}:\n  {line}"
+        if self._parsed() != wanted:
+            self.text = before
+            raise FailedPrecondition(
+                f"cannot add {key} to {self.path} without changing its other settings",
+                reason="MachineSettings",
+                remedy=f"set {key} to {json.dumps(value)} there, then run this command again",
+            )
+
+    def write_script(self) -> str:
+        """Takes `path` as its argument and `text` as its input. Empty if nothing has changed."""
+        return _WRITE if self.text != self._saved else ""
+
+    def _parsed(self) -> Any:
+        try:
+            return yaml.safe_load(self.text) or {}
+        except (yaml.YAMLError, RecursionError) as error:
+            return error
+
+    def _values(self) -> dict[str, Any]:
+        if not isinstance(values := self._parsed(), dict):
+            mark = getattr(values, "problem_mark", None)  # its text may quote a secret
+            raise FailedPrecondition(
+                f"{self.path}{f':{mark.line + 1}' if mark else ''} on the machine is not a YAML mapping of settings",
+                reason="MachineSettings",
+                remedy="correct the file, then run this command again",
+            )
+        return values

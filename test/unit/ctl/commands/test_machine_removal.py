@@ -1,0 +1,95 @@
+"""`machine remove` and the names of new coordinators, against a real coordinator and a machine that only records."""
+
+import asyncio
+import contextlib
+from dataclasses import replace
+from unittest.mock import Mock
+
+import pytest
+
+from cloudless.ctl.app import App
+from cloudless.ctl.commands.machine import command, removal, roles
+from cloudless.ctl.commands.machine.survey import Survey
+from cloudless.resources.ingress.model import INGRESS_LABEL
+from cloudless.testing.coordinator import running_coordinator
+from cloudless.testing.ctl import in_thread
+
+
+class Bench:
+    def __init__(self, coordinator):
+        self.coordinator, self.remote, self.survey = coordinator, Mock(directory="/copy"), Survey(installed="yes")
+        self.remote.name, self.remote.run.return_value = "pi", ""
+
+    async def enrol(self):
+        chain = (await self.coordinator.node("pi")).chain_pem.decode()
+        self.survey = replace(self.survey, node="pi", node_certificate=chain)
+
+    async def ctl(self, line):
+        return await in_thread(self.coordinator.admin_context, *line.split())
+
+    @property
+    def uninstalled(self):
+        return [call.args[2:] for call in self.remote.run.call_args_list]
+
+
+@pytest.fixture
+async def bench(tmp_path, monkeypatch):
+    async with running_coordinator(tmp_path) as coordinator:
+        made = Bench(coordinator)
+
+        def opened(*_, **__):
+            return contextlib.nullcontext(Mock(remote=made.remote, machine=made.survey))
+
+        monkeypatch.setattr(command, "_opened", opened)
+        yield made
+
+
+async def test_a_loss_is_listed_and_needs_a_yes(bench):
+    await bench.enrol()
+    await bench.ctl(f"label node pi {INGRESS_LABEL}=true")
+    for flag, code in (("--dry-run", 0), ("", 1)):
+        done = await bench.ctl(f"machine remove pi {flag}")
+        assert (done.code, "warning: it is the only ingress node" in done.err) == (code, True), done
+        assert (bench.coordinator.state.nodes["pi"].cordoned, bench.uninstalled) == (False, [])
+    assert (await bench.ctl("machine remove pi --yes")).out == "machine pi removed\n"
+    assert (len(bench.coordinator.state.nodes), len(bench.uninstalled)) == (0, 1)
+
+
+async def test_a_device_that_another_has_replaced_leaves_that_node_and_its_own_volumes(bench):
+    await bench.enrol()
+    await bench.ctl("node remove pi")
+    await bench.coordinator.node("pi")
+    assert (await bench.ctl("machine remove pi")).code == 0
+    assert (list(bench.coordinator.state.nodes), bench.uninstalled) == (["pi"], [("--uninstall", "--purge", "--yes")])
+
+
+async def test_yes_does_not_destroy_the_fabric(bench):
+    bench.survey = replace(bench.survey, coordinator_id="c1")
+    assert "add --destroy-fabric" in (await bench.ctl("machine remove pi --yes")).err
+    assert bench.uninstalled == []
+    assert (await bench.ctl("machine remove pi --yes --destroy-fabric")).code == 0
+    assert bench.uninstalled == [("--uninstall", "--purge", "--yes")]
+
+
+@pytest.mark.parametrize(("answer", "goes_on"), [("yes\n", True), ("\n", False), (None, False)])
+def test_an_unanswered_question_is_a_no(monkeypatch, answer, goes_on):
+    monkeypatch.setattr("sys.stdin", Mock(**{"isatty.return_value": True, "readline.return_value": answer or "yes"}))
+    monkeypatch.setattr(removal.select, "select", lambda ready, *_: (ready if answer else [], [], []))
+    with contextlib.nullcontext() if goes_on else pytest.raises(removal.FailedPrecondition, match="not confirmed"):
+        removal.confirm(Mock(), [], yes=False)
+
+
+async def test_of_two_simultaneous_coordinators_the_later_takes_the_next_name(bench, monkeypatch):
+    names, claims = [], roles._claims
+
+    def overtaken(app, name):
+        """The other command makes its token just after this one has looked."""
+        found = claims(app, name)
+        monkeypatch.setattr(roles, "_claims", claims)
+        names.append(roles._reserve(app, "")[0])
+        return found
+
+    monkeypatch.setattr(roles, "_claims", overtaken)
+    with contextlib.closing(App(environment={"CLOUDLESS_CONFIG": str(bench.coordinator.admin_context)})) as app:
+        names.append((await asyncio.to_thread(roles._reserve, app, ""))[0])
+    assert names == ["c2", "c3"]
