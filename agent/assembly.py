@@ -22,6 +22,7 @@ from cloudless.agent.channels.snapshot_files import SnapshotFiles
 from cloudless.agent.channels.usage_samples import UsageSamples
 from cloudless.agent.channels.volume_copies import VolumeCopies
 from cloudless.agent.identity import enrollment, renewal
+from cloudless.agent.identity.enrollment import identity_directory
 from cloudless.agent.identity.trust import TrustFollower
 from cloudless.agent.identity.tunnel import SkewTunnel
 from cloudless.agent.images import holds
@@ -61,6 +62,7 @@ from cloudless.agent.snapshots.tasks import VolumeTasks
 from cloudless.agent.stand_in.link import StandIn
 from cloudless.agent.stand_in.protocol import State
 from cloudless.agent.state.descriptors import Descriptors
+from cloudless.agent.state.generation import Generation
 from cloudless.agent.state.journal import Journal, fabric_of
 from cloudless.agent.state.signed_assignments import AssignmentVerifier
 from cloudless.agent.steps.reporter import StepReporter
@@ -73,6 +75,7 @@ from cloudless.agent.supervisor.leases import LeaseTracker, boottime_ms, hardwar
 from cloudless.agent.supervisor.node_limits import NodeLimits
 from cloudless.agent.supervisor.owner_priority import OwnerPriority
 from cloudless.agent.supervisor.probes import NetworkProber
+from cloudless.agent.supervisor.rollbacks import RollbackGuard
 from cloudless.agent.supervisor.supervisor import Supervisor
 from cloudless.agent.upgrade.upgrades import Upgrades
 from cloudless.agent.volumes.watched_store import WatchedStore
@@ -271,6 +274,7 @@ class Agent:
             log_recorder=log_recorder,
             before_removal=before_removal,
             volume_disk=WatchedStore(runtimes.volume_store),
+            guard=RollbackGuard(Generation(identity_directory(config))),
             withdrawn=network.services.withdrawn if network.services is not None else None,
         )
         supervisor.load()
@@ -523,6 +527,7 @@ class Agent:
             network=network.membership if network.overlay is not None else None,
             learn_causes=supervisor.causes.learn if tracing.on() else None,
             volumes=supervisor.volumes,
+            guard=supervisor.volumes.guard,
             learn_authority_step=trust.learn,
             learn_storage_role=self._storage.want,
             learn_log_archive=log_archive.learn,

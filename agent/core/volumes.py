@@ -18,6 +18,7 @@ from cloudless.core.storage.volume_tasks import VolumeTask
 from cloudless.errors import FailedPrecondition
 
 STALE_ATTACHMENT: Final = "StaleAttachment"
+NODE_HELD_BACK: Final = "NodeHeldBack"
 VOLUME_IN_USE: Final = "VolumeInUse"
 VOLUME_CREATING: Final = "VolumeCreating"
 VOLUME_RESTORING: Final = "VolumeRestoring"
@@ -46,6 +47,7 @@ class StoredVolume:
     external: bool = False  # a directory or a share
     opening: bool = False  # it is not known yet whether it can be used
     absent: bool = False  # with `error`: its files are not at their place, so its replicas must stop
+    mark: int = 0  # the node's generation when the volume was last marked; 0: never
 
 
 class Action(StrEnum):

@@ -25,6 +25,7 @@ from cloudless.agent.session.stream import Link, LinkServices, Stream
 from cloudless.aio.backoff import exponential_delay
 from cloudless.api.v1 import session_pb2 as pb
 from cloudless.api.v1.sleep_pb2 import WakeRequest
+from cloudless.core.storage.generations import NODE_OLDER
 from cloudless.errors import CloudlessError
 
 log = structlog.get_logger(__name__)
@@ -44,7 +45,8 @@ _LASTED_S: Final = 30.0
 _LASTED_S_OF_SEVERAL: Final = 5.0
 # These reasons mean that another live agent with this identity has the session. They cause a long backoff, so that the
 # two do not compete indefinitely. A user must decide which agent stays.
-CONTESTED: Final = ("SessionReplaced", "IdentityInUse")
+CONTESTED: Final = ("SessionReplaced", "IdentityInUse", NODE_OLDER)
+HELD_BACK_DELAY_S: Final = 15.0  # short, because no other agent is connected, and a user may accept this one
 CONTESTED_DELAY_S_MIN: Final = 60.0
 CONTESTED_DELAY_S_MAX: Final = 30 * 60.0
 _UNDISPUTED_S: Final = 2 * CONTESTED_DELAY_S_MAX
@@ -224,6 +226,12 @@ class Session:
         return failures + 1
 
     async def _yield_to_other(self, address: str, error: CloudlessError) -> None:
+        if self.services.guard is not None:
+            self.services.guard.judged(error.message)
+        if error.reason == NODE_OLDER:
+            log.error("session.held_back", coordinator=address, cause=error.message, remedy=error.remedy)
+            await asyncio.sleep(HELD_BACK_DELAY_S * (0.5 + 0.5 * self.jitter()))
+            return
         self._contested += 1
         delay_s = exponential_delay(self._contested - 1, first=CONTESTED_DELAY_S_MIN, limit=CONTESTED_DELAY_S_MAX)
         delay_s *= 0.5 + 0.5 * self.jitter()
@@ -234,8 +242,8 @@ class Session:
             cause=error.message,
             times=self._contested,
             retry_in_ms=int(delay_s * 1000),
-            remedy="two agents use the same identity: stop one, empty its data directory and enroll it under its own "
-            "name; restart the other to reconnect it immediately",
+            remedy="two agents use the same identity: make one a new node with `cloudless-agent new-identity`; "
+            "restart the other to reconnect it immediately",
         )
         await asyncio.sleep(delay_s)
 

@@ -21,6 +21,7 @@ from cloudless.agent.state.assignment_patches import ReceivedSets
 from cloudless.agent.state.config_maps import ReceivedConfigMaps
 from cloudless.agent.state.signed_assignments import REFUSED, AssignmentVerifier, Renewal, VerifiedAssignments
 from cloudless.agent.state.status import Observation, PacedReader, StatusReports
+from cloudless.agent.supervisor.rollbacks import RollbackGuard
 from cloudless.agent.supervisor.volumes import Volumes
 from cloudless.aio.backoff import Backoff
 from cloudless.aio.clock import Clock
@@ -115,6 +116,7 @@ class LinkServices:
     call_port: Callable[[], int] = int
     signed_lease: Callable[[], bytes] = bytes
     recovery_copy_index: Callable[[], int] = int
+    guard: RollbackGuard | None = None
     catalogue_position: CataloguePosition = field(default_factory=CataloguePosition)
 
 
@@ -142,6 +144,7 @@ class Link:
         self._certificates: tuple[bytes, ...] = ()  # the certificates of the coordinator that signs on this stream
         self._config_maps = ReceivedConfigMaps()
         self._sets = ReceivedSets()
+        self._generation = 0  # the last that this link has reported
 
     @property
     def suspicion(self) -> str:
@@ -174,6 +177,8 @@ class Link:
         if services.network is not None and services.network.takes_partial:
             hello.catalogue_partial = True
             hello.catalogue_peers.extend(services.network.wanted_nodes())
+        if services.guard is not None:
+            hello.generation = self._generation = services.guard.generation.stored.generation
         services.catalogue_position.offer(hello, self._identity)
         self._hello_device = to_proto(services.device(), types_pb2.DeviceInfo)
         hello.device.CopyFrom(self._hello_device)
@@ -209,6 +214,7 @@ class Link:
                 group.create_task(self._heartbeats.run(self._send)),
                 group.create_task(self._report()),
                 group.create_task(self._report_volumes()),
+                group.create_task(self._report_generation()),
                 group.create_task(self._report_ingress()),
                 group.create_task(self._report_access()),
                 group.create_task(self._report_ports()),
@@ -295,6 +301,11 @@ class Link:
             observations = [to_proto(each, types_pb2.VolumeObservation) for each in volumes.reports()]
             await self._send(pb.ConnectRequest(volumes=pb.VolumeReport(volumes=observations)))
 
+    async def _report_generation(self) -> None:
+        while (guard := self._services.guard) is not None:
+            self._generation = await guard.generation.beyond(self._generation)
+            await self._send(pb.ConnectRequest(generation=self._generation))
+
     async def _report_access(self) -> None:
         access, report = self._services.access, None
         while access is not None:
@@ -362,6 +373,8 @@ class Link:
                     self._services.learn_causes(causes)
                 # Coordinators of earlier versions send unsigned sets.
                 await self._services.node.assign(revision, assignments, *([granted] if granted else []))
+                if self._services.guard is not None:
+                    self._services.guard.judged()
             if renewal is not None:
                 await self._services.node.renew(renewal)
 
@@ -407,6 +420,8 @@ class Link:
                     if (ack := message.heartbeat_ack).HasField("storage"):
                         self._services.learn_storage_role(ack.storage, ack.storage_gateway)
                         self._services.learn_log_archive(ack.archive_logs)
+                case "generation" if self._services.guard is not None:
+                    self._services.guard.generation.advance(message.generation)
                 case "config_map_part":
                     self._config_maps.add(message.config_map_part)
                 case "signed_assignments":

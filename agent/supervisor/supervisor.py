@@ -31,6 +31,7 @@ from cloudless.agent.supervisor.leases import LeaseTracker
 from cloudless.agent.supervisor.operations import BeforeRemoval, OperationRunner
 from cloudless.agent.supervisor.probes import Prober
 from cloudless.agent.supervisor.resync import Resyncer
+from cloudless.agent.supervisor.rollbacks import RollbackGuard
 from cloudless.agent.supervisor.tracing import TraceParents
 from cloudless.agent.supervisor.volumes import VolumeDisk, Volumes
 from cloudless.aio.clock import Clock
@@ -75,6 +76,7 @@ class Supervisor:
         before_removal: BeforeRemoval | None = None,
         withdrawn: Callable[[str], Awaitable[None]] | None = None,
         volume_disk: VolumeDisk | None = None,
+        guard: RollbackGuard | None = None,
         operations_at_once: int = 4,
         resync_interval_s: float = RESYNC_INTERVAL_S,
     ) -> None:
@@ -99,6 +101,7 @@ class Supervisor:
             volume_disk,
             replicas=lambda: (local.state for local in self._replicas.values()),
             epochs_changed=self._apply_hold,
+            guard=guard,
         )
         self._freezer = Freezer(
             runtime,
@@ -153,6 +156,7 @@ class Supervisor:
                 group.create_task(self._resyncer.run())
                 group.create_task(self._port_router.run(self.ready))
                 group.create_task(self.volumes.run(self.ready))
+                group.create_task(self.volumes.run_guard())
                 group.create_task(
                     self._lease_tracker.run(
                         lambda: (self._assignments or {}).values(), self._apply_hold, self._journal.save_time

@@ -9,7 +9,7 @@ import asyncio
 import contextlib
 import math
 from collections import defaultdict
-from collections.abc import AsyncIterator, Callable, Collection, Iterable, Sequence
+from collections.abc import AsyncIterator, Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import KW_ONLY, dataclass
 from typing import Final, Protocol
 
@@ -18,6 +18,7 @@ import structlog
 from cloudless.agent.core import model as m
 from cloudless.agent.core import volumes as rules
 from cloudless.agent.core.volumes import Action, StoredVolume
+from cloudless.agent.supervisor.rollbacks import RollbackGuard
 from cloudless.aio.waiting import wait_for_event
 from cloudless.core.model import AssignedVolume, Assignment, VolumeObservation
 from cloudless.core.storage.volume_tasks import VolumeTask
@@ -49,6 +50,10 @@ class VolumeDisk(Protocol):
 
     async def record_epoch(self, uid: str, epoch: int) -> None: ...
 
+    async def mark(self, uid: str, generation: int) -> None:
+        """Durable, and stored with the volume's files."""
+        ...
+
     async def grow(self, uid: str, size_bytes: int, *, in_use: bool) -> None: ...
 
     async def delete(self, uid: str) -> None: ...
@@ -65,8 +70,12 @@ class Volumes:
     _: KW_ONLY
     replicas: Callable[[], Iterable[m.ReplicaState]]
     epochs_changed: Callable[[], None]
+    guard: RollbackGuard | None = None
 
     def __post_init__(self) -> None:
+        if self.guard is not None:
+            self.guard.on_change = self._verdict_changed
+        self._scan_ended = asyncio.Event()
         self.version = 0  # the version of `reports`
         self.tasks: dict[str, VolumeTask] = {}  # by id
         self._uploads: list[str] = []  # the uid of each running `cp` into a volume
@@ -109,8 +118,14 @@ class Volumes:
         self._changed.set()
         self._changed.clear()
 
+    def _verdict_changed(self) -> None:
+        self.epochs_changed()
+        self.replicas_changed()
+
     def hold_on(self, assignment: Assignment) -> m.Held | None:
         """Why the replica must not run; None: its attachments are the newest, and their disks are there."""
+        if assignment.volumes and self.guard is not None and self.guard.held:
+            return m.Held(rules.NODE_HELD_BACK, self.guard.held)
         if (stale := rules.stale(assignment, self._epochs)) is not None:
             return m.Held(rules.STALE_ATTACHMENT, f"volume {stale.volume} has been attached to a newer replica")
         for each in assignment.volumes:
@@ -183,6 +198,8 @@ class Volumes:
             return ""
         if not self._scanned:
             return "waiting for the volume to be opened"
+        if self.guard is not None and self.guard.held:
+            return self.guard.held
         assigned = self._assigned.get(uid)
         written = uid in self._uploads or (assigned is not None and rules.in_use(assigned, self.replicas()))
         return rules.task_obstacle(task, assigned, self._stored.get(uid), written=written, error=self._error(uid))
@@ -204,14 +221,16 @@ class Volumes:
         await ready.wait()
         while True:
             self._assigned_changed.clear()
+            expected = self.guard.expected(self._assigned) if self.guard is not None else {}
             try:
-                self._stored = {volume.uid: volume for volume in await disk.scan()}
+                self._stored = {volume.uid: RollbackGuard.examined(volume, expected) for volume in await disk.scan()}
             except OSError as error:  # an unreadable directory is no evidence that a volume is missing
                 log.error("volumes.scan_failed", cause=str(error))
                 await asyncio.sleep(_RETRY_S)
                 continue
             self._scanned = True
             self._scans += 1
+            self._scan_ended.set()
             before, self._absent = self._absent, {uid: each.error for uid, each in self._stored.items() if each.absent}
             if self._see(self._stored.values()) or self._absent != before:
                 self.epochs_changed()
@@ -221,6 +240,20 @@ class Volumes:
             if any([await self._act(disk, uid) for uid in ordered]):
                 continue
             await wait_for_event(self._assigned_changed, self._interval_s(disk))
+
+    async def run_guard(self) -> None:
+        """Runs until cancelled."""
+
+        async def scanned() -> tuple[Mapping[str, AssignedVolume], Mapping[str, StoredVolume]]:
+            self._scan_ended.clear()
+            await self._scan_ended.wait()
+            return self._assigned, self._stored
+
+        if self.guard is not None:
+            async with asyncio.TaskGroup() as group:
+                group.create_task(self.guard.run())
+                if self.disk is not None:
+                    group.create_task(self.guard.keep_marks(self.disk.mark, scanned=scanned))
 
     def _interval_s(self, disk: VolumeDisk) -> float | None:
         if not self._assigned and not self._stored:
@@ -281,6 +314,8 @@ class Volumes:
     def _obstacle(self, assignment: Assignment) -> tuple[str, str]:
         if (held := self.hold_on(assignment)) is not None:
             return held.reason, held.message
+        if assignment.volumes and self.guard is not None and self.guard.awaits_verdict:
+            return rules.VOLUME_UNAVAILABLE, "waiting for a coordinator to confirm that this disk is the node's newest"
         for attachment in assignment.volumes:
             if (unusable := self._unusable(attachment.uid, attachment.volume))[0]:
                 return unusable

@@ -42,6 +42,7 @@ from cloudless.agent.volumes import (
     held_clones,
     images,
     loop,
+    marks,
     other_disks,
     pool,
     pool_usage,
@@ -122,6 +123,9 @@ class VolumeStore:
                 self._records.write(uid, replace(self._records.get(uid), epoch=epoch))
 
         await asyncio.to_thread(record)
+
+    async def mark(self, uid: str, generation: int) -> None:
+        await asyncio.to_thread(marks.write, self.directory(uid) / _MOUNT, generation)
 
     async def grow(self, uid: str, size_bytes: int, *, in_use: bool) -> None:
         await asyncio.to_thread(self._grow, uid, size_bytes, in_use)
@@ -310,6 +314,7 @@ class VolumeStore:
                 self._mount(uid, record)
                 usage = os.statvfs(directory / _MOUNT)
                 found = replace(found, importing=(directory / _MOUNT / IMPORTING).exists())
+                found = replace(found, mark=marks.read(directory / _MOUNT))
             except anchors.Absent as error:
                 with contextlib.suppress(OSError):
                     images.unmount(directory)

@@ -71,6 +71,9 @@ class WatchedStore:
         self._require_no_scan()
         await self._store.record_epoch(uid, epoch)
 
+    async def mark(self, uid: str, generation: int) -> None:
+        await self._store.mark(uid, generation)
+
     async def grow(self, uid: str, size_bytes: int, *, in_use: bool) -> None:
         self._require_no_scan()
         await self._store.grow(uid, size_bytes, in_use=in_use)

@@ -31,6 +31,7 @@ if TYPE_CHECKING:
     from cloudless.api.v1 import discovery_pb2
     from cloudless.api.v1 import disruptionbudget_pb2
     from cloudless.api.v1 import exposure_pb2
+    from cloudless.api.v1 import generation_pb2
     from cloudless.api.v1 import hostgrant_pb2
     from cloudless.api.v1 import ingress_pb2
     from cloudless.api.v1 import last_lines_pb2
@@ -78,6 +79,8 @@ if TYPE_CHECKING:
 AbortAuthorityRotation: Unary[authority_pb2.AbortAuthorityRotationRequest, authority_pb2.AbortAuthorityRotationResponse] = Unary("authority_pb2", "Authority", "AbortAuthorityRotation", write=True)
 AbortUpload: Unary[object_pb2.AbortUploadRequest, object_pb2.AbortUploadResponse] = Unary("object_pb2", "Object", "AbortUpload", write=True)
 AcceptInvitation: Unary[login_pb2.AcceptInvitationRequest, login_pb2.AcceptInvitationResponse] = Unary("login_pb2", "Login", "AcceptInvitation")
+AcceptOlderNode: Unary[generation_pb2.AcceptOlderNodeRequest, generation_pb2.AcceptOlderNodeResponse] = Unary("generation_pb2", "Generation", "AcceptOlderNode", write=True)
+AcceptOlderVolume: Unary[generation_pb2.AcceptOlderVolumeRequest, generation_pb2.AcceptOlderVolumeResponse] = Unary("generation_pb2", "Generation", "AcceptOlderVolume", write=True)
 AddAccessDevice: Unary[access_pb2.AddAccessDeviceRequest, access_pb2.AddAccessDeviceResponse] = Unary("access_pb2", "AccessDevice", "AddAccessDevice", write=True)
 AddCoordinator: Unary[control_pb2.AddCoordinatorRequest, control_pb2.AddCoordinatorResponse] = Unary("control_pb2", "Cluster", "AddCoordinator", write=True)
 AddLearner: Unary[member_pb2.AddLearnerRequest, member_pb2.AddLearnerResponse] = Unary("member_pb2", "Member", "AddLearner", write=True)

@@ -673,6 +673,7 @@ class AssignedVolume:
     share: VolumeShare | None = None
     disk: str = ""  # not empty: it is created below this directory
     watched: bool = False  # its observation has a fingerprint while it is idle
+    accepted_index: int = 0  # a user has accepted files that are older than this generation
 
 
 class VolumePresence(StrEnum):

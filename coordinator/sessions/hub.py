@@ -33,6 +33,7 @@ from cloudless.coordinator.sessions.connected_nodes import LiveNode, LiveNodes
 from cloudless.coordinator.sessions.dispatcher import Dispatcher
 from cloudless.coordinator.sessions.duplicate_identity import IdentityConflicts, replaced
 from cloudless.coordinator.sessions.failure_detector import FailureDetector
+from cloudless.coordinator.sessions.generations import SessionGeneration
 from cloudless.coordinator.sessions.heartbeat_pacer import HeartbeatPacer
 from cloudless.coordinator.sessions.overlay_map import NetworkMaps
 from cloudless.coordinator.sessions.peer_sessions import Announcer, Observer, Peers, RemoteSession, RemoteSessions
@@ -47,6 +48,7 @@ from cloudless.core.model import Node, NodeUsage
 from cloudless.errors import (
     CloudlessError,
     DeadlineExceeded,
+    FailedPrecondition,
     InvalidArgument,
     Unavailable,
 )
@@ -221,7 +223,8 @@ class SessionHub:
         Returns when the session ends, breaks, or is superseded by the same agent. Raises PermissionDenied
         (`NodeRemoved`), InvalidArgument (`HelloExpected`), DeadlineExceeded (no Hello), FailedPrecondition
         (`IdentityInUse`: another agent with this identity is connected; `SessionReplaced`: this one was silent, and
-        another connected), Unavailable (`ShuttingDown`, `NoLeader`: the agent wants a coordinator that knows a leader).
+        another connected; `NodeOlder`: its disk is older than the log remembers), Unavailable (`ShuttingDown`,
+        `NoLeader`: the agent wants a coordinator that knows a leader).
         """
         if self._closing:
             raise Unavailable("the coordinator is shutting down", reason="ShuttingDown")
@@ -234,12 +237,18 @@ class SessionHub:
         if self._admit_history is not None:
             await self._admit_history(node_id, hello)
         address = address[:_ADDRESS_LENGTH_MAX]
-        await self._conflicts.settle(
-            node_id,
-            instance_id=hello.instance_id[:ID_LENGTH_MAX],
-            boot_id=hello.boot_id[:ID_LENGTH_MAX],
-            address=address,
-        )
+        generation = SessionGeneration(node_id, hello, address=address, store=self._store, clock=self._clock)
+        try:
+            await self._conflicts.settle(
+                node_id,
+                instance_id=hello.instance_id[:ID_LENGTH_MAX],
+                boot_id=hello.boot_id[:ID_LENGTH_MAX],
+                address=address,
+            )
+        except FailedPrecondition:
+            await generation.record_refusal(older=False)
+            raise
+        await generation.admit()
         if self._closing:
             raise Unavailable("the coordinator is shutting down", reason="ShuttingDown")
         session = AgentSession(
@@ -263,6 +272,7 @@ class SessionHub:
             storage_role=self._storage_role,
             ingress=self._ingress,
             access=self._access,
+            generation=generation,
         )
         self._replace(node_id, session)
         self._on_session(node_id, address, hello.call_port)
@@ -276,6 +286,8 @@ class SessionHub:
         except CloudlessError as error:
             # No error can be sent on a broken stream.
             cause = "broke" if isinstance(error, Unavailable) and error.reason != "ShuttingDown" else error.reason
+            if cause == "IdentityInUse":  # another coordinator had the first device
+                await generation.record_refusal(older=False)
             if cause != "broke":
                 raise
         finally:

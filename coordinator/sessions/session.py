@@ -30,6 +30,7 @@ from cloudless.coordinator.core.health.liveness import LEFT
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.sessions.assignment_signer import AssignmentSigner
 from cloudless.coordinator.sessions.catalog_view import CatalogueView
+from cloudless.coordinator.sessions.generations import SessionGeneration
 from cloudless.coordinator.sessions.overlay_map import MapView, NetworkMaps
 from cloudless.coordinator.sessions.role_feed import AccessFeed, IngressFeed, RolePeer
 from cloudless.coordinator.sessions.service_catalog import Catalogue
@@ -46,6 +47,7 @@ from cloudless.coordinator.volumes.core.inventory import assigned_volumes
 from cloudless.coordinator.volumes.core.tasks import assigned_tasks
 from cloudless.coordinator.workloads.core.assignments import assignments_for
 from cloudless.core.model import AssignedVolume, Assignment, Node, NodeUsage
+from cloudless.core.storage.generations import NODE_OLDER
 from cloudless.core.storage.volume_tasks import VolumeTask
 from cloudless.errors import CloudlessError, InvalidArgument, PermissionDenied, ResourceExhausted
 from cloudless.identity.signing import Signer
@@ -90,7 +92,9 @@ class AgentSession:
         storage_role: Callable[[str], tuple[bool, bool]] = lambda node_id: (False, False),
         ingress: IngressFeed | None = None,
         access: AccessFeed | None = None,
+        generation: SessionGeneration,
     ) -> None:
+        self._generation = generation
         self._storage_role = storage_role
         self.node_id = node_id
         self._is_other = is_other  # whether the log's node of this name is now a different device
@@ -132,6 +136,7 @@ class AgentSession:
                 self._clock.monotonic_ms() - self.heard_at_ms >= self.interval_ms * config.heartbeat_misses
             ),
             recorded=self._acknowledge_report,
+            generation=generation,
         )
         # The writer's pending messages. The Welcome and the first assignments are sent first.
         self._heartbeat_ack: int | None = None
@@ -275,6 +280,8 @@ class AgentSession:
                 self._on_report(message.report)
             elif kind == "volumes":
                 self._recorder.take_volumes(message.volumes)
+            elif kind == "generation":
+                self._recorder.take_generation(message.generation)
             elif kind == "node_ports":
                 self._recorder.take_ports(message.node_ports)
             elif kind == "device":
@@ -346,8 +353,12 @@ class AgentSession:
         while not self._current.is_set():
             try:
                 await self._store.read_barrier()
+                await self._generation.admit()  # the state that admitted the hello may have been stale
                 self._current.set()
             except CloudlessError as error:
+                if error.reason == NODE_OLDER:
+                    self.end(error)
+                    return
                 log.debug("session.not_current", node=self.node_id, reason=error.reason, cause=error.message)
                 await asyncio.sleep(backoff.fail())
         self._write_due.set()
@@ -387,6 +398,8 @@ class AgentSession:
                 await self._send_catalogue(self._catalogue)
             if self._current.is_set():
                 await self._send_role_tables()
+            if self._current.is_set() and (generation := self._generation.offer()):
+                await self._send(generation=generation)
             if self._addresses_due:
                 await self._send_addresses()
             if self._network_due and self._current.is_set():
@@ -460,6 +473,8 @@ class AgentSession:
                 for assignment in assignments:
                     fill(assignment, message.assignments.add())
                 await self._send(assignments=message, traceparents=traceparents)
+        if tasks and tasks != self._volume_tasks:
+            self._generation.data_is_copied()
         self._assignments, self._volumes, self._volume_tasks = assignments, volumes, tasks
         ASSIGNMENT_SETS.inc()
         log.debug("session.assigned", node=self.node_id, revision=snapshot.index, replicas=len(assignments))

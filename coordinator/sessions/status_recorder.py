@@ -26,6 +26,7 @@ from cloudless.coordinator.core.state import State
 from cloudless.coordinator.core.versions import schema_of_all
 from cloudless.coordinator.network.core import port_reports, subnets
 from cloudless.coordinator.sessions.egress_events import EgressDenials
+from cloudless.coordinator.sessions.generations import SessionGeneration
 from cloudless.coordinator.sessions.overlay_map import NetworkMaps
 from cloudless.coordinator.sessions.tracing import reporting
 from cloudless.coordinator.sessions.volume_recorder import VolumeRecorder
@@ -70,7 +71,9 @@ class StatusRecorder:
         skew_ms: Callable[[], int],
         is_silent: Callable[[], bool],
         recorded: Callable[[int], None],
+        generation: SessionGeneration,
     ) -> None:
+        self._generation = generation
         self._node_id = node_id
         self._instance_id = hello.instance_id[:ID_LENGTH_MAX]
         self._store = store
@@ -146,6 +149,10 @@ class StatusRecorder:
         self._volumes.take(report)
         self._due.set()
 
+    def take_generation(self, generation: int) -> None:
+        self._generation.take(generation)
+        self._due.set()
+
     def take_ports(self, report: service_pb2.NodePortReport) -> None:
         self._ports = port_reports.command_of(self._node_id, report)
         self._due.set()
@@ -206,6 +213,7 @@ class StatusRecorder:
                 await self._record_node()
                 await self._record_journal()
                 await self._record_set_back()
+                await self._record_generation()
                 await self._record_replicas()
                 await self._record_volumes()
                 await self._record_ports()
@@ -309,6 +317,10 @@ class StatusRecorder:
             await self._store.propose(event, actor=f"node/{self._node_id}", request_id=once_id)
             log.error("cluster.set_back", node=self._node_id, known=known, index=index)
         self._known_revision = 0
+
+    async def _record_generation(self) -> None:
+        if self._is_current and (command := self._generation.due()) is not None:
+            await self._store.propose(command, actor=f"node/{self._node_id}")
 
     async def _record_volumes(self) -> None:
         if self._is_current and not self._is_silent():  # a silent node may have newer reports elsewhere

@@ -30,7 +30,7 @@ def _loops(backend: Backend) -> list[Loop]:
 
 
 SUBSYSTEM: Final = Subsystem(
-    state=("persistent", "protection", "schedules", "snapshots"),
-    api=("persistent", "protection", "schedules", "snapshots"),
+    state=("generations", "persistent", "protection", "schedules", "snapshots"),
+    api=("generations", "persistent", "protection", "schedules", "snapshots"),
     loops=_loops,
 )

@@ -20,6 +20,7 @@ from cloudless.ctl.cli import options
 from cloudless.ctl.cli.tree import command, group
 from cloudless.ctl.commands import describe as describe_
 from cloudless.ctl.commands import get as get_
+from cloudless.ctl.commands.accept import accept_node
 from cloudless.ctl.output import formats
 from cloudless.ctl.output.times import instant
 from cloudless.ctl.resources.node.chunks import describe_chunks, held_chunks, refuse_last_copy
@@ -292,4 +293,4 @@ def _remove(app: App, name: str, *, force: bool, abandon: bool, abandon_objects:
     return _Removal(name, volumes, None, chunks)
 
 
-node.add(list_, describe, approve, cordon, uncordon, drain, label, taint, remove)
+node.add(list_, describe, approve, accept_node, cordon, uncordon, drain, label, taint, remove)

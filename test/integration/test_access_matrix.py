@@ -53,7 +53,7 @@ EXPECTED = {
         DeleteDisruptionBudget PutAutoscaler DeleteAutoscaler PutServiceAccount DeleteServiceAccount
         PutSecret GetSecret ListSecrets DeleteSecret CreateSecret UpdateSecret RollbackSecret ListSecretVersions
         PutIngress DeleteIngress PutVolumeSnapshot DeleteVolumeSnapshot TransferVolume CancelVolumeTransfer
-        PutSnapshotSchedule DeleteSnapshotSchedule ScrubVolume
+        PutSnapshotSchedule DeleteSnapshotSchedule ScrubVolume AcceptOlderVolume
         ListSnapshotFiles ReadSnapshotPath ImportVolumeSnapshot GenerateAccessToken ListAccessTokens RevokeAccessToken
         PutApp DeleteApp ApplyApp RollbackApp GetAppContent PullAppImages ReadLogs PutDomain DeleteDomain CheckDomain
         PutProxyConfig DeleteProxyConfig
@@ -79,7 +79,7 @@ EXPECTED = {
         PutHostGrant DeleteHostGrant PutQuota DeleteQuota ResumeCollection SetLogArchive
         DeleteOffsiteTarget UploadRelease DownloadRelease PlanUpgrade StartUpgrade CancelUpgrade CreateToken
         PutNotificationChannel DeleteNotificationChannel TestNotificationChannel PutDefaultProtection
-        ListPeople RemovePerson ReadmitPerson
+        ListPeople RemovePerson ReadmitPerson AcceptOlderNode
     """,
     "admin* certificate": """
         PutUser AddCoordinator Backup RotateAuthority FinishAuthorityRotation AbortAuthorityRotation

@@ -1,4 +1,5 @@
 # mypy: ignore-errors
+from cloudless.api.v1 import generation_pb2 as _generation_pb2
 from cloudless.api.v1 import session_pb2 as _session_pb2
 from cloudless.api.v1 import spec_pb2 as _spec_pb2
 from cloudless.api.v1 import types_pb2 as _types_pb2
@@ -168,7 +169,7 @@ class RevokeTokenResponse(_message.Message):
     def __init__(self) -> None: ...
 
 class NodeView(_message.Message):
-    __slots__ = ("node", "usage", "heartbeat_age_ms", "reserved", "replicas", "clock_skew_ms", "heartbeat_interval_ms", "machine_id", "gpu_uses")
+    __slots__ = ("node", "usage", "heartbeat_age_ms", "reserved", "replicas", "clock_skew_ms", "heartbeat_interval_ms", "machine_id", "gpu_uses", "refused")
     NODE_FIELD_NUMBER: _ClassVar[int]
     USAGE_FIELD_NUMBER: _ClassVar[int]
     HEARTBEAT_AGE_MS_FIELD_NUMBER: _ClassVar[int]
@@ -178,6 +179,7 @@ class NodeView(_message.Message):
     HEARTBEAT_INTERVAL_MS_FIELD_NUMBER: _ClassVar[int]
     MACHINE_ID_FIELD_NUMBER: _ClassVar[int]
     GPU_USES_FIELD_NUMBER: _ClassVar[int]
+    REFUSED_FIELD_NUMBER: _ClassVar[int]
     node: _types_pb2.Node
     usage: _types_pb2.NodeUsage
     heartbeat_age_ms: int
@@ -187,7 +189,8 @@ class NodeView(_message.Message):
     heartbeat_interval_ms: int
     machine_id: str
     gpu_uses: _containers.RepeatedCompositeFieldContainer[GpuUse]
-    def __init__(self, node: _Optional[_Union[_types_pb2.Node, _Mapping]] = ..., usage: _Optional[_Union[_types_pb2.NodeUsage, _Mapping]] = ..., heartbeat_age_ms: _Optional[int] = ..., reserved: _Optional[_Union[_spec_pb2.ResourceAmounts, _Mapping]] = ..., replicas: _Optional[int] = ..., clock_skew_ms: _Optional[int] = ..., heartbeat_interval_ms: _Optional[int] = ..., machine_id: _Optional[str] = ..., gpu_uses: _Optional[_Iterable[_Union[GpuUse, _Mapping]]] = ...) -> None: ...
+    refused: _generation_pb2.RefusedDevice
+    def __init__(self, node: _Optional[_Union[_types_pb2.Node, _Mapping]] = ..., usage: _Optional[_Union[_types_pb2.NodeUsage, _Mapping]] = ..., heartbeat_age_ms: _Optional[int] = ..., reserved: _Optional[_Union[_spec_pb2.ResourceAmounts, _Mapping]] = ..., replicas: _Optional[int] = ..., clock_skew_ms: _Optional[int] = ..., heartbeat_interval_ms: _Optional[int] = ..., machine_id: _Optional[str] = ..., gpu_uses: _Optional[_Iterable[_Union[GpuUse, _Mapping]]] = ..., refused: _Optional[_Union[_generation_pb2.RefusedDevice, _Mapping]] = ...) -> None: ...
 
 class GpuUse(_message.Message):
     __slots__ = ("name", "replicas", "exclusive")

@@ -33,7 +33,7 @@ IMPORT_ACTION_FINISH: ImportAction
 IMPORT_ACTION_CANCEL: ImportAction
 
 class ConnectRequest(_message.Message):
-    __slots__ = ("hello", "heartbeat", "report", "device", "goodbye", "endpoints", "call_back", "egress_denial", "volumes", "ingress", "access", "node_ports", "wake")
+    __slots__ = ("hello", "heartbeat", "report", "device", "goodbye", "endpoints", "call_back", "egress_denial", "volumes", "ingress", "access", "node_ports", "wake", "generation")
     HELLO_FIELD_NUMBER: _ClassVar[int]
     HEARTBEAT_FIELD_NUMBER: _ClassVar[int]
     REPORT_FIELD_NUMBER: _ClassVar[int]
@@ -47,6 +47,7 @@ class ConnectRequest(_message.Message):
     ACCESS_FIELD_NUMBER: _ClassVar[int]
     NODE_PORTS_FIELD_NUMBER: _ClassVar[int]
     WAKE_FIELD_NUMBER: _ClassVar[int]
+    GENERATION_FIELD_NUMBER: _ClassVar[int]
     hello: Hello
     heartbeat: Heartbeat
     report: ReplicaReport
@@ -60,7 +61,8 @@ class ConnectRequest(_message.Message):
     access: _access_pb2.AccessReport
     node_ports: _service_pb2.NodePortReport
     wake: _sleep_pb2.WakeRequest
-    def __init__(self, hello: _Optional[_Union[Hello, _Mapping]] = ..., heartbeat: _Optional[_Union[Heartbeat, _Mapping]] = ..., report: _Optional[_Union[ReplicaReport, _Mapping]] = ..., device: _Optional[_Union[_types_pb2.DeviceInfo, _Mapping]] = ..., goodbye: _Optional[_Union[Goodbye, _Mapping]] = ..., endpoints: _Optional[_Union[NodeEndpoints, _Mapping]] = ..., call_back: _Optional[_Union[CallBack, _Mapping]] = ..., egress_denial: _Optional[_Union[EgressDenial, _Mapping]] = ..., volumes: _Optional[_Union[VolumeReport, _Mapping]] = ..., ingress: _Optional[_Union[_ingress_table_pb2.IngressReport, _Mapping]] = ..., access: _Optional[_Union[_access_pb2.AccessReport, _Mapping]] = ..., node_ports: _Optional[_Union[_service_pb2.NodePortReport, _Mapping]] = ..., wake: _Optional[_Union[_sleep_pb2.WakeRequest, _Mapping]] = ...) -> None: ...
+    generation: int
+    def __init__(self, hello: _Optional[_Union[Hello, _Mapping]] = ..., heartbeat: _Optional[_Union[Heartbeat, _Mapping]] = ..., report: _Optional[_Union[ReplicaReport, _Mapping]] = ..., device: _Optional[_Union[_types_pb2.DeviceInfo, _Mapping]] = ..., goodbye: _Optional[_Union[Goodbye, _Mapping]] = ..., endpoints: _Optional[_Union[NodeEndpoints, _Mapping]] = ..., call_back: _Optional[_Union[CallBack, _Mapping]] = ..., egress_denial: _Optional[_Union[EgressDenial, _Mapping]] = ..., volumes: _Optional[_Union[VolumeReport, _Mapping]] = ..., ingress: _Optional[_Union[_ingress_table_pb2.IngressReport, _Mapping]] = ..., access: _Optional[_Union[_access_pb2.AccessReport, _Mapping]] = ..., node_ports: _Optional[_Union[_service_pb2.NodePortReport, _Mapping]] = ..., wake: _Optional[_Union[_sleep_pb2.WakeRequest, _Mapping]] = ..., generation: _Optional[int] = ...) -> None: ...
 
 class EgressDenial(_message.Message):
     __slots__ = ("replica_id", "to", "others")
@@ -73,7 +75,7 @@ class EgressDenial(_message.Message):
     def __init__(self, replica_id: _Optional[str] = ..., to: _Optional[_Iterable[str]] = ..., others: _Optional[int] = ...) -> None: ...
 
 class ConnectResponse(_message.Message):
-    __slots__ = ("welcome", "assignments", "heartbeat_ack", "open_channel", "report_ack", "coordinators", "signed_assignments", "lease_renewal", "catalogue", "network", "config_map_part", "ingress", "access", "traceparents")
+    __slots__ = ("welcome", "assignments", "heartbeat_ack", "open_channel", "report_ack", "coordinators", "signed_assignments", "lease_renewal", "catalogue", "network", "config_map_part", "ingress", "access", "generation", "traceparents")
     class TraceparentsEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -94,6 +96,7 @@ class ConnectResponse(_message.Message):
     CONFIG_MAP_PART_FIELD_NUMBER: _ClassVar[int]
     INGRESS_FIELD_NUMBER: _ClassVar[int]
     ACCESS_FIELD_NUMBER: _ClassVar[int]
+    GENERATION_FIELD_NUMBER: _ClassVar[int]
     TRACEPARENTS_FIELD_NUMBER: _ClassVar[int]
     welcome: Welcome
     assignments: AssignmentSet
@@ -108,8 +111,9 @@ class ConnectResponse(_message.Message):
     config_map_part: ConfigMapContent
     ingress: _ingress_table_pb2.IngressTable
     access: _access_pb2.AccessTable
+    generation: int
     traceparents: _containers.ScalarMap[str, str]
-    def __init__(self, welcome: _Optional[_Union[Welcome, _Mapping]] = ..., assignments: _Optional[_Union[AssignmentSet, _Mapping]] = ..., heartbeat_ack: _Optional[_Union[HeartbeatAck, _Mapping]] = ..., open_channel: _Optional[_Union[OpenChannel, _Mapping]] = ..., report_ack: _Optional[_Union[ReportAck, _Mapping]] = ..., coordinators: _Optional[_Union[CoordinatorList, _Mapping]] = ..., signed_assignments: _Optional[_Union[SignedAssignments, _Mapping]] = ..., lease_renewal: _Optional[_Union[SignedLease, _Mapping]] = ..., catalogue: _Optional[_Union[Catalogue, _Mapping]] = ..., network: _Optional[_Union[NetworkMap, _Mapping]] = ..., config_map_part: _Optional[_Union[ConfigMapContent, _Mapping]] = ..., ingress: _Optional[_Union[_ingress_table_pb2.IngressTable, _Mapping]] = ..., access: _Optional[_Union[_access_pb2.AccessTable, _Mapping]] = ..., traceparents: _Optional[_Mapping[str, str]] = ...) -> None: ...
+    def __init__(self, welcome: _Optional[_Union[Welcome, _Mapping]] = ..., assignments: _Optional[_Union[AssignmentSet, _Mapping]] = ..., heartbeat_ack: _Optional[_Union[HeartbeatAck, _Mapping]] = ..., open_channel: _Optional[_Union[OpenChannel, _Mapping]] = ..., report_ack: _Optional[_Union[ReportAck, _Mapping]] = ..., coordinators: _Optional[_Union[CoordinatorList, _Mapping]] = ..., signed_assignments: _Optional[_Union[SignedAssignments, _Mapping]] = ..., lease_renewal: _Optional[_Union[SignedLease, _Mapping]] = ..., catalogue: _Optional[_Union[Catalogue, _Mapping]] = ..., network: _Optional[_Union[NetworkMap, _Mapping]] = ..., config_map_part: _Optional[_Union[ConfigMapContent, _Mapping]] = ..., ingress: _Optional[_Union[_ingress_table_pb2.IngressTable, _Mapping]] = ..., access: _Optional[_Union[_access_pb2.AccessTable, _Mapping]] = ..., generation: _Optional[int] = ..., traceparents: _Optional[_Mapping[str, str]] = ...) -> None: ...
 
 class Catalogue(_message.Message):
     __slots__ = ("revision", "full", "more", "network", "services", "removed", "nodes", "isolated", "policies", "removed_policies", "digest", "replicas", "peers", "peers_full")
@@ -222,7 +226,7 @@ class CoordinatorList(_message.Message):
     def __init__(self, addresses: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class Hello(_message.Message):
-    __slots__ = ("boot_id", "instance_id", "device", "wall_clock_ms", "assignments_revision", "only_with_leader", "signed_assignments", "journal_refused", "catalogue", "ingress", "ingress_running", "access", "access_running", "adaptive_heartbeat", "catalogue_digest", "catalogue_revision", "assignment_patches", "catalogue_partial", "catalogue_peers", "call_port", "signed_lease", "recovery_copy_index")
+    __slots__ = ("boot_id", "instance_id", "device", "wall_clock_ms", "assignments_revision", "only_with_leader", "signed_assignments", "journal_refused", "catalogue", "ingress", "ingress_running", "access", "access_running", "adaptive_heartbeat", "catalogue_digest", "catalogue_revision", "assignment_patches", "catalogue_partial", "catalogue_peers", "call_port", "signed_lease", "recovery_copy_index", "generation")
     BOOT_ID_FIELD_NUMBER: _ClassVar[int]
     INSTANCE_ID_FIELD_NUMBER: _ClassVar[int]
     DEVICE_FIELD_NUMBER: _ClassVar[int]
@@ -245,6 +249,7 @@ class Hello(_message.Message):
     CALL_PORT_FIELD_NUMBER: _ClassVar[int]
     SIGNED_LEASE_FIELD_NUMBER: _ClassVar[int]
     RECOVERY_COPY_INDEX_FIELD_NUMBER: _ClassVar[int]
+    GENERATION_FIELD_NUMBER: _ClassVar[int]
     boot_id: str
     instance_id: str
     device: _types_pb2.DeviceInfo
@@ -267,7 +272,8 @@ class Hello(_message.Message):
     call_port: int
     signed_lease: bytes
     recovery_copy_index: int
-    def __init__(self, boot_id: _Optional[str] = ..., instance_id: _Optional[str] = ..., device: _Optional[_Union[_types_pb2.DeviceInfo, _Mapping]] = ..., wall_clock_ms: _Optional[int] = ..., assignments_revision: _Optional[int] = ..., only_with_leader: bool = ..., signed_assignments: bool = ..., journal_refused: _Optional[str] = ..., catalogue: bool = ..., ingress: bool = ..., ingress_running: bool = ..., access: bool = ..., access_running: bool = ..., adaptive_heartbeat: bool = ..., catalogue_digest: _Optional[bytes] = ..., catalogue_revision: _Optional[int] = ..., assignment_patches: bool = ..., catalogue_partial: bool = ..., catalogue_peers: _Optional[_Iterable[str]] = ..., call_port: _Optional[int] = ..., signed_lease: _Optional[bytes] = ..., recovery_copy_index: _Optional[int] = ...) -> None: ...
+    generation: int
+    def __init__(self, boot_id: _Optional[str] = ..., instance_id: _Optional[str] = ..., device: _Optional[_Union[_types_pb2.DeviceInfo, _Mapping]] = ..., wall_clock_ms: _Optional[int] = ..., assignments_revision: _Optional[int] = ..., only_with_leader: bool = ..., signed_assignments: bool = ..., journal_refused: _Optional[str] = ..., catalogue: bool = ..., ingress: bool = ..., ingress_running: bool = ..., access: bool = ..., access_running: bool = ..., adaptive_heartbeat: bool = ..., catalogue_digest: _Optional[bytes] = ..., catalogue_revision: _Optional[int] = ..., assignment_patches: bool = ..., catalogue_partial: bool = ..., catalogue_peers: _Optional[_Iterable[str]] = ..., call_port: _Optional[int] = ..., signed_lease: _Optional[bytes] = ..., recovery_copy_index: _Optional[int] = ..., generation: _Optional[int] = ...) -> None: ...
 
 class Welcome(_message.Message):
     __slots__ = ("coordinator_id", "heartbeat_interval_ms", "wall_clock_ms", "coordinators", "leaderless", "next_heartbeat_ms")
@@ -438,7 +444,7 @@ class SignedLease(_message.Message):
     def __init__(self, lease: _Optional[bytes] = ..., signature: _Optional[bytes] = ..., certificates: _Optional[_Iterable[bytes]] = ...) -> None: ...
 
 class AssignedVolume(_message.Message):
-    __slots__ = ("uid", "namespace", "name", "size_bytes", "epoch", "create", "deleted", "restoring", "importing", "thin", "watched", "directory", "share", "disk")
+    __slots__ = ("uid", "namespace", "name", "size_bytes", "epoch", "create", "deleted", "restoring", "importing", "thin", "watched", "directory", "share", "disk", "accepted_index")
     UID_FIELD_NUMBER: _ClassVar[int]
     NAMESPACE_FIELD_NUMBER: _ClassVar[int]
     NAME_FIELD_NUMBER: _ClassVar[int]
@@ -453,6 +459,7 @@ class AssignedVolume(_message.Message):
     DIRECTORY_FIELD_NUMBER: _ClassVar[int]
     SHARE_FIELD_NUMBER: _ClassVar[int]
     DISK_FIELD_NUMBER: _ClassVar[int]
+    ACCEPTED_INDEX_FIELD_NUMBER: _ClassVar[int]
     uid: str
     namespace: str
     name: str
@@ -467,7 +474,8 @@ class AssignedVolume(_message.Message):
     directory: _types_pb2.VolumeDirectory
     share: _types_pb2.VolumeShare
     disk: str
-    def __init__(self, uid: _Optional[str] = ..., namespace: _Optional[str] = ..., name: _Optional[str] = ..., size_bytes: _Optional[int] = ..., epoch: _Optional[int] = ..., create: bool = ..., deleted: bool = ..., restoring: bool = ..., importing: bool = ..., thin: bool = ..., watched: bool = ..., directory: _Optional[_Union[_types_pb2.VolumeDirectory, _Mapping]] = ..., share: _Optional[_Union[_types_pb2.VolumeShare, _Mapping]] = ..., disk: _Optional[str] = ...) -> None: ...
+    accepted_index: int
+    def __init__(self, uid: _Optional[str] = ..., namespace: _Optional[str] = ..., name: _Optional[str] = ..., size_bytes: _Optional[int] = ..., epoch: _Optional[int] = ..., create: bool = ..., deleted: bool = ..., restoring: bool = ..., importing: bool = ..., thin: bool = ..., watched: bool = ..., directory: _Optional[_Union[_types_pb2.VolumeDirectory, _Mapping]] = ..., share: _Optional[_Union[_types_pb2.VolumeShare, _Mapping]] = ..., disk: _Optional[str] = ..., accepted_index: _Optional[int] = ...) -> None: ...
 
 class VolumeReport(_message.Message):
     __slots__ = ("volumes",)

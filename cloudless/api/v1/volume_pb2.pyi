@@ -237,7 +237,7 @@ class StandbyStatus(_message.Message):
     def __init__(self, message: _Optional[str] = ..., copy: _Optional[str] = ..., node_id: _Optional[str] = ..., synced_at_ms: _Optional[int] = ..., transferred_bytes: _Optional[int] = ..., pause_ms: _Optional[int] = ..., progress: _Optional[_Union[TaskProgress, _Mapping]] = ..., by_default: bool = ..., current: bool = ...) -> None: ...
 
 class VolumeTransfer(_message.Message):
-    __slots__ = ("id", "kind", "phase", "automatic", "volumes", "from_node", "to_node", "copy", "snapshot", "snapshot_at_ms", "rounds", "failures", "wait_ms", "started_at_ms", "phase_since_ms", "stopped_at_ms", "workloads", "replicas", "pause_ms", "message", "progress", "direct", "emptied")
+    __slots__ = ("id", "kind", "phase", "automatic", "volumes", "from_node", "to_node", "copy", "snapshot", "snapshot_at_ms", "rounds", "failures", "wait_ms", "started_at_ms", "phase_since_ms", "stopped_at_ms", "workloads", "replicas", "pause_ms", "message", "progress", "direct", "emptied", "unfenced")
     ID_FIELD_NUMBER: _ClassVar[int]
     KIND_FIELD_NUMBER: _ClassVar[int]
     PHASE_FIELD_NUMBER: _ClassVar[int]
@@ -261,6 +261,7 @@ class VolumeTransfer(_message.Message):
     PROGRESS_FIELD_NUMBER: _ClassVar[int]
     DIRECT_FIELD_NUMBER: _ClassVar[int]
     EMPTIED_FIELD_NUMBER: _ClassVar[int]
+    UNFENCED_FIELD_NUMBER: _ClassVar[int]
     id: int
     kind: TransferKind
     phase: TransferPhase
@@ -284,7 +285,8 @@ class VolumeTransfer(_message.Message):
     progress: TaskProgress
     direct: bool
     emptied: _containers.RepeatedScalarFieldContainer[str]
-    def __init__(self, id: _Optional[int] = ..., kind: _Optional[_Union[TransferKind, str]] = ..., phase: _Optional[_Union[TransferPhase, str]] = ..., automatic: bool = ..., volumes: _Optional[_Iterable[str]] = ..., from_node: _Optional[str] = ..., to_node: _Optional[str] = ..., copy: _Optional[str] = ..., snapshot: _Optional[str] = ..., snapshot_at_ms: _Optional[int] = ..., rounds: _Optional[int] = ..., failures: _Optional[int] = ..., wait_ms: _Optional[int] = ..., started_at_ms: _Optional[int] = ..., phase_since_ms: _Optional[int] = ..., stopped_at_ms: _Optional[int] = ..., workloads: _Optional[_Iterable[str]] = ..., replicas: _Optional[int] = ..., pause_ms: _Optional[int] = ..., message: _Optional[str] = ..., progress: _Optional[_Union[TaskProgress, _Mapping]] = ..., direct: bool = ..., emptied: _Optional[_Iterable[str]] = ...) -> None: ...
+    unfenced: bool
+    def __init__(self, id: _Optional[int] = ..., kind: _Optional[_Union[TransferKind, str]] = ..., phase: _Optional[_Union[TransferPhase, str]] = ..., automatic: bool = ..., volumes: _Optional[_Iterable[str]] = ..., from_node: _Optional[str] = ..., to_node: _Optional[str] = ..., copy: _Optional[str] = ..., snapshot: _Optional[str] = ..., snapshot_at_ms: _Optional[int] = ..., rounds: _Optional[int] = ..., failures: _Optional[int] = ..., wait_ms: _Optional[int] = ..., started_at_ms: _Optional[int] = ..., phase_since_ms: _Optional[int] = ..., stopped_at_ms: _Optional[int] = ..., workloads: _Optional[_Iterable[str]] = ..., replicas: _Optional[int] = ..., pause_ms: _Optional[int] = ..., message: _Optional[str] = ..., progress: _Optional[_Union[TaskProgress, _Mapping]] = ..., direct: bool = ..., emptied: _Optional[_Iterable[str]] = ..., unfenced: bool = ...) -> None: ...
 
 class VolumeScrub(_message.Message):
     __slots__ = ("id", "action", "urgent", "source", "started_at_ms", "finished_at_ms", "failure", "progress", "scrubbed_at_ms", "size_bytes", "files", "damaged_files")
@@ -346,7 +348,7 @@ class VolumeWriter(_message.Message):
     def __init__(self, workload: _Optional[str] = ..., references: _Optional[_Iterable[str]] = ..., image_digests: _Optional[_Mapping[str, str]] = ..., failed: bool = ...) -> None: ...
 
 class VolumeStatus(_message.Message):
-    __slots__ = ("phase", "node_id", "uid", "epoch", "size_bytes", "node_size_bytes", "used_bytes", "message", "attachments", "transfer", "fill", "history", "copy_of", "kept_from", "scheduled_until_ms", "found_epoch", "thin", "sync", "standby", "left_by", "disk", "failed_at_ms", "fingerprint", "unchanged_since", "scrub", "damage", "snapshot_obstacle", "snapshot_days", "schedule", "snapshots", "check")
+    __slots__ = ("phase", "node_id", "uid", "epoch", "size_bytes", "node_size_bytes", "used_bytes", "message", "attachments", "transfer", "fill", "history", "copy_of", "kept_from", "scheduled_until_ms", "found_epoch", "thin", "sync", "standby", "left_by", "disk", "failed_at_ms", "fingerprint", "unchanged_since", "scrub", "damage", "snapshot_obstacle", "snapshot_days", "schedule", "snapshots", "check", "accepted_index", "diverged")
     PHASE_FIELD_NUMBER: _ClassVar[int]
     NODE_ID_FIELD_NUMBER: _ClassVar[int]
     UID_FIELD_NUMBER: _ClassVar[int]
@@ -378,6 +380,8 @@ class VolumeStatus(_message.Message):
     SCHEDULE_FIELD_NUMBER: _ClassVar[int]
     SNAPSHOTS_FIELD_NUMBER: _ClassVar[int]
     CHECK_FIELD_NUMBER: _ClassVar[int]
+    ACCEPTED_INDEX_FIELD_NUMBER: _ClassVar[int]
+    DIVERGED_FIELD_NUMBER: _ClassVar[int]
     phase: VolumePhase
     node_id: str
     uid: str
@@ -409,7 +413,9 @@ class VolumeStatus(_message.Message):
     schedule: str
     snapshots: SnapshotPolicy
     check: _volume_task_pb2.SnapshotCheck
-    def __init__(self, phase: _Optional[_Union[VolumePhase, str]] = ..., node_id: _Optional[str] = ..., uid: _Optional[str] = ..., epoch: _Optional[int] = ..., size_bytes: _Optional[int] = ..., node_size_bytes: _Optional[int] = ..., used_bytes: _Optional[int] = ..., message: _Optional[str] = ..., attachments: _Optional[_Iterable[str]] = ..., transfer: _Optional[_Union[VolumeTransfer, _Mapping]] = ..., fill: _Optional[_Union[VolumeFill, _Mapping]] = ..., history: _Optional[str] = ..., copy_of: _Optional[str] = ..., kept_from: _Optional[str] = ..., scheduled_until_ms: _Optional[int] = ..., found_epoch: _Optional[int] = ..., thin: bool = ..., sync: _Optional[_Union[VolumeSync, _Mapping]] = ..., standby: _Optional[_Union[StandbyStatus, _Mapping]] = ..., left_by: _Optional[_Iterable[_Union[VolumeWriter, _Mapping]]] = ..., disk: _Optional[str] = ..., failed_at_ms: _Optional[int] = ..., fingerprint: _Optional[int] = ..., unchanged_since: _Optional[int] = ..., scrub: _Optional[_Union[VolumeScrub, _Mapping]] = ..., damage: _Optional[_Union[VolumeDamage, _Mapping]] = ..., snapshot_obstacle: _Optional[str] = ..., snapshot_days: _Optional[int] = ..., schedule: _Optional[str] = ..., snapshots: _Optional[_Union[SnapshotPolicy, _Mapping]] = ..., check: _Optional[_Union[_volume_task_pb2.SnapshotCheck, _Mapping]] = ...) -> None: ...
+    accepted_index: int
+    diverged: bool
+    def __init__(self, phase: _Optional[_Union[VolumePhase, str]] = ..., node_id: _Optional[str] = ..., uid: _Optional[str] = ..., epoch: _Optional[int] = ..., size_bytes: _Optional[int] = ..., node_size_bytes: _Optional[int] = ..., used_bytes: _Optional[int] = ..., message: _Optional[str] = ..., attachments: _Optional[_Iterable[str]] = ..., transfer: _Optional[_Union[VolumeTransfer, _Mapping]] = ..., fill: _Optional[_Union[VolumeFill, _Mapping]] = ..., history: _Optional[str] = ..., copy_of: _Optional[str] = ..., kept_from: _Optional[str] = ..., scheduled_until_ms: _Optional[int] = ..., found_epoch: _Optional[int] = ..., thin: bool = ..., sync: _Optional[_Union[VolumeSync, _Mapping]] = ..., standby: _Optional[_Union[StandbyStatus, _Mapping]] = ..., left_by: _Optional[_Iterable[_Union[VolumeWriter, _Mapping]]] = ..., disk: _Optional[str] = ..., failed_at_ms: _Optional[int] = ..., fingerprint: _Optional[int] = ..., unchanged_since: _Optional[int] = ..., scrub: _Optional[_Union[VolumeScrub, _Mapping]] = ..., damage: _Optional[_Union[VolumeDamage, _Mapping]] = ..., snapshot_obstacle: _Optional[str] = ..., snapshot_days: _Optional[int] = ..., schedule: _Optional[str] = ..., snapshots: _Optional[_Union[SnapshotPolicy, _Mapping]] = ..., check: _Optional[_Union[_volume_task_pb2.SnapshotCheck, _Mapping]] = ..., accepted_index: _Optional[int] = ..., diverged: bool = ...) -> None: ...
 
 class PersistentVolume(_message.Message):
     __slots__ = ("metadata", "spec", "revision", "created_at_ms", "updated_at_ms", "status", "deleting")

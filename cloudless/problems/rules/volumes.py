@@ -6,12 +6,14 @@ from collections.abc import Iterator, Mapping
 from typing import Any, Final
 
 from cloudless.api.v1 import volume_pb2 as pb
+from cloudless.core.storage.generations import VOLUME_OLDER
 from cloudless.problems.model import Facts, Problem, Severity
 from cloudless.problems.rules.nodes import is_ready, state_of
 from cloudless.problems.unprotected import volumes_with_snapshots
 from cloudless.resources.volume.damage import described
 from cloudless.resources.volume.model import FULL_SHARE as FULL_SHARE
 from cloudless.resources.volume.model import external_location, full_percent
+from cloudless.resources.volume.transfer import second_writer
 from cloudless.wording import counted
 
 # A transfer that a user asked for has reported its failure; an automatic one is retried. Neither is shown forever.
@@ -31,7 +33,9 @@ def problems(facts: Facts) -> Iterator[Problem]:
         namespace, name = volume.metadata.namespace, volume.metadata.name
         describe = f"`cloudlessctl describe volume {name} -n {namespace}`"
         used = by_name.get((namespace, volume.status.kept_from))
-        if used is not None and volume.status.found_epoch > used.found_epoch:
+        if used is not None and volume.status.diverged:
+            yield _of_diverged(volume, is_absent=volume.status.node_id in absent)
+        elif used is not None and volume.status.found_epoch > used.found_epoch:
             cause = (
                 f"node {volume.status.node_id} has this copy of {volume.status.kept_from}, which may have newer data"
             )
@@ -43,8 +47,36 @@ def problems(facts: Facts) -> Iterator[Problem]:
             continue
         has_copy = volume.status.standby.synced_at_ms or (namespace, name) in with_snapshots
         failover = f"`cloudlessctl volume failover {name} -n {namespace}`" if has_copy else ""
+        if volume.status.message == VOLUME_OLDER and not volume.status.kept_from:
+            accept = f"to continue with them, run `cloudlessctl volume accept {name} -n {namespace}`"
+            step = f"to continue from its copy, run {failover}; {accept}" if failover else accept
+            cause = f"is held back on {volume.status.node_id}: {VOLUME_OLDER}"
+            yield Problem(Severity.CRITICAL, "volume", name, "OlderFiles", cause, step, namespace)
+            continue
         for severity, reason, cause, step in _of_volume(volume.status, absent, describe, failover, facts.now_ms):
             yield Problem(severity, "volume", name, reason, cause, step, namespace)
+
+
+def _of_diverged(copy: Any, *, is_absent: bool) -> Problem:
+    namespace, kept, name, node = (
+        copy.metadata.namespace,
+        copy.metadata.name,
+        copy.status.kept_from,
+        copy.status.node_id,
+    )
+    if is_absent:
+        cause = f"may have a second writer, of its old copy {kept}, because {second_writer(node)}"
+        step = (
+            f"switch the former coordinator off, or let {node} reach this one; if {node} is gone, run "
+            f"`cloudlessctl node remove {node} --force --abandon-volumes`"
+        )
+    else:
+        cause = f"its copy {kept} on {node} may have writes that it lacks, made under the former coordinators"
+        step = (
+            f"to read the copy, apply it with spec.node: {node}; when you no longer need it, run "
+            f"`cloudlessctl delete volume {kept} -n {namespace}`"
+        )
+    return Problem(Severity.ERROR, "volume", name, "TwoWriters", cause, step, namespace, part=kept)
 
 
 def _of_external(volume: Any, place: str, absent: Mapping[str, str], describe: str) -> Iterator[tuple[str, str, str]]:

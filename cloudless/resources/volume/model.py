@@ -91,6 +91,8 @@ class VolumeStatus:
     unchanged_since: Annotated[int, Since(18)] = 0  # with `fingerprint`: a log index after which no file has changed
     scrub: Annotated[VolumeScrub | None, Since(18)] = None
     damage: Annotated[VolumeDamage | None, Since(18)] = None
+    accepted_index: Annotated[int, Since(18)] = 0  # the entry in which a user last accepted older files
+    diverged: Annotated[bool, Since(18)] = False  # of a kept copy: replaced coordinators may have let replicas write it
     # Computed when read.
     snapshot_obstacle: Annotated[str, Since(18)] = ""  # why the fabric's default snapshots are not taken now
     snapshot_days: Annotated[int, Since(18)] = 0  # of which the fabric's default schedule keeps the first snapshot

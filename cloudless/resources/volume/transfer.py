@@ -86,3 +86,12 @@ class VolumeTransfer:
     progress: TaskProgress | None = None  # of the present capture or restore; computed when read
     direct: Annotated[bool, Since(17)] = False  # without a snapshot: from node to node, or to the standby
     emptied: Annotated[tuple[str, ...], Since(18)] = ()  # volumes without protection that a failover starts empty
+    unfenced: Annotated[bool, Since(18)] = False  # of a failover: its node may still follow replaced coordinators
+
+
+def second_writer(node_id: str) -> str:
+    """The warning of an `unfenced` failover. Events have it, so a change needs a new log schema."""
+    return (
+        f"{node_id} has not connected since the coordinators were recovered or restored: if a former coordinator still "
+        "runs and reaches it, replicas keep writing the old copy there, whatever their lease"
+    )

@@ -15,6 +15,7 @@ from cloudless.coordinator.core.transition import Transition
 from cloudless.coordinator.fsm.apply.runs import remember_results
 from cloudless.coordinator.fsm.apply.tokens import pattern_admits, usable_token
 from cloudless.coordinator.fsm.apply.volumes import abandon_volumes, check_node_removal
+from cloudless.coordinator.volumes.core import generations
 from cloudless.coordinator.workloads.core.records import resources
 from cloudless.coordinator.workloads.core.records.priority import CAPACITY_REDUCED
 from cloudless.coordinator.workloads.core.records.runs import is_result
@@ -291,6 +292,8 @@ def remove_node(t: Transition, command: RemoveNode) -> ApplyResult:
     if versions.recount(t.state):
         _renew_others(t, held)
     abandon_volumes(t, node)
+    if ("", node.id) in t.state.table(generations.NodeGeneration):
+        t.remove(generations.TABLE, ("", node.id))
     t.remove_node(node.id)
     t.emit("node.removed", f"node/{node.id}", f"removed with {len(held)} replica(s)" if held else "removed")
     return t.accepted("deleted")

@@ -5,11 +5,12 @@ from __future__ import annotations
 from typing import Final
 
 from cloudless.coordinator.access.core.quotas.limits import storage_excess
+from cloudless.coordinator.core import versions
 from cloudless.coordinator.core.command_type import CommandType
 from cloudless.coordinator.core.commands import ReportVolumes, VolumeGrowth
 from cloudless.coordinator.core.outcome import ApplyResult
 from cloudless.coordinator.core.transition import Transition
-from cloudless.coordinator.volumes.core import found_copies, headroom, locations, table
+from cloudless.coordinator.volumes.core import found_copies, generations, headroom, locations, table
 from cloudless.coordinator.volumes.core.inventory import (
     follows_use,
     growth_room_bytes,
@@ -51,7 +52,9 @@ def report_volumes(t: Transition, command: ReportVolumes) -> ApplyResult:
 def _observed(t: Transition, volume: PersistentVolume, seen: VolumeObservation) -> None:
     phase = volume.status.phase
     if seen.presence is VolumePresence.PRESENT and volume.status.copy_of and seen.epoch > volume.status.epoch:
-        table.keep_aside(t, volume, "replicas have used it, which the restored backup does not know")
+        is_recorded = versions.level(t.state) >= generations.SCHEMA
+        used = replace(volume, status=replace(volume.status, diverged=is_recorded))
+        table.keep_aside(t, used, "replicas have used it, which the restored backup does not know")
         if volume.status.fill is not None and found_copies.are_listed(t.state):
             found_copies.prefer_if_newer(t, t.state.table(PersistentVolume)[TABLE.key(volume)], epoch=seen.epoch)
     elif seen.presence is VolumePresence.PRESENT:

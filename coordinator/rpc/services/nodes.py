@@ -19,6 +19,7 @@ from cloudless.coordinator.rpc.services.network import NetworkProbes, find_node
 from cloudless.coordinator.rpc.services.stakes import refuse_erasure, stakes_of
 from cloudless.coordinator.rpc.validation import node_violations
 from cloudless.coordinator.volumes.core import at_stake
+from cloudless.coordinator.volumes.core.generations import generation_of
 from cloudless.coordinator.workloads.core.gpu_claims import claims_on
 from cloudless.coordinator.workloads.core.views import node_reserved
 from cloudless.core.model import Node, Taint
@@ -101,6 +102,8 @@ class Nodes(NetworkProbes):
         for gpu in node.device.cdi_devices:
             if users := sum(each.uses(gpu) for each in claims):
                 view.gpu_uses.add(name=gpu.name, replicas=users, exclusive=any(each.excludes(gpu) for each in claims))
+        if (refused := generation_of(state, node.id).refused) is not None:
+            fill(refused, view.refused)
         live = self._backend.hub.live(node.id)
         if live is not None:
             if live.usage is not None:

@@ -75,11 +75,17 @@ def prefer_if_newer(t: Transition, copy: PersistentVolume, *, epoch: int) -> boo
         if not replica.stopping:
             t.put_replica(replace(replica, stopping=True, stop_reason="VolumeLost"))
     t.remove(TABLE, TABLE.key(copy))
-    _offer(t, replace(volume, deleting=False), replace(copy.status, epoch=epoch, found_epoch=epoch, kept_from=""))
+    _offer(
+        t,
+        replace(volume, deleting=False),
+        replace(copy.status, epoch=epoch, found_epoch=epoch, kept_from="", diverged=False),
+    )
     if old.phase is not VolumePhase.LOST and old.uid:
         sizes = (old.size_bytes, old.node_size_bytes, old.used_bytes)
         status = VolumeStatus(VolumePhase.UNCLAIMED, old.node_id, old.uid, old.epoch, *sizes, thin=old.thin)
-        status = replace(status, found_epoch=old.found_epoch, kept_from=volume.metadata.name)
+        status = replace(
+            status, found_epoch=old.found_epoch, kept_from=volume.metadata.name, diverged=copy.status.diverged
+        )
         t.put(TABLE, PersistentVolume(metadata, created_at_ms=t.now_ms, status=status, deleting=volume.deleting))
         if not volume.deleting:
             text = f"its older copy on {old.node_id} is kept as volume {metadata.name}"

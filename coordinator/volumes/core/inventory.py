@@ -263,6 +263,7 @@ def assigned_volumes(state: State, node_id: str) -> tuple[AssignedVolume, ...]:
             directory=volume.spec.directory,
             share=volume.spec.share,
             disk=volume.status.disk,
+            accepted_index=volume.status.accepted_index,
         )
         for volume in mounted_on(state, node_id)
         if not _is_withheld(state, volume, node_id)

@@ -19,7 +19,7 @@ from cloudless.coordinator.core.outcome import ApplyResult
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.core.transition import Transition
 from cloudless.coordinator.storage.core.object_store import restored_since
-from cloudless.coordinator.volumes.core import table
+from cloudless.coordinator.volumes.core import generations, table
 from cloudless.coordinator.volumes.core.demand import copy_bytes
 from cloudless.coordinator.volumes.core.inventory import free_bytes, is_available
 from cloudless.coordinator.volumes.core.snapshots import (
@@ -68,6 +68,7 @@ from cloudless.resources.volume.transfer import (
     TransferPhase,
     VolumeFill,
     VolumeTransfer,
+    second_writer,
 )
 from cloudless.resources.volumesnapshot.model import SnapshotPhase, SnapshotTrigger, VolumeSnapshot
 
@@ -82,6 +83,8 @@ def start_transfer(t: Transition, command: StartVolumeTransfer) -> ApplyResult:
     transfer = VolumeTransfer(t.index, kind, TransferPhase.WAITING, command.automatic, names, command.from_node)
     transfer = replace(transfer, to_node=command.to_node, failures=failures, wait_ms=max(0, command.wait_ms))
     transfer = replace(transfer, started_at_ms=t.now_ms, phase_since_ms=t.now_ms, emptied=command.emptied)
+    if kind is FAILOVER and versions.level(t.state) >= generations.SCHEMA:
+        transfer = replace(transfer, unfenced=generations.may_follow_former(t.state, command.from_node, index=t.index))
     if command.obstacle:
         _refuse(t, members, transfer, command.obstacle)
         return t.accepted("updated")
@@ -96,6 +99,7 @@ def start_transfer(t: Transition, command: StartVolumeTransfer) -> ApplyResult:
         for each in members:
             wait, lost = format_duration(transfer.wait_ms // 1000 * 1000), loss(transfer_of(each), now_ms=t.now_ms)
             text = f"fails over in {wait} unless {command.from_node} has it again; that loses {lost}"
+            text += f"; {second_writer(command.from_node)}" if transfer.unfenced else ""
             table.emit(t, each, "failover_planned", text, Severity.WARNING)
     else:
         _begin(t, members, command.to_node)
@@ -311,7 +315,7 @@ def _switch(t: Transition, members: Members) -> None:
         )
         t.remove(TABLE, TABLE.key(copy))
         lacks = "" if transfer.kind is MOVE else damage_of(new.fill)
-        kept = _retire(t, volume, keep=transfer.kind is FAILOVER or bool(lacks))
+        kept = _retire(t, volume, keep=transfer.kind is FAILOVER or bool(lacks), diverged=transfer.unfenced)
         _store(t, replace(volume, status=new), replace(transfer, copy=kept))
         for each in snapshots_of(t.state, *TABLE.key(volume)):
             if each.status.phase is SnapshotPhase.CAPTURING:
@@ -321,6 +325,7 @@ def _switch(t: Transition, members: Members) -> None:
         if transfer.kind is FAILOVER:
             text = f"continues on {transfer.to_node}, and has lost {loss(transfer, now_ms=t.now_ms)}"
             text += f"; the copy on {transfer.from_node} is kept as volume {kept}" if kept else ""
+            text += f"; {second_writer(transfer.from_node)}" if transfer.unfenced else ""
             table.emit(t, replace(volume, status=new), "failed_over", text, Severity.WARNING)
         if lacks:
             text = lacks + (f"; the earlier contents are kept as volume {kept}" if kept else "")
@@ -339,7 +344,7 @@ def _empty(t: Transition, volume: PersistentVolume | None, transfer: VolumeTrans
     for replica in attached(t.state, [volume]):
         t.remove_replica(replica)
     t.put(TABLE, replace(volume, status=table.pending_status(volume.spec)))
-    kept = _retire(t, volume, keep=True)
+    kept = _retire(t, volume, keep=True, diverged=transfer.unfenced)
     text = "starts empty, because its protection is none"
     text += f"; the copy on {transfer.from_node} is kept as volume {kept}" if kept else ""
     table.emit(t, volume, "failed_over", text, Severity.WARNING)
@@ -358,7 +363,7 @@ def _origin(state: State, volume: PersistentVolume, copy: PersistentVolume) -> V
     )
 
 
-def _retire(t: Transition, volume: PersistentVolume, *, keep: bool) -> str:
+def _retire(t: Transition, volume: PersistentVolume, *, keep: bool, diverged: bool) -> str:
     """Gives the old copy a record of its own, to be deleted later or kept. Returns the name of a kept one."""
     old = volume.status
     if old.phase is not VolumePhase.READY:
@@ -378,6 +383,7 @@ def _retire(t: Transition, volume: PersistentVolume, *, keep: bool) -> str:
         kept_from=volume.metadata.name if keep else "",
         thin=old.thin,
         disk=old.disk,
+        diverged=diverged,
     )
     t.put(TABLE, PersistentVolume(metadata, created_at_ms=t.now_ms, status=status))
     return metadata.name if keep else ""

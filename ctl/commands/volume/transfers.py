@@ -24,6 +24,7 @@ from cloudless.ctl.resources.volume.resource import STUB, VOLUME, location, uses
 from cloudless.ctl.resources.volume.transfer import activity, is_running, kind_of, loss, outcome
 from cloudless.ctl.resources.volumesnapshot.resource import STUB as SNAPSHOTS
 from cloudless.errors import FailedPrecondition
+from cloudless.resources.volume.transfer import second_writer
 
 To = Annotated[str, options.node("--to", "Target node.  [default: the best that fits]")]
 Yes = Annotated[bool, typer.Option("-y", "--yes", help="Confirm the data loss. Without it, nothing changes.")]
@@ -103,6 +104,8 @@ def run(app: App, requests: Sequence[Any], *, confirmed: bool, wait: bool, timeo
         losses += (f"volume/{name} starts empty" for name in group[0].status.transfer.emptied)
         if request.kind == volume_pb2.TRANSFER_KIND_FAILOVER:
             losses += _stranded(app, group)
+        if (transfer := group[0].status.transfer).unfenced:
+            losses.append(f"{second_writer(transfer.from_node)}. Switch that coordinator off; both copies are kept")
         members += group
         if not confirmed:
             unconfirmed += losses
@@ -155,7 +158,9 @@ def _announce(app: App, name: str, members: list[Any]) -> None:
     transfer = members[0].status.transfer
     if others := [each.metadata.name for each in members if each.metadata.name != name]:
         app.note(f"note: the same replicas use {', '.join(others)}, so the {kind_of(transfer)} includes them")
-    if transfer.wait_ms:
+    if transfer.wait_ms and transfer.unfenced:
+        app.note(f"waiting: {span(transfer.wait_ms)}, for the lease of the replicas on {transfer.from_node}")
+    elif transfer.wait_ms:
         app.note(f"waiting: {span(transfer.wait_ms)}, until the replicas on {transfer.from_node} must have stopped")
     elif kind_of(transfer) == "failover" and members[0].status.attachments:
         app.note(f"warning: if {transfer.from_node} is only partitioned, its replicas keep running on the old copy")

@@ -45,6 +45,12 @@ class FakeVolumeDisk:
         self._enter()
         self.volumes[uid] = replace(self.volumes[uid], epoch=epoch)
 
+    async def mark(self, uid: str, generation: int) -> None:
+        self._enter()
+        if uid not in self.volumes:
+            raise OSError(errno.ENOENT, "the volume is not mounted")
+        self.volumes[uid] = replace(self.volumes[uid], mark=generation)
+
     async def grow(self, uid: str, size_bytes: int, *, in_use: bool) -> None:
         self._enter()
         self.volumes[uid] = replace(self.volumes[uid], size_bytes=size_bytes, thin=False)

@@ -18,7 +18,9 @@ from cloudless.coordinator.network.devices.state import AddAccessDevice
 from cloudless.coordinator.network.ingress.state import DeleteIngress, PutIngress, ReportIngress
 from cloudless.coordinator.people.accounts.credentials import RevokeCredentials
 from cloudless.coordinator.people.accounts.state import CloseAccount, InviteUser, PutPassword, ReopenAccount
+from cloudless.coordinator.volumes.core.generations import RecordGeneration, RefusedDevice
 from cloudless.coordinator.volumes.core.protection import OffsiteTarget, SavedApp
+from cloudless.coordinator.volumes.generations.state import AcceptOlderState
 from cloudless.coordinator.volumes.persistent.state import PutVolume
 from cloudless.coordinator.volumes.protection.state import SetDefaultProtection
 from cloudless.coordinator.volumes.snapshots.commands import (
@@ -40,6 +42,7 @@ from cloudless.core import spec as s
 from cloudless.core.access.master_key import SealedKey
 from cloudless.core.policy import PolicySpec
 from cloudless.core.replacing import replace
+from cloudless.core.storage.generations import VOLUME_OLDER
 from cloudless.core.storage.volume_damage import SCRUB_FEATURE, DamagedFile, DamageReport, ScrubAction
 from cloudless.core.storage.volume_locations import VolumeDirectory, VolumeShare
 from cloudless.core.storage.volume_tasks import CHECK_FEATURE, FEATURE, VolumeTaskState, VolumeTaskStatus
@@ -190,6 +193,7 @@ def commands() -> Iterator[tuple[str, c.Command]]:
     yield "node/a", ReportIngress("a", IngressNodeReport(closed=(blocked,)))
     yield node, c.ReportNetwork("a", "10.160.0.0/11", host_networks=("10.160.0.0/20",))
     yield from _credentials()
+    yield from _generations()
 
 
 def _failures_and_defaults() -> Iterator[tuple[str, c.Command]]:
@@ -281,6 +285,17 @@ def _credentials() -> Iterator[tuple[str, c.Command]]:
     yield admin, PutPassword(admin, "third", made_with=by_laptop)
     desktop = replace(laptop, public_key_sha256="c" * 64)
     yield admin, RevokeCredentials(("a" * 16,), admin, ("b" * 16, "c" * 16), 3, admin, (desktop,), 4000)
+
+
+def _generations() -> Iterator[tuple[str, c.Command]]:
+    node, admin = "node/a", "user/admin"
+    yield node, RecordGeneration("a", 5, "one")
+    yield node, RecordGeneration("a", 9, "one")
+    yield node, RecordGeneration("a", refused=RefusedDevice(True, 5, "192.0.2.1:1", "machine"))
+    yield admin, AcceptOlderState("a")
+    older = m.VolumeObservation(_DATA, presence=m.VolumePresence.FAILED, message=VOLUME_OLDER, broken=True)
+    yield node, c.ReportVolumes("a", (older,))
+    yield admin, AcceptOlderState("", "shop", "data")
 
 
 def _db(image: str) -> c.PutWorkload:

@@ -14,9 +14,11 @@ from cloudless.agent.owner.watcher import OwnerWatch
 from cloudless.agent.runtime_api import ContainerState, ContainerView, Sandbox
 from cloudless.agent.session.client import Session
 from cloudless.agent.session.stream import LinkServices, Stream
+from cloudless.agent.state.generation import Generation
 from cloudless.agent.state.journal import Journal
 from cloudless.agent.state.signed_assignments import Renewal, VerifiedAssignments
 from cloudless.agent.supervisor.leases import LeaseTracker
+from cloudless.agent.supervisor.rollbacks import RollbackGuard
 from cloudless.agent.supervisor.supervisor import Supervisor
 from cloudless.coordinator.workloads.core.records.runs import RUN_TYPES
 from cloudless.core.batch import FREEZE_FEATURE
@@ -150,6 +152,7 @@ class SimAgent(Host):
         self._directory = scratch / name
         self.network: NodeNetwork | None = None  # the agent's copy; None if it has no network or has not run yet
         self.boots = 1
+        self.keeps_generation = True  # False: an agent of an earlier release
         self.gpus_given: dict[str, dict[str, bool]] = {}  # `gpus.held` of each replica that has started here
         self.sessions = 0  # the number of sessions that it has opened
         self.battery_percent = MAINS_PERCENT
@@ -189,8 +192,16 @@ class SimAgent(Host):
             runtime = self._network_runtime(network)
         lease_tracker = LeaseTracker(self.clock, boottime=self._boottime_ms, boot_id=self.boot_id)
         disk = self.device.volume_disk if world.profile.volumes else None
+        guard = RollbackGuard(Generation(self._directory / "identity")) if self.keeps_generation else None
         supervisor = _Supervisor(
-            runtime, journal, self.clock, self._probe, jitter=rng.random, lease_tracker=lease_tracker, volume_disk=disk
+            runtime,
+            journal,
+            self.clock,
+            self._probe,
+            jitter=rng.random,
+            lease_tracker=lease_tracker,
+            volume_disk=disk,
+            guard=guard,
         )
         supervisor.agent = self
         self.supervisor = supervisor
@@ -214,6 +225,7 @@ class SimAgent(Host):
             learn_catalogue=network.catalogue.take if network is not None else None,
             network=network.membership if network is not None else None,
             volumes=supervisor.volumes if disk is not None else None,
+            guard=guard,
         )
         session = self._session = Session(
             self._dial,

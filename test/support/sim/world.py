@@ -183,6 +183,7 @@ class World:
         """Adds another device with this node's identity, without starting it."""
         number = len(self.twins)
         twin = SimAgent(self, f"{identity}-twin-{number}", scratch=self._scratch, identity=identity)
+        twin.keeps_generation = False  # so that it can take the session; `clones` has copies that cannot
         self.twins[identity] = twin
         return twin
 

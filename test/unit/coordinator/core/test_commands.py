@@ -39,7 +39,7 @@ def test_tags_are_permanent():
         "begin_volume_snapshot": 161, "fail_volume_snapshot": 162, "record_volume_task": 163, "retry_volume_fill": 164,
         "prune_volume_repository": 165, "start_volume_transfer": 166, "advance_volume_transfer": 167,
         "invite_user": 64, "put_password": 65, "close_account": 66, "reopen_account": 67,
-        "revoke_credentials": 85,
+        "revoke_credentials": 85, "record_generation": 86, "accept_older_state": 87,
         "keep_volume_copy": 168, "set_default_protection": 70, "lease_volume_repository": 60,
         "begin_volume_scrub": 229, "fail_volume_scrub": 230,
         "set_offsite_target": 61, "record_saved_apps": 62, "record_repository_password": 63,

@@ -1,0 +1,33 @@
+"""Marks a volume's file system with the node's generation, so that the mark is as old as its files.
+
+The mark is an attribute of the directory above `data`, which containers, snapshots and standbys do not see.
+"""
+
+from __future__ import annotations
+
+import errno
+import os
+from pathlib import Path
+from typing import Final
+
+_ATTRIBUTE: Final = "trusted.cloudless.generation"
+
+
+def read(mount: Path) -> int:
+    """0: it has none."""
+    try:
+        return int.from_bytes(os.getxattr(mount, _ATTRIBUTE))
+    except OSError:
+        return 0
+
+
+def write(mount: Path, generation: int) -> None:
+    """Durable on return. Blocks while the file system is frozen. Raises OSError."""
+    descriptor = os.open(mount, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
+    try:
+        if os.fstat(descriptor).st_dev == mount.parent.stat().st_dev:
+            raise OSError(errno.ENOENT, "the volume is not mounted")
+        os.setxattr(descriptor, _ATTRIBUTE, generation.to_bytes(8))
+        os.fsync(descriptor)
+    finally:
+        os.close(descriptor)

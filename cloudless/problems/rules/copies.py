@@ -1,0 +1,45 @@
+"""Problems of devices that have the identity of a node, and get no session: clones and restored disks."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from typing import Any, Final
+
+from cloudless.problems.model import Facts, Problem, Severity
+from cloudless.wording import span
+
+# A refused agent tries again within 30 minutes, and its attempts are recorded every 10.
+SHOWN_MS: Final = 45 * 60_000
+
+
+def problems(facts: Facts) -> Iterator[Problem]:
+    for view in facts.nodes or ():
+        if not is_refusing(view, facts.nodes or (), now_ms=facts.now_ms):
+            continue
+        name, refused = view.node.id, view.refused
+        host = refused.address.removeprefix("ipv4:").removeprefix("ipv6:").rpartition(":")[0] or "an unknown address"
+        device = f"the device at {host} (recorded {span(max(0, facts.now_ms - refused.at_ms))} ago)"
+        renew = "make it a new node: `cloudlessctl machine add USER@HOST --name NEW --new-identity`"
+        if is_held_back(view):
+            cause = f"is held back: {device} has its identity, and an older disk, as a clone or a restored image has"
+            step = (
+                f"if it is a clone, start the original and {renew}. Otherwise keep the newer copies of its volumes "
+                f"with `cloudlessctl volume failover --node {name}`, or give them up, and then run "
+                f"`cloudlessctl node accept {name}`"
+            )
+            yield Problem(Severity.CRITICAL, "node", name, "OlderDisk", cause, step)
+        else:
+            cause = f"two devices have its identity: {device} is refused, and may have a copy of its volumes"
+            yield Problem(Severity.ERROR, "node", name, "DuplicateIdentity", cause, f"switch the clone off, or {renew}")
+
+
+def is_held_back(view: Any) -> bool:
+    return bool(view.refused.older and view.heartbeat_age_ms < 0)
+
+
+def is_refusing(view: Any, views: Sequence[Any], *, now_ms: int) -> bool:
+    """Whether a refused device is still there, and has not become another node since."""
+    refused = view.refused
+    if not refused.at_ms or now_ms >= refused.at_ms + SHOWN_MS:
+        return False
+    return not any(each.machine_id == refused.machine_id and each.node.enrolled_at_ms > refused.at_ms for each in views)

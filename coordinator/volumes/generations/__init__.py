@@ -1,0 +1,1 @@
+"""Nodes and volumes that return with older contents: their records, and their acceptance by a user."""
