@@ -65,7 +65,7 @@ PROGRAM: Final = "cloudless-agent"
 ABOUT: Final = (
     "The Cloudless agent: connects this device to a fabric and runs the replicas assigned to it. To change the "
     "owner's terms while it runs, see `cloudless-agent owner --help`. To diagnose the device, run `cloudless-agent "
-    "doctor`."
+    "doctor`. To make a clone a new node, see `cloudless-agent new-identity --help`."
 )
 EXIT_FAILED: Final = 1
 EXIT_SETTINGS: Final = 2
@@ -147,6 +147,10 @@ def main(argv: Sequence[str] | None = None) -> int:
         from cloudless.agent.cli import doctor
 
         return doctor.main(arguments[1:])
+    if arguments[:1] == ["new-identity"]:
+        from cloudless.agent.cli import new_identity
+
+        return new_identity.main(arguments[1:])
     try:
         config = load(AgentConfig, PROGRAM, arguments, os.environ, about=ABOUT, check=_check)
         terms_file.check(config.owner)

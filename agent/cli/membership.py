@@ -22,6 +22,7 @@ from cloudless.identity import credentials as stored
 from cloudless.identity.tokens import peek
 
 EXIT_REFUSED: Final = 3
+_AGAIN: Final = "add --new-identity to `cloudlessctl machine add` or `cloudlessctl join`"
 
 
 async def refusal(config: AgentConfig, token: str) -> str:
@@ -30,15 +31,13 @@ async def refusal(config: AgentConfig, token: str) -> str:
     known = stored.load(directory)
     roots = {each.fingerprint(SHA256()).hex() for each in x509.load_pem_x509_certificates(known.history_pem)}
     if token and peek(token).root_sha256.lower() not in roots:
-        installer = "/opt/cloudless/current/install" if os.geteuid() == 0 else "~/.local/lib/cloudless-agent/install"
         return (
-            f"this device belongs to another fabric, as node {known.spiffe_id.name}. To move it, run "
-            f"`{installer} --uninstall`, delete {directory}, then run this again. "
-            "Its volumes are kept"
+            f"this device belongs to another fabric, as node {known.spiffe_id.name}. To move it, "
+            f"{_AGAIN}. Its volumes are kept"
         )
     for error in (await ask_all(known_addresses(config), known)).values():
         if error is not None and error.reason in ("NodeRemoved", "CertificateSuperseded"):
-            return f"{error.message}. To enrol this device again, delete {directory}, then add it again"
+            return f"{error.message}. To enrol this device again, {_AGAIN}"
     return ""
 
 

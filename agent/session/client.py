@@ -242,8 +242,8 @@ class Session:
             cause=error.message,
             times=self._contested,
             retry_in_ms=int(delay_s * 1000),
-            remedy="two agents use the same identity: make one a new node with `cloudless-agent new-identity`; "
-            "restart the other to reconnect it immediately",
+            remedy="two agents use the same identity: stop one, and enroll it under its own name with --new-identity, "
+            "or empty its data directory; restart the other to reconnect it immediately",
         )
         await asyncio.sleep(delay_s)
 

@@ -104,6 +104,13 @@ class Pool:
             remove_tree(self.path(uid))
             sync_directory(self._volumes)
 
+    def rename(self, uid: str, new_uid: str) -> None:
+        """Idempotent."""
+        self.open()
+        if self.path(uid).exists():
+            self.path(uid).rename(self.path(new_uid))
+            sync_directory(self._volumes)
+
     def remove_if_empty(self) -> None:
         with self._lock:
             if self._keeper is not None and not os.listdir(self._volumes):

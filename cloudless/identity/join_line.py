@@ -54,12 +54,24 @@ sh "$machine/install" "$@\""""
 
 
 def line_for(
-    jwt: str, *, node: str = "", archive: str = "", dedicated: bool = False, user: bool = False, download: Any = None
+    jwt: str,
+    *,
+    node: str = "",
+    archive: str = "",
+    dedicated: bool = False,
+    user: bool = False,
+    new_identity: bool = False,
+    download: Any = None,
 ) -> str:
     """The line for a POSIX shell. `download` is the `JoinDownload` message that came with the token; an `archive`
     overrides it. With neither, the line needs the source tree."""
     arguments = ["--role", "agent", *(["--name", node] if node else []), *(["--dedicated"] if dedicated else [])]
-    arguments += [*(["--user"] if user else []), "--join-token-file", "-"]
+    arguments += [
+        *(["--user"] if user else []),
+        *(["--new-identity"] if new_identity else []),
+        "--join-token-file",
+        "-",
+    ]
     if download is not None and download.path and not archive:
         return " " + _DOWNLOADING.format(
             addresses=shlex.join(download.addresses),

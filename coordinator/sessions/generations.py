@@ -64,7 +64,7 @@ class SessionGeneration:
         refused = RefusedDevice(older, max(self._stored, 0), self._address, machine_id_of(self._boot_id))
         known = generation_of(state, self._node_id).refused
         if versions.schema_of_all(state) < rules.SCHEMA or not rules.is_news(
-            known, refused, now_ms=self._store.now_ms()
+            known, refused, now_ms=self._clock.now_ms()
         ):
             return
         try:

@@ -12,7 +12,7 @@ from cloudless.ctl.app import App
 from cloudless.ctl.arguments import usage
 from cloudless.ctl.cli import options
 from cloudless.ctl.cli.tree import command
-from cloudless.ctl.commands.token import Labels, Region, Zone, make
+from cloudless.ctl.commands.token import Labels, NewIdentity, Region, Zone, make
 from cloudless.ctl.output import formats
 from cloudless.ctl.output.times import instant
 from cloudless.ctl.terminal import terminal
@@ -43,6 +43,7 @@ def join(
     user: Annotated[
         bool, typer.Option("--user", help="Install for the user who runs the command, even if that user has sudo.")
     ] = False,
+    new_identity: NewIdentity = False,
     format: options.DataOutput = "table",
 ) -> None:
     """Print a shell command that joins a machine to the fabric as a node.
@@ -67,7 +68,15 @@ def join(
     for violation in validate_name(node, "node") if node else ():
         raise usage(violation.message, violation.remedy)
     answer = make(app, node or "*", region=region, zone=zone, labels=labels, ttl=ttl, uses=1)
-    line = line_for(answer.jwt, node=node, archive=archive, dedicated=dedicated, user=user, download=answer.download)
+    line = line_for(
+        answer.jwt,
+        node=node,
+        archive=archive,
+        dedicated=dedicated,
+        user=user,
+        new_identity=new_identity,
+        download=answer.download,
+    )
     if format != "table":
         formats.print_data(app, format, {"command": line, "token": formats.plain(answer.token)})
         return

@@ -23,6 +23,12 @@ token = group("token", "Create, list and revoke join tokens.")
 
 # Attributes that a token assigns to the nodes that join with it.
 Region = Annotated[str, typer.Option("--region", metavar="REGION", help="Region of the joining nodes.")]
+NewIdentity = Annotated[
+    bool,
+    typer.Option(
+        "--new-identity", help="The machine forgets the node that it is or was, as a clone must. Its volumes are kept."
+    ),
+]
 Zone = Annotated[str, typer.Option("--zone", metavar="ZONE", help="Zone of the joining nodes.")]
 Labels = Annotated[tuple[str, ...], options.label("joining nodes")]
 

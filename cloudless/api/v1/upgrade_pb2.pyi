@@ -160,12 +160,24 @@ class GetUpgradeRequest(_message.Message):
     def __init__(self, omit_machines: bool = ...) -> None: ...
 
 class GetUpgradeResponse(_message.Message):
-    __slots__ = ("status", "architectures")
+    __slots__ = ("status", "architectures", "trusted_keys", "release_key_id")
     STATUS_FIELD_NUMBER: _ClassVar[int]
     ARCHITECTURES_FIELD_NUMBER: _ClassVar[int]
+    TRUSTED_KEYS_FIELD_NUMBER: _ClassVar[int]
+    RELEASE_KEY_ID_FIELD_NUMBER: _ClassVar[int]
     status: UpgradeStatus
     architectures: _containers.RepeatedScalarFieldContainer[str]
-    def __init__(self, status: _Optional[_Union[UpgradeStatus, _Mapping]] = ..., architectures: _Optional[_Iterable[str]] = ...) -> None: ...
+    trusted_keys: _containers.RepeatedCompositeFieldContainer[TrustedKey]
+    release_key_id: str
+    def __init__(self, status: _Optional[_Union[UpgradeStatus, _Mapping]] = ..., architectures: _Optional[_Iterable[str]] = ..., trusted_keys: _Optional[_Iterable[_Union[TrustedKey, _Mapping]]] = ..., release_key_id: _Optional[str] = ...) -> None: ...
+
+class TrustedKey(_message.Message):
+    __slots__ = ("key_id", "machines")
+    KEY_ID_FIELD_NUMBER: _ClassVar[int]
+    MACHINES_FIELD_NUMBER: _ClassVar[int]
+    key_id: str
+    machines: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, key_id: _Optional[str] = ..., machines: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class CancelUpgradeRequest(_message.Message):
     __slots__ = ()

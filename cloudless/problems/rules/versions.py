@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator, Mapping
-from typing import Final
+from typing import Any, Final
 
 from cloudless.problems.model import Facts, Problem, Severity
 
@@ -17,6 +17,8 @@ def problems(facts: Facts) -> Iterator[Problem]:
         cause = f"the upgrade to {upgrade.release} stopped: {upgrade.stop.message.strip().splitlines()[0]}"
         step = "see `cloudlessctl upgrade --status`; then upgrade to a fixed release, or use --retry or --cancel"
         yield Problem(Severity.ERROR, "upgrade", "", "UpgradeStopped", cause, step)
+    if facts.upgrade is not None:
+        yield from _of_keys(facts.upgrade)
     members = _coordinator_versions(facts)
     versions = sorted(set(members.values()), key=lambda version: (release(version), version))
     if len(versions) > 1:
@@ -31,6 +33,26 @@ def problems(facts: Facts) -> Iterator[Problem]:
         else:
             step = "install the coordinators' version on these nodes with `cloudlessctl upgrade`; replicas keep running"
         yield Problem(Severity.WARNING, "agents", "", "VersionSkew", cause, step)
+
+
+def _of_keys(answer: Any) -> Iterator[Problem]:
+    """A machine runs any code that its pinned key has signed, so one that missed a replacement is still exposed."""
+    pinned, current = {each.key_id: list(each.machines) for each in answer.trusted_keys}, answer.release_key_id
+    if len({*pinned, current} - {""}) < 2:
+        return
+    parts = [f"{_named(names)} {'trust' if names[1:] else 'trusts'} {key}" for key, names in pinned.items()]
+    parts = [*parts[:_NAMED_MAX], *([f"new machines get {current}"] if current else [])]
+    step = (
+        "`cloudlessctl machine trust` shows which key is yours; give it to the other machines with "
+        "`cloudlessctl machine trust HOST...`, then run `cloudlessctl upgrade`"
+    )
+    yield Problem(
+        Severity.WARNING, "upgrade", "", "ReleaseKeysDiffer", f"release keys differ: {'; '.join(parts)}", step
+    )
+
+
+def _named(names: list[str]) -> str:
+    return ", ".join(names[:_NAMED_MAX]) + (f" and {len(names) - _NAMED_MAX} more" if names[_NAMED_MAX:] else "")
 
 
 def _coordinator_versions(facts: Facts) -> dict[str, str]:
@@ -52,8 +74,7 @@ def _by_version(versions: Mapping[str, str]) -> str:
     parts = []
     for version in sorted(set(versions.values())):
         names = sorted(name for name, own in versions.items() if own == version)
-        more = f" and {len(names) - _NAMED_MAX} more" if names[_NAMED_MAX:] else ""
-        parts.append(f"{', '.join(names[:_NAMED_MAX])}{more} {'run' if names[1:] else 'runs'} {version}")
+        parts.append(f"{_named(names)} {'run' if names[1:] else 'runs'} {version}")
     return "; ".join(parts[:_NAMED_MAX]) + ("; and others" if parts[_NAMED_MAX:] else "")
 
 

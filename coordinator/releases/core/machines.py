@@ -98,6 +98,18 @@ def architectures(state: State) -> list[str]:
     return [each for each in ARCHITECTURES if each in used]
 
 
+def trusted_keys(state: State) -> dict[str, list[str]]:
+    """The machines that pin each release key, by its id."""
+    members = (name for name, record in state.coordinators.items() if not record.removed)
+    reports = [(f"coordinator/{name}", each.status) for name in members if (each := report_of(state, name))]
+    reports += [(f"node/{name}", node.device.release) for name, node in state.nodes.items() if node.device.release]
+    found: dict[str, list[str]] = {}
+    for name, status in sorted(reports, key=lambda each: each[0]):
+        if status.root_id:
+            found.setdefault(status.root_id, []).append(name)
+    return found
+
+
 def _node(node: Node, usage: NodeUsage | None) -> Machine:
     device = node.device
     on_battery = (usage or device).power_source == "battery"
@@ -154,7 +166,7 @@ def _settled(machine: Machine, release: Release, upgrade: Upgrade) -> Standing |
         return Standing(Stage.EXCLUDED, status.unable_reason, status.unable_message)
     if status.root_id not in release.keys:
         what = f"it pins the key {status.root_id}, which did not sign this release"
-        remedy = "sign with that key, or run the installer there with --replace-key"
+        remedy = "sign with that key, or run `cloudlessctl machine trust HOST`, or the installer with --replace-key"
         return Standing(Stage.EXCLUDED, "ReleaseForeignKey", f"{what}: {remedy}")
     if status.arch not in release.architectures:
         what = f"the release has no bundle for {status.arch}: `make release` builds amd64 and arm64"

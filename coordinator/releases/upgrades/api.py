@@ -13,7 +13,7 @@ from cloudless.coordinator.core.commands import NoOp
 from cloudless.coordinator.releases.core import catalog, plan, starting
 from cloudless.coordinator.releases.core.catalog import Release
 from cloudless.coordinator.releases.core.draft import Draft
-from cloudless.coordinator.releases.core.machines import Facts, architectures
+from cloudless.coordinator.releases.core.machines import Facts, architectures, trusted_keys
 from cloudless.coordinator.releases.core.upgrade import AdvanceUpgrade, upgrade_of
 from cloudless.coordinator.releases.stored.admission import admit
 from cloudless.coordinator.releases.stored.state import refuse_other
@@ -61,7 +61,13 @@ class Upgrades:
             status = pb.UpgradeStatus(upgrade=to_proto(upgrade, pb.Upgrade))
         elif upgrade is not None:
             status = self._present(await self._observer.healthy(upgrade))
-        return pb.GetUpgradeResponse(status=status, architectures=architectures(state))
+        release = catalog.current(state)
+        return pb.GetUpgradeResponse(
+            status=status,
+            architectures=architectures(state),
+            trusted_keys=[pb.TrustedKey(key_id=key, machines=names) for key, names in trusted_keys(state).items()],
+            release_key_id=release.keys[0] if release and release.keys else "",
+        )
 
     async def _write(self, decide: Callable[[Facts], Draft]) -> pb.UpgradeStatus | None:
         healthy = await self._observer.healthy()

@@ -120,6 +120,20 @@ class _Supervisor(Supervisor):
         return accepted
 
 
+class _Guard(RollbackGuard):
+    """Checks that no fault but a copied disk makes the fabric hold a device back."""
+
+    def __init__(self, agent: SimAgent, directory: Path) -> None:
+        super().__init__(Generation(directory))
+        self._agent = agent
+
+    def judged(self, cause: str = "") -> None:
+        agent = self._agent
+        with agent.world.checking():
+            assert agent.is_copy or not cause or agent.world.profile.twins, f"{agent.name} is held back: {cause}"
+        super().judged(cause)
+
+
 class _Owner:
     """Applies the owner's terms like `OwnerWatch`, but considers only the battery."""
 
@@ -152,7 +166,8 @@ class SimAgent(Host):
         self._directory = scratch / name
         self.network: NodeNetwork | None = None  # the agent's copy; None if it has no network or has not run yet
         self.boots = 1
-        self.keeps_generation = True  # False: an agent of an earlier release
+        self.is_copy = False  # its disk was cloned, or restored from an image
+        self.keeps_generation = world.profile.generations  # False: an agent of an earlier release
         self.gpus_given: dict[str, dict[str, bool]] = {}  # `gpus.held` of each replica that has started here
         self.sessions = 0  # the number of sessions that it has opened
         self.battery_percent = MAINS_PERCENT
@@ -192,7 +207,7 @@ class SimAgent(Host):
             runtime = self._network_runtime(network)
         lease_tracker = LeaseTracker(self.clock, boottime=self._boottime_ms, boot_id=self.boot_id)
         disk = self.device.volume_disk if world.profile.volumes else None
-        guard = RollbackGuard(Generation(self._directory / "identity")) if self.keeps_generation else None
+        guard = _Guard(self, self._directory / "identity") if self.keeps_generation else None
         supervisor = _Supervisor(
             runtime,
             journal,

@@ -67,7 +67,7 @@ class Profile:
     - `skewed`: wall clocks differ. `begins_ms`: the start's offset within a minute, for schedules.
     - `cpu_millis`: each device's capacity. `asked_millis`: the workloads' requests.
     - `think_s`: the mean time between user requests.
-    - `twins`: a second device sometimes has a node's identity.
+    - `twins`: a second device sometimes has a node's identity. `generations`: agents keep one.
     - `network`: there are services, whose replicas have addresses.
     - `successors`: another device may take a removed node's name while the first one keeps running.
     """
@@ -91,6 +91,7 @@ class Profile:
     cpu_millis: int = 4_000
     asked_millis: tuple[int, ...] = (100, 300, 700)
     twins: bool = False
+    generations: bool = False
     network: bool = False
     whole_map_nodes_max: int = 256  # with `network`: in a larger fabric, agents look their peers up
     successors: bool = False

@@ -73,7 +73,7 @@ class _Run:
         world, rng = self._world, self._rng
         await world.start()
         await asyncio.sleep(5)  # a volume needs a coordinator that has announced its schema
-        for wish in (PutVolume(s.Metadata(WRITER, "default"), VolumeSpec()), _workload(WRITER, 0), _workload("web", 0)):
+        for wish in (PutVolume(s.Metadata(WRITER, "default"), VolumeSpec()), workload(WRITER, 0), workload("web", 0)):
             await world.write(wish, request_id=f"first-{next(self._numbers)}")
         await self._until(lambda: sum(1 for agent in world.agents for _ in agent.running()) == 4, "the replicas run")
         first = {each for agent in world.agents for each in agent.running() if each.startswith("web")}
@@ -146,7 +146,7 @@ class _Run:
         await self._until(lambda: not self._has_quorum(former), "a node has stopped each former history")
         world.network.heal()
         await self._until(partial(self._all_follow, latest), "all nodes have rejoined")
-        assert await self._propose(latest, _workload(WRITER, next(self._numbers)))
+        assert await self._propose(latest, workload(WRITER, next(self._numbers)))
         await self._live(5, faults=False)
 
     def _has_quorum(self, hosts: list[Coordinator]) -> bool:
@@ -168,7 +168,7 @@ class _Run:
                 if await self._propose(host, commands.PutUser(User(name, (RoleBinding(Role.VIEWER, "n"),)))):
                     self._acknowledged.append((host.history, self._copies.now_ms(host.history), name))
                 if faults and rng.random() < 0.2:
-                    await self._propose(host, _workload(WRITER, next(self._numbers)))
+                    await self._propose(host, workload(WRITER, next(self._numbers)))
                 if host.leading and (not faults or rng.random() < 0.6):
                     await self._copies.ship(host)
             agent, host, choice = rng.choice(world.agents), rng.choice(self._hosts), rng.random() if faults else 1
@@ -208,7 +208,7 @@ class _Run:
             await asyncio.sleep(0.5)
 
 
-def _workload(name: str, version: int) -> commands.PutWorkload:
+def workload(name: str, version: int) -> commands.PutWorkload:
     volumes = (s.Volume(name, persistent=s.PersistentVolumeSource(name)),) if name == WRITER else ()
     container = s.Container(
         name="main",
