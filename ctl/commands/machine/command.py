@@ -22,10 +22,11 @@ from cloudless.ctl.commands.backup import key as recovery_key
 from cloudless.ctl.commands.backup import recover
 from cloudless.ctl.commands.doctor import shared_settings
 from cloudless.ctl.commands.doctor.from_outside import is_for_others
-from cloudless.ctl.commands.machine import checks, ports, preflight, removal, roles, ssh
+from cloudless.ctl.commands.machine import checks, identity, ports, preflight, removal, roles, ssh
 from cloudless.ctl.commands.machine.installation import Installation
 from cloudless.ctl.commands.machine.survey import survey
-from cloudless.ctl.commands.token import Labels, Region, Zone
+from cloudless.ctl.commands.machine.trust import trust
+from cloudless.ctl.commands.token import Labels, NewIdentity, Region, Zone
 from cloudless.ctl.output import formats
 from cloudless.errors import CloudlessError, FailedPrecondition
 from cloudless.release import metadata
@@ -33,7 +34,7 @@ from cloudless.resources.ingress.model import INGRESS_LABEL
 
 machine = group("machine", "Install Cloudless on machines over SSH, and remove it.")
 
-_LEAVE: Final = 'uninstall it and delete its identity: see "Adding a machine again" in docs/install.md'
+_LEAVE: Final = 'run `machine add --new-identity`: see "Adding a machine again" in docs/install.md'
 _Host = Annotated[str, typer.Argument(metavar="[USER@]HOST[:PORT]")]
 _Release = Annotated[Path | None, options.directory("--release", "Release to install; see `make release`.")]
 _Advertise = Annotated[
@@ -191,6 +192,7 @@ def add(
     dedicated: _Dedicated = False,
     advertise: _Advertise = (),
     skip_checks: _SkipChecks = False,
+    new_identity: NewIdentity = False,
     release: _Release = None,
     downgrade: _Downgrade = False,
     replace_key: _ReplaceKey = False,
@@ -210,6 +212,8 @@ def add(
     cloudlessctl machine add pi@192.168.1.20 --name pi-garage --zone garage --dedicated
     cloudlessctl machine add me@vps2.example.org --role coordinator
     """
+    if role == "coordinator" and new_identity:
+        raise usage("--new-identity is for a node", "omit --role")
     if role == "node" and advertise:
         raise usage("--advertise is for a coordinator", "add --role coordinator")
     if role == "coordinator" and (region or zone or pairs(labels, "--label") or dedicated):
@@ -217,6 +221,8 @@ def add(
     pairs(labels, "--label")
     views = roles.members(app)
     with _opened(app, host, release, downgrade=downgrade, replace_key=replace_key) as target:
+        if new_identity:
+            identity.renew(app, target, name)
         found = target.machine
         if found.is_foreign_to(app.context):
             raise FailedPrecondition(
@@ -351,4 +357,4 @@ def _advise_on_quorum(app: App, views: Sequence[Any]) -> None:
         app.note("warning: with two coordinators, the failure of either stops all writes; add a third")
 
 
-machine.add(init, add, remove)
+machine.add(init, add, remove, trust)

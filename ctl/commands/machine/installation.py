@@ -27,8 +27,13 @@ class Installation:
     ) -> None:
         self.remote, self.machine = remote, machine
         self._app, self._local, self._scratch, self._allowances = app, given, scratch, allowances
+        self._agent_flags: list[str] = []
         keeps = machine.signed and given is None and not allowances
         self._there = _INSTALLED if keeps else ""  # the directory of the installer to run
+
+    def forget_node(self) -> None:
+        """Has the installer replace the machine's identity. Its installed release may not be able to."""
+        self._there, self._agent_flags = "", ["--new-identity"]
 
     def prepare(self, *, from_fabric: bool) -> None:
         """Copies the release to the machine, unless it is there. Raises ReleaseRefused or FailedPrecondition."""
@@ -50,6 +55,7 @@ class Installation:
         """Raises FailedPrecondition with the installer's message."""
         self._app.note(f"installing the {role} on {self.remote.name}")
         flags = ["--role", role, *self._allowances, *arguments, *(["--join-token-file", "-"] if token else [])]
+        flags += self._agent_flags if role == "agent" else []
         installer = f"{self._there}/{metadata.INSTALLER}"
         self.remote.run('exec sh "$@"', installer, *flags, stdin=token or stdin, on_line=self._show)
 

@@ -30,7 +30,10 @@ from cloudless.identity.channel import LINEARIZABLE
 
 _TOKEN_TTL_MS: Final = 3_600_000  # a slow device installs Debian packages first
 _READY_MS: Final = 120_000
-_ISSUE_CONTEXT: Final = 'exec /opt/cloudless/current/bin/cloudlessctl cluster admin-context --data-dir "$1" --output -'
+_ISSUE_CONTEXT: Final = (
+    "CLOUDLESS_CONTEXT_DESCRIPTION=$2 exec /opt/cloudless/current/bin/cloudlessctl cluster admin-context "
+    '--data-dir "$1" --output -'
+)
 
 
 @dataclass(frozen=True)
@@ -76,7 +79,14 @@ def start_fabric(app: App, target: Installation, *, advertise: Sequence[str], re
             target.remote.run('umask 077; cat >"$1"', sent, stdin=file.read_text(errors="replace"))
             arguments += [flag, sent]
         target.install("coordinator", *_advertising(target, advertise), *arguments, stdin=f"{recovery.key.text}\n")
-    issued = target.remote.run(_ISSUE_CONTEXT, target.machine.coordinator_directory or "/var/lib/cloudless/coordinator")
+    directory = target.machine.coordinator_directory or "/var/lib/cloudless/coordinator"
+    here = socket.gethostname().encode("ascii", "ignore").decode()
+    try:
+        issued = target.remote.run(_ISSUE_CONTEXT, directory, f"machine init on {here:.46}")
+    except FailedPrecondition as error:
+        done = "the coordinator is installed" if recovery is None else "the fabric is recovered"
+        remedy = f"run `cloudlessctl cluster admin-context --user NAME` on {target.remote.name}, and import the result"
+        raise FailedPrecondition(f"{done}, but: {error.message}", reason=error.reason, remedy=remedy) from None
     (context,) = contexts.decode(issued.encode(), source=target.remote.name).contexts
     wanted = app.settings.text("context", "CLOUDLESS_CONTEXT")
 
@@ -104,7 +114,7 @@ def node_name(target: Installation, wanted: str) -> str:
         raise FailedPrecondition(
             f"{target.remote.name} is already the node {machine.node}",
             reason="OtherNode",
-            remedy='omit --name. A node cannot be renamed in place: see "Adding a machine again" in docs/install.md',
+            remedy="omit --name; or, to make a clone or a removed node a new node, add --new-identity",
         )
     name = wanted or machine.node_name()
     for violation in validate_name(name, "node"):
@@ -122,8 +132,7 @@ def check_node(app: App, target: Installation, name: str) -> None:
             raise FailedPrecondition(
                 f"{host} has the identity of node {name}, which was removed from the fabric",
                 reason="NodeRemoved",
-                remedy="to enrol it again, delete the directory `identity` in its agent's data directory "
-                "(/var/lib/cloudless/agent), then run this command again",
+                remedy="to enrol it again, run `cloudlessctl machine add` with --new-identity",
             ) from None
         return
     if not machine.node and not machine.node_key:  # with a key, it may have enrolled and missed the response
