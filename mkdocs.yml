@@ -93,6 +93,7 @@ nav:
           - Configure and troubleshoot nodes: operations.md
           - See what is backed up: backups.md
           - Recover from a disaster: disasters.md
+          - Clones and restored disks: clones.md
           - Replicate, back up and upgrade: cluster.md
           - Recover from the loss of every coordinator: recovery.md
           - Change a coordinator's IP address: discovery.md

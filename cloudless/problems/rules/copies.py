@@ -14,13 +14,13 @@ SHOWN_MS: Final = 45 * 60_000
 
 def problems(facts: Facts) -> Iterator[Problem]:
     for view in facts.nodes or ():
-        if not is_refusing(view, facts.nodes or (), now_ms=facts.now_ms):
+        if not _is_refusing(view, facts.nodes or (), now_ms=facts.now_ms):
             continue
         name, refused = view.node.id, view.refused
         host = refused.address.removeprefix("ipv4:").removeprefix("ipv6:").rpartition(":")[0] or "an unknown address"
         device = f"the device at {host} (recorded {span(max(0, facts.now_ms - refused.at_ms))} ago)"
         renew = "make it a new node: `cloudlessctl machine add USER@HOST --name NEW --new-identity`"
-        if is_held_back(view):
+        if refused.older and view.heartbeat_age_ms < 0:
             cause = f"is held back: {device} has its identity, and an older disk, as a clone or a restored image has"
             step = (
                 f"if it is a clone, start the original and {renew}. Otherwise keep the newer copies of its volumes "
@@ -33,11 +33,7 @@ def problems(facts: Facts) -> Iterator[Problem]:
             yield Problem(Severity.ERROR, "node", name, "DuplicateIdentity", cause, f"switch the clone off, or {renew}")
 
 
-def is_held_back(view: Any) -> bool:
-    return bool(view.refused.older and view.heartbeat_age_ms < 0)
-
-
-def is_refusing(view: Any, views: Sequence[Any], *, now_ms: int) -> bool:
+def _is_refusing(view: Any, views: Sequence[Any], *, now_ms: int) -> bool:
     """Whether a refused device is still there, and has not become another node since."""
     refused = view.refused
     if not refused.at_ms or now_ms >= refused.at_ms + SHOWN_MS:

@@ -11,7 +11,6 @@ from cloudless.core import offline_boot
 from cloudless.findings import missed
 from cloudless.problems.model import Facts, Problem, Severity
 from cloudless.problems.rules.coordinators import MOVED_STEP
-from cloudless.problems.rules.copies import is_held_back, is_refusing
 from cloudless.problems.sleep import SLEEPS_LABEL, is_asleep
 from cloudless.problems.unprotected import volumes_with_snapshots
 from cloudless.wording import span
@@ -42,10 +41,7 @@ def problems(facts: Facts) -> Iterator[Problem]:
     }
     for view in facts.nodes:
         name = view.node.id
-        is_held = is_held_back(view) and is_refusing(view, facts.nodes, now_ms=facts.now_ms)
         for each in _of_node(view, now_ms=facts.now_ms, window_ms=window_ms, left_behind=name in left):
-            if each.reason == "NotReady" and is_held:
-                continue  # `copies` names the cause
             # A notification has only this step for everything that the node's absence affects.
             failover = f"; if it is gone, its apps continue elsewhere with: cloudlessctl volume failover --node {name}"
             is_needed = each.reason == "NotReady" and name in with_copies
