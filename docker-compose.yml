@@ -11,6 +11,13 @@ x-logging: &logging
   driver: json-file
   options: {max-size: 10m, max-file: "3", tag: "{{.Name}}"}
 
+# No service names its image. Compose builds them at once, and with the containerd image store, builds that export to one tag
+# can fail with "already exists". The images share all their layers.
+x-build: &build
+  context: .
+  dockerfile: deployments/docker/Dockerfile
+  args: {BASE_IMAGE: "${BASE_IMAGE:-python:3.11-slim-bookworm}"}
+
 x-health: &health
   interval: 5s
   timeout: 3s
@@ -21,11 +28,8 @@ x-health: &health
 # default seccomp profile blocks system calls that nested containers need.
 x-device: &device
   build:
-    context: .
-    dockerfile: deployments/docker/Dockerfile
+    <<: *build
     target: device
-    args: {BASE_IMAGE: "${BASE_IMAGE:-python:3.11-slim-bookworm}"}
-  image: cloudless-device
   cap_add: [SYS_ADMIN, NET_ADMIN, SYS_PTRACE]
   security_opt: ["seccomp=unconfined", "apparmor=unconfined"]
   devices: [/dev/net/tun]
@@ -56,7 +60,9 @@ services:
 
   # Writes a join token to each device's volume, then exits.
   admission:
-    image: cloudless-coordinator
+    build:
+      <<: *build
+      target: coordinator
     entrypoint: [admit]
     command:
       - node vps eu-central dc1 storage.cloudless.io/gateway=true ingress.cloudless.io/enabled=true

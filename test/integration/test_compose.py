@@ -11,18 +11,13 @@ import yaml
 
 from cloudless.dev.image import build_web_image
 from cloudless.testing.fixtures.docker import ROOT, running_docker
-from cloudless.testing.fixtures.docker_base import write_base
+from cloudless.testing.fixtures.docker_base import PACKAGES, write_base
 from cloudless.testing.waiting import until
 
 pytestmark = [pytest.mark.soak, pytest.mark.containerd, pytest.mark.timeout(900)]
 
 BASE = "cloudless.local/base:test"
 WEB = "cloudless.local/web:test"
-PACKAGES = (
-    "containerd", "runc", "mount", "nftables", "iproute2", "tini", "catatonit", "e2fsprogs", "xfsprogs",
-    "libnghttp2-14", "haproxy", "wireguard-tools", "wireguard-go",
-)  # fmt: skip
-COMPILER = ("gcc", "libc6-dev", "libpython3-dev")
 SINGLE = ("-f", "docker-compose.yml")
 THREE = (*SINGLE, "-f", "docker-compose.ha.yml")
 STATUS = ("--stale", "cluster", "status", "-o", "json")
@@ -70,12 +65,11 @@ def cluster(tmp_path_factory):
     with running_docker(directory, daemons=8) as docker:
         archive = directory / "base.tar"
         with archive.open("wb") as out:
-            write_base(out, PACKAGES + COMPILER)
+            write_base(out, PACKAGES)
         docker("import", str(archive), BASE)
         archive.unlink()
         cluster = Cluster(docker, directory / "config.yaml")
-        cluster.compose("build", "coordinator", "vps")
-        cluster.compose("up", "-d")
+        cluster.compose("up", "-d", "--build")
         cluster.import_context("coordinator")
         yield cluster
         cluster.compose("down", "--volumes", "--timeout", "2", files=THREE)

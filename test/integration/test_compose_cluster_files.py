@@ -26,3 +26,12 @@ def test_the_observe_profile_is_well_formed(files):
     for entry in yaml.safe_load((ROOT / "deployments/docker/targets.yml").read_text()):
         name, _, port = entry["targets"][0].partition(":")
         assert services[name]["environment"]["CLOUDLESS_METRICS_LISTEN"].endswith(f":{port}")
+
+
+def test_no_two_services_build_one_tag_and_none_needs_another_to_build_its_image():
+    done = subprocess.run([program("docker-compose"), *THREE, "config"], cwd=ROOT, capture_output=True, text=True)
+    assert done.returncode == 0, done.stderr
+    services = yaml.safe_load(done.stdout)["services"]
+    own = {name: each for name, each in services.items() if not each.get("profiles")}
+    assert [name for name, each in own.items() if "build" not in each] == []
+    assert len({each.get("image", name) for name, each in own.items()}) == len(own) == 7

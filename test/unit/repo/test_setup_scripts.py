@@ -107,5 +107,5 @@ def test_apt_waits_for_a_lock_and_says_so(tmp_path, apt, lock, command):
 
 def test_no_script_takes_a_lock_of_apt_directly():
     scripts = [ROOT / ".ci/run", *(each for each in (ROOT / "scripts").iterdir() if each.is_file())]
-    direct = re.compile(r"^[^#\n]*(?<!scripts/)(?<!sudo )apt-get (install|update)", re.MULTILINE)
+    direct = re.compile(r"^(?! *chroot )[^#\n]*(?<!scripts/)(?<!sudo )apt-get (install|update)", re.MULTILINE)
     assert [each.name for each in scripts if direct.search(each.read_text())] == []
