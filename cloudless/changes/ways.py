@@ -64,6 +64,7 @@ def _routes(ingress: Resource, find: Find, configs: Callable[[], Iterable[Any]])
             audience = _through_route(audience, bucket, is_site=route.bucket.mode == "site")
         address = (route.host or "any host") + ("" if route.path == "/" else route.path)
         target = target or ("the console" if ingress.spec.console else "")
+        target = f"the git webhook of app/{route.path.rpartition('/')[2]}" if ingress.spec.git_webhook else target
         yield Way(ROUTE, ingress, address, target, audience, route.key, route.host, route.path)
 
 

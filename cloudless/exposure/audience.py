@@ -160,7 +160,7 @@ def of_ingress(spec: IngressSpec, when: Collection[IngressCondition] = ()) -> Au
         login_groups=spec.login.groups if spec.login else (),
         password_secret=spec.basic_auth.secret if spec.basic_auth else "",
         checker=spec.forward_auth.url if spec.forward_auth else "",
-        credential="a role in the fabric" if spec.console else "",
+        credential="a role in the fabric" if spec.console else "the webhook's secret" if spec.git_webhook else "",
     )
     for test in (each for each in when if each.type == "client"):
         if test.negate:

@@ -311,6 +311,44 @@ async def test_the_webhook_exists_on_request_and_needs_its_signature(fabric: Fab
     assert await call({"X-Gitlab-Token": secret}) == 401
 
 
+async def test_a_webhook_is_published_only_on_request_and_goes_with_it(fabric: Fabric) -> None:
+    async def exposed() -> list[str]:
+        return [line for line in (await fabric.ctl("exposure")).splitlines() if "hooks.example.org" in line]
+
+    said = await fabric.follow("--webhook")
+    assert "trusts the fabric's CA" in said
+    assert "polling continues" in said
+    assert await exposed() == []
+    for removal in (("follow", "shop", "--no-webhook", "--no-wait"), ("unfollow", "shop"), ("delete", "shop")):
+        said = await fabric.follow("--webhook-host", "hooks.example.org")
+        assert "webhook: https://hooks.example.org/git/default/shop\n" in said
+        assert ("not shown again" in said) == (removal[0] != "follow")  # an existing secret stays
+        (way,) = await exposed()
+        assert "hooks.example.org/git/default/shop " in way
+        assert "the git webhook of app/shop" in way
+        await fabric.ctl("app", *removal)
+        assert await exposed() == []
+
+
+@pytest.mark.parametrize(
+    ("rule", "more"),
+    [
+        ({"path": "/git/other/shop"}, {}),
+        ({"path": "/api/v1/secrets"}, {}),
+        ({"pathType": "Prefix"}, {}),
+        ({"stripPrefix": "/git"}, {}),
+        ({}, {"console": True}),
+    ],
+)
+async def test_a_webhooks_ingress_reaches_nothing_else(fabric: Fabric, rule: Any, more: Any) -> None:
+    rule = {"host": "hooks.example.org", "path": "/git/default/shop", "pathType": "Exact", **rule}
+    ingress = {"apiVersion": "cloudless.dev/v1", "kind": "Ingress", "metadata": {"name": "hook"}}
+    (file := fabric.directory / "hook.json").write_text(
+        json.dumps({**ingress, "spec": {"gitWebhook": True, "rules": [rule], **more}})
+    )
+    assert "webhook" in await fabric.ctl("apply", "-f", str(file), code=2)
+
+
 async def test_follow_reports_that_no_node_can_run_the_follower(
     fabric: Fabric, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -67,7 +67,7 @@ class IngressBasicAuth(_message.Message):
     def __init__(self, secret: _Optional[str] = ..., realm: _Optional[str] = ...) -> None: ...
 
 class IngressSpec(_message.Message):
-    __slots__ = ("rules", "default_backend", "tls", "redirect_to_https", "max_body_size_bytes", "timeout_ms", "basic_auth", "allow_from", "share_hosts_with", "middlewares", "sticky_cookie", "backend_tls", "deny_from", "private", "trusted_proxies", "forward_auth", "login", "console", "proxy", "devices_from", "monitors")
+    __slots__ = ("rules", "default_backend", "tls", "redirect_to_https", "max_body_size_bytes", "timeout_ms", "basic_auth", "allow_from", "share_hosts_with", "middlewares", "sticky_cookie", "backend_tls", "deny_from", "private", "trusted_proxies", "forward_auth", "login", "console", "proxy", "devices_from", "monitors", "git_webhook")
     RULES_FIELD_NUMBER: _ClassVar[int]
     DEFAULT_BACKEND_FIELD_NUMBER: _ClassVar[int]
     TLS_FIELD_NUMBER: _ClassVar[int]
@@ -89,6 +89,7 @@ class IngressSpec(_message.Message):
     PROXY_FIELD_NUMBER: _ClassVar[int]
     DEVICES_FROM_FIELD_NUMBER: _ClassVar[int]
     MONITORS_FIELD_NUMBER: _ClassVar[int]
+    GIT_WEBHOOK_FIELD_NUMBER: _ClassVar[int]
     rules: _containers.RepeatedCompositeFieldContainer[IngressRule]
     default_backend: IngressBackend
     tls: _containers.RepeatedCompositeFieldContainer[IngressTls]
@@ -110,7 +111,8 @@ class IngressSpec(_message.Message):
     proxy: _ingress_proxy_pb2.IngressProxy
     devices_from: _containers.RepeatedScalarFieldContainer[str]
     monitors: _ingress_options_pb2.IngressMonitors
-    def __init__(self, rules: _Optional[_Iterable[_Union[IngressRule, _Mapping]]] = ..., default_backend: _Optional[_Union[IngressBackend, _Mapping]] = ..., tls: _Optional[_Iterable[_Union[IngressTls, _Mapping]]] = ..., redirect_to_https: bool = ..., max_body_size_bytes: _Optional[int] = ..., timeout_ms: _Optional[int] = ..., basic_auth: _Optional[_Union[IngressBasicAuth, _Mapping]] = ..., allow_from: _Optional[_Iterable[str]] = ..., share_hosts_with: _Optional[_Iterable[str]] = ..., middlewares: _Optional[_Iterable[_Union[_ingress_options_pb2.IngressMiddleware, _Mapping]]] = ..., sticky_cookie: _Optional[_Union[_ingress_options_pb2.IngressStickyCookie, _Mapping]] = ..., backend_tls: _Optional[_Union[_ingress_options_pb2.IngressBackendTls, _Mapping]] = ..., deny_from: _Optional[_Iterable[str]] = ..., private: bool = ..., trusted_proxies: _Optional[_Iterable[str]] = ..., forward_auth: _Optional[_Union[_ingress_auth_pb2.IngressForwardAuth, _Mapping]] = ..., login: _Optional[_Union[_ingress_auth_pb2.IngressLogin, _Mapping]] = ..., console: bool = ..., proxy: _Optional[_Union[_ingress_proxy_pb2.IngressProxy, _Mapping]] = ..., devices_from: _Optional[_Iterable[str]] = ..., monitors: _Optional[_Union[_ingress_options_pb2.IngressMonitors, _Mapping]] = ...) -> None: ...
+    git_webhook: bool
+    def __init__(self, rules: _Optional[_Iterable[_Union[IngressRule, _Mapping]]] = ..., default_backend: _Optional[_Union[IngressBackend, _Mapping]] = ..., tls: _Optional[_Iterable[_Union[IngressTls, _Mapping]]] = ..., redirect_to_https: bool = ..., max_body_size_bytes: _Optional[int] = ..., timeout_ms: _Optional[int] = ..., basic_auth: _Optional[_Union[IngressBasicAuth, _Mapping]] = ..., allow_from: _Optional[_Iterable[str]] = ..., share_hosts_with: _Optional[_Iterable[str]] = ..., middlewares: _Optional[_Iterable[_Union[_ingress_options_pb2.IngressMiddleware, _Mapping]]] = ..., sticky_cookie: _Optional[_Union[_ingress_options_pb2.IngressStickyCookie, _Mapping]] = ..., backend_tls: _Optional[_Union[_ingress_options_pb2.IngressBackendTls, _Mapping]] = ..., deny_from: _Optional[_Iterable[str]] = ..., private: bool = ..., trusted_proxies: _Optional[_Iterable[str]] = ..., forward_auth: _Optional[_Union[_ingress_auth_pb2.IngressForwardAuth, _Mapping]] = ..., login: _Optional[_Union[_ingress_auth_pb2.IngressLogin, _Mapping]] = ..., console: bool = ..., proxy: _Optional[_Union[_ingress_proxy_pb2.IngressProxy, _Mapping]] = ..., devices_from: _Optional[_Iterable[str]] = ..., monitors: _Optional[_Union[_ingress_options_pb2.IngressMonitors, _Mapping]] = ..., git_webhook: bool = ...) -> None: ...
 
 class IngressProblem(_message.Message):
     __slots__ = ("reason", "message", "remedy", "host", "warning")

@@ -83,6 +83,7 @@ class IngressManifest(Document):
             "basic_auth": "Asks for a user name and a password.",
             "forward_auth": "Asks a checker such as Authelia, Authentik or oauth2-proxy about each request.",
             "login": "Admits only these users and groups, after a login at the fabric's OpenID Connect provider.",
+            "git_webhook": "The rules are the webhooks of apps of this namespace: /git/NAMESPACE/APP, matched exactly.",
             "console": "The rules' hosts serve the console. Only an administrator of the whole fabric may set it.",
             "allow_from": "Client addresses or networks that may use the routes; all when left out.",
             "share_hosts_with": "Other namespaces that may route other paths of the hosts, if they list this one.",

@@ -107,6 +107,7 @@ class IngressSpec:
     monitors: Annotated[IngressMonitors | None, Since(18)] = None
     proxy: Annotated[IngressProxy | None, Since(18)] = None
     devices_from: Annotated[tuple[str, ...], Since(18)] = ()
+    git_webhook: Annotated[bool, Since(18)] = False
 
 
 @quick_frozen

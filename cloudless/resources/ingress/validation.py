@@ -14,6 +14,7 @@ from cloudless.core.violations import Violation
 from cloudless.resources.ingress import model
 from cloudless.resources.ingress.authentication_rules import authentication_violations
 from cloudless.resources.ingress.bucket_rules import validate_bucket_rule
+from cloudless.resources.ingress.git_webhook import webhook_violations
 from cloudless.resources.ingress.hosts import hosts_of, is_private, tls_of
 from cloudless.resources.ingress.matching import routes_of
 from cloudless.resources.ingress.model import IngressBackend, IngressRule, IngressSpec
@@ -118,7 +119,7 @@ def _spec(spec: IngressSpec) -> Iterator[Violation]:
         yield Violation("spec", "an ingress needs rules or a defaultBackend", "add a rule with a host and a service")
     for index, rule in enumerate(spec.rules):
         yield from _rule(rule, f"spec.rules[{index}]")
-        if spec.console:
+        if spec.console or spec.git_webhook:
             continue
         if rule.bucket is not None:
             yield from validate_bucket_rule(spec, rule, f"spec.rules[{index}]")
@@ -130,6 +131,8 @@ def _spec(spec: IngressSpec) -> Iterator[Violation]:
     for route in routes_of(spec):
         if (other := first.setdefault(route.key, route.number)) != route.number:
             yield Violation(f"spec.rules[{route.number}]", f"rule {other} has the same host and path", "remove one")
+    if spec.git_webhook:
+        yield from webhook_violations(spec)
     yield from _tls(spec)
     yield from _options(spec)
     yield from _passthrough(spec)

@@ -76,7 +76,7 @@ async def delete_app(stage: Stage, namespace: str, request: pb.DeleteAppRequest)
         for command in contents.unused(stage.state, app.metadata):
             await stage.backend.write(command)
         for name, record in remaining.items():
-            if name[0] == "Secret" and members.metadata_of(record).labels.get(GIT_OF) == request.name:
+            if name[0] in ("Secret", "Ingress") and members.metadata_of(record).labels.get(GIT_OF) == request.name:
                 await delete(name)
         if (namespace, request.name) in stage.state.table(HostGrant):  # the next app of this name is another
             await stage.backend.write(DeleteHostGrant(namespace, request.name))

@@ -21,13 +21,14 @@ from cloudless.coordinator.rpc.services.published_console import require_ingress
 from cloudless.coordinator.rpc.sources import peer_name, source_of
 from cloudless.core.model import Role
 from cloudless.core.replacing import replace
-from cloudless.errors import CloudlessError, FailedPrecondition, PermissionDenied
+from cloudless.errors import CloudlessError, FailedPrecondition, InvalidArgument, PermissionDenied
 from cloudless.resources.ingress.authentication import CALLBACK_PATH, IngressLogin
+from cloudless.resources.ingress.git_webhook import webhook_path
 from cloudless.resources.ingress.model import Ingress, IngressSpec
 
 
 def admit_change(backend: Backend, key: Key, spec: IngressSpec) -> None:
-    """Raises PermissionDenied (ConsoleNeedsAdmin), FailedPrecondition (LoginNotConfigured)."""
+    """Raises PermissionDenied (ConsoleNeedsAdmin), FailedPrecondition (LoginNotConfigured), InvalidArgument."""
     stored = backend.state.table(Ingress).get(key)
     # Whoever serves the console's host next could read the sessions of its users.
     if (spec.console or (stored and stored.spec.console)) and not current().caller.may(Role.ADMIN, EVERYWHERE):
@@ -35,6 +36,12 @@ def admit_change(backend: Backend, key: Key, spec: IngressSpec) -> None:
             "creating, changing or deleting the console's ingress needs role admin in every namespace (*)",
             reason="ConsoleNeedsAdmin",
             remedy="ask an administrator",
+        )
+    if spec.git_webhook and not all(rule.path.startswith(webhook_path(key[0], "")) for rule in spec.rules):
+        raise InvalidArgument(
+            "an ingress can publish only the webhooks of its own namespace",
+            reason="BadValue",
+            remedy=f"use the path {webhook_path(key[0], 'APP')}",
         )
     if spec.login is not None and not backend.config.oidc.issuer:
         wanted = Ingress(spec=spec, own_names=has_own_names(backend, key, spec))

@@ -93,7 +93,7 @@ def _routes(
     middlewares = [to_proto(step, options_pb.IngressMiddleware) for step in spec.middlewares]
     for route in routes_of(spec):
         redirect = spec.redirect_to_https
-        if redirect is None and (spec.login or spec.console):  # a session must not travel in the clear
+        if redirect is None and (spec.login or spec.console or spec.git_webhook):  # it needs TLS for a secret
             redirect = sources[route.host].issuer != NONE
         if redirect is None:  # few clients trust the fabric's CA
             redirect = route.host in certified and sources[route.host].issuer in (ACME, SECRET)
@@ -118,7 +118,7 @@ def _routes(
             closed=closed,
             forward_auth=to_proto(spec.forward_auth, auth_pb.IngressForwardAuth) if spec.forward_auth else None,
             login=spec.login is not None,
-            console=spec.console,
+            console=spec.console or spec.git_webhook,
             middlewares=middlewares,
             sticky_cookie=to_proto(spec.sticky_cookie, options_pb.IngressStickyCookie) if spec.sticky_cookie else None,
             backend_tls=to_proto(spec.backend_tls, options_pb.IngressBackendTls) if spec.backend_tls else None,

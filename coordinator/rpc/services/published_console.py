@@ -1,4 +1,4 @@
-"""Serves the console to ingress nodes, through streams on their own connections. It needs no `listen.http`."""
+"""Serves the console and webhooks to ingress nodes, through their own connections. It needs no `listen.http`."""
 
 from __future__ import annotations
 
@@ -20,6 +20,7 @@ from cloudless.coordinator.rpc.method import LOCAL, Method, Servicer
 from cloudless.coordinator.rpc.probation import ProtocolFactory
 from cloudless.coordinator.rpc.streams import GrpcMessageStream
 from cloudless.errors import FailedPrecondition, Unavailable
+from cloudless.resources.ingress.git_webhook import webhook_path
 from cloudless.resources.ingress.model import INGRESS_LABEL, Ingress
 
 _CHUNK_BYTES: Final = 64 * 1024
@@ -28,6 +29,15 @@ _Stream = GrpcMessageStream[pb.ReachConsoleResponse, pb.ReachConsoleRequest]
 
 def console_hosts(state: State) -> set[str]:
     return {rule.host for each in state.table(Ingress).values() if each.spec.console for rule in each.spec.rules}
+
+
+def publishes_webhook(state: State, host: str, path: str) -> bool:
+    return any(
+        (rule.host, rule.path) == (host, path) and path.startswith(webhook_path(namespace, ""))
+        for (namespace, _), each in state.table(Ingress).items()
+        if each.spec.git_webhook
+        for rule in each.spec.rules
+    )
 
 
 def require_ingress_node(state: State) -> None:

@@ -16,6 +16,7 @@ from cloudless.ctl.app import App
 from cloudless.ctl.arguments import positive_duration_ms, read_input, usage
 from cloudless.ctl.cli import options
 from cloudless.ctl.cli.tree import command
+from cloudless.ctl.commands.app import webhook as webhooks
 from cloudless.ctl.commands.app.revisions import Name
 from cloudless.ctl.commands.app.sync import Wait, settle
 from cloudless.ctl.resources.app.resource import STUB
@@ -54,6 +55,9 @@ def follow(
     webhook: Annotated[
         bool | None, typer.Option("--webhook/--no-webhook", help="Accept a signed webhook, and print its new secret.")
     ] = None,
+    webhook_host: Annotated[
+        str, _text("--webhook-host", "HOST", "Publish only the webhook at this host name, with a public certificate.")
+    ] = "",
     builder_image: Annotated[str, _text("--builder-image", "IMAGE", "The image with buildah that runs `build:`.")] = "",
     wait: Wait = True,
     timeout: options.Timeout = "1h",
@@ -70,6 +74,7 @@ def follow(
     cloudlessctl app follow shop https://git.example.org/team/shop.git --env-file shop.env
     cloudlessctl app follow shop git@git.example.org:team/shop.git --branch stable --path deploy
     cloudlessctl app follow shop --token-file new-token
+    cloudlessctl app follow shop --webhook-host shop.example.org
     """
     timeout_ms, item = positive_duration_ms(timeout, "--timeout"), _stored(app, name)
     request = _put_request(item)
@@ -87,18 +92,26 @@ def follow(
 
     credentials = _credentials(address, deploy_key, token_file, username)
     written, public_key = app_git.secrets_for(name, source, credentials, _read(env_file) if env_file else None)
+    if webhook_host:
+        if webhook is False:
+            raise usage("--webhook-host cannot be combined with --no-webhook")
+        webhooks.publish(app, name, webhook_host, dry_run=True)
+        webhook = webhook or (None if source.webhook_secret else True)
     if webhook is not None:
         source.webhook_secret = f"{name}-git-webhook" if webhook else ""
         written |= {source.webhook_secret: {git.WEBHOOK: secrets.token_hex(24).encode()}} if webhook else {}
 
     _write(app, item, request, written)
+    if webhook_host:
+        webhooks.publish(app, name, webhook_host, dry_run=False)
     if source == item.spec.git:
         sync = app_git_pb2.SyncAppRequest(namespace=app.namespace, name=name, take_over=True)
         rpc.SyncApp(app.client, sync)
     tell = app.print if format == "table" else app.note
     tell(f"app/{name} follows {source.url}")
+    if webhook or webhook_host:
+        tell("\n".join(webhooks.described(app, name)))
     if webhook:
-        tell(f"webhook: https://COORDINATOR/git/{app.namespace}/{name}, on the port of the setting listen.http")
         tell(f"its secret, which is not shown again: {written[source.webhook_secret][git.WEBHOOK].decode()}")
     if public_key:
         tell(f"add this deploy key to the repository, with read access; the app starts then:\n{public_key}")
@@ -111,7 +124,7 @@ def follow(
 def unfollow(app: App, *, name: Name) -> None:
     """Stop following a repository. The app keeps running.
 
-    Deletes the secrets that `app follow` created for it.
+    Deletes the secrets and the webhook's ingress that `app follow` created for it.
 
     \b
     cloudlessctl app unfollow shop
@@ -150,6 +163,8 @@ def _write(app: App, item: Any, request: Any, written: dict[str, dict[str, bytes
     for secret, data in written.items():
         rpc.PutSecret(app.client, app_git.secret_request(item.metadata, secret, data))
     rpc.PutApp(app.client, request)
+    if item.spec.git.webhook_secret and not request.spec.git.webhook_secret:
+        webhooks.withdraw(app, name)
     for secret in _secrets(item.spec.git) - _secrets(request.spec.git):
         if _is_own(app, name, secret):
             delete = secret_pb2.DeleteSecretRequest(namespace=app.namespace, name=secret)

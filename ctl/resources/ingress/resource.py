@@ -71,6 +71,8 @@ def _options(spec: Any) -> Iterator[str]:
         yield pair("Login", ", ".join((*spec.login.users, *(f"group {name}" for name in spec.login.groups))))
     if spec.console:
         yield pair("Serves", "the console")
+    if spec.git_webhook:
+        yield pair("Serves", "a git webhook")
     if spec.private:
         yield pair("Private", "yes; see `cloudlessctl access list`")
     if spec.private and spec.devices_from:
