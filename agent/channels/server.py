@@ -33,6 +33,7 @@ from cloudless.agent.channels.volume_copies import VolumeCopies
 from cloudless.agent.images import ahead, holds
 from cloudless.agent.images.archive_import import receive_archive
 from cloudless.agent.images.pins import pinning
+from cloudless.agent.images.platform_check import checking
 from cloudless.agent.images.reference import PullSecrets
 from cloudless.agent.logs import masking
 from cloudless.agent.logs.reader import LogReader
@@ -403,7 +404,11 @@ class ChannelServer:
 
     async def _resolve(self, asked: pb.ResolveImageOpen, stream: Stream) -> None:
         secrets = _pull_secrets(asked.pull_secrets)
-        digest = await pinning(self.runtime).resolve_tag(asked.reference, cached=asked.cached, secrets=secrets)
+        if asked.HasField("check_platform"):
+            digest = asked.check_platform.digest
+            await checking(self.runtime).check_platform(asked.reference, digest, cached=asked.cached, secrets=secrets)
+        else:
+            digest = await pinning(self.runtime).resolve_tag(asked.reference, cached=asked.cached, secrets=secrets)
         await _send_image(stream, Image(asked.reference, digest, 0))
 
     async def _pull(self, asked: pb.PullImageOpen, stream: Stream) -> None:

@@ -7,10 +7,12 @@ from collections.abc import Sequence
 
 from cloudless.agent.device import capacity, classify, features, iops, network, power
 from cloudless.agent.device.system import System
+from cloudless.agent.images.this_platform import platform_of_machine
 from cloudless.agent.runtime.batch_shell import python_platform
 from cloudless.aio.clock import Clock, SystemClock
 from cloudless.build import version
 from cloudless.config import AgentConfig
+from cloudless.core import platforms
 from cloudless.core.access import authority
 from cloudless.core.batch import FREEZE_FEATURE
 from cloudless.core.model import DeviceClass, DeviceInfo, Feature, RuntimeInfo
@@ -79,6 +81,7 @@ def detect(
             features.device_features(system),
             (Feature(authority.FEATURE, available=True), Feature(FREEZE_FEATURE, available=True)),
             (Feature(PLATFORM_FEATURE, True, python_platform()),),
+            (Feature(platforms.FEATURE, True, str(platform_of_machine(system.machine))),),
             *(found for _, found in runtimes),
         ),
         addresses=network.addresses(system, bridge=config.runtime.bridge),

@@ -17,10 +17,12 @@ from typing import Final, Protocol, runtime_checkable
 from cloudless.agent.images import reference as references
 from cloudless.agent.images.login import UNAUTHORIZED
 from cloudless.agent.images.missed_imports import MissedImports
+from cloudless.agent.images.platform_check import check_at_registry
 from cloudless.agent.images.pull_policy import MISSING, ImageManager, Store
 from cloudless.agent.images.pulls import Tell
 from cloudless.agent.images.reference import PullSecrets, Reference
 from cloudless.agent.images.registry import NOT_FOUND
+from cloudless.agent.images.this_platform import this_platform
 from cloudless.agent.images.transport import UNAVAILABLE
 from cloudless.core.model import SignatureDemand
 from cloudless.core.rules.image import is_pinnable, pull_policy
@@ -158,6 +160,16 @@ class Pins:
         except TimeoutError:
             message = f"the registry {reference.registry} did not respond within {_RESOLVE_S:.0f} s"
             raise FailedPrecondition(message, reason=UNAVAILABLE) from None
+
+    async def check_platform(self, name: str, digest: str, *, cached: bool, secrets: PullSecrets | None) -> None:
+        """Raises FailedPrecondition(PlatformMissing) if a start would, and another CloudlessError if that is unknown.
+        `cached`: no registry is asked."""
+        if await self.store.present(name) or (digest and await self.store.present(_by_digest(name, digest))):
+            return
+        if cached:
+            raise FailedPrecondition(f"the image {name} is not on this node", reason=MISSING)
+        reference = references.parse(_by_digest(name, digest) if digest else name)
+        await check_at_registry(self.manager.registry, dataclasses.replace(reference, secrets=secrets), this_platform())
 
     async def pull(self, name: str, digest: str, *, tell: Tell, secrets: PullSecrets | None) -> None:
         """Makes the digest the image of the tag, and pulls it unless it is cached. Raises CloudlessError."""

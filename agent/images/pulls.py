@@ -215,7 +215,9 @@ class Pulls:
             if failed is not reported:
                 reported = failed
                 sooner = ", or after a new deploy or new credentials" if left_s > _PAUSE_S_MAX else ""
-                tell(BACK_OFF, f"{failed.error.message}; retrying in {left_s:.0f} s{sooner}")
+                # On this reason, the coordinator places the replica elsewhere.
+                reason = PLATFORM_MISSING if failed.error.reason == PLATFORM_MISSING else BACK_OFF
+                tell(reason, f"{failed.error.message}; retrying in {left_s:.0f} s{sooner}")
             if await self._has_new_credentials(reference, failed):
                 failed.until_s = self._now_s()
             else:

@@ -6,9 +6,10 @@ from collections.abc import Mapping, Sequence
 from typing import Any, Final
 
 from cloudless.agent.images.documents import Platform, choose_platform
+from cloudless.core.platforms import PLATFORM_MISSING as PLATFORM_MISSING
 from cloudless.errors import FailedPrecondition
 
-PLATFORM_MISSING: Final = "PlatformMissing"
+_REMEDY: Final = "build the image for this platform, or add a node of one that it has"
 _SHOWN_MAX: Final = 12
 TRIED_MAX: Final = 8  # the most entries tried in an index, which may hold other indexes
 
@@ -25,8 +26,16 @@ def candidates(manifests: object, platform: Platform, *, name: str) -> Sequence[
     raise FailedPrecondition(
         f"{name} has no image for {platform}; it has {', '.join(offered[:_SHOWN_MAX]) or 'none at all'}",
         reason=PLATFORM_MISSING,
-        remedy="select a matching node with nodeSelector arch, or build the image for this platform",
+        remedy=_REMEDY,
     )
+
+
+def check_config(config: Mapping[str, Any], platform: Platform, *, name: str) -> None:
+    """Raises FailedPrecondition(PlatformMissing) for the config of another platform's image."""
+    system, architecture = config.get("os") or "linux", config.get("architecture")
+    if system != platform.os or architecture not in (None, "", platform.architecture):
+        what = f"{name} is for {str(system)[:32]}/{str(architecture)[:32]}, this node is {platform}"
+        raise FailedPrecondition(what, reason=PLATFORM_MISSING, remedy=_REMEDY)
 
 
 def _platform_name(platform: Mapping[str, Any]) -> str:

@@ -14,6 +14,7 @@ from pathlib import Path
 
 from cloudless.agent.images import ahead, holds
 from cloudless.agent.images.pins import pinning
+from cloudless.agent.images.platform_check import checking
 from cloudless.agent.images.reference import PullSecrets
 from cloudless.agent.runtime import bucket_variables, step_variables
 from cloudless.agent.runtime.wasm.modules import is_module
@@ -304,6 +305,10 @@ class RouterRuntime:
     async def resolve_tag(self, reference: str, *, cached: bool, secrets: PullSecrets | None) -> str:
         with _redacted_errors(replica=""):
             return await pinning(self._runtime_of(Source.IMAGE)).resolve_tag(reference, cached=cached, secrets=secrets)
+
+    async def check_platform(self, name: str, digest: str, *, cached: bool, secrets: PullSecrets | None) -> None:
+        with _redacted_errors(replica=""):
+            await checking(self._runtime_of(Source.IMAGE)).check_platform(name, digest, cached=cached, secrets=secrets)
 
     async def pull_digest(
         self, reference: str, digest: str, *, tell: Callable[[str, str], None], secrets: PullSecrets | None

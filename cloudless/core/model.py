@@ -539,6 +539,9 @@ class WorkloadRevision:
     image_digests: Annotated[Mapping[str, str], Since(17)] = dataclasses.field(default_factory=dict)  # by tag
     failure: Annotated[str, Since(18)] = ""  # why it did not work when it was replaced
     warning: Annotated[str, Since(18)] = ""  # from its preparation
+    # For each platform that it cannot run on, an image that lacks it.
+    missing_platforms: Annotated[Mapping[str, str], Since(18)] = dataclasses.field(default_factory=dict)
+    platforms_checked: Annotated[bool, Since(18)] = False  # nodes were asked for those, or have reported one
 
 
 @quick_frozen

@@ -44,7 +44,7 @@ def fetch(api: Api, directory: Path, private: Path) -> None:
             raise FailedPrecondition("the app no longer needs this build")
         work = assigned[0]
         secrets = api.call("GetGitSecrets", pb.GetGitSecretsRequest(app=work.app))
-        request, unbuilt = prepare(api, work, secrets, work.state.commit, directory / "commit")
+        request, unbuilt, _ = prepare(api, work, secrets, work.state.commit, directory / "commit")
         (directory / SCRIPT).write_text(build_script.script(unbuilt, directory))
         (private / _PLAN).write_bytes(request.SerializeToString())
         (private / _MASKED).write_text(json.dumps([each.hex() for each in _secrets_of(unbuilt.values(), secrets.env)]))

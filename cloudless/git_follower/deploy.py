@@ -27,9 +27,10 @@ from cloudless.request_size import check_request_size
 
 def prepare(
     api: Api, work: pb.GitWork, secrets: pb.GetGitSecretsResponse, commit: app_git_pb2.AppCommit, directory: Path
-) -> tuple[pb.ApplyGitCommitRequest, dict[str, ImageBuild]]:
-    """The request that applies the commit, and the builds that it still needs, by the hash of their inputs. The request
-    names such an image by that hash as a tag. Completes `commit`, and leaves the checkout in `directory`.
+) -> tuple[pb.ApplyGitCommitRequest, dict[str, ImageBuild], dict[str, str]]:
+    """The request that applies the commit, the builds that it still needs by the hash of their inputs, and the node
+    selector of their services. The request names such an image by that hash as a tag. Completes `commit`, and leaves
+    the checkout in `directory`.
 
     Raises Unavailable to be retried, and any other CloudlessError if the commit is at fault."""
     root = directory / "source" / work.app
@@ -63,12 +64,15 @@ def prepare(
         request.images[key] = deployed.images.get(key, tagged)
         architecture, reference = request.images[key].split()
         pinned[build.image] = PinnedImage(reference, architecture)
+    names = {each.image for each in unbuilt.values()}
+    users = (each.spec for each in parsed.manifests if names.intersection(one.image for one in each.spec.containers))
+    selector = {key: value for spec in users for key, value in spec.placement.node_selector.items()}
     parsed = replace(parsed, manifests=tuple(using(each, pinned) for each in parsed.manifests))
     whole, uploads = app_request(work.app, work.namespace, parsed.documents, source)
     request.content.CopyFrom(whole.content)
     request.uploads.extend(uploads)
     check_request_size(request)
-    return request, unbuilt
+    return request, unbuilt, selector
 
 
 def call(api: Api, method: str, request: Any) -> Any:
@@ -83,11 +87,12 @@ def deploy(api: Api, work: pb.GitWork, secrets: pb.GetGitSecretsResponse, direct
     """Settles the commit, or hands it to a build job. Raises Unavailable to be retried."""
     report = pb.ReportGitProgressRequest(app=work.app, epoch=work.state.epoch, commit={"id": work.state.commit.id})
     try:
-        request, unbuilt = prepare(api, work, secrets, report.commit, directory)
+        request, unbuilt, selector = prepare(api, work, secrets, report.commit, directory)
         if not unbuilt:
             call(api, "ApplyGitCommit", request)
             return
         report.needs_build = True
+        report.build_for.update(selector)
     except Unavailable:
         raise
     except CloudlessError as error:

@@ -169,6 +169,17 @@ class AmendGeneration(Command):
 
 
 @quick_frozen
+class RecordPlatforms(Command):
+    """Sets the newest generation's `missing_platforms`, and stops replicas that wait for such an image."""
+
+    namespace: str = ""
+    name: str = ""
+    generation: int = 0
+    missing: Mapping[str, str] = dataclasses.field(default_factory=dict)
+    stops: tuple[str, ...] = ()
+
+
+@quick_frozen
 class RestartWorkload(Command):
     """Replaces every replica according to the rollout strategy, without changing the spec."""
 

@@ -28,12 +28,14 @@ if TYPE_CHECKING:
 def _loops(backend: Backend) -> list[Loop]:
     from cloudless.coordinator.controllers.workloads import workload_loop
     from cloudless.coordinator.workloads.autoscalers.controller import AutoscalerLoop
+    from cloudless.coordinator.workloads.platform_checks import PlatformChecks
     from cloudless.coordinator.workloads.sleep.controller import SleepLoop
     from cloudless.coordinator.workloads.sleep.fabric import ConnectedFabric
 
     rng, scheduler = random.Random(), backend.config.scheduler  # noqa: S311
     reconciler = workload_loop(backend.store, usages=backend.hub.usages, scheduler=scheduler, rng=rng)
-    return [reconciler, AutoscalerLoop(backend), SleepLoop(backend.store, ConnectedFabric(backend))]
+    sleep = SleepLoop(backend.store, ConnectedFabric(backend))
+    return [reconciler, AutoscalerLoop(backend), sleep, PlatformChecks(backend)]
 
 
 SUBSYSTEM: Final = Subsystem(

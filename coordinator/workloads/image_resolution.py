@@ -97,7 +97,7 @@ async def _resolve(backend: Backend, namespace: str, spec: WorkloadSpec, tag: st
     nodes = resolvers(state, namespace, spec, tag, among=connected)
 
     async def ask(node_id: str, *, cached: bool) -> str:
-        secrets = _pull_secrets(state, node_id, namespace, spec)
+        secrets = pull_secrets(state, node_id, namespace, spec)
         request = pb.ResolveImageOpen(reference=tag, cached=cached, pull_secrets=secrets)
         async with await backend.hub.open_channel(node_id, pb.OpenChannel(resolve_image=request)) as channel:
             return "".join([frame.image.digest async for frame in frames(channel)])
@@ -149,7 +149,7 @@ async def pull_images(
     problems: dict[str, str] = {}
 
     async def pull(node_id: str, tag: str, spec: WorkloadSpec) -> None:
-        secrets = _pull_secrets(state, node_id, namespace, spec)
+        secrets = pull_secrets(state, node_id, namespace, spec)
         request = pb.OpenChannel(pull_image=pb.PullImageOpen(reference=tag, digest=digests[tag], pull_secrets=secrets))
         try:
             async with (
@@ -173,7 +173,7 @@ async def pull_images(
     return problems
 
 
-def _pull_secrets(state: State, node_id: str, namespace: str, spec: WorkloadSpec) -> pb.PullSecretNames | None:
+def pull_secrets(state: State, node_id: str, namespace: str, spec: WorkloadSpec) -> pb.PullSecretNames | None:
     names = [each.name for each in spec.image_pull_secrets]
     if not names or not may_have_secrets(state, node_id, namespace=namespace, names=names):
         return None

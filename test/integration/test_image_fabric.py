@@ -2,6 +2,7 @@
 peer."""
 
 import contextlib
+import ctypes
 import json
 import random
 
@@ -381,3 +382,45 @@ def test_node_fetches_an_image_from_a_peer_without_a_registry(fabric, registry, 
     [event] = events_of(fabric, "security.image_altered")
     assert event["metadata"] == {"node": "n1", "to": "n2", "digest": bad.layers[-1], "image": names[1]}
     fabric.ctl("delete", "workload", "near", "--wait")
+
+
+@pytest.mark.soak
+def test_replicas_go_only_to_the_platform_of_their_image(fabric, registry):
+    """The second node's uname says i686, so it is a node of linux/386."""
+    plan = AgentPlan(name="n3", index=3, settings={"registries-insecure": f"http://{registry.address}"})
+    libc = ctypes.CDLL(None)
+    with contextlib.ExitStack() as stack:
+        stack.enter_context(running(registry))
+        stack.callback(fabric.purge_agent, plan)
+        stack.callback(fabric.stop, "agent-n3")
+        before = libc.personality(0x0008)  # PER_LINUX32
+        try:
+            fabric.start_agent(plan)
+        finally:
+            libc.personality(before)
+        fabric.wait_for(lambda: "n3" in fabric.ready_nodes(), what="the second node", timeout_s=60)
+
+        def deploy(name, image, **spec):
+            spec["containers"] = [{"name": "main", "image": image}]
+            document = {"apiVersion": "cloudless.dev/v1", "kind": "Workload", "metadata": {"name": name}, "spec": spec}
+            fabric.ctl("apply", "-f", "-", stdin=json.dumps(document))
+            stack.callback(fabric.ctl, "delete", "workload", name)
+
+        def replicas(name):
+            found = json.loads(fabric.ctl("get", "replicas", "-o", "json").stdout)["items"]
+            return [each for each in found if each["workload"] == name]
+
+        def runs(name):
+            return [(each.get("nodeId"), each["status"]["phase"]) for each in replicas(name)]
+
+        image = registry.push_index("team/narrow", "1", {f"linux/{registries.ARCHITECTURE}": app("narrow")})
+        deploy("narrow", image, replicas=2)
+        fabric.wait_for(lambda: runs("narrow") == [("n1", "Ready")] * 2, what="both replicas on n1", timeout_s=60)
+        assert "narrow" not in fabric.log_file("agent-n3").read_text()
+
+        deploy("everywhere", registry.push("team/single", "1", app("single")), type="system")
+        fabric.wait_for(lambda: runs("everywhere") == [("n1", "Ready")], what="one replica", timeout_s=60)
+        assert "PlatformMissing" in fabric.log_file("agent-n3").read_text()
+
+        deploy("foreign", registry.push("team/foreign", "1", make_image([make_layer({})], architecture="s390x")))
+        fabric.wait_for(lambda: "is not built for linux/" in json.dumps(replicas("foreign")), what="the reason")

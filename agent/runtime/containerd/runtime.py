@@ -459,6 +459,9 @@ class ContainerdRuntime:
     async def resolve_tag(self, reference: str, *, cached: bool, secrets: PullSecrets | None) -> str:
         return await self._images.pins.resolve(reference, cached=cached, secrets=secrets)
 
+    async def check_platform(self, name: str, digest: str, *, cached: bool, secrets: PullSecrets | None) -> None:
+        await self._images.pins.check_platform(name, digest, cached=cached, secrets=secrets)
+
     async def pull_digest(
         self, reference: str, digest: str, *, tell: Callable[[str, str], None], secrets: PullSecrets | None
     ) -> None:

@@ -16,7 +16,7 @@ from cloudless.agent.images.pins import Origin
 from cloudless.agent.images.progress import Progress
 from cloudless.agent.images.reference import Reference
 from cloudless.agent.images.registry import Document, mismatch
-from cloudless.agent.images.selection import PLATFORM_MISSING, candidates
+from cloudless.agent.images.selection import PLATFORM_MISSING, candidates, check_config
 from cloudless.agent.images.sources import LayerSources, Sources
 from cloudless.agent.runtime.containerd.image_store.images import this_platform
 from cloudless.agent.runtime.proot.store import ImageStore, StoredImage, full_disks
@@ -71,10 +71,7 @@ class Puller:
             digest = str(config["digest"])
             data = await self._sources.small_blob(reference, digest, size=int(config["size"]), progress=progress)
             parsed = parse_config(data)
-            system, architecture = parsed.config.get("os") or "linux", parsed.config.get("architecture")
-            if system != platform.os or architecture not in (None, "", platform.architecture):
-                what = f"{reference} is for {str(system)[:32]}/{str(architecture)[:32]}, this node is {platform}"
-                raise FailedPrecondition(what, reason=PLATFORM_MISSING, remedy="build the image for this platform")
+            check_config(parsed.config, platform, name=str(reference))
             if len(layers) != len(parsed.diff_ids):
                 raise BadDocument("its manifest and its config do not list the same layers")
             return chain, Document(digest, "", data), layers

@@ -261,6 +261,9 @@ class ProotRuntime(ProcessRuntime):
     async def resolve_tag(self, reference: str, *, cached: bool, secrets: PullSecrets | None) -> str:
         return await self._images.pins.resolve(reference, cached=cached, secrets=secrets)
 
+    async def check_platform(self, name: str, digest: str, *, cached: bool, secrets: PullSecrets | None) -> None:
+        await self._images.pins.check_platform(name, digest, cached=cached, secrets=secrets)
+
     async def pull_digest(self, reference: str, digest: str, *, tell: Tell, secrets: PullSecrets | None) -> None:
         await self._found()
         await self._images.pins.pull(reference, digest, tell=tell, secrets=secrets)

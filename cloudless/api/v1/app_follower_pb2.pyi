@@ -113,7 +113,14 @@ class GetGitDeploymentResponse(_message.Message):
     def __init__(self, adopted: _Optional[_Mapping[str, str]] = ..., images: _Optional[_Mapping[str, str]] = ..., nodes: _Optional[_Iterable[str]] = ..., architecture: _Optional[str] = ...) -> None: ...
 
 class ReportGitProgressRequest(_message.Message):
-    __slots__ = ("app", "epoch", "commit", "found", "failure", "needs_build", "fetch_error", "host_key")
+    __slots__ = ("app", "epoch", "commit", "found", "failure", "needs_build", "fetch_error", "host_key", "build_for")
+    class BuildForEntry(_message.Message):
+        __slots__ = ("key", "value")
+        KEY_FIELD_NUMBER: _ClassVar[int]
+        VALUE_FIELD_NUMBER: _ClassVar[int]
+        key: str
+        value: str
+        def __init__(self, key: _Optional[str] = ..., value: _Optional[str] = ...) -> None: ...
     APP_FIELD_NUMBER: _ClassVar[int]
     EPOCH_FIELD_NUMBER: _ClassVar[int]
     COMMIT_FIELD_NUMBER: _ClassVar[int]
@@ -122,6 +129,7 @@ class ReportGitProgressRequest(_message.Message):
     NEEDS_BUILD_FIELD_NUMBER: _ClassVar[int]
     FETCH_ERROR_FIELD_NUMBER: _ClassVar[int]
     HOST_KEY_FIELD_NUMBER: _ClassVar[int]
+    BUILD_FOR_FIELD_NUMBER: _ClassVar[int]
     app: str
     epoch: int
     commit: _app_git_pb2.AppCommit
@@ -130,7 +138,8 @@ class ReportGitProgressRequest(_message.Message):
     needs_build: bool
     fetch_error: str
     host_key: str
-    def __init__(self, app: _Optional[str] = ..., epoch: _Optional[int] = ..., commit: _Optional[_Union[_app_git_pb2.AppCommit, _Mapping]] = ..., found: _Optional[str] = ..., failure: _Optional[str] = ..., needs_build: bool = ..., fetch_error: _Optional[str] = ..., host_key: _Optional[str] = ...) -> None: ...
+    build_for: _containers.ScalarMap[str, str]
+    def __init__(self, app: _Optional[str] = ..., epoch: _Optional[int] = ..., commit: _Optional[_Union[_app_git_pb2.AppCommit, _Mapping]] = ..., found: _Optional[str] = ..., failure: _Optional[str] = ..., needs_build: bool = ..., fetch_error: _Optional[str] = ..., host_key: _Optional[str] = ..., build_for: _Optional[_Mapping[str, str]] = ...) -> None: ...
 
 class ReportGitProgressResponse(_message.Message):
     __slots__ = ("state",)

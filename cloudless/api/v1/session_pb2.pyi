@@ -1090,14 +1090,22 @@ class PullImageOpen(_message.Message):
     def __init__(self, reference: _Optional[str] = ..., digest: _Optional[str] = ..., pull_secrets: _Optional[_Union[PullSecretNames, _Mapping]] = ..., container: _Optional[_Union[_spec_pb2.Container, _Mapping]] = ..., signatures: _Optional[_Iterable[_Union[_types_pb2.SignatureDemand, _Mapping]]] = ...) -> None: ...
 
 class ResolveImageOpen(_message.Message):
-    __slots__ = ("reference", "cached", "pull_secrets")
+    __slots__ = ("reference", "cached", "pull_secrets", "check_platform")
     REFERENCE_FIELD_NUMBER: _ClassVar[int]
     CACHED_FIELD_NUMBER: _ClassVar[int]
     PULL_SECRETS_FIELD_NUMBER: _ClassVar[int]
+    CHECK_PLATFORM_FIELD_NUMBER: _ClassVar[int]
     reference: str
     cached: bool
     pull_secrets: PullSecretNames
-    def __init__(self, reference: _Optional[str] = ..., cached: bool = ..., pull_secrets: _Optional[_Union[PullSecretNames, _Mapping]] = ...) -> None: ...
+    check_platform: PlatformCheck
+    def __init__(self, reference: _Optional[str] = ..., cached: bool = ..., pull_secrets: _Optional[_Union[PullSecretNames, _Mapping]] = ..., check_platform: _Optional[_Union[PlatformCheck, _Mapping]] = ...) -> None: ...
+
+class PlatformCheck(_message.Message):
+    __slots__ = ("digest",)
+    DIGEST_FIELD_NUMBER: _ClassVar[int]
+    digest: str
+    def __init__(self, digest: _Optional[str] = ...) -> None: ...
 
 class ListHeldImagesRequest(_message.Message):
     __slots__ = ("references",)

@@ -712,8 +712,15 @@ class Replica(_message.Message):
     def __init__(self, id: _Optional[str] = ..., workload: _Optional[str] = ..., namespace: _Optional[str] = ..., generation: _Optional[int] = ..., node_id: _Optional[str] = ..., stopping: bool = ..., stop_reason: _Optional[str] = ..., status: _Optional[_Union[ReplicaStatus, _Mapping]] = ..., placement: _Optional[_Union[PlacementDecision, _Mapping]] = ..., fragment: _Optional[_Union[_spec_pb2.ResourceAmounts, _Mapping]] = ..., created_at_ms: _Optional[int] = ..., assigned_at_ms: _Optional[int] = ..., revision: _Optional[int] = ..., phase_since_ms: _Optional[int] = ..., attempt: _Optional[int] = ..., run: _Optional[int] = ..., replaces: _Optional[str] = ..., ordinal: _Optional[int] = ..., volumes: _Optional[_Iterable[_Union[VolumeAttachment, _Mapping]]] = ..., finished: bool = ...) -> None: ...
 
 class WorkloadRevision(_message.Message):
-    __slots__ = ("generation", "spec", "created_at_ms", "change_cause", "completed_at_ms", "image_digests", "failure", "warning")
+    __slots__ = ("generation", "spec", "created_at_ms", "change_cause", "completed_at_ms", "image_digests", "failure", "warning", "missing_platforms", "platforms_checked")
     class ImageDigestsEntry(_message.Message):
+        __slots__ = ("key", "value")
+        KEY_FIELD_NUMBER: _ClassVar[int]
+        VALUE_FIELD_NUMBER: _ClassVar[int]
+        key: str
+        value: str
+        def __init__(self, key: _Optional[str] = ..., value: _Optional[str] = ...) -> None: ...
+    class MissingPlatformsEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
         VALUE_FIELD_NUMBER: _ClassVar[int]
@@ -728,6 +735,8 @@ class WorkloadRevision(_message.Message):
     IMAGE_DIGESTS_FIELD_NUMBER: _ClassVar[int]
     FAILURE_FIELD_NUMBER: _ClassVar[int]
     WARNING_FIELD_NUMBER: _ClassVar[int]
+    MISSING_PLATFORMS_FIELD_NUMBER: _ClassVar[int]
+    PLATFORMS_CHECKED_FIELD_NUMBER: _ClassVar[int]
     generation: int
     spec: _spec_pb2.WorkloadSpec
     created_at_ms: int
@@ -736,7 +745,9 @@ class WorkloadRevision(_message.Message):
     image_digests: _containers.ScalarMap[str, str]
     failure: str
     warning: str
-    def __init__(self, generation: _Optional[int] = ..., spec: _Optional[_Union[_spec_pb2.WorkloadSpec, _Mapping]] = ..., created_at_ms: _Optional[int] = ..., change_cause: _Optional[str] = ..., completed_at_ms: _Optional[int] = ..., image_digests: _Optional[_Mapping[str, str]] = ..., failure: _Optional[str] = ..., warning: _Optional[str] = ...) -> None: ...
+    missing_platforms: _containers.ScalarMap[str, str]
+    platforms_checked: bool
+    def __init__(self, generation: _Optional[int] = ..., spec: _Optional[_Union[_spec_pb2.WorkloadSpec, _Mapping]] = ..., created_at_ms: _Optional[int] = ..., change_cause: _Optional[str] = ..., completed_at_ms: _Optional[int] = ..., image_digests: _Optional[_Mapping[str, str]] = ..., failure: _Optional[str] = ..., warning: _Optional[str] = ..., missing_platforms: _Optional[_Mapping[str, str]] = ..., platforms_checked: bool = ...) -> None: ...
 
 class Preparation(_message.Message):
     __slots__ = ("id", "step", "since_ms", "previous", "serves", "restarts_dependents", "reason", "message", "volumes")

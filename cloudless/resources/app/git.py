@@ -87,6 +87,7 @@ class AppGitState:
     pushed: Annotated[bool, Since(18)] = False
     unapplied_files: Annotated[str, Since(18)] = ""
     unapplied_onto: Annotated[str, Since(18)] = ""
+    build_for: Annotated[Mapping[str, str], Since(18)] = dataclasses.field(default_factory=dict)
 
 
 NOT_PUSHED: Final = "is not in its registry, so the commit waits"

@@ -47,6 +47,7 @@ BuiltImageStream = GrpcMessageStream[pb.ImportBuiltImageResponse, pb.ImportBuilt
 WAIT_S: Final = 50.0
 NODES_MAX: Final = 16  # that get a built image at once; others fetch it from these
 _LOOK_S: Final = 0.5
+_SELECTOR_MAX: Final = 16
 _HEX: Final = re.compile("[0-9a-f]{16,64}")
 
 
@@ -197,7 +198,8 @@ def _after(state: State, app: App, report: pb.ReportGitProgressRequest) -> AppGi
         )
     git = replace(unsettled(app, report.epoch, report.commit.id), commit=commit_of(report.commit), fetch_error="")
     if news == "needs_build":
-        return replace(git, phase=model.BUILDING)
+        stated = sorted(report.build_for.items())[:_SELECTOR_MAX] if versions.level(state) >= REVISIONS_SCHEMA else []
+        return replace(git, phase=model.BUILDING, build_for={printable(k): printable(v) for k, v in stated})
     if news == "failure":
         return replace(git, phase=model.FAILED, message=printable(report.failure), approved="")
     raise InvalidArgument("the report has no valid news", reason="FieldRequired")

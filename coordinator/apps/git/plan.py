@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import Final
@@ -11,8 +12,10 @@ from cloudless.coordinator.apps.git.state import RecordAppGit, followed
 from cloudless.coordinator.core.commands import DeleteWorkload, PutWorkload
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.workloads.core.views import workload_status
-from cloudless.core.model import WorkloadPhase, WorkloadRecord
+from cloudless.core.model import Replica, WorkloadPhase, WorkloadRecord
+from cloudless.core.node_labels import value_of
 from cloudless.core.replacing import replace
+from cloudless.core.rules.image import BUILT_REGISTRY
 from cloudless.core.rules.security import USER_NAMESPACES_FEATURE
 from cloudless.core.spec import Metadata, WorkloadSpec
 from cloudless.errors import FailedPrecondition
@@ -105,16 +108,32 @@ def _not_running(state: State, namespace: str, name: str, what: str) -> Iterator
 
 
 def _placed_build(state: State, app: App) -> WorkloadSpec:
-    """It is placed like the follower. An image runs only on the architecture that built it, so the app stays on its
-    present one."""
+    """It is placed like the follower. An image runs only on the architecture that built it."""
     devices = [node.device for node in state.nodes.values() if node.device.has_feature(FEATURE)]
     spec = workloads.build_spec(app, own_users=any(each.has_feature(USER_NAMESPACES_FEATURE) for each in devices))
     follower = state.workloads.get((app.metadata.namespace, NAME))
     placement = follower.spec.placement if follower else spec.placement
-    running = (state.replicas_of(app.metadata.namespace, m.name) for m in app.current.members if m.kind == "Workload")
-    nodes = sorted(each.node_id for replicas in running for each in replicas if each.node_id in state.nodes)
-    selector = {"arch": state.nodes[nodes[0]].device.arch} if nodes else {}
+    selector = {"arch": arch} if (arch := build_architecture(state, app)) else {}
     return replace(spec, placement=replace(placement, node_selector={**selector, **placement.node_selector}))
+
+
+def build_architecture(state: State, app: App) -> str:
+    """One that the built services may run on, preferably their present one, or else that of the app's other services.
+    Empty if any will do."""
+    wanted = followed(app)[1].build_for
+    able = [node for node in state.nodes.values() if all(value_of(node, key) == value for key, value in wanted.items())]
+    arches = {node.id: node.device.arch for node in able}
+
+    def is_pulled(replica: Replica) -> bool:
+        spec = state.spec_of(replica)
+        return spec is None or not any(each.image.startswith(f"{BUILT_REGISTRY}/") for each in spec.containers)
+
+    running = (state.replicas_of(app.metadata.namespace, m.name) for m in app.current.members if m.kind == "Workload")
+    hosts = sorted((is_pulled(r), r.node_id) for replicas in running for r in replicas if r.node_id in arches)
+    if hosts:
+        return arches[hosts[0][1]]
+    counts = Counter(arches.values() if wanted else ())
+    return max(sorted(counts), key=counts.__getitem__, default=wanted.get("arch", ""))
 
 
 def _put(name: str, namespace: str, spec: WorkloadSpec, revision: int) -> PutWorkload:

@@ -13,6 +13,7 @@ from cloudless.coordinator.workflows.jobs.jobs import name_of, placement_hints
 from cloudless.coordinator.workflows.runs.index import JOB, bucket_of
 from cloudless.coordinator.workloads.core.records import retries, suspension
 from cloudless.core.model import Replica, ReplicaPhase, RunPhase, WorkloadRecord
+from cloudless.core.platforms import PLATFORM_MISSING
 from cloudless.workflow.engine.model import events
 from cloudless.workflow.engine.model.graph import Graph, Node
 from cloudless.workflow.engine.model.run import Run, Stage, Token
@@ -92,7 +93,8 @@ def plan(state: State, namespace: str, live: tuple[Graph, Run] | None, names: It
 def _follow(state: State, live: tuple[Graph, Run], token: Token, job: WorkloadRecord) -> Action | None:
     """What the current attempt's job, which is not lost, needs next."""
     namespace, name = job.metadata.namespace, job.metadata.name
-    own = next((each for each in state.replicas_of(namespace, name) if each.node_id), None)
+    placed = (each for each in state.replicas_of(namespace, name) if each.node_id)
+    own = next((each for each in placed if each.stop_reason != PLATFORM_MISSING), None)
     if own is not None and job.runs and (why := _suspension(state, job, own, live[0].nodes[token.node])):
         return _give_up(name, token.id, token.attempt, why, survives=True)
     if token.pending or token.deadline_ms or token.remaining_ms:

@@ -12,6 +12,7 @@ from cloudless.coordinator.core.state import State
 from cloudless.coordinator.volumes.core.demand import VolumeDemand, volume_demand
 from cloudless.coordinator.volumes.core.inventory import claims, free_bytes
 from cloudless.coordinator.volumes.core.transfers import undecided
+from cloudless.coordinator.workloads.core.image_platforms import checks_with_secrets
 from cloudless.coordinator.workloads.core.preparation import live_replicas, stops_first
 from cloudless.coordinator.workloads.core.records import resources
 from cloudless.coordinator.workloads.core.records.priority import PRIORITY_GAP
@@ -55,12 +56,13 @@ def pulling_nodes(state: State, record: WorkloadRecord) -> list[str]:
 
 
 def pulls_ahead_with(state: State, node_id: str, *, namespace: str, names: Collection[str]) -> bool:
-    """Whether the node pulls for a workload that is being prepared, and that names all of these pull secrets."""
+    """Whether the node pulls for a workload that is being prepared, or checks the platforms of a new one, and that
+    workload names all of these pull secrets."""
     return any(
-        {each.name for each in record.spec.image_pull_secrets}.issuperset(names)
-        and node_id in pulling_nodes(state, record)
+        (record.preparation is not None and record.preparation.serves and node_id in pulling_nodes(state, record))
+        or checks_with_secrets(state, record, node_id)
         for key, record in state.workloads.items()
-        if key[0] == namespace and record.preparation is not None and record.preparation.serves
+        if key[0] == namespace and {each.name for each in record.spec.image_pull_secrets}.issuperset(names)
     )
 
 

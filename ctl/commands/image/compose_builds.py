@@ -17,6 +17,7 @@ from cloudless.ctl.app import App
 from cloudless.ctl.client.client import gather
 from cloudless.ctl.commands.image import builder as builders
 from cloudless.ctl.commands.image import source as image_source
+from cloudless.ctl.commands.image.build_target import OPTION, Target, own_architecture, target_of
 from cloudless.ctl.commands.image.transfer import NODES_AT_ONCE, lister, ready_nodes, send
 from cloudless.ctl.resources.workload.resource import WORKLOAD
 from cloudless.errors import CloudlessError, FailedPrecondition, NotFound
@@ -36,14 +37,54 @@ def build(app: App, parsed: Parsed) -> Parsed:
             raise
         app.note(f"warning: {error.message}; nodes will pull the images that `image:` names")
         return parsed
+    targets = [target_of(app, each, parsed.manifests) for each in parsed.builds]  # fails before the first build
     pinned: dict[str, PinnedImage] = {}
-    for each in parsed.builds:
+    for each, target in zip(parsed.builds, targets, strict=True):
         if each.image not in pinned:
-            app.note(f"building {each.image} with {builder.name}")
+            app.note(f"building {each.image} with {builder.name}, for {target.platform}")
+            if target.left_out:
+                app.note(
+                    f"warning: {each.service} will not run on {', '.join(target.left_out)}: an image is built for one "
+                    "platform. Push one for all platforms to a registry (`docker buildx build --platform A,B --push`), "
+                    "and replace `build:` with `image:`"
+                )
             with tempfile.TemporaryDirectory(prefix="cloudless-build-") as work:
-                image = builder.build(each, Path(work))
+                image = _build_for(builder, each, target, Path(work))
                 pinned[each.image] = _distribute(app, builder, each, image, Path(work) / "image.tar")
     return replace(parsed, manifests=tuple(using(manifest, pinned) for manifest in parsed.manifests))
+
+
+def _build_for(builder: builders.Builder, build: ImageBuild, target: Target, work: Path) -> builders.BuiltImage:
+    is_stated, is_own = (
+        any(each.startswith(OPTION) for each in build.options),
+        target.architecture == own_architecture(),
+    )
+    # With the option, some builders ask the registry for a base image that they have. A remote builder, or one with
+    # DOCKER_DEFAULT_PLATFORM, needs it even for this machine's platform.
+    if is_own and target.architecture != "arm" and not is_stated:
+        if (image := builder.build(build, work)).architecture == target.architecture:
+            return image
+        is_own = False
+    try:
+        image = builder.build(
+            build if is_stated else replace(build, options=(*build.options, OPTION + target.platform)), work
+        )
+    except FailedPrecondition as error:
+        if is_own:
+            raise
+        raise FailedPrecondition(
+            f"{error.message} for {target.platform}, the platform of its nodes",
+            reason=error.reason,
+            remedy="see its output above. `exec format error` means that the builder needs an emulator: install "
+            "qemu-user-static, or build on a node with `cloudlessctl app follow`; nothing was applied",
+        ) from None
+    if image.architecture != target.architecture:
+        raise FailedPrecondition(
+            f"{build.at}: the image of {build.service} is for {image.architecture}, not for {target.platform}",
+            reason="BuildFailed",
+            remedy="use a base image that has this platform, and no --platform in the last FROM; nothing was applied",
+        )
+    return image
 
 
 def without_building(app: App, parsed: Parsed) -> Parsed:

@@ -59,7 +59,7 @@ def ready_nodes(app: App, *, module: bool = False, architecture: str = "") -> li
         raise FailedPrecondition(
             f"the image is for {architecture}, and the ready nodes are {' and '.join(others)}",
             reason="NoNode",
-            remedy=f"set `platform: linux/{others[0]}` on the service",
+            remedy=f"build it for linux/{others[0]}, or start a node of its architecture",
         )
     return matching
 

@@ -194,6 +194,14 @@ def commands() -> Iterator[tuple[str, c.Command]]:
     yield node, c.ReportNetwork("a", "10.160.0.0/11", host_networks=("10.160.0.0/20",))
     yield from _credentials()
     yield from _generations()
+    yield from _platforms_and_webhooks()
+
+
+def _platforms_and_webhooks() -> Iterator[tuple[str, c.Command]]:
+    yield "system/images", c.RecordPlatforms("shop", "spread", 1, {"linux/arm/v7": "a:1"}, ("spread-aaaaa",))
+    yield "user/admin", RecordAppGit("shop", "shop", AppGitState(), AppGitState(build_for={"arch": "arm64"}))
+    hook = IngressSpec(rules=(IngressRule("hooks.example", "/git/shop/shop", "Exact"),), git_webhook=True)
+    yield "user/admin", PutIngress(s.Metadata("hook", "shop"), hook)
 
 
 def _failures_and_defaults() -> Iterator[tuple[str, c.Command]]:

@@ -21,6 +21,7 @@ from cloudless.coordinator.workloads.core.scheduler.affinity import Term, affini
 from cloudless.coordinator.workloads.core.scheduler.explain import obstacles
 from cloudless.coordinator.workloads.core.scheduler.host_grants import grant_filters
 from cloudless.coordinator.workloads.core.scheduler.plan import CANDIDATES_SHOWN
+from cloudless.coordinator.workloads.core.scheduler.platforms import PLATFORM, platform_filters
 from cloudless.coordinator.workloads.core.scheduler.preferences import node_preferences
 from cloudless.coordinator.workloads.core.scheduler.relations import label_sets, required_about_others, selects
 from cloudless.coordinator.workloads.core.scheduler.score import Weights
@@ -117,7 +118,7 @@ class PlainBoard:
             granted=grant_filters(state, record.metadata, record.spec),
             by_policy=allows_unsandboxed(state, record.metadata, record.spec),
         )
-        self._static = (*self._volumes.filters, *own)
+        self._static = (*self._volumes.filters, *own, *platform_filters(record))
         self._rooms = filters.capacity_filters(self._fragment)
         self._eligible = [c.node for c in self._candidates if all(self._objection(f, c) is None for f in self._static)]
         self._terms = [(term, self._by_place(state, term)) for term in around.terms]
@@ -139,6 +140,7 @@ class PlainBoard:
         considered = len(self._candidates)
         if not feasible:
             summary = self._volumes.no_fit(why)
+            summary += next((f"; {each.reason}" for each in rejections if each.filter == PLATFORM), "")
             return PlacementDecision("", (), rejections, considered, self._now_ms, summary)
         scored = sorted(((self._score(c), c) for c in feasible), key=lambda item: (-item[0].total, item[0].node_id))
         shown = tuple(candidate for candidate, _ in scored[:CANDIDATES_SHOWN])

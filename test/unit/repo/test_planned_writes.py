@@ -21,6 +21,7 @@ DIRECT = {
         "workflows/builtin/controller.py": 3,
         "workflows/jobs/controller.py": 3,
         "workloads/autoscalers/controller.py": 2,
+        "workloads/platform_checks.py": 1,
         "workloads/sleep/controller.py": 1,
     },
     "no resource that an app can own: nodes, reports, events, keys, runs and objects": {

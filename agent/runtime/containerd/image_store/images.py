@@ -9,7 +9,6 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import os
-import platform as host
 import uuid
 from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
@@ -23,6 +22,7 @@ from prometheus_client import Counter
 from cloudless.agent.images import reference as references
 from cloudless.agent.images.documents import digest_of
 from cloudless.agent.images.pins import Origin
+from cloudless.agent.images.this_platform import this_platform as this_platform
 from cloudless.agent.paths import nearest_existing
 from cloudless.agent.runtime.containerd.api import diff_pb2, images_pb2, snapshots_pb2, types_pb2
 from cloudless.agent.runtime.containerd.client import TASK_TIMEOUT_S, Client
@@ -46,19 +46,6 @@ from cloudless.host import linux
 log = structlog.get_logger(__name__)
 IMPORTS = Counter("cloudless_image_imports_total", "Image archives imported", ["result"])
 
-# Maps uname's machine to the OCI architecture and variant. Others, such as riscv64, have the same name in both.
-_PLATFORMS = {
-    "x86_64": ("amd64", ""),
-    "aarch64": ("arm64", "v8"),
-    "armv8l": ("arm", "v8"),  # a 32-bit system on a 64-bit kernel
-    "armv7l": ("arm", "v7"),
-    "armv6l": ("arm", "v6"),
-    "armv5tel": ("arm", "v5"),
-    "armv5tejl": ("arm", "v5"),
-    "i686": ("386", ""),
-    "i586": ("386", ""),
-    "loongarch64": ("loong64", ""),
-}
 _CACHE_MAX = 256
 USED_AT = "cloudless.dev/used-at-ms"
 PINNED = "cloudless.dev/pinned"
@@ -76,12 +63,6 @@ class ResolvedImage:
     digest: str  # the digest of the manifest for this platform
     chain_id: str  # the unpacked snapshot; empty: the image has no layers
     config: Mapping[str, Any]  # the `config` object of the image's config document
-
-
-def this_platform() -> archive.Platform:
-    machine = host.machine()
-    architecture, variant = _PLATFORMS.get(machine, (machine, ""))
-    return archive.Platform(architecture, "linux", variant)
 
 
 def reference_candidates(reference: str) -> tuple[str, ...]:

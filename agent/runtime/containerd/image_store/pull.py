@@ -22,7 +22,7 @@ from cloudless.agent.images.pins import Origin
 from cloudless.agent.images.progress import Progress
 from cloudless.agent.images.reference import Reference
 from cloudless.agent.images.registry import MISMATCH, Document, mismatch
-from cloudless.agent.images.selection import PLATFORM_MISSING, candidates
+from cloudless.agent.images.selection import PLATFORM_MISSING, candidates, check_config
 from cloudless.agent.images.sources import Sources
 from cloudless.agent.runtime.containerd.client import Client
 from cloudless.agent.runtime.containerd.image_store import archive, content
@@ -114,7 +114,7 @@ class Puller:
         digest, size = str(config_descriptor["digest"]), int(config_descriptor["size"])
         data = await self._sources.small_blob(reference, digest, size=size, progress=progress)
         config, parsed = Document(digest, archive.CONFIG, data), archive.parse_config(data)
-        self._check_platform(reference, parsed.config)
+        check_config(parsed.config, self._platform, name=str(reference))
         layers = tuple(
             Blob(str(each.get("mediaType", "")) or archive.LAYER, str(each["digest"]), int(each["size"]))
             for each in layer_descriptors
@@ -122,15 +122,6 @@ class Puller:
         if len(layers) != len(parsed.diff_ids):
             raise BadArchive("its manifest and its config do not list the same layers")
         return _Found(tuple(map(_typed, chain)), config, layers, parsed.diff_ids)
-
-    def _check_platform(self, reference: Reference, config: Mapping[str, Any]) -> None:
-        system, architecture = config.get("os") or "linux", config.get("architecture")
-        if system != self._platform.os or architecture not in (None, "", self._platform.architecture):
-            raise FailedPrecondition(
-                f"{reference} is for {str(system)[:32]}/{str(architecture)[:32]}, this node is {self._platform}",
-                reason=PLATFORM_MISSING,
-                remedy="select a matching node with nodeSelector arch, or build the image for this platform",
-            )
 
     async def _fetch(self, reference: Reference, found: _Found, progress: Progress) -> None:
         if progress.was_full:

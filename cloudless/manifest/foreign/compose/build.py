@@ -85,7 +85,9 @@ def _options(build: Reader, service: Reader, project: Project) -> Iterator[str]:
     platforms = [service.peek("platform")] if service.peek("platform") else []
     listed = list(strings(build, "platforms"))
     if len(platforms or listed) > 1:
-        build.warn("platforms", "only the builder's own platform is built", "set the service's platform to choose one")
+        build.warn(
+            "platforms", "only one platform is built, that of the nodes", "set the service's platform to choose one"
+        )
     elif platforms or listed:
         yield f"--platform={(platforms or listed)[0]}"
     yield from (f"--label={name}={value or ''}" for name, value, _ in pairs(build, "labels"))

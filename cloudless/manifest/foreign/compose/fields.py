@@ -74,7 +74,7 @@ BUILD: Final = _table(
     {
         "secrets": honoured(of=BUILD_SECRET),
         "ulimits": honoured(of=ULIMIT),
-        "platforms": honoured("one platform; of several, the builder's own is built"),
+        "platforms": honoured("one platform; of several, that of the nodes is built"),
         "entitlements": refused("builds get no additional privileges", "build the image yourself"),
         "privileged": refused("builds get no additional privileges", "build the image yourself", unless=_OFF),
         "isolation": _WINDOWS,

@@ -28,6 +28,7 @@ from typing import Final
 from cloudless.coordinator.core import versions
 from cloudless.coordinator.core.schemas import SET_BACK_SCHEMA
 from cloudless.coordinator.core.state import spec_of_generation
+from cloudless.coordinator.workloads.core import image_platforms
 from cloudless.coordinator.workloads.core.reconcile import suspended
 from cloudless.coordinator.workloads.core.reconcile.cron import SURE_MS, due_runs
 from cloudless.coordinator.workloads.core.reconcile.plan_builder import ENTRIES_MAX, PlanBuilder
@@ -45,6 +46,7 @@ from cloudless.coordinator.workloads.core.records.rollouts import revision_of
 from cloudless.coordinator.workloads.core.scheduler.plan import Planner
 from cloudless.core.model import JobRun, Node, NodeState, Replica, ReplicaPhase, RunPhase
 from cloudless.core.ordinals import is_indexed
+from cloudless.core.platforms import PLATFORM_MISSING
 from cloudless.core.replacing import replace
 from cloudless.core.spec import ConcurrencyPolicy, ReconnectRule, WorkloadType
 
@@ -294,6 +296,9 @@ class _Runs:
             self._finish(run, RunPhase.FAILED, "NodeLost")
         elif any(each.status.phase not in of_runs.ENDED and self._must_stop(each) for each in placed):
             self._finish(run, RunPhase.FAILED, "Evicted")
+        elif stuck := image_platforms.misplaced(self._state, self._record, placed):
+            if self._stop(stuck[0], PLATFORM_MISSING):  # it has not begun, so this is still the same attempt
+                self._builder.place_new(self._planner_for(self._record.generation).place(), 0, run=run.number)
         elif placed:
             self._runs[run.number] = replace(run, reason=self._suspension_of(run, placed[0]))
         else:

@@ -19,8 +19,10 @@ from cloudless.coordinator.workloads.core.reconcile.replica_groups import (
 )
 from cloudless.coordinator.workloads.core.reconcile.rollout import RolloutPosition, advance_rollout
 from cloudless.coordinator.workloads.core.scheduler.eligibility import eligible_nodes, matching_nodes
+from cloudless.coordinator.workloads.core.scheduler.platforms import missing_platforms
 from cloudless.core.batch import runs_items_once
 from cloudless.core.model import Replica, ReplicaPhase, WorkloadRevision
+from cloudless.core.platforms import platform_of
 
 _ENDED = (ReplicaPhase.FAILED, ReplicaPhase.SUCCEEDED)
 
@@ -84,6 +86,8 @@ def _replace_outdated(builder: PlanBuilder, staying: list[Replica], eligible: li
         if _is_current(builder, replica):
             continue
         if replica.id in groups.ready:
+            if platform_of(builder.state.nodes[replica.node_id].device) in missing_platforms(builder.record):
+                continue  # nothing could replace it
             if serving <= floor:
                 continue
             serving -= 1

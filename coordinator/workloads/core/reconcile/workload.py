@@ -9,6 +9,7 @@ from typing import Final
 from cloudless.coordinator.core.commands import ApplyPlan, Command
 from cloudless.coordinator.core.fabric_time import ClockStability
 from cloudless.coordinator.core.state import State
+from cloudless.coordinator.workloads.core import image_platforms
 from cloudless.coordinator.workloads.core.preparation import serving_revision
 from cloudless.coordinator.workloads.core.reconcile import replica_groups
 from cloudless.coordinator.workloads.core.reconcile.dependencies import waits_for
@@ -21,7 +22,9 @@ from cloudless.coordinator.workloads.core.reconcile.stopped import plan_stopped
 from cloudless.coordinator.workloads.core.reconcile.suspended import may_wake
 from cloudless.coordinator.workloads.core.reconcile.system import plan_system
 from cloudless.coordinator.workloads.core.records.runs import is_result
+from cloudless.coordinator.workloads.core.scheduler.platforms import missing_platforms
 from cloudless.coordinator.workloads.core.scheduler.score import Weights
+from cloudless.coordinator.workloads.core.scheduler.volumes import sharers
 from cloudless.core.model import NodeUsage, WorkloadRecord
 from cloudless.core.replacing import replace
 from cloudless.core.spec import WorkloadType
@@ -32,6 +35,7 @@ _PRESSURE_POLL_DIVISOR: Final = 4
 _PRESSURE_POLL_MS_MIN: Final = 5_000
 _PRESSURE_POLL_MS_MAX: Final = 60_000
 _PREPARING: Final = "waits for the images and snapshots of its new version"
+_PLATFORM_POLL_MS: Final = 10_000  # a new node marks only the workloads with pending replicas dirty
 _BUDGET_POLL_MS: Final = 1_000  # a budget also counts other workloads, whose changes do not mark this one dirty
 
 
@@ -75,9 +79,16 @@ def reconcile(
         return Plan((amended,))
     deadlines = replica_groups.Deadlines(now_ms, clock_stability)
     groups = replica_groups.group_replicas(state, record, deadlines)
+    placed = (*groups.current, *groups.leaving)
+    if not dry_run and (corrected := image_platforms.correction(state, record, placed)) is not None:
+        return Plan((corrected,))
+    if missing_platforms(record) and any(image_platforms.lacking_image(record.spec, each) for each in placed):
+        deadlines.passed(now_ms + _PLATFORM_POLL_MS)
     if dry_run and record.preparation is not None:
         record = replace(record, preparation=None)
     waits = _PREPARING if record.preparation is not None else waits_for(state, record, assume_success=dry_run)
+    if not (waits or dry_run) and _awaits_platforms(state, record, groups, deadlines):
+        waits = image_platforms.WAITS
     builder = PlanBuilder(
         state, record, groups, weights=weights, usage=usage, now_ms=now_ms, id_seed=id_seed, waits=waits
     )
@@ -103,6 +114,22 @@ def reconcile(
     command = builder.command()
     empty = ApplyPlan(namespace=namespace, workload=name)
     return Plan(() if command == empty else (command,), deadlines.earliest_ms)
+
+
+def _awaits_platforms(
+    state: State, record: WorkloadRecord, groups: replica_groups.ReplicaGroups, deadlines: replica_groups.Deadlines
+) -> bool:
+    """Also for those of the workloads that must follow it to its volumes' node."""
+    if groups.current or not image_platforms.is_mixed(state):
+        return False
+    others = (each for each in sharers(state, record) if (each.metadata.namespace, each.metadata.name) in state.pending)
+    if not any(image_platforms.is_unchecked(state, each) for each in (record, *others)):
+        return False
+    if any(each.completed_at_ms for each in record.history):
+        return False
+    since_ms = min((deadlines.since(each.created_at_ms) for each in groups.pending), default=deadlines.now_ms)
+    deadlines.passed(deadlines.now_ms + _BUDGET_POLL_MS)  # the others' answers do not mark it dirty
+    return not deadlines.passed(since_ms + image_platforms.WAIT_MS)
 
 
 def _awaits_other_shape(record: WorkloadRecord) -> bool:

@@ -11,6 +11,7 @@ from typing import Final
 
 from cloudless.coordinator.core import topology
 from cloudless.core.model import Node, NodeUsage
+from cloudless.core.platforms import platform_of
 
 VALUE: Final = "value/"  # a key's value, as a node selector compares it: value/arch
 DOMAIN: Final = "domain/"  # the domain for a topology key: domain/zone
@@ -28,6 +29,11 @@ def _host_access(node: Node) -> Hashable:
     return ((), ()) if terms is None else (terms.host_paths, terms.devices)
 
 
+def _platform(node: Node) -> Hashable:
+    """With whether the node prefers a container's image to its module or process."""
+    return platform_of(node.device), any(each.available and each.name == "containerd" for each in node.device.runtimes)
+
+
 _READERS: Final[dict[str, Callable[[Node], Hashable]]] = {
     "state": lambda node: node.state,
     "cordon": lambda node: (node.draining, node.cordoned),
@@ -39,6 +45,7 @@ _READERS: Final[dict[str, Callable[[Node], Hashable]]] = {
     "host_access": _host_access,
     "cdi_devices": lambda node: node.device.cdi_devices,
     "spec_schema": lambda node: node.device.spec_schema,
+    "platform": _platform,
     "place": lambda node: (node.region, node.zone),
 }
 

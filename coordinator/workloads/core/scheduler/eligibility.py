@@ -10,6 +10,7 @@ from cloudless.coordinator.access.core.policy.placement import allows_unsandboxe
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.workloads.core.scheduler import filters
 from cloudless.coordinator.workloads.core.scheduler.host_grants import grant_filters
+from cloudless.coordinator.workloads.core.scheduler.platforms import platform_filters
 from cloudless.coordinator.workloads.core.scheduler.rejections import judge
 from cloudless.coordinator.workloads.core.scheduler.table import nodes_of
 from cloudless.core.spec import Metadata, WorkloadSpec
@@ -20,16 +21,16 @@ def matching_nodes(state: State, metadata: Metadata, spec: WorkloadSpec) -> list
     return _passing(state, _kind_filters(state, metadata, spec))
 
 
-def eligible_nodes(state: State, metadata: Metadata, spec: WorkloadSpec) -> list[str]:
+def eligible_nodes(state: State, metadata: Metadata, spec: WorkloadSpec, *, any_platform: bool = False) -> list[str]:
     """The sorted ids of the matching nodes that are ready and accept new work of this namespace, regardless of
-    capacity."""
-    matching = _kind_filters(state, metadata, spec)
+    capacity. `any_platform`: also those whose platform its images are known to lack."""
+    matching = (*_kind_filters(state, metadata, spec), *(() if any_platform else _platforms(state, metadata, spec)))
     return _passing(state, (*filters.condition_filters(metadata.namespace), *matching))
 
 
 def refusals(state: State, metadata: Metadata, spec: WorkloadSpec) -> dict[str, str]:
     """The first reason of each node that is not eligible, by its id."""
-    matching, table = _kind_filters(state, metadata, spec), nodes_of(state)
+    matching, table = (*_kind_filters(state, metadata, spec), *_platforms(state, metadata, spec)), nodes_of(state)
     found: dict[str, str] = {}
     for verdict in judge(table, (*matching, *filters.condition_filters(metadata.namespace))):
         for row in np.flatnonzero(verdict.codes).tolist():
@@ -40,6 +41,13 @@ def refusals(state: State, metadata: Metadata, spec: WorkloadSpec) -> dict[str, 
 def _kind_filters(state: State, metadata: Metadata, spec: WorkloadSpec) -> tuple[filters.Filter, ...]:
     by_policy = allows_unsandboxed(state, metadata, spec)
     return filters.kind_filters(spec, grant_filters(state, metadata, spec), by_policy=by_policy)
+
+
+def _platforms(state: State, metadata: Metadata, spec: WorkloadSpec) -> tuple[filters.Filter, ...]:
+    """They are no part of `matching_nodes`, which decides where a system workload's replicas may stay."""
+    record = state.workloads.get((metadata.namespace, metadata.name))
+    found = () if record is None else platform_filters(record)
+    return found if found and record is not None and record.spec == spec else ()
 
 
 def _passing(state: State, found: Iterable[filters.Filter]) -> list[str]:

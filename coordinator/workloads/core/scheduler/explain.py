@@ -30,6 +30,7 @@ _WORDS: Final[Mapping[str, str]] = {
     "locality": "outside the required regions and zones",
     "runtime": "no suitable runtime",
     "features": "a required feature is missing",
+    "platform": "its image is not built for the platform",
     "host_ports": "host port taken",
     "claimed": "reserved for a higher priority",
     "failures": "this work has failed there",

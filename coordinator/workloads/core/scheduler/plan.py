@@ -24,6 +24,7 @@ from cloudless.coordinator.workloads.core.scheduler.affinity import OwnReplicas,
 from cloudless.coordinator.workloads.core.scheduler.affinity_columns import DomainCounts
 from cloudless.coordinator.workloads.core.scheduler.gpu_pools import GpuPools
 from cloudless.coordinator.workloads.core.scheduler.host_grants import CONSENT, grant_filters
+from cloudless.coordinator.workloads.core.scheduler.platforms import PLATFORM, platform_filters
 from cloudless.coordinator.workloads.core.scheduler.preferences import node_preferences, wake_preferences
 from cloudless.coordinator.workloads.core.scheduler.rejections import Verdict, Verdicts, judge, judge_capacity
 from cloudless.coordinator.workloads.core.scheduler.relations import relations_of
@@ -106,7 +107,7 @@ class Planner:
         own = filters.static_filters(
             record.spec, record.metadata.namespace, features=imposed, granted=granted, by_policy=by_policy
         )
-        static = judge(table, (*self._volumes.filters, *own))
+        static = judge(table, (*self._volumes.filters, *own, *platform_filters(record)))
         self._terms = self._domain_counts(around.terms, static)
         required_terms = affinity_columns.verdicts(self._terms, nodes=len(table))
         capacities = [judge_capacity(table, room) for room in filters.capacity_filters(self._fragment)]
@@ -157,7 +158,7 @@ class Planner:
         considered = len(self.table)
         if not self.feasible:
             summary = self._volumes.no_fit(obstacles)
-            summary += next((f"; {each.reason}" for each in rejections if each.filter == CONSENT), "")
+            summary += next((f"; {each.reason}" for each in rejections if each.filter in (CONSENT, PLATFORM)), "")
             self._nowhere = PlacementDecision("", (), rejections, considered, self._now_ms, summary)
             return self._nowhere
         if self._stale or (len(self._front) < CANDIDATES_SHOWN and self._cutoff is not None):

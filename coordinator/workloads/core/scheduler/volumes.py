@@ -25,6 +25,7 @@ from cloudless.coordinator.workloads.core.records import resources
 from cloudless.coordinator.workloads.core.scheduler import attributes, filters, score
 from cloudless.coordinator.workloads.core.scheduler.filters import FacetCheck, Filter
 from cloudless.coordinator.workloads.core.scheduler.host_grants import grant_filters
+from cloudless.coordinator.workloads.core.scheduler.platforms import platform_filters
 from cloudless.coordinator.workloads.core.scheduler.preferences import Preference
 from cloudless.core.model import DeviceClass, Node, WorkloadRecord
 from cloudless.core.syntax.labels import APP
@@ -80,7 +81,7 @@ def volume_needs(state: State, record: WorkloadRecord, ordinal: int | None) -> V
         there = FacetCheck(_NODE_ID, lambda node_id: None if node_id == demand.node_id else pin, demand.node_id)
         return VolumeNeeds("", pin, (Filter(PINNED, (there,)), *space))
     preferences = [Preference(_NODE_ID, lambda i: STABILITY_WEIGHT * score.points(instability(state.nodes[i])))]
-    if others := _sharers(state, record):
+    if others := sharers(state, record):
         preferences.append(Preference(_NODE_ID, _unsuitability(state, record, others)))
     if homes := _homes_of_app(state, record):
         preferences.append(Preference(_NODE_ID, lambda i: APP_WEIGHT * score.points(i not in homes)))
@@ -156,7 +157,7 @@ def _homes_of_app(state: State, record: WorkloadRecord) -> set[str]:
     }
 
 
-def _sharers(state: State, record: WorkloadRecord) -> list[WorkloadRecord]:
+def sharers(state: State, record: WorkloadRecord) -> list[WorkloadRecord]:
     """The other workloads that must run on this workload's node, because of a chain of shared volumes."""
     wanted = _shared_names(record)
     if not wanted:
@@ -176,7 +177,10 @@ def _sharers(state: State, record: WorkloadRecord) -> list[WorkloadRecord]:
 
 def _unsuitability(state: State, record: WorkloadRecord, others: list[WorkloadRecord]) -> Callable[[str], float]:
     """Per node, counts the sharers that its attributes exclude, and a lack of capacity or ports for all of them."""
-    matching = (filters.kind_filters(each.spec, grant_filters(state, each.metadata, each.spec)) for each in others)
+    matching = (
+        (*filters.kind_filters(each.spec, grant_filters(state, each.metadata, each.spec)), *platform_filters(each))
+        for each in others
+    )
     kinds = [[part for each in found for part in each.parts] for found in matching]
     everyone = (record, *others)
     asked = resources.total(

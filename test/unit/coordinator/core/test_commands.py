@@ -45,7 +45,7 @@ def test_tags_are_permanent():
         "set_offsite_target": 61, "record_saved_apps": 62, "record_repository_password": 63,
         "amend_generation": 220, "stop_workloads": 250, "start_workloads": 251, "change_sleep": 233,
         "request_app_sync": 246, "record_app_git": 247, "advance_app_update": 245,
-        "advance_preparation": 253, "judge_app_revision": 254, "record_import": 237,
+        "advance_preparation": 253, "judge_app_revision": 254, "record_import": 237, "record_platforms": 221,
         "put_release": 210, "advance_upgrade": 211, "report_coordinator_release": 212,
         "set_recovery_key": 213,
         "put_notification_channel": 196, "delete_notification_channel": 197, "report_channel_heartbeat": 198,

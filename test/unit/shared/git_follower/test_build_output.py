@@ -43,7 +43,7 @@ def test_a_failed_build_reports_no_secret(tmp_path, monkeypatch, printed):
     (work / "npmrc").write_text(f"{IN_FILE}\n")
     options = (f"--secret=id=npm,src={work}/npmrc", "--secret=id=other,env=OTHER")
     build = ImageBuild("compose.yaml:3", "web", "web", str(work), args={"KEY": ARGUMENT}, options=options)
-    monkeypatch.setattr(build_job, "prepare", lambda *_: (pb.ApplyGitCommitRequest(app="shop"), {"0a": build}))
+    monkeypatch.setattr(build_job, "prepare", lambda *_: (pb.ApplyGitCommitRequest(app="shop"), {"0a": build}, {}))
     build_job.fetch(api, work, private)
     (work / build_script.LOG).write_text(f"building web\n{printed}\nexit status 1\n")
     with pytest.raises(FailedPrecondition) as raised:

@@ -1,0 +1,39 @@
+"""Finds out whether an image has this node's platform, without pulling it."""
+
+from __future__ import annotations
+
+from typing import Protocol, runtime_checkable
+
+from cloudless.agent.images.documents import BadDocument, Platform, parse_config, parse_document, parse_manifest
+from cloudless.agent.images.reference import PullSecrets, Reference
+from cloudless.agent.images.registry import BAD_MANIFEST, Registry
+from cloudless.agent.images.selection import candidates, check_config
+from cloudless.errors import FailedPrecondition
+
+
+@runtime_checkable
+class ChecksPlatforms(Protocol):
+    async def check_platform(self, name: str, digest: str, *, cached: bool, secrets: PullSecrets | None) -> None:
+        """See `Pins.check_platform`."""
+        ...
+
+
+def checking(runtime: object) -> ChecksPlatforms:
+    if not isinstance(runtime, ChecksPlatforms):
+        raise FailedPrecondition("this node has no runtime that stores images", reason="RuntimeUnavailable")
+    return runtime
+
+
+async def check_at_registry(registry: Registry, reference: Reference, platform: Platform) -> None:
+    """It downloads at most the first document, which a later pull finds cached. Raises FailedPrecondition
+    (PlatformMissing), and the errors of `Registry.manifest`."""
+    try:
+        document = parse_document((await registry.manifest(reference, fail_fast=True)).data)
+        if "manifests" in document:
+            candidates(document["manifests"], platform, name=str(reference))
+            return
+        config = parse_manifest(document)[0]
+        data = await registry.small_blob(reference, digest=config["digest"], size=config["size"], fail_fast=True)
+        check_config(parse_config(data).config, platform, name=str(reference))
+    except BadDocument as error:
+        raise FailedPrecondition(f"{reference} cannot be used: {error}", reason=BAD_MANIFEST) from None
