@@ -240,12 +240,14 @@ def add(
             ports.check_from(target.remote, needed)
         if role == "node":
             plan.add_node()
+            if f"{INGRESS_LABEL}=true" in labels:
+                plan.add_ingress(is_first=False)
         else:
             status = rpc.GetStatus(app.client, control_pb2.GetStatusRequest(omit_state_hash=True))
             shared = {key: value for key, value in status.shared_settings.items() if value != ranges.DEFAULTS.get(key)}
             has_console = status.console_url.endswith(f":{preflight.CONSOLE_PORT}")
             plan.add_coordinator(shared=shared, console=has_console, is_first=False)
-        checks.before(app, target.remote, plan, hosts=(), lenient=skip_checks)
+        checks.before(app, target.remote, plan, hosts=_probed(target, advertise), lenient=skip_checks)
         target.prepare(from_fabric=True)
         checks.write_settings(target.remote, plan)
         if role == "node":

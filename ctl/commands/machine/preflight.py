@@ -14,12 +14,21 @@ from cloudless.findings import PROBLEM, WARNING, Finding
 from cloudless.wording import span
 
 CONSOLE_PORT: Final = 8441
+_LISTENERS: Final = (
+    ("listen.enroll", 8442, "enrolment"),
+    ("listen.api", 8443, "the API"),
+    ("listen.member", 8444, "replication"),
+)
 _SKEW_WARNED_S: Final = 30
 _SKEW_REFUSED_S: Final = 300  # certificates are backdated by this much
 _MIB: Final = 2**10  # in KiB
 _PROGRAMS_KIB: Final = 1024 * _MIB  # the bundle, unpacked, and the distribution's packages
 _STATE_KIB: Final = 512 * _MIB
 _COMFORTABLE_KIB: Final = 4096 * _MIB
+_DNS_REMEDY: Final = (
+    "make it listen on the machine's own addresses only: for dnsmasq and Pi-hole, set `bind-dynamic` and "
+    "`except-interface=cloudless0`; for a container, publish ADDRESS:53:53"
+)
 _INGRESS_CHOICES: Final = (
     "stop it, or put the ingress behind it with --http-port PORT --https-port PORT, or add --no-ingress"
 )
@@ -58,18 +67,25 @@ class Plan:
         file.propose(shared)
         if console and self._is_free(CONSOLE_PORT, file, "listen.http", "there is no console", level=WARNING):
             file.propose({"listen.http": f"0.0.0.0:{CONSOLE_PORT}"})
-        for key, default, use in (("listen.enroll", 8442, "enrolment"), ("listen.api", 8443, "the API")):
-            self._need(file, key, default, use, is_probed=not self.machine.own_addresses)
-        self._need(file, "listen.member", 8444, "replication", is_probed=False)
+        for key, default, use in _LISTENERS:
+            port = file.port(key, default)
+            is_free = port and self._is_free(port, file, key, f"the coordinator needs it for {use}", level=PROBLEM)
+            # The ports of a further coordinator may be open to the fabric's machines only.
+            if is_free and not self.machine.own_addresses and not (is_first and key == "listen.member"):
+                self.ports.append(Port(port, use, needed=is_first))
         if is_first and (port := file.port("listen.http", 0)):
             self.ports.append(Port(port, "the console", needed=False))
         self._move_metrics(file, 9090)
 
     def add_node(self) -> None:
-        if not self.machine.node:
-            self._move_metrics(self.agent, 9092)
+        if self.machine.node:
+            return
+        self._move_metrics(self.agent, 9092)
+        if program := self.machine.listener(53, everywhere=True):
+            text = f"{program} listens on port 53 of all addresses, so containers could not find services by name"
+            self.findings.append(Finding(PROBLEM, "ports", text, _DNS_REMEDY))
 
-    def add_ingress(self, *, http_port: int, https_port: int) -> None:
+    def add_ingress(self, *, http_port: int = 0, https_port: int = 0, is_first: bool = True) -> None:
         """Port 0: as the machine's settings have it."""
         for key, given, default, use in (
             ("ingress.listen", http_port, 80, "HTTP"),
@@ -82,9 +98,11 @@ class Plan:
                 continue
             if program := self.machine.listener(port):
                 text = f"{program} listens on port {port}, which the ingress needs for {use}"
-                self.findings.append(Finding(PROBLEM, "ports", text, _INGRESS_CHOICES))
+                remedy = _INGRESS_CHOICES if is_first else f"stop it, or set {key} in {self.agent.path}"
+                self.findings.append(Finding(PROBLEM, "ports", text, remedy))
             elif str(self.agent.get(key) or "[::]").startswith(("[::]", "0.0.0.0", ":")):  # noqa: S104
-                self.ports.append(Port(port, use, needed=port == default))  # a proxy on the machine may serve it
+                # A proxy on the machine may serve another port.
+                self.ports.append(Port(port, use, needed=is_first and port == default))
 
     def add_gateway(self, *, hosts: Sequence[str]) -> None:
         """`hosts`: those at which the machine is reached; empty if its own addresses serve."""
@@ -92,11 +110,6 @@ class Plan:
             self.agent.propose({"storage.s3_advertise": list(hosts)} if hosts else {})
             if (port := self.agent.port("storage.s3_listen", 8447)) and not self.machine.listener(port):
                 self.ports.append(Port(port, "buckets", needed=False))
-
-    def _need(self, file: SettingsFile, key: str, default: int, use: str, *, is_probed: bool) -> None:
-        port = file.port(key, default)
-        if port and self._is_free(port, file, key, f"the coordinator needs it for {use}", level=PROBLEM) and is_probed:
-            self.ports.append(Port(port, use))
 
     def _is_free(self, port: int, file: SettingsFile, key: str, consequence: str, *, level: str) -> bool:
         if program := self.machine.listener(port):

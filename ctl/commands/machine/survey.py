@@ -122,10 +122,11 @@ class Survey:
             return ""
         return public_key_sha256(key)
 
-    def listener(self, port: int) -> str:
-        """The program that listens on this TCP port, at any address; empty if none does."""
+    def listener(self, port: int, *, everywhere: bool = False) -> str:
+        """The program that listens on this TCP port; empty if none does. `everywhere`: only if at all addresses."""
         for fields in map(str.split, self.listening.splitlines()):
-            if fields[3:] and fields[3].endswith(f":{port}"):
+            host, _, own_port = "".join(fields[3:4]).rpartition(":")
+            if own_port == str(port) and (not everywhere or host in ("*", "0.0.0.0")):  # noqa: S104
                 named = re.search(r'"([\w.+-]+)', " ".join(fields[5:]))
                 return named[1] if named else "another program"
         return ""

@@ -39,6 +39,7 @@ def loaded(cls, file, directory):
     [
         ({"listening": listening(nginx=80)}, "problem", "nginx listens on port 80"),
         ({"listening": listening(java=8443)}, "problem", "java listens on port 8443"),
+        ({"listening": listening(dnsmasq=53)}, "problem", "dnsmasq listens on port 53 of all addresses"),
         ({"listening": listening(java=8441)}, "warning", "there is no console"),
         ({"listening": listening(cockpit=9090)}, "warning", "metrics are on port 19090"),
         ({"clock_s": "1"}, "problem", "behind this computer's"),
@@ -53,7 +54,11 @@ def test_what_is_in_the_way_is_named(survey, level, words):
 
 
 def test_a_tidy_machine_gets_a_console_and_keeps_the_default_ranges(tmp_path):
-    plan = first_machine(routes="default via 10.160.0.1 dev ens4\n10.160.0.0/20 dev ens4", clock_s="1002")
+    plan = first_machine(
+        routes="default via 10.160.0.1 dev ens4\n10.160.0.0/20 dev ens4",
+        clock_s="1002",
+        listening="LISTEN 0 4096 127.0.0.53%lo:53 0.0.0.0:*",
+    )
     assert plan.findings == []
     assert yaml.safe_load(plan.coordinator.text) == {"listen": {"http": "0.0.0.0:8441"}}
     assert loaded(AgentConfig, plan.agent, tmp_path).storage.s3_advertise == ("vps.example.org",)
