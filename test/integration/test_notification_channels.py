@@ -237,3 +237,15 @@ async def test_a_run_that_times_out_tells_a_channel(coordinator: RunningCoordina
         run = await client.runs.start("orders", namespace="shop")
     sent = (await eventually(lambda: servers.web.requests, what="the message"))[0].json
     assert (sent["data"]["code"], sent["link"]) == ("Timeout", f"{CONSOLE}/runs/shop/{run.id}")
+
+
+async def test_a_message_links_to_the_published_console(coordinator: RunningCoordinator, servers: Receivers) -> None:
+    servers.web.routes["/hook/s3cr3t"] = lambda _: Reply(200)
+    await ctl(coordinator, "user", "publish-console", "console.test")
+    await ctl(coordinator, "notify", "add", "team", servers.url("webhook"), "--severity", "none", "--workflows", "shop")
+    async with AsyncClient.from_context(config_file=coordinator.admin_context) as client:
+        await client.apply(workflow("shop", "team"))
+        await client.runs.start("orders", input="7", namespace="shop")
+    sent = (await eventually(lambda: servers.web.requests, what="the message"))[0].json
+    assert sent["link"].startswith("https://console.test/tasks/shop/")
+    assert "machine add USER@HOST --role coordinator" in (await ctl(coordinator, "cluster", "doctor")).stdout

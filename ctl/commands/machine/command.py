@@ -139,7 +139,8 @@ def init(
             raise FailedPrecondition(
                 f"{host} already belongs to a fabric, or is joining one",
                 reason="MachineInUse",
-                remedy=f"use `cloudlessctl machine add` for that fabric, or {_LEAVE}",
+                remedy="use `cloudlessctl machine add` for that fabric, or take it out with `machine remove`. If that "
+                'fabric is lost, see "Adding a machine again" in docs/install.md',
             )
         name = roles.node_name(target, name)
         plan, hosts = preflight.Plan.of(found, now_s=app.clock.now_ms() / 1000), roles.reached_at(target, advertise)

@@ -52,6 +52,7 @@ free() { for place; do [ ! -e "$place" ] || { df -Pk "$place" | awk 'NR == 2 { p
 field programs_free_kib "$(free /opt/cloudless /opt /)"
 field state_free_kib "$(free "${agent:-/var/lib/cloudless/agent}" /var/lib/cloudless /var/lib)"
 field listening "$(ss -Hltnp | sed 's/$/\\n/' | tr -d '\n')"
+field own_processes "$(systemctl show -p MainPID --value cloudless-agent cloudless-coordinator | tr '\n' ' ')"
 field routes "$(ip -4 route show table all | sed 's/$/\\n/' | tr -d '\n')"
 field addresses "$(ip -o address | awk '{ sub("/.*", "", $4); printf "%s ", $4 }')"
 field name_servers "$(sed -n 's/^nameserver *//p' /etc/resolv.conf /run/systemd/resolve/resolv.conf | tr '\n' ' ')"
@@ -93,6 +94,7 @@ class Survey:
     programs_free_kib: str = ""
     state_free_kib: str = ""
     listening: str = ""  # as `ss` lists TCP sockets
+    own_processes: str = ""  # the ids of its agent and its coordinator
     routes: str = ""  # as `ip` lists those of IPv4
     addresses: str = ""
     name_servers: str = ""
@@ -123,8 +125,9 @@ class Survey:
         return public_key_sha256(key)
 
     def listener(self, port: int, *, everywhere: bool = False) -> str:
-        """The program that listens on this TCP port; empty if none does. `everywhere`: only if at all addresses."""
-        for fields in map(str.split, self.listening.splitlines()):
+        """The other program that listens on this TCP port; empty if none does. `everywhere`: at all addresses."""
+        own = [f"pid={each}," for each in self.own_processes.split()]
+        for fields in (line.split() for line in self.listening.splitlines() if not any(pid in line for pid in own)):
             host, _, own_port = "".join(fields[3:4]).rpartition(":")
             if own_port == str(port) and (not everywhere or host in ("*", "0.0.0.0")):  # noqa: S104
                 named = re.search(r'"([\w.+-]+)', " ".join(fields[5:]))

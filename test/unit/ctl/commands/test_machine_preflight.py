@@ -78,6 +78,8 @@ def test_a_repeated_command_does_not_take_its_own_programs_for_others():
     own = listening(haproxy=8080, coordinator=8443, agent=9092, nginx=80)
     plan = first_machine(node="vps", coordinator_roots="PEM", listening=own, agent_file=agent_file, http_port=8080)
     assert (plan.findings, plan.coordinator.write_script()) == ([], "")
+    not_enrolled = first_machine(listening=listening(coordinator=8443, agent=9092), own_processes="0 7")
+    assert not_enrolled.findings == []
 
 
 @pytest.mark.parametrize(
