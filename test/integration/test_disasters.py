@@ -36,6 +36,7 @@ PAGE = Path(__file__).parents[2] / "docs/disasters.md"
 PREPARE, NODE, SOME, EVERY = "Prepare", "A node is lost", "Some coordinators are lost", "Every coordinator is lost"
 MACHINES, DATA, OFFSITE = "Every machine is lost", "Data was deleted or corrupted", "The off-site copies were deleted"
 DISK, KEYS = "Only a disk is left", "A key or password is lost"
+LAPTOP = "A laptop was stolen"  # it needs SSH, so test/hosts/check_copies.py follows it
 APP_BLOCKS = 2  # of MACHINES, those that restore apps. The two tests share that section
 
 
@@ -144,7 +145,7 @@ def volumes(fabric: LocalFabric) -> dict[str, dict]:
 
 
 def test_the_tests_follow_every_section() -> None:
-    assert set(blocks_of_page()) == {PREPARE, NODE, SOME, EVERY, MACHINES, DATA, OFFSITE, DISK, KEYS}
+    assert set(blocks_of_page()) == {PREPARE, NODE, SOME, EVERY, MACHINES, DATA, OFFSITE, DISK, KEYS, LAPTOP}
 
 
 def test_a_node_and_then_the_coordinators_are_lost(operator: Operator, tmp_path: Path) -> None:
