@@ -148,7 +148,7 @@ def main(argv: Sequence[str] | None = None) -> int:
 
         return doctor.main(arguments[1:])
     if arguments[:1] == ["new-identity"]:
-        from cloudless.agent.cli import new_identity
+        from cloudless.agent import new_identity
 
         return new_identity.main(arguments[1:])
     try:

@@ -24,7 +24,7 @@ def rename_all(store: VolumeStore, *, plan_directory: Path, salt: bytes) -> list
         new = {uid: hashlib.sha256(salt + uid.encode()).hexdigest()[:32] for uid in store.uids()}
         write_private(path, json.dumps(new).encode())
     plan: dict[str, str] = json.loads(path.read_bytes())
-    records, shared = Records(store.root), pool.Pool(store.root / pool.DIRECTORY, lambda: 0)
+    records, shared = Records(store.root), pool.Pool(store.root / pool.DIRECTORY, lambda capacity_bytes: 0)
     try:
         for old, new_uid in plan.items():
             if not records.directory(old).exists():

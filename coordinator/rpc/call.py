@@ -10,7 +10,7 @@ import msgspec
 
 from cloudless.aio import work_pool
 from cloudless.coordinator.access.core import rbac
-from cloudless.core.model import Role, RoleBinding
+from cloudless.core.model import CredentialUse, Role, RoleBinding
 from cloudless.errors import Internal
 from cloudless.observe.log import SERVED
 
@@ -36,6 +36,7 @@ class Principal:
     groups: tuple[str, ...] = ()  # for a login: the user's groups at the identity provider
     logouts: int | None = None  # how often the console sessions of its API token were ended; None: not an API token
     by_password: bool = False  # the token is the session of a login by password
+    made_with: tuple[CredentialUse, ...] = ()  # the lineage of an API token
 
     def __post_init__(self) -> None:
         if not self.actor:

@@ -13,8 +13,8 @@ from cloudless import admin_context
 from cloudless.aio.clock import SystemClock
 from cloudless.api.v1 import control_pb2, control_pb2_grpc
 from cloudless.coordinator.access.api_tokens.state import ApiToken, CreateApiToken
+from cloudless.coordinator.access.core.certificates import KEYS_PER_USER_MAX
 from cloudless.coordinator.core.authority import certificate_id, recorded
-from cloudless.coordinator.fsm.apply.authority import KEYS_PER_USER_MAX
 from cloudless.coordinator.network.devices.state import AddAccessDevice
 from cloudless.coordinator.people.accounts.last_use import UseRecorder
 from cloudless.coordinator.rpc.services.reissue import reissue

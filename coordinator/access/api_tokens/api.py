@@ -7,7 +7,7 @@ from typing import Any, Final
 
 from cloudless.api.v1 import auth_pb2 as pb
 from cloudless.api.v1.convert import from_proto, to_proto
-from cloudless.coordinator.access.api_tokens import issuing, origin
+from cloudless.coordinator.access.api_tokens import issuing
 from cloudless.coordinator.access.api_tokens.state import (
     TABLE,
     ApiToken,
@@ -18,7 +18,7 @@ from cloudless.coordinator.access.api_tokens.state import (
     not_found,
 )
 from cloudless.coordinator.access.core.rbac import EVERYWHERE
-from cloudless.coordinator.rpc import listing
+from cloudless.coordinator.rpc import listing, origin
 from cloudless.coordinator.rpc.access import ANY_USER, IN_PERSON
 from cloudless.coordinator.rpc.backend import BaseHandlers, refuse_violations, required
 from cloudless.coordinator.rpc.call import Principal, current

@@ -103,6 +103,7 @@ def verify(state: State, text: str, now_ms: int) -> Principal:
         groups=token.groups,
         logouts=token.logouts,
         by_password=token.purpose == SESSION,
+        made_with=token.made_with,
     )
 
 

@@ -9,9 +9,9 @@ from typing import Any, Final
 from cloudless.api.v1 import access_pb2 as pb
 from cloudless.api.v1.convert import to_proto
 from cloudless.config.coordinator import NetworkConfig
-from cloudless.coordinator.access.api_tokens import origin
 from cloudless.coordinator.network.devices import gateways, rights
 from cloudless.coordinator.network.devices.state import AddAccessDevice, RevokeAccessDevice, find, not_found, reaches
+from cloudless.coordinator.rpc import origin
 from cloudless.coordinator.rpc.access import ANY_USER, DELEGATING_USER
 from cloudless.coordinator.rpc.backend import BaseHandlers, refuse_violations, required
 from cloudless.coordinator.rpc.call import current, note_for_audit

@@ -8,7 +8,6 @@ from typing import Any, Final
 from cloudless.api.v1 import control_pb2
 from cloudless.api.v1 import people_pb2 as pb
 from cloudless.api.v1.convert import from_proto
-from cloudless.coordinator.access.api_tokens import origin
 from cloudless.coordinator.access.core import accounts
 from cloudless.coordinator.access.core.accounts import OWN, PROVIDED
 from cloudless.coordinator.access.login.passwords import Passwords
@@ -20,6 +19,7 @@ from cloudless.coordinator.network.ingress.links import console_url
 from cloudless.coordinator.people.accounts import credentials_api, links, login_api, removal
 from cloudless.coordinator.people.accounts.directory import Directory
 from cloudless.coordinator.people.accounts.state import InviteUser, PutPassword, ReopenAccount
+from cloudless.coordinator.rpc import origin
 from cloudless.coordinator.rpc.access import ADMIN_IN_PERSON, ANY_USER, CLUSTER_ADMIN, IN_PERSON
 from cloudless.coordinator.rpc.backend import Backend, BaseHandlers, refuse_violations, required
 from cloudless.coordinator.rpc.call import current, note_for_audit

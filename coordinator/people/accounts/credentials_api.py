@@ -5,7 +5,6 @@ from __future__ import annotations
 from typing import Any, Final
 
 from cloudless.api.v1 import people_pb2 as pb
-from cloudless.coordinator.access.api_tokens import origin
 from cloudless.coordinator.access.core.accounts import folded
 from cloudless.coordinator.access.core.rbac import EVERYWHERE
 from cloudless.coordinator.core.authority import RecordCertificates, recorded
@@ -13,6 +12,7 @@ from cloudless.coordinator.core.state import State
 from cloudless.coordinator.people.accounts import credentials, last_use, removal, revocation
 from cloudless.coordinator.people.accounts.credentials import Credential, RevokeCredentials
 from cloudless.coordinator.people.accounts.directory import Directory
+from cloudless.coordinator.rpc import origin
 from cloudless.coordinator.rpc.access import ANY_USER
 from cloudless.coordinator.rpc.backend import BaseHandlers
 from cloudless.coordinator.rpc.call import Principal, current, note_for_audit

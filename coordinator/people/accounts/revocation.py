@@ -6,13 +6,12 @@ from collections.abc import Iterator, Sequence
 from typing import Final
 
 from cloudless.coordinator.access.api_tokens import state as tokens
-from cloudless.coordinator.access.core import accounts, rbac
+from cloudless.coordinator.access.core import accounts, certificates, rbac
 from cloudless.coordinator.access.core.accounts import OWN, folded
 from cloudless.coordinator.core.authority import CERTIFICATES, RecordCertificates
 from cloudless.coordinator.core.outcome import ApplyResult
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.core.transition import Transition
-from cloudless.coordinator.fsm.apply import authority
 from cloudless.coordinator.network.devices import state as devices
 from cloudless.coordinator.people.accounts import credentials as c
 from cloudless.coordinator.people.accounts.credentials import Credential, RevokeCredentials
@@ -26,7 +25,7 @@ REVOKED_PER_USER_MAX: Final = 2_000
 
 def revoke_credentials(t: Transition, command: RevokeCredentials) -> ApplyResult:
     before = t.state
-    authority.record(t, RecordCertificates(command.certificates))
+    certificates.record(t, RecordCertificates(command.certificates))
     ended = c.selected(c.inventory(t.state, t.now_ms), command)
     for each in ended:
         _end(t, each)

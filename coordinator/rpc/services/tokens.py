@@ -8,9 +8,8 @@ from typing import Any, Final
 from cloudless.api.v1 import control_pb2 as pb
 from cloudless.api.v1 import types_pb2
 from cloudless.api.v1.convert import to_proto
-from cloudless.coordinator.access.api_tokens import origin
 from cloudless.coordinator.core.commands import CreateToken, RevokeToken
-from cloudless.coordinator.rpc import join_downloads, listing
+from cloudless.coordinator.rpc import join_downloads, listing, origin
 from cloudless.coordinator.rpc.access import CLUSTER_ADMIN, INVITING_ADMIN
 from cloudless.coordinator.rpc.backend import Backend, BaseHandlers, derived_id, refuse_violations, required
 from cloudless.coordinator.rpc.call import current

@@ -10,10 +10,10 @@ from prometheus_client import Counter
 from cloudless.api.v1 import control_pb2 as pb
 from cloudless.api.v1 import types_pb2
 from cloudless.api.v1.convert import from_proto, to_proto
-from cloudless.coordinator.access.api_tokens import origin
 from cloudless.coordinator.cluster.member_certificates import described, record_issued
 from cloudless.coordinator.core.authority import RecordCertificates, certificate_id, is_member, recorded
 from cloudless.coordinator.core.commands import PutUser
+from cloudless.coordinator.rpc import origin
 from cloudless.coordinator.rpc.access import ADMIN_IN_PERSON, ANY_USER, CERTIFIED_USER, CLUSTER_ADMIN
 from cloudless.coordinator.rpc.backend import BaseHandlers, refuse_violations
 from cloudless.coordinator.rpc.call import current

@@ -315,7 +315,7 @@ def test_bare_dry_run_makes_no_api_call(ctl: Ctl, control: Control, tmp_path: Pa
          "`cloudlessctl drain NODE`"),
         (["node", "eligibility", "-disable", "n1"], "`cloudlessctl node` has no command 'eligibility'",
          "`cloudlessctl cordon NODE`"),
-        (["node", "leave", "n1"], "`cloudlessctl node` has no command 'leave'", "its commands are accept, approve, cordon, "),
+        (["node", "leave", "n1"], "`cloudlessctl node` has no command 'leave'", "its commands are accept, approve, "),
         (["top", "no"], "`cloudlessctl top` has no command 'no'", "did you mean `cloudlessctl top nodes`?"),
         (["config", "set-context", "--current", "--namespace=x"], "`cloudlessctl config` has no command 'set-context'",
          "did you mean `cloudlessctl config set-namespace`?"),

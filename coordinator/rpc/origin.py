@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from cloudless.coordinator.access.api_tokens.state import find
 from cloudless.coordinator.access.core import lineage
 from cloudless.coordinator.core import versions
 from cloudless.coordinator.core.authority import certificate_id, recorded
@@ -20,6 +19,6 @@ def of_caller(backend: Backend) -> tuple[CredentialUse, ...]:
     state, caller = backend.state, current().caller
     if versions.schema_of_all(state) < lineage.SCHEMA:
         return ()
-    own = find(state, caller.token_id) if caller.token_id else recorded(state, caller.actor, caller.public_key_sha256)
+    own = caller if caller.token_id else recorded(state, caller.actor, caller.public_key_sha256)
     use = CredentialUse(credential_id(caller), caller.actor, backend.clock.now_ms())
     return lineage.extended(own.made_with if own else (), use)
