@@ -58,3 +58,10 @@ def test_a_workflow_passes_a_value_through_a_container(fabric):
     apply(fabric, "Workflow", "double", {"steps": [{"name": "copy", "job": job, "input": {"n": "${{ 2 * 21 }}"}}]})
     run = fabric.ctl("run", "workflow/double", "--wait", "-o", "jsonpath={.output.n}")
     assert run.stdout.strip() == "42"
+
+
+def test_the_smoke_test_of_doctor_runs_a_container_and_leaves_nothing(fabric):
+    found = json.loads(fabric.ctl("doctor", "--node", "n1", "-o", "json", check=False).stdout)
+    tried = [(each["level"], each["text"]) for each in found if each["check"] == "smoke test of n1"]
+    assert tried[0] == ("ok", "a container runs on n1, and finds services by name")
+    assert fabric.ctl("get", "services", "-n", "cloudless-check", "-o", "name").stdout == ""
