@@ -130,7 +130,7 @@ class Keeper:
             if kept is None or (error.reason != _UNAVAILABLE and await self._is_confirmed(use)):
                 raise
             answer = GetSecretDataResponse.FromString(kept)
-            log.info("offline.secret_unsealed", namespace=namespace, secret=name, replica=replica_id)
+            log.info("offline.secret_unsealed", namespace=namespace, name=name, replica=replica_id)
             if not answer.version:
                 raise NotFound(
                     f"secret {namespace}/{name} did not exist at the last contact", reason=_MISSING

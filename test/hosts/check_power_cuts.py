@@ -246,9 +246,12 @@ def test_the_home_nodes_find_each_other_at_new_addresses(house: House) -> None:
 
 
 def test_no_secret_is_on_a_disk_in_plain_text(house: House) -> None:
-    for name in HOSTS:
-        search = ("grep", "-rlsa", "-D", "skip", "-e", TOKEN, "-e", KEY, "/var/lib/cloudless", "/var/lib/containerd")
-        assert house.fleet[name].run(*search, check=False).stdout == ""
+    for name in HOME:
+        house.fleet[name].run("sync", "--file-system", "/var/lib/containerd")
+        words = ("-e", TOKEN, "-e", KEY, "-e", "http://db:8080/", "-e", "/run/key/key")  # two are in the commands
+        search = ["grep", "-zoaF", *words, house.fleet.directory / f"{name}.img"]
+        found = set(subprocess.run(search, capture_output=True, text=True, check=True).stdout.split("\0"))
+        assert found.isdisjoint((TOKEN, KEY))
     assert house.entries("vps") == 0
     assert f"pc, pi: secrets and certificates are {offline_boot.BY_HOST_KEY}" in (
         house.fleet.ctl("doctor", check=False).stdout

@@ -15,9 +15,12 @@ from cloudless.agent.offline.store import SealedStore
 from cloudless.agent.supervisor.leases import LeaseTracker
 from cloudless.api.v1.ingress_table_pb2 import IngressTable
 from cloudless.api.v1.session_pb2 import GetSecretDataResponse
+from cloudless.api.v1.types_pb2 import NODE_STATE_READY, Node
 from cloudless.core import offline_boot
 from cloudless.core.model import Assignment
+from cloudless.ctl.commands.doctor.findings import findings_of
 from cloudless.errors import CloudlessError, FailedPrecondition, NotFound, PermissionDenied, Unavailable
+from cloudless.problems.model import Facts
 from cloudless.testing.missing import missing
 
 DB = Use("shop", "db", "web-1")
@@ -223,3 +226,22 @@ def test_systemd_creds_binds_the_store_to_the_host_key(tmp_path, monkeypatch):
     (tmp_path / "host-key").unlink()
     with pytest.raises(OSError, match="systemd-creds decrypt: "):
         second.open()
+
+
+@pytest.mark.parametrize(
+    ("available", "detail", "said"),
+    [
+        (True, offline_boot.BY_TPM, "ok pi: secrets and certificates are sealed with the TPM"),
+        (True, offline_boot.BY_HOST_KEY + offline_boot.TPM_UNUSED, "tpm2-tools"),
+        (False, offline_boot.NOT_OPTED_IN, "owner set --keep-secrets sealed"),
+        (False, offline_boot.FAILED + "no space", "warning cannot keep its secrets: no space"),
+        (False, offline_boot.LENT, ""),
+    ],
+)
+def test_doctor_tells_how_each_dedicated_node_boots(available, detail, said):
+    feature = {"name": offline_boot.FEATURE, "available": available, "detail": detail}
+    node = Node(id="pi", state=NODE_STATE_READY, device={"features": [feature]})
+    view = SimpleNamespace(node=node, heartbeat_age_ms=-1, machine_id="")
+    found = [each for each in findings_of(Facts(now_ms=0, nodes=[view])) if each.check in ("offline boot", "node pi")]
+    assert len(found) == bool(said)
+    assert said in "".join(f"{each.level} {each.text} {each.remedy}" for each in found)

@@ -418,3 +418,19 @@ async def test_a_peer_is_reached_by_ipv6_and_one_socket_takes_both():
     assert list(there.receive(1)) == [(b"back", ("127.0.0.1", here.port))]
     here.close()
     there.close()
+
+
+async def test_an_address_from_the_lan_reaches_the_peer_and_never_another_node(fabric):
+    one, two, other = nodes = [MeshNode(name, fabric.member("node", name)) for name in "abc"]
+    try:
+        for node in nodes:
+            node.mesh.update(replace(each.peer(), endpoints=()) for each in nodes)
+        one.mesh.found_at("b", other.peer().endpoints)
+        assert not await one.sends(two)
+        assert (one.mesh.sessions(), other.got) == ({}, [])
+        one.refused.clear()
+        one.mesh.found_at("b", two.peer().endpoints)
+        assert await one.sends(two)
+    finally:
+        for node in nodes:
+            node.close()

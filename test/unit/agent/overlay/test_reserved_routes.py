@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from ipaddress import IPv4Address, IPv4Network
 from pathlib import Path
 from types import SimpleNamespace
@@ -11,12 +12,14 @@ from structlog.testing import capture_logs
 
 from cloudless.agent.network import subnets as subnets_module
 from cloudless.agent.network.subnets import Subnets
+from cloudless.agent.node_network import NodeNetwork
 from cloudless.agent.overlay.membership import Membership
 from cloudless.agent.overlay.overlaps import Overlaps
 from cloudless.api.v1.session_pb2 import NetworkMap, NetworkPeer
 from cloudless.core.overlay.host_networks import HostNetworks, without
 from cloudless.errors import Unavailable
 from cloudless.findings import missed
+from cloudless.testing.waiting import eventually
 
 PLAN = "10.160.0.0/11"
 
@@ -106,3 +109,17 @@ def test_peer_subnets_that_overlap_reserved_networks_are_dropped(tmp_path: Path)
     assert list(map(str, subnets.fabric)) == [PLAN, "10.201.2.0/24"]
     member.keep_clear_of(HostNetworks())  # to a network without these overlaps
     assert member.peers["evil"].subnets == peers["evil"]
+
+
+async def test_only_replicas_without_a_network_are_evicted(tmp_path) -> None:
+    member, _ = node(tmp_path, host("192.168.1.7/24", "192.168.1.1", "10.160.0.0/24"))
+    residents = {name: SimpleNamespace(address=IPv4Address(f"10.160.{at}.9")) for name, at in (("a", 0), ("b", 2))}
+    isolation, evicted, known = SimpleNamespace(residents=residents), [], asyncio.Event()
+    network = SimpleNamespace(subnets=member.subnets, services=SimpleNamespace(isolation=isolation))
+    known.set()
+    task = asyncio.create_task(NodeNetwork.evict_cut_off(network, lambda name, *_: evicted.append(name), known))
+    await asyncio.sleep(0)
+    assert evicted == [], "a VPN's route is no reason"
+    member.keep_clear_of(host("10.160.0.7/24", "10.160.0.1"))
+    assert await eventually(lambda: evicted) == ["a"]
+    task.cancel()
