@@ -119,6 +119,7 @@ def wait_until_running(fabric, name, digests):
     return fabric.wait_for(found, what=f"replicas of {name} with {digests}", timeout_s=60)
 
 
+@pytest.mark.soak
 def test_a_generation_keeps_its_digest_when_the_tag_moves(fabric, registry, newcomer):
     with running(registry):
         image, one = push_both(registry, "team/moving", "one")
