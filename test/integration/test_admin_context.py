@@ -113,6 +113,23 @@ async def test_the_default_is_an_administrator_after_admin_was_revoked(tmp_path:
     assert contexts.decode(offline.out.encode(), source="stdout").get().user == "owner", offline.err
 
 
+async def test_the_default_works_in_a_restored_fabric_whose_admin_was_revoked(tmp_path: Path) -> None:
+    """A recovery hands its copy to the first start as a restore does."""
+    backup, config = tmp_path / "fabric.backup", coordinator_config(tmp_path / "new")
+    async with running_coordinator(tmp_path / "old") as c:
+        await c.user("owner", (Role.ADMIN, "*"))
+        await revoke(c, "admin")
+        issued = await ctl(tmp_path, "cluster", "admin-context", "--data-dir", str(c.config.data_dir), "--output", "-")
+        await ctl(tmp_path, "config", "import", "-", stdin=issued.out)
+        assert (await ctl(tmp_path, "cluster", "backup", str(backup))).code == 0
+    restored = await ctl(tmp_path, "cluster", "restore", str(backup), "--data-dir", str(config.data_dir))
+    assert restored.code == 0, restored.err
+    async with running_coordinator(tmp_path / "new"):
+        issued = await ctl(tmp_path, "cluster", "admin-context", "--data-dir", str(config.data_dir), "--output", "-")
+    assert "not verified" not in issued.err
+    assert contexts.decode(issued.out.encode(), source="stdout").get().user == "owner"
+
+
 async def test_coordinator_addresses_are_read_from_the_data_directory(tmp_path: Path) -> None:
     config = coordinator_config(tmp_path)
     assert admin_context.known_coordinators(config.data_dir) == ()

@@ -90,6 +90,7 @@ async def test_quorum_recovery_keeps_the_survivors_whole_log(cluster: Cluster) -
     assert survivor.store.leading
 
 
+@pytest.mark.soak
 async def test_quorum_recovery_is_refused_while_other_members_run(cluster: Cluster) -> None:
     await (await cluster.leader()).put_workload("kept", replicas=0)
     data_dir = cluster.members["c3"].config.data_dir
@@ -116,6 +117,7 @@ async def test_quorum_recovery_is_refused_while_other_members_run(cluster: Clust
     assert not (data_dir / backup.FORCE_FILE).exists(), "the request is used only once"
 
 
+@pytest.mark.soak
 async def test_a_member_restored_from_an_old_copy_exits_with_log_outdated(tmp_path: Path) -> None:
     """Only the leader that got the acknowledgements can tell, so no stall of this machine may cause an election."""
     async with running_coordinators(tmp_path, 3, store__raft__election_ms=60_000) as cluster:

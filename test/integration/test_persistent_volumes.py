@@ -288,6 +288,7 @@ def test_a_replica_whose_file_system_fails_is_stopped_and_continues_on_it(fabric
     fabric.ctl("delete", "workload", "failing", "--volumes")
 
 
+@pytest.mark.soak
 def test_owners_are_the_same_with_a_user_namespace(fabric: LocalFabric, tmp_path: Path) -> None:
     if why := idmap.why_not(tmp_path, state=Path(fabric.containerd_address).parent):
         missing(f"user namespaces: {why}")

@@ -111,6 +111,7 @@ async def test_a_node_returns_after_90_days_and_the_return_is_recorded(fabric, t
     assert "readmitted with its key, 90d" in audit.out
 
 
+@pytest.mark.soak
 async def test_a_node_whose_clock_rejects_the_coordinator_returns(fabric, tmp_path):
     old = await away(fabric, await fabric.node("pi"), days=91)
     certificate = fabric.coordinator.identity.certificate

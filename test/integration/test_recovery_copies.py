@@ -186,6 +186,7 @@ async def test_a_removal_and_a_large_write_do_not_wait_for_the_interval(tmp_path
             await eventually(lambda index=index: nodes.copies("a")[0].index > index, what="the entry on the node")
 
 
+@pytest.mark.soak
 async def test_the_next_leader_replaces_the_copy(tmp_path, nodes):
     async with running_coordinators(tmp_path, 3, backup__recovery__interval_ms=1) as cluster:
         key, leader = first_key(cluster.members["c1"]), await cluster.leader()
@@ -207,6 +208,7 @@ async def test_doctor_asks_an_existing_fabric_for_a_key(tmp_path, nodes, monkeyp
         await doctor_until(c, "no recovery key", present=False)
 
 
+@pytest.mark.soak
 async def test_the_card_names_the_only_holder_on_the_leaders_machine(tmp_path, nodes, monkeypatch):
     monkeypatch.setattr(holders, "machine_id", lambda: "here")
     monkeypatch.setattr(holders, "machine_id_of", lambda boot_id: boot_id.partition("-")[0])
