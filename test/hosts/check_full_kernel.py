@@ -68,16 +68,21 @@ def test_a_granted_disk_can_be_opened_and_no_other(node: GuestNode) -> None:
     subprocess.run([*owner, "--config", "/etc/cloudless/agent.yaml"], check=True)
     node.ctl("app", "grant", "disk", "--node", NAME, "--device", "/dev/vda")
     devices = [{"hostPath": "/dev/vda", "containerPath": "/dev/sda", "permissions": "r"}]
-    node.apply("disk", [{"name": "main", "devices": devices}, {"name": "other"}], shareProcessNamespace=True)
+    node.apply("disk", [{"name": "main", "devices": devices}, {"name": "other"}], securityContext={"runAsUser": 0})
     node.ready("disk")
     read = node.shell("disk", f"cat {LABEL}; head -c 4096 /dev/sda | wc -c; sleep 9 >&- 2>&- & kill $!")
     assert (read.stdout.split(), read.stderr) == (["cloudless-devices-sd", "(enforce)", "4096"], "")
     assert "not permitted" in node.shell("disk", ": >>/dev/sda").stderr
     assert "Permission denied" in node.shell("disk", "head -n 1 /proc/kallsyms").stderr
     assert "Permission denied" in node.shell("disk", "echo >/dev/vdb").stderr
-    other = node.shell("disk", f"cat {LABEL}; kill -0 $(pidof sleep); echo >/dev/sda", container="other")
-    assert other.stdout == f"{DEFAULT}\n"
-    assert [line.partition("create ")[2] for line in other.stderr.splitlines()] == ["/dev/sda: Permission denied"]
+    other = node.shell("disk", f"cat {LABEL}; echo >/dev/sda", container="other")
+    assert (other.stdout, "Permission denied" in other.stderr) == (f"{DEFAULT}\n", True)
+    # As between two containers that share their process namespace
+    confined = ["sh", "-c", 'printf "exec $0" >/proc/self/attr/apparmor/exec && exec sh -c "$1"']
+    with subprocess.Popen([*confined, "cloudless-devices-sd", "echo; exec sleep 60"], stdout=subprocess.PIPE) as peer:
+        assert peer.stdout is not None
+        peer.stdout.readline()
+        subprocess.run([*confined, "cloudless-default", f"kill {peer.pid}"], check=True)
 
 
 def signal_a_child(profile: str) -> subprocess.CompletedProcess[str]:
