@@ -253,7 +253,7 @@ def test_no_secret_is_on_a_disk_in_plain_text(house: House) -> None:
         found = set(subprocess.run(search, capture_output=True, text=True, check=True).stdout.split("\0"))
         assert found.isdisjoint((TOKEN, KEY))
     assert house.entries("vps") == 0
-    assert f"pc, pi: secrets and certificates are {offline_boot.BY_HOST_KEY}" in (
+    assert f"pc,pi: secrets and certificates are {offline_boot.BY_HOST_KEY}" in (
         house.fleet.ctl("doctor", check=False).stdout
     )
 
