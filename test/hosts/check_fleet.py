@@ -103,7 +103,7 @@ def remove_pi(fleet: Fleet) -> None:
 def test_four_commands_give_an_application_behind_the_ingress(fleet: Fleet, image: str, release: Path) -> None:
     for name in hosts.HOSTS:
         assert fleet[name].run("sh", "-c", "command -v python3 || command -v cc", check=False).stdout == ""
-        assert fleet[name].run("ls", "-A", str(checkout.find())).stdout == ""
+        assert fleet[name].run("ls", "-A", str(checkout.find()), check=False).stdout == ""  # /tmp is its own
     assert fleet["pi"].run("sh", "-c", "command -v containerd || command -v nft", check=False).stdout == ""
     assert fleet.net.address("pi") not in fleet["pi"].run("hostname", "-I").stdout.split()  # that is its router's
     (fleet.directory / "compose.yaml").write_text(COMPOSE.format(image=image))
