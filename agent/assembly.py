@@ -460,6 +460,7 @@ class Agent:
             snapshot_files=SnapshotFiles(self._storage.endpoint),
             access_log=self._ingress.access_log,
             last_clients=self._ingress.last_clients,
+            ingress_findings=lambda: self._ingress.findings(credentials.spiffe_id.name),
             ask_held=calls.held_images,
             chunk_call=self._storage.chunk_call,
             receive_release=upgrades.receive,

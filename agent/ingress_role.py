@@ -16,6 +16,7 @@ from cloudless.api.v1.ingress_table_pb2 import IngressReport, IngressTable
 from cloudless.api.v1.session_pb2 import AccessLogOpen
 from cloudless.api.v1.sleep_pb2 import RecentClient, TrafficOpen
 from cloudless.config import AgentConfig
+from cloudless.findings import PROBLEM, Finding
 
 if TYPE_CHECKING:
     from cloudless.agent.access.devices import Devices
@@ -90,6 +91,14 @@ class IngressRole:
         while self._report is None or self._report is last:
             await self._reported.wait()
         return self._report
+
+    def findings(self, node_id: str) -> list[Finding]:
+        """For `network doctor`."""
+        from cloudless.resources.ingress.closed_ports import IngressClosedPort
+
+        closed = [] if self._report is None else self._report.closed
+        ports = (IngressClosedPort(each.scheme, each.port, each.reason, each.cause, each.remedy) for each in closed)
+        return [Finding(PROBLEM, "ingress", each.on(node_id), each.remedy) for each in ports]
 
     async def refresh_metrics(self) -> None:
         if self._node is not None:

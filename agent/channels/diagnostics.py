@@ -6,7 +6,7 @@ import asyncio
 import os
 import socket
 import time
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Sequence
 from typing import TYPE_CHECKING, Final
 
 from cloudless.agent.channels.frames import Stream, send, until_disconnected
@@ -50,14 +50,16 @@ async def ping(overlay: Overlay | None, asked: pb.PingOpen, stream: Stream) -> N
     await until_disconnected(work(), stream)
 
 
-async def diagnose(overlay: Overlay | None, asked: pb.DiagnoseOpen, stream: Stream) -> None:
+async def diagnose(
+    overlay: Overlay | None, asked: pb.DiagnoseOpen, stream: Stream, *, more: Sequence[Finding] = ()
+) -> None:
     async def work() -> None:
         if overlay is None:
             text = "not needed: this node runs no containers, and its replicas have no addresses of their own"
             findings = [Finding(OK, "overlay", text)]
         else:
             findings = diagnosis.examine(await overlay.facts(asked.away))
-        for finding in findings:
+        for finding in (*findings, *more):
             await send(stream, pb.ChannelRequest(finding=to_proto(finding, pb.NetworkFinding)))
 
     await until_disconnected(work(), stream)

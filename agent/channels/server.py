@@ -62,6 +62,7 @@ from cloudless.errors import (
     ResourceExhausted,
     Unavailable,
 )
+from cloudless.findings import Finding
 from cloudless.observe import tracing
 
 log = structlog.get_logger(__name__)
@@ -111,6 +112,7 @@ class ChannelServer:
     admit_round: volume_rounds.Admit | None = None
     access_log: Callable[[pb.AccessLogOpen], AsyncGenerator[bytes, None]] | None = None
     last_clients: Callable[[TrafficOpen], Awaitable[list[RecentClient]]] | None = None
+    ingress_findings: Callable[[], list[Finding]] = list
     receive_release: Callable[[pb.ReleaseOpen, Stream], Awaitable[None]] | None = None
     receive_recovery_copy: Callable[[RecoveryCopyOpen, Stream], Awaitable[None]] | None = None
     ask_held: holds.AskHeld | None = None
@@ -199,7 +201,7 @@ class ChannelServer:
                 case "ping":
                     await diagnostics.ping(self.overlay, order.ping, stream)
                 case "diagnose":
-                    await diagnostics.diagnose(self.overlay, order.diagnose, stream)
+                    await diagnostics.diagnose(self.overlay, order.diagnose, stream, more=self.ingress_findings())
                 case "import_image":
                     await self._import(order.import_image, stream)
                 case "release" if self.receive_release is not None:

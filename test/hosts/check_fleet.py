@@ -196,6 +196,8 @@ def test_a_second_coordinator_becomes_a_voter(fleet: Fleet) -> None:
 
 def test_two_coordinators_that_are_added_at_once_get_different_names(fleet: Fleet) -> None:
     fleet.ctl("machine", "remove", "pc", "--yes", stdin=PASSWORD + "\n")
+    for port in (8442, 8443, 8444):
+        fleet.routers.forward("pi", outside=port, inside=port)
     with ThreadPoolExecutor() as pool:
         runs = [
             pool.submit(fleet.ctl, "machine", "add", host, "--role", "coordinator", stdin=PASSWORD + "\n")

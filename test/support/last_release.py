@@ -52,7 +52,7 @@ class Release:
             "import pathlib, sys; from cloudless.release import checkout;"
             "print(checkout.ensure_release(pathlib.Path.cwd(), sys.argv[1:]))"
         )
-        command = [self.programs() / "python", "-P", "-c", code, architecture]
+        command = [str(self.programs() / "python"), "-P", "-c", code, architecture]
         return Path(subprocess.run(command, cwd=source, stdout=subprocess.PIPE, text=True, check=True).stdout.strip())
 
     def extract(self, directory: Path, *paths: str) -> None:

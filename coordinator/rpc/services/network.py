@@ -13,8 +13,6 @@ from cloudless.api.v1.convert import to_proto
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.network.core import ping_targets
 from cloudless.coordinator.network.core.ping_targets import Destination
-from cloudless.coordinator.network.ingress.backends import report_of_node
-from cloudless.coordinator.network.ingress.wanted import is_ingress_node
 from cloudless.coordinator.rpc import listing
 from cloudless.coordinator.rpc.access import namespace_or_default
 from cloudless.coordinator.rpc.backend import BaseHandlers, required
@@ -26,7 +24,6 @@ from cloudless.core.model import Node, NodeState
 from cloudless.core.overlay import diagnosis
 from cloudless.core.service import Service
 from cloudless.errors import CloudlessError, DeadlineExceeded, InvalidArgument, NotFound
-from cloudless.findings import PROBLEM
 
 PORT_MAX: Final = 65_535
 PINGS: Final = 4
@@ -99,9 +96,6 @@ class NetworkProbes(BaseHandlers):
             remedy = failure.remedy or f"see `cloudlessctl describe node {node.id}`"
             found = diagnosis.of_silence(failure.message, remedy, expected=expected)
             answer.findings.append(to_proto(found, session_pb2.NetworkFinding))
-        if is_ingress_node(node) and (report := report_of_node(self._backend.state, node)) is not None:
-            for each in report.closed:
-                answer.findings.add(level=PROBLEM, check="ingress", text=each.on(node.id), remedy=each.remedy)
         if (live := self._backend.hub.live(node.id)) is not None:
             answer.findings.append(to_proto(diagnosis.of_clock(live.clock_skew_ms), session_pb2.NetworkFinding))
         return answer
