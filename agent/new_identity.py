@@ -6,7 +6,6 @@ import asyncio
 import contextlib
 import fcntl
 import os
-import shutil
 import sys
 from collections.abc import Iterator, Sequence
 from typing import Final
@@ -19,6 +18,7 @@ from cloudless.agent.volumes.store import VolumeStore
 from cloudless.config import AgentConfig, load
 from cloudless.errors import CloudlessError, FailedPrecondition, NotFound
 from cloudless.host.files import sync_directory
+from cloudless.host.trees import remove_tree
 from cloudless.identity import credentials as stored
 
 _PROGRAM: Final = "cloudless-agent new-identity"
@@ -63,13 +63,13 @@ def forget(config: AgentConfig, *, is_copy: bool, arguments: Sequence[str]) -> l
     kept = [store.describe(uid) for uid in store.uids()]
     if is_copy and kept:  # the volumes of a removed node keep their uids, by which the fabric knows them again
         kept = renaming.rename_all(store, plan_directory=directory, salt=os.urandom(16))
-    shutil.rmtree(config.data_dir / "journal", ignore_errors=True)
+    remove_tree(config.data_dir / "journal", ignore_errors=True)
     if directory.exists():
         doomed = directory.with_name(".identity.forgotten")
-        shutil.rmtree(doomed, ignore_errors=True)
+        remove_tree(doomed, ignore_errors=True)
         directory.rename(doomed)
         sync_directory(config.data_dir)
-        shutil.rmtree(doomed)
+        remove_tree(doomed)
     return kept
 
 

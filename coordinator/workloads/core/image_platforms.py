@@ -82,7 +82,8 @@ def correction(state: State, record: WorkloadRecord, placed: Iterable[Replica]) 
     """Records what the `placed` replicas of the newest generation show, and stops those that can start elsewhere. A
     platform on which one of them has started is never missing."""
     known, placed = missing_platforms(record), list(placed)
-    lacking = {each.id: image for each in placed if (image := lacking_image(record.spec, each))}
+    waiting = [each for each in placed if each.status.containers and each.status.phase is not ReplicaPhase.READY]
+    lacking = {each.id: image for each in waiting if (image := lacking_image(record.spec, each))}
     if not (known or lacking) or record.deleting or versions.schema_of_all(state) < SCHEMA:
         return None
     missing = {**{_platform(state, each): lacking[each.id] for each in placed if each.id in lacking}, **known}

@@ -13,6 +13,7 @@ from cloudless.agent.offline import systemd_creds
 from cloudless.agent.offline.keeper import Keeper, Use
 from cloudless.agent.offline.store import SealedStore
 from cloudless.agent.supervisor.leases import LeaseTracker
+from cloudless.api.v1.control_pb2 import NodeView
 from cloudless.api.v1.ingress_table_pb2 import IngressTable
 from cloudless.api.v1.session_pb2 import GetSecretDataResponse
 from cloudless.api.v1.types_pb2 import NODE_STATE_READY, Node
@@ -241,7 +242,7 @@ def test_systemd_creds_binds_the_store_to_the_host_key(tmp_path, monkeypatch):
 def test_doctor_tells_how_each_dedicated_node_boots(available, detail, said):
     feature = {"name": offline_boot.FEATURE, "available": available, "detail": detail}
     node = Node(id="pi", state=NODE_STATE_READY, device={"features": [feature]})
-    view = SimpleNamespace(node=node, heartbeat_age_ms=-1, machine_id="")
+    view = NodeView(node=node, heartbeat_age_ms=-1)
     found = [each for each in findings_of(Facts(now_ms=0, nodes=[view])) if each.check in ("offline boot", "node pi")]
     assert len(found) == bool(said)
     assert said in "".join(f"{each.level} {each.text} {each.remedy}" for each in found)
