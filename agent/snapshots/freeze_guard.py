@@ -36,8 +36,16 @@ def thaw(descriptor: int) -> bool:
     return True
 
 
+def _read_line() -> bytes:
+    """A byte at a time: the next request may already follow, and `select` must see it."""
+    line = b""
+    while not line.endswith(b"\n") and (byte := os.read(0, 1)):
+        line += byte
+    return line
+
+
 def _serve(descriptor: int) -> None:
-    while request := os.read(0, 64):
+    while request := _read_line():
         limit_s, started_s = float(request), time.monotonic()
         try:
             if not is_mount_root(descriptor):
@@ -53,7 +61,7 @@ def _serve(descriptor: int) -> None:
         finally:
             held = thaw(descriptor)
         os.write(1, b"%s %f\n" % (b"held" if asked and held else b"missed", time.monotonic() - started_s))
-        os.read(0, 64)
+        _read_line()
 
 
 if __name__ == "__main__":

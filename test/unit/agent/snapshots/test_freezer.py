@@ -9,10 +9,11 @@ import sys
 import time
 from collections.abc import Iterator
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
-from cloudless.agent.snapshots import freezer
+from cloudless.agent.snapshots import freeze_guard, freezer
 from cloudless.agent.snapshots.freezer import Freezer
 from cloudless.errors import FailedPrecondition
 from cloudless.testing.storage.snapshot_volumes import new_volume, volume_store
@@ -90,3 +91,18 @@ def test_a_thaw_by_someone_else_spoils_the_snapshot(mount: Path) -> None:
 def test_the_file_system_below_a_mount_point_is_never_frozen(mount: Path) -> None:
     with opened(mount / "data", 1000) as made, pytest.raises(OSError, match="cannot freeze"), made.frozen():
         pass
+
+
+def test_a_request_that_follows_the_thaw_at_once_is_not_lost(monkeypatch):
+    requests, answers = [b"0\n\n0\n\n"], []
+
+    def read(_, size):
+        data, requests[0] = requests[0][:size], requests[0][size:]
+        return data
+
+    monkeypatch.setattr(freeze_guard, "os", SimpleNamespace(read=read, write=lambda _, data: answers.append(data)))
+    monkeypatch.setattr(freeze_guard, "fcntl", SimpleNamespace(ioctl=lambda *_: 0))
+    monkeypatch.setattr(freeze_guard, "select", SimpleNamespace(select=lambda ready, *_: (ready, [], [])))
+    monkeypatch.setattr(freeze_guard, "is_mount_root", lambda _: True)
+    freeze_guard._serve(0)
+    assert [each.split()[0] for each in answers] == [b"frozen", b"held"] * 2
