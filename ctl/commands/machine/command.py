@@ -80,8 +80,13 @@ def init(
         int, options.number("--https-port", "The ingress's port for HTTPS, instead of 443.", metavar="PORT", max=65535)
     ] = 0,
     console: Annotated[
-        bool, typer.Option("--console/--no-console", help="Serve a new fabric's console, with a login, on port 8441.")
-    ] = True,
+        bool | None,
+        typer.Option(
+            "--console/--no-console",
+            help="Serve the console, with a login, on port 8441.  [default: for a new fabric]",
+            show_default=False,
+        ),
+    ] = None,
     skip_checks: _SkipChecks = False,
     sources: Annotated[
         tuple[str, ...],
@@ -146,10 +151,9 @@ def init(
         plan, hosts = preflight.Plan.of(found, now_s=app.clock.now_ms() / 1000), roles.reached_at(target, advertise)
         is_new = recovery is None and not found.coordinator_roots
         shared = preflight.ranges_for(found) if is_new else {}
-        plan.add_coordinator(shared=shared, console=console and is_new, is_first=True)
+        plan.add_coordinator(shared=shared, console=is_new if console is None else console, is_first=True)
         plan.add_node()
-        if recovery is None:
-            plan.add_gateway(hosts=hosts)
+        plan.add_gateway(hosts=hosts)
         if ingress:
             plan.add_ingress(http_port=http_port, https_port=https_port)
         checks.before(app, target.remote, plan, hosts=_probed(target, hosts), lenient=skip_checks)
@@ -161,9 +165,14 @@ def init(
         ports.check_from_here(roles.listeners(roles.members(app)), found)
         roles.check_node(app, target, name)
         target.offer_to_fabric()
-        serves = (*[f"{INGRESS_LABEL}=true"] * ingress, *[f"{GATEWAY_LABEL}=true"] * (recovery is None))
+        is_gateway = recovery is None or roles.has_lost_gateway(app)
+        serves = (*[f"{INGRESS_LABEL}=true"] * ingress, *[f"{GATEWAY_LABEL}=true"] * is_gateway)
         roles.add_node(app, target, roles.NodeOptions(name, region, zone, (*serves, *labels), dedicated))
         status = rpc.GetStatus(app.client, control_pb2.GetStatusRequest(omit_state_hash=True))
+        if recovery and found.node and roles.has_lost_gateway(app):
+            app.note(
+                f"warning: no node serves S3 to clients\nhint: cloudlessctl label node {name} {GATEWAY_LABEL}=true"
+            )
         for finding in shared_settings.findings(app, [status]) if recovery else ():
             app.note(f"warning: {finding.text}\nhint: {finding.remedy}")
         checks.after(app, name, needs_ingress=ingress and recovery is None, lenient=skip_checks)
@@ -175,6 +184,8 @@ def init(
     _note_lent(app, host, is_lent=not (dedicated or found.node))
     if status.console_url:
         app.note(f"# the console is at {status.console_url}; to log in there, run: cloudlessctl user password")
+    elif console is None:
+        app.note("# the coordinator serves no console; for one, run this command with --console")
     app.note("# add more machines with: cloudlessctl machine add USER@HOST")
 
 
@@ -246,7 +257,7 @@ def add(
         else:
             status = rpc.GetStatus(app.client, control_pb2.GetStatusRequest(omit_state_hash=True))
             shared = {key: value for key, value in status.shared_settings.items() if value != ranges.DEFAULTS.get(key)}
-            has_console = status.console_url.endswith(f":{preflight.CONSOLE_PORT}")
+            has_console = not found.coordinator_roots and status.console_url.endswith(f":{preflight.CONSOLE_PORT}")
             plan.add_coordinator(shared=shared, console=has_console, is_first=False)
         checks.before(app, target.remote, plan, hosts=_probed(target, advertise), lenient=skip_checks)
         target.prepare(from_fabric=True)

@@ -62,11 +62,11 @@ class Plan:
     def add_coordinator(self, *, shared: Mapping[str, str], console: bool, is_first: bool) -> None:
         """`shared`: the settings that must be the same on all coordinators."""
         file = self.coordinator
+        if console and self._is_free(CONSOLE_PORT, file, "listen.http", "there is no console", level=WARNING):
+            file.propose({"listen.http": f"0.0.0.0:{CONSOLE_PORT}"})
         if self.machine.coordinator_roots:
             return
         file.propose(shared)
-        if console and self._is_free(CONSOLE_PORT, file, "listen.http", "there is no console", level=WARNING):
-            file.propose({"listen.http": f"0.0.0.0:{CONSOLE_PORT}"})
         for key, default, use in _LISTENERS:
             port = file.port(key, default)
             is_free = port and self._is_free(port, file, key, f"the coordinator needs it for {use}", level=PROBLEM)

@@ -17,6 +17,7 @@ from cloudless.ctl.commands import node as nodes
 from cloudless.ctl.commands.machine import roles
 from cloudless.ctl.commands.machine.ssh import Remote
 from cloudless.ctl.commands.machine.survey import Survey
+from cloudless.ctl.output.formats import field_word
 from cloudless.ctl.resources.node import chunks
 from cloudless.ctl.resources.node.data import HeldVolume, volumes_on
 from cloudless.ctl.resources.node.drain import Drain
@@ -81,11 +82,13 @@ class Removal:
         steps = []
         if self.node is not None and not self.is_last:
             staying = self._staying()
-            steps.append(f"node/{self.node.id} is drained and removed")
-            steps += [f"volume {each} moves to another node" for each in self._volumes if each not in staying]
+            steps.append(f"node/{self.node.id} will be drained and removed")
+            steps += [f"volume {each} will move to another node" for each in self._volumes if each not in staying]
         if self.coordinator and not self.is_last:
-            steps.append(f"coordinator/{self.coordinator} is removed, which leaves {counted(self._voters, 'voter')}")
-        steps.append(f"Cloudless is uninstalled from {self._remote.name}, with its identity, state and settings")
+            steps.append(
+                f"coordinator/{self.coordinator} will be removed, which leaves {counted(self._voters, 'voter')}"
+            )
+        steps.append(f"Cloudless will be uninstalled from {self._remote.name}, with its identity, state and settings")
         return steps, list(self._losses())
 
     def _staying(self) -> dict[HeldVolume, str]:
@@ -102,7 +105,7 @@ class Removal:
             if volume.location:
                 yield f"volume {volume} becomes unavailable; its files stay on the machine"
             else:
-                yield f"volume {volume} is deleted" + ("" if self.is_last else f", and cannot move: {why}")
+                yield f"volume {volume} would be deleted" + ("" if self.is_last else f", as it cannot move: {why}")
         if self.is_last:
             return
         for name, is_last_copy in self._standbys().items():
@@ -185,9 +188,15 @@ class Removal:
         doomed = [str(each) for each in held if not each.location]
         doomed += [f"the standby of {name}" for name, is_last_copy in self._standbys().items() if is_last_copy]
         if doomed and not self._consent.delete_volumes:
+            remedy = "`cloudlessctl describe volume NAME` says why one cannot move"
+            if field_word(self.node, "state") != "Ready" or not exact_node(self._app, self.node.id).machine_id:
+                remedy = (
+                    "run `sudo systemctl start cloudless-agent` there, so that they can move. If it does not start, "
+                    f"`cloudlessctl volume failover --node {self.node.id}` continues from their standbys or snapshots"
+                )
             raise _kept(
-                f"the only data of these volumes is on {self._remote.name}: {'; '.join(doomed)}",
-                "`cloudlessctl describe volume NAME` says why one cannot move; --delete-volumes destroys them",
+                f"the newest data of these volumes is on {self._remote.name}: {'; '.join(doomed)}",
+                f"{remedy}. To destroy them, add --delete-volumes",
             )
 
     def _uninstall(self, *, deletes_volumes: bool) -> None:

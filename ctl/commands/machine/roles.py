@@ -16,6 +16,7 @@ from cloudless.api import rpc
 from cloudless.api.v1 import control_pb2
 from cloudless.backups.control_plane.recovery_key import RecoveryKey
 from cloudless.core.rules.validation import validate_name
+from cloudless.core.storage.bucket_access import GATEWAY_LABEL
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import usage
 from cloudless.ctl.commands import token
@@ -23,8 +24,10 @@ from cloudless.ctl.commands.config import change_contexts
 from cloudless.ctl.commands.machine import ports
 from cloudless.ctl.commands.machine.installation import Installation
 from cloudless.ctl.commands.machine.survey import bracketed
+from cloudless.ctl.resources.bucket.resource import STUB as BUCKETS
 from cloudless.ctl.resources.node.resource import exact_node
 from cloudless.ctl.resources.node.wait import node_ready
+from cloudless.ctl.resources.resource import Query
 from cloudless.errors import AlreadyExists, CloudlessError, DeadlineExceeded, FailedPrecondition, NotFound
 from cloudless.identity.channel import LINEARIZABLE
 
@@ -105,6 +108,13 @@ def start_fabric(app: App, target: Installation, *, advertise: Sequence[str], re
         ports.check_from_here([api, [f"{address.rpartition(':')[0]}:8442" for address in api]], target.machine)
         raise
     return app.context.name
+
+
+def has_lost_gateway(app: App) -> bool:
+    """Whether the fabric has buckets, and none of its S3 gateways is connected."""
+    views = rpc.ListNodes.pages(app.client, control_pb2.ListNodesRequest())[0]
+    is_served = any(view.machine_id and view.node.labels.get(GATEWAY_LABEL) == "true" for view in views)
+    return not is_served and bool(BUCKETS.items(app, Query(all_namespaces=True))[0])
 
 
 def node_name(target: Installation, wanted: str) -> str:

@@ -141,6 +141,12 @@ def test_a_deletion_stops_at_a_mount_point(tmp_path, mount):
     assert done.stdout.splitlines()[2:] == ["state", "state/.a b", "state/.a b/back\\ups", "state/.a b/back\\ups/photo"]
 
 
+def test_a_mounted_disk_without_files_is_not_said_to_have_any(tmp_path):
+    script = "mkdir state; mount -t tmpfs none state; mkdir state/lost+found; delete state; say_kept"
+    done = with_functions(tmp_path, script, before=("unshare", "--map-root-user", "--mount"))
+    assert (done.returncode, done.stdout) == (0, "")
+
+
 LOCKED = "E: Could not get lock /var/lib/apt/lists/lock. It is held by process 7 (unattended-upgr)"
 
 

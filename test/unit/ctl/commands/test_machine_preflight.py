@@ -77,7 +77,7 @@ def test_a_repeated_command_does_not_take_its_own_programs_for_others():
     agent_file = base64.b64encode(b"ingress: {listen: '[::]:8080'}").decode()
     own = listening(haproxy=8080, coordinator=8443, agent=9092, nginx=80)
     plan = first_machine(node="vps", coordinator_roots="PEM", listening=own, agent_file=agent_file, http_port=8080)
-    assert (plan.findings, plan.coordinator.write_script()) == ([], "")
+    assert (plan.findings, yaml.safe_load(plan.coordinator.text)) == ([], {"listen": {"http": "0.0.0.0:8441"}})
     not_enrolled = first_machine(listening=listening(coordinator=8443, agent=9092), own_processes="0 7")
     assert not_enrolled.findings == []
 

@@ -10,6 +10,7 @@ import pytest
 from cloudless.ctl.app import App
 from cloudless.ctl.commands.machine import command, removal, roles
 from cloudless.ctl.commands.machine.survey import Survey
+from cloudless.ctl.resources.node.data import HeldVolume
 from cloudless.resources.ingress.model import INGRESS_LABEL
 from cloudless.testing.coordinator import running_coordinator
 from cloudless.testing.ctl import in_thread
@@ -93,3 +94,18 @@ async def test_of_two_simultaneous_coordinators_the_later_takes_the_next_name(be
     with contextlib.closing(App(environment={"CLOUDLESS_CONFIG": str(bench.coordinator.admin_context)})) as app:
         names.append((await asyncio.to_thread(roles._reserve, app, ""))[0])
     assert names == ["c2", "c3"]
+
+
+async def test_the_volumes_of_a_stopped_agent_are_kept_and_the_ways_to_save_them_are_named(bench, monkeypatch):
+    await bench.enrol()
+    monkeypatch.setattr(removal, "volumes_on", lambda *_: [HeldVolume("default", "data", "Ready", 9, 1, ())])
+    refused = (await bench.ctl("machine remove pi --yes")).err
+    assert ("systemctl start cloudless-agent" in refused, "volume failover --node pi" in refused) == (True, True)
+    assert (bench.coordinator.state.nodes["pi"].cordoned, bench.uninstalled) == (False, [])
+
+
+async def test_a_recovered_fabric_needs_a_gateway_only_if_it_has_buckets(bench):
+    with contextlib.closing(App(environment={"CLOUDLESS_CONFIG": str(bench.coordinator.admin_context)})) as app:
+        assert not await asyncio.to_thread(roles.has_lost_gateway, app)
+        await bench.ctl("bucket create photos")
+        assert await asyncio.to_thread(roles.has_lost_gateway, app)
