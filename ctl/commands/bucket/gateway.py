@@ -28,6 +28,7 @@ Endpoint = Annotated[
 
 _CONNECT_TIMEOUT_S: Final = 3.0
 _START_WAIT_MS: Final = 15_000  # for storage nodes; without them, the first objects would get fewer copies
+_PATIENCE_MS: Final = 5_000
 _POLL_S: Final = 0.25
 _FILTERED: Final = (": timed out", ": No route to host", ": Network is unreachable")
 
@@ -108,7 +109,6 @@ def _reachable_endpoint(app: App, bundle: str) -> str:
                 found, problems = _first_reachable(list(gateways.endpoints), bundle)
                 if found:
                     return found
-                app.note_once(f"waiting for an S3 gateway ({problems[0]})")
             # A gateway that restarts refuses connections, so waiting does not help against a firewall.
             is_filtered = all(each.endswith(_FILTERED) for each in problems)
             if waited_ms >= timeout_ms or is_filtered:
@@ -120,6 +120,8 @@ def _reachable_endpoint(app: App, bundle: str) -> str:
                     reason="GatewayUnreachable",
                     remedy=f"{step}, or give an address that reaches it with --endpoint",
                 )
+            if waited_ms >= _PATIENCE_MS:  # without a terminal, the progress line is not shown
+                app.note_once(f"waiting for an S3 gateway ({problems[0]})")
             progress.show("waiting for an S3 gateway")
             time.sleep(_POLL_S)
 
