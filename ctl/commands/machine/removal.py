@@ -152,14 +152,16 @@ class Removal:
     def run(self, *, timeout_ms: int) -> None:
         deletes_volumes = self._consent.delete_volumes
         if self.node is not None and not self.is_last:
-            self._remove_node(timeout_ms)
-            deletes_volumes = True  # what is left there are standbys, and the old copies of volumes that have moved
+            # A connected node has reported its volumes; only standbys and the old copies of moved ones are left.
+            # Any other may have files that the fabric does not list, such as the newer ones after a failover.
+            deletes_volumes |= self._remove_node(timeout_ms)
         if self.coordinator and not self.is_last:
             rpc.RemoveCoordinator(self._app.client, control_pb2.RemoveCoordinatorRequest(id=self.coordinator))
             self._app.note(f"coordinator/{self.coordinator} removed")
         self._uninstall(deletes_volumes=deletes_volumes)
 
-    def _remove_node(self, timeout_ms: int) -> None:
+    def _remove_node(self, timeout_ms: int) -> bool:
+        """Returns whether it was connected."""
         app, consent, name = self._app, self._consent, self.node.id
         drained = nodes.update(app, name, cordoned=True, draining=True, erase_data=consent.erase_data).node
         drain = Drain(app, drained, (), quiet=True)
@@ -183,6 +185,7 @@ class Removal:
         )
         rpc.RemoveNode(app.client, request)
         app.note(f"node/{name} removed")
+        return is_online
 
     def _refuse_volumes(self, held: Sequence[HeldVolume]) -> None:
         doomed = [str(each) for each in held if not each.location]

@@ -109,3 +109,10 @@ async def test_a_recovered_fabric_needs_a_gateway_only_if_it_has_buckets(bench):
         assert not await asyncio.to_thread(roles.has_lost_gateway, app)
         await bench.ctl("bucket create photos")
         assert await asyncio.to_thread(roles.has_lost_gateway, app)
+
+
+@pytest.mark.parametrize("flags", [(), ("--delete-volumes",)])
+async def test_files_that_a_stopped_agent_has_not_reported_are_deleted_only_on_request(bench, flags):
+    await bench.enrol()
+    assert (await bench.ctl(" ".join(("machine remove pi --yes", *flags)))).code == 0
+    assert bench.uninstalled == [("--uninstall", "--purge", "--yes", *flags)]
