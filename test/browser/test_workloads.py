@@ -244,7 +244,7 @@ def test_an_ingress_links_only_to_its_own_hosts(fabric: LocalFabric, visit: Visi
         apply(fabric, "Ingress", "links", {"rules": rules})
         pages = {
             "/ingresses": "Ingresses",
-            "/ingresses/default/links": "links",
+            "/ingresses/default/links": "shop.example.com/javascript:alert(1)",  # the name only while it loads
             "/workloads/default/web?tab=details": "web",
         }
         page = visit("/ingresses")
