@@ -12,12 +12,8 @@ from ipaddress import IPv4Network
 from pathlib import Path
 from typing import Final
 
-import structlog
-from google.protobuf.message import DecodeError
-
 from cloudless.agent.network.policies import Policies
-from cloudless.agent.state.journal import frame, unframe
-from cloudless.aio.waiting import wait_for_event
+from cloudless.agent.state.stored_copy import StoredCopy
 from cloudless.api.v1 import service_pb2, session_pb2
 from cloudless.api.v1.convert import from_proto, to_proto
 from cloudless.core.service import (
@@ -31,15 +27,11 @@ from cloudless.core.service import (
 from cloudless.core.spec import Metadata
 from cloudless.core.syntax.host_names import parse_address
 from cloudless.core.syntax.labels import is_dns_label
-from cloudless.errors import Corrupt
-from cloudless.host.files import write_private
 from cloudless.resources.networkpolicy.matching import admits_anyone
 from cloudless.resources.networkpolicy.model import NetworkPolicy, NetworkPolicySpec
 from cloudless.resources.service.networks import AppReplicas
 
-log = structlog.get_logger(__name__)
-_SETTLE_S: Final = 5.0  # batches a rollout's hundreds of changes into one disk write
-_RETRY_DELAY_S: Final = 60.0
+_SAVE_INTERVAL_S: Final = 5.0  # batches a rollout's hundreds of changes into one disk write
 
 
 class CatalogueCache:
@@ -60,11 +52,16 @@ class CatalogueCache:
         self.followers: list[Callable[[], None]] = []  # called with each change
         self.told = False  # whether a coordinator has sent the catalog since the agent started
         self._apps: AppReplicas | None = None  # None: not built since the last change
-        self._path = path
-        self._fabric = fabric
         self._node_id = node_id
-        self._unsaved = asyncio.Event()
-        self._urgent = asyncio.Event()  # set when `_vital` changes
+        self._stored = StoredCopy(
+            path,
+            session_pb2.Catalogue,
+            self._whole,
+            fabric=fabric,
+            interval_s=_SAVE_INTERVAL_S,
+            not_read="catalogue.not_read",
+            not_written="catalogue.not_kept",
+        )
 
     def announce(self) -> None:
         """Signals a change of the catalog, or of the node's view of it."""
@@ -74,14 +71,8 @@ class CatalogueCache:
 
     def load(self) -> None:
         """Loads the saved copy, if any. A corrupt copy is ignored; the next session replaces it."""
-        try:
-            message = session_pb2.Catalogue.FromString(unframe(self._path.read_bytes(), fabric=self._fabric))
-        except FileNotFoundError:
-            return
-        except (OSError, Corrupt, DecodeError) as error:
-            log.warning("catalogue.not_read", path=str(self._path), cause=str(error))
-            return
-        self._put([message])
+        for parts in self._stored.load():
+            self._put(parts)
 
     def take(self, parts: Sequence[session_pb2.Catalogue]) -> None:
         """Applies a full catalog or a delta from a coordinator. A delta older than the current revision comes from a
@@ -90,12 +81,10 @@ class CatalogueCache:
             before = self._vital()
             self.told = True
             self._put(parts)
-            self._unsaved.set()
-            if self._vital() != before:
-                self._urgent.set()
+            self._stored.append(parts, urgent=self._vital() != before)
 
     def _vital(self) -> object:
-        """What a restart must not undo: the policies, the services whose connections wait, and the apps and static
+        """What a power cut must not undo: the policies, the services whose connections wait, and the apps and static
         addresses of this node's replicas."""
         held = {key for key, each in self.services.items() if each.holds_connections}
         return dict(self.policies), held, {each.id: each.app for each in self._own() if each.app}, self.redirects()
@@ -171,28 +160,9 @@ class CatalogueCache:
 
     async def keep(self) -> None:
         """Saves changes to disk periodically, and once more on exit. Runs until cancelled."""
-        try:
-            while True:
-                await self._unsaved.wait()
-                self._unsaved.clear()
-                self._urgent.clear()
-                if not await asyncio.to_thread(self._save, self._serialized()):
-                    self._unsaved.set()
-                    await asyncio.sleep(_RETRY_DELAY_S)
-                await wait_for_event(self._urgent, _SETTLE_S)
-        finally:
-            if self._unsaved.is_set():
-                self._save(self._serialized())
+        await self._stored.keep()
 
-    def _save(self, data: bytes) -> bool:
-        try:
-            write_private(self._path, data)
-        except OSError as error:  # the disk may be full; the write is retried
-            log.warning("catalogue.not_kept", path=str(self._path), cause=error.strerror)
-            return False
-        return True
-
-    def _serialized(self) -> bytes:
+    def _whole(self) -> session_pb2.Catalogue:
         message = session_pb2.Catalogue(revision=self.revision, full=True, network=self.network, isolated=self.isolated)
         message.replicas = self.replicas
         for key, service in self.services.items():
@@ -203,7 +173,7 @@ class CatalogueCache:
             message.policies.add(
                 namespace=namespace, name=name, spec=to_proto(each.spec, service_pb2.NetworkPolicySpec)
             )
-        return frame(message.SerializeToString(), fabric=self._fabric)
+        return message
 
 
 def _put_nodes(nodes: dict[str, CatalogueNode], entries: Sequence[service_pb2.CatalogueNode]) -> None:

@@ -5,32 +5,28 @@ Both are stored on disk, so a device that restarts while no coordinator is reach
 
 from __future__ import annotations
 
-import asyncio
+import itertools
 from collections.abc import Callable, Sequence
 from ipaddress import IPv4Address, IPv4Network, IPv6Address, ip_address
 from pathlib import Path
 from typing import Final
 
 import structlog
-from google.protobuf.message import DecodeError
 
 from cloudless.agent.network.subnets import Subnets
 from cloudless.agent.overlay.lookups import Lookups
-from cloudless.agent.state.journal import frame, unframe
+from cloudless.agent.state.stored_copy import StoredCopy
 from cloudless.api.v1.session_pb2 import NetworkMap, NetworkPeer, NodeEndpoints
 from cloudless.core.overlay.host_networks import HostNetworks
 from cloudless.core.overlay.paths import Endpoint
 from cloudless.core.overlay.routing import RELAYS_MAX, Peer, beside
 from cloudless.core.overlay.subnets import endpoint, merged, parse_endpoint
 from cloudless.core.replacing import replace
-from cloudless.errors import Corrupt
-from cloudless.host.files import make_private_directory, write_private
 
 log = structlog.get_logger(__name__)
 
 FILE: Final = "network-map"
-_SETTLE_DELAY_S: Final = 1.0  # batches changes that come together
-_RETRY_DELAY_S: Final = 30.0
+_SAVE_INTERVAL_S: Final = 1.0  # batches changes that come together
 _HOST_NETWORKS_MAX: Final = 256
 
 
@@ -53,8 +49,6 @@ class Membership:
         self.port = 0  # the mesh's UDP port; 0: it is not listening
         self._outside: tuple[str, ...] = ()
         self._relays = relays
-        self._directory = directory
-        self._fabric = fabric
         self.subnets = subnets
         self._addresses = addresses
         self._map: dict[str, NetworkPeer] = {}
@@ -62,7 +56,15 @@ class Membership:
         self.conflicts: dict[str, list[str]] = {}  # by peer, its subnets that are left to the host
         self._watchers: list[Callable[[], None]] = []
         self._tell_endpoints: Callable[[], None] = lambda: None
-        self._dirty = asyncio.Event()
+        self._stored = StoredCopy(
+            directory / FILE,
+            NetworkMap,
+            self._whole,
+            fabric=fabric,
+            interval_s=_SAVE_INTERVAL_S,
+            not_read="network.map_not_read",
+            not_written="network.map_not_written",
+        )
         self.lookups = Lookups(lambda: self._tell_endpoints())
 
     def watch(self, watcher: Callable[[], None]) -> None:
@@ -153,6 +155,11 @@ class Membership:
 
     def learn(self, message: NetworkMap) -> None:
         """Applies a network map from a coordinator."""
+        self._stored.append([message])
+        self._put(message)
+        self._take(self.subnets.host)
+
+    def _put(self, message: NetworkMap) -> None:
         if message.full:
             self._map.clear()
         self._map.update((peer.node_id, peer) for peer in message.peers)
@@ -160,48 +167,22 @@ class Membership:
             self._map.pop(node_id, None)
         self._replicas, self._digest = message.replicas, message.digest
         self.lookups.enabled = message.partial
-        self._dirty.set()
-        self._take(self.subnets.host)
 
     def load(self) -> None:
         """Loads the saved map. Call once, before `learn`."""
-        try:
-            message = NetworkMap.FromString(unframe((self._directory / FILE).read_bytes(), fabric=self._fabric))
-        except FileNotFoundError:
-            return
-        except (OSError, Corrupt, DecodeError) as error:
-            log.warning("network.map_not_read", cause=str(error))
-            return
-        self.learn(message)
-        self._dirty.clear()
+        if changes := self._stored.load():
+            for message in itertools.chain.from_iterable(changes):
+                self._put(message)
+            self._take(self.subnets.host)
 
     async def run(self) -> None:
         """Saves the map when it changes, and once more on exit. Runs until cancelled."""
-        try:
-            while True:
-                await self._dirty.wait()
-                await asyncio.sleep(_SETTLE_DELAY_S)
-                self._dirty.clear()
-                if not await asyncio.to_thread(self._save, self._serialized()):
-                    self._dirty.set()
-                    await asyncio.sleep(_RETRY_DELAY_S)
-        finally:
-            if self._dirty.is_set():
-                self._save(self._serialized())
+        await self._stored.keep()
 
-    def _serialized(self) -> bytes:
+    def _whole(self) -> NetworkMap:
         message = NetworkMap(full=True, peers=self._map.values(), replicas=self._replicas, digest=self._digest)
         message.partial = self.lookups.enabled
-        return frame(message.SerializeToString(), fabric=self._fabric)
-
-    def _save(self, data: bytes) -> bool:
-        try:
-            make_private_directory(self._directory)
-            write_private(self._directory / FILE, data)
-        except OSError as error:
-            log.warning("network.map_not_written", cause=str(error))
-            return False
-        return True
+        return message
 
     def _is_inside(self, address: IPv4Address | IPv6Address) -> bool:
         """Whether the address is inside the overlay, and so unusable as an endpoint."""

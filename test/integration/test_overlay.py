@@ -409,21 +409,29 @@ def test_connections_and_dns_work_without_coordinators(fabric, pair):
         with one.runs(ASK_BY_NAME, f"{one.address.rpartition('.')[0]}.1") as asking:
             return asking.communicate()[0].strip()
 
+    def answers():
+        return {asks_by_name() for _ in range(4)}
+
+    def works_for(tcp, seconds):
+        until_s = time.monotonic() + seconds
+        while True:
+            tcp.says("still here")
+            assert answers() == {one.id, two.id}
+            if time.monotonic() >= until_s:
+                return
+            time.sleep(0.5)
+
+    # An earlier test kills an agent, whose replica gets no connections until the coordinator has seen it return.
+    fabric.wait_for(lambda: len(fabric.ready_nodes()) == 2, what="both nodes", timeout_s=60)
+    fabric.wait_for(lambda: answers() == {one.id, two.id}, what="both endpoints", timeout_s=60)
     with Conversation("tcp", one, two) as tcp:
         tcp.says("before")
         fabric.stop_coordinator()
         try:
-            began = time.monotonic()
-            for killed in (False, True):
-                if killed:
-                    fabric.kill("agent-n1")
-                    fabric.start_agent(PLANS[0])
-                    fabric.wait_for(asks_by_name, what="names from an agent that has just begun", timeout_s=60)
-                while time.monotonic() - began < offline_s * (2 if killed else 1) / 2:
-                    tcp.says("still here")
-                    assert {asks_by_name() for _ in range(4)} == {one.id, two.id}
-                    time.sleep(0.5)
-            tcp.says("to the end")
+            works_for(tcp, offline_s / 2)
+            fabric.kill("agent-n1")
+            fabric.start_agent(PLANS[0])
+            works_for(tcp, offline_s / 2)  # its first line waits for the overlay, which starts after the resolver
         finally:
             fabric.start_coordinator()
     fabric.wait_for(lambda: len(fabric.ready_nodes()) == 2, what="both nodes", timeout_s=60)

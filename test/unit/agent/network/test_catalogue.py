@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from cloudless.agent.network import catalogue as copied
 from cloudless.agent.network.catalogue import CatalogueCache
+from cloudless.agent.state import stored_copy
 from cloudless.api.v1 import session_pb2
 from cloudless.coordinator.network.services.state import DeleteService, PutService
 from cloudless.coordinator.sessions import catalog_log
@@ -142,14 +142,14 @@ async def test_stored_catalog_survives_an_agent_restart(tmp_path: Path) -> None:
 
 def test_a_copy_that_a_full_disk_refused_is_saved_later(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     path, full = tmp_path / "catalogue", [True]
-    write = copied.write_private
+    write = stored_copy.write_private
 
     def write_if_there_is_room(path: Path, data: bytes) -> None:
         if full[0]:
             raise OSError(28, "No space left on device")
         write(path, data)
 
-    monkeypatch.setattr(copied, "write_private", write_if_there_is_room)
+    monkeypatch.setattr(stored_copy, "write_private", write_if_there_is_room)
 
     async def story(loop: asyncio.AbstractEventLoop) -> None:
         copy = CatalogueCache(path, fabric="f")
