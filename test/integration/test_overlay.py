@@ -412,14 +412,16 @@ def test_connections_and_dns_work_without_coordinators(fabric, pair):
     def answers():
         return {asks_by_name() for _ in range(4)}
 
+    def works(tcp):
+        tcp.says("still here")
+        assert answers() == {one.id, two.id}
+
     def works_for(tcp, seconds):
-        until_s = time.monotonic() + seconds
-        while True:
-            tcp.says("still here")
-            assert answers() == {one.id, two.id}
-            if time.monotonic() >= until_s:
-                return
+        began = time.monotonic()
+        works(tcp)
+        while time.monotonic() - began < seconds:
             time.sleep(0.5)
+            works(tcp)
 
     # An earlier test kills an agent, whose replica gets no connections until the coordinator has seen it return.
     fabric.wait_for(lambda: len(fabric.ready_nodes()) == 2, what="both nodes", timeout_s=60)

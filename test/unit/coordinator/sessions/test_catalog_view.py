@@ -5,6 +5,7 @@ import random
 import pytest
 
 from cloudless.agent.network.catalogue import CatalogueCache
+from cloudless.agent.state.journal import frame
 from cloudless.api.v1.session_pb2 import Hello, NodeEndpoints
 from cloudless.coordinator.core.commands import ReportedReplica, ReportNetwork, ReportReplicas
 from cloudless.coordinator.network.core.address_owners import address_owners_of
@@ -97,7 +98,7 @@ def test_a_node_hears_nothing_of_other_nodes_and_their_replicas(rig):
 
 def test_unlisted_subnets_are_inside_the_fabric_after_a_restart(rig, tmp_path):
     rig.ask("a")
-    (tmp_path / "copy").write_bytes(rig.copy._serialized())
+    (tmp_path / "copy").write_bytes(frame(rig.copy._whole().SerializeToString(), fabric="f"))
     restarted = CatalogueCache(tmp_path / "copy", fabric="f")
     restarted.load()
     assert set(restarted.nodes) == {"here", "a"}

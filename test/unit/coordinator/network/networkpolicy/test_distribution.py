@@ -8,6 +8,7 @@ from pathlib import Path
 import pytest
 
 from cloudless.agent.network.catalogue import CatalogueCache
+from cloudless.agent.state.journal import frame
 from cloudless.coordinator.core.commands import PutWorkload, ReportNetwork
 from cloudless.coordinator.network.core.policies import admits_process, is_restricted, members_touched, selected_by
 from cloudless.coordinator.network.policies.state import DeleteNetworkPolicy, PutNetworkPolicy
@@ -81,7 +82,7 @@ def test_a_node_learns_its_replicas_before_they_start_and_keeps_them(fabric: Fab
     fabric.apply(PutNetworkPolicy(Metadata("owner", NAMESPACE), by_owner))
     fabric.apply(DeleteNetworkPolicy(NAMESPACE, "db"))
     catch_up()
-    (tmp_path / "copy").write_bytes(copy._serialized())
+    (tmp_path / "copy").write_bytes(frame(copy._whole().SerializeToString(), fabric="f"))
     rebooted = CatalogueCache(tmp_path / "copy", fabric="f")
     rebooted.load()
     assert [policy.spec for policy in rebooted.restrictions().policies] == [by_owner]

@@ -11,6 +11,7 @@ from cloudless.agent.core import dns
 from cloudless.agent.core.service_dns import Client, ServiceResolver
 from cloudless.agent.network.catalogue import CatalogueCache
 from cloudless.agent.network.isolation import AttachedReplica, Isolation, RemoteFabric, packets
+from cloudless.agent.state.journal import frame
 from cloudless.api.v1 import session_pb2
 from cloudless.coordinator.core.commands import PutWorkload, ReportNetwork
 from cloudless.coordinator.network.core.app_networks import lone_networks
@@ -78,7 +79,7 @@ class World:
         assert catalogue.catch_up(state, len(self.fabric.log), "n1")
         first, self.copy = (CatalogueCache(self.directory / "copy", fabric="f") for _ in range(2))
         first.take(list(catalogue.whole.since(0)))
-        (self.directory / "copy").write_bytes(first._serialized())
+        (self.directory / "copy").write_bytes(frame(first._whole().SerializeToString(), fabric="f"))
         self.copy.load()
         isolation, residents = Isolation("br0", apps=self.copy.apps), {}
         for number, replica in enumerate(state.replicas.values(), 2):
