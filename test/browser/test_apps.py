@@ -57,6 +57,7 @@ def from_home(page: Page, *steps: Callable[[], object]) -> None:
         step()
 
 
+@pytest.mark.soak
 def test_the_everyday_jobs_take_at_most_five_steps(fabric: LocalFabric, visit: Visit, tmp_path: Path) -> None:
     files = {"compose.yaml": COMPOSE, ".env": ENV.replace("\n", "\r\n"), "data/note": "first", ".git/HEAD": "main"}
     for name, text in files.items():

@@ -67,6 +67,7 @@ def home(own: tuple[LocalFabric, Logins], visits: Visits) -> Page:
     return logins.page(visits, fabric.context_file, "/")
 
 
+@pytest.mark.soak
 def test_a_device_is_added_in_three_steps(new: LocalFabric, home: Page) -> None:
     dialog = home.get_by_role("dialog")
     button(step(home, "Add a device"), "Get join command").click()

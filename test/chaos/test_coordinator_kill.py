@@ -1,6 +1,6 @@
 """Kills a real coordinator with SIGKILL at random times under write load. No acknowledged write may be lost.
 
-CHAOS_ROUNDS sets the number of rounds (a few in the gate, 50 in `make chaos`). CHAOS_SEED sets their timing.
+CHAOS_ROUNDS sets the number of rounds (a few by default, 50 in `make chaos`). CHAOS_SEED sets their timing.
 """
 
 import os
@@ -90,6 +90,7 @@ class Writers:
                 return found
 
 
+@pytest.mark.soak
 def test_no_acknowledged_write_is_lost(tmp_path):
     require_containerd()
     print(f"CHAOS_SEED={SEED}")

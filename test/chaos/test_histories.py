@@ -178,7 +178,7 @@ FAULTS: dict[str, Callable[[Cluster, Clients], None]] = {
 }
 
 
-@pytest.mark.parametrize("fault", variations(FAULTS, gate=3))
+@pytest.mark.parametrize("fault", variations(FAULTS))
 def test_client_histories_are_linearizable(cluster: Cluster, fault: str) -> None:
     print(f"CHAOS_SEED={SEED}")
     for _ in range(ROUNDS):

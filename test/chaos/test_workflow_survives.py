@@ -109,6 +109,7 @@ def answer(fabric: LocalFabric, run: str, step: str, verb: str, *options: str) -
     until(done, what=f"the task {step}")
 
 
+@pytest.mark.soak
 def test_runs_outlive_a_leader_a_node_all_coordinators_and_a_restore(fabric: LocalFabric, tmp_path: Path) -> None:
     with web_server(f"{fabric.subnet_prefix}.2.1") as web:  # on the bridge of the node that stays
         web.routes["/gate"] = lambda request: Reply(status=503)

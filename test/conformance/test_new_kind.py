@@ -9,6 +9,8 @@ import subprocess
 import sys
 from pathlib import Path
 
+import pytest
+
 from cloudless.api.v1 import log_pb2
 from cloudless.coordinator.core import schemas
 
@@ -17,6 +19,7 @@ EXAMPLE = Path(__file__).with_name("example_kind")
 TESTS = ("test/conformance/test_kinds.py",)
 
 
+@pytest.mark.soak
 def test_a_registered_kind_gets_storage_api_http_and_cli(tmp_path: Path) -> None:
     tree = tmp_path / "tree"
     for name in ("cloudless", "agent", "coordinator", "ctl", "proto", "test/support"):

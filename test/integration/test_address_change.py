@@ -61,6 +61,7 @@ def set_context(fabric, *addresses):
     found.merge(dataclasses.replace(found.get(), coordinators=addresses)).save(fabric.context_file)
 
 
+@pytest.mark.soak
 def test_a_node_and_the_cli_find_a_restarted_coordinator_over_mdns(tmp_path):
     with running(tmp_path, "mdns", node()) as fabric:
         (old,), tunnel = in_context(fabric), "127.0.0.1:18443"

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import os
 import shutil
 import tarfile
 import tempfile
@@ -28,11 +27,8 @@ pytestmark = [pytest.mark.containerd, pytest.mark.xdist_group("app-updates"), py
 CREATE = "create table if not exists orders (id int, total int)"
 DAMAGE = "delete from orders where id > 10; alter table orders drop column total"
 ROWS = "select count(*), sum(total) from orders"
-# The phases in which the leader is killed; `make soak` tries each.
-KILLS = ["RESTORING"]
-IS_SOAK = bool(os.environ.get("SOAK"))
-if IS_SOAK:
-    KILLS += ["", "PULLING", "COPYING", "STOPPING", "SNAPSHOTTING", "VERIFYING", "REVERTING", "RECOVERING"]
+# The phases in which the leader is killed.
+KILLS = ["RESTORING", "", "PULLING", "COPYING", "STOPPING", "SNAPSHOTTING", "VERIFYING", "REVERTING", "RECOVERING"]
 
 
 class Shop:
@@ -129,6 +125,7 @@ def shop() -> Iterator[Shop]:
 
 
 @pytest.mark.parametrize("phase", KILLS)
+@pytest.mark.soak
 def test_a_migration_that_damages_the_database_and_fails_leaves_the_old_version_and_rows(
     shop: Shop, phase: str
 ) -> None:
@@ -173,6 +170,7 @@ def test_a_mistyped_tag_stops_nothing_and_an_edited_one_is_undone_with_its_data(
     assert shop.facts() == before
 
 
+@pytest.mark.soak
 def test_an_update_that_succeeds_can_be_undone_with_its_data(shop: Shop) -> None:
     fabric, before = shop.fabric, shop.facts()
     shop.publish("update orders set total = 0")
@@ -184,9 +182,6 @@ def test_an_update_that_succeeds_can_be_undone_with_its_data(shop: Shop) -> None
     assert "add --yes" in fabric.ctl("app", "rollback", "shop", "--restore-data", check=False).stderr
     fabric.ctl("app", "rollback", "shop", "--restore-data", "--yes")
     assert shop.facts() == before
-
-
-test_an_update_that_succeeds_can_be_undone_with_its_data.__test__ = IS_SOAK
 
 
 @pytest.mark.soak

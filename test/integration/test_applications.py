@@ -126,6 +126,7 @@ def test_a_large_directory_is_copied_into_its_volume_once(fabric, tmp_path):
     fabric.ctl("delete", "-f", str(project), "--volumes", *WAIT)
 
 
+@pytest.mark.soak
 def test_a_built_image_rolls_out_when_it_changes_and_reaches_a_node_that_joins_later(
     fabric, tmp_path, tmp_path_factory, monkeypatch
 ):

@@ -25,6 +25,7 @@ from cloudless.resources.volume.model import PersistentVolume
 from cloudless.resources.volume.policy import SnapshotPolicy
 from cloudless.testing.ctl import in_thread
 from cloudless.testing.deploying_user import user as user
+from cloudless.testing.soak import table
 
 COMPOSE = """name: shop
 services:
@@ -216,11 +217,9 @@ ENTRY_POINTS = {
     "manifests": ("apply", "app_apply", "client", "console", "git"),
 }
 TABLE = [
-    (name, form, entry)
-    for name, risk in RISKS.items()
+    pytest.param(case.values[0], form, case.values[1], marks=case.marks)
     for form, entries in ENTRY_POINTS.items()
-    for entry in entries
-    if getattr(risk, form)
+    for case in table([name for name, risk in RISKS.items() if getattr(risk, form)], entries)
 ]
 
 
@@ -584,8 +583,7 @@ UNDONE = {
 }
 
 
-@pytest.mark.parametrize("entry", ["compose_up", "client", "git", "down"])
-@pytest.mark.parametrize("name", UNDONE)
+@pytest.mark.parametrize(("name", "entry"), table(UNDONE, ["compose_up", "client", "git", "down"]))
 async def test_unchanged_files_do_not_undo_a_restriction_without_consent(user, name, entry):
     (text, narrow), deploy = UNDONE[name], getattr(user, entry.replace("down", "compose_up"))
     assert (await deploy(text)).is_applied

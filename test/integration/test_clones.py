@@ -83,6 +83,7 @@ def problems(fabric: LocalFabric) -> dict[str, str]:
     return {each["reason"]: each["nextStep"] for each in fabric.get("problems", "-A")}
 
 
+@pytest.mark.soak
 def test_a_clone_that_comes_first_is_held_back_and_becomes_a_new_node(fabric: LocalFabric, tmp_path: Path) -> None:
     copy(tmp_path / "image", data_of(fabric, COPY))
     fabric.start_agent(replace(COPY, settings={"node-name": "pi"}))

@@ -237,6 +237,7 @@ def test_each_step_leaves_the_same_services_and_data_as_docker(
     assert found["db:/data/migrations"] == ["migrated"]
 
 
+@pytest.mark.soak
 def test_exec_run_and_kill_keep_their_promises(
     ours: Tool, fabric: LocalFabric, registry: images.DebianRegistry
 ) -> None:
@@ -286,7 +287,8 @@ def test_exec_run_and_kill_keep_their_promises(
     assert not [each for each in findings if "shop" in each["text"] and "no copy of" not in each["text"]]
 
 
-@pytest.mark.parametrize("way", variations(["login", "field"]))
+@pytest.mark.parametrize("way", ["login", "field"])
+@pytest.mark.soak
 def test_a_private_registry_needs_one_command(ours: Tool, private: images.DebianRegistry, way: str) -> None:
     ours.environment |= {"DOCKER_CONFIG": str(ours.home), "TOKEN": images.PASSWORD}
     field = {"registries": {private.address: {"username": images.USER, "password": "${TOKEN}"}}}

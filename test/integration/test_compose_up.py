@@ -46,6 +46,7 @@ volumes: {{data: }}
 """
 
 
+@pytest.mark.soak
 def test_a_project_through_its_life(
     container_fabric: LocalFabric, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, unused_tcp_port: int
 ) -> None:

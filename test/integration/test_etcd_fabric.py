@@ -26,6 +26,7 @@ def run(fabric, name):
     fabric.ctl("apply", "-f", "-", "--wait", "--timeout", "60s", stdin=MANIFEST.format(name=name))
 
 
+@pytest.mark.soak
 def test_devices_follow_after_etcd_was_restored_from_an_older_state(tmp_path):
     agents = [AgentPlan("one", 1, runtimes=("process",))]
     with running_etcd(tmp_path / "etcd") as (etcd,):

@@ -65,6 +65,7 @@ def manifest(name, *, version="", priority=0, **changes):
     return json.dumps(document)
 
 
+@pytest.mark.soak
 def test_a_gpu_has_one_user_at_a_time(fabric, node, tmp_path):
     until = partial(waiting.until, timeout_s=90, retry=(CloudlessError,))
 

@@ -356,6 +356,7 @@ def blob_file(fabric, digest):
     return fabric.directory / "containerd/root/io.containerd.content.v1.content/blobs/sha256" / digest[7:]
 
 
+@pytest.mark.soak
 def test_node_fetches_an_image_from_a_peer_without_a_registry(fabric, registry, newcomer):
     good = app("shared", extra=random.Random(1).randbytes(9 * 2**20))
     bad = app("damaged", extra=random.Random(2).randbytes(2**20))

@@ -136,7 +136,8 @@ def test_a_refused_token_is_reported(fabric, user: OrdinaryUser) -> None:
     uninstall(fabric, user)
 
 
-@pytest.mark.parametrize("answer", ["yes", pytest.param("", marks=pytest.mark.soak)])
+@pytest.mark.parametrize("answer", ["yes", ""])
+@pytest.mark.soak
 def test_termux_asks_about_proot_holds_a_wake_lock_and_starts_at_boot(fabric, user: OrdinaryUser, answer) -> None:
     require_program("proot")
     user.allow_rootless(False)

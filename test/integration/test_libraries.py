@@ -99,6 +99,7 @@ def waits(fabric: LocalFabric, app: str) -> str:
     return "" if runs else f"{found.get('reason')}: {found.get('message')}"
 
 
+@pytest.mark.soak
 def test_two_apps_share_a_directory_with_hard_links_and_wait_for_its_disk(fabric: LocalFabric, root: Path) -> None:
     disk, fetcher, player = Disk(root / "hdd"), root / "fetcher", root / "player"
     fabric.ctl("volume", "create", "media", "--node", "n1", "--directory", str(disk.point))

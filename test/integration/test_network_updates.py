@@ -14,12 +14,11 @@ import pytest
 from cloudless.agent.core.backends import Backends
 from cloudless.agent.network import load_balancer, namespaces, nft, ports
 from cloudless.testing.fabric import require_containerd
-from cloudless.testing.soak import variations
 
 pytestmark = pytest.mark.containerd
 
 # A packet meets about one commit in 500.
-COMMITS = 3000 if os.environ.get("SOAK") else 600
+COMMITS = 3000
 ENTRANCE = ("127.1.0.1", 9000)
 OLD, NEW = "127.0.0.2", "127.0.0.3"
 ROLLOUTS = ([OLD], [OLD, NEW], [NEW], [OLD, NEW], [OLD])
@@ -62,7 +61,8 @@ def outcomes_during(first, *updates):
     return outcomes
 
 
-@pytest.mark.parametrize("scripts", variations([service, host_port]))
+@pytest.mark.parametrize("scripts", [service, host_port])
+@pytest.mark.soak
 def test_a_change_of_backends_refuses_no_connection(scripts, tmp_path):
     require_containerd()
     namespaces.create(tmp_path / "net")

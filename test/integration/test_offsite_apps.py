@@ -47,6 +47,7 @@ def start_shop(fabric: LocalFabric, project: Path) -> None:
     shop.inside(fabric, f'echo {FACTS[0]} > /data/rows && echo "{FACTS[1]}" > /image/rows && sync')
 
 
+@pytest.mark.soak
 def test_all_apps_return_on_a_new_fabric_with_one_command(
     registry: images.DebianRegistry, s3: ExternalS3, tmp_path: Path
 ) -> None:

@@ -53,8 +53,7 @@ def fabric(tmp_path_factory):
 @pytest.fixture(
     params=[
         "root-container",
-        "user-process",
-        *(pytest.param(each, marks=pytest.mark.soak) for each in ("root-process", "user-container")),
+        *(pytest.param(each, marks=pytest.mark.soak) for each in ("user-process", "root-process", "user-container")),
     ]
 )
 def device(fabric, request):

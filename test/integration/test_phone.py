@@ -304,6 +304,7 @@ def test_a_job_step_reads_its_input_and_writes_its_output(fabric, tmp_path):
     assert '"got":{"n":7}' in "".join(done.stdout.split()), done.stdout + done.stderr
 
 
+@pytest.mark.soak
 def test_a_builtin_image_runs_and_starts_programs(fabric):
     script = """if True:
         import os, sys, cloudless.builtin_worker.__main__

@@ -377,6 +377,7 @@ def test_the_gateway_restores_its_rules_and_opens_a_host_firewall(world: World) 
         world.on_gateway("nft", "delete table ip filter")
 
 
+@pytest.mark.soak
 def test_access_continues_without_a_coordinator_and_over_an_agent_restart(world: World) -> None:
     fabric, laptop = world.fabric, world.laptop
     log = fabric.log_file("agent-home")

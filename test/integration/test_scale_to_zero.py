@@ -175,7 +175,8 @@ def test_a_sleeping_app_is_healthy_and_answers_the_first_request_with_the_client
     assert site.ask(PUBLISHED, node="home") == (200, f"1 {site.net.address('home').rpartition('.')[0]}.254")
 
 
-@pytest.mark.parametrize("kills_leader", [pytest.param(False, marks=pytest.mark.soak), True])
+@pytest.mark.parametrize("kills_leader", [False, True])
+@pytest.mark.soak
 def test_200_requests_that_arrive_together_are_answered(site: Site, kills_leader: bool) -> None:
     site.until_asleep()
     leader = site.fabric.leader()
@@ -294,6 +295,7 @@ def test_a_failed_start_is_a_clear_error(wiki: Site) -> None:
     assert "workload.wake_failed" in wiki.fabric.ctl("events").stdout
 
 
+@pytest.mark.soak
 def test_a_monitor_neither_wakes_nor_keeps_awake_and_another_client_is_named(site: Site) -> None:
     def request(user_agent: str) -> tuple[int, str | None]:
         with contextlib.closing(http.client.HTTPConnection(site.net.address("edge"), INGRESS, timeout=180)) as client:

@@ -236,6 +236,7 @@ async def test_ended_channel_leaves_no_reference_cycles(coordinator):
             gc.enable()
 
 
+@pytest.mark.soak
 async def test_ended_session_leaves_no_reference_cycles(coordinator):
     """A coordinator rarely runs a full garbage collection, so a session's cycles would stay for weeks."""
 

@@ -31,6 +31,7 @@ VIRTUAL = {"VIRTUAL_HOST": "site.test", "VIRTUAL_PATH": "/blog/", "VIRTUAL_DEST"
 BLOG = {"services": {"web": WEB | {"environment": VIRTUAL, "labels": {SHARE: "shop"}}}}
 
 
+@pytest.mark.soak
 def test_apps_share_a_host_at_the_port_of_their_image(tmp_path: Path) -> None:
     require_containerd()
     require_haproxy()

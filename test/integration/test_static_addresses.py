@@ -62,6 +62,7 @@ class Projects:
             assert client.recvfrom(16) == (b"ping", (ADDRESS, 5054))
 
 
+@pytest.mark.soak
 def test_each_project_reaches_its_own_service_at_the_address(container_fabric: LocalFabric, tmp_path: Path) -> None:
     projects, applied, app = Projects(container_fabric), tmp_path / "applied.yaml", tmp_path / "app.yaml"
     applied.write_text(project("old", "applied", "n2"))

@@ -56,6 +56,7 @@ def causes(fabric, node: str) -> list[str]:
     return [json.loads(line)["cause"] for line in lines if '"storage.process_started"' in line and line.endswith("}")]
 
 
+@pytest.mark.soak
 def test_a_read_needs_no_retry(fabric):
     wait_stopped(fabric)
     assert s3(fabric, "get_object", https=True, Key="kept") == BODY

@@ -101,6 +101,7 @@ def project(home: Path, service: dict[str, Any], **more: Any) -> str:
     return str(home / "compose.yaml")
 
 
+@pytest.mark.soak
 def test_an_import_holds_its_workload_and_resumes_after_both_sides_stopped(
     fabric: LocalFabric, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -248,6 +248,7 @@ def test_a_volume_is_restored_from_an_external_bucket_and_moved(fabric: LocalFab
         fabric.wait_for(lambda: not objects.sizes(), what="an empty bucket", timeout_s=180)
 
 
+@pytest.mark.soak
 def test_a_scrub_mends_the_standby_and_the_volume_is_repaired_from_each_copy(
     fabric: LocalFabric, tmp_path: Path
 ) -> None:

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import os
 import random
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from typing import Any, Final
 
 import pytest
@@ -27,6 +27,16 @@ def repetitions(full: int, *, at_least: int = 1) -> int:
 def variations(values: Iterable[Any], *, gate: int = 1) -> list[Any]:
     """Values for `parametrize`. The gate runs the first `gate` of them, and the soak all."""
     return [pytest.param(value, marks=pytest.mark.soak if at >= gate else ()) for at, value in enumerate(values)]
+
+
+def table(rows: Iterable[Any], columns: Sequence[Any]) -> list[Any]:
+    """Each pair, for `parametrize`. The gate runs every third diagonal, and the soak all. With at least three rows and
+    columns, the gate therefore covers each row and each column."""
+    return [
+        pytest.param(row, column, marks=pytest.mark.soak if (down + across) % 3 else ())
+        for down, row in enumerate(rows)
+        for across, column in enumerate(columns)
+    ]
 
 
 def chaos_seed() -> int:
