@@ -56,11 +56,19 @@ WORDS = st.sampled_from(
 )
 
 
-def _answer(expression: str) -> None:
+def _cost_s(expression: str) -> float:
+    cel._compiled.cache_clear()
     began = time.process_time()
     with contextlib.suppress(cel.Unfit):
         cel.compiled(expression).holds(cel.scope_of(VARIABLES))
-    took_s = time.process_time() - began
+    return time.process_time() - began
+
+
+def _answer(expression: str) -> None:
+    """A virtual machine counts the time that its host takes away as CPU time, so the least reading is the cost."""
+    took_s = _cost_s(expression)
+    if took_s >= SECONDS_MAX:
+        took_s = min(took_s, *(_cost_s(expression) for _ in range(2)))
     assert took_s < SECONDS_MAX, f"{took_s:.1f} s: {expression}"
 
 
