@@ -5,7 +5,6 @@ from __future__ import annotations
 import json
 import os
 import sys
-import time
 import uuid
 from collections.abc import Sequence
 from datetime import UTC, datetime
@@ -15,11 +14,11 @@ from typing import Any
 
 import structlog
 from airflow.sdk._shared.secrets_masker import redact
-from airflow.sdk.api.datamodels._generated import AssetEventDagRunReference, TaskInstanceState, TIRunContext
+from airflow.sdk.api.datamodels._generated import TaskInstanceState, TIRunContext
 from airflow.sdk.execution_time import comms, task_runner
 from airflow.sdk.log import configure_logging
 
-from . import children, dates, deferral, legacy, loading, partitions, poking, questions
+from . import admission, children, deferral, legacy, loading, partitions, poking, questions
 from .names import step_name
 from .supervisor import Settings, Supervisor
 
@@ -39,7 +38,7 @@ def main(_: Sequence[str]) -> int:
         if "callback" in given:  # as in Airflow, it gets the context of a task that failed
             failed = (each for each in dag.task_ids if given["steps"][step_name(each)]["state"] == "failed")
             given["task"] = next(failed, given["task"])
-        own = task_runner.SUPERVISOR_COMMS = Supervisor(given, dag, _run_of(given, dag))
+        own = task_runner.SUPERVISOR_COMMS = Supervisor(given, dag, admission.run_of(given, dag))
         output = _call_back(own) if "callback" in given else _attempt(own)
     if output is not None:
         Path(os.environ["CLOUDLESS_OUTPUT"]).write_text(json.dumps(output), encoding="utf-8")
@@ -51,17 +50,6 @@ def main(_: Sequence[str]) -> int:
 
 def _failed(code: str, message: str) -> dict[str, Any] | None:
     return {"error": {"code": code, "message": redact(message)[:2000]}}
-
-
-def _run_of(given: dict[str, Any], dag: Any) -> Any:
-    run = given["run"]
-    run_type, date = dates.RUN_TYPES.get(run["cause"], "manual"), datetime.fromisoformat(run["time"])
-    run_id = run["key"] or f"{run_type}__{date.isoformat()}_{run['id']}"
-    state = {"success": "success", "failure": "failed"}.get(given.get("callback", ""), "running")
-    conf = given["conf"] if isinstance(given["conf"], dict) and run["cause"] != "message" else {}
-    fields = {"conf": conf, "triggering_user_name": run["actor"], "start_date": given["started"], "end_date": None}
-    fields |= partitions.of_run(dag, run_type, date, conf)
-    return dates.dag_run(dag, run_id, run_type, date, state=state, **fields)
 
 
 def _instance(own: Supervisor) -> tuple[Any, Any]:
@@ -99,18 +87,8 @@ def _attempt(own: Supervisor) -> dict[str, Any] | None:
     task, log = own.dag.task_dict[own.task_id], structlog.get_logger(logger_name="task")
     if _is_skipped(own, task):
         return _SKIPPED
-    if task.depends_on_past or (own.given.get("producers") and own.run.run_type == "asset_triggered"):
-        from . import other_runs
-
-        has_begun = own.wait.saved and "past" not in own.wait.saved
-        if task.depends_on_past and not has_begun and not other_runs.past_allows(own):
-            own.wait.leave(own.wait.next_look(0), past=True)
-            return own.wait.output("depends_on_past: the task has not succeeded in the previous run")
-        if not has_begun:
-            own.wait.started = time.time()
-        own.run.consumed_asset_events = [
-            AssetEventDagRunReference(**each) for each in other_runs.triggering_events(own)
-        ]
+    if held := admission.hold(own, task):
+        return held
     ti, context, state, error = _execute(own, log)
     if state in ("up_for_reschedule", "deferred"):
         return own.wait.output(state.value, has_state=own.has_state)

@@ -70,7 +70,7 @@ def _manifest(dag: Dag, tasks: TaskCompiler, catalog: Catalog, findings: Finding
         "outcome": "LastSteps",
         "output": "${{ null }}",
         "steps": [*_steps(dag, tasks), *_result(dag)],
-        "onExit": [tasks.callback(kind) for kind in dag.callbacks if dag.tasks],
+        "onExit": [tasks.execution.callback(kind) for kind in dag.callbacks if dag.tasks],
     }
     tags = (re.sub(r"[^A-Za-z0-9_.-]+", "-", tag)[:63].strip("_.-") for tag in dag.tags)
     return {

@@ -29,7 +29,7 @@ from cloudless.errors import CloudlessError, FailedPrecondition, InvalidArgument
 from cloudless.manifest import Parsed, Source, parse
 from cloudless.manifest.built_images import ARCH, PinnedImage, spec_using
 from cloudless.manifest.local_work import DagImage, ImageBuild
-from cloudless.resources.workflow.airflow.tasks import ACCOUNTS
+from cloudless.resources.workflow.airflow.execution import ACCOUNTS
 from cloudless.resources.workflow.manifest import WorkflowManifest
 from cloudless.resources.workflow.model import WorkflowStep
 

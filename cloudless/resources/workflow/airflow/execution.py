@@ -1,0 +1,123 @@
+"""The job that executes a task or a callback, and its input."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable
+from typing import Any, Final
+
+from cloudless.airflow_runtime import CONNECTIONS, PACKAGE, VARIABLES, VARIABLES_PATH
+from cloudless.airflow_runtime.names import step_name
+from cloudless.resources.workflow.airflow import identity
+from cloudless.resources.workflow.airflow.assets import Catalog
+from cloudless.resources.workflow.airflow.description import Dag, Findings, Task, duration
+from cloudless.workflow.engine.values import templates
+
+ACCOUNTS: Final = {"airflow-viewer": "viewer", "airflow-operator": "operator"}
+_ENVIRONMENT: Final = [
+    {"configMapRef": {"name": "airflow", "optional": True}},
+    {"secretRef": {"name": "airflow", "optional": True}},
+    {"secretRef": {"name": VARIABLES, "optional": True}, "prefix": "AIRFLOW_VAR_"},
+    {"secretRef": {"name": CONNECTIONS, "optional": True}, "prefix": "AIRFLOW_CONN_"},
+]
+_VOLUME: Final = {"name": VARIABLES, "configMap": {"name": VARIABLES, "optional": True}}
+_MOUNT: Final = {"name": VARIABLES, "mountPath": VARIABLES_PATH, "readOnly": True}
+_OF_CONTAINER: Final = ("resources", "env", "volumeMounts", "securityContext")
+_WRITES: Final = re.compile(r"\bVariable\.(set|setdefault|update|delete)\(|\b(task|asset)_state_store\b")
+_GRACE_S: Final = 300  # the runner enforces execution_timeout itself, and then runs the callbacks
+
+
+def step_of(task_id: str) -> str:
+    return f'steps["{step_name(task_id)}"]'
+
+
+def template(expression: str) -> str:
+    return f"${{{{ {expression} }}}}"
+
+
+def _extended(stated: Any, item: Any) -> Any:
+    """What is no list stays as it is, for the manifest's check to refuse."""
+    return [*(stated or ()), item] if isinstance(stated, list | None) else stated
+
+
+class Execution:
+    """`code` is the text of the DAG's file and of the modules and templates beside it."""
+
+    def __init__(self, dag: Dag, catalog: Catalog, findings: Findings, *, image: str, code: str) -> None:
+        self._dag, self._catalog, self._image = dag, catalog, image
+        self._pulls = "xcom_pull" in code or "XCom." in code
+        self._reads_events = "triggering_asset_events" in code
+        self._writes = _WRITES.search(code) is not None
+        if self._writes:
+            findings.warn(
+                dag, "its code writes variables or state, so its tasks have the role operator in the namespace"
+            )
+
+    def callback(self, kind: str) -> dict[str, Any]:
+        """An exit handler for the DAG's on_success_callback or on_failure_callback."""
+        task = self._dag.tasks[-1]
+        return {
+            "name": f"{identity.ADDED}on_{kind}_callback",
+            "when": f'run.phase {"==" if kind == "success" else "!="} "Succeeded"',
+            "job": self._job(Task(task.id, task.at)),
+            "input": self._input(task) | {"callback": kind, "steps": template("steps")},
+            "onError": "Continue",
+        }
+
+    def fields(self, task: Task, count: str) -> dict[str, Any]:
+        """`count` is the expression for the number of a mapped task's instances."""
+        given = self._input(task) | {"steps": self._visible(task)} | self._assets(task)
+        step: dict[str, Any] = {"job": self._job(task), "input": given, "skipOn": ["Skipped"]}
+        if task.length is not None:
+            given |= {"index": template("index"), "count": template(count)}
+        if task.retries:
+            step["retry"] = {
+                "maxRetries": task.retries,
+                "delay": duration(task.retry_delay_s),
+                "factor": f"{min(max(task.retry_factor, 1), 10):.3g}",
+                "maxDelay": duration(task.retry_delay_s_max or 86_400),
+            }
+        step["sensor"] = {"timeout": "3660d"}  # any operator may defer itself, and has its own timeout
+        given |= {"since": template("step.since"), "checkpoint": template("step.checkpoint")}
+        if task.pool not in ("", "default_pool"):
+            step |= {"pool": task.pool, "poolSlots": task.pool_slots}
+        if task.timeout_s:
+            step["timeout"] = duration(task.timeout_s + _GRACE_S)
+        return step
+
+    def _input(self, task: Task) -> dict[str, Any]:
+        facts = {"run": "run", "conf": "input", "started": "vars.started", "failures": "step.failures"}
+        names = {"file": templates.escape(self._dag.file), "dag": self._dag.id, "task": task.id}
+        return names | {key: template(each) for key, each in facts.items()}
+
+    def _visible(self, task: Task) -> Any:
+        """An input is limited in size, so a task gets all XComs of its run only if it may ask for them by name."""
+        if task.pulls or self._pulls or task.trigger_rule == "always" or len(task.upstream) > 100:
+            return template("steps")
+        names: Iterable[str] = {*task.upstream, *(task.length.tasks() if task.length else ())}
+        return {
+            step_name(name): {x: template(f"{step_of(name)}.{x}") for x in ("output", "state")}
+            for name in sorted(names)
+        }
+
+    def _assets(self, task: Task) -> dict[str, Any]:
+        read = [*task.inlets, *(self._dag.triggers() if self._reads_events else ())]
+        found = {
+            "assets": self._catalog.identities((*task.inlets, *task.outlets)),
+            "producers": self._catalog.producers(read),
+        }
+        return {key: [list(map(templates.escape, pair)) for pair in pairs] for key, pairs in found.items() if pairs}
+
+    def _job(self, task: Task) -> dict[str, Any]:
+        container = {
+            "name": "task",
+            "image": self._image,
+            "command": ["python3", "-m", PACKAGE, "task"],
+            "envFrom": _ENVIRONMENT,
+            "resources": {"requests": {"cpu": "100m", "memory": "192Mi"}},
+        } | {key: value for key, value in task.job.items() if key in _OF_CONTAINER}
+        container["volumeMounts"] = _extended(container.get("volumeMounts"), _MOUNT)
+        role = "operator" if self._writes or "TriggerDagRunOperator" in task.classes else "viewer"
+        stated = {key: value for key, value in task.job.items() if key not in _OF_CONTAINER}
+        stated["volumes"] = _extended(stated.get("volumes"), _VOLUME)
+        return {"serviceAccount": f"airflow-{role}", **stated, "containers": [container]}
