@@ -17,3 +17,4 @@ DESCRIPTORS = "api.binpb"  # a FileDescriptorSet beside this file: generated cod
 VARIABLES = "airflow-variables"  # a config map and a secret
 VARIABLES_PATH = "/var/run/airflow-variables"  # of the config map, in a task
 CONNECTIONS = "airflow-connections"
+PROJECT = "/opt/airflow"  # the project's directory in the image. The other usual paths are links to it
