@@ -18,3 +18,5 @@ VARIABLES = "airflow-variables"  # a config map and a secret
 VARIABLES_PATH = "/var/run/airflow-variables"  # of the config map, in a task
 CONNECTIONS = "airflow-connections"
 PROJECT = "/opt/airflow"  # the project's directory in the image. The other usual paths are links to it
+PROJECT_SOURCE = "/app/project"  # the same files, where no mount hides them
+SETTINGS = "airflow"  # a config map and a secret, whose keys become environment variables

@@ -31,15 +31,19 @@ class ImageBuild:
 
 @quick_frozen
 class DagImage:
-    """The image of Airflow's DAG files. Its tag is a hash of the next three fields."""
+    """The image of Airflow's DAG files. Its tag is a hash of `code`, `requirements`, `base` and the layout."""
 
     reference: str
-    code: Mapping[str, Path]  # by name below /app
+    code: Mapping[str, Path]  # by name in the project
     requirements: tuple[str, ...]
     base: str  # an archive, or the name of an image
     once: tuple[str, ...] = ()  # the workflows that get one run when they are created
     paused: tuple[str, ...] = ()  # those that are created paused
     is_complete: bool = False  # all DAG files of the directory were read
+    directories: tuple[str, ...] = ()  # in the project, also empty ones
+    links: Mapping[str, str] = field(default_factory=dict)  # from a path of the image to a name in the project
+    environment: Mapping[str, str] = field(default_factory=dict)  # defaults, none of them confidential
+    may_unpin: bool = False  # the requirements were pinned for another version of Airflow
 
 
 class Holds(StrEnum):

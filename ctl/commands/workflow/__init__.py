@@ -12,6 +12,7 @@ _COMMANDS: Final[Mapping[str, tuple[str, str]]] = {
     "validate": ("workflow.validating:validate", "Check workflow files, without a fabric."),
     "test": ("workflow.testing:run_tests", "Run a workflow with stubs, in virtual time."),
     "build": ("workflow.building.command:build", "Pack code and requirements into an image."),
+    "import-settings": ("workflow.projects:import_settings", "Store an Airflow project's credentials as secrets."),
     "runs": ("workflow.inspecting:runs", "List runs, with filters."),
     "history": ("workflow.inspecting:history", "List the history of a run."),
     "context": ("workflow.inspecting:context", "Show a run's input, variables and step outputs."),

@@ -6,6 +6,7 @@ import errno
 import hashlib
 import io
 import os
+import re
 import shutil
 import subprocess
 import sys
@@ -20,14 +21,19 @@ import msgspec
 from google.protobuf import descriptor_pb2
 
 from cloudless import airflow_runtime
+from cloudless.airflow_runtime import PROJECT
+from cloudless.airflow_runtime.environment import MANIFEST, MANIFEST_VERSION
 from cloudless.api.v1 import airflow_pb2, configmap_pb2, secret_pb2
 from cloudless.ctl.app import App
 from cloudless.ctl.resources.dags import jobs
 from cloudless.errors import FailedPrecondition
 from cloudless.manifest.built_images import PinnedImage
+from cloudless.manifest.local_work import DagImage
 from cloudless.resources.workflow.airflow.description import Description
 
 PYTHON_VARIABLE: Final = "CLOUDLESS_AIRFLOW_PYTHON"
+RUNTIME: Final = f"app/{airflow_runtime.PACKAGE}"
+_RELOCATED: Final = (".py", ".yaml", ".yml", ".json", ".toml", ".cfg", ".ini")
 _ENVIRONMENTS_KEPT: Final = 3
 _FREE_BYTES_MIN: Final = 32 * 2**20
 # Connections hold passwords, so they are neither in the job's spec nor in a command.
@@ -40,13 +46,19 @@ sys.exit(done.returncode and (done.stderr[-2000:].decode(errors="replace") or do
 """
 
 
-def stage(code: Mapping[str, Path], target: Path) -> None:
-    """Lays out the code and the runtime as in the image."""
-    runtime = Path(airflow_runtime.__file__).parent
-    for name, path in {**code, **{f"{airflow_runtime.PACKAGE}/{x.name}": x for x in runtime.glob("*.py")}}.items():
-        (target / name).parent.mkdir(parents=True, exist_ok=True)
-        shutil.copy(path, target / name)
-    (target / airflow_runtime.PACKAGE / airflow_runtime.DESCRIPTORS).write_bytes(_descriptors())
+def stage(image: DagImage, target: Path) -> None:
+    """Lays out the project and the runtime as in the image, with `target` as its root."""
+    project, runtime = target / PROJECT[1:], target / RUNTIME
+    for directory in (runtime, *(project / name for name in image.directories)):
+        directory.mkdir(parents=True, exist_ok=True)
+    own = {runtime / each.name: each for each in Path(airflow_runtime.__file__).parent.glob("*.py")}
+    for copy, path in (own | {project / name: path for name, path in image.code.items()}).items():
+        copy.parent.mkdir(parents=True, exist_ok=True)
+        shutil.copy(path, copy)
+    (runtime / airflow_runtime.DESCRIPTORS).write_bytes(_descriptors())
+    layout = {"directories": image.directories, "links": dict(image.links), "environment": dict(image.environment)}
+    stated = {"version": MANIFEST_VERSION, "requirements": image.requirements, **layout}
+    (runtime / MANIFEST).write_bytes(msgspec.json.encode(stated, order="sorted"))
     for path in (target, *target.rglob("*")):  # the image's user is not the owner
         path.chmod(0o755 if path.stat().st_mode & 0o100 else 0o644)
 
@@ -69,16 +81,35 @@ def _descriptors() -> bytes:
 def describe(
     python: str, staged: Path, files: Sequence[str], environment: Mapping[str, str], variables: dict[str, str]
 ) -> Description:
-    """Raises FailedPrecondition (AirflowFailed)."""
+    """Changes the files in `staged`. Raises FailedPrecondition (AirflowFailed)."""
+    _relocate(staged)
     with tempfile.TemporaryDirectory(prefix="cloudless-airflow-") as home:
         output = Path(home, "description.json")
         # Airflow's settings on this machine do not reach the tasks, so they must not shape the graph.
         kept = {name: each for name, each in environment.items() if not name.startswith(("AIRFLOW__", "PYTHON"))}
+        kept.pop("AIRFLOW_HOME", None)
         command = [python, "-m", airflow_runtime.PACKAGE, "describe", str(output), *files]
         remedy = f"{python} needs Airflow {airflow_runtime.AIRFLOW_VERSION}, and no file may end its process"
         given = msgspec.json.encode(variables)
-        _run(command, "import the DAG files", remedy, given, cwd=staged, env=kept | {"AIRFLOW_HOME": home})
-        return _decoded(output.read_bytes() if output.exists() else b"")
+        _run(command, "import the DAG files", remedy, given, cwd=(staged / RUNTIME).parent, env=kept)
+        return _decoded((output.read_bytes() if output.exists() else b"").replace(bytes(staged), b""))
+
+
+def _relocate(staged: Path) -> None:
+    """This machine has nothing at the project's paths, or something else. So the copy names its own place."""
+    manifest = staged / RUNTIME / MANIFEST
+    links = msgspec.json.decode(manifest.read_bytes())["links"]
+    # A path of one part, such as /data, is too often the end of another.
+    links = {link: name for link, name in links.items() if link.count("/") > 1}
+    for link, name in links.items():
+        (path := staged / link[1:]).parent.mkdir(parents=True, exist_ok=True)
+        path.symlink_to(staged / PROJECT[1:] / name)
+    paths = re.compile(
+        rb"(?<![\w.}/-])(?=(?:%b)(?![\w.-]))" % b"|".join(re.escape(x.encode()) for x in (PROJECT, *links))
+    )
+    for path in (manifest, *(staged / PROJECT[1:]).rglob("*")):
+        if path.suffix in _RELOCATED and path.is_file():
+            path.write_bytes(paths.sub(lambda _: bytes(staged), path.read_bytes()))
 
 
 def describe_in_job(

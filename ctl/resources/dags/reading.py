@@ -14,13 +14,13 @@ from pathlib import Path
 from typing import Any, Final
 
 from cloudless.airflow_runtime import PYTHON_MAX, VARIABLES
-from cloudless.api import rpc
-from cloudless.api.v1 import configmap_pb2
 from cloudless.core.rules.image import BUILT_REGISTRY, is_image_reference
 from cloudless.ctl.app import App
-from cloudless.ctl.resources.dags import interpreter, jobs
+from cloudless.ctl.output import table
+from cloudless.ctl.resources.dags import interpreter, jobs, stated_settings, stored_settings, summary
 from cloudless.ctl.resources.dags.files import Bundle
-from cloudless.errors import FailedPrecondition, InvalidArgument, NotFound
+from cloudless.ctl.resources.dags.requirements import installed
+from cloudless.errors import FailedPrecondition, InvalidArgument
 from cloudless.manifest import Parsed, Problem, Source, parse
 from cloudless.manifest.built_images import PinnedImage
 from cloudless.manifest.local_work import DagImage
@@ -66,24 +66,36 @@ def with_dags(
 
 
 def _describe(app: App, bundle: Bundle, *, offline: bool, build: Build | None) -> tuple[DagImage, Description]:
-    code, requirements = bundle.code(), tuple(bundle.requirements())
     base = app.environment.get(BASE_VARIABLE) or _BASE
     if not os.path.isfile(base) and (not is_image_reference(base) or ".tar" in base):
         raise InvalidArgument(f"{BASE_VARIABLE}: {base[:200]!r} is neither a file nor the name of an image")
-    python, names = _local_python(app, requirements, offline=not build), list(map(bundle.name_of, bundle.dag_files))
+    image = DagImage(
+        "",
+        bundle.code(),
+        bundle.packages.lines,
+        base,
+        is_complete=bundle.is_complete,
+        directories=tuple(sorted(bundle.contents.directories)),
+        links=bundle.contents.links,
+        environment=stated_settings.for_image(bundle.setup),
+        may_unpin=bool(bundle.packages.version),
+    )
+    stored = stored_settings.Stored() if offline else stored_settings.read(app)
+    for line in summary.notes(bundle, stored.keys()):
+        app.note(table.safe(line))
+    python, names = _local_python(app, image, offline=not build), list(map(bundle.name_of, bundle.dag_files))
     with tempfile.TemporaryDirectory(prefix="cloudless-dags-") as work:
         staged = Path(work).resolve()
-        interpreter.stage(code, staged)
-        reference = f"{BUILT_REGISTRY}/dags:{_digest(staged, requirements, base)}"
-        image = DagImage(reference, code, requirements, base, is_complete=bundle.is_complete)
-        variables = {} if offline else _variables(app)
+        interpreter.stage(image, staged)
+        image = replace(image, reference=f"{BUILT_REGISTRY}/dags:{_digest(staged, image.requirements, base)}")
+        variables = dict(stored.config_maps.get(VARIABLES, {}))
         if python:
             return image, interpreter.describe(python, staged, names, app.environment, variables)
     assert build is not None
     return image, interpreter.describe_in_job(app, build(app, image), names, app.environment, variables)
 
 
-def _local_python(app: App, requirements: tuple[str, ...], *, offline: bool) -> str | None:
+def _local_python(app: App, image: DagImage, *, offline: bool) -> str | None:
     """None: a job must import the files."""
     if jobs.is_wanted(app):
         if offline:
@@ -91,7 +103,7 @@ def _local_python(app: App, requirements: tuple[str, ...], *, offline: bool) -> 
             raise FailedPrecondition(what, reason="AirflowFailed", remedy="use `cloudlessctl apply --dry-run=server`")
         return None
     try:
-        return interpreter.python_with(app, requirements)
+        return installed(app, image, lambda each: interpreter.python_with(app, each.requirements))
     except FailedPrecondition as error:
         if offline:
             raise
@@ -106,16 +118,6 @@ def _digest(staged: Path, requirements: Iterable[str], base: str) -> str:
         with path.open("rb") as file:
             parts.append(f"{name} {path.stat().st_mode & 0o100} {hashlib.file_digest(file, 'sha256').hexdigest()}")
     return hashlib.sha256(json.dumps(parts).encode()).hexdigest()[:16]
-
-
-def _variables(app: App) -> dict[str, str]:
-    """For files that read a variable while they are imported."""
-    request = configmap_pb2.GetConfigMapRequest(namespace=app.namespace, name=VARIABLES)
-    try:
-        data = rpc.GetConfigMap(app.client, request).configmap.spec.data
-    except NotFound:
-        return {}
-    return dict(data)
 
 
 def _texts(code: Mapping[str, Path]) -> Callable[[str], str]:

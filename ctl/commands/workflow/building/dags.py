@@ -11,6 +11,7 @@ import sys
 import tarfile
 import tempfile
 from collections.abc import Collection, Iterable, Mapping
+from functools import partial
 from pathlib import Path
 from typing import Any, Final
 
@@ -24,6 +25,7 @@ from cloudless.ctl.commands.image import compose_builds, source, transfer
 from cloudless.ctl.commands.workflow.building import archive, in_job, layer
 from cloudless.ctl.commands.workflow.building.base import BaseImage, python_of, read_base
 from cloudless.ctl.resources.dags import interpreter, jobs
+from cloudless.ctl.resources.dags.requirements import installed
 from cloudless.ctl.resources.node.resource import exact_node
 from cloudless.errors import CloudlessError, FailedPrecondition, InvalidArgument, NotFound, PermissionDenied
 from cloudless.manifest import Parsed, Source, parse
@@ -41,7 +43,7 @@ FROM {base}
 COPY requirements.txt /app/
 RUN python3 -m pip install -q --no-cache-dir --disable-pip-version-check -r /app/requirements.txt && \
 (python3 -m compileall -qq -j0 "$(python3 -c 'import os; print(os.path.dirname(os.__file__))')" || true)
-{code}
+ADD app.tar /
 WORKDIR /app
 ENV PYTHONPATH=/app${{PYTHONPATH:+:$PYTHONPATH}} PYTHONUNBUFFERED=1
 """
@@ -71,7 +73,7 @@ def with_images(app: App, parsed: Parsed, *, build: bool) -> Parsed:
 
 def provided(app: App, image: DagImage) -> PinnedImage:
     """Builds the image unless a node has it. Raises CloudlessError."""
-    return _on_nodes(app, image) or _built(app, image)
+    return _on_nodes(app, image) or installed(app, image, partial(_built, app))
 
 
 def begin(app: App, images: Iterable[DagImage], created: Collection[str]) -> None:
@@ -160,7 +162,8 @@ def _built(app: App, image: DagImage) -> PinnedImage:
     try:
         with tempfile.TemporaryDirectory(prefix="cloudless-build-") as name:
             work = Path(name).resolve()
-            interpreter.stage(image.code, work / "context/app")
+            interpreter.stage(image, work / "staged")
+            (work / "context").mkdir()
             (work / "context/requirements.txt").write_text("\n".join(image.requirements), encoding="utf-8")
             architecture = _build(app, image, work)
             nodes = transfer.ready_nodes(app, architecture=architecture)
@@ -180,9 +183,10 @@ def _build(app: App, image: DagImage, work: Path) -> str:
     """Writes `work`/image, and returns its architecture."""
     kinds = [exact_node(app, node).node.device.arch for node in transfer.ready_nodes(app)]
     architecture: str = max(sorted(kinds), key=kinds.count)
+    if not jobs.is_wanted(app) and os.path.isfile(image.base):
+        return _on_archive(image, work)
+    layer.write_project_layer(work / "context/app.tar", work / "staged", image.links, None)
     if not jobs.is_wanted(app):
-        if os.path.isfile(image.base):
-            return _on_archive(image, work)
         try:
             return _with_builder(builders.find(app.environment), image, work, architecture)
         except FailedPrecondition as error:
@@ -200,7 +204,7 @@ def _with_builder(builder: builders.Builder, image: DagImage, work: Path, archit
         "the DAG files",
         "cloudless-dags",
         str(work / "context"),
-        dockerfile_inline=_DOCKERFILE.format(base=image.base, code="COPY app /app"),
+        dockerfile_inline=_DOCKERFILE.format(base=image.base),
         options=(f"--platform=linux/{architecture}",),
     )
     built = builder.build(wanted, work)
@@ -220,7 +224,7 @@ def _on_archive(image: DagImage, work: Path) -> str:
             layer.install(work / "context/requirements.txt", packages, python, base.architecture)
             if python.version == "{}.{}".format(*sys.version_info):
                 _compile(packages)
-        layer.write_layer(work / "layer", work / "context/app", packages, left_out=frozenset())
+        layer.write_project_layer(work / "layer", work / "staged", image.links, packages)
         archive.write_archive(work / "image", base, work / "layer", image.reference)
         return base.architecture
 

@@ -10,7 +10,6 @@ from typing import Final
 from cloudless.core.rules.security import USER_NAMESPACES_FEATURE
 from cloudless.ctl.app import App
 from cloudless.ctl.commands.image import source, transfer
-from cloudless.ctl.commands.workflow.building import layer
 from cloudless.ctl.resources.dags import jobs
 from cloudless.ctl.resources.node.resource import exact_node
 from cloudless.errors import InvalidArgument
@@ -34,11 +33,10 @@ _CONTAINER: Final = {
 
 def build(app: App, work: Path, *, dockerfile: str, base: str, architecture: str) -> None:
     """Turns `work`/context into the archive `work`/image. Raises CloudlessError and OSError."""
-    layer.write_layer(work / "app.tar", work / "context/app", None, left_out=frozenset())
-    files = {"app.tar": work / "app.tar", "requirements.txt": work / "context/requirements.txt"}
+    files = {name: work / "context" / name for name in ("app.tar", "requirements.txt")}
     if os.path.isfile(base):
         files["base.tar"], base = Path(base), f"{_transport(base)}:base.tar"
-    text = dockerfile.format(base=base, code="ADD app.tar /")
+    text = dockerfile.format(base=base)
     wanted = ImageBuild("requirements.txt", "the DAG files", "", jobs.WORK, dockerfile_inline=text)
     devices = [exact_node(app, each).node.device for each in transfer.ready_nodes(app, architecture=architecture)]
     own_users = any(x.name == USER_NAMESPACES_FEATURE and x.available for each in devices for x in each.features)

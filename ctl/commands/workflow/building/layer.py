@@ -5,10 +5,11 @@ from __future__ import annotations
 import os
 import stat
 import tarfile
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Mapping
 from pathlib import Path
 from typing import Final
 
+from cloudless.airflow_runtime import PROJECT, PROJECT_SOURCE
 from cloudless.ctl.commands.workflow.building.base import Interpreter
 from cloudless.errors import InvalidArgument
 from cloudless.host import wheels
@@ -39,6 +40,28 @@ def write_layer(layer: Path, code: Path, packages: Path | None, *, left_out: fro
     return count
 
 
+def write_project_layer(layer: Path, staged: Path, links: Mapping[str, str], packages: Path | None) -> None:
+    """Of an Airflow project. Its tasks write into it, and the base image chooses their user."""
+    project = staged / PROJECT[1:]
+    with tarfile.open(layer, "w", format=tarfile.PAX_FORMAT) as archive:
+        for path in _walk(staged / CODE[1:], lambda _: True):
+            _add(archive, staged / CODE[1:], path, CODE)
+        for path in _walk(project, lambda _: True):
+            _add(archive, project, path, PROJECT_SOURCE, writable=True)
+            first = archive.getmembers()[-1]
+            second = tarfile.TarInfo(PROJECT[1:] + first.name.removeprefix(PROJECT_SOURCE[1:]))
+            second.mode, second.type = first.mode, first.type
+            if first.isfile():
+                second.type, second.linkname = tarfile.LNKTYPE, first.name
+            archive.addfile(second)
+        for link, name in sorted(links.items()):
+            entry = tarfile.TarInfo(link[1:])
+            entry.mode, entry.type, entry.linkname = 0o777, tarfile.SYMTYPE, f"{PROJECT}/{name}".rstrip("/")
+            archive.addfile(entry)
+        for path in _walk(packages, lambda _: True) if packages else ():
+            _add(archive, packages or staged, path, PACKAGES)
+
+
 def _walk(path: Path, wanted: Callable[[Path], bool]) -> Iterator[Path]:
     yield path
     if path.is_dir() and not path.is_symlink():
@@ -46,10 +69,11 @@ def _walk(path: Path, wanted: Callable[[Path], bool]) -> Iterator[Path]:
             yield from _walk(child, wanted)
 
 
-def _add(archive: tarfile.TarFile, root: Path, path: Path, inside: str) -> bool:
+def _add(archive: tarfile.TarFile, root: Path, path: Path, inside: str, *, writable: bool = False) -> bool:
     """Adds an entry without its times, owners or umask. Returns whether it is a file."""
     found, entry = path.lstat(), tarfile.TarInfo((Path(inside[1:]) / path.relative_to(root)).as_posix())
     entry.mode = 0o644 if stat.S_ISREG(found.st_mode) and not found.st_mode & stat.S_IXUSR else 0o755
+    entry.mode |= 0o022 * writable
     if stat.S_ISREG(found.st_mode):
         entry.size = found.st_size
         with path.open("rb") as file:

@@ -1,7 +1,11 @@
 """Which files `-f` takes as DAG files, and what goes into their image."""
 
+import json
+import subprocess
+
 import pytest
 
+from cloudless.ctl.resources.dags import stated_settings, summary
 from cloudless.ctl.resources.dags.files import divide
 
 DAG = "from airflow import DAG\n"
@@ -63,3 +67,132 @@ def test_requirements_get_the_supported_airflow(tmp_path):
     write(tmp_path, {"dags/a.py": DAG + imports, "requirements.txt": listed, "more.txt": more})
     (bundle,), _ = divide([str(tmp_path / "dags/a.py")], recursive=False)
     assert bundle.requirements() == ["apache-airflow[http]==3.3.2", "apache-airflow-providers-ftp", "pandas"]
+
+
+COMPOSE = """
+x-airflow-common: &common
+  image: ${AIRFLOW_IMAGE_NAME:-apache/airflow:2.9.1}
+  environment:
+    AIRFLOW__CORE__EXECUTOR: CeleryExecutor
+    AIRFLOW__CORE__DEFAULT_TIMEZONE: Europe/Berlin
+    AIRFLOW_VAR_REGION: north
+    AIRFLOW_CONN_SHOP: postgres://ann:heron-1234@db/shop
+    BUCKET: ${BUCKET}
+    PYTHONPATH: /opt/airflow/lib
+    _PIP_ADDITIONAL_REQUIREMENTS: ${_PIP_ADDITIONAL_REQUIREMENTS:- humanize apache-airflow-providers-http==4.0.0}
+  volumes:
+    - ${AIRFLOW_PROJ_DIR:-.}/dags:/opt/airflow/dags
+    - ./logs:/opt/airflow/logs
+    - ./shared:/opt/airflow/lib
+    - ./out:/opt/airflow/out
+    - ./seeds:/srv/seeds:ro
+    - ~/.aws:/home/airflow/.aws
+services:
+  db: {image: postgres, volumes: ["./data:/var/lib/postgresql/data"]}
+  airflow-init: {<<: *common, volumes: [".:/sources"]}
+  airflow-scheduler: {<<: *common, command: scheduler}
+"""
+
+
+def project(root, files, argument="."):
+    write(root, files)
+    (bundle,), others = divide([str(root / argument)], recursive=False)
+    assert others == []
+    return bundle
+
+
+@pytest.mark.parametrize("argument", [".", "dags", "dags/a.py"])
+def test_a_compose_file_says_what_belongs_to_the_project(tmp_path, argument):
+    files = dict.fromkeys(("shared/x.py", "seeds/a.csv", "sql/q.sql", "logs/a.log", "data/base/1", "shop/app.js"), "")
+    files |= {"dags/a.py": DAG, "docker-compose.yaml": COMPOSE, ".env": "BUCKET=heron-5678"}
+    bundle = project(tmp_path, files, argument)
+    assert set(bundle.code()) == {"dags/a.py", "lib/x.py", "mounts/srv/seeds/a.csv", "sql/q.sql"}
+    assert "out" in bundle.contents.directories
+    assert bundle.contents.links["/srv/seeds"] == "mounts/srv/seeds"
+    assert bundle.requirements() == ["apache-airflow==3.3.2", "humanize", "apache-airflow-providers-http"]
+    assert stated_settings.for_image(bundle.setup) == {
+        "AIRFLOW_HOME": "/opt/airflow",
+        "AIRFLOW_VAR_REGION": "north",
+        "AIRFLOW__CORE__DEFAULT_TIMEZONE": "Europe/Berlin",
+        "PYTHONPATH": "/opt/airflow/lib",
+    }
+    said = "\n".join(summary.notes(bundle, {}))
+    for part in ("SHOP, BUCKET", "import-settings", "CORE__EXECUTOR", "shop/", "/home/airflow/.aws", "Airflow 2.9.1"):
+        assert part in said
+    assert "heron" not in said
+    assert "import-settings" not in "".join(
+        summary.notes(bundle, {"airflow": ["BUCKET"], "airflow-connections": ["SHOP"]})
+    )
+
+
+def test_astronomers_project_is_taken_whole_without_its_credentials(tmp_path):
+    settings = "airflow:\n  connections:\n  - {conn_id: shop, conn_type: http, conn_port: 80}\n  - {conn_id: }"
+    kept = {"dags/a.py": DAG, "include/x.py": "", "any/b.txt": "", "packages.txt": "gcc", "include/ca.pem": "CERT"}
+    kept["Dockerfile"] = "FROM quay.io/astronomer/astro-runtime:12.1.0\nENV STAGE=live\nRUN curl x | sh"
+    private = dict.fromkeys((".env", "prod.env", "airflow.db", "venv/pyvenv.cfg", "venv/x.py", "include/id_rsa"), "")
+    private |= {"include/gcp.json": '{"k": "-----BEGIN PRIVATE KEY-----"}', "airflow_settings.yaml": settings}
+    bundle = project(tmp_path, kept | private | {".dockerignore": "dags/\n**/*.md\n", "any/c.md": ""})
+    assert set(bundle.code()) == set(kept)
+    assert stated_settings.for_image(bundle.setup) == {"AIRFLOW_HOME": "/usr/local/airflow", "STAGE": "live"}
+    (connection,) = stated_settings.for_secrets(bundle.setup)["airflow-connections"].values()
+    assert json.loads(connection.value) == {"conn_type": "http", "port": "80"}
+    said = "\n".join(summary.notes(bundle, {}))
+    assert all(part in said for part in ("not installed: gcc", "are not run", "include/gcp.json"))
+
+
+def test_a_dockerfile_brings_its_copies_and_packages(tmp_path):
+    text = 'ARG V=2.8.0\nFROM apache/airflow:${V}\nCOPY ["etl", "${AIRFLOW_HOME}/jobs"]\nCOPY reqs.txt /\n'
+    text += "RUN pip install -U pip && \\\n  pip install -r /reqs.txt 'rich<11' tqdm==4.1"
+    bundle = project(tmp_path, {"dags/a.py": DAG, "Dockerfile": text, "etl/x.py": "", "reqs.txt": "psycopg2==2.9"})
+    assert set(bundle.code()) == {"dags/a.py", "jobs/x.py"}
+    assert bundle.requirements()[1:] == ["psycopg2-binary==2.9", "rich", "tqdm==4.1"]
+
+
+def test_of_a_larger_repository_only_what_the_code_names_is_taken(tmp_path):
+    code = DAG + "from common import x\nopen('/opt/airflow/seeds/a.csv')\nrow['billing']\nget('http://h/billing/1')"
+    kept = {"airflow/dags/a.py": code, "airflow/seeds/a.csv": "", "common/x.py": "import more", "more.py": ""}
+    bundle = project(
+        tmp_path, kept | dict.fromkeys((".git/HEAD", "airflow/billing/x", "src/web.js", "data/hr.csv"), "")
+    )
+    assert set(bundle.code()) == {"dags/a.py", "seeds/a.csv", "common/x.py", "more.py"}
+
+
+def test_nothing_of_a_home_directory_comes_along(tmp_path, monkeypatch):
+    monkeypatch.setenv("HOME", str(tmp_path))
+    files = {"dags/a.py": DAG + "open('data/taxes.csv')", "data/taxes.csv": "", "docker-compose.yaml": COMPOSE}
+    write(tmp_path, files)
+    (tmp_path / "dags/up").symlink_to(tmp_path)
+    assert set(project(tmp_path, {}, "dags").code()) == {"dags/a.py"}
+    assert set(
+        project(tmp_path / "p", {"dags/a.py": DAG, "compose.yaml": COMPOSE.replace("./shared", "..")}).code()
+    ) == {"dags/a.py"}
+
+
+def test_what_git_ignores_stays_out_unless_it_is_committed_or_asked_for(tmp_path):
+    files = dict.fromkeys(("data/raw/a.csv", "data/seed.csv", "dags/local.py", "dags/tls.key"), "")
+    files |= {
+        "dags/a.py": DAG + "'/opt/airflow/data'",
+        ".gitignore": "data/\nlocal.py\n[",
+        ".dockerignore": "!dags/tls.key",
+    }
+    write(tmp_path, files)
+    for command in ("init -q", "add -f data/seed.csv"):
+        subprocess.run(["git", "-C", tmp_path, *command.split()], check=True)
+    bundle = project(tmp_path, {})
+    assert set(bundle.code()) == {"dags/a.py", "dags/tls.key", "data/seed.csv"}
+    assert "data/raw" in bundle.contents.directories
+
+
+@pytest.mark.parametrize(
+    ("version", "rules"), [("2.9.0", "_v\\d\n^old\n("), ("3.1.0", "*_v[0-9].py\n!a_v2.py\n/old/\n!old/b.py")]
+)
+def test_airflowignore_has_the_syntax_of_the_projects_version_and_only_hides_dags(tmp_path, version, rules):
+    files = dict.fromkeys(("dags/a_v1.py", "dags/old/b.py", "dags/team/old/c.py"), DAG)
+    bundle = project(tmp_path, files | {"dags/.airflowignore": rules, "requirements.txt": f"apache-airflow=={version}"})
+    assert list(map(bundle.name_of, bundle.dag_files)) == ["dags/team/old/c.py"]
+    assert set(bundle.code()) == set(files)
+
+
+def test_a_directory_with_manifests_is_no_project(tmp_path):
+    write(tmp_path, {"web.yaml": "apiVersion: v1", "dags/a.py": DAG, "docker-compose.yaml": COMPOSE})
+    assert divide([str(tmp_path)], recursive=False) == ([], [str(tmp_path)])

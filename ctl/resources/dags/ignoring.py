@@ -1,0 +1,156 @@
+"""Which files of a project stay out of its image, which all namespaces share, and which are no DAG files."""
+
+from __future__ import annotations
+
+import os
+import posixpath
+import re
+import subprocess
+from collections.abc import Iterable, Iterator
+from contextlib import suppress
+from functools import cache, cached_property
+from pathlib import Path
+from typing import Any, Final
+
+from pathspec import GitIgnoreSpec
+
+from cloudless.ctl.resources.dags.text import is_shared, repository_of, text_of
+
+CREDENTIALS: Final = "may hold credentials"
+LOCAL: Final = "local state"
+_CREDENTIALS: Final = re.compile(
+    r".*\.(env|key|p12|pfx|jks|keytab|ppk|kdbx|tfvars|tfstate(\.backup)?)|id_(rsa|dsa|ecdsa|ed25519)|kubeconfig"
+    r"|(credentials?|secrets?|token|kaggle|client_secret.*)(\.(json|ya?ml|toml|ini|cfg|txt|csv))?|.*accesskeys\.csv"
+    r"|airflow\.cfg|airflow_settings\.ya?ml|webserver_config\.py|standalone_admin_password\.txt"
+    r"|simple_auth_manager_passwords\..*|(docker-)?compose(\..*)?\.ya?ml",
+    re.I,
+)
+_PRIVATE_KEY: Final = re.compile(rb"-----BEGIN [A-Z ]*PRIVATE KEY")
+_KEY_BYTES_MAX: Final = 2**16
+_LOCAL_FILES: Final = re.compile(r"airflow\.db(-\w+)?|airflow-.*\.(pid|err|out|log)")
+_LOCAL_MARKS: Final = ("pyvenv.cfg", "conda-meta", "PG_VERSION", "ibdata1", "WiredTiger", ".minio.sys")
+
+
+def _patterns(lines: Iterable[str]) -> list[Any]:
+    found: list[Any] = []
+    for line in lines:
+        with suppress(ValueError, re.error):  # as git, which skips what it cannot read
+            found += [each for each in GitIgnoreSpec.from_lines([line]).patterns if each.include is not None]
+    return found
+
+
+def _verdict(patterns: Iterable[Any], path: Path, base: Path) -> bool | None:
+    """Whether the last pattern that matches excludes the path."""
+    name = path.relative_to(base).as_posix() + "/" * path.is_dir()
+    return next((bool(each.include) for each in reversed(list(patterns)) if each.match_file(name)), None)
+
+
+class Exclusions:
+    """`base` has the .dockerignore. A rule that excludes all of `dags` is about something else, such as Astronomer's
+    separate upload of it. So is a rule of .dockerignore for all of a directory that Compose mounts."""
+
+    def __init__(self, base: Path, dags: Path, mounted: Iterable[Path] = ()) -> None:
+        self._base, self._dags = base, dags
+        self._top = repository_of(base) or base
+        self._git = cache(self._git_patterns)
+        lines = [each.strip() for each in text_of(base / ".dockerignore").splitlines()]
+        rules = [(x[0] == "!", posixpath.normpath(x.lstrip("!/"))) for x in lines if x and x[0] != "#"]
+        self.asked = {base / name for is_kept, name in rules if is_kept and ".." not in name.split("/")}
+        self._docker = _patterns(f"{'!' * is_kept}/{name}" for is_kept, name in rules)
+        self._whole = [each for each in (dags, *mounted) if each != base and each.is_relative_to(base)]
+
+    def reason(self, path: Path) -> str:
+        """Why the file, or all files of the directory, stay out. Empty if they do not."""
+        if path in self.asked and path.is_file():
+            return ""
+        if path.is_dir():
+            is_logs = path.name == "logs" and not any(path.glob("*.py"))
+            if is_logs or path.name == "node_modules" or any(os.path.exists(path / x) for x in _LOCAL_MARKS):
+                return LOCAL
+            return CREDENTIALS if path.name.startswith(".") or is_shared(path) else ""
+        if _LOCAL_FILES.fullmatch(path.name):
+            return LOCAL
+        if path.name.startswith(".") or _CREDENTIALS.fullmatch(path.name) or _has_key(path):
+            return CREDENTIALS
+        return ".dockerignore" if self._by_docker(path) else ".gitignore" if self._by_git(path) else ""
+
+    def _by_docker(self, path: Path) -> bool:
+        if not self._docker or not path.is_relative_to(self._base):
+            return False
+        whole = [each.relative_to(self._base).as_posix() for each in self._whole if path.is_relative_to(each)]
+        return bool(_verdict((x for x in self._docker if not any(map(x.match_file, whole))), path, self._base))
+
+    def _by_git(self, path: Path) -> bool:
+        chain = [each for each in (*reversed(path.parents), path) if each.is_relative_to(self._top)]
+        for depth, each in enumerate(chain):
+            verdicts = (_verdict(self._git(base), each, base) for base in reversed(chain[:depth]))
+            if next((verdict for verdict in verdicts if verdict is not None), False):
+                return path not in self._tracked
+        return False
+
+    def _git_patterns(self, directory: Path) -> list[Any]:
+        found = _patterns(text_of(directory / ".gitignore").splitlines())
+        is_above = directory in self._dags.parents
+        return [each for each in found if not (is_above and _verdict([each], self._dags, directory))]
+
+    @cached_property
+    def _tracked(self) -> set[Path]:
+        """.gitignore does not apply to what is committed."""
+        command = ["git", "-c", "core.fsmonitor=false", "-C", str(self._top), "ls-files", "-z"]
+        with suppress(OSError, subprocess.SubprocessError):
+            listed = subprocess.run(command, capture_output=True, check=True, timeout=60).stdout
+            return {self._top / os.fsdecode(name) for name in listed.split(b"\0")}
+        return set()
+
+
+def _has_key(path: Path) -> bool:
+    if path.suffix == ".py" or path.stat().st_size > _KEY_BYTES_MAX:
+        return False
+    return _PRIVATE_KEY.search(path.read_bytes()) is not None
+
+
+def walk(directory: Path) -> Iterator[Path]:
+    """The files, without hidden ones and virtual environments."""
+    for path in entries(directory) if not (directory / "pyvenv.cfg").exists() else ():
+        if not path.name.startswith("."):
+            yield from (path,) if path.is_file() else walk(path)
+
+
+def entries(directory: Path) -> Iterator[Path]:
+    """Files and directories, without links that lead back."""
+    for path in sorted(directory.iterdir()) if directory.is_dir() else ():
+        leads_back = path.is_symlink() and any(os.path.exists(x) and _is_in(x, path) for x in path.parents)
+        if path.name != "__pycache__" and not leads_back and (os.path.isfile(path) or os.path.isdir(path)):
+            yield path
+
+
+def _is_in(inner: Path, outer: Path) -> bool:
+    return Path(os.path.realpath(inner)).is_relative_to(os.path.realpath(outer))
+
+
+def is_hidden_from_airflow(path: Path, root: Path, syntax: str) -> bool:
+    """Whether an .airflowignore keeps Airflow from looking for DAGs in the file. It can still be imported."""
+    chain = [each for each in (*reversed(path.parents), path) if each.is_relative_to(root)]
+    rules = [(each, _airflow_lines(each)) for each in chain[:-1]]
+    for depth, each in enumerate(chain):
+        if syntax == "regexp":
+            name = each.relative_to(root).as_posix()
+            verdicts: Iterable[bool | None] = [any(_finds(x, name) for _, lines in rules[:depth] for x in lines)]
+        else:
+            verdicts = (_verdict(_patterns(lines), each, base) for base, lines in reversed(rules[:depth]))
+        if next((verdict for verdict in verdicts if verdict is not None), False):
+            return True
+    return False
+
+
+def _airflow_lines(directory: Path) -> list[str]:
+    return list(
+        filter(None, (x.partition("#")[0].rstrip() for x in text_of(directory / ".airflowignore").splitlines()))
+    )
+
+
+def _finds(expression: str, name: str) -> bool:
+    try:
+        return re.search(expression, name) is not None
+    except re.error:  # as Airflow
+        return False

@@ -1,0 +1,61 @@
+"""Tells the user what of a project is in its image, and what is not taken over."""
+
+from __future__ import annotations
+
+import os
+import shlex
+from collections.abc import Collection, Iterable, Iterator, Mapping
+
+from cloudless.airflow_runtime import AIRFLOW_VERSION, PROJECT
+from cloudless.ctl.resources.dags import stated_settings
+from cloudless.ctl.resources.dags.contents import DAGS, MOUNTS
+from cloudless.ctl.resources.dags.files import Bundle
+
+_NAMED_MAX = 6
+
+
+def listed(names: Iterable[str], limit: int = _NAMED_MAX) -> str:
+    every = list(dict.fromkeys(names))
+    return ", ".join(every[:limit]) + (f" and {len(every) - limit} more" if every[limit:] else "")
+
+
+def notes(bundle: Bundle, stored: Mapping[str, Collection[str]]) -> Iterator[str]:
+    """`stored` has the keys that the fabric has, by the name of their secret or config map."""
+    yield from _contents(bundle)
+    setup, packages = bundle.setup, bundle.packages
+    if packages.version:
+        loosened = f", and other versions of {listed(packages.unpinned)}" if packages.unpinned else ""
+        yield f"note: the project is for Airflow {packages.version}, and gets {AIRFLOW_VERSION}{loosened}"
+    if setup.services:
+        what = f"the Compose file is not applied, and neither are its services {listed(setup.services)}"
+        yield f"note: {what}; `cloudlessctl compose up SERVICE` runs one for the tasks"
+    if unused := stated_settings.of_servers(setup):
+        yield f"note: settings of Airflow's own servers have no effect: {listed(x.split('__', 1)[1] for x in unused)}"
+    yield from (f"warning: {each}" for each in setup.warnings)
+    if setup.packages:
+        remedy = "set CLOUDLESS_AIRFLOW_BASE to an image that has them"
+        yield f"warning: system packages are not installed: {listed(setup.packages)}; if tasks need them, {remedy}"
+    wanted = stated_settings.for_secrets(setup)
+    if missing := {
+        key: x for name, keys in wanted.items() for key, x in keys.items() if key not in stored.get(name, ())
+    }:
+        command = f"cloudlessctl workflow import-settings {shlex.quote(os.path.relpath(bundle.root))}"
+        what = f"{listed(missing)} of {listed(each.file.name for each in missing.values())}"
+        yield f"warning: tasks do not get {what}, which may be confidential; `{command}` stores them as secrets"
+    for name, slots in setup.pools.items():
+        command = f"cloudlessctl workflow pool {shlex.quote(name)} --slots {shlex.quote(slots or '1')}"
+        yield f"note: airflow_settings.yaml has a pool, which `{command}` creates"
+
+
+def _contents(bundle: Bundle) -> Iterator[str]:
+    found = bundle.contents
+    tops = sorted({"".join(name.partition("/")[:2]) for name in found.files} - {f"{MOUNTS}/"})
+    tops += [link for link, name in found.links.items() if name.startswith(f"{MOUNTS}/")]
+    if tops != [f"{DAGS}/"] or found.left_out:
+        yield f"note: the image has {listed(tops, 3 * _NAMED_MAX)} at {PROJECT}"
+    reasons: dict[str, list[str]] = {}
+    for path, reason in found.left_out.items():
+        reasons.setdefault(reason, []).append(os.path.relpath(path, bundle.setup.base) + "/" * os.path.isdir(path))
+    if reasons:
+        parts = "; ".join(f"{listed(names)} ({reason})" for reason, names in sorted(reasons.items()))
+        yield f"note: left out: {parts}. `!PATH` in .dockerignore adds a file, for all namespaces to read"

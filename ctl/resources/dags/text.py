@@ -1,0 +1,34 @@
+"""Reads a project's text files, and tells a project's directory from one that holds everything else too."""
+
+from __future__ import annotations
+
+import tempfile
+from pathlib import Path
+from typing import Final
+
+TEXT_BYTES_MAX: Final = 4 * 2**20
+
+
+def text_of(path: Path) -> str:
+    """As editors save it. Empty for what is no file, and cut at the limit."""
+    if not path.is_file():
+        return ""
+    with path.open("rb") as file:
+        data = file.read(TEXT_BYTES_MAX)
+    return data.decode("utf-16" if data[:2] in (b"\xff\xfe", b"\xfe\xff") else "utf-8-sig", "replace")
+
+
+def is_shared(directory: Path) -> bool:
+    """A home directory, a usual one in it, or one of the system: what it holds need not belong together."""
+    directory, home = directory.resolve(), Path.home().resolve()
+    usual = (home / name for name in ("Desktop", "Documents", "Downloads"))
+    is_home = home.is_relative_to(directory) or directory.parent in (Path("/home"), Path("/Users"))
+    return is_home or directory in (*usual, Path(tempfile.gettempdir()).resolve(), *map(Path, _SYSTEM))
+
+
+def repository_of(directory: Path) -> Path | None:
+    found = next((each for each in (directory, *directory.parents) if (each / ".git").exists()), None)
+    return None if found is None or is_shared(found) else found
+
+
+_SYSTEM: Final = ("/etc", "/home", "/mnt", "/opt", "/srv", "/tmp", "/usr", "/var", "/var/tmp")  # noqa: S108
