@@ -101,7 +101,7 @@ class HistoryRecord(_message.Message):
     def __init__(self, sequence: _Optional[int] = ..., time_ms: _Optional[int] = ..., type: _Optional[str] = ..., node: _Optional[str] = ..., token: _Optional[int] = ..., parent: _Optional[int] = ..., index: _Optional[int] = ..., attempt: _Optional[int] = ..., since_ms: _Optional[int] = ..., actor: _Optional[str] = ..., detail: _Optional[str] = ...) -> None: ...
 
 class StoredRun(_message.Message):
-    __slots__ = ("id", "namespace", "workflow", "version", "generation", "phase", "cause", "actor", "start_key", "parent", "date_ms", "created_ms", "started_ms", "ended_ms", "expires_ms", "error_code", "warnings")
+    __slots__ = ("id", "namespace", "workflow", "version", "generation", "phase", "cause", "actor", "start_key", "parent", "date_ms", "created_ms", "started_ms", "ended_ms", "expires_ms", "error_code", "warnings", "logical_ms", "interval_start_ms", "interval_end_ms")
     ID_FIELD_NUMBER: _ClassVar[int]
     NAMESPACE_FIELD_NUMBER: _ClassVar[int]
     WORKFLOW_FIELD_NUMBER: _ClassVar[int]
@@ -119,6 +119,9 @@ class StoredRun(_message.Message):
     EXPIRES_MS_FIELD_NUMBER: _ClassVar[int]
     ERROR_CODE_FIELD_NUMBER: _ClassVar[int]
     WARNINGS_FIELD_NUMBER: _ClassVar[int]
+    LOGICAL_MS_FIELD_NUMBER: _ClassVar[int]
+    INTERVAL_START_MS_FIELD_NUMBER: _ClassVar[int]
+    INTERVAL_END_MS_FIELD_NUMBER: _ClassVar[int]
     id: int
     namespace: str
     workflow: str
@@ -136,7 +139,10 @@ class StoredRun(_message.Message):
     expires_ms: int
     error_code: str
     warnings: int
-    def __init__(self, id: _Optional[int] = ..., namespace: _Optional[str] = ..., workflow: _Optional[str] = ..., version: _Optional[int] = ..., generation: _Optional[int] = ..., phase: _Optional[str] = ..., cause: _Optional[str] = ..., actor: _Optional[str] = ..., start_key: _Optional[str] = ..., parent: _Optional[int] = ..., date_ms: _Optional[int] = ..., created_ms: _Optional[int] = ..., started_ms: _Optional[int] = ..., ended_ms: _Optional[int] = ..., expires_ms: _Optional[int] = ..., error_code: _Optional[str] = ..., warnings: _Optional[int] = ...) -> None: ...
+    logical_ms: int
+    interval_start_ms: int
+    interval_end_ms: int
+    def __init__(self, id: _Optional[int] = ..., namespace: _Optional[str] = ..., workflow: _Optional[str] = ..., version: _Optional[int] = ..., generation: _Optional[int] = ..., phase: _Optional[str] = ..., cause: _Optional[str] = ..., actor: _Optional[str] = ..., start_key: _Optional[str] = ..., parent: _Optional[int] = ..., date_ms: _Optional[int] = ..., created_ms: _Optional[int] = ..., started_ms: _Optional[int] = ..., ended_ms: _Optional[int] = ..., expires_ms: _Optional[int] = ..., error_code: _Optional[str] = ..., warnings: _Optional[int] = ..., logical_ms: _Optional[int] = ..., interval_start_ms: _Optional[int] = ..., interval_end_ms: _Optional[int] = ...) -> None: ...
 
 class RunEvent(_message.Message):
     __slots__ = ("type", "description", "warning")

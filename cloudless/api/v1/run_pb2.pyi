@@ -8,7 +8,7 @@ from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
 DESCRIPTOR: _descriptor.FileDescriptor
 
 class WorkflowRun(_message.Message):
-    __slots__ = ("namespace", "id", "workflow", "generation", "version", "phase", "cause", "actor", "key", "parent", "date_ms", "created_ms", "started_ms", "ended_ms", "expires_ms", "error", "warnings", "incidents", "undelivered", "uid", "input_json", "output_json", "steps", "tokens", "sequence")
+    __slots__ = ("namespace", "id", "workflow", "generation", "version", "phase", "cause", "actor", "key", "parent", "date_ms", "logical_date_ms", "interval_start_ms", "interval_end_ms", "created_ms", "started_ms", "ended_ms", "expires_ms", "error", "warnings", "incidents", "undelivered", "uid", "input_json", "output_json", "steps", "tokens", "sequence")
     NAMESPACE_FIELD_NUMBER: _ClassVar[int]
     ID_FIELD_NUMBER: _ClassVar[int]
     WORKFLOW_FIELD_NUMBER: _ClassVar[int]
@@ -20,6 +20,9 @@ class WorkflowRun(_message.Message):
     KEY_FIELD_NUMBER: _ClassVar[int]
     PARENT_FIELD_NUMBER: _ClassVar[int]
     DATE_MS_FIELD_NUMBER: _ClassVar[int]
+    LOGICAL_DATE_MS_FIELD_NUMBER: _ClassVar[int]
+    INTERVAL_START_MS_FIELD_NUMBER: _ClassVar[int]
+    INTERVAL_END_MS_FIELD_NUMBER: _ClassVar[int]
     CREATED_MS_FIELD_NUMBER: _ClassVar[int]
     STARTED_MS_FIELD_NUMBER: _ClassVar[int]
     ENDED_MS_FIELD_NUMBER: _ClassVar[int]
@@ -45,6 +48,9 @@ class WorkflowRun(_message.Message):
     key: str
     parent: int
     date_ms: int
+    logical_date_ms: int
+    interval_start_ms: int
+    interval_end_ms: int
     created_ms: int
     started_ms: int
     ended_ms: int
@@ -59,7 +65,7 @@ class WorkflowRun(_message.Message):
     steps: _containers.RepeatedCompositeFieldContainer[WorkflowRunStep]
     tokens: _containers.RepeatedCompositeFieldContainer[WorkflowRunToken]
     sequence: int
-    def __init__(self, namespace: _Optional[str] = ..., id: _Optional[int] = ..., workflow: _Optional[str] = ..., generation: _Optional[int] = ..., version: _Optional[int] = ..., phase: _Optional[str] = ..., cause: _Optional[str] = ..., actor: _Optional[str] = ..., key: _Optional[str] = ..., parent: _Optional[int] = ..., date_ms: _Optional[int] = ..., created_ms: _Optional[int] = ..., started_ms: _Optional[int] = ..., ended_ms: _Optional[int] = ..., expires_ms: _Optional[int] = ..., error: _Optional[_Union[StepError, _Mapping]] = ..., warnings: _Optional[int] = ..., incidents: _Optional[int] = ..., undelivered: _Optional[_Iterable[_Union[StepError, _Mapping]]] = ..., uid: _Optional[str] = ..., input_json: _Optional[str] = ..., output_json: _Optional[str] = ..., steps: _Optional[_Iterable[_Union[WorkflowRunStep, _Mapping]]] = ..., tokens: _Optional[_Iterable[_Union[WorkflowRunToken, _Mapping]]] = ..., sequence: _Optional[int] = ...) -> None: ...
+    def __init__(self, namespace: _Optional[str] = ..., id: _Optional[int] = ..., workflow: _Optional[str] = ..., generation: _Optional[int] = ..., version: _Optional[int] = ..., phase: _Optional[str] = ..., cause: _Optional[str] = ..., actor: _Optional[str] = ..., key: _Optional[str] = ..., parent: _Optional[int] = ..., date_ms: _Optional[int] = ..., logical_date_ms: _Optional[int] = ..., interval_start_ms: _Optional[int] = ..., interval_end_ms: _Optional[int] = ..., created_ms: _Optional[int] = ..., started_ms: _Optional[int] = ..., ended_ms: _Optional[int] = ..., expires_ms: _Optional[int] = ..., error: _Optional[_Union[StepError, _Mapping]] = ..., warnings: _Optional[int] = ..., incidents: _Optional[int] = ..., undelivered: _Optional[_Iterable[_Union[StepError, _Mapping]]] = ..., uid: _Optional[str] = ..., input_json: _Optional[str] = ..., output_json: _Optional[str] = ..., steps: _Optional[_Iterable[_Union[WorkflowRunStep, _Mapping]]] = ..., tokens: _Optional[_Iterable[_Union[WorkflowRunToken, _Mapping]]] = ..., sequence: _Optional[int] = ...) -> None: ...
 
 class StepError(_message.Message):
     __slots__ = ("code", "message", "step")
@@ -160,7 +166,7 @@ class WorkflowRunToken(_message.Message):
     def __init__(self, id: _Optional[int] = ..., step: _Optional[str] = ..., parent: _Optional[int] = ..., role: _Optional[str] = ..., status: _Optional[str] = ..., key: _Optional[str] = ..., index: _Optional[int] = ..., attempt: _Optional[int] = ..., since_ms: _Optional[int] = ..., due_ms: _Optional[int] = ..., deadline_ms: _Optional[int] = ..., executor: _Optional[str] = ..., task_type: _Optional[str] = ..., correlation_key: _Optional[str] = ..., holder: _Optional[str] = ..., candidates: _Optional[_Iterable[str]] = ..., child: _Optional[int] = ..., error: _Optional[_Union[StepError, _Mapping]] = ...) -> None: ...
 
 class StartWorkflowRunRequest(_message.Message):
-    __slots__ = ("namespace", "workflow", "input_json", "key", "date_ms", "at", "version")
+    __slots__ = ("namespace", "workflow", "input_json", "key", "date_ms", "at", "version", "by_task")
     NAMESPACE_FIELD_NUMBER: _ClassVar[int]
     WORKFLOW_FIELD_NUMBER: _ClassVar[int]
     INPUT_JSON_FIELD_NUMBER: _ClassVar[int]
@@ -168,6 +174,7 @@ class StartWorkflowRunRequest(_message.Message):
     DATE_MS_FIELD_NUMBER: _ClassVar[int]
     AT_FIELD_NUMBER: _ClassVar[int]
     VERSION_FIELD_NUMBER: _ClassVar[int]
+    BY_TASK_FIELD_NUMBER: _ClassVar[int]
     namespace: str
     workflow: str
     input_json: str
@@ -175,7 +182,8 @@ class StartWorkflowRunRequest(_message.Message):
     date_ms: int
     at: _containers.RepeatedScalarFieldContainer[str]
     version: int
-    def __init__(self, namespace: _Optional[str] = ..., workflow: _Optional[str] = ..., input_json: _Optional[str] = ..., key: _Optional[str] = ..., date_ms: _Optional[int] = ..., at: _Optional[_Iterable[str]] = ..., version: _Optional[int] = ...) -> None: ...
+    by_task: bool
+    def __init__(self, namespace: _Optional[str] = ..., workflow: _Optional[str] = ..., input_json: _Optional[str] = ..., key: _Optional[str] = ..., date_ms: _Optional[int] = ..., at: _Optional[_Iterable[str]] = ..., version: _Optional[int] = ..., by_task: bool = ...) -> None: ...
 
 class StartWorkflowRunResponse(_message.Message):
     __slots__ = ("run", "created")

@@ -192,12 +192,14 @@ class CreateBackfillRequest(_message.Message):
     def __init__(self, namespace: _Optional[str] = ..., workflow: _Optional[str] = ..., start: _Optional[str] = ..., end: _Optional[str] = ..., reprocess: _Optional[str] = ..., max_active_runs: _Optional[int] = ..., input_json: _Optional[str] = ..., dry_run: bool = ...) -> None: ...
 
 class CreateBackfillResponse(_message.Message):
-    __slots__ = ("backfill", "dates_ms")
+    __slots__ = ("backfill", "dates_ms", "logical_dates_ms")
     BACKFILL_FIELD_NUMBER: _ClassVar[int]
     DATES_MS_FIELD_NUMBER: _ClassVar[int]
+    LOGICAL_DATES_MS_FIELD_NUMBER: _ClassVar[int]
     backfill: Backfill
     dates_ms: _containers.RepeatedScalarFieldContainer[int]
-    def __init__(self, backfill: _Optional[_Union[Backfill, _Mapping]] = ..., dates_ms: _Optional[_Iterable[int]] = ...) -> None: ...
+    logical_dates_ms: _containers.RepeatedScalarFieldContainer[int]
+    def __init__(self, backfill: _Optional[_Union[Backfill, _Mapping]] = ..., dates_ms: _Optional[_Iterable[int]] = ..., logical_dates_ms: _Optional[_Iterable[int]] = ...) -> None: ...
 
 class ListBackfillsRequest(_message.Message):
     __slots__ = ("namespace", "workflow")

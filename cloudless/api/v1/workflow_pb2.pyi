@@ -45,6 +45,15 @@ class WorkflowOutcome(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     WORKFLOW_OUTCOME_UNSPECIFIED: _ClassVar[WorkflowOutcome]
     WORKFLOW_OUTCOME_ALL_STEPS: _ClassVar[WorkflowOutcome]
     WORKFLOW_OUTCOME_LAST_STEPS: _ClassVar[WorkflowOutcome]
+    WORKFLOW_OUTCOME_FIRST_FAILURE: _ClassVar[WorkflowOutcome]
+
+class ScheduleTimetable(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
+    __slots__ = ()
+    SCHEDULE_TIMETABLE_UNSPECIFIED: _ClassVar[ScheduleTimetable]
+    SCHEDULE_TIMETABLE_TRIGGER: _ClassVar[ScheduleTimetable]
+    SCHEDULE_TIMETABLE_DATA_INTERVAL: _ClassVar[ScheduleTimetable]
+    SCHEDULE_TIMETABLE_PARTITION: _ClassVar[ScheduleTimetable]
+    SCHEDULE_TIMETABLE_ONCE: _ClassVar[ScheduleTimetable]
 WORKFLOW_ON_ERROR_UNSPECIFIED: WorkflowOnError
 WORKFLOW_ON_ERROR_FAIL: WorkflowOnError
 WORKFLOW_ON_ERROR_INCIDENT: WorkflowOnError
@@ -68,9 +77,15 @@ STEP_TRIGGER_ALWAYS: StepTrigger
 WORKFLOW_OUTCOME_UNSPECIFIED: WorkflowOutcome
 WORKFLOW_OUTCOME_ALL_STEPS: WorkflowOutcome
 WORKFLOW_OUTCOME_LAST_STEPS: WorkflowOutcome
+WORKFLOW_OUTCOME_FIRST_FAILURE: WorkflowOutcome
+SCHEDULE_TIMETABLE_UNSPECIFIED: ScheduleTimetable
+SCHEDULE_TIMETABLE_TRIGGER: ScheduleTimetable
+SCHEDULE_TIMETABLE_DATA_INTERVAL: ScheduleTimetable
+SCHEDULE_TIMETABLE_PARTITION: ScheduleTimetable
+SCHEDULE_TIMETABLE_ONCE: ScheduleTimetable
 
 class WorkflowSchedule(_message.Message):
-    __slots__ = ("cron", "time_zone", "concurrency", "missed", "suspend", "every_ms", "start", "end", "input_json", "times")
+    __slots__ = ("cron", "time_zone", "concurrency", "missed", "suspend", "every_ms", "start", "end", "input_json", "times", "timetable", "window_ms", "intervals")
     CRON_FIELD_NUMBER: _ClassVar[int]
     TIME_ZONE_FIELD_NUMBER: _ClassVar[int]
     CONCURRENCY_FIELD_NUMBER: _ClassVar[int]
@@ -81,6 +96,9 @@ class WorkflowSchedule(_message.Message):
     END_FIELD_NUMBER: _ClassVar[int]
     INPUT_JSON_FIELD_NUMBER: _ClassVar[int]
     TIMES_FIELD_NUMBER: _ClassVar[int]
+    TIMETABLE_FIELD_NUMBER: _ClassVar[int]
+    WINDOW_MS_FIELD_NUMBER: _ClassVar[int]
+    INTERVALS_FIELD_NUMBER: _ClassVar[int]
     cron: str
     time_zone: str
     concurrency: _spec_pb2.ConcurrencyPolicy
@@ -91,7 +109,10 @@ class WorkflowSchedule(_message.Message):
     end: str
     input_json: str
     times: _containers.RepeatedScalarFieldContainer[str]
-    def __init__(self, cron: _Optional[str] = ..., time_zone: _Optional[str] = ..., concurrency: _Optional[_Union[_spec_pb2.ConcurrencyPolicy, str]] = ..., missed: _Optional[_Union[_spec_pb2.MissedRuns, str]] = ..., suspend: bool = ..., every_ms: _Optional[int] = ..., start: _Optional[str] = ..., end: _Optional[str] = ..., input_json: _Optional[str] = ..., times: _Optional[_Iterable[str]] = ...) -> None: ...
+    timetable: ScheduleTimetable
+    window_ms: int
+    intervals: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, cron: _Optional[str] = ..., time_zone: _Optional[str] = ..., concurrency: _Optional[_Union[_spec_pb2.ConcurrencyPolicy, str]] = ..., missed: _Optional[_Union[_spec_pb2.MissedRuns, str]] = ..., suspend: bool = ..., every_ms: _Optional[int] = ..., start: _Optional[str] = ..., end: _Optional[str] = ..., input_json: _Optional[str] = ..., times: _Optional[_Iterable[str]] = ..., timetable: _Optional[_Union[ScheduleTimetable, str]] = ..., window_ms: _Optional[int] = ..., intervals: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class WorkflowStart(_message.Message):
     __slots__ = ("message", "datasets", "partitions_json")
@@ -422,7 +443,7 @@ class StepCheck(_message.Message):
     def __init__(self, name: _Optional[str] = ..., cel: _Optional[str] = ..., warn: bool = ...) -> None: ...
 
 class WorkflowStep(_message.Message):
-    __slots__ = ("name", "needs", "trigger", "when", "for_each", "loop", "sensor", "pool", "pool_slots", "vars_json", "job", "worker", "http", "wait", "publish", "form", "approval", "ai", "call", "set_json", "switch", "fail", "end", "steps", "input_json", "output_json", "output_schema_json", "checks", "retry", "timeout_ms", "catch", "interrupts", "on_error", "on_lost", "reads", "writes", "next", "skip_on", "start_timeout_ms", "files", "batch")
+    __slots__ = ("name", "needs", "trigger", "when", "for_each", "loop", "sensor", "pool", "pool_slots", "vars_json", "job", "worker", "http", "wait", "publish", "form", "approval", "ai", "call", "set_json", "switch", "fail", "end", "steps", "input_json", "output_json", "output_schema_json", "checks", "retry", "timeout_ms", "catch", "interrupts", "on_error", "on_lost", "reads", "writes", "next", "skip_on", "start_timeout_ms", "files", "batch", "max_active")
     NAME_FIELD_NUMBER: _ClassVar[int]
     NEEDS_FIELD_NUMBER: _ClassVar[int]
     TRIGGER_FIELD_NUMBER: _ClassVar[int]
@@ -464,6 +485,7 @@ class WorkflowStep(_message.Message):
     START_TIMEOUT_MS_FIELD_NUMBER: _ClassVar[int]
     FILES_FIELD_NUMBER: _ClassVar[int]
     BATCH_FIELD_NUMBER: _ClassVar[int]
+    MAX_ACTIVE_FIELD_NUMBER: _ClassVar[int]
     name: str
     needs: _containers.RepeatedScalarFieldContainer[str]
     trigger: StepTrigger
@@ -505,10 +527,11 @@ class WorkflowStep(_message.Message):
     start_timeout_ms: int
     files: _containers.RepeatedScalarFieldContainer[str]
     batch: _spec_pb2.BatchCommand
-    def __init__(self, name: _Optional[str] = ..., needs: _Optional[_Iterable[str]] = ..., trigger: _Optional[_Union[StepTrigger, str]] = ..., when: _Optional[str] = ..., for_each: _Optional[_Union[StepForEach, _Mapping]] = ..., loop: _Optional[_Union[StepLoop, _Mapping]] = ..., sensor: _Optional[_Union[StepSensor, _Mapping]] = ..., pool: _Optional[str] = ..., pool_slots: _Optional[int] = ..., vars_json: _Optional[str] = ..., job: _Optional[_Union[_spec_pb2.WorkloadSpec, _Mapping]] = ..., worker: _Optional[_Union[WorkerStep, _Mapping]] = ..., http: _Optional[_Union[HttpStep, _Mapping]] = ..., wait: _Optional[_Union[WaitStep, _Mapping]] = ..., publish: _Optional[_Union[PublishStep, _Mapping]] = ..., form: _Optional[_Union[FormStep, _Mapping]] = ..., approval: _Optional[_Union[ApprovalStep, _Mapping]] = ..., ai: _Optional[_Union[AiStep, _Mapping]] = ..., call: _Optional[_Union[CallStep, _Mapping]] = ..., set_json: _Optional[str] = ..., switch: _Optional[_Iterable[_Union[SwitchCase, _Mapping]]] = ..., fail: _Optional[_Union[FailStep, _Mapping]] = ..., end: _Optional[_Union[EndStep, _Mapping]] = ..., steps: _Optional[_Iterable[_Union[WorkflowStep, _Mapping]]] = ..., input_json: _Optional[str] = ..., output_json: _Optional[str] = ..., output_schema_json: _Optional[str] = ..., checks: _Optional[_Iterable[_Union[StepCheck, _Mapping]]] = ..., retry: _Optional[_Union[StepRetry, _Mapping]] = ..., timeout_ms: _Optional[int] = ..., catch: _Optional[_Iterable[_Union[StepCatch, _Mapping]]] = ..., interrupts: _Optional[_Iterable[_Union[StepInterrupt, _Mapping]]] = ..., on_error: _Optional[_Union[WorkflowOnError, str]] = ..., on_lost: _Optional[_Union[StepOnLost, str]] = ..., reads: _Optional[_Iterable[str]] = ..., writes: _Optional[_Iterable[str]] = ..., next: _Optional[_Iterable[str]] = ..., skip_on: _Optional[_Iterable[str]] = ..., start_timeout_ms: _Optional[int] = ..., files: _Optional[_Iterable[str]] = ..., batch: _Optional[_Union[_spec_pb2.BatchCommand, _Mapping]] = ...) -> None: ...
+    max_active: int
+    def __init__(self, name: _Optional[str] = ..., needs: _Optional[_Iterable[str]] = ..., trigger: _Optional[_Union[StepTrigger, str]] = ..., when: _Optional[str] = ..., for_each: _Optional[_Union[StepForEach, _Mapping]] = ..., loop: _Optional[_Union[StepLoop, _Mapping]] = ..., sensor: _Optional[_Union[StepSensor, _Mapping]] = ..., pool: _Optional[str] = ..., pool_slots: _Optional[int] = ..., vars_json: _Optional[str] = ..., job: _Optional[_Union[_spec_pb2.WorkloadSpec, _Mapping]] = ..., worker: _Optional[_Union[WorkerStep, _Mapping]] = ..., http: _Optional[_Union[HttpStep, _Mapping]] = ..., wait: _Optional[_Union[WaitStep, _Mapping]] = ..., publish: _Optional[_Union[PublishStep, _Mapping]] = ..., form: _Optional[_Union[FormStep, _Mapping]] = ..., approval: _Optional[_Union[ApprovalStep, _Mapping]] = ..., ai: _Optional[_Union[AiStep, _Mapping]] = ..., call: _Optional[_Union[CallStep, _Mapping]] = ..., set_json: _Optional[str] = ..., switch: _Optional[_Iterable[_Union[SwitchCase, _Mapping]]] = ..., fail: _Optional[_Union[FailStep, _Mapping]] = ..., end: _Optional[_Union[EndStep, _Mapping]] = ..., steps: _Optional[_Iterable[_Union[WorkflowStep, _Mapping]]] = ..., input_json: _Optional[str] = ..., output_json: _Optional[str] = ..., output_schema_json: _Optional[str] = ..., checks: _Optional[_Iterable[_Union[StepCheck, _Mapping]]] = ..., retry: _Optional[_Union[StepRetry, _Mapping]] = ..., timeout_ms: _Optional[int] = ..., catch: _Optional[_Iterable[_Union[StepCatch, _Mapping]]] = ..., interrupts: _Optional[_Iterable[_Union[StepInterrupt, _Mapping]]] = ..., on_error: _Optional[_Union[WorkflowOnError, str]] = ..., on_lost: _Optional[_Union[StepOnLost, str]] = ..., reads: _Optional[_Iterable[str]] = ..., writes: _Optional[_Iterable[str]] = ..., next: _Optional[_Iterable[str]] = ..., skip_on: _Optional[_Iterable[str]] = ..., start_timeout_ms: _Optional[int] = ..., files: _Optional[_Iterable[str]] = ..., batch: _Optional[_Union[_spec_pb2.BatchCommand, _Mapping]] = ..., max_active: _Optional[int] = ...) -> None: ...
 
 class WorkflowSpec(_message.Message):
-    __slots__ = ("description", "schedule", "start_on", "max_active_runs", "input_schema_json", "vars_json", "output_json", "timeout_ms", "due_ms", "freshness", "on_error", "retention_ms", "providers", "prompts", "mail", "lineage", "mask", "redact", "bucket", "bpmn", "steps", "on_exit", "on_failure", "outcome")
+    __slots__ = ("description", "schedule", "start_on", "max_active_runs", "input_schema_json", "vars_json", "output_json", "timeout_ms", "due_ms", "freshness", "on_error", "retention_ms", "providers", "prompts", "mail", "lineage", "mask", "redact", "bucket", "bpmn", "steps", "on_exit", "on_failure", "outcome", "start_paused", "pause_after_failures", "max_active_jobs", "allowed_causes")
     class FreshnessEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -540,6 +563,10 @@ class WorkflowSpec(_message.Message):
     ON_EXIT_FIELD_NUMBER: _ClassVar[int]
     ON_FAILURE_FIELD_NUMBER: _ClassVar[int]
     OUTCOME_FIELD_NUMBER: _ClassVar[int]
+    START_PAUSED_FIELD_NUMBER: _ClassVar[int]
+    PAUSE_AFTER_FAILURES_FIELD_NUMBER: _ClassVar[int]
+    MAX_ACTIVE_JOBS_FIELD_NUMBER: _ClassVar[int]
+    ALLOWED_CAUSES_FIELD_NUMBER: _ClassVar[int]
     description: str
     schedule: WorkflowSchedule
     start_on: _containers.RepeatedCompositeFieldContainer[WorkflowStart]
@@ -564,7 +591,11 @@ class WorkflowSpec(_message.Message):
     on_exit: _containers.RepeatedCompositeFieldContainer[WorkflowStep]
     on_failure: _containers.RepeatedCompositeFieldContainer[StepNotification]
     outcome: WorkflowOutcome
-    def __init__(self, description: _Optional[str] = ..., schedule: _Optional[_Union[WorkflowSchedule, _Mapping]] = ..., start_on: _Optional[_Iterable[_Union[WorkflowStart, _Mapping]]] = ..., max_active_runs: _Optional[int] = ..., input_schema_json: _Optional[str] = ..., vars_json: _Optional[str] = ..., output_json: _Optional[str] = ..., timeout_ms: _Optional[int] = ..., due_ms: _Optional[int] = ..., freshness: _Optional[_Mapping[str, str]] = ..., on_error: _Optional[_Union[WorkflowOnError, str]] = ..., retention_ms: _Optional[int] = ..., providers: _Optional[_Iterable[_Union[WorkflowProvider, _Mapping]]] = ..., prompts: _Optional[_Iterable[_Union[WorkflowPrompt, _Mapping]]] = ..., mail: _Optional[_Union[WorkflowMail, _Mapping]] = ..., lineage: _Optional[_Union[WorkflowLineage, _Mapping]] = ..., mask: _Optional[_Iterable[str]] = ..., redact: _Optional[_Iterable[str]] = ..., bucket: _Optional[str] = ..., bpmn: _Optional[_Union[WorkflowBpmn, _Mapping]] = ..., steps: _Optional[_Iterable[_Union[WorkflowStep, _Mapping]]] = ..., on_exit: _Optional[_Iterable[_Union[WorkflowStep, _Mapping]]] = ..., on_failure: _Optional[_Iterable[_Union[StepNotification, _Mapping]]] = ..., outcome: _Optional[_Union[WorkflowOutcome, str]] = ...) -> None: ...
+    start_paused: bool
+    pause_after_failures: int
+    max_active_jobs: int
+    allowed_causes: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, description: _Optional[str] = ..., schedule: _Optional[_Union[WorkflowSchedule, _Mapping]] = ..., start_on: _Optional[_Iterable[_Union[WorkflowStart, _Mapping]]] = ..., max_active_runs: _Optional[int] = ..., input_schema_json: _Optional[str] = ..., vars_json: _Optional[str] = ..., output_json: _Optional[str] = ..., timeout_ms: _Optional[int] = ..., due_ms: _Optional[int] = ..., freshness: _Optional[_Mapping[str, str]] = ..., on_error: _Optional[_Union[WorkflowOnError, str]] = ..., retention_ms: _Optional[int] = ..., providers: _Optional[_Iterable[_Union[WorkflowProvider, _Mapping]]] = ..., prompts: _Optional[_Iterable[_Union[WorkflowPrompt, _Mapping]]] = ..., mail: _Optional[_Union[WorkflowMail, _Mapping]] = ..., lineage: _Optional[_Union[WorkflowLineage, _Mapping]] = ..., mask: _Optional[_Iterable[str]] = ..., redact: _Optional[_Iterable[str]] = ..., bucket: _Optional[str] = ..., bpmn: _Optional[_Union[WorkflowBpmn, _Mapping]] = ..., steps: _Optional[_Iterable[_Union[WorkflowStep, _Mapping]]] = ..., on_exit: _Optional[_Iterable[_Union[WorkflowStep, _Mapping]]] = ..., on_failure: _Optional[_Iterable[_Union[StepNotification, _Mapping]]] = ..., outcome: _Optional[_Union[WorkflowOutcome, str]] = ..., start_paused: bool = ..., pause_after_failures: _Optional[int] = ..., max_active_jobs: _Optional[int] = ..., allowed_causes: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class Workflow(_message.Message):
     __slots__ = ("metadata", "spec", "revision", "created_at_ms", "updated_at_ms", "generation", "version", "paused")
@@ -757,18 +788,27 @@ class StoredWorkflow(_message.Message):
     def __init__(self, metadata: _Optional[_Union[_spec_pb2.Metadata, _Mapping]] = ..., spec: _Optional[bytes] = ..., revision: _Optional[int] = ..., created_at_ms: _Optional[int] = ..., updated_at_ms: _Optional[int] = ..., generation: _Optional[int] = ..., version: _Optional[int] = ...) -> None: ...
 
 class PutWorkflow(_message.Message):
-    __slots__ = ("metadata", "spec", "expected_revision", "graph", "author_role")
+    __slots__ = ("metadata", "spec", "expected_revision", "graph", "author_role", "first_records")
+    class FirstRecordsEntry(_message.Message):
+        __slots__ = ("key", "value")
+        KEY_FIELD_NUMBER: _ClassVar[int]
+        VALUE_FIELD_NUMBER: _ClassVar[int]
+        key: str
+        value: str
+        def __init__(self, key: _Optional[str] = ..., value: _Optional[str] = ...) -> None: ...
     METADATA_FIELD_NUMBER: _ClassVar[int]
     SPEC_FIELD_NUMBER: _ClassVar[int]
     EXPECTED_REVISION_FIELD_NUMBER: _ClassVar[int]
     GRAPH_FIELD_NUMBER: _ClassVar[int]
     AUTHOR_ROLE_FIELD_NUMBER: _ClassVar[int]
+    FIRST_RECORDS_FIELD_NUMBER: _ClassVar[int]
     metadata: _spec_pb2.Metadata
     spec: bytes
     expected_revision: int
     graph: bytes
     author_role: str
-    def __init__(self, metadata: _Optional[_Union[_spec_pb2.Metadata, _Mapping]] = ..., spec: _Optional[bytes] = ..., expected_revision: _Optional[int] = ..., graph: _Optional[bytes] = ..., author_role: _Optional[str] = ...) -> None: ...
+    first_records: _containers.ScalarMap[str, str]
+    def __init__(self, metadata: _Optional[_Union[_spec_pb2.Metadata, _Mapping]] = ..., spec: _Optional[bytes] = ..., expected_revision: _Optional[int] = ..., graph: _Optional[bytes] = ..., author_role: _Optional[str] = ..., first_records: _Optional[_Mapping[str, str]] = ...) -> None: ...
 
 class DeleteWorkflow(_message.Message):
     __slots__ = ("namespace", "name")

@@ -118,7 +118,7 @@ def _first_change(zone: ZoneInfo, from_s: int, to_s: int) -> int | None:
 
 def problem(expression: str) -> Problem | None:
     """The error in a cron expression, and its location; None if the expression is valid and recurs."""
-    text = _MACROS.get(expression.strip().upper(), expression)
+    text = expanded(expression)
     if len(text) > EXPRESSION_LENGTH_MAX:
         return Problem(f"the expression has {len(text)} characters", f"use at most {EXPRESSION_LENGTH_MAX}")
     parts = text.upper().split()
@@ -173,6 +173,11 @@ def _next_due(cron: str, time_zone: str, after_s: int) -> int | None:
     return None if found is None else found * 1000
 
 
+def expanded(expression: str) -> str:
+    """The five fields of a name such as `@daily`."""
+    return _MACROS.get(expression.strip().upper(), expression)
+
+
 def utc_offset_ms(time_zone: str, at_ms: int) -> int:
     """How far a clock of the zone is ahead of UTC at that time."""
     return _offset_s(zone_of(time_zone or "UTC"), at_ms // 1000) * 1000
@@ -204,7 +209,7 @@ def due_between(schedule: Schedule, after_ms: int, until_ms: int, limit: int) ->
 def _dues(cron: str, time_zone: str, after_s: int) -> Iterator[int]:
     """Due times after an instant, in seconds, in order."""
     zone = zone_of(time_zone or "UTC")
-    expression = _MACROS.get(cron.strip().upper(), cron)
+    expression = expanded(cron)
     if not 0 <= after_s < _YEAR_9000_S:
         return iter(())
     try:

@@ -85,8 +85,8 @@ def _definition(c: Checker, spec: WorkflowSpec, namespace: str) -> Definition | 
     steps.exit_steps({node.id for node in flow.nodes[1:]})
     hooks += steps.failure_hooks()
     flow = replace(flow, nodes=(*flow.nodes, *steps.nodes[compiled:]))
-    if spec.outcome is WorkflowOutcome.LAST_STEPS and not flow.nodes[0].dag:
-        c.report("spec.outcome", "LastSteps requires steps that are ordered by needs", "remove it")
+    if spec.outcome not in (None, WorkflowOutcome.ALL_STEPS) and not flow.nodes[0].dag:
+        c.report("spec.outcome", f"{spec.outcome} requires steps that are ordered by needs", "remove it")
     root = replace(
         flow.nodes[0],
         inputs=inputs,
@@ -94,6 +94,7 @@ def _definition(c: Checker, spec: WorkflowSpec, namespace: str) -> Definition | 
         timeout_ms=c.duration("spec.timeout", spec.timeout_ms),
         hooks=hooks,
         last_steps_decide=spec.outcome is WorkflowOutcome.LAST_STEPS,
+        fails_fast=spec.outcome is WorkflowOutcome.FIRST_FAILURE,
     )
     _check_settings(c, spec)
     definition = Definition(

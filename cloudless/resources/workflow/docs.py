@@ -19,6 +19,9 @@ DOCS: Final[Mapping[Any, Mapping[str, str]]] = {
         "end": "Latest due date or time.",
         "input_json": "Input of scheduled runs and of backfills.",
         "times": "Up to 10,000 due times, instead of cron or every.",
+        "timetable": "Follows Airflow's rules, and gives runs a logical date: Trigger, DataInterval, Partition, Once.",
+        "window_ms": "With timetable: Trigger, the length of the data interval that ends at each due time.",
+        "intervals": "With a timetable, the data interval of each of times, as START/END.",
     },
     model.WorkflowStart: {
         "message": "Name of a message. Each one starts a run, with its payload as input.",
@@ -179,6 +182,7 @@ DOCS: Final[Mapping[Any, Mapping[str, str]]] = {
         "sensor": "Repeats a job, worker or http step until it is ready.",
         "pool": "Pool of the namespace in which each attempt needs a slot; `workflow pool` sets its size.",
         "pool_slots": "Slots that an attempt needs; 1 by default.",
+        "max_active": "Most attempts of this step at a time, in all runs together. No limit by default.",
         "vars_json": "Variables that only this step and its nested steps see; templates.",
         "job": "Runs a job. Its commands, arguments and variable values are templates.",
         "batch": "Runs a command for each item in warm containers of the job; `cloudlessctl map` writes it.",
@@ -236,6 +240,13 @@ DOCS: Final[Mapping[Any, Mapping[str, str]]] = {
         "steps": "The steps.",
         "on_exit": "Steps that run after any end, also a timeout or cancellation. They see run.phase and run.error.",
         "on_failure": "Notifications to send when a run fails, such as [{channel: ops}].",
-        "outcome": "Steps whose failure fails the run: AllSteps (default), or LastSteps, which no other step needs.",
+        "outcome": (
+            "Steps whose failure fails the run: AllSteps (default), or LastSteps, which no other step needs. "
+            "FirstFailure also cancels the other steps at once."
+        ),
+        "start_paused": "Whether the workflow is created paused. It has no effect on one that exists.",
+        "pause_after_failures": "Pauses the workflow when this many runs in a row have failed.",
+        "max_active_jobs": "Most attempts of job steps at a time in one run. No limit by default.",
+        "allowed_causes": "Causes that may start a run, such as schedule, manual, task or backfill; all by default.",
     },
 }

@@ -52,9 +52,18 @@ class StepTrigger(StrEnum):
     ALWAYS = "always"
 
 
+@members_since(18, "FIRST_FAILURE")
 class WorkflowOutcome(StrEnum):
     ALL_STEPS = "AllSteps"
     LAST_STEPS = "LastSteps"
+    FIRST_FAILURE = "FirstFailure"
+
+
+class ScheduleTimetable(StrEnum):
+    TRIGGER = "Trigger"
+    DATA_INTERVAL = "DataInterval"
+    PARTITION = "Partition"
+    ONCE = "Once"
 
 
 @quick_frozen
@@ -71,6 +80,9 @@ class WorkflowSchedule:
     end: Annotated[str, Since(17)] = ""
     input_json: Annotated[str, Since(17)] = quantity("json", key="input", default="")
     times: Annotated[tuple[str, ...], Since(17)] = ()
+    timetable: Annotated[ScheduleTimetable | None, Since(18)] = None
+    window_ms: Annotated[int, Since(18)] = quantity("age", key="window")
+    intervals: Annotated[tuple[str, ...], Since(18)] = ()
 
 
 @quick_frozen
@@ -367,6 +379,7 @@ class WorkflowStep:
     pool_slots: Annotated[int, Since(17)] = 0
     files: Annotated[tuple[str, ...], Since(17)] = quantity("names", key="files", default=())
     batch: Annotated[BatchCommand | None, Since(18)] = None
+    max_active: Annotated[int, Since(18)] = 0
 
 
 @quick_frozen
@@ -397,6 +410,10 @@ class WorkflowSpec:
     on_failure: Annotated[tuple[StepNotification, ...], Since(17)] = ()
     outcome: Annotated[WorkflowOutcome | None, Since(17)] = None
     redact: Annotated[tuple[str, ...], Since(17)] = quantity("names", key="redact", default=())
+    start_paused: Annotated[bool, Since(18)] = False
+    pause_after_failures: Annotated[int, Since(18)] = 0
+    max_active_jobs: Annotated[int, Since(18)] = 0
+    allowed_causes: Annotated[tuple[str, ...], Since(18)] = quantity("names", key="allowedCauses", default=())
 
 
 @quick_frozen

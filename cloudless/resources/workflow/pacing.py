@@ -1,4 +1,4 @@
-"""Compiles the fields that decide when a task's attempts start: `sensor` and `pool`."""
+"""Compiles the fields that decide when a task's attempts start: `sensor`, `pool` and the limits on attempts."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ import re
 from typing import Final
 
 from cloudless.resources.workflow.checker import Checker
-from cloudless.resources.workflow.model import WorkflowStep
+from cloudless.resources.workflow.model import WorkflowSpec, WorkflowStep
 from cloudless.workflow.engine import limits
 from cloudless.workflow.engine.model.graph import Pool, Sensor
 from cloudless.workflow.engine.tokens import sensors
@@ -31,11 +31,14 @@ def sensor_of(c: Checker, path: str, step: WorkflowStep) -> Sensor | None:
     return sensor
 
 
-def pool_of(c: Checker, path: str, step: WorkflowStep) -> Pool | None:
+def pool_of(c: Checker, path: str, step: WorkflowStep, spec: WorkflowSpec) -> Pool | None:
+    of_step = c.within(f"{path}.maxActive", step.max_active, 0, limits.POOL_SLOTS_MAX)
+    of_run = c.within("spec.maxActiveJobs", spec.max_active_jobs, 0, limits.POOL_SLOTS_MAX) if step.job else 0
     if not step.pool:
         if step.pool_slots:
             c.report(f"{path}.poolSlots", "the step has no pool", "set pool, or remove it")
-        return None
+        return Pool("", 1, of_step, of_run) if of_step or of_run else None
     if not re.fullmatch(limits.POOL_NAME, step.pool):
         c.report(f"{path}.pool", f"{step.pool[:70]!r} is not the name of a pool", limits.POOL_NAME_REMEDY)
-    return Pool(step.pool, c.within(f"{path}.poolSlots", step.pool_slots or 1, 1, limits.POOL_SLOTS_MAX))
+    slots = c.within(f"{path}.poolSlots", step.pool_slots or 1, 1, limits.POOL_SLOTS_MAX)
+    return Pool(step.pool, slots, of_step, of_run)

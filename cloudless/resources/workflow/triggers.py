@@ -12,7 +12,7 @@ from cloudless.core.rules import defaults
 from cloudless.core.rules import job as job_rules
 from cloudless.errors import InvalidArgument
 from cloudless.resources.workflow.checker import Checker, TooLarge
-from cloudless.resources.workflow.model import WorkflowSchedule, WorkflowSpec
+from cloudless.resources.workflow.model import ScheduleTimetable, WorkflowSchedule, WorkflowSpec
 from cloudless.workflow.engine import limits
 from cloudless.workflow.engine.model.graph import Definition, Schedule, StartEvent, Wait
 from cloudless.workflow.engine.payloads import inputs
@@ -22,6 +22,8 @@ from cloudless.workflow.engine.values import json_values, schemas, templates
 _DATASETS_MAX: Final = 100
 _TIMES_MAX: Final = 10_000
 _INPUT_BYTES_MAX: Final = 16 * 2**10  # as for a backfill, which uses it too
+_FAILURES_MAX: Final = 10_000
+_CAUSES: Final = ("manual", "task", "schedule", "backfill", "dataset", "message", "timer", "call")
 _EVERY_MS: Final = range(60_000, 3660 * 86_400_000 + 1, 1000)
 
 
@@ -36,7 +38,13 @@ def with_triggers(c: Checker, spec: WorkflowSpec, definition: Definition) -> Def
         schedule=_schedule(c, spec.schedule) if spec.schedule else None,
         # A `default` that its own schema refuses, such as null for a string, stays the annotation that it always was.
         input_defaults=_valid_defaults(schema, fields),
+        pause_after_failures=c.within("spec.pauseAfterFailures", spec.pause_after_failures, 0, _FAILURES_MAX),
+        allowed_causes=tuple(dict.fromkeys(spec.allowed_causes)),
     )
+    if unknown := [each for each in spec.allowed_causes if each not in _CAUSES]:
+        c.report("spec.allowedCauses", f"{unknown[0][:40]!r} is not a cause", f"use {', '.join(_CAUSES)}")
+    elif spec.schedule and spec.allowed_causes and "schedule" not in spec.allowed_causes:
+        c.report("spec.allowedCauses", "the schedule could start no run", "add schedule, or remove spec.schedule")
     schedule = definition.schedule
     if schedule is not None and schedule.input:
         if why := _refusal(definition, schedule.input):
@@ -133,7 +141,11 @@ def _schedule(c: Checker, schedule: WorkflowSchedule) -> Schedule:
         schedule.missed or default.missed,
     )
     violations = list(job_rules.schedule_violations(filled, path))
-    if schedule.every_ms or schedule.times:
+    if schedule.timetable is ScheduleTimetable.ONCE:
+        violations = [each for each in violations if each.path != f"{path}.cron"]
+        if schedule.cron or schedule.every_ms or schedule.times:
+            c.report(f"{path}.timetable", "Once has no cron, every or times", "give its time as start")
+    elif schedule.every_ms or schedule.times:
         violations = [each for each in violations if each.path != f"{path}.cron"]
         c.one_of(path, cron=schedule.cron, every=schedule.every_ms, times=schedule.times)
         if schedule.every_ms and schedule.every_ms not in _EVERY_MS:
@@ -143,6 +155,11 @@ def _schedule(c: Checker, schedule: WorkflowSchedule) -> Schedule:
     start_ms, end_ms = _bound(c, "start", schedule.start, zone), _bound(c, "end", schedule.end, zone)
     if 0 < end_ms < start_ms:
         c.report(f"{path}.end", "the schedule ends before it starts", "correct start or end")
+    if schedule.window_ms and (schedule.timetable is not ScheduleTimetable.TRIGGER or schedule.times):
+        c.report(f"{path}.window", "it requires timetable: Trigger, with cron or every", "remove it")
+    if schedule.intervals and not schedule.times:
+        c.report(f"{path}.intervals", "it requires times", "remove it")
+    times_ms = _times(c, schedule.times, zone)
     return Schedule(
         filled.cron,
         filled.time_zone,
@@ -153,8 +170,31 @@ def _schedule(c: Checker, schedule: WorkflowSchedule) -> Schedule:
         start_ms=start_ms,
         end_ms=end_ms,
         input=_input(c, f"{path}.input", schedule.input_json),
-        times_ms=_times(c, schedule.times, zone),
+        times_ms=times_ms,
+        timetable=str(schedule.timetable or ""),
+        window_ms=c.within(f"{path}.window", schedule.window_ms, 0, _EVERY_MS[-1]),
+        intervals_ms=_intervals(c, schedule, zone) if schedule.intervals and times_ms else (),
     )
+
+
+def _intervals(c: Checker, schedule: WorkflowSchedule, time_zone: str) -> tuple[tuple[int, int], ...]:
+    """In the order of the compiled times."""
+    path, found = "spec.schedule.intervals", {}
+    if schedule.timetable is None or len(schedule.intervals) != len(schedule.times):
+        c.report(path, "it requires a timetable, and one entry for each of times", "correct or remove it")
+        return ()
+    for time, text in zip(schedule.times, schedule.intervals, strict=True):
+        try:
+            due_ms, start_ms, end_ms = (
+                timetable.instant(each, time_zone) for each in (time, *text.partition("/")[::2])
+            )
+        except InvalidArgument as error:
+            c.report(path, error.message, "write START/END, such as 2026-01-30/2026-01-31")
+            return ()
+        if end_ms < start_ms:
+            c.report(path, f"{text[:80]!r} ends before it starts", "write START/END")
+        found[due_ms // 1000] = start_ms, end_ms
+    return tuple(found[each] for each in sorted(found))
 
 
 def _times(c: Checker, times: tuple[str, ...], time_zone: str) -> tuple[int, ...]:

@@ -63,6 +63,7 @@ class RunService:
             required(request.workflow, "workflow"),
             await canonical_json(request.namespace, request.input_json, "the input"),
             actor=call.caller.actor,
+            cause="task" if request.by_task else "manual",
             key=callers.short_text(request.key or call.metadata.get(IDEMPOTENCY_KEY_METADATA, ""), "key"),
             date_ms=callers.in_range(request.date_ms, "date_ms", _DATE_MS_MAX) if dated else None,
             traceparent=tracing.traceparent(),

@@ -22,7 +22,7 @@ from cloudless.coordinator.workflows.definitions import processes
 from cloudless.coordinator.workflows.definitions.state import PutWorkflow, StoredWorkflow
 from cloudless.coordinator.workflows.jobs import bucket
 from cloudless.coordinator.workflows.jobs.jobs import WORKFLOW_LABEL
-from cloudless.coordinator.workflows.triggers import pools
+from cloudless.coordinator.workflows.triggers import dag_schedules, pools
 from cloudless.core.quick import replace
 from cloudless.core.rules import defaults
 from cloudless.core.service import Service
@@ -58,7 +58,12 @@ class WorkflowAdmission:
             warnings += tuple(processes.missing_secrets(self._backend, namespace, definition))
             warnings += tuple(await processes.shared_webhooks(self._backend, put.metadata, definition))
         await self._admit(put.metadata, spec)
-        put = replace(put, author_role=role_in(current().caller, put.metadata.namespace))
+        put = replace(
+            put,
+            author_role=role_in(current().caller, put.metadata.namespace),
+            first_records=dag_schedules.first_records(definition, paused=spec.start_paused),
+        )
+        warnings += tuple(dag_schedules.warnings(self._backend.state, put.metadata, definition))
         return put, [*warnings, *_missing(self._backend.state, put.metadata.namespace, spec)]
 
     async def _admit(self, metadata: Metadata, spec: WorkflowSpec) -> None:

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
-from typing import Final
+import dataclasses
+from collections.abc import Mapping
+from typing import Annotated, Final
 
 from cloudless.coordinator.access.core.quotas.pools import share_excess
 from cloudless.coordinator.core.command_type import CommandType
@@ -11,9 +13,17 @@ from cloudless.coordinator.core.outcome import ApplyResult
 from cloudless.coordinator.core.preconditions import expect_revision
 from cloudless.coordinator.core.table import Table
 from cloudless.coordinator.core.transition import Transition
-from cloudless.coordinator.workflows.core.records import SCHEMA, SNAPSHOT_SCHEMA, WorkflowVersion
+from cloudless.coordinator.workflows.core.records import (
+    RECORDS,
+    SCHEMA,
+    SNAPSHOT_SCHEMA,
+    EngineRecord,
+    WorkflowVersion,
+    record_name,
+)
 from cloudless.coordinator.workflows.runs import versions
 from cloudless.core.quick import quick_frozen, replace
+from cloudless.core.since import Since
 from cloudless.core.spec import Metadata
 from cloudless.errors import FailedPrecondition, NotFound, ResourceExhausted
 
@@ -40,6 +50,8 @@ class PutWorkflow(Command):
     expected_revision: int | None = None
     graph: bytes = b""
     author_role: str = ""
+    # By kind. They are stored with a new workflow, so that no trigger sees it without them.
+    first_records: Annotated[Mapping[str, str], Since(18)] = dataclasses.field(default_factory=dict)
 
 
 @quick_frozen
@@ -90,6 +102,8 @@ def put_workflow(t: Transition, command: PutWorkflow) -> ApplyResult:
         author_role=command.author_role,
     )
     t.put(TABLE, StoredWorkflow(metadata, command.spec, 0, created_at_ms, t.now_ms, generation, version.uid))
+    for kind, data in sorted(command.first_records.items()) if before is None else ():
+        t.put(RECORDS, EngineRecord(namespace, record_name(version, kind), data))
     return t.accepted("created" if before is None else "updated")
 
 

@@ -39,6 +39,9 @@ class StoredRun:
     expires_ms: int = 0  # 0 while it is live
     error_code: str = ""
     warnings: int = 0
+    logical_ms: Annotated[int, Since(18)] = 0  # 0: it has none, and the interval is not set
+    interval_start_ms: Annotated[int, Since(18)] = 0
+    interval_end_ms: Annotated[int, Since(18)] = 0
 
 
 @quick_frozen

@@ -13,13 +13,14 @@ from cloudless.coordinator.workflows.runs import previous
 from cloudless.coordinator.workflows.runs.decoding import graph_of
 from cloudless.coordinator.workflows.runs.transaction import Transaction
 from cloudless.core.syntax import cron
-from cloudless.errors import NotFound
+from cloudless.errors import FailedPrecondition, NotFound
 from cloudless.workflow.engine.model import events
 from cloudless.workflow.engine.model.run import Origin, Parent, Run
 from cloudless.workflow.engine.schedules import timetable
 from cloudless.workflow.engine.values import json_values
 
 _LOCAL_DATE_SCHEMA: Final = 17
+_LOGICAL_DATE_SCHEMA: Final = 18
 
 
 @dataclass(frozen=True, slots=True)
@@ -39,14 +40,16 @@ class StartRequest:
     at: tuple[str, ...] = ()
     utc_offset_ms: int | None = None  # None: that of the workflow's schedule
     interval_ms: tuple[int, ...] = ()  # empty: the same
+    logical_ms: int = 0  # 0: the same
 
 
 def start(transaction: Transaction, request: StartRequest) -> Run:
     """Starts a run on the current version. It does not look for an earlier run with the key: see `start_once`."""
     version = version_in(transaction.state, request.namespace, request.workflow)
+    require_cause(version, request.cause)
     transaction.admit(request.namespace, called=request.parent is not None)
     date_ms = transaction.now_ms if request.date_ms is None else request.date_ms
-    offset_ms = request.utc_offset_ms
+    offset_ms, (logical_ms, interval_ms) = request.utc_offset_ms, _run_dates(transaction.state, version, request)
     origin = Origin(
         transaction.new_run_id(),
         transaction.new_uid(),
@@ -63,12 +66,39 @@ def start(transaction: Transaction, request: StartRequest) -> Run:
         traceparent=request.traceparent,
         at=request.at,
         utc_offset_ms=_utc_offset_ms(transaction.state, version, date_ms) if offset_ms is None else offset_ms,
-        interval_ms=request.interval_ms or _interval_ms(transaction.state, version, date_ms),
+        interval_ms=interval_ms or _interval_ms(transaction.state, version, date_ms),
+        logical_ms=logical_ms,
     )
     # Only the leader releases queued runs, so starts on different coordinators cannot exceed the limit together.
     queued = bool(graph_of(version).definition.max_active_runs) and request.cause != "inference"
     outputs = {} if queued else previous.outputs(transaction, version)
     return transaction.begin(version, events.Start(origin, request.input, queued, outputs, actor=request.actor))
+
+
+def require_cause(version: WorkflowVersion, cause: str) -> None:
+    allowed = graph_of(version).definition.allowed_causes
+    if allowed and cause not in (*allowed, "inference"):
+        raise FailedPrecondition(
+            f"workflow {version.name} allows no runs with the cause {cause}, only {', '.join(allowed)}",
+            reason="CauseNotAllowed",
+            remedy="change allowed_run_types in its DAG file, or spec.allowedCauses in its manifest",
+        )
+
+
+def _run_dates(state: State, version: WorkflowVersion, request: StartRequest) -> timetable.RunDates:
+    """A timetable gives a run its logical date. So does the user of a workflow that has no schedule."""
+    schedule, stated = (
+        graph_of(version).definition.schedule,
+        timetable.RunDates(request.logical_ms, request.interval_ms),
+    )
+    if request.logical_ms or request.date_ms is None or versions.schema_of_all(state) < _LOGICAL_DATE_SCHEMA:
+        return stated
+    if request.cause in ("manual", "task") and schedule is None:
+        return timetable.RunDates(request.date_ms, ())
+    if schedule is None or not schedule.timetable:
+        return stated
+    dates_of = timetable.run_dates if request.cause in ("schedule", "backfill") else timetable.manual_dates
+    return dates_of(schedule, request.date_ms)
 
 
 def _utc_offset_ms(state: State, version: WorkflowVersion, date_ms: int) -> int:
@@ -80,9 +110,9 @@ def _utc_offset_ms(state: State, version: WorkflowVersion, date_ms: int) -> int:
 
 
 def _interval_ms(state: State, version: WorkflowVersion, date_ms: int) -> tuple[int, ...]:
-    """Empty during an upgrade, for the same reason."""
+    """Of a schedule without a timetable. Empty during an upgrade, for the same reason."""
     schedule = graph_of(version).definition.schedule
-    if schedule is None or versions.schema_of_all(state) < _LOCAL_DATE_SCHEMA:
+    if schedule is None or schedule.timetable or versions.schema_of_all(state) < _LOCAL_DATE_SCHEMA:
         return ()
     return timetable.interval(schedule, date_ms)
 

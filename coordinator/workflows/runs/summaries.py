@@ -27,6 +27,7 @@ _EVENTS: Final[dict[str, tuple[str, str, bool]]] = {
 
 def summary(graph: Graph, run: Run) -> StoredRun:
     header, origin = run.header, run.header.origin
+    start_ms, end_ms = (origin.logical_ms and origin.interval_ms) or (origin.logical_ms, origin.logical_ms)
     return StoredRun(
         id=origin.id,
         namespace=origin.namespace,
@@ -45,6 +46,9 @@ def summary(graph: Graph, run: Run) -> StoredRun:
         expires_ms=header.ended_ms + graph.definition.retention_ms if run.done else 0,
         error_code=header.failure.code if header.failure else NOT_DELIVERED if header.undelivered else "",
         warnings=header.warnings,
+        logical_ms=origin.logical_ms,
+        interval_start_ms=start_ms,
+        interval_end_ms=end_ms,
     )
 
 

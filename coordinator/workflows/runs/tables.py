@@ -21,6 +21,7 @@ RUNS: Final = DiskTable(
         ("namespace", "workflow", "start_key"),
         ("namespace", "workflow", "date_ms"),
         ("expires_ms",),
+        ("namespace", "workflow", "logical_ms"),
     ),
 )
 # The last state of each finished run: its parts, as a JSON object.

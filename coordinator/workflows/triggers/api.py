@@ -45,6 +45,7 @@ from cloudless.core.rules.validation import validate_metadata
 from cloudless.core.spec import Metadata
 from cloudless.errors import InvalidArgument, NotFound
 from cloudless.observe import tracing
+from cloudless.workflow.engine.model.graph import Schedule
 from cloudless.workflow.engine.payloads import inputs
 from cloudless.workflow.engine.schedules import timetable
 from cloudless.workflow.engine.values import json_values, schemas
@@ -128,10 +129,14 @@ class Triggers:
         )
         wanted = replace(planned, actor=current().caller.actor, request=derived_id("backfill", length=20), **options)
         if request.dry_run:
-            found = await store.tables.read(lambda tables: dates.look_up(tables, version, due, manual=True))
+            schedule = backfills.schedule_of(wanted, version)
+            found = await store.tables.read(lambda tables: dates.look_up(tables, version, schedule, due, manual=True))
             dates_ms = [each for each in due if backfills.gets_run(wanted.reprocess, found[each])]
             preview = replace(wanted, skipped=len(due) - len(dates_ms))
-            return pb.CreateBackfillResponse(backfill=_backfill(version, preview), dates_ms=dates_ms)
+            logical = await work_pool.run(namespace, _logical_dates, schedule, dates_ms)
+            return pb.CreateBackfillResponse(
+                backfill=_backfill(version, preview), dates_ms=dates_ms, logical_dates_ms=logical
+            )
         created = await self._engine.transact(
             lambda transaction: backfills.create(transaction, self._catalog, version, wanted), namespace=namespace
         )
@@ -202,7 +207,7 @@ def triggers_of(backend: Backend, version: WorkflowVersion) -> pb.WorkflowTrigge
     position = schedules.for_version(schedules.stored_state(state, version), version)
     times = []
     if schedule is not None and position.timing:
-        times.append(timetable.next_due(schedule, position.until_ms))
+        times.append(schedules.next_due(schedule, position, backend.store.now_ms()))
     if data := records.data_of(state, version, records.TIMERS):
         times.append(timers.next_ms(records.decode(data, records.TimerStates)))
     workflow = loop.catalog_of(engine_of(backend)).workflow(version.namespace, version.name)
@@ -217,6 +222,10 @@ def triggers_of(backend: Backend, version: WorkflowVersion) -> pb.WorkflowTrigge
         active_runs=workflow.running,
         queued_runs=len(workflow.queued),
     )
+
+
+def _logical_dates(schedule: Schedule, dates_ms: list[int]) -> list[int]:
+    return [timetable.run_dates(schedule, each).logical_ms for each in dates_ms] if schedule.timetable else []
 
 
 def _latest(transaction: Transaction, known: WorkflowVersion) -> WorkflowVersion:

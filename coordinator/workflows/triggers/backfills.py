@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import dataclasses
 import itertools
 from collections.abc import Iterator, Mapping
 from typing import Final
@@ -15,7 +16,7 @@ from cloudless.coordinator.workflows.runs import starts, tables
 from cloudless.coordinator.workflows.runs.commands import StoredRun
 from cloudless.coordinator.workflows.runs.engine import RunEngine
 from cloudless.coordinator.workflows.runs.transaction import Transaction
-from cloudless.coordinator.workflows.triggers import dates, records, schedules
+from cloudless.coordinator.workflows.triggers import dag_schedules, dates, records, schedules
 from cloudless.coordinator.workflows.triggers.agenda import Subject
 from cloudless.coordinator.workflows.triggers.catalog import Catalog
 from cloudless.coordinator.workflows.triggers.records import (
@@ -38,6 +39,7 @@ INPUT_BYTES_MAX: Final = 16 * 2**10  # the record is written again for each run
 RUNNING_MAX: Final = 10  # of one workflow
 FINISHED_KEPT: Final = 20
 _DATES_PER_TURN: Final = 100
+_BY_DUE_TIMES: Final = "it began under release 0.2: with data intervals, its runs are one interval before its range"
 
 
 def plan(current: WorkflowVersion, start: str, end: str, *, now_ms: int) -> tuple[Backfill, list[int]]:
@@ -49,29 +51,59 @@ def plan(current: WorkflowVersion, start: str, end: str, *, now_ms: int) -> tupl
             reason="NoSchedule",
             remedy="add spec.schedule; with `suspend: true` it starts no runs automatically",
         )
-    from_ms, to_ms = timetable.instant(start, schedule.time_zone), timetable.instant(end, schedule.time_zone, last=True)
+    starts.require_cause(current, "backfill")
+    if dag_schedules.lacks_timetable(current):
+        raise FailedPrecondition(
+            f"release 0.2 has stored the DAG of workflow {current.name}, so a backfill could load the wrong days",
+            reason="TimetableUnknown",
+            remedy="apply its file again with cloudlessctl 0.3 or newer, and repeat the backfill",
+        )
+    zone = timetable.zone_of_days(schedule)
+    from_ms, to_ms = timetable.instant(start, zone), timetable.instant(end, zone, last=True)
     if from_ms > to_ms:
         raise InvalidArgument("the range ends before it starts", reason="InvalidRange")
-    to_ms = min(to_ms, now_ms, schedule.end_ms or now_ms)
-    due = list(itertools.islice(timetable.due_times(schedule, after_ms=from_ms - 1, until_ms=to_ms), DATES_MAX + 1))
+    if schedule.timetable:
+        to_ms, times = min(to_ms, now_ms), _of_logical_dates(schedule, from_ms, to_ms, now_ms)
+    else:
+        to_ms = min(to_ms, now_ms, schedule.end_ms or now_ms)
+        times = timetable.due_times(schedule, after_ms=from_ms - 1, until_ms=to_ms)
+    due = list(itertools.islice(times, DATES_MAX + 1))
     if not due:
         raise InvalidArgument("the schedule has no past due time in this range", reason="InvalidRange")
     if len(due) > DATES_MAX:
         cause = f"the range has more than {DATES_MAX:,} due times"
         raise InvalidArgument(cause, reason="InvalidRange", remedy="split it into several backfills")
     planned = Backfill(0, schedule.cron, schedule.time_zone, from_ms, to_ms, due[0], len(due))
+    if schedule.timetable:
+        planned = replace(
+            planned, timetable=schedule.timetable, window_ms=schedule.window_ms, first_ms=due[0], last_ms=due[-1]
+        )
     return replace(planned, every_ms=schedule.every_ms), due
 
 
+def _of_logical_dates(schedule: Schedule, from_ms: int, to_ms: int, now_ms: int) -> Iterator[int]:
+    """As in Airflow, the bounds of the schedule do not apply, and the range is one of due times if it has a window."""
+    schedule = replace(schedule, window_ms=0)
+    if (first_ms := timetable.first_due_from(schedule, from_ms)) is not None:
+        unbounded = replace(schedule, start_ms=first_ms, end_ms=0)
+        times = timetable.due_times(unbounded, after_ms=first_ms - 1, until_ms=now_ms)
+        yield from itertools.takewhile(lambda each: timetable.run_dates(schedule, each).logical_ms <= to_ms, times)
+
+
+def schedule_of(backfill: Backfill, current: WorkflowVersion) -> Schedule:
+    if not (backfill.cron or backfill.every_ms):  # a list is too long to keep in the record
+        stated = schedules.schedule_of(current) or Schedule("")
+        return Schedule("", times_ms=stated.times_ms, timetable=backfill.timetable, intervals_ms=stated.intervals_ms)
+    schedule = Schedule(backfill.cron, backfill.time_zone, every_ms=backfill.every_ms, start_ms=backfill.next_ms)
+    return replace(schedule, timetable=backfill.timetable, window_ms=backfill.window_ms)
+
+
 def _remaining(backfill: Backfill, current: WorkflowVersion) -> Iterator[int]:
-    if backfill.next_ms and not (backfill.cron or backfill.every_ms):  # a list is too long to keep in the record
-        listed = (schedules.schedule_of(current) or Schedule("")).times_ms
+    schedule, last_ms = schedule_of(backfill, current), backfill.last_ms or backfill.to_ms
+    if backfill.next_ms:
         yield backfill.next_ms
-        yield from (each for each in listed if backfill.next_ms < each <= backfill.to_ms)
-    elif backfill.next_ms:
-        schedule = Schedule(backfill.cron, backfill.time_zone, every_ms=backfill.every_ms, start_ms=backfill.next_ms)
-        yield backfill.next_ms
-        yield from timetable.due_times(schedule, after_ms=backfill.next_ms, until_ms=backfill.to_ms)
+    if backfill.next_ms and (schedule.cron or schedule.every_ms or schedule.times_ms):
+        yield from timetable.due_times(schedule, after_ms=backfill.next_ms, until_ms=last_ms)
 
 
 def gets_run(reprocess: Reprocess, phases: set[Phase]) -> bool:
@@ -148,7 +180,7 @@ async def _take_turn(engine: RunEngine, current: WorkflowVersion, backfill: Back
         rows = {run_id: view.get(tables.RUNS, (run_id,)) for run_id in backfill.active}
         # A run whose retention has ended already counts as good.
         phases = {run_id: Phase(StoredRun(*row).phase) if row else Phase.SUCCEEDED for run_id, row in rows.items()}
-        return dates.look_up(view, current, coming, manual=True), phases
+        return dates.look_up(view, current, schedule_of(backfill, current), coming, manual=True), phases
 
     await engine.transact_on(
         look_up,
@@ -169,6 +201,8 @@ def _advance(
         active=tuple(run_id for run_id in before.active if run_id not in ended),
         failed=before.failed + sum(phase is not Phase.SUCCEEDED for phase in ended.values()),
     )
+    if not (backfill.timetable or backfill.message) and _is_scheduled_dag(current):
+        backfill = replace(backfill, message=_BY_DUE_TIMES)
     if backfill.state is BackfillState.CANCELLED:
         for run_id in backfill.active:
             run = None if transaction.full else transaction.run(current.namespace, run_id)
@@ -182,12 +216,18 @@ def _advance(
     if backfill.state is not before.state:
         counts = f"{backfill.started} runs, {backfill.failed} failed, {backfill.skipped} due times skipped"
         text = f"backfill {number} {backfill.state.lower()}: {counts}"
+        text += f"; {_BY_DUE_TIMES}" if backfill.message == _BY_DUE_TIMES else ""
         transaction.emit(current, "workflow.backfill_ended", text, warning=bool(backfill.failed or backfill.message))
     if backfill != before:
         Records(transaction, current).put(BACKFILL, str(number), backfill)
 
 
+def _is_scheduled_dag(current: WorkflowVersion) -> bool:
+    return bool((schedules.schedule_of(current) or Schedule("")).timetable) or dag_schedules.lacks_timetable(current)
+
+
 def _start_runs(transaction: Transaction, current: WorkflowVersion, backfill: Backfill, found: dates.Dates) -> Backfill:
+    schedule = schedule_of(backfill, current)
     for date_ms in _remaining(backfill, current):
         if date_ms not in found or len(backfill.active) >= backfill.max_active_runs or transaction.full:
             return replace(backfill, next_ms=date_ms)
@@ -198,6 +238,8 @@ def _start_runs(transaction: Transaction, current: WorkflowVersion, backfill: Ba
         request = starts.StartRequest(
             current.namespace, current.name, backfill.input, backfill.actor, "backfill", key, date_ms
         )
+        if schedule.timetable:
+            request = dataclasses.replace(request, **timetable.run_dates(schedule, date_ms)._asdict())
         try:
             run = starts.start(transaction, request)
         except (InvalidArgument, FailedPrecondition) as error:

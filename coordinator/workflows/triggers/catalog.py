@@ -40,7 +40,7 @@ _OF_WORKFLOW: Final = (
     FRESHNESS,
     CLEANUP,
 )
-_COMPETING: Final = ("schedule", "manual")  # the causes of the runs that `concurrency` is about
+_COMPETING: Final = ("schedule", "manual", "task")  # the causes of the runs that `concurrency` is about
 _EXPIRY_STEP_MS: Final = 5000  # records that expire within one step go in one entry
 
 
@@ -184,7 +184,8 @@ class Catalog:
             workflow.running -= 1
         if workflow.queued:
             self._wake(key, records.QUEUE)
-        if records.SCHEDULE in workflow.records and not workflow.competing:
+        paced = workflow.declarations is not None and workflow.declarations.has_timetable
+        if records.SCHEDULE in workflow.records and (paced or not workflow.competing):
             self._wake(key, records.SCHEDULE)
         self._wake(key, *(kind for kind in (records.BACKFILL, records.CONSUMED) if kind in workflow.records))
         if records.READY in workflow.records:

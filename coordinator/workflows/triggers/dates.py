@@ -4,26 +4,34 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from datetime import UTC, datetime, timedelta
-from typing import TypeAlias
+from typing import Final, TypeAlias
 
 from cloudless.coordinator.tables.view import View
 from cloudless.coordinator.workflows.core.records import WorkflowVersion
 from cloudless.coordinator.workflows.runs.transaction import Transaction
+from cloudless.workflow.engine.model.graph import Schedule
 from cloudless.workflow.engine.model.run import Phase
+from cloudless.workflow.engine.schedules import timetable
 
 Dates: TypeAlias = Mapping[int, set[Phase]]  # each date that was looked up, with the phases of its runs
+_RUNS: Final = "SELECT phase FROM workflow_runs WHERE namespace = ?1 AND workflow = ?2 AND version >= ?3"
+_OF_DATE: Final = (
+    f"{_RUNS} AND date_ms = ?4 AND cause IN ('schedule', 'backfill') "
+    f"UNION {_RUNS} AND date_ms = ?5 AND ?6 AND cause IN ('manual', 'task') AND date_ms != created_ms "
+    f"UNION {_RUNS} AND logical_ms = ?7 AND cause IN ('schedule', 'backfill')"
+)
 
 
-def look_up(view: View, current: WorkflowVersion, dates_ms: Sequence[int], *, manual: bool) -> Dates:
-    """`manual`: a run counts too if a user started it for that date. Runs of a deleted namesake do not."""
+def look_up(
+    view: View, current: WorkflowVersion, schedule: Schedule, dates_ms: Sequence[int], *, manual: bool
+) -> Dates:
+    """`manual`: a run counts too if a user started it for that date. Runs of a deleted namesake do not.
+    With a timetable, a run counts by its logical date too."""
     found: dict[int, set[Phase]] = {}
     for date_ms in dates_ms:
-        rows = view.query(
-            "SELECT DISTINCT phase FROM workflow_runs WHERE namespace = ? AND workflow = ? AND date_ms = ? "
-            "AND version >= ? "
-            "AND (cause IN ('schedule', 'backfill') OR ? AND cause = 'manual' AND date_ms != created_ms)",
-            (current.namespace, current.name, date_ms, current.first_uid, manual),
-        )
+        logical_ms = timetable.run_dates(schedule, date_ms).logical_ms if schedule.timetable else 0
+        dates = date_ms, logical_ms or date_ms, manual, logical_ms or -1
+        rows = view.query(_OF_DATE, (current.namespace, current.name, current.first_uid, *dates))
         found[date_ms] = {Phase(row[0]) for row in rows}
     return found
 

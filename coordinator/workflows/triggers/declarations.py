@@ -25,6 +25,7 @@ class Declarations:
     writers: Mapping[str, list[Node]]
     datasets: tuple[str, ...]
     mappers: Mapping[str, str]  # by the dataset whose partitions start runs
+    has_timetable: bool
 
 
 def constant(value: Value | None, now_ms: int = 0) -> Any:
@@ -79,4 +80,5 @@ def _declared(graph: Graph) -> Declarations:
         writers,
         tuple(sorted(datasets)),
         mappers,
+        definition.schedule is not None and bool(definition.schedule.timetable),
     )

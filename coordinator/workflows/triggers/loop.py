@@ -23,6 +23,7 @@ from cloudless.coordinator.workflows.triggers import (
     dataset_starts,
     datasets,
     deadlines,
+    failures,
     messages,
     partitions,
     pools,
@@ -49,7 +50,7 @@ def catalog_of(engine: RunEngine) -> Catalog:
         return engine.publish.catalog
     catalog = Catalog(engine)
     engine.publish = _Publisher(catalog)
-    engine.observers += (correlation.observe, datasets.observe, deadlines.observe)
+    engine.observers += (correlation.observe, datasets.observe, deadlines.observe, failures.observe)
     return catalog
 
 

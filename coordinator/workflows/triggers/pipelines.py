@@ -24,8 +24,8 @@ LISTED_MAX: Final = 10
 _LAST_OUTCOME: Final = (
     "SELECT id, phase, error_code FROM (SELECT id, phase, error_code, cause, version, created_ms FROM workflow_runs "
     "WHERE namespace = ? AND workflow = ? ORDER BY created_ms DESC, id DESC LIMIT ?) WHERE version >= ? AND "
-    "cause IN ('schedule', 'timer', 'message', 'dataset', 'manual') AND "
-    "(phase = 'Succeeded' OR phase = 'Failed' AND cause != 'manual') "
+    "cause IN ('schedule', 'timer', 'message', 'dataset', 'manual', 'task') AND "
+    "(phase = 'Succeeded' OR phase = 'Failed' AND cause NOT IN ('manual', 'task')) "
     "ORDER BY created_ms DESC, id DESC LIMIT 1"
 )
 

@@ -2,12 +2,16 @@
 
 Only a pool's size is stored. Its use is derived from the live tokens, so no slot can leak. Each grant rewrites the
 size, so that of two leaders who saw the same free slot only one succeeds.
+
+A task with `maxActive` or `maxActiveJobs` waits here too, without a pool in the one that has no name.
 """
 
 from __future__ import annotations
 
 import re
+from collections import Counter
 from collections.abc import Iterable
+from functools import cached_property
 from itertools import islice
 from typing import Final
 
@@ -19,7 +23,7 @@ from cloudless.coordinator.workflows.runs.index import POOL_HOLDER, POOL_WAITER,
 from cloudless.coordinator.workflows.runs.transaction import Transaction
 from cloudless.coordinator.workflows.triggers.agenda import Subject
 from cloudless.coordinator.workflows.triggers.catalog import Catalog
-from cloudless.coordinator.workflows.triggers.records import POOL
+from cloudless.coordinator.workflows.triggers.records import GRANTED, POOL, Records
 from cloudless.errors import InvalidArgument, ResourceExhausted
 from cloudless.wording import span
 from cloudless.workflow.engine import limits
@@ -63,6 +67,7 @@ def decide(transaction: Transaction, catalog: Catalog, subject: Subject) -> int 
     size = transaction.record(namespace, POOL + name)
     used = used_slots(transaction.state, catalog.index, namespace, name) if size else 0
     wake_ms = None  # each change of a run that uses the pool also puts it on the agenda again
+    limited = _Limits(transaction, catalog.index, namespace, name)
     for _, run_id, token_id in catalog.index.members((POOL_WAITER, namespace, name)):
         run = transaction.run(namespace, run_id)
         if run is None or (token := run.tokens.get(token_id)) is None or token.status is not Status.POOLED:
@@ -70,14 +75,58 @@ def decide(transaction: Transaction, catalog: Catalog, subject: Subject) -> int 
         slots = _slots(transaction.graph(run), token)
         if transaction.full:
             break
+        if not limited.allow(run, token):
+            continue
         if size and used + max(min(slots, int(size)), 1) > int(size):
             wake_ms = _report_wait(transaction, name, run, token)
             break
         transaction.send(namespace, run_id, events.Grant(token_id))
+        limited.count(run, token)
         used += slots
     if size and transaction.writes:
         transaction.put_record(namespace, POOL + name, size)
     return wake_ms
+
+
+class _Limits:
+    """Counts the attempts that the limits of steps and runs are about, as one decision goes on."""
+
+    def __init__(self, transaction: Transaction, index: RunIndex, namespace: str, name: str) -> None:
+        self._transaction, self._index, self._bucket = transaction, index, (POOL_HOLDER, namespace, name)
+        self._of_runs: dict[int, int] = {}
+
+    @cached_property
+    def _of_steps(self) -> Counter[tuple[str, str]]:
+        found = Counter[tuple[str, str]]()
+        for namespace, run_id, token_id in self._index.members(self._bucket):
+            live = live_run(self._transaction.state, namespace, run_id)
+            assert live is not None, "the index matches the state"
+            found[live.workflow, self._index.cache.decode(live).tokens[token_id].node] += 1
+        return found
+
+    def allow(self, run: Run, token: Token) -> bool:
+        nodes = self._transaction.graph(run).nodes
+        if (pool := nodes[token.node].pool) is None:
+            return True
+        if pool.run_limit and run.id not in self._of_runs:
+            busy = (nodes[x.node].pool for x in run.tokens.values() if x.status in (Status.QUEUED, Status.RUNNING))
+            self._of_runs[run.id] = sum(each is not None and each.run_limit > 0 for each in busy)
+        if pool.run_limit and self._of_runs[run.id] >= pool.run_limit:
+            return False
+        return not pool.step_limit or self._of_steps[run.header.origin.workflow, token.node] < pool.step_limit
+
+    def count(self, run: Run, token: Token) -> None:
+        transaction, origin = self._transaction, run.header.origin
+        if (pool := transaction.graph(run).nodes[token.node].pool) is None:
+            return
+        if pool.run_limit:
+            self._of_runs[run.id] += 1
+        if pool.step_limit:
+            self._of_steps[origin.workflow, token.node] += 1
+            if (current := current_version(transaction.state, origin.namespace, origin.workflow)) is not None:
+                records = Records(transaction, current)
+                records.text(GRANTED)  # a leader that has not seen another one's grant must decide again
+                records.put(GRANTED, "", run.id)
 
 
 def _report_wait(transaction: Transaction, pool: str, run: Run, token: Token) -> int:
@@ -126,7 +175,7 @@ def listed(state: State, catalog: Catalog, namespace: str) -> Iterable[pb.Pool]:
     """The pools that have a size or a task."""
     index = catalog.index
     in_use = (each[2] for kind in (POOL_HOLDER, POOL_WAITER) for each in index.buckets(kind) if each[1] == namespace)
-    for name in sorted({*catalog.pools.get(namespace, ()), *in_use}):
+    for name in sorted({*catalog.pools.get(namespace, ()), *in_use} - {""}):
         yield pb.Pool(
             name=name,
             slots=size_of(state, namespace, name),

@@ -31,6 +31,8 @@ TIMERS: Final = "timers"  # TimerStates
 QUEUE: Final = "queue"  # the id of the run that was released last
 BACKFILLS: Final = "backfills"  # the id of the last backfill
 BACKFILL: Final = "backfill"  # by id: Backfill
+FAILURES: Final = "failures"  # the number of runs in a row that have failed
+GRANTED: Final = "granted"  # the id of the last run in which a step with `maxActive` began an attempt
 KEY: Final = "key"  # by correlation key: the id of the unfinished run that a message started
 DUE: Final = "due"  # by run id: the time at which it will be overdue
 OVERDUE: Final = "overdue"  # by run id: the time at which it became so
@@ -107,6 +109,10 @@ class Backfill(Stored, frozen=True):
     failed: int = 0
     message: str = ""
     every_ms: Annotated[int, Since(17)] = 0  # instead of `cron`
+    timetable: Annotated[str, Since(18)] = ""
+    window_ms: Annotated[int, Since(18)] = 0
+    first_ms: Annotated[int, Since(18)] = 0  # with a timetable, whose range is one of logical dates: its due times
+    last_ms: Annotated[int, Since(18)] = 0
 
 
 class Consumed(Stored, frozen=True):

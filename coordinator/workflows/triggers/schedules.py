@@ -1,14 +1,15 @@
 """Starts a workflow's runs at the due times of its schedule, by the rules of crons (`workloads.core.reconcile.cron`).
 
 One transaction moves the schedule's cursor and notes the due times that get a run. Another starts a run and removes
-its note. Both check the record's revision, so a due time gets one run, whoever leads.
+its note. Both check the record's revision, so a due time gets one run, whoever leads. For a DAG,
+`dag_schedules` chooses the due times.
 """
 
 from __future__ import annotations
 
 import itertools
 import zlib
-from collections.abc import Collection
+from collections.abc import Collection, Sequence
 from typing import Final
 
 from msgspec.structs import replace
@@ -20,7 +21,7 @@ from cloudless.coordinator.workflows.runs import starts
 from cloudless.coordinator.workflows.runs.decoding import graph_of
 from cloudless.coordinator.workflows.runs.engine import RunEngine
 from cloudless.coordinator.workflows.runs.transaction import Transaction
-from cloudless.coordinator.workflows.triggers import dates
+from cloudless.coordinator.workflows.triggers import dag_schedules, dates
 from cloudless.coordinator.workflows.triggers.agenda import Subject
 from cloudless.coordinator.workflows.triggers.catalog import Catalog
 from cloudless.coordinator.workflows.triggers.declarations import scheduled_input
@@ -54,35 +55,44 @@ def for_version(state: ScheduleState, current: WorkflowVersion) -> ScheduleState
     """A new or changed schedule counts from the version that brought it; a new one that catches up, from its start."""
     schedule = schedule_of(current)
     timing = "" if schedule is None or schedule.suspend else _timing(schedule)
+    if timing == timetable.ONCE and timing != state.timing:  # it has not had this timetable since its creation
+        timing = ""
     if timing == state.timing:
         return state
+    if timing and dag_schedules.keeps_cursor(current):
+        return replace(state, timing=timing, until_ms=min(state.until_ms, state.last_due_ms))
     until_ms = max(state.until_ms, current.created_at_ms)
-    if schedule is not None and _has_no_gaps(schedule) and not state.last_due_ms:
+    if schedule is not None and dag_schedules.catches_up(schedule) and not state.last_due_ms:
         until_ms = state.resumed_ms
     return replace(state, timing=timing, until_ms=until_ms, waiting=state.waiting if timing else ())
 
 
 def _timing(schedule: Schedule) -> str:
+    if schedule.timetable == timetable.ONCE:
+        return timetable.ONCE
     if schedule.times_ms:  # a new list must not make up for its past times
         return f"times {zlib.crc32(repr(schedule.times_ms).encode())} {schedule.start_ms}"
     more = (schedule.every_ms, schedule.start_ms)
     return " ".join(map(str, (schedule.cron, schedule.time_zone, *(more if any(more) else ()))))
 
 
-def _has_no_gaps(schedule: Schedule) -> bool:
-    """Whether every due time since its start gets a run, however many there are."""
-    return bool(schedule.start_ms) and schedule.missed == MissedRuns.RUN_ALL
+def next_due(schedule: Schedule, state: ScheduleState, now_ms: int) -> int | None:
+    if schedule.timetable:
+        return dag_schedules.next_due(schedule, state, now_ms)
+    return timetable.next_due(schedule, state.until_ms)
 
 
 def set_paused(transaction: Transaction, current: WorkflowVersion, actor: str, *, paused: bool) -> bool:
-    """Returns whether that is a change. As in a suspended cron, the due times of a pause get no run."""
+    """Returns whether that is a change. As in a suspended cron, the due times of a pause get no run,
+    unless the workflow is a DAG."""
     state, now_ms = state_of(transaction, current), transaction.now_ms
     if bool(state.paused_by) == paused:
         return False
     if paused:
         state = replace(state, paused_by=actor)
     else:
-        state = replace(state, paused_by="", resumed_ms=now_ms, until_ms=max(state.until_ms, now_ms))
+        until_ms = state.until_ms if dag_schedules.keeps_cursor(current) else max(state.until_ms, now_ms)
+        state = replace(state, paused_by="", resumed_ms=now_ms, until_ms=until_ms)
     Records(transaction, current).put(SCHEDULE, "", state)
     transaction.emit(current, *(("workflow.paused", "paused") if paused else ("workflow.resumed", "resumed")))
     return True
@@ -100,8 +110,9 @@ async def work(engine: RunEngine, catalog: Catalog, subject: Subject) -> int | N
         linearizable=False,
     )
     if current is not None and startable:
+        schedule = schedule_of(current) or Schedule("")
         await engine.transact_on(
-            lambda view: dates.look_up(view, current, startable, manual=False),
+            lambda view: dates.look_up(view, current, schedule, startable, manual=bool(schedule.timetable)),
             lambda transaction, found: _start(transaction, catalog, current, found),
             namespace=subject.namespace,
         )
@@ -121,9 +132,8 @@ def _decide(
     if schedule is not None and state.timing and not state.paused_by:
         if clock_was_wrong(state.until_ms, now_ms, clock_stability):
             state = replace(state, until_ms=now_ms)
-        state = _with_due(transaction, current, schedule, state, competing)
-        far = state.until_ms > now_ms + FAR_MS
-        wake_ms = now_ms + RECHECK_MS if far else timetable.next_due(schedule, max(state.until_ms, now_ms))
+        state = (_with_dag_runs if schedule.timetable else _with_due)(transaction, current, schedule, state, competing)
+        wake_ms = _wake_ms(schedule, state, now_ms)
         if state.waiting and schedule.concurrency == ConcurrencyPolicy.REPLACE and competing:
             _replace_runs(transaction, current, list(competing))
             if transaction.full:  # otherwise the end of the last run wakes the schedule, which exit steps can delay
@@ -131,6 +141,43 @@ def _decide(
     if state != before:
         Records(transaction, current).put(SCHEDULE, "", state)
     return wake_ms, current, _startable(catalog, current, state)
+
+
+def _wake_ms(schedule: Schedule, state: ScheduleState, now_ms: int) -> int | None:
+    if state.until_ms > now_ms + FAR_MS:
+        return now_ms + RECHECK_MS
+    if not schedule.timetable:
+        return timetable.next_due(schedule, max(state.until_ms, now_ms))
+    due_ms = dag_schedules.next_due(schedule, state, now_ms)
+    return due_ms if due_ms is not None and due_ms > now_ms else None  # else it waits for the end of a run
+
+
+def _with_dag_runs(
+    transaction: Transaction,
+    current: WorkflowVersion,
+    schedule: Schedule,
+    state: ScheduleState,
+    competing: Collection[int],
+) -> ScheduleState:
+    """It queues no run, so that a pause takes effect at once, and a late run is for the latest interval."""
+    now_ms, before = transaction.now_ms, state
+    limit = graph_of(current).definition.max_active_runs or UNFINISHED_MAX
+    if schedule.concurrency != ConcurrencyPolicy.ALLOW:  # under Replace, a due time ends the other runs
+        limit = 1 + (len(competing) if schedule.concurrency == ConcurrencyPolicy.REPLACE else 0)
+    while len(state.waiting) < min(limit - len(competing), UNFINISHED_MAX):
+        if (due_ms := dag_schedules.next_due(schedule, state, now_ms)) is None or due_ms > now_ms:
+            break
+        state = replace(state, until_ms=due_ms, last_due_ms=due_ms, waiting=(*state.waiting, due_ms))
+    if not (due := state.waiting[len(before.waiting) :]):
+        return state
+    if before.last_due_ms and not dag_schedules.catches_up(schedule):
+        grid = replace(schedule, start_ms=before.last_due_ms) if schedule.every_ms else schedule
+        after_ms = max(before.until_ms, before.resumed_ms, current.created_at_ms)
+        until_ms = due[0] - (schedule.every_ms or 1)
+        if missed := timetable.newest_due(grid, after_ms=after_ms, until_ms=until_ms, limit=UNFINISHED_MAX):
+            state = _skip(transaction, current, state, missed[-1], "Missed", len(missed))
+    _report_due(transaction, current, schedule, due[-1], starting=due)
+    return state
 
 
 def _with_due(
@@ -145,7 +192,7 @@ def _with_due(
         return state
     replaces = schedule.concurrency == ConcurrencyPolicy.REPLACE
     unfinished = 0 if replaces else len(competing) + len(state.waiting)
-    behind = _has_no_gaps(schedule) or _is_catching_up(transaction, current, schedule, state, competing)
+    behind = dag_schedules.catches_up(schedule) or _is_catching_up(transaction, current, schedule, state, competing)
     # Without capacity the cursor waits, so that catching up makes no new gap.
     limit = max(UNFINISHED_MAX - unfinished, 0) if behind else UNFINISHED_MAX
     if not (due := _due_times(schedule, after_ms=state.until_ms, now_ms=now_ms, limit=limit)):
@@ -157,17 +204,23 @@ def _with_due(
     if count := len(due) + len(state.waiting) - len(waiting):
         last_ms = max({*due, *state.waiting} - {*waiting}, default=due[-1])
         state = _skip(transaction, current, state, last_ms, skipped[-1][1] if skipped else "Missed", count)
-    if starting and (refusal := transaction.refusal(current.namespace)) is not None:
-        text = f"the run for {timetable.in_words(schedule, starting[-1])} waits: {refusal.message}"
-        transaction.emit(current, "workflow.run_delayed", text, warning=True)
-    if due[-1:] == schedule.times_ms[-1:]:
-        text = f"no run after {timetable.in_words(schedule, due[-1])}: it is the last of schedule.times"
-        transaction.emit(current, "workflow.run_skipped", f"{text}; apply the workflow with later ones", warning=True)
+    _report_due(transaction, current, schedule, due[-1], starting=starting)
     return replace(state, until_ms=due[-1], last_due_ms=due[-1], waiting=waiting)
 
 
+def _report_due(
+    transaction: Transaction, current: WorkflowVersion, schedule: Schedule, last_ms: int, *, starting: Sequence[int]
+) -> None:
+    if starting and (refusal := transaction.refusal(current.namespace)) is not None:
+        text = f"the run for {timetable.in_words(schedule, starting[-1])} waits: {refusal.message}"
+        transaction.emit(current, "workflow.run_delayed", text, warning=True)
+    if (last_ms,) == schedule.times_ms[-1:]:
+        text = f"no run after {timetable.in_words(schedule, last_ms)}: it is the last of schedule.times"
+        transaction.emit(current, "workflow.run_skipped", f"{text}; apply the workflow with later ones", warning=True)
+
+
 def _due_times(schedule: Schedule, *, after_ms: int, now_ms: int, limit: int) -> tuple[int, ...]:
-    if _has_no_gaps(schedule):
+    if dag_schedules.catches_up(schedule):
         return tuple(itertools.islice(timetable.due_times(schedule, after_ms=after_ms, until_ms=now_ms), limit))
     return timetable.newest_due(schedule, after_ms=after_ms, until_ms=now_ms, limit=UNFINISHED_MAX)[:limit]
 

@@ -53,6 +53,7 @@ def backfill(
 
     Both ends are included, and dates are in the schedule's time zone. Each run sees its due time as `run.date` and
     `run.time`, and gets the input of -f and --set. Cancelling a backfill also cancels its unfinished runs.
+    For a DAG file, the range is one of logical dates in UTC, as in Airflow: --from 2026-01-01 starts with that `ds`.
 
     \b
     cloudlessctl workflow backfill orders --from 2026-01-01 --to 2026-01-31 --wait
@@ -86,7 +87,7 @@ def backfill(
     if dry_run and format != "table":
         formats.print_data(app, format, formats.plain(response))
     elif dry_run:
-        for date_ms in response.dates_ms:
+        for date_ms in response.logical_dates_ms or response.dates_ms:
             app.print(instant(date_ms))
         app.note(f"{len(response.dates_ms)} of {response.backfill.total} due times would get a run")
     elif wait:

@@ -40,6 +40,8 @@ def pause(app: App, *, workflow: Workflow, format: options.DataOutput = "table")
 def resume(app: App, *, workflow: Workflow, format: options.DataOutput = "table") -> None:
     """Resume a schedule. Due times that passed during the pause get no run; `workflow backfill` starts them.
 
+    A DAG file follows Airflow: with catchup all of them get a run, and without it the latest one.
+
     \b
     cloudlessctl workflow resume orders
     """

@@ -68,7 +68,11 @@ def _describe(app: App, run: run_pb2.WorkflowRun) -> Iterator[str]:
     )
     if run.key:
         yield pair("Key", run.key)
-    if run.date_ms != run.created_ms:
+    if run.logical_date_ms:
+        yield pair("Logical date", instant(run.logical_date_ms))
+    if run.interval_start_ms != run.interval_end_ms:
+        yield pair("Data interval", f"{instant(run.interval_start_ms)} to {instant(run.interval_end_ms)}")
+    if run.date_ms not in (run.created_ms, run.logical_date_ms):
         yield pair("Date", instant(run.date_ms))
     yield pair("Started", instant(run.started_ms))
     if run.ended_ms:
@@ -104,7 +108,7 @@ RUN: Final = Resource(
         Column("TOOK", lambda r, at: status.took(r, at.now_ms)),
         Column("AGE", lambda r, at: age(r.created_ms, at.now_ms)),
         Column("ERROR", lambda r, _: status.error_cell(r)),
-        Column("DATE", lambda r, _: instant(r.date_ms), wide=True),
+        Column("DATE", lambda r, _: instant(r.logical_date_ms or r.date_ms), wide=True),
         Column("GENERATION", lambda r, _: str(r.generation), wide=True),
         Column("WARNINGS", lambda r, _: str(r.warnings), wide=True),
         Column("BY", lambda r, _: f"run/{r.parent}" if r.parent else r.actor, wide=True),

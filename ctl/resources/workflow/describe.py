@@ -27,6 +27,8 @@ def _start(entry: workflow_pb2.WorkflowStart) -> str:
 
 
 def timing(schedule: workflow_pb2.WorkflowSchedule) -> str:
+    if schedule.timetable == workflow_pb2.SCHEDULE_TIMETABLE_ONCE:
+        return "once"
     if schedule.times:
         return f"listed times until {max(schedule.times)[:10]}"
     return f"every {format_duration(schedule.every_ms)}" if schedule.every_ms else str(schedule.cron)

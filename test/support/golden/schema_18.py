@@ -37,6 +37,8 @@ from cloudless.coordinator.volumes.snapshots.imports import ExternalSnapshot, Im
 from cloudless.coordinator.volumes.snapshots.leases import LeaseVolumeRepository
 from cloudless.coordinator.volumes.snapshots.passwords import RecordRepositoryPassword
 from cloudless.coordinator.volumes.snapshots.scrubs import BeginVolumeScrub, FailVolumeScrub
+from cloudless.coordinator.workflows.definitions.state import PutWorkflow
+from cloudless.coordinator.workflows.runs.commands import ChangeRuns, RunChange, RunTransaction, StoredRun
 from cloudless.core import model as m
 from cloudless.core import spec as s
 from cloudless.core.access.master_key import SealedKey
@@ -63,6 +65,7 @@ from cloudless.resources.volume.policy import SnapshotDestination, VolumeSource
 from cloudless.resources.volume.transfer import TransferKind
 from cloudless.resources.volumesnapshot.model import VolumeSnapshotSpec
 from cloudless.testing.golden.workflow_formats import BATCH_COMMAND
+from cloudless.testing.golden.workflow_runs import GRAPH, PARTS
 
 _REPOSITORY: Final = "2318dee9ae74c05a5e13bd5e2649110f"  # that of the volume `data`
 _DATA: Final = "99f92e21478066fcde99f7f3fce76b78"  # what entry 20 derives
@@ -195,6 +198,7 @@ def commands() -> Iterator[tuple[str, c.Command]]:
     yield from _credentials()
     yield from _generations()
     yield from _platforms_and_webhooks()
+    yield from _dated_runs()
 
 
 def _platforms_and_webhooks() -> Iterator[tuple[str, c.Command]]:
@@ -304,6 +308,15 @@ def _generations() -> Iterator[tuple[str, c.Command]]:
     older = m.VolumeObservation(_DATA, presence=m.VolumePresence.FAILED, message=VOLUME_OLDER, broken=True)
     yield node, c.ReportVolumes("a", (older,))
     yield admin, AcceptOlderState("", "shop", "data")
+
+
+def _dated_runs() -> Iterator[tuple[str, c.Command]]:
+    dag, paused = s.Metadata("sales", "shop"), {"schedule": '1{"paused_by":"system/creation"}'}
+    yield "user/admin", PutWorkflow(dag, b"spec", None, GRAPH, first_records=paused)  # 125
+    yield "user/admin", PutWorkflow(dag, b"other spec", None, GRAPH, first_records={"schedule": "ignored"})
+    row = StoredRun(1, "shop", "sales", 126, 2, "Running", date_ms=9, logical_ms=5, interval_start_ms=5)
+    run = RunChange("shop", 1, 0, "sales", 126, changed=PARTS, summary=replace(row, interval_end_ms=9))
+    yield "system/workflows", ChangeRuns((RunTransaction((run,)),))
 
 
 def _db(image: str) -> c.PutWorkload:

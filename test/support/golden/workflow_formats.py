@@ -23,6 +23,7 @@ _TRIGGERS: Final = (
     "allDoneOneSucceeded",
     "always",
 )
+_TIMETABLES: Final = ("DataInterval", "Partition", "Once")
 _VALUE: Final = '{"language":"json","text":"true"}'
 
 TEXTS: Final[tuple[tuple[type, str], ...]] = (
@@ -71,6 +72,15 @@ TEXTS: Final[tuple[tuple[type, str], ...]] = (
         '{"name":"m","key":"","expires_ms":1,'
         '"broadcast":{"sent_ms":1,"sender":[2,3],"run":4,"token":5,"last_token":6}}',
     ),
+    (graph.Schedule, '{"cron":"","timetable":"Trigger","window_ms":1,"intervals_ms":[[1,2]]}'),
+    (graph.Node, '{"id":"a","kind":"work","pool":{"name":"","step_limit":1,"run_limit":2},"fails_fast":true}'),
+    (graph.Definition, '{"nodes":[],"pause_after_failures":1,"allowed_causes":["task"]}'),
+    (run.Origin, '{"id":1,"uid":"u","namespace":"shop","workflow":"w","version":2,"generation":1,"logical_ms":1}'),
+    (
+        Backfill,
+        '{"id":1,"cron":"","time_zone":"UTC","from_ms":1,"to_ms":2,"next_ms":1,"total":2,"timetable":"Trigger",'
+        '"window_ms":1,"first_ms":1,"last_ms":2}',
+    ),
 )
 
 _GPU: Final = s.Device(cdi="a.com/gpu", count=1, min_memory_bytes=2, shared=True)
@@ -103,4 +113,14 @@ SPECS: Final = (
     ),
     m.WorkflowSpec(steps=(m.WorkflowStep(job=s.WorkloadSpec(batch=s.BatchWorker(step="a")), batch=BATCH_COMMAND),)),
     m.WorkflowSpec(steps=(m.WorkflowStep(job=s.WorkloadSpec(completion=s.Completion(1, 1, 0, 0, True, 1, 1))),)),
+    m.WorkflowSpec(
+        schedule=m.WorkflowSchedule(timetable=m.ScheduleTimetable.TRIGGER, window_ms=1, intervals=("a/b",)),
+        steps=(m.WorkflowStep(max_active=1),),
+        outcome=m.WorkflowOutcome.FIRST_FAILURE,
+        start_paused=True,
+        pause_after_failures=2,
+        max_active_jobs=3,
+        allowed_causes=("task",),
+    ),
+    *(m.WorkflowSpec(schedule=m.WorkflowSchedule(timetable=m.ScheduleTimetable(each))) for each in _TIMETABLES),
 )

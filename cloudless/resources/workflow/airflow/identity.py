@@ -10,6 +10,13 @@ from cloudless.workflow.engine.values import json_values
 VARIABLE: Final = "_airflow"
 ADDED: Final = "_-"  # begins the name of a step that is no task
 PART_OF: Final = "partOf"  # of such a step: the task's step that it prepares
+CAUSES: Final = {  # by Airflow's type of run
+    "manual": "manual",
+    "operator_triggered": "task",
+    "scheduled": "schedule",
+    "backfill": "backfill",
+    "asset_triggered": "dataset",
+}
 
 
 def stated(node: Node, name: str) -> str:
@@ -26,6 +33,11 @@ def task_id(node: Node) -> str:
 
 def is_task(graph: Graph, node: Node) -> bool:
     return bool(stated(node, "task") or not stated(graph.root, "dag"))
+
+
+def is_in_dates(node: Node, logical_ms: int) -> bool:
+    """Whether a run with that logical date has the task. Airflow creates none outside its start_date and end_date."""
+    return int(stated(node, "startMs") or 0) <= logical_ms <= int(stated(node, "endMs") or logical_ms)
 
 
 def owner(node: Node) -> str:

@@ -184,8 +184,10 @@ class Sensor(Stored, frozen=True):
 class Pool(Stored, frozen=True):
     """Each attempt holds `slots` of the namespace's pool while it is queued or running."""
 
-    name: str
+    name: str  # empty: only the limits apply
     slots: int = 1
+    step_limit: Annotated[int, Since(18)] = 0  # on the attempts of this step, in all runs of the workflow
+    run_limit: Annotated[int, Since(18)] = 0  # on the attempts, in one run, of the steps that have this field
 
 
 class OnError(StrEnum):
@@ -282,6 +284,7 @@ class Node(Stored, frozen=True):
     start_timeout_ms: Annotated[int, Since(17)] = 0  # see `timeouts`
     files: Annotated[tuple[str, ...], Since(17)] = ()  # the nodes whose files its job gets
     last_steps_decide: Annotated[bool, Since(17)] = False  # of a `dag`: only a step that none needs can fail it
+    fails_fast: Annotated[bool, Since(18)] = False  # of a `dag`: a failed step cancels the others
     sensor: Annotated[Sensor | None, Since(17)] = None
     pool: Annotated[Pool | None, Since(17)] = None
 
@@ -342,6 +345,9 @@ class Schedule(Stored, frozen=True):
     end_ms: Annotated[int, Since(17)] = 0  # inclusive; 0: never
     input: Annotated[str, Since(17)] = ""  # JSON, or empty
     times_ms: Annotated[tuple[int, ...], Since(17)] = ()  # sorted; instead of `cron`
+    timetable: Annotated[str, Since(18)] = ""  # a `ScheduleTimetable`: Airflow's rules apply instead of a cron's
+    window_ms: Annotated[int, Since(18)] = 0  # of the data interval that ends at a due time
+    intervals_ms: Annotated[tuple[tuple[int, int], ...], Since(18)] = ()  # for each of `times_ms`
 
 
 class Definition(Stored, frozen=True):
@@ -360,6 +366,8 @@ class Definition(Stored, frozen=True):
     start_partitions: Annotated[tuple[Mapping[str, str], ...], Since(17)] = ()  # the same by key; a mapper by dataset
     input_defaults: Annotated[str, Since(17)] = ""  # a JSON object, or empty
     webhooks: Annotated[tuple[Webhook, ...], Since(17)] = ()
+    pause_after_failures: Annotated[int, Since(18)] = 0
+    allowed_causes: Annotated[tuple[str, ...], Since(18)] = ()  # empty: all
 
 
 class Graph:

@@ -163,7 +163,7 @@ class Origin(Stored, frozen=True):
     version: int  # `WorkflowVersion.uid`
     generation: int
     actor: str = ""
-    cause: str = "manual"  # or schedule, backfill, message, dataset, timer, call, inference
+    cause: str = "manual"  # or task, schedule, backfill, message, dataset, timer, call, inference
     key: str = ""  # the idempotency key
     date_ms: int = 0  # `run.time`: the scheduled time, or else the start
     correlation_key: str = ""  # of the message that started it
@@ -172,6 +172,7 @@ class Origin(Stored, frozen=True):
     at: tuple[str, ...] = ()  # nodes of the root where it begins; empty: the usual start
     utc_offset_ms: Annotated[int, Since(17)] = 0  # of the schedule's time zone at `date_ms`
     interval_ms: Annotated[tuple[int, ...], Since(17)] = ()  # start and end of its data interval; empty: `date_ms`
+    logical_ms: Annotated[int, Since(18)] = 0  # Airflow's logical date; 0: neither a timetable nor a user gave one
 
 
 class Ending(Stored, frozen=True):

@@ -247,7 +247,7 @@ def propagate(draft: RunDraft, token: Token, failure: Failure, payload: str = js
     if token.role is Role.ITEM:  # a catch handles the whole step, but must not hide another item's failure
         waits = items.are_independent(draft, parent) and bool(parent.failure or not _catch_of(draft, parent, failure))
     else:
-        waits = token.node == EXIT or draft.node(parent).dag
+        waits = token.node == EXIT or (draft.node(parent).dag and not draft.node(parent).fails_fast)
     if waits:
         draft.update(parent, failure=parent.failure or items.named_in(draft, token, failure))
         finish(draft, token, StepState.FAILED, failure)

@@ -215,6 +215,7 @@ def run_facts(origin: Origin) -> dict[str, Any]:
     same = {name: getattr(origin, name) for name in ("uid", "namespace", "workflow", "actor", "cause", "key")}
     start, end = map(timestamp, origin.interval_ms) if origin.interval_ms else (time, time)
     times = {"date": date, "time": time, "intervalStart": start, "intervalEnd": end}
+    times |= {"logicalDate": timestamp(origin.logical_ms)} if origin.logical_ms else {}
     return {"id": str(origin.id), "version": origin.generation, **times, **same}
 
 

@@ -16,11 +16,12 @@ from cloudless.coordinator.rpc.method import READ, Method, Servicer
 from cloudless.coordinator.workflows.api import reading, views
 from cloudless.coordinator.workflows.compat.airflow import search
 from cloudless.coordinator.workflows.compat.airflow.instances import Instance, Instances
-from cloudless.coordinator.workflows.core.records import WorkflowVersion
+from cloudless.coordinator.workflows.core.records import WorkflowVersion, current_version
 from cloudless.coordinator.workflows.definitions.state import StoredWorkflow
 from cloudless.coordinator.workflows.runs import starts
 from cloudless.coordinator.workflows.runs.decoding import graph_of
 from cloudless.coordinator.workflows.runs.engine import engine_of
+from cloudless.coordinator.workflows.triggers import backfills, dag_schedules, loop, schedules
 from cloudless.coordinator.workflows.triggers.api import triggers_of
 from cloudless.core import allowance
 from cloudless.errors import InvalidArgument, NotFound
@@ -29,6 +30,7 @@ from cloudless.resources.workflow.bpmn.names import workflow_name
 from cloudless.workflow.engine.model.graph import Executor, Graph
 from cloudless.workflow.engine.model.run import INPUT, ROOT_TOKEN, Run
 from cloudless.workflow.engine.payloads.masking import mask_of
+from cloudless.workflow.engine.schedules import timetable
 from cloudless.workflow.engine.values import json_values
 
 INSTANCES_MAX: Final = 20_000  # of one run
@@ -49,10 +51,17 @@ class Airflow:
         last = await self._backend.store.tables.read(lambda view: [search.last_run(view, namespace, n) for n in names])
         for dag, (run_state, started_ms) in zip(dags, last, strict=True):
             dag.last_run_state, dag.last_run_started_ms = run_state, started_ms
+        if request.name and (version := current_version(self._backend.state, namespace, names[0])) is not None:
+            await self._engine.index.settle()
+            kept = backfills.listed(self._backend.state, loop.catalog_of(self._engine), version)
+            dags[0].backfill_starts_ms.extend(each.first_ms for each in kept)
         return pb.ListDagsResponse(dags=dags)
 
     def _dag(self, version: WorkflowVersion, state: Any) -> pb.Dag:
         spec, triggers = workflow_pb2.WorkflowSpec.FromString(version.spec), triggers_of(self._backend, version)
+        schedule, due_ms = schedules.schedule_of(version), triggers.next_due_ms
+        dates = timetable.run_dates(schedule, due_ms) if due_ms and schedule and schedule.timetable else None
+        start_ms, end_ms = (dates and dates.interval_ms) or (due_ms, due_ms)
         return pb.Dag(
             name=version.name,
             dag_id=_dag_id(version),
@@ -65,18 +74,30 @@ class Airflow:
             time_zone=spec.schedule.time_zone,
             paused=triggers.paused or triggers.suspended,
             next_due_ms=triggers.next_due_ms,
+            next_logical_date_ms=start_ms,
+            next_interval_start_ms=start_ms,
+            next_interval_end_ms=end_ms,
             max_active_runs=spec.max_active_runs,
+            max_active_jobs=spec.max_active_jobs,
+            pause_after_failures=spec.pause_after_failures,
+            allowed_run_types=[name for name, cause in identity.CAUSES.items() if cause in spec.allowed_causes],
+            lacks_timetable=dag_schedules.lacks_timetable(version),
         )
 
     async def SearchDagRuns(self, request: pb.SearchDagRunsRequest, context: Any) -> pb.SearchDagRunsResponse:
         namespace, size_bytes = namespace_or_default(request.namespace), 0
         search.check(request)
+        state, schedule = self._backend.state, None
         if request.workflow:
             request.workflow = workflow_name(request.workflow)
-            starts.version_in(self._backend.state, namespace, request.workflow)
-        rows, total = await self._backend.store.tables.read(lambda view: search.search(view, namespace, request))
+            schedule = schedules.schedule_of(starts.version_in(state, namespace, request.workflow))
+        rows, total = await self._backend.store.tables.read(
+            lambda view: search.search(view, namespace, request, schedule)
+        )
         response = pb.SearchDagRunsResponse(total=total)
-        for found in rows:
+        for stored in rows:
+            current = current_version(state, namespace, stored.row.workflow)
+            found = search.with_dates(stored, schedules.schedule_of(current) if current else None)
             try:
                 version, run = await reading.load(self._engine, namespace, found.row.id)
             except NotFound:  # it was deleted just now
@@ -139,9 +160,11 @@ def _input(graph: Graph, run: Run) -> str:
 
 
 def _counted(folded: Instances, run: Run) -> Iterator[Instance]:
+    logical_ms = 0 if run.header.origin.cause == "backfill" else run.header.origin.logical_ms
     for instance in folded.of(run):
         allowance.spend(views.MESSAGE_UNITS)
-        if identity.is_task(folded.graph, instance.node):
+        node = instance.node
+        if identity.is_task(folded.graph, node) and (not logical_ms or identity.is_in_dates(node, logical_ms)):
             yield instance
 
 

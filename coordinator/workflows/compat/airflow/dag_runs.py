@@ -39,6 +39,7 @@ RUNS: Final = Listing(
     {"dag_run_id": "run_id"},
 )
 _RUN_ID: Final = re.compile(r"[A-Za-z0-9_.~:+-]{1,250}")
+_FIELDS: Final = {"logical_date": "logical_time"}  # those that have another name in `search`
 _PHASES: Final = {"success": "Succeeded", "failed": "Failed"}
 
 
@@ -47,7 +48,9 @@ async def find(exchange: Exchange, conditions: Sequence[Condition] = (), **field
     request = airflow_pb2.SearchDagRunsRequest(workflow="" if dag_id == ALL else dag_id, **fields)
     for field, operator, values in conditions:
         texts = isinstance(values[0], str)
-        request.conditions.add(field=field, operator=operator, **{"texts" if texts else "numbers": values})
+        name = _FIELDS.get(field, field)
+        request.conditions.add(field=name, operator=operator, **{"texts" if texts else "numbers": values})
+    request.order_by[:] = [re.sub(r"\w+", lambda x: _FIELDS.get(x[0], x[0]), each) for each in request.order_by]
     return await call(exchange, "AirflowService/SearchDagRuns", request)
 
 

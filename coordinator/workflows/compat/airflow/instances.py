@@ -114,7 +114,7 @@ class Instances(Progress):
         steps = {node.id: step for node, step in self.steps(run)}
         if identity.stated(self.graph.root, "dag"):
             _show_parts(self.graph, steps)
-            _show_doomed(self.graph, steps)
+            (_show_abandoned if self.graph.root.fails_fast else _show_doomed)(self.graph, steps)
         for node, step in ((self.graph.nodes[name], step) for name, step in steps.items()):
             items = self._items.get(node.id) if step.started_ms else None
             for index, each in sorted((items or {UNMAPPED: step}).items()):
@@ -131,6 +131,12 @@ def _show_parts(graph: Graph, steps: dict[str, Step]) -> None:
         if step.state not in ("pending", "succeeded", "skipped", "upstreamFailed") and identity.owner(node) in steps:
             asks = step.state == "waiting" and node.work is not None and node.work.executor is Executor.HUMAN
             steps[identity.owner(node)] = replace(step, state="asking") if asks else step
+
+
+def _show_abandoned(_graph: Graph, steps: dict[str, Step]) -> None:
+    """With fail_fast, Airflow skips every task that has not started."""
+    if any(step.state == "failed" for step in steps.values()):
+        steps |= {name: replace(step, state="skipped") for name, step in steps.items() if step.state == "pending"}
 
 
 def _show_doomed(graph: Graph, steps: dict[str, Step]) -> None:

@@ -8,7 +8,10 @@ from typing import Any, Final, NamedTuple
 from cloudless.coordinator.tables.view import View
 from cloudless.coordinator.workflows.runs import tables
 from cloudless.coordinator.workflows.runs.commands import StoredRun
+from cloudless.core.quick import replace
 from cloudless.errors import InvalidArgument
+from cloudless.workflow.engine.model.graph import Schedule
+from cloudless.workflow.engine.schedules import timetable
 
 LIMIT_MAX: Final = 200
 TERMS_MAX: Final = 100  # values of all conditions, and fields to order by
@@ -16,17 +19,22 @@ TEXT_CHARS_MAX: Final = 256
 
 _TYPE: Final = (
     "CASE WHEN cause IN ('schedule', 'timer') THEN 'scheduled' WHEN cause = 'backfill' THEN 'backfill' "
-    "WHEN cause = 'call' THEN 'operator_triggered' WHEN cause IN ('message', 'dataset') THEN 'asset_triggered' "
-    "ELSE 'manual' END"
+    "WHEN cause IN ('call', 'task') THEN 'operator_triggered' "
+    "WHEN cause IN ('message', 'dataset') THEN 'asset_triggered' ELSE 'manual' END"
 )
 _CREATED: Final = "strftime('%Y-%m-%dT%H:%M:%S+00:00', created_ms / 1000, 'unixepoch')"
+_DATED: Final = "CASE WHEN date_ms != created_ms OR cause IN ('schedule', 'timer', 'backfill') THEN date_ms END"
+_LOGICAL: Final = f"coalesce(nullif(logical_ms, 0), {_DATED})"
+_UNSTORED: Final = "logical_ms = 0 AND cause IN ('schedule', 'backfill')"  # a run that release 0.2 has started
 FIELDS: Final = {
     "id": "created_ms",  # Airflow's ids follow creation; ours only on one coordinator
     "dag_id": "workflow",
     "run_id": f"CASE WHEN start_key != '' THEN start_key ELSE {_TYPE} || '__' || {_CREATED} || '_' || id END",
     "run_type": _TYPE,
     "state": "CASE phase WHEN 'Succeeded' THEN 'success' WHEN 'Cancelled' THEN 'failed' ELSE lower(phase) END",
-    "logical_date": "CASE WHEN date_ms != created_ms OR cause IN ('schedule', 'timer', 'backfill') THEN date_ms END",
+    "logical_date": _DATED,  # the tasks of release 0.2 look for a scheduled run by its due time
+    "logical_time": _LOGICAL,
+    "order_time": f"coalesce({_LOGICAL}, created_ms)",
     "run_after": "CASE WHEN cause IN ('schedule', 'timer', 'backfill') THEN date_ms ELSE created_ms END",
     "date": "date_ms",
     "start_date": "nullif(started_ms, 0)",
@@ -46,8 +54,10 @@ _OPERATORS: Final = {
     "prefix": "instr(({}), ?) = 1",
 }
 _SELECT: Final = "SELECT {}, {} FROM workflow_runs".format(  # noqa: S608  constants
-    ", ".join(FIELDS[name] for name in ("run_id", "run_type", "state", "logical_date")), ", ".join(tables.RUNS.columns)
+    ", ".join(FIELDS[name] for name in ("run_id", "run_type", "state", "logical_time")), ", ".join(tables.RUNS.columns)
 )
+_BY_TIMETABLE: Final = ("logical_time", "order_time")
+_END_MS: Final = 2**47
 _NUMBERED: Final = re.compile(r".*\+00:00_(\d{1,18})", re.ASCII)
 
 
@@ -77,8 +87,31 @@ def _bad(cause: str) -> InvalidArgument:
     return InvalidArgument(cause, reason="BadSearch")
 
 
-def search(view: View, namespace: str, request: Any) -> tuple[list[Found], int]:
-    """One page, and the number of all matches. `request` has passed `check`."""
+def _term(field: str, operator: str, value: Any, schedule: Schedule | None) -> tuple[str, list[Any]]:
+    """For a run without a stored logical date, the DAG's timetable turns a condition on that into one on due times."""
+    plain = _OPERATORS[operator].format(FIELDS[field])
+    if schedule is None or not schedule.timetable or field not in _BY_TIMETABLE or not isinstance(value, int):
+        return plain, [value]
+    first, after = (timetable.first_due_from(schedule, min(max(value + x, 1), _END_MS)) or _END_MS for x in (0, 1))
+    ranges = {"gt": (after, _END_MS), "gte": (first, _END_MS), "lt": (0, first), "lte": (0, after)}
+    due = ranges.get(operator, (first, after))
+    return f"CASE WHEN {_UNSTORED} THEN date_ms >= ? AND date_ms < ? ELSE {plain} END", [*due, value]
+
+
+def with_dates(found: Found, schedule: Schedule | None) -> Found:
+    """A run of release 0.2 gets the dates that its tasks have computed from the same timetable."""
+    row = found.row
+    if row.logical_ms or row.cause not in ("schedule", "backfill") or schedule is None or not schedule.timetable:
+        return found
+    logical_ms, interval_ms = timetable.run_dates(schedule, row.date_ms)
+    if not logical_ms:
+        return found
+    row = replace(row, logical_ms=logical_ms, interval_start_ms=interval_ms[0], interval_end_ms=interval_ms[1])
+    return found._replace(logical_date_ms=logical_ms, row=row)
+
+
+def search(view: View, namespace: str, request: Any, schedule: Schedule | None) -> tuple[list[Found], int]:
+    """One page, and the number of all matches. `request` has passed `check`, and `schedule` is its workflow's."""
     clauses, values = ["namespace = ?", "cause != 'inference'"], [namespace]
     if request.workflow:
         clauses.append("workflow = ?")
@@ -87,18 +120,26 @@ def search(view: View, namespace: str, request: Any) -> tuple[list[Found], int]:
         clauses.append("id = ?")
         values.append(_id_of(view, namespace, request.workflow, request.run_id))
     for each in request.conditions:
-        terms = [*each.texts, *each.numbers]
-        clauses.append(f"({' OR '.join([_OPERATORS[each.operator].format(FIELDS[each.field])] * len(terms)) or 0})")
-        values += terms
+        terms = [_term(each.field, each.operator, value, schedule) for value in (*each.texts, *each.numbers)]
+        clauses.append(f"({' OR '.join(text for text, _ in terms) or 0})")
+        values += (value for _, listed in terms for value in listed)
     where, names = " AND ".join(clauses), list(request.order_by) or ["id"]
     # As in Airflow, ties go by id, in the direction of the first field.
     last = " DESC" if names[0].startswith("-") else ""
-    order = [FIELDS[name.removeprefix("-")] + (" DESC" if name.startswith("-") else "") for name in names]
+    fields = FIELDS | {name: _in_order(FIELDS[name], schedule) for name in _BY_TIMETABLE}
+    order = [fields[name.removeprefix("-")] + (" DESC" if name.startswith("-") else "") for name in names]
     order = list(dict.fromkeys([*order, f"created_ms{last}", f"id{last}"]))
     statement = f"{_SELECT} WHERE {where} ORDER BY {', '.join(order)} LIMIT ? OFFSET ?"
     rows = view.query(statement, (*values, request.limit, request.offset))
     total = view.query(f"SELECT count(*) FROM workflow_runs WHERE {where}", values)  # noqa: S608  constants
     return [Found(row[0], row[1], row[2], row[3], StoredRun(*row[4:])) for row in rows], total[0][0] if total else 0
+
+
+def _in_order(field: str, schedule: Schedule | None) -> str:
+    """A run without a stored logical date comes just before its due time, where the next interval starts."""
+    if schedule is None or not (schedule.timetable == timetable.DATA_INTERVAL or schedule.intervals_ms):
+        return field
+    return f"CASE WHEN {_UNSTORED} THEN date_ms - 1 ELSE {field} END"
 
 
 def _id_of(view: View, namespace: str, workflow: str, run_id: str) -> Any:

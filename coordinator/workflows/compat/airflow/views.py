@@ -80,17 +80,18 @@ def dag(namespace: str, found: Any) -> Body:
         "timetable_periodic": bool(found.cron),
         "is_backfillable": bool(found.cron),
         "tags": [{"name": name, **_names(found.dag_id)} for name in tags(found)],
-        "max_active_tasks": limits.TOKENS_MAX,
+        "max_active_tasks": found.max_active_jobs or limits.TOKENS_MAX,
         "max_active_runs": found.max_active_runs or None,
-        "max_consecutive_failed_dag_runs": 0,
+        "max_consecutive_failed_dag_runs": found.pause_after_failures,
         "has_task_concurrency_limits": False,
         "has_import_errors": False,
         "owners": [found.author],
-        **{
-            f"next_dagrun_{name}": due
-            for name in ("logical_date", "data_interval_start", "data_interval_end", "run_after")
-        },
-        **dict.fromkeys(("last_parse_duration", "last_expired", "bundle_version", "allowed_run_types")),
+        "next_dagrun_logical_date": time(found.next_logical_date_ms or None),
+        "next_dagrun_data_interval_start": time(found.next_interval_start_ms or None),
+        "next_dagrun_data_interval_end": time(found.next_interval_end_ms or None),
+        "next_dagrun_run_after": due,
+        "allowed_run_types": list(found.allowed_run_types) or None,
+        **dict.fromkeys(("last_parse_duration", "last_expired", "bundle_version")),
     }
 
 
@@ -112,8 +113,10 @@ def task(graph: Graph, node: Node, owner: str) -> Body:
         "owner": owner,
         "operator_name": identity.stated(node, "operator") or node.element or node.kind.value,
         "trigger_rule": _TRIGGER_RULES[node.trigger],
-        "depends_on_past": False,
-        "wait_for_downstream": False,
+        "depends_on_past": bool(identity.stated(node, "past")),
+        "wait_for_downstream": identity.stated(node, "past") == "downstream",
+        "start_date": time(int(identity.stated(node, "startMs") or 0) or None),
+        "end_date": time(int(identity.stated(node, "endMs") or 0) or None),
         "retries": float(retry.max_retries),
         "retry_delay": _delta(retry.delay_ms),
         "retry_exponential_backoff": retry.factor_percent / 100 if retry.max_retries else 0.0,
@@ -128,7 +131,7 @@ def task(graph: Graph, node: Node, owner: str) -> Body:
         "template_fields": [],
         "params": {},
         "extra_links": [],
-        **dict.fromkeys(("start_date", "end_date", "ui_color", "ui_fgcolor", "doc_md", "class_ref")),
+        **dict.fromkeys(("ui_color", "ui_fgcolor", "doc_md", "class_ref")),
     }
 
 
@@ -171,8 +174,8 @@ def dag_run(found: Any) -> Body:
         **_times(run),
         "dag_run_id": found.run_id,
         "queued_at": time(run.created_ms),
-        "data_interval_start": dates["logical_date"],
-        "data_interval_end": dates["logical_date"],
+        "data_interval_start": time(run.interval_start_ms or logical_date_ms(found)),
+        "data_interval_end": time(run.interval_end_ms or logical_date_ms(found)),
         "run_type": found.run_type,
         "state": found.state,
         "triggered_by": _TRIGGERED_BY[found.run_type],
