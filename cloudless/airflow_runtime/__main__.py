@@ -4,10 +4,15 @@ import gc
 import importlib
 import sys
 
-from . import environment
+from . import environment, workspace
 
 
 def main() -> int:
+    try:
+        workspace.prepare()
+    except OSError as error:
+        sys.stderr.write(f"error: {workspace.failure(error)}\n")
+        return 1
     environment.prepare()
     gc.disable()  # importing Airflow makes no garbage
     from .startup import import_airflow

@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
-import functools
+import copy
 import importlib
 import os
+import socket
 import sys
 from types import ModuleType
 from typing import Any
@@ -12,28 +13,54 @@ from typing import Any
 import pydantic
 import yaml
 
+from .lazy_imports import lazily
+
 _DECORATORS = "airflow.sdk.definitions._internal.decorators"
 
 
 def import_airflow() -> None:
-    safe_load = yaml.safe_load
-    yaml.safe_load = functools.partial(yaml.load, Loader=getattr(yaml, "CSafeLoader", yaml.SafeLoader))
+    load = yaml.load
+    yaml.load = _reading_settings_once(load)
     pydantic.BaseModel.model_config["defer_build"] = True  # a task uses a few of 150 models
-    placeholders = [
-        _module("libcst", CSTTransformer=object, parse_module=_parse_module),
-        _module("airflow.dag_processing.bundles.manager", DagBundlesManager=None),  # `loading` takes its place
-    ]
-    sys.modules.update({each.__name__: each for each in placeholders})
+    sys.modules["libcst"] = _module("libcst", CSTTransformer=object, parse_module=_parse_module)
     os.environ["_AIRFLOW__AS_LIBRARY"] = "1"  # there is no database to set up
-    importlib.import_module("airflow.sdk.execution_time.task_runner")
+    with lazily():
+        runner: Any = importlib.import_module("airflow.sdk.execution_time.task_runner")
+        importlib.import_module("airflow.sdk.providers_manager_runtime").ProvidersManagerTaskRuntime()
     del os.environ["_AIRFLOW__AS_LIBRARY"]
-    for each in placeholders:
-        del sys.modules[each.__name__]
+    del sys.modules["libcst"]
     del pydantic.BaseModel.model_config["defer_build"]
-    yaml.safe_load = safe_load
+    yaml.load = load
+    runner.get_hostname, runner.get_task_span_detail_level = socket.gethostname, lambda span: 1  # no lookup, no traces
     settings = importlib.import_module("airflow.settings")
     settings.configure_vars()
     settings._configure_secrets_masker()
+
+
+def configure_logging() -> None:
+    """Looking for a remote log's handler imports the database models."""
+    log: Any = importlib.import_module("airflow.sdk.log")
+    find_handler = log.load_remote_log_handler
+    if not importlib.import_module("airflow.sdk.configuration").conf.getboolean("logging", "remote_logging"):
+        log.load_remote_log_handler = lambda: None
+    with lazily():
+        log.configure_logging()
+    log.load_remote_log_handler = find_handler
+
+
+def _reading_settings_once(load: Any) -> Any:
+    """Airflow's core and its SDK each read the long description of all settings, and change what they get."""
+    read: dict[str, Any] = {}
+
+    def loaded(stream: Any, Loader: Any) -> Any:  # noqa: N803
+        fast = getattr(yaml, "CSafeLoader", Loader) if Loader is yaml.SafeLoader else Loader
+        if not (name := str(getattr(stream, "name", ""))).endswith("/config_templates/config.yml"):
+            return load(stream, fast)
+        if name not in read:
+            read[name] = load(stream, fast)
+        return copy.deepcopy(read[name])
+
+    return loaded
 
 
 def _module(name: str, **members: Any) -> ModuleType:

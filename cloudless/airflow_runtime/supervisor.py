@@ -12,6 +12,7 @@ from airflow.sdk._shared.secrets_masker import redact
 from airflow.sdk.exceptions import ErrorType
 from airflow.sdk.execution_time import comms
 
+from . import workspace, xcoms
 from .names import step_name
 from .variables import Variables
 from .waiting import Wait
@@ -72,6 +73,7 @@ class Supervisor(Settings):
         self.wait = Wait(given.get("checkpoint"))
         self.output: dict[str, Any] = {"xcom": self.wait.saved.get("xcom", {})}
         self.has_state: bool = self.wait.saved.get("has_state", False)
+        self.root = space.root if (space := workspace.mounted()) else None
 
     def _forward(self, name: str, request: Any) -> Any:
         from . import other_runs, state_stores  # most tasks need no gRPC
@@ -123,25 +125,33 @@ class Supervisor(Settings):
 
     def get_xcom(self, request: Any) -> Any:
         index = -1 if request.map_index is None else request.map_index
-        return comms.XComResult(key=request.key, value=self._xcoms(request).get(index))
+        return comms.XComResult(key=request.key, value=xcoms.value_of(self._xcoms(request).get(index), self.root))
 
     def get_xcom_count(self, request: Any) -> Any:
         return comms.XComCountResponse(len=len(self._xcoms(request)))
 
     def get_xcom_sequence_item(self, request: Any) -> Any:
         try:
-            return comms.XComSequenceIndexResult(root=list(self._xcoms(request).values())[request.offset])
+            stored = list(self._xcoms(request).values())[request.offset]
         except IndexError:
             return comms.ErrorResponse(error=ErrorType.XCOM_NOT_FOUND)
+        return comms.XComSequenceIndexResult(root=xcoms.value_of(stored, self.root))
 
     def get_xcom_sequence_slice(self, request: Any) -> Any:
-        values = list(self._xcoms(request).values())
-        return comms.XComSequenceSliceResult(root=values[request.start : request.stop : request.step])
+        values = list(self._xcoms(request).values())[request.start : request.stop : request.step]
+        return comms.XComSequenceSliceResult(root=[xcoms.value_of(each, self.root) for each in values])
 
     def set_xcom(self, request: Any) -> None:
         self.output["xcom"][request.key] = request.value
+        xcoms.fit(self.output["xcom"], self._room_bytes(), self.root, int(self.given["run"]["id"]))
         if request.mapped_length is not None:
             self.output["length"] = request.mapped_length
+
+    def _room_bytes(self) -> int:
+        """For XComs in the step's output. They stay there for as long as possible if a reader has no workspace."""
+        if self.root and not self.given.get("apart"):
+            return xcoms.share_bytes(len(self.dag.task_dict), self.given.get("count", 1))
+        return xcoms.BUCKET_BYTES_MAX if "CLOUDLESS_FILES" in os.environ else xcoms.OUTPUT_BYTES_MAX
 
     def delete_xcom(self, request: Any) -> None:
         self.output["xcom"].pop(request.key, None)

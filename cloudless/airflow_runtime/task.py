@@ -5,24 +5,45 @@ from __future__ import annotations
 import json
 import os
 import sys
+import time
 import uuid
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from datetime import UTC, datetime
+from functools import partial
+from itertools import islice
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
+from urllib.parse import quote
 
 import structlog
 from airflow.sdk._shared.secrets_masker import redact
 from airflow.sdk.api.datamodels._generated import TaskInstanceState, TIRunContext
+from airflow.sdk.exceptions import AirflowException
 from airflow.sdk.execution_time import comms, task_runner
-from airflow.sdk.log import configure_logging
 
-from . import admission, children, deferral, legacy, loading, partitions, poking, questions
+from . import (
+    PROJECT,
+    admission,
+    children,
+    deferral,
+    guard,
+    layout,
+    legacy,
+    loading,
+    partitions,
+    poking,
+    questions,
+    workspace,
+    xcoms,
+)
 from .names import step_name
+from .project_files import shared_directory
+from .startup import configure_logging
 from .supervisor import Settings, Supervisor
 
 _DETAILS_BYTES_MAX = 16_000  # the engine keeps 16 KiB
+_CALLBACKS_S = 120  # within the step's timeout
 _SKIPPED = {"error": {"code": "Skipped", "message": "the task was skipped"}}
 
 
@@ -31,21 +52,83 @@ def main(_: Sequence[str]) -> int:
     configure_logging()
     task_runner.SUPERVISOR_COMMS = Settings()
     legacy.install()
-    dag = {each.dag_id: each for each in loading.dags_in(given["file"])}.get(given["dag"])
-    if dag is None or given["task"] not in dag.task_dict:
-        output = _failed("TaskNotFound", f"{given['file']} no longer defines this task; apply the file again")
-    else:
-        if "callback" in given:  # as in Airflow, it gets the context of a task that failed
-            failed = (each for each in dag.task_ids if given["steps"][step_name(each)]["state"] == "failed")
-            given["task"] = next(failed, given["task"])
-        own = task_runner.SUPERVISOR_COMMS = Supervisor(given, dag, admission.run_of(given, dag))
-        output = _call_back(own) if "callback" in given else _attempt(own)
+    ended = guard.guarded(partial(_work, given), timeout_s=given.get("kill_after", 0))
+    if isinstance(ended, guard.Death):
+        sys.stderr.write(f"error: {ended.message}\n")
+        if ended.stage == guard.EXECUTING:
+            guard.guarded(partial(_after_death, given, ended), timeout_s=_CALLBACKS_S)
+        ended = 1 if given["failures"] < given.get("retries", 0) else _store(_failed(ended.code, ended.message))
+    _mark().unlink(missing_ok=True)
+    return ended
+
+
+def _store(output: dict[str, Any] | None) -> int:
+    """Returns the exit status."""
     if output is not None:
         Path(os.environ["CLOUDLESS_OUTPUT"]).write_text(json.dumps(output), encoding="utf-8")
-    if output and "checkpoint" in output.get("error", ()):
-        sys.stdout.flush()
-        os._exit(1)  # a sleeping trigger must not be finalized
     return int(output is None or "error" in output)
+
+
+def _supervisor(given: dict[str, Any]) -> Supervisor | None:
+    dag = {each.dag_id: each for each in loading.dags_in(given["file"])}.get(given["dag"])
+    if space := workspace.mounted():
+        space.loaded()
+    if dag is None or given["task"] not in dag.task_dict:
+        return None
+    if "callback" in given:  # as in Airflow, it gets the context of a task that failed
+        failed = (each for each in dag.task_ids if given["steps"][step_name(each)]["state"] == "failed")
+        given["task"] = next(failed, given["task"])
+    own = task_runner.SUPERVISOR_COMMS = Supervisor(given, dag, admission.run_of(given, dag))
+    return own
+
+
+def _work(given: dict[str, Any], reach: Callable[[int], None]) -> int:
+    started, space = time.time(), workspace.mounted()
+    if (own := _supervisor(given)) is None:
+        return _store(_failed("TaskNotFound", f"{given['file']} no longer defines this task; apply the file again"))
+    output = _call_back(own) if "callback" in given else _attempt(own, reach)
+    if space is None:
+        if lost := list(islice(workspace.written_since(started, ("/tmp", PROJECT)), 5)):  # noqa: S108
+            sys.stderr.write(f"warning: this task has no workspace; no other task sees {', '.join(lost)}\n")
+        return _store(output)
+    try:
+        space.leave()
+        if output is not None and "error" not in output:
+            output["receipt"] = space.receipt(time.time())
+    except OSError as error:
+        output = output and _failed("WorkspaceUnusable", workspace.failure(error))
+    return _store(output)
+
+
+def _mark() -> Path:
+    """A file that outlives the container only if that is lost."""
+    space = workspace.mounted()
+    directory = space.root / "attempts" if space else Path(os.environ.get("CLOUDLESS_CHECKPOINT", "/tmp"))  # noqa: S108
+    return directory / quote(os.environ.get("CLOUDLESS_STEP_KEY", "task"), safe="")
+
+
+def _after_death(given: dict[str, Any], death: guard.Death, _: Callable[[int], None]) -> int:
+    if own := _supervisor(given):
+        _call_back_task(own, death.message, retried=given["failures"] < given.get("retries", 0))
+    return 0
+
+
+def _call_back_task(own: Supervisor, cause: str, *, retried: bool) -> None:
+    """For a failure that the runner has not seen. Also sends the task's emails."""
+    ti, context = _instance(own)
+    ti.state, ti.end_date = TaskInstanceState("up_for_retry" if retried else "failed"), datetime.now(UTC)
+    error = context["exception"] = AirflowException(cause)
+    task_runner.finalize(ti, ti.state, context, structlog.get_logger(logger_name="task"), error)
+
+
+def _without_files(own: Supervisor, task: Any) -> str | None:
+    """An earlier task whose files the workspace no longer has."""
+    if space := workspace.mounted():
+        for name in sorted(task.get_flat_relative_ids(upstream=True)):
+            outputs = own.outputs(name).values() if step_name(name) in own.given["steps"] else ()
+            if space.lacks(each["receipt"] for each in outputs if "receipt" in each):
+                return str(name)
+    return None
 
 
 def _failed(code: str, message: str) -> dict[str, Any] | None:
@@ -82,14 +165,28 @@ def _instance(own: Supervisor) -> tuple[Any, Any]:
     return ti, context
 
 
-def _attempt(own: Supervisor) -> dict[str, Any] | None:
+def _attempt(own: Supervisor, reach: Callable[[int], None]) -> dict[str, Any] | None:
     """The step's output. None: the attempt has failed, and may be retried."""
     task, log = own.dag.task_dict[own.task_id], structlog.get_logger(logger_name="task")
     if _is_skipped(own, task):
         return _SKIPPED
     if held := admission.hold(own, task):
         return held
+    if name := _without_files(own, task):
+        cause = (
+            f"the volume {layout.VOLUME} no longer has the files of task {name}: it was replaced or restored, or "
+            f"they were unused for {layout.KEPT_DAYS} days; clear the run from its first task"
+        )
+        _call_back_task(own, cause, retried=False)
+        return _failed("WorkspaceLost", cause)
+    if task.on_retry_callback or (task.email and task.email_on_retry):
+        if _mark().exists():
+            _call_back_task(own, "the task's container or its node was lost", retried=True)
+        shared_directory(_mark().parent)
+        _mark().touch()
+    reach(guard.EXECUTING)
     ti, context, state, error = _execute(own, log)
+    reach(guard.CALLING_BACK)
     if state in ("up_for_reschedule", "deferred"):
         return own.wait.output(state.value, has_state=own.has_state)
     if state == "awaiting_input":
@@ -102,7 +199,11 @@ def _attempt(own: Supervisor) -> dict[str, Any] | None:
         own.send(comms.ClearTaskStateStore(ti_id=ti.id))
     if why := partitions.excess(own.output):
         return _failed("OutputTooLarge", why)
-    return own.output if state == "success" else _unsuccessful(state, error, own.output["xcom"], log)
+    if state == "success":
+        return own.output
+    if own.root:
+        xcoms.fit(own.output["xcom"], _DETAILS_BYTES_MAX // 3, own.root, int(own.given["run"]["id"]))  # 3: escapes
+    return _unsuccessful(state, error, own.output["xcom"], log)
 
 
 def _unsuccessful(state: Any, error: BaseException | None, xcom: dict[str, Any], log: Any) -> dict[str, Any]:

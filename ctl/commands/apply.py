@@ -154,11 +154,11 @@ def apply(
         read_with=read_with or "",
     )
     if dag_images := read.dags:
-        from cloudless.ctl.commands.workflow.building import dags
+        from cloudless.ctl.commands.workflow.building import dags, workspace
         from cloudless.ctl.resources.dags import removed
 
         removed_dags = removed.find(app, read)
-        read = dags.with_images(app, read, build=not server)
+        read = workspace.with_workspace(app, dags.with_images(app, read, build=not server))
     read = front_end.prepare(read, wanted)
     deployment = front_end.deployment(read, wanted)
     deployment.refuse()

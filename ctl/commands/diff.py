@@ -52,9 +52,9 @@ def diff(
     compose = ComposeSettings(profiles, env_files, project_name, project_directory)
     read = manifests.read_all(app, files, recursive=recursive, compose=compose, build=dag_image)
     if read.dags:
-        from cloudless.ctl.commands.workflow.building import dags
+        from cloudless.ctl.commands.workflow.building import dags, workspace
 
-        read = dags.with_images(app, read, build=False)
+        read = workspace.with_workspace(app, dags.with_images(app, read, build=False))
     namespaces.note_no_action(app, read.namespaces)
     if read.builds:
         read = compose_builds.without_building(app, read)

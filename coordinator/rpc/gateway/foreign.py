@@ -12,7 +12,7 @@ import importlib
 import json
 import re
 from collections import Counter
-from collections.abc import AsyncGenerator, Awaitable, Callable, Mapping
+from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import cache
@@ -126,7 +126,7 @@ class Exchange:
         """The response of a unary RPC, `Service/Method`. Raises its error. `token` replaces the credentials."""
         return await inner_calls.call(self._pipeline, API + rpc, request, self._context_of(rpc, token))
 
-    def stream(self, rpc: str, request: Message) -> AsyncGenerator[Any, None]:
+    def stream(self, rpc: str, request: Message | AsyncIterator[Message]) -> AsyncGenerator[Any, None]:
         """The responses of a streaming RPC. Use `contextlib.aclosing`, which ends the call."""
         return inner_calls.stream(self._pipeline, API + rpc, request, self._context_of(rpc, None))
 

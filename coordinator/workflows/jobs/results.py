@@ -66,7 +66,8 @@ def event_of(replica: Replica, step: StepAttempt, result: StepResult) -> events.
         return events.Complete(*attempt, output, info, host=replica.node_id)
     if status.phase is ReplicaPhase.SUCCEEDED and problem is not None:
         return events.Fail(*attempt, problem, incident=problem.code == step_jobs.OUTPUT_TOO_LARGE, info=info)
-    if status.reason == "Error" and (raised := _business_error(output)) is not None:
+    # A program that has outlived its killed child may explain the node's reason in its own terms.
+    if (raised := _business_error(output)) is not None and status.reason in ("Error", raised.code):
         info = json_values.encode(facts | _details(output))
         return events.Fail(*attempt, raised, delay_ms=_retry_after_ms(output), payload=output, info=info)
     code = _JOB_FAILED if status.reason in ("", "Error") else status.reason

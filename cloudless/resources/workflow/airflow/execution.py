@@ -6,7 +6,7 @@ import re
 from collections.abc import Iterable
 from typing import Any, Final
 
-from cloudless.airflow_runtime import CONNECTIONS, PACKAGE, VARIABLES, VARIABLES_PATH
+from cloudless.airflow_runtime import CONNECTIONS, PACKAGE, PROJECT, VARIABLES, VARIABLES_PATH, layout
 from cloudless.airflow_runtime.names import step_name
 from cloudless.resources.workflow.airflow import identity
 from cloudless.resources.workflow.airflow.assets import Catalog
@@ -23,8 +23,13 @@ _ENVIRONMENT: Final = [
 _VOLUME: Final = {"name": VARIABLES, "configMap": {"name": VARIABLES, "optional": True}}
 _MOUNT: Final = {"name": VARIABLES, "mountPath": VARIABLES_PATH, "readOnly": True}
 _OF_CONTAINER: Final = ("resources", "env", "volumeMounts", "securityContext")
+_WORKSPACE: Final = {"name": layout.VOLUME, "persistent": {"name": layout.VOLUME, "startEmpty": True}}
+_SHARED: Final = {layout.ROOT: "", "/tmp": "tmp", "/var/tmp": "var-tmp", PROJECT: f"{layout.PROJECTS}default"}  # noqa: S108
+_SWITCH: Final = "workspace"
+_REQUESTS: Final = {"cpu": "100m", "memory": "192Mi"}
 _WRITES: Final = re.compile(r"\bVariable\.(set|setdefault|update|delete)\(|\b(task|asset)_state_store\b")
 _GRACE_S: Final = 300  # the runner enforces execution_timeout itself, and then runs the callbacks
+_KILL_GRACE_S: Final = 60  # for a task that does not return from C code, or catches its timeout
 
 
 def step_of(task_id: str) -> str:
@@ -35,9 +40,32 @@ def template(expression: str) -> str:
     return f"${{{{ {expression} }}}}"
 
 
-def _extended(stated: Any, item: Any) -> Any:
+def _extended(stated: Any, *items: Any) -> Any:
     """What is no list stays as it is, for the manifest's check to refuse."""
-    return [*(stated or ()), item] if isinstance(stated, list | None) else stated
+    return [*(stated or ()), *items] if isinstance(stated, list | None) else stated
+
+
+def _mappings(stated: Any) -> list[dict[str, Any]]:
+    return [each for each in stated if isinstance(each, dict)] if isinstance(stated, list) else []
+
+
+def _shares_files(task: Task) -> bool:
+    """A task that chooses its node might never start on that of the workspace."""
+    is_placed = "placement" in task.job or any(
+        {"persistent", "hostPath"} & set(x) for x in _mappings(task.job.get("volumes"))
+    )
+    return bool(task.job.get(_SWITCH, not is_placed))
+
+
+def _resources(stated: Any) -> Any:
+    """As under the LocalExecutor, a task may use the node's memory, unless it states an amount."""
+    if not isinstance(stated, dict) or not all(isinstance(stated.get(x, {}), dict) for x in ("requests", "limits")):
+        return stated
+    requests, limits = stated.get("requests", {}), stated.get("limits", {})
+    if "memory" in requests or "memory" in limits:
+        return stated
+    defaults = {name: amount for name, amount in _REQUESTS.items() if name not in limits}
+    return {"unlimited": True} | stated | {"requests": defaults | requests}
 
 
 class Execution:
@@ -52,6 +80,14 @@ class Execution:
             findings.warn(
                 dag, "its code writes variables or state, so its tasks have the role operator in the namespace"
             )
+        self._tasks = {task.id: task for task in dag.tasks}
+        self._apart = [task for task in dag.tasks if not task.empty and not _shares_files(task)]
+        for task in dag.tasks:
+            if not isinstance(task.job.get(_SWITCH, True), bool):
+                findings.refuse(task, f"{_SWITCH} must be True or False", 'correct executor_config["cloudless"]')
+        for task in [each for each in self._apart if _SWITCH not in each.job][:1]:
+            remedy = f'set "{_SWITCH}" to True or False in executor_config["cloudless"]'
+            findings.warn(task, f"tasks with their own placement or volume share no files with others; {remedy}")
 
     def callback(self, kind: str) -> dict[str, Any]:
         """An exit handler for the DAG's on_success_callback or on_failure_callback."""
@@ -59,7 +95,7 @@ class Execution:
         return {
             "name": f"{identity.ADDED}on_{kind}_callback",
             "when": f'run.phase {"==" if kind == "success" else "!="} "Succeeded"',
-            "job": self._job(Task(task.id, task.at)),
+            "job": self._job(Task(task.id, task.at, job={_SWITCH: any(map(_shares_files, self._dag.tasks))})),
             "input": self._input(task) | {"callback": kind, "steps": template("steps")},
             "onError": "Continue",
         }
@@ -70,7 +106,10 @@ class Execution:
         step: dict[str, Any] = {"job": self._job(task), "input": given, "skipOn": ["Skipped"]}
         if task.length is not None:
             given |= {"index": template("index"), "count": template(count)}
+        if self._apart:
+            given["apart"] = True
         if task.retries:
+            given["retries"] = task.retries
             step["retry"] = {
                 "maxRetries": task.retries,
                 "delay": duration(task.retry_delay_s),
@@ -83,6 +122,7 @@ class Execution:
             step |= {"pool": task.pool, "poolSlots": task.pool_slots}
         if task.timeout_s:
             step["timeout"] = duration(task.timeout_s + _GRACE_S)
+            given["kill_after"] = task.timeout_s + _KILL_GRACE_S
         return step
 
     def _input(self, task: Task) -> dict[str, Any]:
@@ -92,13 +132,23 @@ class Execution:
 
     def _visible(self, task: Task) -> Any:
         """An input is limited in size, so a task gets all XComs of its run only if it may ask for them by name."""
-        if task.pulls or self._pulls or task.trigger_rule == "always" or len(task.upstream) > 100:
+        before = self._before(task)
+        if task.pulls or self._pulls or task.trigger_rule == "always" or len(before) > 100:
             return template("steps")
-        names: Iterable[str] = {*task.upstream, *(task.length.tasks() if task.length else ())}
+        names: Iterable[str] = {*before, *(task.length.tasks() if task.length else ())}
         return {
             step_name(name): {x: template(f"{step_of(name)}.{x}") for x in ("output", "state")}
             for name in sorted(names)
         }
+
+    def _before(self, task: Task) -> set[str]:
+        """Its upstream tasks, and those behind the ones that leave no receipt in the workspace."""
+        found, todo = set[str](), list(task.upstream)
+        while todo:
+            if (name := todo.pop()) not in found:
+                found.add(name)
+                todo += self._tasks[name].upstream if self._tasks[name].empty else ()
+        return found
 
     def _assets(self, task: Task) -> dict[str, Any]:
         read = [*task.inlets, *(self._dag.triggers() if self._reads_events else ())]
@@ -109,15 +159,23 @@ class Execution:
         return {key: [list(map(templates.escape, pair)) for pair in pairs] for key, pairs in found.items() if pairs}
 
     def _job(self, task: Task) -> dict[str, Any]:
-        container = {
+        container: dict[str, Any] = {
             "name": "task",
             "image": self._image,
             "command": ["python3", "-m", PACKAGE, "task"],
             "envFrom": _ENVIRONMENT,
-            "resources": {"requests": {"cpu": "100m", "memory": "192Mi"}},
         } | {key: value for key, value in task.job.items() if key in _OF_CONTAINER}
-        container["volumeMounts"] = _extended(container.get("volumeMounts"), _MOUNT)
+        container["resources"] = _resources(container.get("resources", {}))
+        volumes, mounts = [_VOLUME], [_MOUNT]
+        if _shares_files(task):
+            taken = {str(each.get("mountPath")).rstrip("/") for each in _mappings(container.get("volumeMounts"))}
+            volumes.append(_WORKSPACE)
+            for path, part in _SHARED.items():
+                mounts += [{"name": layout.VOLUME, "mountPath": path, "subPath": part}] * (path not in taken)
+            version = {"name": layout.IMAGE_VARIABLE, "value": self._image}
+            container["env"] = _extended(container.get("env"), version)
+        container["volumeMounts"] = _extended(container.get("volumeMounts"), *mounts)
         role = "operator" if self._writes or "TriggerDagRunOperator" in task.classes else "viewer"
-        stated = {key: value for key, value in task.job.items() if key not in _OF_CONTAINER}
-        stated["volumes"] = _extended(stated.get("volumes"), _VOLUME)
+        stated = {key: value for key, value in task.job.items() if key not in (*_OF_CONTAINER, _SWITCH)}
+        stated["volumes"] = _extended(stated.get("volumes"), *volumes)
         return {"serviceAccount": f"airflow-{role}", **stated, "containers": [container]}

@@ -9,7 +9,7 @@ from typing import Any, Final
 from cloudless.aio import work_pool
 from cloudless.api.v1 import airflow_pb2, step_job_pb2
 from cloudless.coordinator.rpc.gateway.foreign import Exchange, Reply
-from cloudless.coordinator.workflows.compat.airflow import dag_runs, parameters, views
+from cloudless.coordinator.workflows.compat.airflow import dag_runs, parameters, stored_xcoms, views
 from cloudless.coordinator.workflows.compat.airflow.dags import call
 from cloudless.coordinator.workflows.compat.airflow.instances import UNMAPPED
 from cloudless.coordinator.workflows.compat.airflow.parameters import (
@@ -188,5 +188,4 @@ async def get_xcom(exchange: Exchange) -> Reply:
     found, each = await _instance(exchange)
     if key not in (values := _xcoms(each)):
         raise Refusal(404, f"XCom entry with key: `{key[:250]}` not found")
-    value = values[key]
-    return Reply({**views.xcom(found, each, key), "value": str(value) if as_text else value})
+    return await stored_xcoms.reply(exchange, views.xcom(found, each, key), values[key], as_text=as_text)

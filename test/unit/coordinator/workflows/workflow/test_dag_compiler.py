@@ -44,7 +44,7 @@ def test_a_task_keeps_its_own_volumes_beside_that_of_the_variables():
     stated = {"volumes": [{"name": "own", "emptyDir": {}}], "volumeMounts": [{"name": "own", "mountPath": "/own"}]}
     job = compiled(task("a", job=stated))["spec"]["steps"][0]["job"]
     for listed in (job["volumes"], job["containers"][0]["volumeMounts"]):
-        assert [each["name"] for each in listed] == ["own", "airflow-variables"]
+        assert list(dict.fromkeys(each["name"] for each in listed)) == ["own", "airflow-variables", "airflow-workspace"]
 
 
 def test_a_short_circuit_skips_a_later_task_despite_its_rule():

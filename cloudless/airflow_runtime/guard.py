@@ -1,0 +1,94 @@
+"""Runs a task in a child process, so that something is left to call its callbacks if it is killed."""
+
+from __future__ import annotations
+
+import atexit
+import contextlib
+import mmap
+import os
+import signal
+import sys
+import traceback
+from collections.abc import Callable
+from pathlib import Path
+from typing import NamedTuple
+
+LOADING, EXECUTING, CALLING_BACK, DONE = range(4)
+_OOM_COUNTS = ("/sys/fs/cgroup/memory.events", "/sys/fs/cgroup/memory/memory.oom_control")
+_MORE_MEMORY = 'give it more with executor_config={"cloudless": {"resources": {"requests": {"memory": "4Gi"}}}}'
+_FORWARDED = (signal.SIGTERM, signal.SIGINT)
+
+
+class Death(NamedTuple):
+    """`stage` is how far the child had come."""
+
+    code: str
+    message: str
+    stage: int
+
+
+def guarded(work: Callable[[Callable[[int], None]], int], *, timeout_s: float = 0) -> int | Death:
+    """`work` reports its stages, and returns the exit status. A task that is told to stop has not died."""
+    stage, kills = mmap.mmap(-1, 1), _oom_kills()
+    sys.stdout.flush()
+    signal.pthread_sigmask(signal.SIG_BLOCK, _FORWARDED)
+    if not (child := os.fork()):
+        signal.pthread_sigmask(signal.SIG_UNBLOCK, _FORWARDED)
+        _run(work, stage)
+    received: set[int] = set()
+
+    def on_signal(number: int, _: object) -> None:
+        received.add(number)
+        with contextlib.suppress(ProcessLookupError):
+            os.kill(child, signal.SIGKILL if number == signal.SIGALRM else number)
+
+    handlers = {number: signal.signal(number, on_signal) for number in (*_FORWARDED, signal.SIGALRM)}
+    signal.pthread_sigmask(signal.SIG_UNBLOCK, _FORWARDED)
+    signal.setitimer(signal.ITIMER_REAL, timeout_s)
+    while (ended := os.wait())[0] != child:  # as process 1, it also gets orphans
+        pass
+    signal.setitimer(signal.ITIMER_REAL, 0)
+    for number, handler in handlers.items():
+        signal.signal(number, handler)
+    status = os.waitstatus_to_exitcode(ended[1])
+    if stage[0] == DONE or not received.isdisjoint(_FORWARDED):
+        return status if status >= 0 else 128 - status
+    if received:
+        return Death(
+            "Timeout", f"the task ignored its execution_timeout, and was killed after {timeout_s:g} s", stage[0]
+        )
+    return Death(*_cause(status, was_short=_oom_kills() > kills), stage[0])
+
+
+def _run(work: Callable[[Callable[[int], None]], int], stage: mmap.mmap) -> None:
+    """Does not return. As under Airflow, the interpreter is not finalized, which would also take long."""
+    status, own = 1, os.getpid()
+    try:
+        status = work(lambda reached: stage.__setitem__(0, reached))
+        atexit._run_exitfuncs()
+    except BaseException:
+        traceback.print_exc()
+    finally:
+        with contextlib.suppress(OSError, ValueError):
+            sys.stdout.flush()
+            sys.stderr.flush()
+        if os.getpid() == own:
+            stage[0] = DONE
+        os._exit(status)
+
+
+def _cause(status: int, *, was_short: bool) -> tuple[str, str]:
+    if status >= 0:
+        return "TaskExited", f"the task's process exited with status {status} before the task had ended"
+    if was_short and status == -signal.SIGKILL:
+        return "OOMKilled", f"the task was killed because it ran out of memory; {_MORE_MEMORY}"
+    hint = f"; if it ran out of memory, {_MORE_MEMORY}" if status == -signal.SIGKILL else ""
+    return "TaskKilled", f"the task was killed by signal {-status} ({signal.strsignal(-status)}){hint}"
+
+
+def _oom_kills() -> int:
+    for path in _OOM_COUNTS:
+        with contextlib.suppress(OSError, ValueError):
+            words = Path(path).read_text().split()
+            return int(words[words.index("oom_kill") + 1])
+    return 0

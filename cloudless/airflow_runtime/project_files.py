@@ -1,0 +1,149 @@
+"""Keeps the project's directory in the workspace at the version of the task's image, and leaves the files of tasks."""
+
+from __future__ import annotations
+
+import contextlib
+import fcntl
+import hashlib
+import json
+import os
+import shutil
+import sys
+import time
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any, TextIO
+
+_OWN = ".cloudless"
+_VERSIONS_MAX = 1000
+
+
+def shared_directory(path: Path) -> Path:
+    """Tasks may run as different users."""
+    if not path.is_dir():
+        shared_directory(path.parent)
+        with contextlib.suppress(FileExistsError):
+            path.mkdir()
+            path.chmod(0o777)
+    return path
+
+
+def shared_file(path: Path) -> TextIO:
+    """Opens it for appending."""
+    file = path.open("a", encoding="utf-8")
+    with contextlib.suppress(PermissionError):
+        path.chmod(0o666)
+    return file
+
+
+class ProjectFiles:
+    """`source` is the project in the image. The record has each installed file's digest, size and time."""
+
+    def __init__(self, source: Path, target: Path, replaced: Path) -> None:
+        self._source, self._target, self._replaced = source, target, replaced
+        self._own = shared_directory(target / _OWN)
+        self._loading, self._running = shared_file(self._own / "loading"), shared_file(self._own / "running")
+
+    def install(self, version: str) -> None:
+        """No other task changes the version until `loaded`. Raises OSError."""
+        fcntl.flock(self._loading, fcntl.LOCK_SH)
+        while self._record()["version"] != version:
+            fcntl.flock(self._loading, fcntl.LOCK_EX)
+            if (record := self._record())["version"] != version:
+                self._update(record, version)
+            fcntl.flock(self._loading, fcntl.LOCK_SH)  # not atomic, hence the loop
+        if self._record()["obsolete"]:
+            self._remove_obsolete()
+        fcntl.flock(self._running, fcntl.LOCK_SH)
+
+    def loaded(self) -> None:
+        fcntl.flock(self._loading, fcntl.LOCK_UN)
+
+    def _record(self) -> dict[str, Any]:
+        try:
+            return dict(json.loads((self._own / "files-1.json").read_bytes()))
+        except FileNotFoundError:
+            return {"version": None, "seen": [], "files": {}, "obsolete": []}
+
+    def _store(self, record: dict[str, Any]) -> None:
+        (partial := self._own / "partial.json").unlink(missing_ok=True)
+        with partial.open("w", encoding="utf-8") as file:
+            json.dump(record, file)
+            file.flush()
+            os.fsync(file.fileno())
+        partial.replace(self._own / "files-1.json")
+
+    def _update(self, record: dict[str, Any], version: str) -> None:
+        files, is_new = record["files"], version not in record["seen"]
+        self._store(record | {"version": None})
+        shipped = list(self._shipped())
+        for name in shipped:
+            digest, known, found = _digest(self._source / name), files.get(name), _facts(self._target / name)
+            if known and known[0] == digest:
+                continue
+            if found and (not known or known[1:] != found) and _digest(self._target / name) != digest:
+                if not is_new and not name.endswith(".py"):
+                    continue  # runs of two versions alternate, and neither may reset what tasks have written
+                self._set_aside(name)
+            self._copy(name)
+            files[name] = [digest, *_facts(self._target / name)]
+        seen = [*record["seen"], *[version] * is_new][-_VERSIONS_MAX:]
+        self._store({"version": version, "seen": seen, "files": files, "obsolete": sorted(files.keys() - shipped)})
+
+    def _shipped(self) -> Iterator[str]:
+        """Also makes the directories. A task's own volume in the project gets no files."""
+        for directory, inner, names in os.walk(self._source):
+            here = Path(directory).relative_to(self._source)
+            shared_directory(self._target / here)
+            links = [each for each in inner if os.path.islink(os.path.join(directory, each))]
+            inner[:] = [x for x in inner if x != "__pycache__" and not os.path.ismount(self._target / here / x)]
+            yield from (str(here / x) for x in (*names, *links) if not os.path.ismount(self._target / here / x))
+
+    def _copy(self, name: str) -> None:
+        target, partial = self._target / name, self._own / "partial"
+        partial.unlink(missing_ok=True)
+        shutil.copy(self._source / name, partial, follow_symlinks=False)
+        if not partial.is_symlink():
+            with partial.open("rb") as file:
+                os.fsync(file.fileno())
+        partial.replace(target)
+        if target.suffix == ".py":  # Python compares only the size and whole seconds
+            shutil.rmtree(target.parent / "__pycache__", ignore_errors=True)
+
+    def _set_aside(self, name: str) -> None:
+        kept = self._replaced / time.strftime("%Y%m%dT%H%M%SZ", time.gmtime()) / name
+        shared_directory(kept.parent)
+        shutil.move(self._target / name, kept)
+        sys.stderr.write(
+            f"warning: the applied project replaces {name}, which a task had written; that is now {kept}\n"
+        )
+
+    def _remove_obsolete(self) -> None:
+        """Files that this version lacks stay while a task runs, which may be of the version that has them."""
+        try:
+            fcntl.flock(self._running, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        except BlockingIOError:
+            return
+        record = self._record()
+        for name in record["obsolete"]:
+            if record["files"][name][1:] == _facts(self._target / name):
+                (self._target / name).unlink()
+                del record["files"][name]
+        self._store(record | {"obsolete": []})
+
+
+def _facts(path: Path) -> list[int]:
+    try:
+        found = path.lstat()
+    except (FileNotFoundError, NotADirectoryError):
+        return []
+    return [found.st_size, found.st_mtime_ns]
+
+
+def _digest(path: Path) -> str:
+    if path.is_symlink():
+        return f"link {path.readlink()}"
+    if not path.is_file():
+        return ""
+    with path.open("rb") as file:
+        return f"{hashlib.file_digest(file, 'sha256').hexdigest()} {path.stat().st_mode & 0o100}"

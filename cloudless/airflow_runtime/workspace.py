@@ -1,0 +1,161 @@
+"""Gives a task the files of earlier tasks, as on one machine, and notices when they are gone. See `layout`."""
+
+from __future__ import annotations
+
+import contextlib
+import ctypes
+import fcntl
+import functools
+import os
+import shutil
+import site
+import sys
+import time
+from collections.abc import Iterable, Iterator
+from pathlib import Path
+from urllib.parse import quote, unquote
+
+from . import PROJECT, PROJECT_SOURCE, layout
+from .project_files import ProjectFiles, shared_directory, shared_file
+
+_DAY_S = 86_400
+_RECEIPT_DAYS = 400
+_EXPIRING = ("tmp", "var-tmp", "xcoms", "attempts")
+_HOMES = ("home/airflow", "home/astro")  # of the official image and of Astronomer's
+# Where Compose files mount directories for data. The whole file system would take too long to search.
+_PARENTS = ("", "app", "home", "media", "mnt", "opt", "root", "srv", "usr/local", "var", "var/lib")
+_BYTECODE = "__pycache__"
+
+
+class Workspace:
+    """`root` is the volume, and `system` the root of the container. The methods raise OSError."""
+
+    def __init__(self, root: Path, system: Path = Path("/")) -> None:
+        self.root, self._system = root, system
+        self._present: set[Path] = set()
+        self._project: ProjectFiles | None = None
+
+    def install_project(self, version: str) -> None:
+        """It stays at that version until `loaded`."""
+        if os.path.ismount(PROJECT):
+            self._project = ProjectFiles(Path(PROJECT_SOURCE), Path(PROJECT), self.root / "replaced")
+            self._project.install(version)
+
+    def loaded(self) -> None:
+        if self._project:
+            self._project.loaded()
+
+    def enter(self) -> None:
+        home = shared_directory(self.root / "home")
+        os.environ.setdefault("PYTHONUSERBASE", site.getuserbase())  # the image's packages may be in its own home
+        os.environ["HOME"] = str(home)
+        links = {unquote(each.name): each for each in shared_directory(self.root / "other").iterdir()}
+        for name, target in (dict.fromkeys(_HOMES, home) | links).items():
+            with contextlib.suppress(OSError):  # the image has its own, or the task's user could not have made it
+                (self._system / name).symlink_to(target)
+        self._present = set(self._elsewhere())
+
+    def leave(self) -> None:
+        """Moves what the task has made outside the mounts into the volume."""
+        for path in sorted(set(self._elsewhere()) - self._present):
+            target = self.root / "other" / quote(str(path.relative_to(self._system)), safe="")
+            if path.is_dir() and not path.is_symlink():
+                shutil.copytree(path, target, symlinks=True, dirs_exist_ok=True)
+            elif path.is_file():
+                shutil.copy2(path, target)
+
+    def _elsewhere(self) -> Iterator[Path]:
+        for parent in _PARENTS:
+            if (directory := self._system / parent).is_dir() and not directory.is_symlink():
+                with contextlib.suppress(PermissionError):
+                    yield from (each for each in directory.iterdir() if each.name != _BYTECODE)
+
+    def receipt(self, now: float) -> str:
+        """Goes into the task's output. A volume that was replaced, or put back to an earlier state, lacks it."""
+        day, line = _day(now), os.urandom(6).hex()
+        with shared_file(shared_directory(self.root / "receipts") / day) as file:
+            file.write(f"{line}\n")
+            file.flush()
+            if ctypes.CDLL(None, use_errno=True).syncfs(file.fileno()):  # a power cut must not empty the task's files
+                raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()))
+        return f"{day}-{line}"
+
+    def lacks(self, receipts: Iterable[str]) -> bool:
+        days: dict[str, set[str]] = {}
+        for day, _, line in (each.partition("-") for each in receipts):
+            days.setdefault(day, set()).add(line)
+        try:
+            return any(lines - set((self.root / "receipts" / day).read_text().split()) for day, lines in days.items())
+        except FileNotFoundError:
+            return True
+
+    def sweep(self, now: float) -> list[str]:
+        """Once a day, removes the temporary files and XComs that no task has used for long. Returns their paths."""
+        with shared_file(self.root / "swept") as stamp:
+            fcntl.flock(stamp, fcntl.LOCK_EX)
+            if (self.root / "swept").read_text() == _day(now):
+                return []
+            stamp.truncate(0)
+            stamp.write(_day(now))
+            stamp.flush()
+        before = now - layout.KEPT_DAYS * _DAY_S
+        unused = [path for name in _EXPIRING for path in _unused(self.root / name, before)]
+        files = [str(path.relative_to(self.root)) for path in unused if not path.is_dir()]
+        temporary = [each for each in files if each.startswith(("tmp/", "var-tmp/"))]
+        # First the receipts, so that no task of those days can go on without its files.
+        last_day = _day(before if temporary else now - _RECEIPT_DAYS * _DAY_S)
+        for each in shared_directory(self.root / "receipts").iterdir():
+            if each.name <= last_day:
+                each.unlink(missing_ok=True)
+        for path in unused:
+            with contextlib.suppress(OSError):  # a directory that has files
+                path.rmdir() if path.is_dir() and not path.is_symlink() else path.unlink()
+        return temporary
+
+
+@functools.cache
+def mounted() -> Workspace | None:
+    """That of this task."""
+    return Workspace(Path(layout.ROOT)) if os.path.isdir(layout.ROOT) else None
+
+
+def prepare() -> None:
+    """Before Airflow is imported, which reads its settings from the project. Raises OSError."""
+    if space := mounted():
+        if removed := space.sweep(time.time()):
+            names = ", ".join(removed[:20]) + ", ..." * (len(removed) > 20)
+            sys.stderr.write(
+                f"note: removed {len(removed)} files that were unused for {layout.KEPT_DAYS} days: {names}\n"
+            )
+        space.install_project(os.environ.get(layout.IMAGE_VARIABLE, ""))
+        space.enter()
+
+
+def failure(error: OSError) -> str:
+    remedy = f"see `cloudlessctl describe volume {layout.VOLUME}`; if it is full, remove files or lend more disk space"
+    return f"cannot use the workspace: {error}; {remedy}"
+
+
+def _day(now: float) -> str:
+    return time.strftime("%Y%m%d", time.gmtime(now))
+
+
+def _unused(top: Path, before: float) -> Iterator[Path]:
+    """Each directory follows its files. Listing a directory is no use of it."""
+    for directory, inner, names in os.walk(top, topdown=False):
+        for name in (*names, *inner):
+            with contextlib.suppress(FileNotFoundError):
+                found = (path := Path(directory, name)).lstat()
+                if max(found.st_mtime, found.st_ctime, found.st_atime if name in names else 0) < before:
+                    yield path
+
+
+def written_since(started: float, directories: Iterable[str]) -> Iterator[str]:
+    """For a task without a workspace: the files that go with its container."""
+    for top in directories:
+        for directory, inner, names in os.walk(top):
+            inner[:] = [x for x in inner if x != _BYTECODE and not os.path.ismount(os.path.join(directory, x))]
+            for path in (os.path.join(directory, name) for name in names if not os.path.ismount(top)):
+                with contextlib.suppress(OSError):
+                    if os.lstat(path).st_ctime >= started:
+                        yield path

@@ -1,0 +1,106 @@
+"""Tasks share files and large XComs as on one machine, and a killed task calls back."""
+
+from __future__ import annotations
+
+import shutil
+from pathlib import Path
+
+import pytest
+
+from cloudless.testing.airflow.fabric import dag_fabric, result
+
+pytestmark = [pytest.mark.containerd, pytest.mark.soak, pytest.mark.xdist_group("dagops"), pytest.mark.timeout(1200)]
+
+
+@pytest.fixture(scope="module")
+def project(tmp_path_factory):
+    return shutil.copytree(Path(__file__).with_name("workspace_project"), tmp_path_factory.mktemp("files") / "shop")
+
+
+@pytest.fixture(scope="module")
+def running(tmp_path_factory, project):
+    with dag_fabric(tmp_path_factory.mktemp("workspace"), tag="tdagk") as (fabric, api):
+        fabric.ctl("apply", "-f", str(project / "dags"))
+        yield fabric, api
+
+
+def ended(running, dag_id, run_id):
+    fabric, api = running
+    path = f"/dags/{dag_id}/dagRuns/{run_id}"
+    fabric.wait_for(lambda: api.get(path).json()["end_date"], what="the run to end", timeout_s=300, poll_s=0.5)
+    return result(api, dag_id, run_id)["tasks"]
+
+
+def run(running, dag_id, run_id):
+    running[1].post(f"/dags/{dag_id}/dagRuns", json={"dag_run_id": run_id}).raise_for_status()
+    return ended(running, dag_id, run_id)
+
+
+def cleared(running, run_id, task_id):
+    body = {"dry_run": False, "only_failed": False, "dag_run_id": run_id, "task_ids": [task_id]}
+    running[1].post("/dags/files/clearTaskInstances", json=body | {"include_downstream": True}).raise_for_status()
+    return ended(running, "files", run_id)[f"{task_id}[-1]"]
+
+
+def log(running, dag_id, run_id, task_id, number=1):
+    return running[1].get(f"/dags/{dag_id}/dagRuns/{run_id}/taskInstances/{task_id}/logs/{number}").text
+
+
+def test_files_reach_later_tasks_and_runs(running):
+    found = run(running, "files", "first")["read[-1]"]
+    assert found["xcom"] == {"return_value": ["abcdefgi129north", 1]}, running[0].ctl("logs", "run/1").stdout
+    assert cleared(running, "first", "read")["xcom"] == {"return_value": ["abcdefgi129north", 2]}
+
+
+def test_a_new_version_from_another_directory_keeps_the_files_of_tasks(running, project):
+    moved = shutil.copytree(project, project.with_name("checkout"))
+    (moved / "data/seed.txt").write_text("south")
+    running[0].ctl("apply", "-f", str(moved / "dags"))
+    assert run(running, "files", "second")["read[-1]"]["xcom"] == {"return_value": ["abcdefgi129south", 3]}
+
+
+def test_large_xcoms_are_mapped_over_and_served(running):
+    found = run(running, "large", "first")
+    assert found["measure[-1]"]["xcom"] == {"return_value": [["x", 358_000], ["y", 358_000]]}
+    assert [len(each) for each in found["make[-1]"]["xcom"]["return_value"]] == [358_000, 30_000_000]
+    assert found["cut[1]"]["xcom"] == {"return_value": "y" * 358_000}
+
+
+def test_a_viewer_gets_no_large_xcom_because_it_is_not_masked(running):
+    token = running[0].ctl("auth", "token", "create", "--role", "viewer@default").stdout.strip()
+    path, headers = "/dags/large/dagRuns/first/taskInstances", {"Authorization": f"Bearer {token}"}
+    assert running[1].get(f"{path}/measure/xcomEntries/return_value", headers=headers).status_code == 200
+    assert running[1].get(f"{path}/make/xcomEntries/return_value", headers=headers).status_code == 403
+
+
+def test_a_killed_task_calls_back_once_with_the_cause(running):
+    found = run(running, "killed", "first")
+    assert [line.partition(";")[0] for line in found["told[-1]"]["xcom"]["return_value"]] == [
+        "hungry failure 2 the task was killed because it ran out of memory",
+        "hungry retry 1 the task was killed because it ran out of memory",
+        "raises failure 1 plain",
+        "shot failure 1 the task was killed by signal 11 (Segmentation fault)",
+    ]
+    assert found["usual[-1]"]["xcom"] == {"return_value": 2**30}
+    error = running[1].get("/dags/killed/dagRuns/first/taskInstances/hungry/logs/2").json()["content"][-1]["event"]
+    assert "OOMKilled" in error
+    assert "executor_config" in error
+
+
+def test_no_task_goes_on_in_a_replaced_volume(running, project):
+    fabric = running[0]
+    fabric.ctl("delete", "volume", "airflow-workspace", "--yes", "--wait")
+    fabric.ctl("apply", "-f", str(project / "dags"))
+    assert cleared(running, "second", "read")["state"] == "failed"
+    assert "clear the run from its first task" in log(running, "files", "second", "read", 2)
+    assert run(running, "files", "third")["read[-1]"]["xcom"] == {"return_value": ["abcdefgi129north", 1]}
+
+
+def test_without_the_workspace_tasks_say_what_is_lost(running, project):
+    fabric = running[0]
+    fabric.ctl("configmap", "create", "airflow", "--from-literal", "CLOUDLESS_WORKSPACE=off")
+    fabric.ctl("apply", "-f", str(project / "dags"))
+    assert run(running, "files", "apart")["shell[-1]"]["state"] == "success"
+    assert "no other task sees /tmp/part-9" in log(running, "files", "apart", "shell")
+    assert run(running, "large", "apart")["make[-1]"]["state"] == "failed"
+    assert "turn the workspace on" in log(running, "large", "apart", "make")

@@ -1,0 +1,95 @@
+import os
+import signal
+import sqlite3
+from datetime import timedelta
+from pathlib import Path
+
+from airflow.providers.standard.operators.bash import BashOperator
+from airflow.providers.standard.operators.empty import EmptyOperator
+from airflow.sdk import DAG, task
+
+DATA = Path("/opt/airflow/data")
+
+
+def places():
+    home = os.environ["AIRFLOW_HOME"]
+    names = ("/tmp/a", "/var/tmp/b", f"{DATA}/c", f"{home}/d", "~/e", "f", "/usr/local/airflow/g")
+    return [*(Path(name).expanduser() for name in names), Path(__file__).resolve().with_name("i")]
+
+
+with DAG("files"):
+
+    @task
+    def write():
+        for path in places():
+            path.write_text(path.name)
+
+    @task
+    def part(number):
+        Path(f"/tmp/part-{number}").write_text(str(number))
+
+    @task
+    def read():
+        with sqlite3.connect(DATA / "runs.db") as database:
+            database.execute("CREATE TABLE IF NOT EXISTS runs (one)")
+            database.execute("INSERT INTO runs VALUES (1)")
+            (runs,) = database.execute("SELECT count(*) FROM runs").fetchone()
+        found = [*filter(Path.exists, places()), *sorted(Path("/tmp").glob("part-*")), DATA / "seed.txt"]
+        return ["".join(path.read_text().strip() for path in found), runs]
+
+    shell = BashOperator(task_id="shell", bash_command="echo 9 > /tmp/part-9")
+    [write(), part.expand(number=[1, 2]), shell] >> EmptyOperator(task_id="join") >> read()
+
+
+with DAG("large"):
+
+    @task
+    def make():
+        return ["x" * 358_000, "y" * 30_000_000]
+
+    @task
+    def cut(text):
+        return text[:358_000]
+
+    @task
+    def measure(texts):
+        return [[text[0], len(text)] for text in texts]
+
+    measure(cut.expand(text=make()))
+
+
+def note(kind):
+    def callback(context):
+        with open("/tmp/callbacks", "a") as file:
+            print(context["ti"].task_id, kind, context["ti"].try_number, context["exception"], file=file)
+
+    return callback
+
+
+with DAG("killed", default_args={"on_failure_callback": note("failure"), "on_retry_callback": note("retry")}):
+
+    @task(
+        retries=1,
+        retry_delay=timedelta(seconds=1),
+        executor_config={"cloudless": {"resources": {"limits": {"memory": "256Mi"}}}},
+    )
+    def hungry():
+        return len(b"x" * 2**30)
+
+    @task
+    def shot():
+        os.kill(os.getpid(), signal.SIGSEGV)
+
+    @task
+    def raises():
+        raise ValueError("plain")
+
+    @task
+    def usual():
+        return len(b"x" * 2**30)
+
+    @task(trigger_rule="all_done")
+    def told():
+        return sorted(Path("/tmp/callbacks").read_text().splitlines())
+
+    [hungry(), shot(), raises(), usual()] >> told()
