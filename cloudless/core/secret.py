@@ -6,9 +6,10 @@ Plaintext is a `Mapping[str, bytes]`, and exists only before the coordinator enc
 
 from __future__ import annotations
 
-from typing import Final
+from typing import Annotated, Final
 
 from cloudless.core.quick import quick_frozen
+from cloudless.core.since import Since
 from cloudless.core.spec import Metadata
 
 # The type names of Kubernetes, so that its manifests work unchanged.
@@ -21,6 +22,7 @@ TLS: Final = "kubernetes.io/tls"
 class SecretEntry:
     key: str = ""
     size_bytes: int = 0
+    same_since: Annotated[int, Since(18)] = 0  # the version since which it has had this value; 0: this one wrote it
 
 
 @quick_frozen

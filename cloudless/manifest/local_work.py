@@ -6,9 +6,12 @@ from collections.abc import Mapping
 from dataclasses import field
 from enum import StrEnum
 from pathlib import Path
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 from cloudless.core.quick import quick_frozen
+
+if TYPE_CHECKING:
+    from cloudless.manifest.built_images import PinnedImage
 
 PLACEHOLDERS: Final = (".gitkeep", ".keep", ".gitignore", ".DS_Store")  # what an empty directory has in a clone
 
@@ -43,6 +46,10 @@ class DagImage:
     directories: tuple[str, ...] = ()  # in the project, also empty ones
     links: Mapping[str, str] = field(default_factory=dict)  # from a path of the image to a name in the project
     environment: Mapping[str, str] = field(default_factory=dict)  # defaults, none of them confidential
+    dag_files: tuple[str, ...] = ()  # all of the project's, also if only some are applied
+    imported: str = ""  # what their import depended on, as an annotation
+    workflows: tuple[str, ...] = ()
+    pinned: PinnedImage | None = None  # if the nodes are known to have it
     may_unpin: bool = False  # the requirements were pinned for another version of Airflow
 
 

@@ -26,6 +26,7 @@ from cloudless.problems.rules import (
     updates,
     versions,
     volumes,
+    workflow_sources,
     workloads,
 )
 from cloudless.problems.subjects import completed
@@ -49,6 +50,7 @@ RULES: Final[tuple[Callable[[Facts], Iterable[Problem]], ...]] = (
     ingresses.problems,
     incidents.problems,
     pipelines.problems,
+    workflow_sources.problems,
     channels.problems,
     gateways.problems,
 )

@@ -10,6 +10,7 @@ jobs         keeps one job workload for each attempt of a `job` step, and takes 
 batches      keeps warm containers for each batch step, and hands them its items
 artifacts    stores the inputs and results of batches on the coordinators' disks
 builtin      keeps the built-in worker, which does the `http` and `ai` steps, in each namespace that needs one
+sources      keeps built images on several nodes, and tells whether the import of a DAG file is stale
 api          the RPCs of runs, human tasks and workers; retention and metrics
 compat       Airflow's and Camunda's REST APIs, as translations to those RPCs
 
@@ -45,8 +46,10 @@ def _loops(backend: Backend) -> list[Loop]:
     from cloudless.coordinator.workflows.artifacts.files import ArtifactFiles
     from cloudless.coordinator.workflows.artifacts.sweeper import Sweeper
     from cloudless.coordinator.workflows.runs.engine import engine_of
+    from cloudless.coordinator.workflows.sources.keeper import ImageKeeper
 
-    return [*loops_of(engine_of(backend)), Sweeper(engine_of(backend), ArtifactFiles.of(backend.config))]
+    engine = engine_of(backend)
+    return [*loops_of(engine), Sweeper(engine, ArtifactFiles.of(backend.config)), ImageKeeper(backend)]
 
 
 SUBSYSTEM: Final = Subsystem(

@@ -10,12 +10,14 @@ from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
 DESCRIPTOR: _descriptor.FileDescriptor
 
 class SecretEntry(_message.Message):
-    __slots__ = ("key", "size_bytes")
+    __slots__ = ("key", "size_bytes", "same_since")
     KEY_FIELD_NUMBER: _ClassVar[int]
     SIZE_BYTES_FIELD_NUMBER: _ClassVar[int]
+    SAME_SINCE_FIELD_NUMBER: _ClassVar[int]
     key: str
     size_bytes: int
-    def __init__(self, key: _Optional[str] = ..., size_bytes: _Optional[int] = ...) -> None: ...
+    same_since: int
+    def __init__(self, key: _Optional[str] = ..., size_bytes: _Optional[int] = ..., same_since: _Optional[int] = ...) -> None: ...
 
 class Secret(_message.Message):
     __slots__ = ("metadata", "type", "version", "entries", "revision", "created_at_ms", "updated_at_ms", "audiences", "immutable", "expires_at_ms", "restored_version")

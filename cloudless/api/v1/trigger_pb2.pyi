@@ -1,4 +1,5 @@
 # mypy: ignore-errors
+from cloudless.api.v1 import workflow_source_pb2 as _workflow_source_pb2
 from google.protobuf.internal import containers as _containers
 from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
@@ -44,7 +45,7 @@ class GetTriggersResponse(_message.Message):
     def __init__(self, triggers: _Optional[_Union[WorkflowTriggers, _Mapping]] = ...) -> None: ...
 
 class Pipeline(_message.Message):
-    __slots__ = ("namespace", "workflow", "scheduled", "failed_run", "error_code", "blocking_run", "blocking_since_ms", "delayed_since_ms", "stale_datasets", "triggered", "warned_checks", "pool_waits")
+    __slots__ = ("namespace", "workflow", "scheduled", "failed_run", "error_code", "blocking_run", "blocking_since_ms", "delayed_since_ms", "stale_datasets", "triggered", "warned_checks", "pool_waits", "source")
     NAMESPACE_FIELD_NUMBER: _ClassVar[int]
     WORKFLOW_FIELD_NUMBER: _ClassVar[int]
     SCHEDULED_FIELD_NUMBER: _ClassVar[int]
@@ -57,6 +58,7 @@ class Pipeline(_message.Message):
     TRIGGERED_FIELD_NUMBER: _ClassVar[int]
     WARNED_CHECKS_FIELD_NUMBER: _ClassVar[int]
     POOL_WAITS_FIELD_NUMBER: _ClassVar[int]
+    SOURCE_FIELD_NUMBER: _ClassVar[int]
     namespace: str
     workflow: str
     scheduled: bool
@@ -69,7 +71,8 @@ class Pipeline(_message.Message):
     triggered: bool
     warned_checks: _containers.RepeatedScalarFieldContainer[str]
     pool_waits: _containers.RepeatedCompositeFieldContainer[PoolWait]
-    def __init__(self, namespace: _Optional[str] = ..., workflow: _Optional[str] = ..., scheduled: bool = ..., failed_run: _Optional[int] = ..., error_code: _Optional[str] = ..., blocking_run: _Optional[int] = ..., blocking_since_ms: _Optional[int] = ..., delayed_since_ms: _Optional[int] = ..., stale_datasets: _Optional[_Iterable[str]] = ..., triggered: bool = ..., warned_checks: _Optional[_Iterable[str]] = ..., pool_waits: _Optional[_Iterable[_Union[PoolWait, _Mapping]]] = ...) -> None: ...
+    source: _workflow_source_pb2.WorkflowSource
+    def __init__(self, namespace: _Optional[str] = ..., workflow: _Optional[str] = ..., scheduled: bool = ..., failed_run: _Optional[int] = ..., error_code: _Optional[str] = ..., blocking_run: _Optional[int] = ..., blocking_since_ms: _Optional[int] = ..., delayed_since_ms: _Optional[int] = ..., stale_datasets: _Optional[_Iterable[str]] = ..., triggered: bool = ..., warned_checks: _Optional[_Iterable[str]] = ..., pool_waits: _Optional[_Iterable[_Union[PoolWait, _Mapping]]] = ..., source: _Optional[_Union[_workflow_source_pb2.WorkflowSource, _Mapping]] = ...) -> None: ...
 
 class PoolWait(_message.Message):
     __slots__ = ("pool", "run", "since_ms")

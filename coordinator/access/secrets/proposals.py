@@ -119,9 +119,20 @@ def roll_back(state: State, envelope: Envelope, record: SecretRecord, version: i
 def _next_version(
     state: State, envelope: Envelope, before: SecretRecord | None, wanted: Secret, data: Mapping[str, bytes]
 ) -> PutSecret:
-    entries = tuple(SecretEntry(key, len(data[key])) for key in sorted(data))
+    same = _same_since(envelope, before, data) if before and versions.schema_of_all(state) >= 18 else {}
+    entries = tuple(SecretEntry(key, len(data[key]), same.get(key, 0)) for key in sorted(data))
     secret = replace(wanted, version=1 if before is None else before.secret.version + 1, entries=entries)
     return PutSecret(secret, envelope.seal(secret, data, master_key=master_key_of(state)), HISTORY_MAX)
+
+
+def _same_since(envelope: Envelope, before: SecretRecord, data: Mapping[str, bytes]) -> dict[str, int]:
+    """Of the values that stay. A writer outside the audiences must not learn that a guess was right."""
+    try:
+        old = {} if before.secret.audiences else envelope.open(before)
+    except Corrupt:
+        return {}
+    kept = (each for each in before.secret.entries if each.key in old and data.get(each.key) == old[each.key])
+    return {each.key: each.same_since or before.secret.version for each in kept}
 
 
 def _sorted(audiences: Iterable[str]) -> tuple[str, ...]:

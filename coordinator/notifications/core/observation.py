@@ -174,6 +174,8 @@ _EXPLANATIONS: Final[Mapping[tuple[str, str], Callable[[_Absences, Problem], Ite
         (_Absences.suspected, "backup", "Outdated NoRemoteCopy RecoveryCopyBehind"),
         (_Absences.named, "backup", "RecoveryCopyFailing"),
         (_Absences.suspected, "nodes", "NoneReady"),
+        (_Absences.named, "workflow", "ImageLost"),
+        (_Absences.suspected, "workflow", "ImageAtRisk"),
         (_Absences.named, "agents", "VersionSkew"),
         (_Absences.named, "coordinator", "AddressChanged"),
         (_Absences.of_coordinator, "coordinator", "Silent"),

@@ -16,8 +16,10 @@ from cloudless.coordinator.network.core.image_access import repository
 from cloudless.coordinator.rpc.access import AGENT
 from cloudless.coordinator.rpc.backend import BaseHandlers
 from cloudless.coordinator.rpc.method import READ, Method, Servicer
-from cloudless.coordinator.workflows.core.records import WorkflowVersion
+from cloudless.coordinator.tables.view import View
+from cloudless.coordinator.workflows.core.records import WorkflowVersion, current_version
 from cloudless.core.rules.image import references_of
+from cloudless.core.spec import WorkloadSpec
 from cloudless.errors import InvalidArgument
 from cloudless.resources.app.model import App
 from cloudless.resources.workflow.model import WorkflowSpec, WorkflowStep
@@ -30,8 +32,11 @@ class HeldImages(BaseHandlers):
         """A node learns only of the repositories that it names."""
         if len(request.references) > _REFERENCES_MAX:
             raise InvalidArgument(f"name at most {_REFERENCES_MAX} images", reason="TooManyImages")
-        held, own = await asyncio.to_thread(held_images, self._backend.state), set(map(repository, request.references))
-        return pb.ListHeldImagesResponse(held=[each for each in held if repository(each) in own])
+        state, own = self._backend.state, set(map(repository, request.references))
+        held = set(await asyncio.to_thread(held_images, state))
+        if state.table(WorkflowVersion):
+            held |= await self._backend.store.tables.read(lambda view: of_kept_runs(view, state))
+        return pb.ListHeldImagesResponse(held=[each for each in sorted(held) if repository(each) in own])
 
 
 def held_images(state: State) -> list[str]:
@@ -66,16 +71,35 @@ def _holds(state: State) -> Iterator[tuple[Iterable[str], str]]:
             yield _of_workflow(version.spec), f"workflow {version.namespace}/{version.name}"
 
 
+def of_kept_runs(view: View, state: State) -> set[str]:
+    """Those of replaced versions that a rerun of a finished run would start. Deleting the workflow releases them."""
+    versions = view.query(
+        "SELECT namespace, name, uid FROM workflow_versions AS v WHERE EXISTS "
+        "(SELECT 1 FROM workflow_runs WHERE namespace = v.namespace AND workflow = v.name AND version = v.uid)"
+    )
+    found: set[str] = set()
+    for namespace, name, uid in versions:
+        if (current := current_version(state, namespace, name)) and current.first_uid <= uid != current.uid:
+            ((spec,),) = view.query("SELECT spec FROM workflow_versions WHERE uid = ?", (uid,))
+            found.update(_of_workflow(spec))
+    return found
+
+
 @lru_cache(1024)
 def _of_workflow(data: bytes) -> frozenset[str]:
+    return frozenset(jobs_of(data))
+
+
+def jobs_of(data: bytes) -> dict[str, WorkloadSpec]:
+    """For each image or module of a workflow's spec, a job that runs it."""
     spec = decode(data, cls=WorkflowSpec, message_type=workflow_pb2.WorkflowSpec)
-    return frozenset(_of_steps((*spec.steps, *spec.on_exit)))
+    return dict(_of_steps((*spec.steps, *spec.on_exit)))
 
 
-def _of_steps(steps: Sequence[WorkflowStep]) -> Iterator[str]:
+def _of_steps(steps: Sequence[WorkflowStep]) -> Iterator[tuple[str, WorkloadSpec]]:
     for step in steps:
         if step.job is not None:
-            yield from references_of(step.job)
+            yield from ((each, step.job) for each in references_of(step.job))
         yield from _of_steps(step.steps)
 
 

@@ -20,6 +20,7 @@ from cloudless.coordinator.workflows.definitions.preparation import WorkflowAdmi
 from cloudless.coordinator.workflows.definitions.state import TABLE, DeleteWorkflow, StoredWorkflow
 from cloudless.coordinator.workflows.runs.decoding import graph_of
 from cloudless.coordinator.workflows.runs.starts import version_in
+from cloudless.coordinator.workflows.sources.status import Sources
 from cloudless.coordinator.workflows.triggers.schedules import stored_state
 from cloudless.core.replacing import replace
 from cloudless.errors import InvalidArgument, NotFound
@@ -52,10 +53,14 @@ class Workflows(KindHandlers[StoredWorkflow, bytes]):
         return response
 
     def renderer(self, state: State) -> Callable[[StoredWorkflow], Message]:
+        sources = Sources(state)
+
         def render(workflow: StoredWorkflow) -> Message:
             message = pb.Workflow.FromString(encode(workflow, pb.StoredWorkflow))  # they have the same wire format
             version = current_version(state, workflow.metadata.namespace, workflow.metadata.name)
             message.paused = version is not None and bool(stored_state(state, version).paused_by)
+            if source := sources.of(workflow.metadata.namespace, workflow.metadata.name):
+                message.source.CopyFrom(source)
             return message
 
         return render

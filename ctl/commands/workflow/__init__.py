@@ -13,6 +13,8 @@ _COMMANDS: Final[Mapping[str, tuple[str, str]]] = {
     "test": ("workflow.testing:run_tests", "Run a workflow with stubs, in virtual time."),
     "build": ("workflow.building.command:build", "Pack code and requirements into an image."),
     "import-settings": ("workflow.projects:import_settings", "Store an Airflow project's credentials as secrets."),
+    "reimport": ("workflow.projects:reimport", "Import stored Airflow projects again."),
+    "source": ("workflow.projects:source", "Get the files of an Airflow project back."),
     "runs": ("workflow.inspecting:runs", "List runs, with filters."),
     "history": ("workflow.inspecting:history", "List the history of a run."),
     "context": ("workflow.inspecting:context", "Show a run's input, variables and step outputs."),

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from pathlib import Path
 from typing import Annotated
 
 import typer
@@ -12,6 +13,7 @@ from cloudless.ctl.cli.tree import command
 from cloudless.ctl.output import formats
 from cloudless.ctl.output.table import safe
 from cloudless.errors import InvalidArgument
+from cloudless.wording import counted
 
 
 @command("import-settings")
@@ -58,3 +60,79 @@ def import_settings(
         app.print(safe(f"secret/{each['secret']}: {each['key']} {outcome}"))
     if not items:
         app.note("the project states no confidential settings")
+
+
+@command("reimport")
+def reimport(
+    app: App,
+    *,
+    names: Annotated[tuple[str, ...], typer.Argument(metavar="[WORKFLOW...]")] = (),
+    format: options.DataOutput = "table",
+) -> None:
+    """Import stored Airflow projects again, with today's variables, connections and settings.
+
+    A DAG file may read these while it is imported, to decide its tasks or its schedule. When one of them changes, `get
+    workflows` shows the workflow as stale. This command needs none of the original files: a job imports the project
+    from its image. It updates all DAGs of the project, adds new ones, and pauses those that are no longer defined.
+
+    Without a name, it takes every project that is stale.
+
+    \b
+    cloudlessctl workflow reimport
+    cloudlessctl workflow reimport billing
+    """
+    from cloudless.ctl.commands.workflow.building import reimporting
+
+    outcomes = reimporting.reimport(app, [each.removeprefix("workflow/") for each in names])
+    if format != "table":
+        formats.print_data(app, format, {"items": [{"name": x.name, "changed": x.changed} for x in outcomes]})
+    for each in outcomes if format == "table" else ():
+        app.print(f"workflow/{each.name} {each.changed.replace('updated', 'configured')}")
+    if not outcomes and not names:
+        app.note("no workflow is stale")
+
+
+@command("source")
+def source(
+    app: App,
+    *,
+    name: Annotated[str, typer.Argument(metavar="WORKFLOW")],
+    directory: Annotated[str, typer.Argument(metavar="DIRECTORY", click_type=options.PathType())],
+    generation: Annotated[
+        int, typer.Option("--generation", min=0, metavar="N", show_default=False, help="That of an earlier version.")
+    ] = 0,
+    format: options.DataOutput = "table",
+) -> None:
+    """Write the Airflow project of a workflow into a new directory.
+
+    A job reads the files from the project's image. They come with a requirements.txt and a compose.yaml that state what
+    the image has, so `apply -f DIRECTORY` builds it again. What was left out of the image, such as .env, is not there.
+
+    \b
+    cloudlessctl workflow source billing restored/
+    cloudlessctl workflow source billing before/ --generation 3
+    """
+    from cloudless.api import rpc
+    from cloudless.api.v1 import workflow_pb2
+    from cloudless.ctl.resources.dags import stored_project
+
+    name, target = name.removeprefix("workflow/"), Path(directory)
+    request = workflow_pb2.GetWorkflowVersionRequest(namespace=app.namespace, name=name, generation=generation)
+    image = stored_project.image_of(rpc.GetWorkflowVersion(app.client, request).version.spec)
+    if image is None and not generation:
+        wanted = workflow_pb2.GetWorkflowRequest(namespace=app.namespace, name=name)
+        image = stored_project.image_in(rpc.GetWorkflow(app.client, wanted).workflow)
+    if image is None:
+        remedy = f"`cloudlessctl get workflow {name} -o yaml` prints its manifest"
+        raise InvalidArgument(f"workflow/{name} has no image of DAG files", remedy=remedy)
+    try:
+        if target.exists() and any(target.iterdir()):
+            raise InvalidArgument(f"{directory} is not empty", remedy="name a new directory")
+        project = stored_project.fetch(app, image, target)
+        stored_project.write_setup(project.layout, target)
+    except OSError as error:
+        raise InvalidArgument(f"cannot write {error.filename or directory}: {error.strerror}") from None
+    if format == "table":
+        app.print(safe(f"{directory} has the {counted(len(project.code), 'file')} of workflow/{name}"))
+    else:
+        formats.print_data(app, format, {"image": image.reference, "files": sorted(project.code)})

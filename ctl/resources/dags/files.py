@@ -55,6 +55,11 @@ class Bundle:
     def requirements(self) -> list[str]:
         return list(self.packages.lines)
 
+    def all_dag_files(self) -> list[str]:
+        """Those in the image."""
+        every = _dag_files(self.root, self, has_manifests=False) if self.whole else self.dag_files
+        return [name for name in map(self.name_of, sorted(every)) if name in self.code()]
+
     def ignore_syntax(self) -> str:
         """Airflow 3 changed the default."""
         before = self.setup.version or requirements_of(self._listed(), self.setup, ()).version

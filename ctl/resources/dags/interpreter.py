@@ -13,6 +13,7 @@ import sys
 import tempfile
 from collections.abc import Mapping, Sequence
 from contextlib import AbstractContextManager
+from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Final
 
@@ -22,7 +23,7 @@ from google.protobuf import descriptor_pb2
 
 from cloudless import airflow_runtime
 from cloudless.airflow_runtime import PROJECT
-from cloudless.airflow_runtime.environment import MANIFEST, MANIFEST_VERSION
+from cloudless.airflow_runtime.environment import ASTRONOMER, MANIFEST, MANIFEST_VERSION
 from cloudless.api.v1 import airflow_pb2, configmap_pb2, secret_pb2
 from cloudless.ctl.app import App
 from cloudless.ctl.resources.dags import jobs
@@ -30,6 +31,7 @@ from cloudless.errors import FailedPrecondition
 from cloudless.manifest.built_images import PinnedImage
 from cloudless.manifest.local_work import DagImage
 from cloudless.resources.workflow.airflow.description import Description
+from cloudless.resources.workflow.airflow.imports import PREFIXES
 
 PYTHON_VARIABLE: Final = "CLOUDLESS_AIRFLOW_PYTHON"
 RUNTIME: Final = f"app/{airflow_runtime.PACKAGE}"
@@ -39,11 +41,32 @@ _FREE_BYTES_MIN: Final = 32 * 2**20
 # Connections hold passwords, so they are neither in the job's spec nor in a command.
 _LAUNCHER: Final = """\
 import json, os, subprocess, sys
-words, added, variables = json.load(sys.stdin.buffer)
-given = json.dumps(variables).encode()
-done = subprocess.run([sys.executable, *words], input=given, env=os.environ | added, capture_output=True)
-sys.exit(done.returncode and (done.stderr[-2000:].decode(errors="replace") or done.returncode))
+words, added, given = json.load(sys.stdin.buffer)
+env = os.environ | added
+done = subprocess.run([sys.executable, *words], input=json.dumps(given).encode(), env=env, capture_output=True)
+said = done.stderr.decode(errors="replace")
+for value in sorted(filter(None, (env.get(name, "").strip() for name in given["confidential"])), key=len, reverse=True):
+    said = said.replace(value, "***")
+sys.exit(done.returncode and (said[-2000:] or done.returncode))
 """
+RESOURCES: Final = {"requests": {"cpu": "100m", "memory": "192Mi"}, "limits": {"cpu": "2", "memory": "2Gi"}}
+ENV_FROM: Final = [  # as a task's
+    {"configMapRef": {"name": airflow_runtime.SETTINGS, "optional": True}},
+    {"secretRef": {"name": airflow_runtime.SETTINGS, "optional": True}},
+    *({"secretRef": {"name": name, "optional": True}, "prefix": prefix} for name, prefix in PREFIXES.items() if prefix),
+]
+
+
+class _Reads(msgspec.Struct, frozen=True):
+    reads: tuple[str, ...] = ()
+    leaks: tuple[str, ...] = ()
+
+
+@dataclass(frozen=True, slots=True)
+class Imported:
+    description: Description
+    reads: tuple[str, ...]  # the settings that the files looked for
+    leaks: tuple[str, ...]  # the secrets whose values they put into a DAG
 
 
 def stage(image: DagImage, target: Path) -> None:
@@ -57,7 +80,7 @@ def stage(image: DagImage, target: Path) -> None:
         shutil.copy(path, copy)
     (runtime / airflow_runtime.DESCRIPTORS).write_bytes(_descriptors())
     layout = {"directories": image.directories, "links": dict(image.links), "environment": dict(image.environment)}
-    stated = {"version": MANIFEST_VERSION, "requirements": image.requirements, **layout}
+    stated = {"version": MANIFEST_VERSION, "requirements": image.requirements, "dag_files": image.dag_files, **layout}
     (runtime / MANIFEST).write_bytes(msgspec.json.encode(stated, order="sorted"))
     for path in (target, *target.rglob("*")):  # the image's user is not the owner
         path.chmod(0o755 if path.stat().st_mode & 0o100 else 0o644)
@@ -79,20 +102,20 @@ def _descriptors() -> bytes:
 
 
 def describe(
-    python: str, staged: Path, files: Sequence[str], environment: Mapping[str, str], variables: dict[str, str]
-) -> Description:
+    python: str, staged: Path, files: Sequence[str], environment: Mapping[str, str], given: Mapping[str, Any]
+) -> Imported:
     """Changes the files in `staged`. Raises FailedPrecondition (AirflowFailed)."""
     _relocate(staged)
-    with tempfile.TemporaryDirectory(prefix="cloudless-airflow-") as home:
-        output = Path(home, "description.json")
-        # Airflow's settings on this machine do not reach the tasks, so they must not shape the graph.
-        kept = {name: each for name, each in environment.items() if not name.startswith(("AIRFLOW__", "PYTHON"))}
-        kept.pop("AIRFLOW_HOME", None)
-        command = [python, "-m", airflow_runtime.PACKAGE, "describe", str(output), *files]
-        remedy = f"{python} needs Airflow {airflow_runtime.AIRFLOW_VERSION}, and no file may end its process"
-        given = msgspec.json.encode(variables)
-        _run(command, "import the DAG files", remedy, given, cwd=(staged / RUNTIME).parent, env=kept)
-        return _decoded((output.read_bytes() if output.exists() else b"").replace(bytes(staged), b""))
+    output = staged / "description.json"
+    command = [python, "-m", airflow_runtime.PACKAGE, "importing", str(output), *files]
+    remedy = f"{python} needs Airflow {airflow_runtime.AIRFLOW_VERSION}, and no file may end its process"
+    # The paths among the fabric's settings are those of a task.
+    kept = {x: each for x, each in environment.items() if x != "AIRFLOW_HOME"}
+    kept = {
+        name: re.sub(rf"^(?={PROJECT}\b|{ASTRONOMER}\b)", lambda _: str(staged), each) for name, each in kept.items()
+    }
+    _run(command, "import the DAG files", remedy, msgspec.json.encode(given), cwd=(staged / RUNTIME).parent, env=kept)
+    return _decoded((output.read_bytes() if output.exists() else b"").replace(bytes(staged), b""))
 
 
 def _relocate(staged: Path) -> None:
@@ -113,23 +136,26 @@ def _relocate(staged: Path) -> None:
 
 
 def describe_in_job(
-    app: App, image: PinnedImage, files: Sequence[str], environment: Mapping[str, str], variables: dict[str, str]
-) -> Description:
+    app: App, image: PinnedImage, files: Sequence[str], added: Mapping[str, str], given: Mapping[str, Any]
+) -> Imported:
     """Raises CloudlessError."""
-    kept = {name: each for name, each in environment.items() if name.startswith(("AIRFLOW_VAR_", "AIRFLOW_CONN_"))}
-    resources = {"requests": {"cpu": "100m", "memory": "192Mi"}, "limits": {"cpu": "2", "memory": "2Gi"}}
-    container = {"name": "import", "image": image.reference, "resources": resources}
+    container = {"name": "import", "image": image.reference, "resources": RESOURCES, "envFrom": ENV_FROM}
+    container |= jobs.IN_PYTHON
     path, output = f"{jobs.WORK}/description.json", io.BytesIO()
     with jobs.running(app, "import the DAG files", container, image.architecture) as job:
-        given = [["-m", airflow_runtime.PACKAGE, "describe", path, *files], kept, variables]
-        job.run(["python3", "-c", _LAUNCHER], [msgspec.json.encode(given)])
-        job.run(["cat", path], output=output)
+        words = ["-m", airflow_runtime.PACKAGE, "importing", path, *files]
+        job.run(["python3", "-c", _LAUNCHER], [msgspec.json.encode([words, added, given])])
+        job.run(["python3", "-c", "import sys; print(open(sys.argv[1]).read())", path], output=output)
     return _decoded(output.getvalue())
 
 
-def _decoded(data: bytes) -> Description:
+def _decoded(data: bytes) -> Imported:
     try:
-        return msgspec.json.decode(data, type=Description)
+        found = msgspec.json.decode(data, type=_Reads)
+        # What is left of a DAG without a secret's value may be no valid description.
+        return Imported(
+            Description() if found.leaks else msgspec.json.decode(data, type=Description), found.reads, found.leaks
+        )
     except msgspec.DecodeError as error:
         raise FailedPrecondition(f"cannot describe the DAGs: {error}", reason="AirflowFailed") from None
 

@@ -23,6 +23,7 @@ from cloudless.manifest import Source, parse
 VARIABLE: Final = "CLOUDLESS_AIRFLOW_IN_JOB"
 WORK: Final = "/work"
 _LIFE_S: Final = 7200  # it also ends, and is removed, if the command is killed
+IN_PYTHON: Final = {"command": ["python3", "-c", f"import time; time.sleep({_LIFE_S})"]}  # an image may lack `sleep`
 _STUCK_MS: Final = 60_000
 _FRAME_BYTES: Final = 64 * 2**10
 
@@ -82,7 +83,7 @@ def running(app: App, purpose: str, container: Mapping[str, Any], architecture: 
         "type": "job",
         "containers": [{**usual, **container}],
         "volumes": [{"name": "work", "ephemeral": {}}],
-        "placement": {"nodeSelector": {"arch": architecture}},
+        "placement": {"nodeSelector": {"arch": architecture} if architecture else {}},
         "completion": {"activeDeadline": f"{_LIFE_S}s", "ttlAfterFinished": "1m"},
         "termination": {"gracePeriod": "1s"},
     }

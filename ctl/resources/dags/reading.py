@@ -8,23 +8,26 @@ import os
 import re
 import sys
 import tempfile
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 from typing import Any, Final
 
-from cloudless.airflow_runtime import PYTHON_MAX, VARIABLES
+from cloudless.airflow_runtime import PYTHON_MAX
 from cloudless.core.rules.image import BUILT_REGISTRY, is_image_reference
 from cloudless.ctl.app import App
 from cloudless.ctl.output import table
 from cloudless.ctl.resources.dags import interpreter, jobs, stated_settings, stored_settings, summary
 from cloudless.ctl.resources.dags.files import Bundle
+from cloudless.ctl.resources.dags.importing import Importer
 from cloudless.ctl.resources.dags.requirements import installed
 from cloudless.errors import FailedPrecondition, InvalidArgument
 from cloudless.manifest import Parsed, Problem, Source, parse
 from cloudless.manifest.built_images import PinnedImage
 from cloudless.manifest.local_work import DagImage
 from cloudless.resources.document import Document
+from cloudless.resources.workflow.airflow import imports
 from cloudless.resources.workflow.airflow.dags import compile_dags
 from cloudless.resources.workflow.airflow.description import Dag, Description, Findings
 from cloudless.resources.workflow.airflow.schedules import ONCE
@@ -40,21 +43,29 @@ def with_dags(
     app: App, parsed: Parsed, bundle: Bundle, namespace: str, *, offline: bool, build: Build | None
 ) -> Parsed:
     """`parsed` with the bundle's workflows, problems and warnings. Runs the files. Raises CloudlessError."""
-    findings = Findings()
     try:
         image, description = _describe(app, bundle, offline=offline, build=build)
-        compiled = compile_dags(description, findings, image=image.reference, code_of=_texts(image.code))
+        return compiled(parsed, image, description, list(map(bundle.name_of, bundle.dag_files)), namespace)
     except OSError as error:
         raise InvalidArgument(f"cannot read the DAG files: {error}", reason="BadFile") from None
+
+
+def compiled(parsed: Parsed, image: DagImage, description: Description, files: Sequence[str], namespace: str) -> Parsed:
+    findings = Findings()
+    found = compile_dags(description, findings, image=image.reference, code_of=_texts(image.code))
     if not description.dags and not description.errors:
         remedy = "create a DAG at the top level of the file, or call its @dag function there"
-        findings.problems.append(Problem(bundle.name_of(bundle.dag_files[0]), 0, 0, "", "no DAG is defined", remedy))
+        findings.problems.append(Problem(files[0], 0, 0, "", "no DAG is defined", remedy))
+    image = replace(image, workflows=tuple(manifest["metadata"]["name"] for _, manifest in found))
 
     def located(items: Iterable[Any]) -> list[Any]:
-        return [replace(each, file=os.path.relpath(image.code.get(each.file, each.file))) for each in items]
+        return [
+            replace(each, file=each.file if image.pinned else os.path.relpath(image.code.get(each.file, each.file)))
+            for each in items
+        ]
 
-    documents = [each for dag, manifest in compiled for each in _checked(dag, manifest, namespace, parsed, findings)]
-    names = [(dag, manifest["metadata"]["name"]) for dag, manifest in compiled]
+    documents = [each for dag, manifest in found for each in _checked(dag, manifest, namespace, parsed, findings)]
+    names = [(dag, manifest["metadata"]["name"]) for dag, manifest in found]
     once = tuple(name for dag, name in names if dag.timetable.kind == ONCE and not dag.paused)
     return replace(
         parsed,
@@ -78,21 +89,25 @@ def _describe(app: App, bundle: Bundle, *, offline: bool, build: Build | None) -
         directories=tuple(sorted(bundle.contents.directories)),
         links=bundle.contents.links,
         environment=stated_settings.for_image(bundle.setup),
+        dag_files=tuple(bundle.all_dag_files()),
         may_unpin=bool(bundle.packages.version),
     )
-    stored = stored_settings.Stored() if offline else stored_settings.read(app)
-    for line in summary.notes(bundle, stored.keys()):
+    settings = None if offline else stored_settings.read(app)
+    for line in summary.notes(bundle, settings.keys() if settings else {}):
         app.note(table.safe(line))
     python, names = _local_python(app, image, offline=not build), list(map(bundle.name_of, bundle.dag_files))
     with tempfile.TemporaryDirectory(prefix="cloudless-dags-") as work:
         staged = Path(work).resolve()
         interpreter.stage(image, staged)
         image = replace(image, reference=f"{BUILT_REGISTRY}/dags:{_digest(staged, image.requirements, base)}")
-        variables = dict(stored.config_maps.get(VARIABLES, {}))
-        if python:
-            return image, interpreter.describe(python, staged, names, app.environment, variables)
-    assert build is not None
-    return image, interpreter.describe_in_job(app, build(app, image), names, app.environment, variables)
+        found = Importer(app, names, image.environment, settings).imported(
+            partial(interpreter.describe, python, staged) if python else None,
+            partial(build, app, image) if build else None,
+        )
+    record = imports.encoded(
+        settings or imports.Settings(), found.reads, () if set(names) == set(image.dag_files) else names
+    )
+    return replace(image, imported=record), found.description
 
 
 def _local_python(app: App, image: DagImage, *, offline: bool) -> str | None:

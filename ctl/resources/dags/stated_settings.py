@@ -8,8 +8,8 @@ from typing import Final
 from cloudless.airflow_runtime import CONNECTIONS, SETTINGS, VARIABLES
 from cloudless.airflow_runtime.names import variable_key
 from cloudless.ctl.resources.dags.setup import Setup, Stated
+from cloudless.resources.workflow.airflow.imports import PREFIXES
 
-PREFIXES: Final = {VARIABLES: "AIRFLOW_VAR_", CONNECTIONS: "AIRFLOW_CONN_", SETTINGS: ""}  # by secret
 # They configure Airflow's own servers or their container, which the fabric replaces.
 _OF_SERVERS: Final = re.compile(
     r"AIRFLOW__(DATABASE|CELERY\w*|WEBSERVER|API\w*|FAB|LOGGING|METRICS|DAG_PROCESSOR|TRIGGERER|EXECUTION_API)__\w+"

@@ -59,8 +59,15 @@ def describe(app: App, workflow: workflow_pb2.Workflow) -> Iterator[str]:
         "Input schema": status.cut(spec.input_schema_json, 400),
         "Timeout": spec.timeout_ms and format_duration(spec.timeout_ms),
         "Bucket": spec.bucket,
+        "Stale": (stale := ", ".join(workflow.source.stale_settings))
+        and f"{stale} changed after the import; run `cloudlessctl workflow reimport {metadata.name}`",
     }
     yield from (pair(label, value) for label, value in optional.items() if value)
+    for image in workflow.source.images:
+        copies = (
+            f"is only on {image.nodes[0]}" if len(image.nodes) == 1 else f"is on {', '.join(image.nodes) or 'no node'}"
+        )
+        yield pair("Image", f"{image.reference} {copies}")
     graph = calls.graph_of(app, metadata.namespace, metadata.name, workflow.version)
     yield from block("Steps", drawing.of_workflow(graph))
     request = run_pb2.ListWorkflowRunsRequest(namespace=metadata.namespace, workflow=metadata.name)

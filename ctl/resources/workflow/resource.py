@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Any, Final
 
+from cloudless.ctl.output import formats
 from cloudless.ctl.resources.resource import Column
 from cloudless.ctl.resources.standard import AGE_COLUMN, NAME_COLUMN, standard
 from cloudless.ctl.resources.stub import Stub
@@ -22,15 +23,27 @@ def _schedule(workflow: workflow_pb2.Workflow) -> str:
     return f"{timing(schedule) or '-'}{state}"
 
 
+def _steps(workflow: workflow_pb2.Workflow) -> str:
+    states = ["stale"] * bool(workflow.source.stale_settings)
+    states += ["image lost"] * any(not each.nodes for each in workflow.source.images)
+    count = "BPMN" if workflow.spec.HasField("bpmn") else str(len(workflow.spec.steps))
+    return f"{count} ({', '.join(states)})" if states else count
+
+
+def _status(workflow: workflow_pb2.Workflow) -> dict[str, Any]:
+    source = {"source": formats.plain(workflow.source)} if workflow.HasField("source") else {}
+    return {"generation": workflow.generation, "version": workflow.version, "paused": workflow.paused, **source}
+
+
 WORKFLOW: Final = standard(
     _STUB,
     (
         NAME_COLUMN,
         Column("GENERATION", lambda each, _: str(each.generation)),
-        Column("STEPS", lambda each, _: "BPMN" if each.spec.HasField("bpmn") else str(len(each.spec.steps))),
+        Column("STEPS", lambda each, _: _steps(each)),
         Column("SCHEDULE", lambda each, _: _schedule(each)),
         AGE_COLUMN,
     ),
     describe=describe,
-    status=lambda each: {"generation": each.generation, "version": each.version, "paused": each.paused},
+    status=_status,
 )

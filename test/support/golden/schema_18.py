@@ -7,6 +7,7 @@ from typing import Final
 
 from cloudless.coordinator.access.api_tokens.state import ApiToken, CreateApiToken
 from cloudless.coordinator.access.policies.state import PutPolicy
+from cloudless.coordinator.access.secrets.state import PutSecret
 from cloudless.coordinator.apps.definitions.state import AddAppRevision, PutApp
 from cloudless.coordinator.apps.git.state import RecordAppGit
 from cloudless.coordinator.apps.offsite.state import RecordSavedApps, SetOffsiteTarget
@@ -44,6 +45,7 @@ from cloudless.core import spec as s
 from cloudless.core.access.master_key import SealedKey
 from cloudless.core.policy import PolicySpec
 from cloudless.core.replacing import replace
+from cloudless.core.secret import SealedData, Secret, SecretEntry
 from cloudless.core.storage.generations import VOLUME_OLDER
 from cloudless.core.storage.volume_damage import SCRUB_FEATURE, DamagedFile, DamageReport, ScrubAction
 from cloudless.core.storage.volume_locations import VolumeDirectory, VolumeShare
@@ -199,6 +201,10 @@ def commands() -> Iterator[tuple[str, c.Command]]:
     yield from _generations()
     yield from _platforms_and_webhooks()
     yield from _dated_runs()
+    first = Secret(s.Metadata("variables", "shop"), "Opaque", 1, (SecretEntry("a", 1),))
+    yield admin, PutSecret(first, SealedData(b"a", b"key"), 1)
+    second = replace(first, version=2, entries=(SecretEntry("a", 1, same_since=1), SecretEntry("b", 1)))
+    yield admin, PutSecret(second, SealedData(b"ab", b"key"), 1)
 
 
 def _platforms_and_webhooks() -> Iterator[tuple[str, c.Command]]:

@@ -1,4 +1,4 @@
-"""Writes the base image with one more layer as an archive, which both OCI tools and `docker load` read."""
+"""Writes the base image with more layers as an archive, which both OCI tools and `docker load` read."""
 
 from __future__ import annotations
 
@@ -6,6 +6,8 @@ import hashlib
 import io
 import json
 import tarfile
+from collections.abc import Sequence
+from contextlib import ExitStack
 from pathlib import Path
 from typing import IO, Any, Final
 
@@ -18,9 +20,10 @@ _PATH: Final = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 _EPOCH: Final = "1970-01-01T00:00:00Z"
 
 
-def write_archive(path: Path, base: BaseImage, layer: Path, reference: str) -> str:
+def write_archive(path: Path, base: BaseImage, added: Sequence[Path], reference: str) -> str:
     """Returns the digest of the image's manifest."""
-    with tarfile.open(path, "w", format=tarfile.PAX_FORMAT) as archive, layer.open("rb") as own:
+    with tarfile.open(path, "w", format=tarfile.PAX_FORMAT) as archive, ExitStack() as files:
+        own = [files.enter_context(each.open("rb")) for each in added]
         written: set[str] = set()
 
         def blob(file: IO[bytes], media_type: str) -> dict[str, Any]:
@@ -33,8 +36,8 @@ def write_archive(path: Path, base: BaseImage, layer: Path, reference: str) -> s
                 _add(archive, f"blobs/sha256/{digest}", file, size)
             return {"mediaType": f"{_OCI}.{media_type}{compression}", "digest": f"sha256:{digest}", "size": size}
 
-        layers = [blob(each, "layer.v1.tar") for each in (*map(base.open, base.layers), own)]
-        config = blob(_json(_config(base.config, layers[-1]["digest"])), "config.v1+json")
+        layers = [blob(each, "layer.v1.tar") for each in (*map(base.open, base.layers), *own)]
+        config = blob(_json(_config(base.config, [each["digest"] for each in layers[-len(own) :]])), "config.v1+json")
         document = {"schemaVersion": 2, "mediaType": f"{_OCI}.manifest.v1+json", "config": config, "layers": layers}
         manifest = blob(_json(document), "manifest.v1+json")
         manifest["platform"] = {
@@ -55,7 +58,7 @@ def write_archive(path: Path, base: BaseImage, layer: Path, reference: str) -> s
     return str(manifest["digest"])
 
 
-def _config(base: dict[str, Any], layer_digest: str) -> dict[str, Any]:
+def _config(base: dict[str, Any], digests: Sequence[str]) -> dict[str, Any]:
     settings = base.get("config") or {}
     env = {name: value for name, _, value in (each.partition("=") for each in settings.get("Env") or ())}
     env["PATH"] = f"{PACKAGES}/bin:{env.get('PATH', _PATH)}"
@@ -63,10 +66,12 @@ def _config(base: dict[str, Any], layer_digest: str) -> dict[str, Any]:
     env.setdefault("PYTHONUNBUFFERED", "1")  # so that a step's log is live
     config = base | {
         "config": settings | {"Env": [f"{name}={value}" for name, value in env.items()], "WorkingDir": CODE},
-        "rootfs": {"type": "layers", "diff_ids": [*base["rootfs"]["diff_ids"], layer_digest]},
+        "rootfs": {"type": "layers", "diff_ids": [*base["rootfs"]["diff_ids"], *digests]},
     }
     if isinstance(base.get("history"), list):  # it has one entry for each layer, or is absent
-        config["history"] = [*base["history"], {"created": _EPOCH, "created_by": "cloudlessctl workflow build"}]
+        config["history"] = base["history"] + [{"created": _EPOCH, "created_by": "cloudlessctl workflow build"}] * len(
+            digests
+        )
     return config
 
 

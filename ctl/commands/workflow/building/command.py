@@ -94,7 +94,7 @@ def build(
             left_out = frozenset((work, *(Path(each).resolve() for each in (base, save) if each)))
             files = layer.write_layer(work / "layer", code, packages, left_out=left_out)
             size_bytes = (work / "layer").stat().st_size
-            digest = archive.write_archive(work / "image", image, work / "layer", tag)
+            digest = archive.write_archive(work / "image", image, [work / "layer"], tag)
             failures = _save(work / "image", Path(save)) if save else _import(app, work / "image", targets)
     except OSError as error:
         remedy = "check the path, and that TMPDIR has free space for three times the image"

@@ -17,26 +17,27 @@ from typing import Any, Final
 
 from cloudless.airflow_runtime import AIRFLOW_VERSION
 from cloudless.api import rpc
-from cloudless.api.v1 import bucket_pb2, run_pb2, trigger_pb2, workflow_pb2
+from cloudless.api.v1 import bucket_pb2, run_pb2, trigger_pb2
 from cloudless.core.quick import replace
 from cloudless.ctl.app import App
 from cloudless.ctl.commands.image import builder as builders
 from cloudless.ctl.commands.image import compose_builds, source, transfer
 from cloudless.ctl.commands.workflow.building import archive, in_job, layer
 from cloudless.ctl.commands.workflow.building.base import BaseImage, python_of, read_base
-from cloudless.ctl.resources.dags import interpreter, jobs
+from cloudless.ctl.resources.dags import interpreter, jobs, stored_project
 from cloudless.ctl.resources.dags.requirements import installed
+from cloudless.ctl.resources.dags.stored_project import PINNED, TAG
 from cloudless.ctl.resources.node.resource import exact_node
 from cloudless.errors import CloudlessError, FailedPrecondition, InvalidArgument, NotFound, PermissionDenied
 from cloudless.manifest import Parsed, Source, parse
-from cloudless.manifest.built_images import ARCH, PinnedImage, spec_using
+from cloudless.manifest.built_images import PinnedImage, spec_using
 from cloudless.manifest.local_work import DagImage, ImageBuild
+from cloudless.resources.workflow.airflow import imports
 from cloudless.resources.workflow.airflow.execution import ACCOUNTS
 from cloudless.resources.workflow.manifest import WorkflowManifest
 from cloudless.resources.workflow.model import WorkflowStep
 
 _BUCKET: Final = "airflow"
-_TAG: Final = "cloudless.dev/dag-image"  # annotation: the tag of the pinned image, which is a hash of its inputs
 # Python's official images have no bytecode for the standard library, which each task would then compile.
 _DOCKERFILE: Final = """\
 FROM {base}
@@ -44,6 +45,7 @@ COPY requirements.txt /app/
 RUN python3 -m pip install -q --no-cache-dir --disable-pip-version-check -r /app/requirements.txt && \
 (python3 -m compileall -qq -j0 "$(python3 -c 'import os; print(os.path.dirname(os.__file__))')" || true)
 ADD app.tar /
+RUN python3 -m compileall -qq --invalidation-mode=unchecked-hash /app/cloudless_airflow || true
 WORKDIR /app
 ENV PYTHONPATH=/app${{PYTHONPATH:+:$PYTHONPATH}} PYTHONUNBUFFERED=1
 """
@@ -54,7 +56,7 @@ def with_images(app: App, parsed: Parsed, *, build: bool) -> Parsed:
     has keeps its tag. Raises CloudlessError."""
     pinned = {}
     for image in parsed.dags:
-        if found := _resolved(app, parsed, image, build=build):
+        if found := _resolved(app, image, build=build):
             pinned[image.reference] = found
     tags = {image.reference for image in parsed.dags}
     jobs = (step.job for each in parsed.of(WorkflowManifest) for step in (*each.spec.steps, *each.spec.on_exit))
@@ -67,13 +69,18 @@ def with_images(app: App, parsed: Parsed, *, build: bool) -> Parsed:
         if name in used
     ]
     bucket = _bucket(app)
-    rest = [_using(each, pinned, bucket) if isinstance(each, WorkflowManifest) else each for each in parsed.rest]
+    rest = [
+        _using(each, parsed.dags, pinned, bucket) if isinstance(each, WorkflowManifest) else each
+        for each in parsed.rest
+    ]
     return dataclasses.replace(parsed, rest=(*parse(accounts, namespace=app.namespace).rest, *rest))
 
 
 def provided(app: App, image: DagImage) -> PinnedImage:
     """Builds the image unless a node has it. Raises CloudlessError."""
-    return _on_nodes(app, image) or installed(app, image, partial(_built, app))
+    found = _resolved(app, image, build=True)
+    assert found is not None
+    return found
 
 
 def begin(app: App, images: Iterable[DagImage], created: Collection[str]) -> None:
@@ -97,30 +104,31 @@ def _bucket(app: App) -> str:
     return _BUCKET
 
 
-def _using(document: WorkflowManifest, pinned: Mapping[str, PinnedImage], bucket: str) -> WorkflowManifest:
+def _using(
+    document: WorkflowManifest, images: Iterable[DagImage], pinned: Mapping[str, PinnedImage], bucket: str
+) -> WorkflowManifest:
     def steps(listed: Iterable[WorkflowStep]) -> tuple[WorkflowStep, ...]:
         return tuple(replace(each, job=spec_using(each.job, pinned)) if each.job else each for each in listed)
 
     spec = replace(document.spec, bucket=bucket) if document.file.endswith(".py") else document.spec
     spec = replace(spec, steps=steps(spec.steps), on_exit=steps(spec.on_exit))
     annotations = dict(document.metadata.annotations)
-    if tags := _images(document) & pinned.keys():
-        annotations[_TAG] = min(tags)
+    for image in (each for each in images if document.metadata.name in each.workflows):
+        annotations[imports.ANNOTATION] = image.imported
+        if found := pinned.get(image.reference):
+            annotations |= {TAG: image.reference, PINNED: f"{found.reference} {found.architecture}"}
     return dataclasses.replace(document, spec=spec, metadata=replace(document.metadata, annotations=annotations))
 
 
-def _images(document: WorkflowManifest) -> set[str]:
-    return {step.job.containers[0].image for step in (*document.spec.steps, *document.spec.on_exit) if step.job}
-
-
-def _resolved(app: App, parsed: Parsed, image: DagImage, *, build: bool) -> PinnedImage | None:
+def _resolved(app: App, image: DagImage, *, build: bool) -> PinnedImage | None:
     """Asks the nodes first, so that an image that they lost is built again."""
     try:
-        return provided(app, image) if build else _on_nodes(app, image)
+        found = image.pinned or _on_nodes(app, image)
+        return found or (installed(app, image, partial(_built, app)) if build else None)
     except (FailedPrecondition, PermissionDenied) as error:
         if isinstance(error, FailedPrecondition) and error.reason != "NoNode":
             raise
-        if (found := _deployed(app, parsed, image)) or not build:
+        if (found := _deployed(app, image)) or not build:
             app.note(f"warning: cannot confirm that a node has the image of the DAG files: {error.message}")
             return found
         remedy = error.remedy
@@ -130,20 +138,10 @@ def _resolved(app: App, parsed: Parsed, image: DagImage, *, build: bool) -> Pinn
         raise type(error)(what, reason=error.reason, remedy=remedy) from None
 
 
-def _deployed(app: App, parsed: Parsed, image: DagImage) -> PinnedImage | None:
+def _deployed(app: App, image: DagImage) -> PinnedImage | None:
     """The image of a stored workflow that was made from the same files."""
-    prefix = _pinned(image, "", "").reference
-    for document in (each for each in parsed.of(WorkflowManifest) if image.reference in _images(each)):
-        request = workflow_pb2.GetWorkflowRequest(namespace=app.namespace, name=document.metadata.name)
-        try:
-            stored = rpc.GetWorkflow(app.client, request).workflow
-        except NotFound:
-            continue
-        if stored.metadata.annotations.get(_TAG) == image.reference:
-            for job in (step.job for step in (*stored.spec.steps, *stored.spec.on_exit)):
-                if job.containers and job.containers[0].image.startswith(prefix):
-                    return PinnedImage(job.containers[0].image, job.placement.node_selector.get(ARCH, ""))
-    return None
+    same = (each for each in stored_project.workflows(app) if each.metadata.annotations.get(TAG) == image.reference)
+    return next(filter(None, map(stored_project.image_in, same)), None)
 
 
 def _on_nodes(app: App, image: DagImage) -> PinnedImage | None:
@@ -185,7 +183,7 @@ def _build(app: App, image: DagImage, work: Path) -> str:
     architecture: str = max(sorted(kinds), key=kinds.count)
     if not jobs.is_wanted(app) and os.path.isfile(image.base):
         return _on_archive(image, work)
-    layer.write_project_layer(work / "context/app.tar", work / "staged", image.links, None)
+    layer.write_project_layer(work / "context/app.tar", work / "staged", image.links)
     if not jobs.is_wanted(app):
         try:
             return _with_builder(builders.find(app.environment), image, work, architecture)
@@ -218,14 +216,18 @@ def _on_archive(image: DagImage, work: Path) -> str:
             plain.writelines(given.chunks())
         plain.seek(0)
         base = read_base(plain, image.base, "")
-        python, packages = python_of(base), None
+        python, layers = python_of(base), [work / "layer"]
+        is_own_version = python.version == "{}.{}".format(*sys.version_info)
         if image.requirements != (f"apache-airflow=={AIRFLOW_VERSION}",) or not _has_airflow(base):
-            packages = work / "packages"
-            layer.install(work / "context/requirements.txt", packages, python, base.architecture)
-            if python.version == "{}.{}".format(*sys.version_info):
-                _compile(packages)
-        layer.write_project_layer(work / "layer", work / "staged", image.links, packages)
-        archive.write_archive(work / "image", base, work / "layer", image.reference)
+            layer.install(work / "context/requirements.txt", work / "packages", python, base.architecture)
+            if is_own_version:
+                _compile(work / "packages", layer.PACKAGES)
+            layers.insert(0, work / "packages.tar")  # a layer of their own, which the project's versions share
+            layer.write_packages_layer(layers[0], work / "packages")
+        if is_own_version:
+            _compile(work / "staged" / interpreter.RUNTIME, f"/{interpreter.RUNTIME}")
+        layer.write_project_layer(work / "layer", work / "staged", image.links)
+        archive.write_archive(work / "image", base, layers, image.reference)
         return base.architecture
 
 
@@ -237,7 +239,7 @@ def _has_airflow(base: BaseImage) -> bool:
     return False
 
 
-def _compile(directory: Path) -> None:
+def _compile(directory: Path, inside: str) -> None:
     """Without bytecode, each task would compile Airflow again. A layer has no times to check it against."""
-    options = ["-qq", "-j0", "--invalidation-mode=unchecked-hash", "-d", layer.PACKAGES]
+    options = ["-qq", "-j0", "--invalidation-mode=unchecked-hash", "-d", inside]
     subprocess.run([sys.executable, "-I", "-m", "compileall", *options, str(directory)], check=False)

@@ -40,7 +40,7 @@ def write_layer(layer: Path, code: Path, packages: Path | None, *, left_out: fro
     return count
 
 
-def write_project_layer(layer: Path, staged: Path, links: Mapping[str, str], packages: Path | None) -> None:
+def write_project_layer(layer: Path, staged: Path, links: Mapping[str, str]) -> None:
     """Of an Airflow project. Its tasks write into it, and the base image chooses their user."""
     project = staged / PROJECT[1:]
     with tarfile.open(layer, "w", format=tarfile.PAX_FORMAT) as archive:
@@ -58,8 +58,12 @@ def write_project_layer(layer: Path, staged: Path, links: Mapping[str, str], pac
             entry = tarfile.TarInfo(link[1:])
             entry.mode, entry.type, entry.linkname = 0o777, tarfile.SYMTYPE, f"{PROJECT}/{name}".rstrip("/")
             archive.addfile(entry)
-        for path in _walk(packages, lambda _: True) if packages else ():
-            _add(archive, packages or staged, path, PACKAGES)
+
+
+def write_packages_layer(layer: Path, packages: Path) -> None:
+    with tarfile.open(layer, "w", format=tarfile.PAX_FORMAT) as archive:
+        for path in _walk(packages, lambda _: True):
+            _add(archive, packages, path, PACKAGES)
 
 
 def _walk(path: Path, wanted: Callable[[Path], bool]) -> Iterator[Path]:

@@ -114,7 +114,7 @@ def test_a_damaged_base_is_read_or_refused():
         try:
             image = read_base(io.BytesIO(damaged), "base", "")
             python_of(image)
-            write_archive(Path("out.tar"), image, Path("code/etl.py"), "etl:1")
+            write_archive(Path("out.tar"), image, [Path("code/etl.py")], "etl:1")
         except InvalidArgument:
             refused += 1
     assert 0 < refused < repetitions(1000)

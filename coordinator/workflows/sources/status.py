@@ -1,0 +1,52 @@
+"""Whether a workflow's import is stale, and where its images are."""
+
+from __future__ import annotations
+
+from cloudless.api.v1 import workflow_source_pb2 as pb
+from cloudless.coordinator.core.state import State
+from cloudless.coordinator.workflows.definitions.state import StoredWorkflow
+from cloudless.coordinator.workflows.sources import copies
+from cloudless.core.secret import SecretRecord
+from cloudless.resources.configmap.model import ConfigMap
+from cloudless.resources.workflow.airflow import imports
+
+
+class Sources:
+    """Of one state. It reads each namespace's settings once."""
+
+    def __init__(self, state: State) -> None:
+        self._state = state
+        self._settings: dict[str, imports.Settings] = {}
+
+    def stale_settings(self, namespace: str, name: str) -> list[str]:
+        workflow = self._state.table(StoredWorkflow).get((namespace, name))
+        text = workflow.metadata.annotations.get(imports.ANNOTATION) if workflow else None
+        record = imports.decoded(text) if text else None
+        return imports.changed(record, self._settings_of(namespace)) if record else []
+
+    def of(self, namespace: str, name: str) -> pb.WorkflowSource | None:
+        """None if there is nothing to tell."""
+        found = pb.WorkflowSource(stale_settings=self.stale_settings(namespace, name))
+        record, workflow = (
+            copies.record_of(self._state, namespace, name),
+            self._state.table(StoredWorkflow).get((namespace, name)),
+        )
+        for image, each in record.images.items() if workflow and workflow.version == record.uid else ():
+            nodes = copies.living(self._state, each.nodes)
+            lost = [node for node in each.nodes if node not in nodes and node in self._state.nodes]
+            at_risk = len(nodes) < (1 if each.is_alone else 2)
+            found.images.add(reference=image, nodes=nodes, lost_nodes=lost, at_risk=at_risk)
+        return found if found.stale_settings or found.images else None
+
+    def needing_attention(self, namespace: str, name: str) -> pb.WorkflowSource | None:
+        found = self.of(namespace, name)
+        return found if found and (found.stale_settings or any(each.at_risk for each in found.images)) else None
+
+    def _settings_of(self, namespace: str) -> imports.Settings:
+        if namespace not in self._settings:
+            maps, secrets = self._state.table(ConfigMap), self._state.table(SecretRecord)
+            self._settings[namespace] = imports.Settings(
+                {name: maps[namespace, name].spec.data for name in imports.CONFIG_MAPS if (namespace, name) in maps},
+                {name: secrets[namespace, name].secret for name in imports.PREFIXES if (namespace, name) in secrets},
+            )
+        return self._settings[namespace]

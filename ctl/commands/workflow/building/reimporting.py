@@ -1,0 +1,97 @@
+"""Imports stored projects again, from their images, and applies the result."""
+
+from __future__ import annotations
+
+import tempfile
+from collections.abc import Sequence
+from dataclasses import replace
+from pathlib import Path
+from typing import Any, Final
+
+from cloudless.airflow_runtime.environment import MANIFEST_VERSION
+from cloudless.ctl.app import App
+from cloudless.ctl.commands.compose.front_end import Terminal
+from cloudless.ctl.commands.workflow.building import dags
+from cloudless.ctl.resources import manifests
+from cloudless.ctl.resources.dags import reading, removed, stored_project, stored_settings
+from cloudless.ctl.resources.dags.importing import Importer
+from cloudless.deploy import NOTHING
+from cloudless.deploy.sequence import Options
+from cloudless.deploy.writes import Outcome
+from cloudless.errors import FailedPrecondition, NotFound
+from cloudless.manifest import Parsed, parse
+from cloudless.manifest.built_images import PinnedImage
+from cloudless.manifest.local_work import DagImage
+from cloudless.resources.workflow.airflow import imports
+
+_TIMEOUT_MS: Final = 300_000
+
+
+def reimport(app: App, names: Sequence[str]) -> list[Outcome]:
+    """Without names, the stale ones. Raises CloudlessError."""
+    stored = {each.metadata.name: each for each in stored_project.workflows(app)}
+    for name in (each for each in names if each not in stored):
+        raise NotFound(
+            f"workflow {app.namespace}/{name} does not exist", remedy="list them with `cloudlessctl get workflows`"
+        )
+    outcomes: list[Outcome] = []
+    for name in names or [name for name, each in stored.items() if each.source.stale_settings]:
+        if name not in (each.name for each in outcomes):
+            outcomes += _applied(app, _read(app, stored[name], stored))
+    return outcomes
+
+
+def _read(app: App, workflow: Any, stored: dict[str, Any]) -> Parsed:
+    annotations, pinned = workflow.metadata.annotations, stored_project.image_in(workflow)
+    record = imports.decoded(annotations.get(imports.ANNOTATION, ""))
+    if record is None or pinned is None:
+        raise _not_stored(workflow.metadata.name)
+    with tempfile.TemporaryDirectory(prefix="cloudless-dags-") as work:
+        project = stored_project.fetch(app, pinned, Path(work))
+        if project.layout.version != MANIFEST_VERSION:
+            raise _not_stored(workflow.metadata.name)
+        settings, files = stored_settings.read(app), record.files or project.layout.dag_files
+        found = Importer(app, files, project.layout.environment, settings).imported(None, lambda: pinned)
+        image = DagImage(
+            annotations[stored_project.TAG],
+            project.code,
+            (),
+            "",
+            is_complete=not record.files,
+            pinned=pinned,
+            imported=imports.encoded(settings, found.reads, record.files),
+        )
+        parsed = reading.compiled(parse([], namespace=app.namespace), image, found.description, files, app.namespace)
+    manifests.refuse_problems(app, parsed.problems, NOTHING)
+    for warning in parsed.warnings:
+        app.note(f"warning: {warning}")
+    return replace(
+        parsed, rest=tuple(x for x in parsed.rest if not _is_newer(app, stored.get(x.metadata.name), pinned))
+    )
+
+
+def _is_newer(app: App, workflow: Any, image: PinnedImage) -> bool:
+    """A DAG that was applied since, from other files, must not go back."""
+    other = workflow and stored_project.image_in(workflow)
+    if workflow is None or (other and other.reference == image.reference):
+        return False
+    app.note(f"note: workflow/{workflow.metadata.name} was last applied from other files, and stays as it is")
+    return True
+
+
+def _not_stored(name: str) -> FailedPrecondition:
+    remedy = f"apply its files again; `cloudlessctl workflow source {name} DIRECTORY` gets those of a DAG back"
+    what = f"workflow/{name} is from no DAG file, or another release has imported it"
+    return FailedPrecondition(what, reason="NoStoredProject", remedy=remedy)
+
+
+def _applied(app: App, parsed: Parsed) -> list[Outcome]:
+    gone, wanted = removed.find(app, parsed), Options(cause="apply")
+    front_end = Terminal(app, _TIMEOUT_MS)
+    deployment = front_end.deployment(front_end.prepare(dags.with_images(app, parsed, build=False), wanted), wanted)
+    deployment.refuse()
+    outcomes = deployment.run().checked().outcomes
+    for error in (each.error for each in outcomes if each.error):
+        raise error
+    removed.pause(app, gone, dry_run=False)
+    return [each for each in outcomes if each.kind == "Workflow"]
