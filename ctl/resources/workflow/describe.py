@@ -27,6 +27,8 @@ def _start(entry: workflow_pb2.WorkflowStart) -> str:
 
 
 def timing(schedule: workflow_pb2.WorkflowSchedule) -> str:
+    from cloudless.api.v1 import workflow_pb2
+
     if schedule.timetable == workflow_pb2.SCHEDULE_TIMETABLE_ONCE:
         return "once"
     if schedule.times:
