@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from typing import Final
 
 from cloudless.core import spec as s
@@ -16,6 +17,8 @@ SPEC_SCHEMA: Final = 18  # the newest schema that this software understands
 def spec_schema_of(spec: s.WorkloadSpec) -> int:
     """The schema that coordinators and the agent must support; 0 if the spec has no field of schema 14 or later."""
     declared = schema_used(spec)
+    if declared < 18 and spec.step and has_newer_pattern(spec.step.redact):
+        return 18
     if declared < 17 and granted_sysctls(spec):  # older agents refuse them
         return 17
     if declared < 15 and _has_secrets_without_image(spec):
@@ -26,6 +29,11 @@ def spec_schema_of(spec: s.WorkloadSpec) -> int:
 def needs_schema_14(spec: s.WorkloadSpec) -> bool:
     """Whether software older than schema 14 would lose a field of the spec, or refuse one of its mount paths."""
     return bool(schema_used(spec)) or _has_newer_mount_path(spec)
+
+
+def has_newer_pattern(redact: Iterable[str]) -> bool:
+    """Software older than schema 18 fails on the text that it should mask with another pattern."""
+    return not set(redact) <= {"email", "card"}
 
 
 def _has_secrets_without_image(spec: s.WorkloadSpec) -> bool:

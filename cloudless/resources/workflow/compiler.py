@@ -146,7 +146,7 @@ def _check_settings(c: Checker, spec: WorkflowSpec) -> None:
             c.report(f"spec.{key}", f"{len(entries)} entries are too many", f"use at most {_LIST_MAX}")
     for index, name in enumerate(spec.redact):
         if name not in redaction.PATTERNS:
-            remedy = f"use {' or '.join(redaction.PATTERNS)}; names of fields belong in spec.mask"
+            remedy = f"use {', '.join(redaction.PATTERNS)}; names of fields belong in spec.mask"
             c.report(f"spec.redact[{index}]", f"{name[:40]!r} is not a known pattern", remedy)
     c.violations += validate_bucket_name(spec.bucket, "spec.bucket") if spec.bucket else ()
 

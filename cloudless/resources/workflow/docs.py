@@ -234,7 +234,7 @@ DOCS: Final[Mapping[Any, Mapping[str, str]]] = {
         "mail": "Mail server for notifications.",
         "lineage": "Receiver of OpenLineage events.",
         "mask": "Names of fields that hold personal data. Their values are masked in history and events.",
-        "redact": "Kinds of personal data to mask in any value, error and step log: email, card.",
+        "redact": "Kinds of personal data to mask in any value, error and step log: email, card, phone, ssn.",
         "bucket": "Bucket of the namespace for the logs and files of job steps.",
         "bpmn": "A BPMN process, instead of steps.",
         "steps": "The steps.",

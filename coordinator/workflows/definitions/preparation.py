@@ -27,6 +27,7 @@ from cloudless.core.quick import replace
 from cloudless.core.rules import defaults
 from cloudless.core.service import Service
 from cloudless.core.since import schema_used
+from cloudless.core.spec_schema import has_newer_pattern
 from cloudless.core.spec import Metadata
 from cloudless.errors import AlreadyExists, FailedPrecondition, InvalidArgument, PermissionDenied
 from cloudless.resources.workflow.bpmn.names import workflow_name
@@ -124,7 +125,8 @@ def _refuse_other_process(state: State, metadata: Metadata, spec: WorkflowSpec) 
 
 def _refuse_newer_fields(state: State, spec: WorkflowSpec) -> None:
     """The command carries the spec as bytes, so the log's own check cannot see its fields."""
-    if schema_used(spec, above=versions.schema_of_all(state)):
+    known = versions.schema_of_all(state)
+    if schema_used(spec, above=known) or (known < 18 and has_newer_pattern(spec.redact)):
         raise FailedPrecondition(
             "the workflow has a field that not every coordinator supports, such as `channel`",
             reason="UpgradeNotFinished",

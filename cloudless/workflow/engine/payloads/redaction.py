@@ -14,6 +14,21 @@ _EMAIL: Final = re.compile(r"(?<![\w.%+-])[\w.%+-]++(?:'[\w.%+-]++)?@(?:[\w-]++\
 _CARD: Final = re.compile(
     r"(?<![0-9A-Za-z])(?<![0-9]\.)[2-6][0-9]{3}(?:[0-9]{9,15}|(?:[ -][0-9]{4}){3}|[ -][0-9]{6}[ -][0-9]{4,5})(?![0-9])"
 )
+# A number that is a part of a longer one, of a time, of a version or of a name is none of these.
+_ALONE: Final = r"(?<![0-9A-Za-z+])(?<![0-9A-Za-z][./-])(?<![0-9]:)(?:{})(?![0-9A-Za-z]|[.:-][0-9])"
+_GAP: Final = r"[ \u00a0./-]"
+# Digits alone could be any id, so a number needs a country code or the grouping of a phone number.
+_PHONE: Final = re.compile(
+    _ALONE.format(
+        rf"(?:\+|00(?=[0-9]{{1,3}} ))[1-9](?:\)?(?:[ \u00a0/-]|\.(?![0-9]{{5}}))?\(?[0-9]){{7,15}}"
+        rf"|(?:1{_GAP}?)?(?:\([2-9][0-9]{{2}}\){_GAP}?|[2-9][0-9]{{2}}[.-])[0-9]{{3}}{_GAP}[0-9]{{4}}"
+        r"|[2-9][0-9]{2} [2-9][0-9]{2}[ -][0-9]{4}"
+        rf"|(?!0[1-9]{_GAP}[0-3]?[0-9]{_GAP}(?:19|20)[0-9]{{2}}\b)"  # a date
+        rf"(?=\(?0[1-9][0-9]{{0,4}}\)?{_GAP})\(?0(?:\)?{_GAP}?[0-9]){{8,11}}"
+    )
+)
+# Of the United States. No group is all zeros; taxpayer numbers, which begin with 9, have the same form.
+_SSN: Final = re.compile(_ALONE.format(r"(?!000)[0-9]{3}([ -])(?!00)[0-9]{2}\1(?!0000)[0-9]{4}"))
 
 
 def _emails(text: str) -> list[tuple[int, int]]:
@@ -37,12 +52,18 @@ def _passes_luhn(number: str) -> bool:
     return (sum(digits[::2]) + sum(sum(divmod(2 * each, 10)) for each in digits[1::2])) % 10 == 0
 
 
-PATTERNS: Final[Mapping[str, Callable[[str], list[tuple[int, int]]]]] = {"email": _emails, "card": _cards}
+PATTERNS: Final[Mapping[str, Callable[[str], list[tuple[int, int]]]]] = {
+    "email": _emails,
+    "card": _cards,
+    "ssn": lambda text: [found.span() for found in _SSN.finditer(text)],
+    "phone": lambda text: [found.span() for found in _PHONE.finditer(text)],
+}
 
 
 def redact(text: str, patterns: Iterable[str], *, same_size: bool = False) -> str:
     """`same_size`: each mask has as many bytes as the text that it hides."""
-    for name in patterns:
+    wanted = set(patterns)
+    for name in (each for each in PATTERNS if each in wanted):  # a phone number may match a part of the others
         parts, position = [], 0
         for start, end in PATTERNS[name](text):
             parts += [text[position:start], "*" * len(text[start:end].encode()) if same_size else MASKED]

@@ -9,6 +9,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from cloudless.coordinator.workflows.api import views
+from cloudless.core.spec import StepAttempt, WorkloadSpec
+from cloudless.core.spec_schema import spec_schema_of
 from cloudless.core.syntax import cron
 from cloudless.testing.workflow.manifests import from_yaml, problems
 from cloudless.testing.workflow.workflows import START_MS, drive
@@ -78,11 +80,28 @@ def test_an_interval_is_the_last_two_due_times(expression: str, at_ms: int) -> N
         ("2026 5555-5555-5555-4444", "***"),  # the first four groups pass the check too
         ("card_378282246310005,3782 822463 10005", "card_***,***"),
         ("4111111111111112 1800000000002 0.4111111111111111 react@18.2.0 app@sha256:ab", None),
+        ("+14155552671, +44 20 7946 0958, +49 (0)30 1234-567 or 0049 30 1234567.", "***, ***, *** or ***."),
+        ("(415) 555-2671; 415.555.2671; 1-800-555-0199; 415 555 2671", "***; ***; ***; ***"),
+        ("tel:020 7946 0958, 030/1234567, 06 12 34 56 78, (02) 9876 5432", "tel:***, ***, ***, ***"),
+        ('{"ssn":"078-05-1120"} ssn=219 09 9999.', '{"ssn":"***"} ssn=***.'),
+        ("2026-01-02T03:04:05.123456789+01:00 01/02/2026 1200 03.04.2026 10.200.100.1000 192.168.1.10", None),
+        ("4155552671 078051120 000-12-3456 v1.415-555-2671 +52.5200066 200 123 4567 0.123456789 +1000", None),
+        ("0123abcd-0123-4567-8901-012345678901 order-415-555-2671", None),
+        pytest.param("+1 " * 50_000 + "x0" * 50_000, None, id="long number"),
         pytest.param("a" * 100_000 + "@" + "b." * 50_000, None, id="long"),
     ],
 )
 def test_patterns(text: str, shown: str | None) -> None:
     assert redaction.redact(text, redaction.PATTERNS) == (shown or text)
+
+
+def test_the_order_of_patterns_leaves_no_part_of_a_card() -> None:
+    assert redaction.redact("+1 4111 1111 1111 1111", ["phone", "card"]) == "+1 ***"
+
+
+@pytest.mark.parametrize(("pattern", "schema"), [("email", 17), ("card", 17), ("phone", 18), ("ssn", 18)])
+def test_a_job_runs_only_on_an_agent_that_knows_its_patterns(pattern: str, schema: int) -> None:
+    assert spec_schema_of(WorkloadSpec(step=StepAttempt(run=1, redact=(pattern,)))) == schema
 
 
 def test_a_log_is_redacted_across_its_chunks() -> None:
@@ -138,7 +157,7 @@ def test_the_context_does_not_show_an_interrupt_as_a_step() -> None:
         ("", "pool: a/b", "not the name of a pool"),
         ("", "poolSlots: 2", "has no pool"),
         ("", "sensor: {every: 1ms}", "sensor.every: "),
-        ("redact: [phone]", "", "not a known pattern"),
+        ("redact: [address]", "", "not a known pattern"),
         ("schedule: {cron: '@daily', every: 1h}", "", "mutually exclusive"),
         ("schedule: {every: 1s}", "", "out of range"),
         ("schedule: {every: 1h, start: soon}", "", "not a date"),
