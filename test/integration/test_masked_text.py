@@ -104,6 +104,7 @@ def test_no_viewer_and_no_channel_gets_a_secret_that_replicas_print(tmp_path):
         fabric.ctl("volume", "snapshot", "data", check=False)
         fabric.wait_for(lambda: quoted("volumesnapshots", "hook failed"), what="the hook's message", **patiently)
         fabric.wait_for(lambda: "[redacted]" in "".join(servers.texts("webhook")), what="a message", timeout_s=90)
+        fabric.wait_for(lambda: "[redacted]" in fabric.ctl("describe", "run/1").stdout, what="the step", timeout_s=90)
 
         read = all_that_is_readable(fabric, token)
         with_text = {name for name, text in read.items() if "[redacted]" in text}
