@@ -70,6 +70,7 @@ if TYPE_CHECKING:
     from cloudless.api.v1 import types_pb2
     from cloudless.api.v1 import upgrade_pb2
     from cloudless.api.v1 import usage_pb2
+    from cloudless.api.v1 import visit_pb2
     from cloudless.api.v1 import volume_pb2
     from cloudless.api.v1 import volume_task_pb2
     from cloudless.api.v1 import volumesnapshot_pb2
@@ -293,6 +294,7 @@ ListServiceAccounts: Paged[serviceaccount_pb2.ListServiceAccountsRequest, servic
 ListServices: Paged[discovery_pb2.ListServicesRequest, discovery_pb2.ListServicesResponse, service_pb2.Service] = Paged("discovery_pb2", "Discovery", "ListServices", items="services")
 ListSnapshotFiles: Paged[snapshot_files_pb2.ListSnapshotFilesRequest, snapshot_files_pb2.ListSnapshotFilesResponse, snapshot_files_pb2.SnapshotFile] = Paged("snapshot_files_pb2", "SnapshotFile", "ListSnapshotFiles", items="files")
 ListSnapshotSchedules: Paged[snapshotschedule_pb2.ListSnapshotSchedulesRequest, snapshotschedule_pb2.ListSnapshotSchedulesResponse, snapshotschedule_pb2.SnapshotSchedule] = Paged("snapshotschedule_pb2", "SnapshotSchedule", "ListSnapshotSchedules", items="snapshotschedules")
+ListStepVisits: Paged[visit_pb2.ListStepVisitsRequest, visit_pb2.ListStepVisitsResponse, visit_pb2.RunVisits] = Paged("visit_pb2", "StepVisit", "ListStepVisits", items="runs")
 ListTaskInstances: Unary[airflow_pb2.ListTaskInstancesRequest, airflow_pb2.ListTaskInstancesResponse] = Unary("airflow_pb2", "Airflow", "ListTaskInstances")
 ListTokens: Paged[control_pb2.ListTokensRequest, control_pb2.ListTokensResponse, types_pb2.JoinToken] = Paged("control_pb2", "Token", "ListTokens", items="tokens")
 ListUnmanagedData: Unary[protection_pb2.ListUnmanagedDataRequest, protection_pb2.ListUnmanagedDataResponse] = Unary("protection_pb2", "Protection", "ListUnmanagedData")

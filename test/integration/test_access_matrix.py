@@ -27,7 +27,9 @@ from cloudless.testing.coordinator import RunningCoordinator, running_coordinato
 
 # ROLE: that role or a higher one in the request's namespace. ROLE*: in all namespaces. `certificate`: not by token.
 EXPECTED = {
-    "tasks": "ListHumanTasks GetHumanTask ClaimHumanTask ReleaseHumanTask CompleteHumanTask DecideHumanTask",
+    "tasks": """
+        ListHumanTasks GetHumanTask ClaimHumanTask ReleaseHumanTask CompleteHumanTask DecideHumanTask ListStepVisits
+    """,
     "viewer": """
         GetWorkload ListWorkloads WatchWorkloads ListRevisions GetReplica ListReplicas WatchReplicas GetUsage
         ExplainPlacement ListEvents WatchEvents GetPolicy ListPolicies TestPolicies GetService ListServices

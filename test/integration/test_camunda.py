@@ -53,11 +53,13 @@ FORM = json.dumps({"id": "f", "type": "default", "components": [{"type": "textfi
 TASKS = """
     POST:/user-tasks/search GET:/user-tasks/{key} GET:/user-tasks/{key}/form POST:/user-tasks/{key}/assignment
     POST:/user-tasks/{key}/completion POST:/user-tasks/{key}/variables/search
-    POST:/user-tasks/{key}/effective-variables/search
+    POST:/user-tasks/{key}/effective-variables/search DELETE:/user-tasks/{key}/assignee
 """
 VIEWER = """
     GET:/topology POST:/process-definitions/search GET:/process-definitions/{key}/xml POST:/process-instances/search
     GET:/process-instances/{key} POST:/incidents/search POST:/variables/search POST:/decision-definitions/evaluation
+    GET:/process-definitions/{key} GET:/process-definitions/{key}/form POST:/jobs/search
+    POST:/element-instances/search GET:/element-instances/{key}
 """
 OPERATOR = """
     POST:/deployments POST:/process-instances POST:/process-instances/{key}/cancellation
@@ -223,10 +225,12 @@ async def test_unsupported_requests_are_refused(c):
             ("/process-instances", {"processDefinitionId": 1}, 400, "must be text"),
             ("/process-instances", {"processDefinitionId": "p"}, 404, "does not exist"),
             ("/process-instances/search?x=1", {}, 400, "'x' is not supported"),
-            ("/process-instances/search", {"filter": {"state": {"$neq": "ACTIVE"}}}, 400, "$eq"),
+            ("/process-instances/search", {"filter": {"state": {"$gt": "ACTIVE"}}}, 400, "$gt is not supported"),
             ("/process-instances/search", {"sort": [{"field": "businessId"}]}, 400, "sorting by businessId"),
             ("/process-instances/search", {"page": {"after": "!"}}, 400, "cursor"),
-            ("/user-tasks/search", {"filter": {"state": "COMPLETED"}}, 400, "not CREATED"),
+            ("/user-tasks/search", {"filter": {"creationDate": {"$gt": "today"}}}, 400, "a time with its offset"),
+            ("/user-tasks/search", {"filter": {"localVariables": [{"name": "a"}]}}, 400, "value is required"),
+            ("/variables/search", {"filter": {"value": "1"}}, 400, "without a name"),
             (
                 "/jobs/activation",
                 {"type": "t", "timeout": 1, "maxJobsToActivate": 1, "withLease": True},
@@ -400,7 +404,7 @@ async def test_each_route_admits_exactly_the_expected_callers(c):
     needs = dict.fromkeys(VIEWER.split(), "viewer") | dict.fromkeys(OPERATOR.split(), "operator")
     needs |= dict.fromkeys(TASKS.split(), "tasks")
     assert sorted(needs) == sorted(f"{route.verb}:{route.path}" for route in API.routes)
-    assert len(needs) == 29
+    assert len(needs) == 35
 
     async def statuses(session):
         found = {}

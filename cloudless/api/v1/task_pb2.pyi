@@ -125,7 +125,7 @@ class GetHumanTaskResponse(_message.Message):
     def __init__(self, task: _Optional[_Union[HumanTask, _Mapping]] = ...) -> None: ...
 
 class ClaimHumanTaskRequest(_message.Message):
-    __slots__ = ("namespace", "run_id", "token", "step", "key", "assignee", "force")
+    __slots__ = ("namespace", "run_id", "token", "step", "key", "assignee", "force", "as_backend")
     NAMESPACE_FIELD_NUMBER: _ClassVar[int]
     RUN_ID_FIELD_NUMBER: _ClassVar[int]
     TOKEN_FIELD_NUMBER: _ClassVar[int]
@@ -133,6 +133,7 @@ class ClaimHumanTaskRequest(_message.Message):
     KEY_FIELD_NUMBER: _ClassVar[int]
     ASSIGNEE_FIELD_NUMBER: _ClassVar[int]
     FORCE_FIELD_NUMBER: _ClassVar[int]
+    AS_BACKEND_FIELD_NUMBER: _ClassVar[int]
     namespace: str
     run_id: int
     token: int
@@ -140,7 +141,8 @@ class ClaimHumanTaskRequest(_message.Message):
     key: str
     assignee: str
     force: bool
-    def __init__(self, namespace: _Optional[str] = ..., run_id: _Optional[int] = ..., token: _Optional[int] = ..., step: _Optional[str] = ..., key: _Optional[str] = ..., assignee: _Optional[str] = ..., force: bool = ...) -> None: ...
+    as_backend: bool
+    def __init__(self, namespace: _Optional[str] = ..., run_id: _Optional[int] = ..., token: _Optional[int] = ..., step: _Optional[str] = ..., key: _Optional[str] = ..., assignee: _Optional[str] = ..., force: bool = ..., as_backend: bool = ...) -> None: ...
 
 class ClaimHumanTaskResponse(_message.Message):
     __slots__ = ("task",)
@@ -149,18 +151,20 @@ class ClaimHumanTaskResponse(_message.Message):
     def __init__(self, task: _Optional[_Union[HumanTask, _Mapping]] = ...) -> None: ...
 
 class ReleaseHumanTaskRequest(_message.Message):
-    __slots__ = ("namespace", "run_id", "token", "step", "key")
+    __slots__ = ("namespace", "run_id", "token", "step", "key", "as_backend")
     NAMESPACE_FIELD_NUMBER: _ClassVar[int]
     RUN_ID_FIELD_NUMBER: _ClassVar[int]
     TOKEN_FIELD_NUMBER: _ClassVar[int]
     STEP_FIELD_NUMBER: _ClassVar[int]
     KEY_FIELD_NUMBER: _ClassVar[int]
+    AS_BACKEND_FIELD_NUMBER: _ClassVar[int]
     namespace: str
     run_id: int
     token: int
     step: str
     key: str
-    def __init__(self, namespace: _Optional[str] = ..., run_id: _Optional[int] = ..., token: _Optional[int] = ..., step: _Optional[str] = ..., key: _Optional[str] = ...) -> None: ...
+    as_backend: bool
+    def __init__(self, namespace: _Optional[str] = ..., run_id: _Optional[int] = ..., token: _Optional[int] = ..., step: _Optional[str] = ..., key: _Optional[str] = ..., as_backend: bool = ...) -> None: ...
 
 class ReleaseHumanTaskResponse(_message.Message):
     __slots__ = ("task",)
@@ -169,7 +173,7 @@ class ReleaseHumanTaskResponse(_message.Message):
     def __init__(self, task: _Optional[_Union[HumanTask, _Mapping]] = ...) -> None: ...
 
 class CompleteHumanTaskRequest(_message.Message):
-    __slots__ = ("namespace", "run_id", "token", "step", "key", "output_json", "comment", "ignore_form")
+    __slots__ = ("namespace", "run_id", "token", "step", "key", "output_json", "comment", "ignore_form", "as_backend")
     NAMESPACE_FIELD_NUMBER: _ClassVar[int]
     RUN_ID_FIELD_NUMBER: _ClassVar[int]
     TOKEN_FIELD_NUMBER: _ClassVar[int]
@@ -178,6 +182,7 @@ class CompleteHumanTaskRequest(_message.Message):
     OUTPUT_JSON_FIELD_NUMBER: _ClassVar[int]
     COMMENT_FIELD_NUMBER: _ClassVar[int]
     IGNORE_FORM_FIELD_NUMBER: _ClassVar[int]
+    AS_BACKEND_FIELD_NUMBER: _ClassVar[int]
     namespace: str
     run_id: int
     token: int
@@ -186,7 +191,8 @@ class CompleteHumanTaskRequest(_message.Message):
     output_json: str
     comment: str
     ignore_form: bool
-    def __init__(self, namespace: _Optional[str] = ..., run_id: _Optional[int] = ..., token: _Optional[int] = ..., step: _Optional[str] = ..., key: _Optional[str] = ..., output_json: _Optional[str] = ..., comment: _Optional[str] = ..., ignore_form: bool = ...) -> None: ...
+    as_backend: bool
+    def __init__(self, namespace: _Optional[str] = ..., run_id: _Optional[int] = ..., token: _Optional[int] = ..., step: _Optional[str] = ..., key: _Optional[str] = ..., output_json: _Optional[str] = ..., comment: _Optional[str] = ..., ignore_form: bool = ..., as_backend: bool = ...) -> None: ...
 
 class CompleteHumanTaskResponse(_message.Message):
     __slots__ = ("step", "phase")

@@ -4,11 +4,12 @@ from __future__ import annotations
 
 from typing import Final
 
-from cloudless.api.v1 import run_pb2, task_pb2
+from cloudless.api.v1 import run_pb2, task_pb2, visit_pb2
 from cloudless.coordinator.rpc import access
 from cloudless.coordinator.rpc.method import READ, WRITE, Audit, Method, Servicer
 from cloudless.coordinator.workflows.api.run_api import RunService
 from cloudless.coordinator.workflows.api.task_api import HumanTaskService, WorkerService
+from cloudless.coordinator.workflows.api.visit_api import StepVisitService
 
 _VIEW: Final = access.view(access.in_namespace)
 _LIST: Final = access.view_visible(access.in_filter)
@@ -52,6 +53,11 @@ SERVICERS: Final = (
             Method("CompleteHumanTask", _ANSWER, WRITE, f"POST {_TASK}/resume"),
             Method("DecideHumanTask", _ANSWER, WRITE, f"POST {_TASK}/decide"),
         ),
+    ),
+    Servicer(
+        visit_pb2.DESCRIPTOR.services_by_name["StepVisitService"],
+        StepVisitService,
+        (Method("ListStepVisits", _ANSWER, READ, "GET /v1/step-visits"),),
     ),
     # These are too frequent for the audit log. The run's history names the caller of each result.
     Servicer(

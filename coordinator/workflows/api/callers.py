@@ -39,7 +39,8 @@ def target_of(engine: RunEngine, request: Any, run_id: int) -> Target:
 def person_in(namespace: str) -> Person:
     caller = current().caller
     operator, admin, viewer = (caller.may(role, namespace) for role in (Role.OPERATOR, Role.ADMIN, Role.VIEWER))
-    return Person(caller.actor, caller.groups, operator, admin, viewer)
+    is_login = caller.in_person or (caller.actor.startswith("oidc/") and caller.logouts is None)
+    return Person(caller.actor, caller.groups, operator, admin, viewer, program=not is_login)
 
 
 def lists(request: Any, namespace: str, role: Role = Role.VIEWER) -> bool:

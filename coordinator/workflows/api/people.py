@@ -22,8 +22,10 @@ from cloudless.workflow.engine.model.run import Run, Status, Token, task_input
 from cloudless.workflow.engine.values import json_values
 
 APPROVAL: Final = "approval"
+USER: Final = "user"  # the type of a BPMN user task
 GROUP: Final = "group/"
 _PERSONAL: Final = ("user/", "oidc/")
+_AS_BACKEND: Final = "a task list's backend can act for users through Camunda's API, with an operator's API token"
 
 
 @dataclass(frozen=True, slots=True)
@@ -35,6 +37,16 @@ class Person:
     operator: bool = False
     admin: bool = False
     viewer: bool = False
+    program: bool = False  # the credential is an API token or a service account's, and no login
+    backend: bool = False  # a program that acts for the users of BPMN user tasks
+
+    def as_backend(self) -> Person:
+        """An operator can already move a run past a user task. A person's own login gains nothing by asking."""
+        return replace(self, backend=self.operator and self.program)
+
+    def manages(self, token: Token) -> bool:
+        """Whether they may assign the task to others, and take it from them."""
+        return self.admin or (self.backend and token.task_type == USER)
 
     def is_named(self, name: str) -> bool:
         """A name without a prefix, as BPMN has them, stands for a user or a login of that name."""
@@ -49,6 +61,8 @@ class Person:
         return self.viewer or self.is_candidate(token) or self.may_complete(token)
 
     def may_complete(self, token: Token) -> bool:
+        if self.backend and token.task_type == USER:
+            return True
         if not token.holder:
             return self.is_candidate(token)
         # An admin may hand a form to anybody, but cannot make an approver.
@@ -59,7 +73,7 @@ class Person:
         """Without candidates, a task that the author assigned would be open to every operator."""
         work = graph.nodes[token.node].work
         assigned = not token.candidates and work is not None and work.assignee is not None
-        return self.admin or (self.may_complete(token) and not assigned)
+        return self.manages(token) or (self.may_complete(token) and not assigned)
 
 
 @dataclass(frozen=True, slots=True)
@@ -103,7 +117,9 @@ def _refusal(person: Person, token: Token) -> PermissionDenied | FailedPrecondit
         )
     names = (token.holder,) if token.holder and not person.is_named(token.holder) else token.candidates
     whom = ", ".join(names[:10]) or "operators of its namespace"
-    return PermissionDenied(f"task {token.node} is for {whom}, not for {person.actor}", reason="NotYourTask")
+    remedy = _AS_BACKEND if token.task_type == USER and person.operator else ""
+    what = f"task {token.node} is for {whom}, not for {person.actor}"
+    return PermissionDenied(what, reason="NotYourTask", remedy=remedy)
 
 
 _Decide = Callable[[Graph, Token], events.Event]
@@ -134,7 +150,7 @@ async def _act(
 def _through_form(transaction: Transaction, run: Run, token: Token, output: str) -> str:
     """Completes and checks the answer to a BPMN user task. The engine checks the schemas that are in the graph."""
     origin, work = run.header.origin, transaction.graph(run).nodes[token.node].work
-    if token.task_type != "user" or work is None or not work.headers:
+    if token.task_type != USER or work is None or not work.headers:
         return output
     from cloudless.resources.workflow.bpmn import files, forms
 
@@ -157,14 +173,14 @@ async def claim(
     if len(assignee) > limits.NAME_CHARS_MAX or not assignee.isprintable() or assignee.startswith(GROUP):
         raise InvalidArgument("the assignee must be the name of one user, such as user/alice", reason="BadAssignee")
     own = not assignee or person.is_named(assignee)
-    if not own and not person.admin:
+    if not own and not person.admin and not person.backend:
         raise PermissionDenied("only an admin may assign a task to another user", reason="NotYourTask")
 
     def decide(_: Graph, token: Token) -> events.Event:
         name = assignee or person.actor
-        if own and person.may_complete(token):
+        if own and replace(person, backend=False).may_complete(token):
             name = token.holder if token.holder and not token.holder.startswith(GROUP) else name
-        elif not person.admin:
+        elif not person.manages(token):
             raise _refusal(person, token)
         elif token.holder not in ("", name) and not force:
             raise FailedPrecondition(f"{token.holder} has task {token.node}", reason="TaskClaimed", remedy="force it")

@@ -127,3 +127,13 @@ def token_history(view: View, run_id: int, token: int) -> list[HistoryRecord]:
         (run_id, token),
     )
     return [HistoryRecord(*row) for row in rows]
+
+
+def steps_history(view: View, run_id: int, steps: Sequence[str], *, limit: int) -> list[HistoryRecord]:
+    """Without outputs. The caller has checked the run's namespace."""
+    rows = view.query(
+        f"SELECT {_COLUMNS}, {_WITHOUT_OUTPUT} FROM workflow_history "  # noqa: S608  constants
+        "WHERE run = ? AND node IN (SELECT value FROM json_each(?)) ORDER BY sequence LIMIT ?",
+        (run_id, msgspec.json.encode(steps).decode(), limit),
+    )
+    return [HistoryRecord(*row) for row in rows]

@@ -17,7 +17,7 @@ from cloudless.coordinator.rpc.call import current, note_for_audit
 from cloudless.coordinator.workflows.api import callers, listing, people, reading, views, workers
 from cloudless.coordinator.workflows.api.callers import canonical_json, in_range, person_in, short_text
 from cloudless.coordinator.workflows.api.operations import OperationResult, Target
-from cloudless.coordinator.workflows.core.records import WorkflowVersion, find_version
+from cloudless.coordinator.workflows.core.records import find_version
 from cloudless.coordinator.workflows.runs import index, inputs
 from cloudless.coordinator.workflows.runs.decoding import graph_of
 from cloudless.coordinator.workflows.runs.engine import engine_of
@@ -81,13 +81,6 @@ def _camunda_form(spec: bytes, headers: dict[str, str]) -> str:
     return form_of(from_proto(workflow_pb2.WorkflowSpec.FromString(spec), WorkflowSpec), headers) or ""
 
 
-def _process(version: WorkflowVersion) -> pb.HumanTaskProcess:
-    spec = workflow_pb2.WorkflowSpec.FromString(version.spec)
-    return pb.HumanTaskProcess(
-        id=spec.bpmn.process_id or version.name, name=spec.description, generation=version.generation
-    )
-
-
 async def _task_of(done: OperationResult) -> pb.HumanTask | None:
     """None: it has ended since an earlier copy of the request."""
     token = done.run.tokens.get(int(done.answer.partition(" ")[0]))
@@ -100,7 +93,8 @@ class HumanTaskService:
 
     def _acting(self, request: Any) -> tuple[Target, people.TaskSelector, people.Person]:
         target = callers.target_of(self._engine, request, request.run_id)
-        return target, _choice(request), person_in(target.namespace)
+        person = person_in(target.namespace)
+        return target, _choice(request), person.as_backend() if getattr(request, "as_backend", False) else person
 
     async def ListHumanTasks(self, request: pb.ListHumanTasksRequest, _: Any) -> pb.ListHumanTasksResponse:
         persons: dict[str, people.Person] = {}
@@ -123,7 +117,7 @@ class HumanTaskService:
                 if task.version not in processes:
                     version = find_version(state, task.namespace, task.workflow, task.version)
                     assert version is not None, "a live run keeps its version"
-                    processes[task.version] = _process(version)
+                    processes[task.version] = views.process(version)
                 work = graph.nodes[token.node].work
                 task.process.CopyFrom(processes[task.version])
                 task.headers.update(work.headers if work else {})
@@ -138,7 +132,7 @@ class HumanTaskService:
                 version.namespace, _camunda_schema, version.spec, dict(task.headers), task.input_json
             )
         if request.with_process:
-            task.process.CopyFrom(_process(version))
+            task.process.CopyFrom(views.process(version))
             task.process.form = await work_pool.run(version.namespace, _camunda_form, version.spec, dict(task.headers))
         return pb.GetHumanTaskResponse(task=task)
 

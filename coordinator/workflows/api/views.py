@@ -5,8 +5,9 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Any, Final
 
-from cloudless.api.v1 import run_pb2, task_pb2
+from cloudless.api.v1 import run_pb2, task_pb2, workflow_pb2
 from cloudless.coordinator.workflows.api.progress import Progress, Step
+from cloudless.coordinator.workflows.core.records import WorkflowVersion
 from cloudless.coordinator.workflows.runs.commands import StoredRun
 from cloudless.coordinator.workflows.runs.decoding import graph_of
 from cloudless.coordinator.workflows.runs.polling import Leased
@@ -258,6 +259,13 @@ def incident(run: Run, token: Token, mask: Mask) -> run_pb2.Incident:
 
 def undelivered_code(run: Run, token: Token) -> str:
     return next((each.code for each in run.header.undelivered if each.node == token.node), "")
+
+
+def process(version: WorkflowVersion) -> task_pb2.HumanTaskProcess:
+    spec = workflow_pb2.WorkflowSpec.FromString(version.spec)
+    return task_pb2.HumanTaskProcess(
+        id=spec.bpmn.process_id or version.name, name=spec.description, generation=version.generation
+    )
 
 
 def human_task(graph: Graph, run: Run, token: Token, *, whole: bool, mask: Mask | None) -> task_pb2.HumanTask:

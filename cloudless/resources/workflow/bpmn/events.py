@@ -9,9 +9,10 @@ from cloudless.resources.workflow.bpmn.document import Element
 from cloudless.resources.workflow.bpmn.source import Source, constant
 from cloudless.workflow.engine import limits
 from cloudless.workflow.engine.model.graph import ANY_CODE, Kind, Language, Publish, StartEvent, Timer, Value, Wait
+from cloudless.workflow.engine.payloads import evaluation
 from cloudless.workflow.engine.schedules import timers
 from cloudless.workflow.engine.values import json_values
-from cloudless.workflow.expressions.context import ExpressionError
+from cloudless.workflow.expressions.context import Detached, ExpressionError
 
 NONE: Final = "none"
 SUPPORTED: Final = {
@@ -51,7 +52,7 @@ def fields_of(source: Source, event: Element, *, in_event_subprocess: bool = Fal
         source.refuse(event, what, f"use one of: {', '.join(supported)}")
         return {"kind": Kind.SET}
     if event.tag == "startEvent" and event.extension("zeebe:formDefinition") is not None:
-        source.warn(event, "its start form is not shown or published", "pass the fields as the input of the run")
+        source.warn(event, "only Camunda's API serves its start form", "elsewhere, pass the fields as the run's input")
     if event.tag in THROWING:
         return _throwing(source, event, trigger, definition)
     if not opens_scope:
@@ -154,10 +155,17 @@ def start_event(source: Source, event: Element) -> StartEvent | None:
         return None
     if wait.timer is Timer.AFTER:
         source.refuse(event, "a start timer with a duration is not supported", "use a date or a cycle")
-    time = source.fixed(event, "a start timer", wait.time)
-    if time is not None and wait.time.language is not Language.JSON:
-        _check(source, event, wait.timer, time)
-    return StartEvent(Wait(wait.timer, constant(time)), event.id)
+    if wait.time.language is not Language.JSON:
+        _check_start_timer(source, event, wait.timer, wait.time)
+    return StartEvent(wait, event.id)
+
+
+def _check_start_timer(source: Source, event: Element, timer: Timer, expression: Value) -> None:
+    """The coordinator evaluates it when it sets the timer, so `now()` is first the time of the deployment."""
+    try:
+        timers.check(timer, evaluation.evaluate(expression, Detached(timers.CHECKED_FROM_MS, {})))
+    except ExpressionError as error:
+        source.refuse(event, f"the start timer is not valid: {error}", "no run exists yet, so it can read no variable")
 
 
 def _timer(source: Source, event: Element, definition: Element) -> Wait:

@@ -1,4 +1,4 @@
-"""A BPMN file as workflows, and the forms of its user tasks."""
+"""A BPMN file as workflows, and the forms of its user tasks and start event."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from typing import Final
 
 from cloudless.resources.workflow.bpmn import document
-from cloudless.resources.workflow.bpmn.document import Unreadable
+from cloudless.resources.workflow.bpmn.document import Element, Unreadable
 from cloudless.resources.workflow.bpmn.names import workflow_name
 from cloudless.resources.workflow.bpmn.process import executable
 from cloudless.resources.workflow.bpmn.tasks import FORM_ID, FORM_KEY
@@ -49,5 +49,22 @@ def form_of(spec: WorkflowSpec, headers: Mapping[str, str]) -> str | None:
         return None
     if not headers.get(FORM_KEY, "").startswith(_EMBEDDED):
         return spec.bpmn.forms.get(headers.get(FORM_ID, ""))
-    wanted = "zeebe:userTaskForm", headers[FORM_KEY].removeprefix(_EMBEDDED)
-    return next((each.text for each in document.parse(spec.bpmn.xml).walk() if (each.tag, each.id) == wanted), None)
+    return _embedded(document.parse(spec.bpmn.xml), headers[FORM_KEY].removeprefix(_EMBEDDED))
+
+
+def start_form(xml: str, process_id: str, forms: Mapping[str, str]) -> tuple[str, str | None]:
+    """The id and the JSON text of a process's start form, linked or embedded. Without one, the id is empty."""
+    definitions = document.parse(xml)
+    processes = (each for each in executable(definitions) if process_id in ("", each.id))
+    for event in (event for process in processes for event in process.all("startEvent")):
+        stated = event.extension("zeebe:formDefinition") or event
+        if linked := stated.get("formId") or event.get("camunda:formRef"):
+            return linked, forms.get(linked)
+        if stated.get("formKey").startswith(_EMBEDDED):
+            embedded = stated.get("formKey").removeprefix(_EMBEDDED)
+            return embedded, _embedded(definitions, embedded)
+    return "", None
+
+
+def _embedded(definitions: Element, form_id: str) -> str | None:
+    return next((x.text for x in definitions.walk() if (x.tag, x.id) == ("zeebe:userTaskForm", form_id)), None)

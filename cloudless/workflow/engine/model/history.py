@@ -24,7 +24,7 @@ class Type(StrEnum):
     STEP_SKIPPED = "step.skipped"  # state: skipped or upstreamFailed
     STEP_CANCELLED = "step.cancelled"
     ITEMS_KEPT = "items.kept"  # count, tokens: the earlier bodies whose finished items a rerun does not repeat
-    ATTEMPT_STARTED = "attempt.started"  # type
+    ATTEMPT_STARTED = "attempt.started"  # type; for a human task, holder and candidates
     ATTEMPT_SUCCEEDED = "attempt.succeeded"  # holder, info; the attempt whose result counts
     ATTEMPT_FAILED = "attempt.failed"  # holder, info, error
     ATTEMPT_LOST = "attempt.lost"  # holder, info, error

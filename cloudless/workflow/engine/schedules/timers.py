@@ -19,7 +19,7 @@ _CHARS_MAX: Final = 256
 _MILLISECOND: Final = timedelta(milliseconds=1)
 _MONTH_US_MAX: Final = 31 * 86_400 * 10**6
 _REPEATING: Final = re.compile(r"R(-1|[0-9]{0,9})/(?:(.+)/)?(P[^/]*)")
-_CHECKED_FROM_MS: Final = 1_800_000_000_000  # any time of this century
+CHECKED_FROM_MS: Final = 1_800_000_000_000  # any time of this century
 _EXPECTED: Final = {
     Timer.AFTER: "a duration such as 90s, 2d or PT15M",
     Timer.UNTIL: "a time with its offset, such as 2030-01-31T09:00:00Z",
@@ -29,7 +29,7 @@ _EXPECTED: Final = {
 
 def check(timer: Timer, value: Any) -> None:
     """For compilers. Raises ExpressionError for a constant that is no such timer."""
-    due_ms(timer, value, since_ms=_CHECKED_FROM_MS, fired=0)
+    due_ms(timer, value, since_ms=CHECKED_FROM_MS, fired=0)
 
 
 def duration_ms(text: str) -> int:

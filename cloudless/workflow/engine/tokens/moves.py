@@ -230,7 +230,8 @@ def _offer(draft: RunDraft, token: Token, work: Work) -> Token:
         holder=holder,
         candidates=candidates,
     )
-    draft.record(Type.ATTEMPT_STARTED, token, type=encode(task_type))
+    people = {name: encode(each) for name, each in (("holder", holder), ("candidates", list(candidates))) if each}
+    draft.record(Type.ATTEMPT_STARTED, token, type=encode(task_type), **people)
     if work.executor is Executor.CALL:
         draft.send(StartChild(token.id, token.attempt))
     return token

@@ -6,11 +6,14 @@ from collections.abc import AsyncIterator
 from dataclasses import dataclass
 from typing import Any
 
+from cloudless.aio import work_pool
 from cloudless.api.v1 import control_pb2, workflow_pb2
 from cloudless.coordinator.rpc.gateway.foreign import Exchange, Reply
 from cloudless.coordinator.workflows.compat.camunda import keys, searching
 from cloudless.coordinator.workflows.compat.camunda.fields import TENANT
 from cloudless.coordinator.workflows.compat.camunda.searching import Item
+from cloudless.errors import NotFound
+from cloudless.resources.workflow.bpmn import files
 from cloudless.resources.workflow.bpmn.names import workflow_name
 from cloudless.workflow.engine.model import graph
 
@@ -94,8 +97,7 @@ def form_fields(form_id: str, *, version: int, generation: int) -> Item:
 async def search(exchange: Exchange) -> Reply:
     sortable = {"name": str, "processDefinitionId": str, "processDefinitionKey": str, "version": int}
     wanted = await searching.read(exchange, tuple(sortable), **sortable, isLatestVersion=bool)
-    filters = dict(wanted.filter)
-    latest, name, definitions = filters.pop("isLatestVersion", False), workflow_in(wanted), Definitions(exchange)
+    latest, name, definitions = wanted.filter.get("isLatestVersion", False), workflow_in(wanted), Definitions(exchange)
 
     async def items() -> AsyncIterator[Item]:
         listing = workflow_pb2.ListWorkflowsRequest(options=control_pb2.ListOptions(namespace=exchange.namespace))
@@ -107,17 +109,46 @@ async def search(exchange: Exchange) -> Reply:
             )
             versions = searching.listed(exchange, "WorkflowService/ListWorkflowVersions", request, "versions")
             for version in [workflow.version] if latest else reversed([each.version async for each in versions]):
-                definition = await definitions.by_key(version)
-                item = definition.fields
-                item |= {"version": item.pop("processDefinitionVersion"), "name": definition.name, "versionTag": None}
-                suffix = "bpmn" if definition.view.spec.bpmn.xml else "yaml"
-                resource = f"{item['processDefinitionId']}.{suffix}"
-                yield item | {"resourceName": resource, "hasStartForm": False, "state": "ACTIVE"}
+                yield await _described(exchange, await definitions.by_key(version))
 
-    return Reply(await searching.Search(filters, wanted.sort, wanted.offset, wanted.limit).answer(items()))
+    return Reply(await wanted.without("isLatestVersion").answer(items()))
+
+
+async def _described(exchange: Exchange, definition: Definition) -> Item:
+    item = definition.fields
+    item |= {"version": item.pop("processDefinitionVersion"), "name": definition.name, "versionTag": None}
+    resource = f"{item['processDefinitionId']}.{'bpmn' if definition.view.spec.bpmn.xml else 'yaml'}"
+    has_form = bool((await _start_form(exchange, definition))[0])
+    return item | {"resourceName": resource, "hasStartForm": has_form, "state": "ACTIVE"}
+
+
+async def _start_form(exchange: Exchange, definition: Definition) -> tuple[str, str | None]:
+    bpmn = definition.view.spec.bpmn
+    if "formDefinition" not in bpmn.xml and "formRef" not in bpmn.xml:
+        return "", None
+    return await work_pool.run(exchange.namespace, files.start_form, bpmn.xml, bpmn.process_id, dict(bpmn.forms))
+
+
+async def _named(exchange: Exchange) -> Definition:
+    return await Definitions(exchange).by_key(keys.number(exchange.variables["key"], "processDefinitionKey"))
+
+
+async def get(exchange: Exchange) -> Reply:
+    return Reply(await _described(exchange, await _named(exchange)))
+
+
+async def start_form(exchange: Exchange) -> Reply:
+    definition = await _named(exchange)
+    form_id, schema = await _start_form(exchange, definition)
+    if not form_id:
+        return Reply(status=204)
+    if schema is None:
+        what = f"the start form {form_id[:100]} has not been deployed"
+        raise NotFound(what, reason="FormNotFound", remedy="deploy its .form file")
+    view = definition.view
+    return Reply(form_fields(form_id, version=view.version, generation=view.generation) | {"schema": schema})
 
 
 async def xml(exchange: Exchange) -> Reply:
-    definition = await Definitions(exchange).by_key(keys.number(exchange.variables["key"], "processDefinitionKey"))
-    text = definition.view.spec.bpmn.xml
+    text = (await _named(exchange)).view.spec.bpmn.xml
     return Reply(text.encode(), content_type="text/xml; charset=utf-8") if text else Reply(status=204)

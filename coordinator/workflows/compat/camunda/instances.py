@@ -1,4 +1,4 @@
-"""Process instances, with their variables and incidents."""
+"""Process instances, with their incidents."""
 
 from __future__ import annotations
 
@@ -9,17 +9,16 @@ from typing import Any, Final
 
 from cloudless.api.v1 import run_pb2 as pb
 from cloudless.coordinator.rpc.gateway.foreign import Exchange, Reply
-from cloudless.coordinator.workflows.compat.camunda import keys, searching
+from cloudless.coordinator.workflows.compat.camunda import keys, searching, visits
 from cloudless.coordinator.workflows.compat.camunda.definitions import Definition, Definitions, workflow_in
-from cloudless.coordinator.workflows.compat.camunda.fields import TENANT, Fields, body, date, unsupported, variables_of
-from cloudless.coordinator.workflows.compat.camunda.searching import Item
+from cloudless.coordinator.workflows.compat.camunda.fields import Fields, body, date, unsupported, variables_of
+from cloudless.coordinator.workflows.compat.camunda.searching import Item, run_in
 from cloudless.errors import DeadlineExceeded, FailedPrecondition, InvalidArgument, NotFound
 from cloudless.workflow.engine.values import json_values
 
 RUNS: Final = "WorkflowRunService/"
 DONE: Final = Reply(status=204)
 AWAIT_MS: Final = 15_000
-VALUE_CHARS_MAX: Final = 8191  # of a truncated variable
 _PHASES: Final = {"ACTIVE": ("Queued", "Running"), "COMPLETED": ("Succeeded",), "TERMINATED": ("Failed", "Cancelled")}
 _STATES: Final = {phase: state for state, phases in _PHASES.items() for phase in phases}
 _ERROR_TYPES: Final = {
@@ -30,11 +29,6 @@ _ERROR_TYPES: Final = {
     "ValueTooLarge": "MESSAGE_SIZE_EXCEEDED",
     "VariablesTooLarge": "MESSAGE_SIZE_EXCEEDED",
 }
-
-
-def run_in(search: searching.Search) -> int:
-    key = search.filter.get("processInstanceKey")
-    return 0 if key is None else keys.number(key, "filter.processInstanceKey")
 
 
 def _run_id(exchange: Exchange) -> int:
@@ -132,11 +126,14 @@ async def search(exchange: Exchange) -> Reply:
         processDefinitionVersion=int,
         state=str,
         hasIncident=bool,
+        startDate=str,
+        endDate=str,
+        variables=list,
     )
     given, definitions = wanted.filter, Definitions(exchange)
     if given.get("state", "ACTIVE") not in _PHASES:
         raise unsupported(f"the state {given['state']}")
-    by_date = [name for name, _ in wanted.sort] == ["startDate"]
+    by_date = [name for name, _ in wanted.sort] == ["startDate"] and not wanted.variable_names()
     version, parent = (
         keys.number(given[name], name) if name in given else 0
         for name in ("processDefinitionKey", "parentProcessInstanceKey")
@@ -152,6 +149,12 @@ async def search(exchange: Exchange) -> Reply:
     )
 
     async def items() -> AsyncIterator[Item]:
+        if wanted.variable_names():
+            live = not any(wanted.admits("state", each) for each in ("COMPLETED", "TERMINATED"))
+            async for found, scopes in visits.runs(exchange, wanted, executor=visits.NONE, live=live):
+                if wanted.has_variables("variables", scopes.values()):
+                    yield _instance(found.run, await definitions.by_key(found.run.version))
+            return
         if run_id := run_in(wanted):
             try:
                 run = await _run(exchange, run_id)
@@ -235,48 +238,11 @@ async def set_variables(exchange: Exchange) -> Reply:
     return DONE
 
 
-async def search_variables(exchange: Exchange) -> Reply:
-    wanted = await searching.read(
-        exchange, ("name", "value", "scopeKey"), processInstanceKey=str, scopeKey=str, name=str, value=str
-    )
-    scope = wanted.filter.get("scopeKey")
-    if not (run_id := keys.split_element(scope, "scopeKey")[0] if scope else run_in(wanted)):
-        raise unsupported("a search of variables without processInstanceKey or scopeKey")
-
-    async def items() -> AsyncIterator[Item]:
-        request = pb.GetWorkflowRunContextRequest(namespace=exchange.namespace, id=run_id, scopes=True)
-        try:
-            scopes = json_values.decode((await exchange.call(RUNS + "GetWorkflowRunContext", request)).scopes_json)
-        except NotFound:
-            return
-        for token, variables in scopes.items():
-            for name, value in variables.items():
-                yield variable(name, value, run_id=run_id, token=int(token))
-
-    return truncated(exchange, await wanted.answer(items()))
-
-
-def variable(name: str, value: Any, *, run_id: int, token: int) -> Item:
-    where = {"scopeKey": keys.element(run_id, token), "processInstanceKey": str(run_id)}
-    named = {"name": name, "variableKey": keys.derived(run_id, str(token), name), "tenantId": TENANT}
-    return {**where, **named, "value": json_values.encode(value), "rootProcessInstanceKey": None}
-
-
-def truncated(exchange: Exchange, answer: Item) -> Reply:
-    """The reply to a search of variables."""
-    if (truncate := exchange.query.get("truncateValues", "true").lower()) not in ("true", "false"):
-        raise InvalidArgument("truncateValues must be true or false", reason="BadValue")
-    for item in answer["items"]:
-        item["isTruncated"] = truncate == "true" and len(item["value"]) > VALUE_CHARS_MAX
-        item["value"] = item["value"][: VALUE_CHARS_MAX if item["isTruncated"] else None]
-    return Reply(answer)
-
-
 async def search_incidents(exchange: Exchange) -> Reply:
     names = ("incidentKey", "processInstanceKey", "processDefinitionId", "processDefinitionKey", "elementId")
     filters = dict.fromkeys((*names, "elementInstanceKey", "jobKey", "errorType", "state"), str)
     wanted = await searching.read(exchange, tuple(filters), **filters)
-    if wanted.filter.get("state", "ACTIVE") != "ACTIVE":
+    if not wanted.admits("state", "ACTIVE"):
         raise unsupported("a search of incidents that are not ACTIVE")
     definitions = Definitions(exchange)
 

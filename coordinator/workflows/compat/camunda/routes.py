@@ -5,7 +5,16 @@ from __future__ import annotations
 from typing import Final
 
 from cloudless.coordinator.rpc.gateway.foreign import ForeignApi, ForeignRoute, Reply
-from cloudless.coordinator.workflows.compat.camunda import decisions, definitions, deployments, instances, jobs, tasks
+from cloudless.coordinator.workflows.compat.camunda import (
+    decisions,
+    definitions,
+    deployments,
+    elements,
+    instances,
+    jobs,
+    tasks,
+    variables,
+)
 from cloudless.coordinator.workflows.compat.camunda.instances import RUNS
 from cloudless.coordinator.workflows.compat.camunda.tasks import TASKS
 from cloudless.errors import CloudlessError, FailedPrecondition
@@ -30,6 +39,10 @@ API: Final = ForeignApi(
         ForeignRoute("GET", "/topology", "WorkflowService/ListWorkflows", definitions.topology),
         ForeignRoute("POST", "/deployments", "WorkflowService/PutWorkflow", deployments.deploy),
         ForeignRoute("POST", "/process-definitions/search", "WorkflowService/ListWorkflows", definitions.search),
+        ForeignRoute("GET", "/process-definitions/{key}", "WorkflowService/GetWorkflowVersion", definitions.get),
+        ForeignRoute(
+            "GET", "/process-definitions/{key}/form", "WorkflowService/GetWorkflowVersion", definitions.start_form
+        ),
         ForeignRoute("GET", "/process-definitions/{key}/xml", "WorkflowService/GetWorkflowVersion", definitions.xml),
         ForeignRoute("POST", "/decision-definitions/evaluation", "ConfigMapService/GetConfigMap", decisions.evaluate),
         ForeignRoute("POST", "/process-instances", RUNS + "StartWorkflowRun", instances.create),
@@ -37,6 +50,9 @@ API: Final = ForeignApi(
         ForeignRoute("GET", "/process-instances/{key}", RUNS + "GetWorkflowRun", instances.get),
         ForeignRoute("POST", "/process-instances/{key}/cancellation", RUNS + "CancelWorkflowRun", instances.cancel),
         ForeignRoute("POST", "/process-instances/{key}/modification", RUNS + "MoveWorkflowRun", instances.modify),
+        ForeignRoute("POST", "/element-instances/search", RUNS + "ListWorkflowRuns", elements.search),
+        ForeignRoute("GET", "/element-instances/{key}", RUNS + "GetWorkflowRun", elements.get),
+        ForeignRoute("POST", "/jobs/search", RUNS + "ListWorkflowRuns", elements.search_jobs),
         ForeignRoute("POST", "/jobs/activation", "WorkerService/PollTasks", jobs.activate),
         ForeignRoute("POST", "/jobs/{key}/completion", "WorkerService/CompleteTask", jobs.complete),
         ForeignRoute("POST", "/jobs/{key}/failure", "WorkerService/FailTask", jobs.fail),
@@ -59,11 +75,12 @@ API: Final = ForeignApi(
             ("truncateValues",),
         ),
         ForeignRoute("POST", "/user-tasks/{key}/assignment", TASKS + "ClaimHumanTask", tasks.assign),
+        ForeignRoute("DELETE", "/user-tasks/{key}/assignee", TASKS + "ReleaseHumanTask", tasks.unassign),
         ForeignRoute("POST", "/user-tasks/{key}/completion", TASKS + "CompleteHumanTask", tasks.complete),
         ForeignRoute("POST", "/incidents/search", RUNS + "ListIncidents", instances.search_incidents),
         ForeignRoute("POST", "/incidents/{key}/resolution", RUNS + "ResolveIncident", instances.resolve),
         ForeignRoute(
-            "POST", "/variables/search", RUNS + "GetWorkflowRunContext", instances.search_variables, ("truncateValues",)
+            "POST", "/variables/search", RUNS + "GetWorkflowRunContext", variables.search, ("truncateValues",)
         ),
         ForeignRoute(
             "PUT", "/element-instances/{key}/variables", RUNS + "SetWorkflowRunVariables", instances.set_variables

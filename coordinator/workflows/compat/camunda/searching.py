@@ -1,15 +1,18 @@
-"""Filters, sorts and pages the results of a search. A filter compares for equality; a cursor is an offset."""
+"""Filters, sorts and pages the results of a search. A cursor is an offset."""
 
 from __future__ import annotations
 
 import base64
-from collections.abc import AsyncIterator, Mapping, Sequence
-from dataclasses import dataclass
+from collections.abc import AsyncIterator, Iterable, Mapping, Sequence
+from dataclasses import dataclass, replace
 from typing import Any, Final, TypeAlias
 
 from cloudless.coordinator.rpc.gateway.foreign import Exchange
-from cloudless.coordinator.workflows.compat.camunda.fields import Fields, body, unsupported
+from cloudless.coordinator.workflows.compat.camunda import conditions, keys
+from cloudless.coordinator.workflows.compat.camunda.conditions import Condition
+from cloudless.coordinator.workflows.compat.camunda.fields import TENANT, Fields, body, unsupported
 from cloudless.errors import InvalidArgument
+from cloudless.workflow.engine.values import json_values
 
 Item: TypeAlias = dict[str, Any]
 
@@ -20,16 +23,42 @@ LIMIT_MAX: Final = 1000
 
 @dataclass(frozen=True, slots=True)
 class Search:
-    filter: Mapping[str, Any]
+    conditions: Sequence[Condition]
     sort: Sequence[tuple[str, bool]]  # True: descending
     offset: int
     limit: int
+    variables: Mapping[str, Sequence[tuple[str, Sequence[Condition]]]]  # by filter: names, with conditions on values
+
+    @property
+    def filter(self) -> dict[str, Any]:
+        """The fields that must have one value. A list RPC can select by them."""
+        single = (x for x in self.conditions if x.operator in ("$eq", "$in") and len(x.operand) == 1)
+        return {each.field: next(iter(each.operand)) for each in single}
+
+    def names(self, *fields: str) -> bool:
+        return any(each.field in fields for each in self.conditions)
+
+    def admits(self, field: str, value: Any) -> bool:
+        return all(each.holds(value) for each in self.conditions if each.field == field)
+
+    def without(self, *fields: str) -> Search:
+        return replace(self, conditions=[each for each in self.conditions if each.field not in fields])
 
     def matches(self, item: Item) -> bool:
         """`candidateUser` looks into `candidateUsers`."""
-        return all(
-            item[name] == value if name in item else value in item[f"{name}s"] for name, value in self.filter.items()
-        )
+        return all(each.holds(item[each.field if each.field in item else f"{each.field}s"]) for each in self.conditions)
+
+    def variable_names(self) -> list[str]:
+        return sorted({name for listed in self.variables.values() for name, _ in listed})
+
+    def has_variables(self, field: str, scopes: Iterable[Mapping[str, Any]]) -> bool:
+        """Whether each variable of that filter has its value in one of the scopes. Values compare as JSON text."""
+        scopes = list(scopes)
+        for name, wanted in self.variables.get(field, ()):
+            values = [json_values.encode(each[name]) for each in scopes if name in each] or [None]
+            if not any(all(each.holds(value) for each in wanted) for value in values):
+                return False
+        return True
 
     async def answer(self, items: AsyncIterator[Item], *, ordered: bool = False) -> Item:
         """`ordered`: the items come in the wanted order."""
@@ -44,7 +73,7 @@ class Search:
             raise InvalidArgument(
                 f"this search would examine more than {EXAMINED_MAX:,} items",
                 reason="SearchTooWide",
-                remedy="filter by process definition or process instance",
+                remedy="filter by process definition, process instance or state",
             )
         for name, descending in () if ordered else reversed(self.sort):
             found.sort(key=lambda item: _rank(name, item[name]), reverse=descending)
@@ -57,26 +86,41 @@ class Search:
         return {"items": page, "page": {**totals, "startCursor": ends[0], "endCursor": ends[1]}}
 
 
+def run_in(search: Search) -> int:
+    key = search.filter.get("processInstanceKey")
+    return 0 if key is None else keys.number(key, "filter.processInstanceKey")
+
+
 def _rank(name: str, value: Any) -> tuple[bool, Any]:
     return value is None, 0 if value is None else int(value) if name.endswith("Key") else value
 
 
 async def read(exchange: Exchange, sortable: Sequence[str], /, **filters: type) -> Search:
+    """A filter of type `list` is one of variables."""
     request = await body(exchange, filter=dict, sort=list, page=dict)
-    plain = {}
-    for name, value in request.get("filter", {}).items():
-        if name in filters and isinstance(value, dict) and list(value) != ["$eq"]:
-            raise unsupported(f"an operator other than $eq in filter.{name}")
-        plain[name] = value["$eq"] if name in filters and isinstance(value, dict) else value
-    given = Fields(plain, "filter.", **filters)
+    stated = {name: value for name, value in request.get("filter", {}).items() if value is not None}
+    if stated.get("tenantId") in ({"$eq": TENANT}, {"$in": [TENANT]}):
+        del stated["tenantId"]
+    Fields({name: value for name, value in stated.items() if name not in filters}, "filter.")  # refuses them
+    wanted, variables = [], {}
+    for name in (each for each in filters if each in stated):
+        if filters[name] is list:
+            variables[name] = list(map(_variable, Fields({name: stated[name]}, "filter.", **{name: list}).get(name)))
+        else:
+            wanted += conditions.read(name, stated[name], filters[name], "filter.")
     sort = []
     for each in request.each("sort", field=str, order=str):
         order = each.get("order", "ASC").upper()  # @camunda8/sdk sends `asc`
         if each.need("field") not in sortable or order not in ("ASC", "DESC"):
             raise unsupported(f"sorting by {each.need('field')} {each.get('order', 'ASC')}")
         sort.append((each.need("field"), order == "DESC"))
-    wanted = {name: given.get(name) for name in filters if given.get(name) is not None}
-    return Search(wanted, list(dict.fromkeys(sort)), *_page(request.get("page", {})))
+    return Search(wanted, list(dict.fromkeys(sort)), *_page(request.get("page", {})), variables)
+
+
+def _variable(stated: Any) -> tuple[str, list[Condition]]:
+    operators = isinstance(stated, dict) and isinstance(stated.get("value"), dict)
+    given = Fields(stated, "a filter of variables: ", name=str, value=dict if operators else str)
+    return given.need("name"), list(conditions.read("value", given.need("value"), str, "a filter of variables: "))
 
 
 def _page(tree: Any) -> tuple[int, int]:

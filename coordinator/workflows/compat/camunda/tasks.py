@@ -1,20 +1,34 @@
-"""User tasks. Only open ones can be read."""
+"""User tasks."""
 
 from __future__ import annotations
 
 from collections.abc import AsyncIterator
 from typing import Any, Final
 
+from cloudless.aio import work_pool
 from cloudless.api.v1 import task_pb2 as pb
+from cloudless.api.v1.convert import from_proto
 from cloudless.coordinator.rpc.gateway.foreign import Exchange, Reply
-from cloudless.coordinator.workflows.compat.camunda import keys, searching
-from cloudless.coordinator.workflows.compat.camunda.definitions import form_fields, process_fields, workflow_in
+from cloudless.coordinator.workflows.compat.camunda import keys, searching, visits
+from cloudless.coordinator.workflows.compat.camunda.definitions import (
+    Definitions,
+    form_fields,
+    process_fields,
+    workflow_in,
+)
 from cloudless.coordinator.workflows.compat.camunda.fields import body, date, unsupported, variables_of
-from cloudless.coordinator.workflows.compat.camunda.instances import DONE, run_in, truncated, variable
-from cloudless.coordinator.workflows.compat.camunda.searching import Item
+from cloudless.coordinator.workflows.compat.camunda.instances import DONE
+from cloudless.coordinator.workflows.compat.camunda.searching import Item, run_in
+from cloudless.coordinator.workflows.compat.camunda.variables import scopes_of, truncated, variable
+from cloudless.errors import NotFound
+from cloudless.resources.workflow.bpmn import files
 from cloudless.resources.workflow.bpmn.tasks import FORM_ID, FORM_KEY
+from cloudless.resources.workflow.model import WorkflowSpec
+from cloudless.workflow.engine.model.run import ROOT_TOKEN
 
 TASKS: Final = "HumanTaskService/"
+_OPEN: Final = "CREATED"
+_ENDED: Final = {"succeeded": "COMPLETED", "failed": "CANCELED", "cancelled": "CANCELED", "skipped": "CANCELED"}
 _GROUP: Final = "group/"
 _EMBEDDED: Final = "camunda-forms:bpmn:"
 
@@ -33,19 +47,20 @@ def _form(task: Any) -> Item:
     return form_fields(_form_id(task.headers), version=task.version, generation=task.process.generation)
 
 
-def _task(task: Any) -> Item:
+def _task(task: Any, state: str = _OPEN, ended_ms: int = 0) -> Item:
     headers, key = dict(task.headers), keys.inner(task.run_id, task.token)
     form_id = _form_id(headers)
     return {
         **process_fields(task.process.id, version=task.version, generation=task.process.generation),
-        **dict.fromkeys(("completionDate", "followUpDate", "dueDate", "rootProcessInstanceKey", "businessId")),
+        **dict.fromkeys(("followUpDate", "dueDate", "rootProcessInstanceKey", "businessId")),
         "userTaskKey": key,
         "elementInstanceKey": key,
         "processInstanceKey": str(task.run_id),
         "processName": task.process.name or None,
         "elementId": task.step,
         "name": task.name or None,
-        "state": "CREATED",
+        "state": state,
+        "completionDate": date(ended_ms),
         "assignee": task.assignee or None,
         "candidateUsers": [each for each in task.candidates if not each.startswith(_GROUP)],
         "candidateGroups": [each.removeprefix(_GROUP) for each in task.candidates if each.startswith(_GROUP)],
@@ -58,14 +73,43 @@ def _task(task: Any) -> Item:
     }
 
 
+def _visited(run: Any, visit: Any) -> Any:
+    """As the list of open tasks has it."""
+    return pb.HumanTask(
+        run_id=run.run.id,
+        version=run.run.version,
+        process=run.process,
+        token=visit.token,
+        step=visit.step,
+        name=visit.name,
+        assignee=visit.holder,
+        candidates=visit.candidates,
+        created_ms=visit.started_ms,
+        headers=visit.headers,
+    )
+
+
+def _item(run: Any, visit: Any) -> Item:
+    state = _ENDED.get(visit.state, _OPEN)
+    return _task(_visited(run, visit), state, 0 if state == _OPEN else visit.changed_ms)
+
+
 async def search(exchange: Exchange) -> Reply:
     names = ("state", "assignee", "candidateUser", "candidateGroup", "elementId", "name", "processDefinitionId")
     by_key = ("userTaskKey", "elementInstanceKey", "processInstanceKey", "processDefinitionKey")
-    wanted = await searching.read(exchange, ("creationDate", "name"), **dict.fromkeys((*names, *by_key), str))
-    if wanted.filter.get("state", "CREATED") != "CREATED":
-        raise unsupported("a search of user tasks that are not CREATED")
+    dates = ("creationDate", "completionDate", "dueDate", "followUpDate")
+    wanted = await searching.read(
+        exchange,
+        (*dates, "name", "priority"),
+        **dict.fromkeys((*names, *by_key, *dates), str),
+        priority=int,
+        processInstanceVariables=list,
+        localVariables=list,
+    )
+    # Release 0.2 found only open tasks, and a program written for it would take an ended one for open.
+    with_ended = wanted.names("state", "completionDate") and any(wanted.admits("state", x) for x in _ENDED.values())
 
-    async def items() -> AsyncIterator[Item]:
+    async def open_ones() -> AsyncIterator[Item]:
         request = pb.ListHumanTasksRequest(
             namespace=exchange.namespace,
             workflow=workflow_in(wanted),
@@ -76,31 +120,62 @@ async def search(exchange: Exchange) -> Reply:
         async for task in searching.listed(exchange, TASKS + "ListHumanTasks", request, "tasks"):
             yield _task(task)
 
-    return Reply(await wanted.answer(items()))
+    async def from_history() -> AsyncIterator[Item]:
+        async for run, scopes in visits.runs(exchange, wanted, executor="human", live=not with_ended):
+            if not wanted.has_variables("processInstanceVariables", scopes.values()):
+                continue
+            for visit in run.visits:
+                is_task = visit.task_type and (visit.status == "waiting" or (with_ended and visit.state in _ENDED))
+                if is_task and wanted.has_variables("localVariables", [scopes.get(str(visit.token), {})]):
+                    yield _item(run, visit)
+
+    return Reply(await wanted.answer(from_history() if with_ended or wanted.variable_names() else open_ones()))
 
 
-async def _get(exchange: Exchange) -> Any:
-    request = pb.GetHumanTaskRequest(**_named(exchange), with_process=True)
-    return (await exchange.call(TASKS + "GetHumanTask", request)).task
+async def _open(exchange: Exchange, *, with_process: bool = True) -> Any:
+    """None if the task has ended, or the caller may not see it."""
+    request = pb.GetHumanTaskRequest(**_named(exchange), with_process=with_process)
+    try:
+        return (await exchange.call(TASKS + "GetHumanTask", request)).task
+    except NotFound:
+        return None
+
+
+async def _ended(exchange: Exchange) -> tuple[Any, Any]:
+    """Its run and its visit. Raises NotFound."""
+    run_id, token = keys.split(exchange.variables["key"], "userTaskKey")
+    run, visit = await visits.one(exchange, run_id, token, executor="human")
+    if visit is None or visit.state not in _ENDED or not visit.task_type:
+        raise NotFound(f"no user task has the key {exchange.variables['key']}", reason="TaskNotFound")
+    return run, visit
 
 
 async def get(exchange: Exchange) -> Reply:
-    return Reply(_task(await _get(exchange)))
+    task = await _open(exchange)
+    return Reply(_task(task) if task else _item(*await _ended(exchange)))
 
 
 async def form(exchange: Exchange) -> Reply:
-    task = await _get(exchange)
+    if (task := await _open(exchange)) is None:
+        task = _visited(*await _ended(exchange))
+        spec = from_proto((await Definitions(exchange).by_key(task.version)).view.spec, WorkflowSpec)
+        task.process.form = await work_pool.run(exchange.namespace, files.form_of, spec, dict(task.headers)) or ""
     return Reply({**_form(task), "schema": task.process.form}) if task.process.form else DONE
 
 
 async def variables(exchange: Exchange) -> Reply:
-    """They come with the task, because its candidates need not be allowed to read the run."""
+    """They come with an open task, because its candidates need not be allowed to read the run. An ended one has
+    those of its process instance."""
     wanted = await searching.read(exchange, ("name", "value", "variableKey", "scopeKey"), name=str)
-    task = (await exchange.call(TASKS + "GetHumanTask", pb.GetHumanTaskRequest(**_named(exchange)))).task
 
     async def items() -> AsyncIterator[Item]:
-        for name, value in variables_of(task.input_json, [], otherwise="input").items():
-            yield variable(name, value, run_id=task.run_id, token=task.token)
+        if task := await _open(exchange, with_process=False):
+            for name, value in variables_of(task.input_json, [], otherwise="input").items():
+                yield variable(name, value, run_id=task.run_id, token=task.token)
+            return
+        run_id = (await _ended(exchange))[0].run.id
+        for name, value in (await scopes_of(exchange, run_id)).get(str(ROOT_TOKEN), {}).items():
+            yield variable(name, value, run_id=run_id, token=ROOT_TOKEN)
 
     return truncated(exchange, await wanted.answer(items()))
 
@@ -110,9 +185,14 @@ async def assign(exchange: Exchange) -> Reply:
     if given.get("action", "assign") != "assign":
         raise unsupported("a custom action")
     request = pb.ClaimHumanTaskRequest(
-        **_named(exchange), assignee=given.need("assignee"), force=given.get("allowOverride", True)
+        **_named(exchange), assignee=given.need("assignee"), force=given.get("allowOverride", True), as_backend=True
     )
     await exchange.call(TASKS + "ClaimHumanTask", request)
+    return DONE
+
+
+async def unassign(exchange: Exchange) -> Reply:
+    await exchange.call(TASKS + "ReleaseHumanTask", pb.ReleaseHumanTaskRequest(**_named(exchange), as_backend=True))
     return DONE
 
 
@@ -120,7 +200,9 @@ async def complete(exchange: Exchange) -> Reply:
     given = await body(exchange, variables=dict, action=str)
     if given.get("action", "complete") != "complete":
         raise unsupported("a custom action")
-    request = pb.CompleteHumanTaskRequest(**_named(exchange), output_json=given.json("variables") or "{}")
+    request = pb.CompleteHumanTaskRequest(
+        **_named(exchange), output_json=given.json("variables") or "{}", as_backend=True
+    )
     request.ignore_form = True  # Camunda checks forms in the browser only, and its clients rely on that
     await exchange.call(TASKS + "CompleteHumanTask", request)
     return DONE

@@ -75,7 +75,7 @@ def test_the_names_of_processes_never_change() -> None:
         (element("intermediateCatchEvent", "x", timer("tomorrow")), "the timer is not valid"),
         (element("intermediateThrowEvent", "x", element("linkEventDefinition", name="l")), "no catch event"),
         (element("startEvent", "x"), "another start event"),
-        (element("startEvent", "x", timer("=when", "timeDate")), "an expression for a start timer"),
+        (element("startEvent", "x", timer("=when", "timeDate")), "the start timer is not valid"),
         (element("boundaryEvent", "x", timer("PT1S"), attachedToRef="start"), "not attached to an activity"),
         (element("eventBasedGateway", "x"), "no event follows"),
         (element("receiveTask", "x"), "refers to no message"),
