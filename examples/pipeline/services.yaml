@@ -1,4 +1,4 @@
-# What the pipeline writes to. The secret `postgres` has the key `password`.
+# What the pipeline writes to. The secret `postgres` has the password in the key `postgres`, where Compose looks for it.
 apiVersion: cloudless.dev/v1
 kind: Bucket
 metadata: {name: lake}
@@ -17,7 +17,7 @@ spec:
   containers:
     - name: postgres
       image: postgres:17
-      env: [{name: POSTGRES_PASSWORD, valueFrom: {secretKeyRef: {name: postgres, key: password}}}]
+      env: [{name: POSTGRES_PASSWORD, valueFrom: {secretKeyRef: {name: postgres, key: postgres}}}]
       ports: [{containerPort: 5432}]
       readinessProbe: {exec: {command: [pg_isready, -h, 127.0.0.1]}, period: 1s}
       resources: {limits: {memory: 512Mi}}

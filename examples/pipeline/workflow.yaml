@@ -22,11 +22,11 @@ spec:
             command: [python3, -m, pipeline]
             args: [ingest]
             env:
-              - {name: PGPASSWORD, valueFrom: {secretKeyRef: {name: postgres, key: password}}}
+              - {name: PGPASSWORD, valueFrom: {secretKeyRef: {name: postgres, key: postgres}}}
               - {name: GX_ANALYTICS_ENABLED, value: "false"}
               - {name: AWS_EC2_METADATA_DISABLED, value: "true"}
             resources: {requests: {memory: 256Mi}, limits: {memory: 1Gi}}
-      input: ${{ input }}
+      input: {file: "${{ input.file }}"}
       retry: {maxRetries: 2, delay: 5s}
       timeout: 15m
       reads: ["s3://lake/incoming"]
@@ -41,11 +41,11 @@ spec:
       job:
         bucket: {name: lake}
         containers: [{<<: *step, args: [transform]}]
-      input: ${{ input }}
+      input: {file: "${{ input.file }}"}
       retry: {maxRetries: 2, delay: 5s}
       timeout: 15m
       reads: ["s3://lake/warehouse/raw/orders"]
-      writes: ["s3://lake/warehouse/clean/orders"]
+      writes: ["s3://lake/warehouse/clean/orders/audit"]  # the branch
       checks: [*same-schema]
 
     - name: gate
@@ -53,13 +53,30 @@ spec:
       job:
         bucket: {name: lake}
         containers: [{<<: *step, args: [check]}]
-      input: ${{ input }}
+      input: {file: "${{ input.file }}", snapshot: "${{ steps.transform.output.snapshot }}", run: "${{ run.id }}"}
       timeout: 15m
-      reads: ["s3://lake/warehouse/clean/orders"]
-      checks: [{name: expectations, cel: "size(output.failed) == 0"}]
+      reads: ["s3://lake/warehouse/clean/orders/audit"]
+      writes: ["postgres://postgres:5432/postgres.public.quality_results"]
+      checks:
+        - {name: expectations, cel: "size(output.failed) == 0"}
+        - {name: usual-values, cel: "size(output.unusual) == 0", warn: true}  # without `warn`, it stops the file too
+
+    - name: publish
+      needs: [gate]
+      job:
+        bucket: {name: lake}
+        containers: [{<<: *step, args: [publish]}]
+      input:
+        snapshot: ${{ steps.transform.output.snapshot }}
+        base: ${{ steps.transform.output.base }}
+        run: ${{ run.id }}
+      retry: {maxRetries: 2, delay: 5s}
+      timeout: 15m
+      reads: ["s3://lake/warehouse/clean/orders/audit"]
+      writes: ["s3://lake/warehouse/clean/orders"]
 
     - name: summarize
-      needs: [gate]
+      needs: [publish]
       job:
         bucket: {name: lake}
         containers:
@@ -68,11 +85,11 @@ spec:
             command: [/opt/spark/bin/spark-submit, --master, "local[2]", --driver-class-path, "/app/*", /app/summarize.py]
             workingDir: /tmp
             env:
-              - {name: PGPASSWORD, valueFrom: {secretKeyRef: {name: postgres, key: password}}}
+              - {name: PGPASSWORD, valueFrom: {secretKeyRef: {name: postgres, key: postgres}}}
               - {name: SPARK_LOCAL_IP, value: 127.0.0.1}
               - {name: AWS_EC2_METADATA_DISABLED, value: "true"}
             resources: {requests: {memory: 1Gi}, limits: {memory: 2Gi}}
-      input: ${{ input }}
+      input: {file: "${{ input.file }}"}
       retry: {maxRetries: 2, delay: 5s}
       timeout: 15m
       reads: ["s3://lake/warehouse/clean/orders"]
@@ -84,7 +101,7 @@ spec:
       job:
         bucket: {name: lake}
         containers: [{<<: *step, args: [load]}]
-      input: ${{ input }}
+      input: {file: "${{ input.file }}"}
       retry: {maxRetries: 2, delay: 5s}
       timeout: 15m
       reads: ["s3://lake/warehouse/mart/revenue"]

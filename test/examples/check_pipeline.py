@@ -91,7 +91,7 @@ def fabric(tmp_path_factory):
         print(local.ctl("workflow", "build", str(EXAMPLE), "--base", base, "--tag", "pipeline:1").stdout)
         code, base = str(spark_code(work)), str(spark_base(work))
         local.ctl("workflow", "build", code, "--base", base, "--tag", "pipeline-spark:1")
-        local.ctl("secret", "create", "generic", "postgres", "--from-file", "password=-", stdin="heron-1234-plum")
+        local.ctl("secret", "create", "generic", "postgres", "--from-file", "postgres=-", stdin="heron-1234-plum")
         local.ctl("apply", "-f", str(EXAMPLE / "services.yaml"))
         local.ctl("rollout", "status", "workload/postgres", "--timeout", "5m")
         local.ctl("bucket", "cp", "--recursive", str(EXAMPLE / "data"), "s3://lake/incoming/", *PATIENT)
@@ -115,9 +115,20 @@ def run(fabric, file):
     return done.returncode, found
 
 
+def rows(fabric, query):
+    return fabric.ctl("exec", "workload/postgres", "--", "psql", "-U", "postgres", "-Atc", query).stdout.splitlines()
+
+
 def revenue(fabric):
-    query = "SELECT file, day, product, cents FROM revenue ORDER BY 1, 2, 3"
-    return fabric.ctl("exec", "workload/postgres", "--", "psql", "-U", "postgres", "-Atc", query).stdout.split()
+    return rows(fabric, "SELECT file, day, product, cents FROM revenue ORDER BY 1, 2, 3")
+
+
+def clean_records(fabric):
+    """The number of rows on each branch of clean.orders, by Iceberg's own metadata."""
+    (location,) = rows(fabric, "SELECT metadata_location FROM iceberg_tables WHERE table_namespace = 'clean'")
+    table = json.loads(fabric.ctl("bucket", "cp", location, "-").stdout)
+    totals = {each["snapshot-id"]: int(each["summary"]["total-records"]) for each in table["snapshots"]}
+    return {name: totals[each["snapshot-id"]] for name, each in table["refs"].items()}
 
 
 def events_of(fabric, receiver, count):
@@ -141,8 +152,8 @@ GOOD = [
 def test_good_data_reaches_postgres_and_bad_data_stops_at_the_gate(fabric, receiver):
     status, good = run(fabric, "good.csv")
     assert (status, good.output, revenue(fabric)) == (0, {"rows": 4, "cents": 5850}, GOOD)
-    events = events_of(fabric, receiver, 12)
-    jobs = ("orders", "orders.ingest", "orders.transform", "orders.gate", "orders.summarize", "orders.load")
+    events = events_of(fabric, receiver, 14)
+    jobs = ("orders", *(f"orders.{x}" for x in ("ingest", "transform", "gate", "publish", "summarize", "load")))
     assert set(events) == {(job, kind) for job in jobs for kind in ("START", "COMPLETE")}
     (written,) = events["orders.load", "COMPLETE"]["outputs"]
     assert (written["namespace"], written["name"]) == ("postgres://postgres:5432", "postgres.public.revenue")
@@ -155,9 +166,10 @@ def test_good_data_reaches_postgres_and_bad_data_stops_at_the_gate(fabric, recei
 
     status, bad = run(fabric, "bad.csv")
     states = {step.id: step.state for step in bad.steps}
-    after = dict.fromkeys(("summarize", "load"), "upstreamFailed")
+    after = dict.fromkeys(("publish", "summarize", "load"), "upstreamFailed")
     assert states == {"ingest": "succeeded", "transform": "succeeded", "gate": "failed", **after}
     assert (status, bad.error.code, revenue(fabric)) == (1, "CheckFailed", GOOD)
+    assert clean_records(fabric) == {"main": 5, "audit": 8}
     report = fabric.ctl("bucket", "cp", f"s3://lake/orders/{bad.id}/gate/1/files/validation.json", "-").stdout
     failed = [
         each["expectation_config"]["kwargs"]["column"] for each in json.loads(report)["results"] if not each["success"]
@@ -169,3 +181,36 @@ def test_good_data_reaches_postgres_and_bad_data_stops_at_the_gate(fabric, recei
     status, _ = run(fabric, "wider.csv")
     assert (status, revenue(fabric)) == (0, [*GOOD, "wider.csv|2026-03-04|tea|1350"])
     fabric.wait_for(lambda: "same-schema" in fabric.ctl("doctor", check=False).stdout, what="the alarm", timeout_s=60)
+    assert clean_records(fabric) == {"main": 7, "audit": 7}
+
+    assert run(fabric, "usual.csv")[0] == 0
+    assert "usual-values" not in fabric.ctl("doctor", check=False).stdout
+    assert run(fabric, "costly.csv")[0] == 0
+    fabric.wait_for(lambda: "usual-values" in fabric.ctl("doctor", check=False).stdout, what="the alarm", timeout_s=60)
+    assert rows(fabric, "SELECT file, name, published FROM quality_results WHERE NOT passed ORDER BY run, name") == [
+        "bad.csv|product: expect_column_values_to_not_be_null|f",
+        "bad.csv|quantity: expect_column_values_to_be_between|f",
+        "costly.csv|mean amount_cents|t",
+    ]
+
+
+def test_the_compose_file_gives_metabase_its_database_and_only_reads_of_the_tables(fabric, tmp_path):
+    """Metabase is in no package index. Its place is taken by psql, with the settings that the file gives it."""
+    project = shutil.copytree(EXAMPLE / "metabase", tmp_path / "metabase")
+    stand_in = {"image": "postgres:17", "command": ["sleep", "3600"], "healthcheck": {"test": ["CMD", "true"]}}
+    (project / "compose.override.yaml").write_text(json.dumps({"services": {"metabase": stand_in}}))
+    fabric.ctl("secret", "create", "generic", "metabase", "--from-file", "metabase=-", stdin="it's a $ecret\n")
+    compose = ("compose", "-f", str(project / "compose.yaml"), "-f", str(project / "compose.override.yaml"))
+    fabric.ctl(*compose, "up", "-d", "--wait")
+    rows(fabric, "CREATE TABLE later AS SELECT 1 AS one")
+
+    def ask(database, query):
+        login = 'PGPASSWORD=$(cat "$MB_DB_PASS_FILE") psql -h "$MB_DB_HOST" -p "$MB_DB_PORT" -U "$MB_DB_USER"'
+        script = f'{login} -d "{database}" -Atc "$0" 2>&1'
+        return fabric.ctl(*compose, "exec", "-T", "metabase", "sh", "-c", script, query, check=False).stdout.strip()
+
+    assert ask("$MB_DB_DBNAME", "CREATE TABLE questions (id int)") == "CREATE TABLE"
+    assert ask("postgres", "SELECT one FROM later") == "1"
+    assert "permission denied" in ask("postgres", "DELETE FROM later")
+    for table in rows(fabric, "SELECT tablename FROM pg_tables WHERE tablename IN ('revenue', 'quality_results')"):
+        assert int(ask("postgres", f"SELECT count(*) FROM {table}")) > 0
