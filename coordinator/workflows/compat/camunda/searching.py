@@ -55,8 +55,8 @@ class Search:
         """Whether each variable of that filter has its value in one of the scopes. Values compare as JSON text."""
         scopes = list(scopes)
         for name, wanted in self.variables.get(field, ()):
-            values = [json_values.encode(each[name]) for each in scopes if name in each] or [None]
-            if not any(all(each.holds(value) for each in wanted) for value in values):
+            values = [json_values.encode(each[name]) for each in scopes if name in each]
+            if not any(all(each.holds(value) for each in wanted) for value in values or (None,)):
                 return False
         return True
 
@@ -102,7 +102,8 @@ async def read(exchange: Exchange, sortable: Sequence[str], /, **filters: type) 
     if stated.get("tenantId") in ({"$eq": TENANT}, {"$in": [TENANT]}):
         del stated["tenantId"]
     Fields({name: value for name, value in stated.items() if name not in filters}, "filter.")  # refuses them
-    wanted, variables = [], {}
+    wanted: list[Condition] = []
+    variables = {}
     for name in (each for each in filters if each in stated):
         if filters[name] is list:
             variables[name] = list(map(_variable, Fields({name: stated[name]}, "filter.", **{name: list}).get(name)))
