@@ -11,6 +11,7 @@ from functools import cache
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
+from cloudless.core.syntax.labels import COMPOSE_SERVICE
 from cloudless.core.translated.compose_settings import ComposeSettings
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import usage
@@ -47,7 +48,7 @@ def read_all(
     files = files or compose_directories.listed_files(app.environment)
     if not files:
         raise usage("no manifest was given", "give files or directories with -f, or - for stdin")
-    bundles, files = _dag_bundles(files, recursive=recursive)
+    bundles, files = _dag_bundles(app, files, recursive=recursive, offline=offline or compose is None)
     sources = list(sources_of(app, files, recursive=recursive))
     if files:
         compose_directories.note_overrides(app, files)
@@ -58,13 +59,19 @@ def read_all(
     return read_sources(app, sources, local, consequence=consequence, bundles=bundles, offline=offline, build=build)
 
 
-def _dag_bundles(files: Sequence[str], *, recursive: bool) -> tuple[Sequence[Bundle], Sequence[str]]:
+def _dag_bundles(
+    app: App, files: Sequence[str], *, recursive: bool, offline: bool
+) -> tuple[Sequence[Bundle], Sequence[str]]:
     if not any(name.endswith(".py") or os.path.isdir(name) for name in files):
         return (), files
     from cloudless.ctl.resources.dags.files import divide
 
+    def is_deployed(service: str) -> bool:
+        running = () if offline else app.fabric.listed("Workload", [(app.namespace, "")], COMPOSE_SERVICE)
+        return any(each.metadata.labels[COMPOSE_SERVICE] == service for each in running)
+
     try:
-        return divide(files, recursive=recursive)
+        return divide(files, recursive=recursive, is_deployed=is_deployed)
     except OSError as error:
         raise InvalidArgument(f"cannot read {error.filename}: {error.strerror}") from None
 

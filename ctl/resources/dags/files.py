@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from functools import cached_property
 from pathlib import Path
@@ -70,15 +70,17 @@ class Bundle:
         return [path for each in (self.root, self.setup.base) if (path := each / "requirements.txt").is_file()][:1]
 
 
-def divide(arguments: Sequence[str], *, recursive: bool) -> tuple[list[Bundle], list[str]]:
+def divide(
+    arguments: Sequence[str], *, recursive: bool, is_deployed: Callable[[str], bool] = lambda _: False
+) -> tuple[list[Bundle], list[str]]:
     """The bundles among the arguments of -f, and the remaining arguments. Reading a DAG file runs it, so a directory
-    with manifests is searched only if its name is `dags`."""
+    with manifests is searched only if its name is `dags`. `is_deployed`: whether the fabric runs a Compose service."""
     bundles: dict[Path, Bundle] = {}
     others: list[str] = []
     for argument in arguments:
         path, manifests = Path(os.path.abspath(argument)), []
         if argument != "-" and os.path.isdir(path):
-            path = _dags_of_project(path, recursive=recursive) or path
+            path = _dags_of_project(path, is_deployed, recursive=recursive) or path
             manifests = _manifests(path, recursive=recursive)
         directory = path if os.path.isdir(path) else path.parent
         root = next((each for each in (directory, *directory.parents) if each.name == DAGS), directory)
@@ -110,7 +112,7 @@ def _dag_files(path: Path, bundle: Bundle, *, has_manifests: bool) -> list[Path]
     return sorted(x for x in files if _may_define_dags(x) and not is_hidden_from_airflow(x, bundle.root, syntax))
 
 
-def _dags_of_project(directory: Path, *, recursive: bool) -> Path | None:
+def _dags_of_project(directory: Path, is_deployed: Callable[[str], bool], *, recursive: bool) -> Path | None:
     """None if it is no Airflow project, or has manifests, or a Compose file of something else."""
     if directory.name == DAGS or is_shared(directory):
         return None
@@ -124,7 +126,10 @@ def _dags_of_project(directory: Path, *, recursive: bool) -> Path | None:
     if not stated.files and any(map(_may_define_dags, directory.glob("*.py"))) and not any(directory.glob("*.y*ml")):
         return None  # all of it is a directory of DAG files
     beside = (each for each in _manifests(directory, recursive=recursive) if not each.is_relative_to(dags))
-    return None if any("apiVersion" in text_of(each) for each in beside) else dags
+    if any("apiVersion" in text_of(each) for each in beside):
+        return None
+    # Whoever runs Airflow itself from this Compose file would get each run twice.
+    return None if stated.service and is_deployed(stated.service) else dags
 
 
 def _may_define_dags(path: Path) -> bool:

@@ -11,6 +11,7 @@ import shlex
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field
+from itertools import takewhile
 from pathlib import Path
 from typing import Any, Final
 
@@ -26,6 +27,7 @@ APP: Final = "/app"  # the runtime is there, so a project at this path gets a li
 _COMPOSE: Final = re.compile(r"(docker-)?compose([.-].*)?\.ya?ml")
 _ASTRONOMER: Final = re.compile(r"astro-runtime|astrocrpublic|astronomer")
 _IMAGE: Final = re.compile(r"airflow[^:\s]*(?::(?:slim-)?(\d+\.\d+(?:\.\d+)?))?")
+_EXEC_FORM: Final = str.maketrans("[],", "   ")
 _PIP_VALUES: Final = ("-c", "--constraint", "-i", "--index-url", "--extra-index-url", "-f", "--timeout", "--python")
 _HARMLESS: Final = re.compile(r"(sudo )?(apt|apt-get|rm|chown|chmod|set|echo|true|groupadd|useradd|usermod)\b")
 # Those that change which DAGs, runs and results there are. The file has a value for each of some hundred others.
@@ -54,6 +56,7 @@ class Setup:
     copies: dict[str, Path] = field(default_factory=dict)
     directories: list[str] = field(default_factory=list)
     foreign: set[Path] = field(default_factory=set)  # what other services mount
+    service: str = ""  # of Compose: the one that runs tasks
     services: list[str] = field(default_factory=list)  # those that are not Airflow's
     environment: dict[str, Stated] = field(default_factory=dict)
     variables: dict[str, Stated] = field(default_factory=dict)
@@ -83,16 +86,21 @@ class Setup:
 
 def setup_of(dags: Path) -> Setup:
     """Looks beside the directory, and above it for files that name it."""
-    top = repository_of(dags)
-    for directory in (dags, *dags.parents[:3]):
-        if is_shared(directory):
-            break
+    top, root = repository_of(dags), dags.parent if dags.name == "dags" else dags
+    setup = Setup(root)
+    for directory in takewhile(lambda each: not is_shared(each), (dags, *dags.parents[:3])):
         found = read(directory)
-        if found.dags() == dags or (found.files and directory == dags.parent and dags.name == "dags"):
-            return found
+        if found.dags() == dags or (found.files and directory == dags.parent == root):
+            setup = found
+            break
+        setup.warnings += found.warnings if directory == root else []
         if directory == top:
             break
-    return Setup(dags.parent if dags.name == "dags" else dags)
+    for directory in (each for each in dict.fromkeys((setup.base, root, dags)) if not is_shared(each)):
+        _environment_file(setup, directory / ".env")  # code often loads it itself
+        setup.packages += re.sub(r"#.*", "", text_of(directory / "packages.txt")).split()
+    setup.warnings = list(dict.fromkeys(setup.warnings))
+    return setup
 
 
 def read(directory: Path) -> Setup:
@@ -108,8 +116,6 @@ def read(directory: Path) -> Setup:
     for path in (directory / "airflow.cfg", directory / "config/airflow.cfg"):
         _config(setup, path)
     setup.home = setup.value("AIRFLOW_HOME").rstrip("/") if setup.value("AIRFLOW_HOME")[:1] == "/" else setup.home
-    if setup.files or (directory / "dags").is_dir():
-        _environment_file(setup, directory / ".env")  # code often loads it itself
     return setup
 
 
@@ -183,6 +189,7 @@ def _compose(setup: Setup, path: Path) -> bool:
         return False
     name, known = max(ranks, key=ranks.__getitem__), _dotenv(setup, path.with_name(".env"))
     setup.files.append(path)
+    setup.service = name
     setup.services = [each for each, rank in ranks.items() if not rank]
     setup.foreign = {source for each in setup.services for _, source in _volumes(services[each], path, known) if source}
     if build := services[name].get("build"):
@@ -218,7 +225,7 @@ def _service(setup: Setup, service: Mapping[str, Any], path: Path, known: Mappin
     stated = service.get("environment")
     pairs = _mapping(stated) or dict(_scalar(each).partition("=")[::2] for each in _list(stated))
     for name, each in pairs.items():
-        if value := _expanded(_scalar(each), known):
+        if (value := _expanded(_scalar(each), known)) or (each is not None and name not in known):
             setup.environment[name] = Stated(value, path, is_private=value != _expanded(_scalar(each), {}))
     for each in _list(service.get("env_file")):
         name = _expanded(_scalar(_mapping(each).get("path", each)), known)
@@ -285,9 +292,6 @@ def _dockerfile(setup: Setup, path: Path, context: Path, *, sure: bool = False) 
     return True
 
 
-_EXEC_FORM: Final = str.maketrans("[],", "   ")
-
-
 def _copy(setup: Setup, words: list[str], context: Path, directory: str) -> None:
     for name in (each.strip("/") for each in words[:-1] if "://" not in each):
         target = posixpath.normpath(posixpath.join(directory, words[-1]))
@@ -320,7 +324,6 @@ def _astronomer(setup: Setup, directory: Path) -> None:
     setup.files += [path if path.is_file() else directory / ".astro"]
     setup.home = ASTRONOMER
     setup.copies.setdefault(ASTRONOMER, directory)
-    setup.packages += re.sub(r"#.*", "", text_of(directory / "packages.txt")).split()
     override = directory / "docker-compose.override.yml"
     services = _mapping(_yaml(setup, override).get("services"))
     _service(setup, _mapping(services.get("scheduler")), override, _dotenv(setup, directory / ".env"))

@@ -27,7 +27,8 @@ _CONFIDENTIAL_VALUE: Final = re.compile(r"://[^/\s]*@|(?i:pass|pwd|secret|token|
 
 
 def _is_confidential(name: str, stated: Stated) -> bool:
-    return stated.is_private or bool(_CONFIDENTIAL_NAME.search(name) or _CONFIDENTIAL_VALUE.search(stated.value))
+    looks_so = _CONFIDENTIAL_NAME.search(name) or _CONFIDENTIAL_VALUE.search(stated.value)
+    return bool(stated.value and (stated.is_private or looks_so))
 
 
 def _of_tasks(setup: Setup) -> dict[str, Stated]:

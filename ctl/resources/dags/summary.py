@@ -6,12 +6,13 @@ import os
 import shlex
 from collections.abc import Collection, Iterable, Iterator, Mapping
 
-from cloudless.airflow_runtime import AIRFLOW_VERSION, PROJECT
+from cloudless.airflow_runtime import AIRFLOW_VERSION, PROJECT, SETTINGS
 from cloudless.ctl.resources.dags import stated_settings
 from cloudless.ctl.resources.dags.contents import DAGS, MOUNTS
 from cloudless.ctl.resources.dags.files import Bundle
 
 _NAMED_MAX = 6
+_INTERVALS = "AIRFLOW__SCHEDULER__CREATE_CRON_DATA_INTERVALS"
 
 
 def listed(names: Iterable[str], limit: int = _NAMED_MAX) -> str:
@@ -26,6 +27,9 @@ def notes(bundle: Bundle, stored: Mapping[str, Collection[str]]) -> Iterator[str
     if packages.version:
         loosened = f", and other versions of {listed(packages.unpinned)}" if packages.unpinned else ""
         yield f"note: the project is for Airflow {packages.version}, and gets {AIRFLOW_VERSION}{loosened}"
+    if packages.version[:1] in ("1", "2") and _INTERVALS not in (*setup.environment, *stored.get(SETTINGS, ())):
+        what = "with `schedule=`, a run's `ds` is now the day on which it is due, and no longer its interval's start"
+        yield f"warning: {what}; {_INTERVALS}=True in the config map `airflow` keeps the intervals"
     if setup.services:
         what = f"the Compose file is not applied, and neither are its services {listed(setup.services)}"
         yield f"note: {what}; `cloudlessctl compose up SERVICE` runs one for the tasks"

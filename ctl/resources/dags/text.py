@@ -7,6 +7,7 @@ from pathlib import Path
 from typing import Final
 
 TEXT_BYTES_MAX: Final = 4 * 2**20
+_SYSTEM: Final = ("/etc", "/home", "/mnt", "/opt", "/srv", "/tmp", "/usr", "/var", "/var/tmp")  # noqa: S108
 
 
 def text_of(path: Path) -> str:
@@ -15,7 +16,8 @@ def text_of(path: Path) -> str:
         return ""
     with path.open("rb") as file:
         data = file.read(TEXT_BYTES_MAX)
-    return data.decode("utf-16" if data[:2] in (b"\xff\xfe", b"\xfe\xff") else "utf-8-sig", "replace")
+    text = data.decode("utf-16" if data[:2] in (b"\xff\xfe", b"\xfe\xff") else "utf-8-sig", "replace")
+    return text.replace("\r\n", "\n").replace("\r", "\n")
 
 
 def is_shared(directory: Path) -> bool:
@@ -29,6 +31,3 @@ def is_shared(directory: Path) -> bool:
 def repository_of(directory: Path) -> Path | None:
     found = next((each for each in (directory, *directory.parents) if (each / ".git").exists()), None)
     return None if found is None or is_shared(found) else found
-
-
-_SYSTEM: Final = ("/etc", "/home", "/mnt", "/opt", "/srv", "/tmp", "/usr", "/var", "/var/tmp")  # noqa: S108

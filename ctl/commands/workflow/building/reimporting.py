@@ -11,7 +11,7 @@ from typing import Any, Final
 from cloudless.airflow_runtime.environment import MANIFEST_VERSION
 from cloudless.ctl.app import App
 from cloudless.ctl.commands.compose.front_end import Terminal
-from cloudless.ctl.commands.workflow.building import dags
+from cloudless.ctl.commands.workflow.building import dags, workspace
 from cloudless.ctl.resources import manifests
 from cloudless.ctl.resources.dags import reading, removed, stored_project, stored_settings
 from cloudless.ctl.resources.dags.importing import Importer
@@ -87,8 +87,9 @@ def _not_stored(name: str) -> FailedPrecondition:
 
 def _applied(app: App, parsed: Parsed) -> list[Outcome]:
     gone, wanted = removed.find(app, parsed), Options(cause="apply")
+    parsed = workspace.with_workspace(app, dags.with_images(app, parsed, build=False))
     front_end = Terminal(app, _TIMEOUT_MS)
-    deployment = front_end.deployment(front_end.prepare(dags.with_images(app, parsed, build=False), wanted), wanted)
+    deployment = front_end.deployment(front_end.prepare(parsed, wanted), wanted)
     deployment.refuse()
     outcomes = deployment.run().checked().outcomes
     for error in (each.error for each in outcomes if each.error):

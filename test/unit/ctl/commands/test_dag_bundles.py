@@ -5,8 +5,9 @@ import subprocess
 
 import pytest
 
-from cloudless.ctl.resources.dags import stated_settings, summary
+from cloudless.ctl.resources.dags import interpreter, stated_settings, summary
 from cloudless.ctl.resources.dags.files import divide
+from cloudless.resources.workflow.airflow import execution
 
 DAG = "from airflow import DAG\n"
 
@@ -196,3 +197,31 @@ def test_airflowignore_has_the_syntax_of_the_projects_version_and_only_hides_dag
 def test_a_directory_with_manifests_is_no_project(tmp_path):
     write(tmp_path, {"web.yaml": "apiVersion: v1", "dags/a.py": DAG, "docker-compose.yaml": COMPOSE})
     assert divide([str(tmp_path)], recursive=False) == ([], [str(tmp_path)])
+
+
+def test_a_compose_file_whose_airflow_runs_on_the_fabric_is_still_applied(ctl, tmp_path):
+    compose = "services: {scheduler: {image: 'apache/airflow:2.9.1', command: scheduler}}"
+    write(tmp_path, {"p/dags/a.py": DAG, "p/compose.yaml": compose})
+    assert ctl("apply", "-f", str(tmp_path / "p/compose.yaml")).code == 0
+    assert "workload/scheduler unchanged" in ctl("apply", "-f", str(tmp_path / "p")).out
+
+
+def test_import_settings_adds_to_the_secrets_and_replaces_only_if_asked(ctl, tmp_path):
+    write(tmp_path, {"dags/a.py": DAG, "docker-compose.yaml": COMPOSE, ".env": "BUCKET=heron-5678"})
+    first = ctl("workflow", "import-settings", str(tmp_path))
+    assert first.out.splitlines() == ["secret/airflow-connections: SHOP stored", "secret/airflow: BUCKET stored"]
+    write(tmp_path, {".env": "BUCKET=heron-9\nMORE=1"})
+    assert "BUCKET exists" in ctl("workflow", "import-settings", str(tmp_path)).out
+    assert "BUCKET stored" in ctl("workflow", "import-settings", str(tmp_path), "--overwrite").out
+    described = ctl("secret", "describe", "airflow").out
+    assert ("BUCKET" in described, "MORE" in described, "heron" in described) == (True, True, False)
+
+
+def test_the_job_that_imports_has_the_environment_of_a_task():
+    assert interpreter.ENV_FROM == execution._ENVIRONMENT
+
+
+def test_nothing_beside_a_bare_directory_is_passed_over_in_silence(tmp_path):
+    files = {"dags/a.py": DAG, "dags/.env": "HOST=db", "packages.txt": "gcc", "compose.yaml": "a:\n\tb"}
+    said = "\n".join(summary.notes(project(tmp_path, files, "dags"), {}))
+    assert all(part in said for part in ("HOST of .env", "not installed: gcc", "compose.yaml is not valid YAML"))
