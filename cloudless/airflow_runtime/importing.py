@@ -38,7 +38,7 @@ def main(arguments: Sequence[str]) -> int:
     status = describe.main(arguments)
     output = Path(arguments[0])
     found = json.loads(output.read_bytes())
-    leaks = []
+    leaks: list[str] = []
     for name, value in secrets.items():
         for part in _parts(value):
             found["errors"] = _without(found["errors"], part)

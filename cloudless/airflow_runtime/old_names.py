@@ -135,7 +135,7 @@ class _RemovedModules:
             setattr(module, operator.__name__, operator)
         elif module.__name__ in _MODULES:
             new = importlib.import_module(_MODULES[module.__name__])
-            module.__getattr__ = lambda name: getattr(new, _RENAMED.get(name, name))
+            module.__getattr__ = lambda name: getattr(new, _RENAMED.get(name) or name)
 
 
 class _ChangedModules:

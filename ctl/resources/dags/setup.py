@@ -123,7 +123,7 @@ def _yaml(setup: Setup, path: Path) -> dict[str, Any]:
     class Loader(yaml.SafeLoader):
         pass
 
-    Loader.add_multi_constructor("!", lambda *_: None)  # type: ignore[no-untyped-call]
+    Loader.add_multi_constructor("!", lambda *_: None)
     try:
         return _mapping(yaml.load(text_of(path), Loader))  # noqa: S506
     except (yaml.YAMLError, RecursionError, ValueError):

@@ -203,8 +203,8 @@ def commands() -> Iterator[tuple[str, c.Command]]:
     yield from _dated_runs()
     first = Secret(s.Metadata("variables", "shop"), "Opaque", 1, (SecretEntry("a", 1),))
     yield admin, PutSecret(first, SealedData(b"a", b"key"), 1)
-    second = replace(first, version=2, entries=(SecretEntry("a", 1, same_since=1), SecretEntry("b", 1)))
-    yield admin, PutSecret(second, SealedData(b"ab", b"key"), 1)
+    extended = replace(first, version=2, entries=(SecretEntry("a", 1, same_since=1), SecretEntry("b", 1)))
+    yield admin, PutSecret(extended, SealedData(b"ab", b"key"), 1)
 
 
 def _platforms_and_webhooks() -> Iterator[tuple[str, c.Command]]:
