@@ -3,30 +3,32 @@
 from __future__ import annotations
 
 import functools
+import inspect
 import json
 import os
 import signal
 import sys
 import traceback
 from collections.abc import Iterable, Sequence
-from datetime import UTC, timedelta
+from datetime import timedelta
 from typing import Any
 
-import pendulum
-from airflow.sdk import DAG, Asset, AssetAlias, XComArg
+from airflow.sdk import DAG, Asset, AssetAlias, BaseOperator, XComArg
 from airflow.sdk.execution_time import task_runner
 
-from . import legacy, loading, partitions, questions, timetables
+from . import arguments, legacy, loading, partitions, questions, timetables
 from .supervisor import Settings
 from .variables import Variables
 
 _IMPORT_S = 120
 _places: dict[int, tuple[Any, tuple[str, int]]] = {}  # by the id of a DAG or task, which the entry keeps alive
+_old_defaults: set[int] = set()  # the ids of DAGs with arguments of Airflow 2, and without `catchup`
+_OPERATOR_DEFAULTS = {name: x.default for name, x in inspect.signature(BaseOperator.__init__).parameters.items()}
 
 
-def main(arguments: Sequence[str]) -> int:
+def main(words: Sequence[str]) -> int:
     """Standard input has the config map of the variables, as a JSON object."""
-    output, *files = arguments
+    output, *files = words
     task_runner.SUPERVISOR_COMMS = Settings(Variables(json.load(sys.stdin.buffer)))
     legacy.install()
     _record_places("__init__", 0)
@@ -60,6 +62,8 @@ def _record_places(name: str, position: int) -> None:
     def recording(*args: Any, **kwargs: Any) -> Any:
         if len(args) > position and (place := _place(traceback.walk_stack(sys._getframe()))):
             _places.setdefault(id(args[position]), (args[position], place))
+        if "catchup" not in kwargs and kwargs.keys() & {"schedule_interval", "timetable"}:
+            _old_defaults.add(id(args[0]))
         return method(*args, **kwargs)
 
     setattr(DAG, name, recording)
@@ -91,7 +95,7 @@ def _seconds(value: Any) -> float:
 def _dag(dag: Any, file: str) -> dict[str, Any]:
     dag.validate()
     dag.check_cycle()
-    starts = [task.start_date for task in dag.tasks if task.start_date]
+    start, end = timetables.bounds(dag)
     params = {name: dag.params.get_param(name) for name in dag.params}
     return {
         "id": dag.dag_id,
@@ -100,32 +104,43 @@ def _dag(dag: Any, file: str) -> dict[str, Any]:
         "description": dag.description or "",
         "tags": sorted(dag.tags),
         "timetable": _timetable(dag),
-        "start": _due_time(dag, dag.start_date or min(starts, default=None), first=True),
-        "end": _due_time(dag, dag.end_date, first=False),
+        "start": timetables.due_time(dag, start, first=True),
+        "end": timetables.due_time(dag, end, first=False),
+        "start_date": timetables.text(start),
+        "end_date": timetables.text(end),
         "catchup": bool(dag.catchup),
-        "paused": bool(dag.is_paused_upon_creation),
+        "old_catchup": id(dag) in _old_defaults and "AIRFLOW__SCHEDULER__CATCHUP_BY_DEFAULT" not in os.environ,
+        "paused": _is_paused(dag),
+        "max_failed_runs": dag.max_consecutive_failed_dag_runs,
+        "run_types": sorted(getattr(each, "value", each) for each in dag.allowed_run_types or ()),
+        "fail_fast": bool(dag.fail_fast),
         "max_active_runs": dag.max_active_runs,
         "max_active_tasks": dag.max_active_tasks,
         "timeout_s": _seconds(dag.dagrun_timeout),
         "params": json.loads(json.dumps({name: each.schema for name, each in params.items()}, default=str)),
         "callbacks": [each for each in ("success", "failure") if getattr(dag, f"on_{each}_callback")],
-        "settings": _stated(dag, "fail_fast", "deadline", "max_consecutive_failed_dag_runs", "access_control"),
+        "settings": [x for x, each in arguments.OF_DAG.items() if each.message and _is_set(dag, x)],
         "tasks": [_task(task, file) for task in dag.tasks],
     }
 
 
-def _due_time(dag: Any, date: Any, *, first: bool) -> str:
-    """A DAG's dates limit the starts of data intervals, and a run is due at the end of its interval."""
-    if date and "DataInterval" in type(dag.timetable).__name__ and not timetables.is_listed(dag.timetable):
-        from airflow.timetables.base import TimeRestriction
+def _is_paused(dag: Any) -> bool:
+    """Unlike in Airflow, the setting is off unless it is stated."""
+    if dag.is_paused_upon_creation is not None:
+        return bool(dag.is_paused_upon_creation)
+    return os.environ.get("AIRFLOW__CORE__DAGS_ARE_PAUSED_AT_CREATION", "").strip().lower() in ("true", "t", "1")
 
-        limits, timetable = (
-            TimeRestriction(pendulum.instance(date), None, True),
-            timetables.core(dag.timetable),
-        )
-        start, end = timetable.next_dagrun_info(last_automated_data_interval=None, restriction=limits).data_interval
-        date = end if first or start == date else start
-    return date.astimezone(UTC).isoformat(timespec="seconds") if date else ""
+
+def _is_set(dag: Any, name: str) -> bool:
+    """False differs from the default only where that is None."""
+    value = getattr(dag, name)
+    return value is not None if name == "rerun_with_latest_version" else bool(value)
+
+
+def _differs(name: str, value: Any) -> bool:
+    if name == "executor_config":
+        return bool(set(value or ()) - {"cloudless"})
+    return value is not None and value != _OPERATOR_DEFAULTS[name]
 
 
 def _stated(item: Any, *names: str) -> list[str]:
@@ -134,17 +149,10 @@ def _stated(item: Any, *names: str) -> list[str]:
 
 def _timetable(dag: Any) -> dict[str, Any]:
     timetable = dag.timetable
-    timed = getattr(timetable, "timetable", timetable)
-    zone = getattr(timed, "timezone", None) or getattr(timed, "_timezone", "")
-    delta = getattr(timed, "delta", None) or getattr(timed, "_delta", None)
     has_assets = "Asset" in type(timetable).__name__
     return {
-        "kind": type(timed).__name__,
-        "cron": getattr(timed, "expression", None) or getattr(timed, "_expression", ""),
-        "zone": str(getattr(zone, "name", zone)),
-        "every_s": _seconds(delta) if isinstance(delta, timedelta) else 0,
+        **timetables.described(dag),
         "assets": _condition(timetable.asset_condition) if has_assets else None,
-        **(timetables.listed(dag, timed) if timetables.is_listed(timed) else {}),
     } | (_mappers(timetable) if hasattr(timetable, "default_partition_mapper") else {})
 
 
@@ -191,11 +199,16 @@ def _task(task: Any, file: str) -> dict[str, Any]:
         "timeout_s": _seconds(task.execution_timeout),
         "pool": task.pool or "",
         "pool_slots": task.pool_slots,
-        "parallelism": task.max_active_tis_per_dagrun or task.max_active_tis_per_dag or 0,
+        "parallelism": task.max_active_tis_per_dagrun or 0,
+        "max_active": task.max_active_tis_per_dag or 0,
+        "start_date": timetables.text(task.start_date),
+        "end_date": timetables.text(task.end_date),
         "empty": task.inherits_from_empty_operator and not _stated(task, "on_execute_callback", "on_success_callback"),
         "setup": task.is_setup,
+        "is_teardown": task.is_teardown,
         "fails_run": not task.is_teardown or task.on_failure_fail_dagrun,
-        "depends_on_past": bool(task.depends_on_past),
+        "depends_on_past": bool(task.depends_on_past or task.wait_for_downstream),
+        "waits_for_downstream": bool(task.wait_for_downstream),
         "length": {"op": "product", "of": [_expansion(each) for each in expansions]} if expansions else None,
         "mapped_group": groups[0].group_id if groups else "",
         "pulls": not cls.__module__.startswith(("airflow.providers.standard.", "airflow.sdk."))
@@ -204,8 +217,7 @@ def _task(task: Any, file: str) -> dict[str, Any]:
         "inlets": _assets(task.inlets),
         "outlets": _assets(task.outlets),
         "job": (task.executor_config or {}).get("cloudless", {}),
-        "settings": _stated(task, "run_as_user", "wait_for_downstream")
-        + ["executor_config"] * bool(set(task.executor_config or ()) - {"cloudless"}),
+        "settings": [x for x, each in arguments.OF_OPERATOR.items() if each.message and _differs(x, field(x))],
     }
 
 

@@ -6,23 +6,45 @@ import json
 from datetime import UTC, datetime
 from typing import Any
 
+import structlog
 from airflow.sdk.exceptions import ErrorType
 from airflow.sdk.execution_time import comms
 
 from . import dates, fabric
 
 EVENT_RUNS_MAX = 20  # of each producer
+_DATES_PER_SEARCH = 50
 
 
 def _time(time_ms: int) -> datetime | None:
     return datetime.fromtimestamp(time_ms / 1000, UTC) if time_ms else None
 
 
-def _selected(request: Any, own: Any, *more: Any) -> list[Any]:
-    """`own` is the task's supervisor. A scheduled run is stored under its due time, not the start of its interval."""
-    shift = own.run.run_after - own.run.logical_date
-    times = [each + shift for each in request.logical_dates or ()]
-    return fabric.runs(request.dag_id, ("run_id", "eq", request.run_ids), ("logical_date", "eq", times), *more)
+def _selected(request: Any, own: Any) -> list[Any]:
+    """`own` is the task's supervisor. Airflow has one run for a logical date, so a newer one replaces the others."""
+    field, times = "logical_time", list(request.logical_dates or ())
+    if times and _lacks_timetable(request.dag_id):
+        text = f"release 0.2 has stored DAG {request.dag_id}: apply it again, unless its schedule is that of this DAG"
+        structlog.get_logger(logger_name="task").warning(text)
+        field, times = "logical_date", [each + (own.run.run_after - own.run.logical_date) for each in times]
+    newest = {}
+    for at in range(0, len(times) or 1, _DATES_PER_SEARCH):
+        dated = field, "eq", times[at : at + _DATES_PER_SEARCH]
+        for run in reversed(fabric.runs(request.dag_id, ("run_id", "eq", request.run_ids), dated)):
+            newest[run.logical_date_ms if times else run.run_id] = run
+    return list(newest.values())
+
+
+def _lacks_timetable(dag_id: str) -> bool:
+    try:
+        return bool(fabric.call("Airflow", "ListDags", name=dag_id).dags[0].lacks_timetable)
+    except LookupError:
+        return False
+
+
+def dag_of(item: Any) -> Any:
+    """Of a request or a run. Raises LookupError."""
+    return fabric.call("Airflow", "ListDags", name=item.dag_id).dags[0]
 
 
 def _instances(request: Any, run: Any) -> list[Any]:
@@ -55,7 +77,9 @@ def get_task_states(request: Any, own: Any) -> Any:
 
 
 def get_dr_count(request: Any, own: Any) -> Any:
-    return comms.DRCount(count=len(_selected(request, own, ("state", "eq", request.states))))
+    if not (request.logical_dates or request.run_ids):
+        return comms.DRCount(count=len(fabric.runs(request.dag_id, ("state", "eq", request.states))))
+    return comms.DRCount(count=sum(not request.states or x.state in request.states for x in _selected(request, own)))
 
 
 def get_dag_run_state(request: Any, _: Any) -> Any:
@@ -64,17 +88,17 @@ def get_dag_run_state(request: Any, _: Any) -> Any:
 
 
 def get_dag(request: Any, _: Any) -> Any:
-    (dag,) = fabric.call("Airflow", "ListDags", name=request.dag_id).dags
+    dag = dag_of(request)
     unknown = dict.fromkeys(("bundle_name", "bundle_version", "relative_fileloc"))
-    known = {"is_paused": dag.paused, "owners": dag.author, "next_dagrun": _time(dag.next_due_ms)}
+    known = {"is_paused": dag.paused, "owners": dag.author, "next_dagrun": _time(dag.next_logical_date_ms)}
     return comms.DagResult(dag_id=request.dag_id, tags=sorted(dag.labels), **known, **unknown)
 
 
 def trigger_dag_run(request: Any, _: Any) -> Any:
-    (dag,) = fabric.call("Airflow", "ListDags", name=request.dag_id).dags
+    dag = dag_of(request)
     date_ms = fabric.milliseconds(request.logical_date) if request.logical_date else None
     given = {"key": request.run_id, "date_ms": date_ms, "input_json": json.dumps(request.conf or {})}
-    started = fabric.call("WorkflowRun", "StartWorkflowRun", workflow=dag.name, **given)
+    started = fabric.call("WorkflowRun", "StartWorkflowRun", workflow=dag.name, by_task=True, **given)
     if not started.created and not request.reset_dag_run:
         return comms.ErrorResponse(error=ErrorType.DAGRUN_ALREADY_EXISTS)
     if not started.created:
@@ -83,32 +107,34 @@ def trigger_dag_run(request: Any, _: Any) -> Any:
     return comms.OKResponse(ok=True)
 
 
-def earlier(own: Any, *states: str, limit: int = 1) -> list[Any]:
-    """The DAG's runs before the task's own, newest first."""
-    conditions = ("date", "lt", [own.run.run_after]), ("state", "eq", states)
-    return fabric.runs(own.run.dag_id, *conditions, order="-date", limit=limit)
+def earlier(own: Any, *conditions: Any, limit: int = 1) -> list[Any]:
+    """The DAG's runs before the task's own, newest first. Runs without a date count only for another such run."""
+    dated = "logicalDate" in own.given["run"] or own.run.run_type in ("scheduled", "backfill")
+    field = "logical_time" if dated else "order_time"
+    return fabric.runs(
+        own.run.dag_id, (field, "lt", [own.run.logical_date]), *conditions, order=f"-{field}", limit=limit
+    )
 
 
 def _dag_run(found: Any, own: Any) -> Any:
     run = found.run
     times = {"start_date": _time(run.started_ms), "end_date": _time(run.ended_ms)}
-    return dates.dag_run(own.dag, found.run_id, found.run_type, _time(run.date_ms), state=found.state, **times)
+    stored = (run.logical_date_ms, run.interval_start_ms, run.interval_end_ms) if run.logical_date_ms else ()
+    dated = _time(run.date_ms), tuple(map(_time, stored))
+    return dates.dag_run(own.dag, found.run_id, found.run_type, *dated, state=found.state, **times)
 
 
 def get_previous_dag_run(request: Any, own: Any) -> Any:
-    found = earlier(own, *filter(None, [request.state]))
+    found = earlier(own, ("state", "eq", [request.state] if request.state else []))
     return comms.PreviousDagRunResult(dag_run=_dag_run(found[0], own) if found else None)
 
 
 def get_prev_successful_dag_run(_: Any, own: Any) -> Any:
-    found, names = earlier(own, "success"), {"data_interval_start", "data_interval_end", "start_date", "end_date"}
+    found, names = (
+        earlier(own, ("state", "eq", ["success"])),
+        {"data_interval_start", "data_interval_end", "start_date", "end_date"},
+    )
     return comms.PrevSuccessfulDagRunResult(**(_dag_run(found[0], own).model_dump(include=names) if found else {}))
-
-
-def past_allows(own: Any) -> bool:
-    """Whether `depends_on_past` lets the task start."""
-    before = (each for run in earlier(own) for each in fabric.instances(run) if each.task_id == own.task_id)
-    return all(each.state in ("success", "skipped") for each in before)
 
 
 def asset_events(own: Any, runs_max: int = EVENT_RUNS_MAX) -> list[dict[str, Any]]:

@@ -40,8 +40,6 @@ class DagImage:
     code: Mapping[str, Path]  # by name in the project
     requirements: tuple[str, ...]
     base: str  # an archive, or the name of an image
-    once: tuple[str, ...] = ()  # the workflows that get one run when they are created
-    paused: tuple[str, ...] = ()  # those that are created paused
     is_complete: bool = False  # all DAG files of the directory were read
     directories: tuple[str, ...] = ()  # in the project, also empty ones
     links: Mapping[str, str] = field(default_factory=dict)  # from a path of the image to a name in the project

@@ -175,9 +175,6 @@ def apply(
     ]
     ports, published = _published(app, outcomes) if not server else ([], [])
     failure = _report(app, [*changed, *outcomes], format, suffix, partial(_data, ports, result.findings))
-    if dag_images and not server:
-        created = {each.name for each in outcomes if (each.kind, each.changed) == ("Workflow", "created")}
-        dags.begin(app, dag_images, created)
     if dag_images and not failure:
         removed.pause(app, removed_dags, dry_run=server)
     if format == "table" and not server:

@@ -116,9 +116,13 @@ def test_the_examples_end_as_under_airflow(home, tmp_path):
     with dag_fabric(tmp_path, tag="tdagx") as (fabric, api):
         problems = fabric.ctl("workflow", "validate", str(home / "dags"), check=False).stderr
         refused = set(re.findall(r"^\S*/(\w+\.py):\d+: ", problems, re.M))
+        # As under Airflow, only the triggered runs take place.
+        fabric.ctl(
+            "configmap", "create", "airflow", "--from-literal", "AIRFLOW__CORE__DAGS_ARE_PAUSED_AT_CREATION=true"
+        )
         fabric.ctl("apply", *(f"-f{home}/dags/{name}" for name in sorted(set(files.values()) - refused)))
         accepted = [dag_id for dag_id in expected if files[dag_id] not in refused]
-        for dag_id in accepted:  # as under Airflow, only the triggered runs take place
+        for dag_id in accepted:  # a DAG may have opted out
             api.patch(f"/dags/{dag_id}", json={"is_paused": True}).raise_for_status()
         run_in_turn(api, [HURRIED], expected)
         run_in_turn(api, sorted(set(accepted) - {HURRIED}, key=lambda each: (each != AWAITED, each)), expected)

@@ -68,6 +68,12 @@ def test_files_large_outputs_and_intervals_reach_their_job_under_faults():
     assert dict(outcome.counts)["merges"]
 
 
+def test_a_dag_runs_each_interval_once_and_within_its_limits_under_faults():
+    outcome = run_seed(0, profile=Profile(dags=True, fault_phase_s=20.0, stalls=0.0, start_pause_s=10.0))
+    assert outcome.violation == ""
+    assert all(dict(outcome.counts)[each] for each in ("intervals", "waits for a limit"))
+
+
 def test_attempts_that_wake_beside_their_replacements_give_one_result_under_faults():
     outcome = run_seed(1, profile=Profile(sleepers=0.7, fault_phase_s=12.0, start_pause_s=1.0))
     assert outcome.violation == ""

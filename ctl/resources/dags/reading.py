@@ -30,7 +30,6 @@ from cloudless.resources.document import Document
 from cloudless.resources.workflow.airflow import imports
 from cloudless.resources.workflow.airflow.dags import compile_dags
 from cloudless.resources.workflow.airflow.description import Dag, Description, Findings
-from cloudless.resources.workflow.airflow.schedules import ONCE
 
 BASE_VARIABLE: Final = "CLOUDLESS_AIRFLOW_BASE"
 _BASE: Final = "docker.io/library/python:{}.{}-slim".format(*min(sys.version_info[:2], PYTHON_MAX))
@@ -65,14 +64,12 @@ def compiled(parsed: Parsed, image: DagImage, description: Description, files: S
         ]
 
     documents = [each for dag, manifest in found for each in _checked(dag, manifest, namespace, parsed, findings)]
-    names = [(dag, manifest["metadata"]["name"]) for dag, manifest in found]
-    once = tuple(name for dag, name in names if dag.timetable.kind == ONCE and not dag.paused)
     return replace(
         parsed,
         rest=(*parsed.rest, *located(documents)),
         problems=(*parsed.problems, *located(findings.problems)),
         warnings=(*parsed.warnings, *located(findings.warnings)),
-        dags=(*parsed.dags, replace(image, once=once, paused=tuple(name for dag, name in names if dag.paused))),
+        dags=(*parsed.dags, image),
     )
 
 

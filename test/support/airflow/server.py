@@ -23,6 +23,11 @@ PREFIX = Path(__file__).resolve().parents[3] / "build/airflow"
 PYTHON = PREFIX / "bin/python"
 ENDED = ("success", "failed")
 _PATIENCE_S = 600
+_BRISK = {
+    "SCHEDULER__SCHEDULER_IDLE_SLEEP_TIME": "0.2",
+    "SCHEDULER__MAX_DAGRUNS_TO_CREATE_PER_LOOP": "100",
+    "SCHEDULER__MAX_DAGRUNS_PER_LOOP_TO_SCHEDULE": "100",
+}
 
 
 def packages() -> Path:
@@ -30,8 +35,9 @@ def packages() -> Path:
 
 
 @contextmanager
-def running_airflow(home: Path, *, triggerer: bool = False) -> Iterator[httpx.Client]:
-    """A client of /api/v2. The DAGs are those in `home`/dags, and they run only when they are triggered."""
+def running_airflow(home: Path, *, triggerer: bool = False, scheduling: bool = False) -> Iterator[httpx.Client]:
+    """A client of /api/v2. The DAGs are those in `home`/dags, and without `scheduling` they run only when they
+    are triggered."""
     port, airflow = free_port(), [str(PYTHON), "-m", "airflow"]
     settings = {
         "CORE__LOAD_EXAMPLES": "false",
@@ -43,7 +49,8 @@ def running_airflow(home: Path, *, triggerer: bool = False) -> Iterator[httpx.Cl
         "CORE__EXECUTION_API_SERVER_URL": f"http://127.0.0.1:{port}/execution/",
         "WORKERS__EXECUTION_API_TIMEOUT": "120",
         "WORKERS__EXECUTION_API_RETRIES": "20",
-        "SCHEDULER__USE_JOB_SCHEDULE": "false",
+        "SCHEDULER__USE_JOB_SCHEDULE": str(scheduling),
+        **(_BRISK if scheduling else {}),
         "API__HOST": "127.0.0.1",
         "API__PORT": str(port),
         "API_AUTH__JWT_SECRET": secrets.token_hex(32),

@@ -32,6 +32,7 @@ _RACES: Final = replace(_CALM, coordinators=3, keys=1.0, unreliable=0.1, fault_p
 _OPERATED: Final = replace(_CALM, operators=True)
 _PIPELINES: Final = replace(_CALM, pipelines=True, start_pause_s=10.0, unreliable=0.1)
 _DATAFLOW: Final = replace(_CALM, dataflow=True, start_pause_s=10.0, unreliable=0.4)
+_DAGS: Final = replace(_CALM, dags=True, start_pause_s=10.0, unreliable=0.1)
 SLEEPERS: Final = replace(_CALM, sleepers=0.7, unreliable=0.1)
 _NEIGHBOURS: Final = replace(_RACES, neighbours=True, start_pause_s=10.0)
 
@@ -207,6 +208,18 @@ MUTANTS: Final = (
         (_CORE + "tokens.items:reference", "(*tally.earlier, body.id)", "(body.id,)"),
         "a job gets wrong outputs",
         _DATAFLOW,
+    ),
+    Mutant(
+        "a pause loses the intervals of a DAG",
+        ("coordinator.workflows.triggers.schedules:set_paused", "dag_schedules.keeps_cursor(current)", "False"),
+        "is stuck",
+        _DAGS,
+    ),
+    Mutant(
+        "a grant ignores the limits of steps and runs",
+        ("coordinator.workflows.triggers.pools:decide", "not limited.allow(run, token)", "False"),
+        "exceeds max",
+        _DAGS,
     ),
     Mutant(
         "a data interval follows the clock instead of the date",

@@ -44,7 +44,7 @@ async def _create_pool(engine: RunEngine) -> None:
 
 
 def check_pool(fabric: Fabric) -> None:
-    states = [token.status for _, token, node in fabric.tokens() if node.pool]
+    states = [token.status for _, token, node in fabric.tokens() if node.pool and node.pool.name]
     assert states.count(Status.QUEUED) + states.count(Status.RUNNING) <= _SLOTS, "a pool is exceeded"
     fabric.world.counts["waits for a pool"] += Status.POOLED in states
 

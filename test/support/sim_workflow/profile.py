@@ -40,6 +40,7 @@ class Profile:
     neighbours: bool = False  # other namespaces compete for a small pool of live runs
     pipelines: bool = False  # a pool, sensors and a dataset trigger
     dataflow: bool = False  # files, large outputs and data intervals
+    dags: bool = False  # a DAG's timetable, pauses, a backfill, and limits on attempts
     sleepers: float = 0.0  # the share of jobs whose node sleeps, and goes on beside the next attempt
 
 
@@ -61,4 +62,5 @@ def draw(rng: random.Random) -> Profile:
         pipelines=rng.random() < 0.4,
         dataflow=rng.random() < 0.3,
         sleepers=rng.choice((0.0, 0.0, 0.3)),
+        dags=rng.random() < 0.25,
     )

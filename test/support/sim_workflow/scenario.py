@@ -17,7 +17,7 @@ from cloudless.testing.sim_raft.processes import ProcessLoop
 from cloudless.testing.sim_storage import profile as storage
 from cloudless.testing.sim_storage.scenario import Outcome, describe
 from cloudless.testing.sim_storage.world import World
-from cloudless.testing.sim_workflow import neighbours, oracle, pipelines
+from cloudless.testing.sim_workflow import dags, neighbours, oracle, pipelines
 from cloudless.testing.sim_workflow.executors import Executors
 from cloudless.testing.sim_workflow.fabric import Fabric
 from cloudless.testing.sim_workflow.faults import Faults
@@ -85,6 +85,7 @@ async def _phases(fabric: Fabric) -> None:
             others = [neighbours.Neighbours(fabric).run(until_s)] if fabric.profile.neighbours else []
             others += [pipelines.run(fabric, until_s)] if fabric.profile.pipelines else []
             others += [executors.dataflow.run(until_s)] if fabric.profile.dataflow else []
+            others += [dags.run(fabric, until_s)] if fabric.profile.dags else []
             await asyncio.gather(faults.run(until_s), users.run(until_s), *others)
             fabric.calm, world.stalling = True, False
             await users.deploy_all()  # without triggers
@@ -95,6 +96,8 @@ async def _phases(fabric: Fabric) -> None:
         pass
     oracle.check_runs(fabric, users, executors)
     pipelines.check_starts(fabric)
+    if fabric.profile.dags:
+        dags.check_dates(fabric)
     await oracle.check_members(fabric)
 
 
@@ -104,6 +107,8 @@ async def _watch(fabric: Fabric) -> None:
         await asyncio.sleep(_LOOK_S)
         if fabric.profile.pipelines:
             pipelines.check_pool(fabric)
+        if fabric.profile.dags:
+            dags.check_limits(fabric)
         calm_s += _LOOK_S * fabric.calm
         if calm_s > _RECOVERY_S or not fabric.profile.faults:
             oracle.check_timers(fabric)
@@ -119,6 +124,7 @@ async def _drain(fabric: Fabric, users: Users) -> None:
         or ledger.state.workloads
         or loop.time() < earliest_s
         or pipelines.has_unconsumed_write(fabric)
+        or dags.is_behind(fabric)
     ):
         await users.help()
         await asyncio.sleep(_LOOK_S)

@@ -6,7 +6,7 @@ import re
 from collections.abc import Callable
 from typing import Any
 
-from cloudless.airflow_runtime import AIRFLOW_VERSION, VARIABLES
+from cloudless.airflow_runtime import AIRFLOW_VERSION, VARIABLES, arguments
 from cloudless.airflow_runtime.names import step_name
 from cloudless.resources.workflow.airflow import identity, questions, schedules
 from cloudless.resources.workflow.airflow.assets import Catalog
@@ -16,6 +16,7 @@ from cloudless.resources.workflow.airflow.description import (
     Description,
     Findings,
     ImportFailure,
+    Task,
     duration,
 )
 from cloudless.resources.workflow.airflow.tasks import TaskCompiler
@@ -57,17 +58,20 @@ def _import_problem(failure: ImportFailure) -> Problem:
 
 
 def _manifest(dag: Dag, tasks: TaskCompiler, catalog: Catalog, findings: Findings) -> dict[str, Any]:
-    for name in dag.settings:
-        findings.warn(dag, f"{name} has no effect")
+    _report_arguments(dag, findings)
     properties = {name: {key: each[key] for key in KEYWORDS if key in each} for name, each in dag.params.items()}
     spec = {
         "description": dag.description[:4096],
         **schedules.starts_of(dag, catalog, findings),
+        "startPaused": dag.paused,
+        "pauseAfterFailures": dag.max_failed_runs,
+        "allowedCauses": _causes(dag),
         "maxActiveRuns": dag.max_active_runs,
+        "maxActiveJobs": tasks.job_limit(),
         "timeout": dag.timeout_s and duration(dag.timeout_s),
         "inputSchema": properties and {"properties": properties},
         "vars": {identity.VARIABLE: {"dag": dag.id, "file": templates.escape(dag.file)}, "started": "${{ now() }}"},
-        "outcome": "LastSteps",
+        "outcome": "FirstFailure" if tasks.fails_fast else "LastSteps",
         "output": "${{ null }}",
         "steps": [*_steps(dag, tasks), *_result(dag)],
         "onExit": [tasks.execution.callback(kind) for kind in dag.callbacks if dag.tasks],
@@ -79,6 +83,27 @@ def _manifest(dag: Dag, tasks: TaskCompiler, catalog: Catalog, findings: Finding
         "metadata": {"name": workflow_name(dag.id), "labels": dict.fromkeys(filter(None, tags), "")},
         "spec": {key: value for key, value in spec.items() if value},
     }
+
+
+def _report_arguments(dag: Dag, findings: Findings) -> None:
+    """An argument of `default_args` is reported once."""
+    for name in dag.settings:
+        _report(dag, name, arguments.OF_DAG[name], findings)
+    for name, treatment in arguments.OF_OPERATOR.items():
+        if stating := [task for task in dag.tasks if name in task.settings]:
+            more = f" (also of {len(stating) - 1} more)" if len(stating) > 1 else ""
+            _report(stating[0], name + more, treatment, findings)
+
+
+def _report(item: Dag | Task, name: str, treatment: arguments.Treatment, findings: Findings) -> None:
+    report = findings.refuse if treatment.kind == arguments.REFUSED else findings.warn
+    report(item, f"{name} {treatment.message}", treatment.remedy)
+
+
+def _causes(dag: Dag) -> list[str]:
+    """The SDK requires the type that the DAG's schedule starts, so the list is never empty by accident."""
+    causes = [cause for name, cause in identity.CAUSES.items() if name in dag.run_types]
+    return causes + ["call"] * ("task" in causes)
 
 
 def _steps(dag: Dag, tasks: TaskCompiler) -> list[dict[str, Any]]:

@@ -7,16 +7,10 @@ from typing import Any, Final
 from cloudless.resources.workflow.airflow.assets import ALTERNATIVES_MAX, Catalog
 from cloudless.resources.workflow.airflow.description import Dag, Findings, Timetable, duration
 
-ONCE: Final = "OnceTimetable"
-_UNTIMED: Final = (
-    "NullTimetable",
-    "AssetTriggeredTimetable",
-    "PartitionedAssetTimetable",
-    "PartitionedAtRuntime",
-    ONCE,
-)
+_UNTIMED: Final = ("NullTimetable", "AssetTriggeredTimetable", "PartitionedAssetTimetable", "PartitionedAtRuntime")
 _CRON: Final = ("CronTriggerTimetable", "CronDataIntervalTimetable", "CronPartitionTimetable")
 _DELTA: Final = ("DeltaTriggerTimetable", "DeltaDataIntervalTimetable")
+_EARLIEST: Final = "1971-01-01"  # a start of 0 would be none
 _DAYS_LISTED_MIN: Final = 360
 _REMEDY: Final = "use a cron expression, a timedelta, assets, or schedule=None"
 
@@ -47,22 +41,40 @@ def _start(timetable: Timetable, catalog: Catalog, datasets: list[str]) -> dict[
 
 def _schedule(dag: Dag, findings: Findings) -> dict[str, Any] | None:
     timetable = dag.timetable
+    bounds = {key: time for key, time in (("start", dag.start), ("end", dag.end)) if time > "1971"}
+    if timetable.kind == "OnceTimetable":
+        return None if dag.start > (dag.end or dag.start) else {"timetable": "Once", "concurrency": "Allow", **bounds}
     if timetable.kind == "ContinuousTimetable":
-        findings.warn(dag, "with @continuous, the next run starts at the next full minute")
-        return {"cron": "* * * * *", "concurrency": "Forbid"}
+        findings.warn(dag, "with @continuous, at most one run starts in each minute")
+        return {"cron": "* * * * *", "timetable": "Trigger", "concurrency": "Forbid", **bounds}
+    if dag.old_catchup and not dag.catchup:
+        what = "catchup is not set: Airflow 2 would run every interval since start_date, and here only the latest runs"
+        findings.warn(dag, what, "set catchup=True to run them all, or catchup=False to keep it so")
     if timetable.times is not None:
         return _listed(dag, timetable.times, findings)
     if timetable.kind in _CRON:
-        schedule = {"cron": timetable.cron.replace("@quarterly", "0 0 1 */3 *"), "timeZone": timetable.zone}
+        schedule = {"cron": timetable.cron, "timeZone": timetable.zone}
     elif timetable.kind in _DELTA and timetable.every_s:
         schedule = {"every": duration(timetable.every_s)}
     else:
         findings.refuse(dag, f"the schedule is not supported: {timetable.kind}", _REMEDY)
         return None
     if dag.catchup:
-        findings.warn(dag, f"with catchup, a new workflow starts the runs since {dag.start[:10]}")
-    schedule |= {key: time for key, time in (("start", dag.start), ("end", dag.end)) if time > "1971"}
-    return schedule | {"concurrency": "Allow", "missed": "RunAll" if dag.catchup else "RunOnce"}
+        findings.warn(dag, f"with catchup, a new workflow starts the runs since {dag.start_date[:10]}")
+    if timetable.has_margin and not dag.start:
+        findings.warn(dag, "run_immediately has no effect as a duration", "set it to True or False")
+    if "start" not in bounds and (timetable.runs_latest or dag.start):
+        bounds["start"] = _EARLIEST
+    if dag.start > (dag.end or dag.start):
+        findings.warn(dag, "no due time lies between start_date and end_date", "correct one of them")
+        return None
+    schedule |= {"window": duration(timetable.window_s)} if timetable.window_s else {}
+    kind = next((each for each in ("DataInterval", "Partition") if each in timetable.kind), "Trigger")
+    return schedule | bounds | _rules(dag, kind)
+
+
+def _rules(dag: Dag, kind: str) -> dict[str, str]:
+    return {"timetable": kind, "concurrency": "Allow", "missed": "RunAll" if dag.catchup else "RunOnce"}
 
 
 def _listed(dag: Dag, times: tuple[str, ...], findings: Findings) -> dict[str, Any] | None:
@@ -77,5 +89,7 @@ def _listed(dag: Dag, times: tuple[str, ...], findings: Findings) -> dict[str, A
         findings.warn(dag, what, "apply the file again before then, and when the timetable's data changes")
     if dag.catchup:
         findings.warn(dag, f"with catchup, a new workflow starts the runs since {times[0][:10]}")
-    missed = {"missed": "RunAll", "start": times[0]} if dag.catchup else {"missed": "RunOnce"}
-    return {"times": list(times), "concurrency": "Allow", **missed}
+    schedule: dict[str, Any] = {"times": list(times)}
+    schedule |= {"intervals": list(dag.timetable.intervals)} if dag.timetable.intervals else {}
+    schedule |= {"start": times[0]} if dag.catchup or dag.timetable.runs_latest else {}
+    return schedule | _rules(dag, "Trigger")

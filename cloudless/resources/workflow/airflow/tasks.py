@@ -8,6 +8,7 @@ skipped instance.
 from __future__ import annotations
 
 from collections.abc import Iterator
+from datetime import datetime
 from typing import Any, Final
 
 from cloudless.airflow_runtime.names import CHOICE, step_name
@@ -41,12 +42,41 @@ class TaskCompiler:
         self._dag, self._catalog, self._findings = dag, catalog, findings
         self.execution = Execution(dag, catalog, findings, image=image, code=code)
         self._tasks = {task.id: task for task in dag.tasks}
+        self.fails_fast = dag.fail_fast and not any(task.is_teardown for task in dag.tasks)
+        if dag.fail_fast and not self.fails_fast:
+            findings.warn(
+                dag, "fail_fast has no effect in a DAG with teardown tasks", "use on_failure_callback instead"
+            )
+
+    def job_limit(self) -> int:
+        """`max_active_tasks`, or 0 if the DAG cannot exceed it: a limit costs each task a decision of the leader."""
+        most = sum(self._parallelism(x) if x.length else 1 for x in self._dag.tasks if self._needs_job(x))
+        return self._dag.max_active_tasks if most > self._dag.max_active_tasks else 0
+
+    def _parallelism(self, task: Task) -> int:
+        return min(filter(None, (task.parallelism, task.max_active, self._dag.max_active_tasks, 256)))
+
+    def _needs_job(self, task: Task) -> bool:
+        return not task.empty or bool(task.outlets or task.length or task.depends_on_past)
+
+    def _dates(self, task: Task) -> tuple[str, str]:
+        """The task's first and last logical date, where the schedule does not already keep to them."""
+        dag = self._dag
+        early = dag.timetable.window_s or (dag.timetable.intervals and dag.timetable.intervals[0] < task.start_date)
+        start = task.start_date if task.start_date != dag.start_date or early else ""
+        return start, task.end_date if task.end_date != dag.end_date else ""
+
+    def _identity(self, task: Task) -> dict[str, Any]:
+        dates = (each and int(datetime.fromisoformat(each).timestamp() * 1000) for each in self._dates(task))
+        past = "downstream" if task.waits_for_downstream else task.depends_on_past and "task"
+        more = {key: value for key, value in zip(("startMs", "endMs", "past"), (*dates, past), strict=True) if value}
+        return {"task": task.id, "operator": templates.escape(task.operator), **more}
 
     def step(self, task: Task) -> dict[str, Any]:
         self._check(task)
         step: dict[str, Any] = {
             "name": step_name(task.id),
-            "vars": {identity.VARIABLE: {"task": task.id, "operator": templates.escape(task.operator)}},
+            "vars": {identity.VARIABLE: self._identity(task)},
             "needs": [step_name(each) for each in self._needs(task)],
             "trigger": task.upstream and _TRIGGERS[task.trigger_rule],
             "when": " && ".join(self._conditions(task)),
@@ -55,11 +85,12 @@ class TaskCompiler:
             "onError": None if task.fails_run else "Continue",
         }
         if task.length is not None:
-            parallelism = min(task.parallelism or self._dag.max_active_tasks, 256)
-            step["forEach"] = {"items": template(self._length(task.length)), "parallelism": parallelism}
-        if task.empty and not (task.outlets or task.length or task.depends_on_past):
+            step["forEach"] = {"items": template(self._length(task.length)), "parallelism": self._parallelism(task)}
+            step["forEach"] |= {"failFast": True} if self.fails_fast else {}
+        if not self._needs_job(task):
             step["set"] = {"_empty": True}
         else:
+            step["maxActive"] = task.max_active
             step |= self.execution.fields(task, self._length(task.length) if task.length else "")
         return {key: value for key, value in step.items() if value}
 
@@ -69,12 +100,10 @@ class TaskCompiler:
             findings.refuse(task, f"a mapped {task.operator} is not supported", "ask once, or create tasks in a loop")
         if task.question and CHOICE in task.question.params:
             findings.refuse(task, f"its form has the options in the field {CHOICE}", "rename the param of that name")
-        for name in task.settings:
-            if name == "run_as_user":
-                remedy = 'set securityContext.runAsUser in executor_config["cloudless"]'
-                findings.refuse(task, "run_as_user is not supported", remedy)
-            else:
-                findings.warn(task, f"{name} has no effect")
+        for other in (self._tasks[name] for name in task.upstream):
+            if other.start_date > task.start_date or "" < other.end_date < (task.end_date or "9999"):
+                what = f"outside the dates of {other.id}, that task counts as skipped, where Airflow would fail the run"
+                findings.warn(task, what, "give both tasks the same start_date and end_date")
         if "ExternalTaskMarker" in task.classes:
             findings.warn(task, "clearing this task does not clear the external one")
         if any(each.alias for each in task.outlets):
@@ -94,6 +123,9 @@ class TaskCompiler:
         return found
 
     def _conditions(self, task: Task) -> Iterator[str]:
+        limits = zip((">=", "<="), self._dates(task), strict=True)
+        if within := " && ".join(f'run.logicalDate {operator} "{date}"' for operator, date in limits if date):
+            yield f'(run.cause == "backfill" || !has(run.logicalDate) || {within})'
         if task.trigger_rule == "always":
             return
         for other in (self._tasks[name] for name in sorted(self._ancestors(task))):

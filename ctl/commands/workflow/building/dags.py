@@ -10,14 +10,14 @@ import subprocess
 import sys
 import tarfile
 import tempfile
-from collections.abc import Collection, Iterable, Mapping
+from collections.abc import Iterable, Mapping
 from functools import partial
 from pathlib import Path
 from typing import Any, Final
 
 from cloudless.airflow_runtime import AIRFLOW_VERSION
 from cloudless.api import rpc
-from cloudless.api.v1 import bucket_pb2, run_pb2, trigger_pb2
+from cloudless.api.v1 import bucket_pb2
 from cloudless.core.quick import replace
 from cloudless.ctl.app import App
 from cloudless.ctl.commands.image import builder as builders
@@ -81,18 +81,6 @@ def provided(app: App, image: DagImage) -> PinnedImage:
     found = _resolved(app, image, build=True)
     assert found is not None
     return found
-
-
-def begin(app: App, images: Iterable[DagImage], created: Collection[str]) -> None:
-    """Does what a DAG asks for at its creation: a pause, or the one run of @once."""
-    for image in images:
-        for name in (each for each in image.paused if each in created):
-            pause = trigger_pb2.PauseWorkflowRequest(namespace=app.namespace, workflow=name)
-            rpc.PauseWorkflow(app.client, pause)
-        for name in (each for each in image.once if each in created):
-            start = run_pb2.StartWorkflowRunRequest(namespace=app.namespace, workflow=name)
-            run = rpc.StartWorkflowRun(app.client, start).run
-            app.note(f"note: started run/{run.id} of workflow/{name}, whose schedule is @once")
 
 
 def _bucket(app: App) -> str:

@@ -120,3 +120,21 @@ def test_a_question_follows_its_upstream_task_and_ends_after_its_timeout(before,
     tasks = task("a"), task("b", "a", question=Question(("yes", "no"), users=("ann",), timeout_s=5))
     stubs = {"_-ask-b": {"output": {"subject": "Go?", "body": ""}}, "_-answer-b": {"error": "Timeout"}}
     assert run(*tasks, a=before, **stubs).steps["b"]["state"] == state
+
+
+def warnings(*tasks, **fields):
+    findings = Findings()
+    compile_dags(Description((Dag("a", AT[0], AT, tasks, **fields),)), findings, image="dags:1", code_of=lambda _: "")
+    return [each.message for each in findings.warnings]
+
+
+def test_an_argument_without_an_effect_is_reported_once_and_an_unsafe_one_is_refused():
+    tasks = (task(name, settings=("queue",)) for name in "abc")
+    assert warnings(*tasks) == ["queue (also of 2 more) has no effect: any node may run the task"]
+    assert "run_as_user is not supported" in compiled(task("a", settings=("run_as_user",)))[0]
+
+
+def test_the_catchup_of_airflow_2_is_not_dropped_silently():
+    daily = Timetable("CronDataIntervalTimetable", "@daily", "UTC")
+    assert "Airflow 2 would run every interval" in warnings(task("a"), timetable=daily, old_catchup=True)[0]
+    assert warnings(task("a"), timetable=daily) == warnings(task("a"), old_catchup=True) == []
