@@ -26,7 +26,7 @@ _sym_db = _symbol_database.Default()
 from cloudless.api.v1 import run_pb2 as cloudless_dot_api_dot_v1_dot_run__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1e\x63loudless/api/v1/airflow.proto\x12\x10\x63loudless.api.v1\x1a\x1a\x63loudless/api/v1/run.proto\"\xc6\x04\n\x03\x44\x61g\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x13\n\x0b\x64\x65scription\x18\x02 \x01(\t\x12\x31\n\x06labels\x18\x03 \x03(\x0b\x32!.cloudless.api.v1.Dag.LabelsEntry\x12\x0e\n\x06\x61uthor\x18\x04 \x01(\t\x12\x15\n\rupdated_at_ms\x18\x05 \x01(\x03\x12\x0c\n\x04\x63ron\x18\x06 \x01(\t\x12\x11\n\ttime_zone\x18\x07 \x01(\t\x12\x0e\n\x06paused\x18\x08 \x01(\x08\x12\x13\n\x0bnext_due_ms\x18\t \x01(\x03\x12\x17\n\x0fmax_active_runs\x18\n \x01(\x05\x12\x16\n\x0elast_run_state\x18\x0b \x01(\t\x12\x1b\n\x13last_run_started_ms\x18\x0c \x01(\x03\x12\x0e\n\x06\x64\x61g_id\x18\r \x01(\t\x12\x0c\n\x04\x66ile\x18\x0e \x01(\t\x12\x17\n\x0flacks_timetable\x18\x0f \x01(\x08\x12\x1a\n\x12\x62\x61\x63kfill_starts_ms\x18\x10 \x03(\x03\x12\x1c\n\x14next_logical_date_ms\x18\x11 \x01(\x03\x12\x1e\n\x16next_interval_start_ms\x18\x12 \x01(\x03\x12\x1c\n\x14next_interval_end_ms\x18\x13 \x01(\x03\x12\x17\n\x0fmax_active_jobs\x18\x14 \x01(\x05\x12\x1c\n\x14pause_after_failures\x18\x15 \x01(\x05\x12\x19\n\x11\x61llowed_run_types\x18\x16 \x03(\t\x1a-\n\x0bLabelsEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\"2\n\x0fListDagsRequest\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\"7\n\x10ListDagsResponse\x12#\n\x04\x64\x61gs\x18\x01 \x03(\x0b\x32\x15.cloudless.api.v1.Dag\"R\n\x0f\x44\x61gRunCondition\x12\r\n\x05\x66ield\x18\x01 \x01(\t\x12\x10\n\x08operator\x18\x02 \x01(\t\x12\r\n\x05texts\x18\x03 \x03(\t\x12\x0f\n\x07numbers\x18\x04 \x03(\x03\"\xc3\x01\n\x06\x44\x61gRun\x12*\n\x03run\x18\x01 \x01(\x0b\x32\x1d.cloudless.api.v1.WorkflowRun\x12\x0e\n\x06run_id\x18\x02 \x01(\t\x12\x10\n\x08run_type\x18\x03 \x01(\t\x12\r\n\x05state\x18\x04 \x01(\t\x12\x1c\n\x0flogical_date_ms\x18\x05 \x01(\x03H\x00\x88\x01\x01\x12\x1a\n\x12version_created_ms\x18\x06 \x01(\x03\x12\x0e\n\x06\x64\x61g_id\x18\x07 \x01(\tB\x12\n\x10_logical_date_ms\"\xc7\x01\n\x14SearchDagRunsRequest\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x10\n\x08workflow\x18\x02 \x01(\t\x12\x0e\n\x06run_id\x18\x03 \x01(\t\x12\x35\n\nconditions\x18\x04 \x03(\x0b\x32!.cloudless.api.v1.DagRunCondition\x12\x10\n\x08order_by\x18\x05 \x03(\t\x12\r\n\x05limit\x18\x06 \x01(\x05\x12\x0e\n\x06offset\x18\x07 \x01(\x03\x12\x12\n\nwith_input\x18\x08 \x01(\x08\"N\n\x15SearchDagRunsResponse\x12&\n\x04runs\x18\x01 \x03(\x0b\x32\x18.cloudless.api.v1.DagRun\x12\r\n\x05total\x18\x02 \x01(\x03\")\n\x07TaskTry\x12\r\n\x05token\x18\x01 \x01(\x03\x12\x0f\n\x07\x61ttempt\x18\x02 \x01(\x05\"\xc5\x02\n\x0cTaskInstance\x12\x0c\n\x04step\x18\x01 \x01(\t\x12\x11\n\tmap_index\x18\x02 \x01(\x05\x12\x0c\n\x04name\x18\x03 \x01(\t\x12\x0c\n\x04type\x18\x04 \x01(\t\x12\r\n\x05scope\x18\x05 \x01(\t\x12\r\n\x05state\x18\x06 \x01(\t\x12\x12\n\ntry_number\x18\x07 \x01(\x05\x12\x11\n\tmax_tries\x18\x08 \x01(\x05\x12\x12\n\nstarted_ms\x18\t \x01(\x03\x12\x10\n\x08\x65nded_ms\x18\n \x01(\x03\x12\x0e\n\x06holder\x18\x0b \x01(\t\x12\x0b\n\x03job\x18\x0c \x01(\x08\x12\x0f\n\x07task_id\x18\x10 \x01(\t\x12\x11\n\tfrom_file\x18\x11 \x01(\x08\x12(\n\x05tries\x18\r \x03(\x0b\x32\x19.cloudless.api.v1.TaskTry\x12\x13\n\x0boutput_json\x18\x0e \x01(\t\x12\r\n\x05\x65rror\x18\x0f \x01(\t\"[\n\x18ListTaskInstancesRequest\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0b\n\x03run\x18\x02 \x01(\x03\x12\x0c\n\x04step\x18\x03 \x01(\t\x12\x11\n\tmap_index\x18\x04 \x01(\x05\"N\n\x19ListTaskInstancesResponse\x12\x31\n\tinstances\x18\x01 \x03(\x0b\x32\x1e.cloudless.api.v1.TaskInstance2\xb3\x02\n\x0e\x41irflowService\x12Q\n\x08ListDags\x12!.cloudless.api.v1.ListDagsRequest\x1a\".cloudless.api.v1.ListDagsResponse\x12`\n\rSearchDagRuns\x12&.cloudless.api.v1.SearchDagRunsRequest\x1a\'.cloudless.api.v1.SearchDagRunsResponse\x12l\n\x11ListTaskInstances\x12*.cloudless.api.v1.ListTaskInstancesRequest\x1a+.cloudless.api.v1.ListTaskInstancesResponseb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1e\x63loudless/api/v1/airflow.proto\x12\x10\x63loudless.api.v1\x1a\x1a\x63loudless/api/v1/run.proto\"\xde\x04\n\x03\x44\x61g\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x13\n\x0b\x64\x65scription\x18\x02 \x01(\t\x12\x31\n\x06labels\x18\x03 \x03(\x0b\x32!.cloudless.api.v1.Dag.LabelsEntry\x12\x0e\n\x06\x61uthor\x18\x04 \x01(\t\x12\x15\n\rupdated_at_ms\x18\x05 \x01(\x03\x12\x0c\n\x04\x63ron\x18\x06 \x01(\t\x12\x11\n\ttime_zone\x18\x07 \x01(\t\x12\x0e\n\x06paused\x18\x08 \x01(\x08\x12\x13\n\x0bnext_due_ms\x18\t \x01(\x03\x12\x17\n\x0fmax_active_runs\x18\n \x01(\x05\x12\x16\n\x0elast_run_state\x18\x0b \x01(\t\x12\x1b\n\x13last_run_started_ms\x18\x0c \x01(\x03\x12\x0e\n\x06\x64\x61g_id\x18\r \x01(\t\x12\x0c\n\x04\x66ile\x18\x0e \x01(\t\x12\x17\n\x0flacks_timetable\x18\x0f \x01(\x08\x12\x1a\n\x12\x62\x61\x63kfill_starts_ms\x18\x10 \x03(\x03\x12\x1c\n\x14next_logical_date_ms\x18\x11 \x01(\x03\x12\x1e\n\x16next_interval_start_ms\x18\x12 \x01(\x03\x12\x1c\n\x14next_interval_end_ms\x18\x13 \x01(\x03\x12\x17\n\x0fmax_active_jobs\x18\x14 \x01(\x05\x12\x1c\n\x14pause_after_failures\x18\x15 \x01(\x05\x12\x19\n\x11\x61llowed_run_types\x18\x16 \x03(\t\x12\x16\n\x0estale_settings\x18\x17 \x03(\t\x1a-\n\x0bLabelsEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\"2\n\x0fListDagsRequest\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\"7\n\x10ListDagsResponse\x12#\n\x04\x64\x61gs\x18\x01 \x03(\x0b\x32\x15.cloudless.api.v1.Dag\"R\n\x0f\x44\x61gRunCondition\x12\r\n\x05\x66ield\x18\x01 \x01(\t\x12\x10\n\x08operator\x18\x02 \x01(\t\x12\r\n\x05texts\x18\x03 \x03(\t\x12\x0f\n\x07numbers\x18\x04 \x03(\x03\"\xc3\x01\n\x06\x44\x61gRun\x12*\n\x03run\x18\x01 \x01(\x0b\x32\x1d.cloudless.api.v1.WorkflowRun\x12\x0e\n\x06run_id\x18\x02 \x01(\t\x12\x10\n\x08run_type\x18\x03 \x01(\t\x12\r\n\x05state\x18\x04 \x01(\t\x12\x1c\n\x0flogical_date_ms\x18\x05 \x01(\x03H\x00\x88\x01\x01\x12\x1a\n\x12version_created_ms\x18\x06 \x01(\x03\x12\x0e\n\x06\x64\x61g_id\x18\x07 \x01(\tB\x12\n\x10_logical_date_ms\"\xc7\x01\n\x14SearchDagRunsRequest\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x10\n\x08workflow\x18\x02 \x01(\t\x12\x0e\n\x06run_id\x18\x03 \x01(\t\x12\x35\n\nconditions\x18\x04 \x03(\x0b\x32!.cloudless.api.v1.DagRunCondition\x12\x10\n\x08order_by\x18\x05 \x03(\t\x12\r\n\x05limit\x18\x06 \x01(\x05\x12\x0e\n\x06offset\x18\x07 \x01(\x03\x12\x12\n\nwith_input\x18\x08 \x01(\x08\"N\n\x15SearchDagRunsResponse\x12&\n\x04runs\x18\x01 \x03(\x0b\x32\x18.cloudless.api.v1.DagRun\x12\r\n\x05total\x18\x02 \x01(\x03\")\n\x07TaskTry\x12\r\n\x05token\x18\x01 \x01(\x03\x12\x0f\n\x07\x61ttempt\x18\x02 \x01(\x05\"\xc5\x02\n\x0cTaskInstance\x12\x0c\n\x04step\x18\x01 \x01(\t\x12\x11\n\tmap_index\x18\x02 \x01(\x05\x12\x0c\n\x04name\x18\x03 \x01(\t\x12\x0c\n\x04type\x18\x04 \x01(\t\x12\r\n\x05scope\x18\x05 \x01(\t\x12\r\n\x05state\x18\x06 \x01(\t\x12\x12\n\ntry_number\x18\x07 \x01(\x05\x12\x11\n\tmax_tries\x18\x08 \x01(\x05\x12\x12\n\nstarted_ms\x18\t \x01(\x03\x12\x10\n\x08\x65nded_ms\x18\n \x01(\x03\x12\x0e\n\x06holder\x18\x0b \x01(\t\x12\x0b\n\x03job\x18\x0c \x01(\x08\x12\x0f\n\x07task_id\x18\x10 \x01(\t\x12\x11\n\tfrom_file\x18\x11 \x01(\x08\x12(\n\x05tries\x18\r \x03(\x0b\x32\x19.cloudless.api.v1.TaskTry\x12\x13\n\x0boutput_json\x18\x0e \x01(\t\x12\r\n\x05\x65rror\x18\x0f \x01(\t\"[\n\x18ListTaskInstancesRequest\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0b\n\x03run\x18\x02 \x01(\x03\x12\x0c\n\x04step\x18\x03 \x01(\t\x12\x11\n\tmap_index\x18\x04 \x01(\x05\"N\n\x19ListTaskInstancesResponse\x12\x31\n\tinstances\x18\x01 \x03(\x0b\x32\x1e.cloudless.api.v1.TaskInstance2\xb3\x02\n\x0e\x41irflowService\x12Q\n\x08ListDags\x12!.cloudless.api.v1.ListDagsRequest\x1a\".cloudless.api.v1.ListDagsResponse\x12`\n\rSearchDagRuns\x12&.cloudless.api.v1.SearchDagRunsRequest\x1a\'.cloudless.api.v1.SearchDagRunsResponse\x12l\n\x11ListTaskInstances\x12*.cloudless.api.v1.ListTaskInstancesRequest\x1a+.cloudless.api.v1.ListTaskInstancesResponseb\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -36,29 +36,29 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_DAG_LABELSENTRY']._loaded_options = None
   _globals['_DAG_LABELSENTRY']._serialized_options = b'8\001'
   _globals['_DAG']._serialized_start=81
-  _globals['_DAG']._serialized_end=663
-  _globals['_DAG_LABELSENTRY']._serialized_start=618
-  _globals['_DAG_LABELSENTRY']._serialized_end=663
-  _globals['_LISTDAGSREQUEST']._serialized_start=665
-  _globals['_LISTDAGSREQUEST']._serialized_end=715
-  _globals['_LISTDAGSRESPONSE']._serialized_start=717
-  _globals['_LISTDAGSRESPONSE']._serialized_end=772
-  _globals['_DAGRUNCONDITION']._serialized_start=774
-  _globals['_DAGRUNCONDITION']._serialized_end=856
-  _globals['_DAGRUN']._serialized_start=859
-  _globals['_DAGRUN']._serialized_end=1054
-  _globals['_SEARCHDAGRUNSREQUEST']._serialized_start=1057
-  _globals['_SEARCHDAGRUNSREQUEST']._serialized_end=1256
-  _globals['_SEARCHDAGRUNSRESPONSE']._serialized_start=1258
-  _globals['_SEARCHDAGRUNSRESPONSE']._serialized_end=1336
-  _globals['_TASKTRY']._serialized_start=1338
-  _globals['_TASKTRY']._serialized_end=1379
-  _globals['_TASKINSTANCE']._serialized_start=1382
-  _globals['_TASKINSTANCE']._serialized_end=1707
-  _globals['_LISTTASKINSTANCESREQUEST']._serialized_start=1709
-  _globals['_LISTTASKINSTANCESREQUEST']._serialized_end=1800
-  _globals['_LISTTASKINSTANCESRESPONSE']._serialized_start=1802
-  _globals['_LISTTASKINSTANCESRESPONSE']._serialized_end=1880
-  _globals['_AIRFLOWSERVICE']._serialized_start=1883
-  _globals['_AIRFLOWSERVICE']._serialized_end=2190
+  _globals['_DAG']._serialized_end=687
+  _globals['_DAG_LABELSENTRY']._serialized_start=642
+  _globals['_DAG_LABELSENTRY']._serialized_end=687
+  _globals['_LISTDAGSREQUEST']._serialized_start=689
+  _globals['_LISTDAGSREQUEST']._serialized_end=739
+  _globals['_LISTDAGSRESPONSE']._serialized_start=741
+  _globals['_LISTDAGSRESPONSE']._serialized_end=796
+  _globals['_DAGRUNCONDITION']._serialized_start=798
+  _globals['_DAGRUNCONDITION']._serialized_end=880
+  _globals['_DAGRUN']._serialized_start=883
+  _globals['_DAGRUN']._serialized_end=1078
+  _globals['_SEARCHDAGRUNSREQUEST']._serialized_start=1081
+  _globals['_SEARCHDAGRUNSREQUEST']._serialized_end=1280
+  _globals['_SEARCHDAGRUNSRESPONSE']._serialized_start=1282
+  _globals['_SEARCHDAGRUNSRESPONSE']._serialized_end=1360
+  _globals['_TASKTRY']._serialized_start=1362
+  _globals['_TASKTRY']._serialized_end=1403
+  _globals['_TASKINSTANCE']._serialized_start=1406
+  _globals['_TASKINSTANCE']._serialized_end=1731
+  _globals['_LISTTASKINSTANCESREQUEST']._serialized_start=1733
+  _globals['_LISTTASKINSTANCESREQUEST']._serialized_end=1824
+  _globals['_LISTTASKINSTANCESRESPONSE']._serialized_start=1826
+  _globals['_LISTTASKINSTANCESRESPONSE']._serialized_end=1904
+  _globals['_AIRFLOWSERVICE']._serialized_start=1907
+  _globals['_AIRFLOWSERVICE']._serialized_end=2214
 # @@protoc_insertion_point(module_scope)

@@ -9,7 +9,7 @@ from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
 DESCRIPTOR: _descriptor.FileDescriptor
 
 class Dag(_message.Message):
-    __slots__ = ("name", "description", "labels", "author", "updated_at_ms", "cron", "time_zone", "paused", "next_due_ms", "max_active_runs", "last_run_state", "last_run_started_ms", "dag_id", "file", "lacks_timetable", "backfill_starts_ms", "next_logical_date_ms", "next_interval_start_ms", "next_interval_end_ms", "max_active_jobs", "pause_after_failures", "allowed_run_types")
+    __slots__ = ("name", "description", "labels", "author", "updated_at_ms", "cron", "time_zone", "paused", "next_due_ms", "max_active_runs", "last_run_state", "last_run_started_ms", "dag_id", "file", "lacks_timetable", "backfill_starts_ms", "next_logical_date_ms", "next_interval_start_ms", "next_interval_end_ms", "max_active_jobs", "pause_after_failures", "allowed_run_types", "stale_settings")
     class LabelsEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -39,6 +39,7 @@ class Dag(_message.Message):
     MAX_ACTIVE_JOBS_FIELD_NUMBER: _ClassVar[int]
     PAUSE_AFTER_FAILURES_FIELD_NUMBER: _ClassVar[int]
     ALLOWED_RUN_TYPES_FIELD_NUMBER: _ClassVar[int]
+    STALE_SETTINGS_FIELD_NUMBER: _ClassVar[int]
     name: str
     description: str
     labels: _containers.ScalarMap[str, str]
@@ -61,7 +62,8 @@ class Dag(_message.Message):
     max_active_jobs: int
     pause_after_failures: int
     allowed_run_types: _containers.RepeatedScalarFieldContainer[str]
-    def __init__(self, name: _Optional[str] = ..., description: _Optional[str] = ..., labels: _Optional[_Mapping[str, str]] = ..., author: _Optional[str] = ..., updated_at_ms: _Optional[int] = ..., cron: _Optional[str] = ..., time_zone: _Optional[str] = ..., paused: bool = ..., next_due_ms: _Optional[int] = ..., max_active_runs: _Optional[int] = ..., last_run_state: _Optional[str] = ..., last_run_started_ms: _Optional[int] = ..., dag_id: _Optional[str] = ..., file: _Optional[str] = ..., lacks_timetable: bool = ..., backfill_starts_ms: _Optional[_Iterable[int]] = ..., next_logical_date_ms: _Optional[int] = ..., next_interval_start_ms: _Optional[int] = ..., next_interval_end_ms: _Optional[int] = ..., max_active_jobs: _Optional[int] = ..., pause_after_failures: _Optional[int] = ..., allowed_run_types: _Optional[_Iterable[str]] = ...) -> None: ...
+    stale_settings: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, name: _Optional[str] = ..., description: _Optional[str] = ..., labels: _Optional[_Mapping[str, str]] = ..., author: _Optional[str] = ..., updated_at_ms: _Optional[int] = ..., cron: _Optional[str] = ..., time_zone: _Optional[str] = ..., paused: bool = ..., next_due_ms: _Optional[int] = ..., max_active_runs: _Optional[int] = ..., last_run_state: _Optional[str] = ..., last_run_started_ms: _Optional[int] = ..., dag_id: _Optional[str] = ..., file: _Optional[str] = ..., lacks_timetable: bool = ..., backfill_starts_ms: _Optional[_Iterable[int]] = ..., next_logical_date_ms: _Optional[int] = ..., next_interval_start_ms: _Optional[int] = ..., next_interval_end_ms: _Optional[int] = ..., max_active_jobs: _Optional[int] = ..., pause_after_failures: _Optional[int] = ..., allowed_run_types: _Optional[_Iterable[str]] = ..., stale_settings: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class ListDagsRequest(_message.Message):
     __slots__ = ("namespace", "name")

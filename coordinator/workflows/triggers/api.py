@@ -25,6 +25,7 @@ from cloudless.coordinator.workflows.runs import starts
 from cloudless.coordinator.workflows.runs.decoding import graph_of
 from cloudless.coordinator.workflows.runs.engine import engine_of
 from cloudless.coordinator.workflows.runs.transaction import Transaction
+from cloudless.coordinator.workflows.sources.status import Sources
 from cloudless.coordinator.workflows.triggers import (
     backfills,
     dates,
@@ -96,6 +97,11 @@ class Triggers:
             failed = await self._backend.store.tables.read(lambda tables: pipelines.failed_runs(tables, watched))
             for uid, (run_id, code) in failed.items():
                 statuses[uid].failed_run, statuses[uid].error_code = run_id, code
+        sources = Sources(self._backend.state)
+        for each in versions:
+            if source := sources.needing_attention(each.namespace, each.name):
+                status = statuses.setdefault(each.uid, pb.Pipeline(namespace=each.namespace, workflow=each.name))
+                status.source.CopyFrom(source)
         token = "/".join(keys[size - 1]) if len(keys) > size else ""
         return pb.ListPipelinesResponse(pipelines=statuses.values(), next_page_token=token)
 

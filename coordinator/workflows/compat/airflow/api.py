@@ -21,6 +21,7 @@ from cloudless.coordinator.workflows.definitions.state import StoredWorkflow
 from cloudless.coordinator.workflows.runs import starts
 from cloudless.coordinator.workflows.runs.decoding import graph_of
 from cloudless.coordinator.workflows.runs.engine import engine_of
+from cloudless.coordinator.workflows.sources.status import Sources
 from cloudless.coordinator.workflows.triggers import backfills, dag_schedules, loop, schedules
 from cloudless.coordinator.workflows.triggers.api import triggers_of
 from cloudless.core import allowance
@@ -48,6 +49,9 @@ class Airflow:
             else sorted(b for a, b in state.table(StoredWorkflow) if a == namespace)
         )
         dags = [self._dag(starts.version_in(state, namespace, name), state) for name in names]
+        sources = Sources(state)
+        for dag in dags:
+            dag.stale_settings.extend(sources.stale_settings(namespace, dag.name))
         last = await self._backend.store.tables.read(lambda view: [search.last_run(view, namespace, n) for n in names])
         for dag, (run_state, started_ms) in zip(dags, last, strict=True):
             dag.last_run_state, dag.last_run_started_ms = run_state, started_ms

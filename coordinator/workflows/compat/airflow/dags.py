@@ -47,7 +47,7 @@ async def call(exchange: Exchange, rpc: str, request: Any) -> Any:
 
 async def list_dags(exchange: Exchange) -> Reply:
     query = DAGS.read(exchange)
-    parameters.single(exchange, "exclude_stale", parameters.boolean, True)  # no workflow is stale
+    parameters.single(exchange, "exclude_stale", parameters.boolean, True)  # a stale DAG still runs
     if parameters.single(exchange, "tags_match_mode", one_of("any", "all"), "any") == "all":
         query.conditions.extend([Condition("tags", "eq", [tag]) for tag in exchange.query.getall("tags", [])])
     rows = [

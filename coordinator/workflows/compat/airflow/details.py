@@ -85,6 +85,20 @@ async def get_stats(exchange: Exchange) -> Reply:
     return Reply({"dags": found, "total_entries": len(found)})
 
 
-async def list_findings(name: str, exchange: Exchange) -> Reply:
-    """There are none: `apply` prints errors and warnings, and stores no file that has an error."""
-    return Reply(page_of(exchange, name, []))
+async def list_import_errors(exchange: Exchange) -> Reply:
+    """There are none: `apply` prints them, and stores no file that has one."""
+    return Reply(page_of(exchange, "import_errors", []))
+
+
+async def list_warnings(exchange: Exchange) -> Reply:
+    found = [
+        {
+            **dict.fromkeys(("dag_id", "dag_display_name"), dag.dag_id),
+            "warning_type": "runtime varying value",  # clients accept only Airflow's types
+            "message": f"{what} changed after the file was imported; run `cloudlessctl workflow reimport {dag.name}`",
+            "timestamp": views.time(dag.updated_at_ms),
+        }
+        for dag in await _all(exchange)
+        for what in dag.stale_settings
+    ]
+    return Reply(page_of(exchange, "dag_warnings", found))

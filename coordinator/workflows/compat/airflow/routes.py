@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from functools import partial
 from typing import Final
 
 from cloudless import __version__
@@ -77,8 +76,8 @@ API: Final = ForeignApi(
         ForeignRoute("GET", _DAG + "/dagVersions/{number}", _READ, details.get_version),
         ForeignRoute("GET", "/api/v2/dagTags", _READ, details.list_tags, _PAGE),
         ForeignRoute("GET", "/api/v2/dagStats", _READ, details.get_stats, ("dag_ids",)),
-        ForeignRoute("GET", "/api/v2/importErrors", _READ, partial(details.list_findings, "import_errors"), _PAGE),
-        ForeignRoute("GET", "/api/v2/dagWarnings", _READ, partial(details.list_findings, "dag_warnings"), _PAGE),
+        ForeignRoute("GET", "/api/v2/importErrors", _READ, details.list_import_errors, _PAGE),
+        ForeignRoute("GET", "/api/v2/dagWarnings", _READ, details.list_warnings, _PAGE),
         *connections.ROUTES,
         *settings.ROUTES,
         *scheduling.ROUTES,

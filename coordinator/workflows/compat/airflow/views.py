@@ -65,7 +65,7 @@ def dag(namespace: str, found: Any) -> Body:
     return {
         **_names(found.dag_id),
         "is_paused": found.paused,
-        "is_stale": False,
+        "is_stale": bool(found.stale_settings),
         "last_parsed_time": time(found.updated_at_ms),
         "bundle_name": namespace,
         "fileloc": found.file or path,
