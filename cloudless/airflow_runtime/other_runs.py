@@ -120,8 +120,8 @@ def _dag_run(found: Any, own: Any) -> Any:
     run = found.run
     times = {"start_date": _time(run.started_ms), "end_date": _time(run.ended_ms)}
     stored = (run.logical_date_ms, run.interval_start_ms, run.interval_end_ms) if run.logical_date_ms else ()
-    dated = _time(run.date_ms), tuple(map(_time, stored))
-    return dates.dag_run(own.dag, found.run_id, found.run_type, *dated, state=found.state, **times)
+    time, dated = _time(run.date_ms), tuple(map(_time, stored))
+    return dates.dag_run(own.dag, found.run_id, found.run_type, time, dated, state=found.state, **times)
 
 
 def get_previous_dag_run(request: Any, own: Any) -> Any:

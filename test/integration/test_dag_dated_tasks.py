@@ -4,16 +4,18 @@ from __future__ import annotations
 
 import re
 import shutil
+from contextlib import ExitStack
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
 import pytest
 
 from cloudless.testing.airflow import comparison, generated
+from cloudless.testing.airflow.fabric import dag_fabric
 from cloudless.testing.airflow.generated import Case
 from cloudless.testing.airflow.server import running_airflow, until
 
-pytestmark = [pytest.mark.containerd, pytest.mark.soak, pytest.mark.xdist_group("dags"), pytest.mark.timeout(1800)]
+pytestmark = [pytest.mark.containerd, pytest.mark.soak, pytest.mark.timeout(1800)]
 
 DAGS = Path(__file__).with_name("dated_dags")
 MINUTE = timedelta(minutes=1)
@@ -30,14 +32,14 @@ def case(dag_id):
     return Case(dag_id, f"{dag_id}\n", actions, unfinished=int(dag_id in WAITING))
 
 
-def test_sensors_templates_pauses_and_earlier_runs_work_as_in_airflow(airflow_fabric, tmp_path):
-    local, fabric = airflow_fabric
+def test_sensors_templates_pauses_and_earlier_runs_work_as_in_airflow(tmp_path):
     dags, start = shutil.copytree(DAGS, tmp_path / "home/dags"), datetime.now(UTC) - MINUTE
     minutes = f"DAG('dated_minutes', schedule='* * * * *', catchup=True, start_date=pendulum.parse('{start}'))"
     (dags / "minutes.py").write_text(f"{generated.HEADER}with {minutes}:\n    EmptyOperator(task_id='load')\n")
     cases = [case(each) for each in sorted(set(re.findall(r'"(dated_\w+)"', (DAGS / "dated.py").read_text())))]
-    local.ctl("apply", "-f", str(dags))
-    with running_airflow(dags.parent, scheduling=True) as airflow:
+    with dag_fabric(tmp_path, tag="tdated") as (local, fabric), ExitStack() as stack:
+        local.ctl("apply", "-f", str(dags))
+        airflow = stack.enter_context(running_airflow(dags.parent, scheduling=True))
         apis, paused_at = (airflow, fabric), datetime.now(UTC)
         for api in apis:
             comparison.set_paused(api, "dated_minutes", paused=True)
@@ -46,9 +48,5 @@ def test_sensors_templates_pauses_and_earlier_runs_work_as_in_airflow(airflow_fa
         for api in apis:
             comparison.set_paused(api, "dated_minutes", paused=False)
         found = comparison.differences(airflow, fabric, [*cases, Case("dated_minutes", "")], xcoms=True)
-        comparison.set_paused(fabric, "dated_minutes", paused=True)
         assert not found, found
         assert all(api.get("/dags/dated_failures").json()["is_paused"] for api in apis)
-    for dag_id in WAITING:  # it would start a container each minute
-        (run,) = fabric.get(f"/dags/{dag_id}/dagRuns", params={"state": "running"}).json()["dag_runs"]
-        fabric.patch(f"/dags/{dag_id}/dagRuns/{run['dag_run_id']}", json={"state": "failed"}).raise_for_status()

@@ -46,9 +46,7 @@ from cloudless.core.rules.validation import validate_metadata
 from cloudless.core.spec import Metadata
 from cloudless.errors import InvalidArgument, NotFound
 from cloudless.observe import tracing
-from cloudless.workflow.engine.model.graph import Schedule
 from cloudless.workflow.engine.payloads import inputs
-from cloudless.workflow.engine.schedules import timetable
 from cloudless.workflow.engine.values import json_values, schemas
 
 _DATASETS_BYTES_MAX: Final = 2 * 2**20  # in one response
@@ -135,13 +133,13 @@ class Triggers:
         )
         wanted = replace(planned, actor=current().caller.actor, request=derived_id("backfill", length=20), **options)
         if request.dry_run:
-            schedule = backfills.schedule_of(wanted, version)
-            found = await store.tables.read(lambda tables: dates.look_up(tables, version, schedule, due, manual=True))
+            logical = await work_pool.run(namespace, dates.logical_dates, backfills.schedule_of(wanted, version), due)
+            found = await store.tables.read(lambda tables: dates.look_up(tables, version, logical, manual=True))
             dates_ms = [each for each in due if backfills.gets_run(wanted.reprocess, found[each])]
             preview = replace(wanted, skipped=len(due) - len(dates_ms))
-            logical = await work_pool.run(namespace, _logical_dates, schedule, dates_ms)
+            shown = [logical[each] for each in dates_ms] if wanted.timetable else []
             return pb.CreateBackfillResponse(
-                backfill=_backfill(version, preview), dates_ms=dates_ms, logical_dates_ms=logical
+                backfill=_backfill(version, preview), dates_ms=dates_ms, logical_dates_ms=shown
             )
         created = await self._engine.transact(
             lambda transaction: backfills.create(transaction, self._catalog, version, wanted), namespace=namespace
@@ -228,10 +226,6 @@ def triggers_of(backend: Backend, version: WorkflowVersion) -> pb.WorkflowTrigge
         active_runs=workflow.running,
         queued_runs=len(workflow.queued),
     )
-
-
-def _logical_dates(schedule: Schedule, dates_ms: list[int]) -> list[int]:
-    return [timetable.run_dates(schedule, each).logical_ms for each in dates_ms] if schedule.timetable else []
 
 
 def _latest(transaction: Transaction, known: WorkflowVersion) -> WorkflowVersion:

@@ -85,9 +85,9 @@ def _of_logical_dates(schedule: Schedule, from_ms: int, to_ms: int, now_ms: int)
     """As in Airflow, the bounds of the schedule do not apply, and the range is one of due times if it has a window."""
     schedule = replace(schedule, window_ms=0)
     if (first_ms := timetable.first_due_from(schedule, from_ms)) is not None:
+        beyond_ms = timetable.first_due_from(schedule, min(to_ms, now_ms) + 1) or now_ms + 1
         unbounded = replace(schedule, start_ms=first_ms, end_ms=0)
-        times = timetable.due_times(unbounded, after_ms=first_ms - 1, until_ms=now_ms)
-        yield from itertools.takewhile(lambda each: timetable.run_dates(schedule, each).logical_ms <= to_ms, times)
+        yield from timetable.due_times(unbounded, after_ms=first_ms - 1, until_ms=min(beyond_ms - 1, now_ms))
 
 
 def schedule_of(backfill: Backfill, current: WorkflowVersion) -> Schedule:
@@ -180,7 +180,9 @@ async def _take_turn(engine: RunEngine, current: WorkflowVersion, backfill: Back
         rows = {run_id: view.get(tables.RUNS, (run_id,)) for run_id in backfill.active}
         # A run whose retention has ended already counts as good.
         phases = {run_id: Phase(StoredRun(*row).phase) if row else Phase.SUCCEEDED for run_id, row in rows.items()}
-        return dates.look_up(view, current, schedule_of(backfill, current), coming, manual=True), phases
+        return dates.look_up(
+            view, current, dates.logical_dates(schedule_of(backfill, current), coming), manual=True
+        ), phases
 
     await engine.transact_on(
         look_up,

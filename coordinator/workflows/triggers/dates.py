@@ -22,14 +22,16 @@ _OF_DATE: Final = (
 )
 
 
-def look_up(
-    view: View, current: WorkflowVersion, schedule: Schedule, dates_ms: Sequence[int], *, manual: bool
-) -> Dates:
+def logical_dates(schedule: Schedule, dates_ms: Sequence[int]) -> dict[int, int]:
+    """By due time; 0 without a timetable. Ten thousand can take seconds."""
+    return {each: timetable.run_dates(schedule, each).logical_ms if schedule.timetable else 0 for each in dates_ms}
+
+
+def look_up(view: View, current: WorkflowVersion, logical: Mapping[int, int], *, manual: bool) -> Dates:
     """`manual`: a run counts too if a user started it for that date. Runs of a deleted namesake do not.
-    With a timetable, a run counts by its logical date too."""
+    `logical` is from `logical_dates`: with a timetable, a run counts by its logical date too."""
     found: dict[int, set[Phase]] = {}
-    for date_ms in dates_ms:
-        logical_ms = timetable.run_dates(schedule, date_ms).logical_ms if schedule.timetable else 0
+    for date_ms, logical_ms in logical.items():
         dates = date_ms, logical_ms or date_ms, manual, logical_ms or -1
         rows = view.query(_OF_DATE, (current.namespace, current.name, current.first_uid, *dates))
         found[date_ms] = {Phase(row[0]) for row in rows}

@@ -111,8 +111,9 @@ async def work(engine: RunEngine, catalog: Catalog, subject: Subject) -> int | N
     )
     if current is not None and startable:
         schedule = schedule_of(current) or Schedule("")
+        logical = dates.logical_dates(schedule, startable)
         await engine.transact_on(
-            lambda view: dates.look_up(view, current, schedule, startable, manual=bool(schedule.timetable)),
+            lambda view: dates.look_up(view, current, logical, manual=bool(schedule.timetable)),
             lambda transaction, found: _start(transaction, catalog, current, found),
             namespace=subject.namespace,
         )

@@ -34,9 +34,11 @@ def _time(text: str | None) -> datetime | None:
 
 
 def runs_of(api: httpx.Client, case: Case, *, xcoms: bool = False) -> Runs:
-    path, found = f"/dags/{case.dag_id}/dagRuns", {}
+    path = f"/dags/{case.dag_id}/dagRuns"
+    found: Runs = {}
     for run in _all(api, path, "dag_runs"):
-        dates = {name: _time(run[name]) for name in (*_DATES, *("run_after",) * (run["run_type"] != "manual"))}
+        names = (*_DATES, "run_after") if run["run_type"] in ("scheduled", "backfill") else _DATES
+        dates: dict[str, Any] = {name: _time(run[name]) for name in names}
         if case.starts_now:
             dates = {name: each - dates["logical_date"] for name, each in dates.items()}
         shown = {name: str(each) for name, each in dates.items()}
@@ -54,7 +56,7 @@ def _busy(api: httpx.Client, cases: Sequence[Case]) -> list[str]:
     """The DAGs that have a run to start or to finish."""
     dags, now = _all(api, "/dags", "dags"), datetime.now(UTC)
     due = {x["dag_id"] for x in dags if not x["is_paused"] and (_time(x["next_dagrun_run_after"]) or now) < now}
-    query = {"state": ["queued", "running"], "limit": 100}
+    query: dict[str, Any] = {"state": ["queued", "running"], "limit": 100}
     live = [each["dag_id"] for each in api.get("/dags/~/dagRuns", params=query).raise_for_status().json()["dag_runs"]]
 
     def works(case: Case) -> bool:
@@ -103,7 +105,7 @@ def differences(airflow: httpx.Client, fabric: httpx.Client, cases: Sequence[Cas
     """Empty if there are none."""
     rest(airflow, cases)
     rest(fabric, cases)
-    todo, texts = list(cases), []
+    todo, texts = list(cases), list[str]()
 
     def agree() -> bool:
         """A backfill is not visible between two of its runs, so a difference may pass."""

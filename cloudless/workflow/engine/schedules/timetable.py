@@ -142,6 +142,8 @@ def last_due(schedule: Schedule, at_ms: int) -> int:
         due_ms = _next_match(schedule, probe_ms)
         if due_ms is not None and due_ms <= at_ms:
             found_ms = due_ms
+            if (_next_match(schedule, found_ms) or at_ms + 1) > at_ms:
+                break
         else:
             high_ms, reach_ms = probe_ms, 4 * reach_ms
     return found_ms
