@@ -3,11 +3,16 @@
 from __future__ import annotations
 
 import json
+import os
+import shutil
+import subprocess
+import sys
+from pathlib import Path
 
 import pytest
 
-from cloudless.testing.airflow.fabric import result
-from cloudless.testing.airflow.server import ENDED
+from cloudless.testing.airflow.fabric import require_airflow, result
+from cloudless.testing.airflow.server import ENDED, PYTHON
 
 pytestmark = [pytest.mark.containerd, pytest.mark.soak, pytest.mark.xdist_group("dags"), pytest.mark.timeout(900)]
 
@@ -64,3 +69,84 @@ def test_the_import_and_the_tasks_find_the_project_where_airflows_images_have_it
     airflow_fabric[0].ctl("apply", "-f", str(tmp_path))
     expected = ["1,2", 7, "/opt/airflow", "/opt/airflow", "live", True, False, 50000]
     assert xcoms(airflow_fabric, "layout", "first") == {"load[-1]": expected}
+
+
+BILLING = """
+import os
+from airflow.sdk import DAG, Variable, task
+for team in Variable.get("teams", default="a").split(","):
+    with DAG(f"billing_{team}", description=os.getenv("BILLING_STAGE", "none") + os.getenv("OWNER", "")):
+        for client in Variable.get("clients", default="sample").split(","):
+            task(lambda: 1, task_id=f"bill_{client}")()
+"""
+
+
+def test_the_import_gets_what_tasks_get_and_is_repeated_from_the_image(airflow_fabric, tmp_path):
+    fabric, _ = airflow_fabric
+
+    def ctl(*arguments, **options):
+        return fabric.ctl("-n", "billing", *arguments, **options)
+
+    def stored(name="billing-a"):
+        return json.loads(ctl("get", "workflow", name, "-o", "json").stdout)["items"][0]
+
+    def variables(text):
+        (tmp_path / "variables").write_text(text)
+        ctl("secret", "create", "generic", "airflow-variables", "--from-env-file", str(tmp_path / "variables"))
+
+    write(tmp_path, {"p/dags/billing.py": BILLING, "p/include/q.sql": "select 1"})
+    variables("clients=north,south\ntoken=one")
+    ctl("configmap", "create", "airflow", "--from-literal", "BILLING_STAGE=live")
+    ctl("apply", "-f", str(tmp_path / "p"))
+    assert [each["name"] for each in stored()["spec"]["steps"]] == ["bill_north", "bill_south"]
+    assert stored()["spec"]["description"] == "live"
+    assert "north,south" not in json.dumps(stored())
+    shutil.rmtree(tmp_path / "p")
+
+    variables("clients=north,south\ntoken=two")
+    ctl("configmap", "create", "airflow-variables", "--from-literal", "unrelated=1")
+    assert "stale" not in ctl("get", "workflows").stdout
+    variables("clients=east\ntoken=two")
+    ctl("configmap", "create", "airflow-variables", "--from-literal", "teams=a,b")
+    assert "variable clients, variable teams changed" in ctl("describe", "workflow", "billing-a").stdout
+    assert ctl("workflow", "reimport").stdout.splitlines() == [
+        "workflow/billing-a configured",
+        "workflow/billing-b created",
+    ]
+    assert [each["name"] for each in stored("billing-b")["spec"]["steps"]] == ["bill_east"]
+    assert "stale" not in ctl("get", "workflows").stdout
+    ctl("run", "workflow/billing-b", "--wait", "--timeout", "5m")
+
+    ctl("workflow", "source", "billing-a", str(tmp_path / "back"))
+    assert (tmp_path / "back/dags/billing.py").read_text() == BILLING
+    assert (tmp_path / "back/include/q.sql").read_text() == "select 1"
+
+    ctl("secret", "create", "generic", "airflow", "--from-file", "BILLING_STAGE=-", stdin="heron-12345")
+    refused = ctl("workflow", "reimport", check=False)
+    assert "setting BILLING_STAGE would be stored" in refused.stderr
+    assert "heron" not in refused.stderr + json.dumps(stored())
+
+
+OLD = """
+import os
+from airflow import DAG
+from airflow.datasets import Dataset
+from airflow.operators import BashOperator
+from airflow.utils.decorators import apply_defaults
+from airflow.utils.helpers import chain
+with DAG("old", schedule=[Dataset("s3://lake/old")], description=os.environ["OWNER"]):
+    chain(BashOperator(task_id="a", bash_command="true", xcom_push=True, task_concurrency=1))
+"""
+
+
+def test_old_names_work_or_name_their_successor_and_a_setting_of_the_shell_is_named(tmp_path):
+    require_airflow()
+    environment = os.environ | {"CLOUDLESS_AIRFLOW_PYTHON": str(PYTHON), "OWNER": "ann"}
+    command = [Path(sys.executable).with_name("cloudlessctl"), "workflow", "validate", str(tmp_path)]
+    write(tmp_path, {"old.py": OLD})
+    done = subprocess.run(command, env=environment, capture_output=True, text=True, check=False)
+    assert "workflow/old is valid" in done.stdout, done.stderr
+    assert "read OWNER of your shell" in done.stderr
+    write(tmp_path, {"sub.py": "from airflow.operators.subdag import SubDagOperator"})
+    done = subprocess.run(command, env=environment, capture_output=True, text=True, check=False)
+    assert "use TaskGroup" in done.stderr
