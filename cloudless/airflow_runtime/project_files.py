@@ -59,6 +59,11 @@ class ProjectFiles:
     def loaded(self) -> None:
         fcntl.flock(self._loading, fcntl.LOCK_UN)
 
+    def close(self) -> None:
+        """The end of the process does the same."""
+        self._loading.close()
+        self._running.close()
+
     def _record(self) -> dict[str, Any]:
         try:
             return dict(json.loads((self._own / "files-1.json").read_bytes()))

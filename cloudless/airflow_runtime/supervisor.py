@@ -119,8 +119,9 @@ class Supervisor(Settings):
             return found
         from . import fabric
 
-        wanted = ("date", "lte", [self.run.run_after]) if prior else ("run_id", "eq", [request.run_id])
-        runs = fabric.runs(request.dag_id, wanted, order="-date")
+        date = self.run.logical_date or self.run.run_after
+        wanted = ("order_time", "lte", [date]) if prior else ("run_id", "eq", [request.run_id])
+        runs = fabric.runs(request.dag_id, wanted, order="-order_time")
         return next(filter(None, (values(fabric.outputs(run.run.id, request.task_id)) for run in runs)), {})
 
     def get_xcom(self, request: Any) -> Any:

@@ -15,7 +15,6 @@ BYTES_MAX = 256 * 2**20
 OUTPUT_BYTES_MAX = 240_000  # the engine takes 256 KiB
 BUCKET_BYTES_MAX = 16_000_000  # a node stores 16 MiB
 _RUN_BYTES = 200_000  # a task may get all outputs of its run as its input
-_LIST_BYTES = 32 * 2**20  # the lists of mapped tasks are in the run's history
 _SMALL_BYTES = 200  # a reference would save nothing
 _READ_IN_PLACE = "skipmixin_key"
 _INSTEAD = "write the data to a file or a bucket, and pass its name"
@@ -35,7 +34,7 @@ def size(value: Any) -> int:
 
 def share_bytes(tasks: int, instances: int) -> int:
     """Of one instance of a task, in the outputs of its run."""
-    return min(_RUN_BYTES // tasks, _LIST_BYTES // tasks // max(instances, 1))
+    return _RUN_BYTES // tasks // max(instances, 1)
 
 
 def _encoded(value: Any) -> bytes:

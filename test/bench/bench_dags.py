@@ -10,6 +10,7 @@ from cloudless.testing.airflow.fabric import dag_fabric
 from cloudless.testing.airflow.server import running_airflow, timed_run
 
 ROUNDS = 3
+BAR = 0.7
 DAG = """
 from airflow.sdk import DAG, task
 
@@ -38,7 +39,7 @@ def main() -> None:
             ]  # one warms up
     airflow, own = (sample([1000 * s for s in each]) for each in zip(*rounds, strict=True))
     report.row("Airflow, LocalExecutor", airflow)
-    report.row("Cloudless", own, base=airflow, bar="at most 1.0", met=own.median <= airflow.median)
+    report.row("Cloudless", own, base=airflow, bar=f"at most {BAR}", met=own.median <= BAR * airflow.median)
     report.write()
 
 

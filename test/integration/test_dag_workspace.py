@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import shutil
 from pathlib import Path
 
@@ -85,6 +86,26 @@ def test_a_killed_task_calls_back_once_with_the_cause(running):
     error = running[1].get("/dags/killed/dagRuns/first/taskInstances/hungry/logs/2").json()["content"][-1]["event"]
     assert "OOMKilled" in error
     assert "executor_config" in error
+
+
+def test_a_task_whose_container_is_lost_calls_back_once(running):
+    fabric, api = running
+    api.post("/dags/lost/dagRuns", json={"dag_run_id": "first"}).raise_for_status()
+    fabric.wait_for(lambda: "it has begun" in log(running, "lost", "first", "waits"), what="the task", timeout_s=300)
+    (job,) = re.findall(r"lost-waits-[\d-]+", fabric.ctl("get", "workloads", "-o", "name").stdout)
+    fabric.ctl("delete", "workload", job)
+    expected = ["waits retry 1 the task's container or its node was lost"]
+    assert ended(running, "lost", "first")["waits[-1]"]["xcom"] == {"return_value": expected}
+
+
+def test_tasks_wait_for_the_node_of_the_workspace(running):
+    fabric, api = running
+    fabric.ctl("cordon", "n1")
+    api.post("/dags/files/dagRuns", json={"dag_run_id": "waiting"}).raise_for_status()
+    cause = "volume airflow-workspace is on n1"
+    fabric.wait_for(lambda: cause in log(running, "files", "waiting", "write"), what="the cause", timeout_s=300)
+    fabric.ctl("uncordon", "n1")
+    assert ended(running, "files", "waiting")["read[-1]"]["state"] == "success"
 
 
 def test_no_task_goes_on_in_a_replaced_volume(running, project):

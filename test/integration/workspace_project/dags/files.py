@@ -1,6 +1,7 @@
 import os
 import signal
 import sqlite3
+import time
 from datetime import timedelta
 from pathlib import Path
 
@@ -93,3 +94,16 @@ with DAG("killed", default_args={"on_failure_callback": note("failure"), "on_ret
         return sorted(Path("/tmp/callbacks").read_text().splitlines())
 
     [hungry(), shot(), raises(), usual()] >> told()
+
+
+with DAG("lost"):
+
+    @task(on_retry_callback=note("retry"))
+    def waits():
+        if not Path("/tmp/begun").exists():
+            Path("/tmp/begun").touch()
+            print("it has begun")
+            time.sleep(3600)
+        return [line for line in Path("/tmp/callbacks").read_text().splitlines() if line.startswith("waits")]
+
+    waits()

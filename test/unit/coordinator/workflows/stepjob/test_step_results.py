@@ -48,6 +48,7 @@ def failed(reason, exit_code=1):
         (failed("Error"), '{"error": {"code": 7}}', "JobFailed"),
         (failed("Error"), RAISED, "NoStock business"),
         (failed("OOMKilled", 137), RAISED, "OOMKilled"),
+        (failed("OOMKilled"), '{"error": {"code": "OOMKilled"}}', "OOMKilled business"),
         (failed("Evicted", 0), "1", "lost"),
         (failed("DeviceRebooted", 255), "1", "lost"),
         (failed("LeaseExpired", 143), "", "lost"),

@@ -1,0 +1,171 @@
+"""The parts of a task's runtime that need no Airflow: its files, its large XComs, and its death."""
+
+import json
+import os
+import subprocess
+import sys
+import time
+
+import pytest
+
+from cloudless.airflow_runtime import layout, xcoms
+from cloudless.airflow_runtime.project_files import ProjectFiles
+from cloudless.airflow_runtime.workspace import Workspace
+
+DAY_S = 86_400
+
+
+def texts(root):
+    found = (each for each in root.rglob("*") if each.is_file() and ".cloudless" not in each.parts)
+    return {each.relative_to(root).as_posix(): each.read_text() for each in found}
+
+
+def write(root, files):
+    for name, text in files.items():
+        (root / name).parent.mkdir(parents=True, exist_ok=True)
+        (root / name).write_text(text)
+
+
+@pytest.fixture
+def start(tmp_path):
+    """Starts a task of a version. It runs until its result is closed."""
+
+    def started(version, files):
+        write(tmp_path / version, files)
+        task = ProjectFiles(tmp_path / version, tmp_path / "project", tmp_path / "replaced")
+        task.install(version)
+        task.loaded()
+        return task
+
+    return started
+
+
+def test_a_new_version_leaves_what_tasks_wrote_changed_and_deleted(start, tmp_path):
+    old = {"a.py": "1", "gone.py": "1", "db": "seed", "inbox/x": "1"}
+    start("v1", old).close()
+    write(tmp_path / "project", {"db": "rows", "out": "new"})
+    (tmp_path / "project/inbox/x").unlink()
+    start("v2", {"a.py": "2", "db": "seed", "inbox/x": "1"}).close()
+    assert texts(tmp_path / "project") == {"a.py": "2", "db": "rows", "out": "new"}
+
+
+def test_a_file_that_both_changed_is_set_aside_once(start, tmp_path, capsys):
+    start("v1", {"a.py": "1", "db": "seed"}).close()
+    write(tmp_path / "project", {"db": "rows"})
+    start("v2", {"a.py": "2", "db": "other seed"}).close()
+    assert list(texts(tmp_path / "replaced").values()) == ["rows"]
+    assert "replaces db" in capsys.readouterr().err
+    write(tmp_path / "project", {"db": "more rows"})
+    start("v1", {}).close()
+    assert texts(tmp_path / "project") == {"a.py": "1", "db": "more rows"}
+
+
+def test_a_running_task_keeps_the_files_that_a_new_version_lacks(start, tmp_path):
+    running = start("v1", {"a.py": "1", "late.py": "1"})
+    start("v2", {"a.py": "2"}).close()
+    assert "late.py" in texts(tmp_path / "project")
+    running.close()
+    start("v2", {}).close()
+    assert texts(tmp_path / "project") == {"a.py": "2"}
+
+
+@pytest.fixture
+def space(tmp_path):
+    (tmp_path / "volume").mkdir()
+    return Workspace(tmp_path / "volume")
+
+
+def test_a_directory_outside_the_mounts_reaches_the_next_container(space, tmp_path, monkeypatch):
+    monkeypatch.setattr(os, "environ", dict(os.environ))
+    for name in ("first", "second"):
+        write(tmp_path / name, {"opt/own": name})
+    first = Workspace(space.root, tmp_path / "first")
+    first.enter()
+    write(tmp_path / "first", {"data/raw/a": "1", "opt/data/b": "2"})
+    first.leave()
+    Workspace(space.root, tmp_path / "second").enter()
+    found = [(tmp_path / "second" / name).read_text() for name in ("data/raw/a", "opt/data/b", "opt/own")]
+    assert found == ["1", "2", "second"]
+
+
+def test_unused_temporary_files_expire_with_the_receipts_of_their_time(space):
+    now = time.time()
+    later = now + (layout.KEPT_DAYS + 1) * DAY_S
+    write(space.root, {"tmp/old/a": "", "tmp/read": "", "xcoms/1/x.json": "", "projects/p/db": "", "home/db": ""})
+    os.utime(space.root / "tmp/read", (later, now))
+    old, recent = space.receipt(now), space.receipt(later - DAY_S)
+    assert space.sweep(later - 2 * DAY_S) == []
+    assert not space.lacks([old, recent])
+    assert space.sweep(later) == ["tmp/old/a"]
+    assert (space.lacks([old]), space.lacks([recent])) == (True, False)
+    assert {name for name in texts(space.root) if "receipts" not in name} == {
+        "tmp/read",
+        "projects/p/db",
+        "home/db",
+        "swept",
+    }
+    assert not (space.root / "tmp/old").exists()
+
+
+def test_a_run_that_left_no_files_can_wait_for_longer(space):
+    receipt = space.receipt(now := time.time())
+    space.sweep(now + 300 * DAY_S)
+    assert not space.lacks([receipt])
+
+
+def test_a_volume_from_an_earlier_snapshot_lacks_later_receipts(space):
+    first = space.receipt(0)
+    snapshot = texts(space.root)
+    second = space.receipt(0)
+    write(space.root, snapshot)
+    space.receipt(0)
+    assert (space.lacks([first]), space.lacks([first, second])) == (False, True)
+
+
+def test_only_the_largest_xcoms_leave_the_output(tmp_path):
+    values = {"large": ["é" * 5000], "medium": "x" * 900, "small": 1}
+    xcoms.fit(stored := dict(values), 1000, tmp_path, 7)
+    assert [key for key, each in stored.items() if layout.xcom_path(each)] == ["large"]
+    assert {key: xcoms.value_of(each, tmp_path) for key, each in stored.items()} == values
+    with pytest.raises(xcoms.XComGone, match="clear the task"):
+        xcoms.value_of(stored["large"], tmp_path / "empty")
+    with pytest.raises(xcoms.XComGone, match="does not mount"):
+        xcoms.value_of(stored["large"], None)
+
+
+def test_an_xcom_above_the_limit_fails_its_task_with_advice(tmp_path, monkeypatch):
+    monkeypatch.setattr(xcoms, "BYTES_MAX", 2**20)
+    with pytest.raises(xcoms.XComTooLarge, match="limit is 1 MiB; write the data to a file"):
+        xcoms.fit(stored := {"a": "x" * 2**20}, 1000, tmp_path, 7)
+    assert not stored
+
+
+def test_a_reference_names_nothing_but_an_xcom():
+    assert layout.xcom_path({layout.XCOM_KEY: "xcoms/../home/key", "bytes": 1}) is None
+
+
+GUARDED = """
+import json, os, signal, time
+from cloudless.airflow_runtime import guard
+def work(reach):
+    reach(guard.EXECUTING)
+    {}
+print(json.dumps(guard.guarded(work, timeout_s={})))
+"""
+
+
+@pytest.mark.parametrize(
+    ("body", "timeout_s", "expected"),
+    [
+        ("return 3", 0, 3),
+        ("raise ValueError", 0, 1),
+        ("os._exit(0)", 0, "TaskExited"),
+        ("os.kill(os.getpid(), signal.SIGKILL)", 0, "TaskKilled"),
+        ("time.sleep(3600)", 0.1, "Timeout"),
+        ("os.kill(os.getppid(), signal.SIGTERM); time.sleep(3600)", 0, 143),
+    ],
+)
+def test_how_a_task_ends(body, timeout_s, expected):
+    done = subprocess.run([sys.executable, "-c", GUARDED.format(body, timeout_s)], capture_output=True, check=True)
+    ended = json.loads(done.stdout)
+    assert (ended[0] if isinstance(ended, list) else ended) == expected
