@@ -83,7 +83,8 @@ function Cells({ steps, runs }: { steps: Step[]; runs: Run[] }) {
               </th>
               {runs.map((run, column) => {
                 const { label, tone } = styleOfState(stateOfRun(run));
-                const text = `Run ${run.id}, ${formatTime(run.dateMs)}: ${label}${isLive(run) ? "" : ` in ${formatDuration(took[column])}`}`;
+                const date = run.logicalDateMs === "0" ? run.dateMs : run.logicalDateMs;
+                const text = `Run ${run.id}, ${formatTime(date)}: ${label}${isLive(run) ? "" : ` in ${formatDuration(took[column])}`}`;
                 return (
                   <th key={run.id} scope="col">
                     <Link
