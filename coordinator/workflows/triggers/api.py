@@ -247,7 +247,7 @@ async def _backfill_options(request: pb.CreateBackfillRequest) -> dict[str, Any]
 
 def _backfill(version: WorkflowVersion, backfill: Backfill) -> pb.Backfill:
     shown = {name: value for name, value in asdict(backfill).items() if name in pb.Backfill.DESCRIPTOR.fields_by_name}
-    shown["active"] = len(backfill.active)
+    shown |= {"active": len(backfill.active), "message": backfill.message or backfills.doubt_about(backfill, version)}
     return pb.Backfill(namespace=version.namespace, workflow=version.name, **shown)
 
 

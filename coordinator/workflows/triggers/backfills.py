@@ -14,6 +14,7 @@ from cloudless.coordinator.tables.view import View
 from cloudless.coordinator.workflows.core.records import WorkflowVersion, current_version, successor
 from cloudless.coordinator.workflows.runs import starts, tables
 from cloudless.coordinator.workflows.runs.commands import StoredRun
+from cloudless.coordinator.workflows.runs.decoding import graph_of
 from cloudless.coordinator.workflows.runs.engine import RunEngine
 from cloudless.coordinator.workflows.runs.transaction import Transaction
 from cloudless.coordinator.workflows.triggers import dag_schedules, dates, records, schedules
@@ -28,6 +29,7 @@ from cloudless.coordinator.workflows.triggers.records import (
     Reprocess,
 )
 from cloudless.errors import FailedPrecondition, InvalidArgument, NotFound, ResourceExhausted
+from cloudless.resources.workflow.airflow import identity
 from cloudless.workflow.engine.model import events
 from cloudless.workflow.engine.model.graph import Schedule
 from cloudless.workflow.engine.model.run import Phase
@@ -39,7 +41,6 @@ INPUT_BYTES_MAX: Final = 16 * 2**10  # the record is written again for each run
 RUNNING_MAX: Final = 10  # of one workflow
 FINISHED_KEPT: Final = 20
 _DATES_PER_TURN: Final = 100
-_BY_DUE_TIMES: Final = "it began under release 0.2: with data intervals, its runs are one interval before its range"
 
 
 def plan(current: WorkflowVersion, start: str, end: str, *, now_ms: int) -> tuple[Backfill, list[int]]:
@@ -96,6 +97,18 @@ def schedule_of(backfill: Backfill, current: WorkflowVersion) -> Schedule:
         return Schedule("", times_ms=stated.times_ms, timetable=backfill.timetable, intervals_ms=stated.intervals_ms)
     schedule = Schedule(backfill.cron, backfill.time_zone, every_ms=backfill.every_ms, start_ms=backfill.next_ms)
     return replace(schedule, timetable=backfill.timetable, window_ms=backfill.window_ms)
+
+
+def doubt_about(backfill: Backfill, current: WorkflowVersion) -> str:
+    """Release 0.2 took the range of a DAG's backfill as one of due times, which are the ends of data intervals."""
+    schedule = schedules.schedule_of(current)
+    if backfill.timetable or schedule is None or not identity.stated(graph_of(current).root, "dag"):
+        return ""
+    if not schedule.timetable:
+        return "release 0.2 may have shifted its range; apply the DAG's file again to find out"
+    if schedule.timetable == timetable.DATA_INTERVAL or schedule.intervals_ms:
+        return "release 0.2 ran the interval before its range, and left out the last one; repeat it to run that"
+    return ""
 
 
 def _remaining(backfill: Backfill, current: WorkflowVersion) -> Iterator[int]:
@@ -203,8 +216,6 @@ def _advance(
         active=tuple(run_id for run_id in before.active if run_id not in ended),
         failed=before.failed + sum(phase is not Phase.SUCCEEDED for phase in ended.values()),
     )
-    if not (backfill.timetable or backfill.message) and _is_scheduled_dag(current):
-        backfill = replace(backfill, message=_BY_DUE_TIMES)
     if backfill.state is BackfillState.CANCELLED:
         for run_id in backfill.active:
             run = None if transaction.full else transaction.run(current.namespace, run_id)
@@ -218,14 +229,11 @@ def _advance(
     if backfill.state is not before.state:
         counts = f"{backfill.started} runs, {backfill.failed} failed, {backfill.skipped} due times skipped"
         text = f"backfill {number} {backfill.state.lower()}: {counts}"
-        text += f"; {_BY_DUE_TIMES}" if backfill.message == _BY_DUE_TIMES else ""
-        transaction.emit(current, "workflow.backfill_ended", text, warning=bool(backfill.failed or backfill.message))
+        text += f"; {doubt}" if (doubt := doubt_about(backfill, current)) else ""
+        warning = bool(backfill.failed or backfill.message or doubt)
+        transaction.emit(current, "workflow.backfill_ended", text, warning=warning)
     if backfill != before:
         Records(transaction, current).put(BACKFILL, str(number), backfill)
-
-
-def _is_scheduled_dag(current: WorkflowVersion) -> bool:
-    return bool((schedules.schedule_of(current) or Schedule("")).timetable) or dag_schedules.lacks_timetable(current)
 
 
 def _start_runs(transaction: Transaction, current: WorkflowVersion, backfill: Backfill, found: dates.Dates) -> Backfill:

@@ -104,6 +104,8 @@ def _listed(app: App, name: str) -> Sequence[Any]:
 def _show(app: App, backfills: Sequence[Any], format: str) -> None:
     values, rows = map(formats.plain, backfills), [_row(each) for each in backfills]
     formats.print_list(app, format, values, _HEADER, rows, empty="the workflow has no backfills")
+    for each in (each for each in backfills if each.message and format == "table"):
+        app.note(f"warning: backfill {each.id} of workflow/{each.workflow}: {each.message}")
 
 
 def _row(each: Any) -> tuple[object, ...]:

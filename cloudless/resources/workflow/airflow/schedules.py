@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Any, Final
 
+from cloudless.core.syntax import cron
 from cloudless.resources.workflow.airflow.assets import ALTERNATIVES_MAX, Catalog
 from cloudless.resources.workflow.airflow.description import Dag, Findings, Timetable, duration
 
@@ -11,6 +12,8 @@ _UNTIMED: Final = ("NullTimetable", "AssetTriggeredTimetable", "PartitionedAsset
 _CRON: Final = ("CronTriggerTimetable", "CronDataIntervalTimetable", "CronPartitionTimetable")
 _DELTA: Final = ("DeltaTriggerTimetable", "DeltaDataIntervalTimetable")
 _EARLIEST: Final = "1971-01-01"  # a start of 0 would be none
+_WEEK_S: Final = 7 * 86_400
+_LONG_RETENTION: Final = "400d"
 _DAYS_LISTED_MIN: Final = 360
 _REMEDY: Final = "use a cron expression, a timedelta, assets, or schedule=None"
 
@@ -19,6 +22,7 @@ def starts_of(dag: Dag, catalog: Catalog, findings: Findings) -> dict[str, Any]:
     spec: dict[str, Any] = {}
     if dag.timetable.kind not in _UNTIMED and (schedule := _schedule(dag, findings)):
         spec["schedule"] = schedule
+        spec |= {"retention": _LONG_RETENTION} if _is_rare(dag.timetable) else {}
     if any(each.watched for each in dag.triggers()):
         findings.refuse(dag, "asset watchers need Airflow's triggerer", "use a sensor that has the asset as its outlet")
     if custom := dag.timetable.custom_mapper:
@@ -30,6 +34,13 @@ def starts_of(dag: Dag, catalog: Catalog, findings: Findings) -> dict[str, Any]:
     except OverflowError:
         findings.refuse(dag, f"the condition on assets has more than {ALTERNATIVES_MAX} alternatives", "simplify it")
     return spec
+
+
+def _is_rare(timetable: Timetable) -> bool:
+    """Whether a run could expire before the next one asks for it, by depends_on_past or a `prev_*` variable."""
+    fields = cron.expanded(timetable.cron).split()
+    by_month = bool(fields) and (fields[2:4] != ["*", "*"] or any(each in fields[-1].upper() for each in "#L"))
+    return by_month or timetable.every_s > _WEEK_S or timetable.times is not None
 
 
 def _start(timetable: Timetable, catalog: Catalog, datasets: list[str]) -> dict[str, Any]:

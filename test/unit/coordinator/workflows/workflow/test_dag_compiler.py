@@ -138,3 +138,9 @@ def test_the_catchup_of_airflow_2_is_not_dropped_silently():
     daily = Timetable("CronDataIntervalTimetable", "@daily", "UTC")
     assert "Airflow 2 would run every interval" in warnings(task("a"), timetable=daily, old_catchup=True)[0]
     assert warnings(task("a"), timetable=daily) == warnings(task("a"), old_catchup=True) == []
+
+
+@pytest.mark.parametrize(("cron", "kept"), [("@monthly", "400d"), ("0 0 * * FRI#1", "400d"), ("@weekly", None)])
+def test_a_run_is_kept_until_the_next_one_can_depend_on_it(cron, kept):
+    timetable = Timetable("CronTriggerTimetable", cron, "UTC")
+    assert compiled(task("a"), timetable=timetable)["spec"].get("retention") == kept
