@@ -37,6 +37,7 @@ log = structlog.get_logger(__name__)
 
 PERIOD_S: Final = 5.0
 AGAIN_S: Final = 300.0  # until a node is asked again, or tries again to fetch an image
+_SILENT_S: Final = 60.0  # the same, if a node has not answered
 _ANSWER_S: Final = 20.0
 _FETCH_S: Final = 3600.0  # a fetch that is repeated resumes
 _ASKED_AT_ONCE: Final = 16
@@ -55,26 +56,32 @@ class ImageKeeper(LeaderLoop):
         super().__init__(backend.store, "workflow-images", period_s=PERIOD_S)
         self._backend = backend
         self._jobs: dict[int, Mapping[str, WorkloadSpec]] = {}  # by the uid of a version
-        self._seen: object = None
+        self._seen: tuple[object, object] | None = None  # the workflows, and the nodes
         self._due_s = 0.0
+        self._lists: dict[tuple[str, int], set[str]] = {}  # by a node, and since when it is ready
         self._fetching: set[tuple[str, str]] = set()  # image and node
         self._tried_s: dict[tuple[str, str], float] = {}
 
     def end_term(self) -> None:
-        self._seen, self._fetching = None, set()
+        self._seen, self._fetching, self._lists = None, set(), {}
 
     def on_error(self, error: CloudlessError) -> None:
         log.info("workflows.images_not_checked", cause=error.message)
 
+    def on_bug(self, error: Exception) -> None:
+        log.error("workflows.images_not_checked", exc_info=error)
+
     async def lead(self, term: int) -> None:
         state, now_s = self._backend.state, asyncio.get_running_loop().time()
-        needs = await asyncio.to_thread(self._needs, state)
+        needs = await asyncio.to_thread(self._needs, state) if state.table(WorkflowVersion) else _Needs()
         nodes = {(each.id, each.state, each.state_since_ms, each.draining) for each in state.nodes.values()}
         uids = {version.uid for key in needs.images if (version := current_version(state, *key))}
-        seen = (set(needs.jobs), uids, nodes if needs.jobs else None)
+        seen = ((set(needs.jobs), uids), nodes if needs.jobs else None)
         if seen == self._seen and now_s < self._due_s:
             return
-        self._seen, self._due_s = seen, now_s + AGAIN_S
+        if self._seen is None or seen[0] != self._seen[0] or now_s >= self._due_s:  # else only changed nodes are asked
+            self._lists, self._due_s = {}, now_s + AGAIN_S
+        self._seen = seen
         self._tried_s = {key: at_s for key, at_s in self._tried_s.items() if now_s < at_s + AGAIN_S}
         try:
             found = await self._survey(state, needs)
@@ -96,9 +103,12 @@ class ImageKeeper(LeaderLoop):
         return needs
 
     async def _survey(self, state: State, needs: _Needs) -> dict[str, copies.Copies]:
-        ready = [each.id for each in state.nodes.values() if each.state is NodeState.READY and needs.jobs]
+        ready = [(x.id, x.state_since_ms) for x in state.nodes.values() if x.state is NodeState.READY and needs.jobs]
         slots = asyncio.Semaphore(_ASKED_AT_ONCE)
-        lists = dict(zip(ready, await asyncio.gather(*(self._listed(each, slots) for each in ready)), strict=True))
+        asked = [each for each in ready if each not in self._lists]
+        said = await asyncio.gather(*(self._listed(node, slots) for node, _ in asked))
+        self._lists |= {each: listed for each, listed in zip(asked, said, strict=True) if listed is not None}
+        lists = {each[0]: self._lists.get(each) for each in ready}
         before = {image: each for key in needs.images for image, each in copies.record_of(state, *key).images.items()}
         found = {}
         for image, (namespace, job) in needs.jobs.items():
@@ -108,7 +118,7 @@ class ImageKeeper(LeaderLoop):
                 matching = len(matching_nodes(state, Metadata("", namespace), defaults.spec_of(job)))
                 found[image] = copies.updated(state, before.get(image), answers, matching=matching)
         if None in lists.values():
-            self._due_s -= AGAIN_S * 0.9
+            self._due_s = min(self._due_s, asyncio.get_running_loop().time() + _SILENT_S)
         return found
 
     async def _listed(self, node: str, slots: asyncio.Semaphore) -> set[str] | None:

@@ -29,7 +29,7 @@ _UNREMARKABLE: Final = re.compile(r"\.(git\w*|\w+ignore|keep|DS_Store|\w+_cache|
 # A link there would replace a part of the base image, or of the fabric's own mounts.
 _OF_SYSTEM: Final = re.compile(
     r"/(bin|sbin|lib\w*|etc|dev|proc|sys|run|tmp|root|boot|work|app-packages|var/(run|tmp)|usr/(s?bin|lib\w*|share)"
-    r"|usr/local/(s?bin|lib\w*)|app/(cloudless_airflow|project)|cloudless|opt/packages)(/.*)?|.*/\..*"
+    r"|usr/local/(s?bin|lib\w*)|app/(cloudless_airflow|project)|cloudless)(/.*)?|.*/\..*"
     r"|/(app|opt|home(/[^/]+)?|usr(/local)?|var(/lib|/log)?)?"
 )
 _IMPORTED: Final = re.compile(r"(?m)(?:^[ \t]*(?:from|import)|python3? -m|import_module\(['\"]) *(\w+)")
@@ -46,6 +46,7 @@ class Contents:
     directories: set[str] = field(default_factory=set)
     links: dict[str, str] = field(default_factory=dict)  # from a path of the image
     left_out: dict[Path, str] = field(default_factory=dict)  # with the reason
+    ignored_dags: list[str] = field(default_factory=list)  # which are in the image nevertheless
 
 
 def of_files(root: Path, dag_files: Sequence[Path]) -> Contents:
@@ -63,15 +64,18 @@ def of_project(dags: Path, dag_files: Sequence[Path], setup: Setup) -> Contents:
     """Raises InvalidArgument."""
     project = _Project(dags, setup)
     project.add(DAGS, dags, anywhere=True)
-    for path in dag_files:
-        project.found.files[f"{DAGS}/{path.relative_to(dags).as_posix()}"] = path
-        project.found.left_out.pop(path, None)
     for name in _ALWAYS if dags.name == DAGS else ():
         project.add(name, dags.parent / name, anywhere=True)
     project.add_stated()
     if (dags.name == DAGS or setup.files) and not is_shared(dags.parent) and setup.base != dags:
         project.add_neighbours()
     found = project.found
+    for path in dag_files:  # as Airflow, which runs a generated file too
+        if (name := f"{DAGS}/{path.relative_to(dags).as_posix()}") not in found.files:
+            found.files[name] = path
+            found.ignored_dags.append(name)
+    taken = set(found.files.values())
+    found.left_out = {path: reason for path, reason in found.left_out.items() if path not in taken}
     tops = {name.partition("/")[0] for name in (*found.files, *found.directories)}
     is_in_app = any(f"{each}/".startswith(f"{APP}/") for each in (setup.home, *setup.mounts, *setup.copies))
     found.links |= {
@@ -116,7 +120,8 @@ class _Project:
         if setup.inside(setup.home) == "" and setup.home not in (PROJECT, ASTRONOMER) and self._is_free(setup.home):
             self.found.links[setup.home] = ""
         for target, source in sorted((setup.copies | setup.mounts).items()):
-            if source == self._dags and setup.inside(target) is None and self._is_free(target):
+            is_linked = any(target.startswith(f"{link}/") for link in self.found.links)
+            if source == self._dags and setup.inside(target) is None and self._is_free(target) and not is_linked:
                 self.found.links[target] = DAGS
             elif source in setup.requirement_files:
                 continue

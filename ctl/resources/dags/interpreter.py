@@ -110,7 +110,7 @@ def describe(
     command = [python, "-m", airflow_runtime.PACKAGE, "importing", str(output), *files]
     remedy = f"{python} needs Airflow {airflow_runtime.AIRFLOW_VERSION}, and no file may end its process"
     # The paths among the fabric's settings are those of a task.
-    kept = {x: each for x, each in environment.items() if x != "AIRFLOW_HOME"}
+    kept = {**environment, "AIRFLOW_HOME": PROJECT}
     kept = {
         name: re.sub(rf"^(?={PROJECT}\b|{ASTRONOMER}\b)", lambda _: str(staged), each) for name, each in kept.items()
     }
@@ -118,12 +118,16 @@ def describe(
     return _decoded((output.read_bytes() if output.exists() else b"").replace(bytes(staged), b""))
 
 
+def is_relocated(path: str) -> bool:
+    """A path of one part, such as /data, is too often the end of another."""
+    return path.count("/") > 1
+
+
 def _relocate(staged: Path) -> None:
     """This machine has nothing at the project's paths, or something else. So the copy names its own place."""
     manifest = staged / RUNTIME / MANIFEST
     links = msgspec.json.decode(manifest.read_bytes())["links"]
-    # A path of one part, such as /data, is too often the end of another.
-    links = {link: name for link, name in links.items() if link.count("/") > 1}
+    links = {link: name for link, name in links.items() if is_relocated(link)}
     for link, name in links.items():
         (path := staged / link[1:]).parent.mkdir(parents=True, exist_ok=True)
         path.symlink_to(staged / PROJECT[1:] / name)

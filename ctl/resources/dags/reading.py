@@ -114,6 +114,10 @@ def _local_python(app: App, image: DagImage, *, offline: bool) -> str | None:
             what = f"on Windows and with {jobs.VARIABLE}, a job reads DAG files, and this command starts none"
             raise FailedPrecondition(what, reason="AirflowFailed", remedy="use `cloudlessctl apply --dry-run=server`")
         return None
+    if paths := ", ".join(each for each in image.links if not interpreter.is_relocated(each)):
+        if not offline:
+            return None
+        app.note(table.safe(f"warning: this command starts no job, so the DAG files are read without {paths}"))
     try:
         return installed(app, image, lambda each: interpreter.python_with(app, each.requirements))
     except FailedPrecondition as error:

@@ -57,6 +57,9 @@ def _contents(bundle: Bundle) -> Iterator[str]:
     tops += [link for link, name in found.links.items() if name.startswith(f"{MOUNTS}/")]
     if tops != [f"{DAGS}/"] or found.left_out:
         yield f"note: the image has {listed(tops, 3 * _NAMED_MAX)} at {PROJECT}"
+    if found.ignored_dags:
+        what = f"DAG files are in the image although git or Docker ignores them: {listed(found.ignored_dags)}"
+        yield f"warning: {what}; list them in .airflowignore too"
     reasons: dict[str, list[str]] = {}
     for path, reason in found.left_out.items():
         reasons.setdefault(reason, []).append(os.path.relpath(path, bundle.setup.base) + "/" * os.path.isdir(path))

@@ -225,3 +225,10 @@ def test_nothing_beside_a_bare_directory_is_passed_over_in_silence(tmp_path):
     files = {"dags/a.py": DAG, "dags/.env": "HOST=db", "packages.txt": "gcc", "compose.yaml": "a:\n\tb"}
     said = "\n".join(summary.notes(project(tmp_path, files, "dags"), {}))
     assert all(part in said for part in ("HOST of .env", "not installed: gcc", "compose.yaml is not valid YAML"))
+
+
+def test_an_ignored_dag_file_is_applied_with_a_warning_unless_airflow_ignores_it_too(tmp_path):
+    files = dict.fromkeys(("dags/made.py", "dags/mine.py"), DAG)
+    bundle = project(tmp_path, files | {".gitignore": "m*.py", "dags/.airflowignore": "mine.py"})
+    assert set(bundle.code()) == {"dags/made.py"}
+    assert "ignores them: dags/made.py" in "\n".join(summary.notes(bundle, {}))

@@ -61,6 +61,7 @@ def test_only_a_change_of_what_was_read_makes_a_workflow_stale(ctl, control, tmp
     status = json.loads(ctl("get", "workflows", "-o", "json").out)["items"][0]["status"]
     assert status.get("source", {}).get("staleSettings", []) == stale
     assert ("(stale)" in ctl("get", "workflows").out) is bool(stale)
+    assert ("ImportStale" in ctl("get", "problems", "-o", "json").out) is bool(stale)
 
 
 def fabric(**states):
