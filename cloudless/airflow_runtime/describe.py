@@ -22,7 +22,7 @@ from .variables import Variables
 
 _IMPORT_S = 120
 _places: dict[int, tuple[Any, tuple[str, int]]] = {}  # by the id of a DAG or task, which the entry keeps alive
-_old_defaults: set[int] = set()  # the ids of DAGs with arguments of Airflow 2, and without `catchup`
+_of_airflow_2: dict[int, bool] = {}  # by the id of a DAG with arguments of that version: whether it lacks `catchup`
 _OPERATOR_DEFAULTS = {name: x.default for name, x in inspect.signature(BaseOperator.__init__).parameters.items()}
 
 
@@ -62,8 +62,8 @@ def _record_places(name: str, position: int) -> None:
     def recording(*args: Any, **kwargs: Any) -> Any:
         if len(args) > position and (place := _place(traceback.walk_stack(sys._getframe()))):
             _places.setdefault(id(args[position]), (args[position], place))
-        if "catchup" not in kwargs and kwargs.keys() & {"schedule_interval", "timetable"}:
-            _old_defaults.add(id(args[0]))
+        if kwargs.keys() & {"schedule_interval", "timetable"}:
+            _of_airflow_2[id(args[0])] = "catchup" not in kwargs
         return method(*args, **kwargs)
 
     setattr(DAG, name, recording)
@@ -109,7 +109,8 @@ def _dag(dag: Any, file: str) -> dict[str, Any]:
         "start_date": timetables.text(start),
         "end_date": timetables.text(end),
         "catchup": bool(dag.catchup),
-        "old_catchup": id(dag) in _old_defaults and "AIRFLOW__SCHEDULER__CATCHUP_BY_DEFAULT" not in os.environ,
+        "is_old": id(dag) in _of_airflow_2,
+        "old_catchup": _of_airflow_2.get(id(dag), False) and "AIRFLOW__SCHEDULER__CATCHUP_BY_DEFAULT" not in os.environ,
         "paused": _is_paused(dag),
         "max_failed_runs": dag.max_consecutive_failed_dag_runs,
         "run_types": sorted(getattr(each, "value", each) for each in dag.allowed_run_types or ()),

@@ -94,10 +94,12 @@ def get_dag(request: Any, _: Any) -> Any:
     return comms.DagResult(dag_id=request.dag_id, tags=sorted(dag.labels), **known, **unknown)
 
 
-def trigger_dag_run(request: Any, _: Any) -> Any:
+def trigger_dag_run(request: Any, own: Any) -> Any:
     dag = dag_of(request)
     date_ms = fabric.milliseconds(request.logical_date) if request.logical_date else None
     given = {"key": request.run_id, "date_ms": date_ms, "input_json": json.dumps(request.conf or {})}
+    if not own.given.get("airflow2"):  # which took the data interval from the logical date
+        given["run_after_ms"] = fabric.milliseconds(request.run_after or datetime.now(UTC))
     started = fabric.call("WorkflowRun", "StartWorkflowRun", workflow=dag.name, by_task=True, **given)
     if not started.created and not request.reset_dag_run:
         return comms.ErrorResponse(error=ErrorType.DAGRUN_ALREADY_EXISTS)

@@ -47,6 +47,10 @@ def test_sensors_templates_pauses_and_earlier_runs_work_as_in_airflow(tmp_path):
         until(lambda: datetime.now(UTC) > paused_at + 2 * MINUTE)
         for api in apis:
             comparison.set_paused(api, "dated_minutes", paused=False)
+        cases.remove(failing := case("dated_fail_fast"))
         found = comparison.differences(airflow, fabric, [*cases, Case("dated_minutes", "")], xcoms=True)
         assert not found, found
+        # Airflow skips the only leaf, and so calls the run a success despite its failed task.
+        (theirs,), (ours,) = (comparison.runs_of(api, failing).values() for api in apis)
+        assert ours == theirs | {"state": "failed"}
         assert all(api.get("/dags/dated_failures").json()["is_paused"] for api in apis)

@@ -166,7 +166,7 @@ class WorkflowRunToken(_message.Message):
     def __init__(self, id: _Optional[int] = ..., step: _Optional[str] = ..., parent: _Optional[int] = ..., role: _Optional[str] = ..., status: _Optional[str] = ..., key: _Optional[str] = ..., index: _Optional[int] = ..., attempt: _Optional[int] = ..., since_ms: _Optional[int] = ..., due_ms: _Optional[int] = ..., deadline_ms: _Optional[int] = ..., executor: _Optional[str] = ..., task_type: _Optional[str] = ..., correlation_key: _Optional[str] = ..., holder: _Optional[str] = ..., candidates: _Optional[_Iterable[str]] = ..., child: _Optional[int] = ..., error: _Optional[_Union[StepError, _Mapping]] = ...) -> None: ...
 
 class StartWorkflowRunRequest(_message.Message):
-    __slots__ = ("namespace", "workflow", "input_json", "key", "date_ms", "at", "version", "by_task")
+    __slots__ = ("namespace", "workflow", "input_json", "key", "date_ms", "at", "version", "by_task", "run_after_ms")
     NAMESPACE_FIELD_NUMBER: _ClassVar[int]
     WORKFLOW_FIELD_NUMBER: _ClassVar[int]
     INPUT_JSON_FIELD_NUMBER: _ClassVar[int]
@@ -175,6 +175,7 @@ class StartWorkflowRunRequest(_message.Message):
     AT_FIELD_NUMBER: _ClassVar[int]
     VERSION_FIELD_NUMBER: _ClassVar[int]
     BY_TASK_FIELD_NUMBER: _ClassVar[int]
+    RUN_AFTER_MS_FIELD_NUMBER: _ClassVar[int]
     namespace: str
     workflow: str
     input_json: str
@@ -183,7 +184,8 @@ class StartWorkflowRunRequest(_message.Message):
     at: _containers.RepeatedScalarFieldContainer[str]
     version: int
     by_task: bool
-    def __init__(self, namespace: _Optional[str] = ..., workflow: _Optional[str] = ..., input_json: _Optional[str] = ..., key: _Optional[str] = ..., date_ms: _Optional[int] = ..., at: _Optional[_Iterable[str]] = ..., version: _Optional[int] = ..., by_task: bool = ...) -> None: ...
+    run_after_ms: int
+    def __init__(self, namespace: _Optional[str] = ..., workflow: _Optional[str] = ..., input_json: _Optional[str] = ..., key: _Optional[str] = ..., date_ms: _Optional[int] = ..., at: _Optional[_Iterable[str]] = ..., version: _Optional[int] = ..., by_task: bool = ..., run_after_ms: _Optional[int] = ...) -> None: ...
 
 class StartWorkflowRunResponse(_message.Message):
     __slots__ = ("run", "created")

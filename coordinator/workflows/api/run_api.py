@@ -66,6 +66,7 @@ class RunService:
             cause="task" if request.by_task else "manual",
             key=callers.short_text(request.key or call.metadata.get(IDEMPOTENCY_KEY_METADATA, ""), "key"),
             date_ms=callers.in_range(request.date_ms, "date_ms", _DATE_MS_MAX) if dated else None,
+            run_after_ms=callers.in_range(request.run_after_ms, "run_after_ms", _DATE_MS_MAX),
             traceparent=tracing.traceparent(),
             at=_few(request.at, "at"),
         )

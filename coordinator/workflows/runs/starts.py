@@ -41,6 +41,7 @@ class StartRequest:
     utc_offset_ms: int | None = None  # None: that of the workflow's schedule
     interval_ms: tuple[int, ...] = ()  # empty: the same
     logical_ms: int = 0  # 0: the same
+    run_after_ms: int = 0  # selects the data interval of a run that is not scheduled; 0: its date does
 
 
 def start(transaction: Transaction, request: StartRequest) -> Run:
@@ -97,8 +98,10 @@ def _run_dates(state: State, version: WorkflowVersion, request: StartRequest) ->
         return timetable.RunDates(request.date_ms, ())
     if schedule is None or not schedule.timetable:
         return stated
-    dates_of = timetable.run_dates if request.cause in ("schedule", "backfill") else timetable.manual_dates
-    return dates_of(schedule, request.date_ms)
+    if request.cause in ("schedule", "backfill"):
+        return timetable.run_dates(schedule, request.date_ms)
+    interval_ms = timetable.manual_interval(schedule, request.run_after_ms or request.date_ms)
+    return timetable.RunDates(request.date_ms, interval_ms)
 
 
 def _utc_offset_ms(state: State, version: WorkflowVersion, date_ms: int) -> int:

@@ -7,6 +7,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
 from typing import Any
+from zoneinfo import ZoneInfo
 
 HEADER = """\
 from datetime import timedelta
@@ -95,6 +96,10 @@ def _past(rng: random.Random, dag_id: str, number: int) -> Case:
     hours = rng.choice(_PERIODS_H) if kind in (2, 4, 6) else hours
     step, change = timedelta(hours=hours), datetime.fromisoformat(instant)
     start, end = change - step * rng.choice((1, 2, 2.25)), change + step * rng.choice((1, 1.5, 2))
+    # Airflow skips a range's first run if the range starts exactly there, and the next due time does not exist.
+    offsets = [(change + each).astimezone(ZoneInfo(zone)).utcoffset() or timedelta() for each in (-_QUIET, _QUIET)]
+    margin = timedelta(minutes=offsets[0] < offsets[1])
+    start -= margin
     dates: dict[str, object] = {"start_date": _time(start, zone), "end_date": _time(end, zone)}
     if rng.random() < 0.3:
         dates = {"default_args": "{" + ", ".join(f"{name!r}: {each}" for name, each in dates.items()) + "}"}
@@ -111,10 +116,10 @@ def _past(rng: random.Random, dag_id: str, number: int) -> Case:
     # A list has no times outside the DAG's dates, and only its code knows the interval of a manual run.
     actions = rng.choice(
         (
-            backfill(dag_id, change - step, change + step),
+            backfill(dag_id, change - step - margin, change + step),
             backfill(dag_id, start - 2 * step, change),
             backfill(dag_id, end, end + 2 * step),
-            trigger(dag_id, change + timedelta(minutes=11)),
+            trigger(dag_id, start + timedelta(minutes=11)),
         )
     )
     return Case(dag_id, source, (actions,) if kind < 5 else ())

@@ -92,6 +92,8 @@ class TaskCompiler:
         else:
             step["maxActive"] = task.max_active
             step |= self.execution.fields(task, self._length(task.length) if task.length else "")
+            if self._dag.is_old and "TriggerDagRunOperator" in task.classes:
+                step["input"]["airflow2"] = True
         return {key: value for key, value in step.items() if value}
 
     def _check(self, task: Task) -> None:

@@ -95,13 +95,13 @@ def run_dates(schedule: Schedule, due_ms: int) -> RunDates:
     return RunDates(start_ms, (start_ms, end_ms))
 
 
-def manual_dates(schedule: Schedule, date_ms: int) -> RunDates:
+def manual_interval(schedule: Schedule, date_ms: int) -> tuple[int, ...]:
     """Of a run for a date that a user gave. For listed times, only the timetable's code knows the interval."""
     if schedule.times_ms:
-        return RunDates(date_ms, ())
+        return ()
     if schedule.timetable == DATA_INTERVAL and not schedule.every_ms:
-        return RunDates(date_ms, interval(schedule, date_ms))
-    return RunDates(date_ms, run_dates(schedule, date_ms).interval_ms)
+        return interval(schedule, date_ms)
+    return run_dates(schedule, date_ms).interval_ms
 
 
 def first_due_from(schedule: Schedule, logical_ms: int) -> int | None:

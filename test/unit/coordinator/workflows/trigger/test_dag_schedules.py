@@ -185,6 +185,18 @@ async def test_a_manual_run_takes_the_place_of_the_scheduled_one_with_its_logica
     assert found == [("manual", "06:00"), ("schedule", "07:00")]
 
 
+@pytest.mark.parametrize(
+    ("run_after_ms", "start"), [(0, "2025-03-10T04:00:00Z"), (3_600_000 * 480_000, "2024-10-03T23:00:00Z")]
+)
+@triggered
+async def test_the_interval_of_a_triggered_run(fabric: Triggered, run_after_ms: int, start: str) -> None:
+    await apply(fabric, timetable=HOURLY, paused=True)
+    date_ms = timetable.instant("2025-03-10T05:30", "UTC")
+    await fabric.start("w", cause="task", date_ms=date_ms, run_after_ms=run_after_ms)
+    (run,) = await fabric.runs()
+    assert (run.logical_ms, timestamp(run.interval_start_ms)) == (date_ms, start)
+
+
 @triggered
 async def test_failures_in_a_row_pause_the_dag(fabric: Triggered) -> None:
     await apply(fabric, JOB, timetable=HOURLY, start=at("01:00"), catchup=True, max_active_runs=1, max_failed_runs=2)
