@@ -68,7 +68,7 @@ def _excess(key: str, size_bytes: int, room_bytes: int) -> str:
     bucket = "" if room_bytes == BUCKET_BYTES_MAX else ", create the bucket `airflow` and apply again"
     return (
         f"{what}, and a task without the workspace can push {room_bytes:,} in all; "
-        f"turn the workspace on{bucket}, or {_INSTEAD}"
+        f"turn the workspace on with {layout.SETTING}=on in the config map `airflow`{bucket}, or {_INSTEAD}"
     )
 
 

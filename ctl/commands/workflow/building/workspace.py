@@ -26,6 +26,10 @@ from cloudless.resources.workflow.manifest import WorkflowManifest
 from cloudless.resources.workflow.model import WorkflowStep
 
 _SETTINGS: Final = "airflow"
+_TURN_ON: Final = (
+    f"run `cloudlessctl configmap create {_SETTINGS} -n {{}} --from-literal {layout.SETTING}=on` (if the config map "
+    "exists, add that key), and apply the files again"
+)
 _VOLUME: Final = {"apiVersion": "cloudless.dev/v1", "kind": "Volume", "metadata": {"name": layout.VOLUME}, "spec": {}}
 
 
@@ -33,18 +37,37 @@ def with_workspace(app: App, parsed: Parsed) -> Parsed:
     """`parsed` with the volume if it is missing, or with tasks that do not mount it. Raises CloudlessError."""
     dags = [each for each in parsed.of(WorkflowManifest) if each.file.endswith(".py")]
     exists = any((x.kind.name, x.metadata.name) == ("Volume", layout.VOLUME) for x in parsed.rest) or _exists(app)
-    is_shared = any(map(_mounts, dags)) and _is_wanted(app) and (exists or _can_be_made(app))
-    is_limited, roots = _needs_limits(app), {each.key: _root(each) for each in dags}
-    names = {root: _name(app, root, [x for x in dags if roots[x.key] == root]) for root in set(roots.values())}
+    setting, sharing = _setting(app), list(filter(_mounts, dags))
+    can_share = sharing and setting != "off" and (exists or _can_be_made(app))
+    directories = _directories(app, sharing, is_asked=setting == "on") if can_share else {}
+    is_limited, keys = _needs_limits(app), {each.key for each in dags}
 
     def fitted(document: Document) -> Document:
-        if not isinstance(document, WorkflowManifest) or document.key not in roots:
+        if not isinstance(document, WorkflowManifest) or document.key not in keys:
             return document
-        name = names[roots[document.key]] if is_shared else None
-        return _with_jobs(document, lambda job: _fitted(job, name, is_limited=is_limited))
+        return _with_jobs(document, lambda job: _fitted(job, directories.get(document.key), is_limited=is_limited))
 
-    added = [Source("Airflow's tasks", json.dumps(_VOLUME))] if is_shared and not exists else []
+    added = [Source("Airflow's tasks", json.dumps(_VOLUME))] if directories and not exists else []
     return dataclasses.replace(parsed, rest=(*parse(added, namespace=app.namespace).rest, *map(fitted, parsed.rest)))
+
+
+def _directories(app: App, dags: Sequence[WorkflowManifest], *, is_asked: bool) -> dict[tuple[str, str], str]:
+    """For each DAG that gets the workspace, its project's directory there. A stored DAG keeps its own wherever its
+    files are now. One that has none is not moved to one node unasked, and nor are new DAGs of its project."""
+    stored, found = {each.key: _stored_directory(app, each) for each in dags}, {}
+    for root in {_root(each) for each in dags}:
+        own = {each.key: stored[each.key] for each in dags if _root(each) == root}
+        name = re.sub(r"[^\w-]+", "-", root.name, flags=re.ASCII).strip("-")[:100] or "default"
+        known = next(filter(None, own.values()), None)
+        if known or is_asked or "" not in own.values():
+            kept = (key for key, each in own.items() if is_asked or each != "")
+            found |= {key: own[key] or known or layout.PROJECTS + name for key in kept}
+    if len(found) < len(dags):
+        app.note(
+            f"note: the tasks of {len(dags) - len(found)} of these DAGs share no files, as before; to give them a "
+            f"workspace on one node, {_TURN_ON.format(app.namespace)}"
+        )
+    return found
 
 
 def _exists(app: App) -> bool:
@@ -55,16 +78,17 @@ def _exists(app: App) -> bool:
     return True
 
 
-def _is_wanted(app: App) -> bool:
+def _setting(app: App) -> str:
+    """Empty if it is not stated."""
     try:
         found = rpc.GetConfigMap(app.client, configmap_pb2.GetConfigMapRequest(namespace=app.namespace, name=_SETTINGS))
     except NotFound:
-        return True
-    value = found.configmap.spec.data.get(layout.SETTING, "on").strip().lower()
-    if value not in ("on", "off"):
+        return ""
+    value = found.configmap.spec.data.get(layout.SETTING, "").strip().lower()
+    if value not in ("", "on", "off"):
         what = f"{layout.SETTING} in the config map {_SETTINGS} is {value[:40]!r}"
         raise InvalidArgument(what, reason="BadValue", remedy="set it to on or off")
-    return bool(value == "on")
+    return str(value)
 
 
 def _can_be_made(app: App) -> bool:
@@ -73,7 +97,7 @@ def _can_be_made(app: App) -> bool:
         if views and not any(view.node.device.owner.volume_bytes for view in views):
             app.note(
                 "warning: no node lends disk space for volumes, so tasks share no files and keep none; "
-                "`cloudless-agent doctor` on a node names the cause. Apply the files again once one does"
+                "`cloudless-agent doctor` on a node names the cause. Once one does, " + _TURN_ON.format(app.namespace)
             )
             return False
     return True
@@ -93,16 +117,17 @@ def _root(document: WorkflowManifest) -> Path:
     return next((each.parent for each in (directory, *directory.parents) if each.name == "dags"), directory)
 
 
-def _name(app: App, root: Path, dags: Sequence[WorkflowManifest]) -> str:
-    """Of the project's directory in the volume. Stored DAGs keep theirs, wherever their files are now."""
-    for document in dags:
-        request = workflow_pb2.GetWorkflowRequest(namespace=app.namespace, name=document.metadata.name)
-        with contextlib.suppress(NotFound):
-            for step in rpc.GetWorkflow(app.client, request).workflow.spec.steps:
-                for mount in (each for container in step.job.containers for each in container.volume_mounts):
-                    if mount.name == layout.VOLUME and mount.sub_path.startswith(layout.PROJECTS):
-                        return str(mount.sub_path)
-    return layout.PROJECTS + (re.sub(r"[^\w-]+", "-", root.name, flags=re.ASCII).strip("-")[:100] or "default")
+def _stored_directory(app: App, document: WorkflowManifest) -> str | None:
+    """Empty: the stored DAG's tasks have no workspace. None: it has no tasks yet."""
+    request = workflow_pb2.GetWorkflowRequest(namespace=app.namespace, name=document.metadata.name)
+    try:
+        steps = rpc.GetWorkflow(app.client, request).workflow.spec.steps
+    except NotFound:
+        return None
+    containers = [each for step in steps for each in step.job.containers]
+    mounts = [mount for each in containers for mount in each.volume_mounts if mount.name == layout.VOLUME]
+    own = (str(each.sub_path) for each in mounts if each.sub_path.startswith(layout.PROJECTS))
+    return next(own, "" if containers and not mounts else None)
 
 
 def _with_jobs(document: WorkflowManifest, change: Callable[[WorkloadSpec], WorkloadSpec]) -> WorkflowManifest:

@@ -2,6 +2,7 @@
 
 import dataclasses
 import json
+import re
 
 import pytest
 
@@ -46,6 +47,19 @@ def test_the_volume_is_added_only_while_it_is_missing(ctl):
     assert shared(fitted)[PROJECT] == "projects/My-shop"
     assert ctl("volume", "create", layout.VOLUME, "--size", "1Gi").code == 0
     assert [each.kind.name for each in with_workspace(ctl.app(), compiled()[0]).rest] == ["Workflow"]
+
+
+def test_a_stored_dag_without_the_workspace_gets_it_only_on_request(ctl, capsys):
+    lend(ctl, 2**40)
+    job = {"containers": [{"name": "task", "image": "dags:0"}]}
+    stored = {"apiVersion": "cloudless.dev/v1", "kind": "Workflow", "metadata": {"name": "a"}}
+    stored["spec"] = {"steps": [{"name": "t", "job": job}]}
+    assert ctl("apply", "-f", "-", stdin=json.dumps(stored).encode()).code == 0
+    fitted = with_workspace(ctl.app(), compiled()[0])
+    assert (len(fitted.rest), shared(fitted)) == (1, {})
+    command = re.search("`cloudlessctl (.*)`", capsys.readouterr().err)[1]
+    assert ctl(*command.split()).code == 0
+    assert shared(with_workspace(ctl.app(), compiled()[0]))[PROJECT] == "projects/My-shop"
 
 
 def test_tasks_run_with_a_warning_where_no_node_holds_volumes(ctl, capsys):
