@@ -6,12 +6,9 @@ from collections.abc import Mapping
 from dataclasses import field
 from enum import StrEnum
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from cloudless.core.quick import quick_frozen
-
-if TYPE_CHECKING:
-    from cloudless.manifest.built_images import PinnedImage
 
 PLACEHOLDERS: Final = (".gitkeep", ".keep", ".gitignore", ".DS_Store")  # what an empty directory has in a clone
 
@@ -47,7 +44,7 @@ class DagImage:
     dag_files: tuple[str, ...] = ()  # all of the project's, also if only some are applied
     imported: str = ""  # what their import depended on, as an annotation
     workflows: tuple[str, ...] = ()
-    pinned: PinnedImage | None = None  # if the nodes are known to have it
+    pinned: tuple[str, str] | None = None  # its reference by digest and its architecture, if the nodes have it
     may_unpin: bool = False  # the requirements were pinned for another version of Airflow
 
 

@@ -17,6 +17,17 @@ SNAPSHOT_SCHEMA: Final = 10
 
 
 @quick_frozen
+class StoredWorkflow:
+    metadata: Metadata = Metadata()
+    spec: bytes = b""  # a WorkflowSpec message
+    revision: int = 0
+    created_at_ms: int = 0
+    updated_at_ms: int = 0
+    generation: int = 0
+    version: int = 0  # `WorkflowVersion.uid` of the current version
+
+
+@quick_frozen
 class WorkflowVersion:
     namespace: str = ""
     name: str = ""

@@ -21,6 +21,7 @@ from cloudless.coordinator.workflows.core.records import (
     WorkflowVersion,
     record_name,
 )
+from cloudless.coordinator.workflows.core.records import StoredWorkflow as StoredWorkflow
 from cloudless.coordinator.workflows.runs import versions
 from cloudless.core.quick import quick_frozen, replace
 from cloudless.core.since import Since
@@ -30,17 +31,6 @@ from cloudless.errors import FailedPrecondition, NotFound, ResourceExhausted
 # Every coordinator holds the current versions in memory, and those that have live runs.
 WORKFLOWS_MAX: Final = 5000
 VERSIONS_BYTES_MAX: Final = 128 * 2**20
-
-
-@quick_frozen
-class StoredWorkflow:
-    metadata: Metadata = Metadata()
-    spec: bytes = b""  # a WorkflowSpec message
-    revision: int = 0
-    created_at_ms: int = 0
-    updated_at_ms: int = 0
-    generation: int = 0
-    version: int = 0  # `WorkflowVersion.uid` of the current version
 
 
 @quick_frozen

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from cloudless.api.v1 import workflow_source_pb2 as pb
 from cloudless.coordinator.core.state import State
-from cloudless.coordinator.workflows.definitions.state import StoredWorkflow
+from cloudless.coordinator.workflows.core.records import StoredWorkflow
 from cloudless.coordinator.workflows.sources import copies
 from cloudless.core.secret import SecretRecord
 from cloudless.resources.configmap.model import ConfigMap

@@ -111,7 +111,7 @@ def _using(
 def _resolved(app: App, image: DagImage, *, build: bool) -> PinnedImage | None:
     """Asks the nodes first, so that an image that they lost is built again."""
     try:
-        found = image.pinned or _on_nodes(app, image)
+        found = PinnedImage(*image.pinned) if image.pinned else _on_nodes(app, image)
         return found or (installed(app, image, partial(_built, app)) if build else None)
     except (FailedPrecondition, PermissionDenied) as error:
         if isinstance(error, FailedPrecondition) and error.reason != "NoNode":

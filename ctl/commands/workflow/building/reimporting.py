@@ -6,25 +6,22 @@ import tempfile
 from collections.abc import Sequence
 from dataclasses import replace
 from pathlib import Path
-from typing import Any, Final
+from typing import Any
 
 from cloudless.airflow_runtime.environment import MANIFEST_VERSION
 from cloudless.ctl.app import App
-from cloudless.ctl.commands.compose.front_end import Terminal
 from cloudless.ctl.commands.workflow.building import dags, workspace
 from cloudless.ctl.resources import manifests
 from cloudless.ctl.resources.dags import reading, removed, stored_project, stored_settings
 from cloudless.ctl.resources.dags.importing import Importer
 from cloudless.deploy import NOTHING
-from cloudless.deploy.sequence import Options
+from cloudless.deploy.sequence import Deployment, Options
 from cloudless.deploy.writes import Outcome
 from cloudless.errors import FailedPrecondition, NotFound
 from cloudless.manifest import Parsed, parse
 from cloudless.manifest.built_images import PinnedImage
 from cloudless.manifest.local_work import DagImage
 from cloudless.resources.workflow.airflow import imports
-
-_TIMEOUT_MS: Final = 300_000
 
 
 def reimport(app: App, names: Sequence[str]) -> list[Outcome]:
@@ -58,7 +55,7 @@ def _read(app: App, workflow: Any, stored: dict[str, Any]) -> Parsed:
             (),
             "",
             is_complete=not record.files,
-            pinned=pinned,
+            pinned=(pinned.reference, pinned.architecture),
             imported=imports.encoded(settings, found.reads, record.files),
         )
         parsed = reading.compiled(parse([], namespace=app.namespace), image, found.description, files, app.namespace)
@@ -88,10 +85,13 @@ def _not_stored(name: str) -> FailedPrecondition:
 def _applied(app: App, parsed: Parsed) -> list[Outcome]:
     gone, wanted = removed.find(app, parsed), Options(cause="apply")
     parsed = workspace.with_workspace(app, dags.with_images(app, parsed, build=False))
-    front_end = Terminal(app, _TIMEOUT_MS)
-    deployment = front_end.deployment(front_end.prepare(parsed, wanted), wanted)
+    app.fabric.check_schemas(parsed.documents, NOTHING)
+    deployment = Deployment(app.fabric, parsed, wanted)
     deployment.refuse()
-    outcomes = deployment.run().checked().outcomes
+    result = deployment.run().checked()
+    for finding in result.findings:
+        app.note_finding(finding)
+    outcomes = result.outcomes
     for error in (each.error for each in outcomes if each.error):
         raise error
     removed.pause(app, gone, dry_run=False)
