@@ -216,8 +216,8 @@ MUTANTS: Final = (
         _DAGS,
     ),
     Mutant(
-        "a grant ignores the limits of steps and runs",
-        ("coordinator.workflows.triggers.pools:decide", "not limited.allow(run, token)", "False"),
+        "a step gets one attempt more than its limit",
+        ("coordinator.workflows.triggers.pools:_Limits.allow", "< pool.step_limit", "<= pool.step_limit"),
         "exceeds max",
         _DAGS,
     ),
