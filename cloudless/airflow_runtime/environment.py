@@ -8,6 +8,7 @@ import sys
 from . import PROJECT
 
 ASTRONOMER = "/usr/local/airflow"  # a link to the project
+WRITTEN_FOR = "CLOUDLESS_AIRFLOW_WRITTEN_FOR"  # a variable: the project's version of Airflow, if it is 1 or 2
 MANIFEST = "project.json"  # beside this file
 MANIFEST_VERSION = 1
 

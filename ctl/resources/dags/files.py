@@ -9,7 +9,8 @@ from functools import cached_property
 from pathlib import Path
 from typing import Final
 
-from cloudless.ctl.resources.dags import contents, setup
+from cloudless.airflow_runtime.environment import WRITTEN_FOR
+from cloudless.ctl.resources.dags import contents, setup, stated_settings
 from cloudless.ctl.resources.dags.contents import DAGS, Contents
 from cloudless.ctl.resources.dags.ignoring import is_hidden_from_airflow, walk
 from cloudless.ctl.resources.dags.requirements import Requirements, requirements_of
@@ -54,6 +55,12 @@ class Bundle:
 
     def requirements(self) -> list[str]:
         return list(self.packages.lines)
+
+    def environment(self) -> dict[str, str]:
+        """The defaults in its image. Before Airflow 3, every schedule had data intervals."""
+        old = {f"AIRFLOW__SCHEDULER__CREATE_{kind}_DATA_INTERVALS": "True" for kind in ("CRON", "DELTA")}
+        old[WRITTEN_FOR] = self.packages.version
+        return (old if self.packages.version[:1] in ("1", "2") else {}) | stated_settings.for_image(self.setup)
 
     def all_dag_files(self) -> list[str]:
         """Those in the image."""

@@ -18,7 +18,7 @@ from cloudless.airflow_runtime import PYTHON_MAX
 from cloudless.core.rules.image import BUILT_REGISTRY, is_image_reference
 from cloudless.ctl.app import App
 from cloudless.ctl.output import table
-from cloudless.ctl.resources.dags import interpreter, jobs, stated_settings, stored_settings, summary
+from cloudless.ctl.resources.dags import interpreter, jobs, stored_settings, summary
 from cloudless.ctl.resources.dags.files import Bundle
 from cloudless.ctl.resources.dags.importing import Importer
 from cloudless.ctl.resources.dags.requirements import installed
@@ -85,7 +85,7 @@ def _describe(app: App, bundle: Bundle, *, offline: bool, build: Build | None) -
         is_complete=bundle.is_complete,
         directories=tuple(sorted(bundle.contents.directories)),
         links=bundle.contents.links,
-        environment=stated_settings.for_image(bundle.setup),
+        environment=bundle.environment(),
         dag_files=tuple(bundle.all_dag_files()),
         may_unpin=bool(bundle.packages.version),
     )

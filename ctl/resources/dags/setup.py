@@ -26,7 +26,7 @@ from cloudless.manifest.foreign.compose.files.variables import InterpolationErro
 APP: Final = "/app"  # the runtime is there, so a project at this path gets a link for each of its entries
 _COMPOSE: Final = re.compile(r"(docker-)?compose([.-].*)?\.ya?ml")
 _ASTRONOMER: Final = re.compile(r"astro-runtime|astrocrpublic|astronomer")
-_IMAGE: Final = re.compile(r"airflow[^:\s]*(?::(?:slim-)?(\d+\.\d+(?:\.\d+)?))?")
+_IMAGE: Final = re.compile(r"(?:apache/|bitnami\w*/|puckel/docker-)airflow[^:\s]*(?::(?:slim-)?(\d+\.\d+(?:\.\d+)?))?")
 _EXEC_FORM: Final = str.maketrans("[],", "   ")
 _PIP_VALUES: Final = ("-c", "--constraint", "-i", "--index-url", "--extra-index-url", "-f", "--timeout", "--python")
 _HARMLESS: Final = re.compile(r"(sudo )?(apt|apt-get|rm|chown|chmod|set|echo|true|groupadd|useradd|usermod)\b")

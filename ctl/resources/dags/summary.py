@@ -28,8 +28,7 @@ def notes(bundle: Bundle, stored: Mapping[str, Collection[str]]) -> Iterator[str
         loosened = f", and other versions of {listed(packages.unpinned)}" if packages.unpinned else ""
         yield f"note: the project is for Airflow {packages.version}, and gets {AIRFLOW_VERSION}{loosened}"
     if packages.version[:1] in ("1", "2") and _INTERVALS not in (*setup.environment, *stored.get(SETTINGS, ())):
-        what = "with `schedule=`, a run's `ds` is now the day on which it is due, and no longer its interval's start"
-        yield f"warning: {what}; {_INTERVALS}=True in the config map `airflow` keeps the intervals"
+        yield "note: as in that version, schedules have data intervals: a run's `ds` is the start of its interval"
     if setup.services:
         what = f"the Compose file is not applied, and neither are its services {listed(setup.services)}"
         yield f"note: {what}; `cloudlessctl compose up SERVICE` runs one for the tasks"

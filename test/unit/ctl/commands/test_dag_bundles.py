@@ -232,3 +232,17 @@ def test_an_ignored_dag_file_is_applied_with_a_warning_unless_airflow_ignores_it
     bundle = project(tmp_path, files | {".gitignore": "m*.py", "dags/.airflowignore": "mine.py"})
     assert set(bundle.code()) == {"dags/made.py"}
     assert "ignores them: dags/made.py" in "\n".join(summary.notes(bundle, {}))
+
+
+@pytest.mark.parametrize(
+    ("image", "stated", "cron", "delta"),
+    [
+        ("apache/airflow:2.9.1", "", "True", "True"),
+        ("apache/airflow:2.9.1", "ENV AIRFLOW__SCHEDULER__CREATE_CRON_DATA_INTERVALS=False", "False", "True"),
+        ("apache/airflow:3.1.0", "", None, None),
+        ("shop/airflow:1.0", "", None, None),
+    ],
+)
+def test_a_project_of_airflow_2_keeps_its_data_intervals(tmp_path, image, stated, cron, delta):
+    found = project(tmp_path, {"dags/a.py": DAG, "Dockerfile": f"FROM {image}\n{stated}"}).environment()
+    assert [found.get(f"AIRFLOW__SCHEDULER__CREATE_{x}_DATA_INTERVALS") for x in ("CRON", "DELTA")] == [cron, delta]
