@@ -27,8 +27,8 @@ from cloudless.core.quick import replace
 from cloudless.core.rules import defaults
 from cloudless.core.service import Service
 from cloudless.core.since import schema_used
-from cloudless.core.spec_schema import has_newer_pattern
 from cloudless.core.spec import Metadata
+from cloudless.core.spec_schema import has_newer_pattern
 from cloudless.errors import AlreadyExists, FailedPrecondition, InvalidArgument, PermissionDenied
 from cloudless.resources.workflow.bpmn.names import workflow_name
 from cloudless.resources.workflow.job_steps import all_steps
