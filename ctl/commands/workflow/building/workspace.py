@@ -54,7 +54,8 @@ def with_workspace(app: App, parsed: Parsed) -> Parsed:
 def _directories(app: App, dags: Sequence[WorkflowManifest], *, is_asked: bool) -> dict[tuple[str, str], str]:
     """For each DAG that gets the workspace, its project's directory there. A stored DAG keeps its own wherever its
     files are now. One that has none is not moved to one node unasked, and nor are new DAGs of its project."""
-    stored, found = {each.key: _stored_directory(app, each) for each in dags}, {}
+    stored = {each.key: _stored_directory(app, each) for each in dags}
+    found: dict[tuple[str, str], str] = {}
     for root in {_root(each) for each in dags}:
         own = {each.key: stored[each.key] for each in dags if _root(each) == root}
         name = re.sub(r"[^\w-]+", "-", root.name, flags=re.ASCII).strip("-")[:100] or "default"
