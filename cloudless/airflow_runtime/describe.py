@@ -17,6 +17,7 @@ from airflow.sdk import DAG, Asset, AssetAlias, BaseOperator, XComArg
 from airflow.sdk.execution_time import task_runner
 
 from . import arguments, legacy, loading, partitions, questions, timetables
+from .environment import WRITTEN_FOR
 from .supervisor import Settings
 from .variables import Variables
 
@@ -62,7 +63,7 @@ def _record_places(name: str, position: int) -> None:
     def recording(*args: Any, **kwargs: Any) -> Any:
         if len(args) > position and (place := _place(traceback.walk_stack(sys._getframe()))):
             _places.setdefault(id(args[position]), (args[position], place))
-        if kwargs.keys() & {"schedule_interval", "timetable"}:
+        if kwargs.keys() & {"schedule_interval", "timetable"} or (name == "__init__" and WRITTEN_FOR in os.environ):
             _of_airflow_2[id(args[0])] = "catchup" not in kwargs
         return method(*args, **kwargs)
 
