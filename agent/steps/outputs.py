@@ -10,12 +10,13 @@ import contextlib
 import json
 import os
 import stat
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Collection, Iterator
 from pathlib import Path
 from typing import Any, BinaryIO, Final
 
 from cloudless.agent.logs.files import read_base, rotated
 from cloudless.agent.runtime.step_variables import FILES, OUTPUT
+from cloudless.core.spec import WorkloadSpec
 from cloudless.errors import InvalidArgument
 from cloudless.observe.redaction import REDACTED
 from cloudless.workflow import step_jobs
@@ -30,7 +31,7 @@ _INVALID_FILES: Final = "InvalidFiles"
 _NO_FOLLOW: Final = os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK | os.O_NOCTTY | os.O_CLOEXEC
 
 
-def read_output(directory: Path, redact: Callable[[str], str]) -> str:
+def read_output(directory: Path, redact: Callable[[str], str], unmasked: Collection[str] = ()) -> str:
     """Canonical JSON; null if there is no file. Raises InvalidArgument (InvalidOutput, OutputTooLarge)."""
     try:
         with _regular(str(directory / OUTPUT), None, what="CLOUDLESS_OUTPUT", reason=step_jobs.INVALID_OUTPUT) as file:
@@ -43,10 +44,12 @@ def read_output(directory: Path, redact: Callable[[str], str]) -> str:
         raise InvalidArgument(
             f"cannot read CLOUDLESS_OUTPUT: {error.strerror}", reason=step_jobs.INVALID_OUTPUT
         ) from None
-    return json_values.encode(_redacted(json_values.decode(text), redact))
+    return json_values.encode(_redacted(json_values.decode(text), redact, unmasked))
 
 
-def read_large_output(directory: Path, redact: Callable[[str], str]) -> tuple[bytes, int]:
+def read_large_output(
+    directory: Path, redact: Callable[[str], str], unmasked: Collection[str] = ()
+) -> tuple[bytes, int]:
     """An output for the bucket, and its length if it is a list. Raises as `read_output` does, and OSError."""
     with _regular(str(directory / OUTPUT), None, what="CLOUDLESS_OUTPUT", reason=step_jobs.INVALID_OUTPUT) as file:
         if (size := os.fstat(file.fileno()).st_size) > step_jobs.STORED_OUTPUT_BYTES_MAX:
@@ -56,7 +59,7 @@ def read_large_output(directory: Path, redact: Callable[[str], str]) -> tuple[by
         message = f"the output in CLOUDLESS_OUTPUT has more than {_VALUES_MAX:,} values; put it into CLOUDLESS_FILES"
         raise InvalidArgument(message, reason=step_jobs.OUTPUT_TOO_LARGE)
     try:
-        value = _redacted(json.loads(data), redact)
+        value = _redacted(json.loads(data), redact, unmasked)
         data = json.dumps(value, ensure_ascii=False, allow_nan=False, separators=(",", ":")).encode()
     except (ValueError, RecursionError) as error:
         message = f"the output in CLOUDLESS_OUTPUT is not valid JSON: {error}"
@@ -64,9 +67,21 @@ def read_large_output(directory: Path, redact: Callable[[str], str]) -> tuple[by
     return data, len(value) if isinstance(value, list) else 0
 
 
-def _redacted(value: Any, redact: Callable[[str], str]) -> Any:
+def unmasked_fields(spec: WorkloadSpec) -> frozenset[str]:
+    """A secret such as `north` or `2027` also occurs in names and ids, which a later step needs whole."""
+    stated = (
+        each.value
+        for container in spec.containers
+        for each in container.env
+        if each.name == step_jobs.UNMASKED_VARIABLE
+    )
+    return frozenset(name.strip() for each in stated for name in each.split(","))
+
+
+def _redacted(value: Any, redact: Callable[[str], str], unmasked: Collection[str] = ()) -> Any:
     if isinstance(value, dict):
-        return {redact(key): _redacted(each, redact) for key, each in value.items()}
+        kept = {key: each for key, each in value.items() if key in unmasked}
+        return {redact(key): _redacted(each, redact) for key, each in value.items() if key not in kept} | kept
     if isinstance(value, list):
         return [_redacted(each, redact) for each in value]
     if type(value) in (int, float) and redact(str(value)) == REDACTED:  # whole numbers only: digits match by chance

@@ -172,7 +172,8 @@ class StepReporter:
             directory = (await _retried(lambda: self.runtime.step_directory(sandbox))).path
             # A result is data for later steps, so values that only look like passwords stay in it.
             hide = redaction.masker(replica_id) if succeeded else mask
-            await self._take_output(result, step, directory, hide, may_store=succeeded and bool(step.bucket))
+            kept = outputs.unmasked_fields(assignment.spec)
+            await self._take_output(result, step, directory, hide, kept, may_store=succeeded and bool(step.bucket))
             if succeeded and step.bucket:
                 result.files = await self._store_files(replica_id, step, directory)
         except InvalidArgument as error:
@@ -195,16 +196,19 @@ class StepReporter:
         step: StepAttempt,
         directory: Path,
         mask: Callable[[str], str],
+        unmasked: frozenset[str],
         *,
         may_store: bool,
     ) -> None:
         try:
-            result.output = await asyncio.to_thread(outputs.read_output, directory, mask)
+            result.output = await asyncio.to_thread(outputs.read_output, directory, mask, unmasked)
         except InvalidArgument as error:
             if error.reason != step_jobs.OUTPUT_TOO_LARGE or not may_store:
                 raise
             async with self._file_uploads:
-                data, result.output_items = await asyncio.to_thread(outputs.read_large_output, directory, mask)
+                data, result.output_items = await asyncio.to_thread(
+                    outputs.read_large_output, directory, mask, unmasked
+                )
                 await self._upload(result.replica_id, step, "", {step_jobs.output_key(step): data}, None)
             # An older coordinator sees only the problem.
             result.problem, result.problem_message, result.output_stored = error.reason, error.message, True

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import os
 import re
 from datetime import UTC, datetime
@@ -12,7 +13,7 @@ from airflow.sdk._shared.secrets_masker import redact
 from airflow.sdk.exceptions import ErrorType
 from airflow.sdk.execution_time import comms
 
-from . import workspace, xcoms
+from . import masked, workspace, xcoms
 from .names import step_name
 from .variables import Variables
 from .waiting import Wait
@@ -106,9 +107,11 @@ class Supervisor(Settings):
 
     def _xcoms(self, request: Any) -> dict[int, Any]:
         def values(outputs: dict[int, Any]) -> dict[int, Any]:
-            return {
-                at: each["xcom"][request.key] for at, each in outputs.items() if request.key in each.get("xcom", ())
-            }
+            found = {}
+            for at, each in outputs.items():
+                with contextlib.suppress(KeyError):
+                    found[at] = masked.xcom_of(each, request.key, self.root)
+            return found
 
         is_own = (request.dag_id, request.run_id) == (self.run.dag_id, self.run.run_id)
         found, prior = (

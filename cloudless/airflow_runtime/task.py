@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import os
+import re
 import sys
 import time
 import uuid
@@ -23,6 +24,7 @@ from airflow.sdk.exceptions import AirflowException
 from airflow.sdk.execution_time import comms, task_runner
 
 from . import (
+    CONNECTIONS,
     PROJECT,
     admission,
     children,
@@ -31,6 +33,7 @@ from . import (
     layout,
     legacy,
     loading,
+    masked,
     partitions,
     poking,
     questions,
@@ -94,6 +97,8 @@ def _work(given: dict[str, Any], reach: Callable[[int], None]) -> int:
     try:
         space.leave()
         if output is not None and "error" not in output:
+            if "xcom" in output:
+                masked.protect(output, space.root, int(given["run"]["id"]))
             output["receipt"] = space.receipt(time.time())
     except OSError as error:
         output = output and _failed("WorkspaceUnusable", workspace.failure(error))
@@ -191,6 +196,9 @@ def _attempt(own: Supervisor, reach: Callable[[int], None]) -> dict[str, Any] | 
         return own.wait.output(state.value, has_state=own.has_state)
     if state == "awaiting_input":
         return own.output
+    if missing := re.fullmatch(r"The conn_id `([\w.-]+)` isn't defined", str(error)):
+        where = f"the key {missing[1]} of the secret {CONNECTIONS}"
+        log.error(f"put its URI into {where}; `cloudlessctl workflow import-settings .` stores those of a project")
     context["exception"] = error
     task_runner.finalize(ti, state, context, log, error)
     if state == "up_for_retry":
@@ -257,7 +265,8 @@ def _is_skipped(own: Supervisor, task: Any) -> bool:
     others = (own.given["steps"][step_name(x.task_id)]["output"] for x in task.upstream_list if x not in inside)
     if task.trigger_rule in ("all_success", "none_skipped") and any(isinstance(x, list) and None in x for x in others):
         return True
-    for choice in (each.get("xcom", {}).get("skipmixin_key", {}) for each in outputs if each):
+    branches = (each for each in outputs if each and "skipmixin_key" in each.get("xcom", ()))
+    for choice in (masked.xcom_of(each, "skipmixin_key", own.root) for each in branches):
         if task.task_id in choice.get("skipped", ()) or task.task_id not in choice.get("followed", [task.task_id]):
             return True
     if task.trigger_rule in ("one_success", "none_failed_min_one_success"):

@@ -52,13 +52,22 @@ def fit(xcom: dict[str, Any], room_bytes: int, root: Path | None, run: int) -> N
             del xcom[key]
             raise XComTooLarge(_excess(key, len(data), room_bytes if root is None else 0))
         if key != _READ_IN_PLACE:
-            path = f"xcoms/{run}/{uuid.uuid4().hex}.json"
-            shared_directory((root / path).parent)
-            with (root / path).open("wb") as file:
-                file.write(data)
-                file.flush()
-                os.fsync(file.fileno())
-            xcom[key], total = {layout.XCOM_KEY: path, "bytes": len(data)}, total - len(data)
+            xcom[key], total = _written(data, root, run), total - len(data)
+
+
+def stored(value: Any, root: Path, run: int) -> dict[str, Any]:
+    """A reference for `value_of`."""
+    return _written(_encoded(value), root, run)
+
+
+def _written(data: bytes, root: Path, run: int) -> dict[str, Any]:
+    path = f"xcoms/{run}/{uuid.uuid4().hex}.json"
+    shared_directory((root / path).parent)
+    with (root / path).open("wb") as file:
+        file.write(data)
+        file.flush()
+        os.fsync(file.fileno())
+    return {layout.XCOM_KEY: path, "bytes": len(data)}
 
 
 def _excess(key: str, size_bytes: int, room_bytes: int) -> str:

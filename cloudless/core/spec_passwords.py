@@ -6,6 +6,8 @@ which values came from there, and masking all of them would destroy ordinary out
 
 from __future__ import annotations
 
+import contextlib
+import json
 import re
 from collections.abc import Iterable, Iterator
 from itertools import pairwise
@@ -24,6 +26,8 @@ _VALUE: Final = r"""(?:"([^"]{1,1024})"|'([^']{1,1024})'|([^\s;&"']+))"""
 # `password=VALUE` in an option or a connection string, and `--password VALUE` in a script.
 _INLINE: Final = re.compile(rf"(?:{_ENDING}=|(?<!\S)-[\w.-]{{0,64}}?{_ENDING} +){_VALUE}", re.IGNORECASE)
 _IN_URL: Final = re.compile(r"://[^\s:/@]{0,256}:([^\s/]{1,1024})@")
+_LOGIN_IN_URL: Final = re.compile(r"://([^\s:/@]{0,256}):([^\s/]{8,1024})@")
+_IN_JSON: Final = re.compile(r'"password"\s*:\s*"((?:[^"\\]|\\.){8,1024})"')
 _TOKEN_IN_URL: Final = re.compile(r"://([^\s:/@]{16,1024})@")
 _IN_HEADER: Final = re.compile(r"\b(?:Bearer|Basic) +([\w.~+/=-]{8,4096})")
 # The short options of the clients that health checks run.
@@ -76,3 +80,17 @@ def passwords_among(variables: Iterable[tuple[str, str]]) -> frozenset[bytes]:
     """For the entries of config maps. Long ones are files, which are not searched."""
     found = _among(each for each in variables if len(each[1]) <= _VARIABLE_LENGTH_MAX)
     return frozenset(each.encode(errors="replace") for each in found if not _NO_PASSWORD.fullmatch(each))
+
+
+def passwords_within(secrets: Iterable[bytes]) -> frozenset[bytes]:
+    """Those in secrets that are a URL or JSON, as connections are. A short one, or one that is also the user's name, is
+    a default such as `airflow`, which ordinary output is full of."""
+    found: set[str] = set()
+    for text in (each.decode(errors="replace") for each in secrets if len(each) <= _VARIABLE_LENGTH_MAX):
+        found.update(
+            form for user, each in _LOGIN_IN_URL.findall(text) if each != user for form in (each, unquote(each))
+        )
+        for each in _IN_JSON.findall(text):
+            with contextlib.suppress(ValueError):
+                found.add(json.loads(f'"{each}"'))
+    return frozenset(each.encode(errors="replace") for each in found)

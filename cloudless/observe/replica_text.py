@@ -15,7 +15,7 @@ from cloudless.core.model import Assignment, ReplicaStatus
 from cloudless.core.remembered import remembered
 from cloudless.core.replacing import replace
 from cloudless.core.spec import WorkloadSpec
-from cloudless.core.spec_passwords import passwords_among, passwords_in
+from cloudless.core.spec_passwords import passwords_among, passwords_in, passwords_within
 from cloudless.observe import redaction
 from cloudless.observe.redaction import TEXT_LENGTH_MAX, SecretValues
 from cloudless.workflow.engine.payloads.redaction import redact as without_patterns
@@ -92,8 +92,8 @@ class ReplicaMask:
 
     @cached_property
     def _values(self) -> frozenset[bytes]:
-        own: Iterable[SecretValues] = (each for each in self._secrets() if each.replica)
-        return self._passwords.union(*(each.values for each in own))
+        own = [value for each in self._secrets() if each.replica for value in each.values]
+        return self._passwords.union(own, passwords_within(own))
 
     @cached_property
     def _forms(self) -> list[str]:

@@ -12,6 +12,7 @@ from cloudless.errors import InvalidArgument
 from cloudless.workflow.engine.limits import VALUE_BYTES_MAX
 from cloudless.workflow.engine.values import json_values
 
+UNMASKED_VARIABLE: Final = "CLOUDLESS_UNMASKED_OUTPUT"  # of a job: top-level fields of its output, with commas
 VOLUME: Final = "cloudless-step"  # holds a container's input, output and files
 VARIABLES: Final = frozenset(
     f"CLOUDLESS_{name}" for name in ("INPUT", "OUTPUT", "FILES", "FILES_URL", "STEP_KEY", "RUN_ID", "ATTEMPT")

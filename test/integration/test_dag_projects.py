@@ -150,3 +150,25 @@ def test_old_names_work_or_name_their_successor_and_a_setting_of_the_shell_is_na
     write(tmp_path, {"sub.py": "from airflow.operators.subdag import SubDagOperator"})
     done = subprocess.run(command, env=environment, capture_output=True, text=True, check=False)
     assert "use TaskGroup" in done.stderr
+
+
+def test_simple_http_operator_is_the_providers_http_operator(tmp_path):
+    """The provider is a requirement that `apply` adds. Here it is a module with the one class."""
+    require_airflow()
+    provider = "from airflow.sdk import BaseOperator\nclass HttpOperator(BaseOperator): pass\n"
+    dag = """
+import airflow.providers
+airflow.providers.__path__ = [*airflow.providers.__path__, {providers!r}]
+from airflow import DAG
+from airflow.operators.http_operator import SimpleHttpOperator as Older
+from airflow.providers.http.operators.http import HttpOperator, SimpleHttpOperator
+assert Older is SimpleHttpOperator is HttpOperator
+with DAG("call"):
+    SimpleHttpOperator(task_id="get")
+"""
+    write(tmp_path, {"providers/http/operators/http.py": provider})
+    write(tmp_path, {"own/call.py": dag.format(providers=str(tmp_path / "providers"))})
+    command = [Path(sys.executable).with_name("cloudlessctl"), "workflow", "validate", str(tmp_path / "own")]
+    environment = os.environ | {"CLOUDLESS_AIRFLOW_PYTHON": str(PYTHON)}
+    done = subprocess.run(command, env=environment, capture_output=True, text=True, check=False)
+    assert "workflow/call is valid" in done.stdout, done.stderr

@@ -74,6 +74,17 @@ def test_a_viewer_gets_no_large_xcom_because_it_is_not_masked(running):
     assert running[1].get(f"{path}/make/xcomEntries/return_value", headers=headers).status_code == 403
 
 
+def test_tasks_get_the_values_of_secrets_in_xcoms_and_viewers_do_not(running):
+    ctl = running[0].ctl
+    ctl("secret", "create", "generic", "airflow", "--from-file", "REGION=-", stdin="north")
+    ctl("secret", "create", "generic", "airflow-connections", "--from-file", "shop=-", stdin="http://a:p%40ssW0rdX@db")
+    found = run(running, "regions", "first")
+    assert found["use[-1]"]["xcom"] == {"return_value": [len("/data/north/out.csv"), len("p@ssW0rdX")]}
+    assert found["export[-1]"]["xcom"] == {"return_value": ["/data/[redacted]/out.csv", "[redacted]"]}
+    assert [found[f"load_{each}[-1]"]["state"] for each in ("north", "south")] == ["skipped", "success"]
+    assert "the key absent of the secret airflow-connections" in log(running, "regions", "first", "unconnected")
+
+
 def test_a_killed_task_calls_back_once_with_the_cause(running):
     found = run(running, "killed", "first")
     assert [line.partition(";")[0] for line in found["told[-1]"]["xcom"]["return_value"]] == [

@@ -1,5 +1,6 @@
 """The parts of a task's runtime that need no Airflow: its files, its large XComs, and its death."""
 
+import base64
 import json
 import os
 import subprocess
@@ -8,9 +9,11 @@ import time
 
 import pytest
 
-from cloudless.airflow_runtime import layout, xcoms
+from cloudless.agent.steps import outputs
+from cloudless.airflow_runtime import layout, masked, xcoms
 from cloudless.airflow_runtime.project_files import ProjectFiles
 from cloudless.airflow_runtime.workspace import Workspace
+from cloudless.observe import redaction
 
 DAY_S = 86_400
 
@@ -169,3 +172,38 @@ def test_how_a_task_ends(body, timeout_s, expected):
     done = subprocess.run([sys.executable, "-c", GUARDED.format(body, timeout_s)], capture_output=True, check=True)
     ended = json.loads(done.stdout)
     assert (ended[0] if isinstance(ended, list) else ended) == expected
+
+
+SECRET = 'n\u00f6rth "a/b"'
+
+
+@pytest.mark.parametrize(
+    "xcom",
+    [
+        {"return_value": f"/data/{SECRET}/out.csv"},
+        {"return_value": {SECRET: 1}},
+        {f"rows of {SECRET}": 7},
+        {"return_value": json.dumps([SECRET])},
+        {"return_value": base64.b64encode(f"user:{SECRET}".encode()).decode()},
+        {"return_value": 5432},
+        {"return_value": "[redacted] by the task itself"},
+    ],
+)
+def test_an_xcom_that_a_node_masks_reaches_the_next_task_whole(tmp_path, xcom, capsys):
+    output = {"xcom": dict(xcom), "skip": ["load_5432"]}
+    masked.protect(output, tmp_path, 5432, {"REGION": SECRET, "PORT": "5432"})
+    (tmp_path / "cloudless-output.json").write_text(json.dumps(output))
+    forms = redaction.forms_of([SECRET.encode(), b"5432"])
+    shown = json.loads(outputs.read_output(tmp_path, lambda x: redaction.replace_forms(x, forms), {"exact", "skip"}))
+    assert "[redacted]" in json.dumps(shown["xcom"])
+    assert shown["skip"] == ["load_5432"]
+    assert {key: masked.xcom_of(shown, key, tmp_path) for key in xcom} == xcom
+    assert capsys.readouterr().err == ""
+
+
+def test_an_ordinary_xcom_has_no_copy_and_a_masked_one_without_a_copy_is_named(tmp_path, capsys):
+    output = {"xcom": {"return_value": "/opt/airflow/data"}}
+    masked.protect(output, tmp_path, 1, {"AIRFLOW_HOME": "/opt/airflow", "AIRFLOW_CONN_A": "x://airflow:airflow@db"})
+    assert (output, list(tmp_path.iterdir())) == ({"xcom": {"return_value": "/opt/airflow/data"}}, [])
+    masked.xcom_of({"xcom": {"path": "/[redacted]"}}, "path", None)
+    assert "the XCom path has [redacted]" in capsys.readouterr().err

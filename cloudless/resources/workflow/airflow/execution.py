@@ -12,6 +12,7 @@ from cloudless.resources.workflow.airflow import identity
 from cloudless.resources.workflow.airflow.assets import Catalog
 from cloudless.resources.workflow.airflow.description import Dag, Findings, Task, duration
 from cloudless.workflow.engine.values import templates
+from cloudless.workflow.step_jobs import UNMASKED_VARIABLE
 
 ACCOUNTS: Final = {"airflow-viewer": "viewer", "airflow-operator": "operator"}
 _ENVIRONMENT: Final = [
@@ -20,6 +21,7 @@ _ENVIRONMENT: Final = [
     {"secretRef": {"name": VARIABLES, "optional": True}, "prefix": "AIRFLOW_VAR_"},
     {"secretRef": {"name": CONNECTIONS, "optional": True}, "prefix": "AIRFLOW_CONN_"},
 ]
+_UNMASKED: Final = {"name": UNMASKED_VARIABLE, "value": "exact,length,receipt,skip"}  # none of them has a task's data
 _VOLUME: Final = {"name": VARIABLES, "configMap": {"name": VARIABLES, "optional": True}}
 _MOUNT: Final = {"name": VARIABLES, "mountPath": VARIABLES_PATH, "readOnly": True}
 _OF_CONTAINER: Final = ("resources", "env", "volumeMounts", "securityContext")
@@ -166,6 +168,7 @@ class Execution:
             "envFrom": _ENVIRONMENT,
         } | {key: value for key, value in task.job.items() if key in _OF_CONTAINER}
         container["resources"] = _resources(container.get("resources", {}))
+        container["env"] = _extended(container.get("env"), _UNMASKED)
         volumes, mounts = [_VOLUME], [_MOUNT]
         if _shares_files(task):
             taken = {str(each.get("mountPath")).rstrip("/") for each in _mappings(container.get("volumeMounts"))}

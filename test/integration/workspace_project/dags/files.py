@@ -7,7 +7,7 @@ from pathlib import Path
 
 from airflow.providers.standard.operators.bash import BashOperator
 from airflow.providers.standard.operators.empty import EmptyOperator
-from airflow.sdk import DAG, task
+from airflow.sdk import DAG, Connection, task
 
 DATA = Path("/opt/airflow/data")
 
@@ -107,3 +107,27 @@ with DAG("lost"):
         return [line for line in Path("/tmp/callbacks").read_text().splitlines() if line.startswith("waits")]
 
     waits()
+
+
+with DAG("regions"):
+
+    @task
+    def export():
+        return [f"/data/{os.environ['REGION']}/out.csv", Connection.get("shop").password]
+
+    @task
+    def use(found):
+        return [len(each) for each in found]
+
+    @task.branch
+    def choose():
+        return "load_south"
+
+    use(export())
+    choose() >> [EmptyOperator(task_id="load_north"), EmptyOperator(task_id="load_south")]
+
+    @task
+    def unconnected():
+        Connection.get("absent")
+
+    unconnected()

@@ -107,3 +107,10 @@ def test_each_reader_of_a_replicas_output_uses_the_mask():
     found = {name for name, text in texts.items() if reading.search(text) and not name.startswith("runtime/")}
     assert found - ONLY_FOR_OPERATORS == set(READERS), "pass the text through ReplicaMask, and list the module here"
     assert [name for name, call in READERS.items() if call not in texts[name]] == []
+
+
+def test_a_password_within_a_secret_is_masked_in_logs_and_a_default_one_is_not():
+    connections = (b"postgres://etl:p%40ssW0rdLong@db", b'{"password": "a\\"b-1234567"}', b"x://postgres:postgres@db")
+    held = SecretValues(connections, replica="within")
+    shown = ReplicaMask("within", None).output('p@ssW0rdLong a"b-1234567 postgres')
+    assert (shown, held.replica) == ("[redacted] [redacted] postgres", "within")
