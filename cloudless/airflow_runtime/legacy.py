@@ -8,8 +8,9 @@ from typing import Any
 import pendulum
 from airflow.sdk import DAG, BaseOperator
 from airflow.sdk.definitions.timetables.interval import CronDataIntervalTimetable, DeltaDataIntervalTimetable
+from lazy_object_proxy import Proxy
 
-from . import old_names
+from . import old_names, timetables
 
 _OF_TASKS = {"task_concurrency": "max_active_tis_per_dag", "xcom_push": "do_xcom_push"}
 
@@ -46,9 +47,23 @@ def install() -> None:
     DAG.__init__, BaseOperator.__init__ = init_dag, init_operator
 
 
-def context_of(run: Any) -> dict[str, Any]:
-    date, end = pendulum.instance(run.logical_date), pendulum.instance(run.data_interval_end)
-    found: dict[str, Any] = {"execution_date": date, "next_execution_date": end}
-    for name, day in (("next", end), ("yesterday", date.subtract(days=1)), ("tomorrow", date.add(days=1))):
-        found |= {f"{name}_ds": day.strftime("%Y-%m-%d"), f"{name}_ds_nodash": day.strftime("%Y%m%d")}
+def context_of(run: Any, dag: Any) -> dict[str, Any]:
+    """A run that was triggered has no neighbours in the schedule, so Airflow 2 gave it its own date for them."""
+    date, is_scheduled = pendulum.instance(run.logical_date), run.run_type in ("scheduled", "backfill")
+    following = pendulum.instance(run.data_interval_end) if is_scheduled else date
+
+    @functools.cache
+    def previous() -> Any:
+        """Only on request, because the timetable's class is slow to import."""
+        if not is_scheduled:
+            return date
+        before = getattr(timetables.core(timetables.timed(dag)), "_get_prev", None)
+        return before and before(date)
+
+    found: dict[str, Any] = {"execution_date": date, "next_execution_date": following}
+    found["prev_execution_date"] = Proxy(previous)
+    for suffix, form in (("ds", "%Y-%m-%d"), ("ds_nodash", "%Y%m%d")):
+        days = {"next": following, "yesterday": date.subtract(days=1), "tomorrow": date.add(days=1)}
+        found |= {f"{name}_{suffix}": day.strftime(form) for name, day in days.items()}
+        found[f"prev_{suffix}"] = Proxy(lambda form=form: previous() and previous().strftime(form))
     return found

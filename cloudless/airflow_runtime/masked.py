@@ -4,34 +4,36 @@ XComs that may be affected have an exact copy in the workspace."""
 from __future__ import annotations
 
 import base64
-import contextlib
 import json
 import os
 import re
 import sys
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from pathlib import Path
 from typing import Any
-from urllib.parse import quote, quote_plus, unquote
+from urllib.parse import quote, quote_plus
 
 from . import xcoms
 
 MASK = "[redacted]"
 _VALUE_CHARS_MIN = 4  # nodes mask no shorter value
-_PASSWORD_CHARS_MIN = 8  # shorter ones are mostly defaults such as `airflow`, which every path has
 _OWN = re.compile(r"CLOUDLESS_\w+|AIRFLOW_HOME|HOME|PWD|(PYTHON)?PATH")
-_IN_URI = re.compile(r"://([^\s:/@]*):([^\s/]+)@")
 _ENVIRONMENT = dict(os.environ)  # before the task changes it
 
 
-def protect(output: dict[str, Any], root: Path, run: int, environment: Mapping[str, str] = _ENVIRONMENT) -> None:
-    """Also removes the passwords of connections from the output. A task cannot tell which variables are from secrets,
-    so each of them counts. Raises OSError."""
-    text, passwords = _text(output["xcom"]), sorted(set(_passwords(environment)), key=len, reverse=True)
-    values = {value for name, value in environment.items() if not _OWN.fullmatch(name)}
-    if any(form in text for value in (MASK, *passwords, *values) for form in _forms(value)):
-        output["exact"] = xcoms.stored(output["xcom"], root, run)
-        output["xcom"] = _without(output["xcom"], passwords)
+def protect(
+    output: dict[str, Any],
+    root: Path,
+    run: int,
+    hide: Callable[[str], str],
+    environment: Mapping[str, str] = _ENVIRONMENT,
+) -> None:
+    """`hide` is Airflow's masker, which also knows the passwords within connections and variables. A task cannot tell
+    which of its environment's variables are from secrets, so each of them counts. Raises OSError."""
+    shown = _hidden(output["xcom"], hide)
+    text, values = _text(shown), {value for name, value in environment.items() if not _OWN.fullmatch(name)}
+    if any(form in text for value in (MASK, *values) for form in _forms(value)):
+        output["exact"], output["xcom"] = xcoms.stored(output["xcom"], root, run), shown
 
 
 def xcom_of(output: Mapping[str, Any], key: str, root: Path | None) -> Any:
@@ -60,19 +62,9 @@ def _forms(value: str) -> Iterator[str]:
             yield from (data.hex(), data.hex().upper(), *inner, *(x.replace("+", "-").replace("/", "_") for x in inner))
 
 
-def _passwords(environment: Mapping[str, str]) -> Iterator[str]:
-    for text in (value for name, value in environment.items() if name.startswith("AIRFLOW_CONN_")):
-        found = [(user, form) for user, each in _IN_URI.findall(text) for form in (each, unquote(each))]
-        with contextlib.suppress(ValueError, AttributeError):
-            found.append(((stated := json.loads(text)).get("login"), stated.get("password")))
-        yield from (x for user, x in found if isinstance(x, str) and x != user and len(x) >= _PASSWORD_CHARS_MIN)
-
-
-def _without(value: Any, passwords: list[str]) -> Any:
+def _hidden(value: Any, hide: Callable[[str], str]) -> Any:
     if isinstance(value, dict):
-        return {_without(key, passwords): _without(each, passwords) for key, each in value.items()}
-    if isinstance(value, list):
-        return [_without(each, passwords) for each in value]
-    for each in passwords if isinstance(value, str) else ():
-        value = value.replace(each, MASK)
-    return value
+        return {_hidden(key, hide): _hidden(each, hide) for key, each in value.items()}
+    if isinstance(value, list | tuple):
+        return [_hidden(each, hide) for each in value]
+    return hide(value) if isinstance(value, str) else value

@@ -53,6 +53,7 @@ _IN_SDK = (
     "sensors.base_sensor_operator",
     "datasets",
     "datasets.metadata",
+    "models.dataset",
     "utils.dag_parsing_context",
 )
 _MODULES |= {f"airflow.{old}": "airflow.sdk" for old in _IN_SDK}

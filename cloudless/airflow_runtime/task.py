@@ -98,7 +98,8 @@ def _work(given: dict[str, Any], reach: Callable[[int], None]) -> int:
         space.leave()
         if output is not None and "error" not in output:
             if "xcom" in output:
-                masked.protect(output, space.root, int(given["run"]["id"]))
+                hide = partial(redact, replacement=masked.MASK)
+                masked.protect(output, space.root, int(given["run"]["id"]), hide)
             output["receipt"] = space.receipt(time.time())
     except OSError as error:
         output = output and _failed("WorkspaceUnusable", workspace.failure(error))
@@ -166,7 +167,7 @@ def _instance(own: Supervisor) -> tuple[Any, Any]:
         _ti_context_from_server=server,
     )
     context = ti.get_template_context()
-    context.update(legacy.context_of(own.run))
+    context.update(legacy.context_of(own.run, own.dag))
     return ti, context
 
 

@@ -41,8 +41,22 @@ def _encoded(value: Any) -> bytes:
     return json.dumps(value, ensure_ascii=False, separators=(",", ":")).encode(errors="backslashreplace")
 
 
+def _is_json(value: Any) -> bool:
+    """pandas writes NaN for a missing value, and a step's output cannot hold that."""
+    try:
+        json.dumps(value, allow_nan=False)
+    except ValueError:
+        return False
+    return True
+
+
 def fit(xcom: dict[str, Any], room_bytes: int, root: Path | None, run: int) -> None:
     """Replaces the largest values by references until the rest fits. `root` None: the task has no workspace."""
+    for key in [key for key, value in xcom.items() if not _is_json(value)]:
+        if root is None:
+            del xcom[key]
+            raise ValueError(f"the XCom {key} has NaN or Infinity, which needs the workspace; replace them by None")
+        xcom[key] = stored(xcom[key], root, run)
     encoded = {key: _encoded(value) for key, value in xcom.items()}
     total = sum(map(len, encoded.values()))
     for key, data in sorted(encoded.items(), key=lambda each: -len(each[1])):

@@ -18,6 +18,8 @@ from cloudless.core.remembered import remembered
 from cloudless.core.spec import Container, Hook, PreStop, Probe, WorkloadSpec, all_containers
 
 _VARIABLE_LENGTH_MAX: Final = 2048
+_WITHIN_LENGTH_MIN: Final = 8
+_WITHIN_SECRET_MAX: Final = 16_384
 _ENDING: Final = r"(?:pass(?:wd|word|phrase)?|pwd|[_-]pw|secret|token|key(?:_base)?|salt|credentials?)"
 # Also with a suffix that tells several apart, as in DB_PASSWORD_2 and JWT_SECRET_OLD.
 _SUFFIX: Final = r"(?:[_-]?v?[0-9]{1,3}|[_-](?:old|new|previous|root|admin|value|hash|b64|base64|prod))?"
@@ -26,8 +28,7 @@ _VALUE: Final = r"""(?:"([^"]{1,1024})"|'([^']{1,1024})'|([^\s;&"']+))"""
 # `password=VALUE` in an option or a connection string, and `--password VALUE` in a script.
 _INLINE: Final = re.compile(rf"(?:{_ENDING}=|(?<!\S)-[\w.-]{{0,64}}?{_ENDING} +){_VALUE}", re.IGNORECASE)
 _IN_URL: Final = re.compile(r"://[^\s:/@]{0,256}:([^\s/]{1,1024})@")
-_LOGIN_IN_URL: Final = re.compile(r"://([^\s:/@]{0,256}):([^\s/]{8,1024})@")
-_IN_JSON: Final = re.compile(r'"password"\s*:\s*"((?:[^"\\]|\\.){8,1024})"')
+_LOGIN_IN_URL: Final = re.compile(r"://([^\s:/@]{0,256}):([^\s/]{1,1024})@")
 _TOKEN_IN_URL: Final = re.compile(r"://([^\s:/@]{16,1024})@")
 _IN_HEADER: Final = re.compile(r"\b(?:Bearer|Basic) +([\w.~+/=-]{8,4096})")
 # The short options of the clients that health checks run.
@@ -85,12 +86,20 @@ def passwords_among(variables: Iterable[tuple[str, str]]) -> frozenset[bytes]:
 def passwords_within(secrets: Iterable[bytes]) -> frozenset[bytes]:
     """Those in secrets that are a URL or JSON, as connections are. A short one, or one that is also the user's name, is
     a default such as `airflow`, which ordinary output is full of."""
-    found: set[str] = set()
-    for text in (each.decode(errors="replace") for each in secrets if len(each) <= _VARIABLE_LENGTH_MAX):
-        found.update(
-            form for user, each in _LOGIN_IN_URL.findall(text) if each != user for form in (each, unquote(each))
-        )
-        for each in _IN_JSON.findall(text):
-            with contextlib.suppress(ValueError):
-                found.add(json.loads(f'"{each}"'))
-    return frozenset(each.encode(errors="replace") for each in found)
+    texts = (each.decode(errors="replace") for each in secrets if len(each) <= _WITHIN_SECRET_MAX)
+    found = {each for text in texts for each in _within("", text) if len(each) >= _WITHIN_LENGTH_MIN}
+    return frozenset(each.encode(errors="replace") for each in found if not _NO_PASSWORD.fullmatch(each))
+
+
+def _within(name: str, value: object, depth: int = 4) -> Iterator[str]:
+    """The `extra` of a connection is JSON within JSON."""
+    if isinstance(value, dict) and depth:
+        yield from (found for key, each in value.items() for found in _within(key, each, depth - 1))
+    elif isinstance(value, str):
+        logins = [each for user, each in _LOGIN_IN_URL.findall(value) if each != user]
+        inline = ["".join(groups) for groups in _INLINE.findall(value)]
+        yield from (form for each in (*logins, *inline) for form in (each, unquote(each)))
+        yield from [value] if _NAME.search(name) else ()
+        if value.lstrip().startswith("{"):
+            with contextlib.suppress(ValueError, RecursionError):
+                yield from _within("", json.loads(value), depth)

@@ -11,6 +11,7 @@ from pathlib import Path
 
 import pytest
 
+from cloudless import airflow_runtime
 from cloudless.testing.airflow.fabric import require_airflow, result
 from cloudless.testing.airflow.server import ENDED, PYTHON
 
@@ -117,6 +118,12 @@ def test_the_import_gets_what_tasks_get_and_is_repeated_from_the_image(airflow_f
     assert "stale" not in ctl("get", "workflows").stdout
     ctl("run", "workflow/billing-b", "--wait", "--timeout", "5m")
 
+    ctl("configmap", "create", "airflow-variables", "--from-literal", "teams=a")
+    assert "paused workflow/billing-b" in ctl("workflow", "reimport").stderr
+    assert "stale" not in ctl("get", "workflows").stdout
+    ctl("configmap", "create", "airflow-variables", "--from-literal", "teams=a,b")
+    assert "workflow/billing-b configured" in ctl("workflow", "reimport").stdout
+
     ctl("workflow", "source", "billing-a", str(tmp_path / "back"))
     assert (tmp_path / "back/dags/billing.py").read_text() == BILLING
     assert (tmp_path / "back/include/q.sql").read_text() == "select 1"
@@ -131,6 +138,7 @@ OLD = """
 import os
 from airflow import DAG
 from airflow.datasets import Dataset
+from airflow.models.dataset import Dataset
 from airflow.operators import BashOperator
 from airflow.utils.decorators import apply_defaults
 from airflow.utils.helpers import chain
@@ -172,3 +180,26 @@ with DAG("call"):
     environment = os.environ | {"CLOUDLESS_AIRFLOW_PYTHON": str(PYTHON)}
     done = subprocess.run(command, env=environment, capture_output=True, text=True, check=False)
     assert "workflow/call is valid" in done.stdout, done.stderr
+
+
+NEIGHBOURS = """
+import pendulum
+from types import SimpleNamespace
+from airflow.sdk import DAG, CronDataIntervalTimetable
+from airflow_runtime import legacy
+dag, monday = DAG("d", schedule=CronDataIntervalTimetable("0 0 * * 1-5", "UTC")), pendulum.datetime(2026, 3, 9)
+for kind in ("scheduled", "manual"):
+    run = SimpleNamespace(logical_date=monday, data_interval_end=monday.add(days=1), run_type=kind)
+    template = dag.get_template_env().from_string("{{ prev_ds }} {{ prev_execution_date.day }} {{ next_ds_nodash }}")
+    print(template.render(legacy.context_of(run, dag)))
+"""
+
+
+def test_a_scheduled_run_has_the_neighbours_of_airflow_2_and_a_triggered_one_its_own_date(tmp_path):
+    require_airflow()
+    shutil.copytree(Path(airflow_runtime.__file__).parent, tmp_path / "airflow_runtime")
+    environment = os.environ | {"AIRFLOW_HOME": str(tmp_path)}
+    done = subprocess.run(
+        [PYTHON, "-c", NEIGHBOURS], cwd=tmp_path, env=environment, capture_output=True, text=True, check=False
+    )
+    assert done.stdout.splitlines()[-2:] == ["2026-03-06 6 20260310", "2026-03-09 9 20260309"], done.stderr

@@ -60,6 +60,18 @@ def test_a_new_version_from_another_directory_keeps_the_files_of_tasks(running, 
     assert run(running, "files", "second")["read[-1]"]["xcom"] == {"return_value": ["abcdefgi129south", 3]}
 
 
+def test_a_new_file_shares_its_projects_directory_and_a_project_of_the_same_name_does_not(running, project, tmp_path):
+    def directory(file, dag_id):
+        file.parent.mkdir(parents=True, exist_ok=True)
+        file.write_text(f"from airflow.sdk import DAG, task\nwith DAG({dag_id!r}): task(lambda: 1, task_id='t')()")
+        shown = running[0].ctl("diff", "-f", str(file), check=False).stdout
+        file.unlink()
+        return re.findall(r"projects/[\w-]+", shown)
+
+    assert directory(project / "dags/more.py", "more") == ["projects/shop"]
+    assert directory(tmp_path / "shop/dags/files.py", "other") == ["projects/shop-2"]
+
+
 def test_large_xcoms_are_mapped_over_and_served(running):
     found = run(running, "large", "first")
     assert found["measure[-1]"]["xcom"] == {"return_value": [["x", 358_000], ["y", 358_000]]}
@@ -77,10 +89,12 @@ def test_a_viewer_gets_no_large_xcom_because_it_is_not_masked(running):
 def test_tasks_get_the_values_of_secrets_in_xcoms_and_viewers_do_not(running):
     ctl = running[0].ctl
     ctl("secret", "create", "generic", "airflow", "--from-file", "REGION=-", stdin="north")
-    ctl("secret", "create", "generic", "airflow-connections", "--from-file", "shop=-", stdin="http://a:p%40ssW0rdX@db")
+    uri = "http://a:p%40ssW0rdX@db?api_key=heron-123456"
+    ctl("secret", "create", "generic", "airflow-connections", "--from-file", "shop=-", stdin=uri)
     found = run(running, "regions", "first")
-    assert found["use[-1]"]["xcom"] == {"return_value": [len("/data/north/out.csv"), len("p@ssW0rdX")]}
-    assert found["export[-1]"]["xcom"] == {"return_value": ["/data/[redacted]/out.csv", "[redacted]"]}
+    assert found["use[-1]"]["xcom"] == {"return_value": [len("/data/north/out.csv"), len("p@ssW0rdX"), 12]}
+    assert found["export[-1]"]["xcom"] == {"return_value": ["/data/[redacted]/out.csv", "[redacted]", "[redacted]"]}
+    assert found["older[-1]"]["xcom"] == {"return_value": "True True"}
     assert [found[f"load_{each}[-1]"]["state"] for each in ("north", "south")] == ["skipped", "success"]
     assert "the key absent of the secret airflow-connections" in log(running, "regions", "first", "unconnected")
 
@@ -121,7 +135,11 @@ def test_tasks_wait_for_the_node_of_the_workspace(running):
 
 def test_no_task_goes_on_in_a_replaced_volume(running, project):
     fabric = running[0]
+    assert "CLOUDLESS_WORKSPACE=off" in fabric.ctl("delete", "volume", "airflow-workspace", check=False).stderr
+    fabric.ctl("configmap", "create", "airflow", "--from-literal", "CLOUDLESS_WORKSPACE=off")
+    fabric.ctl("apply", "-f", str(project / "dags"))
     fabric.ctl("delete", "volume", "airflow-workspace", "--yes", "--wait")
+    fabric.ctl("configmap", "create", "airflow", "--from-literal", "CLOUDLESS_WORKSPACE=on")
     fabric.ctl("apply", "-f", str(project / "dags"))
     assert cleared(running, "second", "read")["state"] == "failed"
     assert "clear the run from its first task" in log(running, "files", "second", "read", 2)

@@ -4,10 +4,13 @@ from __future__ import annotations
 
 from typing import Final
 
+from cloudless.airflow_runtime import layout
 from cloudless.api.v1 import volume_pb2
 from cloudless.coordinator.access.core.rbac import EVERYWHERE
+from cloudless.coordinator.core.commands import Command
 from cloudless.coordinator.core.outcome import ApplyResult
 from cloudless.coordinator.core.state import State
+from cloudless.coordinator.rpc import access
 from cloudless.coordinator.rpc.backend import refuse_violations
 from cloudless.coordinator.rpc.call import current
 from cloudless.coordinator.rpc.kind import KindHandlers, PutRequest
@@ -17,14 +20,14 @@ from cloudless.coordinator.volumes.core.checks import check_of
 from cloudless.coordinator.volumes.core.schedules import followed_by, is_default_local, policy_of
 from cloudless.coordinator.volumes.core.transfers import shown
 from cloudless.coordinator.volumes.persistent.state import TABLE, DeleteVolume, PutVolume
-from cloudless.coordinator.volumes.snapshots import default_snapshots
+from cloudless.coordinator.volumes.snapshots import default_snapshots, mounts
 from cloudless.coordinator.volumes.snapshots.plan_standbys import default_obstacle
 from cloudless.core.model import Role
 from cloudless.core.replacing import replace
 from cloudless.core.spec import Metadata
 from cloudless.errors import FailedPrecondition
 from cloudless.resources.snapshotschedule.model import DEFAULT
-from cloudless.resources.volume.model import PersistentVolume, VolumeSpec, validate_volume
+from cloudless.resources.volume.model import PersistentVolume, VolumePhase, VolumeSpec, validate_volume
 
 
 class Volumes(KindHandlers[PersistentVolume, VolumeSpec]):
@@ -51,6 +54,20 @@ class Volumes(KindHandlers[PersistentVolume, VolumeSpec]):
             # The remedy that apply gives predates `volume move`, and cannot change because it is replicated state.
             remedy = f"cloudlessctl volume move {metadata.name} --to {spec.node}"
             raise FailedPrecondition(error.message, reason=error.reason, remedy=remedy) from None
+
+    def deletion(self, request: access.Named) -> Command:
+        """The tasks of DAGs hold the workspace only while they run, but none could start without it. The files of a
+        volume that is not ready may be gone, and then it must be replaced."""
+        state, (namespace, name) = self._backend.state, self.key(request)
+        volume = state.table(PersistentVolume).get((namespace, name))
+        is_ready = volume is not None and volume.status.phase is VolumePhase.READY and not volume.deleting
+        if name == layout.VOLUME and is_ready and (users := mounts.users(state, namespace, name)):
+            raise FailedPrecondition(
+                f"volume {namespace}/{name} has the files of Airflow's tasks, and is used by {mounts.title(users[0])}",
+                reason="VolumeInUse",
+                remedy=f"delete the DAGs first, or apply them with {layout.SETTING}=off in the config map `airflow`",
+            )
+        return super().deletion(request)
 
     def _located(self, metadata: Metadata, spec: VolumeSpec, revision: int | None) -> tuple[VolumeSpec, int | None]:
         """Checks the grant of a location. Returns the spec with its node, and the revision to expect."""

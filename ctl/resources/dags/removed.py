@@ -11,6 +11,7 @@ from cloudless.api.v1 import airflow_pb2, trigger_pb2, workflow_pb2
 from cloudless.ctl.app import App
 from cloudless.ctl.output import table
 from cloudless.manifest import Parsed
+from cloudless.resources.workflow.airflow import imports
 from cloudless.resources.workflow.manifest import WorkflowManifest
 
 
@@ -42,11 +43,21 @@ def _images(app: App, dag: Any) -> set[str]:
     return {each.image for step in steps for each in step.job.containers}
 
 
+def retire(app: App, name: str) -> None:
+    """No import would bring it up to date, so it must not be shown as stale."""
+    stored = rpc.GetWorkflow(app.client, workflow_pb2.GetWorkflowRequest(namespace=app.namespace, name=name)).workflow
+    if stored.metadata.annotations.get(imports.ANNOTATION, imports.RETIRED) != imports.RETIRED:
+        stored.metadata.annotations[imports.ANNOTATION] = imports.RETIRED
+        changed = {"metadata": stored.metadata, "spec": stored.spec, "expected_revision": stored.revision}
+        rpc.PutWorkflow(app.client, workflow_pb2.PutWorkflowRequest(**changed))
+
+
 def pause(app: App, removed: Sequence[Removed], *, dry_run: bool) -> None:
     for each in (each for each in removed if each.is_certain):
         if not dry_run:
             request = trigger_pb2.PauseWorkflowRequest(namespace=app.namespace, workflow=each.name)
             rpc.PauseWorkflow(app.client, request)
+            retire(app, each.name)
         what = f"{'would pause' if dry_run else 'paused'} workflow/{each.name}, which {each.file} no longer defines"
         app.note(table.safe(f"note: {what}; `cloudlessctl delete workflow {each.name}` removes it"))
     if others := ", ".join(each.name for each in removed if not each.is_certain):

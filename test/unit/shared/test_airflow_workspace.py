@@ -2,6 +2,7 @@
 
 import base64
 import json
+import math
 import os
 import subprocess
 import sys
@@ -191,7 +192,7 @@ SECRET = 'n\u00f6rth "a/b"'
 )
 def test_an_xcom_that_a_node_masks_reaches_the_next_task_whole(tmp_path, xcom, capsys):
     output = {"xcom": dict(xcom), "skip": ["load_5432"]}
-    masked.protect(output, tmp_path, 5432, {"REGION": SECRET, "PORT": "5432"})
+    masked.protect(output, tmp_path, 5432, str, {"REGION": SECRET, "PORT": "5432"})
     (tmp_path / "cloudless-output.json").write_text(json.dumps(output))
     forms = redaction.forms_of([SECRET.encode(), b"5432"])
     shown = json.loads(outputs.read_output(tmp_path, lambda x: redaction.replace_forms(x, forms), {"exact", "skip"}))
@@ -203,7 +204,17 @@ def test_an_xcom_that_a_node_masks_reaches_the_next_task_whole(tmp_path, xcom, c
 
 def test_an_ordinary_xcom_has_no_copy_and_a_masked_one_without_a_copy_is_named(tmp_path, capsys):
     output = {"xcom": {"return_value": "/opt/airflow/data"}}
-    masked.protect(output, tmp_path, 1, {"AIRFLOW_HOME": "/opt/airflow", "AIRFLOW_CONN_A": "x://airflow:airflow@db"})
+    masked.protect(
+        output, tmp_path, 1, str, {"AIRFLOW_HOME": "/opt/airflow", "AIRFLOW_CONN_A": "x://airflow:airflow@db"}
+    )
     assert (output, list(tmp_path.iterdir())) == ({"xcom": {"return_value": "/opt/airflow/data"}}, [])
     masked.xcom_of({"xcom": {"path": "/[redacted]"}}, "path", None)
     assert "the XCom path has [redacted]" in capsys.readouterr().err
+
+
+def test_nan_is_passed_through_the_workspace_or_refused_by_name(tmp_path):
+    xcom = {"rows": [{"price": math.nan}]}
+    with pytest.raises(ValueError, match="the XCom rows has NaN"):
+        xcoms.fit(dict(xcom), 1000, None, 1)
+    xcoms.fit(xcom, 1000, tmp_path, 1)
+    assert math.isnan(xcoms.value_of(json.loads(json.dumps(xcom, allow_nan=False))["rows"], tmp_path)[0]["price"])

@@ -15,6 +15,7 @@ from cloudless.airflow_runtime import CONNECTIONS, SETTINGS, VARIABLES
 from cloudless.airflow_runtime.names import variable_name
 
 ANNOTATION: Final = "cloudless.dev/dag-import"
+RETIRED: Final = "retired"  # in place of a record: its project no longer defines the DAG
 PREFIXES: Final = {VARIABLES: "AIRFLOW_VAR_", CONNECTIONS: "AIRFLOW_CONN_", SETTINGS: ""}  # by secret
 CONFIG_MAPS: Final = (SETTINGS, VARIABLES)
 # A setting is `env:NAME`, or `key:KEY` of the config map of the variables. A read may end in `*`.

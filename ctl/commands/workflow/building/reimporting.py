@@ -35,12 +35,17 @@ def reimport(app: App, names: Sequence[str]) -> list[Outcome]:
     for name in names or [name for name, each in stored.items() if each.source.stale_settings]:
         if name not in (each.name for each in outcomes):
             outcomes += _applied(app, _read(app, stored[name], stored))
+            if name not in (each.name for each in outcomes):  # also if it was paused before
+                removed.retire(app, name)
     return outcomes
 
 
 def _read(app: App, workflow: Any, stored: dict[str, Any]) -> Parsed:
     annotations, pinned = workflow.metadata.annotations, stored_project.image_in(workflow)
     record = imports.decoded(annotations.get(imports.ANNOTATION, ""))
+    if annotations.get(imports.ANNOTATION) == imports.RETIRED:
+        what = f"its project no longer defines workflow/{workflow.metadata.name}"
+        raise FailedPrecondition(what, reason="NoStoredProject", remedy="name another DAG of that project, or none")
     if record is None or pinned is None:
         raise _not_stored(workflow.metadata.name)
     with tempfile.TemporaryDirectory(prefix="cloudless-dags-") as work:
@@ -71,6 +76,8 @@ def _is_newer(app: App, workflow: Any, image: PinnedImage) -> bool:
     """A DAG that was applied since, from other files, must not go back."""
     other = workflow and stored_project.image_in(workflow)
     if workflow is None or (other and other.reference == image.reference):
+        return False
+    if workflow.metadata.annotations.get(imports.ANNOTATION) == imports.RETIRED:
         return False
     app.note(f"note: workflow/{workflow.metadata.name} was last applied from other files, and stays as it is")
     return True

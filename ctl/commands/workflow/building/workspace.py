@@ -6,13 +6,14 @@ import contextlib
 import dataclasses
 import json
 import re
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
+from itertools import chain, count
 from pathlib import Path
 from typing import Final
 
 from cloudless.airflow_runtime import PACKAGE, layout
 from cloudless.api import rpc
-from cloudless.api.v1 import configmap_pb2, quota_pb2, volume_pb2, workflow_pb2
+from cloudless.api.v1 import airflow_pb2, configmap_pb2, quota_pb2, volume_pb2, workflow_pb2
 from cloudless.core.quick import replace
 from cloudless.core.spec import WorkloadSpec
 from cloudless.ctl.app import App
@@ -54,21 +55,36 @@ def with_workspace(app: App, parsed: Parsed) -> Parsed:
 def _directories(app: App, dags: Sequence[WorkflowManifest], *, is_asked: bool) -> dict[tuple[str, str], str]:
     """For each DAG that gets the workspace, its project's directory there. A stored DAG keeps its own wherever its
     files are now. One that has none is not moved to one node unasked, and nor are new DAGs of its project."""
-    stored = {each.key: _stored_directory(app, each) for each in dags}
+    stored = {each.key: _stored_directory(app, each.metadata.name) for each in dags}
     found: dict[tuple[str, str], str] = {}
-    for root in {_root(each) for each in dags}:
+    for root in sorted({_root(each) for each in dags}):
         own = {each.key: stored[each.key] for each in dags if _root(each) == root}
-        name = re.sub(r"[^\w-]+", "-", root.name, flags=re.ASCII).strip("-")[:100] or "default"
         known = next(filter(None, own.values()), None)
         if known or is_asked or "" not in own.values():
-            kept = (key for key, each in own.items() if is_asked or each != "")
-            found |= {key: own[key] or known or layout.PROJECTS + name for key in kept}
+            known = known or _new_directory(app, root, dags, taken=found.values())
+            found |= {key: each or known for key, each in own.items() if is_asked or each != ""}
     if len(found) < len(dags):
         app.note(
             f"note: the tasks of {len(dags) - len(found)} of these DAGs share no files, as before; to give them a "
             f"workspace on one node, {_TURN_ON.format(app.namespace)}"
         )
     return found
+
+
+def _new_directory(app: App, root: Path, applied: Sequence[WorkflowManifest], *, taken: Iterable[str]) -> str:
+    """Two projects in one directory would read each other's data, and many are in a directory `airflow`. A stored DAG
+    is of this project if its file is here, and is not one of those that now define other DAGs."""
+    files, used = {Path(each.file).resolve() for each in applied}, set(taken)
+    for dag in rpc.ListDags(app.client, airflow_pb2.ListDagsRequest(namespace=app.namespace)).dags:
+        if dag.file and (directory := _stored_directory(app, dag.name)):
+            if (file := root / dag.file).is_file() and file.resolve() not in files:
+                return directory
+            used.add(directory)
+    name = layout.PROJECTS + (re.sub(r"[^\w-]+", "-", root.name, flags=re.ASCII).strip("-")[:100] or "default")
+    free = next(each for each in chain([name], (f"{name}-{number}" for number in count(2))) if each not in used)
+    if free != name:
+        app.note(f"note: other DAGs have their files in {name} of volume/{layout.VOLUME}, so these get {free}")
+    return free
 
 
 def _exists(app: App) -> bool:
@@ -118,9 +134,9 @@ def _root(document: WorkflowManifest) -> Path:
     return next((each.parent for each in (directory, *directory.parents) if each.name == "dags"), directory)
 
 
-def _stored_directory(app: App, document: WorkflowManifest) -> str | None:
+def _stored_directory(app: App, name: str) -> str | None:
     """Empty: the stored DAG's tasks have no workspace. None: it has no tasks yet."""
-    request = workflow_pb2.GetWorkflowRequest(namespace=app.namespace, name=document.metadata.name)
+    request = workflow_pb2.GetWorkflowRequest(namespace=app.namespace, name=name)
     try:
         steps = rpc.GetWorkflow(app.client, request).workflow.spec.steps
     except NotFound:

@@ -113,7 +113,8 @@ with DAG("regions"):
 
     @task
     def export():
-        return [f"/data/{os.environ['REGION']}/out.csv", Connection.get("shop").password]
+        shop = Connection.get("shop")
+        return [f"/data/{os.environ['REGION']}/out.csv", shop.password, shop.extra_dejson["api_key"]]
 
     @task
     def use(found):
@@ -125,6 +126,8 @@ with DAG("regions"):
 
     use(export())
     choose() >> [EmptyOperator(task_id="load_north"), EmptyOperator(task_id="load_south")]
+
+    BashOperator(task_id="older", bash_command="echo {{ prev_ds == ds }} {{ next_ds_nodash == ds_nodash }}")
 
     @task
     def unconnected():

@@ -110,7 +110,8 @@ def test_each_reader_of_a_replicas_output_uses_the_mask():
 
 
 def test_a_password_within_a_secret_is_masked_in_logs_and_a_default_one_is_not():
-    connections = (b"postgres://etl:p%40ssW0rdLong@db", b'{"password": "a\\"b-1234567"}', b"x://postgres:postgres@db")
+    described = json.dumps({"password": 'a"b-1234567', "extra": json.dumps({"api_key": "heron-1234"})}).encode()
+    connections = (b"postgres://etl:p%40ssW0rdLong@db?token=plum%2F12345", described, b"x://postgres:postgres@db")
     held = SecretValues(connections, replica="within")
-    shown = ReplicaMask("within", None).output('p@ssW0rdLong a"b-1234567 postgres')
-    assert (shown, held.replica) == ("[redacted] [redacted] postgres", "within")
+    shown = ReplicaMask("within", None).output('p@ssW0rdLong plum/12345 a"b-1234567 heron-1234 postgres')
+    assert (shown, held.replica) == (f"{'[redacted] ' * 4}postgres", "within")
