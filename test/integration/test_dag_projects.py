@@ -32,7 +32,7 @@ from cleaning import clean
 from src.rates import RATE
 
 with DAG("layout"):
-    @task(task_id=open("/opt/airflow/config/name.txt").read())
+    @task(task_id=open("/opt/airflow/config/name.txt").read() + "/opt/airflow/data".replace("/", "_"))
     def work():
         pathlib.Path("/opt/airflow/data/out.csv").write_text(clean(open("/srv/seeds/a.csv").read()))
         return [
@@ -69,7 +69,7 @@ def test_the_import_and_the_tasks_find_the_project_where_airflows_images_have_it
     write(tmp_path, files | {"scripts/cleaning.py": "clean = str.strip", "src/rates.py": "RATE = 7", ".env": "A=b"})
     airflow_fabric[0].ctl("apply", "-f", str(tmp_path))
     expected = ["1,2", 7, "/opt/airflow", "/opt/airflow", "live", True, False, 50000]
-    assert xcoms(airflow_fabric, "layout", "first") == {"load[-1]": expected}
+    assert xcoms(airflow_fabric, "layout", "first") == {"load_opt_airflow_data[-1]": expected}
 
 
 BILLING = """

@@ -88,14 +88,14 @@ def test_a_viewer_gets_no_large_xcom_because_it_is_not_masked(running):
 
 def test_tasks_get_the_values_of_secrets_in_xcoms_and_viewers_do_not(running):
     ctl = running[0].ctl
-    ctl("secret", "create", "generic", "airflow", "--from-file", "REGION=-", stdin="north")
+    ctl("secret", "create", "generic", "airflow", "--from-file", "REGION=-", stdin="iberia")
     uri = "http://a:p%40ssW0rdX@db?api_key=heron-123456"
     ctl("secret", "create", "generic", "airflow-connections", "--from-file", "shop=-", stdin=uri)
     found = run(running, "regions", "first")
-    assert found["use[-1]"]["xcom"] == {"return_value": [len("/data/north/out.csv"), len("p@ssW0rdX"), 12]}
+    assert found["use[-1]"]["xcom"] == {"return_value": [len("/data/iberia/out.csv"), len("p@ssW0rdX"), 12]}
     assert found["export[-1]"]["xcom"] == {"return_value": ["/data/[redacted]/out.csv", "[redacted]", "[redacted]"]}
     assert found["older[-1]"]["xcom"] == {"return_value": "True True"}
-    assert [found[f"load_{each}[-1]"]["state"] for each in ("north", "south")] == ["skipped", "success"]
+    assert [found[f"load_{each}[-1]"]["state"] for each in ("iberia", "south")] == ["skipped", "success"]
     assert "the key absent of the secret airflow-connections" in log(running, "regions", "first", "unconnected")
 
 

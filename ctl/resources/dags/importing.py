@@ -30,17 +30,18 @@ class Importer:
     settings: Settings | None
 
     def imported(self, here: Callable[..., Imported] | None, image: Callable[[], PinnedImage] | None) -> Imported:
-        """Only a node gets the values of secrets, so files that read one are imported again in a job. Raises
-        CloudlessError."""
+        """Only a node gets the values of secrets, and has the project at its real path. Files that need either are
+        imported again in a job. Raises CloudlessError."""
         if here is not None:
             shell = self._shell()
             found = here(self.files, shell | dict(self._known.config_maps.get(SETTINGS, {})), self._given(shell))
-            if not (secrets := described(self._known.confidential(found.reads))):
+            lacking = described(self._known.confidential(found.reads))
+            if not (lacking := lacking + ["the project's own path"] * found.has_local_path):
                 return self._checked(found, shell)
             if image is None:
-                self._warn(f"this command starts no job, so the DAG files are read without {listed(secrets)}")
+                self._warn(f"this command starts no job, so the DAG files are read without {listed(lacking)}")
                 return self._checked(found, shell)
-            self.app.note(table.safe(f"note: the DAG files read {listed(secrets)}, which only a job can get"))
+            self.app.note(table.safe(f"note: the DAG files read {listed(lacking)}, which only a job can get"))
         assert image is not None
         shell = {name: value for name, value in self._shell().items() if name.startswith(_OF_AIRFLOW)}
         return self._checked(

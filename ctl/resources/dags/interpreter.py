@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import dataclasses
 import errno
 import hashlib
 import io
@@ -67,6 +68,7 @@ class Imported:
     description: Description
     reads: tuple[str, ...]  # the settings that the files looked for
     leaks: tuple[str, ...]  # the secrets whose values they put into a DAG
+    has_local_path: bool = False  # a DAG is made from the place of the files on this machine, such as a task's id
 
 
 def stage(image: DagImage, target: Path) -> None:
@@ -115,7 +117,9 @@ def describe(
         name: re.sub(rf"^(?={PROJECT}\b|{ASTRONOMER}\b)", lambda _: str(staged), each) for name, each in kept.items()
     }
     _run(command, "import the DAG files", remedy, msgspec.json.encode(given), cwd=(staged / RUNTIME).parent, env=kept)
-    return _decoded((output.read_bytes() if output.exists() else b"").replace(bytes(staged), b""))
+    data = (output.read_bytes() if output.exists() else b"").replace(bytes(staged), b"")
+    unique = staged.name.rpartition("-")[2].encode()
+    return dataclasses.replace(_decoded(data), has_local_path=unique in data.lower())
 
 
 def is_relocated(path: str) -> bool:

@@ -92,10 +92,13 @@ def setup_of(dags: Path) -> Setup:
         found = read(directory)
         if found.dags() == dags or (found.files and directory == dags.parent == root):
             setup = found
-            break
+            if any(each.name != "airflow.cfg" for each in found.files):  # else a Compose file above may mount it
+                break
         setup.warnings += found.warnings if directory == root else []
         if directory == top:
             break
+    if setup.base != root and not is_shared(root):
+        _config(setup, root / "airflow.cfg")
     for directory in (each for each in dict.fromkeys((setup.base, root, dags)) if not is_shared(each)):
         _environment_file(setup, directory / ".env")  # code often loads it itself
         setup.packages += re.sub(r"#.*", "", text_of(directory / "packages.txt")).split()
@@ -109,7 +112,7 @@ def read(directory: Path) -> Setup:
     candidates = [path for each in places for path in sorted(each.glob("*.y*ml"), key=lambda x: (len(x.name), x))]
     composed = [path for path in candidates if _COMPOSE.fullmatch(path.name) and "override" not in path.name]
     if not any(_compose(setup, path) for path in composed):
-        for path in (each / name for each in places for name in ("Dockerfile", "Dockerfile.airflow")):
+        for path in (each / name for each in places for name in ("Dockerfile", "dockerfile", "Dockerfile.airflow")):
             if _dockerfile(setup, path, directory):
                 break
     _astronomer(setup, directory)
@@ -231,7 +234,8 @@ def _service(setup: Setup, service: Mapping[str, Any], path: Path, known: Mappin
         name = _expanded(_scalar(_mapping(each).get("path", each)), known)
         _environment_file(setup, _path(path.parent, name))
     _pip(setup, _words(setup.value("_PIP_ADDITIONAL_REQUIREMENTS")), path.parent)
-    for command in re.split(r"&&|;|\n", " ".join(map(_scalar, _list(service.get("command"))))):
+    script = " ".join(_scalar(each) for key in ("entrypoint", "command") for each in _list(service.get(key)))
+    for command in re.split(r"&&|;|\n", script):
         if found := re.search(r"\bpip3? install (.*)", command):
             _pip(setup, _words(found[1]), path.parent)
 

@@ -125,7 +125,7 @@ with DAG("regions"):
         return "load_south"
 
     use(export())
-    choose() >> [EmptyOperator(task_id="load_north"), EmptyOperator(task_id="load_south")]
+    choose() >> [EmptyOperator(task_id="load_iberia"), EmptyOperator(task_id="load_south")]
 
     BashOperator(task_id="older", bash_command="echo {{ prev_ds == ds }} {{ next_ds_nodash == ds_nodash }}")
 

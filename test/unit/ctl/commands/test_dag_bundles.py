@@ -246,3 +246,12 @@ def test_an_ignored_dag_file_is_applied_with_a_warning_unless_airflow_ignores_it
 def test_a_project_of_airflow_2_keeps_its_data_intervals(tmp_path, image, stated, cron, delta):
     found = project(tmp_path, {"dags/a.py": DAG, "Dockerfile": f"FROM {image}\n{stated}"}).environment()
     assert [found.get(f"AIRFLOW__SCHEDULER__CREATE_{x}_DATA_INTERVALS") for x in ("CRON", "DELTA")] == [cron, delta]
+
+
+@pytest.mark.parametrize("argument", [".", "airflow", "airflow/dags"])
+def test_requirements_that_an_entrypoint_installs_count(tmp_path, argument):
+    service = {"image": "own-airflow", "entrypoint": 'bash -c "pip install -r /wanted.txt && airflow scheduler"'}
+    service["volumes"] = ["./airflow:/opt/airflow", "./wanted.txt:/wanted.txt"]
+    files = {"airflow/dags/a.py": DAG, "wanted.txt": "faker", "compose.yml": json.dumps({"services": {"own": service}})}
+    files["airflow/airflow.cfg"] = "[core]\nload_examples = False"
+    assert "faker" in project(tmp_path, files, argument).requirements()
