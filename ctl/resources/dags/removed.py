@@ -48,8 +48,9 @@ def retire(app: App, name: str) -> None:
     stored = rpc.GetWorkflow(app.client, workflow_pb2.GetWorkflowRequest(namespace=app.namespace, name=name)).workflow
     if stored.metadata.annotations.get(imports.ANNOTATION, imports.RETIRED) != imports.RETIRED:
         stored.metadata.annotations[imports.ANNOTATION] = imports.RETIRED
-        changed = {"metadata": stored.metadata, "spec": stored.spec, "expected_revision": stored.revision}
-        rpc.PutWorkflow(app.client, workflow_pb2.PutWorkflowRequest(**changed))
+        request = workflow_pb2.PutWorkflowRequest(metadata=stored.metadata, spec=stored.spec)
+        request.expected_revision = stored.revision
+        rpc.PutWorkflow(app.client, request)
 
 
 def pause(app: App, removed: Sequence[Removed], *, dry_run: bool) -> None:
