@@ -1,5 +1,5 @@
-"""Nodes remove the values of secrets from a step's output, which viewers read. Later tasks need their XComs whole, so
-XComs that may be affected have an exact copy in the workspace."""
+"""Nodes remove the values of secrets from a step's output, which viewers read, and sort the keys of its objects. Later
+tasks need their XComs as they were pushed, so XComs that may be affected have an exact copy in the workspace."""
 
 from __future__ import annotations
 
@@ -32,23 +32,28 @@ def protect(
     which of its environment's variables are from secrets, so each of them counts. Raises OSError."""
     shown = _hidden(output["xcom"], hide)
     text, values = _text(shown), {value for name, value in environment.items() if not _OWN.fullmatch(name)}
-    if any(form in text for value in (MASK, *values) for form in _forms(value)):
+    is_sorted = all(_text(each) == _text(each, sort_keys=True) for each in json.loads(text).values())
+    if not is_sorted or any(form in text for value in (MASK, *values) for form in _forms(value)):
         output["exact"], output["xcom"] = xcoms.stored(output["xcom"], root, run), shown
 
 
 def xcom_of(output: Mapping[str, Any], key: str, root: Path | None) -> Any:
     """As the task pushed it, or a reference to a large one. Raises KeyError, and XComGone."""
     found = output.get("xcom", {})
-    if "exact" in output and (key not in found or MASK in _text(found[key])):
-        return xcoms.value_of(output["exact"], root)[key]
+    if "exact" in output:
+        try:
+            return xcoms.value_of(output["exact"], root)[key]
+        except xcoms.XComGone:
+            if MASK in _text(found):
+                raise
     if MASK in _text(found[key]):
         what = f"the XCom {key} has {MASK}, which may stand for the value of a secret"
         sys.stderr.write(f"warning: {what}; only tasks with the workspace that succeed can pass such values on\n")
     return found[key]
 
 
-def _text(value: Any) -> str:
-    return json.dumps(value, ensure_ascii=False)
+def _text(value: Any, *, sort_keys: bool = False) -> str:
+    return json.dumps(value, ensure_ascii=False, sort_keys=sort_keys)
 
 
 def _forms(value: str) -> Iterator[str]:

@@ -57,7 +57,10 @@ def requirements_of(listed: Iterable[Path], setup: Setup, code: Iterable[Path]) 
     if "numpy" not in stated and any(re.match(r"pandas *== *(1\.|2\.[01]\b)", line) for line in lines):
         lines, stated = [*lines, "numpy<2"], stated | {"numpy"}  # those releases do not state this limit
     extras = next((each[1] for each in airflows if each[1]), "")
-    every = (f"apache-airflow{extras}=={AIRFLOW_VERSION}", *lines, *sorted(_bundled(code) - stated))
+    added = sorted(_bundled(code) - stated)
+    if any(re.match(r"numpy *(== *1\.|< *2\b)", line) for line in lines):  # its later releases fail on import then
+        added = [f"{each}<18" if each == "pyarrow" else each for each in added]
+    every = (f"apache-airflow{extras}=={AIRFLOW_VERSION}", *lines, *added)
     return Requirements(tuple(dict.fromkeys(every)), version, tuple(map(_name, bound)))
 
 
@@ -94,7 +97,8 @@ def _bundled(files: Iterable[Path]) -> set[str]:
         used += [name for name in ("postgres", "sqlite") if name in text.lower()]
     found = {f"apache-airflow-providers-{name.replace('.', '-')}" for name in used}
     found |= {"pandas"} if re.search(r"\.get_(pandas_)?df\(", text) else set()
-    return found | {package for name, package in _MODULES.items() if re.search(rf"^{name}\b", modules, re.M)}
+    found |= {package for name, package in _MODULES.items() if re.search(rf"^{name}\b", modules, re.M)}
+    return found | ({"pyarrow"} if "pandas" in found else set())  # Airflow stores a DataFrame in an XCom as Parquet
 
 
 def _lines(path: Path, seen: set[Path]) -> Iterator[str]:

@@ -202,6 +202,15 @@ def test_an_xcom_that_a_node_masks_reaches_the_next_task_whole(tmp_path, xcom, c
     assert capsys.readouterr().err == ""
 
 
+def test_the_keys_of_an_xcom_keep_their_order_which_becomes_that_of_columns(tmp_path):
+    output = {"xcom": {"rows": [{"region": "North", "quantity": 3}]}}
+    masked.protect(output, tmp_path, 1, str, {})
+    (tmp_path / "cloudless-output.json").write_text(json.dumps(output))
+    shown = json.loads(outputs.read_output(tmp_path, str))
+    assert list(masked.xcom_of(shown, "rows", tmp_path)[0]) == ["region", "quantity"]
+    assert list(masked.xcom_of(shown, "rows", None)[0]) == ["quantity", "region"]
+
+
 def test_an_ordinary_xcom_has_no_copy_and_a_masked_one_without_a_copy_is_named(tmp_path, capsys):
     output = {"xcom": {"return_value": "/opt/airflow/data"}}
     masked.protect(

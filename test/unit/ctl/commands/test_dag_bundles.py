@@ -67,7 +67,7 @@ def test_requirements_get_the_supported_airflow(tmp_path):
     more = "apache-airflow-providers-ftp\n-r requirements.txt"
     write(tmp_path, {"dags/a.py": DAG + imports, "requirements.txt": listed, "more.txt": more})
     (bundle,), _ = divide([str(tmp_path / "dags/a.py")], recursive=False)
-    assert bundle.requirements() == ["apache-airflow[http]==3.3.2", "apache-airflow-providers-ftp", "pandas"]
+    assert bundle.requirements() == ["apache-airflow[http]==3.3.2", "apache-airflow-providers-ftp", "pandas", "pyarrow"]
 
 
 COMPOSE = """
@@ -255,3 +255,8 @@ def test_requirements_that_an_entrypoint_installs_count(tmp_path, argument):
     files = {"airflow/dags/a.py": DAG, "wanted.txt": "faker", "compose.yml": json.dumps({"services": {"own": service}})}
     files["airflow/airflow.cfg"] = "[core]\nload_examples = False"
     assert "faker" in project(tmp_path, files, argument).requirements()
+
+
+def test_an_old_pandas_gets_a_numpy_and_a_pyarrow_of_its_time(tmp_path):
+    bundle = project(tmp_path, {"dags/a.py": DAG + "import pandas", "requirements.txt": "pandas==1.5.3"})
+    assert bundle.requirements()[1:] == ["pandas==1.5.3", "numpy<2", "pyarrow<18"]
