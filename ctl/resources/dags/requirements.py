@@ -61,6 +61,8 @@ def requirements_of(listed: Iterable[Path], setup: Setup, code: Iterable[Path]) 
     if any(re.match(r"numpy *(== *1\.|< *2\b)", line) for line in lines):  # its later releases fail on import then
         added = [f"{each}<18" if each == "pyarrow" else each for each in added]
     every = (f"apache-airflow{extras}=={AIRFLOW_VERSION}", *lines, *added)
+    if version[:1] in ("1", "2"):  # its images had pandas 2 or older; pandas 3 silently ignores chained assignments
+        every = tuple("pandas<3" if each == "pandas" else each for each in every)
     return Requirements(tuple(dict.fromkeys(every)), version, tuple(map(_name, bound)))
 
 

@@ -260,3 +260,9 @@ def test_requirements_that_an_entrypoint_installs_count(tmp_path, argument):
 def test_an_old_pandas_gets_a_numpy_and_a_pyarrow_of_its_time(tmp_path):
     bundle = project(tmp_path, {"dags/a.py": DAG + "import pandas", "requirements.txt": "pandas==1.5.3"})
     assert bundle.requirements()[1:] == ["pandas==1.5.3", "numpy<2", "pyarrow<18"]
+
+
+@pytest.mark.parametrize(("stated", "wanted"), [("", "pandas<3"), ("pandas", "pandas<3"), ("pandas>=3", "pandas>=3")])
+def test_a_project_of_airflow_2_gets_the_pandas_of_its_images(tmp_path, stated, wanted):
+    files = {"dags/a.py": DAG + "import pandas", "requirements.txt": f"apache-airflow==2.9.3\n{stated}"}
+    assert project(tmp_path, files).requirements()[1:] == [wanted, "pyarrow"]
