@@ -67,7 +67,12 @@ def test_requirements_get_the_supported_airflow(tmp_path):
     more = "apache-airflow-providers-ftp\n-r requirements.txt"
     write(tmp_path, {"dags/a.py": DAG + imports, "requirements.txt": listed, "more.txt": more})
     (bundle,), _ = divide([str(tmp_path / "dags/a.py")], recursive=False)
-    assert bundle.requirements() == ["apache-airflow[http]==3.3.2", "apache-airflow-providers-ftp", "pandas", "pyarrow"]
+    assert bundle.requirements() == [
+        "apache-airflow[http]==3.3.2",
+        "apache-airflow-providers-ftp",
+        "pandas<3",
+        "pyarrow",
+    ]
 
 
 COMPOSE = """
