@@ -69,7 +69,7 @@ def reimport(
     names: Annotated[tuple[str, ...], typer.Argument(metavar="[WORKFLOW...]")] = (),
     format: options.DataOutput = "table",
 ) -> None:
-    """Import stored Airflow projects again, with today's variables, connections and settings.
+    """Import stored Airflow projects again, with the current variables and settings.
 
     A DAG file may read these while it is imported, to decide its tasks or its schedule. When one of them changes, `get
     workflows` shows the workflow as stale. This command needs none of the original files: a job imports the project
