@@ -622,6 +622,7 @@ class Agent:
             log_archive.run(),
             follow_logs(supervisor, router.log_path, watcher),
             device.poll(runtimes, session, owner, lambda: last_usage[0], towards=addresses),
+            _for_ever(device.follow_runtimes(runtimes, session, owner)),
             device.follow_owner(runtimes, session, owner, rules),
             _for_ever(conditions.ask_programs()),
             rules.run(),

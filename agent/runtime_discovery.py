@@ -117,9 +117,17 @@ class Runtimes:
         names = self.config.runtime.names
         return (*names, unsandboxed.RUNTIME) if "process" in names and not users.is_root() else names
 
-    async def retry_missing(self) -> bool:
-        """Retries the missing runtimes, and returns whether any started."""
-        return any([await self._try(name) for name in list(self._missing)])
+    async def await_missing(self) -> bool:
+        """Retries the missing runtimes until one starts. Returns False if none is missing.
+
+        The first retries come soon: containerd may be starting beside the agent, and under proot a call can fail once.
+        """
+        backoff = Backoff(first_s=1.0, max_s=60.0)
+        while self._missing:
+            await asyncio.sleep(backoff.fail())
+            if any([await self._try(name) for name in list(self._missing)]):
+                return True
+        return False
 
     async def describe(self) -> Sequence[tuple[RuntimeInfo, tuple[Feature, ...]]]:
         """The input of `device.detect`: every configured runtime, with the reason if it is missing."""

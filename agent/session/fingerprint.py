@@ -140,6 +140,13 @@ class DeviceWatch:
             group.create_task(owner.run(note))
             group.create_task(report())
 
+    async def follow_runtimes(self, runtimes: Runtimes, session: Session, owner: OwnerWatch) -> None:
+        """Reports each runtime that starts late. Returns when none is missing."""
+        while await runtimes.await_missing():
+            await self.detect(runtimes, owner)
+            session.device_changed()
+            session.endpoints_changed()
+
     async def poll(
         self,
         runtimes: Runtimes,
@@ -149,8 +156,8 @@ class DeviceWatch:
         *,
         towards: Callable[[], Sequence[str]],
     ) -> None:
-        """Polls cheaply for rare changes: a new runtime, addresses, power and the link. A change of the source address
-        used to reach the coordinators (`towards`) is detected immediately. Runs until cancelled."""
+        """Polls cheaply for rare changes: addresses, power and the link. A change of the source address used to
+        reach the coordinators (`towards`) is detected immediately. Runs until cancelled."""
         from cloudless.agent.device.network import addresses, source_address
 
         def current_source() -> str:
@@ -170,11 +177,10 @@ class DeviceWatch:
                     session.rotate()
                     if self._overlay is not None:
                         self._overlay.moved()
-            came = await runtimes.retry_missing()
             now, known = usage(), self.known
             link = (now.power_source or known.power_source, now.metered if now.power_source else known.metered)
             moved = addresses(system, bridge=bridge) != known.addresses
-            if await self._scan_gpus() or came or moved or link != (known.power_source, known.metered):
+            if await self._scan_gpus() or moved or link != (known.power_source, known.metered):
                 await self.detect(runtimes, owner)
                 log.info("device.changed", addresses=list(self.known.addresses), power=self.known.power_source)
                 session.device_changed()
