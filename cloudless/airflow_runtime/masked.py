@@ -1,5 +1,6 @@
 """Nodes remove the values of secrets from a step's output, which viewers read, and sort the keys of its objects. Later
-tasks need their XComs as they were pushed, so XComs that may be affected have an exact copy in the workspace."""
+tasks need their XComs as they were pushed, so the output has the order of the keys, and XComs that may be masked have an
+exact copy in the workspace."""
 
 from __future__ import annotations
 
@@ -13,9 +14,10 @@ from pathlib import Path
 from typing import Any
 from urllib.parse import quote, quote_plus
 
-from . import xcoms
+from . import key_order, xcoms
 
 MASK = "[redacted]"
+_ORDER_LOST = "lost"
 _VALUE_CHARS_MIN = 4  # nodes mask no shorter value
 _OWN = re.compile(r"CLOUDLESS_\w+|AIRFLOW_HOME|HOME|PWD|(PYTHON)?PATH")
 _ENVIRONMENT = dict(os.environ)  # before the task changes it
@@ -23,17 +25,22 @@ _ENVIRONMENT = dict(os.environ)  # before the task changes it
 
 def protect(
     output: dict[str, Any],
-    root: Path,
+    root: Path | None,
     run: int,
     hide: Callable[[str], str],
     environment: Mapping[str, str] = _ENVIRONMENT,
 ) -> None:
     """`hide` is Airflow's masker, which also knows the passwords within connections and variables. A task cannot tell
-    which of its environment's variables are from secrets, so each of them counts. Raises OSError."""
+    which of its environment's variables are from secrets, so each of them counts. `root` None: the task has no
+    workspace. Raises OSError."""
+    order = key_order.recorded(dict(sorted(json.loads(_text(output["xcom"])).items())))
+    if order:
+        output["order"] = order if len(order) <= key_order.BYTES_MAX else _ORDER_LOST
+    if root is None:
+        return
     shown = _hidden(output["xcom"], hide)
     text, values = _text(shown), {value for name, value in environment.items() if not _OWN.fullmatch(name)}
-    is_sorted = all(_text(each) == _text(each, sort_keys=True) for each in json.loads(text).values())
-    if not is_sorted or any(form in text for value in (MASK, *values) for form in _forms(value)):
+    if len(order) > key_order.BYTES_MAX or any(form in text for value in (MASK, *values) for form in _forms(value)):
         output["exact"], output["xcom"] = xcoms.stored(output["xcom"], root, run), shown
 
 
@@ -47,13 +54,21 @@ def xcom_of(output: Mapping[str, Any], key: str, root: Path | None) -> Any:
             if MASK in _text(found):
                 raise
     if MASK in _text(found[key]):
-        what = f"the XCom {key} has {MASK}, which may stand for the value of a secret"
-        sys.stderr.write(f"warning: {what}; only tasks with the workspace that succeed can pass such values on\n")
+        _warn(f"the XCom {key} has {MASK}, which may stand for the value of a secret")
+    if "order" in output:
+        try:
+            return key_order.restored(found, output["order"])[key]
+        except ValueError:
+            _warn(f"the keys in the XCom {key} are sorted, and may have had another order")
     return found[key]
 
 
-def _text(value: Any, *, sort_keys: bool = False) -> str:
-    return json.dumps(value, ensure_ascii=False, sort_keys=sort_keys)
+def _warn(what: str) -> None:
+    sys.stderr.write(f"warning: {what}; only tasks with the workspace that succeed can pass such values on\n")
+
+
+def _text(value: Any) -> str:
+    return json.dumps(value, ensure_ascii=False)
 
 
 def _forms(value: str) -> Iterator[str]:

@@ -90,7 +90,10 @@ def _work(given: dict[str, Any], reach: Callable[[int], None]) -> int:
     if (own := _supervisor(given)) is None:
         return _store(_failed("TaskNotFound", f"{given['file']} no longer defines this task; apply the file again"))
     output = _call_back(own) if "callback" in given else _attempt(own, reach)
+    protect = partial(masked.protect, run=int(given["run"]["id"]), hide=partial(redact, replacement=masked.MASK))
     if space is None:
+        if output and "xcom" in output:
+            protect(output, None)
         if lost := list(islice(workspace.written_since(started, ("/tmp", PROJECT)), 5)):  # noqa: S108
             sys.stderr.write(f"warning: this task has no workspace; no other task sees {', '.join(lost)}\n")
         return _store(output)
@@ -98,8 +101,7 @@ def _work(given: dict[str, Any], reach: Callable[[int], None]) -> int:
         space.leave()
         if output is not None and "error" not in output:
             if "xcom" in output:
-                hide = partial(redact, replacement=masked.MASK)
-                masked.protect(output, space.root, int(given["run"]["id"]), hide)
+                protect(output, space.root)
             output["receipt"] = space.receipt(time.time())
     except OSError as error:
         output = output and _failed("WorkspaceUnusable", workspace.failure(error))
@@ -221,7 +223,8 @@ def _unsuccessful(state: Any, error: BaseException | None, xcom: dict[str, Any],
     if len(json.dumps(xcom)) > _DETAILS_BYTES_MAX:
         log.warning("the task has not succeeded, and its XComs are too large to keep", limit=_DETAILS_BYTES_MAX)
         xcom = {}
-    return {"error": output["error"] | ({"details": {"xcom": xcom}} if xcom else {})}
+    masked.protect(details := {"xcom": xcom}, None, 0, str)
+    return {"error": output["error"] | ({"details": details} if xcom else {})}
 
 
 def _execute(own: Supervisor, log: Any) -> tuple[Any, Any, Any, BaseException | None]:

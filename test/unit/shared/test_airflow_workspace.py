@@ -4,6 +4,7 @@ import base64
 import json
 import math
 import os
+import random
 import subprocess
 import sys
 import time
@@ -202,13 +203,30 @@ def test_an_xcom_that_a_node_masks_reaches_the_next_task_whole(tmp_path, xcom, c
     assert capsys.readouterr().err == ""
 
 
-def test_the_keys_of_an_xcom_keep_their_order_which_becomes_that_of_columns(tmp_path):
-    output = {"xcom": {"rows": [{"region": "North", "quantity": 3}]}}
-    masked.protect(output, tmp_path, 1, str, {})
-    (tmp_path / "cloudless-output.json").write_text(json.dumps(output))
-    shown = json.loads(outputs.read_output(tmp_path, str))
-    assert list(masked.xcom_of(shown, "rows", tmp_path)[0]) == ["region", "quantity"]
-    assert list(masked.xcom_of(shown, "rows", None)[0]) == ["quantity", "region"]
+def passed_on(xcom, root, directory):
+    """The output as a node reports it."""
+    masked.protect(output := {"xcom": xcom}, root, 1, str, {})
+    (directory / "cloudless-output.json").write_text(json.dumps(output))
+    return json.loads(outputs.read_output(directory, str))
+
+
+@pytest.mark.parametrize("has_workspace", [True, False])
+def test_the_keys_of_an_xcom_keep_their_order_which_becomes_that_of_columns(tmp_path, has_workspace, capsys):
+    rows = [{"region": "North", "quantity": n, "by": {"z": {}, 10: [{"b": 1, "a": 2}], 9: None}} for n in range(2500)]
+    root = tmp_path if has_workspace else None
+    shown = passed_on({"rows": rows, "count": 2500}, root, tmp_path)
+    assert list(shown["xcom"]["rows"][0]) == ["by", "quantity", "region"]
+    assert json.dumps(masked.xcom_of(shown, "rows", None)) == json.dumps(rows)
+    assert capsys.readouterr().err == ""
+
+
+def test_an_order_that_is_too_long_for_the_output_is_in_the_workspace_or_its_loss_is_named(tmp_path, capsys):
+    counts = dict.fromkeys(map(str, random.Random(1).sample(range(1000), 1000)), 1)
+    shown = passed_on({"counts": counts}, tmp_path, tmp_path)
+    assert list(masked.xcom_of(shown, "counts", tmp_path)) == list(counts)
+    assert capsys.readouterr().err == ""
+    assert masked.xcom_of(passed_on({"counts": counts}, None, tmp_path), "counts", None) == counts
+    assert "the keys in the XCom counts are sorted" in capsys.readouterr().err
 
 
 def test_an_ordinary_xcom_has_no_copy_and_a_masked_one_without_a_copy_is_named(tmp_path, capsys):

@@ -21,7 +21,7 @@ _ENVIRONMENT: Final = [
     {"secretRef": {"name": VARIABLES, "optional": True}, "prefix": "AIRFLOW_VAR_"},
     {"secretRef": {"name": CONNECTIONS, "optional": True}, "prefix": "AIRFLOW_CONN_"},
 ]
-_UNMASKED: Final = {"name": UNMASKED_VARIABLE, "value": "exact,length,receipt,skip"}  # none of them has a task's data
+_UNMASKED: Final = {"name": UNMASKED_VARIABLE, "value": "exact,length,order,receipt,skip"}  # none has a task's data
 _VOLUME: Final = {"name": VARIABLES, "configMap": {"name": VARIABLES, "optional": True}}
 _MOUNT: Final = {"name": VARIABLES, "mountPath": VARIABLES_PATH, "readOnly": True}
 _OF_CONTAINER: Final = ("resources", "env", "volumeMounts", "securityContext")

@@ -1,0 +1,49 @@
+"""A step's output has sorted keys, but the order of an XCom's keys becomes that of a table's columns. The order travels
+beside the output, as positions only, so it holds no secret and needs no masking."""
+
+from __future__ import annotations
+
+import base64
+import json
+import zlib
+from collections.abc import Iterator
+from typing import Any
+
+BYTES_MAX = 300  # rows with the same columns compress to far less; a failure's details have no room for more
+
+
+def recorded(value: Any) -> str:
+    """Empty if all keys are sorted. `value` is as JSON gives it."""
+    orders = list(_orders(value))
+    if all(each == sorted(each) for each in orders):
+        return ""
+    return base64.b64encode(zlib.compress(json.dumps(orders, separators=(",", ":")).encode(), 9)).decode()
+
+
+def restored(value: Any, record: str) -> Any:
+    """Raises ValueError if the record is not that of this value."""
+    try:
+        return _restored(value, iter(json.loads(zlib.decompress(base64.b64decode(record, validate=True)))))
+    except zlib.error as error:
+        raise ValueError(str(error)) from None
+
+
+def _orders(value: Any) -> Iterator[list[int]]:
+    if isinstance(value, dict):
+        ranks = {key: rank for rank, key in enumerate(sorted(value))}
+        yield [ranks[key] for key in value]
+        value = list(value.values())
+    if isinstance(value, list):
+        for each in value:
+            yield from _orders(each)
+
+
+def _restored(value: Any, orders: Iterator[list[int]]) -> Any:
+    if isinstance(value, list):
+        return [_restored(each, orders) for each in value]
+    if not isinstance(value, dict):
+        return value
+    keys, order = sorted(value), next(orders, None)
+    if order is None or sorted(order) != list(range(len(keys))):
+        raise ValueError("the keys have changed")
+    return {keys[rank]: _restored(value[keys[rank]], orders) for rank in order}
