@@ -41,9 +41,8 @@ def hold(own: Supervisor, task: Any) -> dict[str, Any] | None:
             return own.wait.output(f"depends_on_past: {obstacle}")
         if not has_begun:
             own.wait.started = time.time()
-        own.run.consumed_asset_events = [
-            AssetEventDagRunReference(**each) for each in other_runs.triggering_events(own)
-        ]
+        own.triggers = other_runs.triggering_events(own)
+        own.run.consumed_asset_events = [AssetEventDagRunReference(**other_runs.shown(x)) for x in own.triggers]
     return None
 
 

@@ -3,7 +3,7 @@
     tmp/, var-tmp/, projects/NAME/   mounted at /tmp, /var/tmp and the project's directory
     home/                            $HOME
     other/                           directories that tasks made elsewhere, such as /data, by their quoted paths
-    xcoms/RUN/ID.json                large XComs, and exact copies of those that nodes would mask or sort
+    xcoms/RUN/ID.json                large XComs, and exact copies of those that nodes would change
     receipts/DAY                     a line for each task that has ended
     attempts/                        a file for each running task that has callbacks
     replaced/                        files that tasks had changed when a new version of the project replaced them

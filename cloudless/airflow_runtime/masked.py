@@ -1,6 +1,6 @@
 """Nodes remove the values of secrets from a step's output, which viewers read, and sort the keys of its objects. Later
-tasks need their XComs as they were pushed, so the output has the order of the keys, and XComs that may be masked have an
-exact copy in the workspace."""
+tasks need their XComs as they were pushed, so the output has the order of the keys, and XComs that may be masked have
+an exact copy in the workspace."""
 
 from __future__ import annotations
 

@@ -144,12 +144,18 @@ def asset_events(own: Any, runs_max: int = EVENT_RUNS_MAX) -> list[dict[str, Any
     found = [
         {"source_dag_id": dag_id, "source_task_id": task_id, "source_run_id": run.run_id, "source_map_index": index}
         | event
+        | ({"receipt": output["receipt"]} if "receipt" in output else {})
         for dag_id, task_id in own.given.get("producers", ())
         for run in fabric.runs(dag_id, limit=runs_max)
         for index, output in fabric.outputs(run.run.id, task_id).items()
         for event in output.get("events", ())
     ]
     return sorted(found, key=lambda each: each["timestamp"])
+
+
+def shown(event: dict[str, Any]) -> dict[str, Any]:
+    """Only the fields that Airflow has."""
+    return {name: value for name, value in event.items() if name != "receipt"}
 
 
 def triggering_events(own: Any) -> list[dict[str, Any]]:
@@ -164,7 +170,7 @@ def triggering_events(own: Any) -> list[dict[str, Any]]:
 def _events(request: Any, events: list[dict[str, Any]]) -> Any:
     found = [
         each | {"id": fabric.milliseconds(at), "asset": each["asset"] | {"group": "asset"}, "created_dagruns": []}
-        for each in events
+        for each in map(shown, events)
         if (at := datetime.fromisoformat(each["timestamp"])) and (request.after or at) <= at <= (request.before or at)
     ]
     return comms.AssetEventsResult(asset_events=found[:: 1 if request.ascending else -1][: request.limit])

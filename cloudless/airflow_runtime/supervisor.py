@@ -74,6 +74,7 @@ class Supervisor(Settings):
         self.wait = Wait(given.get("checkpoint"))
         self.output: dict[str, Any] = {"xcom": self.wait.saved.get("xcom", {})}
         self.has_state: bool = self.wait.saved.get("has_state", False)
+        self.triggers: list[dict[str, Any]] = []  # the asset events that have started the run
         self.root = space.root if (space := workspace.mounted()) else None
 
     def _forward(self, name: str, request: Any) -> Any:
@@ -96,7 +97,7 @@ class Supervisor(Settings):
         found = enumerate(output) if isinstance(output, list) else [(-1, output)]
         return {index: each for index, each in found if each is not None}
 
-    def _left_by(self, task_id: str) -> dict[int, Any]:
+    def left_by(self, task_id: str) -> dict[int, Any]:
         """A step that has failed or was skipped has no output, but the run's history has its XComs."""
         state = self.given["steps"].get(step_name(task_id), {}).get("state")
         if state not in ("failed", "skipped") or "CLOUDLESS_TOKEN_FILE" not in os.environ:
@@ -115,7 +116,7 @@ class Supervisor(Settings):
 
         is_own = (request.dag_id, request.run_id) == (self.run.dag_id, self.run.run_id)
         found, prior = (
-            values(self.outputs(request.task_id) or self._left_by(request.task_id)) if is_own else {},
+            values(self.outputs(request.task_id) or self.left_by(request.task_id)) if is_own else {},
             getattr(request, "include_prior_dates", 0),
         )
         if found or (is_own and not prior):

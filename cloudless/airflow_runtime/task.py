@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import json
 import os
 import re
@@ -30,9 +31,9 @@ from . import (
     children,
     deferral,
     guard,
-    layout,
     legacy,
     loading,
+    lost_files,
     masked,
     partitions,
     poking,
@@ -60,7 +61,10 @@ def main(_: Sequence[str]) -> int:
         sys.stderr.write(f"error: {ended.message}\n")
         if ended.stage == guard.EXECUTING:
             guard.guarded(partial(_after_death, given, ended), timeout_s=_CALLBACKS_S)
-        ended = 1 if given["failures"] < given.get("retries", 0) else _store(_failed(ended.code, ended.message))
+        output = None if given["failures"] < given.get("retries", 0) else _failed(ended.code, ended.message)
+        with contextlib.suppress(OSError):  # the cause of its death says more
+            _add_receipt(output)
+        ended = _store(output)
     _mark().unlink(missing_ok=True)
     return ended
 
@@ -99,13 +103,22 @@ def _work(given: dict[str, Any], reach: Callable[[int], None]) -> int:
         return _store(output)
     try:
         space.leave()
-        if output is not None and "error" not in output:
-            if "xcom" in output:
-                protect(output, space.root)
-            output["receipt"] = space.receipt(time.time())
+        if output and "xcom" in output:
+            protect(output, space.root)
+        _add_receipt(output)
     except OSError as error:
         output = output and _failed("WorkspaceUnusable", workspace.failure(error))
     return _store(output)
+
+
+def _add_receipt(output: dict[str, Any] | None) -> None:
+    """Raises OSError."""
+    if output is None or (space := workspace.mounted()) is None:
+        return
+    if "error" not in output:
+        output["receipt"] = space.receipt(time.time())
+    elif output["error"]["code"] not in ("NotReady", "Skipped"):
+        output["error"].setdefault("details", {})["receipt"] = space.receipt(time.time())
 
 
 def _mark() -> Path:
@@ -127,16 +140,6 @@ def _call_back_task(own: Supervisor, cause: str, *, retried: bool) -> None:
     ti.state, ti.end_date = TaskInstanceState("up_for_retry" if retried else "failed"), datetime.now(UTC)
     error = context["exception"] = AirflowException(cause)
     task_runner.finalize(ti, ti.state, context, structlog.get_logger(logger_name="task"), error)
-
-
-def _without_files(own: Supervisor, task: Any) -> str | None:
-    """An earlier task whose files the workspace no longer has."""
-    if space := workspace.mounted():
-        for name in sorted(task.get_flat_relative_ids(upstream=True)):
-            outputs = own.outputs(name).values() if step_name(name) in own.given["steps"] else ()
-            if space.lacks(each["receipt"] for each in outputs if "receipt" in each):
-                return str(name)
-    return None
 
 
 def _failed(code: str, message: str) -> dict[str, Any] | None:
@@ -180,11 +183,8 @@ def _attempt(own: Supervisor, reach: Callable[[int], None]) -> dict[str, Any] | 
         return _SKIPPED
     if held := admission.hold(own, task):
         return held
-    if name := _without_files(own, task):
-        cause = (
-            f"the volume {layout.VOLUME} no longer has the files of task {name}: it was replaced or restored, or "
-            f"they were unused for {layout.KEPT_DAYS} days; clear the run from its first task"
-        )
+    if (space := workspace.mounted()) and (cause := lost_files.cause(own, task, space)):
+        log.error(cause)
         _call_back_task(own, cause, retried=False)
         return _failed("WorkspaceLost", cause)
     if task.on_retry_callback or (task.email and task.email_on_retry):

@@ -7,6 +7,7 @@ from typing import Annotated, Any
 
 import typer
 
+from cloudless.airflow_runtime import layout
 from cloudless.api import rpc
 from cloudless.api.v1 import volume_pb2
 from cloudless.api.v1 import volumesnapshot_pb2 as pb
@@ -102,6 +103,8 @@ def run(app: App, requests: Sequence[Any], *, confirmed: bool, wait: bool, timeo
         group = list(rpc.TransferVolume(app.client, request).volumes)
         losses = [_loss(app, each, now_ms) for each in group if each.status.transfer.snapshot_at_ms]
         losses += (f"volume/{name} starts empty" for name in group[0].status.transfer.emptied)
+        if losses and any(each.metadata.name == layout.VOLUME for each in group):
+            losses.append("the DAGs' tasks that have ended since then keep their state without their files: clear them")
         if request.kind == volume_pb2.TRANSFER_KIND_FAILOVER:
             losses += _stranded(app, group)
         if (transfer := group[0].status.transfer).unfenced:

@@ -151,7 +151,7 @@ def _doing(node: Node) -> Iterator[str]:
     if node.terminate:
         yield "ends all branches"
     if node.retry.max_retries:
-        yield counted(node.retry.max_retries, "retry", "retries")
+        yield f"up to {counted(node.retry.max_retries, 'retry', 'retries')}"
     if node.timeout_ms:
         yield f"timeout {format_duration(node.timeout_ms)}"
     if node.checks:

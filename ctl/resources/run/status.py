@@ -160,6 +160,8 @@ def after_failure(app: App, run: run_pb2.WorkflowRun) -> str:
     if run.error.code == "ExpressionFailed":  # a rerun has the same input and version
         context = calls.command(app, run.namespace, "workflow", "context", name)
         return f"`{context}` shows the values; start a new run, or apply a fix and use `{rerun} --latest`"
+    if run.error.code == "WorkspaceLost":  # the message names the steps
+        return f"`{rerun}` alone would fail in the same way; the task that wrote the files must run first"
     is_job = any(step.id == run.error.step and step.type == "job" for step in run.steps)
     look = ("logs", name, run.error.step) if is_job else ("describe", name)
     more = calls.command(app, run.namespace, *look)

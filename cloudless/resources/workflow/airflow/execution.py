@@ -153,7 +153,10 @@ class Execution:
         return found
 
     def _assets(self, task: Task) -> dict[str, Any]:
-        read = [*task.inlets, *(self._dag.triggers() if self._reads_events else ())]
+        """A first task checks that the workspace has the files of the tasks that have started its run."""
+        is_first = _shares_files(task) and all(self._tasks[each].empty for each in self._before(task))
+        checks = is_first and "serviceAccount" not in task.job  # another account may not read runs
+        read = [*task.inlets, *(self._dag.triggers() if self._reads_events or checks else ())]
         found = {
             "assets": self._catalog.identities((*task.inlets, *task.outlets)),
             "producers": self._catalog.producers(read),

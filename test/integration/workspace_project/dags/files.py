@@ -7,7 +7,7 @@ from pathlib import Path
 
 from airflow.providers.standard.operators.bash import BashOperator
 from airflow.providers.standard.operators.empty import EmptyOperator
-from airflow.sdk import DAG, Connection, task
+from airflow.sdk import DAG, Asset, Connection, task
 
 DATA = Path("/opt/airflow/data")
 
@@ -134,3 +134,34 @@ with DAG("regions"):
         Connection.get("absent")
 
     unconnected()
+
+
+PRICES = Asset("file:///opt/airflow/data/prices.txt")
+
+with DAG("producer"):
+
+    @task(outlets=[PRICES])
+    def price(run_id=None):
+        (DATA / "prices.txt").write_text(run_id)
+
+    @task
+    def check(run_id=None, ti=None):
+        (DATA / "rejects.txt").write_text(run_id)
+        ti.xcom_push("row", {"order": 1, "customer": 2})
+        raise ValueError("bad rows")
+
+    @task(trigger_rule="all_done")
+    def report(ti=None):
+        return [(DATA / "rejects.txt").read_text(), *ti.xcom_pull("check", key="row")]
+
+    price()
+    check() >> report()
+
+
+with DAG("consumer", schedule=[PRICES]):
+
+    @task
+    def publish():
+        return (DATA / "prices.txt").read_text()
+
+    EmptyOperator(task_id="start") >> publish()

@@ -1,0 +1,61 @@
+"""Notices that the workspace has gone back to a time before a task that this one depends on had ended."""
+
+from __future__ import annotations
+
+import contextlib
+import time
+from collections.abc import Iterable, Iterator, Mapping
+from datetime import datetime
+from typing import Any
+
+from . import layout
+from .masked import MASK
+from .names import step_name
+from .supervisor import Supervisor
+from .workspace import Workspace
+
+_LACKS = f"the volume {layout.VOLUME} no longer has the files of task"
+
+
+def cause(own: Supervisor, task: Any, space: Workspace) -> str:
+    """Why the task must not run. Empty if it may."""
+    for name in sorted(task.get_flat_relative_ids(upstream=True)):
+        if step_name(name) in own.given["steps"] and space.lacks(_receipts(_ended(own, name).values())):
+            first = (each.task_id for each in task.get_flat_relatives(upstream=True) if not each.upstream_task_ids)
+            rerun = _rerun(own.given["run"]["id"], first)
+            why = f"it was replaced or restored, or they were unused for {layout.KEPT_DAYS} days"
+            return f"{_LACKS} {name}: {why}; clear the run from its first task: {rerun}"
+    for event in _lost_triggers(own, space):
+        producer = f"{event['source_task_id']} of DAG {event['source_dag_id']}, whose asset has started this run"
+        return f"{_LACKS} {producer}: it was replaced or restored; run that DAG again"
+    return ""
+
+
+def _ended(own: Supervisor, name: str) -> dict[int, Any]:
+    """A task that has failed may have written files too."""
+    if own.given["steps"][step_name(name)].get("state") == "failed":
+        with contextlib.suppress(RuntimeError):  # the task has an account of its own, which may not read runs
+            return own.left_by(name)
+    return own.outputs(name)
+
+
+def _receipts(outputs: Iterable[Mapping[str, Any]]) -> list[str]:
+    """That of a failure is not exempt from masking."""
+    return [each["receipt"] for each in outputs if MASK not in each.get("receipt", MASK)]
+
+
+def _lost_triggers(own: Supervisor, space: Workspace) -> Iterator[dict[str, Any]]:
+    """An event does not count if an earlier run has consumed it, or if its receipt may just have expired."""
+    for event in own.triggers:
+        if space.lacks(_receipts([event])):
+            from . import other_runs
+
+            consumed_s = max((each.run.created_ms / 1000 for each in other_runs.earlier(own)), default=0)
+            expired_s = time.time() - (layout.KEPT_DAYS - 1) * 86_400
+            if datetime.fromisoformat(event["timestamp"]).timestamp() > max(consumed_s, expired_s):
+                yield event
+
+
+def _rerun(run: int, tasks: Iterable[str]) -> str:
+    steps = "".join(f" --from {step_name(each)}" for each in sorted(tasks))
+    return f"`cloudlessctl workflow rerun run/{run}{steps}`"
