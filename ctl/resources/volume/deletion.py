@@ -6,6 +6,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, Final
 
+from cloudless.airflow_runtime import layout
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import usage
 from cloudless.ctl.resources import Query, Resource, kinds
@@ -49,9 +50,10 @@ def plan(
     deletion = Deletion([target for target in targets if target[0].kind is not VOLUME.kind])
     named = [target for target in targets if target[0].kind is VOLUME.kind]
     workloads = {(namespace, name) for resource, namespace, name in targets if resource.kind is kinds.WORKLOAD}
+    of_workflows = {namespace for resource, namespace, _ in targets if resource.kind.name == "Workflow" and from_files}
     if with_volumes or not from_files:
         deletion.volumes += named
-    for namespace in sorted({target[1] for target in named} | {key[0] for key in workloads}):
+    for namespace in sorted({target[1] for target in named} | {key[0] for key in workloads} | of_workflows):
         try:
             present, _ = VOLUME.items(app, Query(namespace))
             going = list_workloads(app, namespace) if present and workloads else []
@@ -69,9 +71,10 @@ def plan(
             # A volume that the files use but do not declare belongs to someone else, like a Compose external volume.
             if location(volume) and target not in named:
                 continue  # it has no data to destroy, and other apps may need its grant
+            is_workspace = name == layout.VOLUME and namespace in of_workflows  # other projects may share it
             if with_volumes and any(uses(each, name, per_replica_only=from_files) for each in going):
                 deletion.volumes.append(target)
-            elif target in named or any(uses(each, name) for each in going):
+            elif target in named or is_workspace or any(uses(each, name) for each in going):
                 deletion.kept.append(volume)
     at_stake = [volume for target in named if (volume := deletion.records.get(target)) and holds_data(volume)]
     if by_selector and at_stake and not (confirmed or with_volumes):

@@ -25,6 +25,7 @@ from cloudless.resources.document import Document
 from cloudless.resources.quota.model import MEMORY_LIMITS
 from cloudless.resources.workflow.manifest import WorkflowManifest
 from cloudless.resources.workflow.model import WorkflowStep
+from cloudless.wording import listed
 
 _SETTINGS: Final = "airflow"
 _TURN_ON: Final = (
@@ -41,6 +42,12 @@ def with_workspace(app: App, parsed: Parsed) -> Parsed:
     setting, sharing = _setting(app), list(filter(_mounts, dags))
     can_share = sharing and setting != "off" and (exists or _can_be_made(app))
     directories = _directories(app, sharing, is_asked=setting == "on") if can_share else {}
+    if exists and (leaving := [x.metadata.name for x in dags if x.key not in directories and _has_files(app, x)]):
+        app.note(
+            f"warning: the tasks of {listed(leaving)} no longer mount volume/{layout.VOLUME}, which has their files "
+            f"and is kept. They start without those files; to keep using them, set {layout.SETTING}=on in the config "
+            f'map {_SETTINGS}, and remove any "workspace": False from their executor_config'
+        )
     is_limited, keys = _needs_limits(app), {each.key for each in dags}
 
     def fitted(document: Document) -> Document:
@@ -50,6 +57,10 @@ def with_workspace(app: App, parsed: Parsed) -> Parsed:
 
     added = [Source("Airflow's tasks", json.dumps(_VOLUME))] if directories and not exists else []
     return dataclasses.replace(parsed, rest=(*parse(added, namespace=app.namespace).rest, *map(fitted, parsed.rest)))
+
+
+def _has_files(app: App, dag: WorkflowManifest) -> bool:
+    return bool(_stored_directory(app, dag.metadata.name))
 
 
 def _directories(app: App, dags: Sequence[WorkflowManifest], *, is_asked: bool) -> dict[tuple[str, str], str]:
