@@ -227,6 +227,9 @@ def remove(
     abandon_objects: Annotated[
         bool, typer.Option("--abandon-objects", help="Remove a node even if objects cannot be read without it.")
     ] = False,
+    abandon_images: Annotated[
+        bool, typer.Option("--abandon-images", help="Remove a node even if only it has a workflow's built image.")
+    ] = False,
     ignore_not_found: options.IgnoreNotFound = False,
     format: options.DataOutput = "table",
 ) -> int:
@@ -234,14 +237,15 @@ def remove(
 
     A node that holds persistent volumes is removed only with --abandon-volumes. Drain it first to move them.
     A node with the last copy of an object is removed only with --abandon-objects. Drain it first.
+    The last node with a workflow's built image is removed only with --abandon-images.
 
     \b
     cloudlessctl node remove old-laptop
     """
-    results = [
-        _remove(app, name, force=force, abandon=abandon_volumes, abandon_objects=abandon_objects)
-        for name in [_bare(name) for name in names]
-    ]
+    consent = control_pb2.RemoveNodeRequest(
+        force=force, abandon_volumes=abandon_volumes, abandon_objects=abandon_objects, abandon_images=abandon_images
+    )
+    results = [_remove(app, name, consent) for name in [_bare(name) for name in names]]
     results = [each for each in results if not (ignore_not_found and isinstance(each.error, NotFound))]
     for each in results:
         if each.volumes:
@@ -275,17 +279,16 @@ class _Removal:
         return {"name": self.name, "removed": not self.error, "volumes": volumes, **chunks, **failure}
 
 
-def _remove(app: App, name: str, *, force: bool, abandon: bool, abandon_objects: bool) -> _Removal:
+def _remove(app: App, name: str, consent: control_pb2.RemoveNodeRequest) -> _Removal:
     volumes: list[HeldVolume] = []
     chunks = None
     with suppress(NotFound):  # the removal reports this, with a suggestion
         found = exact_node(app, name).node
         volumes, chunks = volumes_on(app, found), held_chunks(app, found, current=True)
-    request = control_pb2.RemoveNodeRequest(
-        id=name, force=force, abandon_volumes=abandon, abandon_objects=abandon_objects
-    )
+    request = control_pb2.RemoveNodeRequest(id=name)
+    request.MergeFrom(consent)
     try:
-        if not abandon_objects:
+        if not consent.abandon_objects:
             refuse_last_copy(name, chunks)
         rpc.RemoveNode(app.client, request)
     except CloudlessError as error:

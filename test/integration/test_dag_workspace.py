@@ -37,10 +37,10 @@ def run(running, dag_id, run_id):
     return ended(running, dag_id, run_id)
 
 
-def cleared(running, run_id, task_id):
+def cleared(running, run_id, task_id, dag_id="files"):
     body = {"dry_run": False, "only_failed": False, "dag_run_id": run_id, "task_ids": [task_id]}
-    running[1].post("/dags/files/clearTaskInstances", json=body | {"include_downstream": True}).raise_for_status()
-    return ended(running, "files", run_id)[f"{task_id}[-1]"]
+    running[1].post(f"/dags/{dag_id}/clearTaskInstances", json=body | {"include_downstream": True}).raise_for_status()
+    return ended(running, dag_id, run_id)[f"{task_id}[-1]"]
 
 
 def log(running, dag_id, run_id, task_id, number=1):
@@ -133,11 +133,39 @@ def test_tasks_wait_for_the_node_of_the_workspace(running):
     assert ended(running, "files", "waiting")["read[-1]"]["state"] == "success"
 
 
+def test_after_a_restore_no_task_reads_the_older_file_of_a_failed_task_or_of_a_producer(running):
+    fabric, api = running
+
+    def consumed(count):
+        def ids():
+            return [each["dag_run_id"] for each in api.get("/dags/consumer/dagRuns").json()["dag_runs"]]
+
+        fabric.wait_for(lambda: len(ids()) == count, what="the asset's run", timeout_s=60)
+        return ids()[-1], ended(running, "consumer", ids()[-1])["publish[-1]"]["xcom"]
+
+    assert run(running, "producer", "old")["report[-1]"]["xcom"] == {"return_value": ["old", "order", "customer"]}
+    consumed(1)
+    fabric.ctl("volume", "snapshot", "airflow-workspace", "--name", "old")
+    run(running, "producer", "new")
+    stale, xcom = consumed(2)
+    assert xcom == {"return_value": "new"}
+    assert "without their files" in fabric.ctl("volume", "restore", "airflow-workspace", "old", "--yes").stderr
+
+    assert cleared(running, "new", "report", "producer")["state"] == "failed"
+    assert "--from check" in log(running, "producer", "new", "report", 2)
+    assert cleared(running, stale, "publish", "consumer")["state"] == "failed"
+    assert "task price of DAG producer" in log(running, "consumer", stale, "publish", 2)
+
+    run(running, "producer", "again")
+    assert consumed(3)[1] == {"return_value": "again"}
+
+
 def test_no_task_goes_on_in_a_replaced_volume(running, project):
     fabric = running[0]
     assert "CLOUDLESS_WORKSPACE=off" in fabric.ctl("delete", "volume", "airflow-workspace", check=False).stderr
     fabric.ctl("configmap", "create", "airflow", "--from-literal", "CLOUDLESS_WORKSPACE=off")
-    fabric.ctl("apply", "-f", str(project / "dags"))
+    assert "no longer mount volume/airflow-workspace" in fabric.ctl("apply", "-f", str(project / "dags")).stderr
+    assert "no longer mount" not in fabric.ctl("apply", "-f", str(project / "dags")).stderr
     fabric.ctl("delete", "volume", "airflow-workspace", "--yes", "--wait")
     fabric.ctl("configmap", "create", "airflow", "--from-literal", "CLOUDLESS_WORKSPACE=on")
     fabric.ctl("apply", "-f", str(project / "dags"))
@@ -154,3 +182,20 @@ def test_without_the_workspace_tasks_say_what_is_lost(running, project):
     assert "no other task sees /tmp/part-9" in log(running, "files", "apart", "shell")
     assert run(running, "large", "apart")["make[-1]"]["state"] == "failed"
     assert "turn the workspace on" in log(running, "large", "apart", "make")
+
+
+def test_the_deletion_of_the_dags_names_the_workspace_that_it_keeps(running, project):
+    said = running[0].ctl("delete", "-f", str(project / "dags"), "--volumes").stderr
+    assert "volume/airflow-workspace is kept" in said
+
+
+def test_the_last_node_with_a_projects_image_stays_unless_that_is_abandoned(running, project, tmp_path):
+    fabric = running[0]
+    fabric.ctl("apply", "-f", str(project / "dags"))
+    fabric.ctl("delete", "volume", "airflow-workspace", "--yes", "--wait")
+    fabric.wait_for(lambda: "n1" in fabric.ctl("describe", "workflow", "files").stdout, what="the image's node")
+    refused = fabric.ctl("node", "remove", "n1", "--force", "--abandon-objects", check=False)
+    assert (refused.returncode, "only node n1 has the built image" in refused.stderr) == (1, True), refused.stderr
+    fabric.ctl("node", "remove", "n1", "--force", "--abandon-objects", "--abandon-images")
+    lost = fabric.ctl("workflow", "source", "files", str(tmp_path / "source"), check=False)
+    assert "no node has the image of workflow/files" in lost.stderr

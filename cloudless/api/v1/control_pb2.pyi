@@ -350,16 +350,18 @@ class UpdateNodeResponse(_message.Message):
     def __init__(self, node: _Optional[_Union[NodeView, _Mapping]] = ...) -> None: ...
 
 class RemoveNodeRequest(_message.Message):
-    __slots__ = ("id", "force", "abandon_volumes", "abandon_objects")
+    __slots__ = ("id", "force", "abandon_volumes", "abandon_objects", "abandon_images")
     ID_FIELD_NUMBER: _ClassVar[int]
     FORCE_FIELD_NUMBER: _ClassVar[int]
     ABANDON_VOLUMES_FIELD_NUMBER: _ClassVar[int]
     ABANDON_OBJECTS_FIELD_NUMBER: _ClassVar[int]
+    ABANDON_IMAGES_FIELD_NUMBER: _ClassVar[int]
     id: str
     force: bool
     abandon_volumes: bool
     abandon_objects: bool
-    def __init__(self, id: _Optional[str] = ..., force: bool = ..., abandon_volumes: bool = ..., abandon_objects: bool = ...) -> None: ...
+    abandon_images: bool
+    def __init__(self, id: _Optional[str] = ..., force: bool = ..., abandon_volumes: bool = ..., abandon_objects: bool = ..., abandon_images: bool = ...) -> None: ...
 
 class RemoveNodeResponse(_message.Message):
     __slots__ = ()

@@ -20,6 +20,7 @@ from cloudless.coordinator.rpc.services.stakes import refuse_erasure, stakes_of
 from cloudless.coordinator.rpc.validation import node_violations
 from cloudless.coordinator.volumes.core import at_stake
 from cloudless.coordinator.volumes.core.generations import generation_of
+from cloudless.coordinator.workflows.core import image_copies
 from cloudless.coordinator.workloads.core.gpu_claims import claims_on
 from cloudless.coordinator.workloads.core.views import node_reserved
 from cloudless.core.model import Node, Taint
@@ -72,6 +73,8 @@ class Nodes(NetworkProbes):
         removal = RemoveNode(request.id, request.force, request.abandon_volumes)
         stakes = [] if self._backend.remembers() else await stakes_of(self._backend, removal)
         if not request.abandon_objects and (refusal := at_stake.objects_refusal(stakes)):
+            raise refusal
+        if not request.abandon_images and (refusal := image_copies.removal_refusal(self._backend.state, request.id)):
             raise refusal
         if not request.abandon_volumes and (refusal := at_stake.refusal(stakes, flag="--abandon-volumes")):
             raise refusal

@@ -19,10 +19,10 @@ from cloudless.coordinator.fsm.apply.imports import ImportedImage
 from cloudless.coordinator.rpc.services.channels import frames
 from cloudless.coordinator.rpc.services.held_images import jobs_of
 from cloudless.coordinator.store.leader_loop import LeaderLoop
+from cloudless.coordinator.workflows.core import image_copies
 from cloudless.coordinator.workflows.core.records import EngineRecord, WorkflowVersion, current_version
 from cloudless.coordinator.workflows.runs.engine import engine_of
 from cloudless.coordinator.workflows.runs.transaction import Transaction
-from cloudless.coordinator.workflows.sources import copies
 from cloudless.coordinator.workloads.core.scheduler.eligibility import eligible_nodes, matching_nodes
 from cloudless.core.model import NodeState
 from cloudless.core.rules import defaults
@@ -102,21 +102,23 @@ class ImageKeeper(LeaderLoop):
                     needs.images.setdefault((version.namespace, version.name), set()).add(image)
         return needs
 
-    async def _survey(self, state: State, needs: _Needs) -> dict[str, copies.Copies]:
+    async def _survey(self, state: State, needs: _Needs) -> dict[str, image_copies.Copies]:
         ready = [(x.id, x.state_since_ms) for x in state.nodes.values() if x.state is NodeState.READY and needs.jobs]
         slots = asyncio.Semaphore(_ASKED_AT_ONCE)
         asked = [each for each in ready if each not in self._lists]
         said = await asyncio.gather(*(self._listed(node, slots) for node, _ in asked))
         self._lists |= {each: listed for each, listed in zip(asked, said, strict=True) if listed is not None}
         lists = {each[0]: self._lists.get(each) for each in ready}
-        before = {image: each for key in needs.images for image, each in copies.record_of(state, *key).images.items()}
+        before = {
+            image: each for key in needs.images for image, each in image_copies.record_of(state, *key).images.items()
+        }
         found = {}
         for image, (namespace, job) in needs.jobs.items():
             name = image_name(image).digest or str(image_name(image))
             answers = {node: name in listed for node, listed in lists.items() if listed is not None}
             if image in before or any(answers.values()) or (answers and len(answers) == len(ready)):
                 matching = len(matching_nodes(state, Metadata("", namespace), defaults.spec_of(job)))
-                found[image] = copies.updated(state, before.get(image), answers, matching=matching)
+                found[image] = image_copies.updated(state, before.get(image), answers, matching=matching)
         if None in lists.values():
             self._due_s = min(self._due_s, asyncio.get_running_loop().time() + _SILENT_S)
         return found
@@ -131,7 +133,7 @@ class ImageKeeper(LeaderLoop):
             return None
         return {name for each in images for name in (each.digest, str(image_name(each.reference)))}
 
-    def _replicate(self, state: State, needs: _Needs, image: str, found: copies.Copies) -> bool:
+    def _replicate(self, state: State, needs: _Needs, image: str, found: image_copies.Copies) -> bool:
         """Only to nodes that may run its job. Returns whether a copy is under way."""
         namespace, job = needs.jobs[image]
         usages = self._backend.hub.usages()
@@ -142,7 +144,7 @@ class ImageKeeper(LeaderLoop):
             if each not in usages or not (usages[each].metered or usages[each].pressure)
         ]
         busy = [node for name, node in self._fetching if name == image]
-        wanted = copies.receivers(state, found, willing, busy=busy)
+        wanted = image_copies.receivers(state, found, willing, busy=busy)
         for node in wanted[: max(0, _FETCHES_AT_ONCE - len(self._fetching))]:
             self._fetching.add((image, node))
             self.spawn(self._fetch(image, node, namespace, job))
@@ -169,18 +171,27 @@ class ImageKeeper(LeaderLoop):
             self._seen = None
             self.wake()
 
-    async def _record(self, state: State, needs: _Needs, found: Mapping[str, copies.Copies], waiting: set[str]) -> None:
-        stored = {key: each.data for key, each in state.table(EngineRecord).items() if key[1].startswith(copies.PREFIX)}
+    async def _record(
+        self, state: State, needs: _Needs, found: Mapping[str, image_copies.Copies], waiting: set[str]
+    ) -> None:
+        stored = {
+            key: each.data for key, each in state.table(EngineRecord).items() if key[1].startswith(image_copies.PREFIX)
+        }
         wanted = dict.fromkeys(stored, "")
         for (namespace, name), images in needs.images.items():
-            version, before = current_version(state, namespace, name), copies.record_of(state, namespace, name).images
+            version, before = (
+                current_version(state, namespace, name),
+                image_copies.record_of(state, namespace, name).images,
+            )
             # The only node of a fabric is no problem, and is none while the second one fetches its copy.
             known = {
-                x: copies.Copies(found[x].nodes, found[x].is_alone or (x in waiting and before.get(x, _NEW).is_alone))
+                x: image_copies.Copies(
+                    found[x].nodes, found[x].is_alone or (x in waiting and before.get(x, _NEW).is_alone)
+                )
                 for x in sorted(images & found.keys())
             }
-            record = copies.Record(uid=version.uid if version else 0, images=known)
-            wanted[namespace, copies.PREFIX + name] = msgspec.json.encode(record).decode()
+            record = image_copies.Record(uid=version.uid if version else 0, images=known)
+            wanted[namespace, image_copies.PREFIX + name] = msgspec.json.encode(record).decode()
         changes = [(key, data) for key, data in wanted.items() if data != stored.get(key)]
         for start in range(0, len(changes), _RECORDS_AT_ONCE):
 
@@ -191,4 +202,4 @@ class ImageKeeper(LeaderLoop):
             await engine_of(self._backend).transact(write)
 
 
-_NEW: Final = copies.Copies(is_alone=True)
+_NEW: Final = image_copies.Copies(is_alone=True)

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from cloudless.api.v1 import workflow_source_pb2 as pb
 from cloudless.coordinator.core.state import State
+from cloudless.coordinator.workflows.core import image_copies
 from cloudless.coordinator.workflows.core.records import StoredWorkflow
-from cloudless.coordinator.workflows.sources import copies
 from cloudless.core.secret import SecretRecord
 from cloudless.resources.configmap.model import ConfigMap
 from cloudless.resources.workflow.airflow import imports
@@ -28,11 +28,11 @@ class Sources:
         """None if there is nothing to tell."""
         found = pb.WorkflowSource(stale_settings=self.stale_settings(namespace, name))
         record, workflow = (
-            copies.record_of(self._state, namespace, name),
+            image_copies.record_of(self._state, namespace, name),
             self._state.table(StoredWorkflow).get((namespace, name)),
         )
         for image, each in record.images.items() if workflow and workflow.version == record.uid else ():
-            nodes = copies.living(self._state, each.nodes)
+            nodes = image_copies.living(self._state, each.nodes)
             lost = [node for node in each.nodes if node not in nodes and node in self._state.nodes]
             at_risk = len(nodes) < (1 if each.is_alone else 2)
             found.images.add(reference=image, nodes=nodes, lost_nodes=lost, at_risk=at_risk)

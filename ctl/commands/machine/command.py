@@ -290,6 +290,9 @@ def remove(
     abandon_objects: Annotated[
         bool, typer.Option("--abandon-objects", help="Go on even if objects cannot be read without the node.")
     ] = False,
+    abandon_images: Annotated[
+        bool, typer.Option("--abandon-images", help="Go on even if only the node has a workflow's built image.")
+    ] = False,
     erase_data: options.EraseData = False,
     destroy_fabric: Annotated[
         bool, typer.Option("--destroy-fabric", help="Remove even the only coordinator, with the fabric's keys.")
@@ -311,7 +314,7 @@ def remove(
     cloudlessctl machine remove pi@192.168.1.20
     """
     timeout_ms = duration_ms(timeout, "--timeout")
-    consent = removal.Consent(delete_volumes, abandon_objects, erase_data, destroy_fabric)
+    consent = removal.Consent(delete_volumes, abandon_objects, abandon_images, erase_data, destroy_fabric)
     with _opened(app, host, None, downgrade=False, replace_key=False) as target:
         found = target.machine
         if not found.installed:

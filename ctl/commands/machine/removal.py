@@ -45,6 +45,7 @@ _INSTALLED: Final = f"/opt/cloudless/current/{metadata.INSTALLER}"
 class Consent:
     delete_volumes: bool = False
     abandon_objects: bool = False
+    abandon_images: bool = False
     erase_data: bool = False
     destroy_fabric: bool = False
 
@@ -168,10 +169,18 @@ class Removal:
         app.note(f"draining node/{name}")
         if is_online := bool(exact_node(app, name).machine_id):  # otherwise nothing on it can move or stop
             drain.finish(timeout_ms=timeout_ms)
+        request = control_pb2.RemoveNodeRequest(
+            id=name,
+            force=not is_online,
+            abandon_volumes=True,
+            abandon_objects=consent.abandon_objects,
+            abandon_images=consent.abandon_images,
+        )
         try:
             self._refuse_volumes(volumes_on(app, drained))
             if not consent.abandon_objects:
                 chunks.refuse_last_copy(name, chunks.held_chunks(app, drained, current=True))
+            rpc.RemoveNode(app.client, request)
         except FailedPrecondition as error:
             if not self.node.cordoned:  # so that what the drain has stopped starts again
                 nodes.update(app, name, cordoned=False, draining=False)
@@ -180,10 +189,6 @@ class Removal:
                     f"node/{name}: {error.message}", "add a node with disk space, or --abandon-objects"
                 ) from None
             raise
-        request = control_pb2.RemoveNodeRequest(
-            id=name, force=not is_online, abandon_volumes=True, abandon_objects=consent.abandon_objects
-        )
-        rpc.RemoveNode(app.client, request)
         app.note(f"node/{name} removed")
         return is_online
 

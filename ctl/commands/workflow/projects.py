@@ -119,12 +119,13 @@ def source(
     name, target = name.removeprefix("workflow/"), Path(directory)
     request = workflow_pb2.GetWorkflowVersionRequest(namespace=app.namespace, name=name, generation=generation)
     image = stored_project.image_of(rpc.GetWorkflowVersion(app.client, request).version.spec)
+    workflow = rpc.GetWorkflow(app.client, workflow_pb2.GetWorkflowRequest(namespace=app.namespace, name=name)).workflow
     if image is None and not generation:
-        wanted = workflow_pb2.GetWorkflowRequest(namespace=app.namespace, name=name)
-        image = stored_project.image_in(rpc.GetWorkflow(app.client, wanted).workflow)
+        image = stored_project.image_in(workflow)
     if image is None:
         remedy = f"`cloudlessctl get workflow {name} -o yaml` prints its manifest"
         raise InvalidArgument(f"workflow/{name} has no image of DAG files", remedy=remedy)
+    stored_project.refuse_lost(workflow, image)
     try:
         if target.exists() and any(target.iterdir()):
             raise InvalidArgument(f"{directory} is not empty", remedy="name a new directory")

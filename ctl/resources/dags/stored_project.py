@@ -74,6 +74,15 @@ def workflows(app: App) -> list[workflow_pb2.Workflow]:
             return found
 
 
+def refuse_lost(workflow: Any, image: PinnedImage) -> None:
+    """A job would wait for the image until its deadline. Raises FailedPrecondition."""
+    for each in workflow.source.images:
+        if each.reference == image.reference and not each.nodes:
+            start = f"start {', '.join(each.lost_nodes)}, or " if each.lost_nodes else ""
+            what = f"no node has the image of workflow/{workflow.metadata.name}, which holds its source"
+            raise FailedPrecondition(what, reason="ImageLost", remedy=f"{start}apply its files again")
+
+
 def fetch(app: App, image: PinnedImage, target: Path) -> Project:
     """Raises CloudlessError and OSError."""
     container = {"name": "source", "image": image.reference, "resources": interpreter.RESOURCES, **jobs.IN_PYTHON}

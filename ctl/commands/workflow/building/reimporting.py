@@ -48,6 +48,7 @@ def _read(app: App, workflow: Any, stored: dict[str, Any]) -> Parsed:
         raise FailedPrecondition(what, reason="NoStoredProject", remedy="name another DAG of that project, or none")
     if record is None or pinned is None:
         raise _not_stored(workflow.metadata.name)
+    stored_project.refuse_lost(workflow, pinned)
     with tempfile.TemporaryDirectory(prefix="cloudless-dags-") as work:
         project = stored_project.fetch(app, pinned, Path(work))
         if project.layout.version != MANIFEST_VERSION:

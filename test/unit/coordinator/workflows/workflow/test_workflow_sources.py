@@ -6,8 +6,9 @@ from types import SimpleNamespace
 import pytest
 
 from cloudless.api.v1 import trigger_pb2
-from cloudless.coordinator.workflows.sources import copies
-from cloudless.coordinator.workflows.sources.copies import Copies
+from cloudless.coordinator.workflows.core import image_copies
+from cloudless.coordinator.workflows.core.image_copies import Copies
+from cloudless.coordinator.workflows.core.records import EngineRecord, StoredWorkflow
 from cloudless.core.model import Node, NodeState
 from cloudless.core.rules.image import BUILT_REGISTRY
 from cloudless.core.secret import SecretRecord
@@ -70,17 +71,40 @@ def fabric(**states):
 
 def test_three_nodes_that_are_not_lost_keep_a_copy():
     state = fabric(a="Ready", b="Unreachable", c="Lost", d="Ready", e="Ready")
-    found = copies.updated(state, Copies(("b", "c", "d", "gone")), {"a": True, "d": False}, matching=5)
+    found = image_copies.updated(state, Copies(("b", "c", "d", "gone")), {"a": True, "d": False}, matching=5)
     assert found == Copies(("a", "b", "c"))
-    assert copies.receivers(state, found, ["a", "d", "e"]) == ["d"]
-    assert copies.receivers(state, found, ["a", "d", "e"], busy=["e"]) == []
-    assert copies.receivers(state, Copies(("b",)), ["a"]) == []
+    assert image_copies.receivers(state, found, ["a", "d", "e"]) == ["d"]
+    assert image_copies.receivers(state, found, ["a", "d", "e"], busy=["e"]) == []
+    assert image_copies.receivers(state, Copies(("b",)), ["a"]) == []
+
+
+@pytest.mark.parametrize(
+    ("registry", "holders", "removed", "is_refused"),
+    [
+        (BUILT_REGISTRY, "a", "a", True),
+        (BUILT_REGISTRY, "a gone", "a", True),
+        (BUILT_REGISTRY, "a lost", "a", True),
+        (BUILT_REGISTRY, "lost", "lost", True),
+        (BUILT_REGISTRY, "lost lost2", "lost", False),
+        (BUILT_REGISTRY, "a away", "a", False),
+        (BUILT_REGISTRY, "away", "a", False),
+        ("registry.example", "a", "a", False),
+    ],
+)
+def test_the_last_node_with_a_built_image_is_not_removed(registry, holders, removed, is_refused):
+    record = json.dumps({"images": {f"{registry}/dags:1": {"nodes": holders.split()}}})
+    state = fabric(a="Ready", away="Unreachable", lost="Lost", lost2="Lost")
+    state.table = {
+        StoredWorkflow: {("shop", "w"): StoredWorkflow()},
+        EngineRecord: {("shop", "images/w"): EngineRecord(data=record)},
+    }.get
+    assert ("with the source, of workflow shop/w" in str(image_copies.removal_refusal(state, removed))) is is_refused
 
 
 def test_one_copy_is_enough_only_where_there_was_never_a_second_node():
     state = fabric(a="Ready")
-    assert copies.updated(state, None, {"a": True}, matching=1).is_alone
-    assert not copies.updated(state, Copies(("a", "gone")), {"a": True}, matching=1).is_alone
+    assert image_copies.updated(state, None, {"a": True}, matching=1).is_alone
+    assert not image_copies.updated(state, Copies(("a", "gone")), {"a": True}, matching=1).is_alone
 
 
 @pytest.mark.parametrize(

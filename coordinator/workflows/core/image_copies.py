@@ -8,8 +8,11 @@ from typing import Final
 import msgspec
 
 from cloudless.coordinator.core.state import State
-from cloudless.coordinator.workflows.core.records import EngineRecord
+from cloudless.coordinator.workflows.core.records import EngineRecord, StoredWorkflow
 from cloudless.core.model import NodeState
+from cloudless.core.rules.image import BUILT_REGISTRY
+from cloudless.errors import FailedPrecondition
+from cloudless.wording import listed
 
 PREFIX: Final = "images/"  # of an engine record, before the name of a workflow
 COPIES: Final = 3
@@ -59,3 +62,28 @@ def receivers(state: State, copies: Copies, eligible: Sequence[str], *, busy: Co
     staying = [each for each in holders if not state.nodes[each].draining]
     others = sorted(set(eligible) - {*copies.nodes, *busy}, key=lambda each: (state.nodes[each].zone in zones, each))
     return others[: max(0, COPIES - len(staying) - len(busy))]
+
+
+def removal_refusal(state: State, node_id: str) -> FailedPrecondition | None:
+    """Why a node is not removed unless the caller abandons its data. A built image has the only stored source."""
+
+    def is_last(nodes: Sequence[str]) -> bool:
+        others = [each for each in nodes if each != node_id and each in state.nodes]
+        return node_id in nodes and not (living(state, others) if living(state, [node_id]) else others)
+
+    workflows = [
+        f"{namespace}/{name}"
+        for namespace, name in sorted(state.table(StoredWorkflow))
+        if any(
+            image.startswith(f"{BUILT_REGISTRY}/") and is_last(each.nodes)
+            for image, each in record_of(state, namespace, name).images.items()
+        )
+    ]
+    if not workflows:
+        return None
+    return FailedPrecondition(
+        f"only node {node_id} has the built image, with the source, of workflow {listed(workflows)}",
+        reason="NodeHoldsImages",
+        remedy="start another node that can run it, and wait until `cloudlessctl describe workflow` names that node; "
+        "or add --abandon-images, and apply the workflow's files again afterwards",
+    )
