@@ -47,6 +47,7 @@ def running_airflow(home: Path, *, triggerer: bool = False, scheduling: bool = F
         "CORE__DAGBAG_IMPORT_TIMEOUT": str(_PATIENCE_S),
         "CORE__SIMPLE_AUTH_MANAGER_ALL_ADMINS": "true",
         "CORE__EXECUTION_API_SERVER_URL": f"http://127.0.0.1:{port}/execution/",
+        "DATABASE__SQL_ALCHEMY_CONNECT_ARGS": "sqlite_arguments.ARGUMENTS",
         "WORKERS__EXECUTION_API_TIMEOUT": "120",
         "WORKERS__EXECUTION_API_RETRIES": "20",
         "SCHEDULER__USE_JOB_SCHEDULE": str(scheduling),
@@ -58,6 +59,10 @@ def running_airflow(home: Path, *, triggerer: bool = False, scheduling: bool = F
     environment = {f"AIRFLOW__{name}": value for name, value in settings.items()}
     environment |= {"PATH": f"{PYTHON.parent}:/usr/bin:/bin", "SCARF_ANALYTICS": "false"}
     environment |= dict.fromkeys(("HOME", "AIRFLOW_HOME"), str(home))
+    # By default, the scheduler exits if the API server keeps the database locked for 5 s.
+    (modules := home / ".modules").mkdir(exist_ok=True)
+    (modules / "sqlite_arguments.py").write_text(f"ARGUMENTS = {{'timeout': {_PATIENCE_S}}}\n")
+    environment["PYTHONPATH"] = str(modules)
     for words in (("db", "migrate"), ("dags", "reserialize")):
         done = subprocess.run([*airflow, *words], env=environment, check=False, capture_output=True, text=True)
         assert not done.returncode, done.stderr[-3000:]
@@ -99,6 +104,8 @@ def _running(argv: Sequence[str], log: Path, environment: dict[str, str]) -> Ite
         process = subprocess.Popen(argv, stdout=output, stderr=output, env=environment, start_new_session=True)
     try:
         yield
+        # Its runs would count as ones that never end.
+        assert process.poll() is None, f"{log.stem} has exited: {log.read_text(errors='replace')[-3000:]}"
     finally:
         with suppress(ProcessLookupError):
             os.killpg(process.pid, signal.SIGKILL)
