@@ -36,11 +36,14 @@ def run_examples(home: Path) -> None:
     (home / "plugins").mkdir()
     for name in _plugins():
         (home / f"plugins/{name}.py").write_text(f"from airflow.example_dags.plugins.{name} import *\n")
-    with running_airflow(home, triggerer=True) as api:
+
+    def trigger_all(api: Any) -> None:
         for (dag_id,) in _rows(home, "SELECT dag_id FROM dag"):
             trigger(api, dag_id)
-        with suppress(AssertionError):  # a run that never ends is a result too
-            until(lambda: all(each["state"] in ENDED for each in results(home).values()), timeout_s=900, poll_s=10)
+
+    # A run that never ends is a result too.
+    with running_airflow(home, triggerer=True, first=trigger_all), suppress(AssertionError):
+        until(lambda: all(each["state"] in ENDED for each in results(home).values()), timeout_s=900, poll_s=10)
 
 
 def trigger(api: Any, dag_id: str) -> None:

@@ -7,7 +7,7 @@ import secrets
 import signal
 import sqlite3
 import subprocess
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack, closing, contextmanager, suppress
 from datetime import datetime
 from functools import partial
@@ -35,9 +35,16 @@ def packages() -> Path:
 
 
 @contextmanager
-def running_airflow(home: Path, *, triggerer: bool = False, scheduling: bool = False) -> Iterator[httpx.Client]:
+def running_airflow(
+    home: Path,
+    *,
+    triggerer: bool = False,
+    scheduling: bool = False,
+    first: Callable[[httpx.Client], None] | None = None,
+) -> Iterator[httpx.Client]:
     """A client of /api/v2. The DAGs are those in `home`/dags, and without `scheduling` they run only when they
-    are triggered."""
+    are triggered. `first` is called before the scheduler starts: many writes through the API beside running tasks
+    keep SQLite locked, until the scheduler exits."""
     port, airflow = free_port(), [str(PYTHON), "-m", "airflow"]
     settings = {
         "CORE__LOAD_EXAMPLES": "false",
@@ -47,7 +54,6 @@ def running_airflow(home: Path, *, triggerer: bool = False, scheduling: bool = F
         "CORE__DAGBAG_IMPORT_TIMEOUT": str(_PATIENCE_S),
         "CORE__SIMPLE_AUTH_MANAGER_ALL_ADMINS": "true",
         "CORE__EXECUTION_API_SERVER_URL": f"http://127.0.0.1:{port}/execution/",
-        "DATABASE__SQL_ALCHEMY_CONNECT_ARGS": "sqlite_arguments.ARGUMENTS",
         "WORKERS__EXECUTION_API_TIMEOUT": "120",
         "WORKERS__EXECUTION_API_RETRIES": "20",
         "SCHEDULER__USE_JOB_SCHEDULE": str(scheduling),
@@ -59,10 +65,6 @@ def running_airflow(home: Path, *, triggerer: bool = False, scheduling: bool = F
     environment = {f"AIRFLOW__{name}": value for name, value in settings.items()}
     environment |= {"PATH": f"{PYTHON.parent}:/usr/bin:/bin", "SCARF_ANALYTICS": "false"}
     environment |= dict.fromkeys(("HOME", "AIRFLOW_HOME"), str(home))
-    # By default, the scheduler exits if the API server keeps the database locked for 5 s.
-    (modules := home / ".modules").mkdir(exist_ok=True)
-    (modules / "sqlite_arguments.py").write_text(f"ARGUMENTS = {{'timeout': {_PATIENCE_S}}}\n")
-    environment["PYTHONPATH"] = str(modules)
     for words in (("db", "migrate"), ("dags", "reserialize")):
         done = subprocess.run([*airflow, *words], env=environment, check=False, capture_output=True, text=True)
         assert not done.returncode, done.stderr[-3000:]
@@ -70,8 +72,13 @@ def running_airflow(home: Path, *, triggerer: bool = False, scheduling: bool = F
         database.execute("PRAGMA journal_mode=WAL")  # else its processes lock each other out
     with ExitStack() as stack:
         stack.enter_context(_running([*airflow, "api-server"], home / "api.log", environment))
-        for name in ("scheduler", "triggerer") if triggerer else ("scheduler",):
-            stack.enter_context(_running([*airflow, name, "--skip-serve-logs"], home / f"{name}.log", environment))
+
+        def start_scheduler() -> None:
+            for name in ("scheduler", "triggerer") if triggerer else ("scheduler",):
+                stack.enter_context(_running([*airflow, name, "--skip-serve-logs"], home / f"{name}.log", environment))
+
+        if first is None:
+            start_scheduler()
         url = f"http://127.0.0.1:{port}"
         api = stack.enter_context(httpx.Client(base_url=f"{url}/api/v2", trust_env=False, timeout=_PATIENCE_S))
         until_started(
@@ -82,6 +89,9 @@ def running_airflow(home: Path, *, triggerer: bool = False, scheduling: bool = F
             retry=(httpx.TransportError,),
         )
         api.headers["Authorization"] = f"Bearer {api.get(f'{url}/auth/token').json()['access_token']}"
+        if first is not None:
+            first(api)
+            start_scheduler()
         yield api
 
 
