@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import dataclasses
+import itertools
 from collections import Counter
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field
@@ -11,11 +12,13 @@ from typing import Final
 from cloudless.agent.core.backends import targets_of
 from cloudless.agent.core.locality import Distance
 from cloudless.agent.ingress.routes import Route
+from cloudless.agent.network.quiet_ports import QUIET_PORTS
 from cloudless.core.service import CatalogueService, ServiceEndpoint, SessionAffinity
 from cloudless.core.sleep import DORMANT
 from cloudless.resources.ingress.matching import port_index
 
 _WEIGHT_MAX: Final = 256  # HAProxy's limit
+_QUIET_PORTS_MIN: Final = 4
 
 
 @dataclass(frozen=True, slots=True)
@@ -29,6 +32,7 @@ class Endpoints:
     quiet: str = ""  # of such a service, the address:port of the replica that gets the requests of monitors
     source: str = ""  # of such a service, this node's address among replicas; HAProxy binds no port without one
     asleep: bool = False  # the proxy answers monitors
+    quiet_ports: range = QUIET_PORTS  # the source ports of this route's monitors
 
 
 def endpoints_of(
@@ -40,6 +44,7 @@ def endpoints_of(
     """Keyed by route id. `obstacle` returns why this node cannot use an endpoint's port; empty if it can."""
     shared: dict[tuple[str, str, str], Endpoints] = {}
     found = {}
+    monitored: dict[tuple[str, str], list[str]] = {}  # the routes of each service
     for route in routes:
         key = (route.namespace, route.service, route.port)
         if key not in shared:
@@ -48,7 +53,19 @@ def endpoints_of(
         found[route.id] = shared[key]
         if route.bucket and route.bucket.address:
             found[route.id] = Endpoints({route.bucket.address: 1})
+        elif shared[key].wakes and route.monitors is not None:
+            monitored.setdefault(key[:2], []).append(route.id)
+    for ids in monitored.values():
+        for name, ports in zip(sorted(ids), itertools.cycle(_port_shares(len(ids)))):
+            found[name] = dataclasses.replace(found[name], quiet_ports=ports)
     return found
+
+
+def _port_shares(routes: int) -> list[range]:
+    """HAProxy counts through the ports of each backend separately. Two requests that get the same one at once collide,
+    and the second is then sent again as ordinary traffic."""
+    size = max(len(QUIET_PORTS) // routes, _QUIET_PORTS_MIN)
+    return [QUIET_PORTS[at : at + size] for at in range(0, len(QUIET_PORTS) - size + 1, size)]
 
 
 def of_port(

@@ -14,7 +14,6 @@ from typing import Final
 from cloudless.agent.ingress.endpoints import Endpoints
 from cloudless.agent.ingress.routes import Route
 from cloudless.agent.ingress.syntax import network_acl, text_acl, word
-from cloudless.agent.network.quiet_ports import QUIET_PORTS
 from cloudless.api.v1.sleep_pb2 import RecentClient
 from cloudless.resources.ingress.monitors import KNOWN_USER_AGENTS
 
@@ -51,7 +50,8 @@ def exemption(route: Route) -> Iterator[str]:
 
 def server(endpoints: Endpoints, *, unused: str) -> str:
     state = "weight 0" if endpoints.quiet else f"weight {int(endpoints.asleep)} disabled"
-    source = f"source {endpoints.source or '127.0.0.1'}:{QUIET_PORTS[0]}-{QUIET_PORTS[-1]} pool-max-conn 0"
+    ports = endpoints.quiet_ports
+    source = f"source {endpoints.source or '127.0.0.1'}:{ports[0]}-{ports[-1]} pool-max-conn 0"
     return f"server {SERVER} {endpoints.quiet or unused} {state} {source}"
 
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import json
 import time
+from functools import partial
 
 import pytest
 
@@ -60,13 +61,17 @@ async def test_monitors_get_the_apps_answer_or_the_proxys_and_pass_no_protection
             (SleepPhase.WAKING, "quiet"),
         ):
             enter(phase)
-            await eventually(lambda: outcome("a.test", "/", KUMA), lambda seen, exempt=exempt: seen == exempt)
-            assert await outcome("a.test", "/app/health?full") == await outcome("by-address.test", "/") == exempt
+            # Each route has its own backend, and they change one after another.
+            for request in (("a.test", "/", KUMA), ("a.test", "/app/health?full"), ("by-address.test", "/")):
+                await eventually(partial(outcome, *request), lambda seen, exempt=exempt: seen == exempt)
             assert await outcome("closed.test", "/", KUMA) == 403
             assert await outcome("a.test", "/", KUMA, method="POST") == "traffic"
             assert await outcome("none.test", "/", KUMA) == "traffic"
             assert await outcome("a.test", "/app/health/x", "User-Agent: Checker | 1") == "traffic"
             await outcome("a.test", "/", KUMA)
+        for _ in range(5):  # a monitor checks all its addresses at once
+            at_once = await asyncio.gather(outcome("a.test", "/app/health"), outcome("by-address.test", "/"))
+            assert at_once == ["quiet", "quiet"]
         assert ingress.pid == pid
         _, shown = await ingress.node.proxy.stats([f"show map {sleep.CLIENTS_MAP}"])
         ((service, client),) = sleep.last_clients(shown, now_s=time.time())
