@@ -10,6 +10,7 @@ from aiohttp import web
 
 from cloudless.agent.ingress.auth import addresses
 from cloudless.agent.ingress.auth.checks import Checker
+from cloudless.agent.ingress.health import probe
 from cloudless.agent.ingress.routes import checked
 from cloudless.api.v1.ingress_table_pb2 import IngressTable
 from cloudless.core.replacing import replace
@@ -28,7 +29,8 @@ class FakeChecker:
 
     async def answer(self, request):
         assert await request.read() == b""
-        self.asked.append(request)
+        if request.headers.get("User-Agent") != probe.USER_AGENT:  # a route to it is probed at any time
+            self.asked.append(request)
         response = web.Response(**self.reply)
         if self.chunked:
             response.enable_chunked_encoding()
