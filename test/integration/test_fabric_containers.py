@@ -12,6 +12,7 @@ import time
 import urllib.request
 from pathlib import Path
 
+import psutil
 import pytest
 
 from cloudless.agent.cli import owner
@@ -481,16 +482,18 @@ def test_containers_share_their_processes_also_after_a_restart(fabric, tmp_path)
         run(f"kill -HUP {before}")
         fabric.wait_for(lambda: run(find).strip() not in ("", before), what="the restarted server", timeout_s=90)
         assert run("cat /proc/1/cmdline").startswith("/dev/init")
-        namespace = run("readlink /proc/self/ns/pid").strip()
-        assert _is_in_use(namespace)
+        members = _processes_in(run("readlink /proc/self/ns/pid").strip())
+        assert members[0].cmdline()[0] == "/dev/init"
     finally:
         fabric.ctl("delete", "workload", "pids", check=False)
-    fabric.wait_for(lambda: not _is_in_use(namespace), what="the end of process 1", timeout_s=90)
+    # Not by the namespace's number, which the next container on this machine gets.
+    fabric.wait_for(lambda: not any(each.is_running() for each in members), what="the end of process 1", timeout_s=90)
 
 
-def _is_in_use(pid_namespace):
-    for link in Path("/proc").glob("[0-9]*/ns/pid"):
+def _processes_in(pid_namespace):
+    found = []
+    for process in psutil.process_iter():
         with contextlib.suppress(OSError):
-            if str(link.readlink()) == pid_namespace:
-                return True
-    return False
+            if str(Path(f"/proc/{process.pid}/ns/pid").readlink()) == pid_namespace:
+                found.append(process)
+    return sorted(found, key=psutil.Process.create_time)
