@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import os
 import time
 from collections.abc import Iterable, Iterator, Mapping
 from datetime import datetime
@@ -58,4 +59,4 @@ def _lost_triggers(own: Supervisor, space: Workspace) -> Iterator[dict[str, Any]
 
 def _rerun(run: int, tasks: Iterable[str]) -> str:
     steps = "".join(f" --from {step_name(each)}" for each in sorted(tasks))
-    return f"`cloudlessctl workflow rerun run/{run}{steps}`"
+    return f"`cloudlessctl -n {os.environ['CLOUDLESS_NAMESPACE']} workflow rerun run/{run}{steps}`"

@@ -152,7 +152,9 @@ def test_after_a_restore_no_task_reads_the_older_file_of_a_failed_task_or_of_a_p
     assert "without their files" in fabric.ctl("volume", "restore", "airflow-workspace", "old", "--yes").stderr
 
     assert cleared(running, "new", "report", "producer")["state"] == "failed"
-    assert "--from check" in log(running, "producer", "new", "report", 2)
+    advice = re.findall(r"`cloudlessctl ([^`]*)`", log(running, "producer", "new", "report", 2))[0]
+    fabric.ctl(*advice.split())
+    assert ended(running, "producer", "new")["report[-1]"]["xcom"]["return_value"][0] == "new"
     assert cleared(running, stale, "publish", "consumer")["state"] == "failed"
     assert "task price of DAG producer" in log(running, "consumer", stale, "publish", 2)
 

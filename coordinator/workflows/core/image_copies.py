@@ -85,5 +85,5 @@ def removal_refusal(state: State, node_id: str) -> FailedPrecondition | None:
         f"only node {node_id} has the built image, with the source, of workflow {listed(workflows)}",
         reason="NodeHoldsImages",
         remedy="start another node that can run it, and wait until `cloudlessctl describe workflow` names that node; "
-        "or add --abandon-images, and apply the workflow's files again afterwards",
+        "or use `node remove --abandon-images`, and apply the workflow's files again afterwards",
     )
