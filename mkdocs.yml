@@ -123,6 +123,7 @@ nav:
       - cli.md
       - gRPC and HTTP API: api.md
       - python-client.md
+      - manifests.md
       - compose-fields.md
       - kubernetes-fields.md
       - workflow-steps.md

@@ -114,7 +114,7 @@ def explain(
         _children(app, cls, path, 0, recursive)
         return
     app.print(_line(cls, field, path, "", path))
-    inner = _inner(field.type)
+    inner = inner_class(field.type)
     if inner is not None:
         app.print()
         _children(app, inner, path, 0, recursive)
@@ -159,7 +159,7 @@ def _children(app: App, cls: Any, path: str, depth: int, recursive: bool) -> Non
     indent = "    " * depth
     for field in schema.fields(cls):
         app.print(_line(cls, field, f"{path}.{field.key}", indent))
-        inner = _inner(field.type)
+        inner = inner_class(field.type)
         if recursive and inner not in (None, cls):  # steps contain steps
             _children(app, inner, f"{path}.{field.key}", depth + 1, recursive)
     for key in schema.UNSUPPORTED.get(cls, ()):
@@ -174,7 +174,7 @@ def _line(cls: Any, field: Field, path: str, indent: str, shown: str = "") -> st
     return f"{text}\n{indent}    {DOCS[cls][field.attribute]}"
 
 
-def _inner(kind: Type) -> Any:
+def inner_class(kind: Type) -> Any:
     if kind.kind == "object":
         return kind.cls
     if kind.kind == "list" and kind.item is not None and kind.item.kind == "object":
@@ -192,7 +192,7 @@ def resolve(path: str) -> tuple[Any, Field | None]:
     cls, field = roots[words[0]], None
     for depth, word in enumerate(words[1:], start=1):
         if field is not None:
-            cls = _inner(field.type)
+            cls = inner_class(field.type)
             if cls is None:
                 raise NotFound(f"{'.'.join(words[:depth])} has no fields")
         by_name = {name: item for item in schema.fields(cls) for name in (item.key, item.snake)}
@@ -238,7 +238,7 @@ def _collect(value: Any, path: str, found: dict[str, Any]) -> None:
         here = f"{path}.{field.key}"
         item = getattr(value, field.attribute)
         found[here] = item
-        inner = _inner(field.type)
+        inner = inner_class(field.type)
         if inner is not None and item:
             _collect(item[0] if isinstance(item, tuple) else item, here, found)
 
@@ -249,7 +249,7 @@ def paths() -> list[str]:
         found = [path]
         for field in schema.fields(cls):
             here = f"{path}.{field.key}"
-            inner = _inner(field.type)
+            inner = inner_class(field.type)
             found += [here] if inner in (None, cls) else below(inner, here)
         return found
 
