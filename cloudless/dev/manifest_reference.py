@@ -6,6 +6,7 @@ Usage: python -m cloudless.dev.manifest_reference >docs/manifests.md
 from __future__ import annotations
 
 import re
+import sys
 from collections.abc import Iterator
 from typing import Any, Final
 
@@ -94,4 +95,4 @@ def _anchor(heading: str) -> str:
 
 
 if __name__ == "__main__":
-    print(page(), end="")
+    sys.stdout.write(page())
