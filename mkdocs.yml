@@ -31,6 +31,19 @@ markdown_extensions:
           class: mermaid
           format: !!python/name:pymdownx.superfences.fence_code_format
 
+# The address of a released page keeps working. When you merge or rename a page, add `OLD.md: NEW.md` here.
+plugins:
+  - search
+  - redirects:
+      redirect_maps:
+        adr/0036-unary-writes.md: adr/0036-write-path.md
+        adr/0040-what-a-write-costs.md: adr/0036-write-path.md
+        adr/0041-one-write-after-the-other.md: adr/0036-write-path.md
+        adr/0042-thrifty-leader.md: adr/0036-write-path.md
+        compose.md: demo-in-docker.md
+        inside.md: logs.md
+        manifests-of-others.md: compose-files.md
+
 nav:
   - Get started:
       - Overview: README.md
@@ -121,6 +134,7 @@ nav:
       - security.md
   - Reference:
       - cli.md
+      - settings.md
       - gRPC and HTTP API: api.md
       - python-client.md
       - manifests.md

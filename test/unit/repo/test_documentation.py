@@ -24,7 +24,7 @@ ROOT = Path(__file__).parents[3]
 DOCUMENTS = [
     path
     for path in (ROOT / "README.md", ROOT / "CHANGELOG.md", *sorted((ROOT / "docs").rglob("*.md")))
-    if path.name not in ("cli.md", "manifests.md")
+    if path.name not in ("cli.md", "manifests.md", "settings.md")
 ]
 _DRAWING = re.compile(r"^```mermaid\n.*?^```$", re.MULTILINE | re.DOTALL)
 _FENCE = re.compile(r"^```\w*[^\n]*\n(.*?)^```$", re.MULTILINE | re.DOTALL)

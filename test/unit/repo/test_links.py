@@ -4,6 +4,7 @@ import re
 from pathlib import Path
 
 import pytest
+import yaml
 
 ROOT = Path(__file__).parents[3]
 DOCUMENTS = sorted([*ROOT.glob("*.md"), *ROOT.glob("deployments/*.md"), *ROOT.glob("docs/**/*.md")])
@@ -55,3 +56,25 @@ def test_the_navigation_has_every_page():
     listed = re.findall(r"^ +- (?:.*: )?(\S+\.md)$", (ROOT / "mkdocs.yml").read_text(), flags=re.MULTILINE)
     pages = [page for page in DOCS.rglob("*.md") if not page.match("adr/[0-9]*")]  # adr/README.md lists the records
     assert sorted(listed) == sorted(str(page.relative_to(DOCS)) for page in pages)
+
+
+def redirects():
+    plugins = yaml.load((ROOT / "mkdocs.yml").read_text(), Loader=yaml.BaseLoader)["plugins"]
+    return next(each["redirects"]["redirect_maps"] for each in plugins if isinstance(each, dict))
+
+
+def test_every_released_page_exists_or_redirects():
+    """Each release appends its new pages to the list."""
+    released = (ROOT / "test/golden/released-pages.txt").read_text().split()
+    assert {"inside.md", "compose.md", "disasters.md"} <= set(released)  # of each release
+    moved = redirects()
+    assert [page for page in released if not (DOCS / page).exists() and page not in moved] == []
+
+
+def test_every_redirect_leads_from_a_removed_page_to_an_existing_one():
+    wrong = []
+    for old, new in redirects().items():
+        name, _, anchor = new.partition("#")
+        if (DOCS / old).exists() or not (DOCS / name).exists() or (anchor and anchor not in anchors(DOCS / name)):
+            wrong.append(f"{old}: {new}")
+    assert wrong == []

@@ -83,3 +83,13 @@ def test_jaeger_still_has_the_api_that_grafana_calls():
     image = yaml.safe_load((ROOT / "docker-compose.yml").read_text())["services"]["jaeger"]["image"]
     assert tuple(map(int, image.rpartition(":")[2].split(".")[:2])) <= (2, 20)
     assert set(re.findall(r"jaegertracing/jaeger:\S+", (ROOT / "docs/monitoring.md").read_text())) == {image}
+
+
+def test_the_reference_lists_every_metric_that_the_rules_and_dashboards_use():
+    """Fails if a metric is declared in a way that the reference's generator does not recognise."""
+    listed = set(re.findall(r"^\| `(cloudless_\w+)`", (ROOT / "docs/settings.md").read_text(), re.MULTILINE))
+    files = [PROMETHEUS / "alerts.yml", PROMETHEUS / "recording.yml", *(GRAFANA / "dashboards").glob("*.json")]
+    used = {name for file in files for name in re.findall(r"(?<![:\w])cloudless_\w+", file.read_text())}
+    assert len(used) > 100
+    unlisted = {name for name in used - listed if re.sub(r"_(bucket|sum|count)$", "", name) not in listed}
+    assert {name for name in unlisted if not name.startswith("cloudless_storage_process_")} == set()  # the library's
