@@ -261,7 +261,7 @@ def _from_environment(environment: Mapping[str, str]) -> Context:
         raise InvalidArgument(
             "CLOUDLESS_API is set, but CLOUDLESS_CA_FILE does not name a readable file",
             reason="BadContext",
-            remedy="set it to a file with the fabric's trust bundle, which `cloudlessctl auth bundle` prints",
+            remedy="set it to a file with the fabric's trust bundle, which `cloudlessctl cluster ca bundle` prints",
         ) from None
     return Context(
         name="environment",

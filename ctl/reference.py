@@ -9,6 +9,7 @@ from collections.abc import Iterator
 from typer.core import TyperOption
 
 from cloudless.ctl.app import App
+from cloudless.ctl.cli.aliases import ALIASES
 from cloudless.ctl.cli.tree import COMMON, Group, root
 from cloudless.ctl.cli.typer_internals import Context, Parameter
 
@@ -48,12 +49,16 @@ def lines() -> Iterator[str]:
     with Context(root, info_name="cloudlessctl", obj=App(environment={})) as context:
         yield from _options([p for p in root.params if p.name in COMMON], context)
         yield from _commands(root, context)
+    yield "\n## Aliases\n"
+    yield "These spellings keep their flags, output and exit codes. Help and completion show only the current names.\n"
+    yield "| Alias | Current name |\n|---|---|"
+    yield from (f"| `{words}` | `{alias.current}` |" for words, alias in ALIASES.items())
 
 
 def _commands(group: Group, context: Context) -> Iterator[str]:
     for name in group.list_commands(context):
         command = group.get_command(context, name)
-        if command is None or command.hidden:
+        if command is None:
             continue
         with Context(command, info_name=name, parent=context) as inner:
             if isinstance(command, Group):

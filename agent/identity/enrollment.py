@@ -74,7 +74,7 @@ async def obtain(
             raise FailedPrecondition(
                 f"this node is not enrolled{missing}",
                 reason="NotEnrolled",
-                remedy="create a token with `cloudlessctl token create` and set join_token_file",
+                remedy="create a token with `cloudlessctl node token create` and set join_token_file",
             ) from None
         config.data_dir.mkdir(mode=0o700, parents=True, exist_ok=True)
         write_private(config.data_dir / JOINED_FILE, b"")

@@ -20,7 +20,7 @@ _MAX_BYTES = 256 * 1024
 
 # The remedy for a user whose certificate has expired.
 NEW_FOR_A_PERSON = (
-    "ask another administrator for a new one (`cloudlessctl user put`), or run `cloudlessctl cluster admin-context` "
+    "ask another administrator for a new one (`cloudlessctl user put`), or run `cloudlessctl user restore-access` "
     "on a coordinator's machine"
 )
 

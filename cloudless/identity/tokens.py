@@ -146,7 +146,7 @@ class TokenSigner:
         _check_addressee(claims, audience=audience, issuer=issuer)
         if now_ms >= claims.expires_at_ms:
             # a coordinator's token has no node pattern
-            fresh = "token create" if claims.node_pattern else "cluster add"
+            fresh = "node token create" if claims.node_pattern else "cluster add"
             raise TokenRefused(
                 f"the join token {claims.id} has expired",
                 reason="TokenExpired",

@@ -29,7 +29,6 @@ class Kind:
     namespaced: bool = True
     namespace_optional: bool = False  # without a namespace, a resource is fabric-wide instead of in the default one
     in_get_all: bool = False  # whether `cloudlessctl get all` lists it
-    command_help: str = ""  # if set, `cloudless.ctl.commands.<kind>` has a command group with this summary
 
     @property
     def singular(self) -> str:
@@ -52,24 +51,24 @@ class Kind:
 
 
 KINDS: Final[tuple[Kind, ...]] = (
-    Kind("Policy", "policies", 20, ("pol",), namespace_optional=True, command_help="Manage and test policies."),
+    Kind("Policy", "policies", 20, ("pol",), namespace_optional=True),
     Kind("Quota", "quotas", 25, ("resourcequota", "resourcequotas")),
-    Kind("Secret", "secrets", 30, command_help="Manage secrets and their master key."),
+    Kind("Secret", "secrets", 30),
     Kind("Service", "services", 40, ("svc",), in_get_all=True),
-    Kind("ConfigMap", "configmaps", 32, ("cm",), command_help="Manage config maps."),
-    Kind("Volume", "volumes", 34, ("vol", "pvc"), command_help="Manage persistent volumes."),
+    Kind("ConfigMap", "configmaps", 32, ("cm",)),
+    Kind("Volume", "volumes", 34, ("vol", "pvc")),
     Kind("VolumeSnapshot", "volumesnapshots", 35, ("vs", "snapshot", "snapshots")),
     Kind("SnapshotSchedule", "snapshotschedules", 35),
     Kind("NetworkPolicy", "networkpolicies", 36, ("netpol",)),
     Kind("DisruptionBudget", "disruptionbudgets", 38, ("pdb",)),
     Kind("ServiceAccount", "serviceaccounts", 31, ("sa",)),
     Kind("Autoscaler", "autoscalers", 110, ("hpa",)),
-    Kind("Bucket", "buckets", 33, command_help="Manage buckets, their objects and access keys."),
+    Kind("Bucket", "buckets", 33),
     Kind("Workflow", "workflows", 120, ("wf",)),
     Kind("Ingress", "ingresses", 105, ("ing",)),
     Kind("ProxyConfig", "proxyconfigs", 104),
     Kind("HostGrant", "hostgrants", 22, ("grant", "grants")),
-    Kind("App", "apps", 130, command_help="Manage apps: their revisions, updates and sources."),
+    Kind("App", "apps", 130),
 )
 
 # These have manifests but no entry in KINDS: the scheduler depends on how nodes and workloads are stored, and

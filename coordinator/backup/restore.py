@@ -1,6 +1,6 @@
 """Restores a backup into an empty data directory, as a new cluster with one member.
 
-`cloudlessctl cluster restore` verifies the backup and puts it in the directory (`control_plane.file_format.place`),
+`backup restore-fabric FILE` verifies the backup and puts it in the directory (`control_plane.file_format.place`),
 where the coordinator's first start finds it. The files appear in this order:
 
     DATA_DIR/
@@ -11,7 +11,7 @@ where the coordinator's first start finds it. The files appear in this order:
       restored-at          stays; scheduled backups from before its time are kept until `storage resume`
       restored.json        exists until the old coordinators' records are removed (`after_restore`)
 
-`cloudlessctl backup recover` adds the log entries that followed the backup (`control_plane.recovered`). They are
+`backup restore-fabric NODE` adds the log entries that followed the backup (`control_plane.recovered`). They are
 replayed in .restoring/, and the log continues at the index that the command chose.
 
 restore.backup and .restored/ are then deleted. The directory now looks like a first start that was interrupted before

@@ -1,4 +1,4 @@
-"""Keeps the administrators' names in the data directory, for `cluster admin-context`, which has no other access."""
+"""Keeps the administrators' names in the data directory, for `user restore-access`, which has no other access."""
 
 from __future__ import annotations
 

@@ -137,7 +137,7 @@ def _missing(keys: Keys, parts: EngineDependencies) -> Corrupt | InvalidArgument
             f"store.engine is etcd, but the log of this coordinator is on its disk ({parts.directory})",
             reason="WrongEngine",
             remedy="set store.engine to its previous value; to move to etcd, take a backup "
-            "(`cloudlessctl cluster backup`) and restore it into an empty data directory",
+            "(`cloudlessctl backup save-fabric`) and restore it into an empty data directory",
         )
     return Corrupt(
         f"etcd has no log under {keys.prefix.decode()}, but this fabric had one",
@@ -208,7 +208,7 @@ def _tables_lost() -> Corrupt:
     return Corrupt(
         "etcd was rolled back, and the on-disk tables of its state are larger than store.etcd.tables_limit",
         reason="TablesBehind",
-        remedy="start a new cluster from a backup made by `cloudlessctl cluster backup`",
+        remedy="start a new cluster from a backup made by `cloudlessctl backup save-fabric`",
     )
 
 

@@ -171,7 +171,7 @@ class LogFollower:
             raise Corrupt(
                 f"the snapshot of entry {pointer.index} in etcd is damaged",
                 remedy="restore etcd from its backup, "
-                "or start a new cluster from a backup made by `cloudlessctl cluster backup`",
+                "or start a new cluster from a backup made by `cloudlessctl backup save-fabric`",
             )
         return body
 

@@ -72,7 +72,7 @@ def no_leader() -> Unavailable:
         "there is no leader: a majority of the coordinators is not reachable",
         reason="NoLeader",
         remedy="see `cloudlessctl cluster doctor`; writes resume as soon as a majority is running and connected; if "
-        "quorum is permanently lost, see `cloudlessctl cluster recover --help`",
+        "quorum is permanently lost, see `cloudlessctl backup restore-quorum --help`",
     )
 
 

@@ -45,5 +45,5 @@ def verify(token: str, verifiers: Iterable[Verifier]) -> Principal:
     raise Unauthenticated(
         "the bearer token is not of a form that the API accepts",
         reason="TokenMalformed",
-        remedy="create one with `cloudlessctl auth token create`; join tokens only enrol devices",
+        remedy="create one with `cloudlessctl user token create`; join tokens only enrol devices",
     )

@@ -310,7 +310,7 @@ class StatusRecorder:
                 resource=f"node/{self._node_id}",
                 description=f"has assignments from entry {known}, but the log ends at {index}: the coordinators' "
                 "disk was rolled back, and the node ignores their changes until "
-                "`cloudlessctl cluster recover`",
+                "`cloudlessctl backup restore-quorum`",
                 metadata={"known": str(known), "index": str(index)},
             )
             once_id = f"set-back/{self._node_id}/{self._instance_id}/{known}"

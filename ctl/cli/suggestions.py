@@ -6,6 +6,8 @@ import difflib
 from collections.abc import Mapping, Sequence
 from typing import Final
 
+from cloudless.ctl.cli import aliases
+from cloudless.ctl.cli.tree import PROGRAM
 from cloudless.errors import CloudlessError, InvalidArgument
 
 # Commands that users expect but this version lacks, each with an alternative.
@@ -16,7 +18,10 @@ _UNSUPPORTED: Final[Mapping[str, str]] = {
 }
 # By group and word: commands of other systems that are not needed here, each with its alternative.
 _INSTEAD: Final[Mapping[str, Mapping[str, str]]] = {
-    "": {"expose": "apply a Service manifest: `cloudlessctl explain service` lists its fields"},
+    "": {
+        "expose": "apply a Service manifest: `cloudlessctl explain service` lists its fields",
+        **dict.fromkeys(("recover", "restore"), "`cloudlessctl backup --help` lists what can be restored"),
+    },
     "node": {
         "demote": "coordinators are not nodes: see `cloudlessctl cluster --help`",
         "eligibility": "`cloudlessctl cordon NODE` marks it unschedulable, and `uncordon` reverts that",
@@ -25,24 +30,27 @@ _INSTEAD: Final[Mapping[str, Mapping[str, str]]] = {
     },
 }
 # Destructive commands are never suggested by spelling alone, because users copy hints.
-_NEVER_GUESSED: Final = frozenset({"delete", "delete-context", "down", "prune", "remove", "restore", "revoke"})
+_NEVER_GUESSED: Final = ("delete", "down", "prune", "remove", "restore", "revoke")  # also as a prefix
 _CLOSE: Final = 0.65  # similarity threshold: `gte` is close to `get`, `expose` is not to `exec`
 # Equivalents of other systems' commands. The first one that the group has is suggested.
 _MEANT: Final[Mapping[str, tuple[str, ...]]] = {
     "add": ("create", "put", "import"),
     "abort": ("undo", "rollout undo"),
+    "can-i": ("user can-i",),
     "cluster-info": ("cluster status",),
     "context": ("config get-contexts", "get-contexts"),
     "create": ("put", "apply"),
     "del": ("delete", "remove", "revoke"),
     "delete": ("remove", "revoke", "delete-context"),
     "get": ("list",),
+    "deploy": ("compose up",),
     "dispatch": ("run",),
     "force": ("run",),
     "health": ("status", "cluster status"),
     "history": ("rollout history",),
     "info": ("status", "describe", "cluster status"),
     "inspect": ("describe", "status"),
+    "install": ("machine init",),
     "list": ("get", "get-contexts"),
     "login": ("config import",),
     "ls": ("list", "get", "get-contexts"),
@@ -67,6 +75,7 @@ _MEANT: Final[Mapping[str, tuple[str, ...]]] = {
     "taint": ("node taint",),
     "trigger": ("run",),
     "ui": ("dashboard",),
+    "up": ("compose up",),
     "undo": ("rollout undo",),
     "undrain": ("uncordon",),
     "unpause": ("resume", "rollout resume"),
@@ -81,7 +90,7 @@ _ELSEWHERE: Final[Mapping[str, Mapping[str, str]]] = {
         "deployment": "apply -f FILE",
         "job": "run NAME",
         "secret": "secret create",
-        "token": "token create",
+        "token": "node token create",
     },
     "deployment": {
         "fail": "rollout undo",
@@ -107,7 +116,7 @@ _ELSEWHERE: Final[Mapping[str, Mapping[str, str]]] = {
         "stop": "delete workload",
         "validate": "apply --dry-run -f FILE",
     },
-    "operator": {"raft": "cluster status", "snapshot": "cluster backup FILE"},
+    "operator": {"raft": "cluster status", "snapshot": "backup save-fabric FILE"},
     "server": {"members": "cluster status"},
     "service": {
         "create": "apply -f FILE",
@@ -145,15 +154,19 @@ def unknown_command(path: str, name: str, known: Sequence[str], *, followed_by: 
         message = f"`{name}` is not supported in this version"
         return InvalidArgument(message, reason="NotInThisVersion", remedy=_UNSUPPORTED[name])
     found = [meant for meant in _MEANT.get(name, ()) if meant in known or (" " in meant and not group)]
+    # A misspelt alias leads to the current name, which may be in another group.
+    current = {word: f"{PROGRAM} {alias.current}" for word, alias in aliases.below(group).items()}
+    current |= {word: f"{path} {word}" for word in known if word not in current}
+    found = [f"{path} {meant}" for meant in found]
     if not found:
-        close = difflib.get_close_matches(name, known, n=1, cutoff=_CLOSE)
-        found = [word for word in close if word not in _NEVER_GUESSED]
+        close = [current[word] for word in difflib.get_close_matches(name, current, n=1, cutoff=_CLOSE)]
+        found = [words for words in close if not words.rpartition(" ")[2].startswith(_NEVER_GUESSED)]
     if not found and len(known) == 1:
-        found = list(known)
+        found = [f"{path} {known[0]}"]
     if instead := _INSTEAD.get(group, {}).get(name, ""):
         remedy = instead
     elif found:
-        remedy = f"did you mean `{path} {found[0]}`?"
+        remedy = f"did you mean `{found[0]}`?"
     else:
         remedy = f"see `{path} --help`" if not group else f"its commands are {', '.join(known)}"
     there = f"`{path}` has no command {name!r}" if group else f"there is no command {name!r}"

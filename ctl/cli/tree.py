@@ -5,7 +5,6 @@ from __future__ import annotations
 import importlib
 import inspect
 from collections.abc import Callable, Collection, Mapping, Sequence
-from copy import copy
 from typing import Annotated, Any, Final, get_args, get_origin
 
 import typer
@@ -15,73 +14,120 @@ from cloudless.ctl.app import App
 from cloudless.ctl.arguments import usage
 from cloudless.ctl.cli.typer_internals import BaseCommand, Context, HelpFormatter
 from cloudless.ctl.cli.words import with_implied_values
-from cloudless.resources import KINDS
 
 PROGRAM: Final = "cloudlessctl"
+_SUMMARY_MAX: Final = 100  # characters of a command's first sentence that a list of commands shows
 
-# Name, location and one line of help, so that `--help` imports nothing.
-TOP: Final[Mapping[str, tuple[str, str]]] = {
-    "apply": ("apply:apply", "Create or update resources from manifests."),
-    "compose": ("compose:compose", "Run a Compose project, with Docker Compose's commands."),
-    "get": ("get:get", "List resources, or show them by name."),
-    "describe": ("describe:describe", "Show the details and status of resources."),
-    "edit": ("edit:edit", "Edit a resource in your editor."),
-    "label": ("label:label", "Set and remove labels."),
-    "delete": ("delete:delete", "Delete resources by name, by label or from manifests."),
-    "scale": ("scale:scale", "Set a workload's number of replicas."),
-    "wake": ("wake:wake", "Wake a sleeping app or workload."),
-    "logs": ("logs.command:logs", "Print the logs of replicas, or of a run's steps."),
-    "log-archive": ("log_archive:log_archive", "Keep the logs of replicas after their node is gone."),
-    "lineage": ("lineage:lineage", "Show the sources, dependents and freshness of a dataset."),
-    "exec": ("exec:exec_", "Run a program in a replica."),
-    "attach": ("attach:attach", "Stream a running container's output."),
-    "top": ("top:top", "Show resource usage, now or over the last 30 days."),
-    "dashboard": ("dashboard.command:dashboard", "Monitor and manage the fabric in a terminal UI."),
-    "console": ("console:console", "Open the web console in a browser."),
-    "cp": ("cp.command:cp", "Copy files to or from a replica or a volume."),
-    "port-forward": ("port_forward.command:port_forward", "Forward local ports to a replica."),
-    "events": ("events:events", "List events, or watch them with -w."),
-    "wait": ("wait:wait", "Wait until workloads, nodes or runs meet a condition."),
-    "rollout": ("rollout:rollout", "Show, pause, promote, undo or restart rollouts."),
-    "run": ("run:run", "Start a workflow, or run a job or cron workload now."),
-    "map": ("map.command:map_", "Run a command for each input, on all nodes."),
-    "diff": ("diff:diff", "Compare manifests with the live resources."),
-    "plan": ("plan:plan", "Preview the changes that an apply would make."),
-    "simulate": ("plan:simulate", "Simulate the loss of nodes or zones."),
-    "cordon": ("node:cordon", "Mark nodes as unschedulable."),
-    "uncordon": ("node:uncordon", "Mark nodes as schedulable."),
-    "drain": ("node:drain", "Move replicas off nodes."),
-    "node": ("node:node", "Manage nodes."),
-    "network": ("network.command:network", "Inspect the network between nodes."),
-    "workload": ("workload:workload", "Manage workloads."),
-    "replica": ("replica:replica", "Inspect replicas."),
-    **{k.singular: (f"{k.singular}:{k.singular}", k.command_help) for k in KINDS if k.command_help},
-    "workflow": ("workflow:workflow", "Develop workflows and operate on their runs."),
-    "task": ("task:task", "Answer the forms and approvals of workflow runs."),
-    "storage": ("storage:storage", "Show the object store's health, and start its maintenance."),
-    "backup": ("backup:backup", "Show which data has copies, and recover from them."),
-    "image": ("image.command:image", "Manage images on nodes."),
-    "doctor": ("doctor.command:doctor", "Diagnose problems in the fabric and suggest fixes."),
-    "domain": ("domain:domain", "Give an app a host name, and choose who gets in."),
-    "exposure": ("exposure:exposure", "List every route, port and public bucket, and who gets in."),
-    "access": ("access:access", "Reach services from laptops and phones, with the WireGuard app."),
-    "notify": ("notify:notify", "Send problems to ntfy, mail, chat or a webhook."),
-    "dev": ("dev:dev", "Run a local fabric for development."),
-    "machine": ("machine.command:machine", "Install Cloudless on machines over SSH."),
-    "join": ("join:join", "Print a command that joins a machine as a node."),
-    "token": ("token:token", "Create, list and revoke join tokens."),
-    "login": ("login.command:login", "Log in with an invitation, a password or an identity provider."),
-    "logout": ("login.command:logout", "Revoke the token of a login."),
-    "auth": ("auth:auth", "Check your access, and manage API tokens."),
-    "audit": ("audit.command:audit", "List, verify and export the audit log."),
-    "user": ("user:user", "Invite, list and remove people, and manage their roles."),
-    "cluster": ("cluster:cluster", "Manage coordinators: membership, backup and restore."),
-    "upgrade": ("upgrade.command:upgrade", "Upgrade the coordinators and nodes to a release."),
-    "config": ("config:config", "Manage contexts: fabric addresses and credentials."),
-    "explain": ("explain:explain", "Explain a manifest field or a placement decision."),
-    "version": ("version:version", "Show the client and coordinator versions."),
-    "completion": ("completion:completion", "Print the completion script for a shell."),
+_FIRST_STEPS: Final = """\
+Manage a Cloudless fabric: many devices as one pool of compute.
+
+\b
+Install on a first machine over SSH, and add more:
+  cloudlessctl machine init me@vps.example.org --dedicated
+  cloudlessctl machine add me@laptop.local
+
+\b
+Deploy the Compose file in this directory, and give the app a host name:
+  cloudlessctl compose up -d
+  cloudlessctl domain add blog blog.example.org --anyone
+
+\b
+Run a batch on all nodes:
+  cloudlessctl map photos/*.jpg --results out/ -- python resize.py {}
+
+\b
+Diagnose the fabric, or read the logs of the app:
+  cloudlessctl doctor
+  cloudlessctl compose logs
+
+`cloudlessctl COMMAND --help` explains a command, with examples.
+"""
+
+# By heading: name, location and one line of help, so that `--help` imports nothing.
+_BY_TASK: Final[Mapping[str, Mapping[str, tuple[str, str]]]] = {
+    "Install and connect": {
+        "machine": ("machine.command:machine", "Install Cloudless on machines over SSH, and remove it."),
+        "join": ("join:join", "Print a command that joins a machine as a node."),
+        "dev": ("dev:dev", "Run a local fabric for development."),
+        "login": ("login.command:login", "Log in with an invitation, a password or single sign-on."),
+        "logout": ("login.command:logout", "Revoke the token of a login."),
+        "config": ("config:config", "Manage contexts: fabric addresses and credentials."),
+        "upgrade": ("upgrade.command:upgrade", "Upgrade the coordinators and nodes to a release."),
+        "version": ("version:version", "Show the client and coordinator versions."),
+        "completion": ("completion:completion", "Print the completion script for a shell."),
+    },
+    "Deploy apps": {
+        "compose": ("compose:compose", "Run a Compose project, with Docker Compose's commands."),
+        "apply": ("apply:apply", "Create or update resources from manifests."),
+        "app": ("app:app", "Manage apps: their revisions, updates and sources."),
+        "domain": ("domain:domain", "Give an app a host name, and control access to it."),
+        "secret": ("secret:secret", "Manage secrets and their master key."),
+        "configmap": ("configmap:configmap", "Manage config maps."),
+        "image": ("image.command:image", "Manage images on nodes."),
+        "plan": ("plan:plan", "Preview the changes that an apply would make."),
+        "diff": ("diff:diff", "Compare manifests with the live resources."),
+    },
+    "Change what runs": {
+        "scale": ("scale:scale", "Set a workload's number of replicas."),
+        "rollout": ("rollout:rollout", "Show, pause, promote, undo or restart rollouts."),
+        "wake": ("wake:wake", "Wake a sleeping app or workload."),
+        "edit": ("edit:edit", "Edit a resource in your editor."),
+        "label": ("label:label", "Set and remove labels."),
+        "delete": ("delete:delete", "Delete resources by name, by label or from manifests."),
+        "workload": ("workload:workload", "Manage workloads."),
+    },
+    "Run batches and workflows": {
+        "map": ("map.command:map_", "Run a command for each input, on all nodes."),
+        "run": ("run:run", "Start a workflow, or run a job or cron workload now."),
+        "workflow": ("workflow:workflow", "Develop workflows and operate on their runs."),
+        "task": ("task:task", "Answer the forms and approvals of workflow runs."),
+        "lineage": ("lineage:lineage", "Show the sources, dependents and freshness of a dataset."),
+    },
+    "Inspect and diagnose": {
+        "doctor": ("doctor.command:doctor", "Diagnose problems in the fabric and suggest fixes."),
+        "get": ("get:get", "List resources, or show them by name."),
+        "describe": ("describe:describe", "Show the details and status of resources."),
+        "logs": ("logs.command:logs", "Print the logs of replicas, or of a run's steps."),
+        "events": ("events:events", "List events, or watch them with -w."),
+        "top": ("top:top", "Show resource usage, now or over the last 30 days."),
+        "console": ("console:console", "Open the web console in a browser."),
+        "dashboard": ("dashboard.command:dashboard", "Monitor and manage the fabric in a terminal UI."),
+        "explain": ("explain:explain", "Explain a manifest field or a placement decision."),
+        "wait": ("wait:wait", "Wait until workloads, nodes or runs meet a condition."),
+        "notify": ("notify:notify", "Send problems to ntfy, mail, chat or a webhook."),
+        "log-archive": ("log_archive:log_archive", "Keep the logs of replicas after their node is gone."),
+    },
+    "Work inside a replica": {
+        "exec": ("exec:exec_", "Run a program in a replica."),
+        "attach": ("attach:attach", "Stream a running container's output."),
+        "cp": ("cp.command:cp", "Copy files to or from a replica or a volume."),
+        "port-forward": ("port_forward.command:port_forward", "Forward local ports to a replica."),
+        "replica": ("replica:replica", "Inspect replicas."),
+    },
+    "Store and protect data": {
+        "volume": ("volume:volume", "Manage persistent volumes."),
+        "bucket": ("bucket:bucket", "Manage buckets, their objects and access keys."),
+        "backup": ("backup:backup", "Protect data, inspect its copies, and restore it."),
+        "storage": ("storage:storage", "Show the object store's health, and start its maintenance."),
+    },
+    "Manage nodes and coordinators": {
+        "node": ("node:node", "Manage nodes and their join tokens."),
+        "drain": ("node:drain", "Move replicas off nodes."),
+        "cordon": ("node:cordon", "Mark nodes as unschedulable."),
+        "uncordon": ("node:uncordon", "Mark nodes as schedulable."),
+        "simulate": ("plan:simulate", "Simulate the loss of nodes or zones."),
+        "network": ("network.command:network", "Inspect the network between nodes."),
+        "cluster": ("cluster:cluster", "Manage the coordinators and the CA."),
+    },
+    "Control access": {
+        "user": ("user:user", "Manage users, their roles and their credentials."),
+        "access": ("access:access", "Reach services from laptops and phones over WireGuard."),
+        "exposure": ("exposure:exposure", "List every route, port and public bucket with its audience."),
+        "policy": ("policy:policy", "Manage and test policies."),
+        "audit": ("audit.command:audit", "List, verify and export the audit log."),
+    },
 }
+TOP: Final = {name: entry for commands in _BY_TASK.values() for name, entry in commands.items()}
 
 
 def _global_flags(
@@ -188,12 +234,27 @@ class Command(TyperCommand):
         return super().invoke(ctx)
 
 
-class Group(TyperGroup):
-    """A group of commands. It imports those in `lazy` on first use, and suggests a command for an unknown name."""
+def load(location: str) -> BaseCommand:
+    """Imports the command at `MODULE:NAME`, below `cloudless.ctl.commands`."""
+    module, _, attribute = location.partition(":")
+    found: BaseCommand = getattr(importlib.import_module(f"cloudless.ctl.commands.{module}"), attribute)
+    return found
 
-    def __init__(self, *, lazy: Mapping[str, tuple[str, str]] | None = None, **kwargs: Any) -> None:
+
+class Group(TyperGroup):
+    """A group of commands. It imports those in `lazy` on first use, accepts the spellings in `aliases.ALIASES`, and
+    suggests a command for an unknown name. With `headings`, its help lists the commands under those, in their order."""
+
+    def __init__(
+        self,
+        *,
+        lazy: Mapping[str, tuple[str, str]] | None = None,
+        headings: Mapping[str, Collection[str]] | None = None,
+        **kwargs: Any,
+    ) -> None:
         super().__init__(no_args_is_help=True, rich_markup_mode=None, suggest_commands=False, **kwargs)
         self.lazy = dict(lazy or {})
+        self.headings = headings or {}
         self.params += _GLOBAL_FLAGS
 
     def parse_args(self, ctx: Context, args: list[str]) -> list[str]:
@@ -212,40 +273,53 @@ class Group(TyperGroup):
         for each in commands:
             self.add_command(each)
 
-    def add_alias(self, name: str, target: BaseCommand) -> None:
-        """Adds another name for a command, which help does not list."""
-        self.commands[name] = copy(target)
-        self.commands[name].hidden = True
+    def add_lazy(self, name: str, location: str) -> None:
+        """Adds a command that is imported only when it runs or is listed."""
+        self.lazy[name] = (location, "")
 
     def list_commands(self, ctx: Context) -> list[str]:
-        return [*self.lazy, *sorted(set(self.commands) - set(self.lazy))]
+        names = self.commands.keys() | self.lazy.keys()
+        ordered = [name for listed in self.headings.values() for name in listed]
+        return [*ordered, *sorted(names.difference(ordered))]
 
     def get_command(self, ctx: Context, name: str) -> BaseCommand | None:
-        found = super().get_command(ctx, name)
-        if found is None and name in self.lazy:
-            module, _, attribute = self.lazy[name][0].partition(":")
-            found = getattr(importlib.import_module(f"cloudless.ctl.commands.{module}"), attribute)
-            self.commands[name] = found
-        return found
+        if name in self.lazy:
+            return load(self.lazy[name][0])
+        if name in self.commands:
+            return self.commands[name]
+        from cloudless.ctl.cli import aliases
+
+        return aliases.find(ctx, "" if self is root else self.name or "", name)
 
     def resolve_command(self, ctx: Context, args: list[str]) -> Any:
         name = args[0] if args else ""
         if name and not name.startswith("-") and not ctx.resilient_parsing and self.get_command(ctx, name) is None:
             from cloudless.ctl.cli.suggestions import unknown_command
 
-            raise unknown_command(ctx.command_path, name, self._shown(ctx), followed_by=args[1:])
+            raise unknown_command(ctx.command_path, name, self.list_commands(ctx), followed_by=args[1:])
         return super().resolve_command(ctx, args)
 
-    def _shown(self, ctx: Context) -> list[str]:
-        return [name for name in self.list_commands(ctx) if name not in self.commands or not self.commands[name].hidden]
+    def format_options(self, ctx: Context, formatter: HelpFormatter) -> None:
+        if not self.headings:
+            super().format_options(ctx, formatter)
+            return
+        self.format_commands(ctx, formatter)
+        records = (param.get_help_record(ctx) for param in self.get_params(ctx))
+        with formatter.section("Options"):
+            formatter.write_dl([record for record in records if record])
 
     def format_commands(self, ctx: Context, formatter: HelpFormatter) -> None:
-        rows = [
-            (name, self.lazy[name][1] if name in self.lazy else self.commands[name].get_short_help_str(80))
-            for name in self._shown(ctx)
-        ]
-        with formatter.section("Commands"):
-            formatter.write_dl(rows)
+        names = self.list_commands(ctx)
+        width = max(map(len, names), default=0)
+        for heading, listed in (self.headings or {"Commands": names}).items():
+            with formatter.section(heading):
+                formatter.write_dl([(name.ljust(width), self._summary(ctx, name)) for name in listed])
+
+    def _summary(self, ctx: Context, name: str) -> str:
+        if summary := self.lazy.get(name, ("", ""))[1]:
+            return summary
+        found = self.get_command(ctx, name)
+        return found.get_short_help_str(_SUMMARY_MAX) if found else ""
 
 
 def command(
@@ -297,13 +371,14 @@ def with_examples(text: str, *calls: str) -> str:
     return f"{text}\n\n\b\n" + "\n".join(f"{PROGRAM} {call}" for call in calls)
 
 
-def group(name: str, help: str) -> Group:
-    return Group(name=name, help=help)
+def group(name: str, help: str, *, headings: Mapping[str, Collection[str]] | None = None) -> Group:
+    return Group(name=name, help=help, headings=headings)
 
 
 root = Group(
     name=PROGRAM,
     lazy=TOP,
-    help="Manage a Cloudless fabric: many devices as one pool of compute.",
+    headings=_BY_TASK,
+    help=_FIRST_STEPS,
     context_settings={"max_content_width": 100},
 )

@@ -1,4 +1,4 @@
-"""`cluster admin-context`: issues a context on a coordinator's machine, for a user whose certificate has expired."""
+"""`user restore-access`: issues a context on a coordinator's machine, for a user whose certificate has expired."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ _ATTEMPTS: Final = 4
 _LOCKED_OUT: Final = ("UserRevoked", "UserUnknown", "RoleRequired", "CredentialRevoked")
 
 
-@command("admin-context")
+@command("restore-access")
 def admin_context(
     app: App,
     *,
@@ -70,7 +70,7 @@ def admin_context(
     private key: transfer it securely.
 
     \b
-    sudo cloudlessctl cluster admin-context --output - | cloudlessctl config import -
+    sudo cloudlessctl user restore-access --output - | cloudlessctl config import -
     """
     from cloudless import admin_context as local
     from cloudless.config import IdentityConfig
@@ -91,7 +91,7 @@ def admin_context(
             reason="NoCoordinators",
             remedy="pass --coordinator HOST:PORT with the address of an API listener (listen.api)",
         )
-    description = description or os.environ.get(DESCRIPTION_VARIABLE, "") or "from cluster admin-context"
+    description = description or os.environ.get(DESCRIPTION_VARIABLE, "") or "from user restore-access"
 
     def issue(name: str) -> Context:
         signed = local.signed(authority, name, coordinators=known, ttl_ms=ttl_ms, description=description)

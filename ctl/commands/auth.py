@@ -1,4 +1,4 @@
-"""`auth`: shows who you are and what you may do, and manages API tokens."""
+"""`user can-i` and `user token`: checks what you may do, and manages API tokens."""
 
 from __future__ import annotations
 
@@ -13,14 +13,12 @@ from cloudless.ctl.app import App
 from cloudless.ctl.arguments import duration_ms, usage
 from cloudless.ctl.cli import options
 from cloudless.ctl.cli.tree import command, group
-from cloudless.ctl.commands.user import whoami
 from cloudless.ctl.output import formats
 from cloudless.ctl.output.times import instant
 from cloudless.ctl.resources.user.bindings import Roles, role_bindings
 from cloudless.ctl.resources.user.resource import roles
 from cloudless.resources import KINDS, NODE, WORKLOAD, Kind
 
-auth = group("auth", "Check your access, and manage API tokens.")
 token = group("token", "Create, list and revoke API tokens.")
 
 _TYPES: Final = (
@@ -81,9 +79,9 @@ def can_i(
     or a command such as logs, exec or scale. Policies and quotas can still refuse a permitted request.
 
     \b
-    cloudlessctl auth can-i delete workloads -n shop
-    cloudlessctl auth can-i exec
-    cloudlessctl auth can-i RotateMasterKey
+    cloudlessctl user can-i delete workloads -n shop
+    cloudlessctl user can-i exec
+    cloudlessctl user can-i RotateMasterKey
     """
     request = auth_pb2.CanIRequest(method=_method(verb, type_name), namespace="*" if all_namespaces else app.namespace)
     answer = rpc.CanI(app.client, request)
@@ -92,18 +90,6 @@ def can_i(
     if format == "table" and not answer.allowed:
         app.note(f"# {answer.method}: {answer.explanation}")
     return 0 if answer.allowed else 1
-
-
-@command("bundle")
-def bundle(app: App) -> None:
-    """Print the fabric's trust bundle.
-
-    Clients that use a token verify the coordinators with it.
-
-    \b
-    cloudlessctl auth bundle > ca.pem
-    """
-    app.print(app.context.bundle.rstrip("\n"))
 
 
 @command("create")
@@ -123,7 +109,7 @@ def create(
     the header `Authorization: Bearer TOKEN`. It loses any role that you lose.
 
     \b
-    cloudlessctl auth token create --role operator@shop --ttl 90d --description ci > ci.token
+    cloudlessctl user token create --role operator@shop --ttl 90d --description ci > ci.token
     """
     request = auth_pb2.CreateApiTokenRequest(
         bindings=role_bindings(app, bindings), ttl_ms=_ttl_ms(ttl), description=description
@@ -142,7 +128,7 @@ def list_(app: App, *, format: options.DataOutput = "table", no_headers: options
     """List your API tokens, without their secret values. A cluster admin sees everyone's.
 
     \b
-    cloudlessctl auth token list
+    cloudlessctl user token list
     """
     tokens, _ = rpc.ListApiTokens.pages(app.client, auth_pb2.ListApiTokensRequest())
     tokens.sort(key=lambda each: each.created_at_ms)
@@ -158,7 +144,7 @@ def revoke(app: App, *, ids: Annotated[tuple[str, ...], typer.Argument(metavar="
     A token's id is the part between its two underscores.
 
     \b
-    cloudlessctl auth token revoke 3f9a1c07b2e4
+    cloudlessctl user token revoke 3f9a1c07b2e4
     """
     for token_id in ids:
         rpc.RevokeApiToken(app.client, auth_pb2.RevokeApiTokenRequest(id=token_id))
@@ -166,4 +152,3 @@ def revoke(app: App, *, ids: Annotated[tuple[str, ...], typer.Argument(metavar="
 
 
 token.add(create, list_, revoke)
-auth.add(whoami, can_i, bundle, token)

@@ -15,7 +15,7 @@ from cloudless.ctl.output import formats, table
 from cloudless.ctl.output.times import instant
 from cloudless.ctl.resources.describe import pair
 
-ca = group("ca", "Rotate the root certificate and the issuing CA.")
+ca = group("ca", "Print the trust bundle, and rotate the root certificate and the issuing CA.")
 
 
 def _status(app: App) -> pb.AuthorityStatus:
@@ -117,4 +117,16 @@ def abort(app: App, *, format: options.DataOutput = "table") -> None:
     _show(app, rpc.AbortAuthorityRotation(app.client, request).status, format)
 
 
-ca.add(status, rotate, finish, abort)
+@command("bundle")
+def bundle(app: App) -> None:
+    """Print the fabric's trust bundle.
+
+    Clients that use a token verify the coordinators with it.
+
+    \b
+    cloudlessctl cluster ca bundle > ca.pem
+    """
+    app.print(app.context.bundle.rstrip("\n"))
+
+
+ca.add(bundle, status, rotate, finish, abort)

@@ -13,11 +13,8 @@ from cloudless.ctl.app import App
 from cloudless.ctl.arguments import positive_duration_ms
 from cloudless.ctl.cli import options
 from cloudless.ctl.cli.tree import command, group
-from cloudless.ctl.commands.admin_context import admin_context
 from cloudless.ctl.commands.ca import ca
-from cloudless.ctl.commands.cluster_backup import backup, recover, restore
 from cloudless.ctl.commands.doctor.command import of_coordinators
-from cloudless.ctl.commands.fetch_backup import fetch_backup
 from cloudless.ctl.output import formats, table
 from cloudless.ctl.output.times import instant, span
 from cloudless.ctl.resources.describe import pair
@@ -25,7 +22,7 @@ from cloudless.errors import CloudlessError
 
 LEADER_TIMEOUT_MS: Final = 2_000
 
-cluster = group("cluster", "Manage coordinators: membership, backup and restore.")
+cluster = group("cluster", "Manage the coordinators and the CA. To back them up or restore them, see `backup`.")
 _Id = Annotated[str, typer.Argument(metavar="COORDINATOR")]
 
 
@@ -188,5 +185,4 @@ def transfer_leader(
     formats.print_result(app, format, {"id": leader, "role": "leader"}, f"coordinator/{leader} is the leader")
 
 
-cluster.add(status, add, remove, promote, transfer_leader, admin_context, of_coordinators, ca)
-cluster.add(backup, fetch_backup, restore, recover)
+cluster.add(status, add, remove, promote, transfer_leader, of_coordinators, ca)

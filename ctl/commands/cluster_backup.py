@@ -1,4 +1,4 @@
-"""`cluster backup`, `restore` and `recover`: backup, restore and recovery from quorum loss."""
+"""Backup files of the fabric's state, and recovery from quorum loss."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ from cloudless.machine import machine_id
 _BACKUP_TIMEOUT_MS = 10 * 60_000
 
 
-@command("backup")
+@command("save-fabric")
 def backup(
     app: App,
     *,
@@ -43,8 +43,8 @@ def backup(
     With --stale, no leader is needed: the backup comes from the most up-to-date reachable coordinator.
 
     \b
-    cloudlessctl cluster backup fabric.backup
-    cloudlessctl cluster backup --stale survivor.backup
+    cloudlessctl backup save-fabric fabric.backup
+    cloudlessctl backup save-fabric --stale survivor.backup
     """
     check_target(path, force=force)
     client = _newest(app) if app.stale else app.client
@@ -109,12 +109,16 @@ def restore(
     For a systemd service, `deployments/install --role coordinator --name ID --restore FILE` does all of this.
 
     \b
-    cloudlessctl cluster restore fabric.backup --check
-    cloudlessctl cluster restore fabric.backup --data-dir /var/lib/cloudless/coordinator
+    cloudlessctl backup restore-fabric fabric.backup --check
+    cloudlessctl backup restore-fabric fabric.backup --data-dir /var/lib/cloudless/coordinator
     """
-
     if check == (directory is not None):
         raise usage("specify exactly one of --data-dir and --check")
+    restore_file(app, path, directory, format)
+
+
+def restore_file(app: App, path: Path, directory: Path | None, format: str) -> None:
+    """Without a directory, it only verifies the file."""
     info = file.verify(path) if directory is None else file.place(path, directory.absolute())
     print_backup(app, path, info, format, **({} if directory is None else {"dataDir": str(directory.absolute())}))
     if format == "table" and directory is not None:
@@ -126,7 +130,7 @@ def restore(
         app.print("if the fabric has an external master key, set master_key.source too: no backup contains that key")
 
 
-@command("recover")
+@command("restore-quorum")
 def recover(
     app: App,
     *,
@@ -143,7 +147,7 @@ def recover(
 
     \b
     sudo systemctl stop cloudless-coordinator
-    sudo cloudlessctl cluster recover --data-dir /var/lib/cloudless/coordinator
+    sudo cloudlessctl backup restore-quorum --data-dir /var/lib/cloudless/coordinator
     sudo systemctl start cloudless-coordinator
     """
     recovery.ask(directory)

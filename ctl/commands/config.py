@@ -236,4 +236,3 @@ def _added(known: Any, context: Any, *, make_current: bool, alone: bool) -> Any:
 
 
 config.add(get_contexts, current_context, use_context, set_namespace, rename_context, delete_context, view, import_)
-config.add_alias("use", use_context)

@@ -31,7 +31,7 @@ def credentials(
     """List your credentials, or those of a user.
 
     These are certificates (contexts), the password, sessions, API tokens, devices, S3 keys, invitations and join
-    tokens. A certificate from `cluster admin-context` appears after its first use.
+    tokens. A certificate from `user restore-access` appears after its first use.
 
     \b
     cloudlessctl user credentials
@@ -62,7 +62,7 @@ def revoke_credential(
     dry_run: Annotated[bool, typer.Option("--dry-run", help="Only show what would end.")] = False,
     format: options.DataOutput = "table",
 ) -> None:
-    """Revoke credentials, and all that was made with them.
+    """Revoke single credentials, such as that of a lost device, and all that was made with them.
 
     The user keeps their name, roles and other credentials. Certificates, tokens, devices, invitations and passwords
     that were made with a revoked credential end too, also those of other users. Open streams end within seconds. After

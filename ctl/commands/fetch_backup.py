@@ -1,4 +1,4 @@
-"""`cluster fetch-backup`: lists and downloads the backups that coordinators uploaded to an S3 bucket."""
+"""`backup fetch-fabric`: lists and downloads the backups that coordinators uploaded to an S3 bucket."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ from cloudless.errors import NotFound
 _FILE = options.PathType(dir_okay=False)
 
 
-@command("fetch-backup")
+@command("fetch-fabric")
 def fetch_backup(
     app: App,
     *,
@@ -48,11 +48,11 @@ def fetch_backup(
     """List or download the backups that coordinators uploaded to an S3 bucket.
 
     Without FILE, it lists them. With FILE, it downloads the named backup or the newest one, decrypts it and verifies
-    it, ready for `cluster restore`. It needs no coordinator. Store the file like a private key.
+    it, ready for `backup restore-fabric`. It needs no coordinator. Store the file like a private key.
 
     \b
-    cloudlessctl cluster fetch-backup s3://backups/home --endpoint https://s3.example --credentials-file s3.env
-    cloudlessctl cluster fetch-backup s3://backups last.backup --endpoint https://s3.example --credentials-file s3.env
+    cloudlessctl backup fetch-fabric s3://backups/home --endpoint https://s3.example --credentials-file s3.env
+    cloudlessctl backup fetch-fabric s3://backups last.backup --endpoint https://s3.example --credentials-file s3.env
     """
     from cloudless.backups.control_plane import remote as remote_backup
     from cloudless.s3.endpoint import S3Directory

@@ -29,7 +29,7 @@ from cloudless.ctl.resources.node.drain import Drain
 from cloudless.ctl.resources.node.resource import NODE, exact_node
 from cloudless.errors import CloudlessError, NotFound
 
-node = group("node", "Manage nodes.")
+node = group("node", "Manage nodes and their join tokens.")
 _Names = Annotated[tuple[str, ...], typer.Argument(metavar="NODE...", autocompletion=options.names_of("node"))]
 _EFFECTS: Final = {
     "NoSchedule": spec_pb2.TAINT_EFFECT_NO_SCHEDULE,
@@ -297,3 +297,4 @@ def _remove(app: App, name: str, consent: control_pb2.RemoveNodeRequest) -> _Rem
 
 
 node.add(list_, describe, approve, accept_node, cordon, uncordon, drain, label, taint, remove)
+node.add_lazy("token", "token:token")

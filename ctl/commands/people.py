@@ -98,11 +98,11 @@ def remove(
     dry_run: Annotated[bool, typer.Option("--dry-run", help="Only show what would end.")] = False,
     format: options.DataOutput = "table",
 ) -> int:
-    """Shut people out of everything, effective immediately.
+    """Remove users and revoke all their access, effective immediately.
 
     Ends their sessions in the console and at sites, their password, tokens, certificates, devices, S3 keys and open
-    invitations, and lists what stays. A person of the identity provider (oidc/NAME) cannot log in until `user readmit`.
-    The name of any other user cannot be used again.
+    invitations, and lists what stays. A user of the identity provider (oidc/NAME) cannot log in until `user readmit`.
+    The name of any other user cannot be used again. For a lost device, use `user revoke-credential` instead.
 
     \b
     cloudlessctl user remove ann --dry-run
@@ -113,12 +113,12 @@ def remove(
 
 @command("revoke")
 def revoke(app: App, *, names: options.GroupNames) -> int:
-    """Revoke all access of users, effective immediately. The same as `user remove`.
+    """Revoke all access of users, effective immediately. This command is now `user remove`.
 
     For a lost device, revoke only its credential, with `user revoke-credential`.
 
     \b
-    cloudlessctl user revoke ann
+    cloudlessctl user remove ann
     """
     return remove_all(app, names, word="revoked")
 
@@ -160,7 +160,7 @@ def _remove(app: App, name: str, *, dry_run: bool) -> pb.RemovePersonResponse:
 
 @command("readmit")
 def readmit(app: App, *, name: Name) -> None:
-    """Let a removed person of the identity provider log in again. Their sessions and devices do not return.
+    """Let a removed user of the identity provider log in again. Their sessions and devices do not return.
 
     \b
     cloudlessctl user readmit oidc/bob@example.org

@@ -1,4 +1,4 @@
-"""`token`: creates, lists and revokes join tokens. A token is printed only once, at creation."""
+"""`node token`: creates, lists and revokes join tokens. A token is printed only once, at creation."""
 
 from __future__ import annotations
 
@@ -67,7 +67,7 @@ def create(
     The token is printed to stdout and is not stored.
 
     \b
-    cloudlessctl token create --node 'pi-*' --uses 5 --ttl 1h > join.token
+    cloudlessctl node token create --node 'pi-*' --uses 5 --ttl 1h > join.token
     """
     answer = make(app, pattern, region=region, zone=zone, labels=labels, ttl=ttl, uses=uses)
     if format != "table":
@@ -84,7 +84,7 @@ def list_(app: App, *, format: options.Output = "table", no_headers: options.NoH
     """List join tokens, without their secret values.
 
     \b
-    cloudlessctl token list
+    cloudlessctl node token list
     """
     get_.show(app, ("tokens",), format=format, no_headers=no_headers)
 
@@ -98,7 +98,7 @@ def revoke(
     """Revoke join tokens. Nodes that already joined are not affected.
 
     \b
-    cloudlessctl token revoke jt-43745d94b9
+    cloudlessctl node token revoke jt-43745d94b9
     """
     return delete_.run(app, tuple(f"token/{name}" for name in ids))
 

@@ -274,5 +274,3 @@ def _show(
 
 
 top.add(nodes, apps, workloads, replicas_)
-for _alias in REPLICA.short:
-    top.add_alias(_alias, replicas_)

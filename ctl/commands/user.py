@@ -24,7 +24,15 @@ from cloudless.ctl.resources.user.bindings import Roles, role_bindings
 from cloudless.ctl.resources.user.resource import roles
 from cloudless.errors import InvalidArgument
 
-user = group("user", "Invite, list and remove people, and manage their roles.")
+user = group(
+    "user",
+    "Manage users, their roles and their credentials.",
+    headings={
+        "Users": ("list", "invite", "put", "remove", "readmit", "publish-console"),
+        "Credentials": ("credentials", "revoke-credential", "token", "password", "restore-access"),
+        "Your own access": ("whoami", "can-i"),
+    },
+)
 
 
 @command("put")
@@ -139,9 +147,9 @@ def _home(namespaces: Sequence[str], preferred: str) -> str:
 
 @command("list")
 def list_(app: App, *, format: options.Output = "table", no_headers: options.NoHeaders = False) -> None:
-    """List people, with their roles and everything that lets them in.
+    """List users, with their roles and credentials.
 
-    People of the identity provider appear as oidc/NAME, while they have a session or a device, or a site names them.
+    Users of the identity provider appear as oidc/NAME, while they have a session or a device, or a site names them.
 
     \b
     cloudlessctl user list
@@ -155,7 +163,6 @@ def whoami(app: App, *, format: options.DataOutput = "table") -> None:
     """Show your user name and roles.
 
     \b
-    cloudlessctl auth whoami
     cloudlessctl user whoami
     """
     answer = rpc.WhoAmI(app.client, control_pb2.WhoAmIRequest())
@@ -177,8 +184,10 @@ user.add(
     credentials.credentials,
     credentials.revoke_credential,
     people.remove,
-    people.revoke,
     people.readmit,
     people.publish_console,
     whoami,
 )
+user.add_lazy("token", "auth:token")
+user.add_lazy("can-i", "auth:can_i")
+user.add_lazy("restore-access", "admin_context:admin_context")

@@ -285,7 +285,7 @@ def test_markup_in_any_field_of_a_response_stays_text(visit: Visit) -> None:
 def test_problems_are_listed_with_their_next_step(visit: Visit) -> None:
     page = visit("/problems")
     problems = page.locator(".problem")
-    expect(problems.filter(has_text="Backup")).to_contain_text("cloudlessctl cluster backup FILE")
+    expect(problems.filter(has_text="Backup")).to_contain_text("cloudlessctl backup save-fabric FILE")
     problems.get_by_role("link", name="default/transcode").click()
     expect(page).to_have_url(re.compile("/workloads/default/transcode"))
 

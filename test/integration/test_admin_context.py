@@ -61,7 +61,7 @@ async def test_owner_with_an_expired_certificate_regains_access(tmp_path: Path) 
     async with running_coordinator(tmp_path, listen__api=api, identity__user_readmission_window_ms=0):
         old = await ctl(tmp_path, "--config", str(data / "admin.yaml"), "user", "whoami")
         assert old.err.splitlines()[0] == "error: the certificate of spiffe://fabric.example/user/admin has expired"
-        assert "cloudlessctl cluster admin-context" in old.err
+        assert "cloudlessctl user restore-access" in old.err
         assert (await ctl(tmp_path, "config", "import", str(made))).code == 0
         shown = await ctl(tmp_path, "user", "whoami")
         assert (shown.code, shown.out.splitlines()[:2]) == (

@@ -173,7 +173,7 @@ async def test_a_nodes_newer_revision_reveals_a_rolled_back_log(tmp_path: Path) 
             )
             call.cancel()
         assert (event.resource, event.metadata["known"]) == ("node/n1", str(known))
-        assert "cluster recover" in event.description
+        assert "backup restore-quorum" in event.description
         data_dir = running.config.data_dir
     recovery.ask(data_dir)
     async with running_coordinator(tmp_path) as running:

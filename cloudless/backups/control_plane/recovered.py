@@ -1,4 +1,4 @@
-"""The files through which `cloudlessctl backup recover` hands a recovery copy to a coordinator's first start.
+"""The files through which `cloudlessctl backup restore-fabric` hands a recovery copy to a coordinator's first start.
 
 DATA_DIR/
   restore.segments   the copy's segments in plaintext: each a 4-byte length and a `RecoverySegment`

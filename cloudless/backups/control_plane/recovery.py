@@ -29,7 +29,7 @@ def ask(data_dir: Path) -> None:
             f"{data_dir} contains no coordinator log",
             reason="LogMissing",
             remedy="run this on the coordinator's machine, with the directory in its data_dir setting; if the log is "
-            "lost, restore a backup: cloudlessctl cluster restore",
+            "lost, restore a backup: cloudlessctl backup restore-fabric",
         )
     _refuse_running(data_dir)
     write_private(data_dir / REQUEST_FILE, b"")

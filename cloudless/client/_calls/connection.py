@@ -65,7 +65,7 @@ class Connection:
         timeout_s: float = TIMEOUT_S,
     ) -> Self:
         """`coordinators` are HOST:PORT addresses. `token` is a bearer token, or the `Path` of a file that is read for
-        each call. `ca_file` holds the output of `cloudlessctl auth bundle`. Raises InvalidArgument."""
+        each call. `ca_file` holds the output of `cloudlessctl cluster ca bundle`. Raises InvalidArgument."""
         try:
             with Path(ca_file).expanduser().open("rb") as file:
                 bundle = file.read(contexts.MAX_BYTES).decode("latin-1")
@@ -73,7 +73,7 @@ class Connection:
             raise InvalidArgument(
                 f"cannot read ca_file: {error.strerror}",
                 reason="BadContext",
-                remedy="give a file with the output of `cloudlessctl auth bundle`",
+                remedy="give a file with the output of `cloudlessctl cluster ca bundle`",
             ) from None
         addresses = coordinators.replace(",", " ").split() if isinstance(coordinators, str) else coordinators
         context = Context(

@@ -23,7 +23,7 @@ _WHERE: Final = {
     DOWNLOAD: "downloaded to another machine",
 }
 RECOVERY_LAG_MS_MAX: Final = 60_000
-_TAKE_ONE: Final = "cloudlessctl cluster backup FILE"
+_TAKE_ONE: Final = "cloudlessctl backup save-fabric FILE"
 
 
 @dataclass(frozen=True, slots=True)

@@ -32,7 +32,7 @@ from cloudless.errors import Unauthenticated
 from cloudless.identity.spiffe import USER
 
 PREFIX: Final = "clt_"
-_NEW_ONE: Final = "create a new one with `cloudlessctl auth token create`, or log in again"
+_NEW_ONE: Final = "create a new one with `cloudlessctl user token create`, or log in again"
 
 
 async def issue(

@@ -84,7 +84,7 @@ def remaining(state: State, directory: Directory, actor: str, *, now_ms: int) ->
             revoke = f"cloudlessctl secret revoke {name} {token.id} -n {namespace}"
             yield f"A token that they made for a secret stays, until you run `{revoke}`."
     if versions.schema_of_all(state) < SCHEMA and (joins := join_tokens_of(state, actor, now_ms)):
-        yield f"Their join tokens stay: cloudlessctl token revoke {' '.join(each.id for each in joins)}"
+        yield f"Their join tokens stay: cloudlessctl node token revoke {' '.join(each.id for each in joins)}"
     person = directory.person(actor)
     if person.sites and person.sessions:
         yield (

@@ -89,7 +89,7 @@ class CoordinatorHost:
             raise Unauthenticated(
                 "only an API token can log in to the console",
                 reason="TokenUnknown",
-                remedy="create one with `cloudlessctl auth token create`",
+                remedy="create one with `cloudlessctl user token create`",
             )
         return self._for_session(secret.partition(".")[0], logouts)
 

@@ -54,7 +54,7 @@ def verify(items: Iterable[Item], bundle_pem: bytes, anchors: Mapping[int, str])
         raise InvalidArgument(
             "the trust bundle holds no valid certificate",
             reason="BadTrustBundle",
-            remedy="use the output of `cloudlessctl auth bundle`",
+            remedy="use the output of `cloudlessctl cluster ca bundle`",
         ) from None
     report = Report(header.coordinator)
     signed: dict[int, str] = {}

@@ -133,7 +133,7 @@ class AppRestore:
             return None
         source = self._latest("volume", name, volume.created_at_ms)
         if volume.spec.HasField("directory"):
-            how = f"; to get its files, use `cloudlessctl backup extract` with snapshot {source.id}" if source else ""
+            how = f"; `cloudlessctl backup restore-files` gets its files from snapshot {source.id}" if source else ""
             app.note(f"warning: volume/{name} is a directory of a node, which is not restored{how}")
             return None
         if source is None and volume.has_snapshots and not (options.starts_empty or is_there):
@@ -141,7 +141,7 @@ class AppRestore:
                 f"this bucket has no snapshot of volume {name}, whose snapshots went to {volume.location}; nothing of "
                 f"app {self.name} was changed",
                 reason="SnapshotNotFound",
-                remedy=f"restore it first with `backup restore s3://BUCKET volume/{name} -n {app.namespace}`, "
+                remedy=f"restore it first with `backup restore-data s3://BUCKET volume/{name} -n {app.namespace}`, "
                 "or add --start-empty",
             )
         if source is None:
@@ -160,7 +160,7 @@ class AppRestore:
             return catalog.data_of(self.found, self.stored, kind=kind, name=name, created_at_ms=created_at_ms)
         except Corrupt as error:
             error.message = f"{kind} {name}: {error.message}"
-            error.remedy += f"; restore that with `backup restore ID -n {self.app.namespace}`, and repeat this command"
+            error.remedy += f"; run `backup restore-data ID -n {self.app.namespace}` for that, and repeat this command"
             raise
 
     def _request(self) -> app_pb2.ApplyAppRequest:

@@ -1,4 +1,4 @@
-"""`backup restore` of one app, several or all. The failure of one does not stop the others."""
+"""`backup restore-data` of one app, several or all. The failure of one does not stop the others."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ def names_of_all(app: App, found: Sequence[Stored]) -> list[str]:
 
 
 def note_left_out(app: App, found: Sequence[Stored], command: Callable[..., str]) -> None:
-    """Names what a restore of all apps does not bring back. `command` makes a `backup restore` of its arguments."""
+    """Names what a restore of all apps does not bring back. `command` makes a restore command of its arguments."""
     latest, used = catalog.latest_of_histories(found), set[str]()
     for each in (each for each in latest if each.about.kind == "app" and not each.about.inactive):
         with contextlib.suppress(CloudlessError):  # its restore reports that

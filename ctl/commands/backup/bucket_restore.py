@@ -78,7 +78,7 @@ def restore(app: App, stored: Stored, name: str, *, gateway: str) -> int:
             f"the snapshot is damaged: {counted(len(uploads.damaged), 'object')} could not be read in full; all others "
             f"were restored to bucket {name}",
             reason="FilesDamaged",
-            remedy="`cloudlessctl backup extract` writes what is readable of them; or use an earlier snapshot",
+            remedy="`cloudlessctl backup restore-files` writes what is readable of them; or use an earlier snapshot",
         )
     refuse_incomplete(app, listed, "restored")
     return len(listed)

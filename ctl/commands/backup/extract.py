@@ -1,4 +1,4 @@
-"""`backup extract`."""
+"""`backup restore-files`."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ if TYPE_CHECKING:
 _STDOUT: Final = "-"
 
 
-@command("extract")
+@command("restore-files")
 def extract(
     app: App,
     *,
@@ -65,7 +65,7 @@ def extract(
     unreadable parts. The command lists them, and exits with status 1.
 
     \b
-    cloudlessctl backup extract s3://backups volume/db ./db --endpoint https://s3.example --credentials-file s3.env
+    cloudlessctl backup restore-files s3://backups volume/db db --endpoint https://s3.example --credentials-file s3.env
     """
     at = external.destination(url, endpoint, credentials_file, region, ca_file)
     if directory == _STDOUT and (sys.stdout.isatty() or format != "table"):

@@ -27,7 +27,7 @@ def files(
     """List a directory of a snapshot in an external S3 bucket. It needs no fabric.
 
     SNAPSHOT is an ID or a name from `backup list`, or volume/NAME or bucket/NAME for the latest. To copy a path, use
-    `backup extract --path`.
+    `backup restore-files --path`.
 
     \b
     cloudlessctl backup files s3://backups volume/photos /2025 --endpoint https://s3.example --credentials-file s3.env
@@ -38,7 +38,7 @@ def files(
 
         stored = external.chosen(app, found, snapshot)
         if stored.about.kind == "app":
-            raise usage("the copy of an app has no files to list", "`backup extract` writes its source and resources")
+            raise usage("the copy of an app has no files to list", "`backup restore-files` writes its sources")
         if stored.about.kind == "bucket":
             objects = object_files.current(object_list.read(stored.repository, stored.root()), "")
             entries = object_files.entries(objects, directory_time_ms=stored.about.taken_at_ms)

@@ -1,4 +1,4 @@
-"""`backup recover`: prepares a new coordinator from the newest recovery copy."""
+"""`backup restore-fabric`: prepares a new coordinator from the newest recovery copy, or from a backup file."""
 
 from __future__ import annotations
 
@@ -45,7 +45,7 @@ Force = Annotated[
 ]
 
 
-@command("recover")
+@command("restore-fabric")
 def recover(
     app: App,
     *,
@@ -62,20 +62,25 @@ def recover(
     force: Force = False,
     format: options.DataOutput = "table",
 ) -> None:
-    """Recover a fabric that has lost its coordinators, with the recovery key.
+    """Restore a fabric that has lost its coordinators, from a node, a bucket or a backup file.
 
     A SOURCE is any node's HOST[:PORT] (TCP, by default 8445), s3://BUCKET[/PREFIX], or the path of a node's data
-    directory. One is enough: it names the other nodes that have a copy. The newest copy that can be verified is placed
-    in the data directory. A coordinator started there continues the fabric, calls the nodes, and stops any former
-    coordinator that returns. Replicas keep running.
+    directory. These need the recovery key. One is enough: it names the other nodes that have a copy. The newest copy
+    that can be verified is placed in the data directory. A coordinator started there continues the fabric, calls the
+    nodes, and stops any former coordinator that returns. Replicas keep running.
 
     `cloudlessctl machine init HOST --recover SOURCE` also installs and starts that coordinator. With --check, nothing
     changes, so you can test the key on a running fabric.
 
+    A SOURCE can also be one file from `backup save-fabric` or `backup fetch-fabric`, which needs no key. In that case,
+    stop the old coordinators permanently first, because nodes follow whichever coordinator they reach, and add the
+    others again with new IDs. `deployments/install --role coordinator --name ID --restore FILE` also installs it.
+
     \b
-    cloudlessctl backup recover 192.168.1.20 --check
-    cloudlessctl backup recover 192.168.1.20 --data-dir /var/lib/cloudless/coordinator
-    cloudlessctl backup recover s3://backups/home --check --endpoint https://s3.example --credentials-file s3.env
+    cloudlessctl backup restore-fabric 192.168.1.20 --check
+    cloudlessctl backup restore-fabric 192.168.1.20 --data-dir /var/lib/cloudless/coordinator
+    cloudlessctl backup restore-fabric s3://backups/home --check --endpoint https://s3.example --credentials-file s3.env
+    cloudlessctl backup restore-fabric fabric.backup --data-dir /var/lib/cloudless/coordinator
     """
     from cloudless.backups.control_plane import histories, recovered, remote
     from cloudless.backups.control_plane.retrieval import Retrieval
@@ -84,6 +89,13 @@ def recover(
 
     if check == (directory is not None):
         raise usage("specify exactly one of --data-dir and --check")
+    if files := [each for each in sources if places.is_backup_file(each)]:
+        from cloudless.ctl.commands.cluster_backup import restore_file
+
+        if len(sources) > 1:
+            raise usage(f"{files[0]} is a backup file, which is restored alone", "name only it, or leave it out")
+        restore_file(app, Path(files[0]), directory, format)
+        return
     buckets = [each.removeprefix("s3://").partition("/") for each in sources if each.startswith("s3://")]
     addresses = check_sources(sources, endpoint=endpoint, credentials_file=credentials_file)
     with ExitStack() as stack:

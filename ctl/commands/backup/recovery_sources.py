@@ -1,8 +1,9 @@
-"""The places from which `backup recover` reads a recovery copy: nodes, a bucket, or a node's directory."""
+"""The places from which `backup restore-fabric` reads a recovery copy: nodes, a bucket, or a node's directory."""
 
 from __future__ import annotations
 
 import re
+import socket
 from collections.abc import Iterable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
@@ -12,7 +13,7 @@ from typing import Final
 from google.protobuf.message import DecodeError
 
 from cloudless.api.v1.recovery_offer_pb2 import RecoveryOffer
-from cloudless.backups.control_plane import handout, parts
+from cloudless.backups.control_plane import file_format, handout, parts
 from cloudless.backups.control_plane.recovery_key import RecoveryKey
 from cloudless.ctl.arguments import usage
 from cloudless.errors import CloudlessError, NotFound, Unavailable
@@ -31,6 +32,23 @@ def node_address(text: str) -> str:
             "write HOST[:PORT] with an IPv6 address in brackets, s3://BUCKET[/PREFIX], or a path that has a slash",
         )
     return f"{match['host']}:{int(match['port'] or handout.PORT)}"
+
+
+def is_backup_file(source: str) -> bool:
+    """Without a slash, a source may also be a node's name, which a local file of that name must not hide."""
+    path = Path(source)
+    with suppress(OSError):
+        if path.is_file():
+            with path.open("rb") as file:
+                if "/" in source or file.read(len(file_format.MAGIC)) == file_format.MAGIC:
+                    return True
+    if not source.endswith(".backup") or source.startswith("s3://") or path.is_dir():
+        return False
+    # A misspelt or damaged backup: its error is of more use than a prompt for the recovery key.
+    try:
+        return "/" in source or not socket.getaddrinfo(source, None)
+    except (OSError, UnicodeError):
+        return True
 
 
 def ask_nodes(addresses: Sequence[str], key: RecoveryKey) -> list[handout.NodeSource | CloudlessError]:

@@ -1,4 +1,4 @@
-"""`backup restore`."""
+"""`backup restore-data`."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from cloudless.ctl.output import formats
 _TIMEOUT = "48h"  # a large volume on a home link
 
 
-@command("restore")
+@command("restore-data")
 def restore(
     app: App,
     *,
@@ -64,9 +64,9 @@ def restore(
     bucket/NAME fills a new or empty bucket with all objects and versions, from this machine through a gateway.
 
     \b
-    cloudlessctl backup restore s3://backups app/shop --endpoint https://s3.example --credentials-file s3.env
-    cloudlessctl backup restore s3://backups --all --endpoint https://s3.example --credentials-file s3.env
-    cloudlessctl backup restore s3://backups volume/pgdata --endpoint https://s3.example --credentials-file s3.env
+    cloudlessctl backup restore-data s3://backups app/shop --endpoint https://s3.example --credentials-file s3.env
+    cloudlessctl backup restore-data s3://backups --all --endpoint https://s3.example --credentials-file s3.env
+    cloudlessctl backup restore-data s3://backups volume/pgdata --endpoint https://s3.example --credentials-file s3.env
     """
     from cloudless.ctl.commands.backup.volume_restore import VolumeRestore
     from cloudless.ctl.commands.volume.partial import refuse_partial
@@ -103,7 +103,7 @@ def restore(
                 apps_restore.restore(app, at, found, names, how, wait=wait, format=format)
             finally:
                 if all_apps:
-                    start = ("cloudlessctl", "backup", "restore", url)
+                    start = ("cloudlessctl", "backup", "restore-data", url)
                     apps_restore.note_left_out(app, found, lambda *words: shlex.join((*start, *words, *access)))
             return
         if names[1:] or keep_volumes or start_empty:

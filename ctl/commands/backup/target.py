@@ -49,7 +49,7 @@ def target(
 
     The command tests the bucket. From then on it gets the source and secrets of every app, and the snapshots of every
     volume, also of later ones. All of it is encrypted with PASSWORD. Keep the file outside the fabric: with it,
-    `backup restore` brings the apps back on a new one.
+    `backup restore-data` brings the apps back on a new one.
 
     A volume keeps a destination of its own, and `protection: none` exempts it. Buckets and imported or built images are
     not covered; the output lists them. To change the keys or the password, run the command again.

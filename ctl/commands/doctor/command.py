@@ -293,8 +293,8 @@ def _quorum(answered: list[StatusReply], views: Any) -> list[Finding]:
 def _after_loss(survivor: str) -> str:
     """The remedy for a loss of quorum."""
     return (
-        f"bring voters back; if a majority is permanently lost: stop {survivor}, run `cloudlessctl cluster "
-        "recover --data-dir DIR` on its machine, and start it as the only coordinator"
+        f"bring voters back; if a majority is permanently lost: stop {survivor}, run `cloudlessctl backup "
+        "restore-quorum --data-dir DIR` on its machine, and start it as the only coordinator"
     )
 
 
@@ -342,7 +342,7 @@ def _log_rollback(app: App, asked: list[StatusReply]) -> list[Finding]:
         return []
     named = ", ".join(nodes[:5]) + ", ..." * (len(nodes) > 5)
     text = f"the coordinators' log was rolled back: updates are ignored by {named}"
-    remedy = "stop all coordinators, run `cloudlessctl cluster recover --data-dir DIR` for one of them, and start it"
+    remedy = "stop all coordinators, run `cloudlessctl backup restore-quorum --data-dir DIR` for one, and start it"
     return [Finding(PROBLEM, "nodes' work", text, remedy)]
 
 

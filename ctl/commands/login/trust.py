@@ -28,7 +28,7 @@ def first_contact(address: str, *, ca_file: str, ca_hash: str) -> Context:
     if bool(ca_file) == bool(ca_hash):
         raise usage(
             "an address needs either --ca-file or --ca-hash, to verify the fabric",
-            "ask an administrator for the output of `cloudlessctl auth bundle`",
+            "ask an administrator for the output of `cloudlessctl cluster ca bundle`",
         )
     try:
         roots = x509.load_pem_x509_certificates(_read(ca_file)) if ca_file else [_pinned_root(host, port, ca_hash)]
@@ -38,7 +38,7 @@ def first_contact(address: str, *, ca_file: str, ca_hash: str) -> Context:
             raise
         raise usage(
             f"{ca_file or ca_hash} is not a fabric's readable trust bundle",
-            "ask an administrator for the output of `cloudlessctl auth bundle`",
+            "ask an administrator for the output of `cloudlessctl cluster ca bundle`",
         ) from None
     dialled = f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
     return Context("", (dialled,), trust_domain, bundle=b"".join(map(to_pem, roots)).decode())

@@ -91,7 +91,9 @@ def init(
     sources: Annotated[
         tuple[str, ...],
         typer.Option(
-            "--recover", metavar="SOURCE", help="Recover a fabric from a node or bucket (`backup recover`); repeatable."
+            "--recover",
+            metavar="SOURCE",
+            help="Recover a fabric from a node or bucket (see `backup restore-fabric`); repeatable.",
         ),
     ] = (),
     key_file: recover.KeyFile = "",

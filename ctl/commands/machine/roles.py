@@ -50,7 +50,7 @@ class NodeOptions:
 
 @dataclass(frozen=True)
 class Recovery:
-    """For `backup recover` on the machine. `files` are local, by their flag."""
+    """For `backup restore-fabric` on the machine. `files` are local, by their flag."""
 
     key: RecoveryKey
     arguments: Sequence[str]
@@ -88,7 +88,7 @@ def start_fabric(app: App, target: Installation, *, advertise: Sequence[str], re
         issued = target.remote.run(_ISSUE_CONTEXT, directory, f"machine init on {here:.46}")
     except FailedPrecondition as error:
         done = "the coordinator is installed" if recovery is None else "the fabric is recovered"
-        remedy = f"run `cloudlessctl cluster admin-context --user NAME` on {target.remote.name}, and import the result"
+        remedy = f"run `cloudlessctl user restore-access --user NAME` on {target.remote.name}, and import the result"
         raise FailedPrecondition(f"{done}, but: {error.message}", reason=error.reason, remedy=remedy) from None
     (context,) = contexts.decode(issued.encode(), source=target.remote.name).contexts
     wanted = app.settings.text("context", "CLOUDLESS_CONTEXT")

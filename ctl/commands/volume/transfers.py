@@ -76,6 +76,7 @@ def restore(
 
     \b
     cloudlessctl volume restore pgdata before-upgrade --yes
+    cloudlessctl backup restore-volume pgdata before-upgrade --yes
     """
     kind, snapshot = volume_pb2.TRANSFER_KIND_RESTORE, snapshot.removeprefix("volumesnapshot/")
     request = pb.TransferVolumeRequest(name=name, kind=kind, to_node=to, snapshot=snapshot)

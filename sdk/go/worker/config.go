@@ -14,7 +14,7 @@ import (
 // Config says how to reach a fabric. It needs a token or a certificate with the role operator in the namespace.
 type Config struct {
 	Coordinators []string // HOST:PORT of the coordinators' listen.http
-	CAFile       string   // the output of `cloudlessctl auth bundle`
+	CAFile       string   // the output of `cloudlessctl cluster ca bundle`
 	TrustDomain  string   // by default cloudless.local
 	Namespace    string   // by default "default"
 
@@ -80,7 +80,7 @@ func (c Config) tls() (*tls.Config, error) {
 	}
 	roots := x509.NewCertPool()
 	if !roots.AppendCertsFromPEM(bundle) {
-		return nil, fmt.Errorf("%s has no certificate; write it with `cloudlessctl auth bundle`", c.CAFile)
+		return nil, fmt.Errorf("%s has no certificate; write it with `cloudlessctl cluster ca bundle`", c.CAFile)
 	}
 	// Nodes have certificates of the same CA. Only coordinators have this name.
 	name := "coordinator." + orDefault(c.TrustDomain, "cloudless.local")

@@ -864,7 +864,7 @@ def test_every_command_has_help_and_is_in_the_reference(ctl: Ctl) -> None:
 def test_no_arguments_show_the_help(ctl: Ctl) -> None:
     outcome = ctl()
     assert outcome.code == 2
-    assert "Commands:" in outcome.err
+    assert "Deploy apps:" in outcome.err
 
 
 def test_enum_names_match_the_domain_values() -> None:

@@ -151,7 +151,7 @@ def test_doctor_renews_and_reports_a_failed_renewal(ctl: Ctl, control: Control, 
     assert late["text"].startswith(
         "the certificate of admin expires in 7h30m and was not renewed: nobody is renewed here"
     )
-    assert "cloudlessctl cluster admin-context" in late["remedy"]
+    assert "cloudlessctl user restore-access" in late["remedy"]
     before = renewals(control)
     assert doctor(ctl) == {
         "level": "ok", "check": "certificate", "remedy": "",
@@ -179,7 +179,7 @@ def test_doctor_explains_how_to_regain_access(ctl: Ctl, control: Control, issuer
     Contexts().merge(ended).save(ctl.config)
     found = doctor(ctl)
     assert (found["level"], found["text"]) == ("problem", "the certificate of admin has expired")
-    assert "cloudlessctl cluster admin-context" in found["remedy"]
+    assert "cloudlessctl user restore-access" in found["remedy"]
 
 
 def test_contexts_file_stores_the_validity_period(tmp_path: Path) -> None:

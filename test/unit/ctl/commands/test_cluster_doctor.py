@@ -76,7 +76,7 @@ def test_values_that_an_older_coordinator_omits_cause_no_finding(control: Contro
             "backups",
             "warning",
             "c1 has no backup: no room",
-            "cluster backup FILE",
+            "backup save-fabric FILE",
         ),
         (
             {"last_backup_at_ms": NOW_MS - 13 * HOUR_MS, "backup_failure": "no room"},
@@ -128,7 +128,7 @@ def test_doctor_reports_assignments_newer_than_the_log(control: Control, tmp_pat
         "problem",
         "the coordinators' log was rolled back: updates are ignored by node/n1",
     )
-    assert "cluster recover" in found["remedy"]
+    assert "backup restore-quorum" in found["remedy"]
     reports(control, applied_index=1_000_000_900)  # the coordinators were recovered
     assert "nodes' work" not in findings(control, tmp_path)
 
@@ -239,7 +239,7 @@ def test_quorum_findings_for_four_voters(ctl: Ctl, control: Control, monkeypatch
     control.proxies["c2"].alter("GetStatus", lambda status: setattr(status, "applied_index", 10**6))
     found = quorum()
     assert found["level"] == "problem"
-    assert "stop c2, run `cloudlessctl cluster recover --data-dir DIR` on its machine" in found["remedy"]
+    assert "stop c2, run `cloudlessctl backup restore-quorum --data-dir DIR` on its machine" in found["remedy"]
     control.proxies["c1"].stop()
     monkeypatch.setattr(doctor, "ASK_TIMEOUT_MS", 100)
     Contexts().merge(dataclasses.replace(context_of(control), coordinators=(control.proxies["c2"].address,))).save(
@@ -252,4 +252,4 @@ def test_quorum_findings_for_four_voters(ctl: Ctl, control: Control, monkeypatch
         "problem",
         "a coordinator is running but has not seen a leader since it started",
     )
-    assert "stop it, run `cloudlessctl cluster recover --data-dir DIR` on its machine" in found["remedy"]
+    assert "stop it, run `cloudlessctl backup restore-quorum --data-dir DIR` on its machine" in found["remedy"]

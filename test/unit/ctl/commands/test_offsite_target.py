@@ -182,7 +182,7 @@ def test_a_restore_of_all_apps_names_the_volumes_that_it_leaves(ctl, backup, buc
         bucket.stored.update({f"home/{directory}/{key}": data for key, data in objects.stored.items()})
 
     store("jelly")
-    command = "`cloudlessctl backup restore s3://backups/home volume/default/jelly -n default --endpoint http"
+    command = "`cloudlessctl backup restore-data s3://backups/home volume/default/jelly -n default --endpoint http"
     assert command in backup("restore", "--all").err
     store("data")
     apply("app", "apply", "shop", text="{apiVersion: cloudless.dev/v1, kind: Volume, metadata: {name: x}, spec: {}}")

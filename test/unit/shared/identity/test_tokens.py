@@ -60,7 +60,7 @@ def test_token_expires_with_millisecond_precision(signer, text):
 @pytest.mark.parametrize(
     ("token", "command"),
     [
-        (TOKEN, "cloudlessctl token create"),
+        (TOKEN, "cloudlessctl node token create"),
         (JoinToken(id="t2", coordinator_id="c2", max_uses=1, expires_at_ms=NOW_MS), "cloudlessctl cluster add"),
     ],
 )

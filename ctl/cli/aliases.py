@@ -1,0 +1,62 @@
+"""Other spellings of commands. They keep working, but help, completion and hints name only the current one.
+
+This module is imported only for a word that is not a current command.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Final, NamedTuple
+
+from cloudless.ctl.cli.tree import Group, load, root
+from cloudless.ctl.cli.typer_internals import BaseCommand, Context
+
+
+class Alias(NamedTuple):
+    current: str
+    own: str = ""  # the location of its own command, if its flags or its output differ from the current one's
+
+
+ALIASES: Final[Mapping[str, Alias]] = {
+    "auth bundle": Alias("cluster ca bundle"),
+    "auth can-i": Alias("user can-i"),
+    "auth token": Alias("user token"),
+    "auth whoami": Alias("user whoami"),
+    "backup extract": Alias("backup restore-files"),
+    "backup recover": Alias("backup restore-fabric"),
+    "backup restore": Alias("backup restore-data"),
+    "cluster admin-context": Alias("user restore-access"),
+    "cluster backup": Alias("backup save-fabric"),
+    "cluster fetch-backup": Alias("backup fetch-fabric"),
+    "cluster recover": Alias("backup restore-quorum"),
+    "cluster restore": Alias("backup restore-fabric", own="cluster_backup:restore"),
+    "config use": Alias("config use-context"),
+    "token": Alias("node token"),
+    **{f"top {short}": Alias("top replicas") for short in ("po", "pod", "pods", "rep", "reps")},
+    "user revoke": Alias("user remove", own="people:revoke"),
+}
+
+
+def below(group: str) -> dict[str, Alias]:
+    """The aliases in a top-level group, or with an empty name those at the top, by their last word."""
+    return {words.rpartition(" ")[2]: each for words, each in ALIASES.items() if words.rpartition(" ")[0] == group}
+
+
+def find(ctx: Context, group: str, name: str) -> BaseCommand | None:
+    """The command that an alias runs. A former group, such as `auth`, consists of its aliases."""
+    if alias := below(group).get(name):
+        return load(alias.own) if alias.own else _current(ctx, alias.current)
+    if group or not name or not (moved := below(name)):
+        return None
+    names = "; ".join(f"`{word}` is now `{each.current}`" for word, each in moved.items())
+    commands = {word: _current(ctx, each.current) for word, each in moved.items()}
+    return Group(name=name, help=f"These commands have new names: {names}.", commands=commands)
+
+
+def _current(ctx: Context, words: str) -> BaseCommand:
+    found: BaseCommand | None = root
+    for word in words.split():
+        assert isinstance(found, Group)
+        found = found.get_command(ctx, word)
+    assert found is not None
+    return found
