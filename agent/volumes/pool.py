@@ -1,5 +1,6 @@
 """The file system that the thin volumes of a node share, as directories (ADR 0059).
 
+    pool.json            the version of this layout; a pool without the file has format 1
     disk.img             XFS; allocated on the node's disk except for the ballast
     mount/ballast        see `ballast`
     mount/volumes/UID/   what other volumes have at the root of their own file system
@@ -11,6 +12,7 @@ from __future__ import annotations
 
 import contextlib
 import errno
+import json
 import os
 import threading
 import time
@@ -22,12 +24,14 @@ import structlog
 
 from cloudless.agent.volumes import ballast, filesystems, images, loop
 from cloudless.host import linux
-from cloudless.host.files import sync_directory
+from cloudless.host.files import sync_directory, write_private
 from cloudless.host.trees import remove_tree
 
 log = structlog.get_logger(__name__)
 
 DIRECTORY: Final = images.POOL
+FORMAT: Final = 1
+_FORMAT_FILE: Final = "pool.json"
 _MIB: Final = 2**20
 HEADROOM_BYTES: Final = 2048 * _MIB  # at least; a second of the fastest writer
 OVERHEAD_BYTES: Final = 256 * _MIB  # the log, and the blocks that XFS keeps for itself
@@ -62,6 +66,7 @@ class Pool:
         images.remove(partial)
         image, mount = images.create(partial), partial / images.MOUNT
         try:
+            write_private(partial / _FORMAT_FILE, json.dumps({"format": FORMAT}).encode())
             os.truncate(image, _FIRST_BYTES)
             filesystems.make(filesystems.POOL, image)
             images.mount(partial, filesystems.POOL, new=True)
@@ -82,6 +87,7 @@ class Pool:
         if self._keeper is not None and images.is_writable(self._volumes):
             return
         with self._lock:
+            self._check_format()
             images.mount(self.directory, filesystems.POOL, probe=self._volumes.name)
             self._repair()
             with contextlib.suppress(OSError):  # the files must be readable anyway; the thread logs the cause
@@ -156,6 +162,18 @@ class Pool:
                     else:
                         weight.add(-lack)
                 self._blocks = self._image.stat().st_blocks
+
+    def _check_format(self) -> None:
+        """Before the mount, because opening a pool repairs and resizes it."""
+        path = self.directory / _FORMAT_FILE
+        try:
+            found = int(json.loads(path.read_bytes())["format"])
+        except FileNotFoundError:
+            return
+        except (ValueError, LookupError, TypeError, OverflowError):
+            raise OSError(errno.EINVAL, f"{path} is damaged; delete it unless a newer agent has run here") from None
+        if found > FORMAT:
+            raise OSError(errno.ENOTSUP, f"{path} has format {found}, which needs a newer agent; upgrade it")
 
     def _extend(self, weight: ballast.Ballast, more_bytes: int) -> None:
         if dropped_bytes := min(more_bytes, weight.size_bytes):

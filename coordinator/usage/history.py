@@ -18,12 +18,13 @@ from typing import Final, TypeVar
 import structlog
 
 from cloudless.coordinator.usage import tiers
-from cloudless.errors import Unavailable
+from cloudless.errors import FailedPrecondition, Unavailable
 from cloudless.host import disk_room
 
 T = TypeVar("T")
 
 FILE: Final = "usage.db"
+FORMAT: Final = 1  # SQLite's `user_version`; also of a file that states none
 _CACHE_KIB: Final = 1024
 _ROOM_BYTES_MIN: Final = 8 * 2**20  # the history must show how a disk filled
 _DAMAGED: Final = (sqlite3.SQLITE_CORRUPT, sqlite3.SQLITE_NOTADB)
@@ -45,7 +46,8 @@ class UsageHistory:
         self._frozen_bytes = 0  # the thread only: the size when the disk became nearly full; 0: it is not
 
     async def run(self, work: Callable[[sqlite3.Connection], T]) -> T:
-        """Runs `work` in the thread. Raises Unavailable (UsageHistoryFailed); uncommitted changes are then lost."""
+        """Runs `work` in the thread. Raises Unavailable (UsageHistoryFailed), and uncommitted changes are then lost; or
+        FailedPrecondition (CoordinatorTooOld) for a file of a newer format, which stays as it is."""
         return await asyncio.get_running_loop().run_in_executor(self._thread, self._run, work)
 
     async def commit(self) -> None:
@@ -95,9 +97,16 @@ class UsageHistory:
     def _connect(self) -> sqlite3.Connection:
         self.path.touch(0o600)
         db = self._db = sqlite3.connect(self.path, isolation_level=None, cached_statements=24)
+        if (found := db.execute("PRAGMA user_version").fetchone()[0]) > FORMAT:
+            self._disconnect()
+            raise FailedPrecondition(
+                f"the usage history in {self.path} has format {found}; this version reads up to format {FORMAT}",
+                reason="CoordinatorTooOld",
+                remedy="upgrade the coordinator, or move the file away to begin a new history",
+            )
         db.executescript(
             "PRAGMA auto_vacuum = INCREMENTAL; PRAGMA journal_mode = TRUNCATE; PRAGMA temp_store = MEMORY;"
-            f"PRAGMA cache_size = -{_CACHE_KIB}; BEGIN; {tiers.SCHEMA}"
+            f"PRAGMA cache_size = -{_CACHE_KIB}; BEGIN; {tiers.SCHEMA} PRAGMA user_version = {FORMAT};"
         )
         return db
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import errno
+import json
 import os
 import subprocess
 from collections.abc import Callable, Iterator
@@ -217,3 +218,24 @@ async def test_the_first_format_of_the_pool_opens(disk: Disk) -> None:
     assert (store.open("v1", name="v1") / "rows").read_bytes() == ROWS
     assert [(each.name, each.epoch, each.thin) for each in await store.scan()] == [("v1", 7, True)]
     assert (store.root / pool.DIRECTORY / "disk.img").stat().st_blocks * 512 > pool.HEADROOM_BYTES  # tar left holes
+
+
+@pytest.mark.usefixtures("small_headroom")
+async def test_a_pool_of_a_newer_format_is_neither_mounted_nor_changed(disk: Disk) -> None:
+    store = disk.store()
+    write_durably(await create(store) / "rows", ROWS)
+    check_filesystem(store)
+    stated, image = (store.root / pool.DIRECTORY / name for name in ("pool.json", "disk.img"))
+    assert json.loads(stated.read_text()) == {"format": 1}
+    stated.write_text('{"format": 2}')
+    before = image.stat()
+    store = disk.store()
+    (found,) = await store.scan()
+    assert "has format 2, which needs a newer agent" in found.error
+    with pytest.raises(OSError, match="has format 2"):
+        await create(store, "v2")
+    with pytest.raises(OSError, match="has format 2"):
+        pool.Pool(image.parent, lambda capacity_bytes: GIB).discard("v1")
+    assert (image.stat().st_mtime_ns, image.stat().st_blocks) == (before.st_mtime_ns, before.st_blocks)
+    stated.write_text('{"format": 1}')
+    assert (disk.store().open("v1", name="v1") / "rows").read_bytes() == ROWS

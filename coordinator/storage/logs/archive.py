@@ -65,6 +65,11 @@ class Archive:
         return await self._store.tables.read(query)
 
     async def read(self, segment: Segment, *, share: str = SHARE) -> list[Line]:
+        if segment.format > segments.FORMAT:
+            raise FailedPrecondition(
+                f"a segment has format {segment.format}, which needs a newer coordinator; upgrade it",
+                reason="CoordinatorTooOld",
+            )
         bucket, cipher = self.bucket(), self._cipher()
         request = pb.ListExtentsRequest(data_id=segment.data_id, stop=segment.size_bytes)
         extent = (await self._store.tables.read(lambda view: reads.list_extents(view, bucket, request))).extents[0]

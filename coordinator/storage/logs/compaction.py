@@ -66,7 +66,7 @@ class Compaction(LeaderLoop):
         excess_bytes = usage.size_bytes - int(_TRIMMED * limit) if 0 < limit < usage.size_bytes else 0
         excess_objects = usage.objects - int(_TRIMMED * OBJECTS_MAX) if usage.objects > OBJECTS_MAX else 0
         if excess_bytes or excess_objects:
-            listed = await self._archive.listed()
+            listed = [each for each in await self._archive.listed() if each.format <= segments.FORMAT]
             keys = await work_pool.run(SHARE, lambda: surplus(listed, size_bytes=excess_bytes, objects=excess_objects))
             await self._archive.delete(keys)
             log.info("logs.trimmed", objects=len(keys))

@@ -4,6 +4,9 @@
     NAMESPACE/WORKLOAD/LAST-FIRST-ID.jsonl.zst    the lines of one workload
 
 LAST and FIRST are the times of its lines, in ms. Stored segments must stay readable in every release.
+
+The key states the format, so that it is known without a download. Format 1 has the endings above. Format N has `.vN.`
+after the ID, and any ending.
 """
 
 from __future__ import annotations
@@ -23,12 +26,15 @@ if sys.version_info >= (3, 14):
 else:
     from backports import zstd
 
+FORMAT: Final = 1
 RECENT: Final = "_recent/"  # no namespace can have this name
 TEXT_MAX: Final = 16 * 1024  # characters of a line
 TIME_MS_MAX: Final = 10**13 - 1
 PLAIN_BYTES_MAX: Final = 2 * 2**20
 LINE_OVERHEAD_BYTES: Final = 160
-_KEY: Final = re.compile(r"(_recent/|[^/]+/[^/]+/)([0-9]{13})-([0-9]{13})-[0-9a-f]+\.jsonl\.zst")
+_KEY: Final = re.compile(
+    r"(_recent/|[^/]+/[^/]+/)([0-9]{13})-([0-9]{13})-[0-9a-f]+\.(?:jsonl\.zst|v([2-9]|[1-9][0-9]{1,3})\..+)"
+)
 _REMEMBERED: Final = 20_000
 _SAME_WITHIN_MS: Final = 2_000
 
@@ -55,6 +61,7 @@ class Segment(NamedTuple):
     last_ms: int
     size_bytes: int
     data_id: bytes = b""
+    format: int = 1
 
 
 class Packed(NamedTuple):
@@ -77,8 +84,10 @@ def key_of(directory: str, packed: Packed, digest: str) -> str:
 
 def parse_key(key: str, size_bytes: int, data_id: bytes = b"") -> Segment | None:
     """None for an object that a user has put into the bucket."""
-    match = _KEY.fullmatch(key) if 0 < size_bytes <= CHUNK_BYTES else None
-    return match and Segment(key, match[1], int(match[3]), int(match[2]), size_bytes, data_id)
+    match = _KEY.fullmatch(key)
+    if match is None or not (match[4] or 0 < size_bytes <= CHUNK_BYTES):
+        return None
+    return Segment(key, match[1], int(match[3]), int(match[2]), size_bytes, data_id, int(match[4] or 1))
 
 
 def cut(text: str) -> str:

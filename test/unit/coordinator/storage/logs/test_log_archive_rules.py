@@ -7,7 +7,9 @@ import base64
 import random
 from collections import defaultdict
 from contextlib import aclosing
+from pathlib import Path
 from types import SimpleNamespace
+from unittest import mock
 
 import pytest
 from hypothesis import given
@@ -390,6 +392,34 @@ def test_the_stored_format_stays_readable_and_other_objects_are_refused() -> Non
         with pytest.raises(Corrupt):
             segments.unpack(data)
     assert segments.parse_key("default/web/notes.txt", 10) is None
+
+
+def test_a_segment_of_the_first_format_opens() -> None:
+    """Release 39f6cd2f wrote it."""
+    root = Path(__file__).parents[4] / "golden" / "log-archive-1"
+    (file,) = root.rglob("*.zst")
+    key, first_ms = str(file.relative_to(root)), 1_700_000_000_000
+    assert segments.parse_key(key, 10) == Segment(key, "default/web/", first_ms, first_ms + 2, 10, format=1)
+    texts = enumerate(("first", '"Grüße"\t日本', ""))
+    expected = [line(first_ms + at, replica="web-a", position=at + 1, text=text) for at, text in texts]
+    assert segments.unpack(file.read_bytes()) == expected
+    assert segments.key_of("default/web/", segments.pack(expected)[0], key[-22:-10]) == key
+
+
+@story()
+async def test_a_segment_of_a_newer_format_is_reported_and_neither_rewritten_nor_trimmed(world):
+    key_of = segments.key_of
+    with mock.patch.object(segments, "key_of", lambda *given: key_of(*given).replace(".jsonl", ".v2.jsonl")):
+        lines = [line(world.now_ms(), text="newer")]
+        newer = await world.archive.write(segments.RECENT, lines) | await world.archive.write("default/web/", lines)
+    await world.send(world.prints("web-a", "known"))
+    await world.compact()
+    world.dead.add("n1")
+    assert await world.read(workload="web") == ["known"]
+    assert any("has format 2, which needs a newer coordinator" in gap.message and gap.incomplete for gap in world.gaps)
+    with mock.patch.object(compaction, "OBJECTS_MAX", 0):
+        await world.compaction.trim()
+    assert {each.key for each in await world.archive.listed()} == newer
 
 
 def test_a_small_fabric_gets_no_warning_about_the_copies_of_its_logs() -> None:
