@@ -40,17 +40,31 @@ plugins:
         adr/0040-what-a-write-costs.md: adr/0036-write-path.md
         adr/0041-one-write-after-the-other.md: adr/0036-write-path.md
         adr/0042-thrifty-leader.md: adr/0036-write-path.md
+        app-updates.md: apps.md
+        camunda.md: bpmn.md
         compose.md: demo-in-docker.md
+        configuration.md: secrets.md
+        debugging.md: logs.md
+        dmn.md: bpmn.md
+        gpus.md: host-access.md
+        ingress-middlewares.md: ingress.md
         inside.md: logs.md
         manifests-of-others.md: compose-files.md
+        nomenclature.md: concepts.md
+        scale-to-zero.md: autoscaling.md
+        site-login.md: exposure.md
+        windows.md: install.md
+        workflow-authoring.md: workflows.md
 
 nav:
   - Get started:
       - Overview: README.md
       - tutorial.md
       - install.md
+      - exposure.md
+      - lend.md
+      - batches.md
       - upgrades.md
-      - windows.md
       - releases.md
       - Try it in Docker: demo-in-docker.md
       - Coming from Nomad, k3s or Swarm: comparison.md
@@ -58,25 +72,17 @@ nav:
       - Deploy applications:
           - Deploy a Compose file: compose-files.md
           - Deploy Kubernetes manifests: kubernetes.md
-          - Apps, revisions and Helm charts: apps.md
+          - Update and roll back apps: apps.md
           - Apps from git: app-git.md
-          - Updating apps: app-updates.md
           - Pull and import images: images.md
-          - Configure an application: configuration.md
-          - Use secrets: secrets.md
+          - Use secrets and config maps: secrets.md
           - Update, roll back and drain: rollouts.md
-          - Scale automatically: autoscaling.md
-          - Scale to zero: scale-to-zero.md
-          - Use GPUs: gpus.md
-          - Debug a replica: debugging.md
-          - Keep and search logs: logs.md
+          - Scale automatically, or to zero: autoscaling.md
+          - Read logs and debug: logs.md
       - Connect them:
           - Reach a service: services.md
-          - Add a domain, and see who gets in: exposure.md
-          - Publish with a host name and HTTPS: ingress.md
-          - Headers, redirects and limits: ingress-middlewares.md
+          - Route by host and path: ingress.md
           - Proxy labels and annotations: proxy-labels.md
-          - Put a login in front: site-login.md
           - Reach it privately with WireGuard: private-access.md
           - Certificates: certificates.md
       - Store data:
@@ -91,12 +97,9 @@ nav:
           - The snapshot format: snapshot-format.md
           - Store objects: storage.md
       - Automate work:
-          - Run a batch: batches.md
-          - Run a workflow: workflows.md
-          - Write and test workflows: workflow-authoring.md
+          - Write and run a workflow: workflows.md
           - Schedule data pipelines: pipelines.md
-          - Run BPMN processes: bpmn.md
-          - Evaluate DMN decisions: dmn.md
+          - Run BPMN and DMN: bpmn.md
           - Operate workflows: workflow-operations.md
       - Operate a fabric:
           - Use the web console: console.md
@@ -119,7 +122,7 @@ nav:
           - Invite and remove people: people.md
           - Set up single sign-on: oidc.md
           - Enforce policies: policy.md
-          - Grant host access: host-access.md
+          - Grant host access and GPUs: host-access.md
           - Set quotas: quotas.md
           - Protect the master key: master-key.md
           - Read the audit log: audit.md
@@ -144,10 +147,8 @@ nav:
       - s3.md
       - public-buckets.md
       - airflow.md
-      - Camunda's REST API: camunda.md
       - alerts.md
       - performance.md
-      - nomenclature.md
   - Contributing:
       - Tests and check lists: contributing/README.md
       - architecture.md

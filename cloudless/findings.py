@@ -74,7 +74,7 @@ _MISSED: Final[Mapping[str, tuple[str, str]]] = {
 _WITHOUT_ROOT: Final = {
     **dict.fromkeys(
         ("containerd.cpu-limit", "containerd.memory-limit", "containerd.pids-limit"),
-        'see "Limits without root" in docs/install.md',
+        'see "Limits without root" in docs/lend.md',
     ),
     "containerd.persistent-volumes": "keep data on other nodes, or install the agent as root",
 }

@@ -26,7 +26,7 @@ def described(config: AgentConfig, *, termux: bool) -> Iterator[str]:
     if mode.is_chosen(config):
         yield "It runs containers without root. Persistent volumes and host access need an installation as root."
         if unenforced := [name for name in _LIMITS if name not in _delegated(config)]:
-            yield f'It cannot enforce {", ".join(unenforced)} limits: see "Limits without root" in docs/install.md.'
+            yield f'It cannot enforce {", ".join(unenforced)} limits: see "Limits without root" in docs/lend.md.'
         return
     allowed = terms_file.read_terms(config.owner, terms_file.terms_file(config)).allow_unsandboxed
     has_proot = shutil.which("proot") is not None

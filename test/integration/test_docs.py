@@ -26,7 +26,13 @@ pytestmark = [pytest.mark.containerd, pytest.mark.xdist_group("docs"), pytest.ma
 ROOT = Path(__file__).parents[2]
 # the same names, zones and classes as in `make demo`
 AGENTS = tuple(
-    AgentPlan(name=name, index=index, zone=zone, settings={"device-class": device, "owner-share": "0.25"})
+    AgentPlan(
+        name=name,
+        index=index,
+        zone=zone,
+        settings={"device-class": device, "owner-share": "0.25"},
+        labels={"ingress.cloudless.io/enabled": "true"} if name == "vps" else {},
+    )
     for index, (name, zone, device) in enumerate(
         (("desk", "study", "desktop"), ("laptop", "kitchen", "laptop"), ("vps", "cellar", "vps")), start=1
     )
@@ -34,11 +40,21 @@ AGENTS = tuple(
 _FENCE = re.compile(r"^```(?P<info>[^\n]*)\n(?P<body>.*?)^```$", re.MULTILINE | re.DOTALL)
 _STABLE = re.compile(r"^(?:[A-Z]+(?: {2,}[A-Z]+)+|(?:workload|node|workflow|run)/\S+ .*|error: .*)$")
 _MARK = "@@@"
+# The pages of single jobs assume a real fabric and the reader's own files. This stands in for them.
+_READER = """
+export CLOUDLESS_CONFIG=$PWD/.demo/config.yaml PATH=$PWD/.venv/bin:$PATH
+mkdir -p photos && echo a >photos/a.jpg && echo b >photos/b.jpg
+echo 'services: {web: {image: "cloudless.local/web:demo", restart: always, expose: [8080]}}' >photos/compose.yaml
+sudo() { "$@" --data-dir "$PWD/.demo/agents/laptop"; }
+"""
+_TUTORIALS = ["README.md", "docs/tutorial.md", "docs/workflows.md"]
+_JOBS = ["docs/batches.md", "docs/exposure.md", "docs/lend.md"]  # the last one limits a node's hours
 
 
 def fences(document):
     """Returns the info string (such as `sh run` or `text`) and the body of each fenced block."""
-    return [(match["info"].strip(), match["body"]) for match in _FENCE.finditer((ROOT / document).read_text())]
+    text = (ROOT / document).read_text().replace(".example.org", ".localhost")  # needs no DNS and no public CA
+    return [(match["info"].strip(), match["body"]) for match in _FENCE.finditer(text)]
 
 
 @pytest.fixture(scope="module")
@@ -60,9 +76,9 @@ def checkout(tmp_path_factory):
         yield folder
 
 
-def run(checkout, blocks):
+def run(checkout, blocks, *, before=""):
     """Runs the blocks in one shell, as a reader would, and returns the output of each."""
-    lines = ["set -euo pipefail"]
+    lines = ["set -euo pipefail", before]
     for kind, body in blocks:
         lines.append(f"echo '{_MARK}'")
         lines.append(f"if (\n{body}\n); then echo 'it should have failed'; exit 1; fi" if "fails" in kind else body)
@@ -94,12 +110,12 @@ def squeezed(line):
     return re.sub(r"\d+", "0", " ".join(line.split()))
 
 
-@pytest.mark.parametrize("document", variations(["README.md", "docs/tutorial.md", "docs/workflows.md"]))
+@pytest.mark.parametrize("document", variations([*_TUTORIALS, *_JOBS]))
 def test_documented_commands_run_and_match_their_output(checkout, document):
     found = fences(document)
     blocks = [(kind, body) for kind, body in found if kind.startswith("sh run")]
     assert blocks, f"{document} has no runnable block"
-    outputs = iter(run(checkout, blocks))
+    outputs = iter(run(checkout, blocks, before=_READER if document in _JOBS else ""))
     output = None
     for kind, body in found:
         if kind.startswith("sh"):

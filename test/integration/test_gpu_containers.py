@@ -21,7 +21,7 @@ from cloudless.testing.gpus import KIND, cdi_document
 
 pytestmark = [pytest.mark.containerd, pytest.mark.xdist_group("gpus")]
 
-GUIDE = (Path(__file__).parents[2] / "docs/gpus.md").read_text()
+GUIDE = (Path(__file__).parents[2] / "docs/host-access.md").read_text().partition("\n## GPUs\n")[2]
 # Each GPU comes with a file of the host, in which its users sign in and, slowly, out.
 PROGRAM = """note() { for f in /users-*; do echo $1$NAME >>$f; done; }
 trap 'sleep 1; note -; exit 0' TERM; note +; sleep 3000 & wait"""

@@ -120,7 +120,7 @@ def enrolled(
         stage = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="phone-")))
         root = stage / "root"
         guest_root(root)
-        create, _, token_file = documented("cloudlessctl token create", node=name).partition(">")
+        create, _, token_file = documented("cloudlessctl node token create", node=name).partition(">")
         (root / HOME[1:] / token_file.strip()).write_text(fabric.ctl(*shlex.split(create)[1:]).stdout)
         subprocess.run(["chown", "-hR", f"{USER}:{USER}", stage], check=True)
 

@@ -33,7 +33,8 @@ from cloudless.testing.network.ingress_node import require_haproxy
 
 pytestmark = [pytest.mark.containerd, pytest.mark.xdist_group("scale-to-zero"), pytest.mark.timeout(900)]
 
-GUIDE = (Path(__file__).parents[2] / "docs/scale-to-zero.md").read_text().replace("15m", "2s")
+PAGE = (Path(__file__).parents[2] / "docs/autoscaling.md").read_text()
+GUIDE = PAGE.partition("\n## Scale to zero\n")[2].replace("15m", "2s")
 ONE_LINE, AUTOSCALER = map(yaml.safe_load, re.findall(r"```yaml\n(.*?)```", GUIDE, re.DOTALL))
 WEB, POSTGRES = "cloudless.local/visits:test", "cloudless.local/postgres:test"
 INGRESS, PUBLISHED, WIKI = 80, 8080, 8081

@@ -23,7 +23,7 @@ _NEUTRAL: Final[Mapping[str, Any]] = {
 
 
 def unsupported(what: str) -> InvalidArgument:
-    return InvalidArgument(f"{what[:200]} is not supported", reason="NotSupported", remedy="see docs/camunda.md")
+    return InvalidArgument(f"{what[:200]} is not supported", reason="NotSupported", remedy="see docs/bpmn.md")
 
 
 class Fields:

@@ -6,11 +6,12 @@ import json
 import re
 from pathlib import Path
 
-MANUAL = Path(__file__).parents[4] / "docs/workflow-authoring.md"
+MANUAL = Path(__file__).parents[4] / "docs/workflows.md"
 
 
 def test_documented_example_passes_and_a_change_is_detected(ctl, tmp_path, monkeypatch):
-    blocks = dict(re.findall(r"```(python|yaml)\n(.*?)```", MANUAL.read_text(), re.DOTALL)[::-1])
+    sections = MANUAL.read_text().partition("\n## Python\n")[2]
+    blocks = dict(re.findall(r"```(python|yaml)\n(.*?)```", sections, re.DOTALL)[::-1])
     monkeypatch.chdir(tmp_path)
     printed: list[str] = []
     exec(blocks["python"], {"print": printed.append})
