@@ -1,4 +1,4 @@
-# Builds, signs and publishes the release of a tag such as v0.3.0, and its container images. See docs/releases.md.
+# Builds, signs and publishes the release of a tag such as v0.3.0, and its container images. See docs/contributing/README.md.
 name: Release
 
 on:
@@ -36,7 +36,7 @@ jobs:
           CLOUDLESS_RELEASE_KEY: ${{ runner.temp }}/release-key.json
         run: |
           # Without this check the build would generate a key that no device trusts.
-          [ -n "$KEY" ] || { echo "::error::the secret RELEASE_KEY is not set; see docs/releases.md"; exit 1; }
+          [ -n "$KEY" ] || { echo "::error::the secret RELEASE_KEY is not set; see docs/contributing/README.md"; exit 1; }
           trap 'rm -f "$CLOUDLESS_RELEASE_KEY"' EXIT
           (umask 077 && printf '%s\n' "$KEY" >"$CLOUDLESS_RELEASE_KEY")
           unset KEY
@@ -86,6 +86,6 @@ jobs:
           GH_TOKEN: ${{ github.token }}
           GH_REPO: ${{ github.repository }}
         run: |
-          flags=(--verify-tag --notes "See CHANGELOG.md for the changes, and docs/releases.md to check the signature.")
+          flags=(--verify-tag --notes "See CHANGELOG.md for the changes, and docs/upgrades.md#releases to check the signature.")
           [[ $GITHUB_REF_NAME =~ ^v[0-9.]+$ ]] || flags+=(--prerelease)
           gh release create "$GITHUB_REF_NAME" "${flags[@]}" release/*

@@ -18,7 +18,7 @@ from cloudless import config
 from cloudless.config.files import show
 
 _TOP: Final = Path(__file__).parents[2]
-_SOURCES: Final = {"Coordinator": "coordinator", "Agent": "agent", "Shared": "cloudless"}
+_SOURCES: Final = {"the coordinator": "coordinator", "the agent": "agent", "both": "cloudless"}
 _METRIC_NAME: Final = re.compile(r"cloudless_[a-z0-9_]+")
 _METRIC_TYPE: Final = re.compile(r"Counter|Gauge|Histogram|Summary|Info")
 
@@ -46,7 +46,7 @@ def page() -> str:
     for program, cls in (("Coordinator", config.CoordinatorConfig), ("Agent", config.AgentConfig)):
         lines += [f"## {program} settings", "", *_settings(program, cls)]
     for program, directory in _SOURCES.items():
-        lines += [f"## {program} metrics", "", "| Metric | Type | Labels | Meaning |", "|---|---|---|---|"]
+        lines += [f"## Metrics of {program}", "", "| Metric | Type | Labels | Meaning |", "|---|---|---|---|"]
         for each in metrics(_TOP / directory):
             labels = ", ".join(f"`{label}`" for label in each.labels)
             lines.append(f"| `{each.name}` | {each.type} | {labels} | {_cell(each.help)} |")

@@ -1,4 +1,4 @@
-"""Builds, checks and signs releases. docs/releases.md describes them."""
+"""Builds, checks and signs releases. docs/upgrades.md#releases describes them."""
 
 from __future__ import annotations
 

@@ -112,7 +112,7 @@ class Release:
         raise ReleaseRefused(
             f"release {self.version} is not signed by the pinned key {key_id(pinned_root)}",
             reason="ReleaseForeignKey",
-            remedy="sign it with that key, or run the installer on the device with --replace-key; see docs/releases.md",
+            remedy="sign it with that key, or run the installer on the device with --replace-key; see docs/upgrades.md",
         )
 
     def may_replace(self, installed: Release) -> bool:
@@ -127,7 +127,7 @@ class Release:
             raise ReleaseRefused(
                 f"release {self.id} is older than the installed release {installed.id}",
                 reason="ReleaseOlder",
-                remedy="a downgrade must be signed as one; see docs/releases.md",
+                remedy="a downgrade must be signed as one; see docs/upgrades.md",
             )
 
     def check_file(self, path: Path, name: str = "") -> None:

@@ -61,7 +61,7 @@ def key_path(environment: Mapping[str, str] = os.environ) -> Path:
 
 def load_key(path: Path) -> Key:
     """Raises NotFound, InvalidArgument for a damaged file, or OSError."""
-    remedy = "restore it from a backup, or set CLOUDLESS_RELEASE_KEY to its path; see docs/releases.md"
+    remedy = "restore it from a backup, or set CLOUDLESS_RELEASE_KEY to its path; see docs/upgrades.md"
     try:
         stored = json.loads(path.read_bytes())
         signer = CryptoSigner(load_pem_private_key(stored["private_key"].encode(), None))

@@ -1,6 +1,6 @@
 """PostgreSQL on three hosts that were set up with only the README's commands. Each host is destroyed in turn.
 
-The user follows the notification, or docs/disasters.md if the coordinator is gone too. Runs as root in
+The user follows the notification, or docs/recovery.md if the coordinator is gone too. Runs as root in
 `make test-hosts`. The tests build on each other, in the order of this file.
 """
 

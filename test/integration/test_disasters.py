@@ -1,8 +1,7 @@
-"""Runs every procedure of docs/disasters.md with a Compose app. The commands come from the page, and run in a shell.
+"""Runs the procedures of docs/backups.md, recovery.md and people.md, with the pages' own commands in a shell.
 
 Only the examples' addresses, paths and placeholders are replaced. These fabrics have no systemd and no SSH, so the test
-stops and starts a coordinator where the page uses `systemctl`, and runs the steps of `machine init --recover` without
-SSH. test_install.py runs that command on a booted machine.
+starts and stops daemons where a page uses `systemctl` or `machine`. test_install.py runs those on a booted machine.
 """
 
 from __future__ import annotations
@@ -15,6 +14,7 @@ import subprocess
 import textwrap
 import time
 from collections.abc import Callable, Iterator
+from contextlib import ExitStack
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 
@@ -32,21 +32,28 @@ from cloudless.testing.storage import shop
 
 pytestmark = [pytest.mark.soak, pytest.mark.containerd, pytest.mark.xdist_group("offsite"), pytest.mark.timeout(1200)]
 
-PAGE = Path(__file__).parents[2] / "docs/disasters.md"
-PREPARE, NODE, SOME, EVERY = "Prepare", "A node is lost", "Some coordinators are lost", "Every coordinator is lost"
-MACHINES, DATA, OFFSITE = "Every machine is lost", "Data was deleted or corrupted", "The off-site copies were deleted"
+DOCS = Path(__file__).parents[2] / "docs"
+TARGET, KEY, DEFAULTS = "Set up an off-site copy", "The recovery key", "Default protection"
+SNAPSHOTS, BACKUPS = "Snapshots", "Backups of the coordinators"
+FILE_BACK, NO_FABRIC, DATA = "Restore one file", "Files without a fabric", "Restore a whole volume"
+NODE, SOME, EVERY = "Replace a dead machine", "Some coordinators are lost", "Every coordinator is lost"
+MACHINES, OFFSITE = "Every machine is lost", "The off-site copies were deleted"
 DISK, KEYS = "Only a disk is left", "A key or password is lost"
-LAPTOP = "A laptop was stolen"  # it needs SSH, so test/hosts/check_copies.py follows it
+INVITE, REMOVE = "Invite someone", "Remove someone"
+# These need SSH or the installer, so test/hosts/check_copies.py and test_install.py take their steps.
+LAPTOP, RESTORE = "A laptop was stolen", "Restore a backup of the coordinators"
 APP_BLOCKS = 2  # of MACHINES, those that restore apps. The two tests share that section
 
 
-def blocks_of_page() -> dict[str, list[list[str]]]:
-    """The lines of each block of commands, by section."""
-    sections = (each.partition("\n") for each in PAGE.read_text().split("\n## ")[1:])
-    return {
-        title: [textwrap.dedent(block).strip().splitlines() for block in text.split("```")[1::2]]
-        for title, _, text in sections
-    }
+def blocks_of(*pages: str) -> dict[str, list[list[str]]]:
+    """The lines of each block of commands, by the heading above it."""
+    found = {}
+    for page in pages:
+        for section in re.split(r"\n##+ ", (DOCS / page).read_text())[1:]:
+            title, _, text = section.partition("\n")
+            if blocks := re.findall(r"```sh\n(.*?)```", text, re.DOTALL):
+                found[title] = [textwrap.dedent(block).strip().splitlines() for block in blocks]
+    return found
 
 
 @dataclass
@@ -56,7 +63,9 @@ class Operator:
     directory: Path
     s3: ExternalS3
     registry: images.DebianRegistry
-    left: dict[str, list[list[str]]] = field(default_factory=blocks_of_page)
+    left: dict[str, list[list[str]]] = field(
+        default_factory=lambda: blocks_of("backups.md", "recovery.md", "people.md")
+    )
     words: dict[str, str] = field(default_factory=dict)  # what stands for each example
     key: str = ""  # typed at a prompt
 
@@ -66,7 +75,7 @@ class Operator:
         """Runs the section's next block. `host` does the steps that need systemd or SSH."""
         output = ""
         for line in self.left[section].pop(0):
-            if "systemctl" in line or "machine init" in line:
+            if "systemctl" in line or "cloudlessctl machine" in line:
                 assert host is not None, line
                 host(line)
             else:
@@ -124,9 +133,11 @@ def prepare(operator: Operator, fabric: LocalFabric, holder: AgentPlan) -> None:
     write(fabric, "first")
     operator.key = (fabric.coordinator_data() / FILE).read_text().split()[-1]
     operator.words["nas.example"] = holder.settings["mesh-listen"].replace("0.0.0.0", "127.0.0.1")
-    operator.follow(fabric, PREPARE)
+    operator.follow(fabric, DEFAULTS)
+    operator.follow(fabric, TARGET)
+    assert "External" in operator.follow(fabric, TARGET)
     wait_copied(operator, fabric)
-    assert "External" in operator.follow(fabric, PREPARE)
+    operator.follow(fabric, KEY)
 
 
 def wait_copied(operator: Operator, fabric: LocalFabric) -> None:
@@ -134,7 +145,7 @@ def wait_copied(operator: Operator, fabric: LocalFabric) -> None:
     index, source = fabric.status(fabric.coordinators()[0]).applied_index, operator.words["nas.example"]
 
     def copied() -> bool:
-        done = fabric.ctl("backup", "recover", source, "--check", "-o", "json", stdin=operator.key)
+        done = fabric.ctl("backup", "restore-fabric", source, "--check", "-o", "json", stdin=operator.key)
         return bool(json.loads(done.stdout)["index"] >= index)
 
     fabric.wait_for(copied, what="a current recovery copy", retry=(CloudlessError,), timeout_s=120)
@@ -145,12 +156,24 @@ def volumes(fabric: LocalFabric) -> dict[str, dict]:
 
 
 def test_the_tests_follow_every_section() -> None:
-    assert set(blocks_of_page()) == {PREPARE, NODE, SOME, EVERY, MACHINES, DATA, OFFSITE, DISK, KEYS, LAPTOP}
+    assert set(blocks_of("backups.md")) == {TARGET, KEY, DEFAULTS, SNAPSHOTS, BACKUPS}
+    followed = {FILE_BACK, NO_FABRIC, DATA, NODE, SOME, EVERY, MACHINES, OFFSITE, DISK, KEYS}
+    assert set(blocks_of("recovery.md")) == followed | {LAPTOP, RESTORE}
+
+
+def test_a_person_is_invited_and_removed(operator: Operator) -> None:
+    with shop.new_fabric([], tag="cldisc") as fabric:
+        operator.follow(fabric, INVITE)
+        assert "ann" in operator.run(fabric, "cloudlessctl user credentials --all")
+        operator.follow(fabric, REMOVE)
+        left = operator.run(fabric, "cloudlessctl user credentials --all")
+        assert "grandma" in left
+        assert "ann" not in left
 
 
 def test_a_node_and_then_the_coordinators_are_lost(operator: Operator, tmp_path: Path) -> None:
-    nodes = plans(operator, "n1", "n2", "n3")
-    with shop.new_fabric(nodes, tag="cldisa", coordinators=3) as fabric:
+    *nodes, replacement = plans(operator, "n1", "n2", "n3", "pi-2")
+    with shop.new_fabric(nodes, tag="cldisa", coordinators=3) as fabric, ExitStack() as added:
         prepare(operator, fabric, nodes[0])
         before = volumes(fabric)
         lost = before["shop-data"]["node"]
@@ -169,6 +192,12 @@ def test_a_node_and_then_the_coordinators_are_lost(operator: Operator, tmp_path:
         fabric.kill(f"agent-{lost}")
         kill_containers(fabric, lost)
         fabric.wait_for(lambda: lost not in fabric.ready_nodes(), what="the node's absence", timeout_s=180)
+        added.callback(fabric.purge_agent, replacement)
+        added.callback(fabric.stop, f"agent-{replacement.name}")
+        operator.follow(fabric, NODE, host=lambda _: fabric.start_agent(replacement))
+        fabric.wait_for(lambda: replacement.name in fabric.ready_nodes(), what="the new machine")
+        # The step for a lost coordinator is the one that is followed below.
+        assert operator.left[NODE].pop(0) == operator.left[EVERY][0]
         operator.follow(fabric, NODE, **{"--node pi": f"--node {lost}"})
         assert set(rows(fabric)) <= {"second", "last"}
         operator.follow(fabric, NODE, **{"remove pi": f"remove {lost}"})
@@ -211,7 +240,7 @@ def test_a_node_and_then_the_coordinators_are_lost(operator: Operator, tmp_path:
         def machine_init(line: str) -> None:
             recover = (
                 "backup",
-                "recover",
+                "restore-fabric",
                 operator.words[line.split("--recover ")[1]],
                 "--data-dir",
                 str(fabric.coordinator_data("c9")),
@@ -227,7 +256,7 @@ def test_a_node_and_then_the_coordinators_are_lost(operator: Operator, tmp_path:
 
         operator.follow(fabric, EVERY, host=machine_init)
         assert rows(fabric) == ["third"] * 3
-        fabric.wait_for(lambda: len(fabric.ready_nodes()) == 2, what="the nodes")
+        fabric.wait_for(lambda: len(fabric.ready_nodes()) == 3, what="the nodes")
         operator.follow(fabric, EVERY)
         fabric.ctl("volume", "snapshot", "shop-data")
 
@@ -235,10 +264,12 @@ def test_a_node_and_then_the_coordinators_are_lost(operator: Operator, tmp_path:
     with shop.new_fabric(plans(operator, "n3"), tag="cldisa") as fabric:
         operator.follow(fabric, MACHINES)
         assert shop.inside(fabric, "cat /data/rows") == "third\n"
-        operator.follow(fabric, MACHINES)
-        assert (operator.directory / "shop-data/rows").read_text() == "third\n"
+        assert "rows" in operator.follow(fabric, NO_FABRIC)
+        assert (operator.directory / "restored/rows").read_text() == "third\n"
+        source = "s3://backups app/shop ./shop-source --endpoint https://s3.example.com --credentials-file s3.env"
+        operator.run(fabric, f"cloudlessctl backup restore-files {source}")
         assert "a-secret-variable" in (operator.directory / "shop-source/variables.env").read_text()
-    assert operator.has_followed(PREPARE, NODE, DISK, SOME, EVERY, MACHINES)
+    assert operator.has_followed(TARGET, KEY, NODE, DISK, SOME, EVERY, MACHINES, NO_FABRIC)
 
 
 def test_data_keys_and_then_every_machine_are_lost(operator: Operator) -> None:
@@ -249,10 +280,13 @@ def test_data_keys_and_then_every_machine_are_lost(operator: Operator) -> None:
             each["metadata"]["name"] for each in fabric.get("volumesnapshots") if each["spec"]["volume"] == "shop-data"
         )
         operator.words["SNAPSHOT"] = snapshot
-        for _ in ("one file", "the whole volume"):
+        assert snapshot in operator.follow(fabric, FILE_BACK)
+        assert "rows" in operator.follow(fabric, FILE_BACK)
+        for section in (FILE_BACK, DATA):
             shop.inside(fabric, "echo mistake > /data/rows")
-            operator.follow(fabric, DATA)
+            operator.follow(fabric, section)
             assert rows(fabric) == ["first"] * 3
+        assert (operator.directory / "rows").read_text() == "first\n"
 
         operator.run(fabric, "cloudlessctl compose down && cloudlessctl delete volume shop-data --wait")
         operator.follow(fabric, DATA)
@@ -283,6 +317,8 @@ def test_data_keys_and_then_every_machine_are_lost(operator: Operator) -> None:
             fabric.ctl("volume", "snapshot", name)
         fabric.ctl("backup", "target", "--wait", "--timeout", "60s")
         expected = shop.facts(fabric)
+        operator.follow(fabric, SNAPSHOTS)
+        operator.follow(fabric, BACKUPS)
 
     del operator.left[MACHINES][APP_BLOCKS:]
     with shop.new_fabric(plans(operator, "n2"), tag="cldisb") as fabric:
@@ -296,4 +332,4 @@ def test_data_keys_and_then_every_machine_are_lost(operator: Operator) -> None:
     with shop.new_fabric(plans(operator, "n4"), tag="cldisb") as fabric:
         operator.follow(fabric, OFFSITE)
         assert (shop.facts(fabric), rows(fabric)) == (expected, ["third"] * 3)
-    assert operator.has_followed(PREPARE, DATA, KEYS, MACHINES, OFFSITE)
+    assert operator.has_followed(TARGET, KEY, FILE_BACK, DATA, KEYS, SNAPSHOTS, BACKUPS, MACHINES, OFFSITE)

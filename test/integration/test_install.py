@@ -233,7 +233,7 @@ def coordinators(machine: Machine) -> dict[str, str]:
 
 @pytest.mark.soak
 def test_a_coordinator_is_restored_and_members_are_replaced(machine: Machine) -> None:
-    """Follows docs/cluster.md, as the service's own user."""
+    """Follows docs/recovery.md, as the service's own user."""
     machine.environment |= RESOLVED
     wheel = machine.run("sh", "-c", WHEEL).stdout.strip()
     as_coordinator = (INSTALL, "--from", wheel, "--role", "coordinator", "--name")

@@ -18,7 +18,7 @@ from cloudless.release.updater.systemd import Systemd
 
 
 def main() -> int:
-    about = "Install the release that a Cloudless daemon has staged. systemd runs this; see docs/updater.md."
+    about = "Install the release that a Cloudless daemon has staged. systemd runs this; see docs/upgrades.md."
     parser = argparse.ArgumentParser("cloudless-updater", description=about)
     parser.add_argument("--check", action="store_true", help="Exit with status 0 if the updater can start.")
     if parser.parse_args().check:

@@ -92,5 +92,5 @@ def remaining(state: State, command: RevokeCredentials, ended: Sequence[Credenti
         yield (
             "If its device was stolen, also replace what else it held: its SSH keys on every machine, the release key "
             "(`cloudlessctl machine trust`) and a stored recovery key (`cloudlessctl backup key --replace`). "
-            'See "A laptop was stolen" in docs/disasters.md.'
+            'See "A laptop was stolen" in docs/recovery.md.'
         )

@@ -73,7 +73,7 @@ def _check_coordinators(draft: Draft) -> bool:
             raise FailedPrecondition(
                 f"release {draft.release.id} is older than {own}, which {machine.name} runs",
                 reason="ReleaseOlder",
-                remedy="a downgrade must be signed as one; see docs/releases.md",
+                remedy="a downgrade must be signed as one; see docs/upgrades.md",
             )
     for machine, standing in found:
         if standing.stage is Stage.EXCLUDED:

@@ -23,7 +23,7 @@ def offline_findings(nodes: Sequence[Any]) -> Iterator[Finding]:
     for (available, detail), names in sorted(by_detail.items()):
         if detail == offline_boot.NOT_OPTED_IN:
             text = f"{some(names)}: after a reboot, apps with secrets and HTTPS wait for a coordinator"
-            step = f"to keep them sealed on its disk (docs/offline.md), run there: {_OPT_IN}; `never` ends this warning"
+            step = f"to keep them sealed on disk (docs/lifetimes.md), run there: {_OPT_IN}; `never` ends this warning"
             yield Finding(WARNING, _CHECK, text, step)
         elif available and offline_boot.TPM_UNUSED in detail:
             step = "install the TPM libraries (Debian: apt-get install tpm2-tools), then restart the agent"

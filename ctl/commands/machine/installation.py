@@ -101,6 +101,6 @@ class Installation:
             raise FailedPrecondition(
                 f"there is no release for {architecture} to install",
                 reason="ReleaseMissing",
-                remedy="pass --release DIR, or run cloudlessctl from a source checkout; see docs/releases.md",
+                remedy="pass --release DIR, or run cloudlessctl from a source checkout; see docs/upgrades.md",
             )
         return self._local

@@ -97,5 +97,5 @@ def require_key(app: App) -> None:
             f"the fabric's release key is not in {key_path()}, so this computer cannot build a release for it",
             reason="ReleaseKeyMissing",
             remedy="copy that file from the computer that ran `machine init`, or use a release that was built there. "
-            "If the key is lost, see docs/releases.md",
+            "If the key is lost, see docs/upgrades.md",
         )

@@ -6,7 +6,7 @@ from functools import cache
 from pathlib import Path
 
 ROOT = Path(__file__).parents[3]
-PAGES = {name: (ROOT / "docs" / name).read_text() for name in ("requirements.md", "data-safety.md")}
+PAGES = {name: (ROOT / name).read_text() for name in ("docs/requirements.md", "test/data-safety.md")}
 
 
 def citations(text):
@@ -25,7 +25,7 @@ def test_every_cited_test_exists():
     for page, text in PAGES.items():
         cited = sorted(set(citations(text)))
         assert len(cited) > 20, page
-        absent += [f"docs/{page}: {path} {name}" for path, name in cited if name not in defined_in(path)]
+        absent += [f"{page}: {path} {name}" for path, name in cited if name not in defined_in(path)]
     assert not absent, "these tests do not exist:\n" + "\n".join(absent)
 
 
@@ -51,7 +51,7 @@ def test_a_promise_with_tests_of_real_components_keeps_one_in_the_gate():
 
 
 def test_every_path_to_data_loss_has_a_guard_and_a_test():
-    table = PAGES["data-safety.md"].partition("| Path | Guard | Test |\n|---|---|---|\n")[2]
+    table = PAGES["test/data-safety.md"].partition("| Path | Guard | Test |\n|---|---|---|\n")[2]
     rows = [line.strip("|").split(" | ") for line in table.splitlines() if "| **" not in line]
     assert len(rows) > 25
     incomplete = [
@@ -63,6 +63,6 @@ def test_every_path_to_data_loss_has_a_guard_and_a_test():
 
 
 def test_every_requirement_is_listed_once():
-    listed = re.findall(r"^\| ((?:REQ|NFR)-\w+) \|", PAGES["requirements.md"], re.MULTILINE)
+    listed = re.findall(r"^\| ((?:REQ|NFR)-\w+) \|", PAGES["docs/requirements.md"], re.MULTILINE)
     assert len(listed) == len(set(listed))
     assert {"REQ-001", "REQ-012", "REQ-060", "NFR-U1"} <= set(listed)
