@@ -41,18 +41,42 @@ plugins:
         adr/0041-one-write-after-the-other.md: adr/0036-write-path.md
         adr/0042-thrifty-leader.md: adr/0036-write-path.md
         app-updates.md: apps.md
+        authentication.md: people.md#api-tokens
+        bucket-snapshots.md: backups.md#bucket-snapshots
         camunda.md: bpmn.md
+        clones.md: recovery.md#clones-and-restored-disks
         compose.md: demo-in-docker.md
         configuration.md: secrets.md
+        contributing/console-pages.md: contributing/console.md
+        contributing/console-server.md: contributing/console.md
+        dashboard.md: console.md#terminal-dashboard
+        data-safety.md: guarantees.md#what-deletes-data
         debugging.md: logs.md
+        default-protection.md: backups.md#default-protection
+        disasters.md: recovery.md
+        discovery.md: cluster.md#changing-a-coordinators-address
         dmn.md: bpmn.md
         gpus.md: host-access.md
         ingress-middlewares.md: ingress.md
         inside.md: logs.md
+        libraries.md: volumes.md#other-disks-directories-and-shares
         manifests-of-others.md: compose-files.md
+        master-key.md: security.md#the-master-key
         nomenclature.md: concepts.md
+        notifications.md: problems.md#get-notifications
+        offline.md: lifetimes.md#boot-without-a-coordinator
+        offsite.md: backups.md#set-up-an-off-site-copy
+        oidc.md: people.md#single-sign-on
+        public-buckets.md: storage.md#public-buckets
+        quotas.md: policy.md#quotas
+        releases.md: upgrades.md#releases
         scale-to-zero.md: autoscaling.md
+        scrubbing.md: backups.md#scrubbing
         site-login.md: exposure.md
+        standby.md: backups.md#standbys
+        updater.md: upgrades.md#the-updater
+        usage-history.md: monitoring.md#usage-history
+        volume-snapshots.md: backups.md#snapshots
         windows.md: install.md
         workflow-authoring.md: workflows.md
 
@@ -65,7 +89,6 @@ nav:
       - lend.md
       - batches.md
       - upgrades.md
-      - releases.md
       - Try it in Docker: demo-in-docker.md
       - Coming from Nomad, k3s or Swarm: comparison.md
   - Guides:
@@ -87,13 +110,8 @@ nav:
           - Certificates: certificates.md
       - Store data:
           - Keep data in volumes: volumes.md
-          - Use other disks, directories and shares: libraries.md
-          - Snapshot, restore and move volumes: volume-snapshots.md
-          - Rely on default protection: default-protection.md
-          - Keep a standby of a volume: standby.md
-          - Scrub and repair a volume: scrubbing.md
-          - Copy buckets off-site: bucket-snapshots.md
-          - Copy and restore off-site: offsite.md
+          - Protect data: backups.md
+          - Recover: recovery.md
           - The snapshot format: snapshot-format.md
           - Store objects: storage.md
       - Automate work:
@@ -102,29 +120,15 @@ nav:
           - Run BPMN and DMN: bpmn.md
           - Operate workflows: workflow-operations.md
       - Operate a fabric:
-          - Use the web console: console.md
-          - Use the terminal dashboard: dashboard.md
-          - Find problems: problems.md
-          - Get notifications: notifications.md
+          - Use the console and the dashboard: console.md
+          - Find problems, and get notified: problems.md
           - Configure and troubleshoot nodes: operations.md
-          - See what is backed up: backups.md
-          - Recover from a disaster: disasters.md
-          - Clones and restored disks: clones.md
-          - Replicate, back up and upgrade: cluster.md
-          - Recover from the loss of every coordinator: recovery.md
-          - Change a coordinator's IP address: discovery.md
-          - Boot without a coordinator: offline.md
-          - The updater: updater.md
-          - Usage history: usage-history.md
+          - Run several coordinators: cluster.md
           - Monitor: monitoring.md
       - Control access:
-          - Issue tokens: authentication.md
           - Invite and remove people: people.md
-          - Set up single sign-on: oidc.md
-          - Enforce policies: policy.md
+          - Set policies and quotas: policy.md
           - Grant host access and GPUs: host-access.md
-          - Set quotas: quotas.md
-          - Protect the master key: master-key.md
           - Read the audit log: audit.md
   - Concepts:
       - Nodes, workloads and replicas: concepts.md
@@ -132,7 +136,6 @@ nav:
       - runtimes.md
       - network.md
       - guarantees.md
-      - data-safety.md
       - lifetimes.md
       - security.md
   - Reference:
@@ -145,15 +148,13 @@ nav:
       - kubernetes-fields.md
       - workflow-steps.md
       - s3.md
-      - public-buckets.md
       - airflow.md
       - alerts.md
       - performance.md
   - Contributing:
       - Tests and check lists: contributing/README.md
       - architecture.md
-      - contributing/console-pages.md
-      - contributing/console-server.md
+      - contributing/console.md
       - requirements.md
       - contributing/targets.md
       - Design decisions: adr/README.md
