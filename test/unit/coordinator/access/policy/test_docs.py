@@ -10,7 +10,7 @@ from cloudless.core.rules.policy import RULES_MAX
 from cloudless.core.rules.security import DANGEROUS_CAPABILITIES
 from cloudless.manifest import schema
 
-TEXT = (Path(__file__).parents[5] / "docs" / "policy.md").read_text()
+TEXT = (Path(__file__).parents[5] / "docs" / "policy.md").read_text().partition("\n## Quotas\n")[0]
 
 
 def test_every_condition_and_field_is_documented():
