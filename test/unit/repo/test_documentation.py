@@ -24,7 +24,7 @@ ROOT = Path(__file__).parents[3]
 DOCUMENTS = [
     path
     for path in (ROOT / "README.md", ROOT / "CHANGELOG.md", *sorted((ROOT / "docs").rglob("*.md")))
-    if path.name not in ("cli.md", "manifests.md", "settings.md")
+    if path.name not in ("cli.md", "manifests.md")
 ]
 _DRAWING = re.compile(r"^```mermaid\n.*?^```$", re.MULTILINE | re.DOTALL)
 _FENCE = re.compile(r"^```\w*[^\n]*\n(.*?)^```$", re.MULTILINE | re.DOTALL)
@@ -110,6 +110,7 @@ def test_every_metric_exists():
     )
     claims = found(r"cloudless_[a-z_]+(?<!_t)(?=\W|$)")  # SELinux types end in _t
     assert len(claims) > 10
+    declared = declared.replace('Info("cloudless_build"', '"cloudless_build_info"')  # the library adds the suffix
     wrong = [f"{document}: {name}" for document, name in claims if f'"{name}"' not in declared]
     assert not wrong
 
