@@ -113,9 +113,9 @@ DOCS: Final[Mapping[Any, Mapping[str, str]]] = {
         "post_start": "Actions to run in order after each start; the container is restarted if one fails.",
         "pre_stop": "Actions to run in order before the container is stopped, instead of termination.preStop.",
         "stop_signal": "Signal that stops the container, such as SIGINT; the image's STOPSIGNAL by default.",
-        "stdin": "Whether standard input stays open.",
-        "tty": "Whether the container has a terminal.",
-        "ulimits": "Resource limits of its processes.",
+        "stdin": "Whether standard input stays open, so that a shell keeps running.",
+        "tty": "Whether the container has a terminal, whose output goes to the log.",
+        "ulimits": "Resource limits of its processes. It does not start on a node that cannot grant them.",
         "devices": "Devices of the node to pass to the container.",
         "sidecar": (
             "For an init container: whether it keeps running beside the containers, instead of running to completion."
@@ -363,7 +363,7 @@ DOCS: Final[Mapping[Any, Mapping[str, str]]] = {
         "size_limit_bytes": "Maximum size; limited only by the device's disk when left out.",
         "from_image": "Whether it starts as a copy of the image's directory at its mount path.",
         "memory": "Whether it is a tmpfs, whose contents count as the replica's memory.",
-        "mode": "Permissions of its root directory.",
+        "mode": "Permissions of its root directory; 0777 when left out, or 1777 in memory.",
     },
     spec.VolumeMount: {
         "name": "Name of one of the workload's volumes.",

@@ -39,13 +39,14 @@ class AutoscalerManifest(Document):
         ScalingPolicy: {
             "replicas": "Largest change in replicas.",
             "percent": "Largest change as a percentage of the replicas.",
-            "period_ms": "Length of the period.",
+            "period_ms": "Length of the period, at most 30m.",
         },
         ScalingRules: {
             "stabilization_seconds": (
-                "Window in which the most cautious recommendation counts; 0 upwards and 300 downwards by default."
+                "Window in which the most cautious recommendation counts, at most 3600; 0 upwards and 300 downwards by "
+                "default."
             ),
-            "policies": "Limits on the rate of change.",
+            "policies": "Limits on the rate of change, at most 16.",
             "select": (
                 "Max takes the policy that allows most, Min the one that allows least, and Disabled none; Max "
                 "by default."

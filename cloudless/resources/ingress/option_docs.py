@@ -37,7 +37,10 @@ OPTION_DOCS: Final[dict[type, dict[str, str]]] = {
         "strip_regex": "Removes what this matches at the start of the path, and sends it as X-Forwarded-Prefix.",
         "add_prefix": "Text to put before the path.",
         "regex": "Rewrites only if this matches the path.",
-        "to": "The new path. With a regex, it replaces the first match, and $1 to $9 are the groups.",
+        "to": (
+            "The new path. With a regex, it replaces the first match, and $1 to $9 are the groups. The old path is "
+            "sent as X-Replaced-Path."
+        ),
     },
     options.IngressCors: {
         "allow_origins": "Origins such as https://app.example.org, or * for all.",

@@ -23,7 +23,10 @@ SERVICE_DOCS: Final[Mapping[Any, Mapping[str, str]]] = {
         "allow_from": 'Other namespaces whose replicas may connect to the ports; "*" for all. None when left out.',
         "aliases": "Further DNS names of the service in its namespace; they may contain _ and dots.",
         "all_ports": "Whether the virtual IP also forwards every unlisted port to the same port of a replica.",
-        "publish_not_ready": "Whether running replicas receive traffic and DNS records before they are ready.",
+        "publish_not_ready": (
+            "Whether running replicas receive traffic and DNS records before they are ready. A virtual IP uses them "
+            "only while none is ready."
+        ),
         "external_name": "A DNS name that the service's name is an alias (CNAME) of, instead of backends.",
         "in_app": "Names and networks of a service of a Compose app. `compose up` writes it; no effect outside an app.",
     },
