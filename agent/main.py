@@ -30,7 +30,7 @@ from cloudless.host import extras
 from cloudless.host.deferred_imports import deferred
 
 # Imported for protobuf without its C extension, for error pages of metrics, for hints on misspelt names, for shutil's
-# archives, for the owner's hours, and for the S3 calls that child processes make.
+# archives, for the owner's hours, for the S3 calls that child processes make, and for `cp` and `network doctor`.
 _RARELY_USED: Final = (
     "google.protobuf.internal.python_message",
     "html",
@@ -39,10 +39,13 @@ _RARELY_USED: Final = (
     "lzma",
     "zoneinfo",
     "cloudless.s3.xml_documents",
+    "cloudless.agent.channels.cp",
+    "cloudless.agent.channels.diagnostics",
+    "cloudless.agent.volumes.mirror",
 )
 
-# structlog imports rich for tracebacks if it can, which takes 4 MiB. The agent renders tracebacks itself.
-with extras.required("agent"), extras.hidden("rich"), deferred(*_RARELY_USED):
+# If they are installed, structlog imports rich and greenlet (5 MiB), and cryptography imports bcrypt for SSH keys.
+with extras.required("agent"), extras.hidden("rich", "greenlet", "bcrypt"), deferred(*_RARELY_USED):
     from cloudless.agent.assembly import Agent
     from cloudless.agent.identity import enrollment
     from cloudless.agent.owner import terms_file

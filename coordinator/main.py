@@ -25,12 +25,27 @@ import resource
 import signal
 import sys
 from collections.abc import Coroutine, Mapping, Sequence
-from typing import Any
+from typing import Any, Final
 
 from cloudless.host import extras
+from cloudless.host.deferred_imports import deferred
 
-# structlog imports rich if it can, for tracebacks that we render ourselves. That takes 4 MiB.
-with extras.required("coordinator"), extras.hidden("rich"):
+# Imported for protobuf without its C extension, for error pages of metrics, for hints on misspelt names, for shutil's
+# archives, and for features that many fabrics never use: off-site copies, mail, international domains and reflection.
+_RARELY_USED: Final = (
+    "google.protobuf.internal.python_message",
+    "html",
+    "difflib",
+    "bz2",
+    "lzma",
+    "cloudless.s3.xml_documents",
+    "smtplib",
+    "idna",
+    "grpc_reflection.v1alpha.reflection",
+)
+
+# If they are installed, structlog imports rich and greenlet, which take 5 MiB.
+with extras.required("coordinator"), extras.hidden("rich", "greenlet"), deferred(*_RARELY_USED):
     import structlog
 
     from cloudless.aio.clock import Clock, SystemClock
@@ -38,10 +53,9 @@ with extras.required("coordinator"), extras.hidden("rich"):
     from cloudless.build import version
     from cloudless.config import CoordinatorConfig, load
     from cloudless.coordinator.assembly import Coordinator
-    from cloudless.coordinator.etcd.client import EtcdClient
-    from cloudless.coordinator.etcd.layout import Keys
     from cloudless.coordinator.wal import gc_tuning
     from cloudless.errors import CloudlessError, Corrupt, Internal, InvalidArgument
+    from cloudless.host import malloc_tuning
     from cloudless.host.file_errors import explained
     from cloudless.observe import exporting
     from cloudless.observe import log as logs
@@ -73,6 +87,7 @@ def run(argv: Sequence[str], environment: Mapping[str, str]) -> int:
         _say(f"{PROGRAM}: {error}")
         return exit_code(error)
     _allow_many_connections()
+    malloc_tuning.limit_arenas()
     try:
         _runner()(_serve(config, SystemClock()))
     except CloudlessError as error:
@@ -93,6 +108,9 @@ def run(argv: Sequence[str], environment: Mapping[str, str]) -> int:
 def _check(config: CoordinatorConfig) -> None:
     """For --check-config: the rules that span settings. Raises InvalidArgument."""
     if config.store.engine == "etcd":
+        from cloudless.coordinator.etcd.client import EtcdClient
+        from cloudless.coordinator.etcd.layout import Keys
+
         Keys(config.store.etcd.prefix)
         EtcdClient(config.store.etcd)  # reads the certificates; connects only when it is used
 
@@ -132,6 +150,7 @@ async def _serve(config: CoordinatorConfig, clock: Clock) -> None:
         return
     gc_tuning.prefer_latency()
     collecting = asyncio.create_task(gc_tuning.collect_old_cycles())
+    trimming = asyncio.create_task(malloc_tuning.trim_when_quiet(collects=False))
     try:
         if coordinator.new_admin_context is not None:
             _say(f"The first admin's context is in {coordinator.new_admin_context}")
@@ -143,6 +162,7 @@ async def _serve(config: CoordinatorConfig, clock: Clock) -> None:
         log.info("coordinator.stopping")
     finally:
         collecting.cancel()
+        trimming.cancel()
         await coordinator.stop()
     log.info("coordinator.stopped")
 

@@ -25,13 +25,12 @@ def required(extra: str) -> Iterator[None]:
 
 
 @contextlib.contextmanager
-def hidden(package: str) -> Iterator[None]:
-    """Makes a package look uninstalled to the imports in the block, unless it is imported already."""
-    if package in sys.modules:
-        yield
-        return
-    sys.modules[package] = None  # type: ignore[assignment]
+def hidden(*packages: str) -> Iterator[None]:
+    """Makes these packages look uninstalled to the imports in the block, except those that are imported already."""
+    absent = [package for package in packages if package not in sys.modules]
+    sys.modules.update(dict.fromkeys(absent))  # type: ignore[arg-type]
     try:
         yield
     finally:
-        del sys.modules[package]
+        for package in absent:
+            del sys.modules[package]

@@ -27,14 +27,16 @@ def reuse_large_buffers() -> None:
     _call("mallopt", _M_TRIM_THRESHOLD, 32 * 2**20)
 
 
-async def trim_when_quiet() -> None:
-    """Returns freed memory to the system, except under load, which would soon need it again. Runs until cancelled."""
+async def trim_when_quiet(*, collects: bool = True) -> None:
+    """Returns freed memory to the system, except under load, which would soon need it again. Runs until cancelled.
+
+    `collects`: also collects reference cycles, which stalls a process with many objects."""
     quiet = 0
     while True:
         before_s = time.process_time()
         await asyncio.sleep(_TRIM_INTERVAL_S)
         quiet = 0 if time.process_time() - before_s >= _BUSY_CPU_S else quiet + 1
-        if quiet % _COLLECT_EVERY == 1:
+        if collects and quiet % _COLLECT_EVERY == 1:
             gc.collect()  # a quiet process allocates too little to trigger a full collection
         if quiet:
             _call("malloc_trim", 0)

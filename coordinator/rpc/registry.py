@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
-from typing import Final
+from collections.abc import AsyncIterator, Mapping
+from typing import Any, Final
 
 from grpc_health.v1 import health_pb2
 from grpc_health.v1.health import aio as health
@@ -52,6 +52,16 @@ _BUILT_IN: Final = (
     usage_history,
 )
 
+
+class _Reflection:
+    """Creates the library's servicer for each call, so that its module is loaded only if a client uses it."""
+
+    async def ServerReflectionInfo(self, requests: Any, context: Any) -> AsyncIterator[Any]:
+        servicer = reflection.aio.ReflectionServicer({each.service.full_name for each in SERVICERS})
+        async for response in servicer.ServerReflectionInfo(requests, context):
+            yield response
+
+
 HEALTH: Final = Servicer(
     health_pb2.DESCRIPTOR.services_by_name["Health"],
     lambda backend: health.HealthServicer(),
@@ -59,7 +69,7 @@ HEALTH: Final = Servicer(
 )
 _REFLECTION: Final[Servicer] = Servicer(
     reflection_pb2.DESCRIPTOR.services_by_name["ServerReflection"],
-    lambda backend: reflection.aio.ReflectionServicer({servicer.service.full_name for servicer in SERVICERS}),
+    lambda backend: _Reflection(),
     (Method("ServerReflectionInfo", access.ANY_USER, LOCAL, None),),
 )
 

@@ -28,7 +28,7 @@ from cloudless.dev.bench import RESULTS
 from cloudless.testing.last_release import LAST
 
 HERE = Path(__file__).resolve().parent
-TOLERANCE = 0.1
+TOLERANCE = 0.05
 START_TIMEOUT_S = 400
 TURN_TIMEOUT_S = 180
 

@@ -96,6 +96,10 @@ def _cpu_ms(pids: Sequence[int]) -> float:
     return 1000 * sum(map(cpu_s, pids))
 
 
+def _resident_mib(pid: int) -> float:
+    return int(Path(f"/proc/{pid}/statm").read_text().split()[1]) * os.sysconf("SC_PAGE_SIZE") / 2**20
+
+
 def _start_replicas(fabric: LocalFabric, count: int) -> None:
     archive = fabric.directory / "box.tar"
     build_image(archive, bench_replacement.IMAGE, cmd=["/bin/sh"])
@@ -211,10 +215,10 @@ def idle(side: Side) -> Iterator[Turn]:
     def turn() -> Figures:
         before = cpu_s(pid)
         time.sleep(IDLE_S)
-        pages = int(Path(f"/proc/{pid}/statm").read_text().split()[1])
         return {
             ("idle agent, CPU", "%"): 100 * (cpu_s(pid) - before) / IDLE_S,
-            ("idle agent, memory", "MiB"): pages * os.sysconf("SC_PAGE_SIZE") / 2**20,
+            ("idle agent, memory", "MiB"): _resident_mib(pid),
+            ("idle coordinator, memory", "MiB"): _resident_mib(fabric.pid("coordinator")),
         }
 
     with side.fabric(nodes=1) as fabric:
