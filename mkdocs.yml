@@ -44,6 +44,7 @@ plugins:
         authentication.md: people.md#api-tokens
         bucket-snapshots.md: backups.md#bucket-snapshots
         camunda.md: bpmn.md
+        contributing/targets.md: performance.md
         clones.md: recovery.md#clones-and-restored-disks
         compose.md: demo-in-docker.md
         configuration.md: secrets.md
@@ -156,5 +157,4 @@ nav:
       - architecture.md
       - contributing/console.md
       - requirements.md
-      - contributing/targets.md
       - Design decisions: adr/README.md
