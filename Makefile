@@ -72,7 +72,7 @@ fuzz: setup-dev ## Parsers on arbitrary and damaged input, each for some seconds
 	@SOAK=1 FUZZ_SECONDS=$(FUZZ_SECONDS) $(PY) -m pytest -q -n $(JOBS) --dist worksteal --hypothesis-profile=ci \
 		$(patsubst %,test/fuzz/test_fuzz_%.py,$(or $(ONLY),*))
 
-soak: setup-dev ## The long runs, in parts of at most 30 minutes (root) [ONLY="PART..."; see scripts/soak --list]
+soak: setup-dev ## The long runs, in parts; most take at most 30 minutes (root) [ONLY="PART..."; see scripts/soak --list]
 	@scripts/soak $(ONLY)
 
 chaos: setup-dev ## Real processes and containers: kill -9, full disks, broken logs, devices without power, cable or a third of their packets

@@ -14,7 +14,7 @@ jobs:
       fail-fast: false
       matrix:
         series:
-          [unit, scenarios, fabrics, installer, docker, chaos, pipeline, airflow, fuzz, sanitizers,
+          [unit, scenarios, fabrics, installer, docker, chaos, pipeline, airflow, endurance, fuzz, sanitizers,
            sim-raft, sim-tables, sim-fabric, sim-volumes, sim-apps, sim-changes, sim-storage, sim-workflows, sim-year]
     uses: ./.github/workflows/debian.yml
     with:

@@ -7,7 +7,7 @@ import shutil
 import ssl
 import sysconfig
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import AbstractContextManager, contextmanager
 from pathlib import Path
 from typing import Any
 from unittest import mock
@@ -59,33 +59,40 @@ def base_image(archive: Path, *, with_airflow: bool = True) -> Path:
     return write_image(archive, "airflow:3", members, config=config)
 
 
+def dag_images(work: Path) -> AbstractContextManager[object]:
+    """Within the block, `cloudlessctl` builds the images of DAG files without a registry."""
+    require_airflow()
+    base = base_image(work / "base.tar")
+    return mock.patch.dict(
+        os.environ, CLOUDLESS_AIRFLOW_PYTHON=str(PYTHON), CLOUDLESS_AIRFLOW_BASE=str(base), XDG_CACHE_HOME=str(work)
+    )
+
+
+def operator_api(fabric: LocalFabric, ca_file: Path) -> httpx.Client:
+    """An operator's client of the first coordinator's /api/v2. Writes the fabric's CA to `ca_file`."""
+    ca_file.write_bytes(contexts.load(fabric.context_file).get().credentials().bundle_pem)
+    token = fabric.ctl("user", "token", "create", "--role", "operator@default").stdout.strip()
+    port = fabric.address(listener="http").rpartition(":")[2]
+    return httpx.Client(
+        base_url=f"https://localhost:{port}/airflow/default/api/v2",
+        verify=ssl.create_default_context(cafile=ca_file),
+        headers={"Authorization": f"Bearer {token}"},
+        timeout=180,
+        trust_env=False,
+    )
+
+
 @contextmanager
 def dag_fabric(work: Path, *, tag: str) -> Iterator[tuple[LocalFabric, httpx.Client]]:
     """The fabric, and an operator's client of its /api/v2. Its CA is in `work`/ca.pem."""
     require_containerd()
-    require_airflow()
-    port, base = free_port(), base_image(work / "base.tar")
+    settings = {"listen-http": f"127.0.0.1:{free_port()}"}
     with (
-        mock.patch.dict(
-            os.environ, CLOUDLESS_AIRFLOW_PYTHON=str(PYTHON), CLOUDLESS_AIRFLOW_BASE=str(base), XDG_CACHE_HOME=str(work)
-        ),
-        running_fabric(
-            work / "f",
-            tag=tag,
-            agents=[AgentPlan("n1", 1)],
-            coordinator_settings={"listen-http": f"127.0.0.1:{port}"},
-        ) as local,
+        dag_images(work),
+        running_fabric(work / "f", tag=tag, agents=[AgentPlan("n1", 1)], coordinator_settings=settings) as local,
+        operator_api(local, work / "ca.pem") as api,
     ):
-        (work / "ca.pem").write_bytes(contexts.load(local.context_file).get().credentials().bundle_pem)
-        token = local.ctl("auth", "token", "create", "--role", "operator@default").stdout.strip()
-        with httpx.Client(
-            base_url=f"https://localhost:{port}/airflow/default/api/v2",
-            verify=ssl.create_default_context(cafile=work / "ca.pem"),
-            headers={"Authorization": f"Bearer {token}"},
-            timeout=180,
-            trust_env=False,
-        ) as api:
-            yield local, api
+        yield local, api
 
 
 def result(api: httpx.Client, dag_id: str, run_id: str) -> dict[str, Any]:

@@ -32,6 +32,7 @@ class Part:
     environment: Mapping[str, str] = field(default_factory=dict)
     set_up: tuple[tuple[str, ...], ...] = ()  # commands that install what it needs
     repeat: str = ""  # the command that runs only this part, if its name does not select it
+    limit_s: float | None = None  # replaces the limit of the run
 
     @property
     def is_pytest(self) -> bool:
@@ -80,7 +81,7 @@ def run(parts: Sequence[Part], *, repeat: str, keep_going: bool, limit_s: float 
         began = time.monotonic()
         file = _REPORTS / f"{part.name}.json"
         try:
-            problem = _run_part(part, file, limit_s)
+            problem = _run_part(part, file, part.limit_s or limit_s)
         except KeyboardInterrupt:
             problem, interrupted = "was interrupted", True
         results = Results.load(file) if file.exists() else Results()

@@ -1,4 +1,4 @@
-"""Runs the long repetitions in named parts. A part that takes more than 30 minutes is stopped, and fails."""
+"""Runs the long tests in named parts. A part is stopped and fails after 30 minutes, and `endurance` after 90."""
 
 from __future__ import annotations
 
@@ -39,6 +39,13 @@ def parts(workers: int, fabrics: int, environment: Mapping[str, str]) -> list[Pa
     return [
         *_tests(workers, fabrics, environment),
         *_examples(),
+        Part(
+            "endurance",
+            "an hour of changes and faults on a real fabric with steady work",
+            (*PYTEST, "-s", "test/chaos/check_endurance.py"),
+            gate.all_series(environment),
+            limit_s=3 * LIMIT_S,
+        ),
         *_fuzzing(workers, environment),
         *_simulations(workers, environment),
     ]

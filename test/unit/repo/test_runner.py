@@ -65,6 +65,7 @@ def test_a_failed_part_fails_the_run_and_names_the_parts_that_did_not_run(keep_g
 def test_a_part_is_stopped_at_its_limit(capfd):
     before = psutil.Process().children()
     assert run([Part("endless", "", ("sleep", "infinity"))], repeat="", keep_going=True, limit_s=0.06) == 1
+    assert run([Part("long", "", ("sleep", "0.2"), limit_s=60)], repeat="", keep_going=True, limit_s=0.06) == 0
     assert "endless was stopped at its limit" in capfd.readouterr().out
     assert set(psutil.Process().children()) <= set(before)
 
