@@ -15,7 +15,8 @@ from pathlib import Path
 from typing import Final
 
 from cloudless import config
-from cloudless.config.files import show
+from cloudless.config.fields import Leaf
+from cloudless.config.values import show
 
 _TOP: Final = Path(__file__).parents[2]
 _SOURCES: Final = {"the coordinator": "coordinator", "the agent": "agent", "both": "cloudless"}
@@ -55,7 +56,7 @@ def page() -> str:
 
 
 def _settings(program: str, cls: type) -> Iterator[str]:
-    def section(leaf: config.Leaf) -> str:
+    def section(leaf: Leaf) -> str:
         return leaf.path[0] if len(leaf.path) > 1 else ""
 
     for name, leaves in itertools.groupby(sorted(config.leaves(cls), key=section), section):
@@ -98,7 +99,7 @@ def _declared(module: ast.Module) -> Iterator[Metric]:
         for kind, (name, *rest) in _candidates(node):
             if isinstance(name, ast.Constant) and _METRIC_NAME.fullmatch(str(name.value)):
                 suffix = "_info" if kind == "info" else ""
-                yield Metric(f"{name.value}{suffix}", kind, texts(rest[1]) if rest[1:] else (), *texts(rest[0]))
+                yield Metric(str(name.value) + suffix, kind, texts(rest[1]) if rest[1:] else (), *texts(rest[0]))
 
 
 def _candidates(node: ast.AST) -> Iterator[tuple[str, list[ast.expr]]]:
