@@ -5,7 +5,6 @@ row of that list has to name a fact that differs.
 """
 
 import asyncio
-import re
 from dataclasses import dataclass, field
 from fnmatch import fnmatchcase
 from functools import partial
