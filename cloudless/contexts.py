@@ -148,9 +148,8 @@ class Contexts:
             raise NotFound(
                 f"there is no context {name!r}: none has been imported yet" if name else "there is no context yet",
                 reason="ContextNotFound" if name else "NoContext",
-                remedy="import one with `cloudlessctl config import FILE`: use admin.yaml from the coordinator's data "
-                "directory, or a file that an administrator created with `cloudlessctl user put`. "
-                "To create a fabric, run `cloudlessctl machine init USER@HOST`",
+                remedy="create a fabric with `cloudlessctl machine init USER@HOST`; if you have one, "
+                "`cloudlessctl config import --help` explains how to connect to it",
             )
         if not wanted:
             raise NotFound(

@@ -107,10 +107,10 @@ class App:
         sys.stderr.write(sanitize(text) + "\n")
         sys.stderr.flush()
 
-    def note_once(self, text: str) -> None:
-        """For a message that several steps of one command may find."""
+    def note_once(self, text: str, *, covers: Iterable[str] = ()) -> None:
+        """For a message that several steps of one command may find. `covers` are the messages that it merges."""
         if text not in self._noted:
-            self._noted.add(text)
+            self._noted.update((text, *covers))
             self.note(text)
 
     def note_finding(self, finding: Finding) -> None:

@@ -22,7 +22,7 @@ import typer
 
 from cloudless.ctl.app import App
 from cloudless.ctl.cli.tree import PROGRAM, root
-from cloudless.ctl.cli.typer_internals import NoArgsIsHelpError
+from cloudless.ctl.cli.typer_internals import Context, MissingParameter, NoArgsIsHelpError
 from cloudless.ctl.terminal import signals, streams
 from cloudless.ctl.terminal.terminal import sanitize
 from cloudless.errors import CloudlessError, InvalidArgument
@@ -34,6 +34,7 @@ INTERRUPTED = 130
 _ALLOCATIONS = 100_000
 # Protobuf imports these for timestamps, and for machines where it has no C extension.
 _RARELY_USED = ("calendar", "google.protobuf.internal.python_message")
+_LISTED_BY = {"AppNotFound": "apps", "VolumeNotFound": "volumes"}
 _SHOWN = 100  # characters of invalid text shown in the error
 
 
@@ -56,6 +57,8 @@ def run(arguments: Sequence[str] | None = None, app: App | None = None) -> int:
 
             save_learnt(app)
     except CloudlessError as error:
+        if not error.remedy and error.reason in _LISTED_BY:
+            error.remedy = f"`cloudlessctl get {_LISTED_BY[error.reason]} -A` lists those that exist"
         code = app.note_error(error)
     except typer.Exit as ended:
         code = ended.exit_code
@@ -104,9 +107,17 @@ def _usage(error: typer.TyperException) -> int:
         return 2
     print(f"error: {error.format_message()}", file=sys.stderr)
     context = getattr(error, "ctx", None)
-    if context is not None:
+    if isinstance(error, MissingParameter) and context is not None and (example := _example(context)):
+        print(f"hint: for example: {example}", file=sys.stderr)
+    elif context is not None:
         print(f"hint: see `{context.command_path} --help`", file=sys.stderr)
     return 2
+
+
+def _example(context: Context) -> str:
+    """The first line of the command's help that calls it."""
+    lines = (line.strip() for line in (context.command.help or "").splitlines())
+    return next((line for line in lines if line.removeprefix("sudo ").startswith(f"{context.command_path} ")), "")
 
 
 def _crash(error: Exception, app: App) -> int:

@@ -6,11 +6,9 @@ import html
 import inspect
 from collections.abc import Iterator
 
-from typer.core import TyperOption
-
 from cloudless.ctl.app import App
 from cloudless.ctl.cli.aliases import ALIASES
-from cloudless.ctl.cli.tree import COMMON, Group, root
+from cloudless.ctl.cli.tree import COMMON, Group, option_rows, root
 from cloudless.ctl.cli.typer_internals import Context, Parameter
 
 _INTRO = """\
@@ -92,11 +90,9 @@ def _code_cell(text: str) -> str:
 
 def _options(params: list[Parameter], context: Context) -> Iterator[str]:
     rows = []
-    for param in params:
-        record = param.get_help_record(context) if isinstance(param, TyperOption) and not param.hidden else None
-        if record is not None:
-            cells = (_code_cell(record[0]), " ".join(record[1].split()))
-            rows.append("| " + " | ".join(cell.replace("|", "\\|") for cell in cells) + " |")
+    for flags, help in option_rows(params, context):
+        cells = (_code_cell(flags), " ".join(help.split()))
+        rows.append("| " + " | ".join(cell.replace("|", "\\|") for cell in cells) + " |")
     if rows:
         yield "| Flag | Description |\n|---|---|"
         yield "\n".join(rows)

@@ -15,8 +15,7 @@ from cloudless.git_follower.checkout import Checkout
 from cloudless.manifest import Parsed, Source, parse
 from cloudless.manifest.compose_discovery import project_files
 from cloudless.manifest.compose_model import ComposeModel
-from cloudless.manifest.foreign.compose import binds, private_files, unfetched
-from cloudless.manifest.foreign.compose.files import interpolation
+from cloudless.manifest.foreign.compose import binds, origins, private_files, unfetched
 from cloudless.manifest.local_work import PLACEHOLDERS
 from cloudless.resources.app import git
 
@@ -85,11 +84,11 @@ def _read(checkout: Checkout, path: Path) -> bytes:
 
 def unset_variables(parsed: Parsed) -> list[str]:
     """A message for each variable that the files use, and that has no value here."""
-    return [each.message for each in parsed.warnings if each.reason == interpolation.UNSET][:_PROBLEMS_SHOWN]
+    return [each.message for each in parsed.warnings if each.reason == origins.UNSET][:_PROBLEMS_SHOWN]
 
 
 def commit_warnings(parsed: Parsed) -> list[str]:
     """Those that depend on the repository's files or the app's variables. The others would repeat with every commit."""
-    reasons = (unfetched.REASON, private_files.REASON, binds.EMPTY, interpolation.UNSET)
+    reasons = (unfetched.REASON, private_files.REASON, binds.EMPTY, origins.UNSET)
     shown = [str(each) for reason in reasons for each in parsed.warnings if each.reason == reason]
     return [each.encode(errors="replace").decode() for each in shown[:_PROBLEMS_SHOWN]]  # a name may be any bytes

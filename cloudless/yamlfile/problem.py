@@ -2,7 +2,25 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
+from enum import Enum
+from typing import NamedTuple
+
+
+class Level(Enum):
+    """How a terminal shows a problem that is not an error."""
+
+    WARNING = "warning"  # its remedy is something that the user can do
+    NOTE = "note"  # the user should know it, and need do nothing
+    DETAIL = "detail"  # nothing differs for the user; shown with -v
+
+
+class Joint(NamedTuple):
+    """The wording for several problems of one kind. `message` has `{}` for the list of their items."""
+
+    item: str
+    message: str
+    remedy: str
 
 
 @dataclass(frozen=True, slots=True, order=True)
@@ -16,6 +34,8 @@ class Problem:
     message: str
     remedy: str = ""
     reason: str = ""  # of a warning that a program picks out
+    level: Level = field(default=Level.WARNING, compare=False)
+    joint: Joint | None = field(default=None, compare=False)
 
     def __str__(self) -> str:
         where = f"{self.file}:{self.line}" if self.line else self.file

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import importlib
 import inspect
-from collections.abc import Callable, Collection, Mapping, Sequence
+import re
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from typing import Annotated, Any, Final, get_args, get_origin
 
 import typer
@@ -12,7 +13,7 @@ from typer.core import TyperArgument, TyperCommand, TyperGroup, TyperOption
 
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import usage
-from cloudless.ctl.cli.typer_internals import BaseCommand, Context, HelpFormatter
+from cloudless.ctl.cli.typer_internals import BaseCommand, Context, HelpFormatter, Parameter
 from cloudless.ctl.cli.words import with_implied_values
 
 PROGRAM: Final = "cloudlessctl"
@@ -148,7 +149,9 @@ def _global_flags(
         str | None, typer.Option("--request-timeout", metavar="DURATION", help="Timeout per request.  [default: 30s]")
     ] = None,
     stale: Annotated[bool | None, typer.Option("--stale", help="Allow stale reads from any coordinator.")] = None,
-    verbose: Annotated[bool | None, typer.Option("-v", "--verbose", help="Log each API call to stderr.")] = None,
+    verbose: Annotated[
+        bool | None, typer.Option("-v", "--verbose", help="Log each API call, and every warning, to stderr.")
+    ] = None,
     debug: Annotated[bool | None, typer.Option("--debug", hidden=True, help="Write crash reports to a file.")] = None,
 ) -> None:
     """Declares the flags that every command and group accepts. The one nearest to the command wins."""
@@ -193,6 +196,19 @@ def _help_flags(command: BaseCommand) -> list[str]:
     return [flag for flag in ("-h", "--help") if flag not in taken]
 
 
+def option_rows(params: Iterable[Parameter], ctx: Context) -> list[tuple[str, str]]:
+    """The flags and the help of each visible option, without Typer's ranges, such as `[x>=0]`: an error states them."""
+    records = (param.get_help_record(ctx) for param in params if isinstance(param, TyperOption))
+    bounds = r"(?:[\d.-]+<=?)?x[<>]=?[\d.-]+"
+    ranges = rf"; {bounds}|(?<=\[){bounds}; |  \[{bounds}\]"
+    return [(record[0], re.sub(ranges, "", record[1])) for record in records if record]
+
+
+def _format_options(command: BaseCommand, ctx: Context, formatter: HelpFormatter) -> None:
+    with formatter.section("Options"):
+        formatter.write_dl(option_rows(command.get_params(ctx), ctx))
+
+
 class Command(TyperCommand):
     """A command that accepts the global flags beside its own. Declare one with `command`."""
 
@@ -204,6 +220,8 @@ class Command(TyperCommand):
         for param in self.params:
             if param.metavar is None and (choices := getattr(param.type, "choices", None)):
                 param.metavar = ("{%s}" if param.required else "[%s]") % "|".join(choices)
+            if isinstance(param, TyperOption) and "[default: " in (param.help or ""):
+                param.show_default = False  # its value only stands for the one that the help states
             if isinstance(param, TyperArgument):
                 param.hidden = True  # from the list of parameters: the usage line shows it
         own = {option for param in self.params for option in param.opts}
@@ -216,6 +234,9 @@ class Command(TyperCommand):
 
     def get_help_option_names(self, ctx: Context) -> list[str]:
         return _help_flags(self)
+
+    def format_options(self, ctx: Context, formatter: HelpFormatter) -> None:
+        _format_options(self, ctx, formatter)
 
     def collect_usage_pieces(self, ctx: Context) -> list[str]:
         # Typer would put braces around the metavar of a required argument.
@@ -304,9 +325,7 @@ class Group(TyperGroup):
             super().format_options(ctx, formatter)
             return
         self.format_commands(ctx, formatter)
-        records = (param.get_help_record(ctx) for param in self.get_params(ctx))
-        with formatter.section("Options"):
-            formatter.write_dl([record for record in records if record])
+        _format_options(self, ctx, formatter)
 
     def format_commands(self, ctx: Context, formatter: HelpFormatter) -> None:
         names = self.list_commands(ctx)

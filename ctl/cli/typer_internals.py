@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from typer._click import Command as BaseCommand
 from typer._click import Context, HelpFormatter, Parameter
-from typer._click.exceptions import NoArgsIsHelpError
+from typer._click.exceptions import MissingParameter, NoArgsIsHelpError
 from typer._click.shell_completion import CompletionItem, ShellComplete, split_arg_string
 
 __all__ = [
@@ -16,6 +16,7 @@ __all__ = [
     "CompletionItem",
     "Context",
     "HelpFormatter",
+    "MissingParameter",
     "NoArgsIsHelpError",
     "Parameter",
     "ShellComplete",

@@ -188,6 +188,8 @@ def import_(
     import becomes the current context. An imported context replaces one with the same name only if both are for the
     same user and fabric; otherwise nothing is imported.
 
+    An administrator makes a file for another user with `user put --out`. With an invitation, use `login` instead.
+
     \b
     cloudlessctl config import admin.yaml --name home --use
     cloudlessctl config import admin.yaml --coordinator 127.0.0.1:8443

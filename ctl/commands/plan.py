@@ -149,7 +149,7 @@ def _read(
     if others:
         *first, last = sorted({other.kind.plural for other in others}, reverse=True)
         skipped = f"{', '.join(first)} and {last}" if first else last
-        app.note(f"{skipped} are skipped because they have no replicas: `cloudlessctl diff` shows what would change")
+        app.note(f"note: a plan shows only replicas; `cloudlessctl diff` shows the changes of {skipped}")
     changed_files.note_changes(app, parsed)
     return parsed.manifests, volumes, preview(app, parsed, compose)
 

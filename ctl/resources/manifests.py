@@ -126,8 +126,11 @@ def read_sources(
                     else f"leave out -n for a fabric-wide {manifest.kind.singular}, or give it the namespace",
                 )
     refuse_problems(app, problems, consequence)
-    for warning in parsed.warnings:
-        app.note(f"warning: {warning}")
+    if parsed.warnings:
+        from cloudless.ctl.output import file_warnings
+
+        for line in file_warnings.lines(parsed.warnings, verbose=app.settings.verbose):
+            app.note_once(line)
     if not parsed.every and not parsed.warnings:
         raise InvalidArgument(
             f"there is no manifest in {', '.join('-' if each.name == 'stdin' else each.name for each in sources)}",

@@ -85,7 +85,8 @@ def location(
 
 def _variables(credentials_file: Path, required: tuple[str, ...]) -> list[str]:
     found: dict[str, str] = {}
-    for number, line in enumerate(_read(credentials_file).splitlines(), 1):
+    text = _read(credentials_file, remedy=f"it needs the lines {', '.join(f'{name}=VALUE' for name in required)}")
+    for number, line in enumerate(text.splitlines(), 1):
         if (assignment := _ASSIGNMENT.match(line)) and (name := assignment[1].upper()) in _VARIABLES:
             try:
                 value = _one_word(assignment[2])
@@ -103,7 +104,9 @@ def _variables(credentials_file: Path, required: tuple[str, ...]) -> list[str]:
                 )
     if absent := [name for name in required if not found.get(name)]:
         raise InvalidArgument(
-            f"{credentials_file} lacks {' and '.join(absent)}", reason="BadCredentialsFile", remedy="add NAME=VALUE"
+            f"{credentials_file} lacks {' and '.join(absent)}",
+            reason="BadCredentialsFile",
+            remedy=f"add {' and '.join(f'a line {name}=VALUE' for name in absent)}",
         )
     return [found[name] for name in required]
 
@@ -164,7 +167,7 @@ def _one_word(text: str) -> str:
     return word
 
 
-def _read(path: Path) -> str:
+def _read(path: Path, *, remedy: str = "") -> str:
     try:
         with path.open("rb") as file:
             data = file.read(_FILE_BYTES_MAX + 1)
@@ -175,4 +178,4 @@ def _read(path: Path) -> str:
         cause = error.strerror or type(error).__name__
     except UnicodeDecodeError:
         cause = "it is not UTF-8 text"
-    raise InvalidArgument(f"cannot read {path}: {cause}", reason="BadCredentialsFile")
+    raise InvalidArgument(f"cannot read {path}: {cause}", reason="BadCredentialsFile", remedy=remedy)

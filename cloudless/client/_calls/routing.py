@@ -419,7 +419,7 @@ class Router:
         return Unavailable(
             f"no coordinator answers at {where}",
             reason="CoordinatorUnreachable",
-            remedy="check that it runs and that this machine reaches it; `cloudlessctl config view` shows the context",
+            remedy="check that it runs (`systemctl status cloudless-coordinator` there), and that its port is open",
         )
 
 

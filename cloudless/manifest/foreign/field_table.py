@@ -30,6 +30,7 @@ class Field:
     remedy: str = ""
     unless: tuple[str, ...] = ()  # values that match the fabric's behaviour, and pass silently like an empty value
     of: Table | None = None  # the fields of its value, or of each item of its list
+    is_harmless: bool = False  # ignoring it changes nothing for the user
 
 
 @dataclass(frozen=True, slots=True, eq=False)
@@ -52,9 +53,9 @@ def satisfied(note: str) -> Field:
     return Field(Treatment.HONOURED, note, unless=(ANYTHING,))
 
 
-def ignored(consequence: str, remedy: str = "", *, unless: tuple[str, ...] = ()) -> Field:
-    """Accepted with a warning, together with everything below it."""
-    return Field(Treatment.IGNORED, consequence, remedy, unless)
+def ignored(consequence: str, remedy: str = "", *, unless: tuple[str, ...] = (), is_harmless: bool = False) -> Field:
+    """Accepted with a warning, together with everything below it. A terminal shows a harmless one only with -v."""
+    return Field(Treatment.IGNORED, consequence, remedy, unless, is_harmless=is_harmless)
 
 
 def refused(reason: str, remedy: str = "leave it out", *, unless: tuple[str, ...] = ()) -> Field:

@@ -12,9 +12,10 @@ from cloudless.manifest.foreign.origins import Place, PlacedMapping, file_of
 from cloudless.yamlfile.loader import EXPANDED_BYTES_MAX, NODES_MAX, Node, Scalar, plain_kind, utf8_length
 from cloudless.yamlfile.loader import Mapping as MappingNode
 from cloudless.yamlfile.loader import Sequence as SequenceNode
-from cloudless.yamlfile.problem import Problem
+from cloudless.yamlfile.problem import Joint, Level, Problem
 
 LEAVE_OUT: Final = "leave it out"
+REMOVE_UNLESS_NEEDED: Final = "remove it if the app works without it"
 _ZERO: Final = re.compile(r"[-+]?[0.]{1,20}(?:[A-Za-zµ]{1,3}[0.]{0,20}){0,3}")  # with any unit
 _SUGGESTIONS_MAX: Final = 200  # per file; finding a similar name is slow
 
@@ -50,10 +51,20 @@ class Translation:
         self.count(at, path, message, remedy)
         self.problems.append(Problem(file_of(at) or self.file, *at, path, message, remedy))
 
-    def warn(self, at: tuple[int, int], path: str, message: str, remedy: str = "", *, reason: str = "") -> None:
+    def warn(
+        self,
+        at: tuple[int, int],
+        path: str,
+        message: str,
+        remedy: str = "",
+        *,
+        reason: str = "",
+        level: Level = Level.WARNING,
+        joint: Joint | None = None,
+    ) -> None:
         """For a field that is accepted but ignored or changed. The message states the consequence."""
         self.count(at, path, message, remedy)
-        self.warnings.append(Problem(file_of(at) or self.file, *at, path, message, remedy, reason))
+        self.warnings.append(Problem(file_of(at) or self.file, *at, path, message, remedy, reason, level, joint))
 
 
 class Reader:
@@ -207,10 +218,12 @@ class Reader:
         self._left.pop(key, None)
         self.translation.report(self.place(key), self.below(key), message, remedy)
 
-    def warn(self, key: str, consequence: str, remedy: str = "") -> None:
+    def warn(
+        self, key: str, consequence: str, remedy: str = "", *, level: Level = Level.WARNING, joint: Joint | None = None
+    ) -> None:
         """For a value of an honoured field that is ignored or changed."""
         self._left.pop(key, None)
-        self.translation.warn(self.place(key), self.below(key), consequence, remedy)
+        self.translation.warn(self.place(key), self.below(key), consequence, remedy, level=level, joint=joint)
 
     def warn_of_zero(self, *keys: str, outcome: str = "the default applies") -> None:
         """Call before reading fields in which 0 cannot be honoured."""
@@ -248,7 +261,8 @@ class Reader:
         if key not in self._left:
             return
         if field.treatment is Treatment.IGNORED:
-            self.warn(key, f"ignored: {field.text}", field.remedy)
+            level = Level.DETAIL if field.is_harmless else Level.WARNING
+            self.warn(key, f"ignored: {field.text}", field.remedy or REMOVE_UNLESS_NEEDED, level=level)
         elif field.treatment is Treatment.REFUSED:
             self.refuse(key, f"not supported: {field.text}", field.remedy)
         else:  # honoured, but not with this value or beside these other fields

@@ -88,7 +88,7 @@ def recover(
     from cloudless.s3.endpoint import S3Directory
 
     if check == (directory is not None):
-        raise usage("specify exactly one of --data-dir and --check")
+        raise usage("specify exactly one of --data-dir and --check", "add --check first: it changes nothing")
     if files := [each for each in sources if places.is_backup_file(each)]:
         from cloudless.ctl.commands.cluster_backup import restore_file
 

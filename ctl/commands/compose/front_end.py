@@ -19,7 +19,8 @@ if TYPE_CHECKING:
 T = TypeVar("T")
 
 NO_INGRESS_NODE: Final = (
-    "warning: no node is labelled for ingress, so no host answers; see `cloudlessctl describe ingress`"
+    "warning: no node is labelled for ingress, so no host answers; "
+    "run `cloudlessctl label node NAME ingress.cloudless.io/enabled=true`"
 )
 
 

@@ -18,7 +18,7 @@ from cloudless.ctl.resources.replica.status import replica_status
 from cloudless.ctl.resources.workload import status as verdicts
 from cloudless.deploy.compose_apps import service_of
 from cloudless.errors import CloudlessError, DeadlineExceeded, FailedPrecondition, NotFound, Unplaceable
-from cloudless.wording import span
+from cloudless.wording import listed, span
 
 if TYPE_CHECKING:
     from cloudless.api.v1 import types_pb2
@@ -85,10 +85,12 @@ def wait(app: App, project: Project, names: Collection[str], *, timeout_ms: int,
                 raise DeadlineExceeded(message, reason="NotAvailable", remedy=_GOES_ON)
             progress.show("; ".join(pending))
             time.sleep(POLL_S)
-    for each in workloads if warn else ():
-        if each.metadata.name in names and each.warning:
-            app.note_once(f"warning: workload/{each.metadata.name}: {each.warning}")
-        if each.metadata.name in names and (each.status.failed or each.status.reason):
+    own = [each for each in workloads if warn and each.metadata.name in names]
+    for warning in dict.fromkeys(each.warning for each in own if each.warning):
+        subjects = [f"workload/{each.metadata.name}" for each in own if each.warning == warning]
+        app.note_once(f"warning: {listed(subjects)}: {warning}", covers=(f"warning: {e}: {warning}" for e in subjects))
+    for each in own:
+        if each.status.failed or each.status.reason:
             app.note(f"warning: {service_of(each)}: {each.status.message}; {_see_logs(each)}")
 
 

@@ -57,8 +57,11 @@ def failover(
     cloudlessctl volume failover pgdata --yes
     cloudlessctl volume failover --node pi --yes
     """
-    if bool(name) == bool(node or app_name) or (snapshot and not name):
-        raise usage("give either a volume, or --node or --app", "--snapshot is for one volume")
+    if bool(name) == bool(node or app_name):
+        remedy = "for all volumes of a dead machine, run `cloudlessctl volume failover --node NODE`"
+        raise usage("give either a volume, or --node or --app", remedy)
+    if snapshot and not name:
+        raise usage("--snapshot is for one volume", "name the volume in place of --node or --app")
     request = pb.TransferVolumeRequest(
         namespace=app.namespace,
         name=name,

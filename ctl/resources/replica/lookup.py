@@ -41,6 +41,8 @@ def of(app: App, word: str, *, verb: str, selector: str = "") -> tuple[list[Any]
             if _is_workload(app, word):
                 command = f"cloudlessctl {verb} workload/{word}"
                 ambiguous.remedy = f"`{command}` selects the workload; for a replica, give a longer ID prefix"
+            elif verb == "logs" and _is_app(app, word):
+                ambiguous.remedy = f"for the whole app, run `cloudlessctl logs app/{word}`"
             raise
     resource = resources.find(kind)
     if resource is REPLICA:
@@ -63,6 +65,14 @@ def awake(app: App, word: str, *, verb: str) -> tuple[list[Any], bool]:
         if not _wake(app, word):
             raise
     return of(app, word, verb=verb)
+
+
+def _is_app(app: App, name: str) -> bool:
+    try:
+        resources.find("app").get(app, name)
+    except CloudlessError:
+        return False
+    return True
 
 
 def _wake(app: App, word: str) -> bool:

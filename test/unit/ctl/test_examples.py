@@ -55,3 +55,9 @@ def test_help_has_examples_that_parse(name: str, command: Command) -> None:
     calls = examples(command)
     own = [call for call in calls if parse(call) is command]
     assert own, f"cloudlessctl {name} --help shows no call of it: add one to its docstring, below a line with \\b"
+
+
+def test_no_option_shows_two_defaults_or_a_range() -> None:
+    for name, command in commands(root):
+        shown = command.get_help(typer.Context(command, terminal_width=1000, max_content_width=1000))
+        assert not re.search(r"\[default: .*default: |x[<>]=?\d", shown), name

@@ -63,6 +63,7 @@ from cloudless.manifest.foreign.compose.volumes import mounted
 from cloudless.manifest.foreign.kubernetes_values import items_below
 from cloudless.manifest.foreign.reading import Reader, Translation, Writer, word
 from cloudless.yamlfile.loader import Mapping, Node
+from cloudless.yamlfile.problem import Level
 
 ROUTED_PORT: Final = "route-"  # name prefix of a port that only a proxy's label declares
 _SERVICE_NAME: Final = re.compile(r"[a-zA-Z0-9._-]+")
@@ -280,7 +281,15 @@ def _workload(project: Project, service: _Service) -> None:
     granted(Mounter(source, target, container), project)
     init_containers(source, target, container)
     append(target, "spec.containers", container.node, at)
+    _local_logging(source)
     source.close()
+
+
+def _local_logging(source: Reader) -> None:
+    """With Docker's local drivers, `logging` only tunes the rotation, which a node does anyway."""
+    stated = source.node.items.get("logging") if source.node is not None else None
+    if isinstance(stated, Mapping) and stated.items and word(stated, "driver") in ("", "json-file", "local"):
+        source.warn("logging", f"ignored: {fields.SERVICE.fields['logging'].text}", level=Level.DETAIL)
 
 
 def _names(service: _Service) -> None:
@@ -340,7 +349,7 @@ def _order(project: Project, services: dict[str, _Service], hosts: dict[str, _Se
             if is_joined and cycle_in({**graph, own: {**graph[own], other: need}}):
                 if other != own or need.condition != "Started":
                     what = "ignored: services that share a network start together, as one replica"
-                    project.translation.warn(need.at, "", what)
+                    project.translation.warn(need.at, "", what, "remove this dependency, and let the service retry")
                 continue
             both = (graph[own].get(other, need), need)
             graph[own][other] = max(both, key=lambda each: _STRICTNESS.index(each.condition))

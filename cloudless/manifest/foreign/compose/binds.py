@@ -30,16 +30,36 @@ from cloudless.manifest.foreign.compose.origins import scope_of
 from cloudless.manifest.foreign.compose.project import Project, digest, dns_label
 from cloudless.manifest.foreign.compose.security import HOST_ACCESS, NEEDS_GRANT, add_device
 from cloudless.manifest.foreign.compose.values import put, set_entry, strings
-from cloudless.manifest.foreign.reading import Reader, Translation
+from cloudless.manifest.foreign.reading import Reader, Translation, word
 from cloudless.manifest.local_work import Holds, VolumeUpload
+from cloudless.yamlfile.problem import Joint, Level
 
 EMPTY: Final = "EmptyDirectoryMounted"  # the reason of that warning
 ENGINE_SOCKET: Final = re.compile(r"/(docker|podman|containerd)\.sock(\.raw)?$")
+_PROXY: Final = re.compile("traefik|caddy|nginx|proxy")
 _TIME_ZONE: Final = ("/etc/localtime", "/etc/timezone")
 _SYSTEM: Final = re.compile(r"/(dev|sys|proc|run|etc|usr|lib|bin|sbin|boot|var/run|var/log)(/|$)|/$")
 _HAS_SUFFIX: Final = re.compile(r"[^/]\.(?!d$)[A-Za-z][A-Za-z0-9]{0,9}$")
 _DATA_FILE: Final = re.compile(r"\.(db|sqlite3?|rdb|aof|log)$|^acme\.json$")
 _NAME_LENGTH_MAX: Final = 52  # leaves room for a version
+_COPIED: Final = "; a file is copied there when it changes only here, and nothing is copied back"
+_MERGED: Final = "; each apply copies new and edited files, nothing is deleted, and nothing is copied back"
+# The consequence for one directory and for several, and the alternative with its key in x-cloudless.
+_CHOICES: Final = {
+    Holds.DATA: (
+        "; it is data{}, so it is imported once, and the local copy is ignored afterwards",
+        "; they are data, so they are imported once, and the local copies are ignored afterwards",
+        "to mirror it instead",
+        "settings",
+    ),
+    Holds.MERGED: (_MERGED, _MERGED, "to mirror deletions too", "settings"),
+    Holds.SETTINGS: (
+        "; it is settings, so each apply copies changes and deletions, and nothing is copied back",
+        "; they are settings, so each apply copies changes and deletions, and nothing is copied back",
+        "to import it only once",
+        "data",
+    ),
+}
 
 
 def local_path(mount: Mount, project: Project) -> Path | None:
@@ -83,10 +103,12 @@ def note_local_paths(source: Reader, own: Reader, project: Project) -> None:
 def bind(mounter: Mounter, mount: Mount, project: Project) -> None:
     if ENGINE_SOCKET.search(mount.source):
         what = "nodes do not run Docker, so this socket does not exist, and it would give full control of the node"
-        remedy = (
-            "remove the mount or the service; the ingress replaces Traefik, caddy-docker-proxy and nginx-proxy if "
-            "they have their usual image and watch Docker, also through a socket proxy"
-        )
+        remedy = "remove the mount or the service"
+        if mounter.source.node is not None and _PROXY.search(word(mounter.source.node, "image") or "proxy"):
+            remedy += (
+                "; the ingress replaces Traefik, caddy-docker-proxy and nginx-proxy if they have their usual image and "
+                "watch Docker, also through a socket proxy"
+            )
         mounter.refuse(mount.at, what, remedy)
         return
     path = local_path(mount, project)
@@ -128,7 +150,12 @@ def _time_zone(mounter: Mounter, mount: Mount, project: Project) -> None:
         mounter, project, name, [uploads.local_file(path.name, workstation.read(path), 0o644)], mount.at
     )
     mounter.mount(mounter.volume(path.name, kind, mount.at), replace(mount, read_only=True, sub_path=path.name))
-    mounter.warn(mount.at, f"the container gets a copy of this machine's {path}, not the node's")
+    mounter.warn(
+        mount.at,
+        f"the container gets a copy of this machine's {path}, not the node's",
+        "to use another time zone, set TZ instead",
+        level=Level.NOTE,
+    )
 
 
 def _local(mounter: Mounter, mount: Mount, project: Project, path: Path) -> None:
@@ -182,7 +209,11 @@ def _local(mounter: Mounter, mount: Mount, project: Project, path: Path) -> None
         content = replace(content, files=private_files.as_secrets(project, root, fetched))
     if content.skipped and content.files is not None and holds in (None, Holds.UNRECORDED):
         what = f"{project.shown(content.skipped[0])} is left out: it is not a file, or links to none in the directory"
-        mounter.warn(mount.at, what + (f" ({len(content.skipped)} such entries)" if content.skipped[1:] else ""))
+        mounter.warn(
+            mount.at,
+            what + (f" ({len(content.skipped)} such entries)" if content.skipped[1:] else ""),
+            "replace it with a file, or remove it",
+        )
     if holds is not None:
         _in_volume(mounter, mount, project, place, content, holds)
     elif content.files:
@@ -190,9 +221,10 @@ def _local(mounter: Mounter, mount: Mount, project: Project, path: Path) -> None
     else:
         mounter.mount(mounter.volume(f"directory-{digest(place.identity)}", {"ephemeral": {}}, mount.at), mount)
         state = "is empty" if status else "does not exist"
-        mounter.warn(
-            mount.at, f"{project.shown(root)} {state}, so an empty directory is mounted", "check the path", reason=EMPTY
-        )
+        what = f"{project.shown(root)} {state}, so an empty directory is mounted"
+        together = "{} are missing or empty, so empty directories are mounted"
+        joint = Joint(project.shown(root), together, "check the paths")
+        mounter.warn(mount.at, what, "check the path", reason=EMPTY, joint=joint)
     if not is_file:
         holder = mounter.target if holds is None else project.documents["Volume", name]
         shared_directories.note_copy(
@@ -242,7 +274,10 @@ def _in_files(mounter: Mounter, mount: Mount, project: Project, place: _Place, f
     mounter.mount(volume, replace(mount, read_only=True))
     if not mount.read_only:
         what = f"{project.shown(place.path)} is uploaded as {names}, and the container cannot write to it"
-        mounter.warn(mount.at, what, "add :ro, or mount its directory if the container must write")
+        remedy = "add :ro, or mount %s if the container must write"
+        together = "{} are uploaded, and containers cannot write to them"
+        joint = Joint(project.shown(place.path), together, remedy % "their directories")
+        mounter.warn(mount.at, what, remedy % "its directory", joint=joint)
 
 
 def _in_volume(mounter: Mounter, mount: Mount, project: Project, place: _Place, content: Content, holds: Holds) -> None:
@@ -260,7 +295,7 @@ def _in_volume(mounter: Mounter, mount: Mount, project: Project, place: _Place, 
         if holds:
             set_entry(document, "metadata.annotations", COMPOSE_CONTENT, holds.value, mount.at)
         _upload(mounter, mount, project, place, content, holds)
-        mounter.warn(mount.at, *_outcome(project, mount, place, content, holds))
+        _report_outcome(mounter, mount, project, place, content, holds)
     volume = (BIND_FILE if place.is_file else BIND_DIRECTORY) + digest(place.identity)
     mounter.volume(volume, {"persistent": {"name": name, "startEmpty": True, "copyFrom": source}}, mount.at)
     mounter.mount(volume, mount)
@@ -280,22 +315,27 @@ def _upload(mounter: Mounter, mount: Mount, project: Project, place: _Place, con
         project.uploads.append(replace(upload, unfetched=content.unfetched))
 
 
-def _outcome(project: Project, mount: Mount, place: _Place, content: Content, holds: Holds) -> tuple[str, str]:
-    """A message and a remedy."""
+def _report_outcome(
+    mounter: Mounter, mount: Mount, project: Project, place: _Place, content: Content, holds: Holds
+) -> None:
+    """A warning where the user has a choice to make, and otherwise a note."""
     name, shown = _name(project, place), project.shown(place.path)
-    what, otherwise = f"{shown} becomes volume/{name} on a node", "add x-cloudless: {%s: [%s]} to the service"
-    if holds is Holds.DATA:
-        why = f" because {content.sign}" if content.sign and place.path not in project.stated else ""
-        what += f"; it is data{why}, so it is imported once, and the local copy is ignored afterwards"
-        return what, "to mirror it instead, " + otherwise % ("settings", mount.target)
-    if holds is Holds.MERGED:
-        what += "; each apply copies new and edited files, nothing is deleted, and nothing is copied back"
-        return what, "to mirror deletions too, " + otherwise % ("settings", mount.target)
-    if holds is Holds.SETTINGS:
-        what += "; it is settings, so each apply copies changes and deletions, and nothing is copied back"
-        return what, "to import it only once, " + otherwise % ("data", mount.target)
-    if content.files:
-        what += "; a file is copied there when it changes only here, and nothing is copied back"
-    elif not place.status and _HAS_SUFFIX.search(place.path.name):
-        return f"{shown} does not exist, so it becomes a directory, volume/{name}", "create it if it is a file"
-    return what, "`cloudlessctl cp` reads and writes it"
+    is_stated, level = place.path in project.stated, Level.NOTE
+    why = f" because {content.sign}" if holds is Holds.DATA and content.sign and not is_stated else ""
+    if holds in _CHOICES:
+        one, several, purpose, other = _CHOICES[holds]
+        one, level = one.format(why), Level.NOTE if is_stated else Level.WARNING
+        remedy = f"{purpose}, add x-cloudless: {{{other}: [{mount.target}]}} to the service"
+        remedies = (
+            f"{purpose.replace(' it ', ' one ')}, add x-cloudless: {{{other}: [PATH IN THE CONTAINER]}} to the service"
+        )
+    elif not content.files and not place.status and _HAS_SUFFIX.search(place.path.name):
+        joint = Joint(shown, "{} do not exist, so they become directories in volumes", "create those that are files")
+        what = f"{shown} does not exist, so it becomes a directory, volume/{name}"
+        mounter.warn(mount.at, what, "create it if it is a file", joint=joint)
+        return
+    else:
+        one = several = _COPIED if content.files else ""
+        remedy, remedies = (f"`cloudlessctl cp` reads and writes {each}" for each in ("it", "them"))
+    joint = Joint(shown + (f" ({content.sign})" if why else ""), "{} become volumes on a node" + several, remedies)
+    mounter.warn(mount.at, f"{shown} becomes volume/{name} on a node{one}", remedy, level=level, joint=joint)

@@ -31,7 +31,9 @@ def built(source: Reader, service: str, container: Writer, project: Project) -> 
     image, policy = source.peek("image"), source.peek("pull_policy")
     if image and (project.workstation is None or policy == "always"):
         reason = "pull_policy is always" if policy == "always" else "nothing is built here"
-        source.warn("build", f"ignored: {reason}, so nodes pull the image")
+        source.warn(
+            "build", f"ignored: {reason}, so nodes pull the image", "make sure that the image is in its registry"
+        )
         return
     may_pull = bool(image) and policy not in ("build", "never")
     image = image or f"{LOCAL_REGISTRY}/{dns_label(project.scoped(service))}:latest"

@@ -10,7 +10,7 @@ from typing import Final
 
 from cloudless.manifest.foreign.compose.caddy_labels import Directive
 from cloudless.manifest.foreign.compose.routers import Labelled, Router
-from cloudless.manifest.foreign.reading import Translation
+from cloudless.manifest.foreign.reading import REMOVE_UNLESS_NEEDED, Translation
 from cloudless.manifest.foreign.route_effects import Effects, number, stated
 from cloudless.resources.ingress.model import HTTP, HTTPS
 
@@ -138,7 +138,9 @@ def reverse_proxy(
                 tls = stated(serverName="".join(option.words), insecureSkipVerify="insecure" in option.name)
                 router.protocol, effects.options["backendTls"] = HTTPS, effects.options.get("backendTls", {}) | tls
             case name, _ if _TUNING.fullmatch(name):
-                translation.warn(option.at, "", f"ignored: the routes are served without Caddy's {name[:60]}")
+                translation.warn(
+                    option.at, "", f"ignored: the routes are served without Caddy's {name[:60]}", REMOVE_UNLESS_NEEDED
+                )
             case name, _ if name != "to":
                 raise option.refusal()
     if any(each.name == "transport" and each.words != ["http"] for each in directive.block):

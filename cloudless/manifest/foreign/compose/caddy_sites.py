@@ -10,7 +10,7 @@ from typing import Final
 from cloudless.manifest.foreign.compose import caddy_directives
 from cloudless.manifest.foreign.compose.caddy_labels import Directive, blocks_of, matches_of, split_matcher
 from cloudless.manifest.foreign.compose.routers import Labelled, Router
-from cloudless.manifest.foreign.reading import Translation
+from cloudless.manifest.foreign.reading import REMOVE_UNLESS_NEEDED, Translation
 from cloudless.manifest.foreign.route_effects import LONG_TIMEOUT, UNPROTECTED, Effects, Refused, denial
 from cloudless.manifest.foreign.route_matches import Match, both, covers, of_host, path_regex, where
 from cloudless.resources.ingress.model import FABRIC
@@ -32,7 +32,12 @@ def routers_of(translation: Translation, services: Mapping[str, Labelled]) -> It
     sites: dict[str, list[Directive]] = {}  # the blocks of all services for one address are merged
     for block in (each for name, service in services.items() for each in blocks_of(name, service.labels)):
         if not block.words or not block.below:
-            translation.warn(block.at, "", "ignored: Caddy's labels give a route only with an address and directives")
+            translation.warn(
+                block.at,
+                "",
+                "ignored: Caddy's labels give a route only with an address and directives",
+                "add both, or remove the label",
+            )
             continue
         for address in " ".join(block.words).replace(",", " ").split():
             translation.count(block.at, values=len(block.below))
@@ -43,7 +48,10 @@ def routers_of(translation: Translation, services: Mapping[str, Labelled]) -> It
         at = directives[0].at
         if (found := _ADDRESS.fullmatch(address)) is None:
             translation.warn(
-                at, "", f"Caddy's site {address[:80]!r} is not served: it has a path, or a port of its own"
+                at,
+                "",
+                f"Caddy's site {address[:80]!r} is not served: it has a path, or a port of its own",
+                "write only a host name, or publish the port with ports",
             )
             continue
         plain = found[1] == "http" or found[3] == "80"
@@ -112,7 +120,9 @@ class _Site:
             elif each.name == "tls" and not any(option.name in ("client_auth", "import") for option in each.block):
                 self._start.issuer = FABRIC if each.words == ["internal"] else ""
             elif each.name in _IGNORED:
-                self._translation.warn(each.at, "", f"ignored: the routes are served without Caddy's {each.name}")
+                self._translation.warn(
+                    each.at, "", f"ignored: the routes are served without Caddy's {each.name}", REMOVE_UNLESS_NEEDED
+                )
             elif each.name in _BLOCKS:
                 inner = list(self._handlers(each.block))
                 inner = inner if each.name == "route" else sorted(inner, key=_position)

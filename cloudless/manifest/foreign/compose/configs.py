@@ -16,6 +16,7 @@ from cloudless.manifest.foreign.compose.project import Project, digest, dns_labe
 from cloudless.manifest.foreign.compose.values import at_of, external_name, file_mode, native, octal
 from cloudless.manifest.foreign.reading import Reader
 from cloudless.yamlfile.loader import Mapping
+from cloudless.yamlfile.problem import Joint
 
 # A small file is part of the source that a revision records, from which the console renders the project again.
 RECORDED_BYTES_MAX: Final = 32 * 2**10
@@ -32,7 +33,11 @@ def granted(mounter: Mounter, project: Project) -> None:
             name, mode = grant.word("source"), file_mode(grant, "mode")
             target = clean(posixpath.join(directory, grant.word("target") or name))
             if {grant.word("uid"), grant.word("gid")} - {"", "0"} and mode and not mode & stat.S_IROTH:
-                grant.warn("mode", "the file belongs to root, so it is made readable by every user of the container")
+                grant.warn(
+                    "mode",
+                    "the file belongs to root, so it is made readable by every user of the container",
+                    "to keep it private, run the service as root",
+                )
                 mode |= (mode & 0o500) >> 3 | (mode & 0o500) >> 6
             grant.close()
             mounts[target] = Mount(section, name, target, at, read_only=True, mode=mode & 0o777)
@@ -102,7 +107,9 @@ def _files(definition: Reader, project: Project, key: str, *, is_secret: bool) -
         definition.refuse("file", f"{project.shown(path)} is too large", "bind it under volumes instead")
     elif status is None or not content.files:
         state = "does not exist" if status is None else "has no files"
-        definition.warn("file", f"{project.shown(path)} {state}, {waiting}", "create it and apply again")
+        together = "{} are missing or empty, so the services that use them wait, unless they were stored earlier"
+        joint = Joint(project.shown(path), together, "create them and apply again")
+        definition.warn("file", f"{project.shown(path)} {state}, {waiting}", "create it and apply again", joint=joint)
     else:
         is_file = not stat.S_ISDIR(status.st_mode)
         if sum(len(each.data) for each in content.files) <= RECORDED_BYTES_MAX:

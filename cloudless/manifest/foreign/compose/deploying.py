@@ -15,7 +15,7 @@ from cloudless.manifest.foreign.compose import fields
 from cloudless.manifest.foreign.compose.security import request_devices
 from cloudless.manifest.foreign.compose.values import append, duration, integer, keyed, put, size, strings, written
 from cloudless.manifest.foreign.compose.values import size_bytes as size_bytes
-from cloudless.manifest.foreign.reading import Reader, Writer, word
+from cloudless.manifest.foreign.reading import REMOVE_UNLESS_NEEDED, Reader, Writer, word
 from cloudless.yamlfile.loader import Mapping as MappingNode
 from cloudless.yamlfile.loader import Scalar
 
@@ -137,7 +137,11 @@ def _updates(source: Reader, target: Writer, *, alone: bool) -> None:
         source.refuse("order", f"{order[:60]!r} is not an order", "use stop-first or start-first")
     if order == "start-first":
         if at_once == 0:
-            source.warn("parallelism", "0 is not supported with start-first, so one replica is replaced at a time")
+            source.warn(
+                "parallelism",
+                "0 is not supported with start-first, so one replica is replaced at a time",
+                "write a number above 0",
+            )
         target.number("spec.rollout.maxSurge", at_once or 1, at)
     elif at_once == 0 or alone:
         target.text("spec.rollout.strategy", "Recreate", at)
@@ -146,7 +150,7 @@ def _updates(source: Reader, target: Writer, *, alone: bool) -> None:
     action = source.peek("failure_action")
     put(target, "spec.rollout.autoRollback", action == "rollback", source.place("failure_action"))
     if action == "continue":
-        source.warn("failure_action", "ignored: a rollout that fails goes no further")
+        source.warn("failure_action", "ignored: a rollout that fails goes no further", REMOVE_UNLESS_NEEDED)
     elif action in ("rollback", "pause", ""):
         source.take("failure_action")
     waits = [wait for key in ("monitor", "delay") if (wait := duration(source, key)) and len(wait) < 14]

@@ -13,7 +13,7 @@ def _table(name: str, fields: dict[str, Field], *plain: str) -> Table:
 
 
 _OFF: Final = ("false", "0")
-_WINDOWS: Final = ignored("it applies only to Windows containers", unless=("0", "default"))
+_WINDOWS: Final = ignored("it applies only to Windows containers", unless=("0", "default"), is_harmless=True)
 _REALTIME: Final = refused("real-time scheduling is not available", unless=("0",))
 _MAC: Final = ignored("the replica gets a generated MAC address")
 _NO_MODELS: Final = refused("it needs Docker Model Runner", "run the model server as a service")
@@ -254,7 +254,9 @@ SERVICE: Final = _table(
         "ipc": honoured("host, private and shareable"),
         "isolation": _WINDOWS,
         "labels": honoured("as annotations of the workload, and Traefik's and Caddy's as ingresses"),
-        "logging": ignored("the node keeps and rotates the logs", "read them with `cloudlessctl logs`"),
+        "logging": ignored(
+            "the node keeps and rotates the logs", "to send them elsewhere, set the agent's log_shipping"
+        ),
         "mac_address": _MAC,
         "mem_swappiness": ignored("the node decides what is swapped", unless=("0", "-1")),
         "memswap_limit": ignored("a memory limit allows no additional swap", unless=("0",)),
@@ -296,7 +298,9 @@ NETWORK: Final = _table(
         "name": honoured("the apps of a namespace that use one name share the network"),
         "driver": honoured("bridge, overlay and host; a replica cannot have an address on the LAN"),
         "driver_opts": honoured("encrypted always holds, enable_icc=false is refused, and others give a warning"),
-        "ipam": ignored("the fabric assigns the addresses, from its own subnets"),
+        "ipam": ignored(
+            "the fabric assigns the addresses, from its own subnets", "remove it, and any setting that names its subnet"
+        ),
         "external": honoured("it joins the apps that name it, and the projects of `apply`", of=EXTERNAL),
         "internal": honoured("a service with only internal networks cannot connect outside the fabric"),
         "enable_ipv4": ignored("every replica has an IPv4 address", unless=("true",)),

@@ -20,8 +20,9 @@ from cloudless.manifest.foreign.compose.values import (
     switch,
     written,
 )
-from cloudless.manifest.foreign.reading import Reader, Writer, word
+from cloudless.manifest.foreign.reading import REMOVE_UNLESS_NEEDED, Reader, Writer, word
 from cloudless.yamlfile.loader import Mapping
+from cloudless.yamlfile.problem import Joint, Level
 
 _WINDOWS_PATH: Final = re.compile(r"[A-Za-z]:[\\/].*:|\\\\")
 _TMPFS_MET: Final = ("rw", "exec", "nosuid", "nodev", "noatime", "relatime", "defaults")
@@ -76,7 +77,12 @@ def _short(source: Reader, text: str, at: At, path: str) -> Mount | None:
     name, target, written_options = ["", text, ""] if len(parts) == 1 else [*parts, ""][:3]
     options = written_options.split(",")
     if {"shared", "rshared", "slave", "rslave"}.intersection(options):
-        source.translation.warn(at, path, f"ignored in part: {fields.BIND.fields['propagation'].text}")
+        source.translation.warn(
+            at,
+            path,
+            f"ignored in part: {fields.BIND.fields['propagation'].text}",
+            "restart the service after you mount something there",
+        )
     kind = "bind" if name.startswith((".", "/", "~")) else "volume"
     return Mount(kind, name, target, at, "ro" in options, "nocopy" in options)
 
@@ -120,12 +126,14 @@ def with_tmpfs_options(source: Reader, key: str, mount: Mount, options: str) -> 
         elif name in ("uid", "gid"):
             has_owner = has_owner or value != "0"
         elif name in _TMPFS_IGNORED:
-            source.translation.warn(mount.at, source.below(key), f"ignored in part: it is mounted without {name}")
+            source.translation.warn(
+                mount.at, source.below(key), f"ignored in part: it is mounted without {name}", REMOVE_UNLESS_NEEDED
+            )
         elif name not in _TMPFS_MET:
             source.translation.report(mount.at, source.below(key), f"the option {name[:60]!r} is not supported")
     if has_owner and mount.mode and mount.mode & 0o7 != 0o7:
         what = "the directory belongs to root, so every user of the container may write to it"
-        source.translation.warn(mount.at, source.below(key), what)
+        source.translation.warn(mount.at, source.below(key), what, "to keep it private, run the service as root")
         return replace(mount, mode=0)
     return mount
 
@@ -149,8 +157,19 @@ class Mounter:
         self.source.translation.count(mount.at, mount.target, values=10)
         append(self.container, "volumeMounts", row | {"subPath": mount.sub_path or None}, mount.at)
 
-    def warn(self, at: At, message: str, remedy: str = "", *, reason: str = "") -> None:
-        self.source.translation.warn(at, self.source.below("volumes"), message, remedy, reason=reason)
+    def warn(
+        self,
+        at: At,
+        message: str,
+        remedy: str = "",
+        *,
+        reason: str = "",
+        level: Level = Level.WARNING,
+        joint: Joint | None = None,
+    ) -> None:
+        self.source.translation.warn(
+            at, self.source.below("volumes"), message, remedy, reason=reason, level=level, joint=joint
+        )
 
     def refuse(self, at: At, message: str, remedy: str) -> None:
         self.source.translation.report(at, self.source.below("volumes"), message, remedy)

@@ -26,7 +26,7 @@ from cloudless.manifest.foreign.compose.values import (
     strings,
     switch,
 )
-from cloudless.manifest.foreign.reading import Reader, Writer
+from cloudless.manifest.foreign.reading import REMOVE_UNLESS_NEEDED, Reader, Writer
 from cloudless.resources.networkpolicy.model import NAMESPACE_LABEL
 
 _DEFAULT: Final = "default"
@@ -87,7 +87,7 @@ def networks_of(source: Reader, used: set[str] | None = None, *, of_app: bool = 
             if key == _ICC and options.peek(key) == "false":
                 options.refuse(key, "not supported: the services of one network can always reach each other")
             elif key not in ("encrypted", _ICC):
-                options.warn(key, "ignored: the fabric's network has no driver options")
+                options.warn(key, "ignored: the fabric's network has no driver options", REMOVE_UNLESS_NEEDED)
         network.close()
     return found
 
@@ -111,13 +111,15 @@ def connected(source: Reader, target: Writer, networks: Networks, ports: Ports) 
     elif not attachment.networks:
         attachment.networks[_DEFAULT] = attachment.at
         if mode not in ("", "bridge", _DEFAULT):
-            source.warn("network_mode", "ignored: the service is on the project's default network")
+            source.warn(
+                "network_mode", "ignored: the service is on the project's default network", REMOVE_UNLESS_NEEDED
+            )
     if attachment.networks and all(each.is_internal for each in definitions(attachment, networks).values()):
         unpublished = "as in Docker, a service with only internal networks publishes no ports"
     if unpublished and mode != "host":
         put(target, "spec.egress", {}, attachment.at)
     if unpublished and ports.published:
-        source.warn("ports", f"ignored: {unpublished}")
+        source.warn("ports", f"ignored: {unpublished}", REMOVE_UNLESS_NEEDED)
         ports.published.clear()
         ports.opened.clear()
     for key, old, own in (("hostPID", "pid", ()), ("hostIPC", "ipc", ("private", "shareable"))):
@@ -225,7 +227,9 @@ def _policies(project: Project, member: Member, networks: Networks) -> Iterator[
         yield named(f"{member.service}-ports", "ports"), {"ingress": {"allow": [rule]}}
     if member.routed and not member.attachment.is_cut_off:
         what = "a routed port is also open to services on other networks"
-        project.translation.warn(next(iter(member.routed.values())), "", what)
+        project.translation.warn(
+            next(iter(member.routed.values())), "", what, "to keep them out, move the service to a namespace of its own"
+        )
         rule = {"ports": [{"protocol": "TCP", "port": port or IMAGE_PORT} for port in member.routed]}
         yield named(f"{member.service}-routes", "routes"), {"ingress": {"allow": [rule]}}
 

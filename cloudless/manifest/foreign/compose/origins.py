@@ -16,6 +16,8 @@ from cloudless.yamlfile.problem import Problem
 
 At = tuple[int, int]
 
+UNSET: Final = "VariableNotSet"  # the reason of that warning
+
 _QUOTED: Final = re.compile(r"""(?<!\w)(?:'((?:[^'\\]|\\.)+)'|"((?:[^"\\]|\\.)+)")""")
 _RECOGNISABLE: Final = 6  # characters; a shorter value is replaced only as a whole word of the message
 
@@ -65,13 +67,16 @@ def located(problem: Problem) -> Problem:
     line = problem.line
     if not isinstance(line, Line):
         return problem
-    message, remedy = problem.message, problem.remedy
+    message, remedy, joint = problem.message, problem.remedy, problem.joint
     if (substitution := line.substitution) is not None:
         message, remedy = _hidden(message, substitution, 1), _hidden(remedy, substitution, _RECOGNISABLE)
+        joint = joint and joint._replace(item=_hidden(joint.item, substitution, 1))
         unset = [name for name, value in substitution.values.items() if value is None and name not in message]
-        if unset and "-" not in substitution.written.partition(unset[0])[2][:2]:
+        if unset and problem.reason != UNSET and "-" not in substitution.written.partition(unset[0])[2][:2]:
             message += f" ({unset[0][:80]} is not set)"
-    return replace(problem, file=line.scope.file, line=int(line), path=line.path, message=message, remedy=remedy)
+    return replace(
+        problem, file=line.scope.file, line=int(line), path=line.path, message=message, remedy=remedy, joint=joint
+    )
 
 
 def _hidden(text: str, substitution: Substitution, length_min: int) -> str:

@@ -15,6 +15,7 @@ from cloudless.manifest.foreign.compose.proxies import Proxy
 from cloudless.manifest.foreign.compose.routers import texts_of
 from cloudless.manifest.foreign.reading import Reader, Translation
 from cloudless.resources.ingress.proxy import TRAEFIK
+from cloudless.yamlfile.problem import Level
 
 _SOCKET_PROXY: Final = re.compile(r"(?:.*/)?(?:docker-)?socket-proxy(?:[:@][^/]*)?")
 # By its name, a container of another project. Any other address may be a machine that still runs Docker.
@@ -63,7 +64,7 @@ def take_proxies(project: Project, enabled: dict[str, Reader]) -> tuple[dict[str
     for name, source in list(enabled.items()):
         if (program := proxy_program(project, source, has_socket_proxy=bool(sockets))) is not None:
             what = f"not started: the fabric's ingress {'serves its routes' if program else 'gets the certificates'}"
-            translation.warn(source.at, "", what, "see `cloudlessctl get ingress`")
+            translation.warn(source.at, "", what, "see `cloudlessctl get ingress`", level=Level.NOTE)
             found[name] = proxies.described(project, name, program, enabled.pop(name))
     taken = {name: enabled.pop(name) for name in sockets if found}
     texts = {name: _text_of(project, source) for name, source in enabled.items() if taken}
@@ -76,7 +77,10 @@ def take_proxies(project: Project, enabled: dict[str, Reader]) -> tuple[dict[str
             translation.report(enabled[user].at, "", what, remedy)
         else:
             translation.warn(
-                source.at, "", "not started: nodes do not run Docker, and the ingress needs no socket proxy"
+                source.at,
+                "",
+                "not started: nodes do not run Docker, and the ingress needs no socket proxy",
+                level=Level.NOTE,
             )
     for index, proxy in enumerate(each for each in found.values() if each.program):
         if index:

@@ -31,7 +31,9 @@ def _add(project: Project, scope: str, login: Reader, workloads: Sequence[Writer
     name, values = login.word("secret"), {USERNAME: login.word("username"), PASSWORD: login.word("password")}
     login.close()
     if not (users := [each for each in workloads if _pulls_from(each, scope)]):
-        project.translation.warn(login.at, login.path, "no enabled service has an image of this registry")
+        project.translation.warn(
+            login.at, login.path, "no enabled service has an image of this registry", "check its spelling, or remove it"
+        )
     elif any(values.values()) if name else not all(values.values()):
         remedy = "set both, also their variables, or name only a secret"
         project.translation.report(login.at, login.path, "it needs either username and password, or secret", remedy)

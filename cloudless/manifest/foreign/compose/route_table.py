@@ -84,7 +84,12 @@ def _survives(translation: Translation, match: Match, router: Router, above: Rou
         return False
     what = f"{title(above.name)} takes precedence for {match.host}{match.path[:60]}"
     if router.effects.protects and not above.effects.protects and match not in above.matches:
-        translation.warn(router.at, "", f"in Traefik {what}; here this one does, because it is protected")
+        translation.warn(
+            router.at,
+            "",
+            f"in Traefik {what}; here this one does, because it is protected",
+            "give the two routers different rules",
+        )
         return True
     translation.warn(router.at, "", what, "if this one is to get those requests, give it a higher priority")
     return False
@@ -127,7 +132,7 @@ def _skip(translation: Translation, router: Router, routes: list[Route]) -> None
         what += f"; its requests would go to {title(heirs[0].name)}"
         translation.report(router.at, "", what, "change it, or remove it")
     else:
-        translation.warn(router.at, "", what)
+        translation.warn(router.at, "", what, "change it, or remove it")
 
 
 def _prioritise(routes: list[Route]) -> None:

@@ -92,7 +92,12 @@ def _check(translation: Translation, router: Router, services: Mapping[str, Labe
     for match in list(router.matches):
         if match.name is not None and (problem := host_problem(match.name)):
             router.matches.remove(match)
-            translation.warn(router.at, "", f"a host of {title(router.name)} is not served: {problem[0]}")
+            translation.warn(
+                router.at,
+                "",
+                f"a host of {title(router.name)} is not served: {problem[0]}",
+                "correct the host, or remove it",
+            )
         elif problem := path_problem(match.path):
             router.obstacle = problem[0]
     if router.service and services[router.service].is_replaced:

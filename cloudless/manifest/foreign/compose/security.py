@@ -9,7 +9,7 @@ from cloudless.core.rules.container import CAPABILITIES
 from cloudless.manifest.foreign.compose import fields
 from cloudless.manifest.foreign.compose.origins import At
 from cloudless.manifest.foreign.compose.values import append, at_of, native, pairs, put, strings, switch
-from cloudless.manifest.foreign.reading import Reader, Writer
+from cloudless.manifest.foreign.reading import REMOVE_UNLESS_NEEDED, Reader, Writer
 from cloudless.yamlfile.loader import Mapping, Node, Scalar, Sequence
 
 _CONTEXT: Final = "spec.securityContext"
@@ -83,7 +83,9 @@ def _option(source: Reader, target: Writer, option: str, at: At) -> None:
     elif name == "label" and part in ("user", "role", "type", "level"):
         put(target, f"{_CONTEXT}.seLinuxOptions.{part}", label, at)
     elif name == "label" and value == "disable":
-        source.translation.warn(at, "", "ignored: a node with SELinux still confines the container")
+        source.translation.warn(
+            at, "", "ignored: a node with SELinux still confines the container", REMOVE_UNLESS_NEEDED
+        )
     elif name == "seccomp" and value != "builtin":
         remedy = "install it on the nodes, and name it under seccompProfile in a cloudless.dev/v1 manifest"
         source.translation.report(at, "", "a seccomp profile is not uploaded", remedy)

@@ -18,6 +18,7 @@ from cloudless.manifest.foreign.compose.project import Project, digest, label_va
 from cloudless.manifest.foreign.compose.values import set_entry, written
 from cloudless.manifest.foreign.reading import Writer
 from cloudless.manifest.local_work import Holds
+from cloudless.yamlfile.problem import Level
 
 # Annotations. The first has the path of a directory outside its project, on the Volume or the workload that holds a
 # copy; the second has VOLUME[/SUBPATH] on a workload that shares one, so that another checkout finds it too.
@@ -66,7 +67,9 @@ def local(mounter: Mounter, mount: Mount, project: Project, path: Path, *, ident
     set_entry(mounter.target, "metadata.annotations", key, f"{home.volume}/{home.below}".rstrip("/"), mount.at)
     _mount(mounter, mount, home, BIND_DIRECTORY + digest(identity))
     mounter.warn(
-        mount.at, f"{project.shown(path)} is shared with {_title(home)}, and this project uploads nothing to it"
+        mount.at,
+        f"{project.shown(path)} is shared with {_title(home)}, and this project uploads nothing to it",
+        level=Level.NOTE,
     )
     return True
 

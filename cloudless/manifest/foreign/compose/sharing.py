@@ -61,7 +61,12 @@ def join(translation: Translation, guest: Writer, host: Writer, at: At) -> None:
         if shared is None:
             host.put(f"spec.{key}", own)
         elif own is not None and _plain(own) != _plain(shared):
-            translation.warn(at, "", f"the service joins another's replica, whose {name} applies to both")
+            translation.warn(
+                at,
+                "",
+                f"the service joins another's replica, whose {name} applies to both",
+                "give both services the same value",
+            )
     for path in ("spec.ordinals", RESTART_ON_CHANGE):
         host.put(path, written(guest, path))
     taken = {word(volume, "name") for volume in as_list(written(host, "spec.volumes"))}

@@ -25,7 +25,11 @@ _ADDRESS: Final = re.compile(r"(.*):([0-9]{1,5})(?:/tcp)?")
 _ONE_HOST: Final = re.compile(r"Host\(`[^`]+`\)")
 _EVERY_ADDRESS: Final = ("", "0.0.0.0", "[::]")  # noqa: S104 - only compared
 _ELSEWHERE: Final = (  # a part of a key, its subject, and what replaces it
-    ("certificatesresolvers.", "certificate resolvers", "the coordinators' acme settings choose the CA and challenge"),
+    (
+        "certificatesresolvers.",
+        "certificate resolvers",
+        "choose the CA and challenge in the coordinators' acme settings",
+    ),
     (".forwardedheaders.", "trusted addresses", f"list them in the label {TRUSTED_PROXIES} of this service"),
     (".proxyprotocol.", "PROXY protocol settings", "set ingress.proxy_protocol_from on the agents"),
     (".defaultrule", "default rules", "give each service a router with a rule; without one, it is not served"),
@@ -154,7 +158,12 @@ def _served(project: Project, proxy: Proxy, settings: ProxyConfigSpec, service: 
         usable = usable_among(entries, is_private=service.is_private)
         schemes[rule[1]] = frozenset(schemes_of(router, usable))
         if not entries:
-            translation.warn(at, "", "not served: as in Traefik, its entry points only redirect or do not exist")
+            translation.warn(
+                at,
+                "",
+                "not served: as in Traefik, its entry points only redirect or do not exist",
+                "name an entry point that serves requests",
+            )
             labels = {key: each for key, each in labels.items() if not key.lower().startswith(prefix)}
         elif not usable:
             what = f"the entry point {entries[0].name[:60]!r} is not published on all addresses"

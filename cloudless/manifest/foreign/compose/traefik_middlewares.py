@@ -8,7 +8,7 @@ from typing import Final
 
 from cloudless.manifest.foreign.compose.origins import At
 from cloudless.manifest.foreign.compose.routers import Settings
-from cloudless.manifest.foreign.reading import Translation
+from cloudless.manifest.foreign.reading import REMOVE_UNLESS_NEEDED, Translation
 from cloudless.manifest.foreign.route_effects import PROTECT, UNPROTECTED, Effects, Refused, listed, number, seconds
 
 USES_MAX: Final = 64  # per router, including chains
@@ -102,7 +102,7 @@ def _apply(translation: Translation, left: Settings, effects: Effects) -> None:
             return
     for key, (value, at) in left.items():
         if _HARMLESS.fullmatch(key):
-            translation.warn(at, "", f"ignored: the routes are served without {key[:80]}")
+            translation.warn(at, "", f"ignored: the routes are served without {key[:80]}", REMOVE_UNLESS_NEEDED)
         elif key.startswith("grpcweb."):
             effects.obstacle = "grpcweb is not supported"
         elif not _NEEDLESS.fullmatch(key) and (key, value) != ("forwardauth.forwardbody", "false"):

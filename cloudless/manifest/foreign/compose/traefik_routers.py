@@ -20,7 +20,7 @@ from cloudless.manifest.foreign.compose.routers import (
     title,
 )
 from cloudless.manifest.foreign.compose.traefik_middlewares import Options, effects_of, own_name
-from cloudless.manifest.foreign.reading import Translation
+from cloudless.manifest.foreign.reading import REMOVE_UNLESS_NEEDED, Translation
 from cloudless.manifest.foreign.route_effects import (
     LONG_TIMEOUT,
     PROTECT,
@@ -68,7 +68,12 @@ class _Labels:
             elif key.startswith("traefik.udp.") and key.endswith(".entrypoints"):
                 self.translation.warn(at, "", "UDP routers are not served", _PUBLISH)
             elif key.endswith(".rule"):
-                self.translation.warn(at, "", "ignored: only the routers of Traefik 2 and 3 are served")
+                self.translation.warn(
+                    at,
+                    "",
+                    "ignored: only the routers of Traefik 2 and 3 are served",
+                    "write it as traefik.http.routers.NAME.rule",
+                )
             elif _OLD_GUARD.match(key):
                 what = "ignored: this label of Traefik 1 protects nothing"
                 self.translation.warn(at, "", what, "define a middleware, and name it in the router's middlewares")
@@ -117,7 +122,12 @@ def routers_of(
         for name, settings in labels.defined[f"{layer}.routers"].items():
             known = services[labels.owners[f"{layer}.routers", name]].schemes.get(name)
             if why := _why_not_served(layer, texts_of(settings), known):
-                translation.warn(next(iter(settings.values()))[1], "", f"{title(name)} is not served: {why}")
+                translation.warn(
+                    next(iter(settings.values()))[1],
+                    "",
+                    f"{title(name)} is not served: {why}",
+                    "correct the router, or remove its labels",
+                )
                 continue
             router = _router(translation, name, settings, labels.defined[f"{layer}.middlewares"])
             router.owner = labels.owners[f"{layer}.routers", name]
@@ -217,7 +227,7 @@ def _connect(labels: _Labels, router: Router, section: str, wanted: str, service
         if not key.startswith("loadbalancer.") or key.endswith(".server.url") or ".proxyprotocol" in key:
             router.obstacle = f"the service's {key[:60]} is not supported"
         elif (key, value.lower()) != ("loadbalancer.passhostheader", "true"):
-            labels.translation.warn(at, "", f"ignored: the routes are served without {key[:80]}")
+            labels.translation.warn(at, "", f"ignored: the routes are served without {key[:80]}", REMOVE_UNLESS_NEEDED)
 
 
 def _load_balancer(router: Router, left: Settings) -> None:

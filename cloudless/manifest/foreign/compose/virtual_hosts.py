@@ -48,7 +48,12 @@ def _read(translation: Translation, service: Labelled) -> Iterator[tuple[At, _Lo
     at = service.environment[key][1]
     if any(label.lower().startswith(("traefik.", "caddy")) for label in service.labels):
         # Some programs read the variable themselves, and a second route would avoid the labels' protections.
-        translation.warn(at, "", f"{key} gives no route, because the service has the labels of another proxy")
+        translation.warn(
+            at,
+            "",
+            f"{key} gives no route, because the service has the labels of another proxy",
+            "remove one of the two",
+        )
         return
     if _VERIFY_CLIENT in service.labels:
         translation.report(service.labels[_VERIFY_CLIENT][1], "", f"ssl_verify_client: {UNPROTECTED}", PROTECT)

@@ -28,7 +28,8 @@ from cloudless.manifest.foreign.compose.values import (
     size_bytes,
     written,
 )
-from cloudless.manifest.foreign.reading import Reader, Writer, word
+from cloudless.manifest.foreign.reading import REMOVE_UNLESS_NEEDED, Reader, Writer, word
+from cloudless.yamlfile.problem import Joint
 
 _SHM: Final = "/dev/shm"  # noqa: S108 (a path in the container)
 _HOST_SHM_BYTES: Final = 2 * 2**30
@@ -98,7 +99,11 @@ def _named(mounter: Mounter, mount: Mount, project: Project) -> None:
     if device and {"bind", "rbind"}.intersection(flags.split(",")):
         bind(mounter, replace(mount, source=posixpath.join(device, mount.sub_path), sub_path=""), project)
     elif kind == "tmpfs":
-        mounter.warn(mount.at, "each replica gets a tmpfs of its own, which other services do not see")
+        mounter.warn(
+            mount.at,
+            "each replica gets a tmpfs of its own, which other services do not see",
+            "to share files, use a volume without driver options",
+        )
         _in_memory(mounter, with_tmpfs_options(options, "o", mount, flags))
     elif (kind or device) and kind not in shares.TYPES and not external:
         what = "not supported: of devices and file systems, nodes mount only nfs and cifs for a volume"
@@ -110,7 +115,9 @@ def _named(mounter: Mounter, mount: Mount, project: Project) -> None:
         if external:
             if all(each.metadata.name != name for each in deployed(project, "Volume")):
                 what = f"the services that mount it wait until the Volume {name} exists"
-                definition.warn("external", what, f"if it does not: cloudlessctl volume create {name}")
+                together = "the services wait until the external volumes {} exist"
+                joint = Joint(name, together, "create each with `cloudlessctl volume create NAME`")
+                definition.warn("external", what, f"if it does not: cloudlessctl volume create {name}", joint=joint)
         else:
             volume = project.declare("Volume", name, definition.at, shared=bool(stated))
             _describe(volume, definition, options, "" if kind else flags)
@@ -119,7 +126,11 @@ def _named(mounter: Mounter, mount: Mount, project: Project) -> None:
         source = {"persistent": {"name": name, "startEmpty": mount.no_copy or None}}
         mounter.mount(mounter.volume(name, source, mount.at), mount)
     if (external or ((kind or device) and kind not in shares.TYPES)) and "x-cloudless" in definition:
-        definition.warn("x-cloudless", "ignored: it applies only to a Volume that this definition creates")
+        definition.warn(
+            "x-cloudless",
+            "ignored: it applies only to a Volume that this definition creates",
+            "move it to the project that creates the volume",
+        )
     for key in ("labels", "x-cloudless"):
         definition.take(key)
     if not kind:
@@ -148,7 +159,7 @@ def _describe(volume: Writer, definition: Reader, options: Reader, flags: str) -
     at: At = options.place("size")
     stated = options.word("size") or flags.partition("size=")[2].partition(",")[0]
     if flags and (not flags.startswith("size=") or "," in flags):
-        options.warn("o", "ignored, except for size: the node chooses the mount options")
+        options.warn("o", "ignored, except for size: the node chooses the mount options", REMOVE_UNLESS_NEEDED)
     put(volume, "spec", {}, definition.at)
     put(volume, "spec.size", stated and str(size_bytes(options, "size", stated) or ""), at)
     volume_settings.describe(volume, definition.inner("x-cloudless"))

@@ -7,11 +7,10 @@ from decimal import Decimal
 from typing import Final
 
 from cloudless.manifest.foreign.compose.files.variables import InterpolationError, interpolate
-from cloudless.manifest.foreign.compose.origins import At, Line, Scope, Substitution
+from cloudless.manifest.foreign.compose.origins import UNSET, At, Line, Scope, Substitution
 from cloudless.manifest.foreign.reading import Translation
 from cloudless.yamlfile.loader import Mapping, Node, Scalar, Sequence
-
-UNSET: Final = "VariableNotSet"  # the reason of that warning
+from cloudless.yamlfile.problem import Joint
 
 _INTEGER: Final = re.compile(r"[-+]?(?:0[xX][0-9a-fA-F]+|0[oO]?[0-7]+|0[bB][01]+|0|[1-9][0-9]*)")
 _FLOAT: Final = re.compile(r"[-+]?(?:\.[0-9]+|[0-9]+(?:\.[0-9]*)?)(?:[eE][-+]?[0-9]{1,2})?")
@@ -26,6 +25,7 @@ class Interpolation:
         self._translation = translation
         self._has_environment = has_environment
         self._unset: set[str] = set()
+        self._required: set[str] = set()
 
     def document(self, root: Mapping, scope: Scope) -> Mapping:
         """The copy has no top-level extensions of others: they only hold anchors."""
@@ -40,7 +40,9 @@ class Interpolation:
         self._unset.add(name)
         if self._has_environment:
             what = f"the variable {name[:80]} is not set, so it is empty"
-            self._translation.warn(at, "", what, "set it, add it to .env, or write $$ for a literal $", reason=UNSET)
+            remedy = "set %s in .env or your shell, or write $$ for a literal $"
+            joint = Joint(name[:80], "the variables {} are not set, so they are empty", remedy % "them")
+            self._translation.warn(at, "", what, remedy % "it", reason=UNSET, joint=joint)
         else:
             what = f"the variable {name[:80]} has no value: no environment is read here"
             self._translation.report(at, "", what, "give it a default, or use `cloudlessctl apply`")
@@ -74,7 +76,9 @@ class Interpolation:
                     lambda name: self.report_unset(name, at),
                 )
             except InterpolationError as error:
-                self._translation.report(at, "", error.message, error.remedy)
+                if error.variable not in self._required:
+                    self._translation.report(at, "", error.message, error.remedy)
+                self._required |= {error.variable} - {""}
             else:
                 self._translation.count(at, *filter(None, values.values()), text[len(node.text) :])
                 line.substitution = Substitution(node.text, text, values)

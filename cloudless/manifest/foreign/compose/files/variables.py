@@ -19,9 +19,10 @@ _BRACES: Final = re.compile(r"\{.?|\}|\n")  # Compose skips the character after 
 class InterpolationError(Exception):
     """The message names variables, and never has their values."""
 
-    def __init__(self, message: str, remedy: str) -> None:
+    def __init__(self, message: str, remedy: str, *, variable: str = "") -> None:
         super().__init__(message)
         self.message, self.remedy = message, remedy
+        self.variable = variable  # if the cause is that this one is required
 
 
 def interpolate(text: str, lookup: Lookup, unset: Callable[[str], None] = lambda _: None, _depth: int = 0) -> str:
@@ -49,7 +50,9 @@ def interpolate(text: str, lookup: Lookup, unset: Callable[[str], None] = lambda
             is_set = bool(value) if operator[0] == ":" else value is not None
             if operator[-1] == "?" and not is_set:
                 reason = f": {argument[:200]}" if argument else ""
-                raise InterpolationError(f"the variable {name[:80]} needs a value{reason}", "set it, or add it to .env")
+                raise InterpolationError(
+                    f"the variable {name[:80]} needs a value{reason}", "set it, or add it to .env", variable=name
+                )
             if operator[-1] == ("+" if is_set else "-"):
                 value = interpolate(argument, lookup, unset, _depth + 1)
         parts.append(value or "")
