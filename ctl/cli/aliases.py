@@ -8,9 +8,6 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Final, NamedTuple
 
-from cloudless.ctl.cli.tree import Group, load, root
-from cloudless.ctl.cli.typer_internals import BaseCommand, Context
-
 
 class Alias(NamedTuple):
     current: str
@@ -40,23 +37,3 @@ ALIASES: Final[Mapping[str, Alias]] = {
 def below(group: str) -> dict[str, Alias]:
     """The aliases in a top-level group, or with an empty name those at the top, by their last word."""
     return {words.rpartition(" ")[2]: each for words, each in ALIASES.items() if words.rpartition(" ")[0] == group}
-
-
-def find(ctx: Context, group: str, name: str) -> BaseCommand | None:
-    """The command that an alias runs. A former group, such as `auth`, consists of its aliases."""
-    if alias := below(group).get(name):
-        return load(alias.own) if alias.own else _current(ctx, alias.current)
-    if group or not name or not (moved := below(name)):
-        return None
-    names = "; ".join(f"`{word}` is now `{each.current}`" for word, each in moved.items())
-    commands = {word: _current(ctx, each.current) for word, each in moved.items()}
-    return Group(name=name, help=f"These commands have new names: {names}.", commands=commands)
-
-
-def _current(ctx: Context, words: str) -> BaseCommand:
-    found: BaseCommand | None = root
-    for word in words.split():
-        assert isinstance(found, Group)
-        found = found.get_command(ctx, word)
-    assert found is not None
-    return found

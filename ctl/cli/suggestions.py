@@ -7,7 +7,6 @@ from collections.abc import Mapping, Sequence
 from typing import Final
 
 from cloudless.ctl.cli import aliases
-from cloudless.ctl.cli.tree import PROGRAM
 from cloudless.errors import CloudlessError, InvalidArgument
 
 # Commands that users expect but this version lacks, each with an alternative.
@@ -144,7 +143,7 @@ _ELSEWHERE: Final[Mapping[str, Mapping[str, str]]] = {
 def unknown_command(path: str, name: str, known: Sequence[str], *, followed_by: Sequence[str] = ()) -> CloudlessError:
     """The error for a command that a group does not have. `path` is the group's, as in `cloudlessctl rollout`; `known`
     are its commands; `followed_by` are the words after `name`."""
-    group = path.partition(" ")[2]
+    program, _, group = path.partition(" ")
     second = next((word for word in followed_by if not word.startswith("-")), "")
     elsewhere = "" if group else _ELSEWHERE.get(name, {}).get(second, "")
     if elsewhere:
@@ -155,7 +154,7 @@ def unknown_command(path: str, name: str, known: Sequence[str], *, followed_by: 
         return InvalidArgument(message, reason="NotInThisVersion", remedy=_UNSUPPORTED[name])
     found = [meant for meant in _MEANT.get(name, ()) if meant in known or (" " in meant and not group)]
     # A misspelt alias leads to the current name, which may be in another group.
-    current = {word: f"{PROGRAM} {alias.current}" for word, alias in aliases.below(group).items()}
+    current = {word: f"{program} {alias.current}" for word, alias in aliases.below(group).items()}
     current |= {word: f"{path} {word}" for word in known if word not in current}
     found = [f"{path} {meant}" for meant in found]
     if not found:

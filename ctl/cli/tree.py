@@ -255,7 +255,7 @@ class Command(TyperCommand):
         return super().invoke(ctx)
 
 
-def load(location: str) -> BaseCommand:
+def _load(location: str) -> BaseCommand:
     """Imports the command at `MODULE:NAME`, below `cloudless.ctl.commands`."""
     module, _, attribute = location.partition(":")
     found: BaseCommand = getattr(importlib.import_module(f"cloudless.ctl.commands.{module}"), attribute)
@@ -305,12 +305,10 @@ class Group(TyperGroup):
 
     def get_command(self, ctx: Context, name: str) -> BaseCommand | None:
         if name in self.lazy:
-            return load(self.lazy[name][0])
+            return _load(self.lazy[name][0])
         if name in self.commands:
             return self.commands[name]
-        from cloudless.ctl.cli import aliases
-
-        return aliases.find(ctx, "" if self is root else self.name or "", name)
+        return _aliased(ctx, "" if self is root else self.name or "", name)
 
     def resolve_command(self, ctx: Context, args: list[str]) -> Any:
         name = args[0] if args else ""
@@ -339,6 +337,28 @@ class Group(TyperGroup):
             return summary
         found = self.get_command(ctx, name)
         return found.get_short_help_str(_SUMMARY_MAX) if found else ""
+
+
+def _aliased(ctx: Context, group: str, name: str) -> BaseCommand | None:
+    """The command that an alias runs. A former group, such as `auth`, consists of its aliases."""
+    from cloudless.ctl.cli import aliases
+
+    if alias := aliases.below(group).get(name):
+        return _load(alias.own) if alias.own else _named(ctx, alias.current)
+    if group or not name or not (moved := aliases.below(name)):
+        return None
+    names = "; ".join(f"`{word}` is now `{each.current}`" for word, each in moved.items())
+    commands = {word: _named(ctx, each.current) for word, each in moved.items()}
+    return Group(name=name, help=f"These commands have new names: {names}.", commands=commands)
+
+
+def _named(ctx: Context, words: str) -> BaseCommand:
+    found: BaseCommand | None = root
+    for word in words.split():
+        assert isinstance(found, Group)
+        found = found.get_command(ctx, word)
+    assert found is not None
+    return found
 
 
 def command(
