@@ -16,7 +16,7 @@ from contextlib import contextmanager
 from typing import Final
 
 COLLECT_INTERVAL_S: Final = 60.0
-COLLECT_OBJECTS_MAX: Final = 100_000  # a collection of more would stall heartbeats
+COLLECT_OBJECTS_MAX: Final = 100_000  # frequent collections of more would stall heartbeats
 _CROWDED_INTERVAL_S: Final = 3600.0  # even counting many objects takes time
 
 _guard = threading.Lock()
@@ -64,13 +64,12 @@ def prefer_latency() -> None:
 
 
 async def collect_old_cycles() -> None:
-    """Runs full collections while they are short. After `prefer_latency`, a cycle that outlives two young collections
-    could otherwise stay for months, and one frame of a traceback can hold a whole state. Runs until cancelled."""
+    """Runs full collections while they are short, and otherwise when the number of objects has doubled, because the
+    excess may be garbage. After `prefer_latency`, a cycle that outlives two young collections could otherwise stay for
+    months, and one frame of a traceback can hold a whole state. Runs until cancelled."""
+    survivors = 0
     while True:
-        await asyncio.sleep(COLLECT_INTERVAL_S)
-        if not gc.isenabled():
-            continue
-        if len(gc.get_objects()) <= COLLECT_OBJECTS_MAX:
+        await asyncio.sleep(COLLECT_INTERVAL_S if survivors <= COLLECT_OBJECTS_MAX else _CROWDED_INTERVAL_S)
+        if gc.isenabled() and not COLLECT_OBJECTS_MAX < len(gc.get_objects()) < 2 * survivors:
             gc.collect()
-        else:
-            await asyncio.sleep(_CROWDED_INTERVAL_S)
+            survivors = len(gc.get_objects())

@@ -73,17 +73,50 @@ def test_frozen_objects_are_excluded_from_later_collections():
         gc.unfreeze()
 
 
-@pytest.mark.slow
-@pytest.mark.parametrize("objects_max", [0, 10**9])
-async def test_an_old_cycle_is_collected_unless_that_would_take_long(objects_max, monkeypatch):
-    monkeypatch.setattr(gc_tuning, "COLLECT_INTERVAL_S", 0)
-    monkeypatch.setattr(gc_tuning, "COLLECT_OBJECTS_MAX", objects_max)
+def old_garbage(objects):
+    """A reference to a cycle of that many objects, which has outlived the young collections."""
     cycle = threading.Event()
-    cycle.itself, alive = cycle, weakref.ref(cycle)
+    cycle.itself, cycle.parts = cycle, [[] for _ in range(objects)]
     gc.collect()
-    del cycle
+    return weakref.ref(cycle)
+
+
+@pytest.fixture
+async def next_round(monkeypatch):
+    """Of a process with so many live objects that collections take long."""
+    monkeypatch.setattr(gc_tuning, "COLLECT_INTERVAL_S", 0)
+    monkeypatch.setattr(gc_tuning, "_CROWDED_INTERVAL_S", 0)
+    monkeypatch.setattr(gc_tuning, "COLLECT_OBJECTS_MAX", 10_000)
+    gc.freeze()
+    live = [[] for _ in range(20_000)]
     collecting = asyncio.create_task(gc_tuning.collect_old_cycles())
-    for _ in range(2):
-        await asyncio.sleep(0)
+
+    async def wait():
+        for _ in range(3):
+            await asyncio.sleep(0)
+
+    await wait()
+    yield wait
     collecting.cancel()
-    assert (alive() is None) == bool(objects_max)
+    live.clear()
+    gc.unfreeze()
+
+
+async def test_a_little_garbage_is_not_worth_a_long_collection(next_round):
+    alive = old_garbage(100)
+    await next_round()
+    assert alive() is not None
+
+
+async def test_garbage_cannot_prevent_its_own_collection(next_round):
+    """Each S3 client of an off-site copy leaves tens of thousands of objects."""
+    alive = old_garbage(50_000)
+    await next_round()
+    assert alive() is None
+
+
+async def test_a_small_process_is_always_collected(next_round, monkeypatch):
+    monkeypatch.setattr(gc_tuning, "COLLECT_OBJECTS_MAX", 10**9)
+    alive = old_garbage(0)
+    await next_round()
+    assert alive() is None
