@@ -56,7 +56,7 @@ _BUILT_IN: Final = (
 class _Reflection:
     """Creates the library's servicer for each call, so that its module is loaded only if a client uses it."""
 
-    async def ServerReflectionInfo(self, requests: Any, context: Any) -> AsyncIterator[Any]:
+    async def ServerReflectionInfo(self, requests: Any, context: Any) -> AsyncIterator[Any]:  # noqa: N802
         servicer = reflection.aio.ReflectionServicer({each.service.full_name for each in SERVICERS})
         async for response in servicer.ServerReflectionInfo(requests, context):
             yield response

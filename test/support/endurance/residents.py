@@ -121,14 +121,15 @@ class Residents:
         gateway = urlsplit(json.loads(fabric.ctl("bucket", "credentials", "files", "-o", "json").stdout)["endpointUrl"])
         host, _, port = fabric.address().rpartition(":")
         user = contexts.load(fabric.context_file).get().credentials()
-        for kind, value in {
+        found: dict[str, bytes | str] = {
             "service account token": token.read_text(),
             "user certificate": user.chain_pem,
             "trust bundle": user.bundle_pem,
             "node certificate": credentials.load(fabric.directory / "agents" / LASTING_NODE / "identity").chain_pem,
             "coordinator certificate": ssl.get_server_certificate((host, int(port))),
             "S3 gateway certificate": ssl.get_server_certificate((str(gateway.hostname), int(gateway.port or 0))),
-        }.items():
+        }
+        for kind, value in found.items():
             self.credentials[kind].add(value)
 
     def check_problems(self) -> None:
