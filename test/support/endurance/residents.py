@@ -118,16 +118,15 @@ class Residents:
         fabric, token = self._fabric, self._directory / "token"
         token.write_text(self._inside("site", "cat $CLOUDLESS_TOKEN_FILE"))
         assert "site" in fabric.ctl("--token-file", str(token), "get", "workloads").stdout
-        gateway = urlsplit(json.loads(fabric.ctl("bucket", "credentials", "files", "-o", "json").stdout)["endpointUrl"])
-        host, _, port = fabric.address().rpartition(":")
+        gateway = json.loads(fabric.ctl("bucket", "credentials", "files", "-o", "json").stdout)["endpointUrl"]
         user = contexts.load(fabric.context_file).get().credentials()
         found: dict[str, bytes | str] = {
             "service account token": token.read_text(),
             "user certificate": user.chain_pem,
             "trust bundle": user.bundle_pem,
             "node certificate": credentials.load(fabric.directory / "agents" / LASTING_NODE / "identity").chain_pem,
-            "coordinator certificate": ssl.get_server_certificate((host, int(port))),
-            "S3 gateway certificate": ssl.get_server_certificate((str(gateway.hostname), int(gateway.port or 0))),
+            "coordinator certificate": _certificate_of(f"//{fabric.address()}"),
+            "S3 gateway certificate": _certificate_of(gateway),
         }
         for kind, value in found.items():
             self.credentials[kind].add(value)
@@ -184,3 +183,8 @@ def _app(image: str) -> str:
         manifest("Service", "site", {"workload": "site", "ports": [{"port": 80}]}),
     )
     return "\n---\n".join(documents)
+
+
+def _certificate_of(url: str) -> str:
+    parts = urlsplit(url)
+    return ssl.get_server_certificate((str(parts.hostname), int(parts.port or 0)), timeout=_PATIENCE_S)
