@@ -151,7 +151,8 @@ def _workload(own: Members, wanted: Wanted, present: Ingress | None) -> Workload
     if not workloads:
         raise FailedPrecondition("the app has no workload", reason="BadDomain", remedy="deploy it first")
     message = f"the app has no service {wanted.service[:63]!r}" if wanted.service else "the app has several services"
-    raise InvalidArgument(message, reason="BadDomain", remedy=f"name one of: {listed(sorted(map(_label, workloads)))}")
+    remedy = f"with --service, name one of: {listed(sorted(map(_label, workloads)))}"
+    raise InvalidArgument(message, reason="BadDomain", remedy=remedy)
 
 
 def _selects(service: Service, workload: WorkloadRecord) -> bool:

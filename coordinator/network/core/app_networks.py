@@ -34,4 +34,4 @@ def lone_networks(state: State, namespace: str, app: str, may_see: Callable[[str
                 f"`x-cloudless: {{namespaces: [{homes}]}}` in this file, and list {namespace} in theirs"
             )
         else:
-            yield f"{what} yet; an app in namespace {namespace} joins it by naming it too"
+            yield f"{what} yet; deploy the apps that share it in namespace {namespace}, or remove `external`"

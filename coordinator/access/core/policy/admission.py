@@ -17,6 +17,7 @@ from cloudless.core.policy import Admission, Policy
 from cloudless.core.quick import replace
 from cloudless.core.rules.exec_user import spec_as
 from cloudless.core.spec import WorkloadSpec
+from cloudless.core.syntax.labels import COMPOSE_SERVICE
 from cloudless.resources.hostgrant.rights import needs_of
 
 __all__ = ["Denied", "admit_exec", "admitted"]
@@ -77,7 +78,9 @@ def admitted(
     decision = grants.with_grants(state, metadata, spec, decision)
     if decision.denials:
         remedy = _remedy(state, decision, (metadata, spec), beside)
-        raise denied(metadata.namespace, metadata.name, decision.denials, remedy=remedy)
+        # The fields of a translated workload are not those of the user's Compose file.
+        lacks_grant = COMPOSE_SERVICE in metadata.labels and not decision.firm and remedy != REMEDY
+        raise denied(metadata.namespace, metadata.name, decision.denials, remedy=remedy, lacks_grant=lacks_grant)
     if not policies_revision:
         return command
     return replace(command, admission=Admission(policies_revision, revision, decision.audits))

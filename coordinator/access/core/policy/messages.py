@@ -30,10 +30,20 @@ class Denied(PermissionDenied):
 
 
 def denied(
-    namespace: str, name: str, denials: Sequence[PolicyFinding], *, kind: str = "workload", remedy: str = REMEDY
+    namespace: str,
+    name: str,
+    denials: Sequence[PolicyFinding],
+    *,
+    kind: str = "workload",
+    remedy: str = REMEDY,
+    lacks_grant: bool = False,
 ) -> Denied:
+    """`lacks_grant`: a grant lifts all the denials, and the remedy names the access, so the fields are left out."""
     what = f"{kind} {namespace}/{name}"
-    if len(denials) == 1:
+    if lacks_grant:
+        rules = "; ".join(dict.fromkeys(f"policy {each.policy}, rule {each.rule}" for each in denials))
+        text = f"{what} needs host access that has not been granted ({rules})"
+    elif len(denials) == 1:
         text = f"{what} is denied by {format_finding(denials[0])}"
     else:
         lines = "".join(f"\n- {format_finding(finding)}" for finding in denials[:_SHOWN])

@@ -113,6 +113,19 @@ def test_a_refusal_has_its_cause_and_one_step(ctl: Ctl, words: str, hint: str) -
     assert step.startswith(f"hint: {hint}")
 
 
+def test_a_missing_grant_is_one_line_with_one_command(ctl: Ctl, project: Path) -> None:
+    ctl.control.add_node("nas")
+    project.write_text("services: {tv: {image: plex, network_mode: host, volumes: ['/srv/media:/media:ro']}}")
+    outcome = ctl("compose", "up", "-d")
+    cause, step = outcome.err.splitlines()
+    assert (outcome.code, cause) == (
+        4,
+        "error: workload default/shop-tv needs host access that has not been granted "
+        "(policy deny-host-namespaces, rule host-namespaces)",
+    )
+    assert step.endswith("`cloudlessctl app grant shop -n default --node nas --host-path /srv/media:ro --host-network`")
+
+
 def test_logs_of_an_apps_name_gives_the_command_for_the_app(ctl: Ctl, project: Path) -> None:
     project.write_text("services: {web: {image: nginx}, api: {image: nginx}}")
     ctl("compose", "up", "-d", "--wait-timeout", "1")
