@@ -206,10 +206,7 @@ def _runs_twice(change: Change, orphan: Resource, new: Resource, data: _Data) ->
     message = (
         f"{orphan} is an orphan, and {new} would run beside it with the same program on {data}, which can damage it"
     )
-    remedy = (
-        f"if you renamed the service, use `compose up --remove-orphans`, or first run: cloudlessctl -n {namespace} "
-        f"delete {orphan} service/{name}; to run both, add --erase-data"
-    )
+    remedy = f"if you renamed the service, first run: cloudlessctl -n {namespace} delete {orphan} service/{name}"
     return new.finding(
         Reason.DATA_SHARED, message, remedy, Level.WARNING if change.intent.accepts_loss else Level.REFUSAL
     )
