@@ -125,6 +125,7 @@ def echoes(connection: ssl.SSLSocket) -> bool:
 
 
 @pytest.mark.usefixtures("wiki")
+@pytest.mark.soak
 def test_a_colleague_is_invited_uses_a_site_and_is_removed(
     fabric: LocalFabric, visit: Callable[..., Page], visits: Visits, tmp_path: Path
 ) -> None:

@@ -21,7 +21,7 @@ from cloudless.testing.fabric import require_containerd, running_fabric
 from cloudless.testing.images.buildah_image import build_buildah_image
 from cloudless.testing.network import git_servers
 
-pytestmark = [pytest.mark.containerd, pytest.mark.xdist_group("app-git"), pytest.mark.timeout(900)]
+pytestmark = [pytest.mark.soak, pytest.mark.containerd, pytest.mark.xdist_group("app-git"), pytest.mark.timeout(900)]
 
 SOAK = bool(os.environ.get("SOAK"))
 HTTP = f"127.0.0.1:{lasting_port()}"

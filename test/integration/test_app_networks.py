@@ -10,7 +10,12 @@ from cloudless.dev.fabric import LocalFabric
 from cloudless.errors import CloudlessError
 from cloudless.testing.fabric import BOX
 
-pytestmark = [pytest.mark.containerd, pytest.mark.xdist_group("containerd-fabric"), pytest.mark.timeout(600)]
+pytestmark = [
+    pytest.mark.soak,
+    pytest.mark.containerd,
+    pytest.mark.xdist_group("containerd-fabric"),
+    pytest.mark.timeout(600),
+]
 
 HERE, THERE = "joined-here", "joined-there"
 NODES = {"front": "n1", "web": "n2", "db": "n1", "c": "n1", "b-c": "n1"}

@@ -22,7 +22,12 @@ from cloudless.testing.fixtures.registry import DebianRegistry, make_image, make
 from cloudless.testing.images.postgres_image import DATA, build_postgres_image
 from cloudless.testing.missing import missing
 
-pytestmark = [pytest.mark.containerd, pytest.mark.xdist_group("app-updates"), pytest.mark.timeout(900)]
+pytestmark = [
+    pytest.mark.soak,
+    pytest.mark.containerd,
+    pytest.mark.xdist_group("app-updates"),
+    pytest.mark.timeout(900),
+]
 
 CREATE = "create table if not exists orders (id int, total int)"
 DAMAGE = "delete from orders where id > 10; alter table orders drop column total"
@@ -125,7 +130,6 @@ def shop() -> Iterator[Shop]:
 
 
 @pytest.mark.parametrize("phase", KILLS)
-@pytest.mark.soak
 def test_a_migration_that_damages_the_database_and_fails_leaves_the_old_version_and_rows(
     shop: Shop, phase: str
 ) -> None:
@@ -170,7 +174,6 @@ def test_a_mistyped_tag_stops_nothing_and_an_edited_one_is_undone_with_its_data(
     assert shop.facts() == before
 
 
-@pytest.mark.soak
 def test_an_update_that_succeeds_can_be_undone_with_its_data(shop: Shop) -> None:
     fabric, before = shop.fabric, shop.facts()
     shop.publish("update orders set total = 0")
@@ -184,7 +187,6 @@ def test_an_update_that_succeeds_can_be_undone_with_its_data(shop: Shop) -> None
     assert shop.facts() == before
 
 
-@pytest.mark.soak
 def test_a_sleeping_app_keeps_its_images_and_is_updated_and_rolled_back(shop: Shop) -> None:
     fabric, project = shop.fabric, json.loads(shop.file.read_text())
     shop.publish(CREATE)

@@ -19,13 +19,13 @@ from cloudless.testing.changes.real import RealStage
 from cloudless.testing.fabric import require_containerd, running_fabric
 from cloudless.testing.fixtures.registry import DebianRegistry, running
 from cloudless.testing.missing import missing
-from cloudless.testing.soak import chaos_seed, repetitions, variations
+from cloudless.testing.soak import chaos_seed
 
-pytestmark = [pytest.mark.containerd, pytest.mark.timeout(1500)]
+pytestmark = [pytest.mark.soak, pytest.mark.containerd, pytest.mark.timeout(1500)]
 
 SEED = chaos_seed()
 SEQUENCES = 4  # consecutive seeds, so that each form of a project occurs
-STEPS = repetitions(12, at_least=3)
+STEPS = 12
 
 
 @pytest.fixture
@@ -43,7 +43,7 @@ def stage() -> Iterator[RealStage]:
     shutil.rmtree(root)
 
 
-@pytest.mark.parametrize("number", variations(range(SEQUENCES)))
+@pytest.mark.parametrize("number", range(SEQUENCES))
 def test_the_guarantees_hold_on_real_containers(stage: RealStage, tmp_path: Path, number: int) -> None:
     print(f"CHAOS_SEED={SEED}")
     counts = sequence.run(stage, tmp_path, SEQUENCES * SEED + number, steps=STEPS, trace=print)

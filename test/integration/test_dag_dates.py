@@ -19,7 +19,7 @@ from cloudless.testing.airflow.server import PYTHON, running_airflow
 from cloudless.testing.fabric import running_fabric
 from cloudless.testing.soak import chaos_seed, repetitions
 
-pytestmark = pytest.mark.timeout(1500)
+pytestmark = [pytest.mark.soak, pytest.mark.timeout(1500)]
 
 
 @contextmanager

@@ -21,7 +21,7 @@ from cloudless.testing.fixtures.docker import ROOT, running_docker
 from cloudless.testing.images.layered_image import Member, directory, symlink, write_image
 from cloudless.testing.waiting import until
 
-pytestmark = [pytest.mark.containerd, pytest.mark.xdist_group("docker-parity")]
+pytestmark = [pytest.mark.soak, pytest.mark.containerd, pytest.mark.xdist_group("docker-parity")]
 
 MIB = 2**20
 PROBE = r"""#!/bin/sh

@@ -457,6 +457,7 @@ def test_teardown_leaves_no_resources_on_the_host(fabric, apply):
     assert found == []
 
 
+@pytest.mark.soak
 def test_containers_share_their_processes_also_after_a_restart(fabric, tmp_path):
     server = "trap 'echo reloaded; exit 1' HUP; echo started; while :; do sleep 0.2; done # the-server"
     containers = [

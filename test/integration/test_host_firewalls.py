@@ -19,7 +19,7 @@ from cloudless.testing.fixtures import firewalls
 from cloudless.testing.fixtures.underlay import Underlay
 from cloudless.testing.network.dns import ask, read_answer
 
-pytestmark = [pytest.mark.containerd, pytest.mark.xdist_group("mesh"), pytest.mark.timeout(400)]
+pytestmark = [pytest.mark.soak, pytest.mark.containerd, pytest.mark.xdist_group("mesh"), pytest.mark.timeout(400)]
 
 BOX = "cloudless.local/box:test"
 PLANS = [AgentPlan(f"n{at}", at, settings={"runtime-subnet": "", "owner-share": "0.3"}) for at in (1, 2)]
@@ -129,7 +129,6 @@ def site(tmp_path_factory):
         yield made
 
 
-@pytest.mark.soak
 def test_under_firewalld_the_doctor_names_the_rules_and_its_command_repairs_them(site):
     assert site.before.working == {"host port"}
     (finding,) = site.before.findings
@@ -154,7 +153,6 @@ def test_under_ufw_names_and_traffic_work_and_the_host_stays_closed(site):
     site.fabric.wait_for(lambda: site.working("n1") == ALL, what="traffic after a reload", timeout_s=60)
 
 
-@pytest.mark.soak
 def test_under_ufw_replicas_reach_the_s3_gateway_and_nodes_the_chunks_through_the_overlay(site):
     site.fabric.ctl("bucket", "create", "photos")
     data = site.fabric.directory / "agents" / "n1"
@@ -181,7 +179,6 @@ def test_under_ufw_replicas_reach_the_s3_gateway_and_nodes_the_chunks_through_th
             outside.connect((site.net.address("n1"), 8446))
 
 
-@pytest.mark.soak
 def test_where_ufw_rejects_the_doctor_names_the_rules_and_its_command_repairs_them(site):
     site.ufw.run("ufw default reject routed && ufw deny 53")
     assert site.working("n1", timeout_s=0.5) == set()

@@ -245,6 +245,7 @@ async def test_no_request_fails_during_a_rollout_a_route_change_and_restarts(
 
 
 @pytest.mark.parametrize(("crashes", "alone"), [(1, True), pytest.param(8, False, marks=pytest.mark.soak)])
+@pytest.mark.soak
 async def test_no_call_fails_while_agents_restart_and_crash(
     fabric_and_address: tuple[LocalFabric, str], crashes: int, alone: bool, tmp_path: Path
 ) -> None:

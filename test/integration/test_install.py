@@ -18,7 +18,7 @@ from cloudless.testing.fixtures import booted
 from cloudless.testing.fixtures.booted import Machine
 from cloudless.testing.missing import missing
 
-pytestmark = [pytest.mark.containerd, pytest.mark.timeout(1200)]
+pytestmark = [pytest.mark.soak, pytest.mark.containerd, pytest.mark.timeout(1200)]
 
 ROOT = Path(__file__).parents[2]
 INSTALL = "/srv/cloudless/deployments/install"
@@ -231,7 +231,6 @@ def coordinators(machine: Machine) -> dict[str, str]:
     return {view["coordinator"]["id"]: view["role"] for view in status["coordinators"]}
 
 
-@pytest.mark.soak
 def test_a_coordinator_is_restored_and_members_are_replaced(machine: Machine) -> None:
     """Follows docs/recovery.md, as the service's own user."""
     machine.environment |= RESOLVED
@@ -275,7 +274,6 @@ chmod 755 /usr/local/bin/ssh
 """
 
 
-@pytest.mark.soak
 def test_one_command_makes_the_last_release_from_source_upgradable(machine: Machine) -> None:
     release = checkout.ensure_release(ROOT, [metadata.this_architecture()])
     there = f"/srv/cloudless/{release.relative_to(ROOT.resolve())}"
@@ -300,7 +298,6 @@ def test_one_command_makes_the_last_release_from_source_upgradable(machine: Mach
     assert machine.run(*kept).stdout == before
 
 
-@pytest.mark.soak
 def test_one_command_recovers_a_fabric_on_a_surviving_node(machine: Machine) -> None:
     release = checkout.ensure_release(ROOT, [metadata.this_architecture()])
     there = f"/srv/cloudless/{release.relative_to(ROOT.resolve())}"

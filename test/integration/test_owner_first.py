@@ -19,7 +19,12 @@ from cloudless.testing.fabric import require_containerd, running_fabric
 from cloudless.testing.rootless import rootless_node
 from cloudless.testing.waiting import until
 
-pytestmark = [pytest.mark.containerd, pytest.mark.xdist_group("owner-first"), pytest.mark.timeout(400)]
+pytestmark = [
+    pytest.mark.soak,
+    pytest.mark.containerd,
+    pytest.mark.xdist_group("owner-first"),
+    pytest.mark.timeout(400),
+]
 
 IMAGE = "cloudless.local/spin:1"
 LAPTOP = {"device-class": "laptop", "owner-allow-objects": "false", "owner-power": "any", "owner-when-hot": "continue"}

@@ -31,7 +31,12 @@ from cloudless.testing.images.postgres_image import DATA, build_postgres_image
 from cloudless.testing.network import visit_counter
 from cloudless.testing.network.ingress_node import require_haproxy
 
-pytestmark = [pytest.mark.containerd, pytest.mark.xdist_group("scale-to-zero"), pytest.mark.timeout(900)]
+pytestmark = [
+    pytest.mark.soak,
+    pytest.mark.containerd,
+    pytest.mark.xdist_group("scale-to-zero"),
+    pytest.mark.timeout(900),
+]
 
 PAGE = (Path(__file__).parents[2] / "docs/autoscaling.md").read_text()
 GUIDE = PAGE.partition("\n## Scale to zero\n")[2].replace("15m", "2s")
@@ -177,7 +182,6 @@ def test_a_sleeping_app_is_healthy_and_answers_the_first_request_with_the_client
 
 
 @pytest.mark.parametrize("kills_leader", [False, True])
-@pytest.mark.soak
 def test_200_requests_that_arrive_together_are_answered(site: Site, kills_leader: bool) -> None:
     site.until_asleep()
     leader = site.fabric.leader()
@@ -202,7 +206,6 @@ def test_requests_that_race_the_going_to_sleep_are_answered(site: Site, delay_s:
         assert len(set(pool.map(site.visit, [INGRESS, PUBLISHED]))) == 2
 
 
-@pytest.mark.soak
 def test_an_open_connection_keeps_awake_and_health_checks_do_not(wiki: Site) -> None:
     with socket.create_connection((wiki.net.address("edge"), PUBLISHED), timeout=180) as idle:
         wiki.until_asleep("wiki")
@@ -212,7 +215,6 @@ def test_an_open_connection_keeps_awake_and_health_checks_do_not(wiki: Site) -> 
         assert idle.recv(12) == b"HTTP/1.0 200"
 
 
-@pytest.mark.soak
 def test_the_commands_of_the_guide(site: Site) -> None:
     printed = {}
     for line in re.findall(r"^cloudlessctl (.*)", GUIDE, re.MULTILINE):
@@ -241,7 +243,6 @@ def test_a_network_policy_applies_to_held_connections(wiki: Site) -> None:
         wiki.fabric.ctl("delete", "networkpolicy", "closed")
 
 
-@pytest.mark.soak
 def test_a_policy_that_admits_only_replicas_does_not_delay_one_on_another_node(wiki: Site) -> None:
     wiki.until_asleep()
     spec = {"podSelector": {}, "ingress": [{"from": [{"podSelector": {}}]}]}
@@ -252,13 +253,11 @@ def test_a_policy_that_admits_only_replicas_does_not_delay_one_on_another_node(w
         wiki.fabric.ctl("delete", "networkpolicy", "inside")
 
 
-@pytest.mark.soak
 def test_exec_wakes_a_workload_and_keeps_it_awake(wiki: Site) -> None:
     wiki.until_asleep("wiki")
     assert wiki.fabric.ctl("exec", "workload/wiki", "--", "sh", "-c", "sleep 8; echo done").stdout == "done\n"
 
 
-@pytest.mark.soak
 def test_another_namespace_wakes_nothing(wiki: Site) -> None:
     wiki.apply(on_edge("client", "sleep 9999"), namespace="other")
     wiki.until_asleep("wiki")
@@ -266,7 +265,6 @@ def test_another_namespace_wakes_nothing(wiki: Site) -> None:
     assert not wiki.replicas("wiki")
 
 
-@pytest.mark.soak
 def test_a_process_wakes_a_service_through_its_proxy(wiki: Site) -> None:
     wiki.until_asleep("wiki")
     main = {"name": "main", "process": ["/bin/sh", "-c", 'curl -fsS -x "$CLOUDLESS_PROXY" http://wiki']}
@@ -274,7 +272,6 @@ def test_a_process_wakes_a_service_through_its_proxy(wiki: Site) -> None:
     assert wiki.fabric.ctl("logs", "workload/fetch").stdout.strip() == "wiki"
 
 
-@pytest.mark.soak
 def test_requests_wait_for_an_agent_that_was_killed(wiki: Site) -> None:
     wiki.until_asleep("wiki")
     wiki.fabric.kill("agent-edge")
@@ -284,7 +281,6 @@ def test_requests_wait_for_an_agent_that_was_killed(wiki: Site) -> None:
         assert list(answers) == [(200, "wiki\n")] * 2
 
 
-@pytest.mark.soak
 def test_a_failed_start_is_a_clear_error(wiki: Site) -> None:
     wiki.until_asleep("wiki")
     wiki.apply(mode("bad"))
@@ -296,7 +292,6 @@ def test_a_failed_start_is_a_clear_error(wiki: Site) -> None:
     assert "workload.wake_failed" in wiki.fabric.ctl("events").stdout
 
 
-@pytest.mark.soak
 def test_a_monitor_neither_wakes_nor_keeps_awake_and_another_client_is_named(site: Site) -> None:
     def request(user_agent: str) -> tuple[int, str | None]:
         with contextlib.closing(http.client.HTTPConnection(site.net.address("edge"), INGRESS, timeout=180)) as client:
@@ -315,7 +310,6 @@ def test_a_monitor_neither_wakes_nor_keeps_awake_and_another_client_is_named(sit
     site.fabric.wait_for(lambda: request("Uptime-Kuma/1.23") == (200, "sleeping"), what="sleep", timeout_s=180)
 
 
-@pytest.mark.soak
 def test_a_dead_route_names_the_listener_and_its_probes_do_not_prevent_sleep(site: Site) -> None:
     ports = [{"port": 80, "targetPort": 8080}]
     site.apply(

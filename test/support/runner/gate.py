@@ -18,7 +18,7 @@ from cloudless.testing.scheduling import Capacity
 
 FAST: Final = ("test/smoke", "test/property", "test/unit")
 SIMULATED: Final = ("test/sim", "test/fuzz")
-# The installer and Docker compile and unpack for minutes, so no other fabric runs beside them.
+# The installer and Docker compile and unpack for minutes, so each is a part of the soak.
 MACHINES: Final = ("test/integration/test_install.py", "test/integration/test_compose.py")
 FABRICS: Final = ("test", *(f"--ignore={path}" for path in (*FAST, *SIMULATED, *MACHINES)))
 _DEFAULT: Final = ("lint", "fast")
@@ -35,8 +35,8 @@ def parts(workers: int, fabrics: int, environment: Mapping[str, str], options: S
         ),
         Part(
             "slow",
-            "slow unit tests, simulations, fuzzing and the installer",
-            in_workers(workers, *MACHINES, *SIMULATED, *FAST, "-m", "slow", *options),
+            "slow unit tests, simulations and fuzzing",
+            in_workers(workers, *SIMULATED, *FAST, "-m", "slow", *options),
             series,
         ),
         Part("fabrics", f"real components, {fabrics} at a time", in_workers(fabrics, *FABRICS, *options), series),

@@ -15,7 +15,7 @@ import psutil
 import pytest
 
 from cloudless.testing import namespaces, scheduling
-from cloudless.testing.runner.gate import FAST, MACHINES, SIMULATED
+from cloudless.testing.runner.gate import FAST, SIMULATED
 from cloudless.testing.runner.results import Results
 
 
@@ -72,8 +72,6 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
     for item in items:
         if not item.nodeid.startswith(FAST):
             item.add_marker(pytest.mark.slow)
-        if item.nodeid.startswith(MACHINES):
-            item.add_marker(pytest.mark.xdist_group("machines"))
         if item.nodeid.startswith("test/browser/"):
             item.add_marker(pytest.mark.xdist_group("browser"))
             item.add_marker(pytest.mark.timeout(900))  # whichever comes first also starts and seeds the fabric
