@@ -5,5 +5,5 @@
     devices      the real renewal, readmission, lease and discovery decisions, around a model of the agent's loops
     scenario     runs the steps and checks them
 
-docs/lifetimes.md lists what is real and what is modelled. `python -m cloudless.testing.sim_year` runs seeds.
+docs/architecture.md lists what is real and what is modelled. `python -m cloudless.testing.sim_year` runs seeds.
 """
