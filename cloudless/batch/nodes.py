@@ -20,6 +20,11 @@ _UNSANDBOXED: Final = "add --allow-unsandboxed"
 _NO_SHELL: Final = "the image needs a shell: `sh` on its PATH"
 
 
+def idleness(node: str, why: str) -> str:
+    """Without a node, the cause concerns the whole fabric."""
+    return f"{node} takes no items: {why}" if node else why
+
+
 class NodeWatch:
     def __init__(self, remote: Remote, note: Callable[[str], None]) -> None:
         self._remote, self._note = remote, note
@@ -62,7 +67,7 @@ class NodeWatch:
         selected = [each for each in nodes if not each.message.startswith("node selector")] or nodes
         for each in (one for one in selected if one.reason not in ("", "Starting", "Stopping")):
             why = (each.message or each.reason).replace("set securityContext.allowUnsandboxed to true", _UNSANDBOXED)
-            self._once((each.node, each.reason), f"note: {each.node or 'a node'} takes no items: {why}")
+            self._once((each.node, each.reason), f"note: {idleness(each.node, why)}")
 
     def _once(self, key: tuple[str, str], text: str) -> None:
         if key not in self._noted and (len(self._noted) < _NOTES_MAX or not key[1]):

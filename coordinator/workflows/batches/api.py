@@ -37,6 +37,7 @@ _COPIED_MAX: Final = 10_000
 _TEXT_CHARS_MAX: Final = 2000
 _NODES_MAX: Final = 1000
 _PAGE_SIZE: Final = 1000
+_NO_NODES: Final = "the fabric has no nodes; add one with `cloudlessctl machine add USER@HOST`"
 
 COPIES = Metric("cloudless_workflow_batch_copies_total", "Slow items of batches that were also started elsewhere.")
 
@@ -133,6 +134,8 @@ class Batches:
         state, namespace = self._engine.store.snapshot.state, namespace_or_default(request.namespace)
         wanted, response = (namespace, required(request.workflow, "workflow")), pb.ListBatchNodesResponse()
         held = Counter(self._holders(wanted))
+        if not state.nodes:
+            response.nodes.add(reason="NotEligible", message=_NO_NODES)
         for record in state.workloads.values():
             worker = record.spec.batch
             if worker is None or record.deleting or (record.metadata.namespace, worker.workflow) != wanted:

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from cloudless.api import rpc
 from cloudless.api.v1 import batch_pb2, control_pb2, trigger_pb2, workflow_pb2
+from cloudless.batch.nodes import idleness
 from cloudless.core.batch import FROZEN
 from cloudless.ctl.app import App
 from cloudless.ctl.resources.replica.status import away, replica_status
@@ -57,7 +58,7 @@ def _of_batch(app: App, run: run_pb2.WorkflowRun) -> list[str]:
     nodes = rpc.ListBatchNodes(app.client, request).nodes
     if any(not each.reason for each in nodes):
         return []
-    return [f"{each.node} takes no items: {status.cut(each.message or each.reason, _CAUSE_CHARS)}" for each in nodes]
+    return [idleness(each.node, status.cut(each.message or each.reason, _CAUSE_CHARS)) for each in nodes]
 
 
 def _of_jobs(app: App, run: run_pb2.WorkflowRun) -> list[str]:
