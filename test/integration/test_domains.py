@@ -104,6 +104,7 @@ async def test_a_host_is_read_as_people_paste_it(user, text):
         ((*ADD, "--network", "office"), "is not an address"),
         ((*ADD, "--anyone", "--service", "wbe"), "name one of: db, web"),
         ((*ADD, "--anyone", "--service", "db"), "declares no port"),
+        ((*ADD, "--anyone", "--service", "db"), "--port PORT"),
         (("domain", "add", "shop", "a.example/admin", "--anyone"), "is not a host name"),
         (("domain", "add", "shpo", "a.example", "--anyone"), "shpo"),
         (("domain", "check", "a.example"), "has no domain a.example"),

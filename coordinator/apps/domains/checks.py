@@ -9,6 +9,7 @@ from cloudless.changes import ways
 from cloudless.changes.ways import Way
 from cloudless.core.access.certificate import READY
 from cloudless.exposure.audience import DEVICES
+from cloudless.resources.ingress import backend_checks
 from cloudless.resources.ingress.model import FABRIC, IngressProblem, IngressStatus
 from cloudless.wording import listed
 
@@ -16,7 +17,7 @@ OK: Final = "ok"
 PENDING: Final = "pending"
 WARNING: Final = "warning"
 FAILED: Final = "failed"
-_PASSING: Final = ("NotApplied", "NodeSilent", "CertificatePending")
+_PASSING: Final = ("NotApplied", "NodeSilent", "CertificatePending", backend_checks.PENDING)
 _OF_LOGIN: Final = ("NoLoginPage", "UserUnknown", "NoPassword")
 _OF_BACKEND: Final = ("Backend", "Service", "Port", "NoEndpoint", "NoReadyReplica", "Bucket", "RouteRejected")
 _CLOSING: Final = {

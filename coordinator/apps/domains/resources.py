@@ -182,7 +182,9 @@ def _only_port(workload: WorkloadRecord, services: list[Service]) -> int:
         return ports[0]
     what = f"has the ports {listed([str(each) for each in ports])}" if ports else "declares no port"
     raise InvalidArgument(
-        f"service {_label(workload)} {what}", reason="BadDomain", remedy="give the port that serves HTTP"
+        f"service {_label(workload)} {what}",
+        reason="BadDomain",
+        remedy="give the port on which its container serves HTTP, with --port PORT",
     )
 
 

@@ -156,7 +156,7 @@ class _Trial:
         return [{**head, "kind": kind, "spec": spec} for kind, spec in specs.items()]
 
     def _start(self) -> Finding:
-        began_ms = self._app.clock.monotonic_ms()
+        failing_since_ms: int | None = None
 
         def verdict() -> Finding:
             replicas = list_replicas(self._app, namespace=NAMESPACE, workload=self._name)
@@ -177,8 +177,13 @@ class _Trial:
             )
 
         def is_final(found: Finding) -> bool:
-            is_late = self._app.clock.monotonic_ms() - began_ms > _SETTLE_MS
-            return found.level == OK or (is_late and found.check == "container")
+            """The time to settle begins at the first failure: however late a server starts, its first probe fails."""
+            nonlocal failing_since_ms
+            if found.level == OK or found.check != "container":
+                return found.level == OK
+            now_ms = self._app.clock.monotonic_ms()
+            failing_since_ms = now_ms if failing_since_ms is None else failing_since_ms
+            return now_ms - failing_since_ms > _SETTLE_MS
 
         return self._until(verdict, is_final, _START_MS)
 
