@@ -297,10 +297,12 @@ class TransferVolumeRequest(_message.Message):
     def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ..., kind: _Optional[_Union[_volume_pb2.TransferKind, str]] = ..., to_node: _Optional[str] = ..., snapshot: _Optional[str] = ..., skip_lease: bool = ..., dry_run: bool = ...) -> None: ...
 
 class TransferVolumeResponse(_message.Message):
-    __slots__ = ("volumes",)
+    __slots__ = ("volumes", "warnings")
     VOLUMES_FIELD_NUMBER: _ClassVar[int]
+    WARNINGS_FIELD_NUMBER: _ClassVar[int]
     volumes: _containers.RepeatedCompositeFieldContainer[_volume_pb2.PersistentVolume]
-    def __init__(self, volumes: _Optional[_Iterable[_Union[_volume_pb2.PersistentVolume, _Mapping]]] = ...) -> None: ...
+    warnings: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, volumes: _Optional[_Iterable[_Union[_volume_pb2.PersistentVolume, _Mapping]]] = ..., warnings: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class CancelVolumeTransferRequest(_message.Message):
     __slots__ = ("namespace", "name")

@@ -20,14 +20,29 @@ from cloudless.coordinator.rpc.services.stakes import refuse_erasure, stakes_of
 from cloudless.coordinator.rpc.validation import node_violations
 from cloudless.coordinator.volumes.core import at_stake
 from cloudless.coordinator.volumes.core.generations import generation_of
+from cloudless.coordinator.volumes.core.inventory import holds_data, volumes_on
+from cloudless.coordinator.volumes.core.standbys import is_last_resort
 from cloudless.coordinator.workflows.core import image_copies
 from cloudless.coordinator.workloads.core.gpu_claims import claims_on
 from cloudless.coordinator.workloads.core.views import node_reserved
 from cloudless.core.model import Node, Taint
 from cloudless.errors import FailedPrecondition
 from cloudless.machine import machine_id_of
+from cloudless.resources.volume.model import VolumePhase
 
 NOT_CONNECTED_MS = -1
+
+
+def removal_remedy(state: State, node_id: str, stored: str) -> str:
+    """For a node that holds volumes. The state machine's own remedy, `stored`, cannot change between releases."""
+    if state.is_ready(node_id):
+        return f"move them with `cloudlessctl drain {node_id}` while the node is online; else {stored}"
+    removal = f"`cloudlessctl node remove {node_id} --force --abandon-volumes`"
+    held = [each for each in volumes_on(state, node_id) if holds_data(each) or is_last_resort(state, each)]
+    if all(each.status.kept_from and each.status.phase is VolumePhase.UNCLAIMED for each in held):
+        return f"these are earlier copies that no app uses; give them up with {removal}"
+    failover = f"`cloudlessctl volume failover --node {node_id}`"
+    return f"continue from their standbys or snapshots with {failover}; then give up the old copies with {removal}"
 
 
 class Nodes(NetworkProbes):
@@ -83,12 +98,7 @@ class Nodes(NetworkProbes):
         except FailedPrecondition as error:
             if error.reason != "NodeHoldsVolumes":
                 raise
-            # The state machine's remedy is part of the replicated state, so it cannot change between releases.
-            remedy = f"move them with `cloudlessctl drain {request.id}` while the node is online; else {error.remedy}"
-            if not self._backend.state.is_ready(request.id):
-                failover = f"`cloudlessctl volume failover --node {request.id}`"
-                remedy = f"continue from their standbys or snapshots with {failover}; then give up the old copies "
-                remedy += "with --abandon-volumes"
+            remedy = removal_remedy(self._backend.state, request.id, error.remedy)
             raise FailedPrecondition(error.message, reason=error.reason, remedy=remedy) from None
         return pb.RemoveNodeResponse()
 

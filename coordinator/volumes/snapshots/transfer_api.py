@@ -15,6 +15,7 @@ from cloudless.coordinator.rpc.method import WRITE, Method, Servicer
 from cloudless.coordinator.volumes.core.transfers import shown, undecided
 from cloudless.coordinator.volumes.snapshots import rules, starts
 from cloudless.coordinator.volumes.snapshots.commands import AdvanceVolumeTransfer, StartVolumeTransfer, TransferStep
+from cloudless.coordinator.volumes.snapshots.targets import TargetRequirements
 from cloudless.core.quick import quick_frozen
 from cloudless.core.replacing import replace
 from cloudless.core.rules.validation import validate_metadata
@@ -72,6 +73,17 @@ def start_for(state: State, asked: TransferVolumeRequest, *, now_ms: int) -> Sta
     return command
 
 
+def warnings_for(state: State, command: StartVolumeTransfer) -> list[str]:
+    """A user may fail over to a standby whose node cannot run the replicas, but must learn that they stay down."""
+    if command.kind is not rules.FAILOVER or not command.direct:
+        return []
+    members = [state.table(PersistentVolume)[command.namespace, name] for name in command.volumes]
+    if not (why := TargetRequirements(state, members).replica_obstacle(state.nodes[command.to_node])):
+        return []
+    move = f"`cloudlessctl volume move {command.volumes[0]} -n {command.namespace}`"
+    return [f"the replicas cannot start on {command.to_node} now ({why}); after the failover, run {move}"]
+
+
 def _volume(state: State, namespace: str, name: str) -> PersistentVolume:
     namespace = namespace_or_default(namespace)
     refuse_violations(validate_metadata(Metadata(name, namespace), dotted=True))
@@ -101,16 +113,17 @@ class Transfers(BaseHandlers):
     async def TransferVolume(self, request: pb.TransferVolumeRequest, context: Any) -> pb.TransferVolumeResponse:
         backend, asked = self._backend, from_proto(request, TransferVolumeRequest)
         await backend.store.read_barrier()
-        state = backend.state
+        state, warnings = backend.state, []
         if not backend.remembers():  # a retry would find its own transfer in the way
             command = start_for(state, asked, now_ms=backend.store.now_ms())
+            warnings = warnings_for(state, command)
             state = backend.dry_run(command)[1]
             if not asked.dry_run:
                 await backend.write(command)
                 state = backend.state
         members = rules.members_of(state, _volume(state, asked.namespace, asked.name))
         volumes = [to_proto(shown(state, each), volume_pb2.PersistentVolume) for each in members]
-        return pb.TransferVolumeResponse(volumes=volumes)
+        return pb.TransferVolumeResponse(volumes=volumes, warnings=warnings)
 
     async def CancelVolumeTransfer(
         self, request: pb.CancelVolumeTransferRequest, context: Any

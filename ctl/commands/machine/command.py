@@ -28,7 +28,7 @@ from cloudless.ctl.commands.machine.survey import survey
 from cloudless.ctl.commands.machine.trust import trust
 from cloudless.ctl.commands.token import Labels, NewIdentity, Region, Zone
 from cloudless.ctl.output import formats
-from cloudless.errors import CloudlessError, FailedPrecondition
+from cloudless.errors import CloudlessError, FailedPrecondition, Unavailable
 from cloudless.release import metadata
 from cloudless.resources.ingress.model import INGRESS_LABEL
 
@@ -317,7 +317,7 @@ def remove(
     """
     timeout_ms = duration_ms(timeout, "--timeout")
     consent = removal.Consent(delete_volumes, abandon_objects, abandon_images, erase_data, destroy_fabric)
-    with _opened(app, host, None, downgrade=False, replace_key=False) as target:
+    with _naming_the_way_without_ssh(), _opened(app, host, None, downgrade=False, replace_key=False) as target:
         found = target.machine
         if not found.installed:
             text = f"{host} has no Cloudless that was installed as root"
@@ -342,6 +342,17 @@ def remove(
                 _advise_on_quorum(app, roles.members(app))
     result = {"host": host, "removed": not dry_run, "steps": steps, "losses": losses}
     formats.print_result(app, format, result, f"machine {host} removed{' (dry run)' * dry_run}")
+
+
+@contextmanager
+def _naming_the_way_without_ssh() -> Iterator[None]:
+    try:
+        yield
+    except Unavailable as error:
+        if error.reason != "SshFailed":
+            raise
+        remedy = "see the message of ssh above; if the machine is dead, run `cloudlessctl node remove NAME`"
+        raise Unavailable(error.message, reason=error.reason, remedy=remedy) from None
 
 
 def _probed(target: Installation, advertised: Sequence[str]) -> list[str]:

@@ -101,7 +101,8 @@ def run(app: App, requests: Sequence[Any], *, confirmed: bool, wait: bool, timeo
     members, unconfirmed = [], []
     for request in requests:
         request.namespace, request.dry_run = request.namespace or app.namespace, not confirmed
-        group = list(rpc.TransferVolume(app.client, request).volumes)
+        answer = rpc.TransferVolume(app.client, request)
+        group = list(answer.volumes)
         losses = [_loss(app, each, now_ms) for each in group if each.status.transfer.snapshot_at_ms]
         losses += (f"volume/{name} starts empty" for name in group[0].status.transfer.emptied)
         if losses and any(each.metadata.name == layout.VOLUME for each in group):
@@ -110,6 +111,7 @@ def run(app: App, requests: Sequence[Any], *, confirmed: bool, wait: bool, timeo
             losses += _stranded(app, group)
         if (transfer := group[0].status.transfer).unfenced:
             losses.append(f"{second_writer(transfer.from_node)}. Switch that coordinator off; both copies are kept")
+        losses += answer.warnings
         members += group
         if not confirmed:
             unconfirmed += losses
@@ -166,7 +168,7 @@ def _announce(app: App, name: str, members: list[Any]) -> None:
         app.note(f"waiting: {span(transfer.wait_ms)}, for the lease of the replicas on {transfer.from_node}")
     elif transfer.wait_ms:
         app.note(f"waiting: {span(transfer.wait_ms)}, until the replicas on {transfer.from_node} must have stopped")
-    elif kind_of(transfer) == "failover" and members[0].status.attachments:
+    elif kind_of(transfer) == "failover" and members[0].status.attachments and not transfer.unfenced:
         app.note(f"warning: if {transfer.from_node} is only partitioned, its replicas keep running on the old copy")
 
 

@@ -11,6 +11,7 @@ from cloudless.ctl.app import App
 from cloudless.ctl.commands.machine import command, removal, roles
 from cloudless.ctl.commands.machine.survey import Survey
 from cloudless.ctl.resources.node.data import HeldVolume
+from cloudless.errors import Unavailable
 from cloudless.resources.ingress.model import INGRESS_LABEL
 from cloudless.testing.coordinator import running_coordinator
 from cloudless.testing.ctl import in_thread
@@ -62,6 +63,14 @@ async def test_a_device_that_another_has_replaced_leaves_that_node_and_its_own_v
     await bench.coordinator.node("pi")
     assert (await bench.ctl("machine remove pi")).code == 0
     assert (list(bench.coordinator.state.nodes), bench.uninstalled) == (["pi"], [("--uninstall", "--purge", "--yes")])
+
+
+async def test_a_machine_that_does_not_answer_is_removed_as_a_node(bench, monkeypatch):
+    await bench.enrol()
+    monkeypatch.setattr(command, "_opened", Mock(side_effect=Unavailable("no SSH", reason="SshFailed", remedy="join")))
+    done = await bench.ctl("machine remove pi")
+    assert (done.code, "`cloudlessctl node remove NAME`" in done.err, "join" in done.err) == (5, True, False), done
+    assert list(bench.coordinator.state.nodes) == ["pi"]
 
 
 async def test_yes_does_not_destroy_the_fabric(bench):

@@ -3,11 +3,13 @@
 import pytest
 
 from cloudless.coordinator.core.commands import RemoveNode, ReportNode
+from cloudless.coordinator.rpc.services.nodes import removal_remedy
 from cloudless.coordinator.volumes.core.tasks import assigned_tasks
 from cloudless.coordinator.volumes.core.transfers import shown
 from cloudless.coordinator.volumes.persistent.state import DeleteVolume
 from cloudless.coordinator.volumes.snapshots.commands import RecordVolumeTask
 from cloudless.coordinator.volumes.snapshots.plan_standbys import REPLACE_MS
+from cloudless.coordinator.volumes.snapshots.transfer_api import TransferVolumeRequest, start_for, warnings_for
 from cloudless.coordinator.workloads.core.assignments import nodes_to_notify
 from cloudless.core.model import NodeState
 from cloudless.core.replacing import replace
@@ -265,6 +267,25 @@ def test_only_a_user_fails_over_to_a_standby_whose_node_cannot_run_the_replicas(
     assert "workload db cannot run there" in fabric.transfer("data").message
     fabric.ask(FAILOVER, "data", now=True)
     assert _where(fabric) == ("b", "one")
+
+
+def test_a_failover_warns_if_the_replicas_cannot_start_on_the_standbys_node(fabric):
+    fabric.set_state("a", AWAY)
+    asked = TransferVolumeRequest("default", "data", FAILOVER)
+    assert warnings_for(fabric.state, start_for(fabric.state, asked, now_ms=fabric.now_ms)) == []
+    fabric.do(ReportNode("b", READY, "changed", replace(syncer(), capacity=ResourceAmounts(50, GIB))))
+    (warning,) = warnings_for(fabric.state, start_for(fabric.state, asked, now_ms=fabric.now_ms))
+    assert "workload db cannot run there" in warning
+    assert "`cloudlessctl volume move data -n default`" in warning
+
+
+def test_the_removal_of_a_dead_node_asks_for_a_failover_only_once(fabric):
+    assert "`cloudlessctl drain a`" in removal_remedy(fabric.state, "a", "copy it")
+    fabric.set_state("a", AWAY)
+    assert "`cloudlessctl volume failover --node a`" in removal_remedy(fabric.state, "a", "")
+    fabric.ask(FAILOVER, "data", now=True)
+    remedy = removal_remedy(fabric.state, "a", "")
+    assert ("volume failover" in remedy, "node remove a --force --abandon-volumes`" in remedy) == (False, True)
 
 
 def test_volumes_that_are_used_together_get_their_standbys_on_one_node(fabric):
