@@ -17,7 +17,7 @@ from xdist.scheduler.loadgroup import LoadGroupScheduling
 _GIB: Final = 2**30
 _WORKERS_MAX: Final = 16  # each worker collects all tests, and with more the longest file decides the time anyway
 # Each takes minutes in one worker, so the others would wait for it if it started late.
-_LONGEST: Final = ("machines", "browser", "containerd-fabric", "chaos", "dags", "compose-day2", "test/smoke")
+_LONGEST: Final = ("browser", "containerd-fabric", "chaos", "dags", "compose-day2", "test/smoke")
 # Many short files, which keep every worker busy until the end.
 _LAST: Final = "test/unit"
 
