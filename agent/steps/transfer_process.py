@@ -22,8 +22,8 @@ _lock = threading.Lock()
 
 
 def _do(order: dict[str, Any], data: Sequence[bytes]) -> None:
-    with _lock:  # botocore's session is not safe for threads
-        bucket = S3Directory(S3Location(**order["location"]), share_session=True)
+    with _lock:  # otherwise the first transfers would each read the model of the API
+        bucket = S3Directory(S3Location(**order["location"]))
     with contextlib.closing(bucket):
         if order["verb"] == "upload":
             for key, content in zip(order["keys"], data, strict=True):

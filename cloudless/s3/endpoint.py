@@ -69,16 +69,23 @@ def check_endpoint(endpoint: str) -> None:
     )
 
 
+@functools.cache
+def _loader() -> Any:
+    """It keeps the API's model, which takes about 20 MiB and would otherwise be read for each client."""
+    from botocore.loaders import create_loader
+
+    return create_loader()
+
+
 def _session() -> Any:
     import botocore.session
 
     nowhere = (None, None, os.devnull, None)
-    return botocore.session.Session(
+    session = botocore.session.Session(
         {"profile": (None, None, None, None), "config_file": nowhere, "credentials_file": nowhere}
     )
-
-
-_shared_session: Final = functools.cache(_session)
+    session.register_component("data_loader", _loader())
+    return session
 
 
 class S3Directory:
@@ -89,8 +96,7 @@ class S3Directory:
 
     _LISTING = ("list_objects_v2", "Contents")  # the operation, and the field of its pages
 
-    def __init__(self, location: S3Location, *, share_session: bool = False) -> None:
-        """`share_session` saves reading the model of the API again. Only one thread at a time may do that."""
+    def __init__(self, location: S3Location) -> None:
         from botocore.config import Config  # slow to import, and most programs never get here
 
         check_endpoint(location.endpoint)
@@ -113,9 +119,8 @@ class S3Directory:
             read_timeout=120,
             proxies={} if local else None,
         )
-        session = _shared_session() if share_session else _session()
         with self._translated("connect to"):
-            self._client = session.create_client(
+            self._client = _session().create_client(
                 "s3",
                 endpoint_url=location.endpoint,
                 region_name=location.region or DEFAULT_REGION,
