@@ -2,9 +2,8 @@
 
 from __future__ import annotations
 
-import statistics
 import subprocess
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
 from typing import Final
@@ -34,7 +33,8 @@ def measure(fabric: LocalFabric) -> Sample:
     groups = {
         "coordinator": [psutil.Process(fabric.pid(fabric.coordinator_process(FIRST)))],
         "agent": [agent],
-        "agent's children": agent.children(recursive=True),  # the storage process and the ingress's proxy
+        "storage process": _beside(agent, "cloudless.agent.storage.process", agent.children()),
+        "ingress proxy": _beside(agent, "haproxy.cfg", psutil.process_iter()),
     }
     sample: dict[tuple[str, str], float] = {}
     for name, processes in groups.items():
@@ -57,6 +57,19 @@ def measure(fabric: LocalFabric) -> Sample:
     return sample
 
 
+def _beside(agent: psutil.Process, word: str, processes: Iterable[psutil.Process]) -> list[psutil.Process]:
+    """Those in the agent's network namespace that have the word in their command line."""
+    found = []
+    for each in processes:
+        with suppress(psutil.NoSuchProcess, FileNotFoundError):
+            if word in " ".join(each.cmdline()) and Path(f"/proc/{each.pid}/ns/net").samefile(
+                f"/proc/{agent.pid}/ns/net"
+            ):
+                found.append(each)
+    assert found, f"no process has {word} in its command line"
+    return found
+
+
 def _loop_devices(directory: Path) -> int:
     count = 0
     for file in Path("/sys/block").glob("loop*/loop/backing_file"):
@@ -66,12 +79,13 @@ def _loop_devices(directory: Path) -> int:
 
 
 def growing(samples: Sequence[Sample]) -> list[str]:
-    """The figures that do not level off. The first third of the samples is left out: caches fill during it."""
+    """The figures whose lowest value rises: a leak raises that, and passing work does not. The first third of the
+    samples is left out, because caches fill during it."""
     third = len(samples) // 3
     found = []
     for subject, unit in samples[0]:
         values = [each[subject, unit] for each in samples]
-        before, after = statistics.median(values[-2 * third : -third]), statistics.median(values[-third:])
+        before, after = min(values[-2 * third : -third]), min(values[-third:])
         if after - before > _ALLOWED[unit]:
             found.append(f"{subject}: from {before:.0f} to {after:.0f} {unit}")
     return found

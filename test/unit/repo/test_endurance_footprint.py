@@ -10,7 +10,7 @@ from cloudless.testing.endurance import footprint
     [
         ([80, 120, 140, 141, 140, 142, 141, 143, 142], []),
         ([140, 140, 140, 141, 140, 142, 141, 190, 142], []),
-        ([100, 104, 108, 112, 116, 120, 124, 128, 132], ["agent: from 116 to 128 MiB resident"]),
+        ([100, 104, 108, 112, 116, 120, 124, 128, 132], ["agent: from 112 to 124 MiB resident"]),
     ],
 )
 def test_only_steady_growth_counts(values, found):
