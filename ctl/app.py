@@ -123,7 +123,9 @@ class App:
         """Writes an error, or `message` in its place, and its hint to stderr. Returns its exit status."""
         self.note(f"error: {message or error.message or error.reason}")
         if error.remedy:
-            self.note(f"hint: {error.remedy}")
+            from cloudless.ctl import aliases
+
+            self.note(f"hint: {aliases.respelt(error.remedy)}")
         return error.exit_code
 
     @property

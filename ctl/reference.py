@@ -6,8 +6,8 @@ import html
 import inspect
 from collections.abc import Iterator
 
+from cloudless.ctl.aliases import ALIASES
 from cloudless.ctl.app import App
-from cloudless.ctl.cli.aliases import ALIASES
 from cloudless.ctl.cli.tree import COMMON, Group, option_rows, root
 from cloudless.ctl.cli.typer_internals import Context, Parameter
 

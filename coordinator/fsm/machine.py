@@ -1,7 +1,8 @@
 """The state machine. The replicated state changes only through `apply`.
 
 `apply` is total and deterministic. It reads only the state and the entry: no clock, randomness or hash table order.
-Members that apply the same entries hold identical states.
+Members that apply the same entries hold identical states. The text of a refusal is part of that state, so it cannot
+change after a release.
 """
 
 from __future__ import annotations

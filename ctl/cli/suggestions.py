@@ -6,7 +6,7 @@ import difflib
 from collections.abc import Mapping, Sequence
 from typing import Final
 
-from cloudless.ctl.cli import aliases
+from cloudless.ctl import aliases
 from cloudless.errors import CloudlessError, InvalidArgument
 
 # Commands that users expect but this version lacks, each with an alternative.

@@ -341,7 +341,7 @@ class Group(TyperGroup):
 
 def _aliased(ctx: Context, group: str, name: str) -> BaseCommand | None:
     """The command that an alias runs. A former group, such as `auth`, consists of its aliases."""
-    from cloudless.ctl.cli import aliases
+    from cloudless.ctl import aliases
 
     if alias := aliases.below(group).get(name):
         return _load(alias.own) if alias.own else _named(ctx, alias.current)

@@ -33,6 +33,6 @@ def validate_service_account(metadata: Metadata, spec: ServiceAccountSpec) -> It
     yield from validate_metadata(metadata)
     if spec.role == "admin":
         what = "a service account cannot be an admin, because every operator of its namespace can use it"
-        yield Violation("spec.role", what, "use operator, or an API token: `cloudlessctl user token create`")
+        yield Violation("spec.role", what, "use operator, or an API token: `cloudlessctl auth token create`")
     elif spec.role and spec.role not in ROLES:
         yield Violation("spec.role", f"{spec.role[:40]!r} is not a role", "use viewer or operator")

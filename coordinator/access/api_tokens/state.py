@@ -106,7 +106,7 @@ def create_api_token(t: Transition, command: CreateApiToken) -> ApplyResult:
             raise PermissionDenied(
                 f"{token.owner} does not have role {binding.role} in {binding.namespace}, so a token cannot have it",
                 reason="RoleNotHeld",
-                remedy="`cloudlessctl user whoami` shows your roles",
+                remedy="`cloudlessctl auth whoami` shows your roles",
             )
     if find(t.state, token.id) is not None:
         raise AlreadyExists(f"API token {token.id} exists", reason="ApiTokenExists")
@@ -151,7 +151,7 @@ def end_console_sessions(t: Transition, command: EndConsoleSessions) -> ApplyRes
 def not_found() -> NotFound:
     """Does not quote the id: the token itself may have been given in its place."""
     return NotFound(
-        "there is no API token with this id", reason="ApiTokenNotFound", remedy="see `cloudlessctl user token list`"
+        "there is no API token with this id", reason="ApiTokenNotFound", remedy="see `cloudlessctl auth token list`"
     )
 
 
@@ -159,7 +159,7 @@ def _too_many(who_has: str) -> ResourceExhausted:
     return ResourceExhausted(
         f"{who_has} API tokens, which is the limit",
         reason="TooManyApiTokens",
-        remedy="revoke unused ones: `cloudlessctl user token list`",
+        remedy="revoke unused ones: `cloudlessctl auth token list`",
     )
 
 

@@ -36,6 +36,6 @@ def revoked(credential_id: str, user: str) -> Unauthenticated:
     return Unauthenticated(
         f"credential {credential_id} of user {user} has been revoked",
         reason="CredentialRevoked",
-        remedy="ask an administrator for a new context, or run `cloudlessctl user restore-access` on a "
+        remedy="ask an administrator for a new context, or run `cloudlessctl cluster admin-context` on a "
         "coordinator's machine",
     )

@@ -85,12 +85,12 @@ def admitting_token(state: State, command: EnrollNode, *, now_ms: int) -> JoinTo
 
 
 def _usable_token(state: State, command: EnrollNode, *, now_ms: int) -> JoinToken:
-    token = usable_token(state, command.token_id, now_ms=now_ms, fresh="cloudlessctl node token create")
+    token = usable_token(state, command.token_id, now_ms=now_ms, fresh="cloudlessctl token create")
     if token.coordinator_id:
         raise TokenRefused(
             f"join token {token.id} admits the coordinator {token.coordinator_id}, and no node",
             reason="TokenForCoordinator",
-            remedy="create one for nodes: cloudlessctl node token create",
+            remedy="create one for nodes: cloudlessctl token create",
         )
     if not pattern_admits(token.node_pattern, command.node_id):
         raise TokenRefused(

@@ -106,7 +106,7 @@ def _namespaces(caller: Principal, asked: Sequence[str]) -> tuple[str, ...]:
         raise PermissionDenied(
             f"a device needs role {ROLE}, which {caller.actor} lacks in {', '.join(missing) or 'any namespace'}",
             reason="RoleNotHeld",
-            remedy="`cloudlessctl user whoami` shows your roles",
+            remedy="`cloudlessctl auth whoami` shows your roles",
         )
     if not asked and (caller.in_person or ALL_NAMESPACES in held):
         return (ALL_NAMESPACES,)

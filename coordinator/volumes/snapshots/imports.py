@@ -78,7 +78,7 @@ def violations(command: ImportVolumeSnapshot) -> Iterator[Violation]:
         "volumeSizeBytes": found.volume_size_bytes,
     }
     for field in (field for field, is_valid in valid.items() if not is_valid):
-        yield Violation(f"snapshot.{field}", "it is missing or invalid", "use `cloudlessctl backup restore-data`")
+        yield Violation(f"snapshot.{field}", "it is missing or invalid", "use `cloudlessctl backup restore`")
 
 
 def import_snapshot(t: Transition, command: ImportVolumeSnapshot) -> ApplyResult:

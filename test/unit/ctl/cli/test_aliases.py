@@ -9,13 +9,22 @@ from pathlib import Path
 import pytest
 import typer
 
-from cloudless.ctl.cli.aliases import ALIASES
+from cloudless.ctl.aliases import ALIASES, respelt
 from cloudless.ctl.cli.tree import TOP, Group, root
 from cloudless.ctl.resources.replica.resource import REPLICA
 from cloudless.testing.ctl import Ctl
 
 ROOT = Path(__file__).parents[4]
 GOLDEN = ROOT / "test/golden/tables/backup-1.hex"
+# Their remedies are part of the replicated state, which must be equal on coordinators of different releases.
+REPLICATED = {
+    "cloudless/resources/serviceaccount/model.py",
+    "coordinator/access/api_tokens/state.py",
+    "coordinator/access/core/lineage.py",
+    "coordinator/fsm/apply/nodes.py",
+    "coordinator/network/devices/rights.py",
+    "coordinator/volumes/snapshots/imports.py",
+}
 
 
 def listed(text: str) -> list[str]:
@@ -79,7 +88,12 @@ def test_messages_name_no_alias() -> None:
     pattern = rf"(^|[ `\"'])cloudlessctl ({'|'.join(ALIASES)})([ `\"']|$)"
     sources = ("agent", "cloudless", "console", "coordinator", "ctl", "deployments/install", "examples", "sdk")
     found = subprocess.run(["grep", "-rnIE", pattern, *sources], cwd=ROOT, capture_output=True, text=True, check=False)
-    assert found.stdout == ""
+    assert {line.partition(":")[0] for line in found.stdout.splitlines()} == REPLICATED
+
+
+def test_a_replicated_remedy_is_shown_with_current_names() -> None:
+    text = "see `cloudlessctl auth token list`, cloudlessctl token create, or cloudlessctl backup restore-files"
+    assert respelt(text) == text.replace("auth token", "user token").replace("ctl token", "ctl node token")
 
 
 @pytest.mark.parametrize("name", ["missing.backup", "copies/missing.backup"])

@@ -1,10 +1,11 @@
 """Other spellings of commands. They keep working, but help, completion and hints name only the current one.
 
-This module is imported only for a word that is not a current command.
+This module is imported only for a word that is not a current command, and for an error.
 """
 
 from __future__ import annotations
 
+import re
 from collections.abc import Mapping
 from typing import Final, NamedTuple
 
@@ -37,3 +38,9 @@ ALIASES: Final[Mapping[str, Alias]] = {
 def below(group: str) -> dict[str, Alias]:
     """The aliases in a top-level group, or with an empty name those at the top, by their last word."""
     return {words.rpartition(" ")[2]: each for words, each in ALIASES.items() if words.rpartition(" ")[0] == group}
+
+
+def respelt(text: str) -> str:
+    """With the current names. The state machine's remedies are replicated, and keep their release's spelling."""
+    pattern = rf"(?<=cloudlessctl )({'|'.join(ALIASES)})(?![\w-])"
+    return re.sub(pattern, lambda found: ALIASES[found[0]].current, text)
