@@ -206,7 +206,9 @@ def _runs_twice(change: Change, orphan: Resource, new: Resource, data: _Data) ->
     message = (
         f"{orphan} is an orphan, and {new} would run beside it with the same program on {data}, which can damage it"
     )
-    remedy = f"if you renamed the service, first run: cloudlessctl -n {namespace} delete {orphan} service/{name}"
+    # Plain `apply` has no such flag.
+    step = "compose up --remove-orphans" if orphan.app else f"delete {orphan} service/{name}"
+    remedy = f"if you renamed the service, run: cloudlessctl -n {namespace} {step}"
     return new.finding(
         Reason.DATA_SHARED, message, remedy, Level.WARNING if change.intent.accepts_loss else Level.REFUSAL
     )
