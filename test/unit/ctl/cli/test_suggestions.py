@@ -280,7 +280,11 @@ def test_bare_dry_run_makes_no_api_call(ctl: Ctl, control: Control, tmp_path: Pa
     ("words", "cause", "hint"),
     [
         (["cluster", "info"], "`cloudlessctl cluster` has no command 'info'", "did you mean `cloudlessctl cluster st"),
-        (["token", "rm", "x"], "`cloudlessctl token` has no command 'rm'", "did you mean `cloudlessctl node token revoke`?"),
+        (
+            ["token", "rm", "x"],
+            "`cloudlessctl token` has no command 'rm'",
+            "did you mean `cloudlessctl node token revoke`?",
+        ),
         (["node", "drian", "x"], "`cloudlessctl node` has no command 'drian'", "did you mean `cloudlessctl node dra"),
         (["token", "xyzzy"], "`cloudlessctl token` has no command 'xyzzy'", "its commands are create, list, revoke"),
         (["ps"], "there is no command 'ps'", "did you mean `cloudlessctl get replicas`?"),
