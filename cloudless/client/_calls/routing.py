@@ -419,7 +419,8 @@ class Router:
         return Unavailable(
             f"no coordinator answers at {where}",
             reason="CoordinatorUnreachable",
-            remedy="check that it runs (`systemctl status cloudless-coordinator` there), and that its port is open",
+            remedy="check that it runs (`systemctl status cloudless-coordinator` there), and that its port is open; "
+            "if every coordinator is lost, see `cloudlessctl backup restore-fabric --help`",
         )
 
 

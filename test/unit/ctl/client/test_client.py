@@ -221,9 +221,10 @@ def test_call_fails_over_to_the_next_coordinator(control: Control) -> None:
 
 def test_call_fails_when_no_coordinator_responds(control: Control) -> None:
     client = make(control, addresses=("127.0.0.1:1",))
-    with pytest.raises(Unavailable, match=r"no coordinator answers at 127\.0\.0\.1:1"):
+    with pytest.raises(Unavailable, match=r"no coordinator answers at 127\.0\.0\.1:1") as failed:
         client.call("Node", "ListNodes", control_pb2.ListNodesRequest())
     client.close()
+    assert "cloudlessctl backup restore-fabric" in failed.value.remedy
 
 
 def test_paginated_lists_are_gathered(control: Control, client: Client, monkeypatch: pytest.MonkeyPatch) -> None:
