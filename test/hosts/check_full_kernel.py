@@ -148,4 +148,5 @@ def test_the_installer_asks_apt_for_the_parser() -> None:
         Path("/usr/local/bin", name).write_text(f"#!/bin/sh\n{script}\n")
         Path("/usr/local/bin", name).chmod(0o755)
     install = [str(demo.ROOT / "deployments/install"), "--role", "agent"]
-    assert "install -y -q apparmor" in subprocess.run(install, capture_output=True, text=True, check=False).stderr
+    failed = subprocess.run(install, capture_output=True, text=True, check=False)
+    assert "install -y -q --no-remove apparmor" in failed.stderr
