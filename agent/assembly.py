@@ -276,6 +276,7 @@ class Agent:
             volume_disk=WatchedStore(runtimes.volume_store),
             guard=RollbackGuard(Generation(identity_directory(config))),
             withdrawn=network.services.withdrawn if network.services is not None else None,
+            routed=network.services.routed if network.services is not None else None,
         )
         supervisor.load()
         system = System.here(config.power_supply_dir)

@@ -59,6 +59,7 @@ _RETRY_S_MAX: Final = 300.0  # a device without nftables must not flood its log;
 _SPREAD_S: Final = 0.5
 # A stop must not wait long for an unreachable coordinator.
 _WITHDRAWAL_S: Final = 2.0
+_ROUTING_S: Final = 10.0  # a start must not wait for ever for a kernel that hangs
 
 
 class ServiceNetwork:
@@ -97,6 +98,8 @@ class ServiceNetwork:
         self.entrances = NodePorts()
         self._programming = False  # keeps a newly reserved port from being reported before it is forwarded
         self._awaiting_isolation: list[Callable[[], None]] = []
+        self._awaiting_routes: list[asyncio.Event] = []
+        self._is_failing = False  # the last write to the kernel failed
         self._outliers = OutlierDetector(
             lambda: self.catalogue.network, self._endpoints, self.catalogue.changed.set, ipv6
         )
@@ -158,6 +161,16 @@ class ServiceNetwork:
                 return
         if (left_s := self._left_s.get(replica_id)) is not None:
             await asyncio.sleep(left_s + _SPREAD_S - time.monotonic())
+
+    async def routed(self) -> None:
+        """Waits, with a timeout, until the kernel and DNS follow the present catalog, or an attempt at that fails."""
+        if self._is_failing:
+            return
+        self._awaiting_routes.append(done := asyncio.Event())
+        self.catalogue.changed.set()
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(_ROUTING_S):
+                await done.wait()
 
     async def _note_leaving(self) -> None:
         now_s = time.monotonic()
@@ -221,6 +234,7 @@ class ServiceNetwork:
             changed.clear()
             self._programming = True
             waiting, self._awaiting_isolation = self._awaiting_isolation, []
+            starts, self._awaiting_routes = self._awaiting_routes, []
             try:
                 seen = self._local_view(reports())
                 await self._note_leaving()
@@ -237,14 +251,17 @@ class ServiceNetwork:
                     self._update_dns(seen)  # last, so that DNS returns only addresses that are already routed
                     self.sleep.gate.update(seen)
                 backoff.reset()
+                self._is_failing = False
             except (CloudlessError, OSError, ValueError) as error:  # ValueError: possibly data from a newer coordinator
-                self._written_as = None
+                self._written_as, self._is_failing = None, True
                 self.entrances.report(f"the node cannot program nftables: {error}")
                 log.warning("services.not_programmed", cause=str(error), retry_in_ms=backoff.delay_ms)
+            for each in starts:
+                each.set()
+            if self._is_failing:
                 await asyncio.sleep(backoff.fail())
                 changed.set()
-            finally:
-                self._programming = False
+            self._programming = False
 
     async def _route(self, seen: Mapping[tuple[str, str], CatalogueService]) -> bool:
         """Holds connections before their backends go. Returns whether a backend changed."""

@@ -62,8 +62,8 @@ class EffectExecutor:
     """Executes effects for one agent. Event loop only.
 
     `replicas` is a live view of the node's replicas. `post` delivers an event to a replica, and `remember` journals its
-    facts. `drop` is called for an unassigned replica that has been removed. For `runtime_name` and `withdrawn`, see
-    `Supervisor`.
+    facts. `drop` is called for an unassigned replica that has been removed. For `runtime_name`, `withdrawn` and
+    `routed`, see `Supervisor`.
     """
 
     replicas: Mapping[str, LocalReplica]
@@ -80,6 +80,7 @@ class EffectExecutor:
     remember: Callable[[str, tuple[m.ContainerFacts, ...]], None]
     drop: Callable[[str], None]
     volumes: Volumes | None = None
+    routed: Callable[[], Awaitable[None]] | None = None
 
     def __post_init__(self) -> None:
         self._tasks = TaskSet()
@@ -204,6 +205,8 @@ class EffectExecutor:
                 await self.volumes.admit(lambda: local.state.assignment, tell=tell)
             if failure is None and uses_devices(operation.assignment.spec):
                 await self._await_gpus(operation.assignment, tell)
+            if failure is None and operation.assignment.spec.depends_on and self.routed is not None:
+                await self.routed()  # a dependency may have become ready a moment ago
             return failure
 
         preparing = asyncio.ensure_future(prepare())

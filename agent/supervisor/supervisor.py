@@ -59,7 +59,8 @@ class Supervisor:
     """One per agent. `ready` is set once all replicas on the node are known; `reports` holds their status.
 
     `runtime_name` names the runtime of a spec, for the reports. `jitter` returns numbers in [0, 1). `withdrawn` waits,
-    with a timeout, until services route no new connections to a replica.
+    with a timeout, until services route no new connections to a replica. `routed` waits, with a timeout, until
+    this node routes by its present service catalog.
     """
 
     def __init__(
@@ -75,6 +76,7 @@ class Supervisor:
         log_recorder: LogRecorder | None = None,
         before_removal: BeforeRemoval | None = None,
         withdrawn: Callable[[str], Awaitable[None]] | None = None,
+        routed: Callable[[], Awaitable[None]] | None = None,
         volume_disk: VolumeDisk | None = None,
         guard: RollbackGuard | None = None,
         operations_at_once: int = 4,
@@ -120,6 +122,7 @@ class Supervisor:
             reports=self.reports,
             runtime_name=runtime_name or (lambda _spec: runtime.name),
             withdrawn=withdrawn,
+            routed=routed,
             post=self._post,
             remember=self._remember,
             drop=self._drop,

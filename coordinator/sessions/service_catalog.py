@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import asyncio
 from collections import Counter
-from collections.abc import Awaitable, Callable, Iterable, Mapping
+from collections.abc import Awaitable, Callable, Iterable, Mapping, Set
 from typing import Final
 
 from prometheus_client import Gauge
@@ -16,7 +16,7 @@ from prometheus_client import Gauge
 from cloudless.api.v1 import service_pb2
 from cloudless.api.v1.convert import to_proto
 from cloudless.coordinator.core.outcome import Change
-from cloudless.coordinator.core.state import State
+from cloudless.coordinator.core.state import State, WorkloadKey
 from cloudless.coordinator.core.table import Key as ServiceKey
 from cloudless.coordinator.network.core import policies
 from cloudless.coordinator.network.core.address_owners import address_owners_of, nodes_touched
@@ -109,6 +109,24 @@ class Catalogue:
         self._refresh(state, index, dirty if self.whole.version else {*present, *state.nodes})
         if self._announced != self.whole.version:
             self._due.set()
+        return True
+
+    def refresh_services_of(self, workloads: Set[WorkloadKey], state: State, index: int) -> bool:
+        """Brings the services that select `workloads` up to `state` at once. Returns True if the catalog must precede
+        the assignments, or else a replica that waited for these workloads could start before it can reach them."""
+        if not workloads or self._selection is None:
+            return bool(workloads)
+        self._selection.follow(state)
+        services = state.table(Service)
+        stale = (services[key] for key in self._dirty if isinstance(key, tuple) and key in services)
+        due: set[Key] = {
+            (each.metadata.namespace, each.metadata.name)
+            for each in stale
+            if not workloads.isdisjoint(self._selection.workloads_of(each))
+        }
+        if due:
+            self._dirty -= due
+            self._refresh(state, index, due)
         return True
 
     def _refresh(self, state: State, index: int, dirty: set[Key]) -> None:

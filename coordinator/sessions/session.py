@@ -454,8 +454,13 @@ class AgentSession:
         tasks = () if theirs else assigned_tasks(snapshot.state, self.node_id)
         if assignments == self._assignments and volumes == self._volumes and tasks == self._volume_tasks:
             return
-        if (view := self._catalogue) and view.catalogue.catch_up(snapshot.state, snapshot.index, self.node_id):
-            await self._send_catalogue(view)
+        if view := self._catalogue:
+            known = {each.replica_id for each in self._assignments or ()}
+            new = (each for each in assignments if each.replica_id not in known)
+            awaited = {(each.namespace, needed.workload) for each in new for needed in each.spec.depends_on}
+            is_due = view.catalogue.refresh_services_of(awaited, snapshot.state, snapshot.index)
+            if view.catalogue.catch_up(snapshot.state, snapshot.index, self.node_id) or is_due:
+                await self._send_catalogue(view)
         with assigning(
             snapshot.state,
             self.node_id,

@@ -8,6 +8,7 @@ import contextlib
 import select
 import socket
 import subprocess
+import time
 from ipaddress import IPv4Network
 
 import pytest
@@ -188,6 +189,33 @@ def test_deleted_service_tables_are_restored(on_machine, tmp_path):
         finally:
             running.cancel()
             await asyncio.gather(running, return_exceptions=True)
+
+    on_machine(body)
+
+
+@pytest.mark.parametrize("works", [True, False])
+def test_a_start_waits_for_a_slow_kernel_but_not_for_a_failing_one(on_machine, tmp_path, monkeypatch, works):
+    real = nft.run
+
+    def run(script):
+        time.sleep(0.3)
+        if not works:
+            raise Internal("nft is missing")
+        real(script)
+
+    async def body(machine):
+        monkeypatch.setattr(nft, "run", run)
+        services = ServiceNetwork(bridge=BRIDGE, node_id="a", path=tmp_path / "catalogue", fabric="f")
+        services.catalogue.take([Catalogue(full=True, network="10.192.0.0/16", isolated=True)])
+        running = asyncio.create_task(services.run(StatusReports(), asyncio.Event()))
+        try:
+            for _ in range(5):  # after failures, the retries are many seconds apart
+                await asyncio.wait_for(services.routed(), 8)
+                assert (f"ip {load_balancer.table_name(BRIDGE)}" in tables()) == works
+        finally:
+            running.cancel()
+            await asyncio.gather(running, return_exceptions=True)
+            monkeypatch.undo()
 
     on_machine(body)
 

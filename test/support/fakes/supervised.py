@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from collections import Counter
-from collections.abc import AsyncIterator, Callable, Coroutine
+from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine
 from contextlib import asynccontextmanager
 from pathlib import Path
 from typing import Any
@@ -75,6 +75,7 @@ class Node:
         self.directory = directory
         self.device = FakeDevice(self.clock, directory / "logs")
         self.healthy: Callable[[Check], bool] = lambda check: True
+        self.routed: Callable[[], Awaitable[None]] | None = None
         self.supervisor: Supervisor
 
     async def _probe(self, replica_id: str, wanted: Assignment, check: Check) -> tuple[bool, str]:
@@ -87,7 +88,7 @@ class Node:
         """Runs the agent, and kills it when the block exits. Its containers keep running."""
         runtime = FakeRuntime(self.device)
         journal = Journal(self.directory / "journal", fabric=fabric)
-        self.supervisor = Supervisor(runtime, journal, self.clock, self._probe, jitter=lambda: 0.5)
+        self.supervisor = Supervisor(runtime, journal, self.clock, self._probe, jitter=lambda: 0.5, routed=self.routed)
         self.supervisor.load()
         if hold:
             self.supervisor.hold(hold, "")

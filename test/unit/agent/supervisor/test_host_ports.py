@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from cloudless.core.model import ReplicaPhase
-from cloudless.core.spec import ExecProbe, PreStop
+from cloudless.core.spec import Dependency, ExecProbe, PreStop
 from cloudless.errors import Internal
 from cloudless.testing.fakes.supervised import PROBE, Node, assignment, tell
 from cloudless.testing.waiting import eventually
@@ -62,6 +62,21 @@ def test_a_replica_is_withdrawn_before_it_is_asked_to_stop(on_node) -> None:
             calls = [call for call, _ in node.device.calls if call in ("set_serving", "stop_container")]
             assert calls == ["set_serving", "stop_container"]
             assert node.device.serving == frozenset({"web-2"})
+
+    on_node(story)
+
+
+def test_a_dependent_starts_only_once_the_node_routes_to_its_dependencies(on_node) -> None:
+    async def story(node: Node) -> None:
+        routed, migrate = asyncio.Event(), assignment("migrate-1")
+        node.routed = routed.wait
+        async with node.agent() as supervisor:
+            dependent = replace(migrate, spec=replace(migrate.spec, depends_on=(Dependency("db"),)))
+            await supervisor.assign(1, [dependent, assignment()])
+            await asyncio.sleep(5)
+            assert set(node.starts()) == {"web-1"}
+            routed.set()
+            await node.until_phase("migrate-1", ReplicaPhase.READY)
 
     on_node(story)
 

@@ -39,7 +39,7 @@ from cloudless.core.model import (
 )
 from cloudless.core.policy import Admission, Policy, PolicySpec
 from cloudless.core.service import ServiceSpec
-from cloudless.core.spec import Container, Metadata, ResourceAmounts, WorkloadSpec
+from cloudless.core.spec import Container, Dependency, Metadata, ResourceAmounts, WorkloadSpec
 from cloudless.errors import (
     DeadlineExceeded,
     DiskFull,
@@ -182,8 +182,8 @@ class Rig:
         for name in names:
             await self.propose(c.EnrollNode("t", name, "k", "s1", token.expires_at_ms))
 
-    async def deploy(self, *replica_ids, node="n1", name="web"):
-        spec = WorkloadSpec(containers=(Container(name="web", image="web:1"),), replicas=len(replica_ids))
+    async def deploy(self, *replica_ids, node="n1", name="web", **fields):
+        spec = WorkloadSpec(containers=(Container(name="web", image="web:1"),), replicas=len(replica_ids), **fields)
         await self.propose(c.PutWorkload(Metadata(name=name, namespace="default"), spec))
         generation = self.state.workloads["default", name].generation
         planned = [c.PlannedReplica(i, generation, PlacementDecision(node_id=node)) for i in replica_ids]
@@ -919,6 +919,23 @@ async def test_node_gets_new_policy_and_replica_labels_before_the_assignment(rig
     before = [message.catalogue for message in agent.received[:assigned]]
     assert [policy.name for each in before for policy in each.policies] == ["closed"]
     assert [member.id for each in before for node in each.nodes for member in node.members] == ["web-1"]
+
+
+@scenario
+async def test_node_gets_the_endpoint_of_a_dependency_before_the_dependent(rig):
+    agent = (await Agent(rig, "n1").hello(catalogue=True)).keep_beating()
+    await rig.until_node(NodeState.READY)
+    await rig.propose(c.ReportNetwork("n1", "10.160.0.0/16"))
+    await rig.propose(PutService(Metadata("db", "default"), ServiceSpec(workload="db", headless=True)))
+    await rig.deploy("db-1", name="db")
+    await asyncio.sleep(1)
+    ready = c.ReportedReplica("db-1", status(ReplicaPhase.READY, address="10.160.0.2"))
+    await rig.propose(c.ReportReplicas("n1", (ready,)))
+    await rig.deploy("migrate-1", name="migrate", depends_on=(Dependency("db"),))
+    await agent.until("assignments", lambda message: len(message.assignments) == 2)
+    assigned = next(at for at, message in enumerate(agent.received) if len(message.assignments.assignments) == 2)
+    services = [each for message in agent.received[:assigned] for each in message.catalogue.services]
+    assert [each.replica_id for each in services[-1].endpoints] == ["db-1"]
 
 
 @scenario
