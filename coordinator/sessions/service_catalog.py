@@ -118,12 +118,8 @@ class Catalogue:
             return bool(workloads)
         self._selection.follow(state)
         services = state.table(Service)
-        stale = (services[key] for key in self._dirty if isinstance(key, tuple) and key in services)
-        due: set[Key] = {
-            (each.metadata.namespace, each.metadata.name)
-            for each in stale
-            if not workloads.isdisjoint(self._selection.workloads_of(each))
-        }
+        stale = [key for key in self._dirty if isinstance(key, tuple) and len(key) == 2 and key in services]
+        due: set[Key] = {key for key in stale if not workloads.isdisjoint(self._selection.workloads_of(services[key]))}
         if due:
             self._dirty -= due
             self._refresh(state, index, due)

@@ -83,9 +83,20 @@ def _target(state: State, record: WorkloadRecord, dependency: Dependency) -> Wor
     found = state.workloads.get((record.metadata.namespace, dependency.workload))
     if found is None or found.deleting:
         return None
-    if record.history[-1].completed_at_ms and (serving := serving_revision(found)) is not None:
+    serving = serving_revision(found)
+    if serving is not None and record.history[-1].completed_at_ms and not _starts_with_update(state, record, found):
         return replace(found, generation=serving.generation)  # the dependent only starts again, and is not updated
     return found
+
+
+def _starts_with_update(state: State, record: WorkloadRecord, updated: WorkloadRecord) -> bool:
+    """Whether one deployment started `record` and updates `updated`, and nothing is known against that update. The
+    previous version is then about to stop, which would fail a migration that runs against it."""
+    pending, namespace = updated.preparation, record.metadata.namespace
+    if pending is None or record.rollout is None or record.rollout.started_at_ms != updated.history[-1].created_at_ms:
+        return False
+    others = (each.preparation for key, each in state.workloads.items() if key[0] == namespace)
+    return not any(each is not None and each.id == pending.id and each.reason for each in others)
 
 
 def _unmet(state: State, record: WorkloadRecord) -> list[Dependency]:

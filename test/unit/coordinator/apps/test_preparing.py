@@ -8,7 +8,7 @@ from cloudless.coordinator.apps.definitions.state import PutApp
 from cloudless.coordinator.core import commands as c
 from cloudless.coordinator.core.schemas import SCHEMA
 from cloudless.coordinator.fsm.dry_run import DryRun
-from cloudless.coordinator.fsm.registry import Batch
+from cloudless.coordinator.fsm.registry import Batch, Step
 from cloudless.coordinator.workloads.config_maps.state import PutConfigMap
 from cloudless.coordinator.workloads.core.scheduler.score import Weights
 from cloudless.coordinator.workloads.core.start_obstacles import Fetched, Obstacle, pulls_ahead_with
@@ -195,6 +195,21 @@ def test_a_dependent_restarts_only_when_its_dependency_does():
     assert fabric.running("web") == before
     fabric.deploy(STATEFUL, image="db:2")
     assert len(fabric.running("web").keys() - before) == 1
+
+
+def test_a_dependent_that_the_same_deployment_starts_waits_for_an_update_that_can_succeed():
+    fabric = Fabric()
+    dependent = replace(service(), depends_on=(s.Dependency("db", s.DependencyCondition.READY),))
+    fabric.do(c.PutWorkload(s.Metadata("migrate", NAMESPACE), dependent))
+    fabric.do(c.StopWorkloads(NAMESPACE, ("migrate",), "user"))
+    fetch, fabric.fetch = fabric.fetch, lambda record: None  # the pull goes on
+    start = c.StartWorkloads(NAMESPACE, ("db", "migrate"), "user", rerun=True)
+    update = c.PutWorkload(s.Metadata("db", NAMESPACE), changed(STATEFUL, image="db:typo"))
+    fabric.do(Batch((Step(update), Step(start))))
+    assert (len(fabric.running()), fabric.running("migrate")) == (1, {})
+    fabric.fetch = fetch
+    fabric.do(c.NoOp())
+    assert (len(fabric.running()), len(fabric.running("migrate"))) == (1, 1)
 
 
 def test_only_the_pulling_node_gets_a_new_pull_secret():
