@@ -99,6 +99,11 @@ def remove_pi(fleet: Fleet) -> None:
     fleet.ctl("machine", "remove", "pi")
 
 
+def uploads(fleet: Fleet, name: str) -> str:
+    """The installer's temporary directories. Deeper in /var/tmp, a host sees the files of other tests."""
+    return fleet[name].run("find", "/var/tmp", "-maxdepth", "1", "-name", "cloudless.*").stdout
+
+
 @pytest.mark.usefixtures("debian")
 def test_four_commands_give_an_application_behind_the_ingress(fleet: Fleet, image: str, release: Path) -> None:
     for name in hosts.HOSTS:
@@ -118,12 +123,8 @@ def test_four_commands_give_an_application_behind_the_ingress(fleet: Fleet, imag
         host = fleet[name]
         assert host.run("cat", str(metadata.PINNED_ROOT)).stdout.encode() == metadata.load(release).root
         host.run("systemctl", "is-active", "cloudless-updater.path")
-        assert (
-            host.run(
-                "find", "/var/tmp", "/var/lib/cloudless/", "-name", "cloudless.*", "-o", "-name", "join.token"
-            ).stdout
-            == ""
-        )
+        assert uploads(fleet, name) == ""
+        assert host.run("find", "/var/lib/cloudless/", "-name", "cloudless.*", "-o", "-name", "join.token").stdout == ""
         journal = host.run("journalctl", "-o", "cat").stdout  # sudo logs its arguments there
         assert "eyJ" not in journal
         assert PASSWORD not in journal
@@ -165,7 +166,7 @@ def test_an_interrupted_command_can_be_repeated(fleet: Fleet) -> None:
         os.killpg(first.pid, signal.SIGINT)
     assert first.returncode == 130
     fleet.ctl("machine", "add", "pi")
-    assert fleet["pi"].run("find", "/var/tmp", "-name", "cloudless.*").stdout == ""
+    assert uploads(fleet, "pi") == ""
     remove_pi(fleet)
 
 
