@@ -93,6 +93,7 @@ class VolumeStatus:
     damage: Annotated[VolumeDamage | None, Since(18)] = None
     accepted_index: Annotated[int, Since(18)] = 0  # the entry in which a user last accepted older files
     diverged: Annotated[bool, Since(18)] = False  # of a kept copy: replaced coordinators may have let replicas write it
+    vacated_node: Annotated[str, Since(18)] = ""  # it left that node for its standby while unused; until it is attached
     # Computed when read.
     snapshot_obstacle: Annotated[str, Since(18)] = ""  # why the fabric's default snapshots are not taken now
     snapshot_days: Annotated[int, Since(18)] = 0  # of which the fabric's default schedule keeps the first snapshot

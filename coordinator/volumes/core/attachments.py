@@ -58,7 +58,7 @@ def attach(t: Transition, replica: Replica, spec: WorkloadSpec, node_id: str) ->
         # The log index keeps rising when a backup is restored, so no epoch is issued twice.
         epoch = max(volume.status.epoch, t.index)
         left_by = writers.after_attaching(t.state.workloads[replica.namespace, replica.workload], spec, volume)
-        t.put(TABLE, replace(volume, status=replace(volume.status, epoch=epoch, left_by=left_by)))
+        t.put(TABLE, replace(volume, status=replace(volume.status, epoch=epoch, left_by=left_by, vacated_node="")))
         attachments.append(VolumeAttachment(source.name, name, volume.status.uid, epoch))
     for name, template in templates.items():  # last: the space for the new volumes is promised
         _follow_template(t, t.state.table(PersistentVolume)[replica.namespace, name], template)

@@ -32,7 +32,7 @@ def volume_obstacle(state: State, volume: PersistentVolume) -> str:
         return "there is no other node"
     if volume.spec.node:
         return f"it is pinned to node {volume.spec.node}"
-    if not mounts.users(state, volume.metadata.namespace, volume.metadata.name):
+    if _is_unused(state, volume) and volume.status.vacated_node not in state.nodes:
         return "no workload uses it, so no placement rules say where its data may go"
     if len(state.table(PersistentVolume)) >= _RECORDS_MAX:
         return f"the fabric is near its limit of {VOLUMES_MAX} volumes"
@@ -49,6 +49,8 @@ def node_flaw(node: Node) -> str:
 
 def node_obstacle(state: State, volume: PersistentVolume, node: Node) -> str:
     """Why the node gets no new default standby of the volume. It must keep twice the margin at which one gives way."""
+    if _is_unused(state, volume) and node.id != volume.status.vacated_node:
+        return "no workload uses the volume, and this node has not had its data"
     if why := node_flaw(node):
         return why
     if node.device.owner is not None and not node.device.owner.accepting:
@@ -73,6 +75,10 @@ def must_give_way(state: State, copy: PersistentVolume) -> bool:
         0 if room_bytes is None else DISK_MARGIN_BYTES - room_bytes,
     )
     return lacking_bytes > 0 and copy in giving_way(state, node, lacking_bytes)
+
+
+def _is_unused(state: State, volume: PersistentVolume) -> bool:
+    return not mounts.users(state, volume.metadata.namespace, volume.metadata.name)
 
 
 def _lent_margin_bytes(node: Node) -> int:

@@ -22,6 +22,7 @@ from cloudless.coordinator.storage.core.object_store import restored_since
 from cloudless.coordinator.volumes.core import generations, table
 from cloudless.coordinator.volumes.core.demand import copy_bytes
 from cloudless.coordinator.volumes.core.inventory import free_bytes, is_available
+from cloudless.coordinator.volumes.core.protection import has_default_standby
 from cloudless.coordinator.volumes.core.snapshots import (
     history_of,
     latest_snapshot,
@@ -32,7 +33,7 @@ from cloudless.coordinator.volumes.core.snapshots import (
 from cloudless.coordinator.volumes.core.standbys import is_standby, latest_standby, standby_on, sync_of
 from cloudless.coordinator.volumes.core.table import TABLE, VOLUMES_MAX
 from cloudless.coordinator.volumes.core.transfers import failures_of, undecided
-from cloudless.coordinator.volumes.snapshots import captures, rounds, scrubs
+from cloudless.coordinator.volumes.snapshots import captures, mounts, rounds, scrubs
 from cloudless.coordinator.volumes.snapshots.commands import (
     AdvanceVolumeTransfer,
     KeepVolumeCopy,
@@ -312,6 +313,8 @@ def _switch(t: Transition, members: Members) -> None:
             sync=None,
             scheduled_until_ms=old.scheduled_until_ms,
             found_epoch=old.found_epoch,
+            left_by=() if transfer.kind is RESTORE else old.left_by,
+            vacated_node=_vacated_node(t.state, volume, copy),
         )
         t.remove(TABLE, TABLE.key(copy))
         lacks = "" if transfer.kind is MOVE else damage_of(new.fill)
@@ -333,6 +336,13 @@ def _switch(t: Transition, members: Members) -> None:
     for name in transfer_of(members[0]).emptied:
         _empty(t, t.state.table(PersistentVolume).get((members[0].metadata.namespace, name)), transfer_of(members[0]))
     _enter(t, _reloaded(t, members), TransferPhase.STARTING, failures=0)
+
+
+def _vacated_node(state: State, volume: PersistentVolume, copy: PersistentVolume) -> str:
+    """Where the next default standby may go when `copy` replaces the volume, if no workload's rules say so."""
+    if is_standby(copy) and has_default_standby(state, volume) and not mounts.users(state, *TABLE.key(volume)):
+        return volume.status.node_id
+    return volume.status.vacated_node
 
 
 def _empty(t: Transition, volume: PersistentVolume | None, transfer: VolumeTransfer) -> None:

@@ -12,7 +12,7 @@ from cloudless.core.replacing import replace
 from cloudless.core.syntax.labels import COMPOSE_PROJECT
 from cloudless.resources.volume.model import VolumeSpec
 from cloudless.testing.fakes.fabric_model import NAMESPACE, service
-from cloudless.testing.fakes.snapshot_fabric import SnapshotFabric
+from cloudless.testing.fakes.snapshot_fabric import SnapshotFabric, syncer
 from cloudless.testing.fakes.volume_fabric import GIB, numbered, using
 
 SHOP = {COMPOSE_PROJECT: "shop"}
@@ -85,6 +85,18 @@ def test_an_image_is_forgotten_once_another_one_has_had_the_volume():
         fabric.write("rows", f"of {image}")
         fabric.delete(name)
     assert fabric.saved() == ["of db:1", "of db:2"]
+
+
+def test_a_volume_that_moves_still_knows_its_images():
+    fabric = Fabric()
+    fabric.declare("rows", VolumeSpec(GIB))
+    fabric.join("n2", info=syncer())
+    fabric.create("db", db("db:1"))
+    fabric.delete("db")
+    left_by = fabric.volume("rows").status.left_by
+    fabric.drain("n1")
+    status = fabric.volume("rows").status
+    assert (status.node_id, status.left_by, len(left_by)) == ("n2", left_by, 1)
 
 
 def test_an_image_that_never_started_is_not_known():

@@ -138,6 +138,36 @@ def test_a_volume_without_a_workload_keeps_its_standby_but_gets_no_new_one(fabri
     assert (_copies(fabric)[0], "no workload uses it" in _standby(fabric).message) == ([], True)
 
 
+@pytest.mark.parametrize("by", ["drain", "move"])
+def test_a_volume_without_a_workload_changes_places_with_its_standby(fabric, by):
+    fabric.do(DeleteWorkload(NAMESPACE, "db"))
+    fabric.join("c", info=syncer(100 * GIB))
+    if by == "drain":
+        fabric.drain("a")
+        fabric.advance(HOUR)
+        assert (_copies(fabric)[0], "a: it is" in _standby(fabric).message) == ([], True)
+        fabric.do(UpdateNode("a", cordoned=False, draining=False))
+    else:
+        fabric.ask(TransferKind.MOVE, "data", to_node="b")
+    fabric.advance(MINUTE)
+    assert (fabric.volume("data").status.node_id, _copies(fabric)[0]) == ("b", ["a"])
+
+
+@pytest.mark.parametrize("is_used_again", [False, True])
+def test_deleting_a_workload_does_not_send_its_data_to_a_node_that_it_excluded(fabric, is_used_again):
+    fabric.do(UpdateNode("b", set_labels={"private": "true"}))
+    private = replace(using("data"), placement=s.Placement(node_selector={"private": "true"}))
+    if is_used_again:
+        fabric.do(DeleteWorkload(NAMESPACE, "db"))
+    fabric.ask(TransferKind.MOVE, "data", to_node="b")
+    fabric.put("db", private)
+    fabric.advance(HOUR)
+    assert (len(fabric.ready("db")), _copies(fabric)[0]) == (1, [])
+    fabric.do(DeleteWorkload(NAMESPACE, "db"))
+    fabric.advance(HOUR)
+    assert _copies(fabric)[0] == []
+
+
 def test_no_snapshot_is_taken_while_a_holder_may_not_have_the_data(fabric):
     fabric.join("c", info=syncer())
     fabric.do(UpdateNode("c", set_taints=(Taint("guest", "", s.TaintEffect.NO_SCHEDULE),)))
