@@ -82,6 +82,7 @@ from cloudless.testing.golden import authority as golden_authority
 from cloudless.testing.golden import bucket_snapshots as golden_bucket_snapshots
 from cloudless.testing.golden import certificates as golden_certificates
 from cloudless.testing.golden import console_sessions as golden_console_sessions
+from cloudless.testing.golden import default_standbys as golden_default_standbys
 from cloudless.testing.golden import image_digests as golden_image_digests
 from cloudless.testing.golden import last_lines as golden_last_lines
 from cloudless.testing.golden import master_keys as golden_master_keys
@@ -229,6 +230,7 @@ LOGS: Final[Mapping[str, Callable[[], list[bytes]]]] = {
     "objects": lambda: _encoded(golden_objects.commands()),
     "schema_17": lambda: _encoded(golden_schema_17.commands()),
     "schema_18": lambda: _encoded(golden_schema_18.commands()),
+    "default_standbys": lambda: _encoded(golden_default_standbys.commands()),
     **{kind.plural: partial(kind_entries, kind) for kind in KINDS},
 }
 

@@ -28,6 +28,7 @@ from cloudless.coordinator.volumes.snapshots.commands import (
     AdvanceVolumeStandby,
     BeginVolumeSnapshot,
     DeleteVolumeSnapshot,
+    PruneVolumeRepository,
     PutVolumeSnapshot,
     RecordVolumeTask,
     ScheduleVolumeSnapshot,
@@ -43,7 +44,7 @@ from cloudless.coordinator.workflows.runs.commands import ChangeRuns, RunChange,
 from cloudless.core import model as m
 from cloudless.core import spec as s
 from cloudless.core.access.master_key import SealedKey
-from cloudless.core.policy import PolicySpec
+from cloudless.core.policy import Admission, PolicySpec
 from cloudless.core.replacing import replace
 from cloudless.core.secret import SealedData, Secret, SecretEntry
 from cloudless.core.storage.generations import VOLUME_OLDER
@@ -73,6 +74,7 @@ _REPOSITORY: Final = "2318dee9ae74c05a5e13bd5e2649110f"  # that of the volume `d
 _DATA: Final = "99f92e21478066fcde99f7f3fce76b78"  # what entry 20 derives
 _FIRST_DEFAULT: Final = 63  # the entry that begins the first scheduled snapshot
 _GOOD: Final = 76  # the entry that begins the snapshot of the clone
+_OFFSITE_SINCE_MS: Final = 1_750_000_133_000  # the time of entry 134
 
 
 def commands() -> Iterator[tuple[str, c.Command]]:
@@ -205,6 +207,31 @@ def commands() -> Iterator[tuple[str, c.Command]]:
     yield admin, PutSecret(first, SealedData(b"a", b"key"), 1)
     extended = replace(first, version=2, entries=(SecretEntry("a", 1, same_since=1), SecretEntry("b", 1)))
     yield admin, PutSecret(extended, SealedData(b"ab", b"key"), 1)
+    yield from _spread_and_platforms()
+    yield admin, RecordImport("docker.io/library/a:1", "amd64", f"sha256:{'3' * 64}", f"sha256:{'4' * 64}")
+    yield from _saved_apps()
+    yield "system/volumes", PruneVolumeRepository("shop", _REPOSITORY, "a")
+    pruned = VolumeTaskStatus(f"prune-{_REPOSITORY}-64-138", VolumeTaskState.DONE, size_bytes=1, message="versioned")
+    yield node, RecordVolumeTask("a", pruned)
+    other = SnapshotDestination("https://s3.example.com", "", "other", "home", "offsite/3")
+    yield admin, SetOffsiteTarget(OffsiteTarget(other), (SealedKey(other.secret, "", b"1", 0),), ("offsite/2",))
+
+
+def _spread_and_platforms() -> Iterator[tuple[str, c.Command]]:
+    web = replace(_db("web:1"), metadata=s.Metadata("web", "shop"), admission=Admission(policies_revision=42))
+    spread = s.Placement(spread=(s.SpreadConstraint("node", 1),))
+    yield "user/admin", web
+    yield "user/admin", replace(web, spec=replace(web.spec, placement=spread))
+    yield "system/images", c.RecordPlatforms("shop", "web", 2, {"linux/arm/v7": "web:1"})
+
+
+def _saved_apps() -> Iterator[tuple[str, c.Command]]:
+    to = SnapshotDestination("https://s3.example.com", "", "backups", "home", "offsite/2")
+    yield "user/admin", SetOffsiteTarget(OffsiteTarget(to), (SealedKey(to.secret, "", b"1", 0),))  # 134
+    yield "system/volumes", ScheduleVolumeSnapshot("shop", "clone", 60_000)
+    yield "system/volumes", BeginVolumeSnapshot("shop", "clone.19700101-0001")
+    saved, gone = SavedApp("shop", "shop", 1, 2, 3, "digest"), SavedApp("shop", "old", 1)
+    yield "system/offsite", RecordSavedApps(_OFFSITE_SINCE_MS, (saved,), (gone,))
 
 
 def _platforms_and_webhooks() -> Iterator[tuple[str, c.Command]]:

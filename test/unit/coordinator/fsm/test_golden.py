@@ -72,7 +72,7 @@ def _fields_set(value):
     elif isinstance(value, tuple | list | Mapping):
         for each in value.values() if isinstance(value, Mapping) else value:
             yield from _fields_set(each)
-    elif isinstance(value, msgspec.Struct):
+    elif isinstance(value, msgspec.Struct) and not dataclasses.is_dataclass(value):  # `quick_frozen` makes both
         for name in json.loads(msgspec.json.encode(value)).keys() & set(value.__struct_fields__):
             yield f"{type(value).__name__}.{name}"
             yield from _fields_set(getattr(value, name))
@@ -92,18 +92,21 @@ def test_every_declared_field_is_set_in_a_golden_log():
     found |= {f"workflow:{name}" for name in _fields_set(workflow_formats.SPECS)}
     found |= {"workflow:WorkloadSpec.share_process_namespace", "workflow:Rollout.on_delete"}  # a job step refuses them
     found.add("workflow:VolumeTemplate.protection")  # a job has no ordinals
-    found.add("Upgrade.metadata")  # the only record has a fixed name
+    found |= {f"workflow:BatchWorker.{name}" for name in ("workflow", "version", "each")}  # only the engine sets them
+    found |= {"Upgrade.metadata", "FabricProtection.metadata"}  # the only record has a fixed name
+    found.add("VolumeTransfer.unfenced")  # needs the indexes of a restored log
     found.add("json:Header.format")  # only format 0 exists, which is the default
     found |= {name for name in declared if name.startswith("IngressStatus.")}  # never stored
     found |= {name for name in declared if name.startswith("StandbyStatus.") and "message" not in name}  # never stored
     found |= {
         "SnapshotSchedule.volumes",
+        "VolumeSnapshotStatus.location_warning",
         *(f"VolumeStatus.{name}" for name in ("schedule", "snapshots", "check", "snapshot_obstacle", "snapshot_days")),
     }
     for log in LOGS.values():
         for data, state in zip(log, golden_log.replay(log), strict=True):
             found.update(_fields_set([list(state.table(table.record).values()) for table in TABLES]))
-            found.update(_fields_set([*state.workloads.values(), *state.nodes.values()]))
+            found.update(_fields_set([*state.workloads.values(), *state.nodes.values(), *state.users.values()]))
             with contextlib.suppress(ValueError):
                 found.update(_fields_set(log_entry.decode(data)))
     assert declared <= found, f"set each in a log of test/support/golden: {sorted(declared - found)}"
