@@ -34,6 +34,9 @@ def mounted(image: Path, place: Path) -> Iterator[None]:
         yield
     finally:
         subprocess.run(["umount", place], check=True)
+        # A mount namespace that began meanwhile still has the file system, and the next mount would get that one.
+        if subprocess.check_output(["losetup", "--associated", image]):
+            shutil.copyfile(image, image.with_suffix(".copy")).replace(image)
 
 
 def new_image(path: Path, size_bytes: int) -> Path:
