@@ -8,16 +8,19 @@ from collections import Counter
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import AbstractContextManager, contextmanager
 from pathlib import Path
-from typing import Any
+from typing import Any, Final
 
 from cloudless.aio.clock import SystemClock
 from cloudless.api import rpc
 from cloudless.client._calls.transport import Transport
 from cloudless.console.local import LocalHost
+from cloudless.coordinator.volumes.protection.state import SetDefaultProtection
 from cloudless.testing.changes import sequence
 from cloudless.testing.changes.stage import ROWS, Container, Facts, Reach
 from cloudless.testing.network.git_servers import Repository, git_daemon
 from cloudless.testing.sim.served.fabric import ServedFabric, served_fabric
+
+_UNPROTECTED_EVERY: Final = 5  # one seed in so many has no default protection, like a fabric of an earlier release
 
 
 class _ConsoleHost(LocalHost):
@@ -130,4 +133,6 @@ def run_seed(
         tempfile.TemporaryDirectory(dir=shared if shared.is_dir() else None) as scratch,
         served_fabric(seed, Path(scratch), trace if verbose else None) as fabric,
     ):
+        if seed % _UNPROTECTED_EVERY != _UNPROTECTED_EVERY - 1:
+            fabric.run(fabric.world.write(SetDefaultProtection(copies=True), request_id="protection"))
         return sequence.run(SimulatedStage(fabric), Path(scratch, "user"), seed, steps=steps, trace=trace)
