@@ -132,7 +132,7 @@ def test_a_refused_token_is_reported(fabric, user: OrdinaryUser) -> None:
     done = user.run("sh", stdin=made["command"].replace("--name other", "--name wrong"))
     assert done.returncode == 1
     assert "the agent does not start" in done.stderr
-    assert "enrollment.refused" in done.stderr
+    assert "admits nodes named other, not wrong" in done.stderr
     uninstall(fabric, user)
 
 
