@@ -196,8 +196,8 @@ def test_a_node_and_then_the_coordinators_are_lost(operator: Operator, tmp_path:
         added.callback(fabric.stop, f"agent-{replacement.name}")
         operator.follow(fabric, NODE, host=lambda _: fabric.start_agent(replacement))
         fabric.wait_for(lambda: replacement.name in fabric.ready_nodes(), what="the new machine")
-        # The step for a lost coordinator is the one that is followed below.
-        assert operator.left[NODE].pop(0) == operator.left[EVERY][0]
+        # The step for a lost coordinator is the one that is followed below, for a machine that also runs replicas.
+        assert operator.left[NODE].pop(0) == [f"{line} --dedicated --console" for line in operator.left[EVERY][0]]
         operator.follow(fabric, NODE, **{"--node pi": f"--node {lost}"})
         assert set(rows(fabric)) <= {"second", "last"}
         operator.follow(fabric, NODE, **{"remove pi": f"remove {lost}"})
