@@ -340,6 +340,8 @@ def _switch(t: Transition, members: Members) -> None:
 
 def _vacated_node(state: State, volume: PersistentVolume, copy: PersistentVolume) -> str:
     """Where the next default standby may go when `copy` replaces the volume, if no workload's rules say so."""
+    if transfer_of(volume).kind is RESTORE:  # the files may be those of another volume
+        return ""
     if is_standby(copy) and has_default_standby(state, volume) and not mounts.users(state, *TABLE.key(volume)):
         return volume.status.node_id
     return volume.status.vacated_node

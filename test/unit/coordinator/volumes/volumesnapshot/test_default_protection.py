@@ -168,6 +168,18 @@ def test_deleting_a_workload_does_not_send_its_data_to_a_node_that_it_excluded(f
     assert _copies(fabric)[0] == []
 
 
+def test_restored_files_of_another_volume_do_not_go_to_the_vacated_node(fabric):
+    fabric.do(DeleteWorkload(NAMESPACE, "db"))
+    fabric.drain("a")
+    fabric.declare("other", replace(SPEC, node="b"))
+    fabric.write("other", "private")
+    fabric.snapshot("other", "theirs")
+    fabric.ask(TransferKind.RESTORE, "data", snapshot="theirs")
+    fabric.do(UpdateNode("a", cordoned=False, draining=False))
+    fabric.advance(MINUTE)
+    assert (fabric.read("data"), _copies(fabric)[0]) == ("private", [])
+
+
 def test_no_snapshot_is_taken_while_a_holder_may_not_have_the_data(fabric):
     fabric.join("c", info=syncer())
     fabric.do(UpdateNode("c", set_taints=(Taint("guest", "", s.TaintEffect.NO_SCHEDULE),)))
