@@ -43,7 +43,7 @@ def obstacle(state: State, volume: PersistentVolume) -> str:
     namespace, members = volume.metadata.namespace, _members(state)
     if len(members) < 2:
         return "fewer than two nodes lend disk space for objects"
-    users = mounts.users(state, namespace, volume.metadata.name)
+    users = mounts.governing(state, namespace, volume.metadata.name)
     for node_id in dict.fromkeys((volume.status.node_id, *(each.node_id for each in members))):
         node = state.nodes.get(node_id)
         if node is not None and node.device.metered:

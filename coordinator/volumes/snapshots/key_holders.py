@@ -19,7 +19,7 @@ def obstacle(state: State, node: Node, namespace: str, name: str) -> str:
     volume = state.table(PersistentVolume).get((namespace, name))
     if volume is not None and volume.status.node_id == node.id:
         return ""
-    return broken_rule(node, namespace, mounts.users(state, namespace, name))
+    return broken_rule(node, namespace, mounts.governing(state, namespace, name))
 
 
 def pruners(state: State, repository: VolumeRepository) -> list[str]:

@@ -10,6 +10,7 @@ from cloudless.api.v1.convert import decode
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.volumes.core import transfers
 from cloudless.coordinator.volumes.core.inventory import claims, has_volumes, may_mount, mounting
+from cloudless.coordinator.volumes.core.snapshots import origin_of
 from cloudless.coordinator.workflows.core.records import WorkflowVersion
 from cloudless.core.model import WorkloadRecord
 from cloudless.core.spec import Metadata, WorkloadSpec
@@ -22,6 +23,16 @@ def users(state: State, namespace: str, volume: str) -> list[WorkloadRecord]:
     """A step is given as the job that it would create."""
     steps = (each for each in _steps(state, namespace) if may_mount(each.metadata.name, each.spec, volume))
     return [*mounting(state, namespace, volume), *steps]
+
+
+def governing(state: State, namespace: str, name: str) -> list[WorkloadRecord]:
+    """Those whose placement rules say where the volume's files may go: its users, or while it has none, the users of
+    the volume whose snapshot it was cloned or restored from."""
+    if found := users(state, namespace, name):
+        return found
+    volume = state.table(PersistentVolume).get((namespace, name))
+    origin = origin_of(state, namespace, volume.status.fill.snapshot) if volume and volume.status.fill else ""
+    return users(state, namespace, origin) if origin else []
 
 
 def title(user: WorkloadRecord) -> str:

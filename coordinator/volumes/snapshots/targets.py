@@ -155,6 +155,9 @@ class TargetRequirements:
         for name, record in self._everyone.items():
             if name not in running and (why := self._idle_obstacle(record, node)):
                 return f"{mounts.title(record)} could not run there: {why}"
+        for each in self._members:
+            if why := key_holders.obstacle(self._state, node, *TABLE.key(each)):
+                return why
         everyone = (*self._users, *self._other_arrivals(node))
         asked = (resources.fragment_of(record.spec) for record, count in everyone for _ in range(count))
         used = resources.plus(self._state.reserved.get(node.id, resources.NOTHING), resources.total(asked))

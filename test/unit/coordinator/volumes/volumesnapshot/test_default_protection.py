@@ -180,6 +180,34 @@ def test_restored_files_of_another_volume_do_not_go_to_the_vacated_node(fabric):
     assert (fabric.read("data"), _copies(fabric)[0]) == ("private", [])
 
 
+def _restore_private_files(fabric):
+    """The unused `data` gets the files of a volume whose workload excludes b."""
+    fabric.do(DeleteWorkload(NAMESPACE, "db"))
+    fabric.do(UpdateNode("a", set_labels={"private": "true"}))
+    fabric.declare("other", SPEC)
+    fabric.put("vault", replace(using("other"), placement=s.Placement(node_selector={"private": "true"})))
+    fabric.settle()
+    fabric.write("other", "private")
+    fabric.snapshot("other", "theirs")
+    fabric.ask(TransferKind.RESTORE, "data", snapshot="theirs")
+    fabric.advance(HOUR)
+    assert fabric.read("data") == "private"
+
+
+def test_the_standby_of_an_unused_volume_does_not_get_restored_files_that_its_node_may_not_have(fabric):
+    _restore_private_files(fabric)
+    assert _copies(fabric)[0] == []
+
+
+def test_a_drain_takes_restored_files_only_where_the_rules_of_their_origin_permit(fabric):
+    _restore_private_files(fabric)
+    fabric.join("c", info=syncer(10 * GIB))
+    fabric.do(UpdateNode("c", set_labels={"private": "true"}))
+    fabric.drain("a")
+    fabric.advance(HOUR)
+    assert (fabric.volume("data").status.node_id, fabric.read("data")) == ("c", "private")
+
+
 def test_no_snapshot_is_taken_while_a_holder_may_not_have_the_data(fabric):
     fabric.join("c", info=syncer())
     fabric.do(UpdateNode("c", set_taints=(Taint("guest", "", s.TaintEffect.NO_SCHEDULE),)))
