@@ -216,6 +216,17 @@ def commands() -> Iterator[tuple[str, c.Command]]:
     other = SnapshotDestination("https://s3.example.com", "", "other", "home", "offsite/3")
     yield admin, SetOffsiteTarget(OffsiteTarget(other), (SealedKey(other.secret, "", b"1", 0),), ("offsite/2",))
 
+    # The first entries for these are rejected, because they lack the admission that a policy requires.
+    admitted = Admission(policies_revision=42)
+    yield system, c.PutWorkload(s.Metadata("map-a-9", "shop"), warm, admission=admitted)
+    yield admin, c.PutWorkload(s.Metadata("parts", "shop"), parts, admission=admitted)
+    started = m.JobRun(1, 1, started_at_ms=1, phase=m.RunPhase.RUNNING)
+    yield system, c.ApplyPlan("shop", "parts", runs=(started,), replicas=(second,), policies_revision=42)
+    yield system, c.ApplyPlan("shop", "parts", runs=(run,), policies_revision=42)
+    own = s.Volume("data", persistent=s.PersistentVolumeSource(per_replica=s.VolumeTemplate(protection="none")))
+    cache = replace(_db("redis:7").spec, ordinals=s.Ordinals(), volumes=(own,))
+    yield admin, c.PutWorkload(s.Metadata("redis", "shop"), cache, admission=admitted)
+
 
 def _spread_and_platforms() -> Iterator[tuple[str, c.Command]]:
     web = replace(_db("web:1"), metadata=s.Metadata("web", "shop"), admission=Admission(policies_revision=42))
