@@ -6,7 +6,7 @@ reference. Map iteration order is arbitrary; code whose result depends on order 
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import field
 from typing import Any, Final, TypeAlias, TypeVar
 
@@ -121,7 +121,8 @@ class State:
     coordinators: Map[str, Coordinator]  # includes removed coordinators, whose ids are never reused
     events: BoundedLog[Event]
     results: DedupCache
-    tables: Map[type, TableContents[Any]]  # by record type; no entry: no records, and epoch 0
+    # By record type; no entry: no records, and epoch 0. Copied for each change, because a class is no key for a `Map`.
+    tables: Mapping[type, TableContents[Any]]
     # Indexes
     replicas_by_node: Map[str, Ids]  # nodes without replicas have no entry
     replicas_by_workload: Map[WorkloadKey, Ids]
@@ -154,7 +155,7 @@ class State:
             coordinators=Map(),
             events=BoundedLog(EVENTS_MAX),
             results=DedupCache(BoundedLog(RESULTS_MAX)),
-            tables=Map(),
+            tables={},
             replicas_by_node=Map(),
             replicas_by_workload=Map(),
             making_room=Map(),
@@ -287,8 +288,10 @@ class State:
     def with_table(self, table: Table[R], records: Map[Key, R], *, epoch: int) -> State:
         """Replaces a table's contents. Empty tables are dropped, so that a state equals its restored snapshot."""
         if records or epoch:
-            return replace(self, tables=self.tables.set(table.record, TableContents(table, records, epoch)))
-        return replace(self, tables=self.tables.delete(table.record)) if table.record in self.tables else self
+            return replace(self, tables={**self.tables, table.record: TableContents(table, records, epoch)})
+        if table.record not in self.tables:
+            return self
+        return replace(self, tables={key: each for key, each in self.tables.items() if key is not table.record})
 
     def with_outcome(self, events: Sequence[Event], remembered: RememberedResult | None, rows_index: int = 0) -> State:
         """Records an entry's events and result, and may evict the oldest of each. The result's request id must be new;

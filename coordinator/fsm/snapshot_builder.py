@@ -116,7 +116,7 @@ class StateBuilder:
             coordinators=self._coordinators.finish(),
             events=self._events,
             results=self._results,
-            tables=Map(),
+            tables={},
             replicas_by_node=Map({node_id: ids.finish() for node_id, ids in self._by_node.items()}),
             replicas_by_workload=Map({key: ids.finish() for key, ids in self._by_workload.items()}),
             making_room=Map({node_id: ids.finish() for node_id, ids in self._making_room.items()}),
