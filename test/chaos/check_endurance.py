@@ -31,6 +31,7 @@ from cloudless.testing.fabric import require_containerd, running_fabric
 from cloudless.testing.fixtures.registry import DebianRegistry, running
 from cloudless.testing.fixtures.seaweedfs import external_s3
 from cloudless.testing.missing import missing
+from cloudless.testing.network.git_servers import Repository
 from cloudless.testing.soak import chaos_seed
 from cloudless.testing.waiting import until
 
@@ -91,6 +92,8 @@ def test_the_guarantees_hold_and_the_footprint_levels_off(tmp_path):
         )
         residents = Residents(fabric, tmp_path, s3)
         residents.move_in(registry)
+        notes, stage = Repository(tmp_path / "notes"), setting.EnduranceStage(fabric, plans, registry, "", absent)
+        residents.follow(notes, stack.enter_context(stage.serve_git(notes)), registry)
         visitor = Visitor(https_port, fabric.ctl("cluster", "ca", "bundle").stdout, absent)
         stack.enter_context(visitor.visiting())
         counts, samples, began_s, is_rotated = Counter(), [], time.monotonic(), False

@@ -27,6 +27,9 @@ SETTINGS: Final = {
     "backup-interval": "5m",
     "backup-keep": "2",
     "backup-default-protection": "true",
+    # With the defaults, an hour would end before the log is first compacted.
+    "store-snapshot-entries": "2000",
+    "store-segment": "1Mi",
 }
 _FROZEN_LEADER_S: Final = 5
 # The lifetime of an ingress's certificate is not a setting.

@@ -31,6 +31,7 @@ from cloudless.testing.endurance.fabric import LASTING_NODE, LEASE
 from cloudless.testing.endurance.visitor import PAGE, PRIVATE, PUBLIC
 from cloudless.testing.fixtures.registry import DebianRegistry, make_image, make_layer, shell_layer
 from cloudless.testing.fixtures.seaweedfs import ExternalS3
+from cloudless.testing.network.git_servers import Repository
 from cloudless.testing.waiting import until
 
 _PATIENCE_S: Final = 300
@@ -77,6 +78,12 @@ class Residents:
         (dags := self._directory / "dags").mkdir()
         (dags / "ledger.py").write_text(_DAG.format(start=datetime.now().astimezone().isoformat()))
         here(self._fabric, "apply", "-f", str(dags), variables=dict(os.environ))
+
+    def follow(self, repository: Repository, url: str, registry: DebianRegistry) -> None:
+        """The first app from Git makes the leader load more code, which would look like a leak if it came late."""
+        compose = {"services": {"notes": {"image": f"{registry.address}/home:1"}}}
+        repository.push("Add the notes", {"compose.yaml": json.dumps(compose)})
+        self._fabric.ctl("app", "follow", "notes", url, _TIMEOUT)
 
     def start_batch(self, number: int) -> Callable[[], None]:
         """Returns the function that collects and checks its results."""
