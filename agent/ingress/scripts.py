@@ -64,7 +64,12 @@ function Reset:http_end(txn, message)
 end
 
 function Reset:end_analyze(txn, channel)
-  if channel:is_resp() then txn:done({status = 0}) end
+  if channel:is_resp() then
+    -- HAProxy takes the end of txn:done for a request to wait, and would call this again for ever.
+    self.end_analyze = false
+    filter.wake_time(1)
+    txn:done({status = 0})
+  end
 end
 
 core.register_filter("reset_cut", Reset, function(reset) return reset end)

@@ -12,6 +12,7 @@ from pathlib import Path
 import grpc
 import pytest
 
+from cloudless.agent.ingress import processes
 from cloudless.api.v1.ingress_table_pb2 import IngressCertificate
 from cloudless.testing.missing import missing
 from cloudless.testing.network.certificates import self_signed
@@ -31,7 +32,7 @@ FRAMED = [name for name in FRAMINGS if name != "unframed"]
 
 @contextlib.asynccontextmanager
 async def replica() -> AsyncIterator[int]:
-    """`/FRAMING/ENDING` sends the first half, and then completes, closes, resets or stalls."""
+    """`/FRAMING/ENDING` sends the first half, and then completes, closes, resets, stalls or continues for ever."""
 
     async def answer(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         with contextlib.closing(writer), contextlib.suppress(OSError):
@@ -44,6 +45,10 @@ async def replica() -> AsyncIterator[int]:
                 writer.get_extra_info("socket").setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
             elif ending == "stall":
                 await reader.read()
+            while ending == "continue":
+                writer.write(b"2\r\nab\r\n")
+                await writer.drain()
+                await asyncio.sleep(0.05)
 
     async with await asyncio.start_server(answer, "127.0.0.1") as server:
         yield server.sockets[0].getsockname()[1]
@@ -54,8 +59,8 @@ def certificate(*hosts: str) -> IngressCertificate:
     return IngressCertificate(id="c", hosts=hosts, chain_pem=data["tls.crt"].decode(), key_pem=data["tls.key"].decode())
 
 
-async def curl(url: str, version: str, port: int, shown: str = "%{exitcode}") -> str:
-    options = ("-skfo/dev/null", "--compressed", version, "--connect-to", f"::127.0.0.1:{port}")
+async def curl(url: str, version: str, port: int, shown: str = "%{exitcode}", patience_s: int = 120) -> str:
+    options = ("-skfo/dev/null", f"-m{patience_s}", "--compressed", version, "--connect-to", f"::127.0.0.1:{port}")
     return await output("curl", *options, "-w", shown, url)
 
 
@@ -81,6 +86,24 @@ async def test_only_a_complete_response_is_a_success(ingress: LocalIngress) -> N
         statuses = await asyncio.gather(*(curl(*each) for each in asked))
     succeeded = [each for each, status in zip(asked, statuses, strict=True) if status == "0"]
     assert succeeded == [each for each in asked if each[0].endswith("/complete")]
+
+
+@pytest.mark.parametrize("ending", ["close", "reset", "stall", "continue"])
+@pytest.mark.parametrize("scheme", ["http", "https"])
+async def test_a_cut_response_leaves_no_stream_in_the_proxy(ingress: LocalIngress, scheme: str, ending: str) -> None:
+    """With `continue` it is the client that leaves, as a browser leaves an event stream."""
+    if require_haproxy().version < (2, 6):
+        missing("HAProxy 2.6; older ones offer HTTP/2 only for gRPC")
+    at, version = (ingress.port, "--http2-prior-knowledge") if scheme == "http" else (ingress.https_port, "--http2")
+    async with replica() as port:
+        ingress.serve("files", port)
+        served = route("x.test", service="files", timeout_ms=200 if ending == "stall" else 60_000)
+        await ingress.apply(served, certificates=[certificate("x.test")])
+        url, directory = f"{scheme}://x.test/between-chunks/{ending}", ingress.node.proxy.generation.directory
+        assert await curl(url, version, at, patience_s=1 if ending == "continue" else 60) != "0"
+        async with asyncio.timeout(10):
+            while f"fe={scheme} " in await processes.ask(directory, ["show sess"]):  # noqa: ASYNC110
+                await asyncio.sleep(0.1)
 
 
 async def test_http2_resets_only_the_stream_that_was_cut(ingress: LocalIngress) -> None:
