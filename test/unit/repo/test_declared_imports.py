@@ -20,6 +20,7 @@ TOOLS = {
     "packageurl": "packageurl-python",
     "rattler": "py-rattler",
 }
+UNINSTALLED = {"backports": "backports-zstd"} if sys.version_info >= (3, 14) else {}
 STANDARD = {*sys.stdlib_module_names, "compression", "cloudless"}  # `compression` is new in Python 3.14
 
 
@@ -37,7 +38,7 @@ def test_every_import_is_declared():
     project = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]
     extras = [each for name, listed in project["optional-dependencies"].items() if name != "dev" for each in listed]
     declared = {canonicalize_name(Requirement(each).name) for each in (*project["dependencies"], *extras)}
-    providers = {**metadata.packages_distributions(), **{name: [tool] for name, tool in TOOLS.items()}}
+    providers = {**metadata.packages_distributions(), **{name: [tool] for name, tool in (TOOLS | UNINSTALLED).items()}}
     # The runtime of DAG files runs in their image, with Airflow's packages.
     files = [file for file in package_files(ROOT) if file.endswith(".py") and "/airflow_runtime/" not in file]
     found = {name: file for file in files for name in imported(ROOT / file)}

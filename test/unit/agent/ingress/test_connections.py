@@ -149,13 +149,19 @@ async def test_a_cookie_keeps_its_replica_until_that_leaves(ingress: LocalIngres
 
 async def test_without_a_timeout_a_request_ends_when_its_client_leaves(ingress: LocalIngress) -> None:
     accepted: asyncio.Queue[tuple[asyncio.StreamReader, asyncio.StreamWriter]] = asyncio.Queue()
-    async with asyncio.timeout(60), await asyncio.start_server(lambda *ends: accepted.put(ends), "127.0.0.1") as server:
+
+    async def accept(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        with contextlib.suppress(OSError, asyncio.IncompleteReadError):
+            if (await reader.readuntil(b"\r\n\r\n")).startswith(b"GET /asked "):
+                return await accepted.put((reader, writer))
+        return writer.close()  # one of the ingress's checks
+
+    async with asyncio.timeout(60), await asyncio.start_server(accept, "127.0.0.1") as server:
         ingress.serve("a", server.sockets[0].getsockname()[1])
         await ingress.apply(*routes_from(site("x.test", timeout="none"), site("y.test", rule={"service": "b"})))
-        asking = asyncio.create_task(ask(ingress.port, "x.test"))
+        asking = asyncio.create_task(ask(ingress.port, "x.test", "/asked"))
         reader, writer = await accepted.get()
         with contextlib.closing(writer), contextlib.suppress(ConnectionResetError):
-            await reader.readuntil(b"\r\n\r\n")
             asking.cancel()
             assert await reader.read() == b""
         reader, writer = await asyncio.open_connection("127.0.0.1", ingress.port)
