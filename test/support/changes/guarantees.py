@@ -9,6 +9,7 @@ from typing import Final
 from cloudless.api.v1 import control_pb2 as pb
 from cloudless.core.model import RolloutPhase, WorkloadPhase
 from cloudless.core.sleep import SLEEP
+from cloudless.resources.volume.transfer import PAUSED, TransferPhase
 from cloudless.resources.volumesnapshot.model import SnapshotPhase, VolumeSnapshot
 from cloudless.testing.changes.project import CONTESTED, UNTRACKED, Project
 from cloudless.testing.changes.source import MOUNTS, Source
@@ -16,6 +17,7 @@ from cloudless.testing.changes.stage import DB, ROWS, WEB, Container, Facts, Rea
 
 _LOOK_S: Final = 3.0
 _CALM_LOOKS: Final = 3
+_MOVING: Final = (TransferPhase.COPYING, *PAUSED)
 
 
 class Breach(AssertionError):
@@ -29,6 +31,7 @@ class Observation:
     protections: dict[str, str]  # each volume, schedule, standby and user's snapshot, with its volume
     ready: dict[str, int]  # replicas by workload, as its status claims
     reports_failure: bool  # of a rollout
+    is_moving: bool  # a volume is, so its replicas may stop at any moment
 
     def of(self, role: str) -> list[Container]:
         return [each for each in self.containers if each.role == role]
@@ -40,7 +43,8 @@ def observe(project: Project) -> Observation:
     if asleep := [each.metadata.name for each in workloads if each.status.phase is WorkloadPhase.SLEEPING]:
         request = pb.StartWorkloadsRequest(namespace=project.stage.namespace, names=asleep, reason=SLEEP)
         project.client.call(request, pb.StartWorkloadsResponse)
-    for name, volume in project.volumes().items():
+    volumes = project.volumes()
+    for name, volume in volumes.items():
         protections[f"volume {name}"] = name
         if volume.spec.snapshots and volume.spec.snapshots.schedule:
             protections[f"the schedule of {name}"] = name
@@ -51,7 +55,8 @@ def observe(project: Project) -> Observation:
             protections[f"snapshot {each.metadata.name}"] = each.spec.volume
     ready = {each.metadata.name: each.status.ready for each in workloads}
     failed = any(each.rollout and each.rollout.phase is RolloutPhase.FAILED for each in workloads)
-    return Observation(project.stage.containers(), project.stage.reach(), protections, ready, failed)
+    moving = any(each.status.transfer and each.status.transfer.phase in _MOVING for each in volumes.values())
+    return Observation(project.stage.containers(), project.stage.reach(), protections, ready, failed, moving)
 
 
 def check(project: Project, before: Observation) -> Observation:
@@ -80,7 +85,7 @@ def _settled(project: Project, before: Observation) -> Observation:
         stage.check()
         if now.reach > project.reach:
             raise Breach(f"Reach: the port is open to {now.reach.name}, and the user asked for {project.reach.name}")
-        calm, last = calm + 1 if now == last else 1, now
+        calm, last = calm + 1 if now == last and not now.is_moving else 1, now
         if calm >= _CALM_LOOKS or stage.now_s() > end_s:
             breach = next(_breaches(project, before, now), "")
             if not breach:
