@@ -102,7 +102,7 @@ async def test_a_cut_response_leaves_no_stream_in_the_proxy(ingress: LocalIngres
         url, directory = f"{scheme}://x.test/between-chunks/{ending}", ingress.node.proxy.generation.directory
         assert await curl(url, version, at, patience_s=1 if ending == "continue" else 60) != "0"
         async with asyncio.timeout(10):
-            while f"fe={scheme} " in await processes.ask(directory, ["show sess"]):  # noqa: ASYNC110
+            while f"fe={scheme} " in await processes.ask(directory, ["show sess"]):
                 await asyncio.sleep(0.1)
 
 
