@@ -65,7 +65,7 @@ end
 
 function Reset:end_analyze(txn, channel)
   if channel:is_resp() then
-    -- HAProxy takes the end of txn:done for a request to wait, and would call this again for ever.
+    -- HAProxy keeps the stream waiting after txn:done. Wake it, and do not run a second time.
     self.end_analyze = false
     filter.wake_time(1)
     txn:done({status = 0})

@@ -121,7 +121,7 @@ class State:
     coordinators: Map[str, Coordinator]  # includes removed coordinators, whose ids are never reused
     events: BoundedLog[Event]
     results: DedupCache
-    # By record type; no entry: no records, and epoch 0. Copied for each change, because a class is no key for a `Map`.
+    # By record type; no entry: no records, and epoch 0. A dict, because a class cannot be a key of a `Map`.
     tables: Mapping[type, TableContents[Any]]
     # Indexes
     replicas_by_node: Map[str, Ids]  # nodes without replicas have no entry
