@@ -18,6 +18,7 @@ from cloudless.testing.missing import missing
 from cloudless.testing.network.certificates import self_signed
 from cloudless.testing.network.echo_server import grpc_echo
 from cloudless.testing.network.ingress_node import LocalIngress, local_ingress, output, require_haproxy, route
+from cloudless.testing.waiting import eventually
 
 CHUNKED = b"Transfer-Encoding: chunked\r\n\r\n"
 FRAMINGS = {  # the first half of a response, and the second
@@ -101,9 +102,12 @@ async def test_a_cut_response_leaves_no_stream_in_the_proxy(ingress: LocalIngres
         await ingress.apply(served, certificates=[certificate("x.test")])
         url, directory = f"{scheme}://x.test/between-chunks/{ending}", ingress.node.proxy.generation.directory
         assert await curl(url, version, at, patience_s=1 if ending == "continue" else 60) != "0"
-        async with asyncio.timeout(10):
-            while f"fe={scheme} " in await processes.ask(directory, ["show sess"]):
-                await asyncio.sleep(0.1)
+        await eventually(
+            lambda: processes.ask(directory, ["show sess"]),
+            lambda streams: f"fe={scheme} " not in streams,
+            what="the proxy to end the stream",
+            timeout_s=10,
+        )
 
 
 async def test_http2_resets_only_the_stream_that_was_cut(ingress: LocalIngress) -> None:
