@@ -267,7 +267,7 @@ def test_a_coordinator_is_restored_and_members_are_replaced(machine: Machine) ->
 # The CLI of the release in $1, and an `ssh` that runs its commands on this machine.
 OWN_SSH = """
 set -eu
-mkdir /var/tmp/cli
+rm -rf /var/tmp/cli && mkdir /var/tmp/cli # the machine sees what the host has there
 tar -xzf "$1"/cloudless-*-linux-"$2".tar.gz -C /var/tmp/cli
 printf '#!/bin/sh\\nfor last; do :; done\\nexec sh -c "$last"\\n' >/usr/local/bin/ssh
 chmod 755 /usr/local/bin/ssh
