@@ -10,8 +10,10 @@ import contextlib
 import os
 import time
 from collections.abc import Callable, Mapping, Sequence
+from ipaddress import IPv4Address
 from typing import TYPE_CHECKING
 
+from cloudless.agent.network import cut_off
 from cloudless.agent.network.sleep.node import NodeSleep
 from cloudless.agent.network.subnets import Subnets
 from cloudless.agent.overlay.membership import Membership
@@ -172,17 +174,13 @@ class NodeNetwork:
             self.overlay.overlaps = lambda: overlaps.features
 
     async def evict_cut_off(self, evict: Callable[[str, str, str], bool], all_known: asyncio.Event) -> None:
-        """Evicts the replicas whose subnet the host needs, because they have no network. Runs until cancelled."""
-        changed = asyncio.Event()
-        self.subnets.watch(changed.set)
+        """Runs until cancelled."""
         await all_known.wait()
-        while True:
-            changed.clear()
-            residents = self.services.isolation.residents if self.services is not None else {}
-            for replica_id, each in residents.items():
-                if self.subnets.host.needs(subnet := self.subnets.of(each.address)):
-                    evict(replica_id, "Evicted", f"its subnet {subnet} overlaps the network that the node is now in")
-            await changed.wait()
+        await cut_off.evict_cut_off(self.subnets, self._addresses, evict)
+
+    def _addresses(self) -> dict[str, IPv4Address]:
+        residents = self.services.isolation.residents if self.services is not None else {}
+        return {replica_id: each.address for replica_id, each in residents.items()}
 
     @property
     def catalogue(self) -> CatalogueCache | None:

@@ -40,6 +40,7 @@ class Subnets:
         self.refused: tuple[IPv4Network, ...] = ()  # the subnets that would be `own` if the host did not need them
         self.unrouted: tuple[IPv4Network, ...] = ()  # the subnets of peers that are left to the host
         self._allocated: tuple[IPv4Network, ...] = self.own
+        self._confirmed: tuple[IPv4Network, ...] = ()  # as a coordinator has told this process
         self.fabric: tuple[IPv4Network, ...] = ()  # traffic to these networks is not masqueraded
         self.used: frozenset[IPv4Network] = frozenset()  # the subnets in which replicas currently have addresses
         self.chunk_port = 0  # the chunk server's port on this node's first address; 0: none
@@ -72,6 +73,21 @@ class Subnets:
             self._given.clear()
         if before != (self.own, self.refused, self.fabric, self.host, self.unrouted):
             self._tell()
+
+    def confirm(self, own: Iterable[IPv4Network]) -> None:
+        """Records the subnets that a coordinator has just named. Until then, replicas may start in one that is not this
+        node's: `configured`, `LOCAL`, or the stored one of a node that was removed and has joined again."""
+        before, self._confirmed = self._confirmed, tuple(own)
+        if before != self._confirmed and any(map(self.why_cut_off, self.used)):
+            self._tell()
+
+    def why_cut_off(self, subnet: IPv4Network) -> str:
+        """Why replicas in this subnet are unreachable; empty if they are not known to be."""
+        if self.host.needs(subnet):
+            return f"its subnet {subnet} overlaps the network that the node is now in"
+        if self._confirmed and not any(map(subnet.overlaps, self._confirmed)):
+            return f"its address is in {subnet}, but the node was given {self._confirmed[0]}"
+        return ""
 
     @property
     def on_bridge(self) -> frozenset[IPv4Network]:

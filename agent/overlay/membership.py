@@ -158,6 +158,7 @@ class Membership:
         self._stored.append([message])
         self._put(message)
         self._take(self.subnets.host)
+        self.subnets.confirm(map(IPv4Network, self._map.get(self.node_id, NetworkPeer()).subnets))
 
     def _put(self, message: NetworkMap) -> None:
         if message.full:

@@ -38,6 +38,12 @@ def test_invariants_hold_and_the_fabric_converges(first):
     assert counts["faults"] > 5 * CHUNK
 
 
+def test_a_node_that_joins_again_keeps_no_replica_in_its_former_subnet():
+    lines = []
+    run_seed(196, trace=lines.append)
+    assert [line for line in lines if "but the node was given" in line]
+
+
 @pytest.mark.parametrize("seed", variations([1, 4]))
 def test_volumes_have_one_writer_and_are_not_lost(seed):
     """Seed 1 once started an ordinal's successor while the evicted replica still had its grace period."""

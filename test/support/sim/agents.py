@@ -253,6 +253,7 @@ class SimAgent(Host):
             network.sleep.ask = session.wake
             self.spawn(network.membership.run())
             self.spawn(network.catalogue.keep())
+            self.spawn(network.evict_cut_off(self.device, supervisor))
         if isinstance(world.volumes, TransferChecks):
             self.spawn(SimTasks(self, supervisor.volumes, world.volumes, rng).run())
         self.spawn(supervisor.run())

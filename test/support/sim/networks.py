@@ -11,10 +11,12 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 from cloudless.agent.network.catalogue import CatalogueCache
+from cloudless.agent.network.cut_off import evict_cut_off
 from cloudless.agent.network.sleep.node import NodeSleep
 from cloudless.agent.network.subnets import Subnets
 from cloudless.agent.overlay.membership import Membership
 from cloudless.agent.runtime_api import Sandbox, SandboxView
+from cloudless.agent.supervisor.supervisor import Supervisor
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.network.core.address_owners import address_owners_of
 from cloudless.coordinator.network.services.state import PutService
@@ -69,6 +71,14 @@ class NodeNetwork:
         """Loads the state that the agent saved before it terminated."""
         self.membership.load()
         self.catalogue.load()
+
+    async def evict_cut_off(self, device: FakeDevice, supervisor: Supervisor) -> None:
+        def addresses() -> dict[str, IPv4Address]:
+            views = {replica_id: held.view for replica_id, held in device.sandboxes.items()}
+            return {replica_id: IPv4Address(view.address) for replica_id, view in views.items() if view.address}
+
+        await supervisor.ready.wait()
+        await evict_cut_off(self.subnets, addresses, supervisor.evict)
 
     def home(self, address: str) -> str:
         """The node to which this one routes the address; empty if there is none. Starts a lookup, as a packet does."""

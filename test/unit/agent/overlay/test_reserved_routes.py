@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
+from collections.abc import AsyncIterator
 from ipaddress import IPv4Address, IPv4Network
 from pathlib import Path
 from types import SimpleNamespace
@@ -11,8 +13,8 @@ import pytest
 from structlog.testing import capture_logs
 
 from cloudless.agent.network import subnets as subnets_module
+from cloudless.agent.network.cut_off import evict_cut_off
 from cloudless.agent.network.subnets import Subnets
-from cloudless.agent.node_network import NodeNetwork
 from cloudless.agent.overlay.membership import Membership
 from cloudless.agent.overlay.overlaps import Overlaps
 from cloudless.api.v1.session_pb2 import NetworkMap, NetworkPeer
@@ -111,15 +113,50 @@ def test_peer_subnets_that_overlap_reserved_networks_are_dropped(tmp_path: Path)
     assert member.peers["evil"].subnets == peers["evil"]
 
 
+@contextlib.asynccontextmanager
+async def evictions(subnets: Subnets, addresses: dict[str, IPv4Address]) -> AsyncIterator[dict[str, str]]:
+    """The message of each evicted replica."""
+    evicted = {}
+    task = asyncio.create_task(
+        evict_cut_off(subnets, lambda: addresses, lambda name, _, why: evicted.update({name: why}))
+    )
+    await asyncio.sleep(0)
+    try:
+        yield evicted
+    finally:
+        task.cancel()
+
+
+def given(*subnets: str) -> NetworkMap:
+    return NetworkMap(full=True, replicas=PLAN, peers=[NetworkPeer(node_id="n1", subnets=subnets)])
+
+
 async def test_only_replicas_without_a_network_are_evicted(tmp_path) -> None:
     member, _ = node(tmp_path, host("192.168.1.7/24", "192.168.1.1", "10.160.0.0/24"))
-    residents = {name: SimpleNamespace(address=IPv4Address(f"10.160.{at}.9")) for name, at in (("a", 0), ("b", 2))}
-    isolation, evicted, known = SimpleNamespace(residents=residents), [], asyncio.Event()
-    network = SimpleNamespace(subnets=member.subnets, services=SimpleNamespace(isolation=isolation))
-    known.set()
-    task = asyncio.create_task(NodeNetwork.evict_cut_off(network, lambda name, *_: evicted.append(name), known))
-    await asyncio.sleep(0)
-    assert evicted == [], "a VPN's route is no reason"
-    member.keep_clear_of(host("10.160.0.7/24", "10.160.0.1"))
-    assert await eventually(lambda: evicted) == ["a"]
-    task.cancel()
+    member.learn(given("10.160.2.0/24", "10.160.0.0/24"))
+    async with evictions(member.subnets, {"a": IPv4Address("10.160.0.9"), "b": IPv4Address("10.160.2.9")}) as evicted:
+        assert evicted == {}, "a VPN's route is no reason, and neither is a newer subnet"
+        member.keep_clear_of(host("10.160.0.7/24", "10.160.0.1"))
+        assert list(await eventually(lambda: evicted)) == ["a"]
+
+
+@pytest.mark.parametrize("origin", ["stored", "configured", "fallback"])
+async def test_a_replica_is_evicted_from_a_subnet_that_the_node_was_not_given(tmp_path, monkeypatch, origin) -> None:
+    monkeypatch.setattr(subnets_module, "_GIVEN_WITHIN_S", 0)
+    if origin == "stored":
+        node(tmp_path, HostNetworks())
+    subnets = Subnets("10.160.1.0/24" if origin == "configured" else "", mtu=1280)
+    member = Membership("n1", tmp_path, fabric="f", subnets=subnets, addresses=list)
+    member.load()
+    early = await subnets.first()
+    subnets.use(frozenset([early]))
+    addresses = {"early": early[9], "later": IPv4Address("10.160.7.9")}
+    async with evictions(subnets, addresses) as evicted:
+        member.learn(given())
+        await asyncio.sleep(0)
+        assert evicted == {}, "no coordinator has named a subnet yet"
+        member.learn(given("10.160.7.0/24"))
+        why = f"its address is in {early}, but the node was given 10.160.7.0/24"
+        assert await eventually(lambda: evicted) == {"early": why}
+        addresses["slow"] = early[10]
+        await eventually(lambda: "slow" in evicted, what="the eviction of a replica that was attached meanwhile")
