@@ -54,6 +54,7 @@ CALL_TIMEOUT_S = 10.0
 # Creating a task forks, mounts and sets up cgroups; a stalled SD card must not make it time out.
 TASK_TIMEOUT_S = 120.0
 _DEADLINE_SLACK_S = 0.05  # both sides round a deadline, and gRPC caches its clock
+_CONTEXT_ERRORS = ("context canceled", "context deadline exceeded")  # Go's texts
 _MESSAGE_BYTES_MAX = 64 * 2**20
 _LEASE_HOURS = 24  # so that a killed agent's lease expires
 _KEPT_HOURS = 7 * 24  # covers all attempts, because data written while a lease expires is lost
@@ -80,8 +81,10 @@ def translate(error: grpc.aio.AioRpcError, *, deadline_s: float = math.inf) -> C
     """Maps containerd's status to a CloudlessError; an unknown one becomes Internal with containerd's message.
     `deadline_s` is monotonic."""
     details = error.details() or error.code().name
-    # The daemon resets a stream at its deadline. If that arrives before gRPC's own timer fires, the call is CANCELLED.
-    if error.code() is grpc.StatusCode.CANCELLED and time.monotonic() >= deadline_s - _DEADLINE_SLACK_S:
+    # At the deadline, the daemon resets the stream and ends its handler's context. The reset or the handler's error may
+    # arrive before gRPC's own timer fires.
+    has_ended = error.code() is grpc.StatusCode.UNKNOWN and any(text in details for text in _CONTEXT_ERRORS)
+    if (has_ended or error.code() is grpc.StatusCode.CANCELLED) and time.monotonic() >= deadline_s - _DEADLINE_SLACK_S:
         return DeadlineExceeded("containerd: Deadline Exceeded")
     if error.code() is grpc.StatusCode.UNAVAILABLE:
         return Unavailable(
