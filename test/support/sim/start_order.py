@@ -12,6 +12,7 @@ from typing import Final
 
 from cloudless.coordinator.core import commands
 from cloudless.coordinator.core.state import State
+from cloudless.coordinator.workloads.core.preparation import serving_revision
 from cloudless.coordinator.workloads.core.records.start_order import STOPPED
 from cloudless.core import spec as s
 from cloudless.core.model import Replica, ReplicaPhase
@@ -121,7 +122,8 @@ class ChainUsers:
             if name in self._stopped and not record.stopped_by and not placed:
                 self._released.discard(generation)  # a start waits again
             (self._stopped.add if record.stopped_by else self._stopped.discard)(name)
-            if generation not in self._released and any(r.status.phase is phase for r in _newest(state, other)):
+            awaited = _newest(state, other) + (_serving(state, other) if record.history[-1].completed_at_ms else [])
+            if generation not in self._released and any(r.status.phase is phase for r in awaited):
                 self._released.add(generation)
                 self._world.ledger.counts["dependents released"] += 1
             for replica in placed:
@@ -142,3 +144,10 @@ class ChainUsers:
 def _newest(state: State, name: str) -> list[Replica]:
     record = state.workloads.get((NAMESPACE, name))
     return [r for r in state.replicas_of(NAMESPACE, name) if record is not None and r.generation == record.generation]
+
+
+def _serving(state: State, name: str) -> list[Replica]:
+    """The replicas that run while an update is prepared. They satisfy a dependent that only starts again."""
+    record = state.workloads.get((NAMESPACE, name))
+    revision = serving_revision(record) if record is not None else None
+    return [r for r in state.replicas_of(NAMESPACE, name) if revision and r.generation == revision.generation]

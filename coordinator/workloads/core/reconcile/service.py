@@ -48,10 +48,13 @@ def plan_service(builder: PlanBuilder, deadlines: Deadlines, *, rebalancing: boo
     for replica in groups.failed:
         builder.stop(replica, "Failed")
     note_failures(builder, deadlines)
+    keeps_old = _outdated(groups) or kept_finished or prepares
+    if record.spec.restart_policy.keep_finished and position.waits and not keeps_old:
+        position = replace(position, stable=None)  # the old version would repeat its work, before its dependencies
     if record.spec.rollout.strategy is RolloutStrategy.RECREATE:
         if prepares and any(map(_still_runs, groups.stopping)):
             return  # the previous version is restored, but not beside its own replica
-        if not (_outdated(groups) or kept_finished or prepares):  # no old replica is left to keep running
+        if not keeps_old:  # no old replica is left to keep running
             position = replace(position, stable=None)
         if not position.holds and _recreate(builder):
             return  # never two copies of one replica: the new ones wait until the last old one is gone

@@ -173,6 +173,18 @@ def test_the_version_from_before_a_stop_does_not_start_while_the_new_one_waits(s
     assert [r.generation for r in shop.ready("web")] == [3]
 
 
+def test_a_one_shot_does_not_repeat_its_previous_version_while_the_new_one_waits(shop):
+    shop.slow = {"migrate"}
+    shop.put("migrate", replace(after("db"), restart_policy=ONCE))
+    shop.advance(1_000)  # the stop interrupts this rollout
+    shop.slow = {"db"}
+    shop.stop(*ALL)
+    shop.start(*ALL, rerun=True)
+    assert shop.live("migrate") == []
+    shop.release()
+    assert [r.generation for r in shop.replicas("migrate")] == [2]
+
+
 def test_the_grace_period_of_a_stop_reaches_the_node(shop):
     shop.slow = {"web"}
     shop.stop("web", grace_ms=1_234)
