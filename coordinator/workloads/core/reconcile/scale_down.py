@@ -224,6 +224,6 @@ def stop_reason(builder: PlanBuilder, replica: Replica) -> str:
     node = builder.state.nodes.get(replica.node_id)
     if node is not None and node.draining:
         return "NodeDraining"
-    if replica.generation != builder.record.generation:
+    if replica.generation != builder.record.generation and replica not in builder.groups.outdated_leaving:
         return "Replaced"
     return REBALANCED if replica.id in builder.groups.moves else "Evicted"

@@ -387,6 +387,17 @@ def test_a_paused_version_moves_off_a_node_that_drains(strategy):
     assert web.least == 4
 
 
+def test_a_replica_of_a_paused_version_that_leaves_a_tainted_node_is_evicted_and_not_replaced():
+    web = Web(Rollout(ROLLING, 1))
+    web.say(PAUSE)
+    web.put("web:2")
+    web.fabric.apply(c.UpdateNode("a", set_taints=(Taint("maintenance", "", TaintEffect.NO_EXECUTE),)))
+    reasons = set()
+    web.fabric.observers.append(lambda applied: reasons.update(r.stop_reason for r in applied.state.replicas.values()))
+    web.fabric.settle()
+    assert reasons == {"", "Evicted"}
+
+
 def test_invalid_rollout_actions_are_refused():
     web = Web(Rollout(ROLLING, 1))
     assert refusal(web.say(RESUME)) == ("failed_precondition", "RolloutNotPaused")
