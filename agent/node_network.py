@@ -174,7 +174,7 @@ class NodeNetwork:
             self.overlay.overlaps = lambda: overlaps.features
 
     async def evict_cut_off(self, evict: Callable[[str, str, str], bool], all_known: asyncio.Event) -> None:
-        """Runs until cancelled."""
+        """Evicts each replica whose address is outside the node's subnets. Runs until cancelled."""
         await all_known.wait()
         await cut_off.evict_cut_off(self.subnets, self._addresses, evict)
 
