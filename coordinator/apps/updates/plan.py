@@ -8,6 +8,7 @@ from typing import Final, NamedTuple
 
 from cloudless.coordinator.apps.updates import advancing, starting, volumes
 from cloudless.coordinator.apps.updates.draft import TEXT_MAX, Draft
+from cloudless.coordinator.volumes.core.inventory import is_available
 from cloudless.coordinator.workloads.core.reconcile.replica_groups import AHEAD_MS
 from cloudless.core.model import Severity
 from cloudless.core.replacing import replace
@@ -24,6 +25,7 @@ _ABANDONED: Final = (
     AppUpdatePhase.ABORTED,
 )
 _RECENT_MS: Final = 60_000  # enough for an election
+_UNAVAILABLE_POLL_MS: Final = 60_000  # the return of a volume marks no app
 
 
 class Question(NamedTuple):
@@ -72,8 +74,15 @@ def plan(draft: Draft, answer: Answer | None, *, leading_since_ms: int) -> None:
         if not _is_counting(draft):
             _count_from_now(draft)
         starting.forget_outdated(draft)
-        for each in volumes.expired_snapshots(draft.state, draft.app) if draft.stored.updates else ():
-            draft.delete_snapshot(each.metadata.name)
+        if draft.stored.updates:
+            _prune(draft)
+
+
+def _prune(draft: Draft) -> None:
+    for each in volumes.expired_snapshots(draft.state, draft.app):
+        draft.delete_snapshot(each.metadata.name)
+    if not all(is_available(draft.state, each) for each in volumes.written_volumes(draft.state, draft.app)):
+        draft.deadlines.passed(draft.deadlines.now_ms + _UNAVAILABLE_POLL_MS)
 
 
 def _schedule_of(draft: Draft) -> str:

@@ -492,6 +492,16 @@ def test_old_snapshots_are_pruned_but_never_those_of_replaced_data():
     assert [name for name in shop.saved() if "rows" in name] == ["rows.update-1-kept", "rows.update-3-before"]
 
 
+def test_pruning_is_planned_again_while_a_volume_is_unreachable():
+    shop = Shop()
+    shop.migrate()
+    shop.advance(SETTLE_MS)
+    assert shop._update_due_ms is None
+    shop.set_state("n1", NodeState.UNREACHABLE)  # its return will not mark the app
+    shop.settle()
+    assert shop._update_due_ms is not None
+
+
 def test_an_undo_returns_to_the_old_images_and_data_while_their_snapshots_exist():
     shop = Shop()
     undo = partial(shop.decide, starting.begin_undo)
