@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import json
-from collections import Counter
+from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator
 from typing import Any, Final
 
@@ -141,12 +141,18 @@ def _check_messages(fabric: Fabric) -> None:
 
 def _check_run_events(fabric: Fabric) -> None:
     """Each start and end of a run is one event, in order. Only an operator makes a step's wait show twice."""
-    ledger, events = fabric.ledger, list(fabric.ledger.state.events)
-    assert len(events) < EVENTS_MAX, "the seed has more events than the fabric keeps"
-    for run_id, history in ledger.history.items():
-        own = [each for each in events if each.metadata.get("run") == str(run_id)]
+    ledger, by_run = fabric.ledger, defaultdict(list)
+    for event in ledger.state.events:
+        by_run[event.metadata.get("run")].append(event)
+    has_dropped = len(ledger.state.events) == EVENTS_MAX
+    for run_id, history in sorted(ledger.history.items()):
+        own = by_run[str(run_id)]
         found = [each.type for each in own if each.type in _RUN_EVENTS.values()]
         expected = [_RUN_EVENTS[each.type] for each in history if each.type in _RUN_EVENTS]
+        # The oldest events go first, so no run that is younger than a complete one lacks any.
+        has_dropped = has_dropped and found != expected
+        if has_dropped:
+            expected = expected[max(0, len(expected) - len(found)) :]
         assert found == expected, f"run {run_id} has wrong events: {found}, not {expected}"
         waits = [each.description for each in own if each.type == "workflow.run_waiting"]
         if not any(each.type in (Type.INCIDENT_RESOLVED, Type.RUN_MIGRATED) for each in history):
