@@ -144,7 +144,7 @@ class ChannelServer:
                 with self._keeping_awake(kind, order):
                     end = await self._run(kind, order, stream)
                 await stream.send(pb.ChannelRequest(end=end))
-        except Unavailable as error:
+        except CloudlessError as error:  # also the refusal of a channel that the coordinator no longer waits for
             log.info("channel.broken", kind=kind, cause=str(error))
         finally:
             await stream.close()

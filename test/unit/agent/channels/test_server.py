@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from structlog.testing import capture_logs
 
 from cloudless.agent.channels.image_blobs import BlobServer, why_not_serving
 from cloudless.agent.channels.server import CHANNELS_AT_ONCE, ChannelServer
@@ -24,7 +25,7 @@ from cloudless.aio.flow import WINDOW_BYTES
 from cloudless.api.v1 import session_pb2 as pb
 from cloudless.core.model import Assignment, ReplicaPhase
 from cloudless.core.spec import Container, WorkloadSpec
-from cloudless.errors import FailedPrecondition, InvalidArgument, Unavailable
+from cloudless.errors import FailedPrecondition, InvalidArgument, PermissionDenied, Unavailable
 from cloudless.testing.fakes.runtime import FakeDevice, FakeExec, FakeRuntime
 from cloudless.testing.waiting import eventually
 
@@ -532,3 +533,14 @@ async def test_node_without_image_sharing_refuses_blob_requests(node: Node) -> N
 def test_conditions_for_serving_images_to_peers(changed: dict[str, Any], why: str) -> None:
     usual = {"neighbours": True, "metered": False, "power_source": "mains", "verdict": Verdict()}
     assert why_not_serving(**{**usual, **changed}) == why
+
+
+async def test_a_channel_that_the_coordinator_has_given_up_is_one_line_in_the_log(node):
+    async def refuse(message):
+        raise PermissionDenied("no such channel was requested from this node")
+
+    with capture_logs() as logs:
+        pipe = node.open(logs=pb.LogsOpen(replica_id="r1"))
+        pipe.send = refuse
+        await eventually(pipe.closed.is_set)
+    assert [each["event"] for each in logs] == ["channel.broken"]
