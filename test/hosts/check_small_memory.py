@@ -114,6 +114,7 @@ def test_a_database_and_a_bucket_serve_a_load_without_an_oom_kill(
 
     assert memory_mib("MemTotal") <= 512
     assert memory_mib("SwapTotal") == 0
+    assert kernel_value("self/status", "RssAnon") < 70 * 1024, "the test's own imports take the product's memory"
     node = GuestNode(tmp_path)
     subprocess.run(["ip", "-batch", "-"], input=LINK, text=True, check=True)
     show("before the start")

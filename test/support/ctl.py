@@ -22,7 +22,6 @@ from cloudless.ctl.app import COMPLETION_VARIABLE, App
 from cloudless.ctl.main import run
 from cloudless.ctl.resources.workload.stability import STABLE_VARIABLE
 from cloudless.errors import FailedPrecondition
-from cloudless.testing.control.clock import WallOf
 
 if TYPE_CHECKING:
     from cloudless.testing.control import Control
@@ -53,6 +52,9 @@ def context_of(control: Control, name: str = "test") -> Context:
 
 class _App(App):
     def __init__(self, control: Control, environment: dict[str, str]) -> None:
+        # Its package loads a whole coordinator, for which a small guest that only calls `here` has no memory.
+        from cloudless.testing.control.clock import WallOf
+
         super().__init__(environment=environment, open_channel=control.open_channel, clock=WallOf(control.clock))
         self._control = control
 

@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from cloudless.agent.runtime.containerd.image_store.images import this_platform
+from cloudless.agent.images.this_platform import this_platform
 from cloudless.dev.image import BUSYBOX
 from cloudless.testing.missing import require_program
 
