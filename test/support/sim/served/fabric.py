@@ -150,7 +150,9 @@ def _patches(fabric: ServedFabric) -> Iterator[Any]:
         is_client = (
             threading.current_thread() is owner and caller.startswith("cloudless.") and ".testing." not in caller
         )
-        (fabric.sleep if is_client else really_sleep)(seconds)
+        # The coordinator yields the GIL in this way while it writes a snapshot, inside the loop.
+        in_loop = asyncio._get_running_loop() is not None
+        (fabric.sleep if is_client and not in_loop else really_sleep)(seconds)
 
     def perform_step(stream: Stream[Any], step: object) -> Any:
         return fabric.sleep(step.duration_ms / 1000) if isinstance(step, Sleep) else perform(stream, step)
