@@ -4,10 +4,12 @@ from __future__ import annotations
 
 from typing import Final
 
+from cloudless.coordinator.core import versions
 from cloudless.coordinator.core.command_type import CommandType
 from cloudless.coordinator.core.commands import Command
 from cloudless.coordinator.core.outcome import ApplyResult
 from cloudless.coordinator.core.preconditions import expect_revision
+from cloudless.coordinator.core.schemas import REVISIONS_SCHEMA
 from cloudless.coordinator.core.transition import Transition
 from cloudless.coordinator.volumes.core import locations, table
 from cloudless.coordinator.volumes.core.demand import VolumeDemand
@@ -120,7 +122,8 @@ def _updated(t: Transition, volume: PersistentVolume, earlier: VolumeSpec, resou
             remedy="create another volume there, and copy the data with cloudlessctl cp",
         )
     if spec.node and status.phase is VolumePhase.UNCLAIMED:
-        volume = replace(volume, status=replace(status, phase=VolumePhase.READY, kept_from=""))
+        origin = status.kept_from if versions.level(t.state) >= REVISIONS_SCHEMA else ""
+        volume = replace(volume, status=replace(status, phase=VolumePhase.READY, kept_from="", origin_volume=origin))
         table.emit(t, volume, "claimed", f"uses the data found on {status.node_id}")
     if spec.size_bytes > (0 if status.thin else status.size_bytes) and status.phase is not VolumePhase.LOST:
         volume = table.grown(t, volume, spec.size_bytes)

@@ -26,13 +26,25 @@ def users(state: State, namespace: str, volume: str) -> list[WorkloadRecord]:
 
 
 def governing(state: State, namespace: str, name: str) -> list[WorkloadRecord]:
-    """Those whose placement rules say where the volume's files may go: its users, or while it has none, the users of
-    the volume whose snapshot it was cloned or restored from."""
-    if found := users(state, namespace, name):
-        return found
+    """Those whose placement rules say where the volume's files may go: its users, or while it has none, those that
+    govern the volume that the files came from."""
+    seen: set[str] = set()  # two volumes may have been restored from each other
+    while name and name not in seen:
+        if found := users(state, namespace, name):
+            return found
+        seen.add(name)
+        name = _source(state, namespace, name)
+    return []
+
+
+def _source(state: State, namespace: str, name: str) -> str:
     volume = state.table(PersistentVolume).get((namespace, name))
-    origin = origin_of(state, namespace, volume.status.fill.snapshot) if volume and volume.status.fill else ""
-    return users(state, namespace, origin) if origin else []
+    if volume is None:
+        return ""
+    status = volume.status
+    # Only the snapshot tells while a clone is filled, and for a volume that was filled before schema 18.
+    filled_from = origin_of(state, namespace, status.fill.snapshot) if status.fill else ""
+    return status.origin_volume or filled_from
 
 
 def title(user: WorkloadRecord) -> str:

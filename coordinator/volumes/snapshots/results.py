@@ -16,7 +16,14 @@ from cloudless.coordinator.core.transition import Transition
 from cloudless.coordinator.storage.buckets.state import remove_internal
 from cloudless.coordinator.volumes.core import table
 from cloudless.coordinator.volumes.core.scrubs import damage_id, is_repaired_from
-from cloudless.coordinator.volumes.core.snapshots import REPOSITORIES, SNAPSHOTS, is_usable, snapshots_of, stored_in
+from cloudless.coordinator.volumes.core.snapshots import (
+    REPOSITORIES,
+    SNAPSHOTS,
+    is_usable,
+    origin_of,
+    snapshots_of,
+    stored_in,
+)
 from cloudless.coordinator.volumes.core.standbys import round_of, sync_of
 from cloudless.coordinator.volumes.core.tasks import BUCKET_PREFIX, BoundTask, tasks_of
 from cloudless.coordinator.volumes.snapshots import captures, checks, rounds, scrubs
@@ -155,6 +162,9 @@ def _restored(t: Transition, assigned: BoundTask, status: VolumeTaskStatus, *, s
         fill = replace(fill, snapshot_id=snapshot_id)
         fill = replace(fill, damaged_files=max(0, status.damaged_files), damaged_paths=status.damaged_paths)
         phase = VolumePhase.READY if is_clone else phase
+        origin = origin_of(t.state, assigned.key[0], fill.snapshot)
+        if origin != (volume.status.copy_of or volume.metadata.name) and versions.level(t.state) >= REVISIONS_SCHEMA:
+            volume = replace(volume, status=replace(volume.status, origin_volume=origin))
         if is_clone and fill.damaged_files:
             table.emit(t, volume, "restored_partly", damage_of(fill), Severity.WARNING)
         elif is_clone:

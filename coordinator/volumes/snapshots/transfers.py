@@ -315,6 +315,7 @@ def _switch(t: Transition, members: Members) -> None:
             found_epoch=old.found_epoch,
             left_by=() if transfer.kind is RESTORE else old.left_by,
             vacated_node=_vacated_node(t.state, volume, copy),
+            origin_volume=copy.status.origin_volume or old.origin_volume,  # its own snapshots have those files too
         )
         t.remove(TABLE, TABLE.key(copy))
         lacks = "" if transfer.kind is MOVE else damage_of(new.fill)

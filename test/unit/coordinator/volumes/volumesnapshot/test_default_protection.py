@@ -17,7 +17,7 @@ from cloudless.coordinator.volumes.core.transfers import lease_ms, shown
 from cloudless.coordinator.volumes.persistent.state import DeleteVolume
 from cloudless.coordinator.volumes.protection.state import SetDefaultProtection
 from cloudless.coordinator.volumes.snapshots import default_snapshots
-from cloudless.coordinator.volumes.snapshots.commands import PutVolumeSnapshot
+from cloudless.coordinator.volumes.snapshots.commands import DeleteVolumeSnapshot, PutVolumeSnapshot
 from cloudless.core import spec as s
 from cloudless.core.model import DeviceClass, NodeHeadroom, NodeState, NodeUsage, Taint
 from cloudless.core.replacing import replace
@@ -25,6 +25,7 @@ from cloudless.core.storage.storage_node import StorageNode
 from cloudless.resources.quota import model as quota
 from cloudless.resources.snapshotschedule.model import is_default
 from cloudless.resources.volume.model import VolumeSpec
+from cloudless.resources.volume.policy import VolumeSource
 from cloudless.resources.volume.standby import StandbyPolicy
 from cloudless.resources.volume.transfer import TransferKind
 from cloudless.resources.volumesnapshot.model import VolumeRepository
@@ -199,13 +200,67 @@ def test_the_standby_of_an_unused_volume_does_not_get_restored_files_that_its_no
     assert _copies(fabric)[0] == []
 
 
-def test_a_drain_takes_restored_files_only_where_the_rules_of_their_origin_permit(fabric):
+def _delete_the_snapshot(fabric):
+    fabric.do(DeleteVolumeSnapshot(NAMESPACE, "theirs"))
+    return "data"
+
+
+def _restore_an_own_snapshot(fabric):
+    fabric.snapshot("data", "mine")
+    fabric.ask(TransferKind.RESTORE, "data", snapshot="mine")
+    return "data"
+
+
+def _clone_and_delete_the_snapshot(fabric):
+    fabric.snapshot("data", "mine")
+    fabric.declare("clone", VolumeSpec(2 * GIB, "a", source=VolumeSource("mine")))
+    fabric.advance(MINUTE)
+    fabric.do(DeleteVolumeSnapshot(NAMESPACE, "mine"))
+    return "clone"
+
+
+@pytest.mark.parametrize(
+    "then", [lambda _: "data", _delete_the_snapshot, _restore_an_own_snapshot, _clone_and_delete_the_snapshot]
+)
+def test_a_drain_takes_restored_files_only_where_the_rules_of_their_origin_permit(fabric, then):
     _restore_private_files(fabric)
+    name = then(fabric)
+    fabric.advance(HOUR)
     fabric.join("c", info=syncer(10 * GIB))
     fabric.do(UpdateNode("c", set_labels={"private": "true"}))
     fabric.drain("a")
     fabric.advance(HOUR)
-    assert (fabric.volume("data").status.node_id, fabric.read("data")) == ("c", "private")
+    assert (fabric.volume(name).status.node_id, fabric.read(name)) == ("c", "private")
+
+
+def test_a_claimed_copy_goes_only_where_the_workloads_of_its_volume_permit(fabric):
+    for node_id in "ab":
+        fabric.do(UpdateNode(node_id, set_labels={"private": "true"}))
+    fabric.put("db", replace(using("data"), placement=s.Placement(node_selector={"private": "true"})))
+    fabric.advance(HOUR)
+    fabric.set_state("a", NodeState.LOST)
+    fabric.advance(2 * HOUR)
+    fabric.ask(TransferKind.FAILOVER, "data")
+    fabric.set_state("a", NodeState.READY)
+    fabric.join("c", info=syncer())
+    (kept,) = (name for name in fabric.volume_names() if fabric.volume(name).status.kept_from)
+    fabric.declare(kept, VolumeSpec(node="a"))  # claims it
+    fabric.advance(MINUTE)
+    fabric.drain("a")
+    fabric.advance(HOUR)
+    assert fabric.volume(kept).status.node_id == "b"
+
+
+def test_volumes_that_were_origin_volume_each_other_can_be_drained(fabric):
+    _restore_private_files(fabric)
+    fabric.snapshot("data", "mine")
+    fabric.ask(TransferKind.RESTORE, "other", snapshot="mine")
+    fabric.advance(HOUR)
+    fabric.do(DeleteWorkload(NAMESPACE, "vault"))
+    fabric.drain("a")
+    fabric.advance(HOUR)
+    moved = {(each.node_id, each.origin_volume) for each in (fabric.volume(name).status for name in ("data", "other"))}
+    assert moved == {("b", "other"), ("b", "data")}
 
 
 def test_no_snapshot_is_taken_while_a_holder_may_not_have_the_data(fabric):
