@@ -43,7 +43,8 @@ _BURST_BYTES_MAX: Final = 16 * 1024 * 1024  # one read is held in memory
 _POSITIONS: Final = "positions.json"
 
 _SKIPPED: Final = Counter(
-    "cloudless_log_shipping_skipped_bytes_total", "Replica output that was not shipped because of the rate limit."
+    "cloudless_log_shipping_skipped_bytes_total",
+    "Replica output that was not shipped because of the rate limit or log rotation.",
 )
 
 

@@ -44,6 +44,7 @@ class _Raw:
     """Unmasked output from `start` on. Both lists are sorted by the offset in the whole log."""
 
     start: int = 0
+    rotated_away: bool = False  # earlier output was wanted, and is no longer in the files
     data: bytes = b""
     times_ms: list[tuple[int, int]] = field(default_factory=list)  # the bytes before the offset existed by then
     runs: list[tuple[int, int]] = field(default_factory=list)  # this attempt begins at the offset
@@ -90,13 +91,13 @@ def read(
     for start, stop, time_ms, run in _spans(raw, begin, end):
         attempt = attempt if run is None else run
         if skipped:
-            add(_notice(skipped), time_ms, until=begin, skipped_bytes=skipped)
+            add(_notice(skipped, raw), time_ms, until=begin, skipped_bytes=skipped)
             skipped = 0
         text = mask(data[start:stop].decode(errors="surrogateescape")).encode(errors="surrogateescape")
         for part, until in _parts(data[start:stop], text):
             add(part, time_ms, until=start + until)
     if skipped:
-        add(_notice(skipped), raw.times_ms[-1][1], until=begin, skipped_bytes=skipped)
+        add(_notice(skipped, raw), raw.times_ms[-1][1], until=begin, skipped_bytes=skipped)
     after = Position(raw.start + end, attempt, last_ns)
     return Increment(chunks, after, cost_of(data[begin:end]), unfinished=end < len(data))
 
@@ -117,8 +118,9 @@ def end_of_run(path: Path, attempt: int) -> bytes:
     return data if len(data) < LINE_BYTES_MAX else data.partition(b"\n")[2] or data
 
 
-def _notice(skipped_bytes: int) -> bytes:
-    return b"[cloudless] %d bytes of output were skipped: see log_shipping.rate\n" % skipped_bytes
+def _notice(skipped_bytes: int, raw: _Raw) -> bytes:
+    setting = b"runtime.log_max" if raw.rotated_away else b"log_shipping.rate"
+    return b"[cloudless] %d bytes of output were skipped: see %s\n" % (skipped_bytes, setting)
 
 
 def _read_raw(path: Path, offset: int, *, size: int | None, bytes_max: int) -> _Raw | None:
@@ -139,7 +141,7 @@ def _read_raw(path: Path, offset: int, *, size: int | None, bytes_max: int) -> _
                 old_length = os.fstat(old.fileno()).st_size
                 if files.read_base(files.rotated(path)) == base - old_length:
                     parts.insert(0, (files.rotated(path), old, base - old_length, old_length))
-        raw = _Raw(max(start, parts[0][2]))
+        raw = _Raw(max(start, parts[0][2]), rotated_away=start < parts[0][2])
         for name, file, base, length in parts:
             first = max(0, raw.start - base)
             raw.data += os.pread(file.fileno(), max(0, length - first), first)

@@ -18,6 +18,7 @@ from hypothesis import strategies as st
 
 from cloudless.agent.logs import follower, masking, outbox, run_index
 from cloudless.agent.logs.chunks import LINE_BYTES_MAX, LogChunk
+from cloudless.agent.logs.files import INDEX_ENTRY
 from cloudless.agent.logs.follower import LogFollower
 from cloudless.agent.logs.reader import LogReader
 from cloudless.agent.logs.watcher import LogWatcher
@@ -131,15 +132,16 @@ async def test_a_reachable_destination_costs_one_file_per_checkpoint_and_silence
 def test_each_line_arrives_in_order_across_rotations_restarts_and_crashes(tmp_path_factory, steps):
     async def scenario() -> None:
         node, printed, got = shipping(tmp_path_factory.mktemp("node"), rotate_bytes=64), b"", {}
-        saved = 0
+        unsaved = 0
         for step in steps:
             if isinstance(step, bytes):
                 printed += step
+                unsaved += max(len(step), INDEX_ENTRY.size)  # a full index rotates the log too
                 await node.prints(step)
                 continue
-            if step == "stop" or len(printed) - saved > 64:  # after a crash, only the files can be read again
+            if step == "stop" or unsaved > 64:  # after a crash, only the files can be read again
                 await node.follower.checkpoint()
-                saved = len(printed)
+                unsaved = 0
             else:
                 got |= {line.position: line.text for each in await node.delivered() for line in each.lines()}
             node.restart()
@@ -149,6 +151,15 @@ def test_each_line_arrives_in_order_across_rotations_restarts_and_crashes(tmp_pa
         assert b"".join(text + b"\n" for text in got.values()) == printed + b"last\n"
 
     asyncio.run(scenario())
+
+
+async def test_output_that_rotation_has_deleted_is_not_blamed_on_the_rate(tmp_path):
+    node = shipping(tmp_path, rotate_bytes=64)
+    for _ in range(3):
+        await node.prints(b"line\n" * 13)
+    node.restart()
+    await node.prints(b"last\n")
+    assert (await node.text()).startswith(b"[cloudless] 135 bytes of output were skipped: see runtime.log_max\n")
 
 
 async def test_a_line_keeps_its_own_time_when_it_is_read_again(tmp_path):
@@ -258,7 +269,7 @@ async def test_a_flood_is_cut_to_the_rate_and_keeps_its_last_line_and_the_neighb
     chunks = await node.delivered()
     assert sum(each.cost_bytes for each in chunks if not each.skipped_bytes) <= 1024 * (follower.BURST_S + 12) + 99
     assert 1_900_000 < sum(each.skipped_bytes for each in chunks) <= 2_000_001
-    assert all(b"were skipped" in each.data for each in chunks if each.skipped_bytes)
+    assert all(b"were skipped: see log_shipping.rate" in each.data for each in chunks if each.skipped_bytes)
     assert chunks[-1].data.endswith(b"the end\n")
     assert [each.data for each in chunks if each.source.replica_id == "r2"] == [b"quiet\n"]
 
