@@ -13,7 +13,7 @@ from cloudless.agent.runtime.variables import BAD_ENVIRONMENT
 from cloudless.agent.runtime_api import Sandbox
 from cloudless.core.downward import NodeFacts, ReplicaFacts
 from cloudless.core.model import ConfigMapData
-from cloudless.core.references import config_map_sources
+from cloudless.core.references import config_map_sources, volumes_at_start
 from cloudless.core.rules.file import is_file_volume
 from cloudless.core.spec import ConfigMapKeyReference, ConfigMapVolume, Container, EnvReference, Volume
 from cloudless.errors import FailedPrecondition, InvalidArgument
@@ -39,7 +39,7 @@ def file_volumes(sandbox: Sandbox, container: Container) -> list[Volume]:
     """The file volumes that the container mounts, or that are copied into its persistent volumes."""
     mounted = mounted_volumes(sandbox, container)
     names = {each.name for each in mounted} | {each.persistent.copy_from for each in mounted if each.persistent}
-    return [volume for volume in sandbox.spec.volumes if volume.name in names and is_file_volume(volume)]
+    return [volume for volume in volumes_at_start(sandbox.spec) if volume.name in names and is_file_volume(volume)]
 
 
 def check_config_maps(sandbox: Sandbox, container: Container) -> None:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from cloudless.core.remembered import remembered
+from cloudless.core.replacing import replace
 from cloudless.core.spec import (
     ConfigMapKeyReference,
     ConfigMapVolume,
@@ -16,12 +17,27 @@ from cloudless.core.spec import (
     WorkloadSpec,
     all_containers,
 )
+from cloudless.core.syntax.labels import BIND_DIRECTORY, BIND_FILE
 
 
 def config_map_sources(volume: Volume) -> tuple[ConfigMapVolume, ...]:
     if volume.projected is not None:
         return volume.projected.config_maps
     return () if volume.config_map is None else (volume.config_map,)
+
+
+def volumes_at_start(spec: WorkloadSpec) -> Iterator[Volume]:
+    """The files that a Compose bind mount copies into its volume are optional. A later version may have dropped one
+    from the config map or secret while this one must still run, and the volume has its copy."""
+    binds = (each.persistent for each in spec.volumes if each.name.startswith((BIND_DIRECTORY, BIND_FILE)))
+    copied = {each.copy_from for each in binds if each is not None}
+    for volume in spec.volumes:
+        if volume.name not in copied or (files := volume.projected) is None:
+            yield volume
+            continue
+        config_maps = tuple(replace(each, optional=True) for each in files.config_maps)
+        secrets = tuple(replace(each, optional=True) for each in files.secrets)
+        yield replace(volume, projected=replace(files, config_maps=config_maps, secrets=secrets))
 
 
 def secret_sources(volume: Volume) -> tuple[SecretVolume, ...]:

@@ -111,6 +111,28 @@ def test_an_app_runs_on_until_its_image_can_be_pulled(home: Home, service: str, 
     home.up(service, home.push(service, "1x"), "--remove-orphans", service=service)
 
 
+def test_the_previous_version_starts_again_although_files_have_left_its_bind_mount(home: Home) -> None:
+    (folder := home.root / "bound").mkdir()
+    names = ("a.conf", "b.conf", "c.key", "d.key")
+    for name in names:
+        (folder / name).write_text(name)
+        (folder / name).chmod(0o600 if name.endswith(".key") else 0o644)
+    web = {"image": home.push("bound", "1"), "volumes": ["./bound:/bound"], "stop_grace_period": "0s"}
+
+    def up(**more: Any) -> Any:
+        (file := home.root / "compose.yaml").write_text(json.dumps({"name": "bound", "services": {"web": web | more}}))
+        return home.ctl("compose", "-f", str(file), "up", "-d", "--wait", check=False)
+
+    assert "secret/bound-" in up().stdout
+    for name in ("a.conf", "c.key"):
+        (folder / name).unlink()
+    assert up(mem_reservation="1024g").stderr.count(f"{STILL_RUNS}\n") == 1
+    home.ctl("compose", "-p", "bound", "stop")
+    home.ctl("compose", "-p", "bound", "start", check=False)  # it reports the failed rollout
+    home.fabric.wait_for(lambda: STILL_RUNS in home.ctl("get", "workload", "bound-web", "-o", "wide").stdout, what="it")
+    assert tuple(home.inside("bound-web", "/bin/busybox ls /bound").split()) == names
+
+
 @pytest.mark.parametrize("way", ["pull", "down", "stop"])
 def test_the_data_from_before_another_image_can_be_restored(home: Home, way: str) -> None:
     home.up(way, home.push(way, "1"))

@@ -22,9 +22,9 @@ from cloudless.coordinator.workloads.core.preparation import (
     has_other_images,
     is_running,
     running_generation,
-    serving_revision,
     stops_first,
 )
+from cloudless.coordinator.workloads.core.records.rollouts import serving_revision
 from cloudless.coordinator.workloads.core.start_obstacles import (
     UNPLACEABLE,
     Fetched,
@@ -64,11 +64,16 @@ async def check_starts(
     ends_service = any(_serves(stage.before, each) for each in removed)
     reroutes = any(kind in _ROUTES and changed in ("updated", "deleted") for (kind, _), changed in changes.items())
     may_take_over = ends_service or (reroutes and any(_serves(stage.before, each) for each in before.values()))
-    records = [
-        record
-        for name, record in after.items()
-        if (may_take_over if name not in before else record.generation != before[name].generation and _is_ahead(record))
-    ]
+    # A successor that is prepared waits for every other workload that the revision prepares.
+    is_awaited = ends_service and any(each.preparation for name, each in after.items() if name not in before)
+
+    def is_at_stake(name: str, record: WorkloadRecord) -> bool:
+        if name not in before:
+            return may_take_over
+        is_changed = record.generation != before[name].generation
+        return is_changed and (_is_ahead(record) or (is_awaited and serving_revision(record) is not None))
+
+    records = [record for name, record in after.items() if is_at_stake(name, record)]
     early = [
         *_at_once(changes, {*(name for name, each in after.items() if each.preparation), *(after.keys() - before)}),
         *(f"uploads to {shown(('Volume', name))}" for name in request.uploaded_volumes),

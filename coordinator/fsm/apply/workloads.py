@@ -121,7 +121,7 @@ def _with_new_spread(t: Transition, record: WorkloadRecord, spec: WorkloadSpec) 
 
 def _still_serving(record: WorkloadRecord, spec: WorkloadSpec, digests: Mapping[str, str]) -> WorkloadRevision | None:
     """The running revision, if this write only takes back a change that has not begun."""
-    serving = preparation.serving_revision(record)
+    serving = rollouts.serving_revision(record)
     if serving is None or rollouts.images_differ(serving.image_digests, digests):
         return None
     return serving if resources.template_of(serving.spec) == resources.template_of(spec) else None

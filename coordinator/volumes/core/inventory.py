@@ -12,10 +12,12 @@ from cloudless.coordinator.core.state import State
 from cloudless.coordinator.core.table import Key
 from cloudless.coordinator.volumes.core import locations
 from cloudless.coordinator.volumes.core.protection import has_default_standby
+from cloudless.coordinator.workloads.core.records.rollouts import serving_revision
 from cloudless.coordinator.workloads.core.records.runs import RUN_TYPES, is_result
 from cloudless.core.model import AssignedVolume, Node, NodeState, Replica, WorkloadRecord
 from cloudless.core.ordinals import replica_volume_name
 from cloudless.core.remembered import remembered
+from cloudless.core.replacing import replace
 from cloudless.core.rules.stateful import VOLUME_BYTES_MAX
 from cloudless.core.spec import Volume, WorkloadSpec
 from cloudless.core.storage import volume_locations
@@ -189,8 +191,16 @@ def may_mount(workload: str, spec: WorkloadSpec, name: str) -> bool:
 
 
 def mounting(state: State, namespace: str, name: str) -> list[WorkloadRecord]:
-    """The workloads that use the volume, running or not, by name."""
-    found = (each for each in _with_volumes(state, namespace) if may_mount(each.metadata.name, each.spec, name))
+    """The workloads that use the volume, running or not, by name. If only the version that runs in place of a new one
+    does, the record has that version's spec."""
+    found = []
+    for key, record in state.workloads.items():
+        if key[0] != namespace or record.deleting:
+            continue
+        if has_volumes(record.spec) and may_mount(key[1], record.spec, name):
+            found.append(record)
+        elif (serving := serving_revision(record)) and may_mount(key[1], serving.spec, name):
+            found.append(replace(record, spec=serving.spec))
     return sorted(found, key=lambda each: each.metadata.name)
 
 

@@ -143,16 +143,5 @@ def moving_tags(revision: WorkloadRevision) -> set[str]:
     return {each.image for each in always if is_pinnable(each)} - revision.image_digests.keys()
 
 
-def serving_revision(record: WorkloadRecord) -> WorkloadRevision | None:
-    """The revision that runs in place of the newest one, while that is prepared."""
-    pending = record.preparation
-    return rollouts.revision_of(record, pending.previous) if pending is not None and pending.serves else None
-
-
-def describe(state: State, record: WorkloadRecord, preparation: Preparation) -> str:
-    text = preparation.message or "prepares its new version"
-    return f"{text}; the previous version still runs" if is_running(state, record) else text
-
-
 def is_running(state: State, record: WorkloadRecord) -> bool:
     return any(each.status.phase in _RUNS and state.is_ready(each.node_id) for each in live_replicas(state, record))

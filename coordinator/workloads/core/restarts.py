@@ -6,9 +6,10 @@ from collections.abc import Collection, Iterator
 
 from cloudless.coordinator.core.failing import failing_reason
 from cloudless.coordinator.core.state import State
-from cloudless.coordinator.workloads.core.preparation import live_replicas, running_generation, serving_revision
+from cloudless.coordinator.workloads.core.preparation import live_replicas, running_generation
 from cloudless.coordinator.workloads.core.reconcile.dependencies import awaited_after_restart
 from cloudless.coordinator.workloads.core.records import rollouts
+from cloudless.coordinator.workloads.core.records.rollouts import serving_revision
 from cloudless.coordinator.workloads.core.start_obstacles import start_obstacle
 from cloudless.core.model import ReplicaPhase, WorkloadRecord, WorkloadRevision
 from cloudless.core.replacing import replace

@@ -75,13 +75,20 @@ def missing_configuration(state: State, record: WorkloadRecord, *, now_ms: int) 
 
 
 def _missing(state: State, record: WorkloadRecord, now_ms: int) -> Iterator[Obstacle]:
-    namespace, spec = record.metadata.namespace, record.spec
+    spec = record.spec
     yield from missing_configuration(state, record, now_ms=now_ms)
-    held = (
-        state.table(PersistentVolume).get((namespace, name)) for _, name in claims(record.metadata.name, spec, None)
-    )
-    if (why := _demand(state, record).blocked) and not any(each and undecided(each) for each in held):  # a move ends
+    own = range(spec.ordinals.start, spec.ordinals.start + spec.replicas) if spec.ordinals else ()
+    causes = (_volume_obstacle(state, record, ordinal) for ordinal in own or (None,))
+    if (why := next(causes)) and all(causes):
         yield Obstacle("VolumeUnavailable", why)
+
+
+def _volume_obstacle(state: State, record: WorkloadRecord, ordinal: int | None) -> str:
+    namespace, workload, spec = record.metadata.namespace, record.metadata.name, record.spec
+    held = (state.table(PersistentVolume).get((namespace, name)) for _, name in claims(workload, spec, ordinal))
+    if any(each and undecided(each) for each in held):  # a move ends
+        return ""
+    return volume_demand(state, namespace=namespace, workload=workload, spec=spec, ordinal=ordinal).blocked
 
 
 def _configuration(state: State, key: Key) -> Resource | None:

@@ -11,9 +11,11 @@ from cloudless.coordinator.workloads.core.records import resources, rollouts
 from cloudless.coordinator.workloads.core.records.runs import RUN_TYPES, is_result
 from cloudless.coordinator.workloads.core.records.suspension import describe_frozen
 from cloudless.coordinator.workloads.core.scheduler.eligibility import eligible_nodes, matching_nodes
+from cloudless.coordinator.workloads.core.start_obstacles import missing_configuration
 from cloudless.coordinator.workloads.core.steady_replicas import SteadyIndex
 from cloudless.coordinator.workloads.core.stops import has_stopped
 from cloudless.core.model import (
+    Preparation,
     Replica,
     ReplicaPhase,
     RolloutPhase,
@@ -23,6 +25,7 @@ from cloudless.core.model import (
     WorkloadRecord,
     WorkloadStatus,
 )
+from cloudless.core.references import volumes_at_start
 from cloudless.core.replacing import replace
 from cloudless.core.sleep import SleepPhase
 from cloudless.core.spec import ResourceAmounts, WorkloadType
@@ -61,7 +64,19 @@ def _rollout_view(state: State, record: WorkloadRecord) -> RolloutProgress | Non
         return record.rollout
     progress = rollouts.progress_of(record, (), now_ms=pending.since_ms)
     phase = RolloutPhase.FAILED if pending.reason else progress.phase
-    return replace(progress, phase=phase, message=preparation.describe(state, record, pending))
+    return replace(progress, phase=phase, message=_describe_preparation(state, record, pending))
+
+
+def _describe_preparation(state: State, record: WorkloadRecord, pending: Preparation) -> str:
+    text = pending.message or "prepares its new version"
+    if not preparation.is_running(state, record):
+        return text
+    text += "; the previous version still runs"
+    if pending.reason and (serving := rollouts.serving_revision(record)):
+        previous = replace(record, spec=replace(serving.spec, volumes=tuple(volumes_at_start(serving.spec))))
+        if lack := next(missing_configuration(state, previous, now_ms=pending.since_ms), None):
+            text += f", but could not start again: {lack.message}"
+    return text
 
 
 def node_reserved(state: State, node_id: str) -> ResourceAmounts:
@@ -90,7 +105,7 @@ def workload_status(state: State, record: WorkloadRecord) -> WorkloadStatus:
     if pending is None or record.deleting or status.phase is WorkloadPhase.AVAILABLE:
         return status
     phase = WorkloadPhase.DEGRADED if pending.reason else WorkloadPhase.PROGRESSING
-    return replace(status, phase=phase, reason=pending.reason, message=preparation.describe(state, record, pending))
+    return replace(status, phase=phase, reason=pending.reason, message=_describe_preparation(state, record, pending))
 
 
 def _active_status(state: State, record: WorkloadRecord) -> WorkloadStatus:

@@ -12,7 +12,7 @@ from typing import Final
 
 from cloudless.coordinator.core import commands
 from cloudless.coordinator.core.state import State
-from cloudless.coordinator.workloads.core.preparation import serving_revision
+from cloudless.coordinator.workloads.core.records.rollouts import serving_revision
 from cloudless.coordinator.workloads.core.records.start_order import STOPPED
 from cloudless.core import spec as s
 from cloudless.core.model import Replica, ReplicaPhase

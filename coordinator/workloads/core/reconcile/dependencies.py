@@ -11,7 +11,7 @@ from collections.abc import Collection, Iterator, Sequence
 from typing import Final
 
 from cloudless.coordinator.core.state import State
-from cloudless.coordinator.workloads.core.preparation import serving_revision
+from cloudless.coordinator.workloads.core.records.rollouts import serving_revision
 from cloudless.coordinator.workloads.core.records.runs import RUN_TYPES
 from cloudless.coordinator.workloads.core.records.start_order import STOPPED
 from cloudless.core.model import NodeState, Replica, ReplicaPhase, RolloutPhase, RunPhase, WorkloadRecord

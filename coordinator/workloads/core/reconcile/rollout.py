@@ -16,11 +16,11 @@ from typing import Final
 
 from cloudless.coordinator.core import versions
 from cloudless.coordinator.core.schemas import REVISIONS_SCHEMA
-from cloudless.coordinator.workloads.core.preparation import serving_revision
 from cloudless.coordinator.workloads.core.reconcile.dependencies import WAITS
 from cloudless.coordinator.workloads.core.reconcile.plan_builder import PlanBuilder
 from cloudless.coordinator.workloads.core.reconcile.replica_groups import Deadlines
 from cloudless.coordinator.workloads.core.records import rollouts
+from cloudless.coordinator.workloads.core.records.rollouts import serving_revision
 from cloudless.core.model import (
     Preparation,
     ReplicaPhase,

@@ -10,7 +10,6 @@ from cloudless.coordinator.core.commands import ApplyPlan, Command
 from cloudless.coordinator.core.fabric_time import ClockStability
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.workloads.core import image_platforms
-from cloudless.coordinator.workloads.core.preparation import serving_revision
 from cloudless.coordinator.workloads.core.reconcile import replica_groups
 from cloudless.coordinator.workloads.core.reconcile.dependencies import waits_for
 from cloudless.coordinator.workloads.core.reconcile.image_volumes import amendment
@@ -21,6 +20,7 @@ from cloudless.coordinator.workloads.core.reconcile.stateful import is_stateful,
 from cloudless.coordinator.workloads.core.reconcile.stopped import plan_stopped
 from cloudless.coordinator.workloads.core.reconcile.suspended import may_wake
 from cloudless.coordinator.workloads.core.reconcile.system import plan_system
+from cloudless.coordinator.workloads.core.records.rollouts import serving_revision
 from cloudless.coordinator.workloads.core.records.runs import is_result
 from cloudless.coordinator.workloads.core.scheduler.platforms import missing_platforms
 from cloudless.coordinator.workloads.core.scheduler.score import Weights

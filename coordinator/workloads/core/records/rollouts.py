@@ -55,6 +55,12 @@ def revision_of(record: WorkloadRecord, generation: int) -> WorkloadRevision | N
     return next((revision for revision in record.history if revision.generation == generation), None)
 
 
+def serving_revision(record: WorkloadRecord) -> WorkloadRevision | None:
+    """The revision that runs in place of the newest one, while that is prepared."""
+    pending = record.preparation
+    return revision_of(record, pending.previous) if pending is not None and pending.serves else None
+
+
 def stable_revision(record: WorkloadRecord, progress: RolloutProgress) -> WorkloadRevision | None:
     """The revision that served before this rollout and can serve again; None if there is none, or if the workload's
     type has changed since."""

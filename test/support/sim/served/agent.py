@@ -23,7 +23,7 @@ from cloudless.api.v1 import session_pb2 as pb
 from cloudless.api.v1.service_pb2 import NodePortReport
 from cloudless.core.model import Assignment, DeviceInfo, Feature
 from cloudless.core.node_ports import OPEN, port_key
-from cloudless.core.references import config_map_sources
+from cloudless.core.references import config_map_sources, volumes_at_start
 from cloudless.core.replacing import replace
 from cloudless.core.spec import Container, Volume
 from cloudless.git_follower import names as git_follower
@@ -162,7 +162,7 @@ class _Runtime(NetworkRuntime):
         return await self._agent.images.pull(container.image, sandbox.image_digests.get(container.image, ""))
 
     def _mount(self, sandbox: Sandbox, container: Container) -> Iterator[tuple[str, Path]]:
-        volumes = {each.name: each for each in sandbox.spec.volumes}
+        volumes = {each.name: each for each in volumes_at_start(sandbox.spec)}
         uids = {each.name: each.uid for each in sandbox.volumes}
         for mount in container.volume_mounts:
             if persistent := volumes[mount.name].persistent:
@@ -177,5 +177,6 @@ def _copy_from(sandbox: Sandbox, volume: Volume, data: Path) -> None:
         for source in config_map_sources(volume):
             files = config_map_files(sandbox, source)
             for key, name in [(each.key, each.path) for each in source.items] or zip(files, files, strict=True):
-                Path(directory, name).write_bytes(files[key])
+                if key in files:
+                    Path(directory, name).write_bytes(files[key])
         copy_from.copy_changed(Path(directory), data, workload=sandbox.workload, uid=os.getuid(), gid=os.getgid())

@@ -9,6 +9,7 @@ from cloudless.coordinator.core import commands as c
 from cloudless.coordinator.core.schemas import SCHEMA
 from cloudless.coordinator.fsm.dry_run import DryRun
 from cloudless.coordinator.fsm.registry import Batch, Step
+from cloudless.coordinator.volumes.snapshots import key_holders
 from cloudless.coordinator.workloads.config_maps.state import PutConfigMap
 from cloudless.coordinator.workloads.core.scheduler.score import Weights
 from cloudless.coordinator.workloads.core.start_obstacles import Fetched, Obstacle, pulls_ahead_with
@@ -100,6 +101,29 @@ def test_the_previous_version_starts_again_while_the_new_one_cannot(shape):
     fabric.do(c.StopWorkloads(NAMESPACE, ("db",), "user"))
     fabric.do(c.StartWorkloads(NAMESPACE, ("db",), "user"))
     assert list(fabric.running().values()) == list(before.values())
+
+
+def test_the_status_says_when_the_previous_version_has_lost_a_key():
+    def reading(key):
+        reference = s.ConfigMapKeyReference("settings", key)
+        return changed(RECREATED, env=(s.EnvVar("MODE", value_from=s.ValueSource(config_map_key_ref=reference)),))
+
+    fabric = Fabric(RECREATED)
+    for key, image in (("old", "db:1"), ("new", "db:typo")):
+        fabric.do(PutConfigMap(s.Metadata("settings", NAMESPACE), ConfigMapSpec({key: "x"})))
+        fabric.deploy(reading(key), image=image)
+    assert fabric.view().status.message == (
+        "no such tag; the previous version still runs, but could not start again: config map settings has no key old"
+    )
+
+
+def test_the_rules_of_the_previous_version_govern_a_volume_that_only_it_mounts():
+    fabric = Fabric()
+    fabric.do(c.UpdateNode("n1", set_labels={"private": "true"}))
+    fabric.deploy(replace(STATEFUL, placement=s.Placement(node_selector={"private": "true"})))
+    fabric.deploy(RECREATED, image="db:typo")
+    assert fabric.images() == {"db:1"}
+    assert key_holders.obstacle(fabric.state, fabric.state.nodes["n2"], NAMESPACE, "rows")
 
 
 @pytest.mark.parametrize("back", [UNDO, c.PutWorkload(s.Metadata("db", NAMESPACE), STATEFUL)])

@@ -1,0 +1,59 @@
+"""A version that cannot start takes nothing from the one that runs in its place."""
+
+import random
+from dataclasses import replace
+
+import pytest
+
+from cloudless.testing.changes.entry_points import compose_up
+from cloudless.testing.changes.project import Form, Project
+from cloudless.testing.changes.simulated import SimulatedStage
+from cloudless.testing.changes.source import Source
+from cloudless.testing.changes.stage import DB, WEB
+from cloudless.testing.sim.persistent import volume_tasks
+from cloudless.testing.sim.served.fabric import served_fabric
+
+FIRST = Source(without="/large")
+
+
+@pytest.fixture
+def project(tmp_path, monkeypatch):
+    monkeypatch.setattr(volume_tasks, "_FAILURES", 0.0)
+    with served_fabric(0, tmp_path) as fabric:
+        project = Project(SimulatedStage(fabric), tmp_path / "user", random.Random(0), Form.COMPOSE, print)
+        with project.stack:
+            yield project
+
+
+def deploy(project, **changes):
+    project.save(replace(FIRST, **changes))
+    return compose_up(project)
+
+
+def serving(project):
+    project.stage.pause(30)
+    return {each.role: each.workload for each in project.stage.containers()}
+
+
+def test_it_starts_again_although_a_file_has_left_its_bind_mount(project):
+    assert deploy(project).ok
+    (project.home / "small/a").unlink()
+    assert not deploy(project, memory_mib=2**20).ok
+    assert project.compose("stop").ok
+    project.compose("start")
+    assert serving(project).keys() == {DB, WEB}
+
+
+def test_a_renamed_service_stays_if_its_successor_would_wait_for_a_workload_that_cannot_start(project):
+    assert deploy(project).ok
+    assert "stays at its revision" in deploy(project, web="front", memory_mib=2**20).said
+    assert serving(project) == {DB: "shop-db", WEB: "shop-web"}
+
+
+def test_a_renamed_service_stays_if_its_successor_has_volumes_on_two_nodes(project):
+    assert deploy(project, web="front").ok
+    assert deploy(project).ok
+    (other,) = set(project.stage.nodes) - {project.volumes()["shop-named"].status.node_id}
+    assert project.ctl("volume", "move", "shop-named", "--to", other).ok
+    assert "run `cloudlessctl volume move" in deploy(project, web="front").said
+    assert serving(project) == {DB: "shop-db", WEB: "shop-web"}
