@@ -52,10 +52,13 @@ class Host(ABC):
         """Does nothing if it is already running."""
 
     def start_later(self, after_s: float) -> None:
-        if self._restart is not None:
-            self._restart.cancel()
+        self.cancel_start()
         loop = self.world.loop
         self._restart = loop.call_at(loop.time() + after_s, self.start, context=outside)
+
+    def cancel_start(self) -> None:
+        if self._restart is not None:
+            self._restart.cancel()
 
     def spawn(self, work: Coroutine[Any, Any, Any], *, may_fail: bool = False) -> None:
         """Starts a task in the process. An error in it fails the run."""

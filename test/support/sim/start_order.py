@@ -58,7 +58,9 @@ class ChainUsers:
     async def mend(self) -> None:
         while True:
             record = self._state.workloads.get((NAMESPACE, "migrate"))
-            if record is not None and record.spec.containers[0].args[1] == "fails":
+            ended = (each for replica in _newest(self._state, "migrate") for each in replica.status.containers)
+            was_killed = record is not None and not record.stopped_by and any(each.exit_code == 1 for each in ended)
+            if record is not None and (record.spec.containers[0].args[1] == "fails" or was_killed):  # by a fault
                 await self._put("migrate", "done")
             for reason in record.stopped_by if record is not None else ():
                 await self._write(commands.StartWorkloads(NAMESPACE, tuple(_BEHAVIOURS), reason))

@@ -132,6 +132,7 @@ class _Run:
                 each.start()
             await self._until(lambda: not any(each.up for each in called), "its successor has stopped each coordinator")
         for each in former:
+            each.cancel_start()
             each.end(silently=True)
         world.network.heal()
         await self._until(partial(self._all_follow, latest), "all nodes have rejoined")
