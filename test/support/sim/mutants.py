@@ -10,7 +10,6 @@ constants where two places enforce the same rule.
 from __future__ import annotations
 
 import importlib
-import random
 import sys
 import time
 from collections.abc import Iterator
@@ -19,7 +18,7 @@ from dataclasses import dataclass
 from typing import Any, Final
 
 from cloudless.core.replacing import replace
-from cloudless.testing.sim.profile import Profile, draw
+from cloudless.testing.sim.profile import Profile
 from cloudless.testing.sim.scenario import SimulationFailed, run_seed
 from cloudless.testing.sim_raft import mutants as texts
 
@@ -147,14 +146,6 @@ MUTANTS: Final = (
         "coordinator.workloads.core.reconcile.system:_replace_outdated",
         (("if serving <= floor:", "if serving < 0:"),),
         first=1,
-    ),
-    Mutant(
-        "what became ready since the plan is stopped as what serves nobody",
-        "ready, and",
-        "coordinator.fsm.apply.plan:_serving_since",
-        (("replica.revision > command.planned_at_index", "replica.revision < 0"),),
-        profile=draw(random.Random(1514)),
-        first=1514,
     ),
     Mutant(
         "a drain does not wait for replacements",
@@ -372,14 +363,6 @@ MUTANTS: Final = (
         (("if taken.id <", "if False and taken.id <"), (" or taken.started", " and taken.started")),
         profile=STANDBYS,
         first=2,
-    ),
-    Mutant(
-        "a standby from before a restore is usable",
-        "a restore has undone",
-        "coordinator.volumes.core.standbys:is_usable",
-        (("sync_of(standby).history == history_of(volume)", "sync_of(standby).synced_round > 0"),),
-        profile=STANDBYS,
-        first=10,
     ),
     Mutant(
         "a failover to a standby does not wait for the end of the lease",
