@@ -209,12 +209,15 @@ class Lifecycle:
         - otherwise `minAvailable`, as when a drain times out waiting for capacity or an owner reclaims a device.
 
         `Recreate` stops all replicas first. Replicas that failed or were lost before the plan do not count, nor do
-        those that became ready after it was made.
+        those that became ready after it was made. A one-shot whose new replica has completed needs no other.
         """
         spec = record.spec
         if spec.rollout.strategy is RolloutStrategy.RECREATE:
             return
         was_ready, now_ready = ready(before, key) & ready(planned_on, key), ready(state, key)
+        if spec.restart_policy.keep_finished:
+            newest = (r for r in state.replicas_of(*key) if r.generation == record.generation and not r.stopping)
+            now_ready = now_ready | {r.id for r in newest if r.status.phase is ReplicaPhase.SUCCEEDED}
         if len(now_ready) >= len(was_ready):
             return
         _, floor = bounds(spec.rollout, spec.replicas)
