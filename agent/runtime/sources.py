@@ -13,7 +13,7 @@ from cloudless.agent.runtime.variables import BAD_ENVIRONMENT
 from cloudless.agent.runtime_api import Sandbox
 from cloudless.core.downward import NodeFacts, ReplicaFacts
 from cloudless.core.model import ConfigMapData
-from cloudless.core.references import config_map_sources, volumes_at_start
+from cloudless.core.references import config_map_sources, secret_sources, volumes_at_start, volumes_awaited
 from cloudless.core.rules.file import is_file_volume
 from cloudless.core.spec import ConfigMapKeyReference, ConfigMapVolume, Container, EnvReference, Volume
 from cloudless.errors import FailedPrecondition, InvalidArgument
@@ -54,8 +54,13 @@ def check_config_maps(sandbox: Sandbox, container: Container) -> None:
         if variable.value_from is not None and variable.value_from.config_map_key_ref is not None:
             _check_text(variable.name, config_map_value(sandbox, variable.value_from.config_map_key_ref) or "")
     for volume in file_volumes(sandbox, container):
-        for files in config_map_sources(volume):
+        for files in config_map_sources(_awaited(sandbox, volume)):
             _config_map_keys(sandbox, files)
+
+
+def secrets_of(sandbox: Sandbox, volume: Volume) -> list[tuple[str, bool]]:
+    """The names of the volume's secrets, each with whether the container may start without it."""
+    return [(each.name, each.optional) for each in secret_sources(_awaited(sandbox, volume))]
 
 
 def config_map_text(sandbox: Sandbox, reference: EnvReference) -> Mapping[str, str]:
@@ -87,6 +92,10 @@ def selected(data: Mapping[str, V], keys: Iterable[str], *, optional: bool, sour
         elif not optional:
             raise FailedPrecondition(f"{source} has no key {key}", reason=reason)
     return found
+
+
+def _awaited(sandbox: Sandbox, volume: Volume) -> Volume:
+    return next(each for each in volumes_awaited(sandbox.spec) if each.name == volume.name)
 
 
 def _config_map_keys(sandbox: Sandbox, source: ConfigMapVolume) -> dict[str, str]:

@@ -29,14 +29,23 @@ def config_map_sources(volume: Volume) -> tuple[ConfigMapVolume, ...]:
 def volumes_at_start(spec: WorkloadSpec) -> Iterator[Volume]:
     """The files that a Compose bind mount copies into its volume are optional. A later version may have dropped one
     from the config map or secret while this one must still run, and the volume has its copy."""
+    return _with_bind_sources(spec, optional=True)
+
+
+def volumes_awaited(spec: WorkloadSpec) -> Iterator[Volume]:
+    """What a start waits for. That includes a bind mount's config maps and secrets, whichever keys they have."""
+    return _with_bind_sources(spec, items=())
+
+
+def _with_bind_sources(spec: WorkloadSpec, **changes: object) -> Iterator[Volume]:
     binds = (each.persistent for each in spec.volumes if each.name.startswith((BIND_DIRECTORY, BIND_FILE)))
     copied = {each.copy_from for each in binds if each is not None}
     for volume in spec.volumes:
         if volume.name not in copied or (files := volume.projected) is None:
             yield volume
             continue
-        config_maps = tuple(replace(each, optional=True) for each in files.config_maps)
-        secrets = tuple(replace(each, optional=True) for each in files.secrets)
+        config_maps = tuple(replace(each, **changes) for each in files.config_maps)
+        secrets = tuple(replace(each, **changes) for each in files.secrets)
         yield replace(volume, projected=replace(files, config_maps=config_maps, secrets=secrets))
 
 

@@ -112,6 +112,7 @@ def test_an_app_runs_on_until_its_image_can_be_pulled(home: Home, service: str, 
 
 
 def test_the_previous_version_starts_again_although_files_have_left_its_bind_mount(home: Home) -> None:
+    """The second change leaves the new version without a secret."""
     (folder := home.root / "bound").mkdir()
     names = ("a.conf", "b.conf", "c.key", "d.key")
     for name in names:
@@ -124,13 +125,16 @@ def test_the_previous_version_starts_again_although_files_have_left_its_bind_mou
         return home.ctl("compose", "-f", str(file), "up", "-d", "--wait", check=False)
 
     assert "secret/bound-" in up().stdout
-    for name in ("a.conf", "c.key"):
-        (folder / name).unlink()
-    assert up(mem_reservation="1024g").stderr.count(f"{STILL_RUNS}\n") == 1
-    home.ctl("compose", "-p", "bound", "stop")
-    home.ctl("compose", "-p", "bound", "start", check=False)  # it reports the failed rollout
-    home.fabric.wait_for(lambda: STILL_RUNS in home.ctl("get", "workload", "bound-web", "-o", "wide").stdout, what="it")
-    assert tuple(home.inside("bound-web", "/bin/busybox ls /bound").split()) == names
+    for removed in (("a.conf", "c.key"), ("d.key",)):
+        for name in removed:
+            (folder / name).unlink()
+        assert up(mem_reservation="1024g").stderr.count(f"{STILL_RUNS}\n") == 1
+        home.ctl("compose", "-p", "bound", "stop")
+        home.ctl("compose", "-p", "bound", "start", check=False)  # it reports the failed rollout
+        home.fabric.wait_for(
+            lambda: STILL_RUNS in home.ctl("get", "workload", "bound-web", "-o", "wide").stdout, what="it"
+        )
+        assert tuple(home.inside("bound-web", "/bin/busybox ls /bound").split()) == names
 
 
 @pytest.mark.parametrize("way", ["pull", "down", "stop"])

@@ -19,7 +19,7 @@ from cloudless.agent.runtime.process import memory, records
 from cloudless.agent.runtime.process.state import ReplicaDirectory
 from cloudless.agent.runtime.secret_source import ReadSecret, read_all
 from cloudless.agent.runtime_api import Sandbox
-from cloudless.core.references import environment_secrets, secret_sources
+from cloudless.core.references import environment_secrets
 from cloudless.core.rules.file import relative_path_problem
 from cloudless.core.rules.volume import mount_target
 from cloudless.core.spec import Container, SecretVolume
@@ -86,10 +86,11 @@ class ReplicaSecrets:
         from cloudless.agent.runtime.containerd.volumes import volume_files  # processes do not need that package
 
         volumes = sources.file_volumes(sandbox, container)
-        wanted = (*(each for volume in volumes for each in secret_sources(volume)), *environment_secrets(container))
+        wanted = [each for volume in volumes for each in sources.secrets_of(sandbox, volume)]
+        wanted += ((each.name, each.optional) for each in environment_secrets(container))
         if not wanted or _values_file(folder, container.name) is not None:
             return None
-        data = await read_all(self._read_secret, sandbox, [(each.name, each.optional) for each in wanted])
+        data = await read_all(self._read_secret, sandbox, wanted)
         values = dict(environment.secret_values(sandbox.namespace, container, data))
         for volume in volumes:
             found = volume_files.secret_values(sandbox.namespace, volume, data)

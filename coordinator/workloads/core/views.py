@@ -25,7 +25,7 @@ from cloudless.core.model import (
     WorkloadRecord,
     WorkloadStatus,
 )
-from cloudless.core.references import volumes_at_start
+from cloudless.core.references import volumes_awaited
 from cloudless.core.replacing import replace
 from cloudless.core.sleep import SleepPhase
 from cloudless.core.spec import ResourceAmounts, WorkloadType
@@ -73,7 +73,7 @@ def _describe_preparation(state: State, record: WorkloadRecord, pending: Prepara
         return text
     text += "; the previous version still runs"
     if pending.reason and (serving := rollouts.serving_revision(record)):
-        previous = replace(record, spec=replace(serving.spec, volumes=tuple(volumes_at_start(serving.spec))))
+        previous = replace(record, spec=replace(serving.spec, volumes=tuple(volumes_awaited(serving.spec))))
         if lack := next(missing_configuration(state, previous, now_ms=pending.since_ms), None):
             text += f", but could not start again: {lack.message}"
     return text

@@ -11,7 +11,7 @@ from cloudless.agent.runtime.containerd.volumes import volume_files
 from cloudless.agent.runtime.containerd.volumes.storage import VARIABLES, VOLUMES, Storage
 from cloudless.agent.runtime.secret_source import ReadSecret, read_all
 from cloudless.agent.runtime_api import Sandbox
-from cloudless.core.references import environment_secrets, secret_sources
+from cloudless.core.references import environment_secrets
 from cloudless.core.spec import Container
 from cloudless.errors import FailedPrecondition
 
@@ -30,9 +30,9 @@ class ReplicaSecrets:
         replica, namespace = sandbox.replica_id, sandbox.namespace
         fetched = {}
         for volume in sources.file_volumes(sandbox, container):
-            wanted = secret_sources(volume)
+            wanted = sources.secrets_of(sandbox, volume)
             if wanted and await asyncio.to_thread(self._storage.secret, replica, volume.name) is None:
-                data = await read_all(self._read_secret, sandbox, ((each.name, each.optional) for each in wanted))
+                data = await read_all(self._read_secret, sandbox, wanted)
                 fetched[VOLUMES, volume.name] = volume_files.secret_values(namespace, volume, data)
         references = [(each.name, each.optional) for each in environment_secrets(container)]
         if (

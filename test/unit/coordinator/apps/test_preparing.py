@@ -10,14 +10,14 @@ from cloudless.coordinator.core.schemas import SCHEMA
 from cloudless.coordinator.fsm.dry_run import DryRun
 from cloudless.coordinator.fsm.registry import Batch, Step
 from cloudless.coordinator.volumes.snapshots import key_holders
-from cloudless.coordinator.workloads.config_maps.state import PutConfigMap
+from cloudless.coordinator.workloads.config_maps.state import DeleteConfigMap, PutConfigMap
 from cloudless.coordinator.workloads.core.scheduler.score import Weights
 from cloudless.coordinator.workloads.core.start_obstacles import Fetched, Obstacle, pulls_ahead_with
 from cloudless.coordinator.workloads.core.views import workload_view
 from cloudless.core import spec as s
 from cloudless.core.model import ContainerStatus, NodeState, ReplicaPhase, ReplicaStatus, RolloutAction, RolloutPhase
 from cloudless.core.replacing import replace
-from cloudless.core.syntax.labels import APP, COMPOSE_RESTART_WITH
+from cloudless.core.syntax.labels import APP, BIND_DIRECTORY, COMPOSE_RESTART_WITH
 from cloudless.resources.app.updates import TIMEOUT_MS
 from cloudless.resources.configmap.model import ConfigMapSpec
 from cloudless.resources.volume.model import VolumeSpec
@@ -115,6 +115,20 @@ def test_the_status_says_when_the_previous_version_has_lost_a_key():
     assert fabric.view().status.message == (
         "no such tag; the previous version still runs, but could not start again: config map settings has no key old"
     )
+
+
+def test_the_status_says_when_a_bind_mount_has_lost_its_config_map_but_not_a_file():
+    files = s.Volume("files", projected=s.ProjectedVolume((s.ConfigMapVolume("etc", (s.FileItem("gone", "gone"),)),)))
+    bound = s.Volume(f"{BIND_DIRECTORY}etc", persistent=s.PersistentVolumeSource("rows", copy_from="files"))
+    spec = replace(changed(STATEFUL, volume_mounts=(s.VolumeMount(bound.name, "/rows"),)), volumes=(files, bound))
+    fabric = Fabric()
+    fabric.do(PutConfigMap(s.Metadata("etc", NAMESPACE), ConfigMapSpec({"gone": "x"})))
+    fabric.deploy(spec)
+    fabric.deploy(STATEFUL, image="db:typo")
+    fabric.do(PutConfigMap(s.Metadata("etc", NAMESPACE), ConfigMapSpec({"kept": "x"})))
+    assert fabric.view().status.message == "no such tag; the previous version still runs"
+    fabric.do(DeleteConfigMap(NAMESPACE, "etc"))
+    assert fabric.view().status.message.endswith("but could not start again: config map etc does not exist")
 
 
 def test_the_rules_of_the_previous_version_govern_a_volume_that_only_it_mounts():
