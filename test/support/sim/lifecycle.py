@@ -140,7 +140,8 @@ class Lifecycle:
         state: State,
     ) -> bool:
         """Checks that the fabric creates a generation only to roll back to a completed one, and never retries an
-        abandoned one. Returns whether this entry rolled back."""
+        abandoned one. If only the abandoned one runs, it keeps its replicas until the rollback's images are pulled.
+        Returns whether this entry rolled back."""
         given_up = self._given_up.get(key)
         if given_up is not None:
             _, template = given_up
@@ -152,7 +153,10 @@ class Lifecycle:
                 for r in state.replicas_of(*key)
                 if r.generation == given_up[0] and r.id not in before.replicas and not r.stopping
             ]
-            assert not fresh, f"{_name(key)}: {fresh} are of generation {given_up[0]}, which was rolled back"
+            serving = rollouts.serving_revision(was)
+            assert not fresh or (serving is not None and serving.generation == given_up[0]), (
+                f"{_name(key)}: {fresh} are of generation {given_up[0]}, which was rolled back"
+            )
         if record.generation == was.generation:
             return False
         self._counts["rolled back"] += 1
