@@ -312,7 +312,7 @@ class Lifecycle:
 
     def _preemptions(self, plan: commands.ApplyPlan, planned_on: State, before: State, state: State) -> None:
         """Checks that only replicas of clearly lower priority are preempted. A preemption may violate `minAvailable`
-        only if no other single victim would have sufficed at planning time."""
+        only if no other single victim without a volume would have sufficed at planning time."""
         record = before.workloads.get((plan.namespace, plan.workload))
         taken: dict[WorkloadKey, int] = {}
         for planned in plan.preemptions:
@@ -357,7 +357,7 @@ class Lifecycle:
             serving = ready(planned_on, theirs)
             if replica.id in serving and len(serving) - 1 < other.rollout.min_available:
                 continue
-            if self._pressed(replica.node_id):
+            if replica.volumes or self._pressed(replica.node_id):
                 continue
             here = planned_on.replicas_on(replica.node_id)
             if ahead and any(other.stopping and not is_preempted(other) for other in here):

@@ -1,7 +1,8 @@
 """Selects the lower-priority replicas to preempt for an unschedulable replica, with the least disruption.
 
 Nodes are examined in order of least missing capacity until there are enough candidates. The choice among them avoids
-violating `minAvailable` if possible, then prefers the fewest victims, the lowest priority and the youngest replicas.
+violating `minAvailable` and stopping replicas with volumes alike, then prefers the fewest victims, the lowest priority
+and the youngest replicas.
 """
 
 from __future__ import annotations

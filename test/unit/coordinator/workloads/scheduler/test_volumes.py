@@ -10,7 +10,7 @@ from cloudless.coordinator.workloads.core.scheduler import Weights
 from cloudless.coordinator.workloads.core.scheduler.plan import Planner
 from cloudless.coordinator.workloads.core.scheduler.preemption import victims
 from cloudless.coordinator.workloads.core.scheduler.suggestions import would_fit_if
-from cloudless.core.model import DeviceClass, Feature, OwnerTerms, WorkloadRecord, WorkloadRevision
+from cloudless.core.model import DeviceClass, Feature, OwnerTerms, VolumeAttachment, WorkloadRecord, WorkloadRevision
 from cloudless.core.spec import Metadata, PersistentVolumeSource, Placement, Volume, VolumeTemplate
 from cloudless.resources.volume.model import PersistentVolume, VolumePhase, VolumeStatus
 from cloudless.testing.fakes.fabric_model import NAMESPACE, START_MS, Fabric, device, service
@@ -108,3 +108,12 @@ def test_preemption_is_limited_to_the_volumes_node():
     for node in "ab":
         state = with_volumes(fabric.state, data=(node, 1))
         assert victims(state, user("db", "data", priority=90), **COMMON).node_id == node
+
+
+def test_a_replica_with_a_volume_is_preempted_last():
+    fabric = fabric_of(a={}, b={})
+    fabric.put("filler", replace(service(replicas=2, cpu_millis=4000), priority=0))
+    fabric.settle()
+    for replica in fabric.state.replicas.values():
+        state = fabric.state.with_replica(replace(replica, volumes=(VolumeAttachment("data"),)))
+        assert victims(state, user("urgent", priority=90), **COMMON).node_id != replica.node_id
