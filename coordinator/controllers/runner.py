@@ -119,11 +119,16 @@ class ReconcileLoop(LeaderLoop, Generic[S, K]):
         self._describe = describe
         self._exclusive = exclusive
         self._queue: _WorkQueue[S, K] | None = None
+        self._began_s = 0.0
 
     def begin_term(self) -> None:
         log.info("reconcile.started", loop=self.name)
-        self._queue = _WorkQueue(self)
+        self._queue, self._began_s = _WorkQueue(self), asyncio.get_running_loop().time()
         self.spawn(self._queue.watch())
+
+    def led_ms(self) -> int:
+        """How long this term has lasted."""
+        return round((asyncio.get_running_loop().time() - self._began_s) * 1000)
 
     def end_term(self) -> None:
         assert self._queue is not None

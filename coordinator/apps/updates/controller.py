@@ -46,18 +46,14 @@ class UpdateLoop(ReconcileLoop[State, Key]):
             actor=ACTOR,
         )
         self._images = images
-        self._began_s = 0.0
         self._checks = asyncio.Semaphore(_CHECKS_MAX)
         self._asked: dict[Key, tuple[Question, asyncio.Task[None]]] = {}
         self._answers: dict[Key, Answer] = {}
         self._returned: deque[tuple[Key, int]] = deque(maxlen=1024)  # updates whose tags were pointed back
 
     def begin_term(self) -> None:
-        self._asked, self._answers, self._began_s = {}, {}, asyncio.get_running_loop().time()
+        self._asked, self._answers = {}, {}
         super().begin_term()
-
-    def _led_s(self) -> float:
-        return asyncio.get_running_loop().time() - self._began_s
 
     def _plan(self, state: State, key: Key, now_ms: int, _seed: int) -> Plan:
         app, deadlines = state.table(App).get(key), Deadlines(now_ms, self._store.clock_stability)
@@ -74,7 +70,7 @@ class UpdateLoop(ReconcileLoop[State, Key]):
         if question is not None and key not in self._asked:
             asking = Draft(state, app, index=draft.index, deadlines=deadlines)
             self._asked[key] = question, self.spawn(self._ask(key, question, asking))
-        plan(draft, self._answers.get(key), leading_since_ms=now_ms - round(self._led_s() * 1000))
+        plan(draft, self._answers.get(key), leading_since_ms=now_ms - self.led_ms())
         if draft.stored.running is not None:
             deadlines.passed(now_ms + _POLL_MS)
         entry = draft.entry()
@@ -86,7 +82,7 @@ class UpdateLoop(ReconcileLoop[State, Key]):
             self._asked.pop(key)[1].cancel()
 
     async def _ask(self, key: Key, question: Question, draft: Draft) -> None:
-        await asyncio.sleep(max(0.0, _RECONNECT_S - self._led_s()))
+        await asyncio.sleep(max(0.0, _RECONNECT_S - self.led_ms() / 1000))
         try:
             self._answers[key] = await (self._pull(draft) if question.update_id else self._check(draft))
         except Exception as error:  # without an answer, the update or the schedule would wait until the next election
@@ -100,7 +96,7 @@ class UpdateLoop(ReconcileLoop[State, Key]):
 
     async def _return_tags(self, namespace: str, records: Sequence[WorkloadRecord], update: AppUpdate) -> None:
         """The pull has moved the nodes' tags, so a later deployment would find the new images in their caches."""
-        await asyncio.sleep(max(0.0, _RECONNECT_S - self._led_s()))
+        await asyncio.sleep(max(0.0, _RECONNECT_S - self.led_ms() / 1000))
         digests = {each.reference: each.before for each in update.images if each.before}
         await self._images.return_tags(namespace, records, digests)
 

@@ -91,7 +91,7 @@ class Trial:
         self.number = number
         self._seen = AppUpdate(phase_since_ms=now_ms)
 
-    def verdict(self, draft: Draft) -> JudgeAppRevision | None:
+    def verdict(self, draft: Draft, *, leading_since_ms: int) -> JudgeAppRevision | None:
         """None while it is open. The app must not be overtaken. `draft` is used up."""
         app, anew = draft.app, AppUpdate(phase_since_ms=draft.deadlines.now_ms)
         records = [draft.records[name] for name in app.current.watched]
@@ -105,7 +105,7 @@ class Trial:
                 AppUpdateWorkload(each.metadata.name) for each in records if not any(map(is_unfinished, each.runs))
             ]
             draft.stored = AppUpdateState((self._seen,))
-            healthy, failure = judge(draft, watched, leading_since_ms=0)
+            healthy, failure = judge(draft, watched, leading_since_ms=leading_since_ms)
             self._seen = draft.update
             if failure is None:
                 return _judged(app, HEALTHY) if healthy and len(watched) == len(records) else None

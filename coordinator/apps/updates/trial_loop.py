@@ -62,7 +62,7 @@ class TrialLoop(ReconcileLoop[State, Key]):
             return Plan(tuple(last_verdict(state, app)), due_ms)
         if trial is None or trial.number != revision.number:
             trial = Trial(revision.number, now_ms=now_ms)
-        self._trials[key], verdict = trial, trial.verdict(draft)
+        self._trials[key], verdict = trial, trial.verdict(draft, leading_since_ms=now_ms - self.led_ms())
         if verdict is not None and verdict.outcome == FAILED and revision.unattended and app.history[:-1]:
             if (key, verdict.number) not in self._returning:
                 self._returning.add((key, verdict.number))

@@ -8,11 +8,13 @@ from typing import Final, NamedTuple
 from cloudless.coordinator.apps.updates import health
 from cloudless.coordinator.apps.updates.draft import Draft
 from cloudless.coordinator.apps.updates.health import Finding
+from cloudless.coordinator.core.health.liveness import RETURN_MS_MIN
 from cloudless.core.model import NodeState
 from cloudless.core.syntax.quantity import format_duration
 from cloudless.resources.app.updates import SETTLE_MS, TIMEOUT_MS, AppUpdateWorkload
 
-_REPORTS_MS: Final = 10_000  # after an election, until the nodes' reports have arrived
+# After an election, until each node has reported or is unreachable. A dead node's last report could say "ready".
+_REPORTS_MS: Final = RETURN_MS_MIN + 3_000
 
 
 class Verdict(NamedTuple):

@@ -15,7 +15,9 @@ from cloudless.coordinator.apps.definitions.state import AddAppRevision, DeleteA
 from cloudless.coordinator.apps.updates import advancing, starting
 from cloudless.coordinator.apps.updates.draft import Draft
 from cloudless.coordinator.apps.updates.plan import Answer, plan, question_of
+from cloudless.coordinator.apps.updates.trial import Trial
 from cloudless.coordinator.core import commands as c
+from cloudless.coordinator.core.health.liveness import RETURN_MS_MIN
 from cloudless.coordinator.volumes.snapshots.commands import DeleteVolumeSnapshot
 from cloudless.coordinator.workloads.core.image_digests import digests_of, digests_of_replica
 from cloudless.coordinator.workloads.core.reconcile.replica_groups import Deadlines
@@ -198,6 +200,26 @@ def test_a_crash_or_an_election_starts_the_settling_time_again():
     assert shop.last.phase is Phase.VERIFYING
     shop.advance(1)
     assert shop.last.phase is Phase.SUCCEEDED
+
+
+def test_a_short_settling_time_does_not_end_before_a_new_leader_can_miss_a_dead_node():
+    shop = Shop(settle_ms=1000)
+    shop.migrate()
+    shop.leading_since_ms = shop.now_ms
+    shop.advance(RETURN_MS_MIN)
+    assert shop.last.phase is Phase.VERIFYING
+    shop.advance(RETURN_MS_MIN)
+    assert shop.last.phase is Phase.SUCCEEDED
+
+
+def test_nor_does_that_of_another_change():
+    shop = Shop(settle_ms=1000)
+    shop.do(AddAppRevision(*KEY, replace(shop.app.current, number=2, watched=("web",))))
+    trial, elected_ms, outcomes = Trial(2, now_ms=shop.now_ms), shop.now_ms, []
+    for _ in range(2):
+        shop.advance(RETURN_MS_MIN)
+        outcomes.append((verdict := trial.verdict(shop.draft(), leading_since_ms=elected_ms)) and verdict.outcome)
+    assert outcomes == [None, "Healthy"]
 
 
 def test_an_outage_of_the_coordinators_does_not_use_up_the_timeout():
