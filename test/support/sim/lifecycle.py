@@ -228,7 +228,7 @@ class Lifecycle:
         others = [r for r in planned_on.replicas_of(*key) if not r.stopping]
         if any(each.filter == "gpus" for r in others if not r.node_id for each in r.placement.rejections):
             floor = min(floor, max(spec.replicas - 1, spec.rollout.min_available))  # one may hand its GPU over
-        if all(_keeps(s, n, record) for s in (planned_on, state) for n in s.nodes):
+        if all(_keeps(s, n, spec) for s in (planned_on, state) for n in s.nodes):
             least = floor
         elif self._merely_moves(plan) and not _troubled(planned_on, others, record) and _all_in_reach(planned_on):
             least = spec.replicas
@@ -376,8 +376,9 @@ class Lifecycle:
 
 def staying(state: State, record: WorkloadRecord) -> list[Replica]:
     """Defined in the module's docstring."""
-    replicas = state.replicas_of(record.metadata.namespace, record.metadata.name)
-    return [r for r in replicas if not r.stopping and (not r.node_id or _keeps(state, r.node_id, record))]
+    replicas = (r for r in state.replicas_of(record.metadata.namespace, record.metadata.name) if not r.stopping)
+    # A toleration of a newer generation does not keep an older replica.
+    return [r for r in replicas if not r.node_id or _keeps(state, r.node_id, state.spec_of(r) or record.spec)]
 
 
 def ready(state: State, key: WorkloadKey) -> set[str]:
@@ -408,9 +409,9 @@ def _returned(planned_on: State, before: State, record: WorkloadRecord) -> list[
     return [r for r in staying(before, record) if r.id in known - counted]
 
 
-def _keeps(state: State, node_id: str, record: WorkloadRecord) -> bool:
+def _keeps(state: State, node_id: str, spec: WorkloadSpec) -> bool:
     node = state.nodes.get(node_id)
-    return node is not None and node.state is NodeState.READY and not must_leave(node, record.spec)
+    return node is not None and node.state is NodeState.READY and not must_leave(node, spec)
 
 
 def _all_in_reach(state: State) -> bool:
