@@ -363,7 +363,9 @@ async def test_replicas_share_one_pull_and_images_their_layers(node, registry):
     layer = one.layers[1]
     assert layer == two.layers[1]
     assert len([r for r in asked if layer in r]) == 1
-    assert len([r for r in asked if "/manifests/" in r]) == 2
+    # The later pull begins with a HEAD if the earlier one has already cached a manifest of the repository.
+    methods = sorted(r.split()[0] for r in asked if "/manifests/" in r)
+    assert methods in (["GET", "GET"], ["GET", "GET", "HEAD"])
     assert [await node.output(name) for name in names] == ["one", "two"]
 
 
