@@ -212,7 +212,7 @@ def test_a_short_settling_time_does_not_end_before_a_new_leader_can_miss_a_dead_
     assert shop.last.phase is Phase.SUCCEEDED
 
 
-def test_nor_does_that_of_another_change():
+def test_a_revision_is_not_healthy_before_a_new_leader_can_miss_a_dead_node():
     shop = Shop(settle_ms=1000)
     shop.do(AddAppRevision(*KEY, replace(shop.app.current, number=2, watched=("web",))))
     trial, elected_ms, outcomes = Trial(2, now_ms=shop.now_ms), shop.now_ms, []
