@@ -73,8 +73,10 @@ SessionStream: TypeAlias = MessageStream[pb.ConnectRequest, pb.ConnectResponse]
 CHANNELS_AT_ONCE: Final = 128
 DETACHED_MAX: Final = 64
 _FRAME_BYTES: Final = 64 * 1024
-# How long to wait for output after the program exits, as a child may hold it open.
+# A child may hold the output open after the program exits. Time spent on a slow reader does not count.
 _OUTPUT_GRACE_S: Final = 1.0
+_OUTPUT_GRACE_STEPS: Final = 10  # so that a stall of the agent counts as one step
+_LATE_OUTPUT_BYTES_MAX: Final = 16 * 2**20  # more than a runtime buffers
 _ADOPTION_S: Final = 20.0  # how long a channel to a replica waits for adoption after an agent start
 _TO_A_REPLICA: Final = frozenset({"logs", "exec", "port", "copy"})
 _OVER: Final = frozenset({None, ReplicaPhase.SUCCEEDED, ReplicaPhase.FAILED})
@@ -452,6 +454,8 @@ class _Exec:
     def __init__(self, session: ExecSession, stream: Stream) -> None:
         self._session = session
         self._stream = stream
+        self._is_sending = False
+        self._sent_bytes = 0
 
     async def run(self) -> int:
         output = asyncio.ensure_future(self._send_output())
@@ -465,20 +469,29 @@ class _Exec:
                     incoming.result()  # raises if the peer has disconnected
                 if output.done():
                     output.result()
-            await asyncio.wait([output], timeout=_OUTPUT_GRACE_S)
-            if output.done():
-                output.result()
+            await self._finish_output(output)
             return code.result()
         finally:
             await cancel_all(tasks)
             del output, code, incoming, tasks  # see `until_disconnected`
 
+    async def _finish_output(self, output: asyncio.Future[None]) -> None:
+        limit, idle_steps = self._sent_bytes + _LATE_OUTPUT_BYTES_MAX, 0
+        while not output.done() and idle_steps < _OUTPUT_GRACE_STEPS and self._sent_bytes < limit:
+            await asyncio.wait([output], timeout=_OUTPUT_GRACE_S / _OUTPUT_GRACE_STEPS)
+            idle_steps += not self._is_sending
+        if output.done():
+            output.result()
+
     async def _send_output(self) -> None:
         async for is_stderr, data in self._session.output():
+            self._is_sending = True
             for start in range(0, len(data), _FRAME_BYTES):
                 piece = data[start : start + _FRAME_BYTES]
                 frame = pb.ChannelRequest(stderr=piece) if is_stderr else pb.ChannelRequest(stdout=piece)
                 await send(self._stream, frame)
+            self._is_sending = False
+            self._sent_bytes += len(data)
 
     async def _take_input(self) -> None:
         """Ends only by raising, when the peer disconnects. Input that an exiting process no longer reads is dropped."""

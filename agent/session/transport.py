@@ -12,6 +12,7 @@ import grpc.aio
 
 from cloudless.agent.images.reference import PullSecrets
 from cloudless.aio.clock import Clock
+from cloudless.aio.tasks import cancel_all
 from cloudless.aio.waiting import first_done, outcome
 from cloudless.api.v1 import session_pb2 as pb
 from cloudless.api.v1 import session_pb2_grpc, step_job_pb2_grpc, volume_task_pb2_grpc
@@ -28,6 +29,7 @@ Out = TypeVar("Out")
 In = TypeVar("In")
 
 _CLOSE_TIMEOUT_S = 2.0
+_CHANNEL_LINGER_S = 3600.0  # the reader of a channel may be a pager or a slow disk
 _RENEWAL_TIMEOUT_S = 15.0
 _SECRET_DATA_TIMEOUT_S = 20.0  # 1 MiB over a slow link
 _ARTIFACT_TIMEOUT_S = 120.0  # several parts of 1 MiB share a slow link
@@ -65,7 +67,7 @@ class Connection:
 
     def channel(self) -> GrpcStream[pb.ChannelRequest, pb.ChannelResponse]:
         """Opens a logs, exec or import stream on the session's connection."""
-        return self._open(self._stub.Channel)
+        return self._open(self._stub.Channel, linger_s=_CHANNEL_LINGER_S)
 
     def fetch_blob(self) -> GrpcStream[pb.FetchBlobRequest, pb.FetchBlobResponse]:
         """Opens a stream that fetches an image blob from another node."""
@@ -212,11 +214,11 @@ class Connection:
         self._on_error(explained)
         return explained
 
-    def _open(self, method: Any) -> GrpcStream[Any, Any]:
+    def _open(self, method: Any, *, linger_s: float | None = None) -> GrpcStream[Any, Any]:
         if self._closed:
             raise Unavailable(f"the connection to {self.address} is closed", reason="StreamClosed")
         self._streams += 1
-        return GrpcStream(method(), self)
+        return GrpcStream(method(), self, linger_s=linger_s)
 
     async def release(self) -> None:
         """Called when a stream ends. Closes the connection after the last one."""
@@ -227,19 +229,30 @@ class Connection:
 
 
 class GrpcStream(Generic[Out, In]):
-    """A `MessageStream` over one bidirectional call."""
+    """A `MessageStream` over one bidirectional call. `linger_s`: how long `close` waits for the peer to read the sent
+    data; by default, and in a task that is cancelled, it waits briefly."""
 
-    def __init__(self, call: Any, connection: Connection) -> None:
+    def __init__(self, call: Any, connection: Connection, *, linger_s: float | None = None) -> None:
         self._call = call
         self.connection = connection
+        self._linger_s = linger_s
         self._closed = False
         self._reading: asyncio.Task[Any] | None = None
+        self._writing: asyncio.Task[None] | None = None
 
     async def send(self, message: Out) -> None:
+        # As with a read, the write outlives a cancelled caller.
+        if self._writing is not None:
+            await first_done(self._writing)
         if self._closed:
             raise Unavailable("the stream is closed", reason="StreamClosed")
+        self._writing = asyncio.ensure_future(write_to(self._call, message))
         try:
-            await write_to(self._call, message)
+            await outcome(self._writing)
+        except asyncio.CancelledError:
+            if (task := asyncio.current_task()) is None or task.cancelling():
+                raise
+            raise Unavailable("the stream is closed", reason="StreamClosed") from None
         except grpc.aio.AioRpcError as error:
             raise self.connection.explain(error) from None
         except asyncio.InvalidStateError:
@@ -285,20 +298,22 @@ class GrpcStream(Generic[Out, In]):
         return self.connection.explain(status)
 
     async def close(self) -> None:
-        """Half-closes, waits briefly for the peer to read the sent data, then cancels the call."""
+        """Half-closes, waits for the peer to read the sent data, then cancels the call, which discards the rest."""
         if self._closed:
             return
         self._closed = True
+        is_cancelled = (task := asyncio.current_task()) is not None and task.cancelling()
         try:
             with contextlib.suppress(grpc.RpcError, grpc.aio.BaseError, asyncio.InvalidStateError, TimeoutError):
-                async with asyncio.timeout(_CLOSE_TIMEOUT_S):
+                async with asyncio.timeout(self._linger_s if self._linger_s and not is_cancelled else _CLOSE_TIMEOUT_S):
+                    if self._writing is not None:
+                        await first_done(self._writing)
                     await self._call.done_writing()
                     await self._call.code()
         finally:
             self._call.cancel()
-            if self._reading is not None:
-                self._reading.cancel()
-                await first_done(self._reading)
+            await cancel_all(each for each in (self._reading, self._writing) if each is not None)
+            self._writing = None  # its error references this stream
             await self.connection.release()
 
 

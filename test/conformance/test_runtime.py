@@ -400,6 +400,31 @@ async def test_exec_echoes_stdin_to_its_end(device, runtime):
     assert await run_exec(runtime, sandbox, device.command(EchoStdin()), stdin=data) == (0, data, b"")
 
 
+async def test_output_that_is_unread_when_an_exec_exits_is_kept(device, runtime):
+    sandbox, _ = await running(device, runtime)
+    session = await runtime.exec(ExecRequest(sandbox.replica_id, "main", device.command(EchoStdin()), stdin=True))
+    output = session.output()
+    await session.write_stdin(b"x")
+    await anext(output)
+    for _ in range(20):  # fills the read-ahead, so that the rest stays in the pipes
+        await session.write_stdin(b"x")
+        await asyncio.sleep(0.01)
+    await session.write_stdin(bytes(100_000))
+    await session.close_stdin()
+    assert await asyncio.wait_for(session.wait(), 60) == 0
+    assert sum([len(data) async for _, data in output]) == 100_020
+    await session.close()
+
+
+async def test_an_exec_whose_output_is_not_read_can_be_closed(device, runtime):
+    sandbox, _ = await running(device, runtime)
+    session = await runtime.exec(ExecRequest(sandbox.replica_id, "main", device.command(EchoStdin()), stdin=True))
+    with contextlib.suppress(TimeoutError):
+        await asyncio.wait_for(session.write_stdin(bytes(20_000_000)), 0.5)
+    await asyncio.wait_for(session.close(), 30)
+    assert await session.wait() == 128 + 9
+
+
 async def test_exec_without_stdin_reads_its_end_at_once(device, runtime):
     sandbox, _ = await running(device, runtime)
     assert await run_exec(runtime, sandbox, device.command(EchoStdin())) == (0, b"", b"")

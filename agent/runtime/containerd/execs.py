@@ -20,9 +20,9 @@ from cloudless.agent.runtime.containerd.oci import spec
 from cloudless.agent.runtime.containerd.pipes import FifoReader, FifoWriter
 from cloudless.agent.runtime.containerd.secret_env import Process, keep_in_memory
 from cloudless.agent.runtime.containerd.tasks import PROCESS_TYPE, start_failure
+from cloudless.agent.runtime.exec_output import ExecOutput
 from cloudless.agent.runtime_api import ExecRequest
 from cloudless.aio.backoff import Backoff
-from cloudless.aio.tasks import cancel_all
 from cloudless.aio.waiting import outcome
 from cloudless.errors import CloudlessError, FailedPrecondition, Internal, NotFound, Unavailable
 from cloudless.host.trees import remove_tree
@@ -30,7 +30,6 @@ from cloudless.host.trees import remove_tree
 _RECONNECT_S = 0.5
 _ABANDON_S = 2.0
 _LOST_EXIT_CODE = 255
-_QUEUE = 16  # the queue length, in chunks of at most 64 KiB
 # runc needs a varying number of threads in the container before the command starts, so near the pids limit it sometimes
 # fails. The command has not run then, so a retry is safe. runc's message varies by version and timing, so containerd's
 # prefix is matched instead.
@@ -41,6 +40,8 @@ _ending: set[asyncio.Future[None]] = set()  # execs to kill as soon as container
 
 class ContainerdExec:
     """Implements ExecSession. Event loop only."""
+
+    _output: ExecOutput  # once it has started
 
     def __init__(
         self, client: Client, container_id: str, request: ExecRequest, fifos: Path, memory: Path | None
@@ -84,28 +85,12 @@ class ContainerdExec:
                 if attempt == _STARTS_MAX:
                     remedy = "check whether the container is at its process limit (resources.limits.pids)"
                     raise FailedPrecondition(error.message, reason=error.reason, remedy=remedy) from None
+        session._output = ExecOutput({is_stderr: reader.read for is_stderr, reader in session._outputs})
         session._waiter = asyncio.create_task(session._wait_for_exit())
         return session
 
-    async def output(self) -> AsyncIterator[tuple[bool, bytes]]:
-        queue: asyncio.Queue[tuple[bool, bytes]] = asyncio.Queue(_QUEUE)
-
-        async def pump(is_stderr: bool, reader: FifoReader) -> None:
-            while data := await reader.read():
-                await queue.put((is_stderr, data))
-            await queue.put((is_stderr, b""))
-
-        pumps = [asyncio.create_task(pump(*source)) for source in self._outputs]
-        try:
-            left = len(pumps)
-            while left:
-                is_stderr, data = await queue.get()
-                if data:
-                    yield is_stderr, data
-                else:
-                    left -= 1
-        finally:
-            await cancel_all(pumps)
+    def output(self) -> AsyncIterator[tuple[bool, bytes]]:
+        return self._output.chunks()
 
     async def write_stdin(self, data: bytes) -> None:
         if self._stdin is not None:
@@ -149,7 +134,10 @@ class ContainerdExec:
                         "containerd became unavailable while the command ran", reason="RuntimeUnavailable"
                     )
         finally:
-            self._close_streams()
+            try:
+                await self._output.close()
+            finally:
+                self._close_streams()
 
     async def _kill(self) -> None:
         try:
@@ -230,6 +218,7 @@ class ContainerdExec:
                         await self._kill()
         if self._stdin is not None:
             self._stdin.stop_waiting()
+        self._output.read_the_rest()  # soon after the deletion, the shim discards what is still in its pipes
         with contextlib.suppress(CloudlessError):
             await self._delete()
         return code

@@ -16,42 +16,21 @@ import sys
 import tempfile
 import termios
 from collections.abc import AsyncIterator
+from functools import partial
 from pathlib import Path
 from typing import BinaryIO
 
+from cloudless.agent.runtime.exec_output import ExecOutput
 from cloudless.agent.runtime.process import landlock, records
 from cloudless.agent.runtime.process.failures import refused
 from cloudless.agent.runtime.process.users import SHARED
 from cloudless.agent.runtime_api import ExecRequest
-from cloudless.aio.tasks import cancel_all
 from cloudless.aio.waiting import ready
 from cloudless.errors import InvalidArgument
 from cloudless.host import linux
 
 LAUNCHER = Path(__file__).with_name("launch.py")
 _CHUNK = 64 * 1024
-_PENDING_MAX = 16  # chunks read ahead of a slow receiver
-
-
-class _Output:
-    """A bounded queue of chunks from several streams. It ends when all streams have closed."""
-
-    def __init__(self, ends: int) -> None:
-        self._queue: asyncio.Queue[tuple[bool, bytes] | None] = asyncio.Queue(_PENDING_MAX)
-        self._open = ends
-
-    async def put(self, is_stderr: bool, data: bytes) -> None:
-        await self._queue.put((is_stderr, data))
-
-    async def end(self) -> None:
-        self._open -= 1
-        if self._open == 0:
-            await self._queue.put(None)
-
-    async def items(self) -> AsyncIterator[tuple[bool, bytes]]:
-        while (item := await self._queue.get()) is not None:
-            yield item
-        self._queue.put_nowait(None)  # so that a later iteration ends too
 
 
 class _Terminal:
@@ -91,14 +70,14 @@ class ProcessExec:
     def __init__(self, process: asyncio.subprocess.Process, terminal: _Terminal | None) -> None:
         self._process = process
         self._terminal = terminal
-        self._output = _Output(1 if terminal else 2)
         if terminal:
-            self._pumps = [asyncio.ensure_future(self._pump(False, terminal))]
+            self._output = ExecOutput({False: terminal.read})
         else:
             assert process.stdout
             assert process.stderr
-            streams = ((False, process.stdout), (True, process.stderr))
-            self._pumps = [asyncio.ensure_future(self._pump(is_stderr, stream)) for is_stderr, stream in streams]
+            self._output = ExecOutput(
+                {False: partial(process.stdout.read, _CHUNK), True: partial(process.stderr.read, _CHUNK)}
+            )
         self.closed = False
 
     @property
@@ -106,13 +85,8 @@ class ProcessExec:
         """0 once it has exited."""
         return self._process.pid if self._process.returncode is None else 0
 
-    async def _pump(self, is_stderr: bool, source: asyncio.StreamReader | _Terminal) -> None:
-        while data := await (source.read() if isinstance(source, _Terminal) else source.read(_CHUNK)):
-            await self._output.put(is_stderr, data)
-        await self._output.end()
-
     def output(self) -> AsyncIterator[tuple[bool, bytes]]:
-        return self._output.items()
+        return self._output.chunks()
 
     async def write_stdin(self, data: bytes) -> None:
         if self._terminal:
@@ -153,8 +127,9 @@ class ProcessExec:
             return
         self.closed = True
         self.kill()
+        self._output.read_the_rest()  # asyncio reports the exit only after the end of the pipes
         await self._process.wait()
-        await cancel_all(self._pumps)
+        await self._output.close()
         if self._process.stdin:
             self._process.stdin.close()
         if self._terminal:

@@ -405,8 +405,9 @@ class Router:
         # The program may be running without output so far, unless the request never reached a coordinator.
         sent = begun or (error.reason in _TRANSPORT_REASONS and not was_never_sent(error))
         if sent and once and isinstance(error, Unavailable) and not error.remedy:
+            cause = "" if error.reason in _TRANSPORT_REASONS else f": {error.message}"
             return Unavailable(
-                f"the connection through coordinator {address} broke",
+                f"the connection through coordinator {address} broke{cause}",
                 reason="StreamBroken",
                 remedy="the command may still be running: check before you start it again",
             )

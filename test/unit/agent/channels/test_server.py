@@ -12,6 +12,7 @@ from typing import Any
 import pytest
 from structlog.testing import capture_logs
 
+from cloudless.agent.channels import server
 from cloudless.agent.channels.image_blobs import BlobServer, why_not_serving
 from cloudless.agent.channels.server import CHANNELS_AT_ONCE, ChannelServer
 from cloudless.agent.core.owner import Verdict
@@ -26,7 +27,7 @@ from cloudless.api.v1 import session_pb2 as pb
 from cloudless.core.model import Assignment, ReplicaPhase
 from cloudless.core.spec import Container, WorkloadSpec
 from cloudless.errors import FailedPrecondition, InvalidArgument, PermissionDenied, Unavailable
-from cloudless.testing.fakes.runtime import FakeDevice, FakeExec, FakeRuntime
+from cloudless.testing.fakes.runtime import FakeDevice, FakeExec, FakeExecSession, FakeRuntime
 from cloudless.testing.waiting import eventually
 
 
@@ -341,6 +342,38 @@ async def test_a_slow_reader_slows_the_program(node: Node) -> None:
     assert pipe.sent.qsize() == 3
     frames = await pipe.all()
     assert sum(len(f.stdout) for f in frames) == 1_000_000
+
+
+async def test_a_slow_reader_gets_all_output_of_a_program_that_has_exited(node: Node, monkeypatch) -> None:
+    async def program(request: ExecRequest, streams: FakeExec) -> int:
+        for _ in range(10):
+            streams.write(b"x" * 1000)
+        return 7
+
+    monkeypatch.setattr(server, "_OUTPUT_GRACE_S", 0.01)
+    node.device.program = program
+    pipe = node.pipe = Pipe(room=3)
+    node.server.open(pb.OpenChannel(channel_id="c", exec=pb.ExecOpen(replica_id="r1", command=["x"])), None)
+    await eventually(pipe.sent.full, bool, poll_s=0.001)
+    await asyncio.sleep(0.2)
+    frames = await pipe.all()
+    assert (sum(len(f.stdout) for f in frames), frames[-1].end.exit_code) == (10_000, 7)
+
+
+@pytest.mark.parametrize(("size", "pause_s"), [(1, 3600), (1, 0.002), (2**16, 0)], ids=["silent", "talks", "floods"])
+async def test_a_child_that_keeps_the_output_open_does_not_keep_the_exec_open(
+    node: Node, monkeypatch, size: int, pause_s: float
+) -> None:
+    async def output(_):
+        while True:
+            yield False, b"x" * size
+            await asyncio.sleep(pause_s)
+
+    monkeypatch.setattr(server, "_OUTPUT_GRACE_S", 0.05)
+    monkeypatch.setattr(FakeExecSession, "output", output)
+    async with asyncio.timeout(60):
+        frames = await node.open(exec=pb.ExecOpen(replica_id="r1", command=["x"])).all()
+    assert frames[-1].end == pb.ChannelEnd()
 
 
 async def test_import_streams_to_the_runtime_and_leaves_no_file(node: Node) -> None:

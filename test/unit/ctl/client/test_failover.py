@@ -403,6 +403,19 @@ def test_exec_warns_that_the_program_may_still_run_after_a_coordinator_fails(
     assert "may still be running" in caught.value.remedy
 
 
+def test_exec_names_the_node_if_its_channel_broke(control: Control, replica: str, clients: list[Client]) -> None:
+    async def program(start: Any, received: AsyncIterator[Any]) -> AsyncIterator[Any]:
+        yield session_pb2.ChannelRequest(ready={})
+        raise Unavailable("the channel to node n1 broke", reason="ChannelBroken")
+
+    control.script.program = program
+    start = control_pb2.ExecRequest(start=control_pb2.ExecStart(replica_id=replica, command=["sleep"]))
+    messages, _ = make(clients, control.address).stream("Workload", "Exec", iter([start]))
+    with pytest.raises(Unavailable, match="the channel to node n1 broke") as caught:
+        list(messages)
+    assert caught.value.reason == "StreamBroken"
+
+
 class PeerDisconnected(grpc.RpcError):
     """gRPC's error for an interrupted handshake."""
 
