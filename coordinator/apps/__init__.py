@@ -37,8 +37,8 @@ def _loops(backend: Backend) -> list[Loop]:
     return [
         GitController(store),
         AppSaving(backend),
-        UpdateLoop(store, NodeImages(backend), rng=rng),
-        TrialLoop(store, partial(return_from, backend), rng=rng),
+        UpdateLoop(store, NodeImages(backend), backend.hub.return_grace_ms, rng=rng),
+        TrialLoop(store, partial(return_from, backend), backend.hub.return_grace_ms, rng=rng),
         PreparationLoop(store, partial(ask_nodes, backend), rng=rng),
     ]
 

@@ -343,6 +343,9 @@ class FailureDetector(LeaderLoop):
             held=place if shared else SessionLocation.ALONE,
         )
 
+    def return_grace_ms(self) -> int:
+        return self._terms("", shared=False).return_grace_ms  # the same for all nodes
+
     def patience_ms(self, node_id: str) -> int:
         """The timeout of a node with a local session; 0 if it has no history."""
         arrivals = self._arrivals.get(node_id)

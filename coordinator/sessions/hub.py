@@ -306,6 +306,10 @@ class SessionHub:
         """Ids of the nodes that have a session, here or with another coordinator."""
         return self._live_nodes.ids()
 
+    def return_grace_ms(self) -> int:
+        """How long a node has to connect to a new leader."""
+        return self._detector.return_grace_ms()
+
     def sessions(self) -> frozenset[str]:
         """Ids of the nodes that have a session here."""
         return frozenset(self._sessions)

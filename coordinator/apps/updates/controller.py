@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import random
 from collections import deque
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from typing import Final
 
 from cloudless.coordinator.apps.core.history import TABLE
@@ -35,7 +35,9 @@ _POLL_MS: Final = 30_000  # for the changes that mark no app, such as free space
 class UpdateLoop(ReconcileLoop[State, Key]):
     """Runs the updates of apps and their schedules. Answers are kept in memory; a new leader asks again."""
 
-    def __init__(self, store: Store[State], images: Images, *, rng: random.Random) -> None:
+    def __init__(
+        self, store: Store[State], images: Images, return_grace_ms: Callable[[], int], *, rng: random.Random
+    ) -> None:
         super().__init__(
             store,
             name="app-updates",
@@ -46,6 +48,7 @@ class UpdateLoop(ReconcileLoop[State, Key]):
             actor=ACTOR,
         )
         self._images = images
+        self._return_grace_ms = return_grace_ms
         self._checks = asyncio.Semaphore(_CHECKS_MAX)
         self._asked: dict[Key, tuple[Question, asyncio.Task[None]]] = {}
         self._answers: dict[Key, Answer] = {}
@@ -60,7 +63,8 @@ class UpdateLoop(ReconcileLoop[State, Key]):
         if app is None or (app.update is None and app.spec.updates is None):
             self._forget(key)
             return Plan()
-        draft = Draft(state, app, index=self._store.snapshot.index, deadlines=deadlines)
+        index = self._store.snapshot.index
+        draft = Draft(state, app, index=index, deadlines=deadlines, return_grace_ms=self._return_grace_ms())
         if (update := just_abandoned(draft, now_ms)) is not None and (key, update.id) not in self._returned:
             self._returned.append((key, update.id))
             self.spawn(self._return_tags(draft.namespace, starting.members(draft), update))

@@ -10,6 +10,7 @@ from cloudless.coordinator.apps.core.members import workloads_of
 from cloudless.coordinator.apps.updates import health, volumes
 from cloudless.coordinator.apps.updates.state import AdvanceAppUpdate
 from cloudless.coordinator.core.commands import Command, DeleteWorkload, StartWorkloads, StopWorkloads
+from cloudless.coordinator.core.health.liveness import RETURN_MS_MIN
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.core.transition import Transition
 from cloudless.coordinator.fsm.registry import COMMANDS, Batch
@@ -53,9 +54,13 @@ def refusal_of(state: State, entry: Batch, *, index: int, now_ms: int) -> str:
 
 
 class Draft:
-    """`index` is the log index of `state`. `stored` and `update` are the app's next values."""
+    """`index` is the log index of `state`. `stored` and `update` are the app's next values. `return_grace_ms` is how
+    long nodes have to connect to a new leader."""
 
-    def __init__(self, state: State, app: App, *, index: int, deadlines: Deadlines) -> None:
+    def __init__(
+        self, state: State, app: App, *, index: int, deadlines: Deadlines, return_grace_ms: int = RETURN_MS_MIN
+    ) -> None:
+        self.return_grace_ms = return_grace_ms
         self.state, self.app, self.index, self.deadlines = state, app, index, deadlines
         self.namespace, self.name = app.metadata.namespace, app.metadata.name
         self.policy = volumes.policy_of(app)

@@ -33,7 +33,9 @@ _RETURN_AGAIN_S: Final = 60.0
 class TrialLoop(ReconcileLoop[State, Key]):
     """`return_from` stores the verdict together with the app's rollback, or raises CloudlessError."""
 
-    def __init__(self, store: Store[State], return_from: ReturnFrom, *, rng: random.Random) -> None:
+    def __init__(
+        self, store: Store[State], return_from: ReturnFrom, return_grace_ms: Callable[[], int], *, rng: random.Random
+    ) -> None:
         super().__init__(
             store,
             name="app-revisions",
@@ -44,6 +46,7 @@ class TrialLoop(ReconcileLoop[State, Key]):
             actor=ACTOR,
         )
         self._return_from = return_from
+        self._return_grace_ms = return_grace_ms
         self._trials: dict[Key, Trial] = {}
         self._returning: set[tuple[Key, int]] = set()
 
@@ -57,7 +60,8 @@ class TrialLoop(ReconcileLoop[State, Key]):
             return Plan()
         revision = app.current
         due_ms = now_ms + (_FAILED_POLL_MS if revision.outcome == FAILED else _POLL_MS)
-        draft = Draft(state, app, index=0, deadlines=Deadlines(now_ms, self._store.clock_stability))
+        deadlines = Deadlines(now_ms, self._store.clock_stability)
+        draft = Draft(state, app, index=0, deadlines=deadlines, return_grace_ms=self._return_grace_ms())
         if is_overtaken(draft):
             return Plan(tuple(last_verdict(state, app)), due_ms)
         if trial is None or trial.number != revision.number:

@@ -8,13 +8,11 @@ from typing import Final, NamedTuple
 from cloudless.coordinator.apps.updates import health
 from cloudless.coordinator.apps.updates.draft import Draft
 from cloudless.coordinator.apps.updates.health import Finding
-from cloudless.coordinator.core.health.liveness import RETURN_MS_MIN
 from cloudless.core.model import NodeState
 from cloudless.core.syntax.quantity import format_duration
 from cloudless.resources.app.updates import SETTLE_MS, TIMEOUT_MS, AppUpdateWorkload
 
-# After an election, until each node has reported or is unreachable. A dead node's last report could say "ready".
-_REPORTS_MS: Final = RETURN_MS_MIN + 3_000
+_RECORDING_MS: Final = 3_000  # until a node that has timed out is recorded as unreachable
 
 
 class Verdict(NamedTuple):
@@ -46,15 +44,17 @@ def judge(draft: Draft, watched: Sequence[AppUpdateWorkload], *, leading_since_m
     nodes = [*homes, *(state.nodes[each.node_id] for each in replicas if state.is_ready(each.node_id))]
     observed_ms = max((began_ms, leading_since_ms, *(deadlines.since(each.state_since_ms) for each in nodes)))
     deadline_ms = observed_ms + timeout_ms
+    # After an election, a dead node's last report can say "ready" until the node is found unreachable.
+    reported_ms = leading_since_ms + draft.return_grace_ms + _RECORDING_MS
     changes = [draft.update.restarted_at_ms, *(each.phase_since_ms for each in replicas)]
     steady_ms = max((began_ms, *map(deadlines.since, changes)))
     if not found and steady_ms <= deadline_ms:
         draft.wait(f"healthy; it must not crash for {format_duration(settle_ms)}")
         settled_ms = max(steady_ms, observed_ms) + settle_ms
-        return Verdict(healthy=deadlines.passed(max(settled_ms, leading_since_ms + _REPORTS_MS)))
+        return Verdict(healthy=deadlines.passed(max(settled_ms, reported_ms)))
     unsteady = max(replicas, key=lambda each: (each.status.restart_count, each.phase_since_ms), default=None)
     finding = found[0] if found else Finding(unsteady.workload if unsteady else "", "keeps restarting")
-    if deadlines.passed(max(deadline_ms, leading_since_ms + _REPORTS_MS)):
+    if deadlines.passed(max(deadline_ms, reported_ms)):
         late = f"not healthy after {format_duration(timeout_ms)}: {finding.message}"
         return Verdict(failure=finding._replace(message=late))
     draft.wait(f"workload {finding.workload} is not healthy yet")

@@ -151,7 +151,7 @@ class SimCoordinator(Host):
         if world.profile.transfers:
             volume_loop(store, rng=rng).start()
         if isinstance(world.volumes, UpdateChecks):
-            UpdateLoop(store, world.volumes.registry, rng=rng).start()
+            UpdateLoop(store, world.volumes.registry, hub.return_grace_ms, rng=rng).start()
 
     def _peers(self, directory: Directory) -> SimPeers:
         return SimPeers(self, directory)

@@ -55,6 +55,7 @@ class Shop(SnapshotFabric):
 
     def __init__(self, *, volumes=True, **policy):
         self.registry, self.problems, self.leading_since_ms, self._update_due_ms = {"web:1": NEW}, {}, 0, None
+        self.grace_ms = RETURN_MS_MIN
         super().__init__("n1", "n2")
         self.configure(**policy)
         for name, volume, node in (("db", "rows", "n1"), ("web", "files", "n2")):
@@ -79,7 +80,8 @@ class Shop(SnapshotFabric):
         return self.app.update.updates[-1]
 
     def draft(self):
-        return Draft(self.state, self.app, index=self.index, deadlines=Deadlines(self.now_ms, self.clock_stability))
+        deadlines = Deadlines(self.now_ms, self.clock_stability)
+        return Draft(self.state, self.app, index=self.index, deadlines=deadlines, return_grace_ms=self.grace_ms)
 
     def decide(self, function):
         draft = self.draft()
@@ -202,11 +204,12 @@ def test_a_crash_or_an_election_starts_the_settling_time_again():
     assert shop.last.phase is Phase.SUCCEEDED
 
 
-def test_a_short_settling_time_does_not_end_before_a_new_leader_can_miss_a_dead_node():
+@pytest.mark.parametrize("grace_ms", [RETURN_MS_MIN, 90_000])
+def test_a_short_settling_time_does_not_end_before_a_new_leader_can_miss_a_dead_node(grace_ms):
     shop = Shop(settle_ms=1000)
     shop.migrate()
-    shop.leading_since_ms = shop.now_ms
-    shop.advance(RETURN_MS_MIN)
+    shop.leading_since_ms, shop.grace_ms = shop.now_ms, grace_ms
+    shop.advance(grace_ms)
     assert shop.last.phase is Phase.VERIFYING
     shop.advance(RETURN_MS_MIN)
     assert shop.last.phase is Phase.SUCCEEDED
