@@ -228,7 +228,8 @@ class TransferChecks(VolumeChecks):
             status = snapshot.status
             if status.phase is SnapshotPhase.READY:
                 assert status.root in self._stored, f"the data of snapshot {key[1]} was pruned"
-            waits = status.phase is SnapshotPhase.PENDING and owner in state.table(PersistentVolume)
+            source = state.table(PersistentVolume).get(owner)  # it gets a node when a workload first uses it
+            waits = status.phase is SnapshotPhase.PENDING and source is not None and bool(source.status.node_id)
             if waits or snapshot.deleting or status.trigger is SnapshotTrigger.MOVE or status.progress:
                 return f"snapshot {key[1]} is left: {status}"
         for key, volume in sorted(state.table(PersistentVolume).items()):
