@@ -122,6 +122,8 @@ class RemovalChecker:
             agent.process is removed.process
             and agent.responsive
             and name in world.majority()
+            and (store := world.coordinators[name].store) is not None
+            and bool(store.leader_id)  # otherwise it may not know of the removal
             and world.coordinators[name].awake_since_s < removed.at_s
             and world.both_ways(agent.name, name)
             and not world.network.quality.loss

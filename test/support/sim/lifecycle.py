@@ -41,10 +41,11 @@ def is_deletion(plan: commands.ApplyPlan) -> bool:
 
 @dataclass(slots=True)
 class _Paused:
-    """A rollout that a user paused: its generation, and that generation's replica count at the time."""
+    """A rollout that a user paused: its generation, and that generation's replica count and surge at the time."""
 
     generation: int
     new: int
+    surge: int
 
 
 class Lifecycle:
@@ -89,7 +90,7 @@ class Lifecycle:
         known = self._paused.get(key)
         if known is None or known.generation != record.generation:
             mine = [r for r in state.replicas_of(*key) if r.generation == record.generation and not r.stopping]
-            self._paused[key] = _Paused(record.generation, len(mine))
+            self._paused[key] = _Paused(record.generation, len(mine), _surge(record))
 
     # -- plans --------------------------------------------------------------------------------------------
 
@@ -271,7 +272,10 @@ class Lifecycle:
         if progress.paused and paused is not None and not recreates:
             most = max(had, paused.new + beside)
             assert new <= most, f"{_name(key)}: {new} replicas are of generation {record.generation}, which is paused"
-            if len(staying(before, record)) <= record.spec.replicas + _surge(record):
+            counted = staying(before, record)
+            if _surge(record) < paused.surge:  # the excess may be on a node that has only just become unreachable
+                counted = [r for r in before.replicas_of(*key) if not r.stopping]
+            if len(counted) <= record.spec.replicas + _surge(record):
                 serving = ready(before, key) & {r.id for r in staying(before, record)}
                 # A plan made before the pause may be committed after it, without effect. Only actual stops count.
                 stops = {s.replica_id for s in plan.stops if s.reason == "Replaced"} & serving
