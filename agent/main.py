@@ -16,6 +16,8 @@ import cloudless.aio.interrupts  # noqa: F401 (imported for its side effect)
 
 # gRPC reads this once, on import. Its own log lines would be mixed into the JSON log.
 os.environ.setdefault("GRPC_VERBOSITY", "NONE")
+# Otherwise gRPC restarts its threads in a child between fork and exec, where they crash or break our connections.
+os.environ["GRPC_ENABLE_FORK_SUPPORT"] = "0"
 
 import asyncio
 import contextlib

@@ -17,6 +17,8 @@ import cloudless.aio.interrupts  # noqa: F401 (for what it does)
 # fifth cheaper.
 os.environ.setdefault("GRPC_VERBOSITY", "NONE")
 os.environ.setdefault("GRPC_EXPERIMENTS", "-event_engine_listener")
+# Otherwise gRPC restarts its threads in a child between fork and exec, where they crash or break our connections.
+os.environ["GRPC_ENABLE_FORK_SUPPORT"] = "0"
 
 import asyncio
 import contextlib

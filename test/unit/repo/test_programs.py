@@ -98,6 +98,30 @@ def test_grpc_log_lines_are_omitted_unless_requested(module: str, given: str | N
 
 
 @pytest.mark.slow
+@pytest.mark.parametrize("module", ["cloudless.agent.main", "cloudless.coordinator.main"])
+def test_grpc_starts_no_threads_in_a_forked_child_of_a_daemon(module: str) -> None:
+    code = (
+        f"import {module}, grpc.aio, asyncio, os\n"
+        "async def main():\n"
+        "    server = grpc.aio.server()\n"
+        "    port = server.add_insecure_port('127.0.0.1:0')\n"
+        "    await server.start()\n"
+        "    async with grpc.aio.insecure_channel(f'127.0.0.1:{port}') as channel:\n"
+        "        await channel.channel_ready()\n"
+        "        if not (child := os.fork()):\n"
+        "            os._exit(len(os.listdir('/proc/self/task')))\n"
+        "        print(os.waitstatus_to_exitcode(os.waitpid(child, 0)[1]))\n"
+        "    await server.stop(None)\n"
+        "asyncio.run(main())\n"
+    )
+    environment = {key: value for key, value in os.environ.items() if not key.startswith("GRPC_")}
+    done = subprocess.run(
+        [sys.executable, "-c", code], env=environment, capture_output=True, text=True, check=True, timeout=60
+    )
+    assert done.stdout.strip() == "1"
+
+
+@pytest.mark.slow
 def test_the_installed_grpc_has_the_listener_that_the_coordinator_asks_for() -> None:
     code = "import cloudless.coordinator.main, grpc; print(grpc.server(None).add_insecure_port('127.0.0.1:0'))"
     environment = {key: value for key, value in os.environ.items() if not key.startswith("GRPC_")}
