@@ -171,9 +171,11 @@ class Nemesis:
         if stored:
             uid = self._rng.choice(sorted(stored))
             stored[uid] = replace(stored[uid], error="its file system has failed", absent=True)
-            await asyncio.sleep(self._rng.choice((2.0, 8.0, 30.0)))
-            if uid in stored:
-                stored[uid] = replace(stored[uid], error="", absent=False)
+            try:
+                await asyncio.sleep(self._rng.choice((2.0, 8.0, 30.0)))
+            finally:  # `heal` cancels it
+                if uid in stored:
+                    stored[uid] = replace(stored[uid], error="", absent=False)
 
     async def fill_disk(self) -> None:
         """The owner's own files leave no room for a while."""

@@ -72,9 +72,9 @@ class Lifecycle:
                 | commands.RestartWorkload(namespace=namespace, name=name)
                 | commands.ControlRollout(namespace=namespace, name=name)
             ):
-                if not isinstance(command, commands.ControlRollout) or state.workloads[namespace, name].generation > (
-                    before.workloads[namespace, name].generation
-                ):
+                was, record = before.workloads.get((namespace, name)), state.workloads.get((namespace, name))
+                is_newer = was is not None and record is not None and record.generation > was.generation
+                if is_newer or not isinstance(command, commands.ControlRollout):
                     self._given_up.pop((namespace, name), None)
         self._hold(command, state)
 
