@@ -15,6 +15,7 @@ import structlog
 
 from cloudless.agent.recovery.store import RecoveryStore
 from cloudless.agent.rootless import host as host_network
+from cloudless.aio.waiting import accept
 from cloudless.backups.control_plane import parts
 from cloudless.discovery.choice import host_of
 from cloudless.identity.credentials import Credentials
@@ -73,11 +74,10 @@ class RecoveryServer:
         return self.port() or int(self.listen.rpartition(":")[2])
 
     async def _accept(self, listener: socket.socket, port: int) -> None:
-        loop = asyncio.get_running_loop()
         while port == self._wanted_port():
             try:
                 async with asyncio.timeout(_CHECK_INTERVAL_S):
-                    client, (host, *_) = await loop.sock_accept(listener)
+                    client, (host, *_) = await accept(listener)
             except (TimeoutError, ConnectionError):
                 continue
             hosts = list(self._clients.values())

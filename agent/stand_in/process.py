@@ -28,6 +28,7 @@ with extras.hidden("rich"):
     from cloudless.agent.stand_in.protocol import State
     from cloudless.agent.state.descriptors import Descriptors
     from cloudless.aio.tasks import TaskSet, cancel_all
+    from cloudless.aio.waiting import accept
     from cloudless.config import AgentConfig
     from cloudless.identity import credentials as stored_credentials
     from cloudless.observe import log as logging_setup
@@ -80,7 +81,7 @@ class Program:
     async def _successor(self, listener: socket.socket) -> socket.socket:
         """The connection of the first agent that is ready to take over."""
         while True:
-            agent, _ = await asyncio.get_running_loop().sock_accept(listener)
+            agent, _ = await accept(listener)
             self._tell(agent)
             if (await protocol.receive(agent))[0] == protocol.PAUSE:
                 return agent

@@ -15,7 +15,7 @@ from collections.abc import Callable
 from typing import Final
 
 from cloudless.aio.tasks import TaskSet
-from cloudless.aio.waiting import ready
+from cloudless.aio.waiting import accept
 
 HANDSHAKES_MAX: Final = 512
 HANDSHAKE_TIMEOUT_S: Final = 20.0
@@ -53,11 +53,8 @@ class TlsListener:
 
     async def _accept(self, listener: socket.socket) -> None:
         while True:
-            await ready(listener.fileno())  # a cancelled `sock_accept` can lose a connection that it has accepted
             try:
-                connection, address = listener.accept()
-            except BlockingIOError:
-                continue
+                connection, address = await accept(listener)
             except OSError:  # no descriptor is free, or the client has given up
                 await asyncio.sleep(_ACCEPT_RETRY_S)
                 continue

@@ -1,9 +1,10 @@
-"""Waits for futures without cancelling them, for events, and for file descriptors."""
+"""Waits for futures without cancelling them, for events, for file descriptors and for connections."""
 
 from __future__ import annotations
 
 import asyncio
 import contextlib
+import socket
 from collections.abc import Awaitable
 from typing import Any, TypeVar
 
@@ -80,3 +81,16 @@ async def ready(descriptor: int, *, writing: bool = False) -> None:
         await event.wait()
     finally:
         remove(descriptor)
+
+
+async def accept(listener: socket.socket) -> tuple[socket.socket, Any]:
+    """Returns the next connection and its peer's address. Both sockets are non-blocking. Raises OSError.
+
+    Like `loop.sock_accept`, which can lose a connection that arrives while it is being cancelled.
+    """
+    while True:
+        await ready(listener.fileno())
+        with contextlib.suppress(BlockingIOError):
+            connection, address = listener.accept()
+            connection.setblocking(False)
+            return connection, address

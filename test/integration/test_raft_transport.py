@@ -7,6 +7,7 @@ import asyncio
 import contextlib
 import gc
 import os
+import socket
 import ssl
 
 import psutil
@@ -268,6 +269,24 @@ async def test_messages_sent_before_close_arrive(members):
     await a.transport.close()
     await received(b, big)
     await received(b, TimeoutNow(2))
+
+
+@pytest.mark.parametrize("turns", range(8))
+async def test_close_ends_a_connection_at_any_stage_of_its_acceptance(members, turns):
+    a = members("a").start()
+    await asyncio.sleep(0)
+    host, port = a.address.split(":")
+    gc.disable()  # a collection would close a lost socket
+    try:
+        with socket.socket() as client:
+            client.setblocking(False)
+            client.connect_ex((host, int(port)))
+            for _ in range(turns):
+                await asyncio.sleep(0)
+            await a.transport.close()
+            await eventually(connections, lambda left: all(local.port != int(port) for _, local, _ in left))
+    finally:
+        gc.enable()
 
 
 async def test_port_in_use_and_invalid_address_fail_at_once(members, fabric):

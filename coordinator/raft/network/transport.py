@@ -26,7 +26,7 @@ from prometheus_client import Counter, Gauge
 from cloudless.aio.backoff import Backoff
 from cloudless.aio.clock import Clock
 from cloudless.aio.tasks import TaskSet, cancel_all
-from cloudless.aio.waiting import wait_for_event
+from cloudless.aio.waiting import accept, wait_for_event
 from cloudless.coordinator.raft.link import AnyMessage
 from cloudless.coordinator.raft.network import wire
 from cloudless.coordinator.raft.network.frames import FrameConnection, FrameError
@@ -196,10 +196,9 @@ class TlsTransport:
         return self._tasks.spawn(work, name=name)
 
     async def _accept(self) -> None:
-        loop = asyncio.get_running_loop()
         while True:
             try:
-                accepted, address = await loop.sock_accept(self._socket)
+                accepted, address = await accept(self._socket)
             except OSError as error:
                 # The peer has already disconnected, or no descriptor is free.
                 log.warning("raft.accept_failed", cause=str(error))
