@@ -13,17 +13,17 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import os
-import signal
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Sequence
 from dataclasses import KW_ONLY, dataclass
 from pathlib import Path
-from typing import Any, Final, Protocol, TypeAlias
+from typing import Final, Protocol, TypeAlias
 
 import structlog
 from opentelemetry import trace
 
 from cloudless.agent import metrics
 from cloudless.agent.channels import chunk_calls, cp, diagnostics, port_forward, stats, volume_rounds
+from cloudless.agent.channels.exec_relay import ExecRelay, discard_output
 from cloudless.agent.channels.frames import PeerDisconnected, Stream, StreamBroken, receive, send, until_disconnected
 from cloudless.agent.channels.image_blobs import NOT_SERVING, BlobServer
 from cloudless.agent.channels.requests_in_flight import InFlight, averaged
@@ -41,7 +41,7 @@ from cloudless.agent.logs.recorder import LogRecorder
 from cloudless.agent.logs.watcher import LogWatcher
 from cloudless.agent.network.sleep.node import NodeSleep
 from cloudless.agent.overlay.service import Overlay
-from cloudless.agent.runtime_api import ExecRequest, ExecSession, Image, Runtime
+from cloudless.agent.runtime_api import ExecRequest, Image, Runtime
 from cloudless.aio.streams import MessageStream
 from cloudless.aio.tasks import TaskSet, cancel_all
 from cloudless.aio.waiting import wait_for_event
@@ -72,11 +72,6 @@ SessionStream: TypeAlias = MessageStream[pb.ConnectRequest, pb.ConnectResponse]
 
 CHANNELS_AT_ONCE: Final = 128
 DETACHED_MAX: Final = 64
-_FRAME_BYTES: Final = 64 * 1024
-# A child may hold the output open after the program exits. Time spent on a slow reader does not count.
-_OUTPUT_GRACE_S: Final = 1.0
-_OUTPUT_GRACE_STEPS: Final = 10  # so that a stall of the agent counts as one step
-_LATE_OUTPUT_BYTES_MAX: Final = 16 * 2**20  # more than a runtime buffers
 _ADOPTION_S: Final = 20.0  # how long a channel to a replica waits for adoption after an agent start
 _TO_A_REPLICA: Final = frozenset({"logs", "exec", "port", "copy"})
 _OVER: Final = frozenset({None, ReplicaPhase.SUCCEEDED, ReplicaPhase.FAILED})
@@ -355,11 +350,11 @@ class ChannelServer:
         session = await self.runtime.exec(request)
         log.info("exec.started", replica=asked.replica_id, container=container, tty=asked.tty)
         if options.detach:
-            self._detached.spawn(_discard_output(session))
+            self._detached.spawn(discard_output(session))
             return 0
         try:
             await send(stream, pb.ChannelRequest(ready=pb.ChannelReady()))
-            return await _Exec(session, stream).run()
+            return await ExecRelay(session, stream).run()
         finally:
             await asyncio.shield(session.close())
 
@@ -448,72 +443,6 @@ class ChannelServer:
         await _send_image(stream, image)
 
 
-class _Exec:
-    """Moves bytes between one stream and one process until the process has ended."""
-
-    def __init__(self, session: ExecSession, stream: Stream) -> None:
-        self._session = session
-        self._stream = stream
-        self._is_sending = False
-        self._sent_bytes = 0
-
-    async def run(self) -> int:
-        output = asyncio.ensure_future(self._send_output())
-        code = asyncio.ensure_future(self._session.wait())
-        incoming = asyncio.ensure_future(self._take_input())
-        tasks: tuple[asyncio.Future[Any], ...] = (incoming, output, code)
-        try:
-            while not code.done():
-                await asyncio.wait([t for t in tasks if not t.done()], return_when=asyncio.FIRST_COMPLETED)
-                if incoming.done():
-                    incoming.result()  # raises if the peer has disconnected
-                if output.done():
-                    output.result()
-            await self._finish_output(output)
-            return code.result()
-        finally:
-            await cancel_all(tasks)
-            del output, code, incoming, tasks  # see `until_disconnected`
-
-    async def _finish_output(self, output: asyncio.Future[None]) -> None:
-        limit, idle_steps = self._sent_bytes + _LATE_OUTPUT_BYTES_MAX, 0
-        while not output.done() and idle_steps < _OUTPUT_GRACE_STEPS and self._sent_bytes < limit:
-            await asyncio.wait([output], timeout=_OUTPUT_GRACE_S / _OUTPUT_GRACE_STEPS)
-            idle_steps += not self._is_sending
-        if output.done():
-            output.result()
-
-    async def _send_output(self) -> None:
-        async for is_stderr, data in self._session.output():
-            self._is_sending = True
-            for start in range(0, len(data), _FRAME_BYTES):
-                piece = data[start : start + _FRAME_BYTES]
-                frame = pb.ChannelRequest(stderr=piece) if is_stderr else pb.ChannelRequest(stdout=piece)
-                await send(self._stream, frame)
-            self._is_sending = False
-            self._sent_bytes += len(data)
-
-    async def _take_input(self) -> None:
-        """Ends only by raising, when the peer disconnects. Input that an exiting process no longer reads is dropped."""
-        while True:
-            message = await receive(self._stream)
-            with contextlib.suppress(CloudlessError, BrokenPipeError, ConnectionError):
-                match message.WhichOneof("frame"):
-                    case "stdin":
-                        await self._session.write_stdin(message.stdin)
-                    case "stdin_closed":
-                        await self._session.close_stdin()
-                    case "resize":
-                        columns, rows = message.resize.columns, message.resize.rows
-                        if 0 < columns <= 10_000 and 0 < rows <= 10_000:
-                            await self._session.resize(columns=columns, rows=rows)
-                    case "signal":
-                        if 0 < message.signal < signal.NSIG:
-                            await self._session.signal(message.signal)
-                    case _:
-                        pass
-
-
 def _no_container(replica_id: str, container: str, names: Sequence[str]) -> NotFound:
     return NotFound(
         f"replica {replica_id} has no container {container!r}",
@@ -546,13 +475,3 @@ def _pull_secrets(named: pb.PullSecretNames) -> PullSecrets | None:
 
 async def _send_image(stream: Stream, image: Image) -> None:
     await send(stream, pb.ChannelRequest(image=to_proto(image, pb.ImageInfo)))
-
-
-async def _discard_output(session: ExecSession) -> None:
-    with contextlib.suppress(CloudlessError):
-        try:
-            async for _ in session.output():
-                pass
-            await session.wait()
-        finally:
-            await asyncio.shield(session.close())

@@ -12,7 +12,7 @@ from typing import Any
 import pytest
 from structlog.testing import capture_logs
 
-from cloudless.agent.channels import server
+from cloudless.agent.channels import exec_relay
 from cloudless.agent.channels.image_blobs import BlobServer, why_not_serving
 from cloudless.agent.channels.server import CHANNELS_AT_ONCE, ChannelServer
 from cloudless.agent.core.owner import Verdict
@@ -350,7 +350,7 @@ async def test_a_slow_reader_gets_all_output_of_a_program_that_has_exited(node: 
             streams.write(b"x" * 1000)
         return 7
 
-    monkeypatch.setattr(server, "_OUTPUT_GRACE_S", 0.01)
+    monkeypatch.setattr(exec_relay, "_OUTPUT_GRACE_S", 0.01)
     node.device.program = program
     pipe = node.pipe = Pipe(room=3)
     node.server.open(pb.OpenChannel(channel_id="c", exec=pb.ExecOpen(replica_id="r1", command=["x"])), None)
@@ -369,7 +369,7 @@ async def test_a_child_that_keeps_the_output_open_does_not_keep_the_exec_open(
             yield False, b"x" * size
             await asyncio.sleep(pause_s)
 
-    monkeypatch.setattr(server, "_OUTPUT_GRACE_S", 0.05)
+    monkeypatch.setattr(exec_relay, "_OUTPUT_GRACE_S", 0.05)
     monkeypatch.setattr(FakeExecSession, "output", output)
     async with asyncio.timeout(60):
         frames = await node.open(exec=pb.ExecOpen(replica_id="r1", command=["x"])).all()

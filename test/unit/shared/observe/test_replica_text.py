@@ -97,7 +97,8 @@ READERS = {
     "steps/reporter.py": "ReplicaMask(",
     "steps/batches/directory.py": "self._mask(",
 }
-ONLY_FOR_OPERATORS = {"channels/server.py", "logs/recorder.py"}  # `logs`, `exec`, and the node's own files
+# `logs`, `exec`, and the node's own files
+ONLY_FOR_OPERATORS = {"channels/server.py", "channels/exec_relay.py", "logs/recorder.py"}
 
 
 def test_each_reader_of_a_replicas_output_uses_the_mask():
