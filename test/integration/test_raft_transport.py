@@ -105,7 +105,8 @@ async def received(member, message=None, *, sender=None):
 
 
 def connections():
-    return {(found.fd, found.laddr, found.raddr) for found in psutil.Process().net_connections("tcp")}
+    """IPv4 sockets only: gRPC channels of other tests use IPv6 sockets, and can reconnect at any time."""
+    return {(found.fd, found.laddr, found.raddr) for found in psutil.Process().net_connections("tcp4")}
 
 
 @pytest.fixture
