@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import argparse
 import gc
-import multiprocessing
 import os
 import sys
 import time
@@ -15,6 +14,7 @@ from functools import partial
 from typing import Final
 
 from cloudless.testing.sim.scenario import Outcome, SimulationFailed, result_of, run_seed
+from cloudless.testing.workers import mapped
 
 _REPORT_EVERY: Final = 100  # seeds
 
@@ -98,8 +98,8 @@ def _results(work: list[tuple[int, int]], jobs: int, *, volumes: bool, apps: boo
     if jobs <= 1:
         yield map(run, work)
         return
-    with multiprocessing.get_context("spawn").Pool(jobs, initializer=gc.freeze) as pool:
-        yield pool.imap(run, work, chunksize=2)
+    with mapped(run, work, jobs) as results:
+        yield results
 
 
 if __name__ == "__main__":

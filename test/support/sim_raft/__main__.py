@@ -5,7 +5,6 @@ from __future__ import annotations
 import argparse
 import functools
 import gc
-import multiprocessing
 import os
 import sys
 import time
@@ -14,6 +13,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 
 from cloudless.testing.sim_raft.scenario import Outcome, run_clean, run_seed
+from cloudless.testing.workers import mapped
 
 _SHOWN = (
     "elections",
@@ -108,8 +108,8 @@ def _outcomes(seeds: range, jobs: int, *, tables: bool) -> Iterator[Iterator[Out
     if jobs <= 1:
         yield (run(seed) for seed in seeds)
         return
-    with multiprocessing.get_context("spawn").Pool(jobs, initializer=gc.freeze) as pool:
-        yield pool.imap(run, seeds, chunksize=5)
+    with mapped(run, seeds, jobs) as outcomes:
+        yield outcomes
 
 
 if __name__ == "__main__":

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import argparse
-import multiprocessing
 import sys
 import time
 from collections import Counter
@@ -11,6 +10,7 @@ from collections.abc import Callable
 from typing import Final
 
 from cloudless.testing.sim_storage.scenario import Outcome
+from cloudless.testing.workers import mapped
 
 _REPORT_EVERY: Final = 20  # seeds
 
@@ -30,9 +30,9 @@ def main(name: str, description: str | None, run_seed: Callable[..., Outcome]) -
             print(f"FAILED seed {options.seed} gave two different runs", file=sys.stderr)
             return 1
     else:
-        with multiprocessing.get_context("spawn").Pool(options.jobs) as pool:
+        with mapped(run_seed, range(options.first, options.first + options.seeds), options.jobs) as results:
             outcomes = []
-            for outcome in pool.imap(run_seed, range(options.first, options.first + options.seeds)):
+            for outcome in results:
                 outcomes.append(outcome)
                 if outcome.violation:  # a long run may be interrupted before its summary
                     print(f"seed {outcome.seed} failed", flush=True)
