@@ -17,20 +17,40 @@ _NO_WAL = b"\x01\x01"
 
 
 class _Connection(sqlite3.Connection):
-    """`close` returns a reader to `idle`, because parsing the schema again takes longer than most queries."""
+    """`close` returns a reader to `readers`, because parsing the schema again takes longer than most queries."""
 
-    idle: list[_Connection] | None = None
+    readers: _Readers | None = None
 
     def close(self) -> None:
-        idle, self.idle = self.idle, None
-        if idle is None or self.in_transaction or self.total_changes:
+        readers, self.readers = self.readers, None
+        if readers is None or readers.closed or self.in_transaction or self.total_changes:
             super().close()
         else:
             self.set_progress_handler(None, 0)
-            idle.append(self)
+            readers.idle.append(self)
 
     def __del__(self) -> None:
         super().close()
+
+
+class _Readers:
+    """The connections to one image of the database."""
+
+    def __init__(self, image: bytes) -> None:
+        self.image = image
+        self.idle: list[_Connection] = []
+        self.closed = False
+
+    def take(self) -> _Connection:
+        reader = self.idle.pop() if self.idle else _load(self.image)
+        reader.readers = self
+        return reader
+
+    def close(self) -> None:
+        """A connection refers to itself, and a simulation collects no garbage: an open one would keep its copy."""
+        self.closed = True
+        while self.idle:
+            self.idle.pop().close()
 
 
 class SimDatabase:
@@ -38,8 +58,7 @@ class SimDatabase:
         self._filesystem = filesystem
         self._path = path
         self._unsaved = False
-        self._read = b""  # the image that the idle readers hold
-        self._idle: list[_Connection] = []
+        self._readers = _Readers(b"")
         try:
             image = filesystem.read(path)
         except FileNotFoundError:
@@ -59,11 +78,10 @@ class SimDatabase:
 
     def reader(self) -> sqlite3.Connection:
         image = self.connection.serialize()
-        if image != self._read:
-            self._read, self._idle = image, []
-        reader = self._idle.pop() if self._idle else _load(image)
-        reader.idle = self._idle
-        return reader
+        if image != self._readers.image:
+            self._readers.close()
+            self._readers = _Readers(image)
+        return self._readers.take()
 
     def copy(self, reader: sqlite3.Connection, target: Path) -> None:
         with closing(self._filesystem.open_append(target)) as file:

@@ -7,6 +7,7 @@ import gc
 import logging
 import random
 from collections.abc import Awaitable, Callable
+from contextlib import nullcontext
 from typing import Any, Final, cast
 from unittest import mock
 
@@ -29,6 +30,10 @@ _LIMIT_S: Final = 7200.0
 _RECOVERY_S: Final = 15.0  # for an election, and for requests that were under way
 _STUCK_S: Final = 60.0  # without a change; longer than any timer of a generated workflow
 _LOOK_S: Final = 0.5
+# A generated step may publish the message that starts it again. Such a run ends only at the engine's limits, which
+# would take hours to reach here.
+_TOKENS_MAX: Final = 200
+_STEPS_MAX: Final = 5000
 
 
 def run_seed(
@@ -61,7 +66,8 @@ def run_seed(
     pool = mock.patch.object(
         limits, "LIVE_RUNS_MAX", neighbours.LIVE_RUNS_MAX if chosen.neighbours else limits.LIVE_RUNS_MAX
     )
-    with listening(cast(Any, world), logging.WARNING) as bugs, turn, allowed, pool:
+    loops = nullcontext() if script else mock.patch.multiple(limits, TOKENS_MAX=_TOKENS_MAX, STEPS_MAX=_STEPS_MAX)
+    with listening(cast(Any, world), logging.WARNING) as bugs, turn, allowed, pool, loops:
         violation = loop.run_to_end(main(), at_end=world.close)
     gc.collect()
     if bugs:  # the loops survive their own bugs, and only log them

@@ -1,6 +1,7 @@
 """Random workflows that use every way to order, repeat, retry and interrupt steps. They go through the real compiler.
 
-A run's input is {"n": NUMBER}, and the output of a task is a number. Every run can end: loops are bounded.
+A run's input is {"n": NUMBER}, and the output of a task is a number. Every run can end: loops are bounded, but for
+a step that publishes the message which starts it again, and the engine's limits stop that.
 """
 
 from __future__ import annotations
