@@ -129,6 +129,25 @@ def test_loops_without_end_delay_neither_another_run_nor_their_cancellation(name
     assert run_seed(0, profile=CALM, script=script).violation == ""
 
 
+def test_a_run_that_is_interrupted_by_its_own_calls_stops_growing_and_says_why(monkeypatch):
+    monkeypatch.setattr(limits, "TOKENS_MAX", 20)
+    ping, again = m.PublishStep("ping", "k"), m.StepInterrupt(message="ping", key="k", next="b", keep_running=True)
+    wait, call = m.WaitStep(after="5s"), m.CallStep("child")
+    steps = m.WorkflowStep("a", call=call, interrupts=(again,), next=("b",)), m.WorkflowStep("b", call=call)
+
+    async def script(fabric):
+        await fabric.deploy("child", workflow(m.WorkflowStep("a", publish=ping), m.WorkflowStep("b", wait=wait)))
+        await fabric.deploy("parent", workflow(*steps))
+        run = await start(fabric, "parent")
+        await asyncio.sleep(30)
+        assert {each.phase for each in fabric.ledger.runs.values()} == {"Succeeded"}
+        assert 10 < len(fabric.ledger.runs) < 25
+        found = {each.description for each in fabric.ledger.state.events if each.type == "workflow.run_skipped"}
+        assert found == {f"run {run} did not take message ping: TooManyTokens"}
+
+    assert run_seed(0, profile=Profile(coordinators=1, faults=(), stalls=0.0), script=script).violation == ""
+
+
 def test_the_retries_of_a_wait_are_not_reported():
     async def script(fabric):
         await fabric.deploy("w", spec_of("a, wait: {message: m}, timeout: 1s, retry: {maxRetries: 2, delay: 1s}"))

@@ -67,7 +67,7 @@ class Correlation:
         receivers: list[Receiver] = []
         taken, pending = list(envelope.taken), list(envelope.starts)
         while (workflow := next((each for each in self._subscribed() if each not in taken), None)) and self._room():
-            if run_id := self._deliver(*self._subscribed()[workflow], envelope, payload):
+            if run_id := self._deliver(workflow, envelope, payload):
                 receivers.append(Receiver(workflow, run_id))
                 taken.append(workflow)
         for workflow in envelope.starts:
@@ -110,7 +110,8 @@ class Correlation:
         bucket = (MESSAGE, *self._topic)
         return next((token.id for token in waiting if bucket_of(graph, self._namespace, token) == bucket), 0)
 
-    def _deliver(self, run_id: int, token: int, envelope: Envelope, payload: str) -> int:
+    def _deliver(self, workflow: str, envelope: Envelope, payload: str) -> int:
+        run_id, token = self._subscribed()[workflow]
         self._subscriptions = None
         try:
             return self._transaction.send(
@@ -119,6 +120,10 @@ class Correlation:
         except (FailedPrecondition, InvalidArgument) as error:
             self.refusal = error
             self._refusing.add(run_id)
+            current = current_version(self._transaction.state, self._namespace, workflow)
+            if current is not None and not envelope.expires_ms:  # a buffered message is offered again and again
+                text = f"run {run_id} did not take message {self._name}: {error.reason}"
+                self._transaction.emit(current, "workflow.run_skipped", text, warning=True)
             return 0
 
     def _startable(self, workflow: str) -> WorkflowVersion | None:

@@ -142,6 +142,17 @@ async def test_a_refused_message_stays_buffered(fabric: Triggered, monkeypatch: 
     assert received(fabric, run) == f'"{"y" * 200}"'
 
 
+@pytest.mark.parametrize("ttl_ms", [0, HOUR_MS])
+@triggered
+async def test_a_refused_message_is_reported_once(fabric: Triggered, monkeypatch: pytest.MonkeyPatch, ttl_ms) -> None:
+    await fabric.put("a", WAITER)
+    run = await fabric.start("a", "k")
+    monkeypatch.setattr(limits, "RUN_BYTES_MAX", 100)
+    await fabric.publish("paid", "k", "x" * 200, ttl_ms=ttl_ms, request="first")
+    await asyncio.sleep(20)
+    assert fabric.events("run_skipped") == [f"run {run} did not take message paid: RunTooLarge"]
+
+
 @triggered
 async def test_a_large_message_reaches_more_workflows_than_one_entry_holds(fabric: Triggered) -> None:
     for name in "abcde":
