@@ -65,11 +65,13 @@ class Correlation:
     def offer(self, envelope: Envelope, payload: str) -> tuple[Envelope, list[Receiver]]:
         """The message as it is afterwards, and who received it. Raises ResourceExhausted if no run can start."""
         receivers: list[Receiver] = []
-        taken, pending = list(envelope.taken), list(envelope.starts)
+        taken, pending, refused = list(envelope.taken), list(envelope.starts), list(envelope.refused)
         while (workflow := next((each for each in self._subscribed() if each not in taken), None)) and self._room():
-            if run_id := self._deliver(workflow, envelope, payload):
+            if run_id := self._deliver(workflow, envelope, payload, report=workflow not in refused):
                 receivers.append(Receiver(workflow, run_id))
                 taken.append(workflow)
+            elif workflow not in refused:
+                refused.append(workflow)
         for workflow in envelope.starts:
             if workflow in taken:
                 pending.remove(workflow)
@@ -78,7 +80,7 @@ class Correlation:
                 if run_id := self._start(current, envelope, payload):
                     receivers.append(Receiver(workflow, run_id, started=True))
                     taken.append(workflow)
-        return replace(envelope, taken=tuple(taken), starts=tuple(pending)), receivers
+        return replace(envelope, taken=tuple(taken), starts=tuple(pending), refused=tuple(refused)), receivers
 
     def _room(self) -> bool:
         self.cut_short = self.cut_short or (self._transaction.writes and self._transaction.full)
@@ -110,7 +112,7 @@ class Correlation:
         bucket = (MESSAGE, *self._topic)
         return next((token.id for token in waiting if bucket_of(graph, self._namespace, token) == bucket), 0)
 
-    def _deliver(self, workflow: str, envelope: Envelope, payload: str) -> int:
+    def _deliver(self, workflow: str, envelope: Envelope, payload: str, *, report: bool) -> int:
         run_id, token = self._subscribed()[workflow]
         self._subscriptions = None
         try:
@@ -120,8 +122,7 @@ class Correlation:
         except (FailedPrecondition, InvalidArgument) as error:
             self.refusal = error
             self._refusing.add(run_id)
-            current = current_version(self._transaction.state, self._namespace, workflow)
-            if current is not None and not envelope.expires_ms:  # a buffered message is offered again and again
+            if report and (current := current_version(self._transaction.state, self._namespace, workflow)):
                 text = f"run {run_id} did not take message {self._name}: {error.reason}"
                 self._transaction.emit(current, "workflow.run_skipped", text, warning=True)
             return 0

@@ -170,6 +170,8 @@ class Envelope(Stored, frozen=True):
     taken: tuple[str, ...] = ()  # the workflows that have received it
     starts: tuple[str, ...] = ()  # the workflows that it may still start
     broadcast: Annotated[Broadcast | None, Since(17)] = None
+    # The workflows whose refusal was reported. The message is offered to them again and again.
+    refused: Annotated[tuple[str, ...], Since(18)] = ()
 
 
 class Receiver(Stored, frozen=True):

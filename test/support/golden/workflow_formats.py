@@ -81,6 +81,7 @@ TEXTS: Final[tuple[tuple[type, str], ...]] = (
         '{"id":1,"cron":"","time_zone":"UTC","from_ms":1,"to_ms":2,"next_ms":1,"total":2,"timetable":"Trigger",'
         '"window_ms":1,"first_ms":1,"last_ms":2}',
     ),
+    (Envelope, '{"name":"m","key":"","expires_ms":1,"refused":["w"]}'),
 )
 
 _GPU: Final = s.Device(cdi="a.com/gpu", count=1, min_memory_bytes=2, shared=True)

@@ -154,6 +154,20 @@ async def test_a_refused_message_is_reported_once(fabric: Triggered, monkeypatch
 
 
 @triggered
+async def test_a_message_that_was_sent_before_the_wait_is_reported_once_for_each_workflow(
+    fabric: Triggered, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    await fabric.publish("paid", "k", "x" * 200, ttl_ms=HOUR_MS)
+    monkeypatch.setattr(limits, "RUN_BYTES_MAX", 100)
+    runs = []
+    for name in "ab":
+        await fabric.put(name, WAITER)
+        runs.append(await fabric.start(name, "k"))
+    await asyncio.sleep(20)
+    assert fabric.events("run_skipped") == [f"run {run} did not take message paid: RunTooLarge" for run in runs]
+
+
+@triggered
 async def test_a_large_message_reaches_more_workflows_than_one_entry_holds(fabric: Triggered) -> None:
     for name in "abcde":
         await fabric.put(name, STARTED)
