@@ -36,8 +36,11 @@ def check_timers(fabric: Fabric) -> None:
     """Only while nothing has disturbed the leader for a while."""
     if (leader := fabric.world.leader()) is not None:
         now_ms = fabric.world.stores[leader].now_ms()
+        # Any coordinator may pause a run, and the pause ends by that coordinator's clock.
+        ahead_ms = max(each.now_ms() for each in fabric.world.stores.values()) - now_ms
         for run, token, _ in fabric.tokens():
-            late = [time_ms for time_ms in (token.due_ms, token.deadline_ms) if 0 < time_ms < now_ms - LATE_MS]
+            before_ms = now_ms - LATE_MS - (ahead_ms if run.header.paused else 0)
+            late = [time_ms for time_ms in (token.due_ms, token.deadline_ms) if 0 < time_ms < before_ms]
             assert not late, f"a timer is dropped: run {run.id}, {token}"
 
 
