@@ -27,6 +27,7 @@ _INSTEAD: Final[Mapping[str, Mapping[str, str]]] = {
         "promote": "coordinators are not nodes: see `cloudlessctl cluster --help`",
         "update": "`cloudlessctl drain NODE`, `cordon` and `uncordon` control scheduling; `node label` sets labels",
     },
+    "workflow": dict.fromkeys(("run", "start", "submit", "trigger"), "`cloudlessctl run workflow/NAME` starts a run"),
 }
 # Destructive commands are never suggested by spelling alone, because users copy hints.
 _NEVER_GUESSED: Final = ("delete", "down", "prune", "remove", "restore", "revoke")  # also as a prefix

@@ -287,6 +287,7 @@ def test_bare_dry_run_makes_no_api_call(ctl: Ctl, control: Control, tmp_path: Pa
         ),
         (["node", "drian", "x"], "`cloudlessctl node` has no command 'drian'", "did you mean `cloudlessctl node dra"),
         (["token", "xyzzy"], "`cloudlessctl token` has no command 'xyzzy'", "its commands are create, list, revoke"),
+        (["workflow", "run", "w"], "`cloudlessctl workflow` has no command 'run'", "`cloudlessctl run workflow/NAME`"),
         (["ps"], "there is no command 'ps'", "did you mean `cloudlessctl get replicas`?"),
         (["problems"], "there is no command 'problems'", "did you mean `cloudlessctl get problems`?"),
         (["xyzzy"], "there is no command 'xyzzy'", "see `cloudlessctl --help`"),
