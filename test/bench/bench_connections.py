@@ -56,10 +56,10 @@ listen web
 
 def main() -> None:
     report = Report("connections", f"one connection after the other, through a node with {SERVICES:,} services")
-    with ExitStack() as stack, tempfile.TemporaryDirectory() as folder:
+    with asyncio.Runner() as loop, ExitStack() as stack, tempfile.TemporaryDirectory() as folder:
         network = ReplicaNetworks(bridge="clbench0", subnet=spare_subnet(), directory=Path(folder) / "netns")
         try:
-            ways = asyncio.run(_prepare(network))
+            ways = loop.run(_prepare(network))
             stack.enter_context(_running(_inside(network, "server", [sys.executable, "-c", _SERVE])))
             if available("HAProxy", {"haproxy": "haproxy"}):
                 config = Path(folder) / "haproxy.cfg"
@@ -74,7 +74,7 @@ def main() -> None:
             stack.close()
             nft.run("add table ip clbench_plain\ndelete table ip clbench_plain\n")
             load_balancer.remove_table(network.bridge)
-            asyncio.run(_remove(network))
+            loop.run(_remove(network))
     report.write()
 
 
