@@ -13,6 +13,7 @@ from typing import Final
 from cloudless.changes import protection
 from cloudless.changes.change import CONSOLE, Change, Intent, Resource, Stored
 from cloudless.changes.finding import Finding, Reason
+from cloudless.changes.way_index import ByHost
 from cloudless.changes.ways import Way, ways_of
 from cloudless.core.replacing import replace
 from cloudless.core.spec import Metadata
@@ -43,8 +44,9 @@ def _narrows(before: Stored, stored: Resource | None, new: Resource) -> bool:
     has = ways_of(new, before.get, configs)
     if stored is None:
         return new.kind == "Ingress" and any(each.audience.kind != ANYONE for each in has)
+    by_host = ByHost(has)
     return not all(
-        any(each.place == old.place and old.audience.is_within(each.audience) for each in has)
+        any(each.place == old.place and old.audience.is_within(each.audience) for each in by_host.above(old))
         for old in ways_of(stored, before.get, configs)
     )
 

@@ -5,8 +5,9 @@ What the user's own edit opens is stated. What opens as a side effect is refused
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Collection, Iterable, Iterator
 from functools import cache, partial
+from itertools import chain
 from typing import Final
 
 from cloudless.changes import narrowing, ways
@@ -14,7 +15,9 @@ from cloudless.changes.change import Change, Resource
 from cloudless.changes.finding import Finding, Level, Reason
 from cloudless.changes.owners import has_app
 from cloudless.changes.protection import undeclared
-from cloudless.changes.ways import Way, ways_of
+from cloudless.changes.routes import routes_of
+from cloudless.changes.way_index import ByHost, ByTarget
+from cloudless.changes.ways import ROUTE, Way, ways_of
 from cloudless.core.syntax.labels import DECLARED
 from cloudless.exposure.audience import ACCESS_KEY, ANYONE, NOBODY
 from cloudless.wording import listed
@@ -66,52 +69,60 @@ class _Comparison:
         self._before = partial(ways_of, find=change.before.get, configs=stored)
         self._after = partial(ways_of, find=change.after, configs=partial(change.all_after, "ProxyConfig", namespace))
         keys = [key for key in change.written if key[0] in ways.KINDS and key[1] == namespace]
+        # A bucket's setting also changes the routes that lead to it.
+        buckets = {f"bucket/{key[2]}" for key in keys if key[0] == "Bucket" and change.before.get(key)}
+        keys += [each.key for each in self._others_to(buckets)]
         self._old = [way for key in keys for way in self._before(change.before.get(key))]
         self._new = [way for key in keys for way in self._after(change.after(key))]
-        self._buckets = {f"bucket/{key[2]}" for key in keys if key[0] == "Bucket" and change.before.get(key)}
 
     def findings(self) -> Iterator[Finding]:
-        had, has = ({(each.place, each.audience) for each in side} for side in (self._old, self._new))
-        if had == has and not self._buckets:
-            return
-        self._add_other_routes()
-        for way in self._new:
-            if (way.place, way.audience) not in had and way.audience.kind != NOBODY:
-                yield from self._of_opened(way)
-        staying = {each.place for each in self._new}
-        for way in (each for each in self._old if each.type == ways.ROUTE and each.place not in staying):
-            yield from self._of_ended(way)
+        had, staying = {(each.place, each.audience) for each in self._old}, {each.place for each in self._new}
+        if opened := [e for e in self._new if (e.place, e.audience) not in had and e.audience.kind != NOBODY]:
+            by_host = ByHost(chain(self._old, *map(self._before, self._others_beside(opened))))
+            others = self._others_to({each.target.removeprefix("service/") for each in opened if each.type == ROUTE})
+            by_target = ByTarget(chain(self._old, chain.from_iterable(map(self._before, others))))
+            for way in opened:
+                yield from self._of_opened(way, by_host, by_target)
+        if ended := [each for each in self._old if each.type == ROUTE and each.place not in staying]:
+            by_host = ByHost(chain(self._new, *map(self._after, self._others_beside(ended))))
+            for way in ended:
+                yield from self._of_ended(way, by_host)
 
-    def _add_other_routes(self) -> None:
-        """Those that share a host or a target with a written one. Thousands of others may be there."""
-        from cloudless.changes.routes import routes_of
+    def _others(self) -> Iterator[Resource]:
+        """The ingresses that are not written. There may be thousands, so few of them get their ways worked out."""
+        stored, written = self._change.before.all("Ingress", self._namespace), self._change.written
+        return (each for each in stored if each.key not in written)
 
-        change, routes = self._change, [each for each in (*self._old, *self._new) if each.type == ways.ROUTE]
-        hosts = {each.host for each in routes}
-        targets = {each.target.removeprefix("service/") for each in routes} | self._buckets
-        for other in change.before.all("Ingress", self._namespace) if routes or self._buckets else ():
-            if other.key not in change.written and any(
-                each.host in hosts or each.target in targets for each in routes_of(other.spec)
-            ):
-                self._old += self._before(other)
-                self._new += self._after(other)
+    def _others_beside(self, changed: Iterable[Way]) -> Iterator[Resource]:
+        hosts = {each.host for each in changed if each.type == ROUTE}
+        for other in self._others() if hosts else ():
+            if not hosts.isdisjoint([each.host for each in other.spec.rules] or [""]):
+                yield other
 
-    def _of_opened(self, way: Way) -> Iterator[Finding]:
-        here = [each for each in self._old if each.place == way.place]
+    def _others_to(self, targets: Collection[str]) -> Iterator[Resource]:
+        for other in self._others() if targets else ():
+            if any(each.target in targets for each in routes_of(other.spec)):
+                yield other
+
+    def _of_opened(self, way: Way, by_host: ByHost, by_target: ByTarget) -> Iterator[Finding]:
+        on_host = by_host.above(way)
+        here = [each for each in on_host if each.place == way.place]
         if any(way.audience.is_within(each.audience) for each in here):
             return
         if way.type == ways.BUCKET and way.audience.credential == ACCESS_KEY:
             return
-        above = here or _nearest(way, self._old)
-        elsewhere = [each for each in self._old if each.target == way.target and way.path.startswith(each.path)]
+        above = here or by_host.nearest(way)
         narrower = [each for each in above if not way.audience.is_within(each.audience)]
-        covering = [each for each in elsewhere if way.audience.is_within(each.audience)]
         # A port may move, but a server may show something else under each host.
-        is_wider = bool(narrower) or all(each.host != way.host for each in covering)
-        earlier = next(iter(narrower or (() if covering else elsewhere)), None)
+        is_wider = bool(narrower) or not any(
+            each.target == way.target and way.audience.is_within(each.audience) for each in on_host
+        )
+        earlier = next(iter(narrower), None)
+        if earlier is None and not any(way.audience.is_within(each.audience) for each in by_target.above(way)):
+            earlier = next(by_target.above(way), None)
         message = f"{way.resource} opens {way.address} to {way.audience}"
         if earlier is not None and earlier.audience.kind != NOBODY:
-            is_moved = earlier.type == ways.ROUTE and earlier.address != way.address
+            is_moved = earlier.type == ROUTE and earlier.address != way.address
             message += (
                 f", while {earlier.address} admitted only {earlier.audience}"
                 if is_moved
@@ -128,9 +139,9 @@ class _Comparison:
         else:
             yield way.resource.finding(Reason.REACH_OPENED, message, level=Level.NOTE)
 
-    def _of_ended(self, way: Way) -> Iterator[Finding]:
+    def _of_ended(self, way: Way, by_host: ByHost) -> Iterator[Finding]:
         """Its requests go to the route with the next shorter path."""
-        for heir in _nearest(way, self._new):
+        for heir in by_host.nearest(way):
             if heir.target == way.target and not heir.audience.is_within(way.audience):
                 message = (
                     f"{heir.resource} gets the requests of {way.resource} for {way.address}, and opens them to "
@@ -149,15 +160,6 @@ class _Comparison:
             cause = f"you did not select {idle}"
             return side_effect(change, way.resource, message, cause, "select all services")
         return None
-
-
-def _nearest(way: Way, others: Sequence[Way]) -> list[Way]:
-    """The routes that would get its requests without it."""
-    if way.type != ways.ROUTE:
-        return []
-    above = [e for e in others if e.type == ways.ROUTE and e.host == way.host and way.path.startswith(e.path)]
-    longest = max((len(each.path) for each in above), default=0)
-    return [each for each in above if len(each.path) == longest]
 
 
 def _unselected(change: Change, way: Way) -> str:

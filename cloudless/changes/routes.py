@@ -30,9 +30,11 @@ class Route(NamedTuple):
         return (other.path or "/").startswith(self.path)
 
 
-def routes_of(spec: Any) -> list[Route]:
-    found = [Route(e.host, e.path, f"bucket/{e.bucket.name}" if e.bucket else e.service) for e in spec.rules]
-    return [*found, Route("", "", spec.default_backend.service)] if spec.default_backend else found
+def routes_of(spec: Any) -> Iterator[Route]:
+    for each in spec.rules:
+        yield Route(each.host, each.path, f"bucket/{each.bucket.name}" if each.bucket else each.service)
+    if spec.default_backend:
+        yield Route("", "", spec.default_backend.service)
 
 
 def to_remember(ingress: Resource) -> Any:

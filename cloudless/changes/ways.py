@@ -32,20 +32,19 @@ class Way(NamedTuple):
     port: int = 0
 
 
-def ways_of(resource: Resource | None, find: Find, configs: Callable[[], Iterable[Any]] = tuple) -> list[Way]:
+def ways_of(resource: Resource | None, find: Find, configs: Callable[[], Iterable[Any]] = tuple) -> Iterator[Way]:
     """`find` gives the other resources that an audience depends on, and `configs` its namespace's proxy configs."""
     if resource is None:
-        return []
+        return
     match resource.kind:
         case "Ingress":
-            return list(_routes(resource, find, configs))
+            yield from _routes(resource, find, configs)
         case "Service":
-            return list(_node_ports(resource))
+            yield from _node_ports(resource)
         case "Workload":
-            return list(_host_ports(resource))
+            yield from _host_ports(resource)
         case "Bucket":
-            return list(_bucket(resource))
-    return []
+            yield from _bucket(resource)
 
 
 def _routes(ingress: Resource, find: Find, configs: Callable[[], Iterable[Any]]) -> Iterator[Way]:

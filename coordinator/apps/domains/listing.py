@@ -30,9 +30,8 @@ def ways_of_all(state: State, resources: Iterable[Resource]) -> Iterator[Way]:
     """Without the buckets that need a key. One whose objects are all public needs no line for its policy."""
     stored = StoredState(state)
     for resource in resources:
-        found = ways_of(
-            _with_chosen_ports(state, resource), stored.get, partial(stored.all, "ProxyConfig", resource.key[1])
-        )
+        configs = partial(stored.all, "ProxyConfig", resource.key[1])
+        found = list(ways_of(_with_chosen_ports(state, resource), stored.get, configs))
         allowance.spend(1 + len(found))
         yield from [each for each in found if not each.audience.credential][:1] if resource.kind == "Bucket" else found
 

@@ -1,7 +1,5 @@
 """The work that a change causes does not grow with the fabric. Work is counted in Python calls, never in time."""
 
-import sys
-
 import pytest
 
 from cloudless.coordinator.access.core.quotas.usage import namespace_use
@@ -22,6 +20,7 @@ from cloudless.core.replacing import replace
 from cloudless.core.spec import Metadata, Placement, SpreadConstraint
 from cloudless.resources.quota.model import OF_REPLICAS
 from cloudless.testing.fakes.fabric_model import MIB, NAMESPACE, START_MS, device, service
+from cloudless.testing.work import calls
 
 USAGE = Usages()
 
@@ -65,22 +64,6 @@ class Coordinator:
         self.settle(name)
         status = workload_status(self.state, self.state.workloads[NAMESPACE, name])
         assert (status.updated, status.pending) == (replicas, 0)
-
-
-def calls(action, *arguments):
-    count = 0
-
-    def note(frame, event, argument):
-        nonlocal count
-        count += event in ("call", "c_call")
-
-    before = sys.getprofile()
-    sys.setprofile(note)
-    try:
-        action(*arguments)
-    finally:
-        sys.setprofile(before)
-    return count
 
 
 def one_more(*, nodes, others, own, then=lambda coordinator: None):
