@@ -140,7 +140,7 @@ def main() -> None:
         context_file = stack.enter_context(large_fabric())
         visits = Visits(stack.enter_context(chromium()))
         page = Logins(stack).page(visits, context_file, "/")
-        page.locator(".stat").first.wait_for()
+        page.locator("tbody tr").first.wait_for()
         page.wait_for_function("() => !document.querySelector('[aria-busy=true]')")
         report.row("overview: shown", sample([page.evaluate("performance.now()") / 1000], "s"))
         script = sample([page.evaluate(SCRIPT_BYTES) / 1000], "KB")
