@@ -34,6 +34,7 @@ OTHERS: Final = "(others)"
 _INTERVAL_S: Final = 1.0
 _DELAY_MS_MIN: Final = 3_000
 _SAMPLE_DELAY_MS_MAX: Final = 30_000
+_SAMPLE_DELAY_MS_PER_REPLICA: Final = 1_000  # a reading costs the agent, containerd and the shim milliseconds
 _SAVE_DELAY_MS_MAX: Final = 300_000
 _TIMEOUT_S: Final = 5.0
 _ENDED: Final = (ReplicaPhase.SUCCEEDED, ReplicaPhase.FAILED)
@@ -155,7 +156,8 @@ class ContributionRecorder:
             is_news = shown != (shown := (ledger.replicas, ledger.priority, ledger.counted_jobs[:]))
             changed_ms = now_ms if is_news else changed_ms
             delay_ms = max(_DELAY_MS_MIN, (now_ms - changed_ms) // 4)
-            if now_ms - sampled_ms >= min(delay_ms, _SAMPLE_DELAY_MS_MAX):
+            paced_ms = len(ledger.replicas) * _SAMPLE_DELAY_MS_PER_REPLICA
+            if now_ms - sampled_ms >= max(paced_ms, min(delay_ms, _SAMPLE_DELAY_MS_MAX)):
                 sampled_ms = now_ms
                 await self._sample(ledger)
             if is_news or now_ms - saved_ms >= min(delay_ms, _SAVE_DELAY_MS_MAX):

@@ -19,9 +19,10 @@ GOLDEN = Path(__file__).parents[3] / "golden" / "owner" / "status-1.json"
 
 
 class Counters:
-    cpu_s = 0
+    cpu_s = readings = 0
 
     async def stats(self, replica_id, container):
+        self.readings += 1
         return ContainerStats(self.cpu_s * 10**6, 0, 1)
 
 
@@ -56,6 +57,25 @@ def test_nothing_is_counted_twice_across_restarts(tmp_path):
     tell(tmp_path, story)
     ledger = contribution.read(tmp_path)
     assert (ledger.namespaces, ledger.replicas) == ({"lab": contribution.Share(7_000, 1)}, [])
+
+
+def test_a_node_with_many_replicas_reads_one_counter_a_second(tmp_path):
+    counters = Counters()
+    counters.cpu_s = 2
+
+    async def story(node):
+        async with node.agent() as supervisor:
+            await supervisor.assign(1, [assignment(f"web-{number}") for number in range(40)])
+            recorder = contribution.ContributionRecorder(
+                tmp_path, replicas=supervisor, runtime=counters, clock=node.clock, fabric="home", priority=str
+            )
+            task = asyncio.ensure_future(recorder.run())
+            await asyncio.sleep(130)
+            await cancel_all([task])
+
+    tell(tmp_path, story)
+    assert counters.readings <= 130
+    assert [each.cpu_ms for each in contribution.read(tmp_path).namespaces.values()] == [80_000]
 
 
 def test_the_first_format_is_read(tmp_path, capsys):
