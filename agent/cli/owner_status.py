@@ -31,13 +31,14 @@ def document(ledger: Ledger, state: dict[str, Any]) -> dict[str, Any]:
 
 
 def total(ledger: Ledger) -> str:
+    """The CPU time is sampled, so it lacks what each container used after its last sample."""
     shares = ledger.namespaces.values()
     jobs, items = sum(each.jobs_completed for each in shares), sum(each.items_completed for each in shares)
     cpu, batches = (
         _duration(sum(each.cpu_ms for each in shares)),
         f", {counted(items, 'item')} of batches" * bool(items),
     )
-    return f"{cpu} of CPU time{batches} and {counted(jobs, 'completed job')}"
+    return f"at least {cpu} of CPU time{batches} and {counted(jobs, 'completed job')}"
 
 
 def tables(ledger: Ledger, *, now_ms: int, agent_running: bool) -> str:

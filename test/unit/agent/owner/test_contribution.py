@@ -82,7 +82,7 @@ def test_the_first_format_is_read(tmp_path, capsys):
     (tmp_path / contribution.FILE).write_bytes(GOLDEN.read_bytes())
     assert owner_cli.main(["status", f"--data-dir={tmp_path}"]) == 0
     shown = capsys.readouterr().out
-    assert "2.0 h of CPU time and 12 completed jobs" in shown
+    assert "at least 2.0 h of CPU time and 12 completed jobs" in shown
     assert "The agent last saw these replicas" in shown
     assert owner_cli.main(["status", "-o", "json", f"--data-dir={tmp_path}"]) == 0
     assert json.loads(capsys.readouterr().out)["replicas"][0]["namespace"] == "lab"
