@@ -374,7 +374,8 @@ class LocalFabric:
         token_file = data / "join.token"
         if not (data / "identity").exists() and not token_file.exists():
             data.mkdir(parents=True, mode=0o700, exist_ok=True)
-            arguments = ["node", "token", "create", "--node", plan.name, "--region", plan.region, "-o", "json"]
+            # `programs` may be those of a release without `node token`.
+            arguments = ["token", "create", "--node", plan.name, "--region", plan.region, "-o", "json"]
             if plan.zone:
                 arguments += ["--zone", plan.zone]
             for key, value in plan.labels.items():
