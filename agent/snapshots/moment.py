@@ -19,6 +19,7 @@ from cloudless.agent.snapshots.inspection import Inspector, unreadable
 from cloudless.agent.snapshots.listing import Listing
 from cloudless.agent.snapshots.staging import Segment
 from cloudless.backups.repository.manifest import Parents
+from cloudless.errors import FailedPrecondition
 
 
 class Staged(NamedTuple):
@@ -48,7 +49,7 @@ def taken(
         freezer.sync()
         listing.prepare_pause()
         clones.add_largest(tree, [(path[:-1], path[-1], status) for path, status in busy.items()])
-        with turn(tree.top, volume):
+        with turn(tree.top, volume), _naming_missing_space(clones):
             touched = set(listing.refresh())
             listing.read_xattrs(touched)
             with freezer.frozen() as check:
@@ -62,6 +63,21 @@ def taken(
                     staged.append(Staged(path, status, segments))
                 own_files = notes.read(tree)
         yield Moment(barrier_ns, staged, own_files, clones)
+
+
+@contextlib.contextmanager
+def _naming_missing_space(clones: reflinks.Clones) -> Iterator[None]:
+    """Without clones the pause covers whole files, so a quieter time would not help."""
+    try:
+        yield
+    except FailedPrecondition as error:
+        if error.reason != "PauseExceeded" or not clones.lacked_space:
+            raise
+        raise FailedPrecondition(
+            f"{error.message}; the volume has too little free space to clone its large files before the pause",
+            reason=error.reason,
+            remedy="enlarge it with `cloudlessctl volume resize`, or raise maxPause",
+        ) from None
 
 
 def barrier(freezer: Freezer, top: int, volume: Path) -> int:

@@ -16,7 +16,7 @@ from collections.abc import Iterable
 from typing import Final
 
 from cloudless.agent.snapshots.tree import CHANGED, Found, Range, Tree, allocated
-from cloudless.agent.volumes.held_clones import has_space
+from cloudless.agent.volumes.held_clones import SPACE_TO_CLONE, SPACE_TO_FINISH, has_space
 from cloudless.errors import FailedPrecondition
 from cloudless.host import linux
 
@@ -28,10 +28,11 @@ _WATCH_INTERVAL_S: Final = 0.05
 
 class Clones:
     """File clones on the file system of the descriptor `top`. Rewritten blocks take space twice while a clone exists,
-    so the clones are dropped before the volume fills up. Call `close`."""
+    so the clones are dropped before the volume fills up: when `has_space` fails for `space_factor`. Call `close`."""
 
-    def __init__(self, top: int) -> None:
-        self._top = top
+    def __init__(self, top: int, *, space_factor: int = SPACE_TO_FINISH) -> None:
+        self.lacked_space = False  # for a clone
+        self._top, self._space_factor = top, space_factor
         self._clones: dict[int, int] = {}  # descriptors, by the inode of the original
         self._lock = threading.Lock()
         self._given_up = False
@@ -60,7 +61,8 @@ class Clones:
 
     def add(self, original: int) -> bool:
         """Clones the file, and returns whether more files can be cloned."""
-        if len(self._clones) >= CLONES_MAX or not has_space(self._top, factor=2):
+        self.lacked_space = not has_space(self._top, factor=SPACE_TO_CLONE)
+        if len(self._clones) >= CLONES_MAX or self.lacked_space:
             return False
         clone = -1
         try:
@@ -102,7 +104,7 @@ class Clones:
 
     def _watch(self) -> None:
         while not self._closed.wait(_WATCH_INTERVAL_S):
-            if self._clones and not has_space(self._top, factor=1):
+            if self._clones and not has_space(self._top, factor=self._space_factor):
                 with self._lock:
                     self._given_up = True
                     for clone in self._clones.values():
@@ -117,7 +119,7 @@ def are_supported(top: int) -> bool:
             files.append(os.open(".", os.O_TMPFILE | os.O_RDWR, 0o600, dir_fd=top))
             stack.callback(os.close, files[-1])
         fcntl.ioctl(files[0], _FICLONE, files[1])
-        return has_space(top, factor=2)
+        return has_space(top, factor=SPACE_TO_CLONE)
     return False
 
 

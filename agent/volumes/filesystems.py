@@ -28,9 +28,12 @@ POOL_LOG_BYTES: Final = 128 * 2**20
 XFS_BYTES_MIN: Final = 512 * 2**20
 _PROGRAMS: Final = {XFS: ("mkfs.xfs", "xfs_growfs"), EXT4: ("mkfs.ext4", "e2fsck", "resize2fs")}
 _BLOCK: Final = str(loop.BLOCK_BYTES)
+# By default, a page that is rewritten beside a clone reserves 32 blocks, for as long as its file is open. A database's
+# volume then seems full, and gets no clones.
+_CLONES: Final = ("-m", "reflink=1", "-d", "cowextsize=1")
 # Discarding is disabled: it would punch holes into the image and release its reserved space.
 _FORMAT: Final[dict[str, tuple[str, ...]]] = {
-    XFS: ("mkfs.xfs", "-q", "-f", "-K", "-s", f"size={_BLOCK}"),
+    XFS: ("mkfs.xfs", "-q", "-f", "-K", "-s", f"size={_BLOCK}", *_CLONES),
     EXT4: ("mkfs.ext4", "-q", "-F", "-j", "-m", "0", "-b", _BLOCK, "-i", "8192", "-E", "nodiscard,lazy_itable_init=0"),
 }
 # A reverse map would reserve 2 % of the pool, and speculative preallocation as much as a growing file has.

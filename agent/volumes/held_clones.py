@@ -16,6 +16,11 @@ from pathlib import Path
 from typing import Final, NamedTuple
 
 FILES_MAX: Final = 64
+# The free space that clones need, in multiples of a floor. Held clones only save reading, so they go before those of a
+# pause would be refused.
+SPACE_TO_FINISH: Final = 1
+SPACE_TO_CLONE: Final = 2
+SPACE_TO_HOLD: Final = 3
 _HOLD_S: Final = 3600.0
 _WATCH_INTERVAL_S: Final = 0.1
 _MESSAGE_BYTES_MAX: Final = 2**16
@@ -92,5 +97,5 @@ def _may_stay(held: Held, until_s: float) -> bool:
     clone = next(iter(held.clones.values()))
     with contextlib.suppress(OSError):
         os.fstat(clone)  # fails once the file system has, which can be mounted again only without them
-        return time.monotonic() < until_s and has_space(clone, factor=1)
+        return time.monotonic() < until_s and has_space(clone, factor=SPACE_TO_HOLD)
     return False

@@ -31,7 +31,8 @@ class EarlierClones:
 
     def __init__(self, top: int, agent: socket.socket) -> None:
         held = held_clones.receive(agent)
-        self._agent, self._token, self._clones = agent, held.token, reflinks.Clones(top)
+        self._agent, self._token = agent, held.token
+        self._clones = reflinks.Clones(top, space_factor=held_clones.SPACE_TO_HOLD)
         for inode, clone in held.clones.items():
             self._clones.put(inode, clone)
 

@@ -12,13 +12,16 @@ from pathlib import Path
 
 import pytest
 
-from cloudless.agent.snapshots import listing, staging
+from cloudless.agent.snapshots import checksums, listing, moment, reflinks, staging
 from cloudless.agent.snapshots.freezer import Freezer
+from cloudless.agent.snapshots.inspection import Inspector
 from cloudless.agent.snapshots.listing import Listing
 from cloudless.agent.snapshots.sync import extents
 from cloudless.agent.snapshots.tree import Tree
 from cloudless.agent.volumes import held_clones
 from cloudless.agent.volumes.store import VolumeStore
+from cloudless.errors import FailedPrecondition
+from cloudless.host import linux
 from cloudless.host.files import opened
 from cloudless.testing.soak import repetitions
 from cloudless.testing.storage.disk_faults import rot
@@ -143,14 +146,12 @@ def test_damage_in_a_file_that_is_being_written_stays_out_of_the_standby(table: 
 def test_held_clones_go_before_the_volume_is_full_and_with_its_mount(table: Pair) -> None:
     mount = table.source.parent
     assert mount in held_clones._held
-    with (table.source / "filler").open("wb") as file:
-        usage = os.statvfs(mount)
-        os.posix_fallocate(file.fileno(), 0, usage.f_bavail * usage.f_frsize - 16 * MIB)
+    fill_until(table.source / "filler", 16 * MIB)
     until(lambda: mount not in held_clones._held)
 
     (table.source / "filler").unlink()
     with opened(mount, os.O_DIRECTORY) as top:
-        until(lambda: held_clones.has_space(top, factor=2))
+        until(lambda: held_clones.has_space(top, factor=held_clones.SPACE_TO_HOLD))
     overwrite(table.source / "table", 0, b"again")
     table.round()
     table.assert_equal()
@@ -168,3 +169,49 @@ def test_a_node_with_a_full_disk_stages_in_memory(store: VolumeStore, monkeypatc
     )
     pair.round()
     pair.assert_equal()
+
+
+def fill_until(path: Path, free_bytes: int) -> None:
+    with path.open("wb") as file:
+        usage = os.statvfs(path)
+        os.posix_fallocate(file.fileno(), 0, usage.f_bavail * usage.f_frsize - free_bytes)
+
+
+def test_a_page_that_is_rewritten_beside_a_clone_takes_only_its_own_space(table: Pair) -> None:
+    assert table.source.parent in held_clones._held
+    before = os.statvfs(table.source)
+    for offset in range(0, 8 * MIB, MIB // 8):
+        overwrite(table.source / "table", offset, b"a row")
+    linux.sync_filesystem(str(table.source))
+    assert (before.f_bavail - os.statvfs(table.source).f_bavail) * before.f_frsize < MIB
+
+
+def test_held_clones_leave_room_for_those_of_the_next_pause(table: Pair) -> None:
+    fill_until(table.source / "filler", 140 * MIB)
+    until(lambda: table.source.parent not in held_clones._held)
+    with opened(table.source.parent, os.O_DIRECTORY) as top:
+        assert reflinks.are_supported(top)
+
+
+@pytest.mark.parametrize(("free_mib", "remedy"), [(100, "volume resize"), (300, "writes less")])
+def test_a_pause_that_is_too_long_names_missing_space(
+    table: Pair, monkeypatch: pytest.MonkeyPatch, free_mib: int, remedy: str
+) -> None:
+    fill_until(table.source / "filler", free_mib * MIB)
+    overwrite(table.source / "table", 0, b"a row")
+    with (
+        opened(table.source.parent, os.O_DIRECTORY) as top,
+        contextlib.closing(Tree(top)) as tree,
+        contextlib.closing(Listing(tree)) as found,
+        contextlib.closing(Freezer(top, pause_ms_max=1)) as freezer,
+        checksums.opened(volume := table.source.parent.parent) as recorded,
+    ):
+        found.refresh()
+        monkeypatch.setattr(staging.Stage, "add", lambda *_, **__: time.sleep(0.2))
+        with (
+            pytest.raises(FailedPrecondition) as raised,
+            moment.taken(found, freezer, Inspector(recorded, tree), volume, lambda _: True),
+        ):
+            pass
+    assert raised.value.reason == "PauseExceeded"
+    assert remedy in raised.value.remedy
