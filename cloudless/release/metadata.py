@@ -5,6 +5,9 @@
     release.check_order(installed)       # no downgrade
     release.check_file(directory / release.bundle(this_architecture()).name)
 
+A bundle is one gzipped tar archive, and also a series of parts: byte ranges that each unpack alone, into the same
+directory. A device fetches only the parts that its roles use (`parts`).
+
 Expiry is not checked. A release must still install after years in a fabric, and on a device without a clock; the
 signed order of releases prevents a rollback instead. python-tuf is imported on first use, to keep the daemons small.
 """
@@ -15,7 +18,7 @@ import hashlib
 import platform
 import re
 import sys
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, BinaryIO, Final
@@ -35,10 +38,13 @@ FIELD: Final = "x-cloudless"  # the signed field of `targets.json` that describe
 METADATA_BYTES_MAX: Final = 256 * 2**10  # of each of the two files
 FILE_BYTES_MAX: Final = 2**30
 FILES_MAX: Final = 32
+WHOLE: Final = "whole"  # the only part of a bundle that lists none, as before version 0.4
 
 _VERSION: Final = re.compile(r"(\d{1,6})\.(\d{1,6})\.(\d{1,6})(?:(a|b|rc)(\d{1,6}))?", re.ASCII)
 _NAME: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9._+-]{0,127}")
 _SHA256: Final = re.compile(r"[0-9a-f]{64}")
+# One string, so that the installer can find it with grep before any Python is there.
+_PART: Final = re.compile(r"(\w{1,16}) ([a-z]{1,32}) (\d{1,10}) (\d{1,10}) ([0-9a-f]{64})", re.ASCII)
 _FETCH_AGAIN: Final = "build or download the release again"
 
 
@@ -55,6 +61,21 @@ class File:
 
 
 @dataclass(frozen=True, slots=True)
+class Part:
+    """A byte range of the bundle for an architecture."""
+
+    architecture: str
+    name: str
+    offset: int
+    size_bytes: int
+    sha256: str  # hexadecimal
+
+    def __str__(self) -> str:
+        """The form in `targets.json`."""
+        return f"{self.architecture} {self.name} {self.offset} {self.size_bytes} {self.sha256}"
+
+
+@dataclass(frozen=True, slots=True)
 class Release:
     """The content of a release's metadata. Trust it only after `verify`."""
 
@@ -65,6 +86,7 @@ class Release:
     files: Mapping[str, File]  # by name, without the two metadata files
     root: bytes = field(repr=False)  # `root.json`
     targets: bytes = field(repr=False)  # `targets.json`
+    listed_parts: tuple[Part, ...] = ()  # of all bundles; use `parts`
 
     @property
     def id(self) -> str:
@@ -92,6 +114,22 @@ class Release:
                 else "install from source on this device",
             )
         return self.files[bundle_name(self.version, architecture)]
+
+    def parts(self, architecture: str, names: Iterable[str] | None = None) -> tuple[Part, ...]:
+        """The parts with these names, by default all, in the bundle's order. A name that this release lacks is skipped,
+        and a bundle without parts has the one part `WHOLE` for any names. Raises as `bundle`."""
+        bundle = self.bundle(architecture)
+        listed = [part for part in self.listed_parts if part.architecture == architecture]
+        if not listed:
+            return (Part(architecture, WHOLE, 0, bundle.size_bytes, bundle.sha256),)
+        wanted = {part.name for part in listed} if names is None else set(names)
+        return tuple(part for part in listed if part.name in wanted)
+
+    def file_of(self, part: Part) -> File:
+        """A part as a file of its own. `check_file` and `check_stream` know its name."""
+        bundle = bundle_name(self.version, part.architecture)
+        name = bundle if part.name == WHOLE else f"{bundle.removesuffix('.tar.gz')}.{part.name}.tgz"
+        return File(name, part.size_bytes, part.sha256)
 
     def verify(self, pinned_root: bytes) -> bytes:
         """Checks the signature against a trusted root, and returns the root to pin from now on: a newer one if the key
@@ -140,7 +178,8 @@ class Release:
 
     def check_stream(self, file: BinaryIO, name: str) -> None:
         """As `check_file`, from the current position. Reads at most 1 MiB more than the signed size."""
-        if (entry := self.files.get(name)) is None:
+        entries = (*self.files.values(), *map(self.file_of, self.listed_parts))
+        if (entry := next((each for each in entries if each.name == name), None)) is None:
             raise _unsigned(f"{TARGETS} does not list {name!r}")
         digest, size_bytes = hashlib.sha256(), 0
         while size_bytes <= entry.size_bytes and (block := file.read(2**20)):
@@ -178,8 +217,9 @@ def parse(*, root: bytes, targets: bytes) -> Release:
         if type(target.length) is not int or target.length > FILE_BYTES_MAX:
             raise _malformed(f"the size of {name} is not a number of at most {FILE_BYTES_MAX} bytes")
         files[name] = File(name, target.length, sha256)
-    serial = listing.signed.version
-    return Release(described["version"], serial, described["build"], described["downgrade"], files, root, targets)
+    version, serial = described["version"], listing.signed.version
+    parts = _parts(described.get("parts", []), version, files)
+    return Release(version, serial, described["build"], described["downgrade"], files, root, targets, parts)
 
 
 def key_id(root: bytes) -> str:
@@ -234,6 +274,20 @@ def _description(targets: Metadata[Any]) -> dict[str, Any]:
             if _NAME.fullmatch(build) and all(isinstance(each, str) and each.isascii() for each in roots):
                 return dict(described)
     raise _malformed(f"{TARGETS} does not describe a release of Cloudless")
+
+
+def _parts(listed: object, version: str, files: Mapping[str, File]) -> tuple[Part, ...]:
+    parts: dict[tuple[str, str], Part] = {}
+    for text in listed if isinstance(listed, list) else [None]:
+        if not isinstance(text, str) or not (match := _PART.fullmatch(text)):
+            raise _malformed(f"{TARGETS} has an invalid list of parts")
+        part = Part(match[1], match[2], int(match[3]), int(match[4]), match[5])
+        bundle = files.get(bundle_name(version, part.architecture))
+        if bundle is None or part.offset + part.size_bytes > bundle.size_bytes:
+            raise _malformed(f"the part {part.name} lies outside the bundle for {part.architecture}")
+        if part.name == WHOLE or parts.setdefault((part.architecture, part.name), part) is not part:
+            raise _malformed(f"{TARGETS} cannot list the part {part.name} for {part.architecture} again")
+    return tuple(parts.values())
 
 
 def _signs(root: Metadata[Any], metadata: Metadata[Any]) -> bool:

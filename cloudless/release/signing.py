@@ -10,7 +10,7 @@ import json
 import os
 import secrets
 import time
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from pathlib import Path
@@ -97,7 +97,16 @@ def rotate_key(path: Path) -> Key:
     return load_key(path)
 
 
-def sign(directory: Path, key: Key, *, version: str, build: str, downgrade: bool = False, serial: int = 0) -> Release:
+def sign(
+    directory: Path,
+    key: Key,
+    *,
+    version: str,
+    build: str,
+    parts: Iterable[metadata.Part] = (),
+    downgrade: bool = False,
+    serial: int = 0,
+) -> Release:
     """Signs the files in a directory, and writes the metadata and `SHA256SUMS` beside them. The serial defaults to
     the key's next one. Raises ReleaseRefused for an invalid version or file name, or OSError."""
     names = sorted(path.name for path in directory.iterdir() if not _is_written_by_signing(path.name))
@@ -105,6 +114,8 @@ def sign(directory: Path, key: Key, *, version: str, build: str, downgrade: bool
     # The earlier roots travel in here, so that two files are all the metadata that a device needs.
     earlier = [root.decode() for root in key.roots[1:-1]]
     described = {"version": version, "build": build, "downgrade": downgrade, "roots": earlier}
+    if listed_parts := [str(part) for part in parts]:
+        described["parts"] = listed_parts
     listed = {name: TargetFile.from_file(name, str(directory / name), ["sha256"]) for name in names}
     targets = Targets(serial, expires=_NEVER, targets=listed, unrecognized_fields={metadata.FIELD: described})
     release = metadata.parse(root=key.root, targets=_signed(targets, key.signer))
@@ -136,7 +147,9 @@ def sign_downgrade(directory: Path, key: Key) -> Release:
     for name in {*release.files, *(path.name for path in directory.iterdir())}:
         if not _is_written_by_signing(name):
             release.check_file(directory / name)
-    return sign(directory, key, version=release.version, build=release.build, downgrade=True)
+    return sign(
+        directory, key, version=release.version, build=release.build, parts=release.listed_parts, downgrade=True
+    )
 
 
 def _is_written_by_signing(name: str) -> bool:
