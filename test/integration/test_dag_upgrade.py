@@ -15,7 +15,7 @@ from cloudless.testing import waiting
 from cloudless.testing.airflow.fabric import base_image, require_airflow
 from cloudless.testing.airflow.server import PYTHON
 from cloudless.testing.fabric import require_containerd, running_fabric
-from cloudless.testing.last_release import Release
+from cloudless.testing.last_release import V0_2
 
 pytestmark = [pytest.mark.containerd, pytest.mark.soak, pytest.mark.timeout(1500)]
 
@@ -62,7 +62,7 @@ def test_a_backfill_of_the_wrong_day_is_found_and_repaired_while_an_old_sensor_w
     monkeypatch.setenv("CLOUDLESS_AIRFLOW_PYTHON", str(PYTHON))
     monkeypatch.setenv("CLOUDLESS_AIRFLOW_BASE", str(base_image(tmp_path / "base.tar")))
     monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path))
-    dags, old = tmp_path / "project/dags", Release("39f6cd2f", "0.2.0").programs()
+    dags, old = tmp_path / "project/dags", V0_2.programs()
     dags.mkdir(parents=True)
     (dags / "sales.py").write_text(DAGS)
     with running_fabric(tmp_path / "f", tag="tdagup", agents=[NODE], programs=old) as fabric:

@@ -1,4 +1,4 @@
-"""An ingress node or gateway of the last release admits nobody whom this coordinator's tables keep out."""
+"""An ingress node or gateway of release 0.2 admits nobody whom this coordinator's tables keep out."""
 
 import base64
 import json
@@ -8,7 +8,7 @@ from cloudless.api.v1.access_pb2 import AccessTable
 from cloudless.api.v1.ingress_table_pb2 import IngressTable
 from cloudless.coordinator.network.ingress.table import routes_message
 from cloudless.resources.ingress.model import IngressRule, IngressSpec
-from cloudless.testing.last_release import LAST
+from cloudless.testing.last_release import V0_2
 
 KEYS = [base64.b64encode(bytes([each]) * 32).decode() for each in (1, 2)]
 # Prints what the generator of its proxy configuration is given.
@@ -40,7 +40,7 @@ def test_it_closes_what_it_does_not_understand(tmp_path):
     access.peers.add(public_key=KEYS[0], address="10.193.0.4", namespaces=["home"])
     parts = {"services": ["home/web"], "ingresses": ["home/plain"], "hosts": ["plain.test"]}
     access.peers.add(public_key=KEYS[1], address="10.193.0.5", **parts)
-    argv = [LAST.programs() / "python", "-c", GENERATE, *(each.SerializeToString().hex() for each in (table, access))]
+    argv = [V0_2.programs() / "python", "-c", GENERATE, *(each.SerializeToString().hex() for each in (table, access))]
     found = json.loads(subprocess.run(argv, cwd=tmp_path, stdout=subprocess.PIPE, check=True).stdout)
     assert found["closed"] == {"plain": False, "closed": True, "some": True}
     assert found["admitted"]["plain"] == ["10.193.0.4"]

@@ -21,7 +21,7 @@ from cloudless.dev.image import build_image
 from cloudless.errors import CloudlessError, DeadlineExceeded, Unavailable
 from cloudless.resources.configmap.model import ConfigMap
 from cloudless.testing.fabric import BOX, require_containerd, running_fabric
-from cloudless.testing.last_release import LAST, V0_1
+from cloudless.testing.last_release import LAST, V0_1, V0_2
 
 pytestmark = [pytest.mark.containerd, pytest.mark.timeout(900)]
 
@@ -147,8 +147,10 @@ def test_the_version_is_newer_than_the_last_release():
     assert [int(part) for part in __version__.split(".")[:3]] > [int(part) for part in LAST.version.split(".")]
 
 
-# The last release may have this tree's log schema. The upgrade from 0.1.0 always raises it.
-@pytest.mark.parametrize("release", [LAST, pytest.param(V0_1, marks=pytest.mark.soak)], ids=lambda each: each.version)
+EARLIER = [pytest.param(each, marks=pytest.mark.soak) for each in (V0_2, V0_1)]
+
+
+@pytest.mark.parametrize("release", [LAST, *EARLIER], ids=lambda each: each.version)
 def test_an_upgrade_under_writes_restarts_no_container_and_ends_with_equal_hashes(tmp_path, release):
     require_containerd()
     new, old = Path(sys.executable).parent, release.programs()

@@ -14,8 +14,8 @@ from typing import Final
 
 from cloudless.testing.missing import missing
 
-COMMIT: Final = "39f6cd2f"  # scripts/lint reads this line
-VERSION: Final = "0.2.0"
+COMMIT: Final = "a1ce32a5"  # scripts/lint reads this line
+VERSION: Final = "0.3.0"
 
 _ROOT: Final = Path(__file__).parents[2]
 
@@ -76,6 +76,7 @@ class Release:
 
 
 LAST: Final = Release(COMMIT, VERSION)
+V0_2: Final = Release("39f6cd2f", "0.2.0")
 # It has log schema 16 and no updater. Several performance targets are ratios to it.
 V0_1: Final = Release("669225ce", "0.1.0")
 
