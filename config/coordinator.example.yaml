@@ -252,7 +252,7 @@ repair:
   trash_retention: 72h
 
 acme:
-  # Directory of the ACME CA, such as https://acme-v02.api.letsencrypt.org/directory; empty: no CA is contacted.
+  # URL of the ACME CA's directory; empty: the CA that `cloudlessctl domain https` has stored, if any.
   directory_url: ""
   # You agree to the CA's terms of service; nothing is ordered without this.
   agree_to_terms: false

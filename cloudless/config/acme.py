@@ -40,7 +40,7 @@ class AcmeConfig:
 
     directory_url: str = setting(
         "",
-        "Directory of the ACME CA, such as https://acme-v02.api.letsencrypt.org/directory; empty: no CA is contacted.",
+        "URL of the ACME CA's directory; empty: the CA that `cloudlessctl domain https` has stored, if any.",
         kinds.OPTIONAL_HTTPS_URL,
     )
     agree_to_terms: bool = setting(False, "You agree to the CA's terms of service; nothing is ordered without this.")

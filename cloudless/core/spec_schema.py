@@ -11,7 +11,7 @@ from cloudless.core.rules.security import granted_sysctls
 from cloudless.core.rules.volume import mount_path_problem, volume_mount_problem
 from cloudless.core.since import schema_used
 
-SPEC_SCHEMA: Final = 18  # the newest schema that this software understands
+SPEC_SCHEMA: Final = 19  # the newest schema that this software understands
 
 
 def spec_schema_of(spec: s.WorkloadSpec) -> int:

@@ -30,7 +30,7 @@ from cloudless.core.replacing import replace
 from cloudless.core.spec import AUTO, NO_RETRIES, RolloutStrategy, SecurityContext, WorkloadSpec, WorkloadType
 from cloudless.core.spec_schema import spec_schema_of
 
-SCHEMA: Final = 18  # the newest schema that this software understands
+SCHEMA: Final = 19  # the newest schema that this software understands
 DEVICE_RELEASE_SCHEMA: Final = 17  # devices that report their release
 DEVICE_SHARE_SCHEMA: Final = 14  # devices that report their spec schema, or lend disk space, paths or devices
 AUTO_GRACE_SCHEMA: Final = 13  # workloads with `offlineGrace: auto`, and the absences of nodes

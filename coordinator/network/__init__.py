@@ -6,6 +6,7 @@ core          pure: the endpoints of services, the subnets of nodes, and access 
 ingress       the Ingress kind; `ingress.table` builds the routes, and `ingress.feed` sends them to the ingress nodes
 proxy_configs the ProxyConfig kind, which `core.served` applies to the routes that come from a proxy's labels
 certificates  the stored certificates of ingresses, which `ingress.issuance` orders and renews on the leader
+acme          the ACME CA that an administrator chose, unless the settings name one
 devices       private access: the devices of users, and the table of their WireGuard gateways
 relay         serves STUN, and relays overlay packets between nodes that have no direct path
 
@@ -30,7 +31,7 @@ def _loops(backend: Backend) -> list[Loop]:
 
 
 SUBSYSTEM: Final = Subsystem(
-    state=("certificates", "devices", "ingress", "policies", "proxy_configs", "services"),
+    state=("acme", "certificates", "devices", "ingress", "policies", "proxy_configs", "services"),
     api=("devices", "ingress", "policies", "proxy_configs", "services"),
     loops=_loops,
 )

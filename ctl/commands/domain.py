@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import sys
 import time
 from collections.abc import Sequence
 from typing import Annotated, Final
@@ -15,6 +16,7 @@ from cloudless.ctl.app import App
 from cloudless.ctl.arguments import duration_ms, usage
 from cloudless.ctl.cli import options
 from cloudless.ctl.cli.tree import command, group
+from cloudless.ctl.commands import https
 from cloudless.ctl.output import formats, table
 from cloudless.errors import FailedPrecondition
 
@@ -42,6 +44,9 @@ def add(
     devices: Annotated[bool, typer.Option("--devices", help="Admit private devices; see `access`.")] = False,
     service: Annotated[str, typer.Option("--service", metavar="NAME", help="The service, if there are several.")] = "",
     port: Annotated[int, options.number("--port", "The port on which it listens.", metavar="PORT", max=65535)] = 0,
+    agree_to_terms: https.AgreeToTerms = False,
+    directory: https.Directory = "",
+    ca_file: https.CaFile = None,
     wait: Annotated[bool, typer.Option("--wait/--no-wait", help="Wait for the certificate and the backend.")] = True,
     timeout: options.Timeout = "1m",
     dry_run: Annotated[bool, typer.Option("--dry-run", help="Only report what would change.")] = False,
@@ -51,6 +56,8 @@ def add(
 
     The domain is not in the app's files, and stays through deployments and rollbacks. With users and networks or
     devices, a client needs both. The command ends with the checks of `domain check`.
+
+    For the first public name, it asks an admin for agreement to the terms of Let's Encrypt; see `domain https`.
 
     \b
     cloudlessctl domain add blog blog.example.org --anyone
@@ -73,6 +80,13 @@ def add(
         devices=devices,
         dry_run=dry_run,
     )
+    chooses_ca = bool(agree_to_terms or directory or ca_file) and not dry_run
+    if chooses_ca:
+        # The trial comes first, so that a refusal of either the domain or the CA changes nothing.
+        trial = pb.PutDomainRequest(dry_run=True)
+        trial.MergeFrom(request)
+        rpc.PutDomain(app.client, trial)
+        https.choose(app, agree_to_terms=agree_to_terms, directory=directory, ca_file=ca_file)
     answer = rpc.PutDomain(app.client, request)
     for each in (each for each in answer.plan.findings if each.reason != Reason.REACH_OPENED):
         app.note(Finding.of(each).line())
@@ -80,6 +94,8 @@ def add(
         app.print(
             f"{route.address} {'would be' if dry_run else 'is'} open to {route.open_to}, and leads to {route.target}"
         )
+    if not (dry_run or chooses_ca) and format == "table" and sys.stdin.isatty() and _checked(app, host).offers_acme:
+        https.offer(app, host)
     found = [] if dry_run else _settled(app, host, timeout_ms if wait else 0)
     if format != "table":
         formats.print_data(app, format, formats.plain(answer) | {"checks": list(map(formats.plain, found))})
@@ -110,11 +126,15 @@ def check(app: App, *, host: Host, format: options.DataOutput = "table") -> None
     _require_working(found, "the domain does not work:")
 
 
+def _checked(app: App, host: str) -> pb.CheckDomainResponse:
+    return rpc.CheckDomain(app.client, pb.CheckDomainRequest(namespace=app.namespace, host=host))
+
+
 def _settled(app: App, host: str, timeout_ms: int) -> list[pb.DomainCheck]:
     """A certificate cannot arrive while the DNS records are wrong, so that is not waited for."""
-    end_ms, request = app.clock.monotonic_ms() + timeout_ms, pb.CheckDomainRequest(namespace=app.namespace, host=host)
+    end_ms = app.clock.monotonic_ms() + timeout_ms
     while True:
-        found = list(rpc.CheckDomain(app.client, request).checks)
+        found = list(_checked(app, host).checks)
         states = {each.name: each.state for each in found}
         if states["DNS"] == "warning":
             del states["Certificate"]
@@ -172,4 +192,4 @@ def remove(app: App, *, name: AppName, host: Host) -> None:
     app.print(f"{table.safe(host)} is removed from app/{name}")
 
 
-domain.add(add, list_, check, remove)
+domain.add(add, list_, check, remove, https.https)

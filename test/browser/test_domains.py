@@ -24,6 +24,19 @@ def deploy(fabric, tmp_path):
 
 
 @pytest.mark.soak
+def test_an_admin_agrees_to_the_terms_of_lets_encrypt_beside_a_public_name(deploy, visit, fabric):
+    deploy(expose=[80])
+    fabric.ctl("domain", "add", "album", "album.example.org", "--anyone", "--no-wait")
+    page = visit("/apps/default/album")
+    page.get_by_role("button", name="Turn on HTTPS").click()
+    expect(page.get_by_role("dialog").get_by_role("link", name="its terms")).to_be_visible()
+    page.get_by_role("dialog").get_by_role("button", name="Agree to the terms").click()
+    expect(page.get_by_role("button", name="Turn on HTTPS")).to_have_count(0)
+    assert "from Let's Encrypt" in fabric.ctl("domain", "https").stdout
+    fabric.ctl("domain", "https", "--off")
+
+
+@pytest.mark.soak
 @pytest.mark.parametrize("size", ["desktop", "phone"])
 def test_a_domain_is_added_restricted_and_removed(deploy, visit, size):
     deploy(ports=["18099:80"])

@@ -81,6 +81,7 @@ EXPECTED = {
         PutHostGrant DeleteHostGrant PutQuota DeleteQuota ResumeCollection SetLogArchive
         DeleteOffsiteTarget UploadRelease DownloadRelease PlanUpgrade StartUpgrade CancelUpgrade CreateToken
         PutNotificationChannel DeleteNotificationChannel TestNotificationChannel PutDefaultProtection
+        PutAcme DeleteAcme
         ListPeople RemovePerson ReadmitPerson AcceptOlderNode
     """,
     "admin* certificate": """
@@ -90,6 +91,7 @@ EXPECTED = {
     "user": """
         WhoAmI CanI GetLogArchive ListApiTokens RevokeApiToken EndConsoleSessions GetStatus ServerReflectionInfo
         AddAccessDevice ListAccessDevices RevokeAccessDevice GetProtection GetProfile ListCredentials RevokeCredential
+        GetAcme
     """,
     "user certificate": "RenewUserCertificate CreateApiToken SetPassword AuthorizeSiteLogin",
     "user node": "ListCoordinators Check Watch",

@@ -140,3 +140,27 @@ class ServeChallenges(_message.Message):
     hosts: _containers.RepeatedScalarFieldContainer[str]
     tokens: _containers.RepeatedScalarFieldContainer[str]
     def __init__(self, node_id: _Optional[str] = ..., hosts: _Optional[_Iterable[str]] = ..., tokens: _Optional[_Iterable[str]] = ...) -> None: ...
+
+class AcmeAgreement(_message.Message):
+    __slots__ = ("directory_url", "contact", "ca_pem", "agreed_at_ms", "revision")
+    DIRECTORY_URL_FIELD_NUMBER: _ClassVar[int]
+    CONTACT_FIELD_NUMBER: _ClassVar[int]
+    CA_PEM_FIELD_NUMBER: _ClassVar[int]
+    AGREED_AT_MS_FIELD_NUMBER: _ClassVar[int]
+    REVISION_FIELD_NUMBER: _ClassVar[int]
+    directory_url: str
+    contact: str
+    ca_pem: str
+    agreed_at_ms: int
+    revision: int
+    def __init__(self, directory_url: _Optional[str] = ..., contact: _Optional[str] = ..., ca_pem: _Optional[str] = ..., agreed_at_ms: _Optional[int] = ..., revision: _Optional[int] = ...) -> None: ...
+
+class SetAcmeAgreement(_message.Message):
+    __slots__ = ("directory_url", "contact", "ca_pem")
+    DIRECTORY_URL_FIELD_NUMBER: _ClassVar[int]
+    CONTACT_FIELD_NUMBER: _ClassVar[int]
+    CA_PEM_FIELD_NUMBER: _ClassVar[int]
+    directory_url: str
+    contact: str
+    ca_pem: str
+    def __init__(self, directory_url: _Optional[str] = ..., contact: _Optional[str] = ..., ca_pem: _Optional[str] = ...) -> None: ...

@@ -149,7 +149,57 @@ class CheckDomainRequest(_message.Message):
     def __init__(self, namespace: _Optional[str] = ..., host: _Optional[str] = ...) -> None: ...
 
 class CheckDomainResponse(_message.Message):
-    __slots__ = ("checks",)
+    __slots__ = ("checks", "offers_acme")
     CHECKS_FIELD_NUMBER: _ClassVar[int]
+    OFFERS_ACME_FIELD_NUMBER: _ClassVar[int]
     checks: _containers.RepeatedCompositeFieldContainer[DomainCheck]
-    def __init__(self, checks: _Optional[_Iterable[_Union[DomainCheck, _Mapping]]] = ...) -> None: ...
+    offers_acme: bool
+    def __init__(self, checks: _Optional[_Iterable[_Union[DomainCheck, _Mapping]]] = ..., offers_acme: bool = ...) -> None: ...
+
+class GetAcmeRequest(_message.Message):
+    __slots__ = ()
+    def __init__(self) -> None: ...
+
+class GetAcmeResponse(_message.Message):
+    __slots__ = ("directory_url", "source", "agreed", "agreed_at_ms", "contact", "has_own_root")
+    DIRECTORY_URL_FIELD_NUMBER: _ClassVar[int]
+    SOURCE_FIELD_NUMBER: _ClassVar[int]
+    AGREED_FIELD_NUMBER: _ClassVar[int]
+    AGREED_AT_MS_FIELD_NUMBER: _ClassVar[int]
+    CONTACT_FIELD_NUMBER: _ClassVar[int]
+    HAS_OWN_ROOT_FIELD_NUMBER: _ClassVar[int]
+    directory_url: str
+    source: str
+    agreed: bool
+    agreed_at_ms: int
+    contact: str
+    has_own_root: bool
+    def __init__(self, directory_url: _Optional[str] = ..., source: _Optional[str] = ..., agreed: bool = ..., agreed_at_ms: _Optional[int] = ..., contact: _Optional[str] = ..., has_own_root: bool = ...) -> None: ...
+
+class PutAcmeRequest(_message.Message):
+    __slots__ = ("agree_to_terms", "directory_url", "contact", "ca_pem")
+    AGREE_TO_TERMS_FIELD_NUMBER: _ClassVar[int]
+    DIRECTORY_URL_FIELD_NUMBER: _ClassVar[int]
+    CONTACT_FIELD_NUMBER: _ClassVar[int]
+    CA_PEM_FIELD_NUMBER: _ClassVar[int]
+    agree_to_terms: bool
+    directory_url: str
+    contact: str
+    ca_pem: str
+    def __init__(self, agree_to_terms: bool = ..., directory_url: _Optional[str] = ..., contact: _Optional[str] = ..., ca_pem: _Optional[str] = ...) -> None: ...
+
+class PutAcmeResponse(_message.Message):
+    __slots__ = ("changed",)
+    CHANGED_FIELD_NUMBER: _ClassVar[int]
+    changed: str
+    def __init__(self, changed: _Optional[str] = ...) -> None: ...
+
+class DeleteAcmeRequest(_message.Message):
+    __slots__ = ()
+    def __init__(self) -> None: ...
+
+class DeleteAcmeResponse(_message.Message):
+    __slots__ = ("changed",)
+    CHANGED_FIELD_NUMBER: _ClassVar[int]
+    changed: str
+    def __init__(self, changed: _Optional[str] = ...) -> None: ...

@@ -55,6 +55,21 @@ class ExposureServiceStub(object):
                 request_serializer=cloudless_dot_api_dot_v1_dot_exposure__pb2.CheckDomainRequest.SerializeToString,
                 response_deserializer=cloudless_dot_api_dot_v1_dot_exposure__pb2.CheckDomainResponse.FromString,
                 _registered_method=True)
+        self.GetAcme = channel.unary_unary(
+                '/cloudless.api.v1.ExposureService/GetAcme',
+                request_serializer=cloudless_dot_api_dot_v1_dot_exposure__pb2.GetAcmeRequest.SerializeToString,
+                response_deserializer=cloudless_dot_api_dot_v1_dot_exposure__pb2.GetAcmeResponse.FromString,
+                _registered_method=True)
+        self.PutAcme = channel.unary_unary(
+                '/cloudless.api.v1.ExposureService/PutAcme',
+                request_serializer=cloudless_dot_api_dot_v1_dot_exposure__pb2.PutAcmeRequest.SerializeToString,
+                response_deserializer=cloudless_dot_api_dot_v1_dot_exposure__pb2.PutAcmeResponse.FromString,
+                _registered_method=True)
+        self.DeleteAcme = channel.unary_unary(
+                '/cloudless.api.v1.ExposureService/DeleteAcme',
+                request_serializer=cloudless_dot_api_dot_v1_dot_exposure__pb2.DeleteAcmeRequest.SerializeToString,
+                response_deserializer=cloudless_dot_api_dot_v1_dot_exposure__pb2.DeleteAcmeResponse.FromString,
+                _registered_method=True)
 
 
 class ExposureServiceServicer(object):
@@ -89,6 +104,27 @@ class ExposureServiceServicer(object):
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def GetAcme(self, request, context):
+        """Tells which ACME CA issues the certificates of public names.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def PutAcme(self, request, context):
+        """Chooses the ACME CA, and records the agreement to its terms. It fails if the coordinator's settings name a CA.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def DeleteAcme(self, request, context):
+        """Withdraws that agreement. Certificates stay until they expire, and are not renewed.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
 
 def add_ExposureServiceServicer_to_server(servicer, server):
     rpc_method_handlers = {
@@ -111,6 +147,21 @@ def add_ExposureServiceServicer_to_server(servicer, server):
                     servicer.CheckDomain,
                     request_deserializer=cloudless_dot_api_dot_v1_dot_exposure__pb2.CheckDomainRequest.FromString,
                     response_serializer=cloudless_dot_api_dot_v1_dot_exposure__pb2.CheckDomainResponse.SerializeToString,
+            ),
+            'GetAcme': grpc.unary_unary_rpc_method_handler(
+                    servicer.GetAcme,
+                    request_deserializer=cloudless_dot_api_dot_v1_dot_exposure__pb2.GetAcmeRequest.FromString,
+                    response_serializer=cloudless_dot_api_dot_v1_dot_exposure__pb2.GetAcmeResponse.SerializeToString,
+            ),
+            'PutAcme': grpc.unary_unary_rpc_method_handler(
+                    servicer.PutAcme,
+                    request_deserializer=cloudless_dot_api_dot_v1_dot_exposure__pb2.PutAcmeRequest.FromString,
+                    response_serializer=cloudless_dot_api_dot_v1_dot_exposure__pb2.PutAcmeResponse.SerializeToString,
+            ),
+            'DeleteAcme': grpc.unary_unary_rpc_method_handler(
+                    servicer.DeleteAcme,
+                    request_deserializer=cloudless_dot_api_dot_v1_dot_exposure__pb2.DeleteAcmeRequest.FromString,
+                    response_serializer=cloudless_dot_api_dot_v1_dot_exposure__pb2.DeleteAcmeResponse.SerializeToString,
             ),
     }
     generic_handler = grpc.method_handlers_generic_handler(
@@ -221,6 +272,87 @@ class ExposureService(object):
             '/cloudless.api.v1.ExposureService/CheckDomain',
             cloudless_dot_api_dot_v1_dot_exposure__pb2.CheckDomainRequest.SerializeToString,
             cloudless_dot_api_dot_v1_dot_exposure__pb2.CheckDomainResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def GetAcme(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/cloudless.api.v1.ExposureService/GetAcme',
+            cloudless_dot_api_dot_v1_dot_exposure__pb2.GetAcmeRequest.SerializeToString,
+            cloudless_dot_api_dot_v1_dot_exposure__pb2.GetAcmeResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def PutAcme(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/cloudless.api.v1.ExposureService/PutAcme',
+            cloudless_dot_api_dot_v1_dot_exposure__pb2.PutAcmeRequest.SerializeToString,
+            cloudless_dot_api_dot_v1_dot_exposure__pb2.PutAcmeResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def DeleteAcme(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/cloudless.api.v1.ExposureService/DeleteAcme',
+            cloudless_dot_api_dot_v1_dot_exposure__pb2.DeleteAcmeRequest.SerializeToString,
+            cloudless_dot_api_dot_v1_dot_exposure__pb2.DeleteAcmeResponse.FromString,
             options,
             channel_credentials,
             insecure,

@@ -7,6 +7,7 @@ from typing import Annotated, Final
 from cloudless.core.quick import quick_frozen
 from cloudless.core.since import Since
 
+LETS_ENCRYPT: Final = "https://acme-v02.api.letsencrypt.org/directory"
 NAMESPACE: Final = "cloudless-ingress"  # holds the secrets with the keys; tenants' roles cannot access it
 
 ACME: Final = "acme"
@@ -91,3 +92,8 @@ class HostCertificate:
     remedy: str = ""
     revision: int = 0
     dns_records: Annotated[tuple[ChallengeRecord, ...], Since(17)] = ()
+
+
+def terms_of(directory_url: str) -> str:
+    """Says where a user finds the terms of service of an ACME CA."""
+    return "https://letsencrypt.org/repository/" if directory_url == LETS_ENCRYPT else "that CA's terms of service"

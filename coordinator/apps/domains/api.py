@@ -18,11 +18,22 @@ from cloudless.coordinator.apps.core.history import find_app
 from cloudless.coordinator.apps.definitions import resources as writes
 from cloudless.coordinator.apps.domains import checks, listing, resources
 from cloudless.coordinator.core.state import State
+from cloudless.coordinator.network.acme.choice import chosen
+from cloudless.coordinator.network.acme.handlers import AcmeHandlers
 from cloudless.coordinator.network.core.endpoints import Selection
 from cloudless.coordinator.network.ingress.api import login_problems
 from cloudless.coordinator.network.ingress.status import Statuses
 from cloudless.coordinator.network.ingress.users import Users
-from cloudless.coordinator.rpc.access import in_filter, in_namespace, namespace_or_default, operate, view_visible
+from cloudless.coordinator.network.ingress.wanted import tls_hosts
+from cloudless.coordinator.rpc.access import (
+    ANY_USER,
+    CLUSTER_ADMIN,
+    in_filter,
+    in_namespace,
+    namespace_or_default,
+    operate,
+    view_visible,
+)
 from cloudless.coordinator.rpc.backend import Backend
 from cloudless.coordinator.rpc.call import current
 from cloudless.coordinator.rpc.method import READ, WRITE, Method, Servicer
@@ -36,16 +47,16 @@ from cloudless.errors import FailedPrecondition, InvalidArgument, NotFound
 from cloudless.host import dns
 from cloudless.resources.ingress.authentication import IngressLogin
 from cloudless.resources.ingress.hosts import hosts_of
-from cloudless.resources.ingress.model import Ingress
+from cloudless.resources.ingress.model import ACME, Ingress
 
 EXPOSURES_MAX: Final = 5000
 _PORT_MAX: Final = 65_535
 _OTHER_NETWORKS: Final = "the port also opens to the services on the project's other networks, which need no login"
 
 
-class Exposures:
+class Exposures(AcmeHandlers):
     def __init__(self, backend: Backend) -> None:
-        self._backend = backend
+        super().__init__(backend)
         self._users = Users(Envelope.of(backend.keyring))
 
     async def ListExposures(self, request: pb.ListExposuresRequest, context: Any) -> pb.ListExposuresResponse:
@@ -121,7 +132,15 @@ class Exposures:
             *checks.of_statuses(host, statuses, idle=_why_idle(state, routes)),
             *checks.of_other_ways(routes, found),
         )
-        return pb.CheckDomainResponse(checks=[each._asdict() for each in results])
+        offers_acme = await self._offers_acme(state, host)
+        return pb.CheckDomainResponse(checks=[each._asdict() for each in results], offers_acme=offers_acme)
+
+    async def _offers_acme(self, state: State, host: str) -> bool:
+        caller = current().caller
+        if chosen(self._backend.config.acme, state).config.directory_url or not caller.may(Role.ADMIN, "*"):
+            return False
+        wanted = (await work_pool.compute(caller.share, lambda: tls_hosts(state))).get(host)
+        return wanted is not None and wanted.issuer == ACME
 
 
 async def _ways(state: State, namespace: str) -> list[Way]:
@@ -173,6 +192,9 @@ SERVICERS: Final = (
             Method("DeleteDomain", operate(in_namespace), WRITE, "POST /v1/apps/{name}/domains:delete"),
             # It sends a DNS query, so a viewer may not ask.
             Method("CheckDomain", operate(in_namespace), READ, "GET /v1/domains:check"),
+            Method("GetAcme", ANY_USER, READ, "GET /v1/acme"),
+            Method("PutAcme", CLUSTER_ADMIN, WRITE, "PUT /v1/acme"),
+            Method("DeleteAcme", CLUSTER_ADMIN, WRITE, "DELETE /v1/acme"),
         ),
     ),
 )

@@ -96,6 +96,7 @@ from cloudless.testing.golden import releases as golden_releases
 from cloudless.testing.golden import repair as golden_repair
 from cloudless.testing.golden import schema_17 as golden_schema_17
 from cloudless.testing.golden import schema_18 as golden_schema_18
+from cloudless.testing.golden import schema_19 as golden_schema_19
 from cloudless.testing.golden import secret_versions as golden_secret_versions
 from cloudless.testing.golden import snapshot_imports as golden_snapshot_imports
 from cloudless.testing.golden import standbys as golden_standbys
@@ -230,6 +231,7 @@ LOGS: Final[Mapping[str, Callable[[], list[bytes]]]] = {
     "objects": lambda: _encoded(golden_objects.commands()),
     "schema_17": lambda: _encoded(golden_schema_17.commands()),
     "schema_18": lambda: _encoded(golden_schema_18.commands()),
+    "schema_19": lambda: _encoded(golden_schema_19.commands()),
     "default_standbys": lambda: _encoded(golden_default_standbys.commands()),
     **{kind.plural: partial(kind_entries, kind) for kind in KINDS},
 }

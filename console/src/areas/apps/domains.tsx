@@ -110,10 +110,37 @@ function DomainDialog({ app, present, onClose }: { app: App; present?: Exposure;
   );
 }
 
+function AcmeOffer({ host }: { host: string }) {
+  const [isOpen, setOpen] = useState(false);
+  return (
+    <>
+      <Button onClick={() => setOpen(true)}>Turn on HTTPS</Button>
+      {isOpen && (
+        <Confirm
+          title="Use Let's Encrypt?"
+          action="Agree to the terms"
+          done="Certificates are being ordered"
+          onClose={() => setOpen(false)}
+          onConfirm={() => call("PutAcme", { agreeToTerms: true })}
+        >
+          <p>
+            Let's Encrypt issues free certificates for {host} and the fabric's other public names, and publishes those
+            names. You agree to{" "}
+            <a href="https://letsencrypt.org/repository/" target="_blank" rel="noopener noreferrer">
+              its terms
+            </a>{" "}
+            once, for the whole fabric.
+          </p>
+        </Confirm>
+      )}
+    </>
+  );
+}
+
 function Checks({ namespace, host }: { namespace: string; host: string }) {
   return (
     <Async of={useApi("CheckDomain", { namespace, host }, { everyMs: 3000 })}>
-      {({ checks }) => (
+      {({ checks, offersAcme }) => (
         <ul className="domain-checks" aria-label={`Checks of ${host}`}>
           {checks.map(({ name, state, message, remedy }) => (
             <li key={name + message}>
@@ -124,6 +151,11 @@ function Checks({ namespace, host }: { namespace: string; host: string }) {
               </div>
             </li>
           ))}
+          {offersAcme && (
+            <li>
+              <AcmeOffer host={host} />
+            </li>
+          )}
         </ul>
       )}
     </Async>

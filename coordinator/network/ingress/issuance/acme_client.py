@@ -40,8 +40,8 @@ _REMEDIES: Final = {
     "rateLimited": "wait for the next attempt; an earlier one would be refused too",
     "dns": "point the name's A or AAAA records at the ingress nodes",
     "caa": "allow this CA in the domain's CAA records",
-    "invalidContact": "correct acme.contact",
-    "unsupportedContact": "correct acme.contact",
+    "invalidContact": "correct it with `cloudlessctl domain https --contact`, or in acme.contact",
+    "unsupportedContact": "correct it with `cloudlessctl domain https --contact`, or in acme.contact",
     "externalAccountRequired": "set acme.eab_key_id and acme.eab_key_file to the values from the CA",
     "rejectedIdentifier": "use a name that this CA certifies, or a secret",
 }
@@ -60,6 +60,8 @@ _ENDED: Final = (
     messages.STATUS_DEACTIVATED,
     messages.STATUS_REVOKED,
 )
+_CHECK_DIRECTORY: Final = "check the directory that `cloudlessctl domain https` shows"
+_NAME_ROOT: Final = "name the CA's root with `cloudlessctl domain https --ca-file FILE`, or in acme.ca_file"
 
 
 class _NewOrder(messages.NewOrder):
@@ -81,11 +83,16 @@ class Progress:
 
 
 class _Adapter(requests.adapters.HTTPAdapter):
-    """Replaces urllib3's TLS context. `requests` adds its own CAs, or those of `verify`, to it."""
+    """Replaces urllib3's TLS context with one that trusts only the given CAs, or else the public ones."""
 
-    def __init__(self, ca_file: str | None) -> None:
+    def __init__(self, ca_file: str | None, ca_pem: str = "") -> None:
         super().__init__()
-        self._ca_file = ca_file
+        self._ca_file, self._ca_pem = ca_file, ca_pem
+
+    def cert_verify(self, conn: Any, url: str, verify: Any, cert: Any) -> None:
+        super().cert_verify(conn, url, verify, cert)
+        if self._ca_pem:  # `requests` has added the public CAs
+            conn.ca_certs = conn.ca_cert_dir = None
 
     def build_connection_pool_key_attributes(self, *args: Any, **kwargs: Any) -> Any:
         host, pool = super().build_connection_pool_key_attributes(*args, **kwargs)
@@ -93,6 +100,8 @@ class _Adapter(requests.adapters.HTTPAdapter):
 
     @functools.cached_property
     def _tls(self) -> ssl.SSLContext:
+        if self._ca_pem:
+            return client_context(ca_pem=self._ca_pem)
         return client_context(ca_file=self._ca_file or requests.utils.DEFAULT_CA_BUNDLE_PATH)
 
 
@@ -118,8 +127,8 @@ class _Network(client.ClientNetwork):
 class AcmeClient:
     """One account. Several threads may use it; each call has its own connection and nonces."""
 
-    def __init__(self, config: AcmeConfig, account_key_pem: bytes, clock: Clock) -> None:
-        self._config = config
+    def __init__(self, config: AcmeConfig, account_key_pem: bytes, clock: Clock, *, ca_pem: str = "") -> None:
+        self._config, self._ca_pem = config, ca_pem
         self._clock = clock
         self._key = JWKEC(key=load_key_pem(account_key_pem))
         self._account: messages.RegistrationResource | None = None
@@ -132,14 +141,14 @@ class AcmeClient:
             response = _place(acme, host, replaces if _renewal_url(acme) else "")
             url = response.headers.get("Location", "")
             if not url or len(url) > _URL_MAX:
-                raise AcmeFailure("the CA gave the order no usable URL", "check acme.directory_url")
+                raise AcmeFailure("the CA gave the order no usable URL", _CHECK_DIRECTORY)
             for each in messages.Order.from_json(response.json()).authorizations:
                 authorization = messages.Authorization.from_json(_post(acme, each).json())
                 if authorization.status != messages.STATUS_VALID:
                     challenge = _challenge(authorization, by_dns).chall
                     token, validation = challenge.encode("token"), challenge.validation(self._key)
                     if not _TOKEN.fullmatch(token):
-                        raise AcmeFailure("the CA's challenge has a malformed token", "check acme.directory_url")
+                        raise AcmeFailure("the CA's challenge has a malformed token", _CHECK_DIRECTORY)
                     return NewOrder(url, dns_value=validation) if by_dns else NewOrder(url, token, validation)
             return NewOrder(url)
 
@@ -191,7 +200,7 @@ class AcmeClient:
         config = self._config
         verify: Any = True if config.ca_file == Path() else str(config.ca_file)
         network = _Network(self._key, alg=ES256, verify_ssl=verify, user_agent="cloudless", timeout=TIMEOUT_S)
-        network.session.mount("https://", _Adapter(None if verify is True else verify))
+        network.session.mount("https://", _Adapter(None if verify is True else verify, self._ca_pem))
         network.session.hooks["response"].append(network.remember)
         # A proxy from the environment cannot reach this host's loopback.
         network.session.trust_env = urlsplit(config.directory_url).hostname not in ("localhost", "127.0.0.1", "::1")
@@ -205,13 +214,13 @@ class AcmeClient:
         except messages.Error as error:
             raise self._refusal(error, self._delay_ms(network.retry_after)) from None
         except requests.exceptions.SSLError as error:
-            raise AcmeFailure(f"TLS to the CA failed: {error}", "set acme.ca_file to the CA's root") from None
+            raise AcmeFailure(f"TLS to the CA failed: {error}", _NAME_ROOT) from None
         except OSError as error:  # those of `requests` included
-            remedy = "check acme.directory_url, acme.ca_file and the leading coordinator's network"
+            remedy = f"{_CHECK_DIRECTORY}, and the leading coordinator's network"
             raise AcmeFailure(f"cannot reach the CA: {error}", remedy) from None
         except (errors.Error, JoseError, ValueError, KeyError, TypeError, AttributeError) as error:
             what, delay_ms = f"unexpected answer from the CA: {error!r}", self._delay_ms(network.retry_after)
-            remedy, gone = "check acme.directory_url and the CA's status", network.status in (404, 410)
+            remedy, gone = f"{_CHECK_DIRECTORY}, and the CA's status", network.status in (404, 410)
             raise AcmeFailure(what, remedy, order_lost=gone, retry_after_ms=delay_ms) from None
         finally:
             network.session.close()

@@ -20,6 +20,8 @@ from cloudless.coordinator.access.secrets.encryption import Envelope
 from cloudless.coordinator.access.secrets.state import PutSecret
 from cloudless.coordinator.core import versions
 from cloudless.coordinator.core.state import State
+from cloudless.coordinator.network.acme.choice import AcmeChoice, chosen
+from cloudless.coordinator.network.acme.state import AcmeAgreement
 from cloudless.coordinator.network.certificates.state import (
     PutHostCertificate,
     certificate_secret,
@@ -106,10 +108,11 @@ class _Issuance:
         self._ask_renewal_at_ms: dict[str, int] = {}  # 0: just issued. A new leader asks about every host
         self._solver: DnsSolver | None = None
         self._pacer: OrderPacer | None = None
+        self._paced_directory = ""
         self._writes = asyncio.Semaphore(_WRITES_MAX)
         self._semaphores: WeakValueDictionary[tuple[str, str], asyncio.Semaphore] = WeakValueDictionary()
         self._threads = ThreadPoolExecutor(_ACME_THREADS, "acme")  # a slow CA must not occupy the default executor
-        self._account: tuple[int, AcmeClient] | None = None  # by the revision of its secret
+        self._account: tuple[tuple[int, AcmeChoice], AcmeClient] | None = None  # by its secret's revision and its CA
         self._opening = asyncio.Lock()
         self._seen: tuple[object, ...] = ()
         self._nodes: object = None
@@ -130,7 +133,7 @@ class _Issuance:
 
     def _inputs(self) -> tuple[object, ...]:
         state = self._backend.state
-        tables = (state.table(each) for each in (Ingress, HostCertificate, SecretRecord))
+        tables = (state.table(each) for each in (Ingress, HostCertificate, SecretRecord, AcmeAgreement))
         return (*tables, state.coordinators, self._backend.authority.root_sha256)
 
     def _is_due(self) -> bool:
@@ -177,7 +180,9 @@ class _Issuance:
             held, until_ms = holds.get(host, (None, 0))
             is_held = held is not None and now_ms < until_ms and _same_work(held, step)
             (orders if step.action is Action.ORDER and not is_held else due).append(step)
-        self._pacer = self._pacer or OrderPacer(state.table(HostCertificate).values(), issuers.directory_url)
+        if self._pacer is None or self._paced_directory != issuers.directory_url:
+            self._pacer = OrderPacer(state.table(HostCertificate).values(), issuers.directory_url)
+            self._paced_directory = issuers.directory_url
         for step in (*self._pacer.admit(orders, now_ms=now_ms), *due):
             host = step.record.host
             before = find(state, host) or HostCertificate(host)
@@ -194,13 +199,14 @@ class _Issuance:
         config, authority = self._backend.config, self._backend.authority
         own = (server_name(authority.trust_domain), "localhost", *config.listen.names)
         names = FabricNames.of(state, own=own, private_domains=config.identity.private_domains)
-        nodes = tuple(ingress_nodes(state)) if config.acme.directory_url else ()
+        acme = chosen(config.acme, state).config
+        nodes = tuple(ingress_nodes(state)) if acme.directory_url else ()
         secrets = {name: state.table(SecretRecord).get((NAMESPACE, name)) for name in config.acme.dns_domains.values()}
         return Issuers(
             authority.root_sha256,
             names,
-            config.acme.directory_url,
-            config.acme.agree_to_terms,
+            acme.directory_url,
+            acme.agree_to_terms,
             nodes,
             dns_domains=config.acme.dns_domains,
             dns_secrets={name: found.secret for name, found in secrets.items() if found is not None},
@@ -224,7 +230,7 @@ class _Issuance:
                     elif step.action is not Action.WAIT:
                         await self._issue_by_acme(step)
         except Conflict:
-            pass  # a secret or the master key changed meanwhile
+            pass  # a secret, the master key or the CA changed meanwhile
         except CloudlessError as error:
             log.warning("certificate.postponed", host=host, reason=error.reason, cause=error.message)
             self._hold(step, 2_000 if error.retryable and not isinstance(error, ResourceExhausted) else _RETRY_MS)
@@ -280,8 +286,8 @@ class _Issuance:
                 if step.action in _DNS_ACTIONS:
                     await self._solve(step)
                 elif record.order is None:
-                    await self._order(await self._client(), step)
-                elif not await self._advance(await self._client(), step, record.order):
+                    await self._order(await self._client(step.source), step)
+                elif not await self._advance(await self._client(step.source), step, record.order):
                     raise AcmeFailure("the CA has not finished the order for 10 minutes", "check its status")
             except InvalidArgument as error:
                 what = f"the CA's certificate is unusable: {error.message}"
@@ -313,7 +319,7 @@ class _Issuance:
 
     async def _ask_renewal(self, record: HostCertificate) -> None:
         assert record.stored is not None
-        client, certificate_id = await self._client(), self._certificate_id(record)
+        client, certificate_id = await self._client(record.stored.source), self._certificate_id(record)
         try:
             info = await self._in_thread(lambda: client.renewal(certificate_id))
         except AcmeFailure as failure:
@@ -327,7 +333,7 @@ class _Issuance:
 
     def _certificate_id(self, record: HostCertificate) -> str:
         """Empty unless the host has a readable certificate from the configured CA."""
-        secret, directory = stored_secret(self._backend.state, record), self._backend.config.acme.directory_url
+        secret, directory = stored_secret(self._backend.state, record), self._acme().config.directory_url
         if secret is None or record.stored is None or record.stored.source != directory:
             return ""
         try:
@@ -335,22 +341,28 @@ class _Issuance:
         except Corrupt:
             return ""
 
+    def _acme(self) -> AcmeChoice:
+        return chosen(self._backend.config.acme, self._backend.state)
+
     async def _import(self, module: str) -> ModuleType:
         """Only a coordinator that uses a library imports it, and off the event loop."""
         return await self._in_thread(lambda: importlib.import_module(f"{__package__}.{module}"))
 
-    async def _client(self) -> AcmeClient:
+    async def _client(self, directory: str) -> AcmeClient:
         """The key is stored before the account is created, so that every leader has the same account."""
-        config, create = self._backend.config.acme, (await self._import("acme_client")).AcmeClient
-        name = f"acme-account-{hashlib.sha256(config.directory_url.encode()).hexdigest()[:12]}"
+        create, choice = (await self._import("acme_client")).AcmeClient, self._acme()
+        if choice.config.directory_url != directory:
+            raise Conflict("the fabric's ACME CA has changed")
+        name = f"acme-account-{hashlib.sha256(directory.encode()).hexdigest()[:12]}"
         async with self._opening:
             if (NAMESPACE, name) not in self._backend.state.table(SecretRecord):
                 command = self._seal(name, OPAQUE, {"account.key": key_pem(new_private_key())})
                 await self._store.propose(command, actor=ACTOR, term=self._term)
             secret = self._backend.state.table(SecretRecord)[NAMESPACE, name]
-            if self._account is None or self._account[0] != secret.secret.revision:
+            if self._account is None or self._account[0] != (secret.secret.revision, choice):
                 key = self._envelope.open(secret).get("account.key", b"")
-                self._account = secret.secret.revision, create(config, key, self._backend.clock)
+                client = create(choice.config, key, self._backend.clock, ca_pem=choice.ca_pem)
+                self._account = (secret.secret.revision, choice), client
             return self._account[1]
 
     async def _order(self, client: AcmeClient, step: Step) -> None:

@@ -259,8 +259,7 @@ def _acme_refusal(issuers: Issuers) -> tuple[str, str] | None:
     if not issuers.directory_url:
         return (
             "ACME is not configured",
-            "set acme.directory_url (Let's Encrypt: https://acme-v02.api.letsencrypt.org/directory) and "
-            "acme.agree_to_terms on every coordinator",
+            "to use Let's Encrypt, an admin runs: cloudlessctl domain https --agree-to-terms",
         )
     if not issuers.terms_agreed:
         return (

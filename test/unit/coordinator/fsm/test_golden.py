@@ -129,7 +129,7 @@ def _snapshot_schema(data):
     return log_pb2.StateSnapshot.FromString(data).schema
 
 
-@pytest.mark.parametrize(("schema", "log"), [(11, "schema_17"), (12, "schema_18")])
+@pytest.mark.parametrize(("schema", "log"), [(11, "schema_17"), (12, "schema_18"), (13, "schema_19")])
 def test_a_golden_snapshot_holds_the_state_of_its_log(schema, log):
     data = bytes.fromhex((GOLDEN.parent / "state" / f"snapshot-{schema}.hex").read_text())
     state, index, term = snapshot.decode(data)

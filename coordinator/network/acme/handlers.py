@@ -1,0 +1,112 @@
+"""The RPCs of ExposureService that show and change the fabric's ACME CA."""
+
+from __future__ import annotations
+
+import re
+from pathlib import Path
+from typing import Any, Final
+from urllib.parse import urlsplit
+
+from cryptography import x509
+from cryptography.hazmat.primitives.serialization import Encoding
+
+from cloudless.api.v1 import exposure_pb2 as pb
+from cloudless.coordinator.network.acme.choice import chosen
+from cloudless.coordinator.network.acme.state import SetAcmeAgreement, agreement_of
+from cloudless.coordinator.rpc.backend import Backend
+from cloudless.core.access.certificate import LETS_ENCRYPT, terms_of
+from cloudless.errors import FailedPrecondition, InvalidArgument
+
+_CA_BYTES_MAX: Final = 64 * 2**10
+_URL: Final = re.compile(r"https://[!-~]{1,2000}")
+_EMAIL: Final = re.compile(r"[^@\s,:?]{1,64}@[A-Za-z0-9.-]{1,253}")
+
+
+class AcmeHandlers:
+    def __init__(self, backend: Backend) -> None:
+        self._backend = backend
+
+    async def GetAcme(self, request: pb.GetAcmeRequest, context: Any) -> pb.GetAcmeResponse:
+        settings, state = self._backend.config.acme, self._backend.state
+        choice = chosen(settings, state)
+        if not choice.config.directory_url:
+            return pb.GetAcmeResponse()
+        return pb.GetAcmeResponse(
+            directory_url=choice.config.directory_url,
+            source="settings" if settings.directory_url else "fabric",
+            agreed=choice.config.agree_to_terms,
+            agreed_at_ms=0 if settings.directory_url else agreement_of(state).agreed_at_ms,
+            contact=choice.config.contact,
+            has_own_root=bool(choice.ca_pem) or settings.ca_file != Path(),
+        )
+
+    async def PutAcme(self, request: pb.PutAcmeRequest, context: Any) -> pb.PutAcmeResponse:
+        settings, before = self._backend.config.acme, agreement_of(self._backend.state)
+        if settings.directory_url:
+            if _is_satisfied_by(request, settings.directory_url) and settings.agree_to_terms:
+                return pb.PutAcmeResponse(changed="unchanged")
+            raise _settings_win(settings.directory_url)
+        directory = _directory(request.directory_url) or before.directory_url or LETS_ENCRYPT
+        is_same = directory == before.directory_url
+        if not (is_same or request.agree_to_terms):
+            raise FailedPrecondition(
+                f"the terms of {directory} have not been accepted",
+                reason="TermsNotAccepted",
+                remedy=f"read {terms_of(directory)}, then add --agree-to-terms",
+            )
+        contact = _contact(request.contact) if request.HasField("contact") else before.contact
+        kept_pem = before.ca_pem if is_same else ""
+        ca_pem = _certificates(request.ca_pem) if request.HasField("ca_pem") else kept_pem
+        result = await self._backend.write(SetAcmeAgreement(directory, contact, ca_pem))
+        return pb.PutAcmeResponse(changed=result.changed)
+
+    async def DeleteAcme(self, request: pb.DeleteAcmeRequest, context: Any) -> pb.DeleteAcmeResponse:
+        if directory := self._backend.config.acme.directory_url:
+            raise _settings_win(directory)
+        return pb.DeleteAcmeResponse(changed=(await self._backend.write(SetAcmeAgreement())).changed)
+
+
+def _is_satisfied_by(request: pb.PutAcmeRequest, directory: str) -> bool:
+    return request.directory_url in ("", directory) and not (request.HasField("contact") or request.HasField("ca_pem"))
+
+
+def _settings_win(directory: str) -> FailedPrecondition:
+    return FailedPrecondition(
+        f"the coordinator's settings name the CA {directory}, and they take precedence",
+        reason="AcmeInSettings",
+        remedy="change the section acme in the settings of every coordinator, or remove it there, and restart them",
+    )
+
+
+def _directory(url: str) -> str:
+    url = url.strip()
+    try:
+        parts = urlsplit(url)
+        if not url or (_URL.fullmatch(url) and parts.hostname and parts.port != 0 and "@" not in parts.netloc):
+            return url
+    except ValueError:
+        pass
+    message = "the ACME directory is not an https:// URL without a login"
+    raise InvalidArgument(message, reason="BadAcme", remedy=f"write it as {LETS_ENCRYPT}")
+
+
+def _contact(text: str) -> str:
+    address = text.strip().removeprefix("mailto:")
+    if address and not (address.isascii() and address.isprintable() and _EMAIL.fullmatch(address)):
+        message = f"{address[:80]!r} is not an email address"
+        raise InvalidArgument(message, reason="BadAcme", remedy="give one address, such as admin@example.org")
+    return address
+
+
+def _certificates(text: str) -> str:
+    """Returns only the certificates of a PEM file, so that a private key in the same file is not stored."""
+    if not text:
+        return ""
+    remedy = "give the PEM file of the root that signed the directory's TLS certificate"
+    if len(text) > _CA_BYTES_MAX:
+        raise InvalidArgument("the CA certificates are larger than 64 KiB", reason="BadAcme", remedy=remedy)
+    try:
+        found = x509.load_pem_x509_certificates(text.encode())
+    except (ValueError, x509.InvalidVersion):
+        raise InvalidArgument("the CA file has no PEM certificate", reason="BadAcme", remedy=remedy) from None
+    return "".join(each.public_bytes(Encoding.PEM).decode() for each in found)

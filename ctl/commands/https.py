@@ -1,0 +1,107 @@
+"""`domain https`: chooses the ACME CA of public names, and records the agreement to its terms."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import Annotated, Final
+
+import typer
+
+from cloudless.api import rpc
+from cloudless.api.v1 import exposure_pb2 as pb
+from cloudless.core.access.certificate import LETS_ENCRYPT, terms_of
+from cloudless.ctl.app import App
+from cloudless.ctl.arguments import usage
+from cloudless.ctl.cli import options
+from cloudless.ctl.cli.tree import command
+from cloudless.ctl.output import formats, table
+from cloudless.ctl.terminal import questions
+
+_CA_BYTES_MAX: Final = 64 * 2**10
+
+AgreeToTerms = Annotated[
+    bool, typer.Option("--agree-to-terms", help="Agree to the terms of the CA, by default Let's Encrypt; for an admin.")
+]
+Directory = Annotated[
+    str, typer.Option("--acme-directory", metavar="URL", help="Another ACME CA, or Let's Encrypt's staging one.")
+]
+CaFile = Annotated[Path | None, typer.Option("--ca-file", metavar="FILE", help="PEM root that verifies that URL.")]
+
+
+@command("https", may_be_empty=("contact",))
+def https(
+    app: App,
+    *,
+    agree_to_terms: AgreeToTerms = False,
+    directory: Directory = "",
+    ca_file: CaFile = None,
+    contact: Annotated[
+        str | None, typer.Option("--contact", metavar="EMAIL", help="Address for the CA's notices; '' removes it.")
+    ] = None,
+    off: Annotated[bool, typer.Option("--off", help="Withdraw the agreement; certificates then expire.")] = False,
+    format: options.DataOutput = "table",
+) -> None:
+    """Show or choose the CA that issues the certificates of public names.
+
+    The fabric stores the choice, and nothing restarts. It then orders a certificate for each public name that it
+    routes, and the CA publishes those names. Only what the flags name changes. A CA in a coordinator's settings takes
+    precedence.
+
+    \b
+    cloudlessctl domain https
+    cloudlessctl domain https --agree-to-terms --contact admin@example.org
+    cloudlessctl domain https --agree-to-terms --acme-directory https://ca.lan/acme/directory --ca-file root.pem
+    """
+    changes = agree_to_terms or directory or ca_file or contact is not None
+    if off and changes:
+        raise usage("--off takes no other option", "omit --off to change the CA")
+    if off:
+        if rpc.DeleteAcme(app.client, pb.DeleteAcmeRequest()).changed == "deleted":
+            app.note("warning: the certificates of public names stay until they expire, and are not renewed")
+    elif changes:
+        choose(app, agree_to_terms=agree_to_terms, directory=directory, ca_file=ca_file, contact=contact)
+    acme = rpc.GetAcme(app.client, pb.GetAcmeRequest())
+    formats.print_result(app, format, formats.plain(acme), _described(acme))
+
+
+def choose(app: App, *, agree_to_terms: bool, directory: str, ca_file: Path | None, contact: str | None = None) -> None:
+    """Stores what the flags name. Raises InvalidArgument, or FailedPrecondition without agreement to a new CA."""
+    ca_pem = None if ca_file is None else _read(ca_file)
+    request = pb.PutAcmeRequest(agree_to_terms=agree_to_terms, directory_url=directory, contact=contact, ca_pem=ca_pem)
+    rpc.PutAcme(app.client, request)
+
+
+def offer(app: App, host: str) -> None:
+    """Asks the user at a terminal whether to use Let's Encrypt, and stores a yes."""
+    app.note(
+        f"Let's Encrypt can issue free certificates for {table.safe(host)} and the fabric's other public names, and "
+        f"publishes those names.\nIts terms are at {terms_of(LETS_ENCRYPT)}"
+    )
+    if questions.agrees(app, "Type yes to agree to them for this fabric."):
+        choose(app, agree_to_terms=True, directory=LETS_ENCRYPT, ca_file=None)
+
+
+def _read(path: Path) -> str:
+    try:
+        with path.open("rb") as file:
+            data = file.read(_CA_BYTES_MAX + 1)
+    except OSError as error:
+        raise usage(f"cannot read {path}: {error.strerror}", "check the path of --ca-file") from None
+    if not data or len(data) > _CA_BYTES_MAX:
+        raise usage(f"{path} is empty or larger than 64 KiB", "give only the root of the CA, as a PEM file")
+    is_utf16 = data[:2] in (b"\xff\xfe", b"\xfe\xff")  # as PowerShell writes it
+    return data.decode("utf-16" if is_utf16 else "utf-8-sig", errors="replace")
+
+
+def _described(acme: pb.GetAcmeResponse) -> str:
+    if not acme.directory_url:
+        return (
+            f"public names get no certificates. To use Let's Encrypt, read {terms_of(LETS_ENCRYPT)} and run: "
+            "cloudlessctl domain https --agree-to-terms"
+        )
+    name = "Let's Encrypt" if acme.directory_url == LETS_ENCRYPT else table.safe(acme.directory_url)
+    if not acme.agreed:
+        return f"the coordinator's settings name {name}, but lack acme.agree_to_terms, so nothing is ordered"
+    source = ", by the coordinator's settings" if acme.source == "settings" else ""
+    contact = f"; its notices go to {table.safe(acme.contact)}" if acme.contact else ""
+    return f"public names get their certificates from {name}{source}{contact}"

@@ -1,0 +1,23 @@
+"""The golden log of schema 19: its entries set, or make `apply` set, every field that the schema introduced."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from cloudless.coordinator.core import commands as c
+from cloudless.coordinator.network.acme.state import SetAcmeAgreement
+from cloudless.coordinator.network.certificates.state import PutHostCertificate
+from cloudless.core.access.certificate import ACME, LETS_ENCRYPT, HostCertificate
+
+
+def commands() -> Iterator[tuple[str, c.Command]]:
+    """The actor and command of each entry, from index 1. Append only."""
+    admin = "user/admin"
+    yield "coordinator/c1", c.AnnounceCoordinator("c1", "0.4.0", 19)
+    waiting = HostCertificate("shop.example.org", "shop", "web", ACME, problem="ACME is not configured", remedy="agree")
+    yield "system/certificates", PutHostCertificate(waiting)
+    yield admin, SetAcmeAgreement()  # unchanged
+    yield admin, SetAcmeAgreement(LETS_ENCRYPT)
+    yield admin, SetAcmeAgreement(LETS_ENCRYPT)  # unchanged
+    yield admin, SetAcmeAgreement()
+    yield admin, SetAcmeAgreement("https://ca.example.org/directory", "admin@example.org", "root")
