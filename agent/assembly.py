@@ -101,8 +101,11 @@ _DNS_WAIT_S: Final = 3.0  # below the 5 s after which resolvers give up
 
 
 class Agent:
-    def __init__(self, config: AgentConfig) -> None:
+    """With `halting`, the agent starts no replica, stops those that run, and then stops itself."""
+
+    def __init__(self, config: AgentConfig, *, halting: bool = False) -> None:
         self._config = config
+        self._halting = halting
         self._clock = SystemClock()
         self._random = random.SystemRandom()
         self._stopping = asyncio.Event()
@@ -282,6 +285,7 @@ class Agent:
         system = System.here(config.power_supply_dir)
         conditions = Conditions(system, clock)
         owner = self._owner = OwnerWatch(config, conditions, clock)
+        owner.halting = self._halting
         await owner.start()
         runtimes.allows_unsandboxed = lambda: owner.terms is not None and owner.terms.allow_unsandboxed
         await device.detect(runtimes, owner)
@@ -297,7 +301,7 @@ class Agent:
         keeper.is_connected = lambda: session.connected
         supervisor.on_assigned = device.on_terms = keeper.wake
         device.take_offline_boot(keeper.feature)
-        rules = OwnerRules(owner, supervisor)
+        rules = OwnerRules(owner, supervisor, halting=self._halting)
         rules.apply()  # before anything is started
         rules.fit(device.known.capacity)
         sampler = UsageSampler(config.data_dir, system, conditions)
@@ -640,6 +644,10 @@ class Agent:
             StorageWatch(supervisor, router).run(),
             follow_config(supervisor.running, router),
         ]
+        if self._halting:
+            from cloudless.agent.supervisor.halting import until_stopped
+
+            jobs.append(until_stopped(router, ready=supervisor.ready, connected=lambda: session.connected))
         if host_network.is_rootless():
             from cloudless.agent.rootless import mode
 

@@ -87,7 +87,7 @@ def _check(config: AgentConfig) -> None:
     enrollment.node_name(config)
 
 
-def _prepare(config: AgentConfig) -> TextIO:
+def lock_data_directory(config: AgentConfig) -> TextIO:
     """Creates the data directory (mode 0700) and returns its lock file, locked while open. Raises
     FailedPrecondition."""
     try:
@@ -163,7 +163,7 @@ def main(argv: Sequence[str] | None = None) -> int:
         malloc_tuning.limit_arenas()
         linux.keep_selinux_domain()
         # With the first image pull, httpx would import its command line: click, rich and pygments, or 5 MiB.
-        with _prepare(config), extras.hidden("httpx._main"):
+        with lock_data_directory(config), extras.hidden("httpx._main"):
             if os.geteuid() != 0:
                 from cloudless.agent.rootless import mode
 

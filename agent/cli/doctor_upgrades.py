@@ -19,7 +19,7 @@ def upgrade_findings(config: AgentConfig) -> Iterator[Finding]:
         allowed = terms_file.read_terms(config.owner, terms_file.terms_file(config)).allow_upgrades
     except (InvalidArgument, OSError):
         allowed = False
-    as_service = {**os.environ, "STATE_DIRECTORY": str(Installation().staging(AGENT).parent)}
+    as_service = {**os.environ, "STATE_DIRECTORY": str(Installation.of_service(os.environ).state / AGENT)}
     try:
         status = Staging(AGENT, environment=as_service).status(owner_allows=allowed)
     except OSError as error:

@@ -55,11 +55,16 @@ _BACKENDS_ASKED_MAX: Final = 50  # queried one by one; above this, all at once
 _SERVER_COLUMNS: Final = ("pxname", "svname", "status", "addr", "uweight", "scur")
 
 
-def remove(directory: Path) -> None:
-    """Stops the proxy of a directory, and deletes its routes, keys and logs. Idempotent. Blocks."""
+def stop(directory: Path) -> None:
+    """Stops the proxy of a directory. Idempotent. Blocks."""
     if (root := memory.find(directory)) is not None:
         while pids := processes.running(root):  # a launch may have forked meanwhile
             processes.stop(pids)
+
+
+def remove(directory: Path) -> None:
+    """Stops the proxy of a directory, and deletes its routes, keys and logs. Idempotent. Blocks."""
+    stop(directory)
     memory.remove(directory)
     remove_tree(directory, ignore_errors=True)
 

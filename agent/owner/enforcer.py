@@ -45,8 +45,10 @@ class ReplicaControl(Protocol):
 class OwnerRules:
     """Event loop only. Call `apply` once before the supervisor runs and whenever the watch reports a change."""
 
-    def __init__(self, watch: OwnerWatch, supervisor: ReplicaControl) -> None:
+    def __init__(self, watch: OwnerWatch, supervisor: ReplicaControl, *, halting: bool = False) -> None:
+        """With `halting`, batch work is stopped like other work, because nothing may stay in memory."""
         self._watch = watch
+        self._halting = halting
         self._supervisor = supervisor
         self._applied: tuple[str, str, Terms | None] | None = None
         self._capacity: ResourceAmounts | None = None
@@ -55,10 +57,11 @@ class OwnerRules:
         """Idempotent; acts only on changes."""
         verdict = self._watch.verdict
         # In this order, batch work is neither stopped by the hold nor runs against it.
-        if verdict.freezing:
+        freezing = verdict.freezing and not self._halting
+        if freezing:
             self._supervisor.freeze(verdict.reason, verdict.message)
         self._hold()
-        if not verdict.freezing:
+        if not freezing:
             self._supervisor.thaw()
 
     def _hold(self) -> None:

@@ -66,6 +66,7 @@ class OwnerWatch:
         self._problem = ""
         self._warning = ""
         self._started = self._removed = False
+        self.halting = False  # the agent runs only to stop the replicas, so the device counts as paused
         self._reload_wanted = asyncio.Event()
         self._since_ms = clock.now_ms()
         self.terms: owner.Terms | None = self._settings
@@ -136,7 +137,7 @@ class OwnerWatch:
         situation = owner.DeviceConditions(
             weekday=weekday,
             minute=minute,
-            paused=self._pause is not None and self._pause.holds(now_ms),
+            paused=self.halting or (self._pause is not None and self._pause.holds(now_ms)),
             power_source=power.source,
             battery_percent=power.battery_percent,
             metered=self._conditions.metered,

@@ -6,12 +6,14 @@
     /opt/cloudless/upgrade.json       the `Record`
     /var/lib/cloudless/ROLE/upgrade/  a daemon's staging directory: metadata, `bundle`, `request` and `health`
 
+An installation without root has the same files in `~/.local/lib/cloudless-agent` and `~/.local/state/cloudless-agent`.
 The updater of one release and the daemons of another share these files, so fields are only added, each with a default.
 """
 
 from __future__ import annotations
 
 import shutil
+from collections.abc import Mapping
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Annotated, Final
@@ -39,6 +41,7 @@ TOO_LITTLE_DISK: Final = "TooLittleDisk"
 OWNER_FORBIDS: Final = "OwnerForbids"
 OWNER_REMEDY: Final = "the owner can run: cloudless-agent owner set --allow-upgrades true"
 
+_USER_STATE: Final = ".local/state/cloudless-agent"
 _RESERVE_BYTES_MAX: Final = 2**30  # with 5 %, the default threshold below which an agent evicts replicas
 
 
@@ -75,11 +78,28 @@ class Record(msgspec.Struct, frozen=True):
 
 @dataclass(frozen=True, slots=True)
 class Installation:
+    """`home` is the home directory of the user who has installed it without root; None for the system's."""
+
     root: Path = Path("/")
+    home: Path | None = None
+
+    @classmethod
+    def of_service(cls, environment: Mapping[str, str]) -> Installation:
+        """Returns the installation whose unit or launcher has set this environment; by default, the system's."""
+        home, found, _ = environment.get("STATE_DIRECTORY", "").rpartition(f"/{_USER_STATE}/")
+        return cls(home=Path(home or "/") if found else None)
 
     @property
     def programs(self) -> Path:
-        return self.root / "opt/cloudless"
+        return self.home / ".local/lib/cloudless-agent" if self.home else self.root / "opt/cloudless"
+
+    @property
+    def settings(self) -> Path:
+        return self.home / ".config/cloudless-agent" if self.home else self.root / "etc/cloudless"
+
+    @property
+    def state(self) -> Path:
+        return self.home / _USER_STATE if self.home else self.root / "var/lib/cloudless"
 
     @property
     def current(self) -> Path:
@@ -91,17 +111,31 @@ class Installation:
 
     @property
     def units(self) -> Path:
-        return self.root / "etc/systemd/system"
+        return self.home / ".config/systemd/user" if self.home else self.root / "etc/systemd/system"
 
     @property
     def pin(self) -> Path:
-        return self.root / metadata.PINNED_ROOT.relative_to("/")
+        return self.settings / metadata.PINNED_ROOT.name
 
     def staging(self, role: str) -> Path:
         """Independent of `data_dir`, because the path unit must name it."""
-        return self.root / "var/lib/cloudless" / role / "upgrade"
+        return self.state / role / "upgrade"
+
+    def script(self, role: str) -> Path:
+        """Returns the script that runs the role for a user who has no systemd."""
+        return self.programs / ("service" if role == AGENT else f"{role}-service")
+
+    def uses_scripts(self) -> bool:
+        return any(self.script(role).exists() for role in ROLES)
+
+    def roles(self) -> list[str]:
+        """Returns the installed roles, including stopped ones."""
+        units = self.units
+        return [role for role in ROLES if (units / f"cloudless-{role}.service").exists() or self.script(role).exists()]
 
     def has_updater(self) -> bool:
+        if self.uses_scripts():
+            return self.good.exists() and (self.programs / "updater").exists()
         return self.good.exists() and any(self.units.glob("*.wants/cloudless-updater.path"))
 
     def record(self) -> Record:

@@ -96,13 +96,15 @@ class Staging:
         environment: Mapping[str, str] = os.environ,
     ) -> None:
         self._role = role
-        self._installation = installation = installation or Installation()
+        self._installation = installation = installation or Installation.of_service(environment)
         self._directory = installation.staging(role)
         self._environment = environment
         self._confirmed: Health | None = None
         programs = installation.programs.resolve()
         self._running = next((each for each in code.resolve().parents if each.parent == programs), None)
         if environment.get("STATE_DIRECTORY") != str(self._directory.parent):  # not started by the installed unit
+            self._running = None
+        if "TERMUX_VERSION" in environment:  # only the installer adapts a bundle to Termux
             self._running = None
 
     @property
@@ -128,7 +130,7 @@ class Staging:
         if not self._installation.has_updater():
             reason, message = NO_UPDATER, f"the updater is not installed or not enabled: {_INSTALL}"
         elif not root_id:
-            reason, message = "NoPinnedRoot", f"{metadata.PINNED_ROOT} is missing or damaged: {_INSTALL}"
+            reason, message = "NoPinnedRoot", f"{self._installation.pin} is missing or damaged: {_INSTALL}"
         elif not owner_allows:
             reason, message = OWNER_FORBIDS, f"the device's owner does not allow upgrades: {OWNER_REMEDY}"
         return ReleaseStatus(
@@ -243,7 +245,7 @@ def _unmanaged(environment: Mapping[str, str]) -> str:
     if "TERMUX_VERSION" in environment:
         return "runs in Termux, which has no updater: run a new command from `cloudlessctl join` there"
     if "/cloudless-agent/" in environment.get("CLOUDLESS_CONFIG_FILE", ""):
-        return "is installed without root, so it has no updater: run a new command from `cloudlessctl join` there"
+        return "was installed without root and without an updater: run a new command from `cloudlessctl join` there"
     if "INVOCATION_ID" not in environment and any(map(os.path.exists, ("/.dockerenv", "/run/.containerenv"))):
         return "runs in a container, which has no updater: recreate the container from the new image"
     return f"does not run as an installed service, so it has no updater: upgrade it manually, or {_INSTALL}"

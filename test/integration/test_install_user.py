@@ -8,9 +8,10 @@ from __future__ import annotations
 import json
 import os
 import shutil
+import socket
 import subprocess
 from collections.abc import Iterator
-from contextlib import closing
+from contextlib import ExitStack, closing
 
 import psutil
 import pytest
@@ -23,6 +24,7 @@ from cloudless.testing.fabric import running_fabric
 from cloudless.testing.missing import require_program
 from cloudless.testing.releases import new_key, release_of_checkout
 from cloudless.testing.rootless import UID, OrdinaryUser, ordinary_user
+from cloudless.testing.waiting import until
 
 pytestmark = [pytest.mark.containerd, pytest.mark.xdist_group("install-user"), pytest.mark.timeout(400)]
 
@@ -50,7 +52,8 @@ def user() -> Iterator[OrdinaryUser]:
         try:
             yield made
         finally:
-            made.run("sh", f"{PROGRAMS}/service", "stop")
+            for service in ("service", "coordinator-service"):
+                made.run("sh", f"{PROGRAMS}/{service}", "stop")
             for process in running(made):
                 process.kill()
             Namespaces(made.home / STATE / "agent").stop()
@@ -173,3 +176,70 @@ def test_termux_asks_about_proot_holds_a_wake_lock_and_starts_at_boot(fabric, us
     calls = (user.home / "calls").read_text().splitlines()
     assert "pkg install -y glibc gcc-libs-glibc libseccomp-glibc" in calls
     assert calls[-3:] == ["termux-wake-lock", "termux-wake-lock", "termux-wake-unlock"]
+
+
+# It notes a graceful stop where its log is kept.
+PATIENT = """\
+apiVersion: cloudless.dev/v1
+kind: Workload
+metadata: {name: patient, labels: {cloudless.dev/batch: "true"}}
+spec:
+  replicas: 1
+  containers:
+    - {name: main, process: [/bin/sh, -c, "trap 'echo farewell; exit' TERM; sleep 77003 & wait"]}
+"""
+
+
+def loopback_coordinator() -> str:
+    """Returns the settings of a coordinator on free ports."""
+    with ExitStack() as stack:
+        sockets = [stack.enter_context(socket.create_server(("127.0.0.1", 0))) for _ in range(3)]
+        api, enroll, member = (f"127.0.0.1:{each.getsockname()[1]}" for each in sockets)
+    listen = {"api": api, "enroll": enroll, "member": member, "http": ""}
+    return f"listen: {json.dumps(listen)}\nmetrics: {{listen: '127.0.0.1:0'}}\ndiscovery: {{methods: [calls]}}\n"
+
+
+def sleepers(user: OrdinaryUser) -> list[int]:
+    found = psutil.process_iter(["cmdline", "uids"])
+    return [each.pid for each in found if each.info["cmdline"] == ["sleep", "77003"] and each.info["uids"].real == UID]
+
+
+@pytest.mark.soak
+def test_a_user_runs_both_roles_and_stops_each_without_losing_anything(user: OrdinaryUser) -> None:
+    release_of_checkout(release := user.directory / "release", new_key(user.directory))
+    user.write(user.home / ".config/cloudless-agent/coordinator.yaml", loopback_coordinator())
+
+    def install(*arguments: str, stdin: str = "") -> str:
+        return succeeds(user.run("sh", str(release / "install"), "--user", *arguments, stdin=stdin))
+
+    def ctl(*arguments: str, stdin: str = "") -> str:
+        return succeeds(user.run(f"{PROGRAMS}/current/bin/cloudlessctl", *arguments, stdin=stdin))
+
+    def coordinator() -> str:
+        return user.run(f"{PROGRAMS}/coordinator-service", "status").stdout.strip()
+
+    assert "The coordinator starts when you log in" in install("--role", "coordinator")
+    first = (user.home / STATE / "coordinator-service.pid").read_text()
+    ctl("config", "import", f"{STATE}/coordinator/admin.yaml")
+    token = json.loads(ctl("token", "create", "--node", "own", "-o", "json"))["jwt"]
+    install("--role", "agent", "--name", "own", "--join-token-file", "-", stdin=token)
+    assert (user.home / STATE / "coordinator-service.pid").read_text() == first
+    ctl("apply", "-f", "-", "--wait", stdin=PATIENT)
+    assert sleepers(user)
+
+    for _ in range(2):
+        assert "The agent is stopped" in install("--stop")
+        until(lambda: not running(user) and not sleepers(user), what="the user's processes to exit")
+    assert (user.home / ".profile").read_text() == "umask 27\n"
+    assert any(b"farewell" in log.read_bytes() for log in (user.home / STATE / "agent").rglob("*.log") if log.is_file())
+
+    install("--role", "agent")
+    assert coordinator() == "stopped"
+    install("--role", "coordinator")
+    until(lambda: sleepers(user), what="the replica to run again", timeout_s=60)
+    assert "The agent is still running" in install("--stop", "--role", "coordinator")
+    assert sleepers(user)
+
+    done = user.run("sh", f"{PROGRAMS}/install", "--uninstall", "--purge")
+    assert (done.returncode, "the fabric is destroyed" in done.stderr) == (0, True), done.stderr
+    assert not (user.home / STATE).exists()

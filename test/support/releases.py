@@ -54,19 +54,25 @@ def tiny_release(
 
 
 def release_of_checkout(directory: Path, key: signing.Key) -> Release:
-    """A tiny release with this checkout's installer, whose Python and agent are those of this environment. Like a real
+    """A tiny release with this checkout's installer, whose programs are those of this environment. Like a real
     bundle, it does not run in Termux until `bin/python3.13` names another ELF interpreter."""
+    root = Path(__file__).resolve().parents[2]
     python = f"""#!/bin/sh
         [ -z "${{TERMUX_VERSION:-}}" ] || grep -qs glibc/lib/ld-linux "$(dirname "$0")/python3.13" || exit 127
-        [ "$3" != cloudless.release.updater ] || exit 0
-        exec {sys.executable} "$@"
+        [ "$3 ${{4:-}}" != "cloudless.release.updater --check" ] || exit 0
+        [ "$1" != -I ] || shift
+        PYTHONPATH={root} exec {sys.executable} -P "$@"
     """
     files = {
-        "install": (Path(__file__).resolve().parents[2] / "deployments/install").read_bytes(),
+        "install": (root / "deployments/install").read_bytes(),
         "bin/python": python.encode(),
         "bin/python3.13": b"",
         "bin/cloudless-agent": b'#!/bin/sh\nexec "$(dirname "$0")/python" -P -m cloudless.agent.main "$@"\n',
     }
+    for program in ("cloudless-coordinator", "cloudlessctl"):
+        files[f"bin/{program}"] = (
+            f'#!/bin/sh\nexec "$(dirname "$0")/python" {Path(sys.executable).with_name(program)} "$@"\n'.encode()
+        )
     return tiny_release(directory, key, files=files)
 
 

@@ -7,6 +7,7 @@ import argparse
 import fcntl
 import os
 import sys
+from pathlib import Path
 
 import structlog
 import tuf.api.metadata  # noqa: F401 (`--check` must fail without it)
@@ -14,29 +15,32 @@ import tuf.api.metadata  # noqa: F401 (`--check` must fail without it)
 from cloudless.host.files import opened
 from cloudless.release.installation import Installation
 from cloudless.release.updater.driver import Updater
-from cloudless.release.updater.systemd import Systemd
+from cloudless.release.updater.systemd import Scripts, Systemd
 
 
 def main() -> int:
     about = "Install the release that a Cloudless daemon has staged. systemd runs this; see docs/upgrades.md."
     parser = argparse.ArgumentParser("cloudless-updater", description=about)
     parser.add_argument("--check", action="store_true", help="Exit with status 0 if the updater can start.")
-    if parser.parse_args().check:
+    parser.add_argument("--home", type=Path, help="Home directory of an installation without root.")
+    given = parser.parse_args()
+    if given.check:
         return 0
     structlog.configure(processors=[structlog.processors.add_log_level, structlog.processors.JSONRenderer()])
     os.umask(0o022)
-    installation = Installation()
+    installation = Installation(home=given.home)
+    host = Scripts(installation) if installation.uses_scripts() else Systemd(installation)
     try:
-        with opened(installation.units) as lock:
+        with opened(installation.home or installation.units) as lock:
             fcntl.flock(lock, fcntl.LOCK_EX)  # shared with the installer
-            if not Updater(installation, Systemd()).run():
+            if not Updater(installation, host).run():
                 return 0
     except OSError as error:
         sys.stderr.write(f"cloudless-updater: {error}\n")
         return 1
     # Continue in what is now the good release, which can then remove the release of this process.
     python = str(installation.good.resolve() / "bin/python")
-    return os.execv(python, [python, "-I", "-m", "cloudless.release.updater"])  # noqa: S606
+    return os.execv(python, [python, "-I", "-m", "cloudless.release.updater", *sys.argv[1:]])  # noqa: S606
 
 
 if __name__ == "__main__":

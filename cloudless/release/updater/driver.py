@@ -101,7 +101,7 @@ class Updater:
                 request,
                 previous=self._installation.current.resolve().name,
                 candidate=f"release.{secrets.token_hex(4)}",
-                roles=tuple(each for each in self._roles() if each == role or self._host.is_wanted(each)),
+                roles=tuple(each for each in self._installation.roles() if each == role or self._host.is_wanted(each)),
             )
             record = Record(attempt, record.results)
             try:
@@ -125,7 +125,7 @@ class Updater:
             if installed is not None and installed.id == release.id:
                 return Prepared(version, already_installed=True)
             release.check_order(installed)
-            if AGENT in self._roles() and not self._host.owner_allows(previous):
+            if AGENT in self._installation.roles() and not self._host.owner_allows(previous):
                 message = f"the device's owner does not allow upgrades: {OWNER_REMEDY}"
                 return Failed(OWNER_FORBIDS, message, retryable=True, version=version)
             self._work.mkdir(mode=0o700)
@@ -177,7 +177,7 @@ class Updater:
         return Completed()
 
     def _switch(self, attempt: Attempt, *, release: Path, replaced: Path) -> None:
-        releases.switch(self._installation, self._roles(), release=release, replaced=replaced)
+        releases.switch(self._installation, self._installation.roles(), release=release, replaced=replaced)
         self._host.reload()
         self._host.restart(attempt.roles)
 
@@ -188,9 +188,6 @@ class Updater:
             releases.remove_old(installation.programs, keep=(installation.current, installation.good))
         except OSError as error:
             log.warning("upgrade.old_release_kept", cause=str(error))
-
-    def _roles(self) -> list[str]:
-        return [role for role in ROLES if (self._installation.units / f"cloudless-{role}.service").exists()]
 
     def _directories(self, attempt: Attempt) -> tuple[Path, Path]:
         return self._installation.programs / attempt.previous, self._installation.programs / attempt.candidate

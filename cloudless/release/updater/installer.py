@@ -27,7 +27,7 @@ def main(arguments: list[str]) -> None:
         case ["tidy"]:
             releases.remove_old(installation.programs, keep=(installation.current, installation.good))
         case ["tidy", programs]:
-            releases.remove_old(Path(programs), keep=(Path(programs, "current"),))
+            releases.remove_old(Path(programs), keep=(Path(programs, "current"), Path(programs, "good")))
         case _:
             sys.exit(__doc__)
 

@@ -14,14 +14,15 @@ from cloudless.release.installation import Installation
 
 def switch(installation: Installation, roles: Collection[str], *, release: Path, replaced: Path) -> None:
     """Makes these roles start from `release`, once systemd has reloaded its units."""
-    for role in roles:
+    for role in () if installation.home else roles:  # a user's units are written by the installer
         install_units(installation.units, role, release=release, replaced=replaced)
     point(installation.current, release)
 
 
 def mark_good(installation: Installation, *, release: Path, replaced: Path) -> None:
     """Makes the updater run from `release`, once systemd has reloaded its units."""
-    install_units(installation.units, "updater", release=release, replaced=replaced)
+    if not installation.home:
+        install_units(installation.units, "updater", release=release, replaced=replaced)
     point(installation.good, release)
 
 

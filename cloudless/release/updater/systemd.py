@@ -1,4 +1,7 @@
-"""The programs that the updater runs: systemd's tools, and those of a release. Every method can raise OSError."""
+"""The programs that the updater runs: systemd's tools or the scripts in their place, and those of a release.
+
+Every method can raise OSError.
+"""
 
 from __future__ import annotations
 
@@ -10,10 +13,12 @@ from pathlib import Path
 from typing import Final, Protocol
 
 from cloudless.host.commands import run_command
+from cloudless.release.installation import Installation
 from cloudless.release.updater.state import Daemon
 
 _TIMEOUT_S: Final = 180  # longer than systemd waits for a unit to stop
 _LOG_LINES: Final = 12
+_SHOWN: Final = ("ActiveState", "InvocationID", "Job", "NRestarts")
 
 
 class Host(Protocol):
@@ -43,20 +48,24 @@ class Host(Protocol):
 
 
 class Systemd:
+    def __init__(self, installation: Installation) -> None:
+        self._installation = installation
+        self._systemctl = ("systemctl", "--user") if installation.home else ("systemctl",)
+
     def is_wanted(self, role: str) -> bool:
-        unit = _show(role)
+        unit = self._show(role)
         return unit["ActiveState"] not in ("inactive", "failed") or bool(unit["Job"])
 
     def reload(self) -> None:
-        run_command("systemctl", "daemon-reload", timeout_s=_TIMEOUT_S)
+        run_command(*self._systemctl, "daemon-reload", timeout_s=_TIMEOUT_S)
 
     def restart(self, roles: Sequence[str]) -> None:
         for role in roles:
             for verb in ("reset-failed", "restart"):
-                run_command("systemctl", verb, f"cloudless-{role}.service", timeout_s=_TIMEOUT_S, accepted=(0, 1))
+                run_command(*self._systemctl, verb, f"cloudless-{role}.service", timeout_s=_TIMEOUT_S, accepted=(0, 1))
 
     def observe(self, role: str) -> Daemon:
-        unit = _show(role)
+        unit = self._show(role)
         return Daemon(
             role,
             unit["InvocationID"],
@@ -68,11 +77,13 @@ class Systemd:
     def log(self, role: str) -> str:
         with contextlib.suppress(OSError):
             run_command("journalctl", "--sync", timeout_s=30)
-        own = f"_SYSTEMD_UNIT=cloudless-{role}.service"  # -u would add systemd's lines, which crowd out the cause
+        field = "_SYSTEMD_USER_UNIT" if self._installation.home else "_SYSTEMD_UNIT"
+        own = f"{field}=cloudless-{role}.service"  # -u would add systemd's lines, which crowd out the cause
         return run_command("journalctl", "-q", "-o", "cat", "-n", str(_LOG_LINES), own, timeout_s=30)
 
     def owner_allows(self, release: Path) -> bool:
-        command = str(release / "bin/cloudless-agent"), "owner", "show", "--config", "/etc/cloudless/agent.yaml"
+        settings = self._installation.settings / "agent.yaml"
+        command = str(release / "bin/cloudless-agent"), "owner", "show", "--config", str(settings)
         shown = run_command(*command, "-o", "json", timeout_s=_TIMEOUT_S, accepted=(0, 1))
         try:
             return json.loads(shown)["terms"]["allowUpgrades"] is True
@@ -88,8 +99,27 @@ class Systemd:
     def sleep(self, seconds: float) -> None:
         time.sleep(seconds)
 
+    def _show(self, role: str) -> dict[str, str]:
+        unit = f"cloudless-{role}.service"
+        return _properties(run_command(*self._systemctl, "show", "-p", ",".join(_SHOWN), unit, timeout_s=_TIMEOUT_S))
 
-def _show(role: str) -> dict[str, str]:
-    names = "ActiveState", "InvocationID", "Job", "NRestarts"
-    shown = run_command("systemctl", "show", "-p", ",".join(names), f"cloudless-{role}.service", timeout_s=_TIMEOUT_S)
-    return dict.fromkeys(names, "") | dict(line.partition("=")[::2] for line in shown.splitlines())
+
+class Scripts(Systemd):
+    """Controls the daemons of a user who has no systemd, through the scripts that the installer has written."""
+
+    def reload(self) -> None:
+        pass
+
+    def restart(self, roles: Sequence[str]) -> None:
+        for role in roles:
+            run_command(str(self._installation.script(role)), "restart", timeout_s=_TIMEOUT_S, accepted=(0, 1))
+
+    def log(self, role: str) -> str:
+        return run_command("tail", "-n", str(_LOG_LINES), str(self._installation.state / f"{role}.log"), timeout_s=30)
+
+    def _show(self, role: str) -> dict[str, str]:
+        return _properties(run_command(str(self._installation.script(role)), "show", timeout_s=_TIMEOUT_S))
+
+
+def _properties(shown: str) -> dict[str, str]:
+    return dict.fromkeys(_SHOWN, "") | dict(line.partition("=")[::2] for line in shown.splitlines())

@@ -1,0 +1,34 @@
+"""Tells an agent that runs only to stop its replicas when it is done."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+from typing import Final
+
+from cloudless.agent.runtime_api import ContainerState, Runtime
+from cloudless.errors import Unavailable
+
+_POLL_S: Final = 0.2
+_CONNECT_POLLS: Final = 10
+_REPORT_S: Final = 0.5
+
+
+async def until_stopped(runtime: Runtime, *, ready: asyncio.Event, connected: Callable[[], bool]) -> None:
+    """Returns when no container runs. It leaves a moment to tell a coordinator, which can then move the replicas."""
+    await ready.wait()
+    while await _runs_containers(runtime):  # noqa: ASYNC110 (runtime events may be missed)
+        await asyncio.sleep(_POLL_S)
+    for _ in range(_CONNECT_POLLS):
+        if connected():
+            await asyncio.sleep(_REPORT_S)
+            return
+        await asyncio.sleep(_POLL_S)
+
+
+async def _runs_containers(runtime: Runtime) -> bool:
+    try:
+        sandboxes = await runtime.list()
+    except Unavailable:
+        return True
+    return any(each.state is ContainerState.RUNNING for sandbox in sandboxes for each in sandbox.containers)
