@@ -14,6 +14,7 @@ from typing import Any, Final, TypeVar
 
 import structlog
 
+from cloudless.agent import parts
 from cloudless.agent.access_role import AccessRole
 from cloudless.agent.channels import volume_rounds
 from cloudless.agent.channels.image_blobs import BlobServer, why_not_serving
@@ -431,6 +432,7 @@ class Agent:
             if calls.session is not None:
                 calls.session.device_changed()
 
+        parts.OWN.read = lambda request: calls.connection().read_release(request)
         upgrades = Upgrades(
             Staging(AGENT),
             owner_allows=lambda: owner.terms is not None and owner.terms.allow_upgrades,

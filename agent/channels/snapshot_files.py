@@ -6,10 +6,12 @@ import asyncio
 from collections.abc import Awaitable, Callable
 from typing import Final
 
+from cloudless.agent import parts
 from cloudless.agent.channels import cp
 from cloudless.agent.channels.frames import Stream
 from cloudless.api.v1.snapshot_files_pb2 import SnapshotFilesOpen
 from cloudless.errors import ResourceExhausted
+from cloudless.release.parts import AWS
 
 READERS_MAX: Final = 4  # each holds the file list of its snapshot in memory
 
@@ -29,4 +31,5 @@ class SnapshotFiles:
             )
         async with self._readers:
             asked.repository.endpoint = asked.repository.endpoint or await self._gateway()
+            await parts.OWN.ensure(AWS)
             await cp.send_output("cloudless.agent.snapshots.browsing", asked.SerializeToString(), stream)

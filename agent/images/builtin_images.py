@@ -26,11 +26,13 @@ from pathlib import Path
 from typing import IO, Final
 
 import cloudless
+from cloudless.agent import parts
 from cloudless.agent.images.archive_import import check_space
 from cloudless.agent.runtime_api import Image
 from cloudless.errors import FailedPrecondition
 from cloudless.git_follower import names as git_follower
 from cloudless.host.deferred_imports import deferred
+from cloudless.release.parts import providing
 from cloudless.workflow import batch_names
 from cloudless.workflow.engine.model import builtin
 
@@ -105,6 +107,8 @@ _CONFIG: Final = {
 def why_unavailable(program: Program) -> str:
     if shutil.which("ldd") is None:
         return "ldd is not installed"
+    if parts.OWN.missing(providing(program.distributions)):
+        return ""  # they are fetched when the image is first needed
     for name in program.distributions:
         try:
             if metadata.distribution(name).read_text("RECORD") is None:  # as in Debian's packages
@@ -129,9 +133,10 @@ class BuiltinImage:
         self._lock = asyncio.Lock()
         self._digest = ""
 
-    async def ensure(self) -> None:
+    async def ensure(self, tell: parts.Tell = lambda *_: None) -> None:
         """Assembles the image once per agent start, because the agent may have been upgraded. Assembles it again if it
-        was pruned or replaced. Raises FailedPrecondition, ResourceExhausted."""
+        was pruned or replaced. Raises FailedPrecondition, ResourceExhausted, Unavailable (PartMissing)."""
+        await parts.OWN.ensure(*providing(self.program.distributions), tell=tell)
         async with self._lock:
             if self._digest and await self.target(self.program.image) == self._digest:
                 return

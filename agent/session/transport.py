@@ -96,6 +96,10 @@ class Connection:
         answer: pb.GetImportedImageResponse = await self._ask(self._stub.GetImportedImage, request)
         return answer
 
+    async def read_release(self, request: pb.ReadReleaseRequest) -> pb.ReadReleaseResponse:
+        answer: pb.ReadReleaseResponse = await self._ask(self._stub.ReadRelease, request, timeout_s=_ARTIFACT_TIMEOUT_S)
+        return answer
+
     async def pull_credentials(self, secrets: PullSecrets) -> Mapping[str, Credential]:
         """The credentials in these secrets, by registry. Raises the coordinator's error: NotFound (SecretMissing),
         PermissionDenied."""

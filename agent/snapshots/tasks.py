@@ -15,6 +15,7 @@ from typing import Any, Final, Protocol
 import structlog
 from prometheus_client import Counter, Histogram
 
+from cloudless.agent import parts
 from cloudless.agent.core.model import ReplicaState
 from cloudless.agent.runtime_api import Runtime
 from cloudless.agent.snapshots import damage, freezer, hook, launcher
@@ -29,6 +30,7 @@ from cloudless.backups.repository.progress import Progress
 from cloudless.core.storage.volume_tasks import ScrubTask, VolumeTask, VolumeTaskState, VolumeTaskStatus
 from cloudless.errors import CloudlessError, FailedPrecondition
 from cloudless.observe.replica_text import ReplicaMask
+from cloudless.release.parts import AWS
 from cloudless.s3.endpoint import S3Location
 
 log = structlog.get_logger(__name__)
@@ -241,6 +243,7 @@ class VolumeTasks:
     async def _open(self, task: VolumeTask, progress: Progress) -> tuple[S3Location, bytes, str]:
         while True:
             try:
+                await parts.OWN.ensure(AWS, tell=lambda _, message: setattr(progress, "message", message))
                 response = await self.call("OpenVolumeTask", pb.OpenVolumeTaskRequest(task_id=task.id))
                 break
             except CloudlessError as error:

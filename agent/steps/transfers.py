@@ -15,7 +15,9 @@ import sys
 from collections.abc import Mapping
 from typing import Final
 
+from cloudless.agent import parts
 from cloudless.errors import CloudlessError, Unavailable, from_code
+from cloudless.release.parts import AWS
 from cloudless.s3.endpoint import S3Location
 
 IDLE_S: Final = 30.0
@@ -36,6 +38,7 @@ class Transfers:
     async def do(self, verb: str, location: S3Location, order: Mapping[str, object], *data: bytes) -> None:
         """Raises the error of the transfer. A cancellation ends the process, so that nothing is written afterwards;
         other transfers then fail as in an outage."""
+        await parts.OWN.ensure(AWS)
         number, process = next(self._numbers), await self._running()
         answer = self._waiting[number] = asyncio.get_running_loop().create_future()
         sizes = [len(each) for each in data]

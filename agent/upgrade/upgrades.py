@@ -45,13 +45,13 @@ class Upgrades:
                 self._staging.begin, root=asked.root, targets=asked.targets, owner_allows=self._owner_allows()
             )
             resumed_at = download.offset
-            await pull(download, stream)
+            await pull(download, stream, download.locate)
             try:
                 await asyncio.to_thread(download.finish)
             except ReleaseRefused:
                 if not resumed_at:
                     raise
-                await pull(download, stream)  # a power cut may have damaged the earlier part
+                await pull(download, stream, download.locate)  # a power cut may have damaged the earlier part
                 await asyncio.to_thread(download.finish)
             log.info("upgrade.staged", bundle=download.file.name, resumed_at=resumed_at, request=asked.request_id)
             if asked.request_id:

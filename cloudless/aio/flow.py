@@ -7,10 +7,29 @@ gRPC's own flow control lets tens of megabytes accumulate in a proxy. With this 
 from __future__ import annotations
 
 import threading
+from collections import deque
 from typing import Final
 
 WINDOW_BYTES: Final = 4 * 2**20
 ACKNOWLEDGE_EVERY_BYTES: Final = 512 * 2**10
+QUEUE_S: Final = 0.5
+WINDOW_BYTES_MIN: Final = 32 * 2**10
+
+
+class Pace:
+    """The number of bytes that a receiver may have asked for: what its link delivers in `QUEUE_S`. Pure."""
+
+    def __init__(self) -> None:
+        self.window_bytes = WINDOW_BYTES_MIN
+        self._arrivals: deque[tuple[float, int]] = deque()
+        self._recent_bytes = 0
+
+    def arrived(self, count: int, *, now_s: float) -> None:
+        self._arrivals.append((now_s, count))
+        self._recent_bytes += count
+        while self._arrivals[0][0] < now_s - QUEUE_S:
+            self._recent_bytes -= self._arrivals.popleft()[1]
+        self.window_bytes = min(max(self._recent_bytes, WINDOW_BYTES_MIN), WINDOW_BYTES)
 
 
 class Receipts:

@@ -365,6 +365,7 @@ ReachConsole: Streaming[site_pb2.ReachConsoleRequest, site_pb2.ReachConsoleRespo
 ReachReplica: Streaming[session_pb2.ReachReplicaRequest, session_pb2.ReachReplicaResponse] = Streaming("session_pb2", "Session", "ReachReplica")
 ReachVolumeCopy: Streaming[session_pb2.ReachVolumeCopyRequest, session_pb2.ReachVolumeCopyResponse] = Streaming("session_pb2", "Session", "ReachVolumeCopy")
 ReadLogs: Streaming[replica_log_pb2.ReadLogsRequest, replica_log_pb2.ReadLogsResponse] = Streaming("replica_log_pb2", "Log", "ReadLogs")
+ReadRelease: Unary[session_pb2.ReadReleaseRequest, session_pb2.ReadReleaseResponse] = Unary("session_pb2", "Session", "ReadRelease")
 ReadSnapshotPath: Streaming[snapshot_files_pb2.ReadSnapshotPathRequest, snapshot_files_pb2.ReadSnapshotPathResponse] = Streaming("snapshot_files_pb2", "SnapshotFile", "ReadSnapshotPath")
 Readmit: Unary[control_pb2.ReadmitRequest, control_pb2.ReadmitResponse] = Unary("control_pb2", "Enrollment", "Readmit", write=True)
 ReadmitPerson: Unary[people_pb2.ReadmitPersonRequest, people_pb2.ReadmitPersonResponse] = Unary("people_pb2", "People", "ReadmitPerson", write=True)

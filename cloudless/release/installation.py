@@ -1,10 +1,10 @@
 """The files of an installation, which the updater writes and the daemons read.
 
-    /opt/cloudless/release.XXXXXX     an unpacked bundle, with its `root.json` and `targets.json`
+    /opt/cloudless/release.XXXXXX     an unpacked bundle, with `root.json`, `targets.json` and a `parts/NAME` per part
     /opt/cloudless/current            link to the release that the daemons start from
     /opt/cloudless/good               link to the last confirmed release, which the updater runs from
     /opt/cloudless/upgrade.json       the `Record`
-    /var/lib/cloudless/ROLE/upgrade/  a daemon's staging directory: metadata, `bundle`, `request` and `health`
+    /var/lib/cloudless/ROLE/upgrade/  a daemon's staging directory: metadata, `bundle`, `parts`, `request` and `health`
 
 An installation without root has the same files in `~/.local/lib/cloudless-agent` and `~/.local/state/cloudless-agent`.
 The updater of one release and the daemons of another share these files, so fields are only added, each with a default.
@@ -12,11 +12,12 @@ The updater of one release and the daemons of another share these files, so fiel
 
 from __future__ import annotations
 
+import os
 import shutil
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Annotated, Final
+from typing import Annotated, BinaryIO, Final
 
 import msgspec
 
@@ -30,6 +31,7 @@ COORDINATOR: Final = "coordinator"
 ROLES: Final = (COORDINATOR, AGENT)  # in the order of their restart
 
 BUNDLE: Final = "bundle"
+PARTS: Final = "parts"
 REQUEST: Final = "request"
 HEALTH: Final = "health"
 
@@ -153,6 +155,45 @@ class Installation:
 def release_in(directory: Path) -> metadata.Release | None:
     """The metadata of an installed release; None if it was installed from source. Raises ReleaseRefused or OSError."""
     return metadata.load(directory) if (directory / metadata.TARGETS).exists() else None
+
+
+def parts_in(directory: Path) -> frozenset[str] | None:
+    """Returns the names of the parts that an installed release has; None if it is not divided into parts."""
+    try:
+        return frozenset(os.listdir(directory / PARTS))
+    except FileNotFoundError:
+        return None
+
+
+def select(release: metadata.Release, names: Iterable[str] | None) -> tuple[metadata.Part, ...]:
+    """Returns the ranges of this machine's bundle that hold these parts; all parts are the whole bundle. Raises
+    ReleaseRefused."""
+    architecture = metadata.this_architecture()
+    if (chosen := release.parts(architecture, names)) != release.parts(architecture):
+        return chosen
+    bundle = release.bundle(architecture)
+    return (metadata.Part(architecture, metadata.WHOLE, 0, bundle.size_bytes, bundle.sha256),)
+
+
+def check_parts(release: metadata.Release, path: Path, parts: Sequence[metadata.Part]) -> None:
+    """Checks that the file consists of exactly these parts. Raises ReleaseRefused or OSError."""
+    with path.open("rb") as file:
+        for part in parts[:-1]:
+            release.check_stream(_Window(file, part.size_bytes), release.file_of(part).name)  # type: ignore[arg-type]
+        release.check_stream(file, release.file_of(parts[-1]).name)
+
+
+@dataclass(slots=True)
+class _Window:
+    """Reads at most the next `left_bytes` of a file."""
+
+    file: BinaryIO
+    left_bytes: int
+
+    def read(self, size_bytes: int) -> bytes:
+        block = self.file.read(min(size_bytes, self.left_bytes))
+        self.left_bytes -= len(block)
+        return block
 
 
 def check_space(directory: Path, needed_bytes: int) -> None:

@@ -10,7 +10,7 @@ import argparse
 import sys
 from pathlib import Path
 
-from cloudless.release import metadata
+from cloudless.release import metadata, parts
 from cloudless.release.metadata import ReleaseRefused
 
 _REMEDIES = {
@@ -26,7 +26,11 @@ def root_to_pin(
     release = metadata.load(directory)
     root = release.verify(release.root if replace_key or not pinned.exists() else pinned.read_bytes())
     if file is not None:
-        release.check_file(file, release.bundle(metadata.this_architecture()).name)
+        architecture = metadata.this_architecture()
+        (first,) = release.parts(architecture, [parts.NODE])
+        release.check_file(
+            file, (release.file_of(first) if file.suffix == ".tgz" else release.bundle(architecture)).name
+        )
     if not downgrade and (installed / metadata.TARGETS).exists():
         release.check_order(metadata.load(installed))
     return root
@@ -37,7 +41,7 @@ def main(arguments: list[str]) -> int:
     parser.add_argument("directory", type=Path)
     parser.add_argument("--installed", type=Path, required=True)
     parser.add_argument("--pinned", type=Path, required=True)
-    parser.add_argument("--file", type=Path, help="the bundle")
+    parser.add_argument("--file", type=Path, help="the bundle, or its part for nodes")
     parser.add_argument("--downgrade", action="store_true")
     parser.add_argument("--replace-key", action="store_true")
     try:

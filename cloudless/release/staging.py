@@ -12,9 +12,10 @@ The checks here only refuse early: the updater repeats them all. Every method bl
 from __future__ import annotations
 
 import contextlib
+import dataclasses
 import os
 import time
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from functools import lru_cache
 from pathlib import Path
 from typing import Final
@@ -31,12 +32,16 @@ from cloudless.release.installation import (
     HEALTH,
     OWNER_FORBIDS,
     OWNER_REMEDY,
+    PARTS,
     REQUEST,
     Health,
     Installation,
     Request,
+    check_parts,
     check_space,
+    parts_in,
     release_in,
+    select,
 )
 from cloudless.release.metadata import ROOT, TARGETS, Release, ReleaseRefused
 
@@ -53,13 +58,24 @@ _key_id: Final = lru_cache(maxsize=1)(metadata.key_id)
 
 
 class Download:
-    """The staged bundle. `offset` is the number of its bytes that are there."""
+    """The named parts of a bundle, by default all, one after the other in one file. `file` has the bundle's name and
+    their size. `offset` is the number of their bytes that are there."""
 
-    def __init__(self, path: Path, release: Release) -> None:
+    def __init__(self, path: Path, release: Release, names: Iterable[str] | None = None) -> None:
         self._path = path
         self._release = release
-        self.file = release.bundle(metadata.this_architecture())
+        self._parts = select(release, names)
+        size_bytes = sum(part.size_bytes for part in self._parts)
+        self.file = dataclasses.replace(release.bundle(metadata.this_architecture()), size_bytes=size_bytes)
         self.offset = path.stat().st_size if path.exists() else 0
+
+    def locate(self, offset: int, length: int) -> tuple[int, int]:
+        """Returns the offset and length in the bundle of a range of this file. The range ends with its part."""
+        for part in self._parts:
+            if offset < part.size_bytes:
+                return part.offset + offset, min(length, part.size_bytes - offset)
+            offset -= part.size_bytes
+        raise ValueError("the offset lies beyond the last part")
 
     def append(self, data: bytes) -> None:
         """Raises InvalidArgument for bytes beyond the signed size."""
@@ -76,7 +92,7 @@ class Download:
     def finish(self) -> None:
         """Checks the bundle and makes it durable. Raises ReleaseRefused, after which the download starts again."""
         try:
-            self._release.check_file(self._path, self.file.name)
+            check_parts(self._release, self._path, self._parts)
         except ReleaseRefused:
             self.discard()
             raise
@@ -150,18 +166,22 @@ class Staging:
         return bool(request_id) and request_id in (status.installing, status.result and status.result.request_id)
 
     def begin(self, *, root: bytes, targets: bytes, owner_allows: bool = True) -> Download:
-        """Starts or resumes the staging of a release, in place of any other. Raises ReleaseRefused, DiskFull,
-        FailedPrecondition with the status's `unable_reason`, or Unavailable (UpgradeInProgress)."""
+        """Starts or resumes the staging of a release, in place of any other, with the parts that this machine has.
+
+        Raises ReleaseRefused, DiskFull, FailedPrecondition with the status's `unable_reason`, or Unavailable
+        (UpgradeInProgress)."""
         running = self._check_idle(owner_allows=owner_allows)
         release = metadata.parse(root=root, targets=targets)
         release.verify(self._installation.pin.read_bytes())
         release.check_order(release_in(running))
-        bundle = release.bundle(metadata.this_architecture())
-        if self._read(TARGETS) != targets:
+        names = parts_in(running)
+        listed = msgspec.json.encode([part.name for part in select(release, names)])
+        if (self._read(TARGETS), self._read(PARTS)) != (targets, listed):
             self._clear()
         self._directory.mkdir(mode=0o700, exist_ok=True)
-        download = Download(self._directory / BUNDLE, release)
-        check_space(self._directory, bundle.size_bytes - download.offset)
+        download = Download(self._directory / BUNDLE, release, names)
+        check_space(self._directory, download.file.size_bytes - download.offset)
+        write_private(self._directory / PARTS, listed)
         write_private(self._directory / ROOT, root)
         write_private(self._directory / TARGETS, targets)
         return download
@@ -172,7 +192,10 @@ class Staging:
         download = self.begin(root=release.root, targets=release.targets)
         download.discard()
         with (directory / download.file.name).open("rb") as source:
-            while block := source.read(min(2**20, download.file.size_bytes - download.offset)):
+            while download.offset < download.file.size_bytes:
+                offset, length = download.locate(download.offset, 2**20)
+                if not (block := os.pread(source.fileno(), length, offset)):
+                    break
                 download.append(block)
         download.finish()
 

@@ -98,7 +98,7 @@ EXPECTED = {
     "node": """
         ConnectStorage PollRepair FinishRepair GetChunkDigests CompareChunks ReportChunks
         Connect Channel RenewCertificate FetchBlob ReachReplica GetPullCredentials GetSecretData IssueReplicaToken
-        GetSecretRevisions
+        GetSecretRevisions ReadRelease
         ListHeldImages GetImportedImage GetStepCheckpoint SaveStepCheckpoint UseReplicaArtifact ExchangeItems
         ReachVolumeCopy StartSiteLogin FinishSiteLogin CheckSiteSession EndSiteSession ReachConsole
         OpenVolumeTask ReportVolumeTask GetStepInput ReportStepResult SaveStepLogs SaveLastLines

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import base64
+import gzip
 import hashlib
 import io
 import re
@@ -12,7 +13,7 @@ import tarfile
 from collections.abc import Iterable, Mapping
 from pathlib import Path
 
-from cloudless.release import metadata, signing
+from cloudless.release import metadata, parts, signing
 from cloudless.release.metadata import Release
 
 _SCRIPT = b"#!/bin/sh\nexit 0\n"
@@ -74,6 +75,26 @@ def release_of_checkout(directory: Path, key: signing.Key) -> Release:
             f'#!/bin/sh\nexec "$(dirname "$0")/python" {Path(sys.executable).with_name(program)} "$@"\n'.encode()
         )
     return tiny_release(directory, key, files=files)
+
+
+def divide(directory: Path, key: signing.Key) -> Release:
+    """Gives this machine's bundle of a tiny release its parts, and signs it again. Each part has a file `lib/PART`."""
+    release, architecture = metadata.load(directory), metadata.this_architecture()
+    bundle = directory / release.bundle(architecture).name
+    with tarfile.open(bundle) as archive:
+        files = {each.name: content.read() for each in archive if (content := archive.extractfile(each))}
+    owners = {"bin/cloudless-coordinator": parts.COORDINATOR, "bin/cloudlessctl": parts.CLI}
+    listed, written = [], b""
+    for part in parts.ALL:
+        members = {name: data for name, data in files.items() if owners.get(name, parts.NODE) == part}
+        with tarfile.open(fileobj=(raw := io.BytesIO()), mode="w") as archive:
+            for name, data in (members | {f"lib/{part}": part.encode(), f"parts/{part}": b""}).items():
+                _add(archive, name, data)
+            packed = gzip.compress(raw.getvalue())  # before the end of the archive is written
+        listed.append(metadata.Part(architecture, part, len(written), len(packed), hashlib.sha256(packed).hexdigest()))
+        written += packed
+    bundle.write_bytes(written + gzip.compress(bytes(2 * tarfile.BLOCKSIZE)))
+    return signing.sign(directory, key, version=release.version, build=release.build, parts=listed)
 
 
 def variant(

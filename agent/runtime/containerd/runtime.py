@@ -427,7 +427,7 @@ class ContainerdRuntime:
             return ""
         await self._planner.fetch_secrets(sandbox, container, self._lock(sandbox.replica_id))
         if builtin := self._images.builtin.get(container.image):
-            await builtin.ensure()
+            await builtin.ensure(tell)
         record = None
         if sandbox.signatures:
             record = await self._tasks.find(labels.container_id(sandbox.replica_id, container.name))

@@ -85,7 +85,7 @@ class Images:
     async def prepare(self, sandbox: Sandbox, container: Container, *, tell: Tell, ran: str = "") -> str:
         """As `Pins.prepare`."""
         if builtin := self._builtin.get(container.image):
-            await builtin.ensure()
+            await builtin.ensure(tell)
         digest, secrets = (
             sandbox.image_digests.get(container.image, ""),
             PullSecrets.of(sandbox.namespace, sandbox.spec),

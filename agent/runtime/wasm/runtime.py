@@ -14,6 +14,7 @@ from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 from typing import Any, Final
 
+from cloudless.agent import parts
 from cloudless.agent.images import manifest_cache
 from cloudless.agent.images.credentials import AskSecrets
 from cloudless.agent.images.pull_policy import ImageManager
@@ -40,6 +41,7 @@ from cloudless.core.replacing import replace
 from cloudless.core.rules.volume import mount_target
 from cloudless.core.spec import Container
 from cloudless.errors import FailedPrecondition, InvalidArgument
+from cloudless.release.parts import WASM
 
 # The host process's overhead beyond the module's memory: the interpreter, the engine and the compiled code.
 HOST_BYTES: Final = 96 * 2**20
@@ -121,10 +123,8 @@ class WasmRuntime(ProcessRuntime):
         detail = f"the engine's process runs without {', '.join(lacking)}" if lacking else ""
         network = Feature("wasm.network", False, "modules have no network")
         secrets = replace(confined["process.secrets"], name="wasm.secrets")
-        return RuntimeInfo(self.name, importlib.metadata.version("wasmtime"), info.available, detail), (
-            network,
-            secrets,
-        )
+        version = "" if parts.OWN.missing([WASM]) else importlib.metadata.version("wasmtime")
+        return RuntimeInfo(self.name, version, info.available, detail), (network, secrets)
 
     async def start_container(self, sandbox: Sandbox, container: Container, *, attempt: int) -> ContainerView:
         if not container.module:
@@ -226,6 +226,7 @@ class WasmRuntime(ProcessRuntime):
         """A module whose name includes a registry is pulled like an image; others must have been imported."""
         if not container.module:
             return ""
+        await parts.OWN.ensure(WASM, tell=tell)
         await self._fetch_secrets(sandbox, container)
         demands, manager = _demanded(sandbox, container), self._images()
         ran = self._ran(sandbox, container) if demands else ""
@@ -243,6 +244,7 @@ class WasmRuntime(ProcessRuntime):
         return ""
 
     async def pull_image(self, reference: str, *, tell: Callable[[str, str], None]) -> Image:
+        await parts.OWN.ensure(WASM, tell=tell)
         return await self._images().pull(reference, tell=tell)
 
     async def prune_images(
@@ -258,6 +260,7 @@ class WasmRuntime(ProcessRuntime):
         )
 
     async def import_image(self, archive: Path, *, reference: str = "") -> Sequence[Image]:
+        await parts.OWN.ensure(WASM)  # the engine checks the module
         return [await asyncio.to_thread(self._modules.add, archive, reference)]
 
     async def images(self) -> Sequence[Image]:
@@ -275,8 +278,8 @@ def _demanded(sandbox: Sandbox, container: Container) -> list[SignatureDemand]:
 
 
 def _missing() -> str:
-    """Why modules cannot run here, or ""."""
-    return "" if importlib.util.find_spec("wasmtime") else "wasmtime is not installed"
+    """Why modules cannot run here, or "". An engine that is a part of the release is fetched for the first module."""
+    return "" if parts.OWN.missing([WASM]) or importlib.util.find_spec("wasmtime") else "wasmtime is not installed"
 
 
 def _interpreter() -> list[str]:

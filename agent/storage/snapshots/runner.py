@@ -9,12 +9,14 @@ import subprocess
 import sys
 from collections.abc import AsyncIterator, Sequence
 from dataclasses import dataclass
+from functools import partial
 from typing import Any, Final
 
 import msgspec
 import structlog
 from google.protobuf import json_format
 
+from cloudless.agent import parts
 from cloudless.agent.storage.chunks.reader import ChunkReader
 from cloudless.agent.storage.interfaces import Coordinators, Terms
 from cloudless.agent.storage.snapshots.copier import GONE, UNREADABLE, Position, Range
@@ -27,6 +29,7 @@ from cloudless.backups.repository.object_list import Version
 from cloudless.backups.repository.progress import Progress
 from cloudless.core.storage.bucket_access import SNAPSHOT_KEY_PREFIX
 from cloudless.errors import CloudlessError, FailedPrecondition, Unavailable
+from cloudless.release.parts import AWS
 from cloudless.resources.bucket.snapshots import snapshot_name
 from cloudless.s3.endpoint import S3Location
 
@@ -70,6 +73,7 @@ class SnapshotRun:
                 await self._report(pb.BUCKET_SNAPSHOT_STAGE_FAILED, failure)
 
     async def _work(self, begun: pb.BeginBucketSnapshotResponse) -> None:
+        await parts.OWN.ensure(AWS, read=partial(self.coordinators.call, "SessionService/ReadRelease"))
         request = s3_gateway_pb2.OpenBucketRequest(access=self._access)
         opened = await self.coordinators.call("S3GatewayService/OpenBucket", request)
         self._access.bucket_uid, cipher = opened.bucket.uid, ChunkCipher(opened.data_key)

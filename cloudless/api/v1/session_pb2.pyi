@@ -961,6 +961,20 @@ class BundleRange(_message.Message):
     length: int
     def __init__(self, name: _Optional[str] = ..., offset: _Optional[int] = ..., length: _Optional[int] = ...) -> None: ...
 
+class ReadReleaseRequest(_message.Message):
+    __slots__ = ("release", "range")
+    RELEASE_FIELD_NUMBER: _ClassVar[int]
+    RANGE_FIELD_NUMBER: _ClassVar[int]
+    release: str
+    range: BundleRange
+    def __init__(self, release: _Optional[str] = ..., range: _Optional[_Union[BundleRange, _Mapping]] = ...) -> None: ...
+
+class ReadReleaseResponse(_message.Message):
+    __slots__ = ("data",)
+    DATA_FIELD_NUMBER: _ClassVar[int]
+    data: bytes
+    def __init__(self, data: _Optional[bytes] = ...) -> None: ...
+
 class ListImagesOpen(_message.Message):
     __slots__ = ()
     def __init__(self) -> None: ...

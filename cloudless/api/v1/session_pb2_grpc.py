@@ -80,6 +80,11 @@ class SessionServiceStub(object):
                 request_serializer=cloudless_dot_api_dot_v1_dot_session__pb2.FetchBlobRequest.SerializeToString,
                 response_deserializer=cloudless_dot_api_dot_v1_dot_session__pb2.FetchBlobResponse.FromString,
                 _registered_method=True)
+        self.ReadRelease = channel.unary_unary(
+                '/cloudless.api.v1.SessionService/ReadRelease',
+                request_serializer=cloudless_dot_api_dot_v1_dot_session__pb2.ReadReleaseRequest.SerializeToString,
+                response_deserializer=cloudless_dot_api_dot_v1_dot_session__pb2.ReadReleaseResponse.FromString,
+                _registered_method=True)
         self.ReachReplica = channel.stream_stream(
                 '/cloudless.api.v1.SessionService/ReachReplica',
                 request_serializer=cloudless_dot_api_dot_v1_dot_session__pb2.ReachReplicaRequest.SerializeToString,
@@ -159,6 +164,13 @@ class SessionServiceServicer(object):
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def ReadRelease(self, request, context):
+        """Returns a range of a stored release's bundle, for a node that needs a further part of the release that it runs.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
     def ReachReplica(self, request_iterator, context):
         """Opens a TCP connection to a replica on another node, on behalf of a replica of the caller that may connect to it.
         Used by nodes that have no network path to other nodes.
@@ -221,6 +233,11 @@ def add_SessionServiceServicer_to_server(servicer, server):
                     servicer.FetchBlob,
                     request_deserializer=cloudless_dot_api_dot_v1_dot_session__pb2.FetchBlobRequest.FromString,
                     response_serializer=cloudless_dot_api_dot_v1_dot_session__pb2.FetchBlobResponse.SerializeToString,
+            ),
+            'ReadRelease': grpc.unary_unary_rpc_method_handler(
+                    servicer.ReadRelease,
+                    request_deserializer=cloudless_dot_api_dot_v1_dot_session__pb2.ReadReleaseRequest.FromString,
+                    response_serializer=cloudless_dot_api_dot_v1_dot_session__pb2.ReadReleaseResponse.SerializeToString,
             ),
             'ReachReplica': grpc.stream_stream_rpc_method_handler(
                     servicer.ReachReplica,
@@ -476,6 +493,33 @@ class SessionService(object):
             '/cloudless.api.v1.SessionService/FetchBlob',
             cloudless_dot_api_dot_v1_dot_session__pb2.FetchBlobRequest.SerializeToString,
             cloudless_dot_api_dot_v1_dot_session__pb2.FetchBlobResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def ReadRelease(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/cloudless.api.v1.SessionService/ReadRelease',
+            cloudless_dot_api_dot_v1_dot_session__pb2.ReadReleaseRequest.SerializeToString,
+            cloudless_dot_api_dot_v1_dot_session__pb2.ReadReleaseResponse.FromString,
             options,
             channel_credentials,
             insecure,

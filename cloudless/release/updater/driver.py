@@ -129,7 +129,7 @@ class Updater:
                 message = f"the device's owner does not allow upgrades: {OWNER_REMEDY}"
                 return Failed(OWNER_FORBIDS, message, retryable=True, version=version)
             self._work.mkdir(mode=0o700)
-            unpack.unpack(release, inbox, work=self._work, destination=candidate)
+            unpack.unpack(release, inbox, roles=self._installation.roles(), work=self._work, destination=candidate)
         except CloudlessError as error:
             return Failed(error.reason, str(error), retryable=error.retryable, version=version)
         except OSError as error:

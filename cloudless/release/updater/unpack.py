@@ -6,12 +6,15 @@ import os
 import shutil
 import tarfile
 import zlib
+from collections.abc import Collection
 from pathlib import Path, PurePosixPath
 from typing import Final
 
+from cloudless.host.files import write_atomic
 from cloudless.host.linux import sync_filesystem
-from cloudless.release import metadata
-from cloudless.release.installation import BUNDLE, check_space
+from cloudless.host.trees import remove_tree
+from cloudless.release import metadata, parts
+from cloudless.release.installation import BUNDLE, PARTS, check_parts, check_space, select
 from cloudless.release.metadata import ROOT, TARGETS, Release, ReleaseRefused
 from cloudless.release.updater.inbox import Inbox
 
@@ -28,28 +31,58 @@ def verified_metadata(inbox: Inbox, *, pin: bytes) -> Release:
     return release
 
 
-def unpack(release: Release, inbox: Inbox, *, work: Path, destination: Path) -> None:
-    """Creates `destination`, which is durable on return, and leaves the copy of the bundle in the empty directory
-    `work`. Raises ReleaseRefused, DiskFull or OSError."""
-    bundle, copy, top = release.bundle(metadata.this_architecture()), work / BUNDLE, work / "unpacked"
-    check_space(work, bundle.size_bytes)
-    inbox.copy(BUNDLE, copy, bytes_max=bundle.size_bytes + 1)
-    release.check_file(copy, bundle.name)
-    try:
-        with tarfile.open(copy, "r:gz") as archive:
-            _extract(archive, top)
-    except (tarfile.TarError, EOFError, zlib.error, KeyError, FileExistsError, NotADirectoryError) as error:
-        raise _malformed(str(error)) from None
+def unpack(release: Release, inbox: Inbox, *, roles: Collection[str], work: Path, destination: Path) -> None:
+    """Creates `destination` from the staged parts, which must include those of the roles. It is durable on return. The
+    copy of the bundle stays in the empty directory `work`. Raises ReleaseRefused, DiskFull or OSError."""
+    names, copy, top = inbox.message(PARTS, list[str]), work / BUNDLE, work / "unpacked"
+    if names is not None and metadata.WHOLE in names:
+        names = None
+    needed = {parts.NODE, *(name for role in roles for name in parts.OF_ROLE[role])}
+    if names is not None and (lacking := release.parts(metadata.this_architecture(), needed.difference(names))):
+        raise FileNotFoundError(f"the part {lacking[0].name} is not staged")
+    staged = select(release, names)
+    size_bytes = sum(part.size_bytes for part in staged)
+    check_space(work, size_bytes)
+    inbox.copy(BUNDLE, copy, bytes_max=size_bytes + 1)
+    check_parts(release, copy, staged)
+    _unpack_archive(copy, top)
     if not (top / "units").is_dir():
         raise _malformed("it has no units")
-    for directory, directories, names in os.walk(top):
-        for path in (Path(directory, name) for name in (*directories, *names)):
-            if path.is_symlink() and not Path(os.path.realpath(path)).is_relative_to(top.resolve()):
-                raise _malformed(f"the link {path.relative_to(top)} leaves it")
     for name, data in ((ROOT, release.root), (TARGETS, release.targets)):
         (top / name).write_bytes(data)
     top.rename(destination)
     sync_filesystem(str(destination))
+
+
+def add_part(archive: Path, name: str, *, release: Path) -> None:
+    """Adds a verified part to a release directory that may be in use. The part counts only once its marker is there, so
+    this can be repeated after an interruption. Raises as `unpack`."""
+    top, marker = release / ".unpacking", Path(PARTS, name)
+    remove_tree(top, ignore_errors=True)
+    try:
+        _unpack_archive(archive, top)
+        for directory, _, names in os.walk(top):
+            below = Path(directory).relative_to(top)
+            (release / below).mkdir(exist_ok=True)
+            (release / below).chmod(0o755)  # whatever the umask: the engine of modules runs as nobody
+            for file in {below / each for each in names} - {marker}:
+                (top / file).replace(release / file)
+        sync_filesystem(str(release))
+        write_atomic(release / marker, b"", mode=0o644, durable=True)
+    finally:
+        remove_tree(top, ignore_errors=True)
+
+
+def _unpack_archive(path: Path, top: Path) -> None:
+    try:
+        with tarfile.open(path, "r:gz") as archive:
+            _extract(archive, top)
+    except (tarfile.TarError, EOFError, zlib.error, KeyError, FileExistsError, NotADirectoryError) as error:
+        raise _malformed(str(error)) from None
+    for directory, directories, names in os.walk(top):
+        for each in (Path(directory, name) for name in (*directories, *names)):
+            if each.is_symlink() and not Path(os.path.realpath(each)).is_relative_to(top.resolve()):
+                raise _malformed(f"the link {each.relative_to(top)} leaves it")
 
 
 def _extract(archive: tarfile.TarFile, into: Path) -> None:

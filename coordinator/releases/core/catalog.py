@@ -77,7 +77,8 @@ def current(state: State, architecture: str = "") -> Release | None:
 
 
 def surplus(state: State, *, adding: str, in_use: Iterable[str] = ()) -> tuple[str, ...]:
-    """The oldest releases, which must go to make room for another."""
+    """The oldest releases, which must go to make room for another. A node may still need a part of the one it runs."""
     others = [each.id for each in listed(state) if each.id != adding]
     spared = {*in_use, *(each.id for name in ARCHITECTURES if (each := current(state, name)))}
+    spared |= {f"{run.version}-{run.serial}" for node in state.nodes.values() if (run := node.device.release)}
     return tuple(each for each in others if each not in spared)[: max(0, len(others) + 1 - KEPT)]

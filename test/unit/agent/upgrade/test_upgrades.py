@@ -10,8 +10,8 @@ import pytest
 
 from cloudless.agent.channels.frames import PeerDisconnected
 from cloudless.agent.cli.doctor_upgrades import described
-from cloudless.agent.upgrade.transfer import Pace
 from cloudless.agent.upgrade.upgrades import Upgrades
+from cloudless.aio.flow import Pace
 from cloudless.api.v1 import session_pb2 as pb
 from cloudless.core.model import ReleaseStatus, UpgradeResult
 from cloudless.errors import CloudlessError
