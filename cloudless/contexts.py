@@ -148,8 +148,7 @@ class Contexts:
             raise NotFound(
                 f"there is no context {name!r}: none has been imported yet" if name else "there is no context yet",
                 reason="ContextNotFound" if name else "NoContext",
-                remedy="create a fabric with `cloudlessctl machine init USER@HOST`; if you have one, "
-                "`cloudlessctl config import --help` explains how to connect to it",
+                remedy=first_steps(os.environ),
             )
         if not wanted:
             raise NotFound(
@@ -222,6 +221,17 @@ class Contexts:
 def _roots(bundle: str) -> frozenset[str]:
     """The certificates of a bundle, each as its text."""
     return frozenset("".join(part.split()) for part in bundle.split("-----BEGIN") if part.strip())
+
+
+def first_steps(environment: Mapping[str, str]) -> str:
+    """Returns the hint for a client that has no fabric."""
+    as_root = (
+        "root has its own contexts, so first try this without sudo. Otherwise, " if "SUDO_USER" in environment else ""
+    )
+    return (
+        f"{as_root}make this computer a fabric with `cloudlessctl start`, or a server with `cloudlessctl machine init "
+        "USER@HOST`; if you have a fabric, `cloudlessctl config import --help` explains how to connect to it"
+    )
 
 
 def default_path(environment: Mapping[str, str]) -> Path:

@@ -6,10 +6,20 @@ from cloudless.coordinator.rpc.backend import Backend
 
 
 def console_url(backend: Backend) -> str:
-    """Without a final slash. Empty if the coordinator serves no console, and none is configured."""
+    """Without a final slash. Empty if the coordinator serves no console to other machines, and none is configured."""
     config = backend.config
-    if config.notifications.console_url or not config.listen.http:
+    if config.notifications.console_url or not _serves_others(backend):
         return config.notifications.console_url.rstrip("/")
     names = (name for name in config.listen.names if "*" not in name and ":" not in name)
     host = next(names, "") or backend.api_addresses[0].rpartition(":")[0]
     return f"https://{host}:{(backend.directory.own_http or config.listen.http).rpartition(':')[2]}"
+
+
+def _serves_others(backend: Backend) -> bool:
+    """A console on loopback counts only in a fabric whose API is on loopback too."""
+    http = backend.config.listen.http
+    return bool(http) and (not _is_loopback(http) or all(map(_is_loopback, backend.api_addresses)))
+
+
+def _is_loopback(address: str) -> bool:
+    return address.startswith(("127.", "[::1]:", "localhost:"))

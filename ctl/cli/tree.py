@@ -23,9 +23,9 @@ _FIRST_STEPS: Final = """\
 Manage a Cloudless fabric: many devices as one pool of compute.
 
 \b
-Install on a first machine over SSH, and add more:
-  cloudlessctl machine init me@vps.example.org --dedicated
-  cloudlessctl machine add me@laptop.local
+Make this computer a fabric, and add devices (for a server: `machine init`):
+  cloudlessctl start
+  cloudlessctl join
 
 \b
 Deploy the Compose file in this directory, and give the app a host name:
@@ -47,6 +47,8 @@ Diagnose the fabric, or read the logs of the app:
 # By heading: name, location and one line of help, so that `--help` imports nothing.
 _BY_TASK: Final[Mapping[str, Mapping[str, tuple[str, str]]]] = {
     "Install and connect": {
+        "start": ("local.command:start", "Make this computer a fabric, or start it again."),
+        "stop": ("local.command:stop", "Stop Cloudless on this computer, and delete nothing."),
         "machine": ("machine.command:machine", "Install Cloudless on machines over SSH, and remove it."),
         "join": ("join:join", "Print a command that joins a machine as a node."),
         "dev": ("dev:dev", "Run a local fabric for development."),

@@ -61,7 +61,9 @@ def get_contexts(
             app.print(context.name)
         return
     if not contexts.contexts:
-        app.note(f"no contexts in {app.config_path}")
+        from cloudless.contexts import first_steps
+
+        app.note(f"no contexts in {app.config_path}\nhint: {first_steps(app.environment)}")
         return
     current = app.settings.text("context", "CLOUDLESS_CONTEXT") or contexts.current
     rows = [

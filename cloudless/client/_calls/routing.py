@@ -420,8 +420,8 @@ class Router:
         return Unavailable(
             f"no coordinator answers at {where}",
             reason="CoordinatorUnreachable",
-            remedy="check that it runs (`systemctl status cloudless-coordinator` there), and that its port is open; "
-            "if every coordinator is lost, see `cloudlessctl backup restore-fabric --help`",
+            remedy="check that its machine is awake and its port is open; if it was stopped, run `cloudlessctl start` "
+            "there; if every coordinator is lost, see `cloudlessctl backup restore-fabric --help`",
         )
 
 

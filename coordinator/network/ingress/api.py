@@ -26,6 +26,7 @@ from cloudless.coordinator.network.ingress.users import Users
 from cloudless.coordinator.rpc.access import Named
 from cloudless.coordinator.rpc.backend import Backend
 from cloudless.coordinator.rpc.call import current, enter
+from cloudless.coordinator.rpc.console_address import console_url
 from cloudless.coordinator.rpc.kind import KindHandlers, PutRequest
 from cloudless.coordinator.rpc.request_reading import expected_revision
 from cloudless.coordinator.rpc.services import compose_values
@@ -51,7 +52,7 @@ def login_problems(backend: Backend) -> Callable[[State, Ingress], Iterator[Ingr
     return partial(
         login_status.problems,
         config=backend.config.oidc,
-        serves_console=bool(backend.config.listen.http or backend.config.notifications.console_url),
+        serves_console=bool(console_url(backend)),
     )
 
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import sys
+from collections.abc import Mapping
 from typing import Annotated
 
 import typer
@@ -63,7 +64,7 @@ def unseen_key_id(app: App) -> str | None:
     return str(status.recovery_key_id) if needed else None
 
 
-def print_and_register(app: App, format: str, result: dict[str, str], *lines: str, replaces: str) -> None:
+def print_and_register(app: App, format: str, result: Mapping[str, object], *lines: str, replaces: str) -> None:
     """Prints a command's result with a new key. Printing comes first: an interruption must not leave the fabric with a
     key that nobody has seen."""
     new = RecoveryKey.generate()

@@ -14,6 +14,7 @@ from cloudless.findings import PROBLEM, WARNING, Finding
 from cloudless.wording import span
 
 CONSOLE_PORT: Final = 8441
+_EVERYWHERE: Final = "0.0.0.0"  # noqa: S104
 _LISTENERS: Final = (
     ("listen.enroll", 8442, "enrolment"),
     ("listen.api", 8443, "the API"),
@@ -56,14 +57,17 @@ class Plan:
     @classmethod
     def of(cls, machine: Survey, *, now_s: float) -> Plan:
         """Raises FailedPrecondition for a settings file that cannot be read."""
-        files = SettingsFile("coordinator", machine.coordinator_yaml), SettingsFile("agent", machine.agent_yaml)
-        return cls(machine, *files, findings=[*_clock(machine, now_s), *_disk(machine)])
+        coordinator = SettingsFile("coordinator", machine.coordinator_yaml, machine.layout.settings)
+        agent = SettingsFile("agent", machine.agent_yaml, machine.layout.settings)
+        return cls(machine, coordinator, agent, findings=[*_clock(machine, now_s), *_disk(machine)])
 
-    def add_coordinator(self, *, shared: Mapping[str, str], console: bool, is_first: bool) -> None:
+    def add_coordinator(
+        self, *, shared: Mapping[str, str], console: bool, is_first: bool, console_host: str = _EVERYWHERE
+    ) -> None:
         """`shared`: the settings that must be the same on all coordinators."""
         file = self.coordinator
         if console and self._is_free(CONSOLE_PORT, file, "listen.http", "there is no console", level=WARNING):
-            file.propose({"listen.http": f"0.0.0.0:{CONSOLE_PORT}"})
+            file.propose({"listen.http": f"{console_host}:{CONSOLE_PORT}"})
         if self.machine.coordinator_roots:
             return
         file.propose(shared)
@@ -81,7 +85,8 @@ class Plan:
         if self.machine.node:
             return
         self._move_metrics(self.agent, 9092)
-        if program := self.machine.listener(53, everywhere=True):
+        # A node without root has its resolver in a network namespace.
+        if not self.machine.layout.for_user and (program := self.machine.listener(53, everywhere=True)):
             text = f"{program} listens on port 53 of all addresses, so containers could not find services by name"
             self.findings.append(Finding(PROBLEM, "ports", text, _DNS_REMEDY))
 
@@ -145,14 +150,15 @@ def _clock(machine: Survey, now_s: float) -> Iterator[Finding]:
 def _disk(machine: Survey) -> Iterator[Finding]:
     if machine.signed:  # a full disk must not keep its owner from mending the installation
         return
+    programs, state = (each.rpartition("/")[0] for each in (machine.layout.programs, machine.layout.state))
     for place, free, needed in (
-        ("/opt", machine.programs_free_kib, _PROGRAMS_KIB),
-        ("/var/lib", machine.state_free_kib, _STATE_KIB),
+        (programs, machine.programs_free_kib, _PROGRAMS_KIB),
+        (state, machine.state_free_kib, _STATE_KIB),
     ):
         if free.isdecimal() and int(free) < needed:
             text = f"{place} has {int(free) // _MIB} MiB free, and needs {needed // _MIB} MiB"
             yield Finding(PROBLEM, "disk", text, "free some space, for example with `sudo apt-get clean`")
             return
     if machine.state_free_kib.isdecimal() and int(machine.state_free_kib) < _COMFORTABLE_KIB:
-        text = f"/var/lib has only {int(machine.state_free_kib) // _MIB} MiB free for images, volumes and logs"
+        text = f"{state} has only {int(machine.state_free_kib) // _MIB} MiB free for images, volumes and logs"
         yield Finding(WARNING, "disk", text)

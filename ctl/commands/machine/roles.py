@@ -34,7 +34,7 @@ from cloudless.identity.channel import LINEARIZABLE
 _TOKEN_TTL_MS: Final = 3_600_000  # a slow device installs Debian packages first
 _READY_MS: Final = 120_000
 _ISSUE_CONTEXT: Final = (
-    "CLOUDLESS_CONTEXT_DESCRIPTION=$2 exec /opt/cloudless/current/bin/cloudlessctl cluster admin-context "
+    'CLOUDLESS_CONTEXT_DESCRIPTION=$2 exec "$3/current/bin/cloudlessctl" cluster admin-context '
     '--data-dir "$1" --output -'
 )
 
@@ -74,20 +74,26 @@ def start_fabric(app: App, target: Installation, *, advertise: Sequence[str], re
     if target.machine.own_addresses and not advertise:
         app.note(f"{target.remote.name} keeps advertising the addresses in /etc/cloudless/coordinator.yaml")
     if recovery is None:
-        target.install("coordinator", *_advertising(target, advertise))
+        target.install("coordinator", *advertising(target, advertise))
     else:
         arguments = ["--recover", *recovery.arguments, "--key-file", "-"]
         for flag, file in recovery.files.items():
             sent = f"{target.remote.directory}/recovery{flag}"
             target.remote.run('umask 077; cat >"$1"', sent, stdin=file.read_text(errors="replace"))
             arguments += [flag, sent]
-        target.install("coordinator", *_advertising(target, advertise), *arguments, stdin=f"{recovery.key.text}\n")
-    directory = target.machine.coordinator_directory or "/var/lib/cloudless/coordinator"
+        target.install("coordinator", *advertising(target, advertise), *arguments, stdin=f"{recovery.key.text}\n")
+    done = "the coordinator is installed" if recovery is None else "the fabric is recovered"
+    return import_context(app, target, issued_by="machine init", done=done)
+
+
+def import_context(app: App, target: Installation, *, issued_by: str, done: str) -> str:
+    """Makes a new context of the admin the current one, and returns its name. `done` starts a failure's message."""
+    layout = target.machine.layout
+    directory = target.machine.coordinator_directory or f"{layout.state}/coordinator"
     here = socket.gethostname().encode("ascii", "ignore").decode()
     try:
-        issued = target.remote.run(_ISSUE_CONTEXT, directory, f"machine init on {here:.46}")
+        issued = target.remote.run(_ISSUE_CONTEXT, directory, f"{issued_by} on {here:.46}", layout.programs)
     except FailedPrecondition as error:
-        done = "the coordinator is installed" if recovery is None else "the fabric is recovered"
         remedy = f"run `cloudlessctl user restore-access --user NAME` on {target.remote.name}, and import the result"
         raise FailedPrecondition(f"{done}, but: {error.message}", reason=error.reason, remedy=remedy) from None
     (context,) = contexts.decode(issued.encode(), source=target.remote.name).contexts
@@ -180,10 +186,10 @@ def add_coordinator(app: App, target: Installation, *, name: str, advertise: Seq
                 remedy="there, run `sudo systemctl stop cloudless-coordinator`, and move "
                 f"{machine.coordinator_directory}/ away. Then run this command again",
             )
-        target.install("coordinator", "--name", name, *_advertising(target, advertise))
+        target.install("coordinator", "--name", name, *advertising(target, advertise))
     else:
         name, jwt = _reserve(app, name)
-        target.install("coordinator", "--name", name, *_advertising(target, advertise), token=jwt)
+        target.install("coordinator", "--name", name, *advertising(target, advertise), token=jwt)
     end_ms = app.clock.monotonic_ms() + _READY_MS
     while not any(view.coordinator.id == name and view.role not in ("learner", "removed") for view in members(app)):
         if app.clock.monotonic_ms() > end_ms:
@@ -232,5 +238,5 @@ def reached_at(target: Installation, given: Sequence[str]) -> Sequence[str]:
     return target.machine.advertised(dialled=dialled, resolved=resolved, accepted_at=target.remote.address)
 
 
-def _advertising(target: Installation, given: Sequence[str]) -> list[str]:
+def advertising(target: Installation, given: Sequence[str]) -> list[str]:
     return [word for host in reached_at(target, given) for word in ("--advertise", bracketed(host))]

@@ -9,16 +9,17 @@ from typing import Any, Final
 
 import yaml
 
+from cloudless.ctl.commands.machine.layout import SYSTEM
 from cloudless.errors import FailedPrecondition
 
-_WRITE: Final = 'umask 022; mkdir -p /etc/cloudless && text=$(cat) && printf "%s\\n" "$text" >"$1"'
+_WRITE: Final = 'umask 022; mkdir -p "${1%/*}" && text=$(cat) && printf "%s\\n" "$text" >"$1"'
 
 
 class SettingsFile:
     """Keys are `section.name`. Raises FailedPrecondition if the text is no YAML mapping."""
 
-    def __init__(self, role: str, text: str) -> None:
-        self.path = f"/etc/cloudless/{role}.yaml"
+    def __init__(self, role: str, text: str, directory: str = SYSTEM.settings) -> None:
+        self.path = f"{directory}/{role}.yaml"
         self._saved = self.text = text.removeprefix("\ufeff").replace("\r\n", "\n")
         self._role = role
         self._values()

@@ -158,11 +158,11 @@ class Remote:
                 remedy="check the connection and the free space in /var/tmp, then run this command again",
             )
 
-    def _started(self, command: Sequence[str], **streams: object) -> _Running:
-        return _Running([*self._ssh, shlex.join(command)], **streams)
+    def _started(self, command: Sequence[str], **streams: object) -> Running:
+        return Running([*self._ssh, shlex.join(command)], **streams)
 
 
-class _Running(subprocess.Popen[bytes]):
+class Running(subprocess.Popen[bytes]):
     """A process that ends with its block."""
 
     def __init__(self, command: Sequence[str], **streams: object) -> None:
@@ -187,7 +187,7 @@ def connected(name: str) -> Iterator[Remote]:
         # OpenSSH for Windows cannot share a connection.
         shared = ["-S", f"{private}/s".replace("%", "%%"), "-o", "ControlPersist=no"] if os.name == "posix" else []
         first = ["ssh", *_OPTIONS, *shared, *(["-o", "ControlMaster=yes"] if shared else []), *target]
-        with _Running([*first, shlex.join(["sh", "-c", _HOLD])]) as holder:
+        with Running([*first, shlex.join(["sh", "-c", _HOLD])]) as holder:
             assert holder.stdout is not None
             found = _skip_to_mark(holder.stdout)
             if not found:

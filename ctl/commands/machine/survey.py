@@ -10,6 +10,7 @@ from collections.abc import Collection
 from typing import TYPE_CHECKING, Any, Final
 
 from cloudless.ctl.commands.doctor.from_outside import is_for_others
+from cloudless.ctl.commands.machine.layout import SYSTEM, Layout
 from cloudless.ctl.commands.machine.ssh import Remote
 from cloudless.errors import FailedPrecondition
 from cloudless.machine import machine_id_of
@@ -21,18 +22,19 @@ if TYPE_CHECKING:
 _SCRIPT: Final = r"""
 PATH=$PATH:/usr/sbin:/sbin LC_ALL=C
 exec 2>/dev/null
+programs=$1 settings=$2 state=$3 scope=$4
 field() { printf '%s=%s\n' "$1" "$2"; }
 flag() { key=$1; shift; if "$@" >/dev/null; then field "$key" yes; fi; }
-setting() { sed -n "s/^$2:[ \"']*\([^\"' #]*\).*/\1/p" "/etc/cloudless/$1.yaml"; }
+setting() { sed -n "s/^$2:[ \"']*\([^\"' #]*\).*/\1/p" "$settings/$1.yaml"; }
 agent=$(setting agent data_dir) coordinator=$(setting coordinator data_dir)
-identity=${agent:-/var/lib/cloudless/agent}/identity coordinator=${coordinator:-/var/lib/cloudless/coordinator}
+identity=${agent:-$state/agent}/identity coordinator=${coordinator:-$state/coordinator}
 field system "$(uname -s)"
 field processor "$(uname -m)"
 field bits "$(getconf LONG_BIT)"
 field host_name "$(uname -n)"
 field outbound_address "$(ip route get 192.0.2.1 | sed -n 's/.* src \([^ ]*\).*/\1/p')"
 flag systemd test -d /run/systemd/system
-flag signed test -e /opt/cloudless/good/targets.json -a /opt/cloudless/good -ef /opt/cloudless/current
+flag signed test -e "$programs/good/targets.json" -a "$programs/good" -ef "$programs/current"
 flag firewalld systemctl is-active firewalld
 flag ufw grep -x ENABLED=yes /etc/ufw/ufw.conf
 field node "$(sed -n 's|^ *"spiffe_id": ".*/\(.*\)",$|\1|p' "$identity/credentials.json")"
@@ -42,24 +44,24 @@ flag node_key test -e "$identity/node.key"
 field coordinator_directory "$coordinator"
 field coordinator_setting "$(setting coordinator id)"
 field coordinator_roots "$(sed 's/$/\\n/' "$coordinator/ca/root.pem" | tr -d '\n')"
-flag joining grep ^join_token_file: /etc/cloudless/coordinator.yaml
+flag joining grep ^join_token_file: "$settings/coordinator.yaml"
 field node_certificate "$(sed -n 's|^ *"certificate_chain": "\(.*\)",$|\1|p' "$identity/credentials.json")"
 field coordinator_id "$(cat "$coordinator/member/id")"
 field boot_id "$(cat /proc/sys/kernel/random/boot_id)"
-flag installed test -e /opt/cloudless -o -e /etc/cloudless -o -e /var/lib/cloudless -o -e /var/lib/private/cloudless
+flag installed test -e "$programs" -o -e "$settings" -o -e "$state" -o -e /var/lib/private/cloudless
 flag synchronised test "$(timedatectl show -p NTPSynchronized --value)" = yes
 free() { for place; do [ ! -e "$place" ] || { df -Pk "$place" | awk 'NR == 2 { print $4 }'; return; }; done; }
-field programs_free_kib "$(free /opt/cloudless /opt /)"
-field state_free_kib "$(free "${agent:-/var/lib/cloudless/agent}" /var/lib/cloudless /var/lib)"
+field programs_free_kib "$(free "$programs" "${programs%/*}" ${scope:+"$HOME"} /)"
+field state_free_kib "$(free "${agent:-$state/agent}" "$state" "${state%/*}" ${scope:+"$HOME"})"
 field listening "$(ss -Hltnp | sed 's/$/\\n/' | tr -d '\n')"
-field own_processes "$(systemctl show -p MainPID --value cloudless-agent cloudless-coordinator | tr '\n' ' ')"
+field own_processes "$(systemctl $scope show -p MainPID --value cloudless-agent cloudless-coordinator | tr '\n' ' ')"
 field routes "$(ip -4 route show table all | sed 's/$/\\n/' | tr -d '\n')"
 field addresses "$(ip -o address | awk '{ sub("/.*", "", $4); printf "%s ", $4 }')"
 field name_servers "$(sed -n 's/^nameserver *//p' /etc/resolv.conf /run/systemd/resolve/resolv.conf | tr '\n' ' ')"
-field agent_file "$(base64 -w 0 /etc/cloudless/agent.yaml)"
-field coordinator_file "$(base64 -w 0 /etc/cloudless/coordinator.yaml)"
+field agent_file "$(base64 -w 0 "$settings/agent.yaml")"
+field coordinator_file "$(base64 -w 0 "$settings/coordinator.yaml")"
 field clock_s "$(date +%s)"
-flag own_addresses grep -E '^[^#]*advertise(_enroll|_member)?:|^listen: *[^ #]' /etc/cloudless/coordinator.yaml
+flag own_addresses grep -E '^[^#]*advertise(_enroll|_member)?:|^listen: *[^ #]' "$settings/coordinator.yaml"
 """
 
 
@@ -67,6 +69,7 @@ flag own_addresses grep -E '^[^#]*advertise(_enroll|_member)?:|^listen: *[^ #]' 
 class Survey:
     """A flag is "yes" or empty."""
 
+    layout: Layout = SYSTEM  # of the installation that was looked at
     system: str = ""
     processor: str = ""
     bits: str = ""
@@ -167,12 +170,13 @@ class Survey:
         return [each for each in dict.fromkeys((dialled, accepted_at)) if is_for_others(each)]
 
 
-def survey(remote: Remote) -> Survey:
+def survey(remote: Remote, layout: Layout = SYSTEM) -> Survey:
     """Raises FailedPrecondition if no release can run on the machine."""
-    known = {field.name for field in dataclasses.fields(Survey)}
-    lines = (line.partition("=") for line in remote.run(_SCRIPT).splitlines())
-    found = Survey(**{key: value.replace("\\n", "\n") for key, _, value in lines if key in known})
-    if found.system != "Linux" or not found.systemd:
+    known = {field.name for field in dataclasses.fields(Survey)} - {"layout"}
+    output = remote.run(_SCRIPT, layout.programs, layout.settings, layout.state, "--user" if layout.for_user else "")
+    lines = (line.partition("=") for line in output.splitlines())
+    found = Survey(layout, **{key: value.replace("\\n", "\n") for key, _, value in lines if key in known})
+    if found.system != "Linux" or not (found.systemd or layout.for_user):
         raise FailedPrecondition(
             f"{remote.name} does not run Linux with systemd",
             reason="MachineUnsupported",

@@ -1,0 +1,42 @@
+"""For `cloudlessctl start` as root: which firewalls keep other devices from these ports of the host.
+
+    python -m cloudless.agent.cli.firewall 8443/tcp 8443/udp
+
+Each line has a firewall, the ports that it blocks, and the command that opens them, separated by tabs. It exits with
+status 1 if the rules cannot be read.
+"""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Iterator, Sequence
+
+from cloudless.agent.device.network import routes
+from cloudless.agent.device.system import System
+from cloudless.agent.network.firewall import diagnosis, rulesets
+from cloudless.agent.network.firewall.rule_evaluation import Ruleset
+from cloudless.errors import CloudlessError
+
+
+def blocking(tables: Sequence[Ruleset], link: str, rules: Sequence[str]) -> Iterator[str]:
+    """Judges packets that arrive through `link` for each PORT/PROTOCOL."""
+    flows = []
+    for rule in rules:
+        port, _, protocol = rule.partition("/")
+        flows.append(diagnosis.public_flow(link, protocol, int(port), name=rule))
+    for block in diagnosis.blockages(tables, flows):
+        unless = "" if block.certain else ", unless one of its rules admits them by their address"
+        yield f"{block.firewall}\t{', '.join(block.traffic)}{unless}\t{block.command}\n"
+
+
+def main(rules: Sequence[str]) -> int:
+    try:
+        widest_first = sorted(routes(System.here()), key=lambda route: route[1].prefixlen)
+        sys.stdout.writelines(blocking(rulesets.read(), widest_first[0][0], rules))
+    except (CloudlessError, OSError, IndexError):
+        return 1
+    return 0
+
+
+if __name__ == "__main__":
+    sys.exit(main(sys.argv[1:]))

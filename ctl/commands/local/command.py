@@ -1,0 +1,286 @@
+"""`start` and `stop`."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Annotated, Any, Final
+
+import typer
+
+from cloudless.api import rpc
+from cloudless.api.v1 import control_pb2
+from cloudless.core import batch
+from cloudless.core.storage.bucket_access import GATEWAY_LABEL
+from cloudless.ctl.app import App
+from cloudless.ctl.arguments import usage
+from cloudless.ctl.cli import options
+from cloudless.ctl.cli.tree import command
+from cloudless.ctl.commands.backup import key as recovery_key
+from cloudless.ctl.commands.config import change_contexts
+from cloudless.ctl.commands.doctor.from_outside import is_for_others
+from cloudless.ctl.commands.local import reach
+from cloudless.ctl.commands.local.computer import ROLES, Computer, LocalInstallation, layout_of, leave_sudo
+from cloudless.ctl.commands.machine import checks, preflight, roles
+from cloudless.ctl.commands.machine.layout import SYSTEM, Layout
+from cloudless.ctl.output import formats
+from cloudless.ctl.resources.node.resource import exact_node
+from cloudless.ctl.resources.node.wait import node_ready
+from cloudless.errors import CloudlessError, FailedPrecondition
+from cloudless.resources.ingress.model import INGRESS_LABEL
+
+_READY_MS: Final = 120_000
+_NEXT_STEPS: Final = """\
+# add another device:  cloudlessctl join
+# run a batch:         cloudlessctl map photos/*.jpg --results out/ -- python resize.py {}
+# open the console:    cloudlessctl console"""
+_WITH_ROOT: Final = (
+    "Root would add persistent volumes, host access, and sites on the ports 80 and 443. "
+    "A device that joins with sudo has them."
+)
+
+
+@dataclass(frozen=True)
+class _Wanted:
+    name: str
+    dedicated: bool
+    advertise: Sequence[str]
+    ingress: bool
+    http_port: int
+    https_port: int
+    skip_checks: bool
+
+
+@command("start")
+def start(
+    app: App,
+    *,
+    root: Annotated[bool, typer.Option("--root", help="Install as root, through sudo.")] = False,
+    name: Annotated[str, typer.Option("--name", metavar="NAME", help="Node name.  [default: the host name]")] = "",
+    dedicated: Annotated[
+        bool, typer.Option("--dedicated", help="This computer is the fabric's own, not lent: see `machine init`.")
+    ] = False,
+    advertise: Annotated[
+        tuple[str, ...],
+        typer.Option(
+            "--advertise", metavar="HOST", help="Address for other devices; repeatable.  [default: the present one]"
+        ),
+    ] = (),
+    ingress: Annotated[bool, typer.Option("--ingress/--no-ingress", help="As root: serve the fabric's sites.")] = True,
+    http_port: Annotated[
+        int, options.number("--http-port", "The ingress's port for HTTP, instead of 80.", metavar="PORT", max=65535)
+    ] = 0,
+    https_port: Annotated[
+        int, options.number("--https-port", "The ingress's port for HTTPS, instead of 443.", metavar="PORT", max=65535)
+    ] = 0,
+    skip_checks: Annotated[bool, typer.Option("--skip-checks", help="Only warn of what is in the way.")] = False,
+    release: Annotated[Path | None, options.directory("--release", "Release to install; see `make release`.")] = None,
+    format: options.DataOutput = "table",
+) -> None:
+    """Make this computer a fabric, or start it again.
+
+    This Linux computer becomes the coordinator and a lent node. It needs no root, keeps its state, and starts again at
+    boot or login. The first start downloads Python and its packages, and prints the fabric's recovery key once. With
+    sudo or --root, you get what `machine init` makes, with volumes and sites. The console stays on loopback.
+
+    The command is safe to interrupt and to repeat. On a device that has joined a fabric, it starts that node.
+
+    \b
+    cloudlessctl start
+    cloudlessctl start --root --dedicated
+    """
+    has_root = leave_sudo(app)
+    layout = layout_of(wants_root=root or has_root)
+    if (http_port or https_port) and (layout.for_user or not ingress or http_port == https_port):
+        raise usage("--http-port and --https-port take two different ports of an ingress, which needs --root")
+    computer = Computer(layout, has_root=has_root)
+    target = LocalInstallation(app, computer, given=release)
+    wanted = _Wanted(roles.node_name(target, name), dedicated, advertise, ingress, http_port, https_port, skip_checks)
+    machine = target.machine
+    moved_to = computer.attempt('cat "$1/moved" || :', machine.coordinator_directory)[1]
+    if moved_to or machine.joining or (machine.node and not machine.coordinator_roots):
+        _start_member(app, computer, target, wanted, moved_to=moved_to, format=format)
+        return
+
+    plan = _planned(app, target, wanted)
+    changes_settings = bool(plan.coordinator.write_script() or plan.agent.write_script())
+    _start_coordinator(app, computer, target, plan, wanted, restart=release is not None)
+    _start_node(app, computer, target, wanted, restart=release is not None or changes_settings)
+    result = {"context": app.context.name, "node": wanted.name} | _report(app, computer, target, plan, wanted.name)
+    running = f"the fabric is running, with this computer as node/{wanted.name}"
+    if (unseen := recovery_key.unseen_key_id(app)) is None:
+        formats.print_result(app, format, result, running)
+    else:
+        recovery_key.print_and_register(app, format, result, running, replaces=unseen)
+    if not (layout.for_user or machine.node):
+        checks.after(app, wanted.name, needs_ingress=ingress, lenient=skip_checks)
+    app.note(_NEXT_STEPS)
+
+
+def _planned(app: App, target: LocalInstallation, wanted: _Wanted) -> preflight.Plan:
+    """Raises FailedPrecondition if something is in the way. Nothing has changed by then."""
+    machine = target.machine
+    plan = preflight.Plan.of(machine, now_s=app.clock.now_ms() / 1000)
+    if not machine.coordinator_roots:
+        plan.add_coordinator(
+            shared=preflight.ranges_for(machine), console=True, is_first=True, console_host="127.0.0.1"
+        )
+    plan.add_node()
+    if not machine.layout.for_user:
+        plan.add_gateway(hosts=wanted.advertise)
+        if wanted.ingress and (not machine.node or wanted.http_port or wanted.https_port):
+            plan.add_ingress(http_port=wanted.http_port, https_port=wanted.https_port)
+    checks.before(app, target.remote, plan, hosts=(), lenient=wanted.skip_checks)
+    return plan
+
+
+def _start_coordinator(
+    app: App, computer: Computer, target: LocalInstallation, plan: preflight.Plan, wanted: _Wanted, *, restart: bool
+) -> None:
+    if restart or wanted.advertise or not computer.is_running("coordinator"):
+        target.prepare()
+        checks.write_settings(computer, plan)
+        target.install("coordinator", *roles.advertising(target, wanted.advertise))
+    else:
+        checks.write_settings(computer, plan)
+    before = app.contexts.current
+    if not _use_stored_context(app, target):
+        roles.import_context(app, target, issued_by="start", done="the coordinator is running")
+    if before not in ("", app.context.name):
+        app.note(f"# to return to your other fabric, run: cloudlessctl config use-context {before}")
+
+
+def _use_stored_context(app: App, target: LocalInstallation) -> bool:
+    """Selects a context of this computer's fabric, and returns whether there is one that works."""
+    machine, named = target.machine, app.settings.text("context", "CLOUDLESS_CONTEXT")
+    if not machine.coordinator_roots:
+        return False
+    own = [each for each in app.contexts.contexts if not machine.is_foreign_to(each) and named in ("", each.name)]
+    for context in sorted(own, key=lambda each: each.name != app.contexts.current):
+        app.context = context
+        client = app.client_at(context.coordinators)
+        try:
+            with suppress(CloudlessError):
+                rpc.ListTokens(client, control_pb2.ListTokensRequest())  # as only an admin may
+                if context.name != app.contexts.current:
+                    change_contexts(app, lambda known, context=context: known.merge(context, make_current=True))
+                return True
+        finally:
+            client.close()
+    return False
+
+
+def _start_node(app: App, computer: Computer, target: LocalInstallation, wanted: _Wanted, *, restart: bool) -> None:
+    roles.check_node(app, target, wanted.name)
+    if not target.machine.node:
+        target.prepare()
+        serves = [] if computer.layout.for_user else [GATEWAY_LABEL, *([INGRESS_LABEL] if wanted.ingress else [])]
+        labels = [f"{label}=true" for label in serves]
+        target.offer_to_fabric()
+        roles.add_node(app, target, roles.NodeOptions(wanted.name, "", "", labels, wanted.dedicated))
+        return
+    if restart or wanted.dedicated or not computer.is_running("agent"):
+        target.prepare()
+        target.install("agent", *(["--dedicated"] if wanted.dedicated else []))
+    node_ready(app, wanted.name, timeout_ms=_READY_MS)
+
+
+def _start_member(
+    app: App, computer: Computer, target: LocalInstallation, wanted: _Wanted, *, moved_to: str, format: str
+) -> None:
+    """Starts what this computer has of a fabric that was created on another machine, or has moved to one."""
+    machine = target.machine
+    installed = {"coordinator": machine.coordinator_roots and not moved_to, "agent": machine.node}
+    if not (own := [role for role in ROLES if installed[role]]):
+        raise FailedPrecondition(
+            "this computer is joining a fabric, or has handed its fabric over, and has no node",
+            reason="MachineInUse",
+            remedy="to make it a node, run the line of `cloudlessctl join` here. To start afresh, first run: "
+            + _uninstall(computer.layout),
+        )
+    for role in own:
+        dedicates = wanted.dedicated and role == "agent"
+        if dedicates or not computer.is_running(role):
+            target.prepare()
+            target.install(role, *(["--dedicated"] if dedicates else []))
+    _note_all(app, target.remarks)
+    where = f"whose coordinator has moved to {moved_to}" if moved_to else "that was created on another machine"
+    app.note(f"# this computer belongs to a fabric {where}, so no fabric was created")
+    if not moved_to:
+        app.note(f"# for a fabric of its own, first remove it from that one, and run: {_uninstall(computer.layout)}")
+    running = " and the ".join(own)
+    formats.print_result(app, format, {"node": machine.node, "roles": own}, f"the {running} of this computer: running")
+
+
+def _uninstall(layout: Layout) -> str:
+    installer = f"sh {layout.programs}/install" if layout.for_user else f"sudo {layout.programs}/current/install"
+    return f"{installer} --uninstall --purge"
+
+
+def _report(app: App, computer: Computer, target: LocalInstallation, plan: preflight.Plan, name: str) -> dict[str, Any]:
+    """Tells the user what runs, what is open and what is in the way, and returns the same as data."""
+    node = exact_node(app, name).node
+    serves = {label: node.labels.get(label) == "true" for label in (INGRESS_LABEL, GATEWAY_LABEL)}
+    ports = reach.open_ports(plan, is_ingress=serves[INGRESS_LABEL], is_gateway=serves[GATEWAY_LABEL])
+    _note_all(app, target.remarks)
+    if computer.layout.for_user and not target.machine.node:
+        app.note(_WITH_ROOT)
+    app.note(f"These ports are open to other devices:\n{reach.described(ports)}")
+    warnings = [(each.text, each.remedy) for each in reach.firewalls(computer, target.machine, ports)]
+    warnings += _obstacles(app, node)
+    for text, remedy in warnings:
+        app.note(f"warning: {text}\nhint: {remedy}")
+    return {"ports": [port.rule for port in ports], "warnings": [f"{text}; {remedy}" for text, remedy in warnings]}
+
+
+def _obstacles(app: App, node: Any) -> Iterator[tuple[str, str]]:
+    if reason := node.device.owner.not_accepting_reason:
+        remedy = batch.REMEDIES.get(reason, "cloudless-agent owner show")
+        yield f"this computer takes no work now ({reason})", f"its owner's terms decide that; run: {remedy}"
+    if node.cordoned or node.draining:
+        yield "this computer takes no work, because it is cordoned", f"run: cloudlessctl uncordon {node.id}"
+    addresses = roles.listeners(roles.members(app))[1]
+    if not any(is_for_others(address.rpartition(":")[0]) for address in addresses):
+        yield "this computer has no address at which other devices reach it", "connect it to a network"
+
+
+def _note_all(app: App, lines: Sequence[str]) -> None:
+    for line in lines:
+        app.note(line)
+
+
+@command("stop")
+def stop(app: App, *, format: options.DataOutput = "table") -> None:
+    """Stop Cloudless on this computer, and delete nothing.
+
+    The coordinator, the node and its replicas stop, and do not start at boot. Replicas on other devices keep running,
+    but without a coordinator nothing new is scheduled. `cloudlessctl start` continues where this left off. To only take
+    the computer back from the fabric's work, run `cloudless-agent owner pause`.
+
+    \b
+    cloudlessctl stop
+    """
+    has_root = leave_sudo(app)
+    layouts = [each for each in (Layout.of_user(Path.home()), SYSTEM) if any(map(each.has, ROLES))]
+    said: list[str] = []
+    for layout in layouts:
+        computer = Computer(layout, has_root=has_root)
+        installer = f"{layout.programs}/install" if layout.for_user else f"{layout.programs}/current/install"
+        if computer.attempt('test -e "$1"', layout.programs)[0] != 0:  # it was uninstalled, and has kept its settings
+            continue
+        if computer.attempt('grep -q -e --stop "$1"', installer)[0] != 0:
+            raise FailedPrecondition(
+                "the installation on this computer is too old to be stopped, or was made from a source tree",
+                reason="UpgradeNotFinished",
+                remedy="run `cloudlessctl upgrade`, or `deployments/install --stop` in a source tree",
+            )
+        flags = ["--stop", "--user"] if layout.for_user else ["--stop"]
+        said += computer.run('exec sh "$@"', installer, *flags, on_line=app.note).splitlines()
+    if said:
+        app.note("# to start it again, run: cloudlessctl start")
+        formats.print_result(app, format, {"installed": True, "stopped": True}, "Cloudless is stopped on this computer")
+    else:
+        text = "nothing is installed on this computer; `cloudlessctl start` makes it a fabric"
+        formats.print_result(app, format, {"installed": False, "stopped": False}, text)
