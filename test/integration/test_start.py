@@ -1,0 +1,108 @@
+"""`start`, `join`, `map` and `stop`, typed by the ordinary users of two hosts on one LAN.
+
+The release is signed and installed as any other, but its programs are this checkout's. test/hosts/check_laptops.py
+does the same from a wheel, on booted hosts.
+"""
+
+import json
+import subprocess
+import sys
+from contextlib import ExitStack
+from pathlib import Path
+
+import psutil
+import pytest
+
+from cloudless.agent.rootless.namespaces import Namespaces
+from cloudless.testing.fixtures.underlay import Underlay
+from cloudless.testing.releases import new_key, release_of_checkout
+from cloudless.testing.rootless import ordinary_user
+
+pytestmark = [pytest.mark.containerd, pytest.mark.timeout(400)]
+
+ROOT = Path(__file__).resolve().parents[2]
+# Each item waits until both nodes have one, so that the faster node cannot take them all.
+SCRIPT = """
+import os, sys, time
+time.sleep(0.3)
+print(len(open(sys.argv[1]).read()), os.environ["CLOUDLESS_NODE"])
+"""
+
+
+class Host:
+    def __init__(self, net, name, user):
+        self.net, self.name, self.user = net, name, user
+        subprocess.run([*net.enter(name), "ip", "route", "add", "default", "dev", "eth0"], check=True)
+
+    def type(self, line, *, status=0):
+        variables = {"PATH": f"{Path(sys.executable).parent}:/usr/bin:/bin", "PYTHONPATH": str(ROOT)}
+        command = [*self.net.enter(self.name), *self.user.command("sh", environment=variables)]
+        done = subprocess.run(command, input=line, capture_output=True, text=True, timeout=300, start_new_session=True)
+        assert done.returncode == status, done.stdout + done.stderr
+        return done
+
+    def processes(self):
+        found = psutil.process_iter(["environ", "status"])
+        own = (each for each in found if (each.info["environ"] or {}).get("HOME") == str(self.user.home))
+        return {each for each in own if each.info["status"] != psutil.STATUS_ZOMBIE}
+
+    def open_ports(self):
+        listed = subprocess.check_output([*self.net.enter(self.name), "ss", "-Hlntu"], text=True)
+        sockets = [(fields[0], *fields[4].rsplit(":", 1)) for fields in map(str.split, listed.splitlines())]
+        return {
+            f"{port}/{kind}" for kind, host, port in sockets if not host.startswith(("127.", "[::1]", "[::ffff:127."))
+        }
+
+    def close(self):
+        for process in self.processes():
+            process.kill()
+        Namespaces(self.user.home / ".local/state/cloudless-agent/agent").stop()
+
+
+@pytest.fixture
+def hosts():
+    with ExitStack() as stack:
+        net, made = stack.enter_context(Underlay(("first", "second"))), []
+        for name in net.names:
+            made.append(Host(net, name, stack.enter_context(ordinary_user())))
+            made[-1].user.allow_rootless(False)  # as on a new laptop
+            stack.callback(made[-1].close)
+        yield made
+
+
+def test_two_laptops_become_a_pool_that_stops_and_starts_again(hosts, tmp_path):
+    first, second = hosts
+    release = first.user.directory / "release"
+    release_of_checkout(release, new_key(tmp_path))
+    assert "cloudlessctl start" in first.type("cloudlessctl join", status=3).stderr
+
+    started = first.type(f"cloudlessctl start --name first --release {release} -o json")
+    result = json.loads(started.stdout)
+    assert (result["node"], result["warnings"], bool(result["recoveryKey"])) == ("first", [], True)
+    for told in ("starts when you log in", "sudo usermod --add-subuids", "Root would add", "8443/udp"):
+        assert told in started.stderr
+    ephemeral = {rule for rule in first.open_ports() if int(rule.partition("/")[0]) >= 32768 and "udp" in rule}
+    assert {"8442/tcp", "8443/tcp"} <= first.open_ports() - ephemeral <= set(result["ports"])
+    assert "8441/tcp" not in result["ports"]
+
+    second.type(first.type("cloudlessctl join second").stdout)
+    first.user.write(first.user.home / "size.py", SCRIPT)
+    first.type("mkdir in; for n in $(seq 12); do seq $n >in/$n; done; cloudlessctl wait node/second --for ready")
+    first.type("cloudlessctl map in/* --results out/ -- python size.py {}")
+    outputs = [(first.user.home / f"out/in/{number}/stdout").read_text().split() for number in range(1, 13)]
+    assert [int(size) for size, _ in outputs] == [2, 4, 6, 8, 10, 12, 14, 16, 18, 21, 24, 27]
+    assert {node for _, node in outputs} == {"first", "second"}
+
+    daemons = {each for each in first.processes() if "main" in " ".join(each.cmdline())}
+    assert "recoveryKey" not in json.loads(first.type("cloudlessctl start -o json").stdout)
+    assert len(daemons) == 2
+    assert daemons <= first.processes(), "a repeat restarts nothing"
+    assert "no fabric was created" in second.type("cloudlessctl start").stderr
+
+    for _ in range(2):
+        assert "is stopped" in first.type("cloudlessctl stop").stdout
+    assert (first.processes(), first.open_ports()) == (set(), set())
+    assert "cloudless" not in (first.user.home / ".profile").read_text()
+    assert "cloudlessctl start" in first.type("cloudlessctl get nodes --request-timeout 1s", status=5).stderr
+    first.type("cloudlessctl start")
+    assert first.type("cloudlessctl get nodes -o name").stdout.split() == ["node/first", "node/second"]
