@@ -7,7 +7,7 @@ does the same from a wheel, on booted hosts.
 import json
 import subprocess
 import sys
-from contextlib import ExitStack
+from contextlib import ExitStack, suppress
 from pathlib import Path
 
 import psutil
@@ -21,10 +21,8 @@ from cloudless.testing.rootless import ordinary_user
 pytestmark = [pytest.mark.containerd, pytest.mark.timeout(400)]
 
 ROOT = Path(__file__).resolve().parents[2]
-# Each item waits until both nodes have one, so that the faster node cannot take them all.
 SCRIPT = """
-import os, sys, time
-time.sleep(0.3)
+import os, sys
 print(len(open(sys.argv[1]).read()), os.environ["CLOUDLESS_NODE"])
 """
 
@@ -55,7 +53,8 @@ class Host:
 
     def close(self):
         for process in self.processes():
-            process.kill()
+            with suppress(psutil.NoSuchProcess):
+                process.kill()
         Namespaces(self.user.home / ".local/state/cloudless-agent/agent").stop()
 
 
@@ -87,11 +86,12 @@ def test_two_laptops_become_a_pool_that_stops_and_starts_again(hosts, tmp_path):
 
     second.type(first.type("cloudlessctl join second").stdout)
     first.user.write(first.user.home / "size.py", SCRIPT)
-    first.type("mkdir in; for n in $(seq 12); do seq $n >in/$n; done; cloudlessctl wait node/second --for ready")
-    first.type("cloudlessctl map in/* --results out/ -- python size.py {}")
-    outputs = [(first.user.home / f"out/in/{number}/stdout").read_text().split() for number in range(1, 13)]
-    assert [int(size) for size, _ in outputs] == [2, 4, 6, 8, 10, 12, 14, 16, 18, 21, 24, 27]
-    assert {node for _, node in outputs} == {"first", "second"}
+    first.type("mkdir in; for n in $(seq 3); do seq $n >in/$n; done; cloudlessctl wait node/second --for ready")
+    for node, other in (("first", "second"), ("second", "first")):  # otherwise the faster one could take all items
+        batch = f"cloudlessctl map in/* --results {node}/ -- python size.py {{}}"
+        first.type(f"set -e; cloudlessctl cordon {other}; {batch}; cloudlessctl uncordon {other}")
+        outputs = [(first.user.home / f"{node}/in/{number}/stdout").read_text() for number in (1, 2, 3)]
+        assert outputs == [f"{size} {node}\n" for size in (2, 4, 6)]
 
     daemons = {each for each in first.processes() if "main" in " ".join(each.cmdline())}
     assert "recoveryKey" not in json.loads(first.type("cloudlessctl start -o json").stdout)

@@ -1,4 +1,4 @@
-"""Pebble, the ACME test server, with real validation. It and its DNS server listen on loopback only."""
+"""Pebble, the ACME test server, with real validation. By default, it and its DNS server listen on loopback."""
 
 from __future__ import annotations
 
@@ -59,6 +59,7 @@ class Pebble:
 
     def _manage(self, method: str, path: str, body: str | None = None) -> str:
         context = ssl.create_default_context(cafile=self.directory / "ca" / "root.pem")
+        context.check_hostname = False
         connection = http.client.HTTPSConnection("localhost", self.management_port, timeout=60, context=context)
         with contextlib.closing(connection):
             connection.request(method, path, body, {"User-Agent": "cloudless-tests"})
@@ -77,9 +78,16 @@ class Pebble:
 
 @contextlib.contextmanager
 def running_pebble(
-    directory: Path, *, lifetime_s: int = 90 * 86_400, resolver: str = "", with_ari: bool = False, **config: Any
+    directory: Path,
+    *,
+    lifetime_s: int = 90 * 86_400,
+    resolver: str = "",
+    with_ari: bool = False,
+    listen: str = "127.0.0.1",
+    **config: Any,
 ) -> Iterator[Pebble]:
-    """`config`: more fields of Pebble's configuration. `resolver` replaces its DNS server."""
+    """`config`: more fields of Pebble's configuration. `resolver` replaces its DNS server. Other hosts reach the
+    directory at the address `listen`, by the name pebble.test."""
     programs = [shutil.which(name) for name in ("pebble", "pebble-challtestsrv")]
     if programs[0] is None or programs[1] is None:
         missing("pebble is not installed (apt-get install pebble)")
@@ -89,10 +97,11 @@ def running_pebble(
             missing("Debian's Pebble has no renewal information: run scripts/build-pebble")
     pebble, dns = Pebble(directory, free_port(), free_port(), free_port(), free_port()), f"127.0.0.1:{free_port()}"
     authority, key = CertificateAuthority.create(directory / "ca", "pebble.example", SystemClock()), new_private_key()
-    (directory / "tls.crt").write_bytes(authority.sign_host(key.public_key(), "localhost", 86_400_000).chain_pem)
+    name = "localhost" if listen == "127.0.0.1" else "pebble.test"
+    (directory / "tls.crt").write_bytes(authority.sign_host(key.public_key(), name, 86_400_000).chain_pem)
     (directory / "tls.key").write_bytes(key_pem(key))
     config = {
-        "listenAddress": f"127.0.0.1:{pebble.port}",
+        "listenAddress": f"{listen}:{pebble.port}",
         "managementListenAddress": f"127.0.0.1:{pebble.management_port}",
         "certificate": str(directory / "tls.crt"),
         "privateKey": str(directory / "tls.key"),
@@ -114,15 +123,15 @@ def running_pebble(
         for command in commands:
             process = stack.enter_context(subprocess.Popen(command, env=environment, stdout=log, stderr=log))
             stack.callback(process.kill)
-        _wait_until_ready(pebble)
+        _wait_until_ready(pebble, listen)
         yield pebble
 
 
-def _wait_until_ready(pebble: Pebble) -> None:
+def _wait_until_ready(pebble: Pebble, listen: str) -> None:
     def answers() -> bool:
         pebble.point("ready.example.org", "127.0.0.1")
         pebble.root_pem()
-        with contextlib.closing(http.client.HTTPConnection("127.0.0.1", pebble.port, timeout=60)) as connection:
+        with contextlib.closing(http.client.HTTPConnection(listen, pebble.port, timeout=60)) as connection:
             connection.connect()
         return True
 

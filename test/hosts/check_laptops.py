@@ -1,0 +1,206 @@
+"""Two laptops without sshd or a checkout become a pool, survive a reboot, and hand their fabric to a server.
+
+Only the first laptop reaches a package index. It has containers without root; the second has only processes.
+"""
+
+import json
+import re
+import subprocess
+import sys
+import zipfile
+from contextlib import contextmanager
+from pathlib import Path
+
+import pytest
+
+from cloudless.testing.fixtures import fleet as hosts
+from cloudless.testing.fixtures.laptops import Laptop, package_index
+from cloudless.testing.network.pebble import running_pebble
+from cloudless.testing.waiting import until
+
+pytestmark = pytest.mark.timeout(3600)
+
+ROOT = Path(__file__).resolve().parents[2]
+RESIZE = b"""\
+# /// script
+# dependencies = ["pillow"]
+# ///
+import os, platform, sys, time
+from PIL import Image
+
+with Image.open(sys.argv[1]) as photo:
+    photo.thumbnail((100, 100))
+    photo.save("small.jpg")
+time.sleep(float(os.environ.get("PAUSE_S", "1")))
+print(os.environ["CLOUDLESS_NODE"], platform.machine(), *photo.size)
+"""
+MAP = "cloudlessctl map photos/*.jpg --results {}/ {} -- python resize.py {{}}"
+COPIES = 20
+
+
+@pytest.fixture(scope="module")
+def photos(tmp_path_factory):
+    """The two photographs that scikit-learn ships as samples, of 640 x 427 pixels."""
+    directory = tmp_path_factory.mktemp("photos")
+    subprocess.run(
+        [sys.executable, "-m", "pip", "download", "-q", "--no-deps", "-d", directory, "scikit-learn"], check=True
+    )
+    with zipfile.ZipFile(next(directory.glob("*.whl"))) as wheel:
+        return {name: wheel.read(f"sklearn/datasets/images/{name}.jpg") for name in ("china", "flower")}
+
+
+def installed(laptop, source, directory):
+    """Installs this commit with pipx, from its wheel or from a git URL, and removes the source."""
+    clone = directory / "clone"
+    subprocess.run(["git", "clone", "-q", "--depth=1", f"file://{ROOT}", clone], check=True)
+    if source == "wheel":
+        subprocess.run([sys.executable, "-m", "pip", "wheel", "-q", "--no-deps", "-w", directory, clone], check=True)
+        (wheel,) = directory.glob("cloudless-*.whl")
+        laptop.put(f"source/{wheel.name}", wheel.read_bytes())
+        laptop.type(f"pipx install source/{wheel.name}")
+    else:
+        laptop.put("source/git.tar", subprocess.check_output(["tar", "-c", "-C", clone, ".git"]))
+        laptop.type('tar -x -C source -f source/git.tar && pipx install "git+file://$PWD/source"')
+    laptop.type("rm -rf source")
+
+
+@contextmanager
+def first_laptop(directory, source, photos):
+    (directory / "fleet").mkdir()
+    with hosts.fresh_hosts(directory / "fleet", on=(), nat=False) as fleet:
+        laptop = Laptop(fleet, "pc", "me")
+        laptop.boot()
+        with package_index(laptop):
+            installed(laptop, source, directory)
+            laptop.put("resize.py", RESIZE)
+            for name, data in photos.items():
+                laptop.put(f"photos/{name}.jpg", data)
+                laptop.type(f"for n in $(seq 2 {COPIES}); do cp photos/{name}.jpg photos/{name}$n.jpg; done")
+            yield laptop
+
+
+def shown(done):
+    print(done.stderr, re.sub(r"(?m)^\S{40,}$", "(a key)", done.stdout)[:2000], sep="", flush=True)
+    return done
+
+
+def second_laptop(first):
+    second = Laptop(first.fleet, "pi", "pi")
+    second.boot()
+    first.fleet["pi"].run("sh", "-c", "rm /etc/sudoers.d/users /usr/bin/rootlesskit /usr/bin/proot")
+    shown(second.type(first.type("cloudlessctl join").stdout))
+    return second
+
+
+def workers(laptop, results):
+    """Checks every result, and returns the nodes and architectures that made them."""
+    found = sorted((laptop.home / results / "photos").iterdir())
+    assert len(found) == 2 * COPIES
+    lines = [(each / "stdout").read_text().split() for each in found]
+    assert {tuple(line[2:]) for line in lines} == {("100", "67")}
+    assert all((each / "small.jpg").read_bytes().startswith(b"\xff\xd8") for each in found)
+    return {tuple(line[:2]) for line in lines}
+
+
+def give_ssh_key(laptop):
+    fleet = laptop.fleet
+    laptop.put(".ssh/id_ed25519", (fleet.directory / "key").read_bytes())
+    laptop.put(
+        ".ssh/config", f"Host vps\nHostName {fleet.net.address('vps')}\nUser root\nStrictHostKeyChecking no\n".encode()
+    )
+    laptop.type("chmod -R go= .ssh")
+
+
+BOTH = {("pc", "x86_64"), ("pi", "x86_64")}
+
+
+def test_from_a_wheel_through_a_reboot_to_a_server(tmp_path, photos):
+    with first_laptop(tmp_path, "wheel", photos) as first:
+        fleet = first.fleet
+        assert "runs containers without root" in shown(first.type("cloudlessctl start")).stderr
+        second = second_laptop(first)
+        shown(first.type(MAP.format("out", "")))
+        assert workers(first, "out") == BOTH
+
+        fleet.power_off("pi")
+        first.reboot()
+        second.boot()
+        shown(first.type(MAP.format("rebooted", "-e PAUSE_S=2")))
+        assert workers(first, "rebooted") == BOTH
+
+        fleet.power_on("vps")
+        give_ssh_key(first)
+        first.type(f"({MAP.format('moved', '-e PAUSE_S=8')} >map.log 2>&1; echo $? >map.status) >/dev/null 2>&1 &")
+        until(lambda: list(first.home.glob("moved/photos/*")), what="the first result", timeout_s=300)
+        shown(first.type("cloudlessctl machine move vps"))
+        assert not (first.home / "map.status").exists(), "the batch ended before the move"
+        status = until(lambda: (first.home / "map.status").read_text(), timeout_s=900, retry=(FileNotFoundError,))
+        assert status == "0\n", (first.home / "map.log").read_text()
+        assert workers(first, "moved") == BOTH
+
+        assert "has moved to" in shown(first.type("cloudlessctl start")).stderr
+        first.type("cloudlessctl stop")
+        first.type(MAP.format("alone", "-e PAUSE_S=0"))
+        assert workers(first, "alone") == {("pi", "x86_64")}
+
+
+def test_from_a_git_url_to_a_pool_and_to_a_site_with_a_certificate(tmp_path, photos):
+    with first_laptop(tmp_path, "git", photos) as first:
+        fleet = first.fleet
+        shown(first.type("cloudlessctl start"))
+        second_laptop(first)
+        shown(first.type(MAP.format("out", "")))
+        assert workers(first, "out") == BOTH
+        first.type("cloudlessctl stop")
+        fleet.power_off("pi")
+
+        fleet.power_on("vps")
+        give_ssh_key(first)
+        shown(first.type("cloudlessctl machine init vps --dedicated --context server"))
+        settings = fleet["vps"].run(
+            "sh", "-c", "cat /etc/cloudless/*.yaml; systemctl show -p MainPID cloudless-coordinator"
+        )
+        with running_pebble(tmp_path / "pebble", httpPort=80, listen=fleet.net.gateway) as pebble:
+            pebble.point("site.example.org", fleet.net.address("vps"))
+            first.put("pebble.pem", pebble.settings["acme__ca_file"].read_bytes())
+            first.put("root.pem", pebble.root_pem().encode())
+            server = {"command": ["python", "-m", "http.server", "8080"], "expose": [8080], "init": True}
+            compose = {"services": {"web": {"image": "builtin.cloudless.invalid/python:v1", **server}}}
+            first.put("site/compose.yaml", json.dumps(compose).encode())
+            first.type("cd site && cloudlessctl compose up -d --wait")
+            ca = f"--agree-to-terms --acme-directory https://pebble.test:{pebble.port}/dir --ca-file pebble.pem"
+            fleet["vps"].run("sh", "-c", f"echo {fleet.net.gateway} pebble.test >>/etc/hosts")
+            shown(first.type(f"cloudlessctl domain add site site.example.org --anyone {ca}"))
+            get = f"curl -fsS --noproxy '*' --cacert root.pem --resolve site.example.org:443:{fleet.net.address('vps')}"
+            until(
+                lambda: "Directory listing" in first.type(f"{get} https://site.example.org/", check=False).stdout,
+                timeout_s=120,
+            )
+        assert fleet["vps"].run(*settings.args[settings.args.index("--") + 1 :]).stdout == settings.stdout
+
+
+def test_with_sudo_it_is_what_machine_init_makes_and_a_firewall_is_named(tmp_path, photos):
+    with first_laptop(tmp_path, "wheel", photos) as first:
+        machine = first.fleet["pc"]
+        machine.run("sh", "-c", "echo 'me ALL=(ALL) NOPASSWD:SETENV: ALL' >/etc/sudoers.d/users")
+        rules = "iifname eth0 tcp dport 8442 drop"
+        machine.run("nft", f"table inet filter {{ chain input {{ type filter hook input priority 0; {rules}; }}; }}")
+        start = f"sudo --preserve-env={','.join(first.variables)} ~/.local/bin/cloudlessctl start"
+        said = shown(first.type(start)).stderr
+        assert "the firewall (nftables) keeps other devices from 8442/tcp\n" in said
+        machine.run("sh", "-c", re.search(r"run as root: (.*)", said)[1])
+        assert "firewall" not in shown(first.type("cloudlessctl start")).stderr
+        assert machine.run("find", "/home/me", "-not", "-user", "me", "-not", "-name", "*.pyc").stdout == ""
+        assert re.findall(r"\S+:8441", machine.run("ss", "-Hltn").stdout) == ["127.0.0.1:8441"]
+        (node,) = json.loads(first.type("cloudlessctl get nodes -o json").stdout)["items"]
+        assert {"ingress.cloudless.io/enabled", "storage.cloudless.io/gateway"} <= node["node"]["labels"].keys()
+
+        second_laptop(first)
+        first.type(MAP.format("out", ""))
+        assert workers(first, "out") == BOTH
+        shown(first.type("cloudlessctl stop"))
+        assert machine.run("pgrep", "-fa", "/opt/cloudless|containerd-shim", check=False).stdout == ""
+        first.reboot()
+        assert first.type("cloudlessctl get nodes --request-timeout 5s", check=False).returncode != 0
+        first.type("cloudlessctl start && " + MAP.format("again", "-e PAUSE_S=0"))
+        assert workers(first, "again")
