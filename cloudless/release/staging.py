@@ -118,7 +118,7 @@ class Staging:
         self._confirmed: Health | None = None
         programs = installation.programs.resolve()
         self._running = next((each for each in code.resolve().parents if each.parent == programs), None)
-        if environment.get("STATE_DIRECTORY") != str(self._directory.parent):  # not started by the installed unit
+        if Path(environment.get("STATE_DIRECTORY", "")) != self._directory.parent:  # not started by the installed unit
             self._running = None
         if "TERMUX_VERSION" in environment:  # only the installer adapts a bundle to Termux
             self._running = None
