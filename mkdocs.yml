@@ -109,6 +109,7 @@ nav:
           - Proxy labels and annotations: proxy-labels.md
           - Reach it privately with WireGuard: private-access.md
           - Certificates: certificates.md
+          - Without a public address: home.md
       - Store data:
           - Keep data in volumes: volumes.md
           - Protect data: backups.md

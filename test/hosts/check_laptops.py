@@ -5,6 +5,7 @@ Only the first laptop reaches a package index. It has containers without root; t
 
 import json
 import re
+import shutil
 import subprocess
 import sys
 import zipfile
@@ -33,6 +34,16 @@ with Image.open(sys.argv[1]) as photo:
     photo.save("small.jpg")
 time.sleep(float(os.environ.get("PAUSE_S", "1")))
 print(os.environ["CLOUDLESS_NODE"], platform.machine(), *photo.size)
+"""
+# An arm64 device without Python or a package index. Its argument is its address.
+GUEST = """
+set -eu
+modprobe virtio_net
+ip link set lo up && ip link set eth0 up && ip address add "$1/24" dev eth0 && ip route add default dev eth0
+echo 'pi:x:1000:1000::/home/pi:/bin/sh' >>/etc/passwd && install -d -o 1000 -g 1000 /home/pi
+cat /results/line | setpriv --reuid 1000 --regid 1000 --clear-groups env -i HOME=/home/pi PATH=/usr/bin sh
+echo joined
+until [ -e /results/done ]; do sleep 1; done
 """
 MAP = "cloudlessctl map photos/*.jpg --results {}/ {} -- python resize.py {{}}"
 COPIES = 20
@@ -111,6 +122,13 @@ def give_ssh_key(laptop):
     laptop.type("chmod -R go= .ssh")
 
 
+def deploy_site(laptop):
+    server = {"command": ["python", "-m", "http.server", "8080"], "expose": [8080], "init": True}
+    compose = {"services": {"web": {"image": "builtin.cloudless.invalid/python:v1", **server}}}
+    laptop.put("site/compose.yaml", json.dumps(compose).encode())
+    laptop.type("cd site && cloudlessctl compose up -d --wait")
+
+
 BOTH = {("pc", "x86_64"), ("pi", "x86_64")}
 
 
@@ -138,6 +156,13 @@ def test_from_a_wheel_through_a_reboot_to_a_server(tmp_path, photos):
         assert status == "0\n", (first.home / "map.log").read_text()
         assert workers(first, "moved") == BOTH
 
+        # The VPS as the ingress of a home, as docs/home.md has it
+        first.type("cloudlessctl machine add vps --label ingress.cloudless.io/enabled=true && cloudlessctl cordon vps")
+        deploy_site(first)
+        shown(first.type("cloudlessctl domain add site site.example.org --anyone"))
+        get = f"curl -fsS --noproxy '*' -H 'Host: site.example.org' http://{fleet.net.address('vps')}/"
+        assert "Directory listing" in first.type(get).stdout
+
         assert "has moved to" in shown(first.type("cloudlessctl start")).stderr
         first.type("cloudlessctl stop")
         first.type(MAP.format("alone", "-e PAUSE_S=0"))
@@ -164,10 +189,7 @@ def test_from_a_git_url_to_a_pool_and_to_a_site_with_a_certificate(tmp_path, pho
             pebble.point("site.example.org", fleet.net.address("vps"))
             first.put("pebble.pem", pebble.settings["acme__ca_file"].read_bytes())
             first.put("root.pem", pebble.root_pem().encode())
-            server = {"command": ["python", "-m", "http.server", "8080"], "expose": [8080], "init": True}
-            compose = {"services": {"web": {"image": "builtin.cloudless.invalid/python:v1", **server}}}
-            first.put("site/compose.yaml", json.dumps(compose).encode())
-            first.type("cd site && cloudlessctl compose up -d --wait")
+            deploy_site(first)
             ca = f"--agree-to-terms --acme-directory https://pebble.test:{pebble.port}/dir --ca-file pebble.pem"
             fleet["vps"].run("sh", "-c", f"echo {fleet.net.gateway} pebble.test >>/etc/hosts")
             shown(first.type(f"cloudlessctl domain add site site.example.org --anyone {ca}"))
@@ -204,3 +226,26 @@ def test_with_sudo_it_is_what_machine_init_makes_and_a_firewall_is_named(tmp_pat
         assert first.type("cloudlessctl get nodes --request-timeout 5s", check=False).returncode != 0
         first.type("cloudlessctl start && " + MAP.format("again", "-e PAUSE_S=0"))
         assert workers(first, "again")
+
+
+def test_an_arm64_guest_joins_and_resizes_photos(tmp_path, photos):
+    with first_laptop(tmp_path, "wheel", photos) as first:
+        net, results = first.fleet.net, ROOT / "build/hosts/laptops-arm64"
+        shown(first.type("cloudlessctl start"))
+        line = shown(first.type("cloudlessctl join pi --ttl 1h")).stdout
+        shutil.rmtree(results, ignore_errors=True)
+        results.mkdir(parents=True)
+        (results / "line").write_text(line)
+        qemu = [sys.executable, "-m", "cloudless.testing.fixtures.qemu", "--arm64", "--tap", net.tap("pi"), results]
+        with subprocess.Popen([*qemu, "--", "sh", "-c", GUEST, "sh", net.address("pi")], cwd="/") as guest:
+            try:
+                until(
+                    lambda: guest.poll() or "joined" in (results / "output").read_text(),
+                    timeout_s=1200,
+                    retry=(OSError,),
+                )
+                assert guest.poll() is None
+                shown(first.type(MAP.format("out", "-e PAUSE_S=8"), timeout_s=1500))
+                assert workers(first, "out") == {("pc", "x86_64"), ("pi", "aarch64")}
+            finally:
+                (results / "done").touch()
