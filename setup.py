@@ -1,46 +1,27 @@
-"""What pyproject.toml cannot say yet: parts in C are built where there is a compiler, and left out where there is none.
+"""What pyproject.toml cannot say yet: parts in C are built where there is a compiler, and left out where there is none,
+and a wheel carries the files from which it builds a release."""
 
-The mesh's fast path and the thread that syncs the log are plain libraries, found at run time:
-docs/adr/0028-fast-path.md and docs/adr/0036-write-path.md. The coordinator's HTTP/2 and the converter of messages
-are extensions, and need Python's headers, too: docs/adr/0038-http2-server.md and docs/adr/0039-wire-codec.md."""
+import runpy
+from pathlib import Path
 
 from setuptools import Extension, setup
+from setuptools.command.build_py import build_py
 
-EXTENSIONS = [  # cloudless/release/builder/bundle.py cross-compiles them
-    Extension(
-        "cloudless.agent.overlay._fastpath",
-        ["cloudless/agent/overlay/fastpath.c", "cloudless/agent/overlay/segments.c"],
-        depends=["cloudless/agent/overlay/segments.h"],
-        libraries=["dl"],
-        extra_compile_args=["-std=gnu11", "-O3", "-Wall", "-Wextra", "-fvisibility=hidden"],
-        optional=True,
-    ),
-    Extension(
-        "cloudless.coordinator.wal._syncer",
-        ["cloudless/coordinator/wal/syncer.c"],
-        extra_compile_args=["-std=gnu11", "-O2", "-Wall", "-Wextra", "-fvisibility=hidden"],
-        optional=True,
-    ),
-    Extension(
-        "cloudless.coordinator.rpc.http2._http2",
-        ["cloudless/coordinator/rpc/http2/http2.c"],
-        libraries=["dl"],
-        extra_compile_args=["-std=gnu11", "-O2", "-Wall", "-Wextra", "-fvisibility=hidden"],
-        optional=True,
-    ),
-    Extension(
-        "cloudless.api.v1._codec",
-        [
-            "cloudless/api/v1/codec.c",
-            "cloudless/api/v1/codec_append.c",
-            "cloudless/api/v1/codec_read.c",
-            "cloudless/api/v1/codec_write.c",
-        ],
-        depends=["cloudless/api/v1/codec.h"],
-        extra_compile_args=["-std=gnu11", "-O2", "-Wall", "-Wextra", "-fvisibility=hidden"],
-        optional=True,
-    ),
-]
+ROOT = Path(__file__).parent
+RELEASE = ROOT / "cloudless/release"
+EXTENSIONS = [Extension(**each, optional=True) for each in runpy.run_path(str(RELEASE / "extensions.py"))["EXTENSIONS"]]
+
+
+class BuildWithCarriedFiles(build_py):
+    def run(self) -> None:
+        super().run()
+        if self.editable_mode:
+            return
+        for name, source in runpy.run_path(str(RELEASE / "checkout.py"))["carried_files"](ROOT).items():
+            target = Path(self.build_lib, name)
+            target.parent.mkdir(parents=True, exist_ok=True)
+            target.write_bytes(source.read_bytes())
+
 
 if __name__ == "__main__":
-    setup(ext_modules=EXTENSIONS)
+    setup(ext_modules=EXTENSIONS, cmdclass={"build_py": BuildWithCarriedFiles})

@@ -26,7 +26,7 @@ jobs:
       - id: refresh
         run: |
           PYTHON=python scripts/refresh-constraints
-          echo "pins=$(tar -cz constraints/constraints.txt constraints/conda.json | base64 -w0)" >>"$GITHUB_OUTPUT"
+          echo "pins=$(tar -cz constraints/constraints.txt constraints/bundle.json | base64 -w0)" >>"$GITHUB_OUTPUT"
 
   propose:
     needs: resolve
@@ -43,7 +43,7 @@ jobs:
           PINS: ${{ needs.resolve.outputs.pins }}
           BRANCH: update-python-pins
         run: |
-          for file in constraints/constraints.txt constraints/conda.json; do base64 -d <<<"$PINS" | tar -xzO "$file" >"$file"; done
+          for file in constraints/constraints.txt constraints/bundle.json; do base64 -d <<<"$PINS" | tar -xzO "$file" >"$file"; done
           if git diff --quiet; then exit 0; fi
           git switch -c "$BRANCH"
           git -c user.name='github-actions[bot]' -c user.email='41898282+github-actions[bot]@users.noreply.github.com' \

@@ -6,14 +6,14 @@ import argparse
 import sys
 from pathlib import Path
 
-from cloudless.errors import CloudlessError, FailedPrecondition
-from cloudless.release import checkout, metadata, signing
+from cloudless.errors import CloudlessError
+from cloudless.release import building, checkout, metadata, signing
 
 
 def main(arguments: list[str] | None = None) -> int:
     parser = argparse.ArgumentParser(prog="python -m cloudless.release", description=__doc__)
     commands = parser.add_subparsers(required=True, metavar="COMMAND")
-    build = commands.add_parser("build", help="build and sign a release of this checkout, and print its directory")
+    build = commands.add_parser("build", help="build and sign a release of this program, and print its directory")
     build.add_argument("architectures", nargs="*", metavar="ARCHITECTURE", help="amd64 or arm64; default: both")
     build.set_defaults(run=_build)
     verify = commands.add_parser("verify", help="check a release's signature and files")
@@ -38,9 +38,8 @@ def main(arguments: list[str] | None = None) -> int:
 
 
 def _build(options: argparse.Namespace) -> Path:
-    if (root := checkout.find()) is None:
-        raise FailedPrecondition("this installation has no sources", remedy="run `make release` in a checkout")
-    return checkout.ensure_release(root, options.architectures or metadata.ARCHITECTURES, _report, sdist=True)
+    architectures = options.architectures or metadata.ARCHITECTURES
+    return building.ensure_release(architectures, _report, sdist=checkout.find() is not None)
 
 
 def _verify(options: argparse.Namespace) -> str:

@@ -31,6 +31,7 @@ if TYPE_CHECKING:
 ROOT: Final = "root.json"
 TARGETS: Final = "targets.json"
 INSTALLER: Final = "install"
+LIGHT: Final = "light"  # a release with this file was quick to build, and has no C extensions
 PINNED_ROOT: Final = Path("/etc/cloudless/release-root.json")
 ARCHITECTURES: Final = ("amd64", "arm64")
 FIELD: Final = "x-cloudless"  # the signed field of `targets.json` that describes the release

@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from cloudless.release import checkout, metadata
+from cloudless.release import building, metadata
 from cloudless.testing.fixtures import fleet as hosts
 from cloudless.testing.fixtures.fleet import PASSWORD, Fleet
 from cloudless.testing.waiting import until
@@ -24,7 +24,7 @@ IDENTITY = "/var/lib/cloudless/agent/identity"
 @pytest.fixture(scope="module")
 def fleet(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Fleet]:
     assert not hosts.missing()
-    release = checkout.ensure_release(checkout.find(), [metadata.this_architecture()], progress=print)
+    release = building.ensure_release([metadata.this_architecture()], progress=print)
     with hosts.fresh_hosts(tmp_path_factory.mktemp("fleet"), nat=False) as started:
         # For the build: the key and the cache of this user.
         started.environment = {**os.environ, **started.environment, "HOME": str(Path.home())}
@@ -63,7 +63,7 @@ def test_a_clone_becomes_a_new_node_with_one_command(fleet: Fleet) -> None:
 
 def test_the_procedure_for_a_stolen_laptop(fleet: Fleet, tmp_path: Path) -> None:
     stolen = str(shutil.move(fleet.environment["CLOUDLESS_CONFIG"], tmp_path / "stolen.yaml"))
-    old_release = checkout.ensure_release(checkout.find(), [metadata.this_architecture()])
+    old_release = building.ensure_release([metadata.this_architecture()])
     fleet.environment["CLOUDLESS_RELEASE_KEY"] = str(tmp_path / "new-key.json")
 
     issued = fleet["vps"].run("cloudlessctl", "cluster", "admin-context", "--output", "-").stdout

@@ -16,7 +16,7 @@ from pathlib import Path
 import httpx
 import pytest
 
-from cloudless.release import checkout, metadata
+from cloudless.release import building, checkout, metadata
 from cloudless.testing import releases
 from cloudless.testing.fixtures import fleet as hosts
 from cloudless.testing.fixtures import mirror
@@ -42,7 +42,7 @@ FIREWALL = "table inet closed { chain in { type filter hook input priority 0; tc
 @pytest.fixture(scope="module")
 def release() -> Path:
     """The one that `machine init` finds in this checkout."""
-    return checkout.ensure_release(checkout.find(), [metadata.this_architecture()], progress=print)
+    return building.ensure_release([metadata.this_architecture()], progress=print)
 
 
 @pytest.fixture(scope="module")

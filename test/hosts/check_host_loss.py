@@ -20,7 +20,7 @@ from typing import Any
 
 import pytest
 
-from cloudless.release import checkout, metadata
+from cloudless.release import building, metadata
 from cloudless.testing import waiting
 from cloudless.testing.fixtures import fleet as hosts
 from cloudless.testing.fixtures.fleet import PASSWORD, Fleet
@@ -126,7 +126,7 @@ def postgres(directory: Path) -> RemoteImage:
 @pytest.fixture(scope="module")
 def home(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Home]:
     assert not hosts.missing()
-    release = checkout.ensure_release(checkout.find(), [metadata.this_architecture()], progress=print)
+    release = building.ensure_release([metadata.this_architecture()], progress=print)
     messages: list[str] = []
 
     class Webhook(http.server.BaseHTTPRequestHandler):

@@ -18,7 +18,7 @@ import httpx
 import pytest
 
 from cloudless.core import offline_boot
-from cloudless.release import checkout, metadata
+from cloudless.release import building, metadata
 from cloudless.testing import power_cuts, waiting
 from cloudless.testing.fixtures import fleet as hosts
 from cloudless.testing.fixtures.fleet import HOSTS, PASSWORD, Fleet
@@ -200,7 +200,7 @@ class House:
 @pytest.fixture(scope="module", params=[1, 3], ids=["one", "three"])
 def house(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[House]:
     assert not hosts.missing()
-    release = checkout.ensure_release(checkout.find(), [metadata.this_architecture()], progress=print)
+    release = building.ensure_release([metadata.this_architecture()], progress=print)
     with hosts.fresh_hosts(tmp_path_factory.mktemp("fleet"), nat=False) as fleet:
         with ExitStack() as stack:  # no boot has the registry
             registry = DebianRegistry(tmp_path_factory.mktemp("registry"), tls=True, host=fleet.net.gateway)

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from cloudless.release import checkout, metadata, signing
+from cloudless.release import building, metadata, signing
 from cloudless.testing.releases import variant
 
 pytestmark = pytest.mark.timeout(1800)
@@ -46,7 +46,7 @@ def output(*command, **options):
 def built():
     with pytest.MonkeyPatch.context() as patch:
         patch.setenv("CLOUDLESS_RELEASE_KEY", str(ROOT / "build/hosts/release-key.json"))
-        yield checkout.ensure_release(ROOT, metadata.ARCHITECTURES, print, sdist=True)
+        yield building.ensure_release(metadata.ARCHITECTURES, print, sdist=True)
 
 
 @pytest.fixture(scope="module")
@@ -75,7 +75,7 @@ def test_the_release_is_complete_and_is_reused(built):
         *("-linux-amd64.tar.gz", "-linux-arm64.tar.gz", "-py3-none-any.whl", ".cdx.json", ".tar.gz", "install")
     ]
     output("sha256sum", "-c", "SHA256SUMS", cwd=built)
-    assert checkout.ensure_release(ROOT, ["arm64"]) == built
+    assert building.ensure_release(["arm64"]) == built
 
 
 @pytest.mark.parametrize("architecture", metadata.ARCHITECTURES)

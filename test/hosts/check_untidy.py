@@ -22,7 +22,7 @@ import httpx
 import pytest
 
 from cloudless.dev.image import build_image
-from cloudless.release import checkout, metadata
+from cloudless.release import building, metadata
 from cloudless.testing.fixtures import fleet as hosts
 from cloudless.testing.fixtures import mirror
 from cloudless.testing.fixtures.fleet import PASSWORD, Fleet
@@ -94,7 +94,7 @@ DISK = "/var/lib/cloudless/agent/logs/disk"
 @pytest.fixture(scope="module")
 def fleet(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Fleet]:
     assert not hosts.missing()
-    checkout.ensure_release(checkout.find(), [metadata.this_architecture()], progress=print)
+    building.ensure_release([metadata.this_architecture()], progress=print)
     kinds, lans = {"vps": ONE_TO_ONE, "pi": RESTRICTED}, {"vps": "10.160.0", "pi": "10.192.9"}
     with Underlay(hosts.HOSTS) as net, Routers(net, kinds, lans) as routers, ExitStack() as stack:
         fleet = Fleet(tmp_path_factory.mktemp("fleet"), net, routers, {"vps": DEBIAN_13 / "root"})

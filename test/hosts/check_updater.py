@@ -16,7 +16,7 @@ import pytest
 
 from cloudless.core.model import UpgradeResult
 from cloudless.dev.image import build_image
-from cloudless.release import checkout, metadata, signing
+from cloudless.release import building, metadata, signing
 from cloudless.release.installation import Record
 from cloudless.testing import devices, power_cuts, waiting
 from cloudless.testing.fixtures.fleet import Fleet, fresh_hosts, missing
@@ -122,7 +122,7 @@ class Hosts:
     def __init__(self, fleet: Fleet, directory: Path) -> None:
         self.fleet, self._directory, self._numbers = fleet, directory, itertools.count()
         self.key = new_key(directory)
-        built = checkout.ensure_release(checkout.find(), [metadata.this_architecture()], progress=print)
+        built = building.ensure_release([metadata.this_architecture()], progress=print)
         self.first = self.signed_again(built)
 
     def new_directory(self) -> Path:

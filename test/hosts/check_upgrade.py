@@ -17,7 +17,7 @@ import httpx
 import pytest
 
 from cloudless.coordinator.core.schemas import SCHEMA
-from cloudless.release import checkout, metadata, signing
+from cloudless.release import building, metadata, signing
 from cloudless.testing import last_release, releases, waiting
 from cloudless.testing.fixtures import fleet as hosts
 from cloudless.testing.fixtures.fleet import Fleet
@@ -56,7 +56,7 @@ ROOT = Path(__file__).parents[2]
 
 @pytest.fixture(scope="module")
 def release() -> Path:
-    return checkout.ensure_release(ROOT, [metadata.this_architecture()], progress=print)
+    return building.ensure_release([metadata.this_architecture()], progress=print)
 
 
 @pytest.fixture(scope="module")

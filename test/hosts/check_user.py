@@ -19,7 +19,7 @@ import pytest
 import wasmtime
 
 from cloudless.dev.image import build_image
-from cloudless.release import checkout, metadata, parts, signing
+from cloudless.release import building, metadata, parts, signing
 from cloudless.testing import releases, waiting
 from cloudless.testing.fixtures import fleet as hosts
 from cloudless.testing.fixtures.fleet import Fleet
@@ -71,7 +71,7 @@ def as_user(fleet: Fleet, name: str, script: str) -> str:
 
 @pytest.fixture(scope="module")
 def release() -> Path:
-    return checkout.ensure_release(ROOT, [metadata.this_architecture()], progress=print)
+    return building.ensure_release([metadata.this_architecture()], progress=print)
 
 
 @pytest.fixture(scope="module")

@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from cloudless.release import checkout, metadata
+from cloudless.release import building, metadata
 from cloudless.testing import installed, last_release
 from cloudless.testing.fabric import require_containerd
 from cloudless.testing.fixtures import booted
@@ -275,7 +275,7 @@ chmod 755 /usr/local/bin/ssh
 
 
 def test_one_command_makes_the_last_release_from_source_upgradable(machine: Machine) -> None:
-    release = checkout.ensure_release(ROOT, [metadata.this_architecture()])
+    release = building.ensure_release([metadata.this_architecture()])
     there = f"/srv/cloudless/{release.relative_to(ROOT.resolve())}"
     machine.environment |= RESOLVED
     subprocess.run(["git", "archive", "-o", "build/last-release.tar", last_release.V0_1.commit], cwd=ROOT, check=True)
@@ -299,7 +299,7 @@ def test_one_command_makes_the_last_release_from_source_upgradable(machine: Mach
 
 
 def test_one_command_recovers_a_fabric_on_a_surviving_node(machine: Machine) -> None:
-    release = checkout.ensure_release(ROOT, [metadata.this_architecture()])
+    release = building.ensure_release([metadata.this_architecture()])
     there = f"/srv/cloudless/{release.relative_to(ROOT.resolve())}"
     machine.run("sh", "-c", OWN_SSH, "sh", there, metadata.this_architecture())
     ctl = "/var/tmp/cli/bin/cloudlessctl"

@@ -11,14 +11,13 @@ from cloudless.ctl.commands.machine.ssh import Remote
 from cloudless.ctl.commands.machine.survey import Survey
 from cloudless.ctl.commands.upgrade import upload
 from cloudless.ctl.output.progress import Progress
-from cloudless.errors import FailedPrecondition
-from cloudless.release import checkout, metadata
+from cloudless.release import building, metadata
 
 _INSTALLED: Final = "/opt/cloudless/current"
 
 
 class Installation:
-    """The release is `given`, else the one that the machine has, else the fabric's, else one of this checkout.
+    """The release is `given`, else the one that the machine has, else the fabric's, else one of this program.
     `scratch` is an empty local directory. `allowances` are flags of the installer; they ask for another release than
     the machine's."""
 
@@ -93,14 +92,8 @@ class Installation:
             self._app.note(f"downloading release {of_fabric.version} from the fabric")
             upload.download(self._app, of_fabric, self._scratch, architecture)
             self._local = self._scratch
-        elif (root := checkout.find()) is not None:
+        else:
             if from_fabric and "--replace-key" not in self._allowances:
                 upload.require_key(self._app)
-            self._local = checkout.ensure_release(root, [architecture], progress=self._app.note)
-        else:
-            raise FailedPrecondition(
-                f"there is no release for {architecture} to install",
-                reason="ReleaseMissing",
-                remedy="pass --release DIR, or run cloudlessctl from a source checkout; see docs/upgrades.md",
-            )
+            self._local = building.ensure_release([architecture], progress=self._app.note)
         return self._local

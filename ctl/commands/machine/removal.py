@@ -237,8 +237,7 @@ def confirm(app: App, losses: Sequence[str], *, yes: bool) -> None:
 
 
 def _own_installer() -> Path | None:
-    root = checkout.find()
-    path = root / "deployments/install" if root else Path(sys.prefix, metadata.INSTALLER)
+    path = checkout.beside("deployments/install")
     return path if path.is_file() else None
 
 

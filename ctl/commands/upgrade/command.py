@@ -17,7 +17,7 @@ from cloudless.ctl.cli.tree import command
 from cloudless.ctl.commands.upgrade import report
 from cloudless.ctl.commands.upgrade.upload import checked, require_key, upload
 from cloudless.errors import FailedPrecondition, NotFound
-from cloudless.release import checkout, metadata
+from cloudless.release import building, metadata
 
 
 @command("upgrade")
@@ -39,7 +39,7 @@ def upgrade(
 ) -> None:
     """Upgrade the coordinators and nodes to a release.
 
-    RELEASE is the directory of a signed release; in a checkout, the default is a release built from it. The fabric
+    RELEASE is the directory of a signed release; by default, this cloudlessctl builds one of itself. The fabric
     takes a backup, then upgrades the coordinators one at a time, one node, and the others in batches. Replicas keep
     running. A machine on which the release fails rolls back, and the upgrade stops. Offline nodes follow later.
 
@@ -116,9 +116,7 @@ def _confirm(app: App, format: str) -> None:
 
 
 def _build(app: App) -> Path:
-    """A release of the checkout, for every architecture in the fabric."""
-    if (root := checkout.find()) is None:
-        raise usage("this cloudlessctl does not run from a checkout, so it cannot build a release", "give RELEASE")
+    """A release of this program, for every architecture in the fabric."""
     require_key(app)
     used = rpc.GetUpgrade(app.client, pb.GetUpgradeRequest(omit_machines=True)).architectures
-    return checkout.ensure_release(root, used or metadata.ARCHITECTURES, app.note)
+    return building.ensure_release(used or metadata.ARCHITECTURES, app.note)

@@ -13,7 +13,7 @@ from packaging.utils import canonicalize_name
 from cloudless.release.checkout import package_files
 
 ROOT = Path(__file__).parents[3]
-# The tools of `make release` have a virtual environment of their own.
+# The tools of `make release` are not installed here.
 TOOLS = {
     "cyclonedx": "cyclonedx-python-lib",
     "elftools": "pyelftools",
@@ -40,7 +40,7 @@ def test_every_import_is_declared():
     declared = {canonicalize_name(Requirement(each).name) for each in (*project["dependencies"], *extras)}
     providers = {**metadata.packages_distributions(), **{name: [tool] for name, tool in (TOOLS | UNINSTALLED).items()}}
     # The runtime of DAG files runs in their image, with Airflow's packages.
-    files = [file for file in package_files(ROOT) if file.endswith(".py") and "/airflow_runtime/" not in file]
+    files = [file for file in package_files() if file.endswith(".py") and "/airflow_runtime/" not in file]
     found = {name: file for file in files for name in imported(ROOT / file)}
     assert {"grpc", "botocore", "josepy"} <= set(found)
     undeclared = {

@@ -113,7 +113,7 @@ def test_an_allowance_replaces_the_installed_release(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, allowances: list[str], *, copied: bool
 ) -> None:
     releases.tiny_release(tmp_path / "release", releases.new_key(tmp_path))
-    monkeypatch.setattr(installation.checkout, "ensure_release", lambda *_, **__: tmp_path / "release")
+    monkeypatch.setattr(installation.building, "ensure_release", lambda *_, **__: tmp_path / "release")
     remote, machine = Mock(directory="/copy"), Survey(signed="yes", processor="x86_64")
     target = installation.Installation(Mock(), remote, machine, given=None, scratch=tmp_path, allowances=allowances)
     target.prepare(from_fabric=False)
@@ -150,7 +150,7 @@ def test_no_second_key_is_generated_for_a_fabric(tmp_path: Path, monkeypatch: py
     app = with_releases(release_pb2.Release(current_index=1))
     upload.require_key(with_releases())
     target = installation.Installation(app, Mock(), Survey(), given=None, scratch=tmp_path, allowances=[])
-    monkeypatch.setattr(installation.checkout, "ensure_release", Mock(side_effect=AssertionError))
+    monkeypatch.setattr(installation.building, "ensure_release", Mock(side_effect=AssertionError))
     with pytest.raises(FailedPrecondition, match="release key is not in"):
         target.prepare(from_fabric=True)
     (tmp_path / "key.json").touch()

@@ -1,0 +1,110 @@
+"""Fetches and runs the tools that only a release for servers needs: Zig as the C compiler, setuptools and CycloneDX."""
+
+from __future__ import annotations
+
+import hashlib
+import os
+import re
+import shutil
+import subprocess
+import sys
+import tomllib
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from functools import cached_property
+from pathlib import Path
+from typing import Final
+
+import msgspec
+
+from cloudless.errors import FailedPrecondition
+from cloudless.release import checkout
+from cloudless.release.builder import packages
+from cloudless.release.builder.packages import GLIBC, MACHINES, PACKAGES, PYTHON, Member
+from cloudless.release.extensions import EXTENSIONS
+
+_TOOLS: Final = ("ziglang", "setuptools", "cyclonedx-python-lib", "packageurl-python")  # of the extra `release`
+_BUILD: Final = "import sys, setuptools.build_meta as backend; getattr(backend, sys.argv[1])(sys.argv[2])"
+_TOOLS_KEPT: Final = 3
+
+
+def run(command: Sequence[str | Path], *, cwd: Path, environment: Mapping[str, str] = {}, stdin: bytes = b"") -> bytes:
+    """Returns the command's output. Raises FailedPrecondition (BuildFailed) with the end of its messages."""
+    done = subprocess.run(command, cwd=cwd, env={**os.environ, **environment}, input=stdin, capture_output=True)
+    if done.returncode:
+        raise FailedPrecondition(
+            "cannot build the release:\n" + "\n".join(done.stderr.decode(errors="replace").splitlines()[-15:]),
+            reason="BuildFailed",
+            remedy="the first build needs access to PyPI and conda-forge, and 2 GB of disk",
+        )
+    return done.stdout
+
+
+class Tools:
+    """Each tool is fetched on first use. Every method can raise FailedPrecondition (BuildFailed) or OSError."""
+
+    def __init__(self, *, cache: Path, scratch: Path, progress: Callable[[str], None]) -> None:
+        self._cache, self._scratch, self._progress = cache, scratch, progress
+
+    def extensions(self, architecture: str, headers: Path) -> list[Member]:
+        """Compiles the parts in C. Unlike setuptools, this fails if one does not compile."""
+        self._progress(f"Compiling the C extensions for {architecture}")
+        machine, output, compiled = MACHINES[architecture], self._scratch / "extension.so", []
+        for extension in EXTENSIONS:
+            arguments = ["-m", "ziglang", "cc", f"--target={machine}-linux-gnu.{GLIBC}", f"-I{headers}"]
+            # Zig defines NDEBUG when it optimises, as setuptools does. The other two flags are CPython's.
+            arguments += ["-shared", "-fPIC", "-s", "-fno-strict-overflow", "-fstack-protector-strong"]
+            arguments += [*extension["extra_compile_args"], *extension["sources"], "-o", str(output)]
+            self._run(
+                *arguments, *(f"-l{name}" for name in extension.get("libraries", ())), cwd=checkout.PACKAGE.parent
+            )
+            name = f"{extension['name'].replace('.', '/')}.cpython-{PYTHON.replace('.', '')}-{machine}-linux-gnu.so"
+            compiled.append(Member(f"{PACKAGES}/{name}", output.read_bytes(), executable=True))
+        return compiled
+
+    def wheel(self, directory: Path) -> None:
+        """Builds the wheel in a directory. Without setup.py it has no C extensions, and installs on every system."""
+        self._progress("Building the wheel")
+        source = self._scratch / "source"
+        beside = {name: checkout.beside(name) for name in ("pyproject.toml", "README.md", "LICENSE")}
+        for name, path in (checkout.package_files() | beside).items():
+            packages.write(Member(name, path.read_bytes()), source)
+        self._run("-c", _BUILD, "build_wheel", str(directory), cwd=source)
+
+    def sdist(self, root: Path, directory: Path) -> None:
+        self._progress("Building the source distribution")
+        self._run("-c", _BUILD, "build_sdist", str(directory), cwd=root)
+
+    def sbom(self, version: str, architectures: Iterable[str]) -> bytes:
+        pins = msgspec.json.encode({each: packages.pins(each) for each in architectures})
+        return self._run(str(Path(__file__).with_name("sbom.py")), version, cwd=self._scratch, stdin=pins)
+
+    def python(self) -> list[str]:
+        """The command of some CPython of the bundles' version, which uv finds or fetches."""
+        return [str(self._uv), "--system-certs", "run", "--no-project", f"--python={PYTHON}", "python"]
+
+    @cached_property
+    def _uv(self) -> Path:
+        return self._installed(["uv"]) / "bin/uv"
+
+    def _run(self, *arguments: str, cwd: Path, stdin: bytes = b"") -> bytes:
+        environment = {f"ZIG_{each}_CACHE_DIR": str(self._cache / "zig") for each in ("GLOBAL", "LOCAL")}
+        environment["PYTHONPATH"] = str(self._installed(_TOOLS))
+        return run([sys.executable, "-P", "-S", *arguments], cwd=cwd, environment=environment, stdin=stdin)
+
+    def _installed(self, names: Sequence[str]) -> Path:
+        """A directory with these tools at their pinned versions. A virtual environment would need ensurepip."""
+        extra = tomllib.loads(checkout.beside("pyproject.toml").read_text())["project"]["optional-dependencies"]
+        tools = [each for each in extra["release"] if re.split("[<>=]", each)[0] in names]
+        constraints = checkout.beside("constraints/constraints.txt")
+        pinned = [pin for pin in constraints.read_text().splitlines() if pin.partition("=")[0] in names]
+        digest = hashlib.sha256(repr((tools, pinned, sys.version)).encode()).hexdigest()
+        directory = self._cache / f"tools-{digest[:16]}"
+        if not directory.exists():
+            self._progress("Fetching the build tools")
+            install = [sys.executable, "-I", "-m", "pip", "install", "--no-compile", "--no-cache-dir"]
+            run([*install, f"--target={self._scratch / 'tools'}", "-c", constraints, *tools], cwd=self._scratch)
+            for old in sorted(self._cache.glob("tools-*"), key=os.path.getmtime, reverse=True)[_TOOLS_KEPT - 1 :]:
+                shutil.rmtree(old, ignore_errors=True)
+            (self._scratch / "tools").rename(directory)
+        directory.touch()
+        return directory
