@@ -11,6 +11,7 @@ from functools import cache
 from pathlib import Path
 from typing import Final
 
+MOVED_FILE: Final = "moved"  # in the data directory of a coordinator that has moved away: its successor's addresses
 _NETWORK_FILE_SYSTEMS: Final = frozenset(
     {"nfs", "nfs4", "cifs", "smb3", "ceph", "fuse.glusterfs", "fuse.sshfs", "fuse.rclone", "fuse.s3fs"}
 )

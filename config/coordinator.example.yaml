@@ -9,6 +9,14 @@ admin_context: ""
 # File with a token from `cloudlessctl cluster add`, to join that fabric; used only while data_dir is empty.
 join_token_file: ""
 
+joining:
+  # The fabric's only coordinator, which hands everything over to this one and stops.
+  replaces: ""
+  # Addresses of the fabric's enrolment listener to try first, such as a tunnel.
+  enroll: []
+  # Addresses of its mTLS listener to try first.
+  api: []
+
 listen:
   # mTLS listener for users, programs and agents.
   api: "0.0.0.0:8443"

@@ -29,7 +29,7 @@ from cloudless.coordinator.access.secrets.key_controller import KeyController
 from cloudless.coordinator.backup import fence, restore
 from cloudless.coordinator.backup.schedule import ScheduledBackups
 from cloudless.coordinator.bootstrap import Identity
-from cloudless.coordinator.cluster import clone_detection, join, membership
+from cloudless.coordinator.cluster import clone_detection, join, membership, move
 from cloudless.coordinator.cluster.addresses import Directory
 from cloudless.coordinator.cluster.administrators import AdministratorsFile
 from cloudless.coordinator.cluster.ca_renewal import IssuerRenewer
@@ -60,6 +60,7 @@ from cloudless.coordinator.rpc.server import RpcServer
 from cloudless.coordinator.sessions.hub import SessionHub
 from cloudless.coordinator.storage.holders import rules as storage_rules
 from cloudless.coordinator.store.store import Store
+from cloudless.coordinator.usage import copies as usage_copies
 from cloudless.coordinator.usage.collector import UsageCollector
 from cloudless.coordinator.usage.history import UsageHistory
 from cloudless.coordinator.wal.machine import FabricMachine
@@ -133,6 +134,7 @@ class Coordinator:
         listen_file = config.data_dir / LISTEN_FILE
         listen_file.unlink(missing_ok=True)
         join.check_id(config)
+        move.refuse_moved(config.data_dir)
         await clone_detection.refuse_second(config)
         restored = await asyncio.to_thread(restore.restore_if_asked, config)
         fence.refuse_superseded(config.data_dir)
@@ -211,6 +213,7 @@ class Coordinator:
             take_backup=backups.take_now,
             supersede=fenced.supersede,
             left_behind=caller.left_behind,
+            expect_nodes=caller.expect,
             recovery=lambda: shipper.status(),
             audit_recorder=recorder,
             audit_checkpoints=checkpoints,
@@ -309,6 +312,16 @@ class Coordinator:
                 ),
                 "standing",
             )
+        if config.store.engine == "raft":
+            mover = move.Mover(
+                store,
+                backend.move,
+                config.data_dir,
+                send=peers.bequeath,
+                usage=lambda: usage_copies.parts(self.usage_history, start_minute=0),
+                node_addresses=caller.contacts,
+            )
+            self._run(mover.run(), "move")
         if restored is not None:
             self._run(self._after_restore(restored), "restore")
         self._run(self._back_up(backups), "scheduled-backups")
@@ -476,7 +489,9 @@ class Coordinator:
             if isinstance(error, CloudlessError):
                 # A failed store also ends the loops that watch it. Its own error decides the exit status.
                 if error.reason == "StoreClosed" and self.store.failure is not None:
-                    raise self.store.failure
+                    error = self.store.failure
+                if error.reason in ("MemberRemoved", "CoordinatorRemoved"):
+                    move.note_moved(self.config.data_dir, self.store.status(), self.store.snapshot.state)
                 raise error
             raise Internal(f"{task.get_name()} ended: {error!r}") from error
 

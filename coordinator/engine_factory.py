@@ -86,6 +86,7 @@ async def _raft(wiring: EngineInputs) -> PreparedEngine:
         trust_domain=wiring.identity.authority.trust_domain,
         cluster_id=cluster_id,
         clock=wiring.clock,
+        successor=lambda: opened[0].state.configuration.successor if opened else "",
         on_refused=lambda refusal: wiring.refusals.refused(
             peer=refusal.peer, who=refusal.certificate or refusal.claimed, reason=refusal.reason, detail=refusal.detail
         ),

@@ -45,6 +45,17 @@ class CoordinatorListen:
 
 
 @dataclasses.dataclass(frozen=True)
+class JoiningConfig:
+    """Written by `cloudlessctl machine move`, and used only until this coordinator has joined."""
+
+    replaces: str = setting("", "The fabric's only coordinator, which hands everything over to this one and stops.")
+    enroll: tuple[str, ...] = setting(
+        (), "Addresses of the fabric's enrolment listener to try first, such as a tunnel.", kinds.DIALLED
+    )
+    api: tuple[str, ...] = setting((), "Addresses of its mTLS listener to try first.", kinds.DIALLED)
+
+
+@dataclasses.dataclass(frozen=True)
 class IdentityConfig:
     trust_domain: str = setting(
         "",
@@ -304,6 +315,7 @@ class CoordinatorConfig:
         "File with a token from `cloudlessctl cluster add`, to join that fabric; used only while data_dir is empty.",
         kinds.FILE,
     )
+    joining: JoiningConfig = JoiningConfig()
     listen: CoordinatorListen = CoordinatorListen()
     identity: IdentityConfig = IdentityConfig()
     store: StoreConfig = StoreConfig()

@@ -58,6 +58,14 @@ def _pairs(text: str) -> dict[str, str]:
     return pairs
 
 
+def in_file(leaf: Leaf, value: Any) -> Any:
+    """A setting's value in the form that a settings file takes, made of JSON's types."""
+    for ending, (_, write) in QUANTITIES.items():
+        if leaf.attributes[-1].endswith(ending):
+            return write(value)
+    return list(value) if isinstance(value, tuple) else value
+
+
 def show(leaf: Leaf) -> str:
     """The default of a setting, as a flag takes it."""
     for ending, (_, write) in QUANTITIES.items():

@@ -201,7 +201,7 @@ async def join_if_asked(config: CoordinatorConfig, clock: Clock, *, jitter: Call
     plan, credentials = await _admission(config, clock, jitter)
     files = await _retry(
         "join.identity_not_fetched",
-        lambda: _fetch_identity(plan.coordinators, credentials),
+        lambda: _fetch_identity((*config.joining.api, *plan.coordinators), credentials),
         of=config.id,
         jitter=jitter,
     )
@@ -269,7 +269,11 @@ async def _ask_to_join(config: CoordinatorConfig, token: str, claims: TokenClaim
         version=version(),
         log_schema=SCHEMA,
     )
-    answer, root_pem = await ask_endpoints(claims, lambda stub, options: stub.JoinCoordinator(request, **options))
+    answer, root_pem = await ask_endpoints(
+        claims,
+        lambda stub, options: stub.JoinCoordinator(request, **options),
+        endpoints=(*config.joining.enroll, *claims.endpoints),
+    )
     if answer.store_engine != config.store.engine:
         raise InvalidArgument(
             f"the fabric's engine is {answer.store_engine}, but store.engine is {config.store.engine}",
@@ -362,15 +366,17 @@ async def become_learner(
     credentials: Callable[[], Credentials],
     *,
     member_address: str,
+    replaces: str,
     jitter: Callable[[], float],
 ) -> None:
-    """Asks the other coordinators to add this coordinator as a learner, until any of them confirms.
+    """Asks the other coordinators to add this coordinator as a learner, until any of them confirms. With `replaces`,
+    it asks to be the successor of that member.
 
     Raises their permanent errors: Unauthenticated (CoordinatorRemoved), PermissionDenied, FailedPrecondition.
     """
     await _retry(
         "join.not_added_yet",
-        lambda: _add(addresses(), credentials(), member_address),
+        lambda: _add(addresses(), credentials(), member_address, replaces),
         of=member_address,
         jitter=jitter,
         also=("ChangeUnderWay",),
@@ -425,8 +431,8 @@ def _removed(error: CloudlessError) -> FailedPrecondition:
     )
 
 
-async def _add(addresses: Iterable[str], credentials: Credentials, member_address: str) -> Any:
-    request = member_pb2.AddLearnerRequest(member_address=member_address)
+async def _add(addresses: Iterable[str], credentials: Credentials, member_address: str, replaces: str = "") -> Any:
+    request = member_pb2.AddLearnerRequest(member_address=member_address, replaces=replaces)
     return await first_answer(addresses, credentials, lambda stub, options: stub.AddLearner(request, **options))
 
 

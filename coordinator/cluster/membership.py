@@ -12,6 +12,7 @@ from typing import Any, Final
 import structlog
 
 from cloudless.aio.clock import Clock
+from cloudless.aio.tasks import cancel_all
 from cloudless.config import CoordinatorConfig
 from cloudless.coordinator.cluster import clone_detection, join
 from cloudless.coordinator.cluster.addresses import Directory
@@ -48,14 +49,24 @@ async def keep(
         return [address for other in directory.others() for address in other.api_addresses]
 
     if (plan := join.under_way(config)) is not None:
+        # Once it is ready, the local log lists this coordinator as a member. That also ends the asking: after a
+        # restart, the others may reach this coordinator although it no longer reaches them.
+        ready = asyncio.create_task(presence.wait_ready())
+        tasks = [ready]
         if directory.own_member:  # otherwise the engine does not manage members
-            await join.become_learner(
-                lambda: [*elsewhere(), *plan.coordinators],
+            asking = join.become_learner(
+                lambda: [*config.joining.api, *elsewhere(), *plan.coordinators],
                 credentials,
                 member_address=directory.own_member,
+                replaces=config.joining.replaces,
                 jitter=jitter,
             )
-        await presence.wait_ready()  # the local log then lists this coordinator as a member
+            tasks.append(asyncio.create_task(asking))
+        try:
+            await next(asyncio.as_completed(tasks))
+            await ready
+        finally:
+            await cancel_all(tasks)
         await asyncio.to_thread(join.remember_others, config, elsewhere() or plan.coordinators)
         join.completed(config)
     kept = join.remembered_others(config)

@@ -52,12 +52,13 @@ class Caller:
             self._contacts[node_id] = Contact(host, port if 0 < port <= _PORT_MAX else 0, self._here)
             self._changed.set()
 
-    def expect(self, contacts: Mapping[str, str]) -> None:
-        """Takes the addresses (host:port, by node id) that a recovery copy has from the former coordinators."""
+    def expect(self, contacts: Mapping[str, str], *, through: str = "") -> None:
+        """Takes the addresses (host:port, by node id) that former coordinators knew. `through` is the address at which
+        the nodes reached those, if it is known."""
         for name, address in contacts.items():
             with contextlib.suppress(ValueError):
                 host, port = ip_address(choice.host_of(address)), int(address.rpartition(":")[2])
-                self._contacts.setdefault(name, Contact(str(host), port & _PORT_MAX, ""))
+                self._contacts.setdefault(name, Contact(str(host), port & _PORT_MAX, through))
 
     def contacts(self) -> dict[str, str]:
         """Each node's host:port for calls. That of a node on another coordinator is its first overlay endpoint."""

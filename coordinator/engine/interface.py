@@ -52,7 +52,8 @@ class MemberStatus:
 
 @dataclass(frozen=True, slots=True)
 class EngineStatus:
-    """`role`: leader, follower, candidate, learner or removed. `leader`: the known leader's id, or ""."""
+    """`role`: leader, follower, candidate, learner or removed. `leader`: the known leader's id, or "". `successor`: the
+    learner that is to replace the only voter, or the voter that has just done so."""
 
     engine: str
     member: str
@@ -64,6 +65,7 @@ class EngineStatus:
     first_index: int
     last_index: int
     members: tuple[MemberStatus, ...]
+    successor: str = ""
 
 
 class StateHost(Protocol):
@@ -193,11 +195,19 @@ class Membership(Protocol):
     """Membership changes. Any member accepts them and forwards them to the leader. An engine without members of its own
     (single, etcd) raises FailedPrecondition (NotReplicated). All are idempotent.
 
-    Raises FailedPrecondition: ChangeUnderWay, UnknownMember, NotCaughtUp, LastVoter, MajoritySilent, MemberIdUsed;
-    Unavailable.
+    Raises FailedPrecondition: ChangeUnderWay, UnknownMember, NotCaughtUp, LastVoter, MajoritySilent, MemberIdUsed,
+    MoveUnderWay, SeveralMembers; Unavailable.
     """
 
     async def add_learner(self, member: str, address: str) -> None: ...
+    async def add_successor(self, member: str, address: str) -> None:
+        """Adds a learner to a cluster of one member. It is not promoted, but waits for `succeed`."""
+        ...
+
+    async def succeed(self, member: str) -> None:
+        """Makes the successor the only voter, and removes its predecessor, in one step."""
+        ...
+
     async def promote(self, member: str) -> None: ...
     async def remove(self, member: str) -> None: ...
     async def check_removal(self, member: str) -> None:
@@ -216,6 +226,12 @@ class NotReplicated:
         self._engine = engine
 
     async def add_learner(self, member: str, address: str) -> None:
+        raise self._refusal()
+
+    async def add_successor(self, member: str, address: str) -> None:
+        raise self._refusal()
+
+    async def succeed(self, member: str) -> None:
         raise self._refusal()
 
     async def promote(self, member: str) -> None:

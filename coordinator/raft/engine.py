@@ -32,7 +32,7 @@ from cloudless.coordinator.raft.core.events import Compacted
 from cloudless.coordinator.raft.core.model import Role, State, encode_configuration
 from cloudless.coordinator.raft.driver import Driver
 from cloudless.coordinator.raft.link import Transport
-from cloudless.coordinator.raft.membership_changes import CHECK_REMOVAL
+from cloudless.coordinator.raft.membership_changes import ADD_SUCCESSOR, CHECK_REMOVAL
 from cloudless.coordinator.raft.options import RaftOptions
 from cloudless.coordinator.raft.proposals import Proposal, copy_of, leadership_lost, outcome_unknown
 from cloudless.coordinator.raft.recovery import recover
@@ -173,6 +173,7 @@ class RaftEngine:
             first_index=state.log.base_index + 1,
             last_index=state.log.last_index,
             members=tuple(self._member_status(member.id) for member in state.configuration.members),
+            successor=state.configuration.successor,
         )
 
     def _member_status(self, member_id: str) -> MemberStatus:
@@ -254,6 +255,14 @@ class RaftEngine:
     async def add_learner(self, member: str, address: str) -> None:
         self._check_usable()
         await self._driver.changes.change("add", member, address)
+
+    async def add_successor(self, member: str, address: str) -> None:
+        self._check_usable()
+        await self._driver.changes.change(ADD_SUCCESSOR, member, address)
+
+    async def succeed(self, member: str) -> None:
+        self._check_usable()
+        await self._driver.changes.change("succeed", member)
 
     async def promote(self, member: str) -> None:
         self._check_usable()

@@ -46,8 +46,9 @@ class ForwardResponse:
 
 @dataclass(frozen=True, slots=True)
 class ChangeRequest:
-    """`kind`: add, promote, remove, check-removal or transfer; see `engine.interface.Membership`. The kind introduce
-    has no response: it announces that the sender, `member`, is at `address`; see `connections`."""
+    """`kind`: add, add-successor, promote, succeed, remove, check-removal or transfer; see
+    `engine.interface.Membership`. The kind introduce has no response: it announces that the sender, `member`, is at
+    `address`; see `connections`."""
 
     id: int
     kind: str

@@ -97,7 +97,7 @@ class MaintenanceTasks:
         state = driver.state
         if driver.writer.full is not None and len(state.voters) > 1:
             self.hand_over()
-        elif not driver.changes.under_way:
+        elif not driver.changes.under_way and not state.configuration.successor:
             learner = next((m.id for m in state.configuration.members if not m.voter and self._caught_up(m.id)), "")
             if learner:
                 driver.spawn(self._ask("promote", learner))

@@ -7,7 +7,7 @@ from collections.abc import Callable
 from typing import Final
 
 from cloudless.aio.waiting import wait_for_event
-from cloudless.coordinator.raft.core.events import AddLearner, Event, Promote, Remove, Transfer
+from cloudless.coordinator.raft.core.events import AddLearner, Event, Promote, Remove, Succeed, Transfer
 from cloudless.coordinator.raft.core.membership import UNCONFIRMED
 from cloudless.coordinator.raft.core.model import Member
 from cloudless.coordinator.raft.link import AnyMessage, ChangeRequest, ChangeResponse
@@ -21,6 +21,7 @@ ANSWER_S: Final = 5.0  # a request without a response after this long is conside
 PAUSE_S: Final = 0.05
 NEW_LEADER_S: Final = 2.0  # how long to wait to hear from the new leader after a transfer
 CHECK_REMOVAL: Final = "check-removal"  # an older leader answers UnknownMember, which counts as approval
+ADD_SUCCESSOR: Final = "add-successor"
 
 _REFUSALS: Final = {
     "ChangeUnderWay": (
@@ -42,6 +43,14 @@ _REFUSALS: Final = {
     "MajoritySilent": (
         "without {member!r}, most of the remaining coordinators would be unreachable, and the fabric would lose quorum",
         "first remove or restart the unreachable coordinators; `cloudlessctl cluster status` lists them",
+    ),
+    "MoveUnderWay": (
+        "the coordinator is moving to another machine",
+        "finish that with `cloudlessctl machine move`, or give it up with `cloudlessctl cluster remove LEARNER`",
+    ),
+    "SeveralMembers": (
+        "{member!r} cannot replace the coordinator, because the fabric has several",
+        "use `cloudlessctl machine add --role coordinator`, then `cloudlessctl cluster remove`",
     ),
     "MemberIdUsed": (
         "the id {member!r} is in use, or belonged to a coordinator that was removed",
@@ -137,8 +146,10 @@ class MembershipChanges:
         self._next_id += 1
         number = self._next_id
         event: Event
-        if kind == "add":
-            event = AddLearner(number, Member(member, address, voter=False))
+        if kind in ("add", ADD_SUCCESSOR):
+            event = AddLearner(number, Member(member, address, voter=False), is_successor=kind == ADD_SUCCESSOR)
+        elif kind == "succeed":
+            event = Succeed(number, member, after_round=self._heartbeat_round())
         elif kind == "promote":
             event = Promote(number, member, after_round=self._heartbeat_round())
         elif kind in ("remove", CHECK_REMOVAL):
@@ -193,7 +204,7 @@ class MembershipChanges:
     async def _answer(self, sender: str, request: ChangeRequest) -> None:
         if not self._leads():
             reason, leader = "NotLeader", self._leader()
-        elif request.kind not in ("add", "promote", "remove", "transfer", CHECK_REMOVAL):
+        elif request.kind not in ("add", "promote", "remove", "transfer", "succeed", ADD_SUCCESSOR, CHECK_REMOVAL):
             reason, leader = "UnknownMember", self._leader()  # a kind from a newer version, unsupported here
         else:
             reason, leader = await self.here(request.kind, request.member, request.address)

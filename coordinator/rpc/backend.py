@@ -18,6 +18,7 @@ from cloudless.coordinator.backup.coverage import RecoveryStatus
 from cloudless.coordinator.backup.schedule import BackupStatus
 from cloudless.coordinator.cluster.addresses import Directory
 from cloudless.coordinator.cluster.keyring import Keyring
+from cloudless.coordinator.cluster.move import MoveStatus
 from cloudless.coordinator.core import schemas
 from cloudless.coordinator.core.commands import Command, NoOp
 from cloudless.coordinator.core.outcome import ApplyResult
@@ -74,6 +75,8 @@ class Backend:
     take_backup: Callable[[], Awaitable[Path]] = field(kw_only=True)
     supersede: Callable[[int], Awaitable[None]] = field(kw_only=True)
     left_behind: Callable[[], Mapping[str, str]] = dict  # nodes not seen since it moved, with the address they used
+    expect_nodes: Callable[..., None] = lambda contacts, through: None  # as `Caller.expect`
+    move: MoveStatus = field(default_factory=MoveStatus, kw_only=True)
     recovery: Callable[[], Awaitable[RecoveryStatus]] = field(kw_only=True)
     # The waiting and running steps of each (namespace, worker type), for subsystems below the workflow engine.
     worker_steps: Callable[[Iterable[tuple[str, str]]], dict[tuple[str, str], int]] = field(kw_only=True)

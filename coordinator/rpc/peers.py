@@ -40,6 +40,7 @@ log = structlog.get_logger(__name__)
 # The actor on whose behalf a coordinator calls, such as `user/alice`. Only for logging: the caller is the coordinator.
 ACTOR_METADATA: Final = "cloudless-actor"
 _STATUS_TIMEOUT_S: Final = 2.0
+_BEQUEST_TIMEOUT_S: Final = 60.0
 
 
 class _Connection:
@@ -114,6 +115,17 @@ class GrpcPeers:
             raise self._explain(coordinator_id, connection, error) from None
         finally:
             await connection.end()
+
+    async def bequeath(self, coordinator_id: str, request: member_pb2.BequeathRequest) -> member_pb2.BequeathResponse:
+        connection = self._connection(coordinator_id)
+        connection.begin()
+        try:
+            answer: member_pb2.BequeathResponse = await connection.stub.Bequeath(request, timeout=_BEQUEST_TIMEOUT_S)
+        except grpc.aio.AioRpcError as error:
+            raise self._explain(coordinator_id, connection, error) from None
+        finally:
+            await connection.end()
+        return answer
 
     async def _stream(self, coordinator_id: str, start: Callable[[_Connection], Any]) -> AsyncGenerator[Any, None]:
         connection = self._connection(coordinator_id)

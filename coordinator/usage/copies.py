@@ -39,7 +39,7 @@ async def fill_from(history: UsageHistory, coordinator_id: str, fetch: Fetch, *,
     start_minute = min(copied[0], now_minute) - TIERS[1].step_minutes if copied else 0
     async with aclosing(fetch(coordinator_id, pb.CopyUsageHistoryRequest(start_ms=start_minute * MINUTE_MS))) as found:
         async for part in found:
-            await history.run(partial(_merge, history, part))
+            await history.run(partial(merge, history, part))
     if history.failures == failures:
         mark = (coordinator_id, now_minute)
         await history.run(lambda db: db.execute("INSERT OR REPLACE INTO copied VALUES (?, ?)", mark).rowcount)
@@ -56,7 +56,7 @@ def _encoded(db: sqlite3.Connection, *, step: int, minute: int) -> list[pb.CopyU
     ]
 
 
-def _merge(history: UsageHistory, part: pb.CopyUsageHistoryResponse, db: sqlite3.Connection) -> None:
+def merge(history: UsageHistory, part: pb.CopyUsageHistoryResponse, db: sqlite3.Connection) -> None:
     # A later release may append tiers, attributes and columns.
     if part.step_minutes not in dict(TIERS):
         return

@@ -86,7 +86,7 @@ EXPECTED = {
     """,
     "admin* certificate": """
         PutUser AddCoordinator Backup RotateAuthority FinishAuthorityRotation AbortAuthorityRotation
-        ResetAuditLog PutRecoveryKey PutOffsiteTarget InvitePerson
+        ResetAuditLog PutRecoveryKey PutOffsiteTarget InvitePerson GetMove
     """,
     "user": """
         WhoAmI CanI GetLogArchive ListApiTokens RevokeApiToken EndConsoleSessions GetStatus ServerReflectionInfo
@@ -110,6 +110,7 @@ EXPECTED = {
     "follower": "WaitForGitWork GetGitSecrets GetGitDeployment ReportGitProgress ApplyGitCommit ImportBuiltImage",
     "coordinator": """
         FetchIdentity AddLearner Observe RelayChannel Supersede CopyRelease CopyUsageHistory UseLocalArtifact
+        Bequeath
     """,
     "secret-token": "ValidateAccessToken GetSecretValue",
     "anyone": """

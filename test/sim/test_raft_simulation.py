@@ -11,7 +11,7 @@ from dataclasses import replace
 import pytest
 
 from cloudless.testing.sim_raft.mutants import TABLES
-from cloudless.testing.sim_raft.profile import EVERY_WRITE
+from cloudless.testing.sim_raft.profile import EVERY_WRITE, MOVING
 from cloudless.testing.sim_raft.scenario import run_seed
 from cloudless.testing.soak import repetitions
 
@@ -55,6 +55,15 @@ def test_on_disk_tables_follow_the_log_under_any_fault() -> None:
         assert not outcome.violation, f"seed {seed}: {outcome.violation}"
         counts += outcome.counts
     assert all(counts[name] for name in ("installs", "restarts", "reads", "tables compared")), counts
+
+
+def test_a_move_that_is_interrupted_at_any_step_loses_nothing() -> None:
+    counts: Counter[str] = Counter()
+    for seed in range(repetitions(100)):
+        outcome = run_seed(seed, profile=MOVING)
+        assert not outcome.violation, f"seed {seed}: {outcome.violation}"
+        counts += outcome.counts
+    assert counts["successions"] >= repetitions(100), counts
 
 
 def test_regression_seeds() -> None:

@@ -1065,6 +1065,37 @@ class WatchEventsResponse(_message.Message):
     event: _types_pb2.Event
     def __init__(self, event: _Optional[_Union[_types_pb2.Event, _Mapping]] = ...) -> None: ...
 
+class GetMoveRequest(_message.Message):
+    __slots__ = ()
+    def __init__(self) -> None: ...
+
+class GetMoveResponse(_message.Message):
+    __slots__ = ("settings", "local_settings", "console_listener", "data_directory", "file_bytes", "successor_id", "copied_bytes", "problem")
+    class SettingsEntry(_message.Message):
+        __slots__ = ("key", "value")
+        KEY_FIELD_NUMBER: _ClassVar[int]
+        VALUE_FIELD_NUMBER: _ClassVar[int]
+        key: str
+        value: str
+        def __init__(self, key: _Optional[str] = ..., value: _Optional[str] = ...) -> None: ...
+    SETTINGS_FIELD_NUMBER: _ClassVar[int]
+    LOCAL_SETTINGS_FIELD_NUMBER: _ClassVar[int]
+    CONSOLE_LISTENER_FIELD_NUMBER: _ClassVar[int]
+    DATA_DIRECTORY_FIELD_NUMBER: _ClassVar[int]
+    FILE_BYTES_FIELD_NUMBER: _ClassVar[int]
+    SUCCESSOR_ID_FIELD_NUMBER: _ClassVar[int]
+    COPIED_BYTES_FIELD_NUMBER: _ClassVar[int]
+    PROBLEM_FIELD_NUMBER: _ClassVar[int]
+    settings: _containers.ScalarMap[str, str]
+    local_settings: _containers.RepeatedScalarFieldContainer[str]
+    console_listener: str
+    data_directory: str
+    file_bytes: int
+    successor_id: str
+    copied_bytes: int
+    problem: str
+    def __init__(self, settings: _Optional[_Mapping[str, str]] = ..., local_settings: _Optional[_Iterable[str]] = ..., console_listener: _Optional[str] = ..., data_directory: _Optional[str] = ..., file_bytes: _Optional[int] = ..., successor_id: _Optional[str] = ..., copied_bytes: _Optional[int] = ..., problem: _Optional[str] = ...) -> None: ...
+
 class GetStatusRequest(_message.Message):
     __slots__ = ("omit_state_hash",)
     OMIT_STATE_HASH_FIELD_NUMBER: _ClassVar[int]

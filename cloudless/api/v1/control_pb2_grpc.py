@@ -2364,6 +2364,11 @@ class ClusterServiceStub(object):
                 request_serializer=cloudless_dot_api_dot_v1_dot_control__pb2.BackupRequest.SerializeToString,
                 response_deserializer=cloudless_dot_api_dot_v1_dot_control__pb2.BackupResponse.FromString,
                 _registered_method=True)
+        self.GetMove = channel.unary_unary(
+                '/cloudless.api.v1.ClusterService/GetMove',
+                request_serializer=cloudless_dot_api_dot_v1_dot_control__pb2.GetMoveRequest.SerializeToString,
+                response_deserializer=cloudless_dot_api_dot_v1_dot_control__pb2.GetMoveResponse.FromString,
+                _registered_method=True)
 
 
 class ClusterServiceServicer(object):
@@ -2415,6 +2420,13 @@ class ClusterServiceServicer(object):
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def GetMove(self, request, context):
+        """Returns what a move of the asked coordinator to another machine must carry, and how far a move has come.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
 
 def add_ClusterServiceServicer_to_server(servicer, server):
     rpc_method_handlers = {
@@ -2452,6 +2464,11 @@ def add_ClusterServiceServicer_to_server(servicer, server):
                     servicer.Backup,
                     request_deserializer=cloudless_dot_api_dot_v1_dot_control__pb2.BackupRequest.FromString,
                     response_serializer=cloudless_dot_api_dot_v1_dot_control__pb2.BackupResponse.SerializeToString,
+            ),
+            'GetMove': grpc.unary_unary_rpc_method_handler(
+                    servicer.GetMove,
+                    request_deserializer=cloudless_dot_api_dot_v1_dot_control__pb2.GetMoveRequest.FromString,
+                    response_serializer=cloudless_dot_api_dot_v1_dot_control__pb2.GetMoveResponse.SerializeToString,
             ),
     }
     generic_handler = grpc.method_handlers_generic_handler(
@@ -2643,6 +2660,33 @@ class ClusterService(object):
             '/cloudless.api.v1.ClusterService/Backup',
             cloudless_dot_api_dot_v1_dot_control__pb2.BackupRequest.SerializeToString,
             cloudless_dot_api_dot_v1_dot_control__pb2.BackupResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def GetMove(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/cloudless.api.v1.ClusterService/GetMove',
+            cloudless_dot_api_dot_v1_dot_control__pb2.GetMoveRequest.SerializeToString,
+            cloudless_dot_api_dot_v1_dot_control__pb2.GetMoveResponse.FromString,
             options,
             channel_credentials,
             insecure,

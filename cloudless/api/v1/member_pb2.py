@@ -25,43 +25,54 @@ _sym_db = _symbol_database.Default()
 
 from cloudless.api.v1 import session_pb2 as cloudless_dot_api_dot_v1_dot_session__pb2
 from cloudless.api.v1 import types_pb2 as cloudless_dot_api_dot_v1_dot_types__pb2
+from cloudless.api.v1 import usage_pb2 as cloudless_dot_api_dot_v1_dot_usage__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1d\x63loudless/api/v1/member.proto\x12\x10\x63loudless.api.v1\x1a\x1e\x63loudless/api/v1/session.proto\x1a\x1c\x63loudless/api/v1/types.proto\"\'\n\x10SupersedeRequest\x12\x13\n\x0b\x66irst_index\x18\x01 \x01(\x03\"\x13\n\x11SupersedeResponse\"\x16\n\x14\x46\x65tchIdentityRequest\"F\n\x15\x46\x65tchIdentityResponse\x12-\n\x05\x66iles\x18\x01 \x03(\x0b\x32\x1e.cloudless.api.v1.IdentityFile\"-\n\x0cIdentityFile\x12\x0c\n\x04path\x18\x01 \x01(\t\x12\x0f\n\x07\x63ontent\x18\x02 \x01(\x0c\"+\n\x11\x41\x64\x64LearnerRequest\x12\x16\n\x0emember_address\x18\x01 \x01(\t\"(\n\x12\x41\x64\x64LearnerResponse\x12\x12\n\ncluster_id\x18\x01 \x01(\t\"\x10\n\x0eObserveRequest\"\x82\x02\n\x0fNodeObservation\x12\x0f\n\x07node_id\x18\x01 \x01(\t\x12*\n\x05usage\x18\x02 \x01(\x0b\x32\x1b.cloudless.api.v1.NodeUsage\x12\x18\n\x10heartbeat_age_ms\x18\x03 \x01(\x03\x12\x15\n\rclock_skew_ms\x18\x04 \x01(\x03\x12\x0f\n\x07\x62oot_id\x18\x05 \x01(\t\x12\x13\n\x0binstance_id\x18\x06 \x01(\t\x12\x16\n\x0esession_age_ms\x18\x07 \x01(\x03\x12\x0f\n\x07\x61\x64\x64ress\x18\x08 \x01(\t\x12\x13\n\x0bpatience_ms\x18\t \x01(\x03\x12\x1d\n\x15heartbeat_interval_ms\x18\n \x01(\x03\"\x89\x01\n\x0fObserveResponse\x12\x30\n\x05nodes\x18\x01 \x03(\x0b\x32!.cloudless.api.v1.NodeObservation\x12\x33\n\ndepartures\x18\x02 \x03(\x0b\x32\x1f.cloudless.api.v1.NodeDeparture\x12\x0f\n\x07partial\x18\x03 \x01(\x08\".\n\rNodeDeparture\x12\x0f\n\x07node_id\x18\x01 \x01(\t\x12\x0c\n\x04left\x18\x02 \x01(\t\"\x83\x01\n\x13RelayChannelRequest\x12-\n\x05start\x18\x01 \x01(\x0b\x32\x1c.cloudless.api.v1.RelayStartH\x00\x12\x32\n\x05\x66rame\x18\x02 \x01(\x0b\x32!.cloudless.api.v1.ChannelResponseH\x00\x42\t\n\x07message\"J\n\nRelayStart\x12\x0f\n\x07node_id\x18\x01 \x01(\t\x12+\n\x04open\x18\x02 \x01(\x0b\x32\x1d.cloudless.api.v1.OpenChannel\"W\n\x14RelayChannelResponse\x12\x0e\n\x06opened\x18\x01 \x01(\x08\x12/\n\x05\x66rame\x18\x02 \x01(\x0b\x32 .cloudless.api.v1.ChannelRequest2\xd5\x03\n\rMemberService\x12`\n\rFetchIdentity\x12&.cloudless.api.v1.FetchIdentityRequest\x1a\'.cloudless.api.v1.FetchIdentityResponse\x12W\n\nAddLearner\x12#.cloudless.api.v1.AddLearnerRequest\x1a$.cloudless.api.v1.AddLearnerResponse\x12P\n\x07Observe\x12 .cloudless.api.v1.ObserveRequest\x1a!.cloudless.api.v1.ObserveResponse0\x01\x12\x61\n\x0cRelayChannel\x12%.cloudless.api.v1.RelayChannelRequest\x1a&.cloudless.api.v1.RelayChannelResponse(\x01\x30\x01\x12T\n\tSupersede\x12\".cloudless.api.v1.SupersedeRequest\x1a#.cloudless.api.v1.SupersedeResponseb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1d\x63loudless/api/v1/member.proto\x12\x10\x63loudless.api.v1\x1a\x1e\x63loudless/api/v1/session.proto\x1a\x1c\x63loudless/api/v1/types.proto\x1a\x1c\x63loudless/api/v1/usage.proto\"\x93\x02\n\x0f\x42\x65queathRequest\x12)\n\x04\x66ile\x18\x01 \x01(\x0b\x32\x1b.cloudless.api.v1.FilePiece\x12\x39\n\x05usage\x18\x02 \x01(\x0b\x32*.cloudless.api.v1.CopyUsageHistoryResponse\x12L\n\x0enode_addresses\x18\x03 \x03(\x0b\x32\x34.cloudless.api.v1.BequeathRequest.NodeAddressesEntry\x12\x16\n\x0eidentity_files\x18\x04 \x03(\t\x1a\x34\n\x12NodeAddressesEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\"[\n\tFilePiece\x12\x0c\n\x04path\x18\x01 \x01(\t\x12\x12\n\nsize_bytes\x18\x02 \x01(\x03\x12\x0e\n\x06sha256\x18\x03 \x01(\t\x12\x0e\n\x06offset\x18\x04 \x01(\x03\x12\x0c\n\x04\x64\x61ta\x18\x05 \x01(\x0c\"\"\n\x10\x42\x65queathResponse\x12\x0e\n\x06offset\x18\x01 \x01(\x03\"\'\n\x10SupersedeRequest\x12\x13\n\x0b\x66irst_index\x18\x01 \x01(\x03\"\x13\n\x11SupersedeResponse\"\x16\n\x14\x46\x65tchIdentityRequest\"F\n\x15\x46\x65tchIdentityResponse\x12-\n\x05\x66iles\x18\x01 \x03(\x0b\x32\x1e.cloudless.api.v1.IdentityFile\"-\n\x0cIdentityFile\x12\x0c\n\x04path\x18\x01 \x01(\t\x12\x0f\n\x07\x63ontent\x18\x02 \x01(\x0c\"=\n\x11\x41\x64\x64LearnerRequest\x12\x16\n\x0emember_address\x18\x01 \x01(\t\x12\x10\n\x08replaces\x18\x02 \x01(\t\"(\n\x12\x41\x64\x64LearnerResponse\x12\x12\n\ncluster_id\x18\x01 \x01(\t\"\x10\n\x0eObserveRequest\"\x82\x02\n\x0fNodeObservation\x12\x0f\n\x07node_id\x18\x01 \x01(\t\x12*\n\x05usage\x18\x02 \x01(\x0b\x32\x1b.cloudless.api.v1.NodeUsage\x12\x18\n\x10heartbeat_age_ms\x18\x03 \x01(\x03\x12\x15\n\rclock_skew_ms\x18\x04 \x01(\x03\x12\x0f\n\x07\x62oot_id\x18\x05 \x01(\t\x12\x13\n\x0binstance_id\x18\x06 \x01(\t\x12\x16\n\x0esession_age_ms\x18\x07 \x01(\x03\x12\x0f\n\x07\x61\x64\x64ress\x18\x08 \x01(\t\x12\x13\n\x0bpatience_ms\x18\t \x01(\x03\x12\x1d\n\x15heartbeat_interval_ms\x18\n \x01(\x03\"\x89\x01\n\x0fObserveResponse\x12\x30\n\x05nodes\x18\x01 \x03(\x0b\x32!.cloudless.api.v1.NodeObservation\x12\x33\n\ndepartures\x18\x02 \x03(\x0b\x32\x1f.cloudless.api.v1.NodeDeparture\x12\x0f\n\x07partial\x18\x03 \x01(\x08\".\n\rNodeDeparture\x12\x0f\n\x07node_id\x18\x01 \x01(\t\x12\x0c\n\x04left\x18\x02 \x01(\t\"\x83\x01\n\x13RelayChannelRequest\x12-\n\x05start\x18\x01 \x01(\x0b\x32\x1c.cloudless.api.v1.RelayStartH\x00\x12\x32\n\x05\x66rame\x18\x02 \x01(\x0b\x32!.cloudless.api.v1.ChannelResponseH\x00\x42\t\n\x07message\"J\n\nRelayStart\x12\x0f\n\x07node_id\x18\x01 \x01(\t\x12+\n\x04open\x18\x02 \x01(\x0b\x32\x1d.cloudless.api.v1.OpenChannel\"W\n\x14RelayChannelResponse\x12\x0e\n\x06opened\x18\x01 \x01(\x08\x12/\n\x05\x66rame\x18\x02 \x01(\x0b\x32 .cloudless.api.v1.ChannelRequest2\xa8\x04\n\rMemberService\x12`\n\rFetchIdentity\x12&.cloudless.api.v1.FetchIdentityRequest\x1a\'.cloudless.api.v1.FetchIdentityResponse\x12W\n\nAddLearner\x12#.cloudless.api.v1.AddLearnerRequest\x1a$.cloudless.api.v1.AddLearnerResponse\x12P\n\x07Observe\x12 .cloudless.api.v1.ObserveRequest\x1a!.cloudless.api.v1.ObserveResponse0\x01\x12\x61\n\x0cRelayChannel\x12%.cloudless.api.v1.RelayChannelRequest\x1a&.cloudless.api.v1.RelayChannelResponse(\x01\x30\x01\x12T\n\tSupersede\x12\".cloudless.api.v1.SupersedeRequest\x1a#.cloudless.api.v1.SupersedeResponse\x12Q\n\x08\x42\x65queath\x12!.cloudless.api.v1.BequeathRequest\x1a\".cloudless.api.v1.BequeathResponseb\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
 _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'cloudless.api.v1.member_pb2', _globals)
 if not _descriptor._USE_C_DESCRIPTORS:
   DESCRIPTOR._loaded_options = None
-  _globals['_SUPERSEDEREQUEST']._serialized_start=113
-  _globals['_SUPERSEDEREQUEST']._serialized_end=152
-  _globals['_SUPERSEDERESPONSE']._serialized_start=154
-  _globals['_SUPERSEDERESPONSE']._serialized_end=173
-  _globals['_FETCHIDENTITYREQUEST']._serialized_start=175
-  _globals['_FETCHIDENTITYREQUEST']._serialized_end=197
-  _globals['_FETCHIDENTITYRESPONSE']._serialized_start=199
-  _globals['_FETCHIDENTITYRESPONSE']._serialized_end=269
-  _globals['_IDENTITYFILE']._serialized_start=271
-  _globals['_IDENTITYFILE']._serialized_end=316
-  _globals['_ADDLEARNERREQUEST']._serialized_start=318
-  _globals['_ADDLEARNERREQUEST']._serialized_end=361
-  _globals['_ADDLEARNERRESPONSE']._serialized_start=363
-  _globals['_ADDLEARNERRESPONSE']._serialized_end=403
-  _globals['_OBSERVEREQUEST']._serialized_start=405
-  _globals['_OBSERVEREQUEST']._serialized_end=421
-  _globals['_NODEOBSERVATION']._serialized_start=424
-  _globals['_NODEOBSERVATION']._serialized_end=682
-  _globals['_OBSERVERESPONSE']._serialized_start=685
-  _globals['_OBSERVERESPONSE']._serialized_end=822
-  _globals['_NODEDEPARTURE']._serialized_start=824
-  _globals['_NODEDEPARTURE']._serialized_end=870
-  _globals['_RELAYCHANNELREQUEST']._serialized_start=873
-  _globals['_RELAYCHANNELREQUEST']._serialized_end=1004
-  _globals['_RELAYSTART']._serialized_start=1006
-  _globals['_RELAYSTART']._serialized_end=1080
-  _globals['_RELAYCHANNELRESPONSE']._serialized_start=1082
-  _globals['_RELAYCHANNELRESPONSE']._serialized_end=1169
-  _globals['_MEMBERSERVICE']._serialized_start=1172
-  _globals['_MEMBERSERVICE']._serialized_end=1641
+  _globals['_BEQUEATHREQUEST_NODEADDRESSESENTRY']._loaded_options = None
+  _globals['_BEQUEATHREQUEST_NODEADDRESSESENTRY']._serialized_options = b'8\001'
+  _globals['_BEQUEATHREQUEST']._serialized_start=144
+  _globals['_BEQUEATHREQUEST']._serialized_end=419
+  _globals['_BEQUEATHREQUEST_NODEADDRESSESENTRY']._serialized_start=367
+  _globals['_BEQUEATHREQUEST_NODEADDRESSESENTRY']._serialized_end=419
+  _globals['_FILEPIECE']._serialized_start=421
+  _globals['_FILEPIECE']._serialized_end=512
+  _globals['_BEQUEATHRESPONSE']._serialized_start=514
+  _globals['_BEQUEATHRESPONSE']._serialized_end=548
+  _globals['_SUPERSEDEREQUEST']._serialized_start=550
+  _globals['_SUPERSEDEREQUEST']._serialized_end=589
+  _globals['_SUPERSEDERESPONSE']._serialized_start=591
+  _globals['_SUPERSEDERESPONSE']._serialized_end=610
+  _globals['_FETCHIDENTITYREQUEST']._serialized_start=612
+  _globals['_FETCHIDENTITYREQUEST']._serialized_end=634
+  _globals['_FETCHIDENTITYRESPONSE']._serialized_start=636
+  _globals['_FETCHIDENTITYRESPONSE']._serialized_end=706
+  _globals['_IDENTITYFILE']._serialized_start=708
+  _globals['_IDENTITYFILE']._serialized_end=753
+  _globals['_ADDLEARNERREQUEST']._serialized_start=755
+  _globals['_ADDLEARNERREQUEST']._serialized_end=816
+  _globals['_ADDLEARNERRESPONSE']._serialized_start=818
+  _globals['_ADDLEARNERRESPONSE']._serialized_end=858
+  _globals['_OBSERVEREQUEST']._serialized_start=860
+  _globals['_OBSERVEREQUEST']._serialized_end=876
+  _globals['_NODEOBSERVATION']._serialized_start=879
+  _globals['_NODEOBSERVATION']._serialized_end=1137
+  _globals['_OBSERVERESPONSE']._serialized_start=1140
+  _globals['_OBSERVERESPONSE']._serialized_end=1277
+  _globals['_NODEDEPARTURE']._serialized_start=1279
+  _globals['_NODEDEPARTURE']._serialized_end=1325
+  _globals['_RELAYCHANNELREQUEST']._serialized_start=1328
+  _globals['_RELAYCHANNELREQUEST']._serialized_end=1459
+  _globals['_RELAYSTART']._serialized_start=1461
+  _globals['_RELAYSTART']._serialized_end=1535
+  _globals['_RELAYCHANNELRESPONSE']._serialized_start=1537
+  _globals['_RELAYCHANNELRESPONSE']._serialized_end=1624
+  _globals['_MEMBERSERVICE']._serialized_start=1627
+  _globals['_MEMBERSERVICE']._serialized_end=2179
 # @@protoc_insertion_point(module_scope)

@@ -1,6 +1,7 @@
 # mypy: ignore-errors
 from cloudless.api.v1 import session_pb2 as _session_pb2
 from cloudless.api.v1 import types_pb2 as _types_pb2
+from cloudless.api.v1 import usage_pb2 as _usage_pb2
 from google.protobuf.internal import containers as _containers
 from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
@@ -8,6 +9,45 @@ from collections.abc import Iterable as _Iterable, Mapping as _Mapping
 from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
 
 DESCRIPTOR: _descriptor.FileDescriptor
+
+class BequeathRequest(_message.Message):
+    __slots__ = ("file", "usage", "node_addresses", "identity_files")
+    class NodeAddressesEntry(_message.Message):
+        __slots__ = ("key", "value")
+        KEY_FIELD_NUMBER: _ClassVar[int]
+        VALUE_FIELD_NUMBER: _ClassVar[int]
+        key: str
+        value: str
+        def __init__(self, key: _Optional[str] = ..., value: _Optional[str] = ...) -> None: ...
+    FILE_FIELD_NUMBER: _ClassVar[int]
+    USAGE_FIELD_NUMBER: _ClassVar[int]
+    NODE_ADDRESSES_FIELD_NUMBER: _ClassVar[int]
+    IDENTITY_FILES_FIELD_NUMBER: _ClassVar[int]
+    file: FilePiece
+    usage: _usage_pb2.CopyUsageHistoryResponse
+    node_addresses: _containers.ScalarMap[str, str]
+    identity_files: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, file: _Optional[_Union[FilePiece, _Mapping]] = ..., usage: _Optional[_Union[_usage_pb2.CopyUsageHistoryResponse, _Mapping]] = ..., node_addresses: _Optional[_Mapping[str, str]] = ..., identity_files: _Optional[_Iterable[str]] = ...) -> None: ...
+
+class FilePiece(_message.Message):
+    __slots__ = ("path", "size_bytes", "sha256", "offset", "data")
+    PATH_FIELD_NUMBER: _ClassVar[int]
+    SIZE_BYTES_FIELD_NUMBER: _ClassVar[int]
+    SHA256_FIELD_NUMBER: _ClassVar[int]
+    OFFSET_FIELD_NUMBER: _ClassVar[int]
+    DATA_FIELD_NUMBER: _ClassVar[int]
+    path: str
+    size_bytes: int
+    sha256: str
+    offset: int
+    data: bytes
+    def __init__(self, path: _Optional[str] = ..., size_bytes: _Optional[int] = ..., sha256: _Optional[str] = ..., offset: _Optional[int] = ..., data: _Optional[bytes] = ...) -> None: ...
+
+class BequeathResponse(_message.Message):
+    __slots__ = ("offset",)
+    OFFSET_FIELD_NUMBER: _ClassVar[int]
+    offset: int
+    def __init__(self, offset: _Optional[int] = ...) -> None: ...
 
 class SupersedeRequest(_message.Message):
     __slots__ = ("first_index",)
@@ -38,10 +78,12 @@ class IdentityFile(_message.Message):
     def __init__(self, path: _Optional[str] = ..., content: _Optional[bytes] = ...) -> None: ...
 
 class AddLearnerRequest(_message.Message):
-    __slots__ = ("member_address",)
+    __slots__ = ("member_address", "replaces")
     MEMBER_ADDRESS_FIELD_NUMBER: _ClassVar[int]
+    REPLACES_FIELD_NUMBER: _ClassVar[int]
     member_address: str
-    def __init__(self, member_address: _Optional[str] = ...) -> None: ...
+    replaces: str
+    def __init__(self, member_address: _Optional[str] = ..., replaces: _Optional[str] = ...) -> None: ...
 
 class AddLearnerResponse(_message.Message):
     __slots__ = ("cluster_id",)

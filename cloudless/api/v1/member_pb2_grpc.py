@@ -61,6 +61,11 @@ class MemberServiceStub(object):
                 request_serializer=cloudless_dot_api_dot_v1_dot_member__pb2.SupersedeRequest.SerializeToString,
                 response_deserializer=cloudless_dot_api_dot_v1_dot_member__pb2.SupersedeResponse.FromString,
                 _registered_method=True)
+        self.Bequeath = channel.unary_unary(
+                '/cloudless.api.v1.MemberService/Bequeath',
+                request_serializer=cloudless_dot_api_dot_v1_dot_member__pb2.BequeathRequest.SerializeToString,
+                response_deserializer=cloudless_dot_api_dot_v1_dot_member__pb2.BequeathResponse.FromString,
+                _registered_method=True)
 
 
 class MemberServiceServicer(object):
@@ -103,6 +108,13 @@ class MemberServiceServicer(object):
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def Bequeath(self, request, context):
+        """Gives the caller's successor a part of the state that is not in the log. Fails while it could not take over.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
 
 def add_MemberServiceServicer_to_server(servicer, server):
     rpc_method_handlers = {
@@ -130,6 +142,11 @@ def add_MemberServiceServicer_to_server(servicer, server):
                     servicer.Supersede,
                     request_deserializer=cloudless_dot_api_dot_v1_dot_member__pb2.SupersedeRequest.FromString,
                     response_serializer=cloudless_dot_api_dot_v1_dot_member__pb2.SupersedeResponse.SerializeToString,
+            ),
+            'Bequeath': grpc.unary_unary_rpc_method_handler(
+                    servicer.Bequeath,
+                    request_deserializer=cloudless_dot_api_dot_v1_dot_member__pb2.BequeathRequest.FromString,
+                    response_serializer=cloudless_dot_api_dot_v1_dot_member__pb2.BequeathResponse.SerializeToString,
             ),
     }
     generic_handler = grpc.method_handlers_generic_handler(
@@ -268,6 +285,33 @@ class MemberService(object):
             '/cloudless.api.v1.MemberService/Supersede',
             cloudless_dot_api_dot_v1_dot_member__pb2.SupersedeRequest.SerializeToString,
             cloudless_dot_api_dot_v1_dot_member__pb2.SupersedeResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def Bequeath(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/cloudless.api.v1.MemberService/Bequeath',
+            cloudless_dot_api_dot_v1_dot_member__pb2.BequeathRequest.SerializeToString,
+            cloudless_dot_api_dot_v1_dot_member__pb2.BequeathResponse.FromString,
             options,
             channel_credentials,
             insecure,

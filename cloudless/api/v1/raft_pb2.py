@@ -25,47 +25,47 @@ _sym_db = _symbol_database.Default()
 
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1b\x63loudless/api/v1/raft.proto\x12\x10\x63loudless.api.v1\"k\n\x0bMemberHello\x12\x10\n\x08protocol\x18\x01 \x01(\r\x12\x17\n\x0fprotocol_oldest\x18\x02 \x01(\r\x12\x11\n\tmember_id\x18\x03 \x01(\t\x12\n\n\x02to\x18\x04 \x01(\t\x12\x12\n\ncluster_id\x18\x05 \x01(\t\"j\n\rMemberWelcome\x12\x10\n\x08protocol\x18\x01 \x01(\r\x12\x11\n\tmember_id\x18\x02 \x01(\t\x12\x12\n\ncluster_id\x18\x03 \x01(\t\x12\x0f\n\x07refused\x18\x04 \x01(\t\x12\x0f\n\x07message\x18\x05 \x01(\t\"&\n\x07TermRun\x12\x0c\n\x04term\x18\x01 \x01(\x04\x12\r\n\x05\x63ount\x18\x02 \x01(\r\"e\n\x0fRaftRequestVote\x12\x0c\n\x04term\x18\x01 \x01(\x04\x12\x12\n\nlast_index\x18\x02 \x01(\x04\x12\x11\n\tlast_term\x18\x03 \x01(\x04\x12\x0b\n\x03pre\x18\x04 \x01(\x08\x12\x10\n\x08transfer\x18\x05 \x01(\x08\">\n\x10RaftVoteResponse\x12\x0c\n\x04term\x18\x01 \x01(\x04\x12\x0f\n\x07granted\x18\x02 \x01(\x08\x12\x0b\n\x03pre\x18\x03 \x01(\x08\"\xaf\x01\n\x11RaftAppendEntries\x12\x0c\n\x04term\x18\x01 \x01(\x04\x12\x16\n\x0eprevious_index\x18\x02 \x01(\x04\x12\x15\n\rprevious_term\x18\x03 \x01(\x04\x12\x14\n\x0c\x63ommit_index\x18\x04 \x01(\x04\x12\r\n\x05round\x18\x05 \x01(\x04\x12\'\n\x04runs\x18\x06 \x03(\x0b\x32\x19.cloudless.api.v1.TermRun\x12\x0f\n\x07\x65ntries\x18\x07 \x03(\x0c\"\x95\x01\n\x12RaftAppendResponse\x12\x0c\n\x04term\x18\x01 \x01(\x04\x12\x0f\n\x07success\x18\x02 \x01(\x08\x12\x13\n\x0bmatch_index\x18\x03 \x01(\x04\x12\r\n\x05round\x18\x04 \x01(\x04\x12\x15\n\rrefused_index\x18\x05 \x01(\x04\x12\x12\n\nhint_index\x18\x06 \x01(\x04\x12\x11\n\thint_term\x18\x07 \x01(\x04\"\x1e\n\x0eRaftTimeoutNow\x12\x0c\n\x04term\x18\x01 \x01(\x04\"\x96\x01\n\x11RaftSnapshotChunk\x12\x0c\n\x04term\x18\x01 \x01(\x04\x12\r\n\x05index\x18\x02 \x01(\x04\x12\x11\n\tlast_term\x18\x03 \x01(\x04\x12\x0e\n\x06offset\x18\x04 \x01(\x04\x12\r\n\x05total\x18\x05 \x01(\x04\x12\x15\n\rconfiguration\x18\x06 \x01(\x0c\x12\x0c\n\x04\x64\x61ta\x18\x07 \x01(\x0c\x12\r\n\x05round\x18\x08 \x01(\x04\"e\n\x14RaftSnapshotResponse\x12\x0c\n\x04term\x18\x01 \x01(\x04\x12\r\n\x05index\x18\x02 \x01(\x04\x12\x0e\n\x06offset\x18\x03 \x01(\x04\x12\x11\n\tinstalled\x18\x04 \x01(\x08\x12\r\n\x05round\x18\x05 \x01(\x04\"+\n\x0fRaftReadRequest\x12\x0c\n\x04term\x18\x01 \x01(\x04\x12\n\n\x02id\x18\x02 \x01(\x04\";\n\x10RaftReadResponse\x12\x0c\n\x04term\x18\x01 \x01(\x04\x12\n\n\x02id\x18\x02 \x01(\x04\x12\r\n\x05index\x18\x03 \x01(\x04\"*\n\x0bRaftForward\x12\n\n\x02id\x18\x01 \x01(\x04\x12\x0f\n\x07\x65ntries\x18\x02 \x03(\x0c\"o\n\x11RaftForwardResult\x12\r\n\x05index\x18\x01 \x01(\x04\x12\x0c\n\x04term\x18\x02 \x01(\x04\x12\x0c\n\x04\x63ode\x18\x03 \x01(\t\x12\x0e\n\x06reason\x18\x04 \x01(\t\x12\x0f\n\x07message\x18\x05 \x01(\t\x12\x0e\n\x06remedy\x18\x06 \x01(\t\"Q\n\rRaftForwarded\x12\n\n\x02id\x18\x01 \x01(\x04\x12\x34\n\x07results\x18\x02 \x03(\x0b\x32#.cloudless.api.v1.RaftForwardResult\"N\n\x11RaftChangeRequest\x12\n\n\x02id\x18\x01 \x01(\x04\x12\x0c\n\x04kind\x18\x02 \x01(\t\x12\x0e\n\x06member\x18\x03 \x01(\t\x12\x0f\n\x07\x61\x64\x64ress\x18\x04 \x01(\t\"@\n\x12RaftChangeResponse\x12\n\n\x02id\x18\x01 \x01(\x04\x12\x0e\n\x06reason\x18\x02 \x01(\t\x12\x0e\n\x06leader\x18\x03 \x01(\t\"\xad\x06\n\x0bRaftMessage\x12\x39\n\x0crequest_vote\x18\x01 \x01(\x0b\x32!.cloudless.api.v1.RaftRequestVoteH\x00\x12;\n\rvote_response\x18\x02 \x01(\x0b\x32\".cloudless.api.v1.RaftVoteResponseH\x00\x12=\n\x0e\x61ppend_entries\x18\x03 \x01(\x0b\x32#.cloudless.api.v1.RaftAppendEntriesH\x00\x12?\n\x0f\x61ppend_response\x18\x04 \x01(\x0b\x32$.cloudless.api.v1.RaftAppendResponseH\x00\x12\x37\n\x0btimeout_now\x18\x05 \x01(\x0b\x32 .cloudless.api.v1.RaftTimeoutNowH\x00\x12=\n\x0esnapshot_chunk\x18\x06 \x01(\x0b\x32#.cloudless.api.v1.RaftSnapshotChunkH\x00\x12\x43\n\x11snapshot_response\x18\x07 \x01(\x0b\x32&.cloudless.api.v1.RaftSnapshotResponseH\x00\x12\x39\n\x0cread_request\x18\x08 \x01(\x0b\x32!.cloudless.api.v1.RaftReadRequestH\x00\x12;\n\rread_response\x18\t \x01(\x0b\x32\".cloudless.api.v1.RaftReadResponseH\x00\x12\x30\n\x07\x66orward\x18\n \x01(\x0b\x32\x1d.cloudless.api.v1.RaftForwardH\x00\x12\x34\n\tforwarded\x18\x0b \x01(\x0b\x32\x1f.cloudless.api.v1.RaftForwardedH\x00\x12=\n\x0e\x63hange_request\x18\x0c \x01(\x0b\x32#.cloudless.api.v1.RaftChangeRequestH\x00\x12?\n\x0f\x63hange_response\x18\r \x01(\x0b\x32$.cloudless.api.v1.RaftChangeResponseH\x00\x42\t\n\x07messageb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1b\x63loudless/api/v1/raft.proto\x12\x10\x63loudless.api.v1\"\x82\x01\n\x0bMemberHello\x12\x10\n\x08protocol\x18\x01 \x01(\r\x12\x17\n\x0fprotocol_oldest\x18\x02 \x01(\r\x12\x11\n\tmember_id\x18\x03 \x01(\t\x12\n\n\x02to\x18\x04 \x01(\t\x12\x12\n\ncluster_id\x18\x05 \x01(\t\x12\x15\n\rtakes_answers\x18\x06 \x01(\x08\"j\n\rMemberWelcome\x12\x10\n\x08protocol\x18\x01 \x01(\r\x12\x11\n\tmember_id\x18\x02 \x01(\t\x12\x12\n\ncluster_id\x18\x03 \x01(\t\x12\x0f\n\x07refused\x18\x04 \x01(\t\x12\x0f\n\x07message\x18\x05 \x01(\t\"&\n\x07TermRun\x12\x0c\n\x04term\x18\x01 \x01(\x04\x12\r\n\x05\x63ount\x18\x02 \x01(\r\"e\n\x0fRaftRequestVote\x12\x0c\n\x04term\x18\x01 \x01(\x04\x12\x12\n\nlast_index\x18\x02 \x01(\x04\x12\x11\n\tlast_term\x18\x03 \x01(\x04\x12\x0b\n\x03pre\x18\x04 \x01(\x08\x12\x10\n\x08transfer\x18\x05 \x01(\x08\">\n\x10RaftVoteResponse\x12\x0c\n\x04term\x18\x01 \x01(\x04\x12\x0f\n\x07granted\x18\x02 \x01(\x08\x12\x0b\n\x03pre\x18\x03 \x01(\x08\"\xaf\x01\n\x11RaftAppendEntries\x12\x0c\n\x04term\x18\x01 \x01(\x04\x12\x16\n\x0eprevious_index\x18\x02 \x01(\x04\x12\x15\n\rprevious_term\x18\x03 \x01(\x04\x12\x14\n\x0c\x63ommit_index\x18\x04 \x01(\x04\x12\r\n\x05round\x18\x05 \x01(\x04\x12\'\n\x04runs\x18\x06 \x03(\x0b\x32\x19.cloudless.api.v1.TermRun\x12\x0f\n\x07\x65ntries\x18\x07 \x03(\x0c\"\x95\x01\n\x12RaftAppendResponse\x12\x0c\n\x04term\x18\x01 \x01(\x04\x12\x0f\n\x07success\x18\x02 \x01(\x08\x12\x13\n\x0bmatch_index\x18\x03 \x01(\x04\x12\r\n\x05round\x18\x04 \x01(\x04\x12\x15\n\rrefused_index\x18\x05 \x01(\x04\x12\x12\n\nhint_index\x18\x06 \x01(\x04\x12\x11\n\thint_term\x18\x07 \x01(\x04\"\x1e\n\x0eRaftTimeoutNow\x12\x0c\n\x04term\x18\x01 \x01(\x04\"\x96\x01\n\x11RaftSnapshotChunk\x12\x0c\n\x04term\x18\x01 \x01(\x04\x12\r\n\x05index\x18\x02 \x01(\x04\x12\x11\n\tlast_term\x18\x03 \x01(\x04\x12\x0e\n\x06offset\x18\x04 \x01(\x04\x12\r\n\x05total\x18\x05 \x01(\x04\x12\x15\n\rconfiguration\x18\x06 \x01(\x0c\x12\x0c\n\x04\x64\x61ta\x18\x07 \x01(\x0c\x12\r\n\x05round\x18\x08 \x01(\x04\"e\n\x14RaftSnapshotResponse\x12\x0c\n\x04term\x18\x01 \x01(\x04\x12\r\n\x05index\x18\x02 \x01(\x04\x12\x0e\n\x06offset\x18\x03 \x01(\x04\x12\x11\n\tinstalled\x18\x04 \x01(\x08\x12\r\n\x05round\x18\x05 \x01(\x04\"+\n\x0fRaftReadRequest\x12\x0c\n\x04term\x18\x01 \x01(\x04\x12\n\n\x02id\x18\x02 \x01(\x04\";\n\x10RaftReadResponse\x12\x0c\n\x04term\x18\x01 \x01(\x04\x12\n\n\x02id\x18\x02 \x01(\x04\x12\r\n\x05index\x18\x03 \x01(\x04\"*\n\x0bRaftForward\x12\n\n\x02id\x18\x01 \x01(\x04\x12\x0f\n\x07\x65ntries\x18\x02 \x03(\x0c\"o\n\x11RaftForwardResult\x12\r\n\x05index\x18\x01 \x01(\x04\x12\x0c\n\x04term\x18\x02 \x01(\x04\x12\x0c\n\x04\x63ode\x18\x03 \x01(\t\x12\x0e\n\x06reason\x18\x04 \x01(\t\x12\x0f\n\x07message\x18\x05 \x01(\t\x12\x0e\n\x06remedy\x18\x06 \x01(\t\"Q\n\rRaftForwarded\x12\n\n\x02id\x18\x01 \x01(\x04\x12\x34\n\x07results\x18\x02 \x03(\x0b\x32#.cloudless.api.v1.RaftForwardResult\"N\n\x11RaftChangeRequest\x12\n\n\x02id\x18\x01 \x01(\x04\x12\x0c\n\x04kind\x18\x02 \x01(\t\x12\x0e\n\x06member\x18\x03 \x01(\t\x12\x0f\n\x07\x61\x64\x64ress\x18\x04 \x01(\t\"@\n\x12RaftChangeResponse\x12\n\n\x02id\x18\x01 \x01(\x04\x12\x0e\n\x06reason\x18\x02 \x01(\t\x12\x0e\n\x06leader\x18\x03 \x01(\t\"\xad\x06\n\x0bRaftMessage\x12\x39\n\x0crequest_vote\x18\x01 \x01(\x0b\x32!.cloudless.api.v1.RaftRequestVoteH\x00\x12;\n\rvote_response\x18\x02 \x01(\x0b\x32\".cloudless.api.v1.RaftVoteResponseH\x00\x12=\n\x0e\x61ppend_entries\x18\x03 \x01(\x0b\x32#.cloudless.api.v1.RaftAppendEntriesH\x00\x12?\n\x0f\x61ppend_response\x18\x04 \x01(\x0b\x32$.cloudless.api.v1.RaftAppendResponseH\x00\x12\x37\n\x0btimeout_now\x18\x05 \x01(\x0b\x32 .cloudless.api.v1.RaftTimeoutNowH\x00\x12=\n\x0esnapshot_chunk\x18\x06 \x01(\x0b\x32#.cloudless.api.v1.RaftSnapshotChunkH\x00\x12\x43\n\x11snapshot_response\x18\x07 \x01(\x0b\x32&.cloudless.api.v1.RaftSnapshotResponseH\x00\x12\x39\n\x0cread_request\x18\x08 \x01(\x0b\x32!.cloudless.api.v1.RaftReadRequestH\x00\x12;\n\rread_response\x18\t \x01(\x0b\x32\".cloudless.api.v1.RaftReadResponseH\x00\x12\x30\n\x07\x66orward\x18\n \x01(\x0b\x32\x1d.cloudless.api.v1.RaftForwardH\x00\x12\x34\n\tforwarded\x18\x0b \x01(\x0b\x32\x1f.cloudless.api.v1.RaftForwardedH\x00\x12=\n\x0e\x63hange_request\x18\x0c \x01(\x0b\x32#.cloudless.api.v1.RaftChangeRequestH\x00\x12?\n\x0f\x63hange_response\x18\r \x01(\x0b\x32$.cloudless.api.v1.RaftChangeResponseH\x00\x42\t\n\x07messageb\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
 _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'cloudless.api.v1.raft_pb2', _globals)
 if not _descriptor._USE_C_DESCRIPTORS:
   DESCRIPTOR._loaded_options = None
-  _globals['_MEMBERHELLO']._serialized_start=49
-  _globals['_MEMBERHELLO']._serialized_end=156
-  _globals['_MEMBERWELCOME']._serialized_start=158
-  _globals['_MEMBERWELCOME']._serialized_end=264
-  _globals['_TERMRUN']._serialized_start=266
-  _globals['_TERMRUN']._serialized_end=304
-  _globals['_RAFTREQUESTVOTE']._serialized_start=306
-  _globals['_RAFTREQUESTVOTE']._serialized_end=407
-  _globals['_RAFTVOTERESPONSE']._serialized_start=409
-  _globals['_RAFTVOTERESPONSE']._serialized_end=471
-  _globals['_RAFTAPPENDENTRIES']._serialized_start=474
-  _globals['_RAFTAPPENDENTRIES']._serialized_end=649
-  _globals['_RAFTAPPENDRESPONSE']._serialized_start=652
-  _globals['_RAFTAPPENDRESPONSE']._serialized_end=801
-  _globals['_RAFTTIMEOUTNOW']._serialized_start=803
-  _globals['_RAFTTIMEOUTNOW']._serialized_end=833
-  _globals['_RAFTSNAPSHOTCHUNK']._serialized_start=836
-  _globals['_RAFTSNAPSHOTCHUNK']._serialized_end=986
-  _globals['_RAFTSNAPSHOTRESPONSE']._serialized_start=988
-  _globals['_RAFTSNAPSHOTRESPONSE']._serialized_end=1089
-  _globals['_RAFTREADREQUEST']._serialized_start=1091
-  _globals['_RAFTREADREQUEST']._serialized_end=1134
-  _globals['_RAFTREADRESPONSE']._serialized_start=1136
-  _globals['_RAFTREADRESPONSE']._serialized_end=1195
-  _globals['_RAFTFORWARD']._serialized_start=1197
-  _globals['_RAFTFORWARD']._serialized_end=1239
-  _globals['_RAFTFORWARDRESULT']._serialized_start=1241
-  _globals['_RAFTFORWARDRESULT']._serialized_end=1352
-  _globals['_RAFTFORWARDED']._serialized_start=1354
-  _globals['_RAFTFORWARDED']._serialized_end=1435
-  _globals['_RAFTCHANGEREQUEST']._serialized_start=1437
-  _globals['_RAFTCHANGEREQUEST']._serialized_end=1515
-  _globals['_RAFTCHANGERESPONSE']._serialized_start=1517
-  _globals['_RAFTCHANGERESPONSE']._serialized_end=1581
-  _globals['_RAFTMESSAGE']._serialized_start=1584
-  _globals['_RAFTMESSAGE']._serialized_end=2397
+  _globals['_MEMBERHELLO']._serialized_start=50
+  _globals['_MEMBERHELLO']._serialized_end=180
+  _globals['_MEMBERWELCOME']._serialized_start=182
+  _globals['_MEMBERWELCOME']._serialized_end=288
+  _globals['_TERMRUN']._serialized_start=290
+  _globals['_TERMRUN']._serialized_end=328
+  _globals['_RAFTREQUESTVOTE']._serialized_start=330
+  _globals['_RAFTREQUESTVOTE']._serialized_end=431
+  _globals['_RAFTVOTERESPONSE']._serialized_start=433
+  _globals['_RAFTVOTERESPONSE']._serialized_end=495
+  _globals['_RAFTAPPENDENTRIES']._serialized_start=498
+  _globals['_RAFTAPPENDENTRIES']._serialized_end=673
+  _globals['_RAFTAPPENDRESPONSE']._serialized_start=676
+  _globals['_RAFTAPPENDRESPONSE']._serialized_end=825
+  _globals['_RAFTTIMEOUTNOW']._serialized_start=827
+  _globals['_RAFTTIMEOUTNOW']._serialized_end=857
+  _globals['_RAFTSNAPSHOTCHUNK']._serialized_start=860
+  _globals['_RAFTSNAPSHOTCHUNK']._serialized_end=1010
+  _globals['_RAFTSNAPSHOTRESPONSE']._serialized_start=1012
+  _globals['_RAFTSNAPSHOTRESPONSE']._serialized_end=1113
+  _globals['_RAFTREADREQUEST']._serialized_start=1115
+  _globals['_RAFTREADREQUEST']._serialized_end=1158
+  _globals['_RAFTREADRESPONSE']._serialized_start=1160
+  _globals['_RAFTREADRESPONSE']._serialized_end=1219
+  _globals['_RAFTFORWARD']._serialized_start=1221
+  _globals['_RAFTFORWARD']._serialized_end=1263
+  _globals['_RAFTFORWARDRESULT']._serialized_start=1265
+  _globals['_RAFTFORWARDRESULT']._serialized_end=1376
+  _globals['_RAFTFORWARDED']._serialized_start=1378
+  _globals['_RAFTFORWARDED']._serialized_end=1459
+  _globals['_RAFTCHANGEREQUEST']._serialized_start=1461
+  _globals['_RAFTCHANGEREQUEST']._serialized_end=1539
+  _globals['_RAFTCHANGERESPONSE']._serialized_start=1541
+  _globals['_RAFTCHANGERESPONSE']._serialized_end=1605
+  _globals['_RAFTMESSAGE']._serialized_start=1608
+  _globals['_RAFTMESSAGE']._serialized_end=2421
 # @@protoc_insertion_point(module_scope)

@@ -8,18 +8,20 @@ from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
 DESCRIPTOR: _descriptor.FileDescriptor
 
 class MemberHello(_message.Message):
-    __slots__ = ("protocol", "protocol_oldest", "member_id", "to", "cluster_id")
+    __slots__ = ("protocol", "protocol_oldest", "member_id", "to", "cluster_id", "takes_answers")
     PROTOCOL_FIELD_NUMBER: _ClassVar[int]
     PROTOCOL_OLDEST_FIELD_NUMBER: _ClassVar[int]
     MEMBER_ID_FIELD_NUMBER: _ClassVar[int]
     TO_FIELD_NUMBER: _ClassVar[int]
     CLUSTER_ID_FIELD_NUMBER: _ClassVar[int]
+    TAKES_ANSWERS_FIELD_NUMBER: _ClassVar[int]
     protocol: int
     protocol_oldest: int
     member_id: str
     to: str
     cluster_id: str
-    def __init__(self, protocol: _Optional[int] = ..., protocol_oldest: _Optional[int] = ..., member_id: _Optional[str] = ..., to: _Optional[str] = ..., cluster_id: _Optional[str] = ...) -> None: ...
+    takes_answers: bool
+    def __init__(self, protocol: _Optional[int] = ..., protocol_oldest: _Optional[int] = ..., member_id: _Optional[str] = ..., to: _Optional[str] = ..., cluster_id: _Optional[str] = ..., takes_answers: bool = ...) -> None: ...
 
 class MemberWelcome(_message.Message):
     __slots__ = ("protocol", "member_id", "cluster_id", "refused", "message")

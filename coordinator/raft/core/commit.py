@@ -15,7 +15,7 @@ def advance_leader(step: Step) -> None:
     earlier terms commit with it, never by counting replicas (§3.6.2, figure 3.7). The leader counts itself only if it
     is a voter (§4.2.2), and only up to its own durable index (§10.2.1)."""
     voters = step.voters
-    if not voters:
+    if not voters or step.abdicating:
         return
     progress = step.progress
     own = step.id

@@ -7,6 +7,7 @@ from cloudless.coordinator.raft.core.draft import Step
 from cloudless.coordinator.raft.core.election import vote_durable
 from cloudless.coordinator.raft.core.events import Persisted
 from cloudless.coordinator.raft.core.model import Role
+from cloudless.coordinator.raft.core.sending import resume
 
 
 def persisted(step: Step, event: Persisted) -> None:
@@ -16,6 +17,7 @@ def persisted(step: Step, event: Persisted) -> None:
     if not step.durable < number <= step.written:
         return
     step.durable = number
+    was_abdicating = step.abdicating
     if number >= step.cut_by:
         log = step.log
         if number == step.written:
@@ -23,6 +25,8 @@ def persisted(step: Step, event: Persisted) -> None:
         elif event.last_index > step.durable_index and log.term_at(event.last_index) == event.last_term:
             step.durable_index = event.last_index
     if step.role is Role.LEADER:
+        if was_abdicating:
+            resume(step)
         if step.durable_index > step.commit_index:
             advance_leader(step)
     else:

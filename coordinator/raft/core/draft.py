@@ -161,6 +161,12 @@ class Step(MutableState):
         """Whether the term and vote are on disk."""
         return self.hard_by <= self.durable
 
+    @property
+    def abdicating(self) -> bool:
+        """Whether this leader has appended its replacement by the successor, but a crash would still undo that."""
+        configuration = self.configuration
+        return configuration.index > self.durable_index and self.voters == (configuration.successor,) != (self.id,)
+
     def majority(self, count: int) -> bool:
         return count > len(self.voters) // 2
 

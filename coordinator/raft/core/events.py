@@ -45,10 +45,21 @@ class Persisted:
 
 @dataclass(frozen=True, slots=True)
 class AddLearner:
-    """§4.2.1: adds a non-voting member. `id` identifies the ChangeAnswered."""
+    """§4.2.1: adds a non-voting member. `id` identifies the ChangeAnswered. A successor never votes beside the others:
+    it stays a learner until `Succeed`."""
 
     id: int
     member: Member
+    is_successor: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class Succeed:
+    """The successor becomes the only voter, and the leader is removed, in one entry. `after_round`: as in `Remove`."""
+
+    id: int
+    member: str
+    after_round: int = 0
 
 
 @dataclass(frozen=True, slots=True)
@@ -141,6 +152,7 @@ Event: TypeAlias = (
     | Persisted
     | AddLearner
     | Promote
+    | Succeed
     | Remove
     | Transfer
     | Read

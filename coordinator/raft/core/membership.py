@@ -1,4 +1,9 @@
-"""Membership changes (§4): one addition, removal or promotion at a time, effective as soon as it is in the log."""
+"""Membership changes (§4): one addition, removal or promotion at a time, effective as soon as it is in the log.
+
+`succeed` is the exception: it exchanges the only voter for another. Their quorums do not overlap, so the entry must
+reach both in order. The old voter neither sends nor commits anything until the entry is on its own disk
+(`Step.abdicating`). From then on it cannot act without the new voter, which acts alone only once it has the entry.
+"""
 
 from __future__ import annotations
 
@@ -7,7 +12,7 @@ from typing import Final
 
 from cloudless.coordinator.raft.core.draft import Step
 from cloudless.coordinator.raft.core.effects import ChangeAnswered
-from cloudless.coordinator.raft.core.events import AddLearner, Promote, Remove
+from cloudless.coordinator.raft.core.events import AddLearner, Promote, Remove, Succeed
 from cloudless.coordinator.raft.core.model import (
     Configuration,
     Member,
@@ -35,10 +40,17 @@ def add_learner(step: Step, event: AddLearner) -> None:
         _refuse(step, event.id, "MemberIdUsed")
     elif there is not None and there.address == event.member.address:
         _done(step, event.id)
+    elif there is None and _is_moving(configuration):
+        _refuse(step, event.id, "MoveUnderWay")
+    elif there is None and event.is_successor and len(configuration.members) > 1:
+        _refuse(step, event.id, "SeveralMembers")
     elif _free(step, event.id):
+        successor = event.member.id if event.is_successor else ""
+        if there is not None:
+            successor = configuration.successor
         member = Member(event.member.id, event.member.address, there is not None and there.voter)
         others = tuple(m for m in configuration.members if m.id != member.id)
-        _change(step, event.id, (*others, member), configuration.removed)
+        _change(step, event.id, (*others, member), configuration.removed, successor)
 
 
 def promote(step: Step, event: Promote) -> None:
@@ -50,6 +62,8 @@ def promote(step: Step, event: Promote) -> None:
         _refuse(step, event.id, "UnknownMember")
     elif there.voter:
         _done(step, event.id)
+    elif _is_moving(configuration):
+        _refuse(step, event.id, "MoveUnderWay")
     elif not _caught_up(step, event.member):
         _refuse(step, event.id, "NotCaughtUp")
     elif not _heard(step, event.member, event.after_round):
@@ -57,6 +71,23 @@ def promote(step: Step, event: Promote) -> None:
     elif _free(step, event.id):
         members = tuple(replace(m, voter=True) if m.id == event.member else m for m in configuration.members)
         _change(step, event.id, members, configuration.removed)
+
+
+def succeed(step: Step, event: Succeed) -> None:
+    if _not_leading(step, event.id):
+        return
+    configuration = step.configuration
+    there = configuration.get(event.member)
+    if there is None or event.member != configuration.successor:
+        _refuse(step, event.id, "UnknownMember")
+    elif there.voter:
+        _done(step, event.id)
+    elif not _caught_up(step, event.member):
+        _refuse(step, event.id, "NotCaughtUp")
+    elif not _heard(step, event.member, event.after_round):
+        _refuse(step, event.id, UNCONFIRMED)
+    elif _free(step, event.id):
+        _change(step, event.id, (replace(there, voter=True),), (*configuration.removed, step.id), event.member)
 
 
 def remove(step: Step, event: Remove) -> None:
@@ -81,6 +112,10 @@ def remove(step: Step, event: Remove) -> None:
     else:
         members = tuple(m for m in configuration.members if m.id != event.member)
         _change(step, event.id, members, (*configuration.removed, event.member))
+
+
+def _is_moving(configuration: Configuration) -> bool:
+    return bool(configuration.successor) and configuration.successor not in configuration.voters
 
 
 def _not_leading(step: Step, change: int) -> bool:
@@ -142,10 +177,12 @@ def _done(step: Step, change: int) -> None:
         step.changes = (*step.changes, PendingChange(change, index))
 
 
-def _change(step: Step, change: int, members: tuple[Member, ...], removed: tuple[str, ...]) -> None:
+def _change(
+    step: Step, change: int, members: tuple[Member, ...], removed: tuple[str, ...], successor: str = ""
+) -> None:
     index = step.log.last_index + 1
     ordered = tuple(sorted(members, key=lambda member: member.id))
-    configuration = Configuration(step.configuration.cluster_id, ordered, removed, index)
+    configuration = Configuration(step.configuration.cluster_id, ordered, removed, index, successor)
     data = encode_configuration(configuration)
     step.append((LogEntry(index, step.term, data),), step.log.appended(index, step.term))
     step.configure((*step.configurations, configuration))

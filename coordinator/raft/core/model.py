@@ -35,12 +35,14 @@ class Member:
 class Configuration:
     """The cluster's membership (§4). `cluster_id` distinguishes clusters that share a CA, such as a cluster and its
     restored backup. `index`: the entry that holds this configuration; 0 if it was supplied instead of replicated.
-    `removed`: the ids of former members, which cannot be reused."""
+    `removed`: the ids of former members, which cannot be reused. `successor`: the learner that is to replace the only
+    voter, or that has replaced it in the last change of members."""
 
     cluster_id: str = ""
     members: tuple[Member, ...] = ()  # sorted by id
     removed: tuple[str, ...] = ()
     index: int = 0
+    successor: str = ""
 
     @property
     def voters(self) -> tuple[str, ...]:
@@ -57,6 +59,8 @@ def encode_configuration(configuration: Configuration) -> bytes:
         "members": [[m.id, m.address, m.voter] for m in configuration.members],
         "removed": list(configuration.removed),
     }
+    if configuration.successor:
+        document["successor"] = configuration.successor
     return CONFIGURATION + json.dumps(document, separators=(",", ":"), sort_keys=True).encode()
 
 
@@ -68,7 +72,8 @@ def decode_configuration(data: bytes, *, index: int) -> Configuration:
         document = json.loads(data[len(CONFIGURATION) :])
         members = tuple(Member(str(i), str(address), bool(voter)) for i, address, voter in document["members"])
         removed = tuple(str(i) for i in document["removed"])
-        return Configuration(str(document["cluster"]), tuple(sorted(members, key=lambda m: m.id)), removed, index)
+        ordered = tuple(sorted(members, key=lambda m: m.id))
+        return Configuration(str(document["cluster"]), ordered, removed, index, str(document.get("successor", "")))
     except (KeyError, TypeError, ValueError, RecursionError) as error:
         raise ValueError(f"an unreadable member configuration: {error}") from None
 

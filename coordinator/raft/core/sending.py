@@ -29,7 +29,7 @@ def replicate(step: Step, peer: str, progress: Progress) -> bool:
     whether it sent a batch, which also carries the commit index."""
     log = step.log
     previous = progress.next_index - 1
-    if progress.mode is Mode.SNAPSHOT or peer in step.deferred:
+    if progress.mode is Mode.SNAPSHOT or peer in step.deferred or step.abdicating:
         step.put(peer, progress)
         return False
     if previous < log.base_index:

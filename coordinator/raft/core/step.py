@@ -68,6 +68,7 @@ _EVENTS: Final[dict[type, Callable[[Step, Any], None]]] = {
     events.Persisted: disk.persisted,
     events.AddLearner: membership.add_learner,
     events.Promote: membership.promote,
+    events.Succeed: membership.succeed,
     events.Remove: membership.remove,
     events.Transfer: leadership_transfer.transfer,
     events.Read: reads.read,

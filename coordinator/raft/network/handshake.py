@@ -96,12 +96,13 @@ class Handshaker:
         if who.trust_domain != self._trust_domain or who.kind != COORDINATOR:
             raise Refused("NotACoordinator", f"{who} is not a coordinator of {self._trust_domain}")
 
-    def hello(self, to: str) -> bytes:
+    def hello(self, to: str, *, takes_answers: bool = False) -> bytes:
         hello = pb.MemberHello(
             protocol=PROTOCOL,
             protocol_oldest=PROTOCOL_OLDEST,
             member_id=self.member_id,
             to=to,
+            takes_answers=takes_answers,
             cluster_id=self._cluster_id(),
         )
         return bytes(hello.SerializeToString())
@@ -169,6 +170,11 @@ def claimed_id(frame: bytes) -> str:
         return str(pb.MemberHello.FromString(frame).member_id)[:_TEXT_MAX]
     except DecodeError:
         return ""
+
+
+def takes_answers(frame: bytes) -> bool:
+    """Whether the sender of this checked hello also receives on its connection."""
+    return bool(pb.MemberHello.FromString(frame).takes_answers)
 
 
 def failure(error: BaseException, *, secured: bool) -> tuple[str, str]:

@@ -1,7 +1,8 @@
 """Carries messages between coordinators over mutual TLS: `link.Transport` on real sockets.
 
-Each member dials every other member, sends on its outbound connections and receives on the inbound ones. A connection
-is used only after both sides are authenticated:
+Each member dials every other member, sends on its outbound connections and receives on the inbound ones. Only a
+successor answers on its inbound connection, so that a coordinator behind NAT can move. A connection is used only after
+both sides are authenticated:
 
 - TLS 1.3, with certificates from the fabric's CA on both sides; the server's must be valid for the coordinators' name;
 - the certificate's SPIFFE id matches the coordinator that was dialled, or that the hello claims (raft.proto);
@@ -39,6 +40,7 @@ from cloudless.coordinator.raft.network.handshake import (
     claimed_id,
     close_at_expiry,
     failure,
+    takes_answers,
     tune,
 )
 from cloudless.coordinator.raft.network.name_resolution import Resolver
@@ -70,7 +72,8 @@ class TlsTransport:
     FailedPrecondition (PortInUse), InvalidArgument (BadSetting); no peer is served before `start`.
 
     `cluster_id` returns "" as long as this member does not know its cluster. `on_refused` is called on the event loop
-    for every rejected connection. `random_float`: jitter, from [0, 1)."""
+    for every rejected connection. `random_float`: jitter, from [0, 1). `successor` returns the id of the member that is
+    to replace this one, if any."""
 
     def __init__(
         self,
@@ -84,7 +87,9 @@ class TlsTransport:
         on_refused: Callable[[Refusal], None],
         timing: TransportTiming | None = None,
         random_float: Callable[[], float] = random.random,
+        successor: Callable[[], str] = lambda: "",
     ) -> None:
+        self.successor = successor
         self.handshaker = Handshaker(member_id, identity=identity, trust_domain=trust_domain, cluster_id=cluster_id)
         self.clock = clock
         self.timing = timing or TransportTiming()
@@ -133,8 +138,7 @@ class TlsTransport:
                 caller.connection.abort(Refused("Removed", detail))
 
     def send(self, to: str, message: AnyMessage) -> bool:
-        peer = self._peers.get(to)
-        connection = peer.connection if peer is not None else None
+        connection = self._connection_to(to)
         if connection is None:
             DROPPED.labels("disconnected").inc()
             return False
@@ -152,8 +156,15 @@ class TlsTransport:
                 peer.connection.flush()
 
     def backlog_bytes(self, to: str) -> int:
-        peer = self._peers.get(to)
-        return peer.connection.backlog_bytes if peer is not None and peer.connection is not None else 0
+        connection = self._connection_to(to)
+        return connection.backlog_bytes if connection is not None else 0
+
+    def _connection_to(self, member: str) -> FrameConnection | None:
+        caller = self._callers.get(member)
+        if caller is not None and caller.takes_answers:
+            return caller.connection
+        peer = self._peers.get(member)
+        return peer.connection if peer is not None else None
 
     async def close(self) -> None:
         """Allows one second to flush pending messages. May be called twice; no callback is called afterwards."""
@@ -242,6 +253,7 @@ class _Inbound:
         self.connection = FrameConnection(self._closed)
         self.member = ""
         self.evicted = False
+        self.takes_answers = False
         self._transport = transport
         self._address = address
         self._claimed = ""
@@ -300,6 +312,7 @@ class _Inbound:
         self._claimed = claimed_id(frame)
         self.member, welcome = transport.handshaker.check_hello(frame, info)
         self.connection.send(welcome)
+        self.takes_answers = takes_answers(frame)
         transport.admit(self)
         log.info("raft.member_connected", member=self.member, peer=self._address, direction="in")
         self._watch_expiry()
@@ -374,11 +387,12 @@ class _Outbound:
         connection = FrameConnection(self._closed)
         self._info = None
         self._broken.clear()
+        takes_answers = transport.successor() == self._member
         try:
             async with asyncio.timeout(timing.connect_s + timing.hello_s):
                 await self._connect(connection)
                 tune(connection.socket, timing)
-                await self._greet(connection)
+                await self._greet(connection, takes_answers=takes_answers)
         except Refused as refused:
             connection.abort()
             self._report(refused.reason, refused.detail)
@@ -402,7 +416,10 @@ class _Outbound:
         transport.count_connections()
         log.info("raft.member_connected", member=self._member, peer=self.address, direction="out")
         self._watch_expiry()
-        connection.listen(_reject_frame, frame_bytes_max=0)
+        if takes_answers:
+            connection.listen(partial(transport.received, self._member), frame_bytes_max=wire.MESSAGE_BYTES_MAX)
+        else:
+            connection.listen(_reject_frame, frame_bytes_max=0)
         return True
 
     async def _connect(self, connection: FrameConnection) -> None:
@@ -426,11 +443,11 @@ class _Outbound:
                 if address == last:
                     raise
 
-    async def _greet(self, connection: FrameConnection) -> None:
+    async def _greet(self, connection: FrameConnection, *, takes_answers: bool) -> None:
         handshaker = self._transport.handshaker
         self._info = handshaker.identify(connection)
         handshaker.check_dialled(self._member, self._info)
-        connection.send(handshaker.hello(self._member))
+        connection.send(handshaker.hello(self._member, takes_answers=takes_answers))
         handshaker.check_welcome(self._member, await connection.first_frame())
 
     def _report(self, reason: str, detail: str) -> None:

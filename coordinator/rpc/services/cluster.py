@@ -21,6 +21,7 @@ from cloudless.config.coordinator import NetworkConfig
 from cloudless.coordinator.access.core.rbac import EVERYWHERE
 from cloudless.coordinator.backup import coverage
 from cloudless.coordinator.backup.create import Backups
+from cloudless.coordinator.cluster import move, moved_files, moved_settings
 from cloudless.coordinator.cluster.join import read_identity
 from cloudless.coordinator.core.commands import RecordEvent, RemoveCoordinator
 from cloudless.coordinator.core.state import State
@@ -79,8 +80,8 @@ def _disk(directory: Path) -> tuple[int, int]:
 
 class Cluster:
     """Membership changes are refused with FailedPrecondition: NotReplicated, LastVoter,
-    MajoritySilent, ChangeUnderWay, UnknownMember, NotCaughtUp; with Conflict (CoordinatorIdUsed) and NotFound
-    (CoordinatorUnknown)."""
+    MajoritySilent, ChangeUnderWay, UnknownMember, NotCaughtUp, MoveUnderWay; with Conflict (CoordinatorIdUsed) and
+    NotFound (CoordinatorUnknown)."""
 
     def __init__(self, backend: Backend) -> None:
         self._backend = backend
@@ -239,6 +240,21 @@ class Cluster:
         log.info("leadership.transferred", leader=leader, by=current().caller.actor)
         return pb.TransferLeadershipResponse(leader_id=leader)
 
+    async def GetMove(self, request: pb.GetMoveRequest, context: Any) -> pb.GetMoveResponse:
+        config, status = self._backend.config, self._backend.move
+        settings, local_settings = moved_settings.of(config)
+        files = await asyncio.to_thread(moved_files.listed, config.data_dir)
+        return pb.GetMoveResponse(
+            settings=settings,
+            local_settings=local_settings,
+            console_listener=config.listen.http,
+            data_directory=str(config.data_dir),
+            file_bytes=sum(file.size_bytes for file in files),
+            successor_id=move.pending_successor(self._backend.store.status()),
+            copied_bytes=status.copied_bytes,
+            problem=status.problem,
+        )
+
     async def Backup(self, request: pb.BackupRequest, context: Any) -> AsyncIterator[pb.BackupResponse]:
         """Records an event before it sends the backup. That write also ensures that the backup contains everything
         acknowledged before the call. A stale request gets the local state, even without a leader, and appears only in
@@ -366,6 +382,7 @@ SERVICER: Final = Servicer(
         Method("RemoveCoordinator", CLUSTER_ADMIN, WRITE, "DELETE /v1/coordinators/{id}"),
         Method("PromoteCoordinator", CLUSTER_ADMIN, WRITE, "POST /v1/coordinators/{id}:promote"),
         Method("TransferLeadership", CLUSTER_ADMIN, WRITE, "POST /v1/coordinators:transfer-leadership"),
+        Method("GetMove", CERTIFIED_ADMIN, LOCAL, "GET /v1/coordinators:move"),
         Method("Backup", CERTIFIED_ADMIN, WRITE, "GET /v1/backup", http_content_type="application/octet-stream"),
     ),
 )

@@ -3,13 +3,15 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Sequence
 from contextlib import aclosing
+from functools import partial
 from typing import Any, Final
 
 import structlog
 
 from cloudless.api.v1 import member_pb2 as pb
+from cloudless.coordinator.cluster import move, moved_files
 from cloudless.coordinator.cluster.join import read_identity
 from cloudless.coordinator.core.commands import RecordEvent
 from cloudless.coordinator.rpc.access import MEMBER
@@ -21,8 +23,9 @@ from cloudless.coordinator.rpc.peers import ACTOR_METADATA
 from cloudless.coordinator.rpc.services.channels import start_message
 from cloudless.coordinator.rpc.streams import GrpcMessageStream
 from cloudless.coordinator.sessions.channels import relay
+from cloudless.coordinator.usage import copies
 from cloudless.core.model import Severity
-from cloudless.errors import PermissionDenied
+from cloudless.errors import PermissionDenied, Unavailable
 
 log = structlog.get_logger(__name__)
 
@@ -57,7 +60,11 @@ class Members(BaseHandlers):
         name = await self._admitted()
         address = required(request.member_address, "member_address")
         split(address, "member_address")  # only a valid address may enter the log
-        await self._backend.store.membership.add_learner(name, address)
+        store = self._backend.store
+        if any(member.id == request.replaces for member in store.status().members):
+            await store.membership.add_successor(name, address)
+        else:
+            await store.membership.add_learner(name, address)
         log.info("member.added", coordinator=name, member_address=address)
         return pb.AddLearnerResponse(cluster_id=self._backend.cluster_id())
 
@@ -88,6 +95,31 @@ class Members(BaseHandlers):
         await self._backend.supersede(request.first_index)
         return pb.SupersedeResponse()
 
+    async def Bequeath(self, request: pb.BequeathRequest, context: Any) -> pb.BequeathResponse:
+        """Raises Unavailable (SuccessorNotReady), and as `moved_files.receive`."""
+        backend, offset = self._backend, 0
+        if problem := await self._why_not_ready(request.identity_files):
+            raise Unavailable(f"coordinator {backend.config.id} {problem}", reason="SuccessorNotReady")
+        if request.HasField("file"):
+            offset = await asyncio.to_thread(moved_files.receive, backend.config.data_dir, request.file)
+        if request.HasField("usage") and backend.config.metrics.history_bytes:
+            await backend.usage_history.run(partial(copies.merge, backend.usage_history, request.usage))
+        former = next((address for other in backend.directory.others() for address in other.api_addresses), "")
+        backend.expect_nodes(request.node_addresses, through=former)
+        return pb.BequeathResponse(offset=offset)
+
+    async def _why_not_ready(self, identity_files: Sequence[str]) -> str:
+        backend = self._backend
+        if move.pending_successor(backend.store.status()) != backend.config.id or not backend.ready():
+            return "has not caught up yet"
+        if backend.keyring.problem:
+            return f"cannot serve secrets: {backend.keyring.problem}"
+        if identity_files and set(identity_files) - set(
+            await asyncio.to_thread(read_identity, backend.config.data_dir)
+        ):
+            return "lacks keys of the CA; remove it with `cloudlessctl cluster remove`, and move again"
+        return ""
+
     async def _admitted(self) -> str:
         """The calling coordinator, which the fabric has admitted and not removed."""
         name = current().caller.name
@@ -117,5 +149,6 @@ SERVICER: Final = Servicer(
         Method("Observe", MEMBER, LOCAL, None),
         Method("RelayChannel", MEMBER, LOCAL, None),
         Method("Supersede", MEMBER, LOCAL, None),
+        Method("Bequeath", MEMBER, LOCAL, None),
     ),
 )

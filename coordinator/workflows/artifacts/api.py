@@ -6,6 +6,7 @@ import contextlib
 from typing import Any, Final
 
 from cloudless.api.v1 import artifact_pb2 as pb
+from cloudless.coordinator.cluster import move
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.core.versions import schema_of_all
 from cloudless.coordinator.rpc.access import AGENT, MEMBER, in_namespace, namespace_or_default, operate
@@ -49,7 +50,13 @@ def _few(request: pb.DeleteArtifactsRequest) -> pb.DeleteArtifactsRequest:
 class Artifacts:
     def __init__(self, backend: Backend) -> None:
         self._backend = backend
-        self._copies = Copies(ArtifactFiles.of(backend.config), backend.peers, backend.clock)
+        self._copies = Copies(
+            ArtifactFiles.of(backend.config),
+            backend.peers,
+            backend.clock,
+            heir=lambda: backend.move.heir(backend.store.status()),
+            is_inheriting=lambda: move.pending_successor(backend.store.status()) == backend.config.id,
+        )
 
     def _named(self, request: Any) -> str:
         namespace = namespace_or_default(request.namespace)

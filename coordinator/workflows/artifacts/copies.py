@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import zlib
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from typing import Final, Protocol
 
 from cloudless.aio.clock import Clock
@@ -27,8 +27,20 @@ class Peers(Protocol):
 
 
 class Copies:
-    def __init__(self, files: ArtifactFiles, peers: Peers, clock: Clock) -> None:
+    """`heir` returns the coordinator that is about to replace this one, if any. `is_inheriting` returns whether this
+    one is a successor that may still lack parts."""
+
+    def __init__(
+        self,
+        files: ArtifactFiles,
+        peers: Peers,
+        clock: Clock,
+        *,
+        heir: Callable[[], str] = lambda: "",
+        is_inheriting: Callable[[], bool] = lambda: False,
+    ) -> None:
         self._files, self._peers, self._clock = files, peers, clock
+        self._heir, self._is_inheriting = heir, is_inheriting
         self._avoided_until_ms: dict[str, int] = {}
 
     async def locally(self, request: pb.UseLocalArtifactRequest, *, is_input: bool = False) -> bytes:
@@ -45,9 +57,12 @@ class Copies:
         return b""
 
     async def put(self, scope: str, put: pb.PutArtifactRequest, *, is_input: bool) -> None:
-        """Succeeds with one copy if no peer takes another."""
+        """Succeeds with one copy if no peer takes another, unless this coordinator is about to leave."""
         request = pb.UseLocalArtifactRequest(scope=scope, put=put)
         await self.locally(request, is_input=is_input)
+        if heir := self._heir():  # asked after the write, so that the move's last pass finds every earlier part
+            await self._ask(heir, request)
+            return
         for peer in self._in_order(put.name):
             if not self._is_avoided(peer):
                 with contextlib.suppress(CloudlessError):
@@ -58,6 +73,7 @@ class Copies:
         """Raises NotFound, or Unavailable if two coordinators that might both have it do not answer."""
         request = pb.UseLocalArtifactRequest(scope=scope, get=get)
         silent: list[str] = []
+        is_inheriting = self._is_inheriting()
         with contextlib.suppress(NotFound):
             return await self.locally(request)
         for peer in sorted(self._in_order(get.name), key=self._is_avoided):
@@ -67,7 +83,7 @@ class Copies:
                 continue
             except CloudlessError:
                 silent.append(peer)
-        if len(silent) > 1:
+        if len(silent) > 1 or (silent and is_inheriting):
             raise Unavailable(f"artifact {get.name} may be on {' or '.join(silent)}", reason="ArtifactUnreachable")
         raise NotFound(f"no coordinator that answers has artifact {get.name}", reason=artifacts.MISSING)
 

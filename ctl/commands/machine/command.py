@@ -1,4 +1,4 @@
-"""`machine init`, `machine add` and `machine remove`."""
+"""`machine init`, `machine add`, `machine move` and `machine remove`."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ from cloudless.ctl.commands.backup import key as recovery_key
 from cloudless.ctl.commands.backup import recover
 from cloudless.ctl.commands.doctor import shared_settings
 from cloudless.ctl.commands.doctor.from_outside import is_for_others
-from cloudless.ctl.commands.machine import checks, identity, ports, preflight, removal, roles, ssh
+from cloudless.ctl.commands.machine import checks, identity, ports, preflight, quorum, relocation, removal, roles, ssh
 from cloudless.ctl.commands.machine.installation import Installation
 from cloudless.ctl.commands.machine.survey import survey
 from cloudless.ctl.commands.machine.trust import trust
@@ -238,12 +238,7 @@ def add(
         if new_identity:
             identity.renew(app, target, name)
         found = target.machine
-        if found.is_foreign_to(app.context):
-            raise FailedPrecondition(
-                f"{host} belongs to another fabric than that of context {app.context.name!r}",
-                reason="MachineInUse",
-                remedy=f"choose its fabric with --context. To move it, {_LEAVE}",
-            )
+        _refuse_foreign(app, target)
         plan, needed = preflight.Plan.of(found, now_s=app.clock.now_ms() / 1000), roles.listeners(views)
         if role == "node":
             name = roles.node_name(target, name)
@@ -261,6 +256,9 @@ def add(
             shared = {key: value for key, value in status.shared_settings.items() if value != ranges.DEFAULTS.get(key)}
             has_console = not found.coordinator_roots and status.console_url.endswith(f":{preflight.CONSOLE_PORT}")
             plan.add_coordinator(shared=shared, console=has_console, is_first=False)
+            plan.findings += quorum.findings(app, status, found, host=host)
+            if plan.coordinator.get("joining.replaces") and not found.coordinator_roots:  # of a move that was given up
+                plan.coordinator.set("joining.replaces", "")
         checks.before(app, target.remote, plan, hosts=_probed(target, advertise), lenient=skip_checks)
         target.prepare(from_fabric=True)
         checks.write_settings(target.remote, plan)
@@ -277,6 +275,42 @@ def add(
             checks.after(app, name, needs_ingress=False, lenient=skip_checks)
     formats.print_result(app, format, {role: name}, f"{role}/{name} is ready")
     _note_lent(app, host, is_lent=role == "node" and not (dedicated or found.node))
+
+
+@command("move")
+def move(
+    app: App,
+    *,
+    host: _Host,
+    name: Annotated[str, typer.Option("--name", metavar="NAME", help="Its new id.  [default: c2, c3, ...]")] = "",
+    advertise: _Advertise = (),
+    console: Annotated[
+        bool, typer.Option("--console", help="Open the console, with its login, to other machines on port 8441.")
+    ] = False,
+    skip_checks: Annotated[bool, typer.Option("--skip-checks", help="Only warn of what the survey finds.")] = False,
+    release: _Release = None,
+    format: options.DataOutput = "table",
+) -> None:
+    """Move the fabric's only coordinator to another machine, such as a server or a Raspberry Pi.
+
+    The machine needs 64-bit Linux with systemd, and a login as root or with sudo. The present coordinator must reach
+    its ports 8443 and 8444, and nodes and clients its ports 8442 and 8443. It need not reach the present one.
+
+    The state, keys, settings, releases and the files of batches move, while apps and batches keep running. Nodes and
+    this context follow. The present coordinator stays in charge until the new one has everything, and then stops
+    permanently. Nothing is deleted, and its machine stays a node. The command is safe to interrupt and to repeat.
+
+    \b
+    cloudlessctl machine move pi@192.168.1.10
+    cloudlessctl machine move me@vps.example.org --console
+    """
+    with _opened(app, host, release, downgrade=False, replace_key=False) as target:
+        _refuse_foreign(app, target)
+        moved = relocation.run(app, target, name=name, advertise=advertise, console=console, lenient=skip_checks)
+    result = {"coordinator": moved.id, "addresses": moved.addresses, "absentNodes": moved.absent_nodes}
+    formats.print_result(app, format, result, f"coordinator/{moved.id} on {host} runs the fabric")
+    for line in moved.notes:
+        app.note(line)
 
 
 @command("remove")
@@ -355,6 +389,15 @@ def _naming_the_way_without_ssh() -> Iterator[None]:
         raise Unavailable(error.message, reason=error.reason, remedy=remedy) from None
 
 
+def _refuse_foreign(app: App, target: Installation) -> None:
+    if target.machine.is_foreign_to(app.context):
+        raise FailedPrecondition(
+            f"{target.remote.name} belongs to another fabric than that of context {app.context.name!r}",
+            reason="MachineInUse",
+            remedy=f"choose its fabric with --context. To move it, {_LEAVE}",
+        )
+
+
 def _probed(target: Installation, advertised: Sequence[str]) -> list[str]:
     return [host for host in dict.fromkeys((*advertised, target.remote.host_name())) if is_for_others(host)]
 
@@ -387,4 +430,4 @@ def _advise_on_quorum(app: App, views: Sequence[Any]) -> None:
         app.note("warning: with two coordinators, the failure of either stops all writes; add a third")
 
 
-machine.add(init, add, remove, trust)
+machine.add(init, add, move, remove, trust)

@@ -23,7 +23,7 @@ from cloudless.ctl.commands import token
 from cloudless.ctl.commands.config import change_contexts
 from cloudless.ctl.commands.machine import ports
 from cloudless.ctl.commands.machine.installation import Installation
-from cloudless.ctl.commands.machine.survey import bracketed
+from cloudless.ctl.commands.machine.survey import Survey, bracketed
 from cloudless.ctl.resources.bucket.resource import STUB as BUCKETS
 from cloudless.ctl.resources.node.resource import exact_node
 from cloudless.ctl.resources.node.wait import node_ready
@@ -174,10 +174,15 @@ def add_node(app: App, target: Installation, options: NodeOptions) -> None:
     node_ready(app, options.name, timeout_ms=_READY_MS)
 
 
-def add_coordinator(app: App, target: Installation, *, name: str, advertise: Sequence[str]) -> str:
-    """Installs a coordinator, and waits until it votes. Returns its id."""
+def coordinator_of(machine: Survey) -> str:
+    """The id under which a fabric has admitted the machine's coordinator; empty if none has."""
+    return machine.coordinator_id or (machine.coordinator_roots and (machine.coordinator_setting or "c1"))
+
+
+def install_coordinator(app: App, target: Installation, *, name: str, advertise: Sequence[str]) -> str:
+    """Installs a coordinator that joins the fabric. Returns its id."""
     machine = target.machine
-    if admitted := machine.coordinator_id or (machine.coordinator_roots and (machine.coordinator_setting or "c1")):
+    if admitted := coordinator_of(machine):
         name = name or admitted
         if any(view.coordinator.id == admitted and view.role == "removed" for view in members(app)):
             raise FailedPrecondition(
@@ -190,6 +195,12 @@ def add_coordinator(app: App, target: Installation, *, name: str, advertise: Seq
     else:
         name, jwt = _reserve(app, name)
         target.install("coordinator", "--name", name, *advertising(target, advertise), token=jwt)
+    return name
+
+
+def add_coordinator(app: App, target: Installation, *, name: str, advertise: Sequence[str]) -> str:
+    """Installs a coordinator, and waits until it votes. Returns its id."""
+    machine, name = target.machine, install_coordinator(app, target, name=name, advertise=advertise)
     end_ms = app.clock.monotonic_ms() + _READY_MS
     while not any(view.coordinator.id == name and view.role not in ("learner", "removed") for view in members(app)):
         if app.clock.monotonic_ms() > end_ms:

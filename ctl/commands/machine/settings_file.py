@@ -16,7 +16,7 @@ _WRITE: Final = 'umask 022; mkdir -p "${1%/*}" && text=$(cat) && printf "%s\\n" 
 
 
 class SettingsFile:
-    """Keys are `section.name`. Raises FailedPrecondition if the text is no YAML mapping."""
+    """Keys are `section.name` or `section.subsection.name`. Raises FailedPrecondition unless the text is a mapping."""
 
     def __init__(self, role: str, text: str, directory: str = SYSTEM.settings) -> None:
         self.path = f"{directory}/{role}.yaml"
@@ -26,9 +26,10 @@ class SettingsFile:
 
     def get(self, key: str) -> Any:
         """None if the file does not set it."""
-        section, _, name = key.partition(".")
-        values = self._values().get(section)
-        return values.get(name) if isinstance(values, dict) else None
+        found: Any = self._values()
+        for name in key.split("."):
+            found = found.get(name) if isinstance(found, dict) else None
+        return found
 
     def port(self, key: str, default: int) -> int:
         """Of a listener; 0 if it is off, or picks a free one."""
@@ -44,11 +45,19 @@ class SettingsFile:
 
     def set(self, key: str, value: object) -> None:
         section, _, name = key.partition(".")
+        name, _, inner = name.partition(".")
+        shown = json.dumps(value)
+        if inner:
+            value = {**(self.get(f"{section}.{name}") or {}), inner: value}
         before, values = self.text, self._values()
         wanted = values | {section: {**(values.get(section) or {}), name: value}}
         line = f"{name}: {json.dumps(value)}\n"
         text = (before or f"# Every setting, with its default: cloudless-{self._role} --help").rstrip("\n") + "\n"
-        if block := re.search(rf"^{section}:[ \t]*(?:#.*)?\n((?:(?:[ \t].*|#.*|)\n)*)", text, re.MULTILINE):
+        if inner and (
+            below := re.search(rf"^{section}:.*\n(?:[ #].*\n|\n)*? +{name}: *\n(?=( +))", text, re.MULTILINE)
+        ):
+            self.text = f"{text[: below.end()]}{below[1]}{inner}: {shown}\n{text[below.end() :]}"
+        elif block := re.search(rf"^{section}:[ \t]*(?:#.*)?\n((?:(?:[ \t].*|#.*|)\n)*)", text, re.MULTILINE):
             indent = next(iter(re.findall(r"^( +)[^ #]", block[1], re.MULTILINE)), "  ")
             others = re.sub(rf"^{indent}{name}:.*\n", "", block[1], flags=re.MULTILINE)
             self.text = text[: block.start(1)] + indent + line + others + text[block.end(1) :]
@@ -61,7 +70,7 @@ class SettingsFile:
             raise FailedPrecondition(
                 f"cannot add {key} to {self.path} without changing its other settings",
                 reason="MachineSettings",
-                remedy=f"set {key} to {json.dumps(value)} there, then run this command again",
+                remedy=f"set {key} to {shown} there, then run this command again",
             )
 
     def write_script(self) -> str:

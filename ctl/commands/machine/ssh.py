@@ -35,12 +35,18 @@ d=$(mktemp -d /var/tmp/cloudless.XXXXXX) || {{ echo; echo {_MARK}; exit; }}
 trap 'rm -rf "$d"' EXIT; trap exit HUP TERM PIPE
 echo; echo {_MARK} "$d" "$(id -u)" $SSH_CONNECTION; cat >/dev/null
 """
-# The installer has a lock of its own, which is on /etc/systemd/system.
+# The installer has a lock of its own, which is on /etc/systemd/system. The empty lines make the server notice a
+# client that has gone to sleep, whose lock would otherwise last for hours.
 _LOCK: Final = f"""
 exec 9</run/systemd; echo
 flock -n 9 || {{ echo {_MARK} waiting; flock 9; }}
-echo {_MARK}; cat >/dev/null
+echo {_MARK}
+while sleep 10 >/dev/null && echo; do :; done 9<&- 2>/dev/null &
+cat >/dev/null; kill $!
 """
+_WITHOUT_SSH: Final = (
+    "Without SSH, `cloudlessctl start` makes this computer a fabric, and `cloudlessctl join` then adds another device"
+)
 _SSH_FAILED: Final = 255
 _NOT_FOUND: Final = 127
 _CLEAN_UP_S: Final = 10
@@ -158,6 +164,17 @@ class Remote:
                 remedy="check the connection and the free space in /var/tmp, then run this command again",
             )
 
+    def forward(self, address: str) -> str:
+        """Makes `address` (host:port), as this computer reaches it, available on the machine's loopback until the
+        connection ends. Returns the address there; empty if the server does not allow that."""
+        if "-S" not in self._ssh:
+            return ""
+        control = self._ssh[self._ssh.index("-S") + 1]
+        # Without the user's configuration, whose own forwardings would be requested too.
+        command = ["ssh", "-F", os.devnull, "-S", control, "-O", "forward", "-R", f"127.0.0.1:0:{address}", "machine"]
+        port = subprocess.run(command, capture_output=True, text=True, check=False).stdout.strip()
+        return f"127.0.0.1:{port}" if port.isdecimal() else ""
+
     def _started(self, command: Sequence[str], **streams: object) -> Running:
         return Running([*self._ssh, shlex.join(command)], **streams)
 
@@ -169,9 +186,8 @@ class Running(subprocess.Popen[bytes]):
         try:
             super().__init__(command, **{"stdin": subprocess.PIPE, "stdout": subprocess.PIPE, **streams})  # type: ignore[call-overload]
         except FileNotFoundError:
-            raise FailedPrecondition(
-                "ssh is not installed", remedy="install OpenSSH's client, or use `cloudlessctl join`"
-            ) from None
+            remedy = f"install OpenSSH's client. {_WITHOUT_SSH}"
+            raise FailedPrecondition("ssh is not installed", remedy=remedy) from None
 
     def __exit__(self, *details: object) -> None:
         self.terminate()
@@ -191,11 +207,8 @@ def connected(name: str) -> Iterator[Remote]:
             assert holder.stdout is not None
             found = _skip_to_mark(holder.stdout)
             if not found:
-                raise Unavailable(
-                    f"cannot run commands on {name} over SSH",
-                    reason="SshFailed",
-                    remedy="see the message of ssh above; on a machine without SSH, use `cloudlessctl join`",
-                )
+                remedy = f"see the message of ssh above. {_WITHOUT_SSH}"
+                raise Unavailable(f"cannot run commands on {name} over SSH", reason="SshFailed", remedy=remedy)
             if found.strip() == _MARK.encode():
                 raise FailedPrecondition(
                     f"cannot write to /var/tmp on {name}",

@@ -36,6 +36,8 @@ field outbound_address "$(ip route get 192.0.2.1 | sed -n 's/.* src \([^ ]*\).*/
 flag systemd test -d /run/systemd/system
 flag signed test -e "$programs/good/targets.json" -a "$programs/good" -ef "$programs/current"
 flag firewalld systemctl is-active firewalld
+flag battery sh -c 'for each in /sys/class/power_supply/*; do
+  grep -qx Battery "$each/type" && ! grep -qx Device "$each/scope" && exit; done; exit 1'
 flag ufw grep -x ENABLED=yes /etc/ufw/ufw.conf
 field node "$(sed -n 's|^ *"spiffe_id": ".*/\(.*\)",$|\1|p' "$identity/credentials.json")"
 field node_roots "$(sed -n 's|^ *"trust_bundle": "\(.*\)",$|\1|p' "$identity/credentials.json")"
@@ -79,6 +81,7 @@ class Survey:
     signed: str = ""  # a release is installed, and has started
     firewalld: str = ""
     ufw: str = ""
+    battery: str = ""  # it has one of its own, as a laptop does
     node: str = ""  # the name under which it is enrolled
     node_roots: str = ""  # PEM
     node_setting: str = ""

@@ -307,6 +307,38 @@ class Nemesis:
         self._changes += 1
         return True
 
+    async def move(self) -> None:
+        """Takes the next step of a move of the only voter. One of the two members often fails in the middle of it."""
+        world = self._world
+        if (leader := world.leader()) is None or leader.store is None:
+            return
+        status = leader.store.status()
+        if len(status.members) == 1:
+            successor = world.new_member()
+            successor.start()
+            step = self._change(lambda members: members.add_successor(successor.name, successor.name), leader)
+        else:
+            successor = world.members[status.successor]
+            step = self._change(lambda members: members.succeed(successor.name), leader)
+        await asyncio.gather(step, self._interrupt(self._rng.choice((leader, leader, successor))))
+
+    async def _interrupt(self, member: SimMember) -> None:
+        """Strikes soon after the member's log has gained a configuration."""
+        seen = self._world.oracle.members.get(member.name)
+        if seen is None or seen.state is None or self._rng.random() < 0.3:
+            return
+        before = seen.state.configuration.index
+        for _ in range(200):
+            await asyncio.sleep(0.001)
+            if seen.state is None or seen.state.configuration.index != before:
+                break
+        await asyncio.sleep(self._rng.choice((0.0, 0.002, 0.01, 0.05)))
+        if self._rng.random() < 0.3:
+            await self._freeze(member)
+        elif member.up:
+            self._rng.choice((member.power_off, member.power_off, member.kill))()
+            member.start_later(self._a_while())
+
     async def _add(self) -> None:
         member = self._world.new_member()
         member.start()
@@ -342,8 +374,10 @@ class Nemesis:
             return []
         return [status.id for status in member.store.status().members if status.voter]
 
-    async def _change(self, change: Callable[[Membership], Coroutine[Any, Any, Any]]) -> bool:
-        live = self._world.live()
+    async def _change(
+        self, change: Callable[[Membership], Coroutine[Any, Any, Any]], at: SimMember | None = None
+    ) -> bool:
+        live = [member for member in self._world.live() if at in (None, member)]
         if not live:
             return False
         member = self._rng.choice(live)

@@ -16,7 +16,7 @@ from dataclasses import dataclass, replace
 from types import FunctionType
 from typing import Any
 
-from cloudless.testing.sim_raft.profile import Profile
+from cloudless.testing.sim_raft.profile import MOVING, Profile
 from cloudless.testing.sim_raft.scenario import Outcome, run_seed
 
 
@@ -357,6 +357,20 @@ MUTANTS = (
             ),
         ),
         TABLES,
+        first=1,
+    ),
+    Mutant(
+        "a voter sends its succession before that is durable",
+        "coordinator.raft.core.sending:replicate",
+        ((" or step.abdicating", ""),),
+        MOVING,
+        first=1,
+    ),
+    Mutant(
+        "a successor commits entries that its predecessor may lose",
+        "coordinator.raft.core.commit:advance_leader",
+        ((" or step.abdicating", ""),),
+        MOVING,
         first=1,
     ),
 )

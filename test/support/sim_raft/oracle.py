@@ -239,7 +239,12 @@ class Oracle:
             self.fail("one change at a time", f"{name} appends {new.index} while {old.index} is not committed")
         if before.log.term_at(before.commit_index) != after.term:
             self.fail("one change at a time", f"{name} appends {new.index} before an entry of its term is committed")
-        if len(set(old.voters) ^ set(new.voters)) > 1:
+        if new.successor and len(new.voters) != 1:
+            self.fail("a move has one voter", f"{name} changes the voters {old.voters} to {new.voters}")
+        is_succession = (old.voters, new.voters) == ((name,), (old.successor,))
+        if is_succession:
+            self.counts["successions"] += 1
+        if len(set(old.voters) ^ set(new.voters)) > 1 and not is_succession:
             self.fail("one change at a time", f"{name} changes the voters {old.voters} to {new.voters}")
 
     def _check_base(self, name: str, state: State) -> None:

@@ -87,6 +87,22 @@ EVERY_WRITE: Final = Profile(
 )
 
 
+# The only voter moves again and again.
+MOVING: Final = Profile(
+    members=1,
+    safety_s=6.0,
+    faults=(
+        *(("move", 10.0), ("slow_disk", 3.0), ("power_cut", 0.5), ("crash", 0.5), ("stop", 0.5), ("freeze", 0.5)),
+        *(("full_disk", 0.3), ("failing_disk", 0.3), ("isolate", 0.5), ("one_way", 0.5), ("lossy", 0.5)),
+    ),
+    pause_s=0.12,
+    think_s=0.1,
+    snapshot_entries=25,
+    heartbeat_ms=50,
+    election_ms=150,
+)
+
+
 def draw(rng: random.Random) -> Profile:
     """Each run gets about half of the fault types, because one fault can mask the effects of another (swarm testing;
     Groce et al., 2012)."""

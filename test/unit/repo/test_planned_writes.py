@@ -38,6 +38,7 @@ DIRECT = {
         "bootstrap.py": 3,
         "cluster/ca_rotation.py": 1,
         "cluster/member_certificates.py": 2,
+        "cluster/move.py": 1,
         "cluster/readiness.py": 1,
         "cluster/rejected_peers.py": 1,
         "network/certificates/serving.py": 1,

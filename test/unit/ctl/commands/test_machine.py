@@ -82,6 +82,13 @@ def test_a_wrong_password_and_a_failed_connection_are_reported(programs: Path, m
         pass
 
 
+def test_a_computer_without_sshd_is_led_to_start_and_join(ctl: Ctl, programs: Path) -> None:
+    (programs / "ssh").write_text("#!/bin/sh\nexit 255\n")
+    refused = ctl("machine", "init", "me@localhost")
+    assert refused.code
+    assert 0 < refused.err.find("`cloudlessctl start` makes this computer") < refused.err.find("`cloudlessctl join`")
+
+
 @pytest.mark.parametrize(
     ("machine", "dialled", "resolved", "advertised"),
     [
