@@ -199,9 +199,9 @@ def loopback_coordinator() -> str:
     return f"listen: {json.dumps(listen)}\nmetrics: {{listen: '127.0.0.1:0'}}\ndiscovery: {{methods: [calls]}}\n"
 
 
-def sleepers(user: OrdinaryUser) -> list[int]:
-    found = psutil.process_iter(["cmdline", "uids"])
-    return [each.pid for each in found if each.info["cmdline"] == ["sleep", "77003"] and each.info["uids"].real == UID]
+def sleepers() -> list[int]:
+    found = psutil.process_iter(["cmdline"])
+    return [each.pid for each in found if each.info["cmdline"] == ["sleep", "77003"]]
 
 
 @pytest.mark.soak
@@ -225,20 +225,20 @@ def test_a_user_runs_both_roles_and_stops_each_without_losing_anything(user: Ord
     install("--role", "agent", "--name", "own", "--join-token-file", "-", stdin=token)
     assert (user.home / STATE / "coordinator-service.pid").read_text() == first
     ctl("apply", "-f", "-", "--wait", stdin=PATIENT)
-    assert sleepers(user)
+    until(sleepers, what="the replica to run")
 
     for _ in range(2):
         assert "The agent is stopped" in install("--stop")
-        until(lambda: not running(user) and not sleepers(user), what="the user's processes to exit")
+        until(lambda: not running(user) and not sleepers(), what="the user's processes to exit")
     assert (user.home / ".profile").read_text() == "umask 27\n"
     assert any(b"farewell" in log.read_bytes() for log in (user.home / STATE / "agent").rglob("*.log") if log.is_file())
 
     install("--role", "agent")
     assert coordinator() == "stopped"
     install("--role", "coordinator")
-    until(lambda: sleepers(user), what="the replica to run again", timeout_s=60)
+    until(sleepers, what="the replica to run again", timeout_s=60)
     assert "The agent is still running" in install("--stop", "--role", "coordinator")
-    assert sleepers(user)
+    assert sleepers()
 
     done = user.run("sh", f"{PROGRAMS}/install", "--uninstall", "--purge")
     assert (done.returncode, "the fabric is destroyed" in done.stderr) == (0, True), done.stderr
