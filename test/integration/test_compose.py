@@ -1,5 +1,6 @@
 """The shipped Compose cluster on a real Docker engine. Its images use a locally built Debian base, so no registry is
-needed. Building them takes minutes, so these tests run in the soak (`make soak ONLY=docker`)."""
+needed. Building them takes minutes, so these tests run in the soak (`make soak ONLY=docker`). The gate has
+`test_compose_cluster_quick.py`."""
 
 import json
 import subprocess
