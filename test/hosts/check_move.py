@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from cloudless.release import checkout, metadata
+from cloudless.release import building, metadata
 from cloudless.testing.fixtures import fleet as hosts
 from cloudless.testing.fixtures.fleet import PASSWORD, Fleet
 from cloudless.testing.waiting import until
@@ -22,13 +22,14 @@ ONE_WAY = """table inet one_way { chain in {
   type filter hook input priority 0; ip saddr %s tcp dport 8442-8444 drop;
 }; }"""
 STATE = "/var/lib/cloudless/coordinator"
-ITEMS = 40
+ITEMS = 60
+HOLD = "/usr/hold"  # the last item runs while this exists
 
 
 @pytest.fixture(scope="module")
 def fleet(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Fleet]:
     assert not hosts.missing()
-    release = checkout.ensure_release(checkout.find(), [metadata.this_architecture()], progress=print)
+    release = building.ensure_release([metadata.this_architecture()], progress=print)
     with hosts.fresh_hosts(tmp_path_factory.mktemp("move"), nat=False) as started:
         started.environment = {**os.environ, **started.environment}
         settings = 'listen: {http: "127.0.0.1:8441"}\naudit: {max_records: 123456}\n'
@@ -60,7 +61,9 @@ def test_the_move_survives_a_killed_command_and_loses_no_result(fleet: Fleet, tm
     for number in range(ITEMS):
         (tmp_path / f"{number}.txt").write_text(str(number))
     names = [f"{number}.txt" for number in range(ITEMS)]
-    mapping = [program, "map", *names, "--results", "out", "--", "sh", "-c", 'sleep 4; cat "$0"', "{}"]
+    fleet["pi"].run("touch", HOLD)
+    script = f'sleep 4; while [ "$0" = {names[-1]} ] && [ -e {HOLD} ]; do sleep 1; done; cat "$0"'
+    mapping = [program, "map", *names, "--results", "out", "--", "sh", "-c", script, "{}"]
     with (
         subprocess.Popen(mapping, **start) as batch,
         subprocess.Popen([program, "machine", "move", "vps"], **start) as first,
@@ -72,6 +75,7 @@ def test_the_move_survives_a_killed_command_and_loses_no_result(fleet: Fleet, tm
             moved = fleet.ctl("machine", "move", "vps")
             print(moved.stdout, moved.stderr)
             assert batch.poll() is None, "the batch ended before the move"
+            fleet["pi"].run("rm", HOLD)
             assert batch.wait(timeout=600) == 0
         finally:
             first.kill()
@@ -92,5 +96,6 @@ def test_nodes_follow_after_sleep_and_reboot_and_the_old_coordinator_stays_off(f
     for name in ("pi", "pc"):
         fleet.power_on(name)
     until(lambda: connected(fleet), lambda names: names == {"pi", "pc"}, what="both nodes", timeout_s=180)
-    assert fleet["pi"].run("systemctl", "is-active", "cloudless-coordinator", check=False).returncode
+    exit_status = ("systemctl", "show", "-p", "ExecMainStatus", "--value", "cloudless-coordinator")
+    until(lambda: fleet["pi"].run(*exit_status).stdout == "6\n", what="the old coordinator to refuse its start")
     assert "runs the fabric" in fleet.ctl("machine", "move", "vps").stdout

@@ -8,6 +8,7 @@ import contextlib
 import json
 import os
 import subprocess
+from functools import partial
 from pathlib import Path
 
 import pytest
@@ -16,12 +17,14 @@ from cloudless import contexts
 from cloudless.api.v1 import member_pb2
 from cloudless.config import CoordinatorConfig, load
 from cloudless.coordinator.cluster import move, moved_files, moved_settings
+from cloudless.coordinator.usage import tiers
 from cloudless.ctl.commands.machine import command
 from cloudless.ctl.commands.machine.settings_file import SettingsFile
 from cloudless.ctl.commands.machine.survey import Survey
 from cloudless.dev.fabric import AgentPlan
 from cloudless.errors import FailedPrecondition, InvalidArgument, Unavailable
 from cloudless.machine import MOVED_FILE
+from cloudless.testing import usage_history
 from cloudless.testing.addresses import free_port
 from cloudless.testing.coordinator import coordinator_config, running_coordinators
 from cloudless.testing.fabric import running_fabric
@@ -55,6 +58,9 @@ class Server:
         self.file.write_text(stdin)
 
     def prepare(self, *, from_fabric):
+        pass
+
+    def offer_to_fabric(self):
         pass
 
     def install(self, role, flag, name, token=""):
@@ -117,6 +123,8 @@ async def test_a_successor_that_cannot_dial_back_stays_a_learner_until_it_has_ev
         old = await cluster.start("c1", listen__advertise_member=nowhere, **hidden)
         files = {"artifacts/1-a/in/x.0": 3 * moved_files.PIECE_BYTES + 1, "releases/r/bundle": 10}
         contents = {path: write(old.config.data_dir, path, size) for path, size in files.items()}
+        series = [usage_history.replica("default", "shop", "web", "web-1", "n1")]
+        await old.coordinator.usage_history.run(partial(usage_history.fill, replicas=series, minutes=3))
         obstacle = tmp_path / "c2/releases"
         write(tmp_path, "c2/releases", 1)
         tunnel = {"joining__enroll": (old.enroll_address,), "joining__api": (old.api_address,)}
@@ -136,10 +144,13 @@ async def test_a_successor_that_cannot_dial_back_stays_a_learner_until_it_has_ev
         new = await cluster.start("c2")  # without the tunnel
         with pytest.raises(FailedPrecondition, match=f"has moved to {new.api_address}"):
             await asyncio.wait_for(old.coordinator.wait(asyncio.Event()), 60)
+        with pytest.raises(Unavailable):  # so a client goes on at the successor
+            await old.call("AddCoordinator", id="c9")
         await cluster.stop("c1")
         await eventually(lambda: new.state.coordinators["c1"].removed, what="c1 to be retired")
         assert {path: (new.config.data_dir / path).read_bytes() for path in files} == contents
         assert all((old.config.data_dir / path).exists() for path in files)
+        assert len(await new.coordinator.usage_history.run(partial(tiers.times, step=1))) == 3
         await cluster.add("c3")
         await cluster.voters("c2", "c3")
 

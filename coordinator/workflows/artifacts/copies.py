@@ -61,7 +61,10 @@ class Copies:
         request = pb.UseLocalArtifactRequest(scope=scope, put=put)
         await self.locally(request, is_input=is_input)
         if heir := self._heir():  # asked after the write, so that the move's last pass finds every earlier part
-            await self._ask(heir, request)
+            try:
+                await self._ask(heir, request)
+            except CloudlessError as error:
+                raise Unavailable(f"the coordinator is moving: {error.message}", reason="ArtifactUnreachable") from None
             return
         for peer in self._in_order(put.name):
             if not self._is_avoided(peer):
@@ -73,7 +76,7 @@ class Copies:
         """Raises NotFound, or Unavailable if two coordinators that might both have it do not answer."""
         request = pb.UseLocalArtifactRequest(scope=scope, get=get)
         silent: list[str] = []
-        is_inheriting = self._is_inheriting()
+        is_moving = self._is_inheriting() or self._heir()
         with contextlib.suppress(NotFound):
             return await self.locally(request)
         for peer in sorted(self._in_order(get.name), key=self._is_avoided):
@@ -83,7 +86,7 @@ class Copies:
                 continue
             except CloudlessError:
                 silent.append(peer)
-        if len(silent) > 1 or (silent and is_inheriting):
+        if len(silent) > 1 or (silent and is_moving):
             raise Unavailable(f"artifact {get.name} may be on {' or '.join(silent)}", reason="ArtifactUnreachable")
         raise NotFound(f"no coordinator that answers has artifact {get.name}", reason=artifacts.MISSING)
 

@@ -173,6 +173,10 @@ def _prepare(
     hosts = [host_of(address) for address in there if is_elsewhere(address)]
     checks.before(app, remote, plan, hosts=hosts, lenient=lenient)
     target.prepare(from_fabric=True)
+    try:
+        target.offer_to_fabric()
+    except CloudlessError as error:
+        app.note(f"warning: the fabric has no release for machines like this: {error}")
     checks.write_settings(remote, plan)
     if str(plan.coordinator.get("listen.http")).startswith("127."):
         app.note(f"the console listens only on the loopback of {remote.name}; --console opens it")
@@ -278,9 +282,10 @@ def _next_steps(moved: Moved, target: Installation, *, console_url: str) -> list
         notes.append(
             f"warning: these nodes have not connected to the new coordinator: {', '.join(moved.absent_nodes)}\n"
             "hint: once it runs, a node finds the coordinator on its LAN or through another node. If it does not, add "
-            f"`coordinators: [{address}]` to its agent.yaml (`cloudless-agent doctor` names the file), and restart it"
+            f"`coordinators: [{address}]` to agent.yaml in its /etc/cloudless or ~/.config/cloudless-agent, and "
+            "restart its agent"
         )
-    notes.append(f"# on other computers, set `coordinators: [{address}]` in the context. Earlier join lines are void")
+    notes.append(f"# on other computers, set `coordinators: [{address}]` in the context; print join lines again")
     notes.append(f"# the console is at {console_url}" if console_url else "# for the console: cloudlessctl console")
     if not target.machine.node:
         notes.append(f"# to run workloads there too: cloudlessctl machine add {host}")

@@ -119,3 +119,17 @@ def test_each_content_is_read_back_from_the_parts(contents):
         parts |= dict(packer.rest())
         read = [b"".join(parts[part][at : at + length] for part, at, length in each.ranges()) for each in spans]
     assert read == [b"".join(each) for each in contents]
+
+
+async def test_during_a_handover_a_part_needs_both_disks_and_is_not_taken_for_lost(tmp_path):
+    cluster = Cluster(tmp_path)
+    peers = SimpleNamespace(ids=lambda: ["c2"], use_artifact=cluster._use)
+    leaving = Copies(ArtifactFiles(tmp_path / "c1/artifacts"), peers, SystemClock(), heir=lambda: "c2")
+    inheriting = Copies(ArtifactFiles(tmp_path / "c3/artifacts"), peers, SystemClock(), is_inheriting=lambda: True)
+    cluster.down = {"c2"}
+    for call in (leaving.get(SCOPE, GET), inheriting.get(SCOPE, GET), leaving.put(SCOPE, PUT, is_input=False)):
+        with pytest.raises(Unavailable):
+            await call
+    cluster.down = set()
+    await leaving.put(SCOPE, PUT, is_input=False)  # although that peer has just failed
+    assert len(cluster.parts()) == 2
