@@ -71,7 +71,7 @@ def installed(laptop, source, directory):
         laptop.type(f"pipx install source/{wheel.name}")
     else:
         laptop.put("source/git.tar", subprocess.check_output(["tar", "-c", "-C", clone, ".git"]))
-        laptop.type('tar -x -C source -f source/git.tar && pipx install "git+file://$PWD/source"')
+        laptop.type('tar -x -C source -f source/git.tar && pipx install "git+file://localhost$PWD/source"')
     laptop.type("rm -rf source")
 
 
