@@ -63,7 +63,10 @@ def photos(tmp_path_factory):
 def installed(laptop, source, directory):
     """Installs this commit with pipx, from its wheel or from a git URL, and removes the source."""
     clone = directory / "clone"
-    subprocess.run(["git", "clone", "-q", "--depth=1", f"file://{ROOT}", clone], check=True)
+    # Without the history, which is large. pip cannot clone a shallow repository.
+    commit = "git init -q && git add -A && git -c user.name=test -c user.email=test@example.org commit -qm Release"
+    clone.mkdir()
+    subprocess.run(["sh", "-c", f'git -C "$0" archive HEAD | tar -x && {commit}', ROOT], cwd=clone, check=True)
     if source == "wheel":
         subprocess.run([sys.executable, "-m", "pip", "wheel", "-q", "--no-deps", "-w", directory, clone], check=True)
         (wheel,) = directory.glob("cloudless-*.whl")
