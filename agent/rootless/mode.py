@@ -12,7 +12,7 @@ from typing import Final
 
 import structlog
 
-from cloudless.agent.rootless import delegation, host, prerequisites, published_ports
+from cloudless.agent.rootless import delegation, host, overlays, prerequisites, published_ports
 from cloudless.agent.rootless.namespaces import Namespaces
 from cloudless.config import AgentConfig
 from cloudless.errors import FailedPrecondition
@@ -106,6 +106,9 @@ def enter(config: AgentConfig, holder: int) -> AgentConfig:
     runtime = dataclasses.replace(
         config.runtime, containerd_address=namespaces.containerd_address, cgroup_prefix=prefix
     )
+    if runtime.containerd_snapshotter == "overlayfs" and overlays.are_refused(namespaces.directory):
+        log.warning("runtime.snapshotter_replaced", wanted="overlayfs", used="native")
+        runtime = dataclasses.replace(runtime, containerd_snapshotter="native")
     # The system's containerd is not this node's, so its disk is no reason to evict.
     folders = tuple(each for each in config.pressure.folders if each != "/var/lib/containerd")
     return dataclasses.replace(config, runtime=runtime, pressure=dataclasses.replace(config.pressure, folders=folders))

@@ -1,6 +1,7 @@
 """Two laptops without sshd or a checkout become a pool, survive a reboot, and hand their fabric to a server.
 
-Only the first laptop reaches a package index. It has containers without root; the second has only processes.
+Only the first laptop reaches a package index. It has containers without root; the second has only processes. Their
+home directories are on a file system that, like an encrypted one, cannot hold an overlay.
 """
 
 import json

@@ -114,9 +114,13 @@ def start(
         formats.print_result(app, format, result, running)
     else:
         recovery_key.print_and_register(app, format, result, running, replaces=unseen)
-    if not (layout.for_user or machine.node):
-        checks.after(app, wanted.name, needs_ingress=ingress, lenient=skip_checks)
+    if not machine.node and (not layout.for_user or _has_containers(app, wanted.name)):
+        checks.after(app, wanted.name, needs_ingress=ingress and not layout.for_user, lenient=skip_checks)
     app.note(_NEXT_STEPS)
+
+
+def _has_containers(app: App, name: str) -> bool:
+    return any(each.name == "containerd" and each.available for each in exact_node(app, name).node.device.runtimes)
 
 
 def _planned(app: App, target: LocalInstallation, wanted: _Wanted) -> preflight.Plan:

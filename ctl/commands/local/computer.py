@@ -168,5 +168,5 @@ class LocalInstallation(Installation):
     def _show(self, line: str) -> None:
         if line.startswith(("Installing", "Waiting", "warning")):
             super()._show(line)
-        elif not line.startswith(_UNSHOWN) and line not in self.remarks:
-            self.remarks.append(line)
+        elif not line.startswith(_UNSHOWN):
+            self.remarks = [*(each for each in self.remarks if each != line), line]  # both roles say how to remove it
