@@ -171,7 +171,7 @@ class _Trial:
                 remedy = f"see `cloudlessctl network doctor {self._node}`"
                 return Finding(PROBLEM, "container", f"containers on {self._node} cannot resolve names", remedy)
             text = f"a container does not start on {self._node}: {status.message or field_word(status, 'phase')}"
-            remedy = "run `sudo cloudless-agent doctor` there, and read `journalctl -u cloudless-agent`"
+            remedy = "run `cloudless-agent doctor` there, with sudo if root has installed it, and read its journal"
             return Finding(
                 PROBLEM, "start" if not status.restart_count and not status.reason else "container", text, remedy
             )
