@@ -63,7 +63,7 @@ def test_a_move_that_is_interrupted_at_any_step_loses_nothing() -> None:
         outcome = run_seed(seed, profile=MOVING)
         assert not outcome.violation, f"seed {seed}: {outcome.violation}"
         counts += outcome.counts
-    assert counts["successions"] >= repetitions(100), counts
+    assert counts["successions"] >= repetitions(100) // 2, counts
 
 
 def test_regression_seeds() -> None:

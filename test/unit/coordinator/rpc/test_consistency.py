@@ -191,6 +191,7 @@ def test_every_get_list_and_watch_is_declared_as_a_read() -> None:
     assert silent == {
         "/cloudless.api.v1.AuthorityService/GetTrustBundle",
         "/cloudless.api.v1.ClusterService/GetStatus",
+        "/cloudless.api.v1.ClusterService/GetMove",
         "/cloudless.api.v1.ClusterService/ListCoordinators",
         "/cloudless.api.v1.SessionService/GetImportedImage",
         "/cloudless.api.v1.SessionService/GetPullCredentials",
