@@ -12,8 +12,9 @@ from aiohttp import web
 from cloudless.console.account import ask
 from cloudless.console.exchange import Exchange, Form, answer, read_form
 from cloudless.core.rules.validation import validate_name
-from cloudless.errors import InvalidArgument
+from cloudless.errors import FailedPrecondition, InvalidArgument
 from cloudless.identity.join_line import line_for
+from cloudless.release.join_limits import check_reachable, limits_of
 from cloudless.transcoding.messages import to_json
 
 
@@ -34,9 +35,18 @@ async def join(exchange: Exchange) -> web.Response:
     made = await ask(
         exchange.api, "CreateToken", node_pattern=form.node or "*", ttl_ms=form.ttl_ms, max_uses=1, **place
     )
+    if not form.archive and not made.download.path:
+        await ask(exchange.api, "RevokeToken", id=made.token.id)
+        check_reachable((await ask(exchange.api, "ListCoordinators")).api_addresses)
+        raise FailedPrecondition(
+            "the fabric has no release that a new device could install",
+            reason="ReleaseMissing",
+            remedy="run `cloudlessctl join` once: it builds and uploads one",
+        )
+    limits = [] if form.archive else limits_of(made.download)
     line = line_for(made.jwt, node=form.node, archive=form.archive, download=made.download)
     picture = await asyncio.to_thread(qr_code, line)
-    return answer({"command": line, "qrCode": picture, "token": json.loads(to_json(made.token))})
+    return answer({"command": line, "qrCode": picture, "limits": limits, "token": json.loads(to_json(made.token))})
 
 
 def qr_code(text: str) -> str:

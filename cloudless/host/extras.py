@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import os
 import shlex
 import sys
 from collections.abc import Iterator
@@ -20,7 +21,7 @@ def required(extra: str) -> Iterator[None]:
             raise  # a damaged installation, which no extra repairs
         raise SystemExit(
             f"cloudless-{extra}: the extra [{extra}] is not installed (no module {package}); "
-            f"run: {shlex.quote(sys.executable)} -m pip install 'cloudless[{extra}]'"
+            f"run: {install_command(extra)}"
         ) from None
 
 
@@ -34,3 +35,34 @@ def hidden(*packages: str) -> Iterator[None]:
     finally:
         for package in absent:
             del sys.modules[package]
+
+
+def install_command(*names: str) -> str:
+    """The shell command that adds extras to this installation, with the program that installed it.
+
+    It always names the source of the package: on PyPI, `cloudless` is an unrelated project.
+    """
+    source, editable = _source()
+    wanted = f"[{','.join(names)}]"
+    what = ["-e", f"{source}{wanted}"] if editable else [f"cloudless{wanted} @ {source}"]
+    if os.path.exists(f"{sys.prefix}/pipx_metadata.json"):
+        return shlex.join(["pipx", "install", "--force", *what])
+    if os.path.exists(f"{sys.prefix}/uv-receipt.toml"):
+        return shlex.join(["uv", "tool", "install", "--force", *what])
+    return shlex.join([sys.executable, "-m", "pip", "install", *what])
+
+
+def _source() -> tuple[str, bool]:
+    """The URL from which this program was installed (PEP 610), or its checkout, and whether it is that."""
+    import json
+    from importlib import metadata
+
+    root = os.path.realpath(f"{os.path.dirname(__file__)}/../..")
+    if os.path.isfile(f"{root}/pyproject.toml") and os.path.isdir(f"{root}/deployments"):
+        return root, True
+    with contextlib.suppress(metadata.PackageNotFoundError, ValueError, KeyError):
+        origin = json.loads(metadata.distribution("cloudless").read_text("direct_url.json") or "")
+        if vcs := origin.get("vcs_info"):
+            return f"{vcs['vcs']}+{origin['url']}@{vcs['commit_id']}", False
+        return origin["url"], False
+    return "URL-OF-THE-WHEEL", False

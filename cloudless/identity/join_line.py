@@ -1,8 +1,9 @@
 """The shell command that installs the agent and joins a machine to the fabric.
 
 If the fabric has a release, the command downloads a script from a coordinator, and checks it against a digest. The
-script has the digests of the release's files. The device trusts no certificate yet, so it does not verify TLS, and
-sends only a ticket for the download, never the join token.
+script has the digests of the release's files, and takes only the node's part of the bundle.
+The device trusts no certificate yet, so it does not verify TLS, and sends only a ticket for the download, never the
+join token.
 
 `printf` and `echo` are shell builtins, so neither secret appears in a process's arguments.
 """
@@ -32,7 +33,7 @@ _SCRIPT: Final = f"""set -eu
 fail() {{ echo "$1" >&2; exit 1; }}
 case $(uname -m) in x86_64) machine=amd64 ;; aarch64) machine=arm64 ;; *) machine=$(uname -m) ;; esac
 sums=$(echo "$sums" | grep " $machine/") ||
-  fail "the fabric has no release for $machine: use 'cloudlessctl machine add', or upgrade to a release for it"
+  fail "the fabric has no release for $machine: 'cloudlessctl join' says which devices its command is for"
 t=/var/tmp
 [ -w $t ] || t=${{TMPDIR:-/tmp}}
 d=$(mktemp -d "$t/cloudless.XXXXXX")
@@ -41,15 +42,24 @@ trap 'exit 130' HUP INT PIPE TERM
 cd "$d"
 mkdir "$machine"
 echo "Downloading Cloudless"
-for file in $(echo "$sums" | grep -o '[^ ]*$'); do
-  if [ -t 2 ] && [ "${{file##*.}}" = gz ]; then curl=-# wget=--show-progress; else curl=-sS wget=-q; fi
+get() {{ # PATH FILE SHA256
+  if [ -t 2 ] && [ "${{2%gz}}" != "$2" ]; then curl=-# wget=--show-progress; else curl=-sS wget=-q; fi
   if command -v curl >/dev/null; then
-    echo "url=$u$file" | {_CURL} $curl --retry 30 -y 60 -o "$file"
+    echo "url=$u$1" | {_CURL} $curl --retry 30 -y 60 -o "$2"
   else
-    echo "$u$file" | {_WGET} $wget -t 30 -T 60 --retry-on-http-error=429,503 -O "$file"
-  fi || fail "cannot download $file: check the connection and the free space in $t, then run this again"
-  echo "$sums" | grep -qxF "$(sha256sum "$file")" || fail "the download of $file was altered; nothing was installed"
-done
+    echo "$u$1" | {_WGET} $wget -t 30 -T 60 --retry-on-http-error=429,503 -O "$2"
+  fi || fail "cannot download $2: check the connection and the free space in $t, then run this again"
+  [ "$(sha256sum <"$2")" = "$3  -" ] || fail "the download of $2 was altered; nothing was installed"
+}}
+whole() {{ get "$2" "$2" "$1"; }}
+node_part() {{ get "$2/$6" "${{2%.tar.gz}}.node.tgz" "$7"; }} # SHA256 BUNDLE, and the fields of the part
+for name in root.json targets.json install; do whole $(echo "$sums" | grep "/$name\\$"); done
+bundle=$(echo "$sums" | grep 'gz$')
+if part=$(grep -oE "$machine node 0 [0-9]+ [0-9a-f]{{64}}" "$machine/targets.json"); then
+  node_part $bundle $part
+else
+  whole $bundle
+fi
 sh "$machine/install" "$@\""""
 
 

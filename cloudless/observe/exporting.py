@@ -19,6 +19,7 @@ from opentelemetry import trace
 from cloudless import __version__
 from cloudless.config import TracingConfig
 from cloudless.errors import FailedPrecondition
+from cloudless.host import extras
 from cloudless.observe import tracing
 
 if TYPE_CHECKING:
@@ -86,7 +87,7 @@ def configure(
         raise FailedPrecondition(
             "tracing.otlp_endpoint is set, but the OpenTelemetry SDK is not installed",
             reason="TracingUnavailable",
-            remedy="install cloudless[tracing]",
+            remedy=f"run: {extras.install_command('tracing')}",
         ) from None
     attributes = {"service.version": __version__, "service.instance.id": instance}
     if not environment.get("OTEL_SERVICE_NAME"):

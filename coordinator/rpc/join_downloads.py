@@ -2,6 +2,7 @@
 
     GET /join/TOKEN_ID/RELEASES/TICKET/                     the script
     GET /join/TOKEN_ID/RELEASES/TICKET/ARCHITECTURE/FILE    a file of that architecture's release
+    GET /join/TOKEN_ID/RELEASES/TICKET/ARCHITECTURE/FILE/N  its first N bytes: the part of a bundle that a node needs
 
 The API listener hands over the connections that do not speak HTTP/2. The ticket is a MAC of the token's id and the
 releases. It is valid while the token is usable, and cannot enrol a device. Each connection serves one request, of which
@@ -31,7 +32,7 @@ from cloudless.coordinator.rpc.backend import Backend
 from cloudless.coordinator.rpc.sources import peer_name
 from cloudless.errors import CloudlessError, NotFound, ResourceExhausted, TokenRefused
 from cloudless.identity.join_line import script_for
-from cloudless.release.metadata import ARCHITECTURES, INSTALLER, ROOT, TARGETS, bundle_name
+from cloudless.release.metadata import ARCHITECTURES, FILE_BYTES_MAX, INSTALLER, ROOT, TARGETS, bundle_name
 
 BYTES_PER_S_MAX: Final = 32 * 2**20  # of all downloads together
 AT_ONCE_MAX: Final = 16
@@ -44,6 +45,7 @@ _STALL_S: Final = 60
 _REQUEST: Final = re.compile(
     r"GET /join/([\w-]{1,64})/([\w.+-]{1,128})/([\w-]{22})/([\w./-]{0,160}) HTTP/1\.[01]\r\n", re.ASCII
 )
+_PREFIX: Final = re.compile(r"(.+)/(\d{1,10})", re.ASCII)
 _STATUS: Final[Mapping[type[CloudlessError], HTTPStatus]] = {
     TokenRefused: HTTPStatus.FORBIDDEN,
     NotFound: HTTPStatus.NOT_FOUND,
@@ -63,6 +65,7 @@ def offer(backend: Backend, token_id: str) -> control_pb2.JoinDownload | None:
         addresses=backend.api_addresses,
         path=f"/join/{token_id}/{ids}/{_ticket(backend, token_id, ids)}/",
         sha256=hashlib.sha256(_script(_files(backend.state, ids))).hexdigest(),
+        architectures=[each for each, release in zip(ARCHITECTURES, current, strict=True) if release],
     )
 
 
@@ -119,6 +122,8 @@ class JoinDownloads:
             script = _script(files)
             writer.write(_head(HTTPStatus.OK, len(script)) + script)
             return
+        prefix = _PREFIX.fullmatch(path)
+        path = prefix[1] if prefix else path
         if path not in files:
             raise NotFound(f"there is no file {path}")
         if self._open.total() >= AT_ONCE_MAX or self._open[token_id] >= AT_ONCE_PER_USE_MAX * token.max_uses:
@@ -126,10 +131,11 @@ class JoinDownloads:
         release, name = files[path]
         backend.releases.path(release, name)  # this coordinator may still be copying it
         log.info("release.join_download", token=token_id, file=name)
-        writer.write(_head(HTTPStatus.OK, release.file(name).size_bytes))
+        size_bytes = min(release.file(name).size_bytes, int(prefix[2]) if prefix else FILE_BYTES_MAX)
+        writer.write(_head(HTTPStatus.OK, size_bytes))
         self._open[token_id] += 1
         try:
-            async for block in backend.releases.read(release, name):
+            async for block in backend.releases.read(release, name, length=size_bytes):
                 await self._pace(len(block))
                 writer.write(block)
                 await asyncio.wait_for(writer.drain(), _STALL_S)

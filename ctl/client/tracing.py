@@ -9,6 +9,7 @@ from collections.abc import Callable, Mapping
 from typing import TYPE_CHECKING, Final
 
 from cloudless.errors import FailedPrecondition
+from cloudless.host import extras
 
 if TYPE_CHECKING:
     from opentelemetry.trace import Span
@@ -53,7 +54,7 @@ def begin(command: str, environment: Mapping[str, str], *, warn: Callable[[str],
         raise FailedPrecondition(
             f"{_OURS} is set, but OpenTelemetry is not installed",
             reason="TracingUnavailable",
-            remedy="install cloudless[tracing], or unset it",
+            remedy=f"unset it, or run: {extras.install_command('tracing')}",
         ) from None
     from cloudless.config import CtlConfig, from_environment
 

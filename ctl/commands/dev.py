@@ -12,6 +12,7 @@ import typer
 from cloudless.ctl.app import App
 from cloudless.ctl.cli.tree import command, group
 from cloudless.errors import FailedPrecondition
+from cloudless.host import extras
 
 dev = group("dev", "Run a local fabric for development.")
 # For each program, a package that only its extra installs.
@@ -56,7 +57,7 @@ def _demo(*arguments: str) -> None:
         raise FailedPrecondition(
             f"this installation has no {' and no '.join(missing)}",
             reason="NotInstalled",
-            remedy=f"{sys.executable} -m pip install 'cloudless[coordinator,agent,ctl]'",
+            remedy=extras.install_command("coordinator", "agent", "ctl"),
         )
     os.execv(sys.executable, [sys.executable, "-m", "cloudless.dev.demo", *arguments])  # noqa: S606 (no shell is wanted)
 

@@ -8,15 +8,21 @@ from typing import Annotated, Final
 
 import typer
 
+from cloudless.api import rpc
+from cloudless.api.v1 import control_pb2
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import usage
 from cloudless.ctl.cli import options
 from cloudless.ctl.cli.tree import command
-from cloudless.ctl.commands.token import Labels, NewIdentity, Region, Zone, make
+from cloudless.ctl.commands.token import Labels, NewIdentity, Region, Zone, request_for
+from cloudless.ctl.commands.upgrade import supply, upload
 from cloudless.ctl.output import formats
 from cloudless.ctl.output.times import instant
 from cloudless.ctl.terminal import terminal
+from cloudless.errors import CloudlessError, FailedPrecondition
 from cloudless.identity.join_line import line_for
+from cloudless.release.join_limits import check_reachable, limits_of
+from cloudless.release.metadata import ARCHITECTURES
 
 _BORDER_MODULES: Final = 2  # the standard asks for 4; readers manage with less, and terminals are small
 
@@ -49,9 +55,11 @@ def join(
     """Print a shell command that joins a machine to the fabric as a node.
 
     Run the command on that machine. It admits one node, named NODE or, by default, after its host name. It
-    downloads the fabric's release with curl or wget, and checks it against a digest. If the fabric has no release, the
-    source tree must be in the directory `cloudless` on that machine. On a terminal, the command is also shown as a QR
-    code. For a machine that you reach over SSH, `machine add` is simpler.
+    downloads the fabric's release with curl or wget, and checks it against a digest. On a terminal, the command is
+    also shown as a QR code. For a machine that you reach over SSH, `machine add` is simpler.
+
+    If the fabric lacks a release for amd64 or arm64, this computer first builds and uploads one. That needs the
+    fabric's release key and version. If the fabric has no release at all, no command is printed.
 
     The command picks the best way that the device has: containers as root, containers without root, images under
     proot if the owner agrees, or only processes and modules. It also works in Termux.
@@ -67,7 +75,10 @@ def join(
 
     for violation in validate_name(node, "node") if node else ():
         raise usage(violation.message, violation.remedy)
-    answer = make(app, node or "*", region=region, zone=zone, labels=labels, ttl=ttl, uses=1)
+    request = request_for(node or "*", region=region, zone=zone, labels=labels, ttl=ttl, uses=1)
+    if not archive:
+        _supply_release(app)
+    answer = rpc.CreateToken(app.client, request)
     line = line_for(
         answer.jwt,
         node=node,
@@ -77,6 +88,8 @@ def join(
         new_identity=new_identity,
         download=answer.download,
     )
+    for limit in () if archive else limits_of(answer.download):
+        app.note(f"warning: {limit}")
     if format != "table":
         formats.print_data(app, format, {"command": line, "token": formats.plain(answer.token)})
         return
@@ -84,6 +97,25 @@ def join(
     app.print(line)
     if sys.stdout.isatty():
         app.note(qr_code(line, columns=terminal.size()[0]))
+
+
+def _supply_release(app: App) -> None:
+    """Gives the fabric a release for every architecture, if it can. Raises CloudlessError if it then has none."""
+    current = upload.current_releases(app)
+    served = {each for release in current for each in supply.architectures_of(release)}
+    if not (missing := [each for each in ARCHITECTURES if each not in served]):
+        return
+    try:
+        check_reachable(rpc.ListCoordinators(app.client, control_pb2.ListCoordinatorsRequest()).api_addresses)
+        supply.add_architectures(app, missing, current)
+    except (CloudlessError, OSError) as error:
+        if served:
+            app.note(f"warning: the fabric has a release only for {', '.join(served)}, because {error}")
+        elif isinstance(error, FailedPrecondition) and error.reason != "FabricOnLoopback":
+            what = f"the fabric has no release that a new device could install: {error.message}"
+            raise FailedPrecondition(what, reason=error.reason, remedy=error.remedy) from None
+        else:
+            raise
 
 
 def qr_code(text: str, *, columns: int) -> str:

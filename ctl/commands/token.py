@@ -36,8 +36,17 @@ Labels = Annotated[tuple[str, ...], options.label("joining nodes")]
 def make(
     app: App, pattern: str, *, region: str, zone: str, labels: Sequence[str], ttl: str, uses: int
 ) -> control_pb2.CreateTokenResponse:
-    """Returns a new token and its text. `pattern` limits node names; an empty `ttl` selects the default."""
-    request = control_pb2.CreateTokenRequest(
+    """Returns a new token and its text."""
+    return rpc.CreateToken(
+        app.client, request_for(pattern, region=region, zone=zone, labels=labels, ttl=ttl, uses=uses)
+    )
+
+
+def request_for(
+    pattern: str, *, region: str, zone: str, labels: Sequence[str], ttl: str, uses: int
+) -> control_pb2.CreateTokenRequest:
+    """`pattern` limits node names; an empty `ttl` selects the default."""
+    return control_pb2.CreateTokenRequest(
         node_pattern=pattern,
         region=region,
         zone=zone,
@@ -45,7 +54,6 @@ def make(
         ttl_ms=positive_duration_ms(ttl, "--ttl"),
         max_uses=uses,
     )
-    return rpc.CreateToken(app.client, request)
 
 
 @command("create")

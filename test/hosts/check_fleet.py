@@ -172,9 +172,13 @@ def test_an_interrupted_command_can_be_repeated(fleet: Fleet) -> None:
 
 def test_the_join_command_refuses_an_altered_download_and_works_behind_nat(fleet: Fleet) -> None:
     line = fleet.ctl("join").stdout
-    (stored,) = (
-        fleet["vps"].run("find", "/var/lib/private/cloudless/coordinator/releases", "-name", "*.tar.gz").stdout.split()
+    find = (
+        "find",
+        "/var/lib/private/cloudless/coordinator/releases",
+        "-name",
+        f"*-{metadata.this_architecture()}.tar.gz",
     )
+    stored = max(fleet["vps"].run(*find).stdout.split())  # `join` has added a release with the other architecture
     fleet["vps"].run("sh", "-c", 'cp "$0" /tmp/intact && printf altered | dd of="$0" seek=9 conv=notrunc', stored)
     refused = join(fleet, line)
     assert (refused.returncode, "was altered; nothing was installed" in refused.stderr) == (1, True)

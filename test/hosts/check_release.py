@@ -34,6 +34,14 @@ mapped = open("/proc/self/maps").read()
 assert all(f"{sys.prefix}/lib/{name}" in mapped for name in ("libcrypto", "libnghttp2")), mapped
 print(build.version())
 """
+NODE_PROBE = """
+import importlib.util, sqlite3, ssl
+import cloudless.agent.main, cloudless.agent.assembly, cloudless.agent.overlay.mesh, cloudless.agent.overlay.upnp
+import cloudless.agent.steps.batches.runner, cloudless.agent.storage.s3.gateway, cloudless.release.updater.__main__
+for name in ("cloudless.coordinator", "cloudless.ctl", "botocore", "textual", "numpy"):
+    assert importlib.util.find_spec(name) is None, name
+print(cloudless.build.version())
+"""
 
 
 def output(*command, **options):
@@ -86,6 +94,17 @@ def test_a_bundle_loads_its_native_code_and_does_not_change(built, unpack, archi
         python = [shutil.which("qemu-aarch64-static"), "-L", "/usr/aarch64-linux-gnu", tree / "bin/python3.13"]
     assert output(*python, "-c", PROBE, env={}, cwd="/").strip() == metadata.load(built).build
     assert output("find", tree, "-type", "f", "-newermt", "2001-01-01") == ""
+
+
+def test_a_node_downloads_and_installs_little(built, tmp_path):
+    release = metadata.load(built)
+    with (built / release.bundle("amd64").name).open("rb") as bundle:
+        node = bundle.read(release.parts("amd64")[0].size_bytes)
+    subprocess.run(["tar", "-xz", "-C", tmp_path], input=node, check=True)
+    assert len(node) <= 0.4 * 152e6
+    assert int(output("du", "-sB1", tmp_path).split()[0]) <= 0.4 * 489e6
+    assert output(tmp_path / "bin/python", "-c", NODE_PROBE, env={}, cwd="/").strip() == release.build
+    shutil.rmtree(tmp_path)
 
 
 def test_a_variant_reports_its_build_through_a_link(built, unpack, tmp_path):

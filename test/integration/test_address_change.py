@@ -7,18 +7,21 @@ import re
 import sys
 import sysconfig
 import time
-from contextlib import contextmanager
+from contextlib import closing, contextmanager
 from pathlib import Path
 
 import pytest
 
 from cloudless import contexts
+from cloudless.ctl.app import App
+from cloudless.ctl.commands.upgrade.upload import upload
 from cloudless.dev.fabric import AgentPlan
 from cloudless.discovery import choice
 from cloudless.identity import credentials
 from cloudless.identity.tokens import peek
 from cloudless.testing.fixtures.lan import USER, home_network, lan_fabric
 from cloudless.testing.missing import missing
+from cloudless.testing.releases import new_key, tiny_release
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(400)]
 
@@ -91,7 +94,11 @@ def test_a_running_coordinator_calls_its_nodes_and_advertises_its_new_address(tm
         set_context(fabric, f"{new}:8443")
         token = json.loads(fabric.ctl("token", "create", "-o", "json").stdout)["jwt"]
         assert peek(token).endpoints == (f"{new}:8442",)
-        assert old not in fabric.ctl("join").stdout
+        tiny_release(fabric.directory / "release", new_key(fabric.directory))
+        with closing(App(environment={"CLOUDLESS_CONFIG": str(fabric.context_file)})) as app:
+            upload(app, fabric.directory / "release", current=True)
+        line = fabric.ctl("join").stdout
+        assert (f"{old}:" in line, f"{new}:" in line) == (False, True)
         fabric.join(node("n4"))
         fabric.kill("agent-n4")
         fabric.purge_agent(node("n4"))

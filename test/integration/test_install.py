@@ -21,6 +21,7 @@ from cloudless.testing.missing import missing
 pytestmark = [pytest.mark.soak, pytest.mark.containerd, pytest.mark.timeout(1200)]
 
 ROOT = Path(__file__).parents[2]
+SOURCES = "agent cloudless constraints coordinator ctl deployments pyproject.toml setup.py README.md LICENSE".split()  # noqa: SIM905
 INSTALL = "/srv/cloudless/deployments/install"
 IMAGE = "cloudless.local/box:1"
 RESOLVED = {"PIP_NO_DEPS": "1"}  # the first installation of each role shows that its dependencies resolve
@@ -142,8 +143,10 @@ def install(machine: Machine) -> None:
     for built in ("_fastpath", "_http2", "_codec", "_syncer"):  # there is a compiler
         assert machine.run("find", "/opt/cloudless", "-name", f"{built}.*").stdout
     machine.run("cloudlessctl", "config", "import", "/var/lib/cloudless/coordinator/admin.yaml")
-    shown = json.loads(machine.run("cloudlessctl", "join", "pi-1", "-o", "json").stdout)
-    assert "this device is enrolled" in machine.run("sh", stdin=f"cd /srv\n{shown['command']}\n").stdout
+    machine.run("tar", "-czf", "/var/tmp/source.tar.gz", "-C", "/srv", *(f"cloudless/{each}" for each in SOURCES))
+    join = "cloudlessctl", "join", "pi-1", "--archive", "file:///var/tmp/source.tar.gz", "-o", "json"
+    shown = json.loads(machine.run(*join).stdout)
+    assert "this device is enrolled" in machine.run("sh", stdin=f"cd /var/tmp\n{shown['command']}\n").stdout
     machine.run("cloudlessctl", "wait", "node/pi-1", "--for", "ready")
     assert machine.run(*find_tokens).stdout == of_the_host
     assert "eyJ" not in machine.run("journalctl", "-o", "cat").stdout  # the prefix of every token

@@ -21,7 +21,7 @@ from cloudless.ctl.commands.upgrade.upload import upload
 from cloudless.identity.join_line import line_for
 from cloudless.release import metadata
 from cloudless.testing.coordinator import RunningCoordinator, failure_of, running_coordinator
-from cloudless.testing.releases import new_key, tiny_release
+from cloudless.testing.releases import divide, new_key, tiny_release
 
 TELLS = b'#!/bin/sh\nprintf "%s|" "$@"; cd "${0%/*}"; printf "%s|" *; cat\n'
 BASICS = ("sh", "cat", "grep", "mkdir", "mktemp", "rm", "sha256sum", "uname")
@@ -70,6 +70,18 @@ async def test_it_runs_the_installer_without_using_the_token(c: RunningCoordinat
     assert made.download.path not in arguments
     await c.node("pi", jwt=made.jwt)
     assert "used or expired" in (await _run(made, tmp_path, program)).stderr
+
+
+async def test_it_downloads_only_the_nodes_part(c: RunningCoordinator, tmp_path: Path) -> None:
+    release = divide(tmp_path / "release", new_key(tmp_path))
+    with closing(App(environment={"CLOUDLESS_CONFIG": str(c.config.data_dir / "admin.yaml")})) as app:
+        await asyncio.to_thread(upload, app, tmp_path / "release", current=True)
+    part, made = release.file_of(release.parts(metadata.this_architecture())[0]).name, await _token(c)
+    done = await _run(made, tmp_path, "curl")
+    assert done.stdout.endswith(f"|-|{part}|install|root.json|targets.json|{made.jwt}"), done.stderr
+    for stored in c.config.data_dir.rglob(BUNDLE):
+        stored.write_bytes(bytes(stored.stat().st_size))
+    assert f"{part} was altered" in (await _run(made, tmp_path, "wget")).stderr
 
 
 async def test_refusals(c: RunningCoordinator, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -13,12 +13,22 @@ from pathlib import Path
 
 import pytest
 
+from cloudless.release import metadata as release_metadata
 from cloudless.testing import installed
 from cloudless.testing.console_client import console_client
 from cloudless.testing.coordinator import running_coordinator
 
 ROOT = Path(__file__).parents[2]
 SHIPPED = ("config", "constraints", "deployments", "proto")
+# Without a network, the bundle has no interpreter and no libraries. test/hosts/check_release.py builds a whole one.
+BUILD = """
+import sys
+from cloudless.release import building
+from cloudless.release.builder import bundle, packages
+packages.pins = lambda _: []
+bundle.Bundler._python = lambda _: [sys.executable]
+print(building.ensure_release(["arm64"], for_servers=False))
+"""
 
 pytestmark = [pytest.mark.xdist_group("packaging"), pytest.mark.timeout(300)]
 
@@ -121,11 +131,27 @@ async def test_the_console_works_from_the_wheel(python, tmp_path):
                 assert "/v1/nodes" in (await client.json("GET", "/v1/openapi.json"))["paths"]
                 await client.json("POST", "/console/manifests:apply", {"text": "services: {web: {image: 'web:1'}}"})
                 assert len((await client.json("GET", "/v1/workloads"))["workloads"]) == 1
-                assert (await client.json("POST", "/console/join", {}))["qrCode"].startswith("data:image/svg+xml")
+                invitation = await client.json("POST", "/console/join", {"archive": "file:///a.tar.gz"})
+                assert invitation["qrCode"].startswith("data:image/svg+xml")
                 assert (await client.json("GET", "/console/objects?bucket=none", status=404))["code"] == "not_found"
         finally:
             process.kill()
             await process.wait()
+
+
+def test_the_wheel_builds_a_release_whose_first_part_has_only_the_agent(python, tmp_path, monkeypatch):
+    monkeypatch.setenv("CLOUDLESS_RELEASE_KEY", str(tmp_path / "key.json"))
+    monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path))
+    done = run(python, BUILD)
+    assert done.returncode == 0, done.stderr
+    release = release_metadata.load(directory := Path(done.stdout.strip()))
+    assert (directory / "install").read_bytes() == (ROOT / "deployments/install").read_bytes()
+    with (directory / release.bundle("arm64").name).open("rb") as bundle:
+        node = bundle.read(release.parts("arm64")[0].size_bytes)
+    listed = subprocess.run(["tar", "-tz"], input=node, capture_output=True, check=True).stdout.decode()
+    names = {name.rpartition("site-packages/")[2] for name in listed.splitlines()}
+    assert {"bin/cloudless-agent", "units/cloudless-agent.service", "cloudless/agent/overlay/fastpath.c"} <= names
+    assert not {"bin/cloudlessctl", "cloudless/ctl/main.py", "cloudless/coordinator/main.py"} & names
 
 
 def test_the_cli_works_without_extras(python):
@@ -147,4 +173,4 @@ def test_a_daemon_names_its_extra_in_one_line(python, extra):
     assert (done.returncode, done.stdout) == (1, "")
     (line,) = done.stderr.splitlines()
     assert line.startswith(f"cloudless-{extra}: ")
-    assert line.endswith(f"pip install 'cloudless[{extra}]'")
+    assert line.endswith(f"pip install 'cloudless[{extra}] @ URL-OF-THE-WHEEL'")

@@ -76,6 +76,7 @@ class Release:
 
 
 LAST: Final = Release(COMMIT, VERSION)
+V0_3: Final = Release("a1ce32a5", "0.3.0")  # the cost of a first release is a ratio to it
 V0_2: Final = Release("39f6cd2f", "0.2.0")
 # It has log schema 16 and no updater. Several performance targets are ratios to it.
 V0_1: Final = Release("669225ce", "0.1.0")

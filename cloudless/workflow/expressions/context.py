@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from typing import Any, Final, Protocol
 
 # Ends the error of an installation without the libraries for expressions.
-INSTALL_LIBRARIES: Final = "install the extra cloudless[expressions], which needs a 64-bit system without musl"
+INSTALL_LIBRARIES: Final = "install the extra [expressions] (docs/install.md) on a 64-bit system without musl"
 
 
 class ExpressionError(ValueError):

@@ -4,10 +4,12 @@ from __future__ import annotations
 
 import hashlib
 import json
+import os
 
 from cloudless.coordinator.releases.core.catalog import Release, ReleaseFile
 from cloudless.core.spec import Metadata
 from cloudless.release import metadata
+from cloudless.release.installation import Installation
 from cloudless.release.metadata import INSTALLER, ROOT, TARGETS, ReleaseRefused
 
 
@@ -15,14 +17,16 @@ def admit(*, root: bytes, targets: bytes) -> Release:
     """A machine that pins no key accepts any intact signature; devices check their own. Blocks. Raises
     ReleaseRefused."""
     signed = metadata.parse(root=root, targets=targets)
+    installation = Installation.of_service(os.environ)
     try:
-        signed.verify(metadata.PINNED_ROOT.read_bytes())
+        signed.verify((installation.pin if installation.home else metadata.PINNED_ROOT).read_bytes())
     except FileNotFoundError:
         signed.verify(root)
     if not signed.architectures or INSTALLER not in signed.files:
         what = f"release {signed.id} lacks its installer, or has no bundle"
         raise ReleaseRefused(what, reason="ReleaseIncomplete", remedy="build it with `make release`")
-    wanted = (signed.files[INSTALLER], *map(signed.bundle, signed.architectures))
+    wanted = [signed.files[name] for name in (INSTALLER, metadata.LIGHT) if name in signed.files]
+    wanted += map(signed.bundle, signed.architectures)
     earlier = [each.encode() for each in json.loads(targets)["signed"][metadata.FIELD]["roots"]]
     return Release(
         Metadata(signed.id, ""),

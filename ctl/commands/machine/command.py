@@ -260,7 +260,7 @@ def add(
             if plan.coordinator.get("joining.replaces") and not found.coordinator_roots:  # of a move that was given up
                 plan.coordinator.set("joining.replaces", "")
         checks.before(app, target.remote, plan, hosts=_probed(target, advertise), lenient=skip_checks)
-        target.prepare(from_fabric=True)
+        target.prepare(from_fabric=True, only_node=role == "node" and not found.coordinator_roots)
         checks.write_settings(target.remote, plan)
         if role == "node":
             roles.add_node(app, target, roles.NodeOptions(name, region, zone, labels, dedicated))

@@ -9,9 +9,10 @@ from typing import Any, Final
 from cloudless.ctl.app import App
 from cloudless.ctl.commands.machine.ssh import Remote
 from cloudless.ctl.commands.machine.survey import Survey
-from cloudless.ctl.commands.upgrade import upload
+from cloudless.ctl.commands.upgrade import supply, upload
 from cloudless.ctl.output.progress import Progress
-from cloudless.release import building, metadata
+from cloudless.errors import FailedPrecondition
+from cloudless.release import building, metadata, parts
 
 _INSTALLED: Final = "/opt/cloudless/current"
 
@@ -34,20 +35,28 @@ class Installation:
         """Has the installer replace the machine's identity. Its installed release may not be able to."""
         self._there, self._agent_flags = "", ["--new-identity"]
 
-    def prepare(self, *, from_fabric: bool) -> None:
-        """Copies the release to the machine, unless it is there. Raises ReleaseRefused or FailedPrecondition."""
+    def prepare(self, *, from_fabric: bool, only_node: bool = False) -> None:
+        """Copies the release to the machine, unless it is there. With `only_node`, the machine gets the node's part of
+        a release that the fabric has, and fetches other parts from there. Raises ReleaseRefused or
+        FailedPrecondition."""
         if self._there:
             self._app.note(f"{self.remote.name} keeps its release; `cloudlessctl upgrade` or --release changes it")
             return
-        directory = self._directory(from_fabric=from_fabric)
+        directory = self._directory(from_fabric=from_fabric, only_node=only_node)
         release = metadata.load(directory)
         release.verify(release.root)
-        files = [metadata.INSTALLER, release.bundle(self.machine.architecture).name]
-        for name in files:
-            release.check_file(directory / name)
+        bundle = directory / release.bundle(self.machine.architecture).name
+        if only_node and release.listed_parts and self._is_stored(release):
+            (part,) = release.parts(self.machine.architecture, [parts.NODE])
+            with bundle.open("rb") as file:
+                file.seek(part.offset)
+                bundle = self._scratch / release.file_of(part).name
+                bundle.write_bytes(file.read(part.size_bytes))
+        for path in (directory / metadata.INSTALLER, bundle):
+            release.check_file(path)
         self._app.note(f"copying release {release.version} for {self.machine.architecture} to {self.remote.name}")
-        for name in (metadata.ROOT, metadata.TARGETS, *files):
-            self._copy(directory / name)
+        for path in (*(directory / name for name in (metadata.ROOT, metadata.TARGETS, metadata.INSTALLER)), bundle):
+            self._copy(path)
         self._there = self.remote.directory
 
     def install(self, role: str, *arguments: str, token: str = "", stdin: str = "") -> None:
@@ -84,16 +93,33 @@ class Installation:
         with Progress(self._app) as progress:
             self.remote.upload(file, lambda sent: progress.show(f"{file.name}: {100 * sent // size_bytes}%"))
 
-    def _directory(self, *, from_fabric: bool = False) -> Path:
+    def _is_stored(self, release: metadata.Release) -> bool:
+        return any(each.metadata.name == release.id for each in upload.current_releases(self._app))
+
+    def _directory(self, *, from_fabric: bool = False, only_node: bool = False) -> Path:
         if self._local is not None:
             return self._local
         architecture = self.machine.architecture
-        if from_fabric and (of_fabric := self._of_fabric(upload.current_releases(self._app))) is not None:
+        of_fabric = self._of_fabric(upload.current_releases(self._app)) if from_fabric else None
+        if of_fabric is not None and not self._improves_on(of_fabric):
             self._app.note(f"downloading release {of_fabric.version} from the fabric")
-            upload.download(self._app, of_fabric, self._scratch, architecture)
+            upload.download(self._app, of_fabric, self._scratch, architecture, only_node=only_node)
             self._local = self._scratch
         else:
             if from_fabric and "--replace-key" not in self._allowances:
                 upload.require_key(self._app)
             self._local = building.ensure_release([architecture], progress=self._app.note)
+            if of_fabric is not None:
+                upload.upload(self._app, self._local, current=True)
         return self._local
+
+    def _improves_on(self, release: Any) -> bool:
+        """Whether this computer can build the fabric's light release again, with the C extensions."""
+        if not supply.is_light(release):
+            return False
+        try:
+            supply.check_buildable(self._app, [release])
+        except FailedPrecondition as error:
+            self._app.note(f"warning: the fabric's release has no C extensions, so it is slower: {error}")
+            return False
+        return True

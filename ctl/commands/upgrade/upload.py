@@ -61,20 +61,28 @@ def upload(app: App, directory: Path, *, current: bool = False) -> pb.Release:
                 raise unreadable[0]
 
 
-def download(app: App, release: pb.Release, directory: Path, architecture: str) -> None:
-    """Writes the files of a release that one architecture needs into an existing directory, without checking them."""
-    bundle = Path(metadata.bundle_name(release.version, architecture)).name
-    with Progress(app) as progress:
-        for name in (metadata.ROOT, metadata.TARGETS, metadata.INSTALLER, bundle):
-            request = pb.DownloadReleaseRequest(release=release.metadata.name, file=name)
-            messages, cancel = rpc.DownloadRelease(app.client, request)
-            try:
-                with (directory / name).open("wb") as file:
-                    for message in messages:
-                        file.write(message.data)
-                        progress.show(f"downloading {name}: {file.tell() / 1e6:.0f} MB")
-            finally:
-                cancel()
+def download(app: App, release: pb.Release, directory: Path, architecture: str, *, only_node: bool) -> None:
+    """Writes the files of a release that one architecture needs into an existing directory, without checking them.
+    With `only_node`, the bundle ends after its first part. Raises ReleaseRefused for malformed metadata."""
+
+    def fetch(name: str, size_bytes_max: int = metadata.FILE_BYTES_MAX) -> None:
+        request = pb.DownloadReleaseRequest(release=release.metadata.name, file=name)
+        messages, cancel = rpc.DownloadRelease(app.client, request)
+        try:
+            with Progress(app) as progress, (directory / name).open("wb") as file:
+                for message in messages:
+                    file.write(message.data)
+                    progress.show(f"downloading {name}: {file.tell() / 1e6:.0f} MB")
+                    if file.tell() >= size_bytes_max:
+                        break
+        finally:
+            cancel()
+
+    for name in (metadata.ROOT, metadata.TARGETS, metadata.INSTALLER):
+        fetch(name)
+    signed = metadata.load(directory)
+    bundle = signed.bundle(architecture)
+    fetch(bundle.name, signed.parts(architecture)[0].size_bytes if only_node else bundle.size_bytes)
 
 
 def current_releases(app: App) -> list[Any]:

@@ -7,12 +7,14 @@ operator `olga` and the viewer `victor`.
 from __future__ import annotations
 
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import closing, contextmanager
 from pathlib import Path
 from typing import Any, Final
 
 from cloudless.backups.control_plane import recovery_key
 from cloudless.core.storage.bucket_access import GATEWAY_LABEL
+from cloudless.ctl.app import App
+from cloudless.ctl.commands.upgrade.upload import upload
 from cloudless.dev.fabric import AgentPlan, LocalFabric
 from cloudless.dev.image import build_web_image
 from cloudless.errors import FailedPrecondition
@@ -20,6 +22,7 @@ from cloudless.testing import usage_history
 from cloudless.testing.addresses import fabric_prefix
 from cloudless.testing.browser.console_workflows import seed_workflows
 from cloudless.testing.fabric import WEB, InProcessCtlFabric, require_containerd, running_fabric
+from cloudless.testing.releases import new_key, tiny_release
 
 IMAGE: Final = WEB  # busybox; by default it serves HTTP on port 8080
 USERS: Final = {"olga": "operator", "victor": "viewer"}
@@ -142,6 +145,9 @@ def console_fabric(
     ) as fabric:
         (fabric.coordinator_data() / recovery_key.FILE).unlink()  # as its user would
         _seed(fabric)
+        tiny_release(directory / "release", new_key(directory))  # for the command of Add device
+        with closing(App(environment={"CLOUDLESS_CONFIG": str(fabric.context_file)})) as app:
+            upload(app, directory / "release", current=True)
         yield fabric
 
 

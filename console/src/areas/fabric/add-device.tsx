@@ -7,6 +7,7 @@ import { Button, CodeBlock, Confirm, Dialog, Link, Notice, path, SelectField, Te
 interface Invitation {
   command: string;
   qrCode: string;
+  limits: string[];
   token: Schema<"JoinToken">;
 }
 
@@ -50,12 +51,7 @@ function InvitationForm({ onCreated, onClose }: { onCreated(invitation: Invitati
         label="Source archive"
         type="url"
         placeholder="https://example.org/cloudless.tar.gz"
-        hint={
-          <>
-            Empty: the device downloads the fabric's release. If there is none, it needs the source tree in the
-            directory <code>cloudless</code>.
-          </>
-        }
+        hint="Empty: the device downloads the fabric's release."
         value={archive}
         onChange={setArchive}
       />
@@ -65,12 +61,13 @@ function InvitationForm({ onCreated, onClose }: { onCreated(invitation: Invitati
 }
 
 function InvitationDialog({ invitation, onClose }: { invitation: Invitation; onClose(): void }) {
-  const { command, qrCode, token } = invitation;
+  const { command, qrCode, limits, token } = invitation;
   const tokens = useApi("ListTokens", { pageSize: 1000 }).data?.tokens;
   const joined = tokens?.find(({ id }) => id === token.id)?.usedBy[0];
   return (
     <Dialog title="Add a device" wide onClose={onClose} footer={<Button onClick={onClose}>Done</Button>}>
       <p>Run this command on the device, or scan the code to copy it there.</p>
+      {limits.length > 0 && <Notice tone="warn">{limits.join(" ")}</Notice>}
       <div className="invitation">
         <CodeBlock label="join command" text={command} wrap />
         {qrCode && <img src={qrCode} alt="QR code of the join command" />}

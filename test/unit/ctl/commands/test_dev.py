@@ -13,6 +13,7 @@ from cloudless.ctl.commands import dev
 from cloudless.dev import demo
 from cloudless.dev.fabric import LocalFabric
 from cloudless.errors import FailedPrecondition
+from cloudless.release import checkout
 from cloudless.testing.control import Control
 from cloudless.testing.ctl import Ctl
 
@@ -31,7 +32,7 @@ def test_dev_without_the_daemons_explains_how_to_install_them(tmp_path: Path, mo
     with Control() as control:
         shown = Ctl(control, tmp_path)("dev", "up")
     assert "this installation has no agent" in shown.err
-    assert "pip install 'cloudless[coordinator,agent,ctl]'" in shown.err
+    assert f"pip install -e '{checkout.find()}[coordinator,agent,ctl]'" in shown.err
 
 
 @pytest.mark.parametrize("name", ["web.yaml", "web-process.yaml"])

@@ -3,18 +3,30 @@
 from __future__ import annotations
 
 import json
+import platform
+import re
 import subprocess
 import tarfile
+from contextlib import closing
 from pathlib import Path
+from unittest.mock import Mock
 
 import jwt
 import pytest
 import segno
 
+from cloudless import __version__, build
+from cloudless.ctl.commands import join
 from cloudless.ctl.commands.join import qr_code
+from cloudless.ctl.commands.machine.installation import Installation
+from cloudless.ctl.commands.machine.survey import Survey
+from cloudless.ctl.commands.upgrade import supply
+from cloudless.ctl.commands.upgrade.upload import upload
+from cloudless.release import building, metadata, signing
 from cloudless.testing.control import Control
 from cloudless.testing.ctl import Ctl
 from cloudless.testing.missing import require_program
+from cloudless.testing.releases import divide, tiny_release
 
 # A stand-in for the installer.
 TELLS = '#!/bin/sh\nprintf "%s|" "$0" "$@"; cat\n'
@@ -35,15 +47,95 @@ def token_id(text: str) -> str:
     return jwt.decode(text, options={"verify_signature": False})["jti"]
 
 
-def test_join_command_pipes_the_token_to_the_installer(ctl: Ctl, control: Control, tmp_path: Path) -> None:
-    program(tmp_path / "cloudless" / "deployments" / "install", TELLS)
+@pytest.fixture
+def laptop(ctl: Ctl, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> list[tuple[list[str], bool]]:
+    """A computer whose builds are tiny, with a fabric that counts as reachable. Returns the builds so far."""
+    builds = []
+
+    def ensure_release(architectures: list[str], _: object, *, for_servers: bool) -> Path:
+        builds.append((architectures, for_servers))
+        return release(tmp_path / "built", architectures, key=signing.key_path(), light=not for_servers)
+
+    monkeypatch.setenv("CLOUDLESS_RELEASE_KEY", str(tmp_path / "key.json"))
+    monkeypatch.setattr(building, "ensure_release", ensure_release)
+    monkeypatch.setattr(join, "check_reachable", lambda _: None)
+    return builds
+
+
+def release(directory: Path, architectures: list[str], *, key: Path, light: bool = False, built: str = "") -> Path:
+    tiny_release(directory, signing.ensure_key(key), __version__, architectures=architectures)
+    if light:
+        (directory / metadata.LIGHT).write_text("light")
+    signing.sign(directory, signing.load_key(key), version=__version__, build=built or build.version())
+    return directory
+
+
+def give(ctl: Ctl, directory: Path) -> None:
+    with closing(ctl.app()) as app:
+        upload(app, directory, current=True)
+
+
+def test_a_fabric_on_loopback_gets_no_command_and_no_build(ctl: Ctl, control: Control) -> None:
+    refused = ctl("join")
+    assert (refused.code != 0, refused.out, control.tokens) == (True, "", {})
+    assert "cloudlessctl start" in refused.err
+
+
+def test_a_fabric_without_a_release_gets_one_before_its_command(ctl: Ctl, laptop) -> None:
+    assert (ctl("join", "--ttl", "soon").code, laptop) == (2, [])
+    for _ in range(2):
+        shown = ctl("join")
+        assert ("/join/" in shown.out, "deployments/install" in shown.out) == (True, False), shown.err
+    assert laptop == [(["amd64", "arm64"], False)]
+
+
+@pytest.mark.parametrize("light", [True, False])
+def test_the_other_architecture_is_built_like_the_first(ctl: Ctl, laptop, tmp_path: Path, *, light: bool) -> None:
+    give(ctl, release(tmp_path / "first", ["amd64"], key=tmp_path / "key.json", light=light))
+    assert "only on a device with" not in ctl("join").err
+    assert laptop == [(["arm64"], not light)]
+
+
+@pytest.mark.parametrize(
+    ("key", "built", "cause"), [("other.json", "", "release key is not in"), ("key.json", "0.0.1+1", "version 0.0.1+1")]
+)
+def test_a_command_for_one_architecture_says_so(ctl: Ctl, laptop, tmp_path: Path, key, built, cause) -> None:
+    give(ctl, release(tmp_path / "first", ["amd64"], key=tmp_path / key, built=built))
+    shown = ctl("join")
+    assert (shown.code, laptop, "/join/" in shown.out) == (0, [], True)
+    assert (cause in shown.err, "only on a device with amd64" in shown.err) == (True, True), shown.err
+    assert (tmp_path / "key.json").exists() == (key == "key.json")
+
+
+def test_no_node_gets_another_version_than_its_coordinators(ctl: Ctl, control: Control, laptop, monkeypatch) -> None:
+    monkeypatch.setattr(supply, "__version__", "99.0.0")
+    refused = ctl("join", "-o", "json")
+    assert (refused.code != 0, "command" in refused.out, control.tokens, laptop) == (True, False, {}, [])
+    assert "no release that a new device could install" in refused.out + refused.err
+
+
+def test_a_server_gets_the_c_extensions_and_only_the_nodes_part(ctl: Ctl, laptop, tmp_path, monkeypatch) -> None:
+    here, key = metadata.this_architecture(), tmp_path / "key.json"
+    give(ctl, release(tmp_path / "first", [here], key=key, light=True))
+    whole = divide(release(tmp_path / "whole", [here], key=key), signing.load_key(key))
+    builds = [tmp_path / "whole"]
+    monkeypatch.setattr(building, "ensure_release", lambda *_, **__: builds.pop())
+    for name in ("built", "downloaded"):
+        (tmp_path / name).mkdir()
+        remote, machine = Mock(), Survey(processor=platform.machine())
+        with closing(ctl.app()) as app:
+            target = Installation(app, remote, machine, given=None, scratch=tmp_path / name, allowances=[])
+            target.prepare(from_fabric=True, only_node=True)
+        *_, copied = (call.args[0] for call in remote.upload.call_args_list)
+        assert copied.name.endswith(".node.tgz")
+        whole.check_file(copied)
+
+
+def test_join_command_has_the_token(ctl: Ctl, control: Control, laptop) -> None:
     shown = ctl("join", "pi-1", "--zone", "garage")
-    assert shown.code == 0
     # a leading space keeps the line out of the shell's history, if so configured
-    assert shown.out.startswith(" printf")
-    assert shown.out.count("\n") == 1
-    said, _, token = run(shown.out, tmp_path).rpartition("|")
-    assert said == "cloudless/deployments/install|--role|agent|--name|pi-1|--join-token-file|-"
+    assert (shown.code, shown.out[0], shown.out.count("\n")) == (0, " ", 1)
+    (token,) = re.findall(r"printf %s (eyJ[\w.-]+)", shown.out)
     (made,) = control.tokens.values()
     assert token_id(token) == made.id
     assert (made.node_pattern, made.zone, made.max_uses) == ("pi-1", "garage", 1)

@@ -26,4 +26,4 @@ def test_apply_leaves_expressions_to_the_coordinator_and_validate_names_the_extr
     # Reading the manifest, as `apply` does too, would have failed with status 2.
     assert done.returncode == 1, done.stderr
     assert "cannot check workflow/sum" in done.stderr
-    assert "cloudless[expressions]" in done.stderr
+    assert "the extra [expressions]" in done.stderr

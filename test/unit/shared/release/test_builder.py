@@ -1,0 +1,78 @@
+"""The release builder's pins, downloads and packing. test_packaging.py and check_release.py run it whole."""
+
+import gzip
+import hashlib
+import io
+import random
+import re
+import subprocess
+import tarfile
+import tomllib
+import zipfile
+
+import pytest
+from packaging.requirements import Requirement
+from packaging.utils import canonicalize_name
+
+from cloudless.errors import FailedPrecondition
+from cloudless.release import checkout, metadata, parts
+from cloudless.release.builder import bundle, packages, stripping
+from cloudless.release.builder.packages import MACHINES, PACKAGES, PYTHON, Pin
+from cloudless.testing.missing import require_program
+
+
+@pytest.mark.parametrize("architecture", metadata.ARCHITECTURES)
+def test_the_bundle_has_every_requirement_at_the_tested_version(architecture):
+    """If this fails, run `python -m cloudless.release.builder.lock`, as scripts/refresh-constraints does."""
+    system = {"sys_platform": "linux", "platform_machine": MACHINES[architecture], "python_version": PYTHON}
+
+    def applying(texts):
+        found = map(Requirement, texts)
+        return {canonicalize_name(each.name): each for each in found if not each.marker or each.marker.evaluate(system)}
+
+    project = tomllib.loads(checkout.beside("pyproject.toml").read_text())["project"]
+    extras = [
+        project["optional-dependencies"][name] for name in ("agent-core", "coordinator-core", "expressions", "tracing")
+    ]
+    tested = applying(checkout.beside("constraints/constraints.txt").read_text().splitlines()[1:])
+    pins = {pin.name: pin for pin in packages.pins(architecture) if not pin.is_conda}
+    assert set(applying(sum(extras, project["dependencies"]))) <= set(pins)
+    assert [name for name, pin in pins.items() if pin.purl.partition("@")[2] not in tested[name].specifier] == []
+    assert all(pins[name].part == part for part, names in parts.OPTIONAL.items() for name in names)
+
+
+def test_a_download_without_its_pinned_digest_is_refused(tmp_path, monkeypatch):
+    monkeypatch.setattr(packages, "_ATTEMPTS", 1)
+    (source := tmp_path / "a.whl").write_bytes(b"other")
+    pin = Pin("a", "", parts.NODE, source.as_uri(), hashlib.sha256(b"right").hexdigest(), 5)
+    with pytest.raises(FailedPrecondition, match="pinned SHA-256"):
+        packages.download(pin, tmp_path / "copy")
+    assert not (tmp_path / "copy").exists()
+    source.unlink()
+    with pytest.raises(FailedPrecondition, match=re.escape(f"cannot download {pin.url}")):
+        packages.download(pin, tmp_path / "copy")
+
+
+def test_a_segment_has_a_wheels_files_whether_or_not_their_compression_is_reused(tmp_path):
+    files = {"a/small.py": b"x = 1\n", "a/large.so": random.Random(1).randbytes(2**18), "a/empty": b""}
+    with zipfile.ZipFile(tmp_path / "a.whl", "w", zipfile.ZIP_DEFLATED) as wheel:
+        for name, data in {**files, "a/types.pyi": b"", "a-1.data/scripts/a": b""}.items():
+            wheel.writestr(name, data)
+    members = list(packages.members(Pin("a", "", parts.NODE, "a.whl", "", 0), tmp_path / "a.whl"))
+    assert [bool(member.gzipped) for member in members] == [False, True, False]
+    with tarfile.open(fileobj=io.BytesIO(gzip.decompress(b"".join(bundle._packed(members, level=1))))) as archive:
+        unpacked = {each.name: archive.extractfile(each).read() for each in archive}
+    assert unpacked == {f"{PACKAGES}/{name}": data for name, data in files.items()}
+
+
+def test_a_program_runs_without_its_debug_information(tmp_path):
+    require_program("cc")
+    program = tmp_path / "program"
+    source = b'#include <stdio.h>\nint main(void) { puts("works"); }\n'
+    subprocess.run(["cc", "-g3", "-xc", "-", "-o", program], input=source, check=True)
+    whole = program.read_bytes()
+    program.write_bytes(stripped := stripping.without_debug_information(whole))
+    assert (b"_STDIO_H" in whole, b"_STDIO_H" in stripped, len(stripped) < len(whole)) == (True, False, True)
+    assert subprocess.run([program], capture_output=True).stdout == b"works\n"
+    listed = subprocess.run(["readelf", "--syms", program], capture_output=True, text=True)
+    assert (" main\n" in listed.stdout, listed.stderr) == (True, "")
