@@ -472,3 +472,10 @@ async def test_the_released_form_of_a_pasted_file_is_applied(coordinator, consol
     manifest = {"text": "{apiVersion: v1, kind: ConfigMap, metadata: {name: notes}, data: {a: b}}"}
     (created,) = (await console.json("POST", "/console/manifests:apply", manifest))["resources"]
     assert (created["kind"], created["changed"]) == ("ConfigMap", "created")
+
+
+async def test_no_join_command_is_shown_that_cannot_work(coordinator):
+    async with logged_in(coordinator, "coordinator", await coordinator.api_token((Role.ADMIN, "*"))) as admin:
+        refusal = await admin.json("POST", "/console/join", {}, status=400)
+        assert (refusal["reason"], "cloudlessctl start" in refusal["remedy"]) == ("FabricOnLoopback", True)
+        assert [token["revoked"] for token in (await admin.json("GET", "/v1/tokens"))["tokens"]] == [True]

@@ -8,7 +8,7 @@ bundle     packs segments, and joins them into parts and bundles
 packages   downloads and unpacks the pinned packages
 stripping  removes debug information from their libraries
 program    lays out Cloudless itself, with its launchers and units
-tools      the C compiler and setuptools, which only a release for servers needs
+tools      runs pip, and the C compiler and setuptools of a release for servers
 sbom       the bill of materials
 lock       writes `constraints/bundle.json`
 """

@@ -52,8 +52,14 @@ class Bundler:
     def write(self, architecture: str, archive: Path) -> list[metadata.Part]:
         """Writes the bundle, and returns its parts."""
         self._python()  # before the threads, which would download its packages twice
+        pins = packages.pins(architecture)
+        missing = [pin for pin in pins if not self._path(self._stem(pin)).exists()]
+        if wheels := [pin for pin in missing if not pin.is_conda]:
+            self._tools.download_wheels(wheels, self._scratch)
+        for pin in missing:
+            self._download(pin)
         makers: list[tuple[str, Callable[[], Path]]] = []
-        makers += [(pin.part, partial(self._package, pin)) for pin in packages.pins(architecture)]
+        makers += [(pin.part, partial(self._package, pin)) for pin in pins]
         makers += [(part, partial(self._program, part)) for part in parts.ALL]
         pool = ThreadPoolExecutor(_AT_ONCE)
         try:
@@ -82,15 +88,20 @@ class Bundler:
             yield from packages.members(pin, archive)
             archive.unlink()
 
-        stem = self._shared / f"{pin.name}-{pin.sha256[:16]}-{self._recipe}"
-        return self._segment(stem, members(), essential=pin.is_conda)
+        return self._segment(self._stem(pin), members(), essential=pin.is_conda)
+
+    def _stem(self, pin: Pin) -> Path:
+        return self._shared / f"{pin.name}-{pin.sha256[:16]}-{self._recipe}"
+
+    def _path(self, stem: Path) -> Path:
+        return stem.with_name(stem.name + (".light.gz" if self._light else ".gz"))
 
     def _program(self, part: str) -> Path:
         return self._segment(self._own / part, program.members(part), essential=part == parts.NODE)
 
     def _segment(self, stem: Path, members: Iterable[Member], *, essential: bool) -> Path:
         """An `essential` one always has bytecode: replicas import it from a directory that they cannot write."""
-        path = stem.with_name(stem.name + (".light.gz" if self._light else ".gz"))
+        path = self._path(stem)
         if not path.exists():
             if essential or not self._light:
                 members = self._with_bytecode(members)
@@ -147,8 +158,10 @@ class Bundler:
         return directory
 
     def _download(self, pin: Pin) -> Path:
-        if not (archive := self._scratch / pin.sha256).exists():
-            packages.download(pin, archive)
+        """Fetches a conda package once. `write` has pip fetch the wheels."""
+        archive = self._scratch / pin.file.replace("/", "-")
+        if pin.is_conda and not archive.exists():
+            packages.download(pin, self._tools.channel_url + pin.file, archive)
         return archive
 
     def _prune(self) -> None:

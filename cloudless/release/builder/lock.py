@@ -25,10 +25,9 @@ from packageurl import PackageURL
 
 from cloudless.release import checkout, parts
 from cloudless.release.builder import packages
-from cloudless.release.builder.packages import GLIBC, MACHINES, PYTHON, Pin
+from cloudless.release.builder.packages import CHANNEL, GLIBC, MACHINES, PYTHON, Pin
 from cloudless.release.builder.tools import run
 
-_CHANNEL: Final = "conda-forge"
 _SUBDIRS: Final = {"amd64": "linux-64", "arm64": "linux-aarch64"}
 _SPECS: Final = (f"python {PYTHON}.* *_cp{PYTHON.replace('.', '')}", "libnghttp2")
 _LOADED_BY_NAME: Final = ("lib/libnghttp2.so.14",)
@@ -44,11 +43,11 @@ def _interpreter(architecture: str, scratch: Path) -> Iterator[Pin]:
         for name, version in system.items()
     ]
     platforms = [rattler.Subdir(_SUBDIRS[architecture]), rattler.Subdir("noarch")]
-    records = asyncio.run(rattler.solve([_CHANNEL], _SPECS, platforms=platforms, virtual_packages=virtual))
+    records = asyncio.run(rattler.solve([CHANNEL], _SPECS, platforms=platforms, virtual_packages=virtual))
     pins = [_conda_pin(record) for record in sorted(records, key=lambda record: record.file_name)]
     files: dict[str, tuple[Pin, tarfile.TarInfo, bytes]] = {}
     for pin in pins:
-        packages.download(pin, scratch / pin.sha256)
+        packages.download(pin, f"{rattler.Channel(CHANNEL).base_url}{pin.file}", scratch / pin.sha256)
         files |= {entry.name: (pin, entry, data) for entry, data in packages.conda_files(scratch / pin.sha256, "pkg")}
     used = {name for name in files if packages.is_of_python(name)} | set(_LOADED_BY_NAME)
     todo = list(used)
@@ -67,9 +66,10 @@ def _interpreter(architecture: str, scratch: Path) -> Iterator[Pin]:
 
 
 def _conda_pin(record: Any) -> Pin:
-    name, where = record.name.normalized, {"channel": _CHANNEL, "subdir": record.subdir, "build": str(record.build)}
+    name, where = record.name.normalized, {"channel": CHANNEL, "subdir": record.subdir, "build": str(record.build)}
     purl = str(PackageURL("conda", None, name, str(record.version), where))
-    return Pin(name, purl, parts.NODE, str(record.url), bytes(record.sha256).hex(), record.size, record.license or "")
+    file = f"{record.subdir}/{record.file_name}"
+    return Pin(name, purl, parts.NODE, file, bytes(record.sha256).hex(), record.size, record.license or "")
 
 
 def _needed(data: bytes) -> Iterator[str]:
@@ -109,8 +109,8 @@ def _wheels(architecture: str, scratch: Path) -> Iterator[Pin]:
         wheel = min(package["wheels"], key=lambda each: (each["url"].endswith("-any.whl"), "-abi3-" in each["url"]))
         purl = str(PackageURL("pypi", None, name, package["version"]))
         part = first if with_role or not others else parts.NODE
-        pin = Pin(name, purl, part, wheel["url"], wheel["hashes"]["sha256"], wheel["size"])
-        packages.download(pin, scratch / pin.sha256)
+        pin = Pin(name, purl, part, wheel["url"].rpartition("/")[2], wheel["hashes"]["sha256"], wheel["size"])
+        packages.download(pin, wheel["url"], scratch / pin.sha256)
         yield msgspec.structs.replace(pin, license=_license(scratch / pin.sha256))
 
 

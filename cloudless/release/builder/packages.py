@@ -22,6 +22,7 @@ from typing import Final, NamedTuple
 import msgspec
 
 from cloudless.errors import FailedPrecondition
+from cloudless.host.tls_clients import client_context
 from cloudless.release import checkout
 from cloudless.release.builder.stripping import without_debug_information
 
@@ -30,6 +31,7 @@ if sys.version_info >= (3, 14):
 else:
     from backports import zstd
 
+CHANNEL: Final = "conda-forge"
 PYTHON: Final = "3.13"
 GLIBC: Final = "2.28"  # Debian 10, Ubuntu 20.04 and RHEL 8
 MACHINES: Final = {"amd64": "x86_64", "arm64": "aarch64"}
@@ -64,7 +66,7 @@ class Pin(msgspec.Struct, frozen=True, omit_defaults=True):
     name: str
     purl: str
     part: str
-    url: str
+    file: str  # of a conda package, below its channel
     sha256: str
     size_bytes: int
     license: str = ""
@@ -72,7 +74,7 @@ class Pin(msgspec.Struct, frozen=True, omit_defaults=True):
 
     @property
     def is_conda(self) -> bool:
-        return self.url.endswith(".conda")
+        return self.file.endswith(".conda")
 
 
 class Member(NamedTuple):
@@ -87,12 +89,12 @@ def pins(architecture: str) -> list[Pin]:
     return msgspec.json.decode(lock, type=dict[str, list[Pin]])[architecture]
 
 
-def download(pin: Pin, target: Path) -> None:
+def download(pin: Pin, url: str, target: Path) -> None:
     """Raises FailedPrecondition (BuildFailed) if the package cannot be fetched or lacks its pinned digest."""
     for attempt in range(_ATTEMPTS):
         time.sleep(attempt)
         try:
-            with urllib.request.urlopen(pin.url, timeout=_TIMEOUT_S, context=_tls()) as response:  # noqa: S310
+            with urllib.request.urlopen(url, timeout=_TIMEOUT_S, context=_tls()) as response:  # noqa: S310
                 data = response.read(pin.size_bytes)
         except (OSError, http.client.HTTPException) as error:
             cause = str(error)
@@ -102,7 +104,7 @@ def download(pin: Pin, target: Path) -> None:
             return
         cause = "it does not have its pinned SHA-256 digest"
     raise FailedPrecondition(
-        f"cannot download {pin.url}: {cause}",
+        f"cannot download {url}: {cause}",
         reason="BuildFailed",
         remedy="the first build of a release needs access to PyPI and conda-forge; run this again when it has that",
     )
@@ -141,7 +143,7 @@ def write(member: Member, directory: Path) -> None:
 @functools.cache
 def _tls() -> ssl.SSLContext:
     """Loading the CA certificates takes longer than most downloads."""
-    context = ssl.create_default_context()
+    context = client_context()
     if sys.platform == "darwin" and os.path.exists(_MACOS_CERTIFICATES):  # its Python may know no CA
         context.load_verify_locations(_MACOS_CERTIFICATES)
     return context

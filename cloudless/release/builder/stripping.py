@@ -1,6 +1,7 @@
 """Removes debug information from 64-bit little-endian ELF files, which is most of CPython's size.
 
-`strip` is not an option: a laptop has none, and a server has none for the other architecture.
+No tool or library fits. A laptop has no `strip`, and a server has none for the other architecture. pyelftools cannot
+write, and LIEF is a large compiled dependency that rebuilds the whole file.
 """
 
 from __future__ import annotations

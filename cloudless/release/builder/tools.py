@@ -1,4 +1,4 @@
-"""Fetches and runs the tools that only a release for servers needs: Zig as the C compiler, setuptools and CycloneDX."""
+"""Runs a build's tools: pip, uv and rattler, and for servers also Zig as the C compiler, setuptools and CycloneDX."""
 
 from __future__ import annotations
 
@@ -19,12 +19,13 @@ import msgspec
 from cloudless.errors import FailedPrecondition
 from cloudless.release import checkout
 from cloudless.release.builder import packages
-from cloudless.release.builder.packages import GLIBC, MACHINES, PACKAGES, PYTHON, Member
+from cloudless.release.builder.packages import CHANNEL, GLIBC, MACHINES, PACKAGES, PYTHON, Member, Pin
 from cloudless.release.extensions import EXTENSIONS
 
 _TOOLS: Final = ("ziglang", "setuptools", "cyclonedx-python-lib", "packageurl-python")  # of the extra `release`
+_CLIENTS: Final = ("uv", "py-rattler")
 _BUILD: Final = "import sys, setuptools.build_meta as backend; getattr(backend, sys.argv[1])(sys.argv[2])"
-_TOOLS_KEPT: Final = 3
+_TOOLS_KEPT: Final = 5
 
 
 def run(command: Sequence[str | Path], *, cwd: Path, environment: Mapping[str, str] = {}, stdin: bytes = b"") -> bytes:
@@ -44,6 +45,45 @@ class Tools:
 
     def __init__(self, *, cache: Path, scratch: Path, progress: Callable[[str], None]) -> None:
         self._cache, self._scratch, self._progress = cache, scratch, progress
+
+    def download_wheels(self, pins: Sequence[Pin], directory: Path) -> None:
+        """Fetches the wheels from the user's package index. pip checks their digests."""
+        listed = self._scratch / "requirements.txt"
+        urls = self._locate(pins)
+        wanted = {pin: f"{pin.name} @ {urls[pin.sha256]}" if pin.sha256 in urls else _exactly(pin) for pin in pins}
+        listed.write_text("".join(f"{text} --hash=sha256:{pin.sha256}\n" for pin, text in wanted.items()))
+        systems = {tag for pin in pins for tag in pin.file.removesuffix(".whl").rpartition("-")[2].split(".")}
+        command = [sys.executable, "-I", "-m", "pip", "download", "--quiet", "--no-deps", "--no-cache-dir"]
+        command += ["--only-binary=:all:", "--implementation=cp", f"--python-version={PYTHON}", f"--dest={directory}"]
+        run([*command, *(f"--platform={each}" for each in sorted(systems)), "-r", listed], cwd=self._scratch)
+
+    def _locate(self, pins: Sequence[Pin]) -> dict[str, str]:
+        """The URLs of wheels by their digest, which uv finds ten times faster than pip. Empty if uv fails, or if pip
+        has an index of its own, which uv would not use."""
+        if re.search(
+            b"index-url|no-index", run([sys.executable, "-I", "-m", "pip", "config", "list"], cwd=self._scratch)
+        ):
+            return {}
+        machine = next((each for each in MACHINES.values() if any(each in pin.file for pin in pins)), "x86_64")
+        command = [str(self._uv), "--system-certs", "--no-cache", "--no-python-downloads", "pip", "compile", "-"]
+        command += ["--no-deps", "--only-binary=:all:", "--format=pylock.toml", f"--python={sys.executable}"]
+        command += [f"--python-version={PYTHON}", f"--python-platform={machine}-manylinux_{GLIBC.replace('.', '_')}"]
+        try:
+            lock = tomllib.loads(
+                run(command, cwd=self._scratch, stdin="\n".join(map(_exactly, pins)).encode()).decode()
+            )
+            return {wheel["hashes"]["sha256"]: wheel["url"] for each in lock["packages"] for wheel in each["wheels"]}
+        except (FailedPrecondition, KeyError):
+            return {}
+
+    @cached_property
+    def channel_url(self) -> str:
+        """The URL of the conda channel, with a final slash."""
+        code = f"import rattler; print(rattler.Channel({CHANNEL!r}).base_url)"
+        environment = {"PYTHONPATH": str(self._installed(_CLIENTS))}
+        return (
+            run([sys.executable, "-P", "-S", "-c", code], cwd=self._scratch, environment=environment).decode().strip()
+        )
 
     def extensions(self, architecture: str, headers: Path) -> list[Member]:
         """Compiles the parts in C. Unlike setuptools, this fails if one does not compile."""
@@ -84,7 +124,7 @@ class Tools:
 
     @cached_property
     def _uv(self) -> Path:
-        return self._installed(["uv"]) / "bin/uv"
+        return self._installed(_CLIENTS) / "bin/uv"
 
     def _run(self, *arguments: str, cwd: Path, stdin: bytes = b"") -> bytes:
         environment = {f"ZIG_{each}_CACHE_DIR": str(self._cache / "zig") for each in ("GLOBAL", "LOCAL")}
@@ -108,3 +148,7 @@ class Tools:
             (self._scratch / "tools").rename(directory)
         directory.touch()
         return directory
+
+
+def _exactly(wheel: Pin) -> str:
+    return f"{wheel.name}=={wheel.file.split('-')[1]}"

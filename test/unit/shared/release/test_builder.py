@@ -44,13 +44,13 @@ def test_the_bundle_has_every_requirement_at_the_tested_version(architecture):
 def test_a_download_without_its_pinned_digest_is_refused(tmp_path, monkeypatch):
     monkeypatch.setattr(packages, "_ATTEMPTS", 1)
     (source := tmp_path / "a.whl").write_bytes(b"other")
-    pin = Pin("a", "", parts.NODE, source.as_uri(), hashlib.sha256(b"right").hexdigest(), 5)
+    pin = Pin("a", "", parts.NODE, "a.conda", hashlib.sha256(b"right").hexdigest(), 5)
     with pytest.raises(FailedPrecondition, match="pinned SHA-256"):
-        packages.download(pin, tmp_path / "copy")
+        packages.download(pin, source.as_uri(), tmp_path / "copy")
     assert not (tmp_path / "copy").exists()
     source.unlink()
-    with pytest.raises(FailedPrecondition, match=re.escape(f"cannot download {pin.url}")):
-        packages.download(pin, tmp_path / "copy")
+    with pytest.raises(FailedPrecondition, match=re.escape(f"cannot download {source.as_uri()}")):
+        packages.download(pin, source.as_uri(), tmp_path / "copy")
 
 
 def test_a_segment_has_a_wheels_files_whether_or_not_their_compression_is_reused(tmp_path):
