@@ -75,7 +75,9 @@ def start(
     https_port: Annotated[
         int, options.number("--https-port", "The ingress's port for HTTPS, instead of 443.", metavar="PORT", max=65535)
     ] = 0,
-    skip_checks: Annotated[bool, typer.Option("--skip-checks", help="Only warn of what is in the way.")] = False,
+    skip_checks: Annotated[
+        bool, typer.Option("--skip-checks", help="Only warn of obstacles; try no container.")
+    ] = False,
     release: Annotated[Path | None, options.directory("--release", "Release to install; see `make release`.")] = None,
     format: options.DataOutput = "table",
 ) -> None:
@@ -114,8 +116,10 @@ def start(
         formats.print_result(app, format, result, running)
     else:
         recovery_key.print_and_register(app, format, result, running, replaces=unseen)
-    if not machine.node and (not layout.for_user or _has_containers(app, wanted.name)):
-        checks.after(app, wanted.name, needs_ingress=ingress and not layout.for_user, lenient=skip_checks)
+    if not layout.for_user:
+        checks.after(app, wanted.name, needs_ingress=ingress and not machine.node, lenient=skip_checks)
+    elif _has_containers(app, wanted.name):  # the installer has said what a node without root cannot do
+        checks.after(app, wanted.name, needs_ingress=False, lenient=skip_checks, with_warnings=False)
     app.note(_NEXT_STEPS)
 
 

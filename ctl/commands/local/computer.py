@@ -149,7 +149,7 @@ class LocalInstallation(Installation):
         self._there = f"{computer.layout.programs}/current" if machine.signed and given is None else ""
         self.remarks: list[str] = []
 
-    def prepare(self, *, from_fabric: bool = False, role: str = "") -> None:
+    def prepare(self, *, from_fabric: bool = False, only_node: bool = False) -> None:
         """Builds a release, unless one is given or installed. Raises FailedPrecondition."""
         if self._there:
             return

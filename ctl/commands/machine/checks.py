@@ -10,7 +10,7 @@ from cloudless.ctl.commands.machine import ports
 from cloudless.ctl.commands.machine.preflight import Plan
 from cloudless.ctl.commands.machine.ssh import Remote
 from cloudless.errors import FailedPrecondition
-from cloudless.findings import OK, PROBLEM, Finding
+from cloudless.findings import OK, PROBLEM, WARNING, Finding
 
 
 def before(app: App, remote: Remote, plan: Plan, *, hosts: Sequence[str], lenient: bool) -> None:
@@ -25,12 +25,13 @@ def write_settings(remote: Remote, plan: Plan) -> None:
             remote.run(script, file.path, stdin=file.text)
 
 
-def after(app: App, node: str, *, needs_ingress: bool, lenient: bool) -> None:
+def after(app: App, node: str, *, needs_ingress: bool, lenient: bool, with_warnings: bool = True) -> None:
     """Raises FailedPrecondition."""
     if lenient:
         return
     app.note(f"trying a container on {node}")
     findings = smoke_test.run(app, node, needs_ingress=needs_ingress)
+    findings = [each for each in findings if with_warnings or each.level != WARNING or each.check == "container"]
     _act(app, findings, f"node/{node} is installed, but does not work yet", lenient=False)
 
 

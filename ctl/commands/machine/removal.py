@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import select
 import sys
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
@@ -26,13 +25,13 @@ from cloudless.ctl.resources.node.resource import exact_node
 from cloudless.ctl.resources.replica.calls import unready_nodes
 from cloudless.ctl.resources.resource import Query
 from cloudless.ctl.resources.volume import resource as volumes
+from cloudless.ctl.terminal import questions
 from cloudless.errors import CloudlessError, FailedPrecondition, NotFound
 from cloudless.release import checkout, metadata
 from cloudless.resources.access.model import GATEWAY_LABEL as ACCESS_LABEL
 from cloudless.resources.ingress.model import INGRESS_LABEL
 from cloudless.wording import counted
 
-ANSWER_S: Final = 60
 _ROLES: Final = {
     INGRESS_LABEL: "the only ingress node: every site stops",
     S3_LABEL: "the only S3 gateway: clients outside the fabric lose the buckets",
@@ -228,11 +227,8 @@ def confirm(app: App, losses: Sequence[str], *, yes: bool) -> None:
     """Without a terminal nobody is asked, so a loss needs --yes. Raises FailedPrecondition."""
     if yes or not (losses or sys.stdin.isatty()):
         return
-    if sys.stdin.isatty():
-        app.note(f"Type yes to go on. No answer in {ANSWER_S} s means no.")
-        is_answered = sys.platform == "win32" or select.select([sys.stdin], [], [], ANSWER_S)[0]
-        if is_answered and sys.stdin.readline(16).strip().lower() == "yes":
-            return
+    if sys.stdin.isatty() and questions.agrees(app, "Type yes to go on."):
+        return
     raise _kept("the removal was not confirmed", "add --yes to accept the above")
 
 

@@ -734,7 +734,7 @@ def test_missing_context_prints_a_hint(ctl: Ctl) -> None:
     ctl.config.unlink()
     outcome = ctl("get", "nodes")
     assert (outcome.code, outcome.err.splitlines()[0]) == (3, "error: there is no context yet")
-    assert "hint: create a fabric with `cloudlessctl machine init USER@HOST`; if you have one" in outcome.err
+    assert "make this computer a fabric with `cloudlessctl start`" in outcome.err
     assert "`cloudlessctl machine init USER@HOST`" in outcome.err
 
 
