@@ -44,8 +44,9 @@ kind: Workload
 metadata: {name: module}
 spec: {type: job, containers: [{name: main, module: "nothing:1"}]}
 """
-# Rootless containers need the tun device, and a home that is not on an overlay.
+# Rootless containers need the tun device, a home that is not on an overlay, and a proc without a mount over its boot id.
 FOR_CONTAINERS = """
+mkdir -p /mnt/proc && mount -t proc proc /mnt/proc
 umount /dev/net/tun && rm /dev/net/tun && mknod -m 666 /dev/net/tun c 10 200
 install -d -o me -g me /var/lib/containerd/home
 mount --bind /var/lib/containerd/home /home/me
