@@ -24,7 +24,10 @@ NEW = "from cloudless.release import building; building.ensure_release({!r}, for
 
 
 def disk_mb(directory: Path) -> float:
-    return int(subprocess.run(["du", "-sB1", directory], capture_output=True, check=False).stdout.split()[0]) / 1e6
+    for _ in range(10):  # du gives up if a directory vanishes while it is inside
+        if listed := subprocess.run(["du", "-sB1", directory], capture_output=True, check=False).stdout:
+            return int(listed.split()[0]) / 1e6
+    raise SystemExit(f"du cannot measure {directory}")
 
 
 def build(home: Path, code: str) -> tuple[float, float]:
