@@ -44,7 +44,7 @@ kind: Workload
 metadata: {name: module}
 spec: {type: job, containers: [{name: main, module: "nothing:1"}]}
 """
-# Rootless containers need the tun device, a home that is not on an overlay, and a proc without a mount over its boot id.
+# Rootless containers need the tun device, a home that is not on an overlay, and a proc with nothing mounted in it.
 FOR_CONTAINERS = """
 mkdir -p /mnt/proc && mount -t proc proc /mnt/proc
 umount /dev/net/tun && rm /dev/net/tun && mknod -m 666 /dev/net/tun c 10 200
@@ -184,7 +184,7 @@ def test_a_node_becomes_a_coordinator_with_parts_from_its_fabric(fleet: Fleet) -
     before = containers(fleet)
     fleet["pi"].run("/opt/cloudless/current/install", "--role", "coordinator")
     assert parts_of(fleet, "pi") == {parts.WASM, *parts.OF_ROLE["coordinator"]}
-    fleet["pi"].run("cloudlessctl", "--version")
+    fleet["pi"].run("cloudlessctl", "--help")
     assert containers(fleet) == before
 
 
