@@ -147,6 +147,7 @@ def test_from_a_wheel_through_a_reboot_to_a_server(tmp_path, photos):
         fleet.power_off("pi")
         first.reboot()
         second.boot()
+        until(lambda: ":8443" in fleet["pc"].run("ss", "-Hltn").stdout, what="the end of the boot")
         shown(first.type(MAP.format("rebooted", "-e PAUSE_S=2")))
         assert workers(first, "rebooted") == BOTH
 

@@ -400,3 +400,12 @@ def test_read_serials_differ_between_restarts() -> None:
         serials.add(state.read_serial)
         assert state.read_serial < 2**63 - 2**32
     assert len(serials) == 3
+
+
+def test_the_stored_form_of_a_configuration_is_permanent() -> None:
+    members = (Member("a", "h:1"), Member("b", "h:2", False))
+    released = CONFIGURATION + b'{"cluster":"fabric","members":[["a","h:1",true],["b","h:2",false]],"removed":[]}'
+    moving = released[:-1] + b',"successor":"b"}'
+    for data, successor in ((released, ""), (moving, "b")):
+        assert decode_configuration(data, index=7) == Configuration("fabric", members, (), 7, successor)
+        assert encode_configuration(decode_configuration(data, index=7)) == data
