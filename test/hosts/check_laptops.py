@@ -153,6 +153,7 @@ def test_from_a_wheel_through_a_reboot_to_a_server(tmp_path, photos):
 
         fleet.power_on("vps")
         give_ssh_key(first)
+        first.type("cloudlessctl upgrade --dry-run")  # builds the server's release, which would outlast the batch
         first.type(f"({MAP.format('moved', '-e PAUSE_S=8')} >map.log 2>&1; echo $? >map.status) >/dev/null 2>&1 &")
         until(lambda: list(first.home.glob("moved/photos/*")), what="the first result", timeout_s=300)
         shown(first.type("cloudlessctl machine move vps"))

@@ -173,7 +173,7 @@ def _use_stored_context(app: App, target: LocalInstallation) -> bool:
             with suppress(CloudlessError):
                 rpc.ListTokens(client, control_pb2.ListTokensRequest())  # as only an admin may
                 if context.name != app.contexts.current:
-                    change_contexts(app, lambda known, context=context: known.merge(context, make_current=True))
+                    change_contexts(app, lambda known: known.merge(app.context, make_current=True))
                 return True
         finally:
             client.close()
