@@ -18,10 +18,13 @@ import structlog
 
 from cloudless.agent.core.backends import Entrance
 from cloudless.agent.network import conntrack, reservations
+from cloudless.agent.rootless import host as host_network
 from cloudless.api.v1.service_pb2 import NodePortReport
 from cloudless.core.node_ports import ABSENT, OPEN, port_key
+from cloudless.core.service import WILDCARDS
 
 log = structlog.get_logger(__name__)
+_NEEDS_ROOT = "a port on one address needs a node with root; use `cloudlessctl port-forward`"
 _WARNINGS_MAX = 10  # at a time; a range may have hundreds of ports
 
 
@@ -56,7 +59,7 @@ class NodePorts:
                     )
         self._refused = refused
         addresses = {address for each in wanted for address in each[2:]}
-        absent = {address for address in addresses if not conntrack.is_own(ip_address(address))}
+        absent = {address for address in addresses if not _is_own(address)}
         self._absent = frozenset(each for each in wanted if absent.intersection(each[2:]))
         shares = any(each[1] == reservations.DNS_PORT for each in self._held)
         self.name_servers = reservations.name_servers() if shares else frozenset()
@@ -73,7 +76,11 @@ class NodePorts:
 
     def report(self, failure: str = "") -> None:
         """Call after the kernel's forwarding rules are written. `failure`: why the ports are not forwarded."""
-        states = dict.fromkeys(self._held, failure or OPEN) | self._refused | dict.fromkeys(self._absent, ABSENT)
+        states = (
+            {each: failure or _state_of(each) for each in self._held}
+            | self._refused
+            | dict.fromkeys(self._absent, ABSENT)
+        )
         report = NodePortReport(host=_host(), ports={port_key(*each): state for each, state in states.items()})
         if report != self._report:
             self._report = report
@@ -90,6 +97,16 @@ class NodePorts:
         for held in self._held.values():
             held.close()
         self._held.clear()
+
+
+def _is_own(address: str) -> bool:
+    return host_network.call(lambda: conntrack.is_own(ip_address(address)))
+
+
+def _state_of(held: Entrance) -> str:
+    """A rootless node holds a port inside its own network, and the device forwards only those for all addresses."""
+    is_forwarded = not host_network.is_rootless() or held[2:] in ((), (WILDCARDS[0],))
+    return OPEN if is_forwarded else _NEEDS_ROOT
 
 
 @functools.cache

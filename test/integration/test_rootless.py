@@ -121,6 +121,20 @@ def test_a_replica_is_reached_by_name_through_the_ingress_and_at_its_host_port(l
     page_at(laptop.fabric, HOST_PORT)
 
 
+def test_a_port_on_one_address_is_not_called_open(laptop: RootlessNode) -> None:
+    fabric, port = (
+        laptop.fabric,
+        {"port": 80, "targetPort": "web", "nodePort": lasting_port(), "nodeAddress": "127.0.0.1"},
+    )
+    spec = {"workload": "web", "ports": [port], "nodeSelector": {"role": "laptop"}}
+    service = {"apiVersion": "cloudless.dev/v1", "kind": "Service", "metadata": {"name": "local"}, "spec": spec}
+    fabric.ctl("apply", "-f", "-", stdin=json.dumps(service))
+    fabric.wait_for(
+        lambda: "needs a node with root" in fabric.ctl("describe", "service", "local").stdout, what="the cause"
+    )
+    fabric.ctl("delete", "service", "local")
+
+
 def test_the_node_reports_the_devices_addresses_and_what_it_cannot_do(laptop: RootlessNode) -> None:
     own, server = device(laptop), next(n["node"] for n in laptop.fabric.get("nodes") if n["node"]["id"] == "server")
     assert own["addresses"][0] == server["device"]["addresses"][0]
