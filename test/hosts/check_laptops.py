@@ -185,6 +185,14 @@ def test_from_a_git_url_to_a_pool_and_to_a_site_with_a_certificate(tmp_path, pho
         first.type("cloudlessctl stop")
         fleet.power_off("pi")
 
+        # A new address, and a port that is taken for a while
+        first.variables["no_proxy"] += "," + fleet.net.readdress("pc")
+        fleet["pc"].run("ip", "route", "replace", "default", "dev", "eth0")
+        fleet["pc"].run("systemd-run", "--unit=squatter", "python3", "-m", "http.server", "-d", "/var/empty", "8443")
+        assert "cannot listen on 0.0.0.0:8443" in first.type("cloudlessctl start", check=False).stderr
+        fleet["pc"].run("systemctl", "stop", "squatter")
+        assert "imported" not in first.type("cloudlessctl start --skip-checks && cloudlessctl stop").stderr
+
         fleet.power_on("vps")
         give_ssh_key(first)
         shown(first.type("cloudlessctl machine init vps --dedicated --context server"))

@@ -104,5 +104,7 @@ def test_two_laptops_become_a_pool_that_stops_and_starts_again(hosts, tmp_path):
     assert (first.processes(), first.open_ports()) == (set(), set())
     assert "cloudless" not in (first.user.home / ".profile").read_text()
     assert "cloudlessctl start" in first.type("cloudlessctl get nodes --request-timeout 1s", status=5).stderr
-    first.type("cloudlessctl start")
+    first.net.readdress("first")
+    subprocess.run([*first.net.enter("first"), "ip", "route", "replace", "default", "dev", "eth0"], check=True)
+    assert "imported" not in first.type("cloudlessctl start").stderr
     assert first.type("cloudlessctl get nodes -o name").stdout.split() == ["node/first", "node/second"]

@@ -147,15 +147,18 @@ def _planned(app: App, target: LocalInstallation, wanted: _Wanted) -> preflight.
 def _start_coordinator(
     app: App, computer: Computer, target: LocalInstallation, plan: preflight.Plan, wanted: _Wanted, *, restart: bool
 ) -> None:
-    if restart or wanted.advertise or not computer.is_running("coordinator"):
-        target.prepare()
-        checks.write_settings(computer, plan)
-        target.install("coordinator", *roles.advertising(target, wanted.advertise))
-    else:
-        checks.write_settings(computer, plan)
     before = app.contexts.current
-    if not _use_stored_context(app, target):
-        roles.import_context(app, target, issued_by="start", done="the coordinator is running")
+    # systemd also calls a coordinator active that is still starting, or that fails again and again.
+    serves = (
+        not (restart or wanted.advertise) and computer.is_running("coordinator") and _use_stored_context(app, target)
+    )
+    if not serves:
+        target.prepare()
+    checks.write_settings(computer, plan)
+    if not serves:
+        target.install("coordinator", *roles.advertising(target, wanted.advertise))
+        if not _use_stored_context(app, target):
+            roles.import_context(app, target, issued_by="start", done="the coordinator is running")
     if before not in ("", app.context.name):
         app.note(f"# to return to your other fabric, run: cloudlessctl config use-context {before}")
 
