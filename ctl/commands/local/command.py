@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
-from contextlib import suppress
-from dataclasses import dataclass
+from contextlib import closing
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Annotated, Any, Final
 
@@ -150,36 +150,41 @@ def _start_coordinator(
     before = app.contexts.current
     # systemd also calls a coordinator active that is still starting, or that fails again and again.
     serves = (
-        not (restart or wanted.advertise) and computer.is_running("coordinator") and _use_stored_context(app, target)
+        not (restart or wanted.advertise)
+        and computer.is_running("coordinator")
+        and _use_stored_context(app, target, plan)
     )
     if not serves:
         target.prepare()
     checks.write_settings(computer, plan)
     if not serves:
         target.install("coordinator", *roles.advertising(target, wanted.advertise))
-        if not _use_stored_context(app, target):
+        if not _use_stored_context(app, target, plan):
             roles.import_context(app, target, issued_by="start", done="the coordinator is running")
     if before not in ("", app.context.name):
         app.note(f"# to return to your other fabric, run: cloudlessctl config use-context {before}")
 
 
-def _use_stored_context(app: App, target: LocalInstallation) -> bool:
-    """Selects a context of this computer's fabric, and returns whether there is one that works."""
+def _use_stored_context(app: App, target: LocalInstallation, plan: preflight.Plan) -> bool:
+    """Selects a context of this computer's fabric, and returns whether there is one that works. It corrects one from
+    before the computer got a new address."""
     machine, named = target.machine, app.settings.text("context", "CLOUDLESS_CONTEXT")
     if not machine.coordinator_roots:
         return False
+    loopback = f"127.0.0.1:{plan.coordinator.port('listen.api', 8443)}"
     own = [each for each in app.contexts.contexts if not machine.is_foreign_to(each) and named in ("", each.name)]
     for context in sorted(own, key=lambda each: each.name != app.contexts.current):
         app.context = context
-        client = app.client_at(context.coordinators)
         try:
-            with suppress(CloudlessError):
+            with closing(app.client_at((loopback, *context.coordinators))) as client:
                 rpc.ListTokens(client, control_pb2.ListTokensRequest())  # as only an admin may
-                if context.name != app.contexts.current:
-                    change_contexts(app, lambda known: known.merge(app.context, make_current=True))
-                return True
-        finally:
-            client.close()
+                advertised = rpc.ListCoordinators(client, control_pb2.ListCoordinatorsRequest()).api_addresses
+        except CloudlessError:
+            continue
+        if advertised[0] not in context.coordinators:
+            app.context = replace(context, coordinators=tuple(advertised))
+        change_contexts(app, lambda known: known.merge(app.context, make_current=True))
+        return True
     return False
 
 
