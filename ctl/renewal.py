@@ -66,6 +66,7 @@ def save_learnt(app: App) -> None:
     if not app.learnt or not _is_ours(app):
         return
     from cloudless import contexts
+    from cloudless.discovery.choice import is_elsewhere
 
     used, learnt = app.context, app.learnt
 
@@ -77,8 +78,11 @@ def save_learnt(app: App) -> None:
 
     try:
         contexts.update(app.config_path, change)
-        if moved_from := app.client.moved_from:
-            former = [address for address in moved_from if address not in learnt] or moved_from
+        moved_from = app.client.moved_from
+        gone = [address for address in moved_from if address not in learnt]
+        # A coordinator that is just starting may be found on localhost, although its address is the same.
+        if gone or (moved_from and is_elsewhere(learnt[0])):
+            former = gone or moved_from
             app.note(
                 f"the coordinator's address has changed from {', '.join(former)} to {learnt[0]}; "
                 f"saved in context {used.name}"
