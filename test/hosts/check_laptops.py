@@ -27,13 +27,15 @@ RESIZE = b"""\
 # /// script
 # dependencies = ["pillow"]
 # ///
-import os, platform, sys, time
+import os, platform, subprocess, sys, time
 from PIL import Image
 
 with Image.open(sys.argv[1]) as photo:
     photo.thumbnail((100, 100))
     photo.save("small.jpg")
 time.sleep(float(os.environ.get("PAUSE_S", "1")))
+if "flower" in sys.argv[1] and "HOLD" in os.environ:
+    subprocess.run([sys.executable, "-c", "import time; time.sleep(1800)  # held"])  # until the test ends it
 print(os.environ["CLOUDLESS_NODE"], platform.machine(), *photo.size)
 """
 # An arm64 device without Python or a package index. Its argument is its address.
@@ -153,12 +155,17 @@ def test_from_a_wheel_through_a_reboot_to_a_server(tmp_path, photos):
 
         fleet.power_on("vps")
         give_ssh_key(first)
-        first.type("cloudlessctl upgrade --dry-run")  # builds the server's release, which would outlast the batch
-        first.type(f"({MAP.format('moved', '-e PAUSE_S=8')} >map.log 2>&1; echo $? >map.status) >/dev/null 2>&1 &")
+        first.type(f"({MAP.format('moved', '-e PAUSE_S=3 -e HOLD=1')} >map.log 2>&1; echo $? >map.status) >/dev/null 2>&1 &")
         until(lambda: list(first.home.glob("moved/photos/*")), what="the first result", timeout_s=300)
         shown(first.type("cloudlessctl machine move vps"))
         assert not (first.home / "map.status").exists(), "the batch ended before the move"
-        status = until(lambda: (first.home / "map.status").read_text(), timeout_s=900, retry=(FileNotFoundError,))
+
+        def released():
+            for name in ("pc", "pi"):
+                fleet[name].run("pkill", "-f", "# held$", check=False)
+            return (first.home / "map.status").read_text()
+
+        status = until(released, timeout_s=900, poll_s=1, retry=(FileNotFoundError,))
         assert status == "0\n", (first.home / "map.log").read_text()
         assert workers(first, "moved") == BOTH
 
