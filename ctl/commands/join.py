@@ -14,6 +14,7 @@ from cloudless.ctl.app import App
 from cloudless.ctl.arguments import usage
 from cloudless.ctl.cli import options
 from cloudless.ctl.cli.tree import command
+from cloudless.ctl.commands.machine import published_ports
 from cloudless.ctl.commands.token import Labels, NewIdentity, Region, Zone, request_for
 from cloudless.ctl.commands.upgrade import supply, upload
 from cloudless.ctl.output import formats
@@ -88,6 +89,7 @@ def join(
         new_identity=new_identity,
         download=answer.download,
     )
+    published_ports.warn(app, "the new device")
     for limit in () if archive else limits_of(answer.download):
         app.note(f"warning: {limit}")
     if format != "table":

@@ -180,3 +180,11 @@ def test_a_backend_that_sleeps_is_not_called_ready():
     status = IngressStatus(nodes=(IngressNodeStatus("vps", serving=True),))
     *_, backend = checks.of_statuses("a.example", [status], idle="workload/web sleeps")
     assert (backend.state, backend.message) == ("warning", "it is not checked, because workload/web sleeps")
+
+
+async def test_a_new_device_is_told_of_the_ports_that_it_will_open(user):
+    join = ("join", "--archive", "https://example.org/source.tar.gz")
+    await user.compose_up(SHOP.replace("expose: [80]", "ports: ['127.0.0.1:8088:80']"))
+    assert "published port" not in (await run(user, *join)).err
+    await user.compose_up(SHOP.replace("expose: [80]", "ports: ['8089:80']"))
+    assert "Anyone who reaches the new device can then use port 8089 (default/shop-web" in (await run(user, *join)).err

@@ -85,7 +85,7 @@ def start(
 
     This Linux computer becomes the coordinator and a lent node. It needs no root, keeps its state, and starts again at
     boot or login. The first start downloads Python and its packages, and prints the fabric's recovery key once. With
-    sudo or --root, you get what `machine init` makes, with volumes and sites. The console stays on loopback.
+    --root or under sudo, you get what `machine init` makes, with volumes and sites. The console stays on loopback.
 
     The command is safe to interrupt and to repeat. On a device that has joined a fabric, it starts that node.
 

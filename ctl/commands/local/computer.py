@@ -133,7 +133,8 @@ def layout_of(*, wants_root: bool) -> Layout:
         raise FailedPrecondition(
             "Cloudless is installed here without root, and an installation as root would be a second one",
             reason="MachineInUse",
-            remedy="run `cloudlessctl start` without sudo or --root. To start afresh as root, and lose this "
+            remedy="run `cloudlessctl start` without sudo or --root. For volumes and sites, let another device join "
+            "with sudo, or use `cloudlessctl machine add`. To start afresh as root, and lose this "
             f"computer's fabric or node, first run: sh {own.programs}/install --uninstall --purge",
         )
     return SYSTEM if wants_root else own

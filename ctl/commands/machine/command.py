@@ -22,12 +22,24 @@ from cloudless.ctl.commands.backup import key as recovery_key
 from cloudless.ctl.commands.backup import recover
 from cloudless.ctl.commands.doctor import shared_settings
 from cloudless.ctl.commands.doctor.from_outside import is_for_others
-from cloudless.ctl.commands.machine import checks, identity, ports, preflight, quorum, relocation, removal, roles, ssh
+from cloudless.ctl.commands.machine import (
+    checks,
+    identity,
+    ports,
+    preflight,
+    published_ports,
+    quorum,
+    relocation,
+    removal,
+    roles,
+    ssh,
+)
 from cloudless.ctl.commands.machine.installation import Installation
 from cloudless.ctl.commands.machine.survey import survey
 from cloudless.ctl.commands.machine.trust import trust
 from cloudless.ctl.commands.token import Labels, NewIdentity, Region, Zone
 from cloudless.ctl.output import formats
+from cloudless.discovery.choice import is_on_lan
 from cloudless.errors import CloudlessError, FailedPrecondition, Unavailable
 from cloudless.release import metadata
 from cloudless.resources.ingress.model import INGRESS_LABEL
@@ -260,6 +272,8 @@ def add(
             if plan.coordinator.get("joining.replaces") and not found.coordinator_roots:  # of a move that was given up
                 plan.coordinator.set("joining.replaces", "")
         checks.before(app, target.remote, plan, hosts=_probed(target, advertise), lenient=skip_checks)
+        if role == "node" and not found.node:
+            published_ports.confirm(app, host, is_public=not (skip_checks or is_on_lan(target.remote.address)))
         target.prepare(from_fabric=True, only_node=role == "node" and not found.coordinator_roots)
         checks.write_settings(target.remote, plan)
         if role == "node":
@@ -306,7 +320,11 @@ def move(
     """
     with _opened(app, host, release, downgrade=False, replace_key=False) as target:
         _refuse_foreign(app, target)
-        moved = relocation.run(app, target, name=name, advertise=advertise, console=console, lenient=skip_checks)
+        try:
+            moved = relocation.run(app, target, name=name, advertise=advertise, console=console, lenient=skip_checks)
+        except KeyboardInterrupt:
+            app.note("\nwarning: the fabric may go on with the move\nhint: run this command again to finish it")
+            raise
     result = {"coordinator": moved.id, "addresses": moved.addresses, "absentNodes": moved.absent_nodes}
     formats.print_result(app, format, result, f"coordinator/{moved.id} on {host} runs the fabric")
     for line in moved.notes:
