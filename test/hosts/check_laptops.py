@@ -253,7 +253,7 @@ def test_an_arm64_guest_joins_and_resizes_photos(tmp_path, photos):
     with first_laptop(tmp_path, "wheel", photos) as first:
         net, results = first.fleet.net, ROOT / "build/hosts/laptops-arm64"
         shown(first.type("cloudlessctl start"))
-        line = shown(first.type("cloudlessctl join pi --ttl 1h")).stdout
+        line = first.type("cloudlessctl join pi --ttl 1h").stdout
         shutil.rmtree(results, ignore_errors=True)
         results.mkdir(parents=True)
         (results / "line").write_text(line)
