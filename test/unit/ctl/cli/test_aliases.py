@@ -39,8 +39,9 @@ def test_first_screen_shows_how_to_install_deploy_run_a_batch_and_diagnose(ctl: 
     monkeypatch.setenv("COLUMNS", "80")
     shown = ctl("--help").out
     first = "\n".join(shown.splitlines()[:25])
-    for words in ("machine init", "machine add", "compose up", "domain add", "map", "doctor"):
+    for words in ("start", "join", "compose up", "domain add", "map", "doctor"):
         assert f"  cloudlessctl {words}" in first
+    assert "`machine init`" in first
     assert max(map(len, shown.splitlines())) <= 80
     assert listed(shown) == list(TOP)
     assert re.findall(r"^(\S.*):$", shown, re.MULTILINE)[-1] == "Options"

@@ -255,7 +255,7 @@ def test_missing_context_hint_explains_how_to_get_one(ctl: Ctl) -> None:
     for words in (["get", "nodes"], ["--context", "home", "get", "nodes"]):
         outcome = ctl(*words)
         assert outcome.code == 3
-        assert "hint: create a fabric with `cloudlessctl machine init USER@HOST`; if you have one" in outcome.err
+        assert "hint: make this computer a fabric with `cloudlessctl start`, or a server with" in outcome.err
 
 
 def test_explain_accepts_a_kind_prefix(ctl: Ctl) -> None:

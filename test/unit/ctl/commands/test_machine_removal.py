@@ -84,7 +84,7 @@ async def test_yes_does_not_destroy_the_fabric(bench):
 @pytest.mark.parametrize(("answer", "goes_on"), [("yes\n", True), ("\n", False), (None, False)])
 def test_an_unanswered_question_is_a_no(monkeypatch, answer, goes_on):
     monkeypatch.setattr("sys.stdin", Mock(**{"isatty.return_value": True, "readline.return_value": answer or "yes"}))
-    monkeypatch.setattr(removal.select, "select", lambda ready, *_: (ready if answer else [], [], []))
+    monkeypatch.setattr(removal.questions.select, "select", lambda ready, *_: (ready if answer else [], [], []))
     with contextlib.nullcontext() if goes_on else pytest.raises(removal.FailedPrecondition, match="not confirmed"):
         removal.confirm(Mock(), [], yes=False)
 
