@@ -155,7 +155,9 @@ def test_from_a_wheel_through_a_reboot_to_a_server(tmp_path, photos):
 
         fleet.power_on("vps")
         give_ssh_key(first)
-        first.type(f"({MAP.format('moved', '-e PAUSE_S=3 -e HOLD=1')} >map.log 2>&1; echo $? >map.status) >/dev/null 2>&1 &")
+        first.type(
+            f"({MAP.format('moved', '-e PAUSE_S=3 -e HOLD=1')} >map.log 2>&1; echo $? >map.status) >/dev/null 2>&1 &"
+        )
         until(lambda: list(first.home.glob("moved/photos/*")), what="the first result", timeout_s=300)
         shown(first.type("cloudlessctl machine move vps"))
         assert not (first.home / "map.status").exists(), "the batch ended before the move"
