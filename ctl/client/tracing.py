@@ -9,7 +9,6 @@ from collections.abc import Callable, Mapping
 from typing import TYPE_CHECKING, Final
 
 from cloudless.errors import FailedPrecondition
-from cloudless.host import extras
 
 if TYPE_CHECKING:
     from opentelemetry.trace import Span
@@ -51,6 +50,8 @@ def begin(command: str, environment: Mapping[str, str], *, warn: Callable[[str],
     except ImportError:
         if not environment.get(_OURS):
             return None
+        from cloudless.host import extras
+
         raise FailedPrecondition(
             f"{_OURS} is set, but OpenTelemetry is not installed",
             reason="TracingUnavailable",
