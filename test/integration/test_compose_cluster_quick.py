@@ -48,7 +48,8 @@ def base_image(directory):
     return shutil.make_archive(str(directory), "tar", directory)
 
 
-def test_the_cluster_starts_and_serves_a_page(tmp_path):
+def test_the_cluster_starts_and_serves_a_page(tmp_path_factory):
+    tmp_path = tmp_path_factory.mktemp("docker")  # the engine's sockets must have paths of at most 104 bytes
     if not Path(sys.executable).samefile("/usr/bin/python3"):
         missing("the containers have Debian's Python, and need a .venv that was made with it")
     mounts = [f"{path}:{path}:ro" for path in MOUNTED if Path(path).exists()]
