@@ -61,7 +61,7 @@ def upload(app: App, directory: Path, *, current: bool = False) -> pb.Release:
                 raise unreadable[0]
 
 
-def download(app: App, release: pb.Release, directory: Path, architecture: str, *, only_node: bool) -> None:
+def download(app: App, release: pb.Release, directory: Path, architecture: str, *, only_node: bool = False) -> None:
     """Writes the files of a release that one architecture needs into an existing directory, without checking them.
     With `only_node`, the bundle ends after its first part. Raises ReleaseRefused for malformed metadata."""
 
