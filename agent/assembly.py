@@ -102,7 +102,7 @@ _DNS_WAIT_S: Final = 3.0  # below the 5 s after which resolvers give up
 
 
 class Agent:
-    """With `halting`, the agent starts no replica, stops those that run, and then stops itself."""
+    """Runs the parts of an agent. If it is `halting`, it stops all replicas, starts none, and then exits."""
 
     def __init__(self, config: AgentConfig, *, halting: bool = False) -> None:
         self._config = config

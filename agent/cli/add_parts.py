@@ -1,4 +1,4 @@
-"""For the installer: adds the parts that a machine needs to a release directory that has the node's part.
+"""Adds the parts that a machine needs to a release directory that has the node's part. The installer runs it.
 
 A part comes from the directory of the signed release if that has it, and otherwise from the fabric of the machine's
 node. Exits with status 1 and the cause if a role lacks a part. Other parts are left to the agent, with a warning.

@@ -1,4 +1,4 @@
-"""For `cloudlessctl start` as root: which firewalls keep other devices from these ports of the host.
+"""Lists the firewalls that keep other devices from the given ports. `cloudlessctl start` runs it as root.
 
     python -m cloudless.agent.cli.firewall 8443/tcp 8443/udp
 

@@ -46,7 +46,7 @@ class OwnerRules:
     """Event loop only. Call `apply` once before the supervisor runs and whenever the watch reports a change."""
 
     def __init__(self, watch: OwnerWatch, supervisor: ReplicaControl, *, halting: bool = False) -> None:
-        """With `halting`, batch work is stopped like other work, because nothing may stay in memory."""
+        """A `halting` agent stops batch work instead of freezing it, because nothing may stay in memory."""
         self._watch = watch
         self._halting = halting
         self._supervisor = supervisor

@@ -6,7 +6,7 @@ from cloudless.coordinator.rpc.backend import Backend
 
 
 def console_url(backend: Backend) -> str:
-    """Without a final slash. Empty if the coordinator serves no console to other machines, and none is configured."""
+    """Returns the console's URL without a final slash, or an empty text if other machines have no console to open."""
     config = backend.config
     if config.notifications.console_url or not _serves_others(backend):
         return config.notifications.console_url.rstrip("/")

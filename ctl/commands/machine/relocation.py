@@ -135,7 +135,7 @@ def _nodes(client: Client) -> Sequence[Any]:
 
 
 def _addresses_of(target: Installation, advertise: Sequence[str]) -> list[str]:
-    """Those at which the machine's coordinator is likely to serve the API."""
+    """Returns the addresses at which the machine's coordinator is likely to serve the API."""
     file = SettingsFile("coordinator", target.machine.coordinator_yaml)
     hosts = [*roles.reached_at(target, advertise), target.remote.host_name(), target.machine.outbound_address]
     return [f"{bracketed(host)}:{file.port('listen.api', 8443)}" for host in dict.fromkeys(hosts) if host]
