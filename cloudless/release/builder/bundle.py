@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import gzip
 import hashlib
 import os
 import platform
@@ -12,7 +11,6 @@ import tarfile
 import tempfile
 import threading
 import time
-import zlib
 from collections.abc import Callable, Iterable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
@@ -26,7 +24,7 @@ from cloudless.release.builder.packages import EXECUTABLE, HEADERS, MACHINES, PY
 from cloudless.release.builder.tools import Tools, run
 
 _MODIFIED_S: Final = 946_684_800  # in the past, also for a device without a clock
-_GZIP: Final = 16 + zlib.MAX_WBITS
+_BUFFER_BYTES: Final = 2**23
 _AT_ONCE: Final = 4
 _UNUSED_S_MAX: Final = 30 * 24 * 3600
 # Validated by hash, so that it stays valid in a copy with other modification times, and is never rewritten.
@@ -39,7 +37,7 @@ for name in glob.glob("lib/**/*.py", recursive=True):
 
 class Bundler:
     """`cache` is shared by builds, and the caller holds its lock. `own` keeps the segments of these sources. A `light`
-    bundle has no C extensions, is compressed less, and has bytecode only for CPython and the agent's own modules."""
+    bundle has no C extensions, and has bytecode only for CPython and the agent's own modules."""
 
     def __init__(self, *, cache: Path, own: Path, scratch: Path, tools: Tools, light: bool) -> None:
         self._shared, self._own, self._scratch = cache / "packages", own, scratch
@@ -78,7 +76,7 @@ class Bundler:
                     file.write(data)
                     digest.update(data)
                 listed.append(metadata.Part(architecture, name, offset, file.tell() - offset, digest.hexdigest()))
-            file.write(gzip.compress(bytes(2 * tarfile.BLOCKSIZE), mtime=0))  # the end of a tar archive
+            file.write(packages.compressed(bytes(2 * tarfile.BLOCKSIZE)))  # the end of a tar archive
         self._prune()
         return listed
 
@@ -107,7 +105,7 @@ class Bundler:
                 members = self._with_bytecode(members)
             unfinished = path.with_suffix(".partial")
             with unfinished.open("wb") as file:
-                file.writelines(_packed(members, level=1 if self._light else 6))
+                file.writelines(_packed(members))
             put_in_place(unfinished, path)
         path.touch()
         return path
@@ -173,20 +171,21 @@ class Bundler:
 def _joined(segments: Iterable[Path], last: Iterable[Member]) -> Iterator[bytes]:
     for path in segments:
         yield path.read_bytes()
-    yield from _packed(last, level=6)
+    yield from _packed(last)
 
 
-def _packed(members: Iterable[Member], *, level: int) -> Iterator[bytes]:
-    """A tar archive without an end, as one or more gzip members."""
-    compressor = zlib.compressobj(level, wbits=_GZIP)
+def _packed(members: Iterable[Member]) -> Iterator[bytes]:
+    """Yields a tar archive without an end, as one or more gzip members."""
+    pending = bytearray()
     for member in members:
         entry = tarfile.TarInfo(member.name)
         entry.size, entry.mtime, entry.mode = len(member.data), _MODIFIED_S, 0o755 if member.executable else 0o644
-        yield compressor.compress(entry.tobuf(tarfile.GNU_FORMAT))
-        if member.gzipped:
-            yield compressor.flush() + member.gzipped
-            compressor = zlib.compressobj(level, wbits=_GZIP)
-        else:
-            yield compressor.compress(member.data)
-        yield compressor.compress(bytes(-entry.size % tarfile.BLOCKSIZE))
-    yield compressor.flush()
+        pending += entry.tobuf(tarfile.GNU_FORMAT)
+        if not member.gzipped:
+            pending += member.data
+        if member.gzipped or len(pending) >= _BUFFER_BYTES:
+            yield packages.compressed(pending)
+            yield member.gzipped
+            pending.clear()
+        pending += bytes(-entry.size % tarfile.BLOCKSIZE)
+    yield packages.compressed(pending)

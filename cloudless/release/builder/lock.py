@@ -32,7 +32,7 @@ _SUBDIRS: Final = {"amd64": "linux-64", "arm64": "linux-aarch64"}
 _SPECS: Final = (f"python {PYTHON}.* *_cp{PYTHON.replace('.', '')}", "libnghttp2")
 _LOADED_BY_NAME: Final = ("lib/libnghttp2.so.14",)
 # The dependencies of every installation that an agent never imports.
-_ONLY_CLI: Final = ("typer", "rich", "textual", "segno", "pathspec", "filelock", "s3transfer", "pip")
+_ONLY_CLI: Final = ("typer", "rich", "textual", "segno", "pathspec", "filelock", "s3transfer", "pip", "deflate")
 
 
 def _interpreter(architecture: str, scratch: Path) -> Iterator[Pin]:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import functools
+import gzip
 import hashlib
 import http.client
 import json
@@ -31,6 +32,11 @@ if sys.version_info >= (3, 14):
 else:
     from backports import zstd
 
+try:
+    import deflate as libdeflate
+except ImportError:  # it has no wheels for 32 bits
+    libdeflate = None  # type: ignore[assignment]
+
 CHANNEL: Final = "conda-forge"
 PYTHON: Final = "3.13"
 GLIBC: Final = "2.28"  # Debian 10, Ubuntu 20.04 and RHEL 8
@@ -49,11 +55,12 @@ _UNUSED_OF_PYTHON: Final = re.compile(
     r"(config-|_?test|_?tkinter|_?curses|readline|_?xx|idlelib|ensurepip|turtle|pydoc_data|_ctypes_test|.*\.orig$).*"
 )
 _UNUSED_OF_WHEELS: Final = re.compile(
-    r".*\.(pyi|pyx|pxd|c|cpp|h)|[^/]*\.data/.*|numpy/(.*/)?tests/.*"
+    r".*\.(pyi|pyx|pxd|c|cpp|h)|[^/]*\.data/.*|numpy/(.*/)?tests/.*|securesystemslib/.*/test_data/.*"
     r"|bazel-project/.*"  # a copy of cel-expr-python's build directory
     r"|botocore/data/(?!(route53|s3|signin|sso|sso-oidc|sts)/)[^/]*/.*"  # DNS-01, S3, and sources of credentials stay
 )
 _LARGE_BYTES: Final = 2**17  # smaller files compress better together
+_LEVEL: Final = 6
 _GZIP_HEADER: Final = b"\x1f\x8b\x08\0\0\0\0\0\0\xff"  # RFC 1952: deflate, without a name or time
 _MACOS_CERTIFICATES: Final = "/etc/ssl/cert.pem"
 _ATTEMPTS: Final = 4
@@ -118,10 +125,10 @@ def members(pin: Pin, archive: Path) -> Iterator[Member]:
 
 
 def conda_files(archive: Path, section: str) -> Iterator[tuple[tarfile.TarInfo, bytes]]:
-    """The files and links of the section `info` or `pkg` (CEP 35)."""
+    """Yields the files and links of the section `info` or `pkg` (CEP 35)."""
     with zipfile.ZipFile(archive) as outer:
         name = next(each for each in outer.namelist() if each.startswith(f"{section}-"))
-        with zstd.open(outer.open(name)) as stream, tarfile.open(fileobj=stream, mode="r|", bufsize=2**20) as tar:
+        with zstd.open(outer.open(name)) as stream, tarfile.open(fileobj=stream, mode="r:") as tar:
             for entry in tar:
                 content = tar.extractfile(entry) if entry.isfile() else None
                 yield entry, content.read() if content else b""
@@ -130,6 +137,11 @@ def conda_files(archive: Path, section: str) -> Iterator[tuple[tarfile.TarInfo, 
 def is_of_python(name: str) -> bool:
     """Whether a bundle has this file of CPython's package."""
     return name == EXECUTABLE or (name.startswith(f"{STDLIB}/") and not _UNUSED_OF_PYTHON.fullmatch(name))
+
+
+def compressed(data: bytes | bytearray) -> bytes:
+    """Returns the data as one gzip member."""
+    return bytes(libdeflate.gzip_compress(data, _LEVEL)) if libdeflate else gzip.compress(data, _LEVEL, mtime=0)
 
 
 def write(member: Member, directory: Path) -> None:
@@ -155,7 +167,9 @@ def _of_wheel(archive: Path) -> Iterator[Member]:
             name = re.sub(r"^[^/]*\.data/(purelib|platlib)/", "", entry.filename)
             if not entry.is_dir() and not _UNUSED_OF_WHEELS.fullmatch(name):
                 executable = bool(entry.external_attr >> 16 & 0o100)
-                yield Member(f"{PACKAGES}/{name}", wheel.read(entry), executable, _gzipped(archive, entry))
+                gzipped = _gzipped(archive, entry)
+                data = bytes(libdeflate.gzip_decompress(gzipped)) if gzipped and libdeflate else wheel.read(entry)
+                yield Member(f"{PACKAGES}/{name}", data, executable, gzipped)
 
 
 def _gzipped(archive: Path, entry: zipfile.ZipInfo) -> bytes:

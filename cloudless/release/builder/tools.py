@@ -17,13 +17,13 @@ from typing import Final
 import msgspec
 
 from cloudless.errors import FailedPrecondition
+from cloudless.host.files import write_atomic
 from cloudless.release import checkout
 from cloudless.release.builder import packages
 from cloudless.release.builder.packages import CHANNEL, GLIBC, MACHINES, PACKAGES, PYTHON, Member, Pin
 from cloudless.release.extensions import EXTENSIONS
 
 _TOOLS: Final = ("ziglang", "setuptools", "cyclonedx-python-lib", "packageurl-python")  # of the extra `release`
-_CLIENTS: Final = ("uv", "py-rattler")
 _BUILD: Final = "import sys, setuptools.build_meta as backend; getattr(backend, sys.argv[1])(sys.argv[2])"
 _TOOLS_KEPT: Final = 5
 
@@ -78,12 +78,15 @@ class Tools:
 
     @cached_property
     def channel_url(self) -> str:
-        """The URL of the conda channel, with a final slash."""
-        code = f"import rattler; print(rattler.Channel({CHANNEL!r}).base_url)"
-        environment = {"PYTHONPATH": str(self._installed(_CLIENTS))}
-        return (
-            run([sys.executable, "-P", "-S", "-c", code], cwd=self._scratch, environment=environment).decode().strip()
-        )
+        """The URL of the conda channel, with a final slash. Only the answer is kept, because rattler takes 85 MB."""
+        known = self._cache / f"{CHANNEL}.url"
+        if not known.exists():
+            rattler = self._installed(["py-rattler"])
+            code = f"import rattler; print(rattler.Channel({CHANNEL!r}).base_url)"
+            command = [sys.executable, "-P", "-S", "-c", code]
+            write_atomic(known, run(command, cwd=self._scratch, environment={"PYTHONPATH": str(rattler)}))
+            shutil.rmtree(rattler)
+        return known.read_text().strip()
 
     def extensions(self, architecture: str, headers: Path) -> list[Member]:
         """Compiles the parts in C. Unlike setuptools, this fails if one does not compile."""
@@ -124,7 +127,7 @@ class Tools:
 
     @cached_property
     def _uv(self) -> Path:
-        return self._installed(_CLIENTS) / "bin/uv"
+        return self._installed(["uv"]) / "bin/uv"
 
     def _run(self, *arguments: str, cwd: Path, stdin: bytes = b"") -> bytes:
         environment = {f"ZIG_{each}_CACHE_DIR": str(self._cache / "zig") for each in ("GLOBAL", "LOCAL")}
@@ -140,7 +143,7 @@ class Tools:
         digest = hashlib.sha256(repr((tools, pinned, sys.version)).encode()).hexdigest()
         directory = self._cache / f"tools-{digest[:16]}"
         if not directory.exists():
-            self._progress("Fetching the build tools")
+            self._progress(f"Fetching build tools: {', '.join(names)}")
             install = [sys.executable, "-I", "-m", "pip", "install", "--no-compile", "--no-cache-dir"]
             run([*install, f"--target={self._scratch / 'tools'}", "-c", constraints, *tools], cwd=self._scratch)
             for old in sorted(self._cache.glob("tools-*"), key=os.path.getmtime, reverse=True)[_TOOLS_KEPT - 1 :]:

@@ -53,14 +53,16 @@ def test_a_download_without_its_pinned_digest_is_refused(tmp_path, monkeypatch):
         packages.download(pin, source.as_uri(), tmp_path / "copy")
 
 
-def test_a_segment_has_a_wheels_files_whether_or_not_their_compression_is_reused(tmp_path):
+@pytest.mark.parametrize("libdeflate", [packages.libdeflate, None], ids=["libdeflate", "zlib"])
+def test_a_segment_has_a_wheels_files_whether_or_not_their_compression_is_reused(tmp_path, monkeypatch, libdeflate):
+    monkeypatch.setattr(packages, "libdeflate", libdeflate)
     files = {"a/small.py": b"x = 1\n", "a/large.so": random.Random(1).randbytes(2**18), "a/empty": b""}
     with zipfile.ZipFile(tmp_path / "a.whl", "w", zipfile.ZIP_DEFLATED) as wheel:
         for name, data in {**files, "a/types.pyi": b"", "a-1.data/scripts/a": b""}.items():
             wheel.writestr(name, data)
     members = list(packages.members(Pin("a", "", parts.NODE, "a.whl", "", 0), tmp_path / "a.whl"))
     assert [bool(member.gzipped) for member in members] == [False, True, False]
-    with tarfile.open(fileobj=io.BytesIO(gzip.decompress(b"".join(bundle._packed(members, level=1))))) as archive:
+    with tarfile.open(fileobj=io.BytesIO(gzip.decompress(b"".join(bundle._packed(members))))) as archive:
         unpacked = {each.name: archive.extractfile(each).read() for each in archive}
     assert unpacked == {f"{PACKAGES}/{name}": data for name, data in files.items()}
 
