@@ -13,10 +13,12 @@ import threading
 import time
 from collections.abc import Callable, Iterable, Iterator
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
 from functools import partial
 from pathlib import Path
 from typing import Final
 
+from cloudless.errors import FailedPrecondition
 from cloudless.host.files import put_in_place
 from cloudless.release import metadata, parts
 from cloudless.release.builder import packages, program, stripping
@@ -53,7 +55,7 @@ class Bundler:
         pins = packages.pins(architecture)
         missing = [pin for pin in pins if not self._path(self._stem(pin)).exists()]
         if wheels := [pin for pin in missing if not pin.is_conda]:
-            self._tools.download_wheels(wheels, self._scratch)
+            self._download_wheels(wheels)
         for pin in missing:
             self._download(pin)
         makers: list[tuple[str, Callable[[], Path]]] = []
@@ -155,8 +157,17 @@ class Bundler:
         directory.touch()
         return directory
 
+    def _download_wheels(self, wheels: list[Pin]) -> None:
+        """Leaves to pip, which is slower, the wheels that need its index, credentials or certificates."""
+        urls = self._tools.locate(wheels)
+        located = [pin for pin in wheels if pin.sha256 in urls]
+        with suppress(FailedPrecondition), ThreadPoolExecutor(_AT_ONCE) as pool:
+            list(pool.map(lambda pin: packages.download(pin, urls[pin.sha256], self._scratch / pin.file), located))
+        if remaining := [pin for pin in wheels if not (self._scratch / pin.file).exists()]:
+            self._tools.download_wheels(remaining, self._scratch)
+
     def _download(self, pin: Pin) -> Path:
-        """Fetches a conda package once. `write` has pip fetch the wheels."""
+        """Fetches a conda package once, and returns the file of any package."""
         archive = self._scratch / pin.file.replace("/", "-")
         if pin.is_conda and not archive.exists():
             packages.download(pin, self._tools.channel_url + pin.file, archive)

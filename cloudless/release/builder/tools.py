@@ -49,15 +49,13 @@ class Tools:
     def download_wheels(self, pins: Sequence[Pin], directory: Path) -> None:
         """Fetches the wheels from the user's package index. pip checks their digests."""
         listed = self._scratch / "requirements.txt"
-        urls = self._locate(pins)
-        wanted = {pin: f"{pin.name} @ {urls[pin.sha256]}" if pin.sha256 in urls else _exactly(pin) for pin in pins}
-        listed.write_text("".join(f"{text} --hash=sha256:{pin.sha256}\n" for pin, text in wanted.items()))
+        listed.write_text("".join(f"{_exactly(pin)} --hash=sha256:{pin.sha256}\n" for pin in pins))
         systems = {tag for pin in pins for tag in pin.file.removesuffix(".whl").rpartition("-")[2].split(".")}
         command = [sys.executable, "-I", "-m", "pip", "download", "--quiet", "--no-deps", "--no-cache-dir"]
         command += ["--only-binary=:all:", "--implementation=cp", f"--python-version={PYTHON}", f"--dest={directory}"]
         run([*command, *(f"--platform={each}" for each in sorted(systems)), "-r", listed], cwd=self._scratch)
 
-    def _locate(self, pins: Sequence[Pin]) -> dict[str, str]:
+    def locate(self, pins: Sequence[Pin]) -> dict[str, str]:
         """The URLs of wheels by their digest, which uv finds ten times faster than pip. Empty if uv fails, or if pip
         has an index of its own, which uv would not use."""
         if re.search(

@@ -9,6 +9,7 @@ import subprocess
 import tarfile
 import tomllib
 import zipfile
+from types import SimpleNamespace
 
 import pytest
 from packaging.requirements import Requirement
@@ -78,3 +79,14 @@ def test_a_program_runs_without_its_debug_information(tmp_path):
     assert subprocess.run([program], capture_output=True).stdout == b"works\n"
     listed = subprocess.run(["readelf", "--syms", program], capture_output=True, text=True)
     assert (" main\n" in listed.stdout, listed.stderr) == (True, "")
+
+
+def test_pip_fetches_the_wheels_that_cannot_be_downloaded_directly(tmp_path, monkeypatch):
+    monkeypatch.setattr(packages, "_ATTEMPTS", 1)
+    pins = [Pin(name, "", parts.NODE, f"{name}.whl", hashlib.sha256(name.encode()).hexdigest(), 1) for name in "abc"]
+    (tmp_path / "served").write_bytes(b"a")
+    urls = {pins[0].sha256: (tmp_path / "served").as_uri(), pins[1].sha256: (tmp_path / "refused").as_uri()}
+    of_pip = []
+    tools = SimpleNamespace(locate=lambda _: urls, download_wheels=lambda wanted, _: of_pip.extend(wanted))
+    bundle.Bundler(cache=tmp_path, own=tmp_path, scratch=tmp_path, tools=tools, light=True)._download_wheels(pins)
+    assert ((tmp_path / "a.whl").read_bytes(), of_pip) == (b"a", pins[1:])
