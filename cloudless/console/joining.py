@@ -11,10 +11,11 @@ from aiohttp import web
 
 from cloudless.console.account import ask
 from cloudless.console.exchange import Exchange, Form, answer, read_form
+from cloudless.core.node_ports import opens_node_ports
 from cloudless.core.rules.validation import validate_name
 from cloudless.errors import FailedPrecondition, InvalidArgument
 from cloudless.identity.join_line import line_for
-from cloudless.release.join_limits import check_reachable, limits_of
+from cloudless.release.join_limits import WITHOUT_PORTS, check_reachable, limits_of, ports_warning
 from cloudless.transcoding.messages import to_json
 
 
@@ -44,6 +45,10 @@ async def join(exchange: Exchange) -> web.Response:
             remedy="run `cloudlessctl join` once: it builds and uploads one",
         )
     limits = [] if form.archive else limits_of(made.download)
+    if opens_node_ports(form.labels):
+        exposures = (await ask(exchange.api, "ListExposures", all_namespaces=True)).exposures
+        if warning := ports_warning(exposures, "the device"):
+            limits.append(f"{warning} To keep them closed there, give it the label {WITHOUT_PORTS}.")
     line = line_for(made.jwt, node=form.node, archive=form.archive, download=made.download)
     picture = await asyncio.to_thread(qr_code, line)
     return answer({"command": line, "qrCode": picture, "limits": limits, "token": json.loads(to_json(made.token))})

@@ -1,13 +1,17 @@
-"""Finds the devices on which the command of `cloudlessctl join` cannot work."""
+"""Finds the devices on which the command of `cloudlessctl join` cannot work, and the ports that it opens there."""
 
 from __future__ import annotations
 
 import ipaddress
 from collections.abc import Iterable
-from typing import Any
+from typing import Any, Final
 
+from cloudless.core.node_ports import NODE_PORTS_LABEL
 from cloudless.errors import FailedPrecondition
 from cloudless.release.metadata import ARCHITECTURES
+from cloudless.wording import listed
+
+WITHOUT_PORTS: Final = f"{NODE_PORTS_LABEL}=false"
 
 
 def check_reachable(addresses: Iterable[str]) -> None:
@@ -28,6 +32,18 @@ def limits_of(download: Any) -> list[str]:
     if download.architectures and set(download.architectures) != set(ARCHITECTURES):
         limits.append(f"This command works only on a device with {' or '.join(download.architectures)}.")
     return limits
+
+
+def ports_warning(exposures: Iterable[Any], device: str) -> str:
+    """Names the ports among these `Exposure` messages that a new node opens to anyone. Empty if there are none."""
+    found = [each for each in exposures if each.type == "port" and each.audience_kind == "anyone"]
+    if not found:
+        return ""
+    ports = listed([f"{each.address} ({each.namespace}/{each.name})" for each in found])
+    return (
+        "A published port opens on every node that runs containers, also a cordoned one. "
+        f"Anyone who reaches {device} can then use {ports}."
+    )
 
 
 def _are_loopback(addresses: Iterable[str]) -> bool:

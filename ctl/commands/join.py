@@ -19,8 +19,9 @@ from cloudless.ctl.commands.token import Labels, NewIdentity, Region, Zone, requ
 from cloudless.ctl.commands.upgrade import supply, upload
 from cloudless.ctl.output import formats
 from cloudless.ctl.output.times import instant
+from cloudless.ctl.resources.node.resource import exact_node
 from cloudless.ctl.terminal import terminal
-from cloudless.errors import CloudlessError, FailedPrecondition
+from cloudless.errors import CloudlessError, FailedPrecondition, NotFound
 from cloudless.identity.join_line import line_for
 from cloudless.release.join_limits import check_reachable, limits_of
 from cloudless.release.metadata import ARCHITECTURES
@@ -89,7 +90,9 @@ def join(
         new_identity=new_identity,
         download=answer.download,
     )
-    published_ports.warn(app, "the new device")
+    if node:
+        _warn_if_taken(app, node, is_new_device=new_identity)
+    published_ports.warn(app, "the new device", labels)
     for limit in () if archive else limits_of(answer.download):
         app.note(f"warning: {limit}")
     if format != "table":
@@ -99,6 +102,16 @@ def join(
     app.print(line)
     if sys.stdout.isatty():
         app.note(qr_code(line, columns=terminal.size()[0]))
+
+
+def _warn_if_taken(app: App, node: str, *, is_new_device: bool) -> None:
+    """The line is still of use: to install that node again, or once it has been removed."""
+    try:
+        exact_node(app, node)
+    except NotFound:
+        return
+    where = "only after you have removed it" if is_new_device else "only on that device"
+    app.note(f"warning: node/{node} exists, so this command works {where}\nhint: give a new device another name")
 
 
 def _supply_release(app: App) -> None:

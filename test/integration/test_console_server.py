@@ -479,3 +479,14 @@ async def test_no_join_command_is_shown_that_cannot_work(coordinator):
         refusal = await admin.json("POST", "/console/join", {}, status=400)
         assert (refusal["reason"], "cloudlessctl start" in refusal["remedy"]) == ("FabricOnLoopback", True)
         assert [token["revoked"] for token in (await admin.json("GET", "/v1/tokens"))["tokens"]] == [True]
+
+
+async def test_the_join_command_comes_with_the_ports_that_it_opens(coordinator):
+    service = {"metadata": {"name": "db"}, "spec": {"workload": "db", "ports": [{"port": 80, "nodePort": 5432}]}}
+    form = {"archive": "https://example.org/source.tar.gz"}
+    async with logged_in(coordinator, "coordinator", await coordinator.api_token((Role.ADMIN, "*"))) as admin:
+        manifest = json.dumps({"apiVersion": "cloudless.dev/v1", "kind": "Service", **service})
+        await admin.json("POST", "/console/manifests:apply", {"text": manifest})
+        assert "port 5432 (default/db)" in (await admin.json("POST", "/console/join", form))["limits"][0]
+        form["labels"] = {"network.cloudless.io/node-ports": "false"}
+        assert (await admin.json("POST", "/console/join", form))["limits"] == []

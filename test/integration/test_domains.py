@@ -188,3 +188,4 @@ async def test_a_new_device_is_told_of_the_ports_that_it_will_open(user):
     assert "published port" not in (await run(user, *join)).err
     await user.compose_up(SHOP.replace("expose: [80]", "ports: ['8089:80']"))
     assert "Anyone who reaches the new device can then use port 8089 (default/shop-web" in (await run(user, *join)).err
+    assert "published port" not in (await run(user, *join, "--label", "network.cloudless.io/node-ports=false")).err

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from cloudless.core.image_port import IMAGE_PORT
+from cloudless.core.node_ports import NODE_PORTS_LABEL
 from cloudless.problems.model import Facts, Problem, Severity
 from cloudless.resources.service.publication import REMEDY, closed_ports
 
@@ -71,5 +72,8 @@ def _closed_node_ports(facts: Facts) -> Iterator[Problem]:
         if node:
             yield Problem(Severity.ERROR, "service", name, "NodePortClosed", cause, REMEDY, namespace)
         else:
-            step = "correct nodeSelector or nodeAddress, or add a node that runs containers"
+            step = (
+                "correct nodeSelector or nodeAddress, or add a node that runs containers and lacks the label "
+                f"{NODE_PORTS_LABEL}=false"
+            )
             yield Problem(Severity.WARNING, "service", name, "NoNodeForPort", cause, step, namespace)

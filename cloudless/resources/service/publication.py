@@ -7,7 +7,7 @@ from typing import Any, Final
 
 from cloudless.api.v1 import spec_pb2
 
-NO_NODE: Final = "no ready node that runs containers matches its nodeSelector and nodeAddress"
+NO_NODE: Final = "no ready node that runs containers matches its nodeSelector and nodeAddress, and opens node ports"
 PENDING: Final = "the node has not confirmed it; if this lasts, upgrade its agent and the coordinators"
 UNKNOWN: Final = "this coordinator is too old to confirm it"
 UNCONFIRMED: Final = (PENDING, UNKNOWN)

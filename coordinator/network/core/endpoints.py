@@ -18,6 +18,7 @@ from cloudless.coordinator.workloads.core.waking import sleep_of_service
 from cloudless.core import loopback, relayed, unsandboxed
 from cloudless.core.image_port import IMAGE_PORT, image_port
 from cloudless.core.model import NodeState, Replica, ReplicaPhase, WorkloadRecord
+from cloudless.core.node_ports import opens_node_ports
 from cloudless.core.ordinals import ORDINAL_LABELS, has_ordinals, ordinal_labels, replica_name
 from cloudless.core.replacing import replace
 from cloudless.core.service import (
@@ -214,17 +215,25 @@ def _target(port: ServicePort, spec: WorkloadSpec | None, replica: Replica | Non
     return image_port(spec, replica.status) if replica is not None and text == IMAGE_PORT else 0
 
 
-def entrances_of(state: State, service: Service) -> tuple[str, ...]:
-    """The nodes that the service selects for its node ports. Empty without a selector, which means all nodes."""
+def entrances_of(state: State, service: Service) -> tuple[str, ...] | None:
+    """Returns the nodes that open the service's node ports, or None if every node does."""
     wanted = service.spec.node_selector.items()
-    chosen = (id_ for id_, node in state.nodes.items() if all(value_of(node, key) == value for key, value in wanted))
-    return tuple(sorted(chosen)) if wanted else ()
+    if not wanted and not _has_node_ports(service):
+        return None
+    willing = [node for node in state.nodes.values() if opens_node_ports(node.labels)]
+    if not wanted and len(willing) == len(state.nodes):
+        return None
+    return tuple(sorted(node.id for node in willing if all(value_of(node, key) == value for key, value in wanted)))
+
+
+def _has_node_ports(service: Service) -> bool:
+    return any(port.node_port for port in service.ports)
 
 
 def entry_of(state: State, service: Service, selection: Selection | None = None) -> CatalogueService:
     """The service's catalog entry, as sent to nodes."""
     ports, entrances = service.ports, entrances_of(state, service)
-    if service.spec.node_selector and not entrances:
+    if entrances == ():
         ports = tuple(replace(port, node_port=0) for port in ports)
     bound = tuple(port.node_port if port.node_address else 0 for port in ports)
     project = service.metadata.labels.get(COMPOSE_PROJECT, "")
@@ -239,7 +248,7 @@ def entry_of(state: State, service: Service, selection: Selection | None = None)
         allow_from=service.spec.allow_from,
         prefer_close=service.spec.prefer_close,
         ip_families=service.spec.ip_families,
-        entrances=entrances,
+        entrances=entrances or (),
         weights=tuple(backend.weight or 0 for backend in service.spec.backends),
         aliases=tuple(dict.fromkeys(alias.lower() for alias in service.spec.aliases)),
         all_ports=service.spec.all_ports,
@@ -273,6 +282,8 @@ def services_touched(before: State, after: State, changes: Iterable[Change]) -> 
                 workloads.update((state.replicas[i].namespace, state.replicas[i].workload) for i in ids)
         if change.kind == "node" and _selector_fields(before, change.key) != _selector_fields(after, change.key):
             touched.update(key for key, service in after.table(Service).items() if service.spec.node_selector)
+        if change.kind == "node" and _opens_ports(before, change.key) != _opens_ports(after, change.key):
+            touched.update(key for key, service in after.table(Service).items() if _has_node_ports(service))
     if workloads and after.table(Service):
         touched.update(_selecting(before, after, workloads))
     return frozenset(touched)
@@ -292,6 +303,11 @@ def _endpoint_fields(state: State, replica_id: str) -> tuple[object, ...] | None
 def _reachability(state: State, node_id: str) -> tuple[object, ...] | None:
     node = state.nodes.get(node_id)
     return None if node is None else (node.state, node.zone, node.network.subnets if node.network else ())
+
+
+def _opens_ports(state: State, node_id: str) -> bool | None:
+    node = state.nodes.get(node_id)
+    return None if node is None else opens_node_ports(node.labels)
 
 
 def _selector_fields(state: State, node_id: str) -> tuple[object, ...] | None:

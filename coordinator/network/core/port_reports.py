@@ -90,7 +90,8 @@ def publication(state: State, service: Service) -> Iterator[service_pb2.ServiceN
         for at, port in enumerate(service.ports)
         if port.node_port
     }
-    selected = entrances_of(state, service) if service.spec.node_selector else sorted(state.nodes)
+    entrances = entrances_of(state, service)
+    selected = sorted(state.nodes) if entrances is None else entrances
     reports = {node.id: _report(state, node) for node in map(state.nodes.__getitem__, selected) if _forwards(node)}
     # Of the agents that share a host, one binds the port, and it answers at the addresses of all.
     by_host: dict[str, list[NodePorts]] = {}

@@ -77,7 +77,7 @@ def admit_published(state: State, node_id: str, *, namespace: str, service: str,
 
 def _published(state: State, node_id: str, service: Service) -> Iterator[int]:
     """The indexes of the service's ports that the node publishes."""
-    if not service.spec.node_selector or node_id in entrances_of(state, service):
+    if (entrances := entrances_of(state, service)) is None or node_id in entrances:
         yield from (at for at, port in enumerate(service.ports) if port.node_port)
     node = state.nodes.get(node_id)
     for (namespace, _), ingress in state.table(Ingress).items() if node and is_ingress_node(node) else ():

@@ -99,7 +99,7 @@ def _render(state: State, selection: Selection, service: Service) -> service_pb2
     for endpoint in endpoints_of(state, service, selection):
         fill(endpoint, message.endpoints.add())
     message.obstacles.extend(islice(obstacles_of(state, service, selection), _OBSTACLES_MAX))
-    message.entrances.extend(entrances_of(state, service))
+    message.entrances.extend(entrances_of(state, service) or ())
     if any(port.node_port for port in service.ports):
         message.publication.CopyFrom(service_pb2.Publication(nodes=port_reports.publication(state, service)))
     return message

@@ -39,7 +39,6 @@ from cloudless.ctl.commands.machine.survey import survey
 from cloudless.ctl.commands.machine.trust import trust
 from cloudless.ctl.commands.token import Labels, NewIdentity, Region, Zone
 from cloudless.ctl.output import formats
-from cloudless.discovery.choice import is_on_lan
 from cloudless.errors import CloudlessError, FailedPrecondition, Unavailable
 from cloudless.release import metadata
 from cloudless.resources.ingress.model import INGRESS_LABEL
@@ -130,8 +129,8 @@ def init(
     way. It ends by running a container, and calling that through the ingress from this computer.
 
     The fabric's admin context is imported and becomes the current one; --context names it. Without --release, a
-    release is built from the source checkout that cloudlessctl runs from. The fabric keeps it for `machine add` and
-    `join`. The fabric's recovery key is printed once, at the end. The command is safe to interrupt and to repeat.
+    release is built from this installation of cloudlessctl. The fabric keeps it for `machine add` and `join`. The
+    fabric's recovery key is printed once, at the end. The command is safe to interrupt and to repeat.
 
     \b
     cloudlessctl machine init me@vps.example.org --dedicated
@@ -227,7 +226,7 @@ def add(
     """Add a machine to the fabric, as a node or a coordinator.
 
     The machine needs 64-bit Linux with systemd, and a login as root or with sudo. A node needs no open port. Without
-    --release, it gets the fabric's release or, if that has no bundle for it, one built from the source checkout.
+    --release, it gets the fabric's release or, if that has no bundle for it, one that this computer builds.
 
     The command first checks the machine, and changes nothing if something is in the way. For a node, it ends by running
     a container there, and calling that from another node and through the ingress. It is safe to interrupt and to
@@ -273,7 +272,8 @@ def add(
                 plan.coordinator.set("joining.replaces", "")
         checks.before(app, target.remote, plan, hosts=_probed(target, advertise), lenient=skip_checks)
         if role == "node" and not found.node:
-            published_ports.confirm(app, host, is_public=not (skip_checks or is_on_lan(target.remote.address)))
+            is_public, is_successor = roles.is_off_lan(target), bool(plan.coordinator.get("joining.replaces"))
+            labels = published_ports.labels_for(app, name, labels, is_public=is_public, is_successor=is_successor)
         target.prepare(from_fabric=True, only_node=role == "node" and not found.coordinator_roots)
         checks.write_settings(target.remote, plan)
         if role == "node":
@@ -437,7 +437,7 @@ def _opened(app: App, host: str, release: Path | None, *, downgrade: bool, repla
     app.note(f"connecting to {host}")
     with (
         ssh.connected(host) as remote,
-        remote.locked(lambda: app.note(f"waiting for another `machine` command on {host}")),
+        remote.locked(lambda: app.note(f"waiting for another `machine` command or installation on {host}")),
         tempfile.TemporaryDirectory(prefix="cloudless-") as scratch,
     ):
         yield Installation(app, remote, survey(remote), given=release, scratch=Path(scratch), allowances=allowances)

@@ -23,7 +23,7 @@ from cloudless.ctl.commands.machine.installation import Installation
 from cloudless.ctl.commands.machine.settings_file import SettingsFile
 from cloudless.ctl.commands.machine.survey import bracketed
 from cloudless.ctl.output.progress import Progress
-from cloudless.discovery.choice import host_of, is_elsewhere, is_on_lan
+from cloudless.discovery.choice import host_of, is_elsewhere
 from cloudless.errors import CloudlessError, DeadlineExceeded, FailedPrecondition, Unavailable
 from cloudless.findings import PROBLEM, Finding
 from cloudless.machine import machine_id
@@ -155,7 +155,7 @@ def _prepare(
     """Checks the machine, then gives it the release and the settings."""
     remote = target.remote
     plan = preflight.Plan.of(target.machine, now_s=app.clock.now_ms() / 1000)
-    is_public = not is_on_lan(remote.address) or bool(roles.reached_at(target, ()))
+    is_public = roles.is_off_lan(target) or bool(roles.reached_at(target, ()))
     plan_successor(plan, source, carried, console=console, is_public=is_public)
     states = from_outside.states(source.enroll_addresses)
     enroll = next((address for address, state in states.items() if state == from_outside.OPEN), "")

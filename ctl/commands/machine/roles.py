@@ -6,8 +6,8 @@ import itertools
 import socket
 import time
 from collections.abc import Mapping, Sequence
-from contextlib import suppress
 from dataclasses import dataclass, replace
+from ipaddress import ip_address
 from pathlib import Path
 from typing import Any, Final
 
@@ -28,6 +28,7 @@ from cloudless.ctl.resources.bucket.resource import STUB as BUCKETS
 from cloudless.ctl.resources.node.resource import exact_node
 from cloudless.ctl.resources.node.wait import node_ready
 from cloudless.ctl.resources.resource import Query
+from cloudless.discovery.choice import is_on_lan
 from cloudless.errors import AlreadyExists, CloudlessError, DeadlineExceeded, FailedPrecondition, NotFound
 from cloudless.identity.channel import LINEARIZABLE
 
@@ -130,7 +131,8 @@ def node_name(target: Installation, wanted: str) -> str:
         raise FailedPrecondition(
             f"{target.remote.name} is already the node {machine.node}",
             reason="OtherNode",
-            remedy="omit --name; or, to make a clone or a removed node a new node, add --new-identity",
+            remedy="omit --name. To make a clone or a removed node a new node, add --new-identity to `machine add` "
+            "or `join`",
         )
     name = wanted or machine.node_name()
     for violation in validate_name(name, "node"):
@@ -148,7 +150,8 @@ def check_node(app: App, target: Installation, name: str) -> None:
             raise FailedPrecondition(
                 f"{host} has the identity of node {name}, which was removed from the fabric",
                 reason="NodeRemoved",
-                remedy="to enrol it again, run `cloudlessctl machine add` with --new-identity",
+                remedy="to enrol it again, run `cloudlessctl machine add` with --new-identity, or run there the line "
+                "of `cloudlessctl join --new-identity`",
             ) from None
         return
     if not machine.node and not machine.node_key:  # with a key, it may have enrolled and missed the response
@@ -243,10 +246,23 @@ def reached_at(target: Installation, given: Sequence[str]) -> Sequence[str]:
     """The hosts that a new coordinator advertises; empty if its own address serves."""
     if given:
         return given
-    dialled, resolved = target.remote.host_name(), set[Any]()
-    with suppress(OSError, UnicodeError):  # only a jump host may know the name
-        resolved = {found[4][0] for found in socket.getaddrinfo(dialled, None)}
-    return target.machine.advertised(dialled=dialled, resolved=resolved, accepted_at=target.remote.address)
+    dialled = target.remote.host_name()
+    return target.machine.advertised(dialled=dialled, resolved=_resolved(dialled), accepted_at=target.remote.address)
+
+
+def is_off_lan(target: Installation) -> bool:
+    """Whether the internet may reach the machine. Behind its provider's NAT, only the dialled address is public."""
+    if not is_on_lan(target.remote.address):
+        return True
+    dialled = _resolved(target.remote.host_name())
+    return target.remote.address not in dialled and any(ip_address(address).is_global for address in dialled)
+
+
+def _resolved(host: str) -> set[str]:
+    try:
+        return {str(found[4][0]) for found in socket.getaddrinfo(host, None)}
+    except (OSError, UnicodeError):  # only a jump host may know the name
+        return set()
 
 
 def advertising(target: Installation, given: Sequence[str]) -> list[str]:

@@ -15,6 +15,7 @@ from cloudless.coordinator.core.commands import (
     ReportNetwork,
     ReportNode,
     ReportReplicas,
+    UpdateNode,
 )
 from cloudless.coordinator.fsm.machine import Applied
 from cloudless.coordinator.network.core.address_owners import address_owners_of, nodes_touched
@@ -125,6 +126,22 @@ def test_a_node_port_belongs_to_one_service_or_to_workloads(fabric: Fabric) -> N
     assert (entry.entrances, entry.ports[0].node_port) == ((), 0), (
         "a selector that matches no node must not open the port on all nodes"
     )
+
+
+def test_a_label_keeps_the_node_ports_of_a_node_closed(fabric: Fabric) -> None:
+    def opened_after(command: Command) -> tuple[tuple[str, ...], int]:
+        before, applied = fabric.state, fabric.apply(command)
+        assert services_touched(before, applied.state, applied.changes) == {(NAMESPACE, "web")}
+        entry = entry_of(fabric.state, fabric.state.table(Service)[NAMESPACE, "web"])
+        return entry.entrances, entry.ports[0].node_port
+
+    put(fabric, "inner", workload="web")
+    publish(fabric, "web", ServicePort("", 80, node_port=3080))
+    label = "network.cloudless.io/node-ports"
+    assert opened_after(UpdateNode("n2", set_labels={label: "false"})) == (("n1",), 3080)
+    assert opened_after(UpdateNode("n1", set_labels={label: "false"})) == ((), 0)
+    assert opened_after(UpdateNode("n2", set_labels={label: "true"})) == (("n2",), 3080)
+    assert opened_after(UpdateNode("n1", remove_labels=(label,))) == ((), 3080)
 
 
 def test_each_replica_belongs_to_the_first_backend_that_selects_it(fabric: Fabric) -> None:
