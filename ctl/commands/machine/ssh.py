@@ -35,11 +35,12 @@ d=$(mktemp -d /var/tmp/cloudless.XXXXXX) || {{ echo; echo {_MARK}; exit; }}
 trap 'rm -rf "$d"' EXIT; trap exit HUP TERM PIPE
 echo; echo {_MARK} "$d" "$(id -u)" $SSH_CONNECTION; cat >/dev/null
 """
-# The installer has a lock of its own, which is on /etc/systemd/system. The empty lines make the server notice a
-# client that has gone to sleep, whose lock would otherwise last for hours.
+# The installer has a lock of its own. It outlives an interrupted command, and would outdate the next one's survey.
+# The empty lines make the server notice a client that has gone to sleep, whose lock would otherwise last for hours.
 _LOCK: Final = f"""
-exec 9</run/systemd; echo
-flock -n 9 || {{ echo {_MARK} waiting; flock 9; }}
+exec 9</run/systemd 8</etc/systemd/system; echo
+flock -n 9 && flock -n 8 || {{ echo {_MARK} waiting; flock 9; flock 8; }}
+exec 8<&-
 echo {_MARK}
 while sleep 10 >/dev/null && echo; do :; done 9<&- 2>/dev/null &
 cat >/dev/null; kill $!
@@ -119,7 +120,8 @@ class Remote:
             errors.seek(0)
             cause = errors.read().decode(errors="replace").strip()
         if status == _SSH_FAILED:
-            raise Unavailable(f"lost the connection to {self.name}: {cause}", remedy="run this command again")
+            remedy = "run this command again; what it has started there may go on meanwhile"
+            raise Unavailable(f"lost the connection to {self.name}{cause and f': {cause}'}", remedy=remedy)
         return status, cause
 
     def run(
@@ -133,7 +135,7 @@ class Remote:
 
     @contextmanager
     def locked(self, on_wait: Callable[[], None]) -> Iterator[None]:
-        """Waits until no other `machine` command works on the machine. The lock ends with the connection."""
+        """Waits until no `machine` command or installer works on the machine. The lock ends with the connection."""
         with self._started([*self._sudo, "sh", "-c", _LOCK], stderr=subprocess.DEVNULL) as process:
             assert process.stdin is not None
             assert process.stdout is not None

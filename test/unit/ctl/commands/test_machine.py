@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import fcntl
 import io
 import os
 import socket
@@ -10,11 +11,12 @@ from unittest.mock import Mock
 
 import pytest
 
-from cloudless.api.v1 import release_pb2
-from cloudless.ctl.commands.machine import installation, ports, ssh
+from cloudless.api.v1 import exposure_pb2, release_pb2
+from cloudless.ctl.commands.machine import installation, ports, published_ports, roles, ssh
 from cloudless.ctl.commands.machine.survey import Survey
 from cloudless.ctl.commands.upgrade import upload
 from cloudless.errors import FailedPrecondition, PermissionDenied, Unavailable
+from cloudless.host.files import opened
 from cloudless.testing import releases
 from cloudless.testing.ctl import Ctl
 
@@ -162,3 +164,37 @@ def test_no_second_key_is_generated_for_a_fabric(tmp_path: Path, monkeypatch: py
         target.prepare(from_fabric=True)
     (tmp_path / "key.json").touch()
     upload.require_key(app)
+
+
+def test_a_repeat_waits_for_the_installer_of_an_interrupted_command(programs: Path, monkeypatch) -> None:
+    (units := programs / "units").mkdir()
+    script = ssh._LOCK.replace("/etc/systemd/system", str(units)).replace("/run/systemd", str(programs))
+    monkeypatch.setattr(ssh, "_LOCK", script)
+    with opened(units) as installer, ssh.connected("nas") as remote:
+        fcntl.flock(installer, fcntl.LOCK_EX)
+        finish = Mock(side_effect=lambda: fcntl.flock(installer, fcntl.LOCK_UN))
+        with remote.locked(finish):
+            finish.assert_called_once()
+            fcntl.flock(installer, fcntl.LOCK_EX | fcntl.LOCK_NB)  # the command's own installer can run
+
+
+@pytest.mark.parametrize(
+    ("dialled", "accepted_at", "is_public"),
+    [("10.0.0.7", "10.0.0.7", False), ("1.2.3.4", "1.2.3.4", True), ("1.2.3.4", "172.31.0.5", True)],
+)
+def test_a_machine_behind_its_providers_nat_is_public(dialled: str, accepted_at: str, *, is_public: bool) -> None:
+    assert roles.is_off_lan(Mock(remote=Mock(address=accepted_at, host_name=lambda: dialled))) == is_public
+
+
+def test_published_ports_open_on_a_public_machine_only_with_consent(monkeypatch: pytest.MonkeyPatch) -> None:
+    port = {"type": "port", "audience_kind": "anyone", "address": "port 5432"}
+    app = Mock(**{"client.call.return_value": exposure_pb2.ListExposuresResponse(exposures=[port])})
+    monkeypatch.setattr("sys.stdin", Mock(isatty=lambda: True))
+    monkeypatch.setattr(published_ports.questions, "agrees", lambda *_: False)
+    closed, asked_for = (f"network.cloudless.io/node-ports={value}" for value in ("false", "true"))
+    assert published_ports.labels_for(app, "vps", ["a=b"], is_public=True, is_successor=True) == ("a=b", closed)
+    assert published_ports.labels_for(app, "vps", [asked_for], is_public=True, is_successor=True) == (asked_for,)
+    assert published_ports.labels_for(app, "pi", [], is_public=False, is_successor=True) == ()
+    assert "Anyone who reaches pi can then use port 5432" in app.note.call_args.args[0]
+    with pytest.raises(FailedPrecondition, match="vps was not added"):
+        published_ports.labels_for(app, "vps", [], is_public=True, is_successor=False)
