@@ -76,6 +76,8 @@ def examine(config: AgentConfig) -> Iterator[Finding]:
     """Runs every check, in a fixed order. May block for a few seconds."""
     agent = _agent(config)
     yield agent
+    if os.path.exists(config.data_dir) and not os.access(config.data_dir, os.X_OK):
+        return  # the other checks would take the unreadable state for a missing one
     if agent.level != OK:
         yield from _port(config)
     yield _clock()

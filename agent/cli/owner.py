@@ -28,7 +28,7 @@ from cloudless.agent.owner import contribution, device_defaults, terms_file
 from cloudless.agent.owner.watcher import SETTINGS, STATE_FILE, local_time
 from cloudless.config import AgentConfig, OwnerTermsConfig, leaves, load
 from cloudless.core.syntax import hours, quantity
-from cloudless.errors import CloudlessError, Corrupt, InvalidArgument
+from cloudless.errors import CloudlessError, Corrupt, InvalidArgument, PermissionDenied
 
 PROGRAM: Final = "cloudless-agent owner"
 EXIT_FAILED: Final = 1
@@ -61,6 +61,7 @@ def main(argv: Sequence[str]) -> int:
     flags = [f"--{name}={value}" for name in ("config", "data-dir", "owner-file") if (value := _flag(given, name))]
     try:
         config = _with_running_settings(load(AgentConfig, PROGRAM, flags, os.environ))
+        _check_access(config)
         command: Callable[[AgentConfig, argparse.Namespace], int] = given.command
         return command(config, given)
     except CloudlessError as error:
@@ -69,6 +70,13 @@ def main(argv: Sequence[str]) -> int:
     except OSError as error:
         sys.stderr.write(f"{PROGRAM}: {error}\n")
         return EXIT_FAILED
+
+
+def _check_access(config: AgentConfig) -> None:
+    """Raises PermissionDenied if the agent's state and terms are unreadable, which would look like a stopped agent."""
+    directory = config.data_dir
+    if directory.exists() and not os.access(directory, os.X_OK) and terms_file.terms_file(config).parent == directory:
+        raise PermissionDenied(f"{directory} belongs to another user", remedy="run this command with sudo")
 
 
 def _with_running_settings(config: AgentConfig) -> AgentConfig:
