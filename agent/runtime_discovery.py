@@ -39,6 +39,7 @@ if TYPE_CHECKING:
     from cloudless.agent.network.isolation import Isolation
     from cloudless.agent.proxy.node import NodeProxy
     from cloudless.agent.runtime.secret_source import ReadSecret
+from cloudless.findings import NO_ROOT
 
 log = structlog.get_logger(__name__)
 
@@ -155,7 +156,7 @@ class Runtimes:
         config = self.config
         if name == "containerd":
             if not Path(address := config.runtime.containerd_address).is_socket():
-                more = "" if os.geteuid() == 0 else "; `cloudless-agent doctor` says what containers need without root"
+                more = "" if os.geteuid() == 0 else f", and {NO_ROOT}"
                 raise Unavailable(f"the socket {address} does not exist{more}", reason="RuntimeUnavailable")
             from cloudless.agent.runtime.containerd import ContainerdRuntime
 

@@ -31,6 +31,7 @@ class Ability(Protocol):
 
 
 ROOTLESS_FEATURE: Final = "containerd.rootless"
+NO_ROOT: Final = "the agent has no root"  # in the detail of a missing containerd
 # Abilities whose absence deserves a warning, each with its consequence and remedy.
 _MISSED: Final[Mapping[str, tuple[str, str]]] = {
     "containerd": (
@@ -92,6 +93,8 @@ def missed(abilities: Iterable[Ability]) -> list[Finding]:
             continue  # only containers have their own network, so only they need the overlay
         if ROOTLESS_FEATURE in every:
             remedy = _WITHOUT_ROOT.get(name, remedy)
+        elif NO_ROOT in ability.detail:
+            remedy = "run `cloudless-agent doctor` there: it says what containers need without root"
         found.append(Finding(WARNING, name, f"{meaning}: {ability.detail or 'missing'}", remedy))
     return found
 

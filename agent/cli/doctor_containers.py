@@ -14,6 +14,8 @@ from collections.abc import Generator, Sequence
 from pathlib import Path
 from typing import Final
 
+import structlog
+
 from cloudless.agent.rootless import mode, prerequisites
 from cloudless.agent.rootless.namespaces import Namespaces
 from cloudless.config import AgentConfig, RuntimeConfig
@@ -72,6 +74,7 @@ def rootless_findings(config: AgentConfig) -> Generator[Finding, None, Sequence[
 
 def main(data_dir: str, cgroup_prefix: str, holder: str) -> None:
     config = AgentConfig(data_dir=Path(data_dir), runtime=RuntimeConfig(cgroup_prefix=cgroup_prefix))
+    structlog.configure(logger_factory=structlog.PrintLoggerFactory(sys.stderr))  # stdout has the result
     found = containerd_features(mode.enter(config, int(holder)))
     json.dump([dataclasses.asdict(each) for each in found], sys.stdout)
 

@@ -41,8 +41,9 @@ def listener(address: str, advertise: tuple[str, ...], *, last_port: int) -> Lis
                 raise OSError(errno.EADDRNOTAVAIL, "a rootless node can listen only on every address")
             published_ports.publish("tcp", port)
     except OSError as error:
+        remedy = "check ingress.listen and ingress.https_listen in the node's agent.yaml"
         raise FailedPrecondition(
-            f"cannot listen on {address}: {error.strerror}", reason="ProxyFailed", remedy="check the ingress settings"
+            f"cannot listen on {address}: {error.strerror}", reason="ProxyFailed", remedy=remedy
         ) from None
     own = endpoint("" if ip_address(hosts[0]).is_unspecified else hosts[0], port)
     return Listener(

@@ -7,6 +7,8 @@ import os
 import subprocess
 from typing import Final
 
+from cloudless.agent.rootless import host
+
 TPM, HOST = "host+tpm2", "host"
 
 _NAME: Final = "--name=cloudless-agent"
@@ -18,7 +20,7 @@ _TIMEOUT_S: Final = 60.0  # some TPMs take many seconds to derive their primary 
 
 def is_expected() -> bool:
     """Whether this is root on a machine that systemd has booted, as sd_booted(3) defines it."""
-    return os.geteuid() == 0 and os.path.isdir("/run/systemd/system")
+    return os.geteuid() == 0 and not host.is_rootless() and os.path.isdir("/run/systemd/system")
 
 
 def has_tpm() -> bool:

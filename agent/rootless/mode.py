@@ -66,7 +66,10 @@ def start(config: AgentConfig) -> AgentConfig:
         if has_state(config):  # of the failed start, which must not count as the node's past
             _remove_files(config)
         return config
-    return enter(config, holder)
+    inside = enter(config, holder)
+    if (used := inside.runtime.containerd_snapshotter) != config.runtime.containerd_snapshotter:
+        log.warning("runtime.snapshotter_replaced", wanted="overlayfs", used=used)
+    return inside
 
 
 def launch(config: AgentConfig) -> int:
@@ -107,7 +110,6 @@ def enter(config: AgentConfig, holder: int) -> AgentConfig:
         config.runtime, containerd_address=namespaces.containerd_address, cgroup_prefix=prefix
     )
     if runtime.containerd_snapshotter == "overlayfs" and overlays.are_refused(namespaces.directory):
-        log.warning("runtime.snapshotter_replaced", wanted="overlayfs", used="native")
         runtime = dataclasses.replace(runtime, containerd_snapshotter="native")
     # The system's containerd is not this node's, so its disk is no reason to evict.
     folders = tuple(each for each in config.pressure.folders if each != "/var/lib/containerd")

@@ -85,7 +85,7 @@ class Statuses:
             if report is not None and faults[node_id] is None:
                 problems += (_port_problem(node_id, each, warning=True) for each in _closed_for(ingress, report))
         if not self._nodes:
-            remedy = f"cloudlessctl label node NAME {INGRESS_LABEL}=true"
+            remedy = f"for a node that was installed as root, run: cloudlessctl label node NAME {INGRESS_LABEL}=true"
             problems.append(IngressProblem("NoIngressNode", "no node is labelled for ingress", remedy))
         for finding in decide_hosts(self.state, ingress.metadata, ingress.spec).denials[:_DENIALS_MAX]:
             message = f"it is still served, but denied by {format_finding(finding)}"

@@ -100,6 +100,8 @@ def start(
     computer = Computer(layout, has_root=has_root)
     target = LocalInstallation(app, computer, given=release)
     wanted = _Wanted(roles.node_name(target, name), dedicated, advertise, ingress, http_port, https_port, skip_checks)
+    if dedicated and layout.for_user:
+        app.note("warning: without root the node keeps no secrets, so after a reboot its apps wait for a coordinator")
     machine = target.machine
     moved_to = computer.attempt('cat "$1/moved" || :', machine.coordinator_directory)[1]
     if moved_to or machine.joining or (machine.node and not machine.coordinator_roots):

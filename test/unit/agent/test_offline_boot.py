@@ -246,3 +246,11 @@ def test_doctor_tells_how_each_dedicated_node_boots(available, detail, said):
     found = [each for each in findings_of(Facts(now_ms=0, nodes=[view])) if each.check in ("offline boot", "node pi")]
     assert len(found) == bool(said)
     assert said in "".join(f"{each.level} {each.text} {each.remedy}" for each in found)
+
+
+@pytest.mark.parametrize("is_rootless", [False, True])
+def test_root_of_a_user_namespace_is_not_expected_to_seal(monkeypatch, is_rootless):
+    monkeypatch.setattr("os.geteuid", lambda: 0)
+    monkeypatch.setattr("os.path.isdir", lambda path: True)
+    monkeypatch.setattr(systemd_creds.host, "is_rootless", lambda: is_rootless)
+    assert systemd_creds.is_expected() != is_rootless

@@ -32,6 +32,11 @@ def test_only_relevant_missing_features_are_reported() -> None:
     assert missed([Feature("tun", True), RuntimeInfo("containerd", "1", True)]) == []
 
 
+def test_a_node_without_root_is_not_told_that_containerd_is_enough() -> None:
+    (finding,) = missed([RuntimeInfo("containerd", available=False, detail="no socket, and the agent has no root")])
+    assert "cloudless-agent doctor" in finding.remedy
+
+
 def test_doctor_passes_a_healthy_fabric(control: Control, tmp_path: Path) -> None:
     control.add_node("n1")
     shown = Ctl(control, tmp_path)("doctor")
