@@ -9,6 +9,7 @@ import typer
 
 from cloudless.api import rpc
 from cloudless.api.v1 import exposure_pb2 as pb
+from cloudless.api.v1 import problem_pb2
 from cloudless.core.access.certificate import LETS_ENCRYPT, terms_of
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import usage
@@ -62,6 +63,16 @@ def https(
         choose(app, agree_to_terms=agree_to_terms, directory=directory, ca_file=ca_file, contact=contact)
     acme = rpc.GetAcme(app.client, pb.GetAcmeRequest())
     formats.print_result(app, format, formats.plain(acme), _described(acme))
+    if not (off or changes):  # otherwise the failures are those of the former choice
+        _note_failures(app)
+    elif changes:
+        app.note("# to see whether a name has got its certificate, run: cloudlessctl domain check HOST")
+
+
+def _note_failures(app: App) -> None:
+    for problem in rpc.ListProblems(app.client, problem_pb2.ListProblemsRequest(all_namespaces=True)).problems:
+        if problem.kind == "ingress" and problem.reason.startswith("Certificate"):
+            app.note(f"warning: {table.safe(problem.cause)}\nhint: {table.safe(problem.next_step)}")
 
 
 def choose(app: App, *, agree_to_terms: bool, directory: str, ca_file: Path | None, contact: str | None = None) -> None:
@@ -104,4 +115,4 @@ def _described(acme: pb.GetAcmeResponse) -> str:
         return f"the coordinator's settings name {name}, but lack acme.agree_to_terms, so nothing is ordered"
     source = ", by the coordinator's settings" if acme.source == "settings" else ""
     contact = f"; its notices go to {table.safe(acme.contact)}" if acme.contact else ""
-    return f"public names get their certificates from {name}{source}{contact}"
+    return f"the fabric orders the certificates of public names from {name}{source}{contact}"

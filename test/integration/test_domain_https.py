@@ -71,6 +71,7 @@ async def test_one_command_gets_a_certificate_from_pebble(user, tmp_path):
             await run(user, *ADD, *choice)
             await c.store.propose(ReportNode("a", NodeState.READY), actor="node/a")
             await eventually(lambda: status().remedy, lambda seen: "--ca-file" in seen, what="the unknown root")
+            assert "--ca-file" in (await run(user, "domain", "https")).err
 
             await run(user, "domain", "https", "--ca-file", str(pebble.settings["acme__ca_file"]))
             await c.store.propose(ReportNode("a", NodeState.READY), actor="node/a")
