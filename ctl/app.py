@@ -193,7 +193,9 @@ class App:
                 remedy="import a complete context with `cloudlessctl config import FILE`",
             )
         # CLOUDLESS_API may name a relay, in which case the coordinators' own addresses are unreachable.
-        return self.client_at(context.coordinators, on_learnt=None if context.name == "environment" else self._learn)
+        client = self.client_at(context.coordinators, on_learnt=None if context.name == "environment" else self._learn)
+        client.note_wait = None if self.completes else self.note
+        return client
 
     @property
     def fabric(self) -> Fabric:

@@ -2,17 +2,46 @@
 
 from __future__ import annotations
 
+import sys
 from collections.abc import Callable, Iterable
 from typing import Any
 
 from cloudless.client._calls.retries import deadline as deadline
 from cloudless.client._calls.transport import Transport
 from cloudless.ctl.terminal import signals
-from cloudless.errors import CloudlessError
+from cloudless.errors import CloudlessError, Unavailable
 
 
 class Client(Transport):
     timeout_hint = "--request-timeout gives it more time"
+    note_wait: Callable[[str], None] | None = None  # if set, the first call waits for a local coordinator that starts
+
+    def call(self, service: str, method: str, request: Any, **options: Any) -> Any:
+        note = self.note_wait if sys.platform == "linux" and not self._accepted else None
+        try:
+            return super().call(service, method, request, **options)
+        except Unavailable as error:
+            # A write that may have arrived ends with another error, so a repeat does nothing twice.
+            if note is None or error.reason != "CoordinatorUnreachable" or options.get("at_most_once"):
+                raise
+            self.note_wait = None
+            if not self._wait_for_local_coordinator(note):
+                raise
+        return super().call(service, method, request, **options)
+
+    def _wait_for_local_coordinator(self, note: Callable[[str], None]) -> bool:
+        from cloudless.ctl.client.local_coordinator import wait_if_starting
+
+        port = self.answering.rpartition(":")[2]
+        if not (
+            port.isdecimal() and wait_if_starting(int(port), clock=self._clock, timeout_ms=self.timeout_ms, note=note)
+        ):
+            return False
+        with self._lock:
+            self._replaced += self._channels.values()  # they would wait before they connect again
+            self._channels = {}
+            self._search_at_ms = None  # the computer may have a new address
+        return True
 
     def _abandons(self, held: object) -> bool:
         """After a signal, cleanup is deferred until the program exits: see `signals.keep`."""
