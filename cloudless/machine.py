@@ -5,8 +5,11 @@ from __future__ import annotations
 import errno
 import hashlib
 import ipaddress
+import os
 import re
 import socket
+import uuid
+from contextlib import suppress
 from functools import cache
 from pathlib import Path
 from typing import Final
@@ -19,7 +22,10 @@ _NETWORK_FILE_SYSTEMS: Final = frozenset(
 
 @cache
 def machine_id() -> str:
-    """Identifies the running kernel, so all containers of a host get the same id. The id changes at a reboot."""
+    """Identifies the running kernel, so all containers of a host get the same id. The id changes at a reboot. A
+    system container that has a boot id of its own is a machine."""
+    with suppress(KeyError, ValueError):
+        return machine_id_of(str(uuid.UUID(os.environ["HOST_BOOT_ID"])))  # from the coordinator's unit
     try:
         source = Path("/proc/sys/kernel/random/boot_id").read_bytes()
     except OSError:

@@ -49,12 +49,6 @@ services:
 volumes:
   data:
 """
-# The hosts share a kernel. The coordinator's sandbox mounts /proc again, which would hide its host's pretended boot id.
-OWN_BOOT_ID = """
-mkdir -p /etc/systemd/system/cloudless-coordinator.service.d
-printf '[Service]\\nBindReadOnlyPaths=/run/boot_id:/proc/sys/kernel/random/boot_id\\n' \\
-  >/etc/systemd/system/cloudless-coordinator.service.d/boot-id.conf
-"""
 until = partial(waiting.until, timeout_s=420, poll_s=2, retry=(AssertionError,))
 
 
@@ -70,7 +64,6 @@ class Home:
         self.fleet.ctl("machine", "add", name, stdin=PASSWORD + "\n" if name == "pc" else "")
 
     def prepare(self, name: str) -> None:
-        self.fleet[name].run("sh", "-ec", OWN_BOOT_ID)
         self.fleet[name].run("tee", "-a", "/etc/ssl/certs/ca-certificates.crt", stdin=self.authority)
 
     def replace(self, name: str) -> None:
