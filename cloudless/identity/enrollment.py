@@ -85,6 +85,16 @@ async def enroll(
     return Enrollment(credentials, tuple(answer.coordinators), tuple(endpoints or claims.endpoints))
 
 
+async def check_admission(jwt: str, node_name: str) -> None:
+    """Raises what `enroll` would raise for a new device, without using the token."""
+    request = control_pb2.EnrollRequest(token=jwt, node_name=node_name, dry_run=True)
+    try:
+        await ask_endpoints(peek(jwt), lambda stub, options: stub.Enroll(request, **options))
+    except InvalidArgument as error:
+        if error.reason != "CsrInvalid":  # a coordinator before 0.4 has checked only the token's signature
+            raise
+
+
 async def readmit(entrances: Sequence[str], credentials: Credentials, csr_der: bytes) -> tuple[bytes, int]:
     """A new certificate chain (PEM) and its expiry (wall clock ms) for a device whose certificate has expired, from the
     first of these enrolment listeners that answers. Raises as `enroll` does, and PermissionDenied

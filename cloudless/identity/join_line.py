@@ -15,9 +15,9 @@ from collections.abc import Mapping
 from typing import Any, Final
 
 _FOLDER: Final = "cloudless"
-# A coordinator serves gRPC to clients that offer HTTP/2.
-_CURL: Final = "curl -fgkK- --http1.1 --connect-timeout 9"
-_WGET: Final = "wget -qi- --no-check-certificate"
+# A coordinator serves gRPC to clients that offer HTTP/2. No proxy is used, because the agent will not use one either.
+_CURL: Final = "curl -fgkK- --http1.1 --noproxy '*' --connect-timeout 9"
+_WGET: Final = "wget -qi- --no-proxy --no-check-certificate"
 
 # It fits into a QR code, so it is terse.
 _DOWNLOADING: Final = (

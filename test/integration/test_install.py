@@ -21,7 +21,8 @@ from cloudless.testing.missing import missing
 pytestmark = [pytest.mark.soak, pytest.mark.containerd, pytest.mark.timeout(1200)]
 
 ROOT = Path(__file__).parents[2]
-SOURCES = "agent cloudless constraints coordinator ctl deployments pyproject.toml setup.py README.md LICENSE".split()  # noqa: SIM905
+SOURCES = ("agent", "cloudless", "config", "constraints", "coordinator", "ctl", "deployments")
+SOURCES += ("pyproject.toml", "setup.py", "README.md", "LICENSE")
 INSTALL = "/srv/cloudless/deployments/install"
 IMAGE = "cloudless.local/box:1"
 RESOLVED = {"PIP_NO_DEPS": "1"}  # the first installation of each role shows that its dependencies resolve
@@ -169,6 +170,11 @@ def test_install_upgrade_rollback_and_uninstall_of_a_device(machine: Machine) ->
     install(machine)
     before = put_to_work(machine)
     machine.environment |= RESOLVED
+
+    as_nobody = "setpriv", "--reuid=65534", "env", "HOME=/var/tmp"
+    assert "with sudo" in machine.run(*as_nobody, "cloudless-agent", "owner", "status", check=False).stderr
+    assert "with sudo" in machine.run(*as_nobody, "cloudless-agent", "doctor", check=False).stdout
+    assert "already has an agent" in machine.run(*as_nobody, INSTALL, "--role", "agent", "--user", check=False).stderr
 
     machine.run("systemctl", "stop", "cloudless-agent")
     assert pids(machine) == before

@@ -136,6 +136,8 @@ def test_a_refused_token_is_reported(fabric, user: OrdinaryUser) -> None:
     assert done.returncode == 1
     assert "the agent does not start" in done.stderr
     assert "admits nodes named other, not wrong" in done.stderr
+    assert "cloudless" not in (user.home / ".profile").read_text(), "it would join at a later login"
+    assert "wrong" not in (user.home / ".config/cloudless-agent/agent.yaml").read_text()
     uninstall(fabric, user)
 
 

@@ -18,8 +18,11 @@ from cloudless.coordinator.rpc import join_downloads
 from cloudless.core.model import Role
 from cloudless.ctl.app import App
 from cloudless.ctl.commands.upgrade.upload import upload
+from cloudless.errors import TokenRefused
+from cloudless.identity.enrollment import check_admission
 from cloudless.identity.join_line import line_for
 from cloudless.release import metadata
+from cloudless.testing.addresses import free_port
 from cloudless.testing.coordinator import RunningCoordinator, failure_of, running_coordinator
 from cloudless.testing.releases import divide, new_key, tiny_release
 
@@ -54,7 +57,8 @@ async def _run(made: Any, tmp_path: Path, *programs: str) -> subprocess.Complete
         (path / name).write_text(f'#!/bin/sh\necho "$@" >>{tmp_path}/argv\nexec {shutil.which(name)} "$@"\n')
         (path / name).chmod(0o755)
     line = line_for(made.jwt, node="pi", download=made.download)
-    options: dict[str, Any] = {"input": line, "env": {"PATH": str(path)}, "capture_output": True, "text": True}
+    environment = {"PATH": str(path), "https_proxy": f"http://127.0.0.1:{free_port()}"}  # which does not lead there
+    options: dict[str, Any] = {"input": line, "env": environment, "capture_output": True, "text": True}
     return await asyncio.to_thread(subprocess.run, ["/bin/sh"], **options)
 
 
@@ -116,3 +120,11 @@ async def test_refusals(c: RunningCoordinator, tmp_path: Path, monkeypatch: pyte
     assert (await _token(c, bearer, ttl_ms=3_600_000)).download.path
     for more in ({}, {"ttl_ms": 3_600_001}, {"ttl_ms": 1000, "max_uses": 2}):
         assert (await failure_of(_token(c, bearer, **more))).reason == "CertificateRequired"
+
+
+async def test_a_dry_run_of_an_enrolment_leaves_the_token_usable(c: RunningCoordinator) -> None:
+    made = await _token(c)
+    await check_admission(made.jwt, "pi")
+    await c.node("pi", jwt=made.jwt)
+    with pytest.raises(TokenRefused, match="used up"):
+        await check_admission(made.jwt, "other")

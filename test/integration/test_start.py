@@ -93,11 +93,25 @@ def test_two_laptops_become_a_pool_that_stops_and_starts_again(hosts, tmp_path):
         outputs = [(first.user.home / f"{node}/in/{number}/stdout").read_text() for number in (1, 2, 3)]
         assert outputs == [f"{size} {node}\n" for size in (2, 4, 6)]
 
+    assert "not running" not in first.type("cloudless-agent owner status").stdout  # the one beside cloudlessctl
+
+    taken, agent = first.type("cloudlessctl join first --new-identity"), second.processes()
+    assert "node/first exists" in taken.stderr
+    assert "a node named first exists" in second.type(taken.stdout, status=1).stderr
+    assert any("agent.main" in " ".join(each.cmdline()) for each in agent & second.processes())
+
     daemons = {each for each in first.processes() if "main" in " ".join(each.cmdline())}
     assert "recoveryKey" not in json.loads(first.type("cloudlessctl start -o json").stdout)
     assert len(daemons) == 2
     assert daemons <= first.processes(), "a repeat restarts nothing"
     assert "no fabric was created" in second.type("cloudlessctl start").stderr
+
+    first.type(".local/lib/cloudless-agent/coordinator-service stop")
+    launcher = first.user.home / ".local/lib/cloudless-agent/coordinator"
+    launcher.write_text(
+        launcher.read_text().replace("exec ", "until grep -qs waiting ~/said; do sleep 0.1; done\nexec ")
+    )
+    first.type(". ./.profile; cloudlessctl get nodes 2>said")  # as right after a login
 
     for _ in range(2):
         assert "is stopped" in first.type("cloudlessctl stop").stdout

@@ -42,14 +42,16 @@ class JoinCoordinatorResponse(_message.Message):
     def __init__(self, certificate_chain_pem: _Optional[str] = ..., trust_bundle_pem: _Optional[str] = ..., expires_at_ms: _Optional[int] = ..., trust_domain: _Optional[str] = ..., coordinators: _Optional[_Iterable[str]] = ..., store_engine: _Optional[str] = ...) -> None: ...
 
 class EnrollRequest(_message.Message):
-    __slots__ = ("token", "node_name", "csr_der")
+    __slots__ = ("token", "node_name", "csr_der", "dry_run")
     TOKEN_FIELD_NUMBER: _ClassVar[int]
     NODE_NAME_FIELD_NUMBER: _ClassVar[int]
     CSR_DER_FIELD_NUMBER: _ClassVar[int]
+    DRY_RUN_FIELD_NUMBER: _ClassVar[int]
     token: str
     node_name: str
     csr_der: bytes
-    def __init__(self, token: _Optional[str] = ..., node_name: _Optional[str] = ..., csr_der: _Optional[bytes] = ...) -> None: ...
+    dry_run: bool
+    def __init__(self, token: _Optional[str] = ..., node_name: _Optional[str] = ..., csr_der: _Optional[bytes] = ..., dry_run: bool = ...) -> None: ...
 
 class EnrollResponse(_message.Message):
     __slots__ = ("certificate_chain_pem", "trust_bundle_pem", "expires_at_ms", "node_id", "trust_domain", "coordinators")

@@ -51,6 +51,10 @@ class Enrollment:
         self._reported: set[tuple[str, int]] = set()
 
     async def Enroll(self, request: pb.EnrollRequest, context: Any) -> pb.EnrollResponse:
+        if request.dry_run:
+            with _observed_refusal(ENROLLMENTS, node=request.node_name[:64]):
+                self._check_new_device(request)
+            return pb.EnrollResponse()
         with _observed("enroll", ENROLLMENTS, "enrolled", NODE, node=request.node_name[:64]):
             return await self._enroll(request)
 
@@ -61,6 +65,10 @@ class Enrollment:
     async def JoinCoordinator(self, request: pb.JoinCoordinatorRequest, context: Any) -> pb.JoinCoordinatorResponse:
         with _observed("join_coordinator", JOINS, "admitted", COORDINATOR, coordinator=request.coordinator_id[:64]):
             return await self._join(request)
+
+    def _check_new_device(self, request: pb.EnrollRequest) -> None:
+        command = EnrollNode(self._claims(request.token).id, request.node_name, public_key_sha256="a new key")
+        admitting_token(self._backend.state, command, now_ms=self._backend.clock.now_ms())
 
     async def _enroll(self, request: pb.EnrollRequest) -> pb.EnrollResponse:
         backend = self._backend
@@ -236,17 +244,22 @@ class Enrollment:
 @contextmanager
 def _observed(span: str, results: Counter, success: str, kind: str, **who: str) -> Iterator[None]:
     """Traces and counts a request for a certificate of this `kind`, and logs its refusal."""
-    with tracing.span(tracer, span):
-        try:
-            yield
-        except CloudlessError as error:
-            results.labels("refused").inc()
-            REFUSED.labels(error.reason).inc()
-            peer = current().context.peer()
-            log.warning("security.auth_failed", reason=error.reason, detail=error.message, peer=peer, **who)
-            raise
+    with tracing.span(tracer, span), _observed_refusal(results, **who):
+        yield
     results.labels(success).inc()
     ISSUED.labels(kind).inc()
+
+
+@contextmanager
+def _observed_refusal(results: Counter, **who: str) -> Iterator[None]:
+    try:
+        yield
+    except CloudlessError as error:
+        results.labels("refused").inc()
+        REFUSED.labels(error.reason).inc()
+        peer = current().context.peer()
+        log.warning("security.auth_failed", reason=error.reason, detail=error.message, peer=peer, **who)
+        raise
 
 
 def _request_id(token_id: str, name: str, public_key_sha256: str) -> str:
