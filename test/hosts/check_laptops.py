@@ -129,7 +129,7 @@ def give_ssh_key(laptop):
 
 
 def deploy_site(laptop):
-    server = {"command": ["python", "-m", "http.server", "8080"], "expose": [8080], "init": True}
+    server = {"command": ["python", "-m", "http.server", "8080"], "ports": ["8080:8080"], "init": True}
     compose = {"services": {"web": {"image": "builtin.cloudless.invalid/python:v1", **server}}}
     laptop.put("site/compose.yaml", json.dumps(compose).encode())
     laptop.type("cd site && cloudlessctl compose up -d --wait")
@@ -146,10 +146,15 @@ def test_from_a_wheel_through_a_reboot_to_a_server(tmp_path, photos):
         shown(first.type(MAP.format("out", "")))
         assert workers(first, "out") == BOTH
 
+        assert "Paused" in first.type("cloudless-agent owner pause && cloudless-agent owner status -o json").stdout
+        assert "run without root" in first.type("cloudless-agent owner resume; cloudless-agent doctor; :").stdout
+        line = first.type("cloudlessctl join").stdout
+        assert "already has an agent" in fleet["pi"].run("env", "SUDO_USER=pi", "sh", stdin=line, check=False).stderr
+
         fleet.power_off("pi")
-        first.reboot()
+        fleet.power_off("pc")
         second.boot()
-        until(lambda: ":8443" in fleet["pc"].run("ss", "-Hltn").stdout, what="the end of the boot")
+        first.boot()
         shown(first.type(MAP.format("rebooted", "-e PAUSE_S=2")))
         assert workers(first, "rebooted") == BOTH
 
@@ -172,11 +177,15 @@ def test_from_a_wheel_through_a_reboot_to_a_server(tmp_path, photos):
         assert workers(first, "moved") == BOTH
 
         # The VPS as the ingress of a home, as docs/home.md has it
-        first.type("cloudlessctl machine add vps --label ingress.cloudless.io/enabled=true && cloudlessctl cordon vps")
+        labels = "--label ingress.cloudless.io/enabled=true --label network.cloudless.io/node-ports=false"
+        first.type(f"cloudlessctl machine add vps {labels} && cloudlessctl cordon vps")
         deploy_site(first)
         shown(first.type("cloudlessctl domain add site site.example.org --anyone"))
         get = f"curl -fsS --noproxy '*' -H 'Host: site.example.org' http://{fleet.net.address('vps')}/"
         assert "Directory listing" in first.type(get).stdout
+        for name, status in (("pc", 0), ("vps", 7)):
+            assert second.type(f"curl -f http://{fleet.net.address(name)}:8080/", check=False).returncode == status
+        assert "cloudless" not in first.type("systemctl --user --failed").stdout
 
         assert "has moved to" in shown(first.type("cloudlessctl start")).stderr
         first.type("cloudlessctl stop")
@@ -239,6 +248,8 @@ def test_with_sudo_it_is_what_machine_init_makes_and_a_firewall_is_named(tmp_pat
         assert re.findall(r"\S+:8441", machine.run("ss", "-Hltn").stdout) == ["127.0.0.1:8441"]
         (node,) = json.loads(first.type("cloudlessctl get nodes -o json").stdout)["items"]
         assert {"ingress.cloudless.io/enabled", "storage.cloudless.io/gateway"} <= node["node"]["labels"].keys()
+        assert re.search("control plane +Unprotected", first.type("cloudlessctl backup status").stdout)
+        assert "with sudo" in first.type("cloudless-agent doctor", check=False).stdout
 
         second_laptop(first)
         first.type(MAP.format("out", ""))

@@ -23,6 +23,7 @@ from cloudless.release import building, metadata, parts, signing
 from cloudless.testing import releases, waiting
 from cloudless.testing.fixtures import fleet as hosts
 from cloudless.testing.fixtures.fleet import Fleet
+from cloudless.testing.network.git_servers import Repository, git_daemon
 
 pytestmark = pytest.mark.timeout(1800)
 
@@ -43,6 +44,11 @@ apiVersion: cloudless.dev/v1
 kind: Workload
 metadata: {name: module}
 spec: {type: job, containers: [{name: main, module: "nothing:1"}]}
+"""
+WITH_VOLUME = f"""\
+services:
+  main: {{image: "{IMAGE}", entrypoint: [/bin/sleep, "77005"], volumes: ["data:/data"], restart: always}}
+volumes: {{data: {{}}}}
 """
 # Rootless containers need the tun device, a home that is not on an overlay, and a proc with nothing mounted in it.
 FOR_CONTAINERS = """
@@ -135,6 +141,19 @@ def test_a_lent_node_is_small_and_fetches_the_engine_for_its_first_module(fleet:
     assert containers(fleet) == before
 
 
+def test_a_node_fetches_the_parts_for_git_and_for_snapshots(fleet: Fleet, tmp_path) -> None:
+    repository = Repository(tmp_path)
+    repository.push("Add a volume", {"compose.yaml": WITH_VOLUME})
+    fleet.ctl("cordon", "vps", "pc")
+    with git_daemon(repository, fleet.net.gateway) as url:
+        fleet.ctl("app", "follow", "notes", url, "--timeout", "5m")
+        fleet.ctl("app", "unfollow", "notes")
+    fleet.ctl("uncordon", "vps", "pc")
+    until(lambda: fleet["pi"].run("pgrep", "-xf", "/bin/sleep 77005", check=False).stdout, what="the app")
+    fleet.ctl("volume", "snapshot", "notes-data", "--timeout", "3m")
+    assert parts_of(fleet, "pi") == {parts.NODE, *parts.OPTIONAL}
+
+
 def test_every_host_is_upgraded_with_its_parts_unless_its_owner_forbids(fleet: Fleet, release: Path, tmp_path) -> None:
     before, old, new = containers(fleet), serials(fleet), successor(release, tmp_path / "next")
     as_user(fleet, "pc", ".local/bin/cloudless-agent owner set --allow-upgrades false")
@@ -144,7 +163,7 @@ def test_every_host_is_upgraded_with_its_parts_unless_its_owner_forbids(fleet: F
     as_user(fleet, "pc", ".local/bin/cloudless-agent owner set --allow-upgrades true")
     until(lambda: serials(fleet)["pc"] == new.serial, what="pc to follow")
     fleet.ctl("upgrade", str(tmp_path / "next"), "--yes")
-    assert (parts_of(fleet, "pc"), parts_of(fleet, "pi")) == ({parts.NODE, parts.WASM},) * 2
+    assert (parts_of(fleet, "pc"), parts_of(fleet, "pi")) == ({parts.NODE, parts.WASM}, {parts.NODE, *parts.OPTIONAL})
     assert containers(fleet) == before
 
 
@@ -183,7 +202,7 @@ def test_stopping_gives_each_host_back_until_it_is_installed_again(fleet: Fleet)
 def test_a_node_becomes_a_coordinator_with_parts_from_its_fabric(fleet: Fleet) -> None:
     before = containers(fleet)
     fleet["pi"].run("/opt/cloudless/current/install", "--role", "coordinator")
-    assert parts_of(fleet, "pi") == {parts.WASM, *parts.OF_ROLE["coordinator"]}
+    assert parts_of(fleet, "pi") == set(parts.ALL)
     fleet["pi"].run("cloudlessctl", "--help")
     assert containers(fleet) == before
 

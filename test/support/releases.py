@@ -115,7 +115,7 @@ def variant(
     directory.mkdir(parents=True, exist_ok=True)
     for architecture in architectures or [metadata.this_architecture()]:
         with (
-            tarfile.open(source / original.bundle(architecture).name, "r|gz") as old,
+            tarfile.open(source / original.bundle(architecture).name, "r:gz") as old,
             tarfile.open(directory / metadata.bundle_name(version, architecture), "w:gz", compresslevel=1) as new,
         ):
             build = _rewrite(old, new, version, files)
