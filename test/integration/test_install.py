@@ -148,6 +148,7 @@ def install(machine: Machine) -> None:
     join = "cloudlessctl", "join", "pi-1", "--archive", "file:///var/tmp/source.tar.gz", "-o", "json"
     shown = json.loads(machine.run(*join).stdout)
     assert "this device is enrolled" in machine.run("sh", stdin=f"cd /var/tmp\n{shown['command']}\n").stdout
+    machine.run("rm", "-r", "/var/tmp/cloudless")  # the source tree, which is the user's to keep
     machine.run("cloudlessctl", "wait", "node/pi-1", "--for", "ready")
     assert machine.run(*find_tokens).stdout == of_the_host
     assert "eyJ" not in machine.run("journalctl", "-o", "cat").stdout  # the prefix of every token
