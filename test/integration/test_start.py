@@ -122,3 +122,4 @@ def test_two_laptops_become_a_pool_that_stops_and_starts_again(hosts, tmp_path):
     subprocess.run([*first.net.enter("first"), "ip", "route", "replace", "default", "dev", "eth0"], check=True)
     assert "imported" not in first.type("cloudlessctl start").stderr
     assert first.type("cloudlessctl get nodes -o name").stdout.split() == ["node/first", "node/second"]
+    assert "does not reach it" in first.type(f"cloudlessctl start --advertise {first.net.address('second')}").stderr

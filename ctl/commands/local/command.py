@@ -20,7 +20,7 @@ from cloudless.ctl.cli import options
 from cloudless.ctl.cli.tree import command
 from cloudless.ctl.commands.backup import key as recovery_key
 from cloudless.ctl.commands.config import change_contexts
-from cloudless.ctl.commands.doctor.from_outside import is_for_others
+from cloudless.ctl.commands.doctor.from_outside import OPEN, is_for_others, states
 from cloudless.ctl.commands.local import reach
 from cloudless.ctl.commands.local.computer import ROLES, Computer, LocalInstallation, layout_of, leave_sudo
 from cloudless.ctl.commands.machine import checks, preflight, roles
@@ -103,9 +103,14 @@ def start(
     if dedicated and layout.for_user:
         app.note("warning: without root the node keeps no secrets, so after a reboot its apps wait for a coordinator")
     machine = target.machine
+    if machine.node and not ingress:
+        app.note(
+            "warning: --no-ingress is only for a new node, and changes nothing here\n"
+            f"hint: to stop serving sites, run: cloudlessctl label node {machine.node} {INGRESS_LABEL}-"
+        )
     moved_to = computer.attempt('cat "$1/moved" || :', machine.coordinator_directory)[1]
     if moved_to or machine.joining or (machine.node and not machine.coordinator_roots):
-        _start_member(app, computer, target, wanted, moved_to=moved_to, format=format)
+        _start_member(app, computer, target, wanted, moved_to=moved_to, restart=release is not None, format=format)
         return
 
     plan = _planned(app, target, wanted)
@@ -206,7 +211,14 @@ def _start_node(app: App, computer: Computer, target: LocalInstallation, wanted:
 
 
 def _start_member(
-    app: App, computer: Computer, target: LocalInstallation, wanted: _Wanted, *, moved_to: str, format: str
+    app: App,
+    computer: Computer,
+    target: LocalInstallation,
+    wanted: _Wanted,
+    *,
+    moved_to: str,
+    restart: bool,
+    format: str,
 ) -> None:
     """Starts what this computer has of a fabric that was created on another machine, or has moved to one."""
     machine = target.machine
@@ -218,11 +230,21 @@ def _start_member(
             remedy="to make it a node, run the line of `cloudlessctl join` here. To start afresh, first run: "
             + _uninstall(computer.layout),
         )
+    if wanted.advertise and "coordinator" not in own:
+        app.note("warning: --advertise changes nothing, because the coordinator is on another machine")
+    if changes_ports := bool(wanted.http_port or wanted.https_port):
+        plan = preflight.Plan.of(machine, now_s=app.clock.now_ms() / 1000)
+        plan.add_ingress(http_port=wanted.http_port, https_port=wanted.https_port)
+        checks.before(app, computer, plan, hosts=(), lenient=wanted.skip_checks)
+        checks.write_settings(computer, plan)
+    flags = {
+        "coordinator": roles.advertising(target, wanted.advertise),
+        "agent": ["--dedicated"] if wanted.dedicated else [],
+    }
     for role in own:
-        dedicates = wanted.dedicated and role == "agent"
-        if dedicates or not computer.is_running(role):
+        if restart or flags[role] or (changes_ports and role == "agent") or not computer.is_running(role):
             target.prepare()
-            target.install(role, *(["--dedicated"] if dedicates else []))
+            target.install(role, *flags[role])
     _note_all(app, target.remarks)
     where = f"whose coordinator has moved to {moved_to}" if moved_to else "that was created on another machine"
     app.note(f"# this computer belongs to a fabric {where}, so no fabric was created")
@@ -262,6 +284,9 @@ def _obstacles(app: App, node: Any) -> Iterator[tuple[str, str]]:
     addresses = roles.listeners(roles.members(app))[1]
     if not any(is_for_others(address.rpartition(":")[0]) for address in addresses):
         yield "this computer has no address at which other devices reach it", "connect it to a network"
+    elif OPEN not in states(addresses).values():
+        text = f"the coordinator advertises {', '.join(addresses)}, where this computer does not reach it"
+        yield text, "if other devices cannot join, run this command with --advertise and the right address"
 
 
 def _note_all(app: App, lines: Sequence[str]) -> None:

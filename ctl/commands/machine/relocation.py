@@ -34,6 +34,11 @@ if TYPE_CHECKING:
 _EVERYWHERE: Final = "0.0.0.0"  # noqa: S104
 _CALL_MS: Final = 3_000
 _POLL_S: Final = 0.5
+_MUST_REACH: Final = (
+    "the present coordinator must reach ports 8443 and 8444 of the new one, and keeps trying. --advertise HOST "
+    "corrects the new one's address"
+)
+_WARNED_MS: Final = 20_000
 STALLED_MS: Final = 180_000
 FOLLOW_MS: Final = 45_000  # for the nodes that were connected before
 
@@ -217,6 +222,7 @@ def _open_console(file: SettingsFile) -> None:
 
 def _wait(app: App, source: Client, there: Sequence[str], own_id: str) -> None:
     seen, changed_ms, problem = None, app.clock.monotonic_ms(), "neither coordinator answers"
+    has_warned = False
     with closing(app.client_at(there, timeout_ms=_CALL_MS)) as successor, Progress(app) as progress:
         while app.clock.monotonic_ms() - changed_ms < STALLED_MS:
             with suppress(Unavailable, DeadlineExceeded):
@@ -234,11 +240,14 @@ def _wait(app: App, source: Client, there: Sequence[str], own_id: str) -> None:
                 progress.show(move.problem or f"copied {move.copied_bytes / 1e6:.0f} of {move.file_bytes / 1e6:.0f} MB")
                 if move.copied_bytes != seen and not move.problem:
                     seen, changed_ms = move.copied_bytes, app.clock.monotonic_ms()
+            if not has_warned and app.clock.monotonic_ms() - changed_ms > _WARNED_MS:
+                progress.clear()
+                app.note(f"warning: the move is waiting: {problem}\nhint: {_MUST_REACH}")
+                has_warned = True
             time.sleep(_POLL_S)
     raise DeadlineExceeded(
         f"the move has stalled: {problem}",
-        remedy="the present coordinator must reach ports 8443 and 8444 of the new one, and keeps trying. Run this "
-        f"command again, or give up with `cloudlessctl cluster remove {own_id}`",
+        remedy=f"{_MUST_REACH}. Run this command again, or give up with `cloudlessctl cluster remove {own_id}`",
     )
 
 

@@ -12,7 +12,7 @@ from cloudless.api.v1 import control_pb2 as pb
 from cloudless.api.v1 import types_pb2
 from cloudless.ctl.commands.machine import former, preflight, quorum, relocation
 from cloudless.ctl.commands.machine.survey import Survey
-from cloudless.errors import FailedPrecondition
+from cloudless.errors import DeadlineExceeded, FailedPrecondition
 from cloudless.findings import PROBLEM, WARNING
 from cloudless.machine import MOVED_FILE
 from cloudless.release.installation import Installation
@@ -127,3 +127,13 @@ def test_only_a_coordinator_that_has_moved_is_disabled(tmp_path: Path, monkeypat
     assert former.disable(is_leaving=True)
     assert (tmp_path / "called").read_text() == "--user --stop --role coordinator\n"
     assert former.command(str(own.state / "coordinator")) == f"{own.current}/install --stop --role coordinator"
+
+
+def test_a_move_that_waits_says_why_before_it_gives_up(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(relocation, "_POLL_S", 0)
+    app = Mock(**{"clock.monotonic_ms.side_effect": range(0, 10**6, 5000)})
+    app.client_at.return_value.call.return_value = status("c2", c1="leader", c2="learner")
+    source = Mock(**{"call.return_value": pb.GetMoveResponse(problem="c2 does not answer")})
+    with pytest.raises(DeadlineExceeded, match="c2 does not answer"):
+        relocation._wait(app, source, [], "c2")
+    assert ["c2 does not answer" in call.args[0] for call in app.note.call_args_list] == [True]

@@ -3,6 +3,7 @@
 import base64
 import os
 import subprocess
+from unittest.mock import Mock
 
 import pytest
 
@@ -10,7 +11,7 @@ from cloudless import contexts
 from cloudless.agent.cli.firewall import blocking
 from cloudless.agent.network.firewall.rulesets import of_iptables
 from cloudless.ctl.app import App
-from cloudless.ctl.commands.local import computer, reach
+from cloudless.ctl.commands.local import command, computer, reach
 from cloudless.ctl.commands.machine.layout import Layout
 from cloudless.ctl.commands.machine.preflight import Plan
 from cloudless.ctl.commands.machine.survey import Survey
@@ -35,7 +36,7 @@ def test_the_named_ports_follow_the_settings_and_leave_out_loopback():
 
 
 @pytest.mark.parametrize(
-    ("files", "active", "command"),
+    ("files", "active", "opening"),
     [
         ({}, "", None),
         ({"ufw/ufw.conf": "ENABLED=no"}, "", None),
@@ -50,7 +51,7 @@ def test_the_named_ports_follow_the_settings_and_leave_out_loopback():
         ({"nftables.conf": "policy drop;"}, "nftables", "sudo nft insert rule inet filter input tcp dport 8442 accept"),
     ],
 )
-def test_an_ordinary_user_learns_which_firewall_is_on(tmp_path, files, active, command):
+def test_an_ordinary_user_learns_which_firewall_is_on(tmp_path, files, active, opening):
     programs = {
         "systemctl": f'[ "$3" = "{active}" ]',
         "firewall-cmd": "case $1 in */tcp) echo yes ;; *) echo no ;; esac",
@@ -67,7 +68,7 @@ def test_an_ordinary_user_learns_which_firewall_is_on(tmp_path, files, active, c
             return done.returncode, done.stdout
 
     found = list(reach.firewalls(Device(), Survey(Layout.of_user(tmp_path)), ports()))
-    assert [command in each.remedy for each in found] == ([True] if command else [])
+    assert [opening in each.remedy for each in found] == ([True] if opening else [])
 
 
 def test_root_learns_exactly_which_ports_are_blocked():
@@ -102,3 +103,17 @@ def test_a_client_without_a_fabric_leads_to_start(tmp_path, capsys, words):
 def test_under_sudo_the_hint_first_names_the_users_own_contexts():
     assert "without sudo" in contexts.first_steps({"SUDO_USER": "me"})
     assert "sudo" not in contexts.first_steps({})
+
+
+def test_a_joined_computer_applies_or_names_each_flag(tmp_path, monkeypatch, capsys):
+    device = Mock(**{"attempt.return_value": (0, "")})
+    target = Mock(machine=Survey(node="pc"), remarks=[])
+    monkeypatch.setattr(command, "leave_sudo", lambda app: True)
+    monkeypatch.setattr(command, "Computer", lambda *_, **__: device)
+    monkeypatch.setattr(command, "LocalInstallation", lambda *_, **__: target)
+    environment = {"CLOUDLESS_CONFIG": str(tmp_path / "none.yaml")}
+    assert run(["start", "--no-ingress", "--advertise", "pc.lan"], App(environment=environment)) == 0
+    assert (capsys.readouterr().err.count("changes nothing"), target.install.called) == (2, False)
+    assert run(["start", "--http-port", "8080", "--advertise", "pc.lan"], App(environment=environment)) == 0
+    assert ":8080" in device.run.call_args.kwargs["stdin"]
+    target.install.assert_called_once_with("agent")
