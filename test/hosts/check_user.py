@@ -193,6 +193,8 @@ def test_stopping_gives_each_host_back_until_it_is_installed_again(fleet: Fleet)
         until(left, lambda done: not done.stdout, what=f"the processes of {name} to exit", timeout_s=10)
     as_user(fleet, "vps", f"{PROGRAMS['vps']}/current/install --role coordinator")
     assert not containers(fleet)["vps"]
+    nodes = [each["node"] for each in json.loads(fleet.ctl("get", "nodes", "-o", "json").stdout)["items"]]
+    assert {node["id"]: int(node["device"]["release"].get("serial", 0)) for node in nodes} == serials(fleet)
     for name in ("pc", "vps"):
         as_user(fleet, name, f"{PROGRAMS[name]}/current/install --role agent")
     fleet["pi"].run("/opt/cloudless/current/install", "--role", "agent")
