@@ -23,7 +23,14 @@ import structlog
 from OpenSSL import SSL, crypto
 
 from cloudless.api.v1 import control_pb2, control_pb2_grpc
-from cloudless.errors import CloudlessError, DeadlineExceeded, InvalidArgument, Unauthenticated, Unavailable
+from cloudless.errors import (
+    AlreadyExists,
+    CloudlessError,
+    DeadlineExceeded,
+    InvalidArgument,
+    Unauthenticated,
+    Unavailable,
+)
 from cloudless.identity.channel import REQUEST_ID_METADATA, channel_options, error_from_rpc, explain_distrust
 from cloudless.identity.credentials import Credentials
 from cloudless.identity.csr import make_csr
@@ -35,6 +42,10 @@ log = structlog.get_logger(__name__)
 
 CONNECT_TIMEOUT_S = 5.0
 CALL_TIMEOUT_S = 15.0
+_NAME_TAKEN = (
+    "give this device another name, with the line of `cloudlessctl join NAME`. Only if it replaces that node, "
+    "first run `cloudlessctl node remove` for that one"
+)
 
 A = TypeVar("A")
 
@@ -157,6 +168,11 @@ async def ask_endpoints(
                 root_pem = await asyncio.to_thread(fetch_root, address, claims)
             check_pin(root_pem, claims, address=address)
             return await _call(address, root_pem, claims.trust_domain, ask, request_id=request_id), root_pem
+        except AlreadyExists as error:
+            if error.reason != "NodeKeyMismatch":
+                raise
+            # The coordinator's remedy is part of the replicated state, so it cannot be reworded there.
+            raise AlreadyExists(error.message, reason=error.reason, remedy=_NAME_TAKEN) from None
         except (Unavailable, DeadlineExceeded, Unauthenticated) as error:
             if isinstance(error, Unauthenticated) and error.reason not in ("RootPinMismatch", "CoordinatorNotTrusted"):
                 raise  # the coordinator refused, and so would every other coordinator

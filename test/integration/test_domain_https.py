@@ -72,6 +72,7 @@ async def test_one_command_gets_a_certificate_from_pebble(user, tmp_path):
             await c.store.propose(ReportNode("a", NodeState.READY), actor="node/a")
             await eventually(lambda: status().remedy, lambda seen: "--ca-file" in seen, what="the unknown root")
             assert "--ca-file" in (await run(user, "domain", "https")).err
+            assert "the fabric tries again in" in (await run(user, *ADD)).out
 
             await run(user, "domain", "https", "--ca-file", str(pebble.settings["acme__ca_file"]))
             await c.store.propose(ReportNode("a", NodeState.READY), actor="node/a")

@@ -178,7 +178,7 @@ async def test_the_checks_name_a_public_bucket_behind_a_login(user):
 
 def test_a_backend_that_sleeps_is_not_called_ready():
     status = IngressStatus(nodes=(IngressNodeStatus("vps", serving=True),))
-    *_, backend = checks.of_statuses("a.example", [status], idle="workload/web sleeps")
+    *_, backend = checks.of_statuses("a.example", [status], now_ms=0, idle="workload/web sleeps")
     assert (backend.state, backend.message) == ("warning", "it is not checked, because workload/web sleeps")
 
 

@@ -5,6 +5,7 @@ does the same from a wheel, on booted hosts.
 """
 
 import json
+import re
 import subprocess
 import sys
 from contextlib import ExitStack, suppress
@@ -97,14 +98,19 @@ def test_two_laptops_become_a_pool_that_stops_and_starts_again(hosts, tmp_path):
 
     taken, agent = first.type("cloudlessctl join first --new-identity"), second.processes()
     assert "node/first exists" in taken.stderr
-    assert "a node named first exists" in second.type(taken.stdout, status=1).stderr
+    assert "with the line of `cloudlessctl join NAME`" in second.type(taken.stdout, status=1).stderr
     assert any("agent.main" in " ".join(each.cmdline()) for each in agent & second.processes())
 
     daemons = {each for each in first.processes() if "main" in " ".join(each.cmdline())}
     assert "recoveryKey" not in json.loads(first.type("cloudlessctl start -o json").stdout)
     assert len(daemons) == 2
     assert daemons <= first.processes(), "a repeat restarts nothing"
-    assert "no fabric was created" in second.type("cloudlessctl start").stderr
+    said = second.type("cloudlessctl start").stderr
+    assert "no fabric was created" in said
+    issue, load = re.findall(r"`(cloudlessctl [^`]*yaml)`", said)
+    first.type(issue)
+    second.user.write(second.user.home / "second.yaml", (first.user.home / "second.yaml").read_text())
+    second.type(f"{load} && cloudlessctl get nodes")
 
     first.type(".local/lib/cloudless-agent/coordinator-service stop")
     launcher = first.user.home / ".local/lib/cloudless-agent/coordinator"

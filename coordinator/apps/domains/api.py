@@ -129,7 +129,7 @@ class Exposures(AcmeHandlers):
         verdicts = await asyncio.to_thread(dns.verdicts, [host], addresses, where="the coordinator")
         results = (
             checks.of_dns(host, routes, addresses, verdicts.get(host)),
-            *checks.of_statuses(host, statuses, idle=_why_idle(state, routes)),
+            *checks.of_statuses(host, statuses, now_ms=self._backend.clock.now_ms(), idle=_why_idle(state, routes)),
             *checks.of_other_ways(routes, found),
         )
         offers_acme = await self._offers_acme(state, host)

@@ -11,7 +11,7 @@ from cloudless.core.access.certificate import READY
 from cloudless.exposure.audience import DEVICES
 from cloudless.resources.ingress import backend_checks
 from cloudless.resources.ingress.model import FABRIC, IngressProblem, IngressStatus
-from cloudless.wording import listed
+from cloudless.wording import listed, span
 
 OK: Final = "ok"
 PENDING: Final = "pending"
@@ -51,7 +51,7 @@ def of_dns(host: str, routes: Sequence[Way], addresses: Sequence[str], wrong: st
     return Check("DNS", OK, f"{host} points to an ingress node")
 
 
-def of_statuses(host: str, statuses: Sequence[IngressStatus], *, idle: str = "") -> Iterator[Check]:
+def of_statuses(host: str, statuses: Sequence[IngressStatus], *, now_ms: int, idle: str = "") -> Iterator[Check]:
     """`idle`: why the backend has no replica to ask, although nothing is wrong."""
     problems = [each for status in statuses for each in status.problems if each.host in ("", host)]
     of_certificate = [each for each in problems if each.reason.startswith("Certificate")]
@@ -67,13 +67,21 @@ def of_statuses(host: str, statuses: Sequence[IngressStatus], *, idle: str = "")
     elif not of_certificate and FABRIC in issuers:
         yield Check("Certificate", OK, "it is from the fabric's CA, so browsers warn until they trust that")
     else:
-        yield _check("Certificate", of_certificate, "it is valid")
+        yield _with_next_attempt(_check("Certificate", of_certificate, "it is valid"), host, statuses, now_ms)
     if proxy.state in (PENDING, FAILED) and not of_backend:
         yield Check("Backend", PENDING, "it is checked once an ingress node serves")
     elif idle and not of_backend:
         yield Check("Backend", WARNING, f"it is not checked, because {idle}", "wake or start the app, and check again")
     else:
         yield _check("Backend", of_backend, "it is ready")
+
+
+def _with_next_attempt(check: Check, host: str, statuses: Sequence[IngressStatus], now_ms: int) -> Check:
+    """A failure stays in the status until the next attempt, also if the user has removed its cause."""
+    times_ms = [each.next_attempt_at_ms for status in statuses for each in status.certificates if each.host == host]
+    if check.state == OK or (left_ms := max(times_ms, default=0) - now_ms) <= 0:
+        return check
+    return check._replace(message=f"{check.message}; the fabric tries again in {span(max(left_ms, 1000))}")
 
 
 def _check(name: str, problems: Sequence[IngressProblem], otherwise: str) -> Check:

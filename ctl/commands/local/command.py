@@ -248,6 +248,12 @@ def _start_member(
     _note_all(app, target.remarks)
     where = f"whose coordinator has moved to {moved_to}" if moved_to else "that was created on another machine"
     app.note(f"# this computer belongs to a fabric {where}, so no fabric was created")
+    if not app.contexts.contexts:
+        app.note(
+            f"# to use that fabric from here, run `cloudlessctl user put {wanted.name} --role operator --out "
+            f"{wanted.name}.yaml` as its admin. Copy that file here, and run "
+            f"`cloudlessctl config import {wanted.name}.yaml`"
+        )
     if not moved_to:
         app.note(f"# for a fabric of its own, first remove it from that one, and run: {_uninstall(computer.layout)}")
     running = " and the ".join(own)

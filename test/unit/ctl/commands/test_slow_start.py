@@ -34,5 +34,5 @@ def test_a_first_failed_probe_after_a_slow_start_is_no_verdict(monkeypatch, read
 
 def test_a_backend_that_has_not_answered_yet_is_waited_for():
     problem = IngressProblem(backend_checks.PENDING, "service web has not answered yet", warning=True)
-    found = checks.of_statuses("a.example", [IngressStatus(problems=(problem,))])
+    found = checks.of_statuses("a.example", [IngressStatus(problems=(problem,))], now_ms=0)
     assert {each.name: each.state for each in found}["Backend"] == checks.PENDING
