@@ -188,3 +188,10 @@ def test_the_log_of_a_service_that_does_not_start_is_shown_in_words(tmp_path):
     log = "\n".join(('{"level": "info", "event": "starting"}', failed, failed, "Traceback"))
     done = with_functions(tmp_path, "last_lines coordinator", journalctl=f"echo '{log}'")
     assert done.stdout == "c2 exists; use c3\nTraceback\n"
+
+
+@pytest.mark.parametrize(("answer", "removes"), [(None, True), ("", True), ("\n", True), ("n\n", False)])
+def test_an_uninstall_says_first_that_the_images_go(tmp_path, answer, removes):
+    (tmp_path / "cloudless-agent.service").touch()
+    done = uninstall(tmp_path, answer=answer, role="agent")
+    assert ("deletes the node's images" in done.stderr, "removal began" in done.stdout) == (True, removes)
