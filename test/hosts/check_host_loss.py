@@ -193,6 +193,7 @@ def test_the_loss_of_the_standbys_host_loses_nothing(home: Home) -> None:
 
 def test_the_manual_brings_back_the_coordinator_and_the_database(home: Home) -> None:
     fleet = home.fleet
+    fleet.ctl("label", "node", "vps", "network.cloudless.io/node-ports=false")
     destroyed_at_s = home.destroy_with_database("vps")
     home.replace("vps")
     recover = ("machine", "init", "vps", "--recover", fleet.net.address("pc"), "--release", str(home.release))
@@ -207,5 +208,5 @@ def test_the_manual_brings_back_the_coordinator_and_the_database(home: Home) -> 
     until(lambda: fleet.ctl("volume", "failover", "--node", "vps", "--yes"), what="the failover", timeout_s=90)
     home.check_loss(destroyed_at_s)
     fleet.ctl("node", "remove", "vps", "--force", "--abandon-volumes")
-    attempt()
+    assert "stay closed on vps" in attempt().stderr
     home.await_standby(on=set(hosts.HOSTS))

@@ -32,6 +32,9 @@ from cloudless.identity.credentials import NEW_FOR_A_PERSON
 from cloudless.problems.model import Facts
 from cloudless.problems.rules.coordinators import UNREACHABLE_STEP
 
+_ALL_SILENT_STEP: Final = (
+    "start it or check the network; if every coordinator is lost, see `cloudlessctl backup restore-fabric --help`"
+)
 SKEW_MS: Final = 2_000
 BEHIND_ENTRIES: Final = 10_000
 ASK_TIMEOUT_MS: Final = 3_000
@@ -246,7 +249,7 @@ def _reachable(asked: list[StatusReply]) -> list[Finding]:
     ids = {address: known.id for known in views for address in known.api_addresses}
     for one in asked:
         if one.error is not None:
-            remedy = UNREACHABLE_STEP if views else f"{UNREACHABLE_STEP}; {_MOVED_STEP}"
+            remedy = UNREACHABLE_STEP if views else f"{_ALL_SILENT_STEP}; {_MOVED_STEP}"
             if one.error.reason == "CoordinatorCertificateInvalid":  # the coordinator is running, but a clock is wrong
                 remedy = one.error.remedy
             cause = one.error.message

@@ -38,7 +38,7 @@ _NEXT_STEPS: Final = """\
 # open the console:    cloudlessctl console"""
 _WITH_ROOT: Final = (
     "Root would add persistent volumes, host access, and sites on the ports 80 and 443. "
-    "A device that joins with sudo has them."
+    "A new device that joins with sudo has them."
 )
 
 
@@ -248,6 +248,8 @@ def _start_member(
     _note_all(app, target.remarks)
     where = f"whose coordinator has moved to {moved_to}" if moved_to else "that was created on another machine"
     app.note(f"# this computer belongs to a fabric {where}, so no fabric was created")
+    sudo = "" if computer.layout.for_user else "sudo "
+    app.note(f"# to check that it reaches its coordinator, run: {sudo}cloudless-agent doctor")
     if not app.contexts.contexts:
         app.note(
             f"# to use that fabric from here, run `cloudlessctl user put {wanted.name} --role operator --out "

@@ -176,13 +176,20 @@ def init(
             app.note(f"the machine uses the default of {key}, so the fabric has {plan.coordinator.get(key)}")
         context = roles.start_fabric(app, target, advertise=advertise, recovery=recovery)
         ports.check_from_here(roles.listeners(roles.members(app)), found)
+        joins_late = not (is_new or found.node)  # the fabric may have apps already
+        keeps_closed = joins_late and published_ports.were_closed(app, target.remote, name)
         roles.check_node(app, target, name)
+        if joins_late:
+            is_public = roles.is_off_lan(target)
+            labels = published_ports.labels_for(app, name, labels, is_public=is_public, keeps_closed=keeps_closed)
         target.offer_to_fabric()
-        is_gateway = recovery is None or roles.has_lost_gateway(app)
+        is_gateway = not keeps_closed and (recovery is None or roles.has_lost_gateway(app))
+        if recovery and joins_late and is_gateway:
+            app.note(f"no S3 gateway is connected, so {name} becomes one")
         serves = (*[f"{INGRESS_LABEL}=true"] * ingress, *[f"{GATEWAY_LABEL}=true"] * is_gateway)
         roles.add_node(app, target, roles.NodeOptions(name, region, zone, (*serves, *labels), dedicated))
         status = rpc.GetStatus(app.client, control_pb2.GetStatusRequest(omit_state_hash=True))
-        if recovery and found.node and roles.has_lost_gateway(app):
+        if recovery and (found.node or keeps_closed) and roles.has_lost_gateway(app):
             app.note(
                 f"warning: no node serves S3 to clients\nhint: cloudlessctl label node {name} {GATEWAY_LABEL}=true"
             )
@@ -199,6 +206,8 @@ def init(
         app.note(f"# the console is at {status.console_url}; to log in there, run: cloudlessctl user password")
     elif console is None:
         app.note("# the coordinator serves no console; for one, run this command with --console")
+    if recovery:
+        app.note("# once all nodes have connected, run: cloudlessctl storage resume")
     app.note("# add more machines with: cloudlessctl machine add USER@HOST")
 
 
@@ -272,8 +281,10 @@ def add(
                 plan.coordinator.set("joining.replaces", "")
         checks.before(app, target.remote, plan, hosts=_probed(target, advertise), lenient=skip_checks)
         if role == "node" and not found.node:
-            is_public, is_successor = roles.is_off_lan(target), bool(plan.coordinator.get("joining.replaces"))
-            labels = published_ports.labels_for(app, name, labels, is_public=is_public, is_successor=is_successor)
+            is_public = roles.is_off_lan(target)
+            # The ports of a home must not follow its coordinator to the internet.
+            keeps_closed = is_public and bool(plan.coordinator.get("joining.replaces"))
+            labels = published_ports.labels_for(app, name, labels, is_public=is_public, keeps_closed=keeps_closed)
         target.prepare(from_fabric=True, only_node=role == "node" and not found.coordinator_roots)
         checks.write_settings(target.remote, plan)
         if role == "node":

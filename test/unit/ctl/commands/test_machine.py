@@ -192,9 +192,9 @@ def test_published_ports_open_on_a_public_machine_only_with_consent(monkeypatch:
     monkeypatch.setattr("sys.stdin", Mock(isatty=lambda: True))
     monkeypatch.setattr(published_ports.questions, "agrees", lambda *_: False)
     closed, asked_for = (f"network.cloudless.io/node-ports={value}" for value in ("false", "true"))
-    assert published_ports.labels_for(app, "vps", ["a=b"], is_public=True, is_successor=True) == ("a=b", closed)
-    assert published_ports.labels_for(app, "vps", [asked_for], is_public=True, is_successor=True) == (asked_for,)
-    assert published_ports.labels_for(app, "pi", [], is_public=False, is_successor=True) == ()
+    assert published_ports.labels_for(app, "vps", ["a=b"], is_public=True, keeps_closed=True) == ("a=b", closed)
+    assert published_ports.labels_for(app, "vps", [asked_for], is_public=True, keeps_closed=True) == (asked_for,)
+    assert published_ports.labels_for(app, "pi", [], is_public=False, keeps_closed=False) == ()
     assert "Anyone who reaches pi can then use port 5432" in app.note.call_args.args[0]
     with pytest.raises(FailedPrecondition, match="vps was not added"):
-        published_ports.labels_for(app, "vps", [], is_public=True, is_successor=False)
+        published_ports.labels_for(app, "vps", [], is_public=True, keeps_closed=False)

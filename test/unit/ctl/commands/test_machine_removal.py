@@ -8,7 +8,9 @@ from unittest.mock import Mock
 import pytest
 
 from cloudless.ctl.app import App
-from cloudless.ctl.commands.machine import command, removal, roles
+from cloudless.ctl.commands.local.computer import Computer
+from cloudless.ctl.commands.machine import command, published_ports, removal, roles
+from cloudless.ctl.commands.machine.layout import Layout
 from cloudless.ctl.commands.machine.survey import Survey
 from cloudless.ctl.resources.node.data import HeldVolume
 from cloudless.errors import Unavailable
@@ -125,3 +127,14 @@ async def test_files_that_a_stopped_agent_has_not_reported_are_deleted_only_on_r
     await bench.enrol()
     assert (await bench.ctl(" ".join(("machine remove pi --yes", *flags)))).code == 0
     assert bench.uninstalled == [("--uninstall", "--purge", "--yes", *flags)]
+
+
+async def test_a_recovery_remembers_that_the_lost_node_kept_the_ports_closed(bench, tmp_path, monkeypatch):
+    monkeypatch.setattr(published_ports, "_CLOSED_MARK", str(tmp_path / "mark"))
+    machine = Computer(Layout.of_user(tmp_path), has_root=False)
+    await bench.enrol()
+    with contextlib.closing(App(environment={"CLOUDLESS_CONFIG": str(bench.coordinator.admin_context)})) as app:
+        assert not await asyncio.to_thread(published_ports.were_closed, app, machine, "pi")
+        for change in ("label node pi network.cloudless.io/node-ports=false", "node remove pi --force"):
+            assert (await bench.ctl(change)).code == 0
+            assert await asyncio.to_thread(published_ports.were_closed, app, machine, "pi")
