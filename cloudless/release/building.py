@@ -59,7 +59,7 @@ def ensure_release(
         progress(f"Generating your release key, {path}. Back it up: devices accept upgrades only from this key")
     key = signing.ensure_key(path)
 
-    cache = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache", "cloudless/release")
+    cache = _cache()
     cache.mkdir(parents=True, exist_ok=True)
     home = checkout.find() or cache
     lock = filelock.FileLock(cache / "lock")
@@ -85,6 +85,15 @@ def ensure_release(
         return latest.resolve()
     finally:
         lock.release()
+
+
+def built_release(release_id: str) -> Path | None:
+    """Returns the directory of a release that this computer has built and still has."""
+    return next((each for each in (checkout.find() or _cache()).glob("dist/*") if each.name == release_id), None)
+
+
+def _cache() -> Path:
+    return Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache", "cloudless/release")
 
 
 def _holds(directory: Path, output: Output, key_root: bytes) -> bool:

@@ -42,7 +42,7 @@ class ReleaseFiles:
             raise Unavailable(
                 f"this coordinator does not have {name} of release {release.id}",
                 reason="ReleaseNotStored",
-                remedy="retry in a minute; if no coordinator has it, upload it: cloudlessctl upgrade DIRECTORY",
+                remedy="retry in a minute; if no coordinator has it, run `cloudlessctl upgrade`",
             )
         return path
 

@@ -28,6 +28,7 @@ from cloudless.api.v1 import control_pb2
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.fsm.apply.tokens import usable_token
 from cloudless.coordinator.releases.core import catalog
+from cloudless.coordinator.releases.core.losses import lost_releases
 from cloudless.coordinator.rpc.backend import Backend
 from cloudless.coordinator.rpc.sources import peer_name
 from cloudless.errors import CloudlessError, NotFound, ResourceExhausted, TokenRefused
@@ -57,7 +58,8 @@ log = structlog.get_logger(__name__)
 
 def offer(backend: Backend, token_id: str) -> control_pb2.JoinDownload | None:
     """None if the fabric has no release for new devices."""
-    current = [catalog.current(backend.state, each) for each in ARCHITECTURES]
+    lost = lost_releases(backend.state, backend.config.id, backend.releases.missing)
+    current = [catalog.current(backend.state, each, lost=lost) for each in ARCHITECTURES]
     if not any(current):
         return None
     ids = "+".join(release.id if release else "" for release in current)

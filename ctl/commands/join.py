@@ -116,13 +116,15 @@ def _warn_if_taken(app: App, node: str, *, is_new_device: bool) -> None:
 
 def _supply_release(app: App) -> None:
     """Gives the fabric a release for every architecture, if it can. Raises CloudlessError if it then has none."""
-    current = upload.current_releases(app)
-    served = {each for release in current for each in supply.architectures_of(release)}
+    upload.restore_lost(app)
+    served = {
+        each for release in upload.current_releases(app, only_stored=True) for each in supply.architectures_of(release)
+    }
     if not (missing := [each for each in ARCHITECTURES if each not in served]):
         return
     try:
         check_reachable(rpc.ListCoordinators(app.client, control_pb2.ListCoordinatorsRequest()).api_addresses)
-        supply.add_architectures(app, missing, current)
+        supply.add_architectures(app, missing, upload.current_releases(app))
     except (CloudlessError, OSError) as error:
         if served:
             app.note(f"warning: the fabric has a release only for {', '.join(served)}, because {error}")

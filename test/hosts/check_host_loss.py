@@ -209,4 +209,5 @@ def test_the_manual_brings_back_the_coordinator_and_the_database(home: Home) -> 
     home.check_loss(destroyed_at_s)
     fleet.ctl("node", "remove", "vps", "--force", "--abandon-volumes")
     assert "stay closed on vps" in attempt().stderr
+    assert "no coordinator has the files" not in fleet.ctl("doctor", check=False).stdout
     home.await_standby(on=set(hosts.HOSTS))

@@ -24,6 +24,7 @@ from cloudless.identity.join_line import line_for
 from cloudless.release import metadata
 from cloudless.testing.addresses import free_port
 from cloudless.testing.coordinator import RunningCoordinator, failure_of, running_coordinator
+from cloudless.testing.ctl import in_thread
 from cloudless.testing.releases import divide, new_key, tiny_release
 
 TELLS = b'#!/bin/sh\nprintf "%s|" "$@"; cd "${0%/*}"; printf "%s|" *; cat\n'
@@ -128,3 +129,16 @@ async def test_a_dry_run_of_an_enrolment_leaves_the_token_usable(c: RunningCoord
     await c.node("pi", jwt=made.jwt)
     with pytest.raises(TokenRefused, match="used up"):
         await check_admission(made.jwt, "other")
+
+
+@pytest.mark.parametrize("is_kept", [True, False])
+async def test_a_release_that_a_recovery_has_lost_is_not_offered(c, tmp_path, monkeypatch, is_kept) -> None:
+    (stored,) = c.config.data_dir.rglob(BUNDLE)
+    shutil.rmtree(stored.parent)
+    assert not (await _token(c)).HasField("download")
+    assert "files of the release for new devices" in (await in_thread(c.admin_context, "doctor")).out
+    monkeypatch.setattr("cloudless.release.checkout.find", lambda: tmp_path)
+    if is_kept:
+        shutil.copytree(tmp_path / "release", tmp_path / "dist" / metadata.load(tmp_path / "release").id)
+    joined = await in_thread(c.admin_context, "join")
+    assert ("/join/" in joined.out, joined.code == 0, stored.exists()) == (is_kept,) * 3, joined.err

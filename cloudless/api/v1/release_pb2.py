@@ -26,7 +26,7 @@ _sym_db = _symbol_database.Default()
 from cloudless.api.v1 import spec_pb2 as cloudless_dot_api_dot_v1_dot_spec__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1e\x63loudless/api/v1/release.proto\x12\x10\x63loudless.api.v1\x1a\x1b\x63loudless/api/v1/spec.proto\"\xf7\x01\n\x07Release\x12,\n\x08metadata\x18\x01 \x01(\x0b\x32\x1a.cloudless.api.v1.Metadata\x12\x10\n\x08revision\x18\x02 \x01(\x03\x12\x0f\n\x07version\x18\x03 \x01(\t\x12\x0e\n\x06serial\x18\x04 \x01(\x03\x12\x11\n\tdowngrade\x18\x05 \x01(\x08\x12\x0c\n\x04keys\x18\x06 \x03(\t\x12,\n\x05\x66iles\x18\x07 \x03(\x0b\x32\x1d.cloudless.api.v1.ReleaseFile\x12\x16\n\x0euploaded_at_ms\x18\x08 \x01(\x03\x12\x15\n\rcurrent_index\x18\t \x01(\x03\x12\r\n\x05\x62uild\x18\n \x01(\t\"?\n\x0bReleaseFile\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x12\n\nsize_bytes\x18\x02 \x01(\x03\x12\x0e\n\x06sha256\x18\x03 \x01(\t\"\x15\n\x13ListReleasesRequest\"T\n\x14ListReleasesResponse\x12+\n\x08releases\x18\x01 \x03(\x0b\x32\x19.cloudless.api.v1.Release\x12\x0f\n\x07\x63urrent\x18\x02 \x01(\t\"c\n\x14UploadReleaseRequest\x12\x30\n\x05start\x18\x01 \x01(\x0b\x32\x1f.cloudless.api.v1.ReleaseUploadH\x00\x12\x0e\n\x04\x64\x61ta\x18\x02 \x01(\x0cH\x00\x42\t\n\x07message\"?\n\rReleaseUpload\x12\x0c\n\x04root\x18\x01 \x01(\x0c\x12\x0f\n\x07targets\x18\x02 \x01(\x0c\x12\x0f\n\x07\x63urrent\x18\x03 \x01(\x08\"z\n\x15UploadReleaseResponse\x12\x35\n\x07missing\x18\x01 \x03(\x0b\x32$.cloudless.api.v1.MissingReleaseFile\x12*\n\x07release\x18\x02 \x01(\x0b\x32\x19.cloudless.api.v1.Release\"2\n\x12MissingReleaseFile\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0e\n\x06offset\x18\x02 \x01(\x03\"G\n\x16\x44ownloadReleaseRequest\x12\x0f\n\x07release\x18\x01 \x01(\t\x12\x0c\n\x04\x66ile\x18\x02 \x01(\t\x12\x0e\n\x06offset\x18\x03 \x01(\x03\"\'\n\x17\x44ownloadReleaseResponse\x12\x0c\n\x04\x64\x61ta\x18\x01 \x01(\x0c\"C\n\x12\x43opyReleaseRequest\x12\x0f\n\x07release\x18\x01 \x01(\t\x12\x0c\n\x04\x66ile\x18\x02 \x01(\t\x12\x0e\n\x06offset\x18\x03 \x01(\x03\"#\n\x13\x43opyReleaseResponse\x12\x0c\n\x04\x64\x61ta\x18\x01 \x01(\x0c\"W\n\nPutRelease\x12*\n\x07release\x18\x01 \x01(\x0b\x32\x19.cloudless.api.v1.Release\x12\x0f\n\x07\x63urrent\x18\x02 \x01(\x08\x12\x0c\n\x04\x64rop\x18\x03 \x03(\t2\x9d\x03\n\x0eReleaseService\x12]\n\x0cListReleases\x12%.cloudless.api.v1.ListReleasesRequest\x1a&.cloudless.api.v1.ListReleasesResponse\x12\x64\n\rUploadRelease\x12&.cloudless.api.v1.UploadReleaseRequest\x1a\'.cloudless.api.v1.UploadReleaseResponse(\x01\x30\x01\x12h\n\x0f\x44ownloadRelease\x12(.cloudless.api.v1.DownloadReleaseRequest\x1a).cloudless.api.v1.DownloadReleaseResponse0\x01\x12\\\n\x0b\x43opyRelease\x12$.cloudless.api.v1.CopyReleaseRequest\x1a%.cloudless.api.v1.CopyReleaseResponse0\x01\x62\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1e\x63loudless/api/v1/release.proto\x12\x10\x63loudless.api.v1\x1a\x1b\x63loudless/api/v1/spec.proto\"\xf7\x01\n\x07Release\x12,\n\x08metadata\x18\x01 \x01(\x0b\x32\x1a.cloudless.api.v1.Metadata\x12\x10\n\x08revision\x18\x02 \x01(\x03\x12\x0f\n\x07version\x18\x03 \x01(\t\x12\x0e\n\x06serial\x18\x04 \x01(\x03\x12\x11\n\tdowngrade\x18\x05 \x01(\x08\x12\x0c\n\x04keys\x18\x06 \x03(\t\x12,\n\x05\x66iles\x18\x07 \x03(\x0b\x32\x1d.cloudless.api.v1.ReleaseFile\x12\x16\n\x0euploaded_at_ms\x18\x08 \x01(\x03\x12\x15\n\rcurrent_index\x18\t \x01(\x03\x12\r\n\x05\x62uild\x18\n \x01(\t\"?\n\x0bReleaseFile\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x12\n\nsize_bytes\x18\x02 \x01(\x03\x12\x0e\n\x06sha256\x18\x03 \x01(\t\"\x15\n\x13ListReleasesRequest\"b\n\x14ListReleasesResponse\x12+\n\x08releases\x18\x01 \x03(\x0b\x32\x19.cloudless.api.v1.Release\x12\x0f\n\x07\x63urrent\x18\x02 \x01(\t\x12\x0c\n\x04lost\x18\x03 \x03(\t\"c\n\x14UploadReleaseRequest\x12\x30\n\x05start\x18\x01 \x01(\x0b\x32\x1f.cloudless.api.v1.ReleaseUploadH\x00\x12\x0e\n\x04\x64\x61ta\x18\x02 \x01(\x0cH\x00\x42\t\n\x07message\"?\n\rReleaseUpload\x12\x0c\n\x04root\x18\x01 \x01(\x0c\x12\x0f\n\x07targets\x18\x02 \x01(\x0c\x12\x0f\n\x07\x63urrent\x18\x03 \x01(\x08\"z\n\x15UploadReleaseResponse\x12\x35\n\x07missing\x18\x01 \x03(\x0b\x32$.cloudless.api.v1.MissingReleaseFile\x12*\n\x07release\x18\x02 \x01(\x0b\x32\x19.cloudless.api.v1.Release\"2\n\x12MissingReleaseFile\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0e\n\x06offset\x18\x02 \x01(\x03\"G\n\x16\x44ownloadReleaseRequest\x12\x0f\n\x07release\x18\x01 \x01(\t\x12\x0c\n\x04\x66ile\x18\x02 \x01(\t\x12\x0e\n\x06offset\x18\x03 \x01(\x03\"\'\n\x17\x44ownloadReleaseResponse\x12\x0c\n\x04\x64\x61ta\x18\x01 \x01(\x0c\"C\n\x12\x43opyReleaseRequest\x12\x0f\n\x07release\x18\x01 \x01(\t\x12\x0c\n\x04\x66ile\x18\x02 \x01(\t\x12\x0e\n\x06offset\x18\x03 \x01(\x03\"#\n\x13\x43opyReleaseResponse\x12\x0c\n\x04\x64\x61ta\x18\x01 \x01(\x0c\"W\n\nPutRelease\x12*\n\x07release\x18\x01 \x01(\x0b\x32\x19.cloudless.api.v1.Release\x12\x0f\n\x07\x63urrent\x18\x02 \x01(\x08\x12\x0c\n\x04\x64rop\x18\x03 \x03(\t2\x9d\x03\n\x0eReleaseService\x12]\n\x0cListReleases\x12%.cloudless.api.v1.ListReleasesRequest\x1a&.cloudless.api.v1.ListReleasesResponse\x12\x64\n\rUploadRelease\x12&.cloudless.api.v1.UploadReleaseRequest\x1a\'.cloudless.api.v1.UploadReleaseResponse(\x01\x30\x01\x12h\n\x0f\x44ownloadRelease\x12(.cloudless.api.v1.DownloadReleaseRequest\x1a).cloudless.api.v1.DownloadReleaseResponse0\x01\x12\\\n\x0b\x43opyRelease\x12$.cloudless.api.v1.CopyReleaseRequest\x1a%.cloudless.api.v1.CopyReleaseResponse0\x01\x62\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -40,25 +40,25 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_LISTRELEASESREQUEST']._serialized_start=396
   _globals['_LISTRELEASESREQUEST']._serialized_end=417
   _globals['_LISTRELEASESRESPONSE']._serialized_start=419
-  _globals['_LISTRELEASESRESPONSE']._serialized_end=503
-  _globals['_UPLOADRELEASEREQUEST']._serialized_start=505
-  _globals['_UPLOADRELEASEREQUEST']._serialized_end=604
-  _globals['_RELEASEUPLOAD']._serialized_start=606
-  _globals['_RELEASEUPLOAD']._serialized_end=669
-  _globals['_UPLOADRELEASERESPONSE']._serialized_start=671
-  _globals['_UPLOADRELEASERESPONSE']._serialized_end=793
-  _globals['_MISSINGRELEASEFILE']._serialized_start=795
-  _globals['_MISSINGRELEASEFILE']._serialized_end=845
-  _globals['_DOWNLOADRELEASEREQUEST']._serialized_start=847
-  _globals['_DOWNLOADRELEASEREQUEST']._serialized_end=918
-  _globals['_DOWNLOADRELEASERESPONSE']._serialized_start=920
-  _globals['_DOWNLOADRELEASERESPONSE']._serialized_end=959
-  _globals['_COPYRELEASEREQUEST']._serialized_start=961
-  _globals['_COPYRELEASEREQUEST']._serialized_end=1028
-  _globals['_COPYRELEASERESPONSE']._serialized_start=1030
-  _globals['_COPYRELEASERESPONSE']._serialized_end=1065
-  _globals['_PUTRELEASE']._serialized_start=1067
-  _globals['_PUTRELEASE']._serialized_end=1154
-  _globals['_RELEASESERVICE']._serialized_start=1157
-  _globals['_RELEASESERVICE']._serialized_end=1570
+  _globals['_LISTRELEASESRESPONSE']._serialized_end=517
+  _globals['_UPLOADRELEASEREQUEST']._serialized_start=519
+  _globals['_UPLOADRELEASEREQUEST']._serialized_end=618
+  _globals['_RELEASEUPLOAD']._serialized_start=620
+  _globals['_RELEASEUPLOAD']._serialized_end=683
+  _globals['_UPLOADRELEASERESPONSE']._serialized_start=685
+  _globals['_UPLOADRELEASERESPONSE']._serialized_end=807
+  _globals['_MISSINGRELEASEFILE']._serialized_start=809
+  _globals['_MISSINGRELEASEFILE']._serialized_end=859
+  _globals['_DOWNLOADRELEASEREQUEST']._serialized_start=861
+  _globals['_DOWNLOADRELEASEREQUEST']._serialized_end=932
+  _globals['_DOWNLOADRELEASERESPONSE']._serialized_start=934
+  _globals['_DOWNLOADRELEASERESPONSE']._serialized_end=973
+  _globals['_COPYRELEASEREQUEST']._serialized_start=975
+  _globals['_COPYRELEASEREQUEST']._serialized_end=1042
+  _globals['_COPYRELEASERESPONSE']._serialized_start=1044
+  _globals['_COPYRELEASERESPONSE']._serialized_end=1079
+  _globals['_PUTRELEASE']._serialized_start=1081
+  _globals['_PUTRELEASE']._serialized_end=1168
+  _globals['_RELEASESERVICE']._serialized_start=1171
+  _globals['_RELEASESERVICE']._serialized_end=1584
 # @@protoc_insertion_point(module_scope)

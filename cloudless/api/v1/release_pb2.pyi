@@ -47,12 +47,14 @@ class ListReleasesRequest(_message.Message):
     def __init__(self) -> None: ...
 
 class ListReleasesResponse(_message.Message):
-    __slots__ = ("releases", "current")
+    __slots__ = ("releases", "current", "lost")
     RELEASES_FIELD_NUMBER: _ClassVar[int]
     CURRENT_FIELD_NUMBER: _ClassVar[int]
+    LOST_FIELD_NUMBER: _ClassVar[int]
     releases: _containers.RepeatedCompositeFieldContainer[Release]
     current: str
-    def __init__(self, releases: _Optional[_Iterable[_Union[Release, _Mapping]]] = ..., current: _Optional[str] = ...) -> None: ...
+    lost: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, releases: _Optional[_Iterable[_Union[Release, _Mapping]]] = ..., current: _Optional[str] = ..., lost: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class UploadReleaseRequest(_message.Message):
     __slots__ = ("start", "data")

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Container, Iterable
 from typing import Final
 
 from cloudless.coordinator.core.state import State
@@ -70,10 +70,10 @@ def find(state: State, release_id: str) -> Release:
     return release
 
 
-def current(state: State, architecture: str = "") -> Release | None:
+def current(state: State, architecture: str = "", *, lost: Container[str] = ()) -> Release | None:
     """The release that new devices install; with `architecture`, the latest such release that has a bundle for it."""
     found = (each for each in listed(state) if each.current_index and architecture in ("", *each.architectures))
-    return max(found, key=lambda each: each.current_index, default=None)
+    return max((each for each in found if each.id not in lost), key=lambda each: each.current_index, default=None)
 
 
 def surplus(state: State, *, adding: str, in_use: Iterable[str] = ()) -> tuple[str, ...]:

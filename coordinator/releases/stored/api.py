@@ -10,6 +10,7 @@ from cloudless.api.v1 import release_pb2 as pb
 from cloudless.api.v1.convert import to_proto
 from cloudless.coordinator.releases.core import catalog
 from cloudless.coordinator.releases.core.catalog import Release
+from cloudless.coordinator.releases.core.losses import lost_releases
 from cloudless.coordinator.releases.core.upgrade import Upgrade, upgrade_of
 from cloudless.coordinator.releases.stored.admission import admit
 from cloudless.coordinator.releases.stored.state import PutRelease, refuse_other
@@ -33,7 +34,8 @@ class Releases:
     async def ListReleases(self, request: pb.ListReleasesRequest, context: Any) -> pb.ListReleasesResponse:
         state = self._backend.state
         releases, current = (to_proto(each, pb.Release) for each in catalog.listed(state)), catalog.current(state)
-        return pb.ListReleasesResponse(releases=releases, current=current.id if current else "")
+        lost = await asyncio.to_thread(lost_releases, state, self._backend.config.id, self._backend.releases.missing)
+        return pb.ListReleasesResponse(releases=releases, current=current.id if current else "", lost=lost)
 
     async def UploadRelease(self, stream: UploadStream, context: Any) -> None:
         backend, start = self._backend, await start_message(stream, "UploadRelease")

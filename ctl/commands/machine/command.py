@@ -20,7 +20,7 @@ from cloudless.ctl.cli import options
 from cloudless.ctl.cli.tree import command, group
 from cloudless.ctl.commands.backup import key as recovery_key
 from cloudless.ctl.commands.backup import recover
-from cloudless.ctl.commands.doctor import shared_settings
+from cloudless.ctl.commands.doctor import lost_releases, shared_settings
 from cloudless.ctl.commands.doctor.from_outside import is_for_others
 from cloudless.ctl.commands.machine import (
     checks,
@@ -178,11 +178,11 @@ def init(
         ports.check_from_here(roles.listeners(roles.members(app)), found)
         joins_late = not (is_new or found.node)  # the fabric may have apps already
         keeps_closed = joins_late and published_ports.were_closed(app, target.remote, name)
+        target.offer_to_fabric()  # before a refusal, because a failover may need a part of a release
         roles.check_node(app, target, name)
         if joins_late:
             is_public = roles.is_off_lan(target)
             labels = published_ports.labels_for(app, name, labels, is_public=is_public, keeps_closed=keeps_closed)
-        target.offer_to_fabric()
         is_gateway = not keeps_closed and (recovery is None or roles.has_lost_gateway(app))
         if recovery and joins_late and is_gateway:
             app.note(f"no S3 gateway is connected, so {name} becomes one")
@@ -193,8 +193,10 @@ def init(
             app.note(
                 f"warning: no node serves S3 to clients\nhint: cloudlessctl label node {name} {GATEWAY_LABEL}=true"
             )
-        for finding in shared_settings.findings(app, [status]) if recovery else ():
-            app.note(f"warning: {finding.text}\nhint: {finding.remedy}")
+        if recovery:
+            nodes = rpc.ListNodes.pages(app.client, control_pb2.ListNodesRequest())[0]
+            for finding in (*shared_settings.findings(app, [status]), *lost_releases.findings(app, nodes)):
+                app.note(f"warning: {finding.text}\nhint: {finding.remedy}")
         checks.after(app, name, needs_ingress=ingress and recovery is None, lenient=skip_checks)
     result, ready = {"context": context, "node": name}, f"node/{name} is ready"
     if (unseen := recovery_key.unseen_key_id(app)) is None:

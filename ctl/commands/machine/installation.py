@@ -69,8 +69,10 @@ class Installation:
 
     def offer_to_fabric(self) -> None:
         """Uploads the release if the fabric has none for new devices of this architecture."""
+        upload.restore_lost(self._app)
         current = upload.current_releases(self._app)
-        lacking = self._of_fabric(current) is None
+        # Lost files alone cause no build, because a recovery must not depend on one.
+        lacking = self._of_fabric(current if self._local is None else self._stored()) is None
         if lacking or self._local not in (None, self._scratch):
             directory = self._directory()
             key_id = metadata.key_id(metadata.load(directory).root)
@@ -94,13 +96,16 @@ class Installation:
             self.remote.upload(file, lambda sent: progress.show(f"{file.name}: {100 * sent // size_bytes}%"))
 
     def _is_stored(self, release: metadata.Release) -> bool:
-        return any(each.metadata.name == release.id for each in upload.current_releases(self._app))
+        return any(each.metadata.name == release.id for each in self._stored())
+
+    def _stored(self) -> list[Any]:
+        return upload.current_releases(self._app, only_stored=True)
 
     def _directory(self, *, from_fabric: bool = False, only_node: bool = False) -> Path:
         if self._local is not None:
             return self._local
         architecture = self.machine.architecture
-        of_fabric = self._of_fabric(upload.current_releases(self._app)) if from_fabric else None
+        of_fabric = self._of_fabric(self._stored()) if from_fabric else None
         if of_fabric is not None and not self._improves_on(of_fabric):
             self._app.note(f"downloading release {of_fabric.version} from the fabric")
             upload.download(self._app, of_fabric, self._scratch, architecture, only_node=only_node)

@@ -12,7 +12,7 @@ from cloudless.api.v1 import release_pb2 as pb
 from cloudless.ctl.app import App
 from cloudless.ctl.output.progress import Progress
 from cloudless.errors import CloudlessError, FailedPrecondition
-from cloudless.release import metadata
+from cloudless.release import building, metadata
 
 _PIECE_BYTES: Final = 256 * 2**10
 
@@ -85,15 +85,32 @@ def download(app: App, release: pb.Release, directory: Path, architecture: str, 
     fetch(bundle.name, signed.parts(architecture)[0].size_bytes if only_node else bundle.size_bytes)
 
 
-def current_releases(app: App) -> list[Any]:
-    """The releases that new devices may install, the preferred one first."""
+def current_releases(app: App, *, only_stored: bool = False) -> list[Any]:
+    """Returns the releases for new devices, the preferred one first. `only_stored` omits those without files."""
+    listed = _listed(app)
+    omitted = listed.lost if only_stored else ()
+    current = (each for each in listed.releases if each.current_index and each.metadata.name not in omitted)
+    return sorted(current, key=lambda each: -each.current_index)
+
+
+def restore_lost(app: App) -> None:
+    """Uploads the releases that the fabric has lost in a recovery, as far as this computer still has them."""
+    for name in _listed(app).lost:
+        if (directory := building.built_release(name)) is not None:
+            app.note(f"the fabric has lost the files of release {name}, so this computer uploads them again")
+            try:
+                upload(app, directory)
+            except (CloudlessError, OSError) as error:
+                app.note(f"warning: that upload failed: {error}")
+
+
+def _listed(app: App) -> pb.ListReleasesResponse:
     try:
-        listed = rpc.ListReleases(app.client, pb.ListReleasesRequest())
+        return rpc.ListReleases(app.client, pb.ListReleasesRequest())
     except CloudlessError as error:
         if error.reason == "UpgradeNotFinished":  # coordinators of an earlier version
-            return []
+            return pb.ListReleasesResponse()
         raise
-    return sorted((each for each in listed.releases if each.current_index), key=lambda each: -each.current_index)
 
 
 def require_key(app: App) -> None:
