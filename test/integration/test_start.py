@@ -85,7 +85,14 @@ def test_two_laptops_become_a_pool_that_stops_and_starts_again(hosts, tmp_path):
     assert {"8442/tcp", "8443/tcp"} <= first.open_ports() - ephemeral <= set(result["ports"])
     assert "8441/tcp" not in result["ports"]
 
-    second.type(first.type("cloudlessctl join second").stdout)
+    (tmp_path / "other").mkdir()
+    release_of_checkout(other := second.user.directory / "release", new_key(tmp_path / "other"))
+    second.type(f"cloudlessctl start --release {other}")  # by mistake
+    line = first.type("cloudlessctl join second").stdout
+    refusal = second.type(line, status=1).stderr
+    assert "has a fabric of its own" in refusal
+    second.type(re.search(r".*--purge", refusal)[0])
+    second.type(line)
     first.user.write(first.user.home / "size.py", SCRIPT)
     first.type("mkdir in; for n in $(seq 3); do seq $n >in/$n; done; cloudlessctl wait node/second --for ready")
     for node, other in (("first", "second"), ("second", "first")):  # otherwise the faster one could take all items

@@ -250,7 +250,7 @@ def _start_member(
     app.note(f"# this computer belongs to a fabric {where}, so no fabric was created")
     sudo = "" if computer.layout.for_user else "sudo "
     app.note(f"# to check that it reaches its coordinator, run: {sudo}cloudless-agent doctor")
-    if not app.contexts.contexts:
+    if all(map(machine.is_foreign_to, app.contexts.contexts)):
         app.note(
             f"# to use that fabric from here, run `cloudlessctl user put {wanted.name} --role operator --out "
             f"{wanted.name}.yaml` as its admin. Copy that file here, and run "
