@@ -254,7 +254,7 @@ def _start_member(
         app.note(
             f"# to use that fabric from here, run `cloudlessctl user put {wanted.name} --role operator --out "
             f"{wanted.name}.yaml` as its admin. Copy that file here, and run "
-            f"`cloudlessctl config import {wanted.name}.yaml`"
+            f"`cloudlessctl config import --use {wanted.name}.yaml`"
         )
     if not moved_to:
         app.note(f"# for a fabric of its own, first remove it from that one, and run: {_uninstall(computer.layout)}")
