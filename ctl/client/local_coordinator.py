@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
-import os
 import socket
 import time
 from collections.abc import Callable
 from pathlib import Path
 from typing import Final
+
+import yaml
 
 from cloudless.aio.clock import Clock
 from cloudless.release.installation import COORDINATOR, Installation
@@ -19,7 +20,8 @@ _POLL_S: Final = 0.25
 def wait_if_starting(port: int, *, clock: Clock, timeout_ms: int, note: Callable[[str], None]) -> bool:
     """Returns whether a coordinator of this computer listens on the port, after waiting for one that starts."""
     end_ms, has_told = clock.monotonic_ms() + timeout_ms, False
-    while any(map(_is_wanted, (Installation(home=Path.home()), Installation()))) and clock.monotonic_ms() < end_ms:
+    installed = [each for each in (Installation(home=Path.home()), Installation()) if _api_port(each) == port]
+    while any(map(_is_wanted, installed)) and clock.monotonic_ms() < end_ms:
         with socket.socket() as probe:
             probe.settimeout(_POLL_S)
             if probe.connect_ex(("127.0.0.1", port)) == 0:
@@ -31,10 +33,17 @@ def wait_if_starting(port: int, *, clock: Clock, timeout_ms: int, note: Callable
     return False
 
 
+def _api_port(installation: Installation) -> int | None:
+    """Returns None if the installation has no coordinator whose settings this user can read."""
+    try:
+        settings = yaml.safe_load((installation.settings / f"{COORDINATOR}.yaml").read_bytes()) or {}
+        return int((settings.get("listen") or {}).get("api", ":8443").rpartition(":")[2])
+    except (OSError, ValueError, AttributeError, yaml.YAMLError):
+        return None
+
+
 def _is_wanted(installation: Installation) -> bool:
     """Whether the coordinator's service runs or is about to."""
-    if not os.path.exists(installation.settings / f"{COORDINATOR}.yaml"):
-        return False
     host = Scripts if installation.script(COORDINATOR).exists() else Systemd
     try:
         return host(installation).is_wanted(COORDINATOR)

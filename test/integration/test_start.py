@@ -125,6 +125,8 @@ def test_two_laptops_become_a_pool_that_stops_and_starts_again(hosts, tmp_path):
         launcher.read_text().replace("exec ", "until grep -qs waiting ~/said; do sleep 0.1; done\nexec ")
     )
     first.type(". ./.profile; cloudlessctl get nodes 2>said")  # as right after a login
+    tunnel = "cloudlessctl config import second.yaml --name tunnel --coordinator 127.0.0.1:9443"
+    assert "waiting" not in first.type(f"{tunnel}; cloudlessctl get nodes --context tunnel", status=5).stderr
 
     for _ in range(2):
         assert "is stopped" in first.type("cloudlessctl stop").stdout
