@@ -11,6 +11,8 @@ from cloudless.core.translated import image_volumes
 
 CRASH_LOOP: Final = "CrashLoopBackOff"
 RESTARTING: Final = "Restarting"  # after an exit that is not yet part of a crash loop
+# The replica waits for its image, for a part of its node's release, or for the files of its step.
+DOWNLOADING: Final = ("Pulling", "FetchingPart", "FetchingFiles")
 _ON_A_NODE: Final = (ReplicaPhase.PREPARING, ReplicaPhase.STARTING, ReplicaPhase.RUNNING, ReplicaPhase.READY)
 # An agent reports progress or a wait with these reasons. Any other reason is an error that the agent retries.
 _TRANSIENT: Final = frozenset(
@@ -22,7 +24,7 @@ _TRANSIENT: Final = frozenset(
         "Initializing",
         "LeaseExpired",
         "NotReady",
-        "Pulling",
+        *DOWNLOADING,
         RESTARTING,
         "StaleAttachment",
         "VolumeCreating",

@@ -10,7 +10,7 @@ from cloudless.coordinator.apps.updates import health, volumes
 from cloudless.coordinator.apps.updates.draft import TEXT_MAX, Draft
 from cloudless.coordinator.apps.updates.state import AdvancePreparation, JudgeAppRevision
 from cloudless.coordinator.apps.updates.verdict import judge
-from cloudless.coordinator.core.failing import RESTARTING
+from cloudless.coordinator.core.failing import DOWNLOADING, RESTARTING
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.workloads.core.generations import failure_of
 from cloudless.coordinator.workloads.core.image_digests import digests_of
@@ -128,7 +128,7 @@ def _is_delayed(state: State, record: WorkloadRecord) -> bool:
     if record.preparation is not None or (record.rollout is not None and record.rollout.phase in _WAITS_FOR_USER):
         return True
     replicas = state.replicas_of(record.metadata.namespace, record.metadata.name)
-    is_held_up = any(e.status.reason == "Pulling" or (e.node_id and not state.is_ready(e.node_id)) for e in replicas)
+    is_held_up = any(e.status.reason in DOWNLOADING or (e.node_id and not state.is_ready(e.node_id)) for e in replicas)
     return is_held_up and health.finding_of(state, record, "") is not None
 
 
