@@ -128,11 +128,11 @@ def give_ssh_key(laptop):
     laptop.type("chmod -R go= .ssh")
 
 
-def deploy_site(laptop):
-    server = {"command": ["python", "-m", "http.server", "8080"], "ports": ["8080:8080"], "init": True}
+def deploy(laptop, name, **fields):
+    server = {"command": ["python", "-m", "http.server", "8080"], "init": True, "restart": "always", **fields}
     compose = {"services": {"web": {"image": "builtin.cloudless.invalid/python:v1", **server}}}
-    laptop.put("site/compose.yaml", json.dumps(compose).encode())
-    laptop.type("cd site && cloudlessctl compose up -d --wait")
+    laptop.put(f"{name}/compose.yaml", json.dumps(compose).encode())
+    laptop.type(f"cd {name} && cloudlessctl compose up -d --wait")
 
 
 BOTH = {("pc", "x86_64"), ("pi", "x86_64")}
@@ -150,6 +150,12 @@ def test_from_a_wheel_through_a_reboot_to_a_server(tmp_path, photos):
         assert "run without root" in first.type("cloudless-agent owner resume; cloudless-agent doctor; :").stdout
         line = first.type("cloudlessctl join").stdout
         assert "already has an agent" in fleet["pi"].run("env", "SUDO_USER=pi", "sh", stdin=line, check=False).stderr
+
+        deploy(first, "notes", volumes=["/data"], deploy={"mode": "global"})  # which gets no persistent volume
+        first.type("cloudlessctl exec workload/notes-web -- sh -c 'echo rows >/data/file'")
+        first.type("cloudlessctl stop && cloudlessctl start")
+        read = "cloudlessctl exec workload/notes-web -- cat /data/file"
+        assert until(lambda: first.type(read, check=False).stdout, timeout_s=120, poll_s=1) == "rows\n"
 
         fleet.power_off("pi")
         fleet.power_off("pc")
@@ -179,7 +185,7 @@ def test_from_a_wheel_through_a_reboot_to_a_server(tmp_path, photos):
         # The VPS as the ingress of a home, as docs/home.md has it
         labels = "--label ingress.cloudless.io/enabled=true --label network.cloudless.io/node-ports=false"
         first.type(f"cloudlessctl machine add vps {labels} && cloudlessctl cordon vps")
-        deploy_site(first)
+        deploy(first, "site", ports=["8080:8080"])
         shown(first.type("cloudlessctl domain add site site.example.org --anyone"))
         get = f"curl -fsS --noproxy '*' -H 'Host: site.example.org' http://{fleet.net.address('vps')}/"
         assert "Directory listing" in first.type(get).stdout
@@ -188,7 +194,8 @@ def test_from_a_wheel_through_a_reboot_to_a_server(tmp_path, photos):
         assert "cloudless" not in first.type("systemctl --user --failed").stdout
 
         assert "has moved to" in shown(first.type("cloudlessctl start")).stderr
-        first.type("cloudlessctl stop")
+        assert "/data of replica default/notes-web" in first.type("cloudlessctl stop", check=False).stderr
+        first.type("cloudlessctl stop --erase-data")
         first.type(MAP.format("alone", "-e PAUSE_S=0"))
         assert workers(first, "alone") == {("pi", "x86_64")}
 
@@ -221,7 +228,7 @@ def test_from_a_git_url_to_a_pool_and_to_a_site_with_a_certificate(tmp_path, pho
             pebble.point("site.example.org", fleet.net.address("vps"))
             first.put("pebble.pem", pebble.settings["acme__ca_file"].read_bytes())
             first.put("root.pem", pebble.root_pem().encode())
-            deploy_site(first)
+            deploy(first, "site", ports=["8080:8080"])
             ca = f"--agree-to-terms --acme-directory https://pebble.test:{pebble.port}/dir --ca-file pebble.pem"
             fleet["vps"].run("sh", "-c", f"echo {fleet.net.gateway} pebble.test >>/etc/hosts")
             shown(first.type(f"cloudlessctl domain add site site.example.org --anyone {ca}"))

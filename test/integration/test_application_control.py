@@ -6,10 +6,14 @@ import json
 from collections.abc import Iterator
 from functools import partial
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 
 from cloudless.agent.volumes import filesystems
+from cloudless.ctl.app import App
+from cloudless.ctl.commands.local import replica_data
+from cloudless.ctl.commands.machine.survey import Survey
 from cloudless.dev.fabric import AgentPlan, LocalFabric
 from cloudless.errors import CloudlessError
 from cloudless.testing import waiting
@@ -152,6 +156,22 @@ def test_written_image_volume_is_erased_only_with_the_flag(fabric: LocalFabric) 
         assert (refused.returncode, "/data of replica db-" in refused.stderr) == (1, True), refused.stderr
     assert fabric.ctl("exec", "workload/db", "--", "cat", "/data/db").stdout == "rows\n"
     assert "configured" in fabric.ctl("apply", "-f", "-", "--erase-data", stdin=first).stdout
+
+
+def test_stop_keeps_a_written_image_volume_or_refuses(fabric: LocalFabric, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(replica_data, "survey", lambda *_: Survey(node="n1"))
+
+    def stops_coordinator_first(*running: str) -> bool:
+        app = App(environment={"CLOUDLESS_CONFIG": str(fabric.context_file)})
+        return replica_data.protect(app, Mock(is_running=running.__contains__))
+
+    apply(fabric, workload("db"))
+    assert not stops_coordinator_first("agent")
+    fabric.ctl("exec", "workload/db", "--", "sh", "-c", "echo rows > /data/db")
+    until(lambda: stops_coordinator_first("agent", "coordinator"), what="the write to be noticed")
+    assert not stops_coordinator_first("coordinator")
+    with pytest.raises(CloudlessError, match="/data of replica default/db-"):
+        stops_coordinator_first("agent")
 
 
 def test_a_compose_service_without_room_for_a_volume_refuses_the_whole_update(fabric: LocalFabric) -> None:

@@ -21,7 +21,7 @@ from cloudless.ctl.cli.tree import command
 from cloudless.ctl.commands.backup import key as recovery_key
 from cloudless.ctl.commands.config import change_contexts
 from cloudless.ctl.commands.doctor.from_outside import OPEN, is_for_others, states
-from cloudless.ctl.commands.local import reach
+from cloudless.ctl.commands.local import reach, replica_data
 from cloudless.ctl.commands.local.computer import ROLES, Computer, LocalInstallation, layout_of, leave_sudo
 from cloudless.ctl.commands.machine import checks, preflight, roles
 from cloudless.ctl.commands.machine.layout import SYSTEM, Layout
@@ -303,12 +303,15 @@ def _note_all(app: App, lines: Sequence[str]) -> None:
 
 
 @command("stop")
-def stop(app: App, *, format: options.DataOutput = "table") -> None:
+def stop(app: App, *, erase_data: options.EraseData = False, format: options.DataOutput = "table") -> None:
     """Stop Cloudless on this computer, and delete nothing.
 
     The coordinator, the node and its replicas stop, and do not start at boot. Replicas on other devices keep running,
     but without a coordinator nothing new is scheduled. `cloudlessctl start` continues where this left off. To only take
     the computer back from the fabric's work, run `cloudless-agent owner pause`.
+
+    A coordinator on another machine replaces the replicas. If one has data outside persistent volumes, the command
+    therefore refuses.
 
     \b
     cloudlessctl stop
@@ -328,6 +331,8 @@ def stop(app: App, *, format: options.DataOutput = "table") -> None:
                 remedy="run `cloudlessctl upgrade`, or `deployments/install --stop` in a source tree",
             )
         flags = ["--stop", "--user"] if layout.for_user else ["--stop"]
+        if not erase_data and replica_data.protect(app, computer):
+            computer.run('exec sh "$@"', installer, *flags, "--role", "coordinator")
         said += computer.run('exec sh "$@"', installer, *flags, on_line=app.note).splitlines()
     if said:
         app.note("# to start it again, run: cloudlessctl start")
