@@ -80,6 +80,15 @@ async def test_one_command_gets_a_certificate_from_pebble(user, tmp_path):
             await serving.acknowledge(c.store, "a", [token])
             await eventually(lambda: status().state, lambda state: state == "Ready", what="the certificate")
             assert pebble.orders == 1
+
+            before, root = agreement_of(c.state), ("--ca-file", str(pebble.settings["acme__ca_file"]))
+            (tmp_path / "other.pem").write_bytes(self_signed("ca.example.org")["tls.crt"])
+            for mistake in ((*choice[:2], f"{choice[2]}r", *root), ("--ca-file", str(tmp_path / "other.pem"))):
+                assert "keeps its present CA" in (await run(user, "domain", "https", *mistake)).err
+            assert agreement_of(c.state) == before
+            other_name = choice[2].replace("localhost", "LOCALHOST")
+            assert (await run(user, "domain", "https", *choice[:2], other_name, *root)).code == 0
+            await run(user, "domain", "https", *choice, *root)
         finally:
             await runner.cleanup()
 

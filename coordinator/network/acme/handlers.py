@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import asyncio
 import re
+from dataclasses import replace
 from pathlib import Path
 from typing import Any, Final
 from urllib.parse import urlsplit
@@ -11,11 +13,13 @@ from cryptography import x509
 from cryptography.hazmat.primitives.serialization import Encoding
 
 from cloudless.api.v1 import exposure_pb2 as pb
-from cloudless.coordinator.network.acme.choice import chosen
+from cloudless.coordinator.network.acme.choice import AcmeChoice, chosen
 from cloudless.coordinator.network.acme.state import SetAcmeAgreement, agreement_of
+from cloudless.coordinator.network.ingress.issuance.failure import AcmeFailure
 from cloudless.coordinator.rpc.backend import Backend
-from cloudless.core.access.certificate import LETS_ENCRYPT, terms_of
+from cloudless.core.access.certificate import LETS_ENCRYPT, HostCertificate, terms_of
 from cloudless.errors import FailedPrecondition, InvalidArgument
+from cloudless.identity.keys import key_pem, new_private_key
 
 _CA_BYTES_MAX: Final = 64 * 2**10
 _URL: Final = re.compile(r"https://[!-~]{1,2000}")
@@ -57,8 +61,29 @@ class AcmeHandlers:
         contact = _contact(request.contact) if request.HasField("contact") else before.contact
         kept_pem = before.ca_pem if is_same else ""
         ca_pem = _certificates(request.ca_pem) if request.HasField("ca_pem") else kept_pem
+        if (directory, ca_pem) != (before.directory_url, before.ca_pem) and self._has_issued(before.directory_url):
+            own_pem = ca_pem if settings.ca_file == Path() else ""
+            await asyncio.to_thread(self._check, AcmeChoice(replace(settings, directory_url=directory), own_pem))
         result = await self._backend.write(SetAcmeAgreement(directory, contact, ca_pem))
         return pb.PutAcmeResponse(changed=result.changed)
+
+    def _has_issued(self, directory: str) -> bool:
+        stored = (each.stored for each in self._backend.state.table(HostCertificate).values())
+        return bool(directory) and any(each is not None and each.source == directory for each in stored)
+
+    def _check(self, choice: AcmeChoice) -> None:
+        """Raises FailedPrecondition unless the CA answers, so that a typing error ends no renewals. Blocks."""
+        from cloudless.coordinator.network.ingress.issuance.acme_client import AcmeClient
+
+        client = AcmeClient(choice.config, key_pem(new_private_key()), self._backend.clock, ca_pem=choice.ca_pem)
+        try:
+            client.check_directory()
+        except AcmeFailure as failure:
+            raise FailedPrecondition(
+                f"the fabric keeps its present CA, because the new choice does not work: {failure.message}",
+                reason="BadAcme",
+                remedy="check --acme-directory and --ca-file; after `domain https --off`, a choice is not checked",
+            ) from None
 
     async def DeleteAcme(self, request: pb.DeleteAcmeRequest, context: Any) -> pb.DeleteAcmeResponse:
         if directory := self._backend.config.acme.directory_url:

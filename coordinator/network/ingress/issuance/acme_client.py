@@ -39,6 +39,7 @@ _TOKEN: Final = re.compile(r"[A-Za-z0-9_-]{22,128}")
 _REMEDIES: Final = {
     "rateLimited": "wait for the next attempt; an earlier one would be refused too",
     "dns": "point the name's A or AAAA records at the ingress nodes",
+    "accountDoesNotExist": "wait for the next attempt, which registers the account again",
     "caa": "allow this CA in the domain's CAA records",
     "invalidContact": "correct it with `cloudlessctl domain https --contact`, or in acme.contact",
     "unsupportedContact": "correct it with `cloudlessctl domain https --contact`, or in acme.contact",
@@ -152,6 +153,11 @@ class AcmeClient:
                     return NewOrder(url, dns_value=validation) if by_dns else NewOrder(url, token, validation)
             return NewOrder(url)
 
+    def check_directory(self) -> None:
+        """Raises AcmeFailure unless the directory is that of an ACME CA. It creates no account."""
+        with self._session(with_account=False) as (acme, _):
+            acme.directory["newOrder"]
+
     def renewal(self, certificate_id: str) -> renewal_info.RenewalInfo:
         """Raises AcmeFailure."""
         with self._session() as (acme, network):
@@ -196,7 +202,7 @@ class AcmeClient:
                 acme.answer_challenge(challenge, challenge.chall.response(self._key))
 
     @contextlib.contextmanager
-    def _session(self) -> Iterator[tuple[client.ClientV2, _Network]]:
+    def _session(self, *, with_account: bool = True) -> Iterator[tuple[client.ClientV2, _Network]]:
         config = self._config
         verify: Any = True if config.ca_file == Path() else str(config.ca_file)
         network = _Network(self._key, alg=ES256, verify_ssl=verify, user_agent="cloudless", timeout=TIMEOUT_S)
@@ -206,8 +212,9 @@ class AcmeClient:
         network.session.trust_env = urlsplit(config.directory_url).hostname not in ("localhost", "127.0.0.1", "::1")
         try:
             acme = client.ClientV2(client.ClientV2.get_directory(config.directory_url, network), network)
-            with self._registering:
-                network.account = self._account = self._account or self._register(acme)
+            if with_account:
+                with self._registering:
+                    network.account = self._account = self._account or self._register(acme)
             yield acme, network
         except AcmeFailure:
             raise
