@@ -4,12 +4,18 @@ import json
 
 import pytest
 
-from cloudless.coordinator.apps.domains import checks
-from cloudless.core.model import Role
-from cloudless.resources.ingress.model import IngressNodeStatus, IngressStatus
+from cloudless.coordinator.apps.domains import api, checks, listing
+from cloudless.coordinator.core.commands import ReportedReplica, ReportNetwork, ReportNode, ReportReplicas
+from cloudless.coordinator.network.ingress.state import PutIngress
+from cloudless.coordinator.network.services.state import PutService
+from cloudless.core.model import NodeState, ReplicaPhase, ReplicaStatus, Role
+from cloudless.core.service import ServicePort, ServiceSpec
+from cloudless.core.spec import Metadata, Protocol
+from cloudless.resources.ingress.model import IngressBackend, IngressNodeStatus, IngressSpec, IngressStatus
 from cloudless.resources.networkpolicy.model import NetworkPolicy
 from cloudless.testing.ctl import in_thread
 from cloudless.testing.deploying_user import user as user
+from cloudless.testing.fakes import fabric_model
 
 SHOP = """
 name: shop
@@ -180,6 +186,28 @@ def test_a_backend_that_sleeps_is_not_called_ready():
     status = IngressStatus(nodes=(IngressNodeStatus("vps", serving=True),))
     *_, backend = checks.of_statuses("a.example", [status], now_ms=0, idle="workload/web sleeps")
     assert (backend.state, backend.message) == ("warning", "it is not checked, because workload/web sleeps")
+
+
+def test_a_backend_on_a_disconnected_node_is_not_called_ready():
+    fabric, web = fabric_model.Fabric(), Metadata("web", "default")
+    fabric.join("pi")
+    fabric.apply(ReportNetwork("pi", "10.160.0.0/16"))
+    fabric.put("web", fabric_model.service(replicas=1))
+    fabric.settle()
+    status = ReplicaStatus(ReplicaPhase.READY, address="10.160.0.2", runtime="containerd")
+    fabric.apply(ReportReplicas("pi", (ReportedReplica(fabric.replicas("web")[0].id, status),)))
+    spec = ServiceSpec(workload="web", ports=(ServicePort(port=80, target_port="80", protocol=Protocol.TCP),))
+    fabric.apply(PutService(web, spec, network="10.96.0.0/16"))
+    fabric.apply(PutIngress(web, IngressSpec(default_backend=IngressBackend("web"))))
+
+    def backend():
+        away = api._absent_nodes(fabric.state, listing.ways_in(fabric.state, bool))
+        served = IngressStatus(nodes=(IngressNodeStatus("vps", serving=True),))
+        return list(checks.of_statuses("a.example", [served], now_ms=0, away=away))[-1]
+
+    assert backend().state == "ok"
+    fabric.apply(ReportNode("pi", NodeState.UNREACHABLE))
+    assert (backend().state, backend().remedy) == ("warning", "cloudlessctl describe node pi")
 
 
 async def test_a_new_device_is_told_of_the_ports_that_it_will_open(user):

@@ -20,7 +20,7 @@ from cloudless.coordinator.apps.domains import checks, listing, resources
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.network.acme.choice import chosen
 from cloudless.coordinator.network.acme.handlers import AcmeHandlers
-from cloudless.coordinator.network.core.endpoints import Selection
+from cloudless.coordinator.network.core.endpoints import Selection, endpoints_of
 from cloudless.coordinator.network.ingress.api import login_problems
 from cloudless.coordinator.network.ingress.status import Statuses
 from cloudless.coordinator.network.ingress.users import Users
@@ -127,9 +127,10 @@ class Exposures(AcmeHandlers):
         statuses = [of(state.table(Ingress)[key[1:]]) for key in sorted({each.resource.key for each in routes})]
         addresses = sorted({each for status in statuses for each in status.addresses})
         verdicts = await asyncio.to_thread(dns.verdicts, [host], addresses, where="the coordinator")
+        idle, away = _why_idle(state, routes), _absent_nodes(state, routes)
         results = (
             checks.of_dns(host, routes, addresses, verdicts.get(host)),
-            *checks.of_statuses(host, statuses, now_ms=self._backend.clock.now_ms(), idle=_why_idle(state, routes)),
+            *checks.of_statuses(host, statuses, now_ms=self._backend.clock.now_ms(), idle=idle, away=away),
             *checks.of_other_ways(routes, found),
         )
         offers_acme = await self._offers_acme(state, host)
@@ -147,10 +148,23 @@ async def _ways(state: State, namespace: str) -> list[Way]:
     return await work_pool.compute(current().caller.share, lambda: listing.ways_in(state, namespace.__eq__))
 
 
+def _services(state: State, routes: Sequence[Way]) -> list[Service]:
+    keys = ((each.resource.key[1], each.target.removeprefix("service/")) for each in routes)
+    return [service for key in keys if (service := state.table(Service).get(key))]
+
+
+def _absent_nodes(state: State, routes: Sequence[Way]) -> list[str]:
+    """Returns the nodes of the first service whose replicas are all on disconnected nodes."""
+    for service in _services(state, routes):
+        nodes = {each.node_id for each in endpoints_of(state, service)}
+        if nodes and all(node and not state.is_ready(node) for node in nodes):
+            return sorted(nodes)
+    return []
+
+
 def _why_idle(state: State, routes: Sequence[Way]) -> str:
-    selection, table = Selection(state), state.table(Service)
-    services = (table.get((each.resource.key[1], each.target.removeprefix("service/"))) for each in routes)
-    for record in (state.workloads.get(key) for each in services if each for key in selection.workloads_of(each)):
+    selection, services = Selection(state), _services(state, routes)
+    for record in (state.workloads.get(key) for each in services for key in selection.workloads_of(each)):
         if record is not None and record.stopped_by:
             return f"workload/{record.metadata.name} {'sleeps' if SLEEP in record.stopped_by else 'is stopped'}"
     return ""

@@ -51,8 +51,11 @@ def of_dns(host: str, routes: Sequence[Way], addresses: Sequence[str], wrong: st
     return Check("DNS", OK, f"{host} points to an ingress node")
 
 
-def of_statuses(host: str, statuses: Sequence[IngressStatus], *, now_ms: int, idle: str = "") -> Iterator[Check]:
-    """`idle`: why the backend has no replica to ask, although nothing is wrong."""
+def of_statuses(
+    host: str, statuses: Sequence[IngressStatus], *, now_ms: int, idle: str = "", away: Sequence[str] = ()
+) -> Iterator[Check]:
+    """`idle`: why the backend has no replica to ask, although nothing is wrong. `away`: the disconnected nodes that
+    have all replicas of a service; the probes notice that only later."""
     problems = [each for status in statuses for each in status.problems if each.host in ("", host)]
     of_certificate = [each for each in problems if each.reason.startswith("Certificate")]
     of_backend = [each for each in problems if each.reason.startswith(_OF_BACKEND) and each.reason != "PortTaken"]
@@ -70,6 +73,9 @@ def of_statuses(host: str, statuses: Sequence[IngressStatus], *, now_ms: int, id
         yield _with_next_attempt(_check("Certificate", of_certificate, "it is valid"), host, statuses, now_ms)
     if proxy.state in (PENDING, FAILED) and not of_backend:
         yield Check("Backend", PENDING, "it is checked once an ingress node serves")
+    elif away and all(each.reason in _PASSING for each in of_backend):
+        message = f"it has replicas only on {listed(away)}, which the coordinator does not reach"
+        yield Check("Backend", WARNING, message, f"cloudlessctl describe node {away[0]}")
     elif idle and not of_backend:
         yield Check("Backend", WARNING, f"it is not checked, because {idle}", "wake or start the app, and check again")
     else:

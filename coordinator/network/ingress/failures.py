@@ -72,7 +72,8 @@ def _explanation(failure: IngressBackendFailure, route: Route, port: int, node: 
         return f"refuses connections {at}", f"check that it listens on that port at 0.0.0.0, and {logs}"
     if cause == checks.UNREACHABLE:
         what = f"accepts no connection {at} from ingress node {node}"
-        return what, f"check the path to the replica's node with `cloudlessctl describe node {node}`, and any firewall"
+        path = f"that `cloudlessctl describe node {node}` shows a path to it"
+        return what, f"check that the replica's node is on, {path}, and any firewall"
     if cause == checks.PROTOCOL and detail:
         remedy = f"set the rule's protocol, or the scheme in the proxy's labels, to {detail}"
         return f"speaks {detail} {at}, but the route uses {route.protocol}", remedy
