@@ -26,7 +26,7 @@ _WORDS: Final[Mapping[str, str]] = {
     "host_consent": "the owner has not agreed",
     "volume": "not the volume's node",
     "volume_mounts": "cannot mount a directory or share",
-    "volume_space": "too little lent disk space",
+    "volume_space": "too little lent disk space (a node without root lends none)",
     "locality": "outside the required regions and zones",
     "runtime": "no suitable runtime",
     "features": "a required feature is missing",
