@@ -149,7 +149,7 @@ def test_from_a_wheel_through_a_reboot_to_a_server(tmp_path, photos):
         assert "Paused" in first.type("cloudless-agent owner pause && cloudless-agent owner status -o json").stdout
         assert "run without root" in first.type("cloudless-agent owner resume; cloudless-agent doctor; :").stdout
         line = first.type("cloudlessctl join").stdout
-        assert "already has an agent" in fleet["pi"].run("env", "SUDO_USER=pi", "sh", stdin=line, check=False).stderr
+        assert "already has an agent" in fleet["pi"].run("sh", stdin=line, check=False).stderr
 
         deploy(first, "notes", volumes=["/data"], deploy={"mode": "global"})  # which gets no persistent volume
         first.type("cloudlessctl exec workload/notes-web -- sh -c 'echo rows >/data/file'")

@@ -4,6 +4,7 @@ The release is signed and installed as any other, but its programs are this chec
 does the same from a wheel, on booted hosts.
 """
 
+import base64
 import json
 import re
 import subprocess
@@ -70,10 +71,17 @@ def hosts():
         yield made
 
 
+def of_another_fabric(line):
+    """Returns the join line's token with the fingerprint of another root."""
+    header, claims, signature = re.search(r"eyJ[\w.-]+", line)[0].split(".")
+    changed = json.loads(base64.urlsafe_b64decode(claims + "==")) | {"ca": "0" * 64}
+    return f"{header}.{base64.urlsafe_b64encode(json.dumps(changed).encode()).decode().rstrip('=')}.{signature}"
+
+
 def test_two_laptops_become_a_pool_that_stops_and_starts_again(hosts, tmp_path):
     first, second = hosts
     release = first.user.directory / "release"
-    release_of_checkout(release, new_key(tmp_path))
+    release_of_checkout(release, key := new_key(tmp_path))
     assert "cloudlessctl start" in first.type("cloudlessctl join", status=3).stderr
 
     started = first.type(f"cloudlessctl start --name first --release {release} -o json")
@@ -107,6 +115,13 @@ def test_two_laptops_become_a_pool_that_stops_and_starts_again(hosts, tmp_path):
     assert "node/first exists" in taken.stderr
     assert "with the line of `cloudlessctl join NAME`" in second.type(taken.stdout, status=1).stderr
     assert any("agent.main" in " ".join(each.cmdline()) for each in agent & second.processes())
+
+    release_of_checkout(newer := second.user.directory / "newer", key)
+    second.user.write(second.user.home / "token", of_another_fabric(line))
+    current = second.user.home / ".local/lib/cloudless-agent/current"
+    installed = current.resolve()
+    refusal = second.type(f"sh {newer}/install --role agent --user --join-token-file token", status=1).stderr
+    assert ("belongs to another fabric" in refusal, current.resolve()) == (True, installed)
 
     daemons = {each for each in first.processes() if "main" in " ".join(each.cmdline())}
     assert "recoveryKey" not in json.loads(first.type("cloudlessctl start -o json").stdout)
