@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import json
+import os
+import signal
 import subprocess
 import sys
 from collections.abc import Iterator
@@ -12,6 +14,7 @@ from typing import Any
 
 import pytest
 
+from cloudless.agent.network import namespaces
 from cloudless.dev.fabric import AgentPlan, LocalFabric
 from cloudless.dev.image import build_image
 from cloudless.errors import CloudlessError
@@ -50,8 +53,7 @@ def token_of(fabric: LocalFabric, workload: str) -> str:
     return str(until(lambda: shell(fabric, workload, 'cat "$CLOUDLESS_TOKEN_FILE"'), what="a token"))
 
 
-def whoami_inside(fabric: LocalFabric, workload: str) -> str:
-    """Runs the host's cloudlessctl with the replica's own variables, files and network."""
+def process_of(workload: str) -> tuple[Path, dict[str, str]]:
     for process in Path("/proc").glob("[0-9]*"):
         try:
             if (process / "cmdline").read_bytes() != b"sleep\x00100242\x00":
@@ -60,9 +62,13 @@ def whoami_inside(fabric: LocalFabric, workload: str) -> str:
         except OSError:
             continue
         if variables.get("CLOUDLESS_WORKLOAD") == workload:
-            break
-    else:
-        raise AssertionError(f"{workload} does not run")
+            return process, variables
+    raise AssertionError(f"{workload} does not run")
+
+
+def whoami_inside(fabric: LocalFabric, workload: str) -> str:
+    """Runs the host's cloudlessctl with the replica's own variables, files and network."""
+    process, variables = process_of(workload)
     for name in ("CLOUDLESS_TOKEN_FILE", "CLOUDLESS_CA_FILE"):
         variables[name] = f"{process}/root{variables[name]}"
     program = Path(sys.executable).with_name("cloudlessctl")
@@ -102,6 +108,16 @@ def test_replicas_call_the_api_with_their_account(fabric: LocalFabric) -> None:
         until(lambda name=name, token=token: token_of(fabric, name) != token, what="a new token")
         identity = "serviceaccount/default/bot\nroles: viewer"
         until(lambda name=name, wanted=identity: whoami_inside(fabric, name).startswith(wanted), what="the API")
+
+    # A reboot ends the container, and leaves an empty file in place of its network namespace.
+    fabric.kill("agent-n1")
+    os.kill(int(process_of("box")[0].name), signal.SIGKILL)
+    (network,) = fabric.directory.glob("agents/n1/netns/box-*")
+    namespaces.remove(network)
+    network.touch()
+    fabric.start_agent(NODE)
+    until(lambda: shell(fabric, "box", "echo up"), what="the container")
+    until(lambda: whoami_inside(fabric, "box").startswith("serviceaccount/default/bot"), what="the API")
 
     apply(fabric, "ServiceAccount", "bot", role="operator")
     assert as_replica(first["box"], "delete", "workload", "proc", "--wait").returncode == 0

@@ -262,6 +262,7 @@ class Planner:
         if not sandbox.spec.service_account:
             return {}
         replica = sandbox.replica_id
+        await self.sandboxes.repair_network(replica)  # the relay listens in it, before the container starts
         directory = await asyncio.to_thread(self.storage.account, replica)
         await self.accounts.prepare(replica, directory, network_namespace=self.sandboxes.network_namespace(replica))
         return {CONTAINER_PATH: directory}
