@@ -19,6 +19,7 @@ from cloudless.agent import main as agent_main  # first, because it configures g
 from cloudless.agent.access import tunnel
 from cloudless.agent.assembly import Agent
 from cloudless.agent.ingress import proxy
+from cloudless.agent.owner import contribution
 from cloudless.agent.paths import INGRESS_DIRECTORY
 from cloudless.agent.rootless import mode
 from cloudless.agent.rootless.namespaces import Namespaces
@@ -58,6 +59,7 @@ def main() -> int:
             if rootless:
                 config = mode.enter(config, mode.launch(config))
             asyncio.run(_stop_replicas(config))
+            contribution.note_all_stopped(config.data_dir)
             _stop_helpers(config)
             if rootless:
                 Namespaces(config.data_dir).stop()

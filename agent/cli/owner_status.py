@@ -54,7 +54,7 @@ def tables(ledger: Ledger, *, now_ms: int, agent_running: bool) -> str:
         _table(("REPLICA", "NAMESPACE", "WORKLOAD", "TYPE", "STATE", "FOR"), replicas) or "No replica runs here.\n"
     ]
     if replicas and not agent_running:
-        parts[0] = f"The agent last saw these replicas, which keep running without it:\n{parts[0]}"
+        parts[0] = f"The agent last saw these replicas, which keep running without it until a reboot:\n{parts[0]}"
     parts.append(_table(("NAMESPACE", "CPU TIME", "JOBS COMPLETED", "BATCH ITEMS"), shares))
     return "".join(f"\n{part}" for part in parts if part)
 

@@ -84,6 +84,12 @@ def read(data_dir: Path) -> Ledger:
     return ledger
 
 
+def note_all_stopped(data_dir: Path) -> None:
+    """Records that no replica runs any more. The agent must not be running."""
+    with contextlib.suppress(OSError, ValueError):  # `owner status` reports such a ledger
+        write_private(data_dir / FILE, msgspec.json.encode(msgspec.structs.replace(read(data_dir), replicas=[])))
+
+
 class Replicas(Protocol):
     """The supervisor, as used by the recorder."""
 

@@ -232,6 +232,7 @@ def test_a_user_runs_both_roles_and_stops_each_without_losing_anything(user: Ord
     for _ in range(2):
         assert "The agent is stopped" in install("--stop")
         until(lambda: not running(user) and not sleepers(), what="the user's processes to exit")
+    assert "No replica runs here" in user.run(f"{PROGRAMS}/agent", "owner", "status").stdout
     assert (user.home / ".profile").read_text() == "umask 27\n"
     assert any(b"farewell" in log.read_bytes() for log in (user.home / STATE / "agent").rglob("*.log") if log.is_file())
 
