@@ -183,6 +183,8 @@ def init(
         if joins_late:
             is_public = roles.is_off_lan(target)
             labels = published_ports.labels_for(app, name, labels, is_public=is_public, keeps_closed=keeps_closed)
+        if ingress and recovery and joins_late:
+            ingress = roles.confirm_ingress(app, name)
         is_gateway = not keeps_closed and (recovery is None or roles.has_lost_gateway(app))
         if recovery and joins_late and is_gateway:
             app.note(f"no S3 gateway is connected, so {name} becomes one")
@@ -399,7 +401,9 @@ def remove(
         steps, losses = planned.forecast()
         for line in (*steps, *(f"warning: {each}" for each in losses)):
             app.note(line)
-        if not dry_run:
+        if dry_run:
+            planned.note_refusal()
+        else:
             planned.check()
             removal.confirm(app, losses, yes=yes)
             planned.run(timeout_ms=timeout_ms)

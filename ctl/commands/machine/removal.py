@@ -138,13 +138,20 @@ class Removal:
         keys = ((each.metadata.namespace, each.status.copy_of) for each in here if each.status.copy_of)
         return {"/".join(key): key not in served for key in keys}
 
+    def note_refusal(self) -> None:
+        """Tells the user of a dry run why the real removal would be refused."""
+        try:
+            self.check()
+        except FailedPrecondition as error:
+            self._app.note(f"warning: without --dry-run, this is refused: {error.message}\nhint: {error.remedy}")
+
     def check(self) -> None:
         """Raises FailedPrecondition for a loss of data that needs its flag."""
         if self.is_last and not self._consent.destroy_fabric:
             raise _kept(
                 f"{self._remote.name} is the only coordinator",
-                "first run `cloudlessctl machine add HOST --role coordinator` on another machine. To give the fabric "
-                "up, remove its other machines, then add --destroy-fabric",
+                "first move the coordinator to another machine, with `cloudlessctl machine move HOST`. To give the "
+                "fabric up, remove its other machines, then add --destroy-fabric",
             )
         if self.node is not None:
             self._refuse_volumes(list(self._staying()))

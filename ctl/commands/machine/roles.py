@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import itertools
 import socket
+import sys
 import time
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
@@ -28,9 +29,11 @@ from cloudless.ctl.resources.bucket.resource import STUB as BUCKETS
 from cloudless.ctl.resources.node.resource import exact_node
 from cloudless.ctl.resources.node.wait import node_ready
 from cloudless.ctl.resources.resource import Query
+from cloudless.ctl.terminal import questions
 from cloudless.discovery.choice import is_on_lan
 from cloudless.errors import AlreadyExists, CloudlessError, DeadlineExceeded, FailedPrecondition, NotFound
 from cloudless.identity.channel import LINEARIZABLE
+from cloudless.resources.ingress.model import INGRESS_LABEL
 
 _TOKEN_TTL_MS: Final = 3_600_000  # a slow device installs Debian packages first
 _READY_MS: Final = 120_000
@@ -122,6 +125,20 @@ def has_lost_gateway(app: App) -> bool:
     views = rpc.ListNodes.pages(app.client, control_pb2.ListNodesRequest())[0]
     is_served = any(view.machine_id and view.node.labels.get(GATEWAY_LABEL) == "true" for view in views)
     return not is_served and bool(BUCKETS.items(app, Query(all_namespaces=True))[0])
+
+
+def confirm_ingress(app: App, node: str) -> bool:
+    """Says that the new node of a recovery will serve the fabric's sites, and returns whether it should. If the fabric
+    has lost no ingress, that only widens their reach, so a user at a terminal is asked."""
+    views = rpc.ListNodes.pages(app.client, control_pb2.ListNodesRequest())[0]
+    connected = [bool(view.machine_id) for view in views if view.node.labels.get(INGRESS_LABEL) == "true"]
+    app.note(
+        f"warning: {node} becomes an ingress, so all sites of the fabric can be reached there\n"
+        f"hint: --no-ingress prevents that; afterwards, run: cloudlessctl label node {node} {INGRESS_LABEL}-"
+    )
+    if not (connected and all(connected) and sys.stdin.isatty()):
+        return True
+    return questions.agrees(app, "The fabric still has its ingress. Type yes to serve the sites here too.")
 
 
 def node_name(target: Installation, wanted: str) -> str:

@@ -7,6 +7,7 @@ from unittest.mock import Mock
 
 import pytest
 
+from cloudless.api.v1.control_pb2 import NodeView
 from cloudless.ctl.app import App
 from cloudless.ctl.commands.local.computer import Computer
 from cloudless.ctl.commands.machine import command, published_ports, removal, roles
@@ -77,7 +78,8 @@ async def test_a_machine_that_does_not_answer_is_removed_as_a_node(bench, monkey
 
 async def test_yes_does_not_destroy_the_fabric(bench):
     bench.survey = replace(bench.survey, coordinator_id="c1")
-    assert "add --destroy-fabric" in (await bench.ctl("machine remove pi --yes")).err
+    for flag in ("--yes", "--dry-run"):
+        assert "add --destroy-fabric" in (await bench.ctl(f"machine remove pi {flag}")).err
     assert bench.uninstalled == []
     assert (await bench.ctl("machine remove pi --yes --destroy-fabric")).code == 0
     assert bench.uninstalled == [("--uninstall", "--purge", "--yes")]
@@ -120,6 +122,18 @@ async def test_a_recovered_fabric_needs_a_gateway_only_if_it_has_buckets(bench):
         assert not await asyncio.to_thread(roles.has_lost_gateway, app)
         await bench.ctl("bucket create photos")
         assert await asyncio.to_thread(roles.has_lost_gateway, app)
+
+
+@pytest.mark.parametrize(("machine_ids", "serves"), [((), True), (("a",), False), (("a", ""), True)])
+@pytest.mark.parametrize("at_terminal", [True, False])
+def test_a_recovery_asks_before_it_adds_a_further_ingress(monkeypatch, machine_ids, serves, at_terminal):
+    monkeypatch.setattr("sys.stdin", Mock(**{"isatty.return_value": at_terminal}))
+    monkeypatch.setattr(roles.questions, "agrees", lambda *_: False)
+    views = [NodeView(machine_id=each, node={"labels": {INGRESS_LABEL: "true"}}) for each in machine_ids]
+    monkeypatch.setattr(roles.rpc, "ListNodes", Mock(**{"pages.return_value": ([NodeView(), *views], 0)}))
+    app = Mock()
+    assert roles.confirm_ingress(app, "vps") is (serves or not at_terminal)
+    assert app.note.call_args.args[0].startswith("warning: vps becomes an ingress")
 
 
 @pytest.mark.parametrize("flags", [(), ("--delete-volumes",)])
