@@ -22,6 +22,7 @@ from cloudless.coordinator.network.acme.choice import chosen
 from cloudless.coordinator.network.acme.handlers import AcmeHandlers
 from cloudless.coordinator.network.core.endpoints import Selection, endpoints_of
 from cloudless.coordinator.network.ingress.api import login_problems
+from cloudless.coordinator.network.ingress.issuance.directory_check import check_directory
 from cloudless.coordinator.network.ingress.status import Statuses
 from cloudless.coordinator.network.ingress.users import Users
 from cloudless.coordinator.network.ingress.wanted import tls_hosts
@@ -56,7 +57,7 @@ _OTHER_NETWORKS: Final = "the port also opens to the services on the project's o
 
 class Exposures(AcmeHandlers):
     def __init__(self, backend: Backend) -> None:
-        super().__init__(backend)
+        super().__init__(backend, check_directory)
         self._users = Users(Envelope.of(backend.keyring))
 
     async def ListExposures(self, request: pb.ListExposuresRequest, context: Any) -> pb.ListExposuresResponse:

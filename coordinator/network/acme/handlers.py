@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import re
+from collections.abc import Callable
 from dataclasses import replace
 from pathlib import Path
 from typing import Any, Final
@@ -12,14 +13,13 @@ from urllib.parse import urlsplit
 from cryptography import x509
 from cryptography.hazmat.primitives.serialization import Encoding
 
+from cloudless.aio.clock import Clock
 from cloudless.api.v1 import exposure_pb2 as pb
 from cloudless.coordinator.network.acme.choice import AcmeChoice, chosen
 from cloudless.coordinator.network.acme.state import SetAcmeAgreement, agreement_of
-from cloudless.coordinator.network.ingress.issuance.failure import AcmeFailure
 from cloudless.coordinator.rpc.backend import Backend
 from cloudless.core.access.certificate import LETS_ENCRYPT, HostCertificate, terms_of
 from cloudless.errors import FailedPrecondition, InvalidArgument
-from cloudless.identity.keys import key_pem, new_private_key
 
 _CA_BYTES_MAX: Final = 64 * 2**10
 _URL: Final = re.compile(r"https://[!-~]{1,2000}")
@@ -27,8 +27,10 @@ _EMAIL: Final = re.compile(r"[^@\s,:?]{1,64}@[A-Za-z0-9.-]{1,253}")
 
 
 class AcmeHandlers:
-    def __init__(self, backend: Backend) -> None:
-        self._backend = backend
+    """`check_directory` blocks, and raises FailedPrecondition for a CA that does not answer."""
+
+    def __init__(self, backend: Backend, check_directory: Callable[[AcmeChoice, Clock], None]) -> None:
+        self._backend, self._check_directory = backend, check_directory
 
     async def GetAcme(self, request: pb.GetAcmeRequest, context: Any) -> pb.GetAcmeResponse:
         settings, state = self._backend.config.acme, self._backend.state
@@ -63,27 +65,14 @@ class AcmeHandlers:
         ca_pem = _certificates(request.ca_pem) if request.HasField("ca_pem") else kept_pem
         if (directory, ca_pem) != (before.directory_url, before.ca_pem) and self._has_issued(before.directory_url):
             own_pem = ca_pem if settings.ca_file == Path() else ""
-            await asyncio.to_thread(self._check, AcmeChoice(replace(settings, directory_url=directory), own_pem))
+            choice = AcmeChoice(replace(settings, directory_url=directory), own_pem)
+            await asyncio.to_thread(self._check_directory, choice, self._backend.clock)
         result = await self._backend.write(SetAcmeAgreement(directory, contact, ca_pem))
         return pb.PutAcmeResponse(changed=result.changed)
 
     def _has_issued(self, directory: str) -> bool:
         stored = (each.stored for each in self._backend.state.table(HostCertificate).values())
         return bool(directory) and any(each is not None and each.source == directory for each in stored)
-
-    def _check(self, choice: AcmeChoice) -> None:
-        """Raises FailedPrecondition unless the CA answers, so that a typing error ends no renewals. Blocks."""
-        from cloudless.coordinator.network.ingress.issuance.acme_client import AcmeClient
-
-        client = AcmeClient(choice.config, key_pem(new_private_key()), self._backend.clock, ca_pem=choice.ca_pem)
-        try:
-            client.check_directory()
-        except AcmeFailure as failure:
-            raise FailedPrecondition(
-                f"the fabric keeps its present CA, because the new choice does not work: {failure.message}",
-                reason="BadAcme",
-                remedy="check --acme-directory and --ca-file; after `domain https --off`, a choice is not checked",
-            ) from None
 
     async def DeleteAcme(self, request: pb.DeleteAcmeRequest, context: Any) -> pb.DeleteAcmeResponse:
         if directory := self._backend.config.acme.directory_url:
