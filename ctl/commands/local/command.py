@@ -310,8 +310,9 @@ def stop(app: App, *, erase_data: options.EraseData = False, format: options.Dat
     but without a coordinator nothing new is scheduled. `cloudlessctl start` continues where this left off. To only take
     the computer back from the fabric's work, run `cloudless-agent owner pause`.
 
-    A coordinator on another machine replaces the replicas. If one has data outside persistent volumes, the command
-    therefore refuses.
+    A coordinator on another machine replaces this node's replicas, which erases their data outside persistent volumes.
+    If that coordinator reports such data, the command refuses without --erase-data. If it cannot be asked, the command
+    only warns.
 
     \b
     cloudlessctl stop
