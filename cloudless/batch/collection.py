@@ -11,8 +11,8 @@ from pathlib import Path
 from typing import Final
 
 from cloudless.archive.tarstream import BadArchive
-from cloudless.batch.inputs import Input
 from cloudless.batch.model import MapResult, MapSummary, Observer
+from cloudless.batch.pages import Planned
 from cloudless.batch.remote import Remote
 from cloudless.batch.results import Results, Staged, unpack
 from cloudless.batch.runs import Outcome
@@ -38,10 +38,10 @@ class Collector:
     def close(self) -> None:
         self._resources.close()
 
-    def succeeded(self, found: Sequence[tuple[Input, Outcome]]) -> list[tuple[Input, Outcome]]:
+    def succeeded(self, found: Sequence[tuple[Planned, Outcome]]) -> list[tuple[Planned, Outcome]]:
         """Returns those whose result the coordinators no longer have."""
-        lost: list[tuple[Input, Outcome]] = []
-        staged: list[tuple[Input, Outcome, Staged]] = []
+        lost: list[tuple[Planned, Outcome]] = []
+        staged: list[tuple[Planned, Outcome, Staged]] = []
         since_s = time.monotonic()
         for item, outcome in found:
             try:
@@ -66,14 +66,14 @@ class Collector:
             self._observer.activity(self._summary, f"receiving {span.size / 1e6:.0f} MB")
         return self._remote.read(span)
 
-    def _commit(self, staged: list[tuple[Input, Outcome, Staged]]) -> None:
+    def _commit(self, staged: list[tuple[Planned, Outcome, Staged]]) -> None:
         if staged and self._results is not None:
-            self._results.commit([(item.name, outcome.key, each) for item, outcome, each in staged])
+            self._results.commit([(item.item.name, outcome.key, each) for item, outcome, each in staged])
             for item, outcome, each in staged:
-                self._count(item, outcome, each, self._results.root / item.name)
+                self._count(item, outcome, each, self._results.root / item.item.name)
         staged.clear()
 
-    def _print(self, item: Input, outcome: Outcome) -> None:
+    def _print(self, item: Planned, outcome: Outcome) -> None:
         if not outcome.output.artifact:
             self._count(item, outcome, None, None)
             return
@@ -81,7 +81,7 @@ class Collector:
             stdout, stderr = (staged.directory / name for name in (batches.STDOUT, batches.STDERR))
             if not staged.has_files and stdout.stat().st_size <= PRINTED_BYTES_MAX:
                 for line in _last_lines(stderr):
-                    self._observer.note(f"{item.text}: {line}")
+                    self._observer.note(f"{item.item.text}: {line}")
                 self._count(item, outcome, None, None, stdout.read_bytes())
                 return
             output = stdout.read_bytes() if stdout.is_file() and stdout.stat().st_size <= PRINTED_BYTES_MAX else b""
@@ -92,8 +92,8 @@ class Collector:
                 f"note: files and large outputs go to {self._results.root.name}/; --results chooses the place"
             )
         kept = self._results.stage(self._archive(outcome))
-        self._results.commit([(item.name, outcome.key, kept)])
-        self._count(item, outcome, kept, self._results.root / item.name, output)
+        self._results.commit([(item.item.name, outcome.key, kept)])
+        self._count(item, outcome, kept, self._results.root / item.item.name, output)
 
     @contextlib.contextmanager
     def _unpacked(self, outcome: Outcome) -> Iterator[Staged]:
@@ -104,16 +104,18 @@ class Collector:
             shutil.rmtree(directory, ignore_errors=True)
 
     def _count(
-        self, item: Input, outcome: Outcome, staged: Staged | None, directory: Path | None, stdout: bytes = b""
+        self, item: Planned, outcome: Outcome, staged: Staged | None, directory: Path | None, stdout: bytes = b""
     ) -> None:
         summary, node = self._summary, outcome.output.node
         summary.succeeded += 1
         summary.by_node[node] = summary.by_node.get(node, 0) + 1
         for warning in staged.warnings if staged is not None else ():
-            self._observer.note(f"warning: {item.text}: {warning}")
-        self._observer.result(MapResult(item.text, node, outcome.output.ms / 1000, directory, stdout))
+            self._observer.note(f"warning: {item.item.text}: {warning}")
+        self._observer.result(
+            MapResult(item.item.text, node, outcome.output.ms / 1000, directory, stdout, number=item.item.number)
+        )
 
-    def failed(self, item: Input, outcome: Outcome) -> None:
+    def failed(self, item: Planned, outcome: Outcome) -> None:
         lines: tuple[str, ...] = ()
         with contextlib.suppress(NotFound, BadArchive, OSError):
             if outcome.output.artifact and outcome.code != "InvalidFiles":
@@ -123,7 +125,13 @@ class Collector:
                     )
         node, seconds = outcome.output.node, outcome.output.ms / 1000
         result = MapResult(
-            item.text, node, seconds, error=outcome.message or outcome.code, code=outcome.code, last_lines=lines
+            item.item.text,
+            node,
+            seconds,
+            error=outcome.message or outcome.code,
+            code=outcome.code,
+            last_lines=lines,
+            number=item.item.number,
         )
         self._summary.failed.append(result)
         self._observer.result(result)

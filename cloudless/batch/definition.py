@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import hashlib
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from typing import Final
 
 from cloudless.api.v1 import workflow_pb2
@@ -22,9 +22,8 @@ PRIORITY: Final = 10  # below the default, so that a service which needs the cap
 _CPU_REQUEST_MILLIS: Final = 10  # the lowest weight: on a busy node, items get only what services leave
 
 
-def command_of(
-    words: Sequence[str], options: MapOptions, *, files: str = "", packages: Mapping[str, str] | None = None
-) -> s.BatchCommand:
+def command_of(words: Sequence[str], options: MapOptions) -> s.BatchCommand:
+    """The command without its artifacts and its directory."""
     return s.BatchCommand(
         command=tuple(words),
         env=dict(options.env),
@@ -33,8 +32,9 @@ def command_of(
         slots=options.jobs,
         timeout_ms=options.timeout_ms,
         at_most_once=options.at_most_once,
-        files=files,
-        packages=dict(packages or {}),
+        form=options.form,
+        columns=tuple(options.columns),
+        scratch_bytes=options.scratch_bytes,
     )
 
 

@@ -6,14 +6,14 @@ import re
 from collections.abc import Sequence
 from typing import Final
 
-from cloudless.batch.model import MapResult
+from cloudless.batch import packages
+from cloudless.batch.model import MapOptions, MapResult
 from cloudless.batch.payload import Payload
-from cloudless.workflow import batches
 
 _READ_ONLY: Final = re.compile(r"permission denied|read-only file system", re.IGNORECASE)
 
 
-def after(failed: Sequence[MapResult], sent: Payload, *, has_image: bool) -> str:
+def after(failed: Sequence[MapResult], sent: Payload, options: MapOptions) -> str:
     if not failed:
         return ""
     codes, lines = {each.code for each in failed}, {line for each in failed[:100] for line in each.last_lines}
@@ -22,11 +22,8 @@ def after(failed: Sequence[MapResult], sent: Payload, *, has_image: bool) -> str
         return f"{name} went along with the command, and is read-only there; if items write it, move your own copy away"
     if name := next((name for name in sent.left_out if any(name.rstrip("/") in line for line in lines)), ""):
         return f"{name} did not go along with the command; --include {name} sends it"
-    if batches.COMMAND_NOT_FOUND in codes and not has_image:
-        return "without --image, items have Python and basic shell tools; name an image with the program"
-    if any("No module named" in line for line in lines):
-        where = "give the image's version with --python" if has_image else "send your own modules with --include"
-        return f"list the packages in a requirements.txt, and {where}"
+    if hint := packages.hint(failed, options):
+        return hint
     if codes & {"Interrupted", "Lost"}:
         return (
             "items that were stopped, as by a drain or for a service that needed the room, may have run in part; "

@@ -9,7 +9,7 @@ import re
 import stat
 from collections.abc import Iterable
 from pathlib import Path
-from typing import Final, NamedTuple
+from typing import Final, NamedTuple, TypeAlias
 
 from cloudless.errors import InvalidArgument
 from cloudless.workflow import batches
@@ -28,12 +28,27 @@ class BucketObject(NamedTuple):
     version: str  # changes with its content
 
 
+class Block(NamedTuple):
+    """A part of a local file, which an item reads on its standard input after `header`."""
+
+    path: Path
+    offset: int
+    size: int
+    header: bytes = b""
+
+
 class Input(NamedTuple):
-    text: str  # what {} stands for
+    text: str  # what {} stands for; with `rows` or `block`, what the user is shown
     name: str  # of its directory among the results; unique, whatever the case of its letters
     number: int
     path: Path | None = None
     stored: BucketObject | None = None
+    rows: tuple[tuple[str, ...], ...] = ()  # as in `invocation.Rows`; a value that names a local file brings it along
+    block: Block | None = None
+
+
+Given: TypeAlias = str | Path | BucketObject
+"""What a caller passes for one item."""
 
 
 def _refused(message: str, remedy: str = "") -> InvalidArgument:
@@ -83,7 +98,7 @@ def _check_file(path: Path) -> None:
         raise _refused(f"{path} is not a regular file", f"name the files in it, as in {path}/*" * stat.S_ISDIR(mode))
 
 
-def inputs_of(given: Iterable[str | Path | BucketObject]) -> list[Input]:
+def inputs_of(given: Iterable[Given]) -> list[Input]:
     """A `Path` is a file, and a `str` plain text. A file that is named twice counts once. Raises InvalidArgument."""
     found: list[Input] = []
     taken: dict[str, int] = {}

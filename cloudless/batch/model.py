@@ -31,6 +31,14 @@ class MapOptions:
     allow_unsandboxed: bool = False
     existing: Existing = "refuse"
     detach: bool = False
+    merge: bool = False  # the files that items write land where the command wrote them
+    programs: Sequence[str] = ()  # packages of conda-forge
+    gpus: int = 0
+    shm_size_bytes: int = 0
+    scratch_bytes: int = 0  # that one item may write; 0: what its node can spare
+    halt: str = ""  # as in GNU parallel, such as now,fail=3
+    form: str = ""  # as in `BatchCommand`, like `columns`
+    columns: Sequence[str] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -45,6 +53,16 @@ class MapResult:
     error: str = ""
     code: str = ""
     last_lines: tuple[str, ...] = ()
+    number: int = 0  # the position of its input, from 1
+
+
+@dataclass(frozen=True, slots=True)
+class RunningItem:
+    """An item that a node works on, and for how long it has had it."""
+
+    input: str
+    node: str
+    seconds: float
 
 
 @dataclass(slots=True)
@@ -59,6 +77,8 @@ class MapSummary:
     by_node: dict[str, int] = field(default_factory=dict)
     is_submitted: bool = False  # the fabric has some of its items
     hint: str = ""  # the next step, if items have failed
+    slowest: list[RunningItem] = field(default_factory=list)  # the items that have run for longest, the oldest first
+    halted: str = ""  # why --halt has ended the batch before all items had run
 
     @property
     def pending(self) -> int:
@@ -73,6 +93,9 @@ class Observer:
 
     def activity(self, summary: MapSummary | None, text: str) -> None:
         """What the client does or waits for now; empty while items run."""
+
+    def planned(self, numbers: Sequence[int]) -> None:
+        """These items will end, in any order. The others have a result already."""
 
     def result(self, result: MapResult) -> None:
         """An item has ended."""

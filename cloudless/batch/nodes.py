@@ -7,6 +7,7 @@ from collections.abc import Callable, Sequence
 from typing import Final
 
 from cloudless.api.v1 import batch_pb2
+from cloudless.batch.model import MapSummary
 from cloudless.batch.remote import Remote
 from cloudless.errors import FailedPrecondition
 from cloudless.workflow import batches
@@ -26,8 +27,8 @@ def idleness(node: str, why: str) -> str:
 
 
 class NodeWatch:
-    def __init__(self, remote: Remote, note: Callable[[str], None]) -> None:
-        self._remote, self._note = remote, note
+    def __init__(self, remote: Remote, summary: MapSummary, note: Callable[[str], None]) -> None:
+        self._remote, self._summary, self._note = remote, summary, note
         self._noted: set[tuple[str, str]] = set()
         self._due_s, self._failing_since_s = time.monotonic() + PERIOD_S / 2, 0.0
         self.waits_for = "starting the containers"  # empty while a node has items

@@ -6,11 +6,11 @@ import contextlib
 import re
 import tempfile
 import tomllib
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from cloudless.batch.model import MapOptions
+from cloudless.batch.model import MapOptions, MapResult
 from cloudless.errors import InvalidArgument
 from cloudless.host import wheels
 from cloudless.workflow import batches
@@ -85,3 +85,15 @@ def installed(requirements: Requirements, target: Target) -> Iterator[dict[str, 
             (path := Path(directory, f"{path.name}.txt")).write_bytes(requirements.text)
         wheels.install(path, packages, version=target.version, machine=target.machine, library=target.library)
         yield {each.relative_to(packages).as_posix(): each for each in packages.rglob("*") if each.is_file()}
+
+
+def hint(failed: Sequence[MapResult], options: MapOptions) -> str:
+    """The next step if items have failed for lack of a program or a package, and otherwise nothing."""
+    codes, lines = {each.code for each in failed}, {line for each in failed[:100] for line in each.last_lines}
+    has_image = bool(options.image)
+    if batches.COMMAND_NOT_FOUND in codes and not has_image:
+        return "without --image, items have Python and basic shell tools; name an image with the program"
+    if any("No module named" in line for line in lines):
+        where = "give the image's version with --python" if has_image else "send your own modules with --include"
+        return f"list the packages in a requirements.txt, and {where}"
+    return ""

@@ -734,6 +734,12 @@ class BatchCommand:
     at_most_once: bool = False
     files: str = ""
     packages: Mapping[str, str] = dataclasses.field(default_factory=dict)
+    programs: Annotated[Mapping[str, str], Since(19)] = dataclasses.field(default_factory=dict)
+    directory: Annotated[str, Since(19)] = ""
+    home: Annotated[str, Since(19)] = ""
+    form: Annotated[str, Since(19)] = ""
+    columns: Annotated[tuple[str, ...], Since(19)] = ()
+    scratch_bytes: Annotated[int, Since(19)] = quantity("bytes", key="scratch")
 
 
 @quick_frozen

@@ -511,6 +511,12 @@ DOCS: Final[Mapping[Any, Mapping[str, str]]] = {
         "at_most_once": "Whether an item that has started is never started again.",
         "files": "Artifact with the files that every item sees.",
         "packages": "Artifacts with Python packages, by platform.",
+        "programs": "Artifacts with programs from conda-forge, by platform.",
+        "directory": "Absolute path of the user's working directory, of which each item has a private view.",
+        "home": "Absolute path of the user's home directory.",
+        "form": "How the values of an item enter the command; by default it has one value.",
+        "columns": "Names of an item's values, for placeholders.",
+        "scratch_bytes": "Disk space that one item may fill; by default, what its node can spare.",
     },
     spec.BatchWorker: {
         "workflow": "Name of the workflow.",

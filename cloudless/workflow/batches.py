@@ -10,8 +10,8 @@ import msgspec
 
 from cloudless.core.spec import BatchCommand
 from cloudless.errors import InvalidArgument
-from cloudless.workflow import placeholders
 from cloudless.workflow.artifacts import Span
+from cloudless.workflow.invocation import Invoker
 
 # A result is a tar archive with these entries, as far as they are not empty. FILES has those that the item wrote.
 STDOUT: Final = "stdout"
@@ -35,6 +35,9 @@ class Item(msgspec.Struct, frozen=True, omit_defaults=True):
     key: str = msgspec.field(name="k", default="")  # by which a client knows it again
     file: str = msgspec.field(name="f", default="")  # the span with the content of the file at the path `text`
     object: str = msgspec.field(name="o", default="")  # or the key of that content in the job's bucket
+    rows: tuple[tuple[str, ...], ...] = msgspec.field(name="r", default=())  # its values, if the command has a `form`
+    stdin: str = msgspec.field(name="i", default="")  # the span with its standard input
+    tree: str = msgspec.field(name="t", default="")  # the span with a tar archive of its own files
 
 
 class Output(msgspec.Struct, frozen=True, omit_defaults=True):
@@ -57,7 +60,7 @@ def item_of(text: str) -> Item:
 def violations(each: BatchCommand) -> Iterator[tuple[str, str, str]]:
     """The field, the message and the remedy."""
     try:
-        placeholders.template_of(each.command)
+        Invoker(each)
     except InvalidArgument as error:
         yield "command", error.message, error.remedy
     if any("\0" in text for text in (*each.command, *each.env.values())):
@@ -66,10 +69,12 @@ def violations(each: BatchCommand) -> Iterator[tuple[str, str, str]]:
         yield "env", f"{name[:70]!r} is not the name of a variable", "use letters, digits and _"
     if not 0 <= each.slots <= SLOTS_MAX:
         yield "slots", f"must be from 1 to {SLOTS_MAX}", ""
-    for key, value in (("cpu", each.cpu_millis), ("memory", each.memory_bytes), ("timeout", each.timeout_ms)):
+    amounts = {"cpu": each.cpu_millis, "memory": each.memory_bytes, "timeout": each.timeout_ms}
+    for key, value in (amounts | {"scratch": each.scratch_bytes}).items():
         if value < 0:
             yield key, "must not be negative", ""
-    for key, text in (("files", each.files), *(("packages", one) for one in each.packages.values())):
+    spans = [("files", each.files), *(("packages", one) for one in each.packages.values())]
+    for key, text in (*spans, *(("programs", one) for one in each.programs.values())):
         try:
             if text:
                 Span.parse(text)

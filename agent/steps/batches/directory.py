@@ -20,16 +20,17 @@ from typing import BinaryIO, Final
 import msgspec
 
 from cloudless.agent.runtime import batch_shell
+from cloudless.agent.steps.batches.environment import Environment
 from cloudless.agent.steps.batches.feeder import Task
 from cloudless.agent.steps.shared_files import entered, limited, regular, remove
 from cloudless.archive import tarstream
 from cloudless.archive.packing import Packer
 from cloudless.core.spec import BatchCommand
 from cloudless.errors import InvalidArgument
-from cloudless.workflow import batches, placeholders
+from cloudless.workflow import batches
+from cloudless.workflow.invocation import SLOT, Invoker
 
 SHARED: Final = "shared"
-PACKAGES: Final = "packages"
 CHECKPOINT: Final = "checkpoint"
 WORK: Final = "work"
 FAILURE_TAIL_BYTES: Final = 64 * 2**10
@@ -64,13 +65,14 @@ def _create(parent: int, name: str, mode: int) -> BinaryIO:
 
 
 class Directory:
-    """`own_python`: the replica is a process, and gets the agent's interpreter as `python`. `mask` removes secrets
-    from the output of a failure, which is shown as a log."""
+    """`mask` removes secrets from the output of a failure, which is shown as a log."""
 
-    def __init__(self, path: Path, each: BatchCommand, *, own_python: bool, mask: Callable[[str], str] = str) -> None:
+    def __init__(
+        self, path: Path, each: BatchCommand, environment: Environment, *, mask: Callable[[str], str] = str
+    ) -> None:
         self.path, self.root = path, os.open(path, os.O_RDONLY | os.O_DIRECTORY)
-        self._each, self._own_python, self._mask = each, own_python, mask
-        self._template = placeholders.template_of(each.command)
+        self._each, self._environment, self._mask = each, environment, mask
+        self._invoker = Invoker(each)
 
     def close(self) -> None:
         os.close(self.root)
@@ -80,14 +82,6 @@ class Directory:
 
     def has(self, name: str) -> bool:
         return os.access(name, os.F_OK, dir_fd=self.root, follow_symlinks=False)
-
-    def link_python(self) -> None:
-        if not self._own_python:
-            return
-        with entered(self.root, "bin", make=True) as directory:
-            for name in ("python", "python3"):
-                with contextlib.suppress(FileExistsError):
-                    os.symlink(batch_shell.interpreter(), name, dir_fd=directory)
 
     def recover(self) -> list[tuple[Task, bool, bool]]:
         """Each item that was staged whole, whether it has started, and whether it has ended. Removes the others."""
@@ -145,16 +139,14 @@ class Directory:
 
     def _script(self, task: Task) -> str:
         each, root = self._each, f'"${batch_shell.DIRECTORY_VARIABLE}"'
-        values = placeholders.values_of(task.item.text, number=task.item.number, slot=0) | {"{%}": "\0"}
-        names = {placeholders.VARIABLES[key]: values[key] for key in self._template.variables - {"{%}"}}
+        arguments, names = self._invoker.invocation(task.item.text, task.item.rows, task.item.number)
         threads = {"OMP_NUM_THREADS": str(max(1, each.cpu_millis // 1000))}  # or each item would use every core
         variables = {**threads, **each.env, **names, "CLOUDLESS_ATTEMPT": str(task.attempt)}
         exports = [f"{name}={shlex.quote(value)}" for name, value in variables.items()]
         exports.append(f"CLOUDLESS_CHECKPOINT={root}/{name_of(task)}/{CHECKPOINT}")
         lines = [f"cd {name_of(task)}/{WORK} || exit", f"export {' '.join(exports)}"]
-        lines += [f'export PATH={root}/bin:"$PATH"'] * self._own_python
-        lines += [f'export PYTHONPATH={root}/{PACKAGES}"${{PYTHONPATH:+:$PYTHONPATH}}"'] * bool(each.packages)
-        words = (shlex.quote(word).replace("\0", "'\"$CLOUDLESS_SLOT\"'") for word in self._template.filled(values))
+        lines += self._environment.shell_lines()
+        words = (shlex.quote(word).replace(SLOT, "'\"$CLOUDLESS_SLOT\"'") for word in arguments)
         return "\n".join([*lines, f"exec {' '.join(words)}\n"])
 
     def status(self, task: Task) -> int | None:

@@ -16,6 +16,7 @@ from cloudless.agent.runtime import batch_shell
 from cloudless.agent.runtime_api import Runtime, Sandbox
 from cloudless.agent.steps.artifacts import Artifacts
 from cloudless.agent.steps.batches.directory import Directory
+from cloudless.agent.steps.batches.environment import Environment
 from cloudless.agent.steps.batches.feeder import Feeder
 from cloudless.agent.steps.batches.runner import ShellRunner
 from cloudless.core.model import Assignment, ReplicaStatus
@@ -71,14 +72,15 @@ class Feeders:
         assert spec.batch is not None
         each, platform = spec.batch.each, batch_shell.python_platform()
         sandbox = Sandbox(replica_id, assignment.namespace, assignment.workload, assignment.generation, spec)
-        path = (await self.runtime.step_directory(sandbox)).path
+        shared = await self.runtime.step_directory(sandbox)
+        if not is_process and spec.containers[0].image != batch_names.IMAGE:
+            platform = batches.image_platform(platform)
+        environment = Environment(each, platform=platform, own_python=is_process, seen_at=shared.seen_at)
         runner = ShellRunner(
-            Directory(path, each, own_python=is_process, mask=lambda text: _masked(assignment, text)),
+            Directory(shared.path, each, environment, mask=lambda text: _masked(assignment, text)),
             each,
             Artifacts(replica_id, partial(self.call, "Artifact", "UseReplicaArtifact")),
-            platform=platform
-            if is_process or spec.containers[0].image == batch_names.IMAGE
-            else batches.image_platform(platform),
+            environment=environment,
             read_object=partial(self.read_object, assignment),
         )
 

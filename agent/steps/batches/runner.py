@@ -11,7 +11,8 @@ from typing import Final, TypeAlias
 
 from cloudless.agent.runtime import batch_shell
 from cloudless.agent.steps.artifacts import Artifacts, blocking
-from cloudless.agent.steps.batches.directory import CHECKPOINT, PACKAGES, SHARED, Directory, name_of
+from cloudless.agent.steps.batches.directory import CHECKPOINT, SHARED, Directory, name_of
+from cloudless.agent.steps.batches.environment import Environment
 from cloudless.agent.steps.batches.feeder import Collected, Task
 from cloudless.agent.steps.checkpoint import Checkpoint
 from cloudless.core.spec import BatchCommand
@@ -26,13 +27,19 @@ ReadObject: TypeAlias = Callable[[str, Path, Sequence[str]], Awaitable[None]]
 
 
 class ShellRunner:
-    """Implements `feeder.Runner`. `platform` selects the packages. Call `close` when done."""
+    """Implements `feeder.Runner`. Call `close` when done."""
 
     def __init__(
-        self, directory: Directory, each: BatchCommand, store: Artifacts, *, platform: str, read_object: ReadObject
+        self,
+        directory: Directory,
+        each: BatchCommand,
+        store: Artifacts,
+        *,
+        environment: Environment,
+        read_object: ReadObject,
     ) -> None:
         self._directory, self._each, self._store = directory, each, store
-        self._platform, self._read_object = platform, read_object
+        self._environment, self._read_object = environment, read_object
         self._started: dict[bytes, Task] = {}
         self._checkpoints: dict[str, Checkpoint] = {}  # by item
         self._shared: dict[str, tuple[int, int]] = {}
@@ -73,13 +80,9 @@ class ShellRunner:
 
     async def _install(self) -> None:
         each, directory = self._each, self._directory
-        if each.packages and self._platform not in each.packages:
-            what = f"the batch has no Python packages for {self._platform}"
-            raise InvalidArgument(what, remedy="a batch that starts while this node is joined gets them")
-        for name, text in ((SHARED, each.files), (PACKAGES, each.packages.get(self._platform, ""))):
-            if text and not directory.has(name):
-                await self._store.unpack(Span.parse(text), directory.root, name, compressed=True, writable=False)
-        await blocking(directory.link_python)
+        if each.files and not directory.has(SHARED):
+            await self._store.unpack(Span.parse(each.files), directory.root, SHARED, compressed=True, writable=False)
+        await self._environment.install(directory.root, self._store)
         self._shared = await blocking(directory.shared_files)
 
     async def stage(self, tasks: Sequence[Task]) -> None:

@@ -1051,7 +1051,7 @@ class WorkloadSpec(_message.Message):
     def __init__(self, type: _Optional[_Union[WorkloadType, str]] = ..., replicas: _Optional[int] = ..., priority: _Optional[int] = ..., containers: _Optional[_Iterable[_Union[Container, _Mapping]]] = ..., placement: _Optional[_Union[Placement, _Mapping]] = ..., restart_policy: _Optional[_Union[RestartPolicy, _Mapping]] = ..., rollout: _Optional[_Union[Rollout, _Mapping]] = ..., disruption: _Optional[_Union[Disruption, _Mapping]] = ..., termination: _Optional[_Union[Termination, _Mapping]] = ..., security_context: _Optional[_Union[SecurityContext, _Mapping]] = ..., schedule: _Optional[_Union[Schedule, _Mapping]] = ..., completion: _Optional[_Union[Completion, _Mapping]] = ..., volumes: _Optional[_Iterable[_Union[Volume, _Mapping]]] = ..., image_pull_secrets: _Optional[_Iterable[_Union[SecretReference, _Mapping]]] = ..., egress: _Optional[_Union[Egress, _Mapping]] = ..., shm_size_bytes: _Optional[int] = ..., init_containers: _Optional[_Iterable[_Union[Container, _Mapping]]] = ..., ordinals: _Optional[_Union[Ordinals, _Mapping]] = ..., depends_on: _Optional[_Iterable[_Union[Dependency, _Mapping]]] = ..., replica_labels: _Optional[_Mapping[str, str]] = ..., replica_annotations: _Optional[_Mapping[str, str]] = ..., hostname: _Optional[str] = ..., subdomain: _Optional[str] = ..., domainname: _Optional[str] = ..., host_aliases: _Optional[_Iterable[_Union[HostAlias, _Mapping]]] = ..., dns: _Optional[_Union[DnsConfig, _Mapping]] = ..., service_account: _Optional[str] = ..., bucket: _Optional[_Union[BucketUse, _Mapping]] = ..., step: _Optional[_Union[StepAttempt, _Mapping]] = ..., share_process_namespace: bool = ..., batch: _Optional[_Union[BatchWorker, _Mapping]] = ...) -> None: ...
 
 class BatchCommand(_message.Message):
-    __slots__ = ("command", "env", "cpu_millis", "memory_bytes", "slots", "timeout_ms", "at_most_once", "files", "packages")
+    __slots__ = ("command", "env", "cpu_millis", "memory_bytes", "slots", "timeout_ms", "at_most_once", "files", "packages", "programs", "directory", "home", "form", "columns", "scratch_bytes")
     class EnvEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -1060,6 +1060,13 @@ class BatchCommand(_message.Message):
         value: str
         def __init__(self, key: _Optional[str] = ..., value: _Optional[str] = ...) -> None: ...
     class PackagesEntry(_message.Message):
+        __slots__ = ("key", "value")
+        KEY_FIELD_NUMBER: _ClassVar[int]
+        VALUE_FIELD_NUMBER: _ClassVar[int]
+        key: str
+        value: str
+        def __init__(self, key: _Optional[str] = ..., value: _Optional[str] = ...) -> None: ...
+    class ProgramsEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
         VALUE_FIELD_NUMBER: _ClassVar[int]
@@ -1075,6 +1082,12 @@ class BatchCommand(_message.Message):
     AT_MOST_ONCE_FIELD_NUMBER: _ClassVar[int]
     FILES_FIELD_NUMBER: _ClassVar[int]
     PACKAGES_FIELD_NUMBER: _ClassVar[int]
+    PROGRAMS_FIELD_NUMBER: _ClassVar[int]
+    DIRECTORY_FIELD_NUMBER: _ClassVar[int]
+    HOME_FIELD_NUMBER: _ClassVar[int]
+    FORM_FIELD_NUMBER: _ClassVar[int]
+    COLUMNS_FIELD_NUMBER: _ClassVar[int]
+    SCRATCH_BYTES_FIELD_NUMBER: _ClassVar[int]
     command: _containers.RepeatedScalarFieldContainer[str]
     env: _containers.ScalarMap[str, str]
     cpu_millis: int
@@ -1084,7 +1097,13 @@ class BatchCommand(_message.Message):
     at_most_once: bool
     files: str
     packages: _containers.ScalarMap[str, str]
-    def __init__(self, command: _Optional[_Iterable[str]] = ..., env: _Optional[_Mapping[str, str]] = ..., cpu_millis: _Optional[int] = ..., memory_bytes: _Optional[int] = ..., slots: _Optional[int] = ..., timeout_ms: _Optional[int] = ..., at_most_once: bool = ..., files: _Optional[str] = ..., packages: _Optional[_Mapping[str, str]] = ...) -> None: ...
+    programs: _containers.ScalarMap[str, str]
+    directory: str
+    home: str
+    form: str
+    columns: _containers.RepeatedScalarFieldContainer[str]
+    scratch_bytes: int
+    def __init__(self, command: _Optional[_Iterable[str]] = ..., env: _Optional[_Mapping[str, str]] = ..., cpu_millis: _Optional[int] = ..., memory_bytes: _Optional[int] = ..., slots: _Optional[int] = ..., timeout_ms: _Optional[int] = ..., at_most_once: bool = ..., files: _Optional[str] = ..., packages: _Optional[_Mapping[str, str]] = ..., programs: _Optional[_Mapping[str, str]] = ..., directory: _Optional[str] = ..., home: _Optional[str] = ..., form: _Optional[str] = ..., columns: _Optional[_Iterable[str]] = ..., scratch_bytes: _Optional[int] = ...) -> None: ...
 
 class BatchWorker(_message.Message):
     __slots__ = ("workflow", "version", "step", "each")

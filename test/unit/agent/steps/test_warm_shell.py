@@ -17,6 +17,7 @@ from cloudless.agent.runtime import batch_shell
 from cloudless.agent.steps import shared_files
 from cloudless.agent.steps.artifacts import Artifacts
 from cloudless.agent.steps.batches.directory import Directory
+from cloudless.agent.steps.batches.environment import Environment
 from cloudless.agent.steps.batches.feeder import Feeder
 from cloudless.agent.steps.batches.runner import ShellRunner
 from cloudless.api.v1 import artifact_pb2
@@ -70,8 +71,9 @@ class Node:
     @contextlib.asynccontextmanager
     async def agent(self, script, **fields):
         each = BatchCommand((script,), **fields)
-        directory = Directory(self.path, each, own_python=True)
-        runner = ShellRunner(directory, each, Artifacts("r", self.use), platform="", read_object=None)
+        environment = Environment(each, platform="", own_python=True, seen_at=str(self.path))
+        directory = Directory(self.path, each, environment)
+        runner = ShellRunner(directory, each, Artifacts("r", self.use), environment=environment, read_object=None)
         feeder = Feeder("r", each, runner, exchange=self.exchange, slots=lambda: 1, is_active=lambda: True)
         task = asyncio.create_task(feeder.run())
         try:

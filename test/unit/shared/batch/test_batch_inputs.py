@@ -114,7 +114,7 @@ def test_a_shell_script_with_windows_line_ends_is_refused(files, command):
 def test_the_hint_names_the_cause_of_a_failure(files, command, line, hint):
     files({"out.txt": "", ".env": "", "tpl/a": ""})
     failed = [MapResult("a", error="it exited with status 1", code="ExitStatus", last_lines=(line,))]
-    assert hint in hints.after(failed, payload_of(command, []), has_image=False)
+    assert hint in hints.after(failed, payload_of(command, []), MapOptions())
 
 
 def test_inline_metadata_comes_before_a_requirements_file_and_an_image_has_its_own_packages(files):

@@ -1,0 +1,182 @@
+"""Submits the missing items of a batch, and hands their outcomes to the collector as they come."""
+
+from __future__ import annotations
+
+import itertools
+import time
+from collections import Counter, deque
+from collections.abc import Sequence, Set
+from typing import Final
+
+from cloudless.batch import definition, pages, runs, submission
+from cloudless.batch.collection import Collector
+from cloudless.batch.model import MapOptions, MapSummary, Observer
+from cloudless.batch.nodes import NodeWatch
+from cloudless.batch.remote import Remote
+from cloudless.errors import FailedPrecondition, ResourceExhausted
+from cloudless.wording import counted
+from cloudless.workflow import artifacts, batches
+
+POLL_S: Final = 0.1
+POLL_S_PER_RUN: Final = 0.02
+PAGES_MAX: Final = 1000  # live runs of one batch
+RESUBMISSIONS_MAX: Final = 2  # of an item whose input or result the coordinators have lost
+_LIMITS: Final = "the container of a batch has limits only with --jobs, together with --cpu and --memory"
+_LOSSES: Final = (artifacts.MISSING, batches.INPUT_MISSING)
+
+
+class Driver:
+    """`planned` has the items that have to run, and `known` the keys of all items."""
+
+    def __init__(
+        self,
+        remote: Remote,
+        submitter: submission.Submitter,
+        collector: Collector,
+        summary: MapSummary,
+        observer: Observer,
+        options: MapOptions,
+        *,
+        planned: Sequence[pages.Planned],
+        known: Set[str],
+    ) -> None:
+        self._remote, self._submitter, self._collector = remote, submitter, collector
+        self._summary, self._observer, self._options = summary, observer, options
+        self._open = {each.key: each for each in planned}  # the items without an outcome
+        self._known = set(known)
+        self._todo: deque[str] = deque()
+        self._pages: list[runs.Page] = []
+        self._resubmitted: Counter[str] = Counter()
+        self._waits_for_room, self._keeps_others, self._polled_s = False, False, time.monotonic()
+
+    def attach(self) -> None:
+        """Takes over the runs of an earlier call. What has failed in those is missing, and runs again."""
+        self._pages = list(runs.existing(self._remote))
+        self._apply_settings()
+        failed: dict[str, runs.Outcome] = {}
+        for page in self._pages:
+            found = runs.outcomes(self._remote, page)
+            self._take([each for each in found if not each.code])
+            failed |= {each.key: each for each in found if each.code and each.code != batches.INPUT_MISSING}
+        pending = {page.keys[at] for page in self._pages if page.is_live for at in page.open}
+        if self._options.at_most_once:  # the user has not seen these failures yet
+            self._take([each for key, each in failed.items() if key not in pending])
+        self._todo = deque(key for key in self._open if key not in pending)
+        self._summary.is_submitted = bool(pending)
+        if pending & self._open.keys():
+            self._observer.note(
+                f"{self._summary.batch} still runs, with {counted(len(pending & self._open.keys()), 'item')} left"
+            )
+        for page in [each for each in self._pages if not each.is_live]:
+            self._retire(page)
+
+    def _apply_settings(self) -> None:
+        """A live run keeps its settings. If none of its items runs, as after a mistyped selector, it is replaced."""
+        remote, wanted = self._remote, definition.settings_of(self._options)
+        if not self._pages or (stored := remote.settings()) in (None, wanted) or not runs.live(remote):
+            return
+        is_own = all(self._known.issuperset(each.keys) for each in self._pages)
+        is_working = any(each.items or not each.reason for each in remote.nodes())
+        if is_own and not is_working and not (stored or "").startswith(definition.ONCE):
+            runs.cancel(remote)
+        else:
+            remedy = f"to apply the new ones, run `cloudlessctl map --cancel {remote.workflow}` first"
+            self._observer.note(f"warning: the items that were sent before keep their earlier options; {remedy}")
+
+    def abandon(self) -> None:
+        runs.cancel(self._remote)
+        self._clean_up()
+
+    def finish(self) -> None:
+        nodes, summary = NodeWatch(self._remote, self._summary, self._observer.note), self._summary
+        while self._open and not (self._options.detach and not self._todo):
+            started_s = time.monotonic()
+            has_submitted = self._submit()
+            if not (has_submitted and self._todo) or time.monotonic() - self._polled_s > self._period_s():
+                self._poll()
+            try:
+                nodes.check(has_worked=bool(summary.succeeded or summary.failed))
+            except FailedPrecondition:
+                self.abandon()
+                raise
+            self._observer.activity(
+                summary, nodes.waits_for if not summary.succeeded or "waiting" in nodes.waits_for else ""
+            )
+            if self._open and not has_submitted:
+                time.sleep(max(0.0, started_s + self._period_s() - time.monotonic()))
+        if not self._open:
+            self._clean_up()
+
+    def _activity(self, text: str) -> None:
+        self._observer.activity(self._summary, text)
+
+    def _period_s(self) -> float:
+        return max(POLL_S, POLL_S_PER_RUN * len(self._pages))
+
+    def _submit(self) -> bool:
+        if not self._todo or self._waits_for_room or len(self._pages) >= PAGES_MAX:
+            return False
+        if not self._submitter.is_defined:
+            self._submitter.define()
+        keys = list(itertools.islice(self._todo, pages.page_length(self._open[key] for key in self._todo)))
+        try:
+            self._pages.append(pages.submit(self._remote, [self._open[key] for key in keys], self._activity))
+        except ResourceExhausted as error:
+            if not self._pages:
+                runs.delete_workflow(self._remote, [submission.SHARED_GROUP])
+                raise
+            self._observer.note(f"note: {error.message}; further inputs follow as results are collected")
+            self._waits_for_room = True
+            return False
+        for _ in keys:
+            self._todo.popleft()
+        self._summary.is_submitted = True
+        return True
+
+    def _poll(self) -> None:
+        for page in list(self._pages):
+            self._take(runs.outcomes(self._remote, page))
+            if page.is_live:
+                continue
+            if any(page.keys[at] in self._open for at in page.open):
+                is_refused = "cannot start" in page.failure and "resources.limits" in page.failure
+                remedy = _LIMITS if is_refused else "fix that, and repeat the command; it runs what is missing"
+                self._retire(page)
+                runs.delete_workflow(self._remote, [submission.SHARED_GROUP])
+                raise FailedPrecondition(page.failure, reason="BatchEnded", remedy=remedy)
+            self._retire(page)
+        self._polled_s = time.monotonic()
+
+    def _take(self, outcomes: Sequence[runs.Outcome]) -> None:
+        """Only the first outcome of an item counts."""
+        own = [(self._open.pop(each.key), each) for each in outcomes if each.key in self._open]
+        lost = self._collector.succeeded([(item, outcome) for item, outcome in own if not outcome.code])
+        for item, outcome in (*lost, *((item, outcome) for item, outcome in own if outcome.code)):
+            may_repeat = outcome.code == batches.INPUT_MISSING or not self._options.at_most_once
+            if outcome.code in _LOSSES and may_repeat and self._resubmitted[outcome.key] < RESUBMISSIONS_MAX:
+                self._resubmitted[outcome.key] += 1
+                self._open[outcome.key] = item
+                self._todo.append(outcome.key)
+            else:
+                self._collector.failed(item, outcome)
+
+    def _retire(self, page: runs.Page) -> None:
+        """A run with items of another command line keeps their results."""
+        self._pages.remove(page)
+        self._waits_for_room = False
+        if self._known.issuperset(page.keys):
+            runs.delete(self._remote, page)
+        elif not self._keeps_others:
+            self._keeps_others = True
+            self._observer.note(
+                "note: the fabric keeps results of other or earlier inputs for 30 days; "
+                f"`cloudlessctl delete workflow {self._remote.workflow}` discards them"
+            )
+
+    def _clean_up(self) -> None:
+        """A run ends with its last item, but the client may read the two apart."""
+        for page in list(self._pages):
+            runs.outcomes(self._remote, page)
+            if not page.is_live:
+                self._retire(page)
+        runs.delete_workflow(self._remote, [submission.SHARED_GROUP])
