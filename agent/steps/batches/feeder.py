@@ -28,7 +28,6 @@ AHEAD_S: Final = 0.25  # short items are fetched this far ahead, so that no slot
 GATHER_S: Final = 0.05  # their results are sent together
 CHECKPOINT_S: Final = 30.0
 TICK_S: Final = 0.5
-_AHEAD_MAX: Final = 96
 _REMEMBERED_MAX: Final = 4096
 
 
@@ -50,6 +49,7 @@ class Collected(NamedTuple):
     checkpoint: str = ""
     problem: InvalidArgument | None = None
     unsaved: str = ""  # why its checkpoint was not stored
+    is_void: bool = False  # another item changed a shared file, so the attempt says nothing about this one
 
 
 class Runner(Protocol):
@@ -57,6 +57,10 @@ class Runner(Protocol):
 
     @property
     def problem(self) -> str: ...
+
+    @property
+    def ahead_max(self) -> int:
+        """How many items may be staged before a slot is free for them."""
 
     async def open(self) -> Sequence[tuple[Task, bool]]:
         """The items that the replica has already, and whether each has started."""
@@ -170,7 +174,8 @@ class Feeder:
     def _ahead(self) -> int:
         if not self._durations_s or self.each.at_most_once:
             return 0
-        return min(_AHEAD_MAX, int(self.slots() * AHEAD_S / max(statistics.median(self._durations_s), 1e-4)))
+        typical_s = max(statistics.median(self._durations_s), 1e-4)
+        return min(self.runner.ahead_max, int(self.slots() * AHEAD_S / typical_s))
 
     def _wanted(self) -> int:
         """No more while results pile up, as when the coordinators are away."""
@@ -250,6 +255,8 @@ class Feeder:
                 self._finish(held, outcome, code=code, message=message, artifact=found.artifact)
 
     def _verdict(self, held: _Held, found: Collected) -> tuple[pb.ItemOutcome, str, str]:
+        if found.is_void:
+            return pb.ITEM_OUTCOME_INTERRUPTED, "Interrupted", "another item changed a file that it shared"
         if found.problem is not None:
             return pb.ITEM_OUTCOME_FAILED, found.problem.reason, found.problem.message
         if found.status == 0:

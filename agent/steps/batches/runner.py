@@ -50,6 +50,10 @@ class ShellRunner:
     def problem(self) -> str:
         return self._problem or self._store.problem
 
+    @property
+    def ahead_max(self) -> int:
+        return 96
+
     def close(self) -> None:
         loop = asyncio.get_running_loop()
         for pipe in self._pipes:

@@ -142,6 +142,7 @@ class _Runner:
     """Implements `feeder.Runner`."""
 
     problem = ""
+    ahead_max = 96
 
     def __init__(self, device: Device) -> None:
         self._device, self._entries, self.rng = device, device.entries, device.rng
