@@ -11,6 +11,7 @@ import pytest
 
 from cloudless.dev.fabric import AgentPlan, LocalFabric
 from cloudless.testing.airflow.fabric import dag_fabric
+from cloudless.testing.batch_pool import Pool, running_pool
 from cloudless.testing.fabric import containers_fabric, running_fabric
 
 # Not session fixtures: an idle fabric would use CPU for all the tests that follow its group.
@@ -74,3 +75,10 @@ def container_fabric(tmp_path_factory: pytest.TempPathFactory) -> LocalFabric:
 def airflow_fabric(tmp_path_factory: pytest.TempPathFactory) -> tuple[LocalFabric, httpx.Client]:
     """One node with Airflow's image: see `dag_fabric`. Group `dags`; each file has its own DAG ids."""
     return _shared("dags", lambda: dag_fabric(tmp_path_factory.mktemp("dags"), tag="tdags"))
+
+
+@pytest.fixture(scope="module")
+def pool(tmp_path_factory: pytest.TempPathFactory) -> Pool:
+    """Three coordinators, and a root, a rootless and a proot node: see `running_pool`. Group `map`; each test removes
+    its batches."""
+    return _shared("map", lambda: running_pool(tmp_path_factory.mktemp("map")))

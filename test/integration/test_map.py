@@ -8,61 +8,23 @@ import hashlib
 import json
 import os
 import signal
-import subprocess
 import zipfile
 from collections import Counter
 from pathlib import Path
-from typing import NamedTuple
 
 import pytest
 
 from cloudless.api.v1.control_pb2 import UpdateNodeRequest, UpdateNodeResponse
 from cloudless.client import AsyncClient, Client, MapOptions
-from cloudless.dev.fabric import AgentPlan, LocalFabric
 from cloudless.dev.image import build_image
 from cloudless.errors import FailedPrecondition
-from cloudless.testing.fabric import BOX, require_containerd, running_fabric
-from cloudless.testing.phones import Phone, phone
-from cloudless.testing.rootless import RootlessNode, rootless_node
+from cloudless.testing.fabric import BOX
 from cloudless.testing.waiting import until
 
 pytestmark = [pytest.mark.containerd, pytest.mark.xdist_group("map"), pytest.mark.timeout(600)]
 
 NODES = {"server", "laptop", "phone"}
 ODD_NAMES = ["a b.txt", "$(touch x).txt", "-rf.txt", "é'\"q.txt", "{}.txt", "new\nline.txt", "semi;`id`.txt"]
-
-
-class Pool(NamedTuple):
-    fabric: LocalFabric
-    laptop: RootlessNode
-    phone: Phone
-
-    def start(self, *arguments, **options):
-        environment = os.environ | {"CLOUDLESS_CONFIG": str(self.fabric.context_file)} | options.pop("env", {})
-        pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE, "stderr": subprocess.PIPE}
-        program = self.fabric.programs / "cloudlessctl"
-        return subprocess.Popen([program, "map", *arguments], env=environment, text=True, **pipes, **options)
-
-    def map(self, *arguments, stdin="", status=0, **options):
-        with self.start(*arguments, **options) as process:
-            out, said = process.communicate(stdin, timeout=300)
-        assert process.returncode == status, said
-        return out, said
-
-
-@pytest.fixture(scope="module")
-def pool(tmp_path_factory):
-    require_containerd()
-    directory = tmp_path_factory.mktemp("map")
-    server = AgentPlan("server", 1, labels={"node": "server"})
-    with running_fabric(directory, tag="clmp", agents=[server], in_process_ctl=True) as fabric:
-        fabric.start_coordinators(3)
-        fabric.refresh_context()
-        with rootless_node(fabric, AgentPlan("laptop", 2, labels={"node": "laptop"})) as laptop, phone(fabric) as small:
-            fabric.ctl("label", "node", "phone", "node=phone")
-            build_image(directory / "box.tar", BOX, cmd=["/bin/sh"])
-            fabric.ctl("image", "import", str(directory / "box.tar"))
-            yield Pool(fabric, laptop, small)
 
 
 @pytest.fixture(autouse=True)
