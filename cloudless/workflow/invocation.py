@@ -26,6 +26,7 @@ class Invoker:
 
     def __init__(self, each: BatchCommand) -> None:
         self._template = placeholders.template_of(each.command)
+        self._command = each.command
         self.is_numbered = any("{#}" in word for word in each.command)
 
     def check(self, text: str, rows: Rows) -> None:
@@ -36,3 +37,8 @@ class Invoker:
         values = placeholders.values_of(text, number=number, slot=0) | {"{%}": SLOT}
         names = {placeholders.VARIABLES[key]: values[key] for key in self._template.variables - {"{%}"}}
         return Invocation(self._template.filled(values), names)
+
+    def spelled(self, text: str, rows: Rows, number: int) -> list[str]:
+        """Returns the command's words with each placeholder filled as text, quoted in shell scripts. It is for
+        reading, and must not be run. The slot is 1."""
+        return placeholders.spelled(self._command, placeholders.values_of(text, number=number, slot=1))

@@ -96,6 +96,20 @@ def template_of(command: Sequence[str]) -> Template:
     return Template(tuple(words), frozenset(positions), frozenset(variables), is_evaluated)
 
 
+def spelled(command: Sequence[str], values: Mapping[str, str]) -> list[str]:
+    words = list(command)
+    if not any(map(_PLACEHOLDER.search, words)):
+        words = [f"{words[0].rstrip()} {{}}"] if len(words) == 1 and _SHELL_SYNTAX.search(words[0]) else [*words, "{}"]
+    if len(words) == 1 and _SHELL_SYNTAX.search(words[0]):
+        words = ["sh", "-c", words[0]]
+    code = {index for index, _ in scripts(words)}
+    quoted = {key: shlex.quote(value) for key, value in values.items()}
+    return [
+        _PLACEHOLDER.sub(lambda found, at=index: (quoted if at in code else values)[found[0]], word)  # type: ignore[misc]
+        for index, word in enumerate(words)
+    ]
+
+
 def _is_in_code(words: Sequence[str]) -> bool:
     """Whether a placeholder is among other text in an argument of a program that takes code, such as awk."""
     code = {index for index, _ in scripts(words)}

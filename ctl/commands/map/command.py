@@ -53,6 +53,12 @@ def map_(
     results: Annotated[
         str, _flag("--results", metavar="DIR", help="Store each item's output and files in DIR/INPUT/.")
     ] = "",
+    merge: Annotated[
+        bool, _flag("--merge", help="Put the files that items write where the command wrote them.")
+    ] = False,
+    programs: Annotated[
+        tuple[str, ...], _flag("--with", metavar="PACKAGE", help="A program from conda-forge, such as ffmpeg.")
+    ] = (),
     image: Annotated[
         str, _flag("--image", metavar="IMAGE", help="Image with the program and sh.  [default: Python and shell tools]")
     ] = "",
@@ -62,7 +68,13 @@ def map_(
         tuple[str, ...], _flag("--include", metavar="PATH", help="Another file or directory for every item.")
     ] = (),
     requirements: Annotated[
-        str, _flag("-r", "--requirements", metavar="FILE", help="Python packages, or `none`.  [default: the script's]")
+        str,
+        _flag(
+            "-r",
+            "--requirements",
+            metavar="FILE",
+            help="requirements.txt, pyproject.toml, environment.yml, or `none`.  [default: the script's]",
+        ),
     ] = "",
     python: Annotated[str, _flag("--python", metavar="VERSION", help="The image's Python, for packages.")] = "",
     env: Annotated[tuple[str, ...], _flag("-e", "--env", metavar="NAME=VALUE", help="Set a variable.")] = (),
@@ -77,6 +89,11 @@ def map_(
     ] = (),
     cpu: Annotated[str, _flag("--cpu", metavar="CORES", help="CPU that one item uses.  [default: 1]")] = "",
     memory: Annotated[str, _flag("--memory", metavar="SIZE", help="Memory that one item uses, such as 2Gi.")] = "",
+    gpus: Annotated[int, _flag("--gpus", metavar="COUNT", min=0, help="GPUs for the items of each node.")] = 0,
+    shm_size: Annotated[str, _flag("--shm-size", metavar="SIZE", help="Size of /dev/shm, such as 1Gi.")] = "",
+    scratch: Annotated[
+        str, _flag("--scratch", metavar="SIZE", help="Disk space that one item may write.  [default: by its node]")
+    ] = "",
     jobs: Annotated[
         int,
         _flag(
@@ -98,7 +115,9 @@ def map_(
     allow_unsandboxed: Annotated[
         bool, _flag("--allow-unsandboxed", help="Also run the image on nodes without a sandbox, such as phones.")
     ] = False,
-    overwrite: Annotated[bool, _flag("--overwrite", help="Replace results of another command or input.")] = False,
+    overwrite: Annotated[
+        bool, _flag("--overwrite", help="Replace results of another command or input, and files with --merge.")
+    ] = False,
     keep: Annotated[bool, _flag("--keep", help="Keep such results, and run only inputs without one.")] = False,
     detach: Annotated[bool, _flag("-d", "--detach", help="Return once all inputs are sent.")] = False,
     cancel: Annotated[str, _flag("--cancel", metavar="BATCH", help="End a batch that goes on in the fabric.")] = "",
@@ -122,7 +141,7 @@ def map_(
 
     \b
     cloudlessctl map photos/*.jpg --results out/ -- python resize.py {}
-    cloudlessctl map videos/*.mov --image IMAGE --results out/ -- ffmpeg -i {} {/.}.mp4
+    cloudlessctl map *.wav --with ffmpeg --merge -- ffmpeg -i {} {.}.mp3
     seq 100 | cloudlessctl map -- 'echo {} | sha256sum'
     """
     if cancel:
@@ -154,6 +173,11 @@ def map_(
         allow_unsandboxed=allow_unsandboxed,
         existing=existing,
         detach=detach,
+        merge=merge,
+        programs=programs,
+        gpus=gpus,
+        shm_size_bytes=positive(quantity.parse_bytes, shm_size, "--shm-size"),
+        scratch_bytes=positive(quantity.parse_bytes, scratch, "--scratch"),
     )
     given, display = _inputs(app, named, files=files, null=null), Display(app, keeps=output != "table")
     directory = Path(results) if results else None
