@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import os
 import re
+import sys
 from collections.abc import Sequence
 
 from cloudless.agent.device import capacity, classify, features, iops, network, power
@@ -19,7 +21,16 @@ from cloudless.core.model import DeviceClass, DeviceInfo, Feature, RuntimeInfo
 from cloudless.core.rules.security import DEDICATED_FEATURE
 from cloudless.core.spec_schema import SPEC_SCHEMA
 from cloudless.errors import InvalidArgument
-from cloudless.workflow.batch_names import PLATFORM_FEATURE
+from cloudless.workflow.batch_names import PLATFORM_FEATURE, VERSIONS_FEATURE
+
+
+def _versions() -> str:
+    """Returns the versions that decide which packages and programs a batch can bring."""
+    python = "Python {}.{}.{}".format(*sys.version_info)
+    try:
+        return ", ".join(filter(None, (python, os.confstr("CS_GNU_LIBC_VERSION"))))
+    except (AttributeError, ValueError, OSError):  # another C library
+        return python
 
 
 def gpus(system: System) -> int:
@@ -80,7 +91,7 @@ def detect(
             (Feature(DEDICATED_FEATURE, True, "an admin's grant is enough for host access"),) * config.owner.dedicated,
             features.device_features(system),
             (Feature(authority.FEATURE, available=True), Feature(FREEZE_FEATURE, available=True)),
-            (Feature(PLATFORM_FEATURE, True, python_platform()),),
+            (Feature(PLATFORM_FEATURE, True, python_platform()), Feature(VERSIONS_FEATURE, True, _versions())),
             (Feature(platforms.FEATURE, True, str(platform_of_machine(system.machine))),),
             *(found for _, found in runtimes),
         ),

@@ -77,8 +77,9 @@ _TOOLS: Final = """
     printenv printf pwd readlink realpath rev rm rmdir sed seq sha1sum sha256sum sha512sum shuf sleep sort split stat
     tac tail tar tee test timeout touch tr true truncate uname uniq wc xargs xz yes zcat
 """
-_WHEEL_LIBRARIES: Final = (  # a manylinux wheel may link to these without bringing them
-    "libstdc++.so.6", "libm.so.6", "libdl.so.2", "librt.so.1", "libpthread.so.0", "libutil.so.1", "libz.so.1"
+_WHEEL_LIBRARIES: Final = (  # a manylinux wheel or a conda package may link to these without bringing them
+    "libstdc++.so.6", "libm.so.6", "libdl.so.2", "librt.so.1", "libpthread.so.0", "libutil.so.1", "libz.so.1",
+    "libmvec.so.1", "libanl.so.1", "libnsl.so.1",
 )  # fmt: skip
 _LINKED: Final = re.compile(r"^\s+(\S+)(?: => (/.+))? \(0x[0-9a-f]+\)$", re.MULTILINE)
 # Before 2.34, glibc loads these when it looks up a name or ends a thread.
@@ -262,6 +263,7 @@ def _write_layer(file: IO[bytes], files: Mapping[str, Path], *, for_scripts: boo
             layer.addfile(_entry(name, kind=tarfile.DIRTYPE))
         if for_scripts:
             _add_script_paths(layer)
+            _add_library_links(layer, files)
         for name, text in _TEXTS.items():
             _add_text(layer, name, text)
         for name in sorted(files):
@@ -286,6 +288,23 @@ def _add_script_paths(layer: tarfile.TarFile) -> None:
         entry = _entry(name, kind=tarfile.SYMTYPE)
         entry.linkname = target
         layer.addfile(entry)
+
+
+def _add_library_links(layer: tarfile.TarFile, files: Mapping[str, Path]) -> None:
+    """Links the libraries into the directory that the loader searches last, which is that of the C library.
+
+    A batch's programs can then do without LD_LIBRARY_PATH, which would take precedence over their own libraries.
+    """
+    if (libc := files.get("python/shared/libc.so.6")) is None:
+        return
+    directory = libc.parent.relative_to("/")
+    for parent in (*reversed(directory.parents[:-1]), directory):
+        layer.addfile(_entry(str(parent), kind=tarfile.DIRTYPE))
+    for name in sorted(name for name in files if name.startswith("python/shared/")):
+        entry = _entry(str(directory / Path(name).name), kind=tarfile.SYMTYPE)
+        entry.linkname = os.path.relpath(f"/{name}", libc.parent)
+        if entry.name not in files:
+            layer.addfile(entry)
 
 
 def _add_text(archive: tarfile.TarFile, name: str, text: str) -> None:

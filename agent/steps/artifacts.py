@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import secrets
+import sys
 import zlib
 from collections.abc import Awaitable, Callable, Iterator, Sequence
 from typing import Final, TypeVar
@@ -18,6 +19,11 @@ from cloudless.errors import CloudlessError, InvalidArgument
 from cloudless.workflow import artifacts
 from cloudless.workflow.artifacts import Digest, Packer, Span
 
+if sys.version_info >= (3, 14):
+    from compression import zstd
+else:
+    from backports import zstd
+
 T = TypeVar("T")
 
 _RETRY_S_MAX: Final = 5.0
@@ -27,6 +33,33 @@ _UNPACKED_BYTES_MAX: Final = 16 * 2**30
 def blocking(function: Callable[..., T], *arguments: object) -> Awaitable[T]:
     """A cancelled caller must not close a directory under the thread."""
     return run_to_completion(asyncio.to_thread(function, *arguments))
+
+
+def _inflate(inflater: zlib._Decompress, data: bytes) -> Iterator[bytes]:
+    while data:
+        try:
+            yield inflater.decompress(data, artifacts.PART_BYTES)
+        except zlib.error as error:
+            raise ValueError(str(error)) from None
+        data = inflater.unconsumed_tail
+
+
+class _Frames:
+    """Decompresses a series of zstd frames in pieces of bounded size."""
+
+    def __init__(self) -> None:
+        self._frame = zstd.ZstdDecompressor()
+
+    def decompress(self, data: bytes) -> Iterator[bytes]:
+        """Raises ValueError."""
+        while data or not self._frame.needs_input:
+            try:
+                yield self._frame.decompress(data, artifacts.PART_BYTES)
+            except zstd.ZstdError as error:
+                raise ValueError(str(error)) from None
+            data = b""
+            if self._frame.eof:
+                data, self._frame = self._frame.unused_data, zstd.ZstdDecompressor()
 
 
 class Artifacts:
@@ -53,23 +86,26 @@ class Artifacts:
             await run_to_completion(asyncio.to_thread(write, data))
         span.check(digest)
 
-    async def unpack(self, span: Span, root: int, *path: str, compressed: bool, writable: bool) -> None:
-        """Fills a new directory below `root` from an archive. Raises NotFound, ValueError, OSError."""
+    async def unpack(
+        self, span: Span, root: int, *path: str, compressed: bool, writable: bool, in_frames: bool = False
+    ) -> None:
+        """Fills a new directory below `root` from an archive. With `in_frames`, its compression is a series of zstd
+        frames instead of gzip, and a file replaces an earlier one. Raises NotFound, ValueError, OSError."""
         with contextlib.ExitStack() as stack:
             base = await blocking(stack.enter_context, filling(root, *path, writable=writable))
-            unpacker, inflater = Unpacker(base, mode_mask=0o777, inward=True, in_place=True), zlib.decompressobj(31)
+            unpacker = Unpacker(base, mode_mask=0o777, inward=True, in_place=not in_frames)
+            inflater, frames = zlib.decompressobj(31), _Frames() if in_frames else None
             stack.callback(unpacker.abandon)
 
-            def write(data: bytes) -> None:
-                while compressed and data:
-                    try:
-                        unpacker.feed(inflater.decompress(data, artifacts.PART_BYTES))
-                    except zlib.error as error:
-                        raise ValueError(str(error)) from None
-                    if unpacker.report.bytes > _UNPACKED_BYTES_MAX:
-                        raise ValueError(f"they have more than {_UNPACKED_BYTES_MAX // 2**30} GiB")
-                    data = inflater.unconsumed_tail
+            def feed(data: bytes) -> None:
                 unpacker.feed(data)
+                if compressed and unpacker.report.bytes > _UNPACKED_BYTES_MAX:
+                    raise ValueError(f"they have more than {_UNPACKED_BYTES_MAX // 2**30} GiB")
+
+            def write(data: bytes) -> None:
+                pieces = frames.decompress(data) if frames else _inflate(inflater, data) if compressed else (data,)
+                for piece in pieces:
+                    feed(piece)
 
             await self.read(span, write)
             await blocking(unpacker.feed, inflater.flush())

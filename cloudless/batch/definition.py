@@ -19,6 +19,7 @@ STEP: Final = "items"
 ONCE: Final = "once-"  # begins the settings of a batch whose items run at most once
 RETRIES: Final = 2
 PRIORITY: Final = 10  # below the default, so that a service which needs the capacity gets it
+_GPU_KIND: Final = "nvidia.com/gpu"
 _CPU_REQUEST_MILLIS: Final = 10  # the lowest weight: on a busy node, items get only what services leave
 
 
@@ -44,6 +45,8 @@ def settings_of(options: MapOptions) -> str:
     text = repr(
         (sorted(options.node_selector.items()), sorted(options.pull_secrets), options.allow_unsandboxed, limits)
     )
+    if options.gpus or options.shm_size_bytes:  # without them, a batch of an earlier release keeps its label
+        text += repr((options.gpus, options.shm_size_bytes))
     return ONCE * options.at_most_once + hashlib.sha256(text.encode()).hexdigest()[:12]
 
 
@@ -64,17 +67,21 @@ def request_of(
     namespace: str, name: str, each: s.BatchCommand, options: MapOptions, *, bucket: str = ""
 ) -> workflow_pb2.PutWorkflowRequest:
     """Without an image, a node that runs none uses its own programs, in the sandbox of processes."""
+    # A process would run without the GPUs and with a /dev/shm of another size.
+    needs_container = options.image or options.gpus or options.shm_size_bytes
     container = s.Container(
         name="main",
         image=options.image or batch_names.IMAGE,
         image_pull_policy=None if options.image else s.ImagePullPolicy.NEVER,
-        process=() if options.image else ("sh",),
+        process=() if needs_container else ("sh",),
+        devices=(s.Device(cdi=_GPU_KIND, count=options.gpus),) if options.gpus else (),
         env_from=tuple(s.EnvSource(secret_ref=s.EnvReference(each)) for each in options.secrets),
         resources=_resources(options),
     )
     job = s.WorkloadSpec(
         priority=PRIORITY,
         containers=(container,),
+        shm_size_bytes=options.shm_size_bytes,
         placement=s.Placement(node_selector=dict(options.node_selector)),
         termination=s.Termination(grace_period_ms=1000),
         security_context=s.SecurityContext(allow_unsandboxed=True) if options.allow_unsandboxed else None,

@@ -1,19 +1,19 @@
-"""Defines a batch in the fabric: its workflow, with the files and packages that all items get."""
+"""Defines a batch in the fabric: its workflow, with the files, packages and programs that all items get."""
 
 from __future__ import annotations
 
 import secrets
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable
 from typing import Final
 
 from cloudless.api import rpc
 from cloudless.api.v1 import control_pb2
-from cloudless.batch import definition, packages, payload, runs
+from cloudless.batch import definition, packages, runs
 from cloudless.batch.model import MapOptions
 from cloudless.batch.remote import Remote
 from cloudless.core.replacing import replace
 from cloudless.core.spec import BatchCommand
-from cloudless.errors import FailedPrecondition, PermissionDenied
+from cloudless.errors import FailedPrecondition, InvalidArgument, PermissionDenied
 from cloudless.workflow import batch_names
 
 SHARED_GROUP: Final = "shared"
@@ -41,45 +41,32 @@ class Submitter:
 
     def define(self) -> None:
         """Artifacts belong to a workflow, and its spec names them, so it is stored before and after them."""
-        remote, requirements = self._remote, self._requirements
-        targets = packages.targets_of(self._platforms(), self._options) if requirements else []
+        remote, requirements, each = self._remote, self._requirements, self._each
         if not (self._files or requirements) or remote.settings() is None:
-            self._put("", {})
-        files, built, failures = "", {}, []
-        if self._files is not None:
-            files = self._archive(self._files(), "the command's files")
-        for target in targets if requirements else ():
-            assert requirements is not None
-            self._note(
-                f"installing the packages of {requirements.origin} for Python {target.version} on {target.machine}"
-            )
-            try:
-                with packages.installed(requirements, target) as installed:
-                    built[target.key] = self._archive(payload.archive(installed), "packages")
-            except FailedPrecondition as error:
-                if error.reason != "BuildFailed":
-                    raise
-                failures.append(error)
-        if requirements and not built:
+            self._put(each)
+        try:
+            if requirements is not None:
+                each = self._with_environments(each, requirements)
+        except (FailedPrecondition, InvalidArgument):
             runs.delete_workflow(remote, [SHARED_GROUP])
-            raise (
-                failures[0]
-                if failures
-                else FailedPrecondition(
-                    "no node can run batches",
-                    reason="NoNodes",
-                    remedy="join one, or upgrade them: cloudlessctl get nodes",
-                )
-            )
-        for failure in failures:
-            self._note(f"warning: {failure.message}, so such nodes get no items")
-        if files or built:
-            self._put(files, built)
+            raise
+        if self._files is not None:
+            each = replace(each, files=self._archive(self._files(), "the command's files"))
+        if self._files or requirements:
+            self._put(each)
         self.is_defined = True
 
-    def _put(self, files: str, built: Mapping[str, str]) -> None:
+    def _with_environments(self, each: BatchCommand, requirements: packages.Requirements) -> BatchCommand:
+        from cloudless.batch import environments, targets  # most batches need neither, and they are slow to import
+
+        built = environments.Environments(self._options, store=self._archive, note=self._note)
+        built.build(requirements, targets.targets_of(self._selected_nodes(), self._options))
+        return replace(
+            each, packages=built.packages, programs=built.programs, env={**requirements.variables, **each.env}
+        )
+
+    def _put(self, each: BatchCommand) -> None:
         remote = self._remote
-        each = replace(self._each, files=files, packages=dict(built))
         request = definition.request_of(remote.namespace, remote.workflow, each, self._options, bucket=self._bucket)
         try:
             remote.call(rpc.PutWorkflow, request)
@@ -89,16 +76,19 @@ class Submitter:
                 error.remedy = f"the batch runs the image {image}; change its flags, or have an admin change the policy"
             raise
 
-    def _platforms(self) -> Iterator[str]:
-        request = control_pb2.ListNodesRequest()
+    def _selected_nodes(self) -> list[dict[str, str]]:
+        """Returns the details of their features. If no node has the selector's labels yet, any may get them."""
+        request, nodes = control_pb2.ListNodesRequest(), []
         request.options.page_size = 1000
         while True:
             response = self._remote.call(rpc.ListNodes, request)
-            features = (each for view in response.nodes for each in view.node.device.features)
-            yield from (each.detail for each in features if each.name == batch_names.PLATFORM_FEATURE)
+            nodes += [view.node for view in response.nodes]
             if not response.next_page_token:
-                return
+                break
             request.options.page_token = response.next_page_token
+        selector = self._options.node_selector.items()
+        selected = [node for node in nodes if all(node.labels.get(key) == value for key, value in selector)]
+        return [{each.name: each.detail for each in node.device.features} for node in selected or nodes]
 
     def _archive(self, content: Iterable[bytes], what: str) -> str:
         name = f"{SHARED_GROUP}/{secrets.token_hex(8)}"

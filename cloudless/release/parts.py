@@ -25,6 +25,8 @@ OPTIONAL: Final[Mapping[str, tuple[str, ...]]] = {
     EXPRESSIONS: ("cel-expr-python",),
     GIT: ("dulwich", "paramiko"),
 }
+# In no part, because they would add 40 MB to each coordinator's download: see `host.package_tools`.
+FETCHED_ON_USE: Final = ("uv", "py-rattler")
 
 
 def providing(distributions: Iterable[str]) -> tuple[str, ...]:

@@ -8,3 +8,4 @@ from typing import Final
 IMAGE: Final = "builtin.cloudless.invalid/python:v1"
 IMAGE_FEATURE: Final = "containerd.builtin-python"
 PLATFORM_FEATURE: Final = "batch.python"  # its detail is the platform of the node's Python
+VERSIONS_FEATURE: Final = "batch.versions"  # its detail is such as "Python 3.11.2, glibc 2.36"

@@ -1,46 +1,131 @@
-"""The Python and the packages that a batch brings to a warm replica."""
+"""The Python, the packages and the programs that a batch brings to a warm replica."""
 
 from __future__ import annotations
 
 import contextlib
 import os
+import shlex
+import stat
+from collections.abc import Iterable
 from typing import Final
+
+import msgspec
 
 from cloudless.agent.runtime import batch_shell
 from cloudless.agent.steps.artifacts import Artifacts, blocking
-from cloudless.agent.steps.shared_files import entered
+from cloudless.agent.steps.shared_files import entered, regular, remove
+from cloudless.archive import tarstream
 from cloudless.core.spec import BatchCommand
 from cloudless.errors import InvalidArgument
+from cloudless.workflow import relocation
 from cloudless.workflow.artifacts import Span
 
 PACKAGES: Final = "packages"
+PROGRAMS: Final = "programs"
+# Items may write to these, or each would compile the modules and scan the fonts again.
+_MODULE_CACHE: Final = "__pycache__"
+_FONT_CACHE: Final = "./var/cache/fontconfig"
+
+# The built-in image has these variables for its own Python and libraries. Its loader finds them without the last.
+_LEAVE_IMAGE: Final = """\
+if [ -x "$CONDA_PREFIX/bin/python" ]; then unset PYTHONHOME; fi
+if [ "$LD_LIBRARY_PATH" = /python/shared ]; then unset LD_LIBRARY_PATH; fi"""
+# Some activation scripts need bash, so they run in a shell of their own, which prints the variables that they set.
+_ACTIVATE: Final = """\
+${BASH_VERSION:+set -o posix}; before=$(export -p); ${BASH_VERSION:+set +o posix}
+for script in "$CONDA_PREFIX"/%s/*.sh; do command . "$script"; done >/dev/null 2>&1
+${BASH_VERSION:+set -o posix}
+export -p | while IFS= read -r line; do
+  case "$before" in *"$line"*) continue ;; esac
+  name=${line#export }
+  case " $* " in *" ${name%%%%=*} "*) ;; *) printf '%%s\\n' "$line" ;; esac
+done"""
 
 
 class Environment:
-    """`platform` selects the packages. `own_python`: the replica is a process, and gets the agent's interpreter as
-    `python`. `seen_at` is the path at which the replica sees the batch's directory."""
+    """`platform` selects the packages and programs. `own_python`: the replica is a process, and gets the agent's
+    interpreter as `python`. `seen_at` is the path at which the replica sees the batch's directory."""
 
     def __init__(self, each: BatchCommand, *, platform: str, own_python: bool, seen_at: str) -> None:
         self._each, self._platform, self._own_python, self._seen_at = each, platform, own_python, seen_at
 
     async def install(self, root: int, store: Artifacts) -> None:
         """Fills the batch's directory, unless that was done. Raises OSError, ValueError and CloudlessError."""
-        each = self._each
-        if each.packages and self._platform not in each.packages:
-            what = f"the batch has no Python packages for {self._platform}"
-            raise InvalidArgument(what, remedy="a batch that starts while this node is joined gets them")
-        if each.packages and not os.access(PACKAGES, os.F_OK, dir_fd=root, follow_symlinks=False):
-            span = Span.parse(each.packages[self._platform])
-            await store.unpack(span, root, PACKAGES, compressed=True, writable=False)
+        wanted = {
+            name: spans for name, spans in ((PROGRAMS, self._each.programs), (PACKAGES, self._each.packages)) if spans
+        }
+        for name, spans in wanted.items():
+            if self._platform not in spans:
+                what = f"the batch has no {'Python packages' if name == PACKAGES else name} for {self._platform}"
+                raise InvalidArgument(
+                    what, remedy="a batch that starts while this node is joined gets them, or says why not"
+                )
+        for name, spans in wanted.items():
+            if not os.access(name, os.F_OK, dir_fd=root, follow_symlinks=False):
+                span, unfinished = Span.parse(spans[self._platform]), f"new-{name}"
+                await blocking(remove, root, unfinished)
+                await store.unpack(span, root, unfinished, compressed=True, writable=False, in_frames=name == PROGRAMS)
+                await blocking(self._finish, root, unfinished, name)
         if self._own_python:
             await blocking(_link_python, root)
+
+    def _finish(self, root: int, unfinished: str, name: str) -> None:
+        with entered(root, unfinished) as top:
+            if name == PROGRAMS:
+                _relocate(top, os.fsencode(f"{self._seen_at}/{PROGRAMS}"))
+            _seal(top)
+        os.rename(unfinished, name, src_dir_fd=root, dst_dir_fd=root)
 
     def shell_lines(self) -> list[str]:
         """The lines with which an item's script enters the environment, after it has set the user's variables."""
         root = f'"${batch_shell.DIRECTORY_VARIABLE}"'
         lines = [f'export PATH={root}/bin:"$PATH"'] * self._own_python
-        lines += [f'export PYTHONPATH={root}/{PACKAGES}"${{PYTHONPATH:+:$PYTHONPATH}}"'] * bool(self._each.packages)
+        if self._each.programs:
+            lines += [f'export CONDA_PREFIX={root}/{PROGRAMS} PATH={root}/{PROGRAMS}/bin:"$PATH"', _LEAVE_IMAGE]
+            lines.append(_activation(kept=self._each.env.keys() - {"PATH"}))
+        if self._each.packages:
+            lines.append(f'export PYTHONPATH={root}/{PACKAGES}"${{PYTHONPATH:+:$PYTHONPATH}}"')
+            lines.append(f'export PATH={root}/{PACKAGES}/bin:"$PATH"')
         return lines
+
+
+def _activation(*, kept: Iterable[str]) -> str:
+    """Returns the line that runs the activation scripts of the programs. They do not change the `kept` variables."""
+    arguments = shlex.join(["-c", _ACTIVATE % relocation.ACTIVATION, "activate", *sorted(kept)])
+    printed = f'if command -v bash >/dev/null; then shell=bash; else shell=sh; fi; exec "$shell" {arguments} </dev/null'
+    return f'if [ -d "$CONDA_PREFIX/{relocation.ACTIVATION}" ]; then eval "$({printed})"; fi'
+
+
+def _relocate(top: int, prefix: bytes) -> None:
+    with entered(top, relocation.LISTS) as lists:
+        contents = [_read(lists, name)[0] for name in os.listdir(lists)]
+    for content in contents:
+        for placeholder in msgspec.json.decode(content, type=list[relocation.Placeholder]):
+            *parents, name = tarstream.parts(placeholder.path)
+            # Another package may have replaced the file by a link.
+            with entered(top, *parents) as directory, contextlib.suppress(FileNotFoundError):
+                data, mode = _read(directory, name)
+                data = relocation.relocated(data, placeholder, prefix)
+                os.unlink(name, dir_fd=directory)
+                with open(os.open(name, os.O_WRONLY | os.O_CREAT | os.O_EXCL, dir_fd=directory), "wb") as file:
+                    os.fchmod(file.fileno(), mode & 0o555)
+                    file.write(data)
+
+
+def _read(directory: int, name: str) -> tuple[bytes, int]:
+    """Returns the content and the mode of a file."""
+    with regular(directory, name) as descriptor, open(descriptor, "rb", closefd=False) as file:
+        return file.read(), stat.S_IMODE(os.fstat(descriptor).st_mode)
+
+
+def _seal(top: int) -> None:
+    """Makes the directories read-only, like their files, so that no item changes them for the others."""
+    for path, directories, files, directory in os.fwalk(dir_fd=top):
+        if any(name.endswith(".py") for name in files):
+            with entered(directory, _MODULE_CACHE, make=True):
+                pass
+        directories[:] = (name for name in directories if name != _MODULE_CACHE)
+        os.fchmod(directory, 0o777 if path == _FONT_CACHE else 0o555)
 
 
 def _link_python(root: int) -> None:

@@ -32,7 +32,9 @@ _SUBDIRS: Final = {"amd64": "linux-64", "arm64": "linux-aarch64"}
 _SPECS: Final = (f"python {PYTHON}.* *_cp{PYTHON.replace('.', '')}", "libnghttp2")
 _LOADED_BY_NAME: Final = ("lib/libnghttp2.so.14",)
 # The dependencies of every installation that an agent never imports.
-_ONLY_CLI: Final = ("typer", "rich", "textual", "segno", "pathspec", "filelock", "s3transfer", "pip", "deflate")
+_ONLY_CLI: Final = (
+    "typer", "rich", "textual", "segno", "pathspec", "filelock", "s3transfer", "pip", "deflate", "packaging"
+)  # fmt: skip
 
 
 def _interpreter(architecture: str, scratch: Path) -> Iterator[Pin]:
@@ -85,7 +87,8 @@ def _requirements() -> dict[str, list[str]]:
     part_of = {name: part for part, names in {**parts.OPTIONAL, parts.CLI: _ONLY_CLI}.items() for name in names}
     wanted: dict[str, list[str]] = {part: [] for part in parts.ALL}
     for requirement in (*project["dependencies"], *extras["agent-core"], *extras["expressions"], *extras["tracing"]):
-        wanted[part_of.get(re.split("[<>=;]", requirement)[0], parts.NODE)].append(requirement)
+        if (name := re.split("[<>=;]", requirement)[0]) not in parts.FETCHED_ON_USE:
+            wanted[part_of.get(name, parts.NODE)].append(requirement)
     wanted[parts.COORDINATOR] = extras["coordinator-core"]
     return wanted
 

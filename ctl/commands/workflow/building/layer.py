@@ -12,7 +12,6 @@ from typing import Final
 from cloudless.airflow_runtime import PROJECT, PROJECT_SOURCE
 from cloudless.ctl.commands.workflow.building.base import Interpreter
 from cloudless.errors import InvalidArgument
-from cloudless.host import wheels
 
 CODE: Final = "/app"
 PACKAGES: Final = "/app-packages"
@@ -20,9 +19,11 @@ MACHINES: Final = {"amd64": "x86_64", "arm64": "aarch64", "arm": "armv7l", "386"
 
 
 def install(requirements: Path, target: Path, python: Interpreter, architecture: str) -> None:
-    """Takes only wheels, so no package's code runs here. Raises FailedPrecondition (BuildFailed)."""
+    """Takes only wheels from an index. Raises FailedPrecondition (BuildFailed, ToolMissing)."""
+    from cloudless.host.python_packages import installation, interpreter  # slow to import
+
     machine, library = MACHINES.get(architecture, architecture), "musl" if python.musl else "gnu"
-    wheels.install(requirements, target, version=python.version, machine=machine, library=library)
+    installation.install(requirements, target, interpreter.Interpreter(python.version, machine, library))
 
 
 def write_layer(layer: Path, code: Path, packages: Path | None, *, left_out: frozenset[Path]) -> int:

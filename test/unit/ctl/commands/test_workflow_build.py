@@ -1,4 +1,4 @@
-"""`workflow build`, judged by the reader with which agents import archives. pip gets its wheel from a directory."""
+"""`workflow build`, judged by the reader with which agents import archives. uv gets its wheel from a directory."""
 
 from __future__ import annotations
 

@@ -128,12 +128,3 @@ def test_inline_metadata_comes_before_a_requirements_file_and_an_image_has_its_o
     assert (required("inline.py"), required("plain.py")) == (b"a<2\nb", b"c\n")
     assert (required("plain.py", image="mine:1"), required("plain.py", requirements=False)) == (None, None)
     assert required("plain.py", image="python:3.12-slim") == b"c\n"
-
-
-def test_packages_are_installed_for_each_platform_of_the_nodes():
-    reported = ["3.11-x86_64-gnu", "3.12-aarch64-gnu", "3.11-x86_64-gnu", "3.11-x --target=/-gnu"]
-    assert [each.key for each in packages.targets_of(reported, MapOptions())] == reported[:2]
-    assert packages.targets_of(reported[:2], MapOptions(image="python:3.13-alpine")) == [
-        ("image-aarch64", "3.13", "aarch64", "musl"),
-        ("image-x86_64", "3.13", "x86_64", "musl"),
-    ]

@@ -37,7 +37,7 @@ def test_the_bundle_has_every_requirement_at_the_tested_version(architecture):
     ]
     tested = applying(checkout.beside("constraints/constraints.txt").read_text().splitlines()[1:])
     pins = {pin.name: pin for pin in packages.pins(architecture) if not pin.is_conda}
-    assert set(applying(sum(extras, project["dependencies"]))) <= set(pins)
+    assert set(applying(sum(extras, project["dependencies"]))) - set(pins) == set(parts.FETCHED_ON_USE)
     assert [name for name, pin in pins.items() if pin.purl.partition("@")[2] not in tested[name].specifier] == []
     assert all(pins[name].part == part for part, names in parts.OPTIONAL.items() for name in names)
 

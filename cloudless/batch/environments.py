@@ -1,0 +1,150 @@
+"""Builds the packages and programs of a batch for each platform of its nodes, so nodes need no package index."""
+
+from __future__ import annotations
+
+import os
+import re
+import tempfile
+import zlib
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from pathlib import Path
+from typing import Final
+
+from cloudless.archive import tarstream
+from cloudless.batch import programs, targets
+from cloudless.batch.model import MapOptions
+from cloudless.batch.packages import Requirements
+from cloudless.errors import FailedPrecondition
+from cloudless.host.python_packages import installation
+from cloudless.host.python_packages.interpreter import Interpreter
+from cloudless.workflow import artifacts
+
+# The order in which a series is taken from conda-forge: the one with the most wheels first.
+_SERIES: Final = ("3.13", "3.12", "3.14", "3.11", "3.10", "3.9", "3.8", "3.7")
+
+
+class Environments:
+    """`store` takes an archive and what it holds, and returns its span. `packages` and `programs` have the spans by
+    platform; a platform without an entry gets no items, unless none has one."""
+
+    def __init__(
+        self, options: MapOptions, *, store: Callable[[Iterable[bytes], str], str], note: Callable[[str], None]
+    ) -> None:
+        self._options, self._store, self._note = options, store, note
+        self._stored: dict[programs.Programs, str] = {}
+        self.packages: dict[str, str] = {}
+        self.programs: dict[str, str] = {}
+
+    def build(self, wanted: Requirements, platforms: Sequence[targets.Target]) -> None:
+        """Raises InvalidArgument, and FailedPrecondition (BuildFailed, NoNodes, ToolMissing) if no node is served."""
+        for note in wanted.notes:
+            self._note(note)
+        try:
+            self._build(wanted, platforms)
+        except FailedPrecondition as error:
+            if not wanted.is_optional or error.reason not in ("BuildFailed", "ToolMissing"):
+                raise
+            self._note(f"warning: items run without the packages of {wanted.origin}: {error.message}")
+            if asked := tuple(self._options.programs):
+                self._build(Requirements(None, None, programs=asked, channels=("conda-forge",)), platforms)
+
+    def _build(self, wanted: Requirements, platforms: Sequence[targets.Target]) -> None:
+        fitting = [each for each in platforms if targets.fits(each.python.version, wanted.python)]
+        if not (wanted.file or wanted.listed or wanted.programs) and len(fitting) == len(platforms):
+            return
+        if not platforms:
+            remedy = "join one, or upgrade them: cloudlessctl get nodes"
+            raise FailedPrecondition("no node can run batches", reason="NoNodes", remedy=remedy)
+        names_python = any(re.match(r"(.*::)?python(?![\w.-])", each) for each in wanted.programs)
+        if not fitting and not names_python:
+            self._note(f"note: no node has a Python {wanted.python}, which {wanted.origin} requires, so one goes along")
+            wanted = wanted._replace(programs=(*wanted.programs, f"python={_series_for(wanted)}"))
+        failures = []
+        for target in platforms:
+            try:
+                self._build_for(target, wanted, is_partial=0 < len(fitting) < len(platforms))
+            except FailedPrecondition as error:
+                if error.reason != "BuildFailed":
+                    raise
+                failures.append(error)
+        if len(failures) == len(platforms):
+            raise failures[0]
+        for failure in failures:
+            self._note(f"warning: some nodes get no items: {failure.message}")
+
+    def _build_for(self, target: targets.Target, wanted: Requirements, *, is_partial: bool) -> None:
+        """With `is_partial`, even a batch without packages has an archive of them, which marks the nodes that fit."""
+        python, found = target.python, None
+        if wanted.programs:
+            self._note(f"fetching {', '.join(map(_name, wanted.programs))[:200]} for {python.machine}")
+            channels = wanted.channels or ("conda-forge",)
+            found = programs.fetch(wanted.programs, channels, python, has_gpu=self._options.gpus > 0)
+            python = python._replace(version=found.python or python.version)
+        if not targets.fits(python.version, wanted.python):
+            what = f"{wanted.origin} requires Python {wanted.python}, not {python}"
+            raise FailedPrecondition(what, reason="BuildFailed", remedy=f"use --with python={_series_for(wanted)}")
+        if wanted.file or wanted.listed or is_partial:
+            self.packages[target.key] = self._install(wanted, python, found.distributions if found else ())
+        if found is not None:
+            if found not in self._stored:
+                self._stored[found] = self._store(found.archive(), "programs")
+            self.programs[target.key] = self._stored[found]
+
+    def _install(self, wanted: Requirements, python: Interpreter, provided: Iterable[str]) -> str:
+        assert wanted.origin is not None
+        with tempfile.TemporaryDirectory(prefix="cloudless-map-") as scratch:
+            listed, directory = wanted.file or Path(scratch, "requirements.txt"), Path(scratch, "packages")
+            home = wanted.origin.parent.absolute()
+            if wanted.listed:
+                listed.write_text("\n".join(_anchored(each, home) for each in wanted.listed), encoding="utf-8")
+            if listed.exists():
+                if not python.version:
+                    raise targets.unknown_python(self._options)
+                self._note(f"installing the packages of {wanted.origin} for {python}")
+                # A package that the user lists keeps the listed version, even if a program brings another.
+                words = set(
+                    re.findall(r"[\w.]+", listed.read_text("latin-1").replace("\0", "").replace("-", "_").lower())
+                )
+                installation.install(
+                    listed,
+                    directory,
+                    python,
+                    directory=home,
+                    provided=sorted(name for name in provided if name.lower() not in words),
+                    on_build=lambda names: self._note(f"building {names} from source, for lack of a wheel"),
+                )
+            return self._store(archive(directory), "packages")
+
+
+def _name(spec: str) -> str:
+    """Returns a match spec without its channel, whose URL may have a password."""
+    return spec.rpartition("::")[2]
+
+
+def _anchored(line: str, home: Path) -> str:
+    """uv looks for an included file beside the list, which is temporary."""
+    included = re.fullmatch(r"(-r|-c|--requirement|--constraint)[\s=]*(?:file:)?([^:]+)", line)
+    return f"{included[1]} {(home / included[2]).as_uri()}" if included else line
+
+
+def _series_for(wanted: Requirements) -> str:
+    for series in _SERIES:
+        if targets.fits(series, wanted.python):
+            return series
+    what = f"{wanted.origin} requires Python {wanted.python}, which no node has"
+    raise FailedPrecondition(what, reason="BuildFailed", remedy="correct it, or name a version: --with python=3.X")
+
+
+def archive(directory: Path) -> Iterator[bytes]:
+    """Yields a tar archive of installed packages, compressed with gzip. Every file may be run, because Windows does not
+    record which are programs, and none may be written."""
+    deflater = zlib.compressobj(1, wbits=31)
+    for path in sorted(filter(Path.is_file, directory.rglob("*"))):
+        with path.open("rb") as file:
+            name, status = path.relative_to(directory).as_posix(), os.fstat(file.fileno())
+            entry = tarstream.Entry(name, tarstream.Kind.FILE, 0o555, status.st_size, int(status.st_mtime))
+            yield deflater.compress(tarstream.header(entry))
+            while data := file.read(artifacts.PART_BYTES):
+                yield deflater.compress(data)
+            yield deflater.compress(tarstream.padding(status.st_size))
+    yield deflater.compress(tarstream.END) + deflater.flush()

@@ -1,0 +1,61 @@
+"""Finds uv and py-rattler, which install packages for other machines.
+
+Both are large, and lack wheels for some platforms. A bundle therefore has neither, and fetches each on first use.
+"""
+
+from __future__ import annotations
+
+import importlib
+import os
+import shutil
+import subprocess
+import sys
+import tempfile
+from pathlib import Path
+from types import ModuleType
+from typing import Final
+
+from cloudless.errors import FailedPrecondition
+from cloudless.host.extras import install_command
+
+PINS: Final = {"uv": "uv==0.13.15", "rattler": "py-rattler==0.30.0"}  # by module; as in constraints.txt
+
+
+def cache_directory(name: str) -> Path:
+    return Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache", "cloudless", name)
+
+
+def uv() -> str:
+    """Returns the path of the program. Raises FailedPrecondition (ToolMissing)."""
+    try:
+        return str(load("uv").find_uv_bin())
+    except FailedPrecondition:
+        if found := shutil.which("uv"):  # Termux has a package of its own
+            return found
+        raise
+
+
+def load(module: str) -> ModuleType:
+    """Imports a module of `PINS`. Raises FailedPrecondition (ToolMissing), and OSError."""
+    try:
+        return importlib.import_module(module)
+    except ModuleNotFoundError:
+        directory = cache_directory("tools") / PINS[module]
+    if not directory.exists():
+        _fetch(PINS[module], directory)
+    sys.path.append(str(directory))
+    return importlib.import_module(module)
+
+
+def _fetch(pin: str, directory: Path) -> None:
+    directory.parent.mkdir(parents=True, exist_ok=True)
+    with tempfile.TemporaryDirectory(dir=directory.parent) as scratch:
+        command = [sys.executable, "-I", "-m", "pip", "install", "--no-deps", "--only-binary=:all:", pin]
+        if subprocess.run([*command, f"--target={scratch}/tool"], input=b"", capture_output=True).returncode:
+            raise FailedPrecondition(
+                f"{pin.partition('=')[0]} is not installed, and pip finds no wheel of {pin} for this machine",
+                reason="ToolMissing",
+                remedy=f"use another machine, or run: {install_command('packages')}",
+            )
+        if not directory.exists():  # another process may have been faster
+            os.rename(f"{scratch}/tool", directory)
