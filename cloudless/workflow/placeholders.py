@@ -6,9 +6,10 @@ Where the command would read it a second time, as in arithmetic or a nested shel
 
 from __future__ import annotations
 
+import functools
 import re
 import shlex
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import Final, NamedTuple
 
 from cloudless.errors import InvalidArgument
@@ -23,7 +24,10 @@ VARIABLES: Final = {
     "{#}": "CLOUDLESS_ITEM_NUMBER",
     "{%}": "CLOUDLESS_SLOT",
 }
-_PLACEHOLDER: Final = re.compile("|".join(map(re.escape, VARIABLES)))
+MARK: Final = "\0"  # follows the brace of a placeholder with a position, so that {1} itself can stay text
+PARTS: Final = r"(?:\.|/|//|/\.)?"  # of a path, as in {/.}
+_PLACEHOLDER: Final = re.compile(rf"\{{(?:(?:{MARK}-?\d+)?{PARTS}|#|%)\}}")
+_POSITION: Final = re.compile(rf"{MARK}(-?\d+)")
 _UNSUPPORTED: Final = re.compile(r"(?<![$\w\])])\{(-?1(\.|/|//|/\.)?|=.*=)\}")
 _SHELL_TOKEN: Final = re.compile(rf"{_PLACEHOLDER.pattern}|\$\{{#\}}|\$\(\(|\$\(|.", re.DOTALL)
 _PLAIN: Final = re.compile(r"[\w@%+=:,./-]*")
@@ -56,38 +60,54 @@ class Template(NamedTuple):
             )
 
     def filled(self, values: Mapping[str, str]) -> list[str]:
-        self.check(values["{}"])
-        return [
-            word if index in self.scripts else _PLACEHOLDER.sub(lambda found: values[found[0]], word)
-            for index, word in enumerate(self.words)
-        ]
+        """Returns the words with these values, which must have passed `check`."""
+        return [word if index in self.scripts else _as_text(word, values) for index, word in enumerate(self.words)]
 
 
-def template_of(command: Sequence[str]) -> Template:
-    """A command of one word with shell syntax is a script. Without a placeholder, the input is appended. Raises
-    InvalidArgument."""
+def _as_text(word: str, values: Mapping[str, str]) -> str:
+    return _PLACEHOLDER.sub(lambda found: values[found[0]], word)
+
+
+def variable_of(placeholder: str) -> str:
+    """Returns the name of the variable that holds its value, such as CLOUDLESS_ITEM_NAME_2 for {2/}."""
+    position = _POSITION.search(placeholder)
+    return VARIABLES[_POSITION.sub("", placeholder)] + (f"_{position[1]}" if position else "")
+
+
+def is_script(command: Sequence[str]) -> bool:
+    """Whether the command is one word with shell syntax."""
+    return len(command) == 1 and _SHELL_SYNTAX.search(command[0]) is not None
+
+
+def words_of(command: Sequence[str], *, appends: bool = True) -> list[str]:
+    """Returns the arguments that run the command: a script runs in sh. With `appends`, a command without a placeholder
+    gets one at its end. Raises InvalidArgument."""
     words = list(command)
     if not words or not words[0]:
         raise InvalidArgument("a batch needs a command", reason="BadCommand", remedy="write it after --")
-    has_placeholder = any(map(_PLACEHOLDER.search, words))
-    if not has_placeholder and (found := next(filter(None, map(_UNSUPPORTED.search, words)), None)):
-        remedy = f"use {', '.join(VARIABLES)}"
+    appends = appends and not any(map(_PLACEHOLDER.search, words))
+    if appends and (found := next(filter(None, map(_UNSUPPORTED.search, words)), None)):
+        remedy = f"use {', '.join(VARIABLES)}; a position such as {{1}} needs :::, ::::, --colsep or -N"
         raise InvalidArgument(f"the placeholder {found[0][:40]} is not supported", reason="BadCommand", remedy=remedy)
-    if len(words) == 1 and _SHELL_SYNTAX.search(words[0]):
-        words = ["sh", "-c", words[0] if has_placeholder else f"{words[0].rstrip()} {{}}"]
-    elif not has_placeholder:
-        words.append("{}")
+    if is_script(words):
+        return ["sh", "-c", f"{words[0].rstrip()} {{}}" if appends else words[0]]
+    return [*words, "{}"] if appends else words
+
+
+def template_of(arguments: Sequence[str]) -> Template:
+    """Takes the result of `words_of`. Raises InvalidArgument."""
+    words = list(arguments)
     positions, variables, is_evaluated = set(), {"{}"}, _is_in_code(words)
     for index, interpreter in scripts(words):
         if not (used := _PLACEHOLDER.findall(words[index])):
             continue
         if not _POSIX_SHELL.fullmatch(interpreter):
             raise InvalidArgument(
-                f"{used[0]} is in the code that {interpreter} runs, where an input could run as code",
+                f"{used[0].replace(MARK, '')} is in the code that {interpreter} runs, where an input could run as code",
                 reason="BadCommand",
                 remedy="pass it as a further argument, or read the variable CLOUDLESS_ITEM; write other braces as { }",
             )
-        if (script := _by_variables(words[index])) is None:
+        if (script := _substituted(words[index], _reference)) is None:
             is_evaluated = True
             continue
         words[index] = script
@@ -96,16 +116,23 @@ def template_of(command: Sequence[str]) -> Template:
     return Template(tuple(words), frozenset(positions), frozenset(variables), is_evaluated)
 
 
-def spelled(command: Sequence[str], values: Mapping[str, str]) -> list[str]:
-    words = list(command)
-    if not any(map(_PLACEHOLDER.search, words)):
-        words = [f"{words[0].rstrip()} {{}}"] if len(words) == 1 and _SHELL_SYNTAX.search(words[0]) else [*words, "{}"]
-    if len(words) == 1 and _SHELL_SYNTAX.search(words[0]):
-        words = ["sh", "-c", words[0]]
+def _reference(placeholder: str, quote: str) -> str:
+    name = variable_of(placeholder)
+    return {"": f'"${name}"', '"': f"${{{name}}}", "'": f"'\"${name}\"'"}[quote]
+
+
+def spelled(words: Sequence[str], values: Mapping[str, str]) -> list[str]:
+    """Returns the words with the values as text. In a shell script, each is quoted as its place requires."""
+
+    def literal(placeholder: str, quote: str) -> str:
+        value = values[placeholder]
+        if quote == '"':
+            return re.sub(r'[$`"\\]', r"\\\g<0>", value)
+        return value.replace("'", "'\\''") if quote else shlex.quote(value)
+
     code = {index for index, _ in scripts(words)}
-    quoted = {key: shlex.quote(value) for key, value in values.items()}
     return [
-        _PLACEHOLDER.sub(lambda found, at=index: (quoted if at in code else values)[found[0]], word)  # type: ignore[misc]
+        (_substituted(word, literal) if index in code else None) or _as_text(word, values)
         for index, word in enumerate(words)
     ]
 
@@ -151,25 +178,27 @@ def _has_code_argument(script: str) -> bool:
     return any(_PLACEHOLDER.search(words[index]) for index, _ in scripts(words)) or _is_in_code(words)
 
 
-def _by_variables(script: str) -> str | None:
-    """The script with variables for its placeholders; None if it would evaluate one."""
+@functools.lru_cache(maxsize=16)
+def _pieces(script: str) -> tuple[tuple[str, str | None], ...] | None:
+    """Splits a script into tokens. A placeholder has the quote that is open at its place, and other text has None.
+    Returns None if the script would evaluate a placeholder."""
     if _passes_on_code(re.sub(r"(?m)(^|\s)#[^\n'\"]*'[^\n'\"]*$", r"\1", script)):  # without a comment's apostrophe
         return None
-    levels, pieces, escaped, comment = [""], [" "], False, False  # on each level of (...): the open quote
+    pieces: list[tuple[str, str | None]] = [(" ", None)]
+    levels, escaped, comment = [""], False, False  # on each level of (...): the open quote
     for token in _SHELL_TOKEN.findall(script):
         quote, comment = levels[-1], comment and token != "\n"  # noqa: S105
-        if token in VARIABLES and not escaped:
+        if _PLACEHOLDER.fullmatch(token) and not escaped:
             if _ARITHMETIC in levels:
                 return None
-            name = VARIABLES[token]
-            pieces.append({"": f'"${name}"', '"': f"${{{name}}}", "'": f"'\"${name}\"'"}[quote])
+            pieces.append((token, quote))
             continue
         match token:
             case _ if escaped or comment or (quote == "'" and token != quote):
                 escaped = False
             case "\\":
                 escaped = True
-            case "#" if not quote and pieces[-1].isspace():
+            case "#" if not quote and pieces[-1][0].isspace():
                 comment = True
             case "'" | '"' if quote in ("", token):
                 levels[-1] = "" if quote else token
@@ -179,12 +208,19 @@ def _by_variables(script: str) -> str | None:
                 levels.append("")
             case ")" if quote in ("", _ARITHMETIC) and len(levels) > 1:
                 levels.pop()
-        pieces.append(token)
-    return "".join(pieces[1:])
+        pieces.append((token.replace(MARK, ""), None))
+    return tuple(pieces[1:])
 
 
-def values_of(text: str, *, number: int, slot: int) -> dict[str, str]:
-    """What each placeholder stands for. `number` and `slot` count from 1."""
+def _substituted(script: str, spell: Callable[[str, str], str]) -> str | None:
+    """`spell` takes a placeholder and the open quote. Returns None if the script would evaluate a placeholder."""
+    if (pieces := _pieces(script)) is None:
+        return None
+    return "".join(token if quote is None else spell(token, quote) for token, quote in pieces)
+
+
+def parts_of(text: str) -> dict[str, str]:
+    """Returns what each placeholder of a value stands for."""
     directory, slash, name = text.rpartition("/")
     return {
         "{}": text,
@@ -192,6 +228,4 @@ def values_of(text: str, *, number: int, slot: int) -> dict[str, str]:
         "{/}": name,
         "{//}": (directory or "/") if slash else ".",
         "{/.}": _EXTENSION.sub("", name),
-        "{#}": str(number),
-        "{%}": str(slot),
     }

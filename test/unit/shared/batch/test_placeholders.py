@@ -8,9 +8,11 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from cloudless.core.spec import BatchCommand
 from cloudless.errors import InvalidArgument
 from cloudless.testing.missing import require_program
 from cloudless.workflow import placeholders
+from cloudless.workflow.invocation import Invoker
 
 PATHS = ["a.jpg", "d/a.b.c", "d.x/a", "/a.txt", "a", ".hidden", "d/.rc.old", "d/e/f g.tar.gz", "a.", "./a.b"]
 HOSTILE = [
@@ -28,11 +30,14 @@ HOSTILE = [
 ]
 
 
+def invoked(command, text, number=1):
+    return Invoker(BatchCommand(command=tuple(command))).invocation(text, (), number)
+
+
 def output(command, text, directory):
-    template, values = placeholders.template_of(command), placeholders.values_of(text, number=1, slot=1)
-    variables = {placeholders.VARIABLES[each]: values[each] for each in template.variables}
+    words, variables = invoked(command, text)
     done = subprocess.run(
-        template.filled(values),
+        words,
         env=variables | {"PATH": "/usr/bin:/bin"},
         cwd=directory,
         capture_output=True,
@@ -49,8 +54,8 @@ def test_each_placeholder_has_the_value_that_gnu_parallel_gives_it(tmp_path):
     theirs = subprocess.run(
         command, env={"HOME": str(tmp_path), "PATH": "/usr/bin:/bin"}, capture_output=True, check=True
     )
-    values = (placeholders.values_of(path, number=at + 1, slot=1) for at, path in enumerate(PATHS))
-    assert theirs.stdout.decode().split(";|")[:-1] == ["".join(f"{each[name]}|" for name in names) for each in values]
+    ours = ["".join(f"{each}|" for each in invoked(names, path, at + 1).words) for at, path in enumerate(PATHS)]
+    assert theirs.stdout.decode().split(";|")[:-1] == ours
 
 
 @pytest.mark.parametrize(
@@ -101,9 +106,8 @@ def test_where_an_input_would_be_evaluated_only_a_plain_one_is_accepted(command,
 
 @given(st.lists(st.sampled_from(["'", '"', "\\", "$(", "(", ")", "{}", "{/.}", "${#}", " ", "a", "`"]), max_size=12))
 def test_no_script_gets_an_input_into_its_text(pieces):
-    template = placeholders.template_of(["sh", "-c", "".join(pieces), "{}"])
     with contextlib.suppress(InvalidArgument):
-        assert "MARK;" not in template.filled(placeholders.values_of("MARK;", number=1, slot=1))[2]
+        assert "MARK;" not in invoked(["sh", "-c", "".join(pieces), "{}"], "MARK;").words[2]
 
 
 @pytest.mark.parametrize(
@@ -116,8 +120,9 @@ def test_no_script_gets_an_input_into_its_text(pieces):
 )
 def test_a_command_that_cannot_be_filled_safely_is_refused(command, cause):
     with pytest.raises(InvalidArgument, match=cause):
-        placeholders.template_of(command)
+        invoked(command, "a")
 
 
 def test_braces_of_other_programs_stay():
-    assert placeholders.template_of(["awk", "{print $1}"]).words == ("awk", "{print $1}", "{}")
+    assert invoked(["awk", "{print $1}"], "a").words == ["awk", "{print $1}", "a"]
+    assert invoked(['grep -E "a{1}" {}'], "a").words == ["sh", "-c", 'grep -E "a{1}" "$CLOUDLESS_ITEM"']
