@@ -8,7 +8,7 @@ from collections import Counter, deque
 from collections.abc import Sequence, Set
 from typing import Final
 
-from cloudless.batch import definition, pages, runs, submission
+from cloudless.batch import definition, halting, pages, runs, slots, submission
 from cloudless.batch.collection import Collector
 from cloudless.batch.model import MapOptions, MapSummary, Observer
 from cloudless.batch.nodes import NodeWatch
@@ -21,6 +21,7 @@ POLL_S: Final = 0.1
 POLL_S_PER_RUN: Final = 0.02
 PAGES_MAX: Final = 1000  # live runs of one batch
 RESUBMISSIONS_MAX: Final = 2  # of an item whose input or result the coordinators have lost
+SLOTS_PERIOD_S: Final = 5.0
 _LIMITS: Final = "the container of a batch has limits only with --jobs, together with --cpu and --memory"
 _LOSSES: Final = (artifacts.MISSING, batches.INPUT_MISSING)
 
@@ -48,6 +49,9 @@ class Driver:
         self._pages: list[runs.Page] = []
         self._resubmitted: Counter[str] = Counter()
         self._waits_for_room, self._keeps_others, self._polled_s = False, False, time.monotonic()
+        self._halt = halting.policy_of(options.halt)
+        self._slots, self._slots_due_s = 0, 0.0
+        self._ended_s: deque[float] = deque()  # with --halt: when each item of the last second ended
 
     def attach(self) -> None:
         """Takes over the runs of an earlier call. What has failed in those is missing, and runs again."""
@@ -89,7 +93,7 @@ class Driver:
 
     def finish(self) -> None:
         nodes, summary = NodeWatch(self._remote, self._summary, self._observer.note), self._summary
-        while self._open and not (self._options.detach and not self._todo):
+        while self._open and not (self._options.detach and not self._todo) and not self._has_halted():
             started_s = time.monotonic()
             has_submitted = self._submit()
             if not (has_submitted and self._todo) or time.monotonic() - self._polled_s > self._period_s():
@@ -104,8 +108,34 @@ class Driver:
             )
             if self._open and not has_submitted:
                 time.sleep(max(0.0, started_s + self._period_s() - time.monotonic()))
-        if not self._open:
+        if not self._open or summary.halted:
             self._clean_up()
+
+    def _has_halted(self) -> bool:
+        """Applies --halt. The items that have not run stay missing."""
+        if self._halt is None or not (cause := self._halt.cause(self._summary)):
+            return False
+        running = len(self._open) - len(self._todo)
+        if not self._summary.halted and running and not self._halt.is_now:
+            self._observer.note(f"starting no more items, and waiting for {counted(running, 'item')}")
+        self._summary.halted = self._summary.halted or f"--halt {self._options.halt}: {cause}"
+        if running and self._halt.is_now:
+            runs.cancel(self._remote)
+            for page in self._pages:
+                self._take(runs.outcomes(self._remote, page))
+        return self._halt.is_now or not running
+
+    def _allowance(self) -> int:
+        """How many items may be sent now. Nodes start whatever was sent, so --halt sends an item only for a free slot,
+        or for short items, as many as end in half a second."""
+        if self._halt is None:
+            return len(self._todo)
+        if (now_s := time.monotonic()) >= self._slots_due_s:
+            self._slots, self._slots_due_s = slots.of_pool(self._remote.call, self._options), now_s + SLOTS_PERIOD_S
+        while self._ended_s and self._ended_s[0] < now_s - 1:
+            self._ended_s.popleft()
+        window = 0 if self._summary.halted else max(self._slots, len(self._ended_s) // 2)
+        return max(0, window - (len(self._open) - len(self._todo)))
 
     def _activity(self, text: str) -> None:
         self._observer.activity(self._summary, text)
@@ -114,11 +144,12 @@ class Driver:
         return max(POLL_S, POLL_S_PER_RUN * len(self._pages))
 
     def _submit(self) -> bool:
-        if not self._todo or self._waits_for_room or len(self._pages) >= PAGES_MAX:
+        if not self._todo or self._waits_for_room or len(self._pages) >= PAGES_MAX or not (count := self._allowance()):
             return False
         if not self._submitter.is_defined:
             self._submitter.define()
-        keys = list(itertools.islice(self._todo, pages.page_length(self._open[key] for key in self._todo)))
+        keys = list(itertools.islice(self._todo, min(count, runs.PAGE_ITEMS_MAX)))
+        del keys[pages.page_length(self._open[key] for key in keys) :]
         try:
             self._pages.append(pages.submit(self._remote, [self._open[key] for key in keys], self._activity))
         except ResourceExhausted as error:
@@ -150,6 +181,7 @@ class Driver:
     def _take(self, outcomes: Sequence[runs.Outcome]) -> None:
         """Only the first outcome of an item counts."""
         own = [(self._open.pop(each.key), each) for each in outcomes if each.key in self._open]
+        self._ended_s += [time.monotonic()] * (len(own) if self._halt else 0)
         lost = self._collector.succeeded([(item, outcome) for item, outcome in own if not outcome.code])
         for item, outcome in (*lost, *((item, outcome) for item, outcome in own if outcome.code)):
             may_repeat = outcome.code == batches.INPUT_MISSING or not self._options.at_most_once

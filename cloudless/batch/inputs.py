@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import codecs
 import hashlib
+import json
 import os
 import re
 import stat
@@ -16,7 +17,10 @@ from cloudless.workflow import batches
 
 ITEMS_MAX: Final = 1_000_000
 LIST_BYTES_MAX: Final = 256 * 2**20
+VALUES_MAX: Final = 10_000  # of one item, like VALUES_BYTES_MAX
+VALUES_BYTES_MAX: Final = 64 * 2**10
 _NAME_BYTES_MAX: Final = 200
+_SHOWN_CHARS_MAX: Final = 200
 # What some file system refuses or drops, and what would hide a directory or look like a flag.
 _UNSAFE: Final = re.compile(r'[\x00-\x1f\x7f/\\:*?"<>|%~]|^[.-]|[. ]\Z')
 _BOMS: Final = ((codecs.BOM_UTF8, "utf-8-sig"), (codecs.BOM_UTF16_LE, "utf-16"), (codecs.BOM_UTF16_BE, "utf-16"))
@@ -47,7 +51,13 @@ class Input(NamedTuple):
     block: Block | None = None
 
 
-Given: TypeAlias = str | Path | BucketObject
+class Values(NamedTuple):
+    """The values of an item whose command has a form, as in `invocation.Rows`."""
+
+    rows: tuple[tuple[str, ...], ...]
+
+
+Given: TypeAlias = str | Path | BucketObject | Values | Block
 """What a caller passes for one item."""
 
 
@@ -55,8 +65,8 @@ def _refused(message: str, remedy: str = "") -> InvalidArgument:
     return InvalidArgument(message, reason="BadInput", remedy=remedy)
 
 
-def lines_of(data: bytes, *, null: bool = False) -> list[str]:
-    """Without empty lines. Raises InvalidArgument."""
+def lines_of(data: bytes, *, null: bool = False, keeps_empty: bool = False) -> list[str]:
+    """Without empty lines; with `keeps_empty`, only without those at the end. Raises InvalidArgument."""
     if len(data) > LIST_BYTES_MAX:
         raise _refused(f"the list of inputs has more than {LIST_BYTES_MAX // 2**20} MiB", "split it")
     try:
@@ -64,11 +74,11 @@ def lines_of(data: bytes, *, null: bool = False) -> list[str]:
     except UnicodeDecodeError as error:
         line = data[: error.start].count(b"\0" if null else b"\n") + 1
         raise _refused(f"line {line} of the inputs is not UTF-8", "convert them, such as with iconv") from None
-    if null:
-        return [each for each in text.split("\0") if each]
-    if "\0" in text:
+    if "\0" in text and not null:
         raise _refused("the inputs contain NUL characters", "use --null for those of find -print0; convert UTF-16")
-    return [each for each in re.split(r"\r\n|\r|\n", text.replace("\n\ufeff", "\n")) if each.strip()]
+    lines = text.split("\0") if null else re.split(r"\r\n|\r|\n", text.replace("\n\ufeff", "\n"))
+    filled = [at for at, each in enumerate(lines) if (each if null else each.strip())]
+    return lines[: filled[-1] + 1] if keeps_empty and filled else [lines[at] for at in filled]
 
 
 def relative_path(path: str | Path) -> str:
@@ -80,14 +90,18 @@ def relative_path(path: str | Path) -> str:
     return "/".join(part for part in parts if part != "..")
 
 
-def _name_of_text(text: str) -> str:
-    name = _UNSAFE.sub(lambda found: f"%{ord(found[0]):02X}", text) or "%"
+def _escaped(text: str) -> str:
+    return _UNSAFE.sub(lambda found: f"%{ord(found[0]):02X}", text) or "%"
+
+
+def _shortened(name: str) -> str:
     if len(encoded := name.encode()) <= _NAME_BYTES_MAX:
         return name
     return f"{encoded[: _NAME_BYTES_MAX - 13].decode(errors='ignore')}~{hashlib.sha256(encoded).hexdigest()[:12]}"
 
 
-def _check_file(path: Path) -> None:
+def check_file(path: Path) -> None:
+    """Raises InvalidArgument unless it is a regular file."""
     try:
         mode = path.stat().st_mode
     except (OSError, ValueError) as error:
@@ -98,33 +112,64 @@ def _check_file(path: Path) -> None:
         raise _refused(f"{path} is not a regular file", f"name the files in it, as in {path}/*" * stat.S_ISDIR(mode))
 
 
+def _check_text(text: str, number: int) -> None:
+    try:
+        is_valid = len(text.encode()) <= batches.TEXT_BYTES_MAX and "\0" not in text
+    except UnicodeEncodeError:
+        raise _refused(f"the name {text[:200]!a} is not UTF-8", "rename it") from None
+    if not is_valid:
+        raise _refused(f"input {number} has a NUL or over {batches.TEXT_BYTES_MAX:,} bytes", "pass a file")
+
+
+def size_of(values: Iterable[str]) -> int:
+    """Returns the bytes that they count towards VALUES_BYTES_MAX: those in a run's input."""
+    return sum(len(json.dumps(each)) + 3 for each in values)
+
+
+def _of_values(given: Values, number: int) -> Input:
+    values = [value for row in given.rows for value in row]
+    for value in values:
+        _check_text(value, number)
+    if len(values) > VALUES_MAX or size_of(values) > VALUES_BYTES_MAX:
+        what = f"item {number} has over {VALUES_MAX:,} values or {VALUES_BYTES_MAX // 2**10} KiB of them"
+        raise _refused(what, "give an item fewer with -N, or let -X choose")
+    text = " ".join(values)
+    text = text if len(text) <= _SHOWN_CHARS_MAX else f"{text[:_SHOWN_CHARS_MAX]}..."
+    name = _shortened(",".join(_escaped(each).replace(",", "%2C") for each in values))
+    return Input(text, name or "%", number, rows=given.rows)
+
+
+def _input_of(given: Given, number: int) -> Input:
+    if isinstance(given, Values):
+        return _of_values(given, number)
+    if isinstance(given, Block):
+        return Input(f"block {number}", f"block-{number:07}", number, block=given)
+    text = given if isinstance(given, str) else given.key if isinstance(given, BucketObject) else relative_path(given)
+    _check_text(text, number)
+    if isinstance(given, str):
+        return Input(text, _shortened(_escaped(text)), number)
+    shown = f"./{text}" if text.startswith("-") else text  # or the command would take it for a flag
+    if isinstance(given, Path):
+        check_file(given)
+        return Input(shown, text, number, path=given)
+    if not {"", ".", ".."}.isdisjoint(text.split("/")):
+        raise _refused(f"the key {text[:200]!r} is not a relative path", "choose a prefix without it")
+    return Input(shown, text, number, stored=given)
+
+
 def inputs_of(given: Iterable[Given]) -> list[Input]:
     """A `Path` is a file, and a `str` plain text. A file that is named twice counts once. Raises InvalidArgument."""
     found: list[Input] = []
     taken: dict[str, int] = {}
     files: set[str] = set()
     for each in given:
-        text = each if isinstance(each, str) else each.key if isinstance(each, BucketObject) else relative_path(each)
-        try:
-            is_valid = len(text.encode()) <= batches.TEXT_BYTES_MAX and "\0" not in text
-        except UnicodeEncodeError:
-            raise _refused(f"the name {text[:200]!a} is not UTF-8", "rename it") from None
-        if not is_valid:
-            raise _refused(f"input {len(found) + 1} has a NUL or over {batches.TEXT_BYTES_MAX:,} bytes", "pass a file")
-        if isinstance(each, Path):
-            _check_file(each)
-            if (absolute := os.path.abspath(each)) in files:
+        item = _input_of(each, len(found) + 1)
+        if item.path is not None:
+            if (absolute := os.path.abspath(item.path)) in files:
                 continue
             files.add(absolute)
-        elif isinstance(each, BucketObject) and not {"", ".", ".."}.isdisjoint(text.split("/")):
-            raise _refused(f"the key {text[:200]!r} is not a relative path", "choose a prefix without it")
         if len(found) >= ITEMS_MAX:
             raise _refused(f"a batch has at most {ITEMS_MAX:,} inputs", "split it")
-        name = _name_of_text(text) if isinstance(each, str) else text
-        count = taken[name.casefold()] = taken.get(name.casefold(), 0) + 1
-        name += f"~{count}" * (count > 1)
-        if not isinstance(each, str) and text.startswith("-"):
-            text = f"./{text}"  # or the command would take it for a flag
-        path, stored = each if isinstance(each, Path) else None, each if isinstance(each, BucketObject) else None
-        found.append(Input(text, name, len(found) + 1, path, stored))
+        count = taken[item.name.casefold()] = taken.get(item.name.casefold(), 0) + 1
+        found.append(item._replace(name=f"{item.name}~{count}") if count > 1 else item)
     return found

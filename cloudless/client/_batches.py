@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import dataclasses
 import logging
 from collections.abc import Callable, Iterable, Sequence
 from pathlib import Path
@@ -31,20 +32,28 @@ class _Calls(Observer):
 def run(
     send: Callable[[Call], Any],
     namespace: str,
-    inputs: Iterable[str | Path],
+    inputs: Iterable[str | Path | Sequence[str | Path]],
     command: Sequence[str],
     results: Path | None,
     options: MapOptions | None,
     on_result: Callable[[MapResult], object] | None,
 ) -> MapSummary:
-    from cloudless.batch import batch  # most programs never need it
+    # Most programs never need these.
+    from cloudless.batch import batch
+    from cloudless.batch.inputs import Given, Values
+    from cloudless.workflow import value_lists
 
     if isinstance(inputs, str) or isinstance(command, str):
         raise InvalidArgument("inputs and command are lists", remedy='write a shell script as ["gzip < {} | wc -c"]')
     if results is None and on_result is None:
         raise InvalidArgument("the outputs of the batch would be lost", remedy="pass results, on_result, or both")
-    given = (each if isinstance(each, Path) else str(each) for each in inputs)
+    listed, options = list(inputs), options or MapOptions()
+    given: list[Given]
+    if any(isinstance(each, tuple | list) for each in listed):
+        rows = (each if isinstance(each, tuple | list) else (each,) for each in listed)
+        given = [Values((tuple(map(str, row)),)) for row in rows]
+        options = dataclasses.replace(options, form=options.form or value_lists.LIST)
+    else:
+        given = [each if isinstance(each, Path) else str(each) for each in listed]
     directory = None if results is None else Path(results)
-    return batch.run(
-        send, namespace, given, command, results=directory, options=options or MapOptions(), observer=_Calls(on_result)
-    )
+    return batch.run(send, namespace, given, command, results=directory, options=options, observer=_Calls(on_result))
