@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import re
 import sys
 from collections.abc import Callable, Iterable
 from typing import Final
@@ -79,7 +80,7 @@ def read_input(name: str, bytes_max: int = -1, remedy: str = "check the path") -
 
 
 def pairs(texts: Iterable[str], what: str) -> dict[str, str]:
-    """Parses `a=b` pairs; one text may hold several, joined by commas."""
+    """Parses `a=b` pairs, such as labels; one text may hold several, joined by commas. See also `variables`."""
     found: dict[str, str] = {}
     for text in texts:
         for part in text.split(","):
@@ -88,6 +89,31 @@ def pairs(texts: Iterable[str], what: str) -> dict[str, str]:
                 raise usage(f"{what}: {part!r} is not of the form key=value", "join several by commas, as in a=b,c=d")
             found[key.strip()] = value.strip()
     return found
+
+
+def variables(texts: Iterable[str], what: str, note: Callable[[str], None]) -> dict[str, str]:
+    r"""Parses `NAME=VALUE`, where the value may have commas. `A=1,B=2` sets two variables, and `A=1\,B=2` one."""
+    found: dict[str, str] = {}
+    for text in texts:
+        name, equals, value = text.partition("=")
+        if not equals or not name.strip():
+            raise usage(f"{what}: {text!r} is not of the form NAME=VALUE", 'to pass yours on, write NAME="$NAME"')
+        if not _is_several(text):
+            value = value.replace("\\,", ",") if _is_several(text.replace("\\,", ",")) else value
+            found[name.strip()] = value if name == name.rstrip() else value.strip()
+            continue
+        found |= (several := pairs([text], what))
+        note(f"warning: one {what} sets {', '.join(several)}; repeat the flag, or write \\, for a comma in a value")
+    return found
+
+
+def _is_several(text: str) -> bool:
+    """A list of settings, as in `OPTS=crf=20,preset=slow`, is one value unless it goes on with names in capitals."""
+    parts = [re.fullmatch(r"\s*([A-Za-z_]\w*)\s*=(.*)", part, re.DOTALL) for part in text.split(",")]
+    settings = [(part[1], part[2]) for part in parts if part]
+    if len(parts) < 2 or len(settings) < len(parts) or "\\," in text:
+        return False
+    return "=" not in settings[0][1] or all(name.isupper() for name, _ in settings[1:])
 
 
 def label_changes(texts: Iterable[str]) -> tuple[dict[str, str], list[str]]:

@@ -11,7 +11,7 @@ def with_implied_values(words: Sequence[str], implied: Mapping[str, str], *, val
     A flag is bare if it is the last word or another flag follows it. `valued` are the flags that take a value.
     """
     result = list(words)
-    for at in _outside_values(result, valued):
+    for at in outside_values(result, valued):
         word = result[at]
         if word in implied and (at + 1 == len(result) or _is_flag(result[at + 1])):
             result[at] = f"{word}={implied[word]}"
@@ -20,13 +20,13 @@ def with_implied_values(words: Sequence[str], implied: Mapping[str, str], *, val
 
 def with_separator(words: Sequence[str], *, valued: Collection[str]) -> list[str]:
     """Inserts `--` before the second argument, unless the line has one: `web ls -l` becomes `web -- ls -l`."""
-    arguments = [at for at in _outside_values(words, valued) if not words[at].startswith("-")]
+    arguments = [at for at in outside_values(words, valued) if not words[at].startswith("-")]
     if "--" in words or len(arguments) < 2:
         return list(words)
     return [*words[: arguments[1]], "--", *words[arguments[1] :]]
 
 
-def _outside_values(words: Sequence[str], valued: Collection[str]) -> Iterator[int]:
+def outside_values(words: Sequence[str], valued: Collection[str]) -> Iterator[int]:
     """The positions of the flags and arguments before `--`. The caller may replace a word at its position."""
     at = 0
     while at < len(words) and words[at] != "--":

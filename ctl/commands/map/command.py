@@ -2,54 +2,39 @@
 
 from __future__ import annotations
 
-import glob
-import os
-import sys
+import contextlib
 from collections.abc import Sequence
 from pathlib import Path
-from typing import Annotated, Any, Final
+from typing import Annotated, Any
 
 import typer
 
-from cloudless.batch import batch, inputs, objects
-from cloudless.batch.model import Existing, MapOptions
+from cloudless.batch import batch, halting, inputs
+from cloudless.batch.model import Existing, MapOptions, MapResult, MapSummary, Observer
+from cloudless.batch.printing import Printer
 from cloudless.core.syntax import quantity
 from cloudless.ctl.app import App
-from cloudless.ctl.arguments import pairs, positive, positive_duration_ms, usage
+from cloudless.ctl.arguments import pairs, positive, positive_duration_ms, usage, variables
 from cloudless.ctl.cli import options
-from cloudless.ctl.cli.tree import Command, command
-from cloudless.ctl.cli.typer_internals import Context
+from cloudless.ctl.cli.tree import command
+from cloudless.ctl.commands.map import grammar, reading, request
 from cloudless.ctl.commands.map.display import Display
 from cloudless.ctl.output import formats
 from cloudless.wording import counted
 from cloudless.workflow import batches
-
-_SEPARATOR: Final = "\0"  # no argument can contain it
-_EXAMPLE: Final = "cloudlessctl map *.txt --results out/ -- wc -l {}"
-
-
-class MapCommand(Command):
-    """The parser drops `--`, so this marks where the command begins."""
-
-    def parse_args(self, ctx: Context, args: list[str]) -> list[str]:
-        at = args.index("--") + 1 if "--" in args else 0
-        try:
-            return super().parse_args(ctx, [*args[:at], _SEPARATOR, *args[at:]] if at else args)
-        except typer.TyperException as error:
-            if at or "No such option" not in error.format_message():
-                raise
-            raise usage(error.format_message(), f"write the command after --, as in: {_EXAMPLE}") from None
 
 
 def _flag(*names: str, help: str, metavar: str | None = None, **limits: Any) -> Any:
     return typer.Option(*names, metavar=metavar, help=help, show_default=False, **limits)
 
 
-@command("map", cls=MapCommand, may_be_empty=("words",))
+@command("map", cls=grammar.MapCommand, may_be_empty=("words", "colsep", "recstart", "recend"))
 def map_(
     app: App,
     *,
-    words: Annotated[tuple[str, ...], typer.Argument(metavar="[FILE... | s3://BUCKET/PREFIX] -- COMMAND...")] = (),
+    words: Annotated[
+        tuple[str, ...], typer.Argument(metavar="[FILE... | s3://BUCKET/PREFIX] -- COMMAND... [::: VALUE...]")
+    ] = (),
     results: Annotated[
         str, _flag("--results", metavar="DIR", help="Store each item's output and files in DIR/INPUT/.")
     ] = "",
@@ -64,6 +49,35 @@ def map_(
     ] = "",
     files: Annotated[bool, _flag("--files", help="The lines of stdin name files, as from find.")] = False,
     null: Annotated[bool, _flag("-0", "--null", help="NUL separates the inputs on stdin.")] = False,
+    link: Annotated[bool, _flag("--link", "--xapply", help="Pair the sources, instead of combining them.")] = False,
+    colsep: Annotated[
+        str, _flag("-C", "--colsep", metavar="REGEX", help="Split each input into the values {1}, {2} and so on.")
+    ] = "",
+    header: Annotated[
+        str, _flag("--header", metavar=":", help="The first input names the columns; --pipe repeats that line.")
+    ] = "",
+    max_replace_args: Annotated[
+        int | None, _flag("-N", "--max-replace-args", metavar="COUNT", min=0, help="Inputs or records for one item.")
+    ] = None,
+    max_args: Annotated[
+        int | None, _flag("--max-args", metavar="COUNT", min=0, help="As -N, without repeating the text around {}.")
+    ] = None,
+    context_replace: Annotated[bool, _flag("-X", help="Divide the inputs among the slots of all nodes.")] = False,
+    multiple: Annotated[bool, _flag("-m", help="As -X, without repeating the text around {}.")] = False,
+    pipe: Annotated[bool, _flag("--pipe", help="Split stdin or one file into blocks, as the items' stdin.")] = False,
+    block: Annotated[
+        str, _flag("--block", "--block-size", metavar="SIZE", help="Size of a block.  [default: 1M]")
+    ] = "",
+    recstart: Annotated[str, _flag("--recstart", metavar="TEXT", help="Start of a record, for --pipe.")] = "",
+    recend: Annotated[
+        str, _flag("--recend", metavar="TEXT", help="End of a record, for --pipe.  [default: a newline]")
+    ] = "",
+    keep_order: Annotated[bool, _flag("-k", "--keep-order", help="Print outputs in the order of the inputs.")] = False,
+    tag: Annotated[bool, _flag("--tag", help="Print the input and a tab before each line of output.")] = False,
+    halt: Annotated[
+        str, _flag("--halt", metavar="WHEN", help="End early, as with now,fail=1, soon,fail=20% or now,success=1.")
+    ] = "",
+    dry_run: Annotated[bool, _flag("--dry-run", "--dryrun", help="Print each item's command, and run none.")] = False,
     include: Annotated[
         tuple[str, ...], _flag("--include", metavar="PATH", help="Another file or directory for every item.")
     ] = (),
@@ -125,24 +139,38 @@ def map_(
 ) -> int:
     """Run a command for each input, on all nodes.
 
-    Inputs are files, the objects below a bucket's prefix, or the lines of stdin. An item's results are its standard
-    output and the files that it writes to its working directory. Without --results, outputs are printed. Local files
-    that the command names go along, and so do a Python script's modules and its requirements.txt or inline metadata.
+    Inputs are files, the objects below a bucket's prefix, or the lines of stdin. Files that the command names go along,
+    and so do a Python script's modules and packages. --with adds programs. Outputs are printed. With --merge, the files
+    that items write land where the command wrote them; --results keeps a directory for each input instead.
 
-    An item may run more than once: after a failure, when its device sleeps, or because it is among the last slow ones.
-    Exactly one result counts. Use --at-most-once if a second start would do harm.
-
-    Ctrl-C detaches, and the batch goes on. The same command again does only what is missing. The exit status is 1 if an
-    item failed.
+    \b
+    cloudlessctl map *.wav --with ffmpeg --merge -- ffmpeg -i {} {.}.mp3
+    cloudlessctl map photos/*.jpg --results out/ -- python resize.py {}
+    seq 100 | cloudlessctl map -k -- 'echo {} | sha256sum'
 
     \b
     {}    the input            {/}   without directories    {//}  its directory
     {.}   without extension    {/.}  without both           {#}   its number    {%}  its slot
 
+    As in GNU parallel, values follow ::: and files with values follow ::::. Each combination is an item, and :::+ pairs
+    a source with the one before. {1} is an item's first value, {2/.} a part of its second, and {-1} its last. A value
+    that names a file brings it along.
+
     \b
-    cloudlessctl map photos/*.jpg --results out/ -- python resize.py {}
-    cloudlessctl map *.wav --with ffmpeg --merge -- ffmpeg -i {} {.}.mp3
-    seq 100 | cloudlessctl map -- 'echo {} | sha256sum'
+    cloudlessctl map --tag -- python train.py --rate {1} --seed {2} ::: 0.1 0.01 ::: 1 2 3
+    cloudlessctl map --link --merge -- 'cat {1} {2} > {1.}.both' ::: *_R1.fq ::: *_R2.fq
+    cloudlessctl map --colsep , --header : -- ./report.sh {city} {year} :::: table.csv
+    cloudlessctl map photos/*.jpg -X -- python classify.py {}
+    cloudlessctl map big.csv --pipe --header : --block 10M -k -- python score.py
+
+    After --, a command of one word runs in sh, and several words are a program with its arguments. With ::: or --pipe
+    you may leave out --; the words are then joined and run in sh. With either, -n COUNT means --max-args.
+
+    An item may run more than once: after a failure, when its device sleeps, or because it is among the last slow ones.
+    Exactly one result counts. Use --at-most-once if a second start would do harm.
+
+    Ctrl-C detaches, and the batch goes on. The same command again does only what is missing. The exit status is 1 if an
+    item failed; with --halt, it is that of GNU parallel.
     """
     if cancel:
         ended = batch.cancel(app.client.send, app.namespace, cancel)
@@ -151,7 +179,9 @@ def map_(
             app, output, {"batch": cancel, "runs": ended}, f"{said}; its command collects what has finished"
         )
         return 0
-    named, program = _split(words)
+    line, policy = grammar.line_of(words), halting.policy_of(halt)
+    if policy and detach:
+        raise usage("--halt and --detach exclude each other", "only a running command can halt its batch")
     if overwrite and keep:
         raise usage("--overwrite and --keep exclude each other")
     existing: Existing = "overwrite" if overwrite else "keep" if keep else "refuse"
@@ -160,7 +190,7 @@ def map_(
         include=include,
         requirements=False if requirements == "none" else Path(requirements) if requirements else None,
         python=python,
-        env=pairs(env, "--env"),
+        env=variables(env, "--env", app.note),
         secrets=secret,
         pull_secrets=pull_secret,
         node_selector=pairs((one for each in selector for one in each.split(",")), "--selector"),
@@ -174,62 +204,83 @@ def map_(
         existing=existing,
         detach=detach,
         merge=merge,
+        halt=halt,
         programs=programs,
         gpus=gpus,
         shm_size_bytes=positive(quantity.parse_bytes, shm_size, "--shm-size"),
         scratch_bytes=positive(quantity.parse_bytes, scratch, "--scratch"),
     )
-    given, display = _inputs(app, named, files=files, null=null), Display(app, keeps=output != "table")
+    flags = reading.Flags(
+        files=files,
+        null=null,
+        link=link,
+        colsep=colsep,
+        header=header,
+        max_replace_args=max_replace_args,
+        max_args=max_args,
+        context=context_replace,
+        multiple=multiple,
+        pipe=pipe,
+        block=block,
+        recstart=recstart,
+        recend=recend,
+    )
     directory = Path(results) if results else None
-    given = [each for each in given if each != directory]  # `*` matches it from the second time on
-    try:
-        summary = batch.run(
-            app.client.send, app.namespace, given, program, results=directory, options=chosen, observer=display
-        )
-    except KeyboardInterrupt:
-        display.detached()
-        raise
-    finally:
-        display.clear()
-    if summary.pending:
+    with request.opened(app, line, flags, chosen, directory, is_dry=dry_run) as asked:
+        if dry_run:
+            found = list(request.commands(asked, line.command))
+            formats.print_result(app, output, {"commands": found}, *found)
+            return 0
+        summary = _run(app, asked, line.command, directory, output, keeps_order=keep_order, tags=tag)
+    return policy.exit_status(summary) if policy else 1 if summary.failed else 0
+
+
+def _run(
+    app: App,
+    asked: request.Request,
+    program: Sequence[str],
+    results: Path | None,
+    output: str,
+    *,
+    keeps_order: bool,
+    tags: bool,
+) -> MapSummary:
+    display = Display(app, keeps=output != "table")
+    with contextlib.ExitStack() as stack:
+        stack.callback(display.clear)
+        observer: Observer = display
+        if output == "table" and (keeps_order or tags):
+            show = lambda data: display.result(MapResult("", stdout=data))  # noqa: E731
+            printer = Printer(display, show, inputs.inputs_of(asked.given), results, keeps_order=keeps_order, tags=tags)
+            observer = stack.enter_context(contextlib.closing(printer))
+        try:
+            summary = batch.run(
+                app.client.send,
+                app.namespace,
+                asked.given,
+                program,
+                results=results,
+                options=asked.options,
+                observer=observer,
+            )
+        except KeyboardInterrupt:
+            display.detached()
+            raise
+    if summary.failed and asked.named_file:
+        summary.hint = f"{asked.named_file} went as text; to send the files that stdin names, add --files"
+    if summary.pending and not summary.halted:
         display.summary = summary
         display.detached()
     else:
         display.report(summary)
+        if summary.halted and summary.pending:
+            display.note(f"{summary.halted}, so {counted(summary.pending, 'item')} did not run or finish")
+        if asked.record is not None:
+            asked.record.unlink(missing_ok=True)
     if output != "table":
-        formats.print_data(app, output, display.data(summary))
-    return 1 if summary.failed else 0
-
-
-def _split(words: Sequence[str]) -> tuple[Sequence[str], Sequence[str]]:
-    if _SEPARATOR not in words or words[-1] == _SEPARATOR:
-        raise usage("the command is missing", f"write it after --, as in: {_EXAMPLE}")
-    if ":::" in words or "::::" in words:
-        raise usage("::: is not supported", f"name files before --, or pass values on stdin: {_EXAMPLE}")
-    at = words.index(_SEPARATOR)
-    return words[:at], words[at + 1 :]
-
-
-def _inputs(app: App, named: Sequence[str], *, files: bool, null: bool) -> list[str | Path | inputs.BucketObject]:
-    found: list[str | Path | inputs.BucketObject] = []
-    for word in named:
-        if word.startswith(objects.SCHEME):
-            found += objects.listed(app.client.send, app.namespace, word)
-        elif word != "-":  # a shell on Windows expands no pattern, and a quoted one avoids the limit on arguments
-            found += map(Path, [word] if os.path.lexists(word) else sorted(glob.glob(word, recursive=True)) or [word])
-    if named and "-" not in named:
-        return found
-    if sys.stdin.isatty():
-        raise usage("there are no inputs", f"name files, or pipe lines in: {_EXAMPLE}")
-    lines = inputs.lines_of(sys.stdin.buffer.read(inputs.LIST_BYTES_MAX + 1), null=null)
-    if not files and lines and all("." in each and os.path.isfile(each) for each in lines[:3]):
-        app.note(
-            f"warning: the {counted(len(lines), 'line')} of stdin go as text; --files sends the files that they name"
-        )
-    return [*found, *(map(_listed_file, lines) if files else lines)]
-
-
-def _listed_file(line: str) -> Path:
-    """Lists that were copied from a file manager or a spreadsheet have quotes, spaces or backslashes."""
-    plain = line.strip().strip("\"'")
-    return Path(next(filter(os.path.lexists, (line, plain, plain.replace("\\", "/"))), line))
+        data = display.data(summary)
+        if keeps_order:
+            positions = {each.text: each.number for each in inputs.inputs_of(asked.given)}
+            data["items"].sort(key=lambda each: positions[each["input"]])
+        formats.print_data(app, output, data)
+    return summary

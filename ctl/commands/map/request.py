@@ -1,0 +1,91 @@
+"""Turns a command line of `map` into the inputs and the options of a batch."""
+
+from __future__ import annotations
+
+import contextlib
+import dataclasses
+import os
+import shlex
+from collections.abc import Iterator, Sequence
+from pathlib import Path
+from typing import Final, NamedTuple
+
+from cloudless.batch import definition, groups, inputs, slots
+from cloudless.batch.model import MapOptions
+from cloudless.batch.results import STATE
+from cloudless.ctl.app import App
+from cloudless.ctl.commands.map import lacking, reading
+from cloudless.ctl.commands.map.grammar import Line
+from cloudless.workflow import placeholders
+from cloudless.workflow.invocation import Invoker
+
+_SAMPLE: Final = 20  # lines of stdin that are looked up as files
+
+
+class Request(NamedTuple):
+    """`record` is a file that is needed only for as long as the batch goes on."""
+
+    given: Sequence[inputs.Given]
+    options: MapOptions
+    record: Path | None = None
+
+    @property
+    def named_file(self) -> str:
+        """An input that goes as text although it names a local file, or nothing."""
+        return next((each for each in self.given[:_SAMPLE] if isinstance(each, str) and os.path.isfile(each)), "")
+
+
+@contextlib.contextmanager
+def opened(
+    app: App, line: Line, flags: reading.Flags, options: MapOptions, results: Path | None, *, is_dry: bool
+) -> Iterator[Request]:
+    """Warns of what the command may not mean. With `is_dry`, it neither asks the fabric nor records anything."""
+    options = dataclasses.replace(options, form=flags.form(line))
+    with contextlib.ExitStack() as stack:
+        if flags.pipe:
+            request = Request(stack.enter_context(reading.piped(line, flags)), options)
+        elif options.form:
+            request = _grouped(app, line, flags, options, results, is_dry=is_dry)
+        else:
+            request = Request(reading.single(app, line, flags, results), options)
+        counts = (sum(map(len, each.rows)) for each in request.given if isinstance(each, inputs.Values))
+        for text in lacking.warnings(line.command, options.form, request.options.columns, max(counts, default=0)):
+            app.note(f"warning: {text}")
+        if request.named_file:
+            app.note(f"warning: the lines of stdin go as text; --files sends files such as {request.named_file}")
+        yield request
+
+
+def _grouped(
+    app: App, line: Line, flags: reading.Flags, options: MapOptions, results: Path | None, *, is_dry: bool
+) -> Request:
+    columns, rows = reading.table(line, flags, results)
+    options = dataclasses.replace(options, columns=columns)
+    if not flags.spreads:
+        return Request(list(map(inputs.Values, groups.of_size(rows, flags.size or 1))), options)
+    is_lasting = results is not None or options.merge
+    if is_lasting:
+        record = groups.Record((results or Path()) / STATE, line.command)
+    else:
+        cache = Path(app.environment.get("XDG_CACHE_HOME") or Path.home() / ".cache")
+        record = groups.Record(cache / "cloudless/map", [os.getcwd(), line.command, rows])
+
+    def count() -> int:
+        if is_dry:
+            return slots.local(options)
+        return slots.of_pool(lambda method, request: method(app.client, request), options)
+
+    found = groups.spread(rows, count, record.read())
+    if not is_dry:
+        record.write(found)
+    return Request(list(map(inputs.Values, found)), options, None if is_lasting else record.path)
+
+
+def commands(request: Request, command: Sequence[str]) -> Iterator[str]:
+    """Yields each item's command as a line for a shell. Raises InvalidArgument as the batch would."""
+    invoker, items = Invoker(definition.command_of(command, request.options)), inputs.inputs_of(request.given)
+    for item in items:
+        invoker.check(item.text, item.rows)
+    for item in items:
+        words = invoker.spelled(item.text, item.rows, item.number)
+        yield words[2] if placeholders.is_script(command) and words[:2] == ["sh", "-c"] else shlex.join(words)
