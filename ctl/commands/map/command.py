@@ -49,6 +49,9 @@ def map_(
     ] = "",
     files: Annotated[bool, _flag("--files", help="The lines of stdin name files, as from find.")] = False,
     null: Annotated[bool, _flag("-0", "--null", help="NUL separates the inputs on stdin.")] = False,
+    arg_files: Annotated[
+        tuple[str, ...], _flag("-a", "--arg-file", metavar="FILE", help="A file with values, as after ::::.")
+    ] = (),
     link: Annotated[bool, _flag("--link", "--xapply", help="Pair the sources, instead of combining them.")] = False,
     colsep: Annotated[
         str, _flag("-C", "--colsep", metavar="REGEX", help="Split each input into the values {1}, {2} and so on.")
@@ -70,8 +73,8 @@ def map_(
     ] = "",
     recstart: Annotated[str, _flag("--recstart", metavar="TEXT", help="Start of a record, for --pipe.")] = "",
     recend: Annotated[
-        str, _flag("--recend", metavar="TEXT", help="End of a record, for --pipe.  [default: a newline]")
-    ] = "",
+        str | None, _flag("--recend", metavar="TEXT", help="End of a record, for --pipe.  [default: a newline]")
+    ] = None,
     keep_order: Annotated[bool, _flag("-k", "--keep-order", help="Print outputs in the order of the inputs.")] = False,
     tag: Annotated[bool, _flag("--tag", help="Print the input and a tab before each line of output.")] = False,
     halt: Annotated[
@@ -163,8 +166,8 @@ def map_(
     cloudlessctl map photos/*.jpg -X -- python classify.py {}
     cloudlessctl map big.csv --pipe --header : --block 10M -k -- python score.py
 
-    After --, a command of one word runs in sh, and several words are a program with its arguments. With ::: or --pipe
-    you may leave out --; the words are then joined and run in sh. With either, -n COUNT means --max-args.
+    After --, a command of one word runs in sh, and several words are a program with its arguments. With :::, -a or
+    --pipe, -n COUNT means --max-args, and you may leave out --; the words are then joined and run in sh.
 
     An item may run more than once: after a failure, when its device sleeps, or because it is among the last slow ones.
     Exactly one result counts. Use --at-most-once if a second start would do harm.
@@ -179,7 +182,7 @@ def map_(
             app, output, {"batch": cancel, "runs": ended}, f"{said}; its command collects what has finished"
         )
         return 0
-    line, policy = grammar.line_of(words), halting.policy_of(halt)
+    line, policy = grammar.line_of(words, arg_files), halting.policy_of(halt)
     if policy and detach:
         raise usage("--halt and --detach exclude each other", "only a running command can halt its batch")
     if overwrite and keep:

@@ -9,6 +9,7 @@ from typing import Final, NamedTuple
 
 import typer
 
+from cloudless.ctl.app import App
 from cloudless.ctl.arguments import usage
 from cloudless.ctl.cli.tree import Command
 from cloudless.ctl.cli.typer_internals import Context
@@ -20,6 +21,7 @@ EXAMPLE: Final = "cloudlessctl map *.txt --results out/ -- wc -l {}"
 _ARGUMENTS: Final = "\0"
 _JOINED: Final = "\0\0"
 _SOURCES: Final = (":::", "::::", ":::+", "::::+")
+_SOURCE_FLAGS: Final = ("--pipe", "-a", "--arg-file")
 _PLAIN_WORD: Final = re.compile(r"(?:[\w@%+=:,./-]|\{[\w#%./-]*\})+")
 
 
@@ -41,16 +43,20 @@ class MapCommand(Command):
     def parse_args(self, ctx: Context, args: list[str]) -> list[str]:
         own = list(outside_values(args, self.valued_flags))
         first = next((at for at in own if not args[at].startswith("-")), len(args))
-        is_parallel = _has_sources(args) or "--pipe" in args[:first]
+        is_parallel = _has_sources(args) or any(args[at] in _SOURCE_FLAGS for at in own if at < first or "--" in args)
         if "--" in args:
             flags, rest = args[: args.index("--")], ["--", _ARGUMENTS, *args[args.index("--") + 1 :]]
         elif is_parallel:
             flags, rest = args[:first], ["--", _JOINED, *args[first:]]
         else:
             flags, rest = list(args), []
-        for at in (each for each in own if each < len(flags) and is_parallel):
-            if re.fullmatch(r"-n\d+", "".join(flags[at : at + 1 + (flags[at] == "-n")])):  # otherwise, a namespace
+        for at in (each for each in own if each < len(flags)):
+            if not re.fullmatch(r"-n\d+", "".join(flags[at : at + 1 + (flags[at] == "-n")])):
+                continue
+            if is_parallel:
                 flags[at] = "--max-args" + flags[at].replace("-n", "=").rstrip("=")
+            elif not ctx.resilient_parsing:
+                ctx.ensure_object(App).note("warning: -n names a namespace; for several inputs in one item, write -N")
         try:
             return super().parse_args(ctx, [*flags, *rest])
         except typer.TyperException as error:
@@ -62,14 +68,15 @@ class MapCommand(Command):
             raise
 
 
-def line_of(words: Sequence[str]) -> Line:
-    """Takes the arguments that `MapCommand` has marked. Raises InvalidArgument."""
+def line_of(words: Sequence[str], lists: Sequence[str]) -> Line:
+    """Takes the arguments that `MapCommand` has marked, and the files of --arg-file. Raises InvalidArgument."""
     start = next((at for at, word in enumerate(words) if word in (_ARGUMENTS, _JOINED)), len(words))
     command, sources = list(words[start + 1 :]), list[tuple[str, Sequence[str]]]()
     if _has_sources(command):
         edges = [at for at, word in enumerate(command) if word in _SOURCES]
         sources = [(command[at], command[at + 1 : end]) for at, end in zip(edges, [*edges[1:], None], strict=True)]
         del command[edges[0] :]
+    sources[:0] = [("::::", lists)] if lists else []
     if not command and sources:
         raise usage("the command is missing", "to run each input as a command, write: 'eval \"$CLOUDLESS_ITEM\"'")
     if not command:

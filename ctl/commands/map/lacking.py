@@ -14,7 +14,6 @@ from cloudless.workflow import placeholders, value_lists
 _OPTIONS: Final = {
     "map does that anyway, so leave it out": "bar eta progress group willcite nonotice nn gnu resume resumefailed "
     "retryfailed transfer cleanup norunifempty silent nokeeporder nok noswap filterhosts",
-    "write :::: FILE after the command": "-a argfile",
     "write the command after --, where its words stay as they are": "-q quote",
     "use --jobs": "-P maxprocs load usesocketsinsteadofthreads usecoresinsteadofthreads usecpusinsteadofcores",
     "use --memory": "memfree memsuspend",

@@ -34,7 +34,7 @@ class Flags:
     pipe: bool
     block: str
     recstart: str
-    recend: str
+    recend: str | None  # None: a newline, or nothing if `recstart` is given
 
     @property
     def size(self) -> int | None:
@@ -141,7 +141,7 @@ def piped(line: Line, flags: Flags) -> Iterator[list[inputs.Block]]:
         )
     record_end, record_start = (
         os.fsencode(each.replace(r"\n", "\n").replace(r"\t", "\t").replace(r"\r", "\r"))
-        for each in (flags.recend or ("" if flags.recstart else "\n"), flags.recstart)
+        for each in ("\n" if flags.recend is None and not flags.recstart else flags.recend or "", flags.recstart)
     )
     block_bytes = positive(blocks.parse_size, flags.block or "1M", "--block")
     splitting = blocks.Splitting(block_bytes, flags.size or 0, flags.header_lines, record_end, record_start)

@@ -68,6 +68,9 @@ def test_a_generated_form_gives_the_commands_of_gnu_parallel(dry, seed):
         ("*.wav -- convert {1} {2} ::: 9 8", ["convert s.wav 9", "convert s.wav 8"]),
         ("s.wav -k --tag -- echo a{1} {}", ["echo 'a{1}' s.wav"]),
         ("s.wav -- echo :::+", ["echo :::+ s.wav"]),
+        ("-a s.wav echo {2}{1} ::: x", ["echo x1", "echo x2"]),
+        ("--pipe -a s.wav --recend '' --block 3 wc {#}", ["wc 1", "wc 2"]),
+        ("s.wav --pipe --recend '' --block 1 -- wc {#}", ["wc 1", "wc 2", "wc 3", "wc 4"]),
         ("s.wav --pipe -N1 -- wc -l {#}", ["wc -l 1", "wc -l 2"]),
     ],
 )
@@ -90,7 +93,7 @@ def test_a_table_is_read_as_a_spreadsheet_saves_it(dry, encoding, end):
     [
         ("--joblog log echo ::: a", "lacks the option --joblog"),
         ("--line-buffer -- echo", "lacks the option --line-buffer"),
-        ("-a list -- echo", ":::: FILE"),
+        ("--pipe-part -a s.wav cat", "map FILE --pipe"),
         ("-I@@ echo @@ ::: a", "lacks the option -I"),
         ("s.wav grep --color x", "write the command after --"),
         ("::: ls", "the command is missing"),
@@ -131,6 +134,7 @@ def test_a_line_is_refused_with_its_cause(dry, line, cause):
         ("--header : -- echo {cty} ::: city a", "did you mean {city}"),
         ("-- echo '>' out ::: a", "quote the whole command"),
         ("-- wc {}", "--files"),
+        ("-n 2 -- echo", "-n names a namespace"),
         ("-- 'echo ${x%.gz} ${#x} ${1} {a,b} {} | awk \"{print}\"' ::: a", ""),
     ],
 )
