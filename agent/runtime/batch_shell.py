@@ -5,6 +5,10 @@ loop adds `pid`, `stdout`, `stderr` and `status`, and writes ITEM to the pipe `d
 group, so that the runtime stops and freezes them with it. What an item leaves running is therefore found by its open
 files: stderr, and descriptor 9, which survives a redirection of that. All are killed at once, because a script whose
 child has died would go on. `cat` reads /proc, because `read` takes seconds for that under proot.
+
+Nothing collects what an item writes outside its directory. The loop lists in `strays` what has changed meanwhile in the
+places where the container lets it write. Some shells compare only the seconds of times, so for a name that was not
+`present` at the start, the same time counts as later.
 """
 
 from __future__ import annotations
@@ -27,16 +31,41 @@ from cloudless.host.files import opened
 DIRECTORY_VARIABLE: Final = "CLOUDLESS_BATCH"
 QUEUE: Final = "queue"
 DONE: Final = "done"
+USER: Final = "user"  # an empty file of the loop, whose owner is the user that items run as
+STRAYS: Final = "strays"
 INTERRUPTED: Final = "interrupted"  # the status of an item that ran when the container ended
 
 _LOOP: Final = r"""
 trap 'exit 0' TERM INT
 cd "$CLOUDLESS_BATCH" || exit
 exec 3<>queue 4<>done
+: >user
 export TMPDIR="${TMPDIR:-/tmp}"
 for item in i*; do
   if [ -e "$item/pid" ] && [ ! -s "$item/status" ]; then echo interrupted >"$item/status"; echo "$item" >&4; fi
 done
+can_write() { [ -n "$1" ] && mkdir "$1/.cloudless-$$" && rmdir "$1/.cloudless-$$"; } 2>/dev/null
+set --
+for place in "$TMPDIR" /tmp /var/tmp "${HOME%/}"; do
+  for known; do if [ "$place" -ef "$known" ]; then place=; fi; done
+  if can_write "$place"; then set -- "$@" "$place"; fi
+done
+if can_write /; then set -- "$@" ""; fi
+present=
+for place; do present="$present $(echo "$place"/*) "; done
+list_strays() {
+  for place; do
+    if [ -n "$place" ] && [ "$item/status" -nt "$place" ]; then continue; fi
+    for left in "$place"/*; do
+      case "$left" in /dev | /etc | /proc | /run | /sys | /tmp | /var | "$HOME") continue ;; esac
+      case "${left##*/}" in i[0-9]*-*-* | queue | done | spares | cache | project | user | cloudless) continue ;; esac
+      case "$present" in
+      *" $left "*) [ "$left" -nt "$item/status" ] ;;
+      *) [ -O "$left" ] && [ ! "$left" -ot "$item/status" ] ;;
+      esac && echo "$left" >>"$item/strays"
+    done
+  done
+}
 add_tree() {
   kill -STOP "$1" || return
   doomed="$doomed$IFS$1"
@@ -59,9 +88,11 @@ while :; do
   read -r verb item CLOUDLESS_SLOT <&3 || continue
   if [ "$verb" = start ] && [ ! -e "$item/pid" ]; then
     {
+      : >"$item/status"
       (export CLOUDLESS_SLOT; . "./$item/run") </dev/null >"$item/stdout" 2>"$item/stderr" 9>&2 3<&- 4>&-
       status=$?
       end_processes
+      list_strays "$@"
       echo $status >"$item/status"
       echo "$item" >&4
     } 2>/dev/null &

@@ -1,18 +1,37 @@
 """The client's side of a batch, for `cloudlessctl map` and `Client.map`.
 
-batch       the sequence: what is missing, its submission, and the collection of results; start here
-model       what a caller asks for, and what it is told
-inputs      the items, with their names
-objects     the inputs in a bucket
-payload     the script and the files that go along
-packages    the script's Python packages, for each platform of the nodes
-definition  the workflow: one fan-out with a batch step
-submission  sends the workflow, its files and the items
-nodes       why nodes take no items
-collection  turns outcomes into results
-remote      the calls, which wait out an outage of the coordinators
-runs        the runs, each with one page of items, and the outcomes in their history
-results     the results directory, and its journal
+batch          the sequence: what goes along, what is missing, and the run; start here
+model          what a caller asks for, and what it is told
+inputs         the items, with their names
+objects        the inputs in a bucket
+
+What items see:
+payload        the files that all items get
+own_files      the files that only one item gets
+mentions       the texts in a command or a script that may be paths
+paths          absolute paths, and how an item finds them
+trees          the archives of those files
+packages       the script's Python packages, for each platform of the nodes
+
+The run:
+planning       the items that have no result yet
+definition     the workflow: one fan-out with a batch step
+submission     sends the workflow and its files
+pages          sends the items
+driver         submits what is missing, and polls for outcomes
+nodes          why nodes take no items
+remote         the calls, which wait out an outage of the coordinators
+runs           the runs, each with one page of items, and the outcomes in their history
+
+What comes back:
+collection     turns outcomes into results
+received       reads the archive of a result
+results        the results directory
+merge          applies a result to the user's directory
+merge_journal  what a command has merged
+journal        the file format of both kinds of record
+state          where records lie that have no place among the results
+hints          the next step after failures
 
 The fabric holds all state of an unfinished batch, so a client may stop at any time.
 """

@@ -3,35 +3,33 @@
 from __future__ import annotations
 
 import contextlib
-import hashlib
+import dataclasses
+import functools
 import os
 import socket
-import time
 from collections.abc import Callable, Iterable, Sequence
 from pathlib import Path
-from typing import Any, Final
-
-import msgspec
+from typing import Any
 
 from cloudless.api.call import Call
-from cloudless.batch import definition, hints, packages, pages, payload, runs, submission
+from cloudless.batch import definition, hints, own_files, packages, paths, payload, runs, state, submission, trees
 from cloudless.batch.collection import Collector
 from cloudless.batch.driver import Driver
 from cloudless.batch.inputs import Given, Input, inputs_of
+from cloudless.batch.merge import Merger
+from cloudless.batch.merge_journal import ABSENT, MergeJournal
 from cloudless.batch.model import MapOptions, MapSummary, Observer
+from cloudless.batch.planning import Planner, digest
 from cloudless.batch.remote import Remote
-from cloudless.batch.results import Results
+from cloudless.batch.results import STATE, Results
 from cloudless.core.batch import BATCH_LABEL
-from cloudless.errors import FailedPrecondition, InvalidArgument, NotFound
+from cloudless.core.replacing import replace
+from cloudless.core.spec import BatchCommand
+from cloudless.errors import InvalidArgument, NotFound
 from cloudless.wording import counted, listed
 from cloudless.workflow import batches
+from cloudless.workflow.batch_files import VIEW_ROOT
 from cloudless.workflow.invocation import Invoker
-
-_PROGRESS_S: Final = 0.1
-
-
-def _digest(*parts: object) -> str:
-    return hashlib.sha256(msgspec.json.encode(parts, order="deterministic")).hexdigest()
 
 
 def run(
@@ -45,57 +43,63 @@ def run(
     observer: Observer,
 ) -> MapSummary:
     """Blocks. A failed item is no error. Raises CloudlessError, and OSError for a local file."""
-    sent = payload.payload_of(command, options.include)
-    each = definition.command_of(sent.command, options)
-    for _, message, remedy in batches.violations(each):
-        raise InvalidArgument(message, reason="BadCommand", remedy=remedy)
-    if options.at_most_once and options.retries:
-        raise InvalidArgument("an item that runs at most once has no retries", reason="BadCommand")
-    items, requirements = inputs_of(given), packages.requirements_of(sent.script, options)
-    invoker = Invoker(each)
-    for item in items:
-        invoker.check(item.text, item.rows)
-    if len(buckets := {each.stored.bucket for each in items if each.stored}) > 1:
-        raise InvalidArgument("the inputs of one batch must be in one bucket", reason="BadInput")
-    # Only what decides the results, so that a repeat with other limits or nodes goes on with the same batch.
-    work = _digest(
-        sent.command,
-        sent.digest(),
-        options.image,
-        dict(options.env),
-        sorted(options.secrets),
-        requirements and requirements.text,
-        *([options.form, options.columns] if options.form else ()),
-    )
-    place = os.path.abspath(results) if results is not None else [os.getcwd(), *(each.name for each in items)]
-    name = "map-" + _digest(work, socket.gethostname(), place)[:10]
-    summary = MapSummary(name, len(items))
-    remote = Remote(send, namespace, name, on_wait=lambda cause: observer.activity(summary, f"waiting: {cause}"))
-
-    def files() -> Iterable[bytes]:
-        observer.note(f"sending along {listed(sorted(sent.files))}")
-        return payload.archive(sent.files)
-
-    submitter = submission.Submitter(
-        remote,
-        each,
-        files if sent.files else None,
-        requirements,
-        options,
-        bucket=min(buckets, default=""),
-        activity=lambda text: observer.activity(summary, text),
-        note=observer.note,
-    )
+    _check(command, options)
+    state.remove_old_failures()
+    form = [options.form, options.columns] if options.form else []
+    settings = options.image, dict(options.env), sorted(options.secrets)
+    # What a merged command has written becomes a part of its next call's files, so those cannot decide its name.
+    name = _name(digest(command, *settings, *form), ["merge", os.getcwd()])
     with contextlib.ExitStack() as stack:
+        merged = (
+            stack.enter_context(contextlib.closing(MergeJournal(state.directory_of(name)))) if options.merge else None
+        )
+        items = [own_files.placed(each, options) for each in _inputs(given, merged, observer)]
+        inputs, is_visible = set(own_files.input_paths(items)), _visibility(options, results, merged)
+        with_common = dataclasses.replace(options, include=[*options.include, *own_files.common_paths(items)])
+        sent = payload.payload_of(command, with_common, inputs=inputs, is_visible=is_visible)
+        requirements, each = packages.requirements_of(sent.script, options), _command_of(sent, options)
+        invoker = Invoker(each)
+        for item in items:
+            invoker.check(item.text, item.rows)
         stored = None if results is None else stack.enter_context(contextlib.closing(Results(results)))
-        collector = stack.enter_context(contextlib.closing(Collector(remote, stored, summary, observer)))
-        planned, known = _plan(items, work, stored, options, observer, is_numbered=invoker.is_numbered)
-        summary.earlier = len(items) - len(planned)
-        observer.planned([one.item.number for one in planned])
+        journal = merged.journal if merged else stored.journal if stored else None
+        digest_of = functools.cache(trees.digest_of) if journal is None else journal.digest
+        # Only what decides the results, so that a repeat with other limits or nodes goes on with the same batch.
+        work = digest(*sent.identity(digest_of), *settings, requirements and requirements.text, *form)
+        shared = {path: digest_of(path) for path in sent.tree.files.values()}
+        if merged is not None:
+            merged.begin(work, shared, digest(requirements and requirements.text))
+        else:
+            name = _name(work, os.path.abspath(results) if results else [os.getcwd(), *(one.name for one in items)])
+        planned, known = Planner(
+            work=work,
+            finder=own_files.Finder(invoker, sent, inputs, is_visible),
+            digest_of=digest_of,
+            is_numbered=invoker.is_numbered,
+            results=stored,
+            merged=merged,
+            options=options,
+            observer=observer,
+        ).plan(items)
+        summary = MapSummary(name, len(items), earlier=len(items) - len(planned))
+        observer.planned(items, [one.item.number for one in planned])
+        remote = Remote(send, namespace, name, on_wait=lambda cause: observer.activity(summary, f"waiting: {cause}"))
+        submitter = submission.Submitter(
+            remote,
+            each,
+            functools.partial(_archive, sent, shared, observer) if sent.tree else None,
+            requirements,
+            options,
+            bucket=next((one.stored.bucket for one in items if one.stored), ""),
+            activity=lambda text: observer.activity(summary, text),
+            note=observer.note,
+        )
+        merger = None if merged is None else Merger(merged, sent, options.existing)
+        collector = stack.enter_context(contextlib.closing(Collector(remote, stored, merger, summary, observer)))
         batch = Driver(remote, submitter, collector, summary, observer, options, planned=planned, known=known)
         if stored is not None:
-            _note_other_batch(send, namespace, stored.batch if stored.batch != name else "", observer)
-            stored.note_batch(name)
+            _note_other_batch(send, namespace, stored.journal.batch if stored.journal.batch != name else "", observer)
+            stored.journal.note_batch(name)
         try:
             batch.attach()
             batch.finish()
@@ -104,6 +108,71 @@ def run(
             raise
     summary.hint = hints.after(summary.failed, sent, options)
     return summary
+
+
+def _check(command: Sequence[str], options: MapOptions) -> None:
+    for _, message, remedy in batches.violations(definition.command_of(command, options)):
+        raise InvalidArgument(message, reason="BadCommand", remedy=remedy)
+    if options.at_most_once and options.retries:
+        raise InvalidArgument("an item that runs at most once has no retries", reason="BadCommand")
+
+
+def _name(work: str, place: object) -> str:
+    return "map-" + digest(work, socket.gethostname(), place)[:10]
+
+
+def _inputs(given: Iterable[Given], merged: MergeJournal | None, observer: Observer) -> list[Input]:
+    """On a repeat, a pattern also matches what the command has made, and a list still has what it has deleted."""
+    skipped: list[str] = []
+
+    def is_input(path: Path) -> bool:
+        if merged is None or (absolute := os.path.abspath(path)) not in merged.writes:
+            return True
+        if is_result := merged.is_as_written(absolute) and ABSENT in merged.writes[absolute][1:]:
+            skipped.append(str(path))
+        return not is_result
+
+    items = inputs_of(each for each in given if not isinstance(each, Path) or is_input(each))
+    if merged is not None and merged.writes:
+        values = ([Path(row[0]) for row in each.rows if row] for each in items)
+        items = [item for item, own in zip(items, values, strict=True) if not own or any(map(is_input, own))]
+    if skipped:
+        what = f"{counted(len(skipped), 'file')} that this command has made or deleted, such as {skipped[0]}"
+        observer.note(f"note: the inputs are without {what}")
+    if len({each.stored.bucket for each in items if each.stored}) > 1:
+        raise InvalidArgument("the inputs of one batch must be in one bucket", reason="BadInput")
+    return items
+
+
+def _visibility(options: MapOptions, results: Path | None, merged: MergeJournal | None) -> Callable[[str], bool]:
+    """Items see neither the results of batches nor what their own command has made, so a repeat is like the first."""
+    excluded = tuple(os.path.join(os.path.abspath(each), "") for each in options.exclude)
+
+    def is_visible(path: str) -> bool:
+        if os.path.join(path, "").startswith(excluded) or (merged is not None and merged.is_made(path)):
+            return False
+        return not (_has_results(path) or (results is not None and path == os.path.abspath(results)))
+
+    return is_visible
+
+
+def _has_results(path: str) -> bool:
+    return os.path.basename(path).startswith("map-") and os.path.isdir(os.path.join(path, STATE))
+
+
+def _command_of(sent: payload.Payload, options: MapOptions) -> BatchCommand:
+    """An image keeps its own home directory, where it may have settings and models."""
+    home = "" if options.image else f"/{paths.view_path(Path.home())}"
+    each = definition.command_of(sent.command, options)
+    return replace(each, env=sent.env, directory=f"/{paths.view_path('.')}", home=home)
+
+
+def _archive(sent: payload.Payload, digests: dict[str, str], observer: Observer) -> Iterable[bytes]:
+    if digests:
+        observer.note(f"sending along {listed(sorted(map(paths.shown, digests)))}")
+    if any(VIEW_ROOT in each for each in (*sent.command, *sent.env.values())):
+        observer.note("note: absolute paths mean this machine's files; write //PATH for a path on the nodes")
+    return trees.compressed(sent.tree.archive(digests))
 
 
 def _note_other_batch(send: Callable[[Call], Any], namespace: str, name: str, observer: Observer) -> None:
@@ -121,46 +190,3 @@ def cancel(send: Callable[[Call], Any], namespace: str, name: str) -> int:
         remedy = f"cloudlessctl get workflows -l {BATCH_LABEL}"
         raise NotFound(f"namespace {namespace} has no batch {name[:70]}", reason="BatchNotFound", remedy=remedy)
     return runs.cancel(remote)
-
-
-def _plan(
-    items: Sequence[Input],
-    work: str,
-    results: Results | None,
-    options: MapOptions,
-    observer: Observer,
-    *,
-    is_numbered: bool,
-) -> tuple[list[pages.Planned], set[str]]:
-    """Raises FailedPrecondition (ResultsExist), before anything has changed."""
-    planned, known = [], set()
-    outdated, incomplete, shown_s = [], 0, time.monotonic()
-    for item in items:
-        if time.monotonic() - shown_s > _PROGRESS_S:
-            observer.activity(None, f"reading input {item.number} of {len(items)}")
-            shown_s = time.monotonic()
-        digest = item.stored.version if item.stored else ""
-        if item.path is not None:
-            digest = payload.digest_of(item.path) if results is None else results.digest(item.path)
-        key = _digest(work, item.name, digest, item.number * is_numbered)[:16]
-        state = "missing" if results is None else results.state(item.name, key)
-        if results is not None and state == "foreign":
-            what = f"{results.root / item.name} exists, and is not the result of a batch"
-            raise FailedPrecondition(what, reason="ResultsExist", remedy="move it, or choose other --results")
-        outdated += [item.name] * (state == "outdated")
-        known.add(key)
-        completes = state == "incomplete" and options.existing != "keep" and not options.at_most_once
-        incomplete += completes
-        if state == "missing" or completes or (state == "outdated" and options.existing == "overwrite"):
-            planned.append(pages.Planned(key, item, digest))
-    if results is not None and outdated and options.existing == "refuse":
-        raise FailedPrecondition(
-            f"{results.root} has {counted(len(outdated), 'result')} of another command, script or input, "
-            f"such as {outdated[0]}",
-            reason="ResultsExist",
-            remedy="--overwrite replaces them, and --keep runs only the inputs without a result",
-        )
-    if incomplete:
-        what = f"files are gone from {counted(incomplete, 'result')}"
-        observer.note(f"note: {what}, and are made again; --keep leaves such results as they are")
-    return planned, known

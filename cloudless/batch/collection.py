@@ -11,29 +11,40 @@ from pathlib import Path
 from typing import Final
 
 from cloudless.archive.tarstream import BadArchive
+from cloudless.batch import state
+from cloudless.batch.merge import Merger
 from cloudless.batch.model import MapResult, MapSummary, Observer
 from cloudless.batch.pages import Planned
+from cloudless.batch.received import Received, parts_of, receive
 from cloudless.batch.remote import Remote
-from cloudless.batch.results import Results, Staged, unpack
+from cloudless.batch.results import STATE, Results, Staged, lay_out
 from cloudless.batch.runs import Outcome
-from cloudless.errors import NotFound
-from cloudless.workflow import artifacts, batches
+from cloudless.errors import FailedPrecondition, NotFound
+from cloudless.wording import listed
+from cloudless.workflow import artifacts, batch_files, batches
 from cloudless.workflow.artifacts import Span
 
 LAST_LINES: Final = 10
 PRINTED_BYTES_MAX: Final = 64 * 2**20
+NOT_COLLECTED: Final = "NotCollected"
 _LINE_CHARS_MAX: Final = 500
 _COMMIT_S: Final = 0.25  # results that arrive together share a sync of the journal
+_WARNINGS_MAX: Final = 20
 
 
 class Collector:
-    """Without `results`, an item's output goes to the observer, and its files to a directory named after the batch."""
+    """Without `results`, an item's output goes to the observer. Its files go to `merger`, or else to a directory that
+    is named after the batch."""
 
-    def __init__(self, remote: Remote, results: Results | None, summary: MapSummary, observer: Observer) -> None:
-        self._remote, self._results, self._summary, self._observer = remote, results, summary, observer
-        self._prints = results is None
+    def __init__(
+        self, remote: Remote, results: Results | None, merger: Merger | None, summary: MapSummary, observer: Observer
+    ) -> None:
+        self._remote, self._results, self._merger = remote, results, merger
+        self._summary, self._observer, self._prints = summary, observer, results is None
+        self._failed = (results.root / STATE if results else state.directory_of(summary.batch)) / state.FAILED
         self._resources = contextlib.ExitStack()
         self._scratch = Path(self._resources.enter_context(tempfile.TemporaryDirectory(prefix="cloudless-map-")))
+        self._warnings, self._told, self._has_failed_files = 0, set[str](), self._failed.exists()
 
     def close(self) -> None:
         self._resources.close()
@@ -43,21 +54,30 @@ class Collector:
         lost: list[tuple[Planned, Outcome]] = []
         staged: list[tuple[Planned, Outcome, Staged]] = []
         since_s = time.monotonic()
-        for item, outcome in found:
+        for planned, outcome in found:
             try:
-                if not self._prints and self._results is not None:
-                    staged.append((item, outcome, self._results.stage(self._archive(outcome))))
-                else:
-                    self._print(item, outcome)
+                with self._received(outcome) as received:
+                    staged += self._take(planned, outcome, received)
             except NotFound:
-                lost.append((item, outcome._replace(code=artifacts.MISSING, message="its result was lost")))
+                lost.append((planned, outcome._replace(code=artifacts.MISSING, message="its result was lost")))
             except (BadArchive, FileExistsError, NotADirectoryError) as error:
-                self.failed(item, outcome._replace(code="InvalidFiles", message=f"cannot store its files: {error}"))
+                self.failed(planned, outcome._replace(code="InvalidFiles", message=f"cannot store its files: {error}"))
             if time.monotonic() - since_s > _COMMIT_S:
                 self._commit(staged)
                 since_s = time.monotonic()
         self._commit(staged)
         return lost
+
+    @contextlib.contextmanager
+    def _received(self, outcome: Outcome) -> Iterator[Received]:
+        directory = self._results.journal.new_path() if self._results else self._scratch / "result"
+        if self._merger is not None and self._results is None:
+            directory = self._merger.new_path()
+        try:
+            yield receive(self._archive(outcome), directory)
+        finally:
+            if outcome.output.artifact:
+                shutil.rmtree(directory, ignore_errors=True)
 
     def _archive(self, outcome: Outcome) -> Iterable[bytes]:
         if not outcome.output.artifact:
@@ -66,80 +86,131 @@ class Collector:
             self._observer.activity(self._summary, f"receiving {span.size / 1e6:.0f} MB")
         return self._remote.read(span)
 
+    def _take(self, planned: Planned, outcome: Outcome, received: Received) -> list[tuple[Planned, Outcome, Staged]]:
+        """Returns the result if it has still to get its name in the results directory."""
+        try:
+            self._check_notes(planned, received)
+            if self._merger is not None:
+                self._warn(planned, self._merger.merge(planned, received))
+                received.written = []
+        except FailedPrecondition as error:
+            self._once(error.reason, f"warning: {planned.item.text}: {error.message}; it does not count as done")
+            self._fail(planned, outcome._replace(code=error.reason, message=error.message), received)
+            return []
+        if self._has_failed_files:
+            shutil.rmtree(self._failed / planned.item.name, ignore_errors=True)
+        if self._results is not None and not self._prints:
+            return [(planned, outcome, self._results.stage(received))]
+        self._print(planned, outcome, received)
+        return []
+
+    def _check_notes(self, planned: Planned, received: Received) -> None:
+        """Raises FailedPrecondition for an item that seems to have left its result on its node. Items share the places
+        where files are left, so for one that has another result, this is only a warning."""
+        notes, text = received.notes, planned.item.text
+        if notes.strays:
+            what = f"{listed(notes.strays)} changed on its node, where nothing collects files"
+            if not received.written and (self._merger or batches.STDOUT not in received.streams):
+                raise FailedPrecondition(what, reason=NOT_COLLECTED)
+            self._warn(planned, [what])
+        if notes.with_view_paths:
+            name = "/".join(parts_of(notes.with_view_paths[0]))
+            self._once("paths", f"warning: {text}: {name} contains an absolute path of the node, not of this machine")
+        if self._merger is not None:
+            return
+        if above := next((each.parts for each in received.written if each.parts[0] == ".."), None):
+            what = f"{'/'.join(above)} is among its results, without the leading .."
+            self._once("above", f"note: {text}: {what}; --merge puts files where the command wrote them")
+        if notes.deleted:
+            name = "/".join(parts_of(notes.deleted[0]))
+            self._once("deleted", f"note: {text}: it deleted its copy of {name}; only --merge deletes yours")
+
+    def _once(self, kind: str, text: str) -> None:
+        if kind not in self._told:
+            self._told.add(kind)
+            self._observer.note(text)
+
+    def _warn(self, planned: Planned, warnings: Iterable[str]) -> None:
+        for each in warnings:
+            self._warnings += 1
+            if self._warnings <= _WARNINGS_MAX:
+                self._observer.note(f"warning: {planned.item.text}: {each}")
+            else:
+                self._once("many", f"warning: there are more than {_WARNINGS_MAX} warnings about results")
+
     def _commit(self, staged: list[tuple[Planned, Outcome, Staged]]) -> None:
         if staged and self._results is not None:
-            self._results.commit([(item.item.name, outcome.key, each) for item, outcome, each in staged])
-            for item, outcome, each in staged:
-                self._count(item, outcome, each, self._results.root / item.item.name)
+            self._results.commit([(planned.item.name, outcome.key, each) for planned, outcome, each in staged])
+            for planned, outcome, each in staged:
+                self._warn(planned, each.warnings)
+                self._count(planned, outcome, self._results.root / planned.item.name)
         staged.clear()
 
-    def _print(self, item: Planned, outcome: Outcome) -> None:
-        if not outcome.output.artifact:
-            self._count(item, outcome, None, None)
+    def _print(self, planned: Planned, outcome: Outcome, received: Received) -> None:
+        stdout = received.streams.get(batches.STDOUT)
+        is_small = stdout is None or stdout.stat().st_size <= PRINTED_BYTES_MAX
+        output = stdout.read_bytes() if stdout is not None and is_small else b""
+        if is_small and not received.written:
+            for line in _last_lines(received.streams.get(batches.STDERR)):
+                self._observer.note(f"{planned.item.text}: {line}")
+            self._count(planned, outcome, None, output)
             return
-        with self._unpacked(outcome) as staged:
-            stdout, stderr = (staged.directory / name for name in (batches.STDOUT, batches.STDERR))
-            if not staged.has_files and stdout.stat().st_size <= PRINTED_BYTES_MAX:
-                for line in _last_lines(stderr):
-                    self._observer.note(f"{item.item.text}: {line}")
-                self._count(item, outcome, None, None, stdout.read_bytes())
-                return
-            output = stdout.read_bytes() if stdout.is_file() and stdout.stat().st_size <= PRINTED_BYTES_MAX else b""
         if self._results is None:
             self._results = Results(Path(tempfile.mkdtemp(prefix=f"{self._summary.batch}-", dir=".")))
             self._resources.callback(self._results.close)
-            self._observer.note(
-                f"note: files and large outputs go to {self._results.root.name}/; --results chooses the place"
-            )
-        kept = self._results.stage(self._archive(outcome))
-        self._results.commit([(item.item.name, outcome.key, kept)])
-        self._count(item, outcome, kept, self._results.root / item.item.name, output)
+            where = f"{self._results.root.name}/; --results chooses the place"
+            self._observer.note(f"note: files and large outputs go to {where}, and --merge puts files in theirs")
+        kept = self._results.stage(received)
+        self._results.commit([(planned.item.name, outcome.key, kept)])
+        self._warn(planned, kept.warnings)
+        self._count(planned, outcome, self._results.root / planned.item.name, output)
 
-    @contextlib.contextmanager
-    def _unpacked(self, outcome: Outcome) -> Iterator[Staged]:
-        directory = Path(tempfile.mkdtemp(dir=self._scratch))
-        try:
-            yield unpack(self._archive(outcome), directory / "item")
-        finally:
-            shutil.rmtree(directory, ignore_errors=True)
-
-    def _count(
-        self, item: Planned, outcome: Outcome, staged: Staged | None, directory: Path | None, stdout: bytes = b""
-    ) -> None:
-        summary, node = self._summary, outcome.output.node
+    def _count(self, planned: Planned, outcome: Outcome, directory: Path | None, stdout: bytes = b"") -> None:
+        summary, item, node = self._summary, planned.item, outcome.output.node
         summary.succeeded += 1
         summary.by_node[node] = summary.by_node.get(node, 0) + 1
-        for warning in staged.warnings if staged is not None else ():
-            self._observer.note(f"warning: {item.item.text}: {warning}")
-        self._observer.result(
-            MapResult(item.item.text, node, outcome.output.ms / 1000, directory, stdout, number=item.item.number)
-        )
+        result = MapResult(_shown(item.text), node, outcome.output.ms / 1000, directory, stdout, number=item.number)
+        self._observer.result(result)
 
-    def failed(self, item: Planned, outcome: Outcome) -> None:
-        lines: tuple[str, ...] = ()
-        with contextlib.suppress(NotFound, BadArchive, OSError):
-            if outcome.output.artifact and outcome.code != "InvalidFiles":
-                with self._unpacked(outcome) as staged:
-                    lines = _last_lines(staged.directory / batches.STDERR) or _last_lines(
-                        staged.directory / batches.STDOUT
-                    )
-        node, seconds = outcome.output.node, outcome.output.ms / 1000
+    def failed(self, planned: Planned, outcome: Outcome) -> None:
+        with contextlib.ExitStack() as stack:
+            received = Received(self._scratch)
+            with contextlib.suppress(NotFound, BadArchive, OSError):
+                if outcome.code != "InvalidFiles":
+                    received = stack.enter_context(self._received(outcome))
+            self._fail(planned, outcome, received)
+
+    def _fail(self, planned: Planned, outcome: Outcome, received: Received) -> None:
+        item, streams, directory = planned.item, received.streams, None
+        lines = _last_lines(streams.get(batches.STDERR)) or _last_lines(streams.get(batches.STDOUT))
+        if received.written:
+            with contextlib.suppress(OSError):
+                shutil.rmtree(kept := self._failed / item.name, ignore_errors=True)
+                kept.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
+                lay_out(received, kept)
+                directory = kept
         result = MapResult(
-            item.item.text,
-            node,
-            seconds,
+            _shown(item.text),
+            outcome.output.node,
+            outcome.output.ms / 1000,
+            directory,
             error=outcome.message or outcome.code,
             code=outcome.code,
             last_lines=lines,
-            number=item.item.number,
+            number=item.number,
         )
         self._summary.failed.append(result)
         self._observer.result(result)
 
 
-def _last_lines(path: Path) -> tuple[str, ...]:
-    with contextlib.suppress(FileNotFoundError), path.open("rb") as file:
+def _shown(text: str) -> str:
+    return text.replace(batch_files.VIEW_ROOT, "/")
+
+
+def _last_lines(path: Path | None) -> tuple[str, ...]:
+    if path is None:
+        return ()
+    with path.open("rb") as file:
         file.seek(max(0, path.stat().st_size - 64 * 2**10))
         lines = (each[:_LINE_CHARS_MAX] for each in file.read().decode(errors="replace").splitlines() if each.strip())
         return tuple(lines)[-LAST_LINES:]
-    return ()

@@ -3,27 +3,49 @@
 from __future__ import annotations
 
 import re
+import shlex
 from collections.abc import Sequence
 from typing import Final
 
-from cloudless.batch import packages
+from cloudless.batch import merge, packages
+from cloudless.batch.collection import NOT_COLLECTED
 from cloudless.batch.model import MapOptions, MapResult
-from cloudless.batch.payload import Payload
+from cloudless.batch.payload import LISTED_MAX, Payload
+from cloudless.workflow import batch_files
 
-_READ_ONLY: Final = re.compile(r"permission denied|read-only file system", re.IGNORECASE)
+_NEEDED: Final = re.compile(r"it needs (.+?)(?:, | and )")
+_NO_FILE: Final = re.compile(r"no such file|not found|does not exist|cannot open|can't open", re.IGNORECASE)
+_DENIED: Final = re.compile(r"permission denied|read-only file system", re.IGNORECASE)
+_ABSOLUTE: Final = re.compile(r"""(^|[\s'"‘])/\w""")  # noqa: RUF001 - GNU's tools quote so
+_AS_ARGUMENT: Final = "an absolute path in a script means the node; pass it as an argument, or make it relative"
+_BY_CODE: Final = {
+    merge.EXISTS: "--overwrite lets items replace or delete files that you have, and --keep leaves those as they are",
+    merge.CONFLICT: "items do not see each other's files; let each write its own file, or print, and collect with -k",
+    merge.OUTSIDE: "if the command may write there, name the directory with --include",
+    NOT_COLLECTED: f"{_AS_ARGUMENT}; temporary files belong in $TMPDIR",
+}
 
 
 def after(failed: Sequence[MapResult], sent: Payload, options: MapOptions) -> str:
     if not failed:
         return ""
     codes, lines = {each.code for each in failed}, {line for each in failed[:100] for line in each.last_lines}
-    refusals = [line for line in lines if _READ_ONLY.search(line)]
-    if name := next((name for name in sent.files if any(name in line for line in refusals)), ""):
-        return f"{name} went along with the command, and is read-only there; if items write it, move your own copy away"
-    if name := next((name for name in sent.left_out if any(name.rstrip("/") in line for line in lines)), ""):
-        return f"{name} did not go along with the command; --include {name} sends it"
+    needed = (_NEEDED.match(each.error) for each in failed if each.code == batch_files.FILE_NOT_SENT)
+    if found := next(filter(None, needed), None):
+        name = shlex.quote(found[1])
+        return f"--include {name} sends it, as it does a whole directory; --exclude {name} hides it from items"
+    if hint := next((hint for code, hint in _BY_CODE.items() if code in codes), ""):
+        return hint
     if hint := packages.hint(failed, options):
         return hint
+    about_files = [line for line in lines if _NO_FILE.search(line) or _DENIED.search(line)]
+    if name := next((name for name in sent.left_out if any(name.rstrip("/") in line for line in about_files)), ""):
+        return f"{name} did not go along with the command; --include {name} sends it"
+    if any(map(_ABSOLUTE.search, about_files)):
+        return _AS_ARGUMENT
+    if about_files:
+        unlisted = "" if sent.is_listed_whole else f", and the names of {LISTED_MAX} others"
+        return f"an item has its own input and the files that the command names{unlisted}; --include sends more"
     if codes & {"Interrupted", "Lost"}:
         return (
             "items that were stopped, as by a drain or for a service that needed the room, may have run in part; "

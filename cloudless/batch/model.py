@@ -5,7 +5,10 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Literal, TypeAlias
+from typing import TYPE_CHECKING, Literal, TypeAlias
+
+if TYPE_CHECKING:  # every client imports this module, and few run a batch
+    from cloudless.batch.inputs import Input
 
 Existing: TypeAlias = Literal["refuse", "keep", "overwrite"]
 
@@ -16,6 +19,7 @@ class MapOptions:
 
     image: str = ""
     include: Sequence[str | Path] = ()
+    exclude: Sequence[str | Path] = ()  # items do not see these paths
     requirements: Path | Literal[False] | None = None  # None: those of the script; False: none
     python: str = ""  # the version in `image`, such as 3.12
     env: Mapping[str, str] = field(default_factory=dict)
@@ -94,8 +98,8 @@ class Observer:
     def activity(self, summary: MapSummary | None, text: str) -> None:
         """What the client does or waits for now; empty while items run."""
 
-    def planned(self, numbers: Sequence[int]) -> None:
-        """These items will end, in any order. The others have a result already."""
+    def planned(self, items: Sequence[Input], numbers: Sequence[int]) -> None:
+        """The items with these numbers will end, in any order. The others have a result already."""
 
     def result(self, result: MapResult) -> None:
         """An item has ended."""

@@ -1,99 +1,228 @@
-"""The files that go along with a command: those that it names, and the local modules that a Python script imports."""
+"""Chooses the files that all items get: those that the command or its scripts name, and the modules that they import.
+
+No other content leaves this machine. The rest of the working directory goes as stand-ins, so that an item finds what
+exists, and fails with the name of a file that it needs.
+"""
 
 from __future__ import annotations
 
-import ast
 import hashlib
+import itertools
 import os
 import re
-import zlib
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
+from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Final, NamedTuple
+from typing import Final
 
-from cloudless.archive import tarstream
+from cloudless.batch import mentions, paths, trees
 from cloudless.batch.inputs import relative_path
+from cloudless.batch.mentions import Mention
+from cloudless.batch.model import MapOptions
 from cloudless.errors import InvalidArgument
-from cloudless.workflow import artifacts
 
 FILES_MAX: Final = 10_000
 BYTES_MAX: Final = 16 * 2**30
-_SOURCE_BYTES_MAX: Final = 4 * 2**20
+LISTED_MAX: Final = 500  # stand-ins, and as many directories: a node checks each after every item
+_GUESSED_FILES_MAX: Final = 2000  # of a directory that goes along without --include
+_GUESSED_BYTES_MAX: Final = 4 * 2**30
 _PYTHON: Final = re.compile(r"python[0-9.]*")
 _MODULE: Final = re.compile(r"\bpython[0-9.]* (?:-[A-Za-ln-z]+ )*-[A-Za-ln-z]*m (\w+)")
-_REDIRECTION: Final = re.compile(r"""(?:>|\btee(?: -a)? )\s*["']?[\w./+-]+""")  # the item writes that file
+_CREDENTIAL: Final = re.compile(
+    r"^id_(rsa|dsa|ecdsa|ed25519)$|\.(env|key|pem|p12|pfx|jks|keystore|keytab|kdbx)$"
+    r"|passw|secret|credential|cookies|service.account|api.?key|token(?!iz|s)",
+    re.IGNORECASE,
+)
 
 
-class Payload(NamedTuple):
-    command: tuple[str, ...]  # with the paths under which items see the files
-    files: Mapping[str, Path]  # by those paths
-    script: Path | None  # the Python script, if there is one
-    left_out: tuple[str, ...]  # hidden files and directories of this machine that the command names
+@dataclass(slots=True)
+class Payload:
+    """`command` and `env` have the paths under which items see the files."""
 
-    def digest(self) -> str:
+    command: tuple[str, ...]
+    env: dict[str, str]
+    tree: trees.Tree = field(default_factory=trees.Tree)
+    script: Path | None = None  # the Python script, if there is one
+    named: set[str] = field(default_factory=set)  # the absolute form of each path that is named, existing or not
+    left_out: list[str] = field(default_factory=list)  # hidden files and directories that are named
+    is_listed_whole: bool = True
+
+    def identity(self, digest_of: Callable[[str], str]) -> tuple[list[str], str]:
+        """Returns the command and a digest of the files, in the form in which journals of results have them."""
+        names = {path: relative_path(os.path.relpath(path)) for path in self.tree.files.values()}
         whole = hashlib.sha256()
-        for name, path in sorted(self.files.items()):
-            whole.update(f"{name}\0{digest_of(path)}\0".encode())
-        return whole.hexdigest()
+        for name, path in sorted((name, path) for path, name in names.items()):
+            whole.update(f"{name}\0{digest_of(path)}\0".encode(errors="surrogateescape"))
+        words = list(self.command)
+        for index, word in enumerate(words):
+            flag, _, value = word.partition("=") if word.startswith("-") else ("", "", word)
+            if os.path.abspath(local := paths.unmapped(value)) in names:
+                name, is_program = relative_path(local), index == 0 or (index == 1 and value[:2] == "./")
+                words[index] = f"{flag}={name}" if flag else f"./{name}" if is_program or name[0] == "-" else name
+        return words, whole.hexdigest()
 
 
-def digest_of(path: Path) -> str:
-    with path.open("rb") as file:
-        return hashlib.file_digest(file, "sha256").hexdigest()[:32]
+def payload_of(
+    command: Sequence[str],
+    options: MapOptions,
+    *,
+    inputs: Collection[str] = (),
+    is_visible: Callable[[str], bool] = lambda _: True,
+) -> Payload:
+    """`inputs` has the absolute paths of the items' own files. A path that is not visible counts as absent. Raises
+    InvalidArgument."""
+    has_image = bool(options.image)
+    words = [
+        paths.with_mapped_paths(word, before=" ".join(command[:index]), has_image=has_image)
+        for index, word in enumerate(command)
+    ]
+    if command[1:] and _PYTHON.fullmatch(command[0]) and command[1].endswith(".py") and "{" not in command[1]:
+        if os.path.isabs(words[1]) and os.path.isfile(words[1]) and not paths.unmapped(words[1]):
+            words[1] = paths.mapped(words[1])
+        if (local := paths.unmapped(words[1])) and not os.path.isfile(local):
+            what = f"the script {command[1]} does not exist"
+            raise InvalidArgument(what, reason="BadCommand", remedy="check its path")
+    env = {name: paths.with_mapped_paths(value, has_image=has_image) for name, value in options.env.items()}
+    selection = _Selection(Payload(tuple(words), env), inputs, is_visible)
+    selection.take_command()
+    selection.take_included(options.include)
+    selection.list_the_rest()
+    return selection.payload
 
 
-def payload_of(command: Sequence[str], include: Sequence[str | Path]) -> Payload:
-    """An absolute path is taken for one on the nodes, unless it is a Python script. Raises InvalidArgument."""
-    words, files, script, left_out = list(command), {}, None, []
-    for index, word in enumerate(command):
-        flag, _, value = word.partition("=") if word.startswith("-") else ("", "", word)
-        is_script = value.endswith(".py") and script is None
-        if index and not is_script and _stays_here(value):
-            left_out.append(value)
-        elif os.path.isfile(value) and (is_script or not os.path.isabs(value)):
-            if not index and "/" not in value and not is_script:
-                continue  # a program on the PATH, which a local file only happens to be named after
-            files[name := relative_path(value)] = Path(value)
-            words[index] = f"{flag}={name}" if flag else f"./{name}" if not index or name[0] == "-" else name
-            script = Path(value) if is_script else script
-        elif (
-            is_script and index == 1 and _PYTHON.fullmatch(command[0]) and not os.path.isabs(value) and "{" not in word
-        ):
-            raise InvalidArgument(f"the script {value} does not exist", reason="BadCommand", remedy="check its path")
-        elif re.search(r"\s", word):  # a shell script
-            for inner in re.findall(r"[\w./+-]+", _REDIRECTION.sub(" ", word)):
-                if not inner.endswith(".py") and _stays_here(inner):
-                    left_out.append(inner)
-                elif not os.path.isabs(inner) and ".." not in inner and "." in inner and os.path.isfile(inner):
-                    files[relative_path(inner)] = Path(inner)
-                    script = script or (Path(inner) if inner.endswith(".py") else None)
-    if script is not None:
-        if os.path.isfile(command[0]) and script == Path(command[0]):
-            words.insert(0, "python3")  # its first line names an interpreter of this machine
-        home = relative_path(script).rpartition("/")[0]
-        for module in _imported(_top_level_imports(script), script.parent):
-            files["/".join(filter(None, (home, module.relative_to(script.parent).as_posix())))] = module
-    files |= {each.as_posix(): each for each in _imported(set(_MODULE.findall(" ".join(command))), Path())}
-    for name, path in files.items():
-        if name.endswith(".sh") or words[0] == f"./{name}":
-            _check_line_ends(path)
-    for each in map(Path, include):
-        if not each.exists():
-            raise InvalidArgument(f"--include: {each} does not exist", reason="BadInput", remedy="check its path")
-        files |= {relative_path(one): one for one in (_walk(each) if each.is_dir() else (each,))}
-    if len(files) > FILES_MAX or sum(each.stat().st_size for each in files.values()) > BYTES_MAX:
-        what = f"more than {FILES_MAX:,} files or {BYTES_MAX // 2**30} GiB would go along with the command"
-        raise InvalidArgument(what, reason="BadInput", remedy="put them into an image")
-    sent = {*files, *(str(parent) for name in files for parent in Path(name).parents)}
-    return Payload(tuple(words), files, script, tuple(each for each in left_out if os.path.normpath(each) not in sent))
+class _Selection:
+    def __init__(self, payload: Payload, inputs: Collection[str], is_visible: Callable[[str], bool]) -> None:
+        self.payload, self._tree, self._inputs, self._is_visible = payload, payload.tree, inputs, is_visible
+        self._scanned: set[str] = set()
+        self._to_list: list[str] = []
 
+    def take_command(self) -> None:
+        payload, words = self.payload, list(self.payload.command)
+        program = paths.unmapped(words[0]) if words else ""
+        # Without a slash it is a program on the PATH, which a local file may only happen to be named after.
+        is_local = os.path.isfile(program) and ("/" in words[0] or program.endswith(".py"))
+        arguments = [words[0] if is_local or " " in words[0] else "", *words[1:]] if words else []
+        found = list(mentions.in_command([*arguments, *(f"{name}={value}" for name, value in payload.env.items())]))
+        files = [each.path for each in found if not each.is_written and os.path.isfile(each.path)]
+        files = [each for each in files if each.endswith(".py") or not paths.is_hidden(each) or each == program]
+        scripts = [Path(each) for each in files if self._is_visible(os.path.abspath(each))]
+        scripts = [each for each in scripts if mentions.is_script(each)]
+        payload.script = next(filter(mentions.is_python, scripts), None)
+        for each in scripts:
+            self._tree.add(str(each))
+        for mention in found:
+            self._take(mention, takes_directory=bool(scripts) or "/" in mention.path)
+        if is_local:
+            self._tree.add(program)
+            words[0] = words[0] if "/" in words[0] else f"./{words[0]}"
+            if payload.script == Path(program):
+                words.insert(0, "python3")  # its first line names an interpreter of this machine
+            else:
+                _check_line_ends(Path(program))
+                # The release of 0.3 ran a script that lacks the permission, as one from a download does.
+                words[:0] = _interpreter_of(Path(program)) if not os.access(program, os.X_OK) else ()
+        payload.command = tuple(words)
+        for each in (one for one in scripts if one.suffix == ".sh"):
+            _check_line_ends(each)
+        modules = _imported(set(_MODULE.findall(" ".join(words))), Path())
+        self._take_scripts([*scripts, *modules])
 
-def _stays_here(word: str) -> bool:
-    """A word may only happen to name a directory or a hidden file, as in `grep .env`, and those hold much."""
-    parts = Path(word).parts
-    if not parts or os.path.isabs(word) or ".." in parts:
+    def _take_scripts(self, scripts: Iterable[Path]) -> None:
+        todo = list(scripts)
+        while todo and len(self._tree.files) <= FILES_MAX:
+            if (path := os.path.abspath(script := todo.pop())) in self._scanned:
+                continue
+            self._scanned.add(path)
+            self._tree.add(path)
+            if not mentions.is_script(script):
+                continue
+            if mentions.is_python(script):
+                todo += (each for each in _imported(mentions.imports_of(script), script.parent))
+            for mention in set(mentions.in_script(script)):
+                if self._take(mention, takes_directory=True, is_guess=True):
+                    todo.append(Path(mention.path))
+
+    def _take(self, mention: Mention, *, takes_directory: bool, is_guess: bool = False) -> bool:
+        """Returns whether it is a file that goes along. `is_guess`: only a script names it."""
+        path = os.path.abspath(mention.path)
+        if not is_guess or mention.path.startswith(("../", f"{Path.home()}/")):
+            self.payload.named.add(path)
+        if not self._is_visible(path) or Path.cwd().is_relative_to(path):
+            return False
+        if not os.path.exists(path):
+            above = next(each for each in Path(path).parents if os.path.isdir(each) or each == each.parent)
+            if not paths.is_hidden(above) and self._is_visible(str(above)) and above != Path.cwd():
+                self._tree.directories.add(str(above))
+        elif paths.is_hidden(path) or (is_guess and _CREDENTIAL.search(os.path.basename(path))):
+            self.payload.left_out.append(mention.path)
+            self._stand_in(path)
+        elif os.path.isdir(path):
+            self._tree.directories.add(path)
+            if not (takes_directory and not mention.is_output and self._take_directory(path)):
+                self.payload.left_out.append(mention.path)
+                self._to_list.append(path)
+        elif mention.is_written or not os.access(path, os.R_OK):
+            self._stand_in(path)
+        elif os.path.isfile(path):
+            self._tree.add(path)
+            return True
         return False
-    return os.path.isdir(word) or (os.path.isfile(word) and any(each.startswith(".") for each in parts))
+
+    def _stand_in(self, path: str) -> None:
+        if os.path.isfile(path):
+            self._tree.stand_ins.add(path)
+
+    def _take_directory(self, path: str) -> bool:
+        """A directory goes along only if it looks like a model's or a script's data: not large, and without inputs."""
+        if Path.home().is_relative_to(path) or len(Path(path).parts) < 3:
+            return False
+        entries = list(itertools.islice(trees.walk([path], self._is_visible), _GUESSED_FILES_MAX + 1))
+        if len(entries) > _GUESSED_FILES_MAX or any(each.path in self._inputs for each in entries):
+            return False
+        if sum(each.stat().st_size for each in entries) > _GUESSED_BYTES_MAX:
+            return False
+        kept = {each.path for each in entries if each.is_file() and _CREDENTIAL.search(each.name)}
+        self._tree.add_listed(each for each in entries if each.path not in kept)
+        self._tree.stand_ins |= kept
+        return True
+
+    def take_included(self, include: Sequence[str | Path]) -> None:
+        for each in map(os.path.abspath, include):
+            if not os.path.exists(each):
+                what = f"--include: {paths.shown(each)} does not exist"
+                raise InvalidArgument(what, reason="BadInput", remedy="check its path")
+            self.payload.named.add(each)
+            if os.path.isdir(each):
+                self._tree.directories.add(each)
+                self._tree.add_listed(itertools.islice(trees.walk([each], self._is_visible), 2 * FILES_MAX + 1))
+            else:
+                self._tree.add(each)
+        if len(self._tree.files) > FILES_MAX or len(self._tree.directories) > FILES_MAX:
+            what = f"more than {FILES_MAX:,} files would go along with the command"
+            raise InvalidArgument(what, reason="BadInput", remedy="name fewer, or put them into an image")
+        if self._tree.size_bytes() > BYTES_MAX:
+            what = f"more than {BYTES_MAX // 2**30} GiB would go along with the command"
+            raise InvalidArgument(what, reason="BadInput", remedy="put them into an image")
+
+    def list_the_rest(self) -> None:
+        """An item sees no other item's input. A directory that anyone may write to, such as /tmp, is not the user's."""
+        tree, payload = self._tree, self.payload
+        tops = [each for each in dict.fromkeys((*self._to_list, os.getcwd())) if not os.stat(each).st_mode & 0o1000]
+        stand_ins, directories = set[str](), set[str]()
+        for entry in trees.walk(tops, lambda path: path not in self._inputs and self._is_visible(path)):
+            found = directories if entry.is_dir() else stand_ins
+            if entry.path in tree.directories or paths.view_path(entry.path) in tree.files:
+                continue
+            if len(found) < LISTED_MAX:
+                found.add(entry.path)
+                continue
+            payload.is_listed_whole = False
+            if found is directories:
+                break
+        tree.stand_ins |= stand_ins
+        tree.directories |= directories
+        sent = {str(each) for path in tree.files.values() for each in (path, *Path(path).parents)}
+        payload.left_out = [each for each in payload.left_out if os.path.abspath(each) not in sent]
 
 
 def _check_line_ends(script: Path) -> None:
@@ -104,15 +233,10 @@ def _check_line_ends(script: Path) -> None:
         raise InvalidArgument(what, reason="BadCommand", remedy="save it with LF line ends")
 
 
-def _walk(directory: Path) -> Iterator[Path]:
-    """Hidden files often hold credentials: .env, .git, .aws."""
-    for parent, directories, names in os.walk(directory):
-        directories[:] = sorted(
-            each
-            for each in directories
-            if each[0] != "." and each != "__pycache__" and not Path(parent, each, "pyvenv.cfg").exists()
-        )
-        yield from (path for name in sorted(names) if name[0] != "." and (path := Path(parent, name)).is_file())
+def _interpreter_of(script: Path) -> list[str]:
+    with script.open("rb") as file:
+        line = file.readline(256)
+    return line[2:].decode(errors="replace").strip().split(maxsplit=1) if line.startswith(b"#!") else ["sh"]
 
 
 def _imported(names: set[str], home: Path) -> set[Path]:
@@ -126,36 +250,11 @@ def _imported(names: set[str], home: Path) -> set[Path]:
             is_package = (package / "__init__.py").is_file()
             new = [module] if module.is_file() else []
             if is_package or (package.is_dir() and not new):  # without __init__.py it may be data with a module's name
-                new = [each for each in _walk(package) if is_package or each.suffix == ".py"]
+                new = [each for each in _files_below(package) if is_package or each.suffix == ".py"]
             found.update(new)
-            todo += (_top_level_imports(each) for each in new if each.suffix == ".py")
+            todo += (mentions.imports_of(each) for each in new if each.suffix == ".py")
     return found
 
 
-def _top_level_imports(path: Path) -> set[str]:
-    """A file that this Python cannot parse may still run on the nodes, or fail there with its own message."""
-    try:
-        with path.open("rb") as file:
-            nodes = list(ast.walk(ast.parse(file.read(_SOURCE_BYTES_MAX))))
-    except (SyntaxError, ValueError, RecursionError, MemoryError):
-        return set()
-    names = [each.name for node in nodes if isinstance(node, ast.Import) for each in node.names]
-    names += [node.module for node in nodes if isinstance(node, ast.ImportFrom) and node.module and not node.level]
-    return {name.partition(".")[0] for name in names}
-
-
-def archive(files: Mapping[str, Path]) -> Iterator[bytes]:
-    """A tar archive, compressed with gzip. Any user of a container may read and run the files."""
-    deflater = zlib.compressobj(1, wbits=31)
-    for name, path in sorted(files.items()):
-        with path.open("rb") as file:
-            left = size = (status := os.fstat(file.fileno())).st_size
-            entry = tarstream.Entry(name, tarstream.Kind.FILE, mode=0o755, size=size, mtime_s=int(status.st_mtime))
-            yield deflater.compress(tarstream.header(entry))
-            while left:
-                if not (data := file.read(min(left, artifacts.PART_BYTES))):
-                    raise InvalidArgument(f"{path} changed while it was sent", reason="BadInput", remedy="try again")
-                left -= len(data)
-                yield deflater.compress(data)
-            yield deflater.compress(tarstream.padding(size))
-    yield deflater.compress(tarstream.END) + deflater.flush()
+def _files_below(directory: Path) -> Iterator[Path]:
+    return (Path(each.path) for each in trees.walk([str(directory)]) if each.is_file())

@@ -14,6 +14,7 @@ from typing import BinaryIO, Final
 from cloudless.batch.inputs import Input
 from cloudless.batch.model import MapResult, MapSummary, Observer
 from cloudless.workflow import batches
+from cloudless.workflow.batch_files import VIEW_ROOT
 
 _CHUNK_BYTES: Final = 2**20
 
@@ -26,13 +27,13 @@ class Printer(Observer):
         self,
         inner: Observer,
         show: Callable[[bytes], None],
-        items: Sequence[Input],
         results: Path | None,
         *,
         keeps_order: bool,
         tags: bool,
     ) -> None:
-        self._inner, self._show, self._items, self._results = inner, show, items, results
+        self._inner, self._show, self._results = inner, show, results
+        self._items: dict[int, Input] = {}
         self._keeps_order, self._tags = keeps_order, tags
         self._due: deque[int] = deque()
         self._ended: dict[int, Path | tuple[int, int]] = {}  # a file, or an offset and a size in the spill
@@ -44,19 +45,20 @@ class Printer(Observer):
     def activity(self, summary: MapSummary | None, text: str) -> None:
         self._inner.activity(summary, text)
 
-    def planned(self, numbers: Sequence[int]) -> None:
+    def planned(self, items: Sequence[Input], numbers: Sequence[int]) -> None:
         """Earlier results are printed too, so that a repeat gives the whole output."""
-        self._inner.planned(numbers)
+        self._inner.planned(items, numbers)
+        self._items = {each.number: each for each in items}
         if self._results is not None:
             missing = set(numbers)
-            earlier = (each for each in self._items if each.number not in missing)
+            earlier = (each for each in items if each.number not in missing)
             self._ended = {each.number: self._results / each.name / batches.STDOUT for each in earlier}
         self._due = deque(sorted({*numbers, *self._ended}) if self._keeps_order else self._ended)
         self._print_due()
 
     def result(self, result: MapResult) -> None:
         self._inner.result(dataclasses.replace(result, stdout=b""))
-        if result.directory is not None and not result.stdout:
+        if result.directory is not None and not result.stdout and not result.error:
             self._ended[result.number] = result.directory / batches.STDOUT
         else:
             self._ended[result.number] = self._spill.seek(0, io.SEEK_END), self._spill.write(result.stdout)
@@ -72,9 +74,9 @@ class Printer(Observer):
 
     def _print_due(self) -> None:
         while self._due and self._due[0] in self._ended:
-            item = self._items[(number := self._due.popleft()) - 1]
+            item = self._items[number := self._due.popleft()]
             values = " ".join(value for row in item.rows for value in row) if item.rows or item.block else item.text
-            tag, starts_line = f"{values}\t".encode(), True
+            tag, starts_line = f"{values}\t".replace(VIEW_ROOT, "/").encode(), True
             for data in self._chunks(self._ended.pop(number)):
                 if self._tags:
                     self._show(tag * starts_line + data[:-1].replace(b"\n", b"\n" + tag) + data[-1:])

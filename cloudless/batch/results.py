@@ -7,38 +7,26 @@ name.
 
 from __future__ import annotations
 
-import contextlib
 import os
-import re
 import shutil
-import sys
-from collections.abc import Iterable, Sequence
+from collections.abc import Sequence
 from pathlib import Path
-from typing import BinaryIO, Final, Literal, NamedTuple
+from typing import Final, Literal, NamedTuple
 from urllib.parse import quote, unquote_to_bytes
 
-import msgspec
-
 from cloudless.archive import tarstream
-from cloudless.batch.payload import digest_of
-from cloudless.errors import FailedPrecondition
+from cloudless.batch.journal import Journal, Line
+from cloudless.batch.received import Received, set_date
 from cloudless.host import portable
 from cloudless.workflow import batches
 
-FORMAT: Final = 1
 STATE: Final = ".cloudless-map"
-_NOT_ON_WINDOWS: Final = re.compile(r'[\\:*?"<>|\x00-\x1f]')
 
 
-class _Line(msgspec.Struct, omit_defaults=True):
-    format: int = 0
-    batch: str = ""
+class _Line(Line, omit_defaults=True):
     result: str = ""
     key: str = ""
     files: tuple[str, ...] = ()  # of the result, percent-encoded
-    file: str = ""  # with its `stamp`, so that an unchanged file is not read again
-    stamp: str = ""
-    digest: str = ""
 
 
 class Staged(NamedTuple):
@@ -46,7 +34,6 @@ class Staged(NamedTuple):
 
     directory: Path
     files: tuple[str, ...]  # by their paths in it
-    has_files: bool
     warnings: tuple[str, ...]
 
 
@@ -54,70 +41,11 @@ class Results:
     """Raises OSError, and FailedPrecondition. Call `close` when done."""
 
     def __init__(self, root: Path) -> None:
-        self.root, self.batch = root, ""
-        self._results: dict[str, _Line] = {}
-        self._digests: dict[str, tuple[str, str]] = {}
-        self._staging, self._count = root / STATE / "partial", 0
-        self._staging.parent.mkdir(parents=True, exist_ok=True)
-        self._journal = (root / STATE / "journal").open("a+b")
-        try:
-            self._lock()
-            self._load()
-        except BaseException:
-            self._journal.close()
-            raise
-        shutil.rmtree(self._staging, ignore_errors=True)
-        self._staging.mkdir()
-
-    def _lock(self) -> None:
-        if sys.platform != "win32":
-            import fcntl
-
-            try:
-                fcntl.flock(self._journal, fcntl.LOCK_EX | fcntl.LOCK_NB)
-            except BlockingIOError:
-                what = f"another batch is writing to {self.root}"
-                raise FailedPrecondition(
-                    what, reason="ResultsBusy", remedy="wait, or choose another directory"
-                ) from None
-
-    def _load(self) -> None:
-        self._journal.seek(0)
-        text = b""
-        for text in self._journal:
-            with contextlib.suppress(msgspec.DecodeError):  # a line that a crash has cut off
-                line = msgspec.json.decode(text, type=_Line)
-                if line.format > FORMAT:
-                    what = f"a newer version wrote the results in {self.root}"
-                    raise FailedPrecondition(what, reason="FormatTooNew", remedy="upgrade cloudlessctl")
-                self.batch = line.batch or self.batch
-                self._results[line.result] = line
-                self._digests[line.file] = line.stamp, line.digest
-        if not text:
-            self._append(_Line(format=FORMAT))
-        elif not text.endswith(b"\n"):
-            self._journal.write(b"\n")
+        self.root, self.journal = root, Journal(root / STATE, _Line, about=root)
+        self._results = {each.result: each for each in self.journal.lines}
 
     def close(self) -> None:
-        shutil.rmtree(self._staging, ignore_errors=True)
-        self._journal.close()
-
-    def _append(self, line: _Line) -> None:
-        self._journal.write(msgspec.json.encode(line) + b"\n")
-
-    def note_batch(self, name: str) -> None:
-        if name != self.batch:
-            self._append(_Line(batch=name))
-            self._journal.flush()
-
-    def digest(self, path: Path) -> str:
-        status, name = path.stat(), os.path.abspath(path)
-        stamp = f"{status.st_size}:{status.st_mtime_ns}:{status.st_ctime_ns}"
-        if (known := self._digests.get(name)) is None or known[0] != stamp:
-            known = self._digests[name] = stamp, digest_of(path)
-            with contextlib.suppress(UnicodeEncodeError):
-                self._append(_Line(file=name, stamp=stamp, digest=known[1]))
-        return known[1]
+        self.journal.close()
 
     def state(self, name: str, key: str) -> Literal["missing", "done", "incomplete", "outdated", "foreign"]:
         """`incomplete`: one of its files is gone. `outdated`: of another command or input. `foreign`: no batch has made
@@ -130,9 +58,8 @@ class Results:
             return "outdated" if known.key else "missing"  # without a key, its replacement was interrupted
         return "done" if all(os.path.lexists(path / _decoded(each)) for each in known.files) else "incomplete"
 
-    def stage(self, archive: Iterable[bytes]) -> Staged:
-        self._count += 1
-        return unpack(archive, self._staging / str(self._count))
+    def stage(self, received: Received) -> Staged:
+        return lay_out(received, self.journal.new_path())
 
     def commit(self, results: Sequence[tuple[str, str, Staged]]) -> None:
         """Takes the name and key of each. It replaces only files that the journal knows, so check `state` first."""
@@ -144,7 +71,7 @@ class Results:
                         os.fsync(file.fileno())
             line = _Line(result=name, key=key, files=tuple(quote(os.fsencode(each)) for each in staged.files))
             if name in self._results and (self.root / name).is_dir():
-                self._merge(line, staged)
+                self._update(line, staged)
             else:
                 new.append((line, staged))
         self._record([line for line, _ in new])
@@ -153,13 +80,10 @@ class Results:
             os.rename(staged.directory, self.root / line.result)
 
     def _record(self, lines: Sequence[_Line]) -> None:
-        for line in lines:
-            self._results[line.result] = line
-            self._append(line)
-        self._journal.flush()
-        os.fsync(self._journal.fileno())
+        self._results |= {each.result: each for each in lines}
+        self.journal.record(lines)
 
-    def _merge(self, line: _Line, staged: Staged) -> None:
+    def _update(self, line: _Line, staged: Staged) -> None:
         """File by file, because the user may have put files of their own there. A result with the same key is only
         completed."""
         directory, old = self.root / line.result, self._results[line.result]
@@ -189,44 +113,30 @@ def _set_aside(path: Path) -> Path | None:
     return None if target == path else path.rename(target)
 
 
-def unpack(archive: Iterable[bytes], directory: Path) -> Staged:
-    """Into a new directory, which always gets `stdout`. A node wrote the archive, so no name may leave the directory,
-    and no link is made. Raises BadArchive."""
+def lay_out(received: Received, directory: Path) -> Staged:
+    """Moves a result into a new directory, which always gets `stdout`. A path outside the item's working directory
+    loses its leading `..`, and no link is made. Raises FileExistsError and NotADirectoryError if paths collide."""
     directory.mkdir()
-    decoder, links, has_files = tarstream.Decoder(), [], False
-    streams: dict[str, Path] = {}
-    with contextlib.ExitStack() as stack:
-        file: BinaryIO | None = None
-        for part in (each for data in archive for each in decoder.feed(data)):
-            if isinstance(part, bytes) and file is not None:
-                file.write(part)
-            elif isinstance(part, tarstream.Done):
-                stack.close()
-            elif isinstance(part, tarstream.Entry):
-                top, *inner = tarstream.parts(part.path) or ("",)
-                file, path = None, directory.joinpath(*inner)
-                if not portable.POSIX and any(map(_NOT_ON_WINDOWS.search, inner)):
-                    raise tarstream.BadArchive(f"Windows does not allow the name {part.path[:200]!r}")
-                if top in (batches.STDOUT, batches.STDERR) and not inner:
-                    path = streams[top] = directory.with_suffix(f".{top}")
-                elif top != batches.FILES:
-                    raise tarstream.BadArchive(f"a result has no entry {part.path[:200]!r}")
-                has_files |= bool(inner)
-                if part.kind is tarstream.Kind.DIRECTORY:
-                    path.mkdir(parents=True, exist_ok=True)
-                elif part.kind is tarstream.Kind.FILE:
-                    path.parent.mkdir(parents=True, exist_ok=True)
-                    mode = 0o777 if part.mode & 0o100 else 0o666
-                    file = stack.enter_context(open(path, "xb", opener=lambda at, flags: os.open(at, flags, mode)))  # noqa: B023
-                else:
-                    links.append("/".join(inner))
+    links = []
+    for each in received.written:
+        path = directory.joinpath(*(part for part in each.parts if part != ".."))
+        if each.entry.kind is tarstream.Kind.DIRECTORY:
+            path.mkdir(parents=True, exist_ok=True)
+        elif each.entry.kind is not tarstream.Kind.FILE:
+            links.append("/".join(each.parts))
+        elif os.path.lexists(path):
+            raise FileExistsError(f"two of them would be stored as {path.relative_to(directory)}")
+        else:
+            path.parent.mkdir(parents=True, exist_ok=True)
+            set_date(each)
+            shutil.move(each.content, path)
     warnings = [f"links are not copied: {', '.join(links[:5])}"] * bool(links)
-    for name in dict.fromkeys((batches.STDOUT, *streams)):
+    for name in dict.fromkeys((batches.STDOUT, *received.streams)):
         if (own := _set_aside(directory / name)) is not None:
             warnings.append(f"its file {name} is stored as {own.name}")
-        if name in streams:
-            streams[name].rename(directory / name)
+        if name in received.streams:
+            shutil.move(received.streams[name], directory / name)
         else:
             (directory / name).touch()
     files = (Path(at, name).relative_to(directory).as_posix() for at, _, names in os.walk(directory) for name in names)
-    return Staged(directory, tuple(files), has_files, tuple(warnings))
+    return Staged(directory, tuple(files), tuple(warnings))

@@ -39,6 +39,11 @@ class Item(msgspec.Struct, frozen=True, omit_defaults=True):
     stdin: str = msgspec.field(name="i", default="")  # the span with its standard input
     tree: str = msgspec.field(name="t", default="")  # the span with a tar archive of its own files
 
+    @property
+    def has_files(self) -> bool:
+        """Whether a node has to download anything for it."""
+        return bool(self.file or self.object or self.stdin or self.tree)
+
 
 class Output(msgspec.Struct, frozen=True, omit_defaults=True):
     """The output of an item that succeeded, and the `info` of a failed attempt. `artifact` is a span, or empty."""

@@ -30,6 +30,7 @@ ODD_NAMES = ["a b.txt", "$(touch x).txt", "-rf.txt", "é'\"q.txt", "{}.txt", "ne
 @pytest.fixture(autouse=True)
 def here(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
+    monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path / ".state"))
 
 
 def finished(directory="out"):
@@ -85,6 +86,42 @@ def test_a_failed_item_is_listed_and_a_checkpoint_follows_its_retry_to_another_n
     assert "failed: bad: it exited with status 3 on " in said
     assert "    no good: bad [redacted]\n" in said
     assert [first != second for first, second in finished()] == [True, True]
+
+
+RUNTIMES = [("server", ()), ("laptop", ()), ("phone", ()), ("phone", ("--image", BOX, "--allow-unsandboxed"))]
+
+
+@pytest.mark.parametrize(("node", "flags"), RUNTIMES)
+def test_items_have_private_views_and_their_files_land_where_they_wrote_them(pool, tmp_path, node, flags):
+    Path("project/out").mkdir(parents=True)
+    os.chdir("project")
+    for name in ("a.txt", "b.txt", "c.txt", "table", "private"):
+        Path(name).write_text(name)
+        os.utime(name, (1_500_000_000, 1_500_000_000))
+    Path("model").write_bytes(bytes(20 * 2**20))
+    Path("job.sh").write_text(
+        """set -e; wc -c <model; cat table; echo spoilt >table; printf table >table; touch -r "$1" table
+        cp -p "$1" out/; touch -r "$1" "$1"; mkdir -p ../converted "$2"; cp "$1" ../converted; cp "$1" "$2"
+        case $1 in b*) rm "$1";; c*) name=priv; cat "${name}ate";; esac"""
+    )
+    command = ("--merge", "-j", "2", "--retries", "0", "-l", f"node={node}", *flags)
+    command += ("--", "sh", "job.sh", "{}", str(tmp_path / "absolute"))
+    out, said = pool.map("*.txt", *command, status=1)
+    assert out == f"{20 * 2**20}\ntable" * 2, said
+    assert "failed: c.txt: it needs private, which did not go along" in said or "Permission denied" in said
+    assert "2 of 3 items done" in said
+    assert "1 had a result already" in pool.map("*.txt", "--keep", "--include", "private", *command)[1]
+    assert sorted(os.listdir()) == ["a.txt", "c.txt", "job.sh", "model", "out", "private", "table"]
+    for directory in ("out", "../converted", "../absolute"):
+        assert sorted(each.read_text() for each in Path(directory).iterdir()) == ["a.txt", "b.txt", "c.txt"]
+    assert Path("out/a.txt").stat().st_mtime == 1_500_000_000
+
+
+@pytest.mark.parametrize(("node", "flags"), RUNTIMES[:1] + RUNTIMES[3:])
+def test_an_item_that_leaves_its_result_on_the_node_is_not_done(pool, node, flags):
+    Path("job.sh").write_text("mkdir -p /tmp/thumbnails; echo $1 >/tmp/thumbnails/$1")
+    _, said = pool.map("-l", f"node={node}", *flags, "--", "sh", "job.sh", stdin="a", status=1)
+    assert "failed: a: /tmp/thumbnails changed on its node, where nothing collects files" in said
 
 
 def on(node, script, image=BOX, **fields):
@@ -220,7 +257,7 @@ def test_a_detached_batch_survives_a_restart_of_the_agent_and_starts_no_item_twi
         "node=laptop",
         "--at-most-once",
         "--",
-        "echo {} >>/tmp/log; sleep 3; cat /tmp/log",
+        "echo {} >>//tmp/log; sleep 3; cat //tmp/log",
     )
     assert "goes on in the fabric" in pool.map("--detach", "-j", "1", *command, stdin="a\nb\nc\n")[1]
     until(lambda: any(each.read_bytes() == b"sleep\x003\x00" for each in _command_lines(pool.laptop)), timeout_s=120)
@@ -249,12 +286,11 @@ def test_a_drain_lets_an_item_finish_that_may_run_only_once(pool, through):
 
 
 @pytest.mark.soak
-@pytest.mark.parametrize(
-    ("node", "flags"),
-    [("server", ()), ("laptop", ()), ("phone", ()), ("phone", ("--image", BOX, "--allow-unsandboxed"))],
-)
+@pytest.mark.parametrize(("node", "flags"), RUNTIMES)
 def test_the_background_processes_of_an_item_end_with_it(pool, node, flags):
-    script = "if [ {} = 1 ]; then (sleep 2; touch $TMPDIR/late) & else sleep 3; ls $TMPDIR; fi"
+    script = (
+        "if [ {} = 1 ]; then (sleep 2; touch $CLOUDLESS_BATCH/cache/late) & else sleep 3; ls $CLOUDLESS_BATCH/cache; fi"
+    )
     assert "late" not in pool.map("-j", "1", "-l", f"node={node}", *flags, "--", script, stdin="1\n2\n")[0]
 
 

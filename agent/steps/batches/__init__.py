@@ -4,6 +4,10 @@ feeders    keeps one feeder for each such replica of the node
 feeder     asks for items, decides when each starts, and reports; it touches no file
 runner     runs items in a replica, with the transfers of their files
 directory  the directory that the agent shares with the replica
+bundle     the files that a node has received, with their index
+project    those that all items get, of which the large ones are shared
+view       the private tree of one item, and what the item has changed in it
+result     the archive that goes back
 
 The replica runs only a shell loop, `agent/runtime/batch_shell.py`, so any image with `sh` will do. Nothing is
 journaled: a restarted agent finds the items in the directory.

@@ -1,8 +1,10 @@
 """The directory that the agent shares with a warm replica. Methods block, and raise OSError.
 
-    queue, done          the pipes of the shell loop
-    shared/, packages/   the batch's files and Python packages
-    iRUN-TOKEN-ATTEMPT/  one item: `run`, `work/`, `checkpoint/`, and what the loop adds
+    queue, done, user    the pipes of the shell loop, and its file
+    project/             the bundle with the files that all items get
+    iRUN-TOKEN-ATTEMPT/  one item: its script `run`, its view `work/`, `tmp/`, `checkpoint/`, and what the loop adds
+    spares/              such directories, restored for the next items
+    cache/               the XDG_CACHE_HOME of all items
 
 The replica can change all of it, and the agent may be root: no link in it is followed.
 """
@@ -10,9 +12,11 @@ The replica can change all of it, and the agent may be root: no link in it is fo
 from __future__ import annotations
 
 import contextlib
+import dataclasses
 import os
 import re
-import shlex
+import stat
+import time
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from pathlib import Path
 from typing import BinaryIO, Final
@@ -20,35 +24,35 @@ from typing import BinaryIO, Final
 import msgspec
 
 from cloudless.agent.runtime import batch_shell
+from cloudless.agent.steps.batches import bundle
+from cloudless.agent.steps.batches.bundle import Given
 from cloudless.agent.steps.batches.environment import Environment
 from cloudless.agent.steps.batches.feeder import Task
-from cloudless.agent.steps.shared_files import entered, limited, regular, remove
+from cloudless.agent.steps.batches.project import PROJECT, Project, opened
+from cloudless.agent.steps.batches.result import Packing
+from cloudless.agent.steps.batches.view import HELD, OWN, WORK, Changes, View, host_of
+from cloudless.agent.steps.shared_files import entered, regular, remove
 from cloudless.archive import tarstream
-from cloudless.archive.packing import Packer
 from cloudless.core.spec import BatchCommand
 from cloudless.errors import InvalidArgument
-from cloudless.workflow import batches
+from cloudless.host.trees import empty_tree
+from cloudless.workflow import batch_files
 from cloudless.workflow.invocation import SLOT, Invoker
 
-SHARED: Final = "shared"
 CHECKPOINT: Final = "checkpoint"
-WORK: Final = "work"
-FAILURE_TAIL_BYTES: Final = 64 * 2**10
-INPUT_TIME_S: Final = 946_684_800  # an input has this time, so any other shows that the item has written to it
+STDIN: Final = "stdin"
+INPUT: Final = "input"  # in the item's bundle: the content of an input that comes without an archive
+_TMP: Final = "tmp"
+_GIVEN: Final = "given"
+_SPARES: Final = "spares"
+_KEPT: Final = (WORK, HELD, _TMP, CHECKPOINT)  # of a spare
 _ITEM: Final = re.compile(r"i[0-9]+-[0-9]+-[0-9]+")
-_SCRIPT_BYTES_MAX: Final = 2**20
+_SCRIPT_BYTES_MAX: Final = 4 * 2**20
+_INPUT_TIME_OF_0_3_S: Final = 946_684_800
 
 
 def name_of(task: Task) -> str:
     return f"i{task.run}-{task.token}-{task.attempt}"
-
-
-def _input_path(task: Task) -> tuple[str, ...]:
-    """Empty if the input is no file."""
-    try:
-        return tarstream.parts(task.item.text) if task.item.file or task.item.object else ()
-    except tarstream.BadArchive:
-        raise InvalidArgument(f"{task.item.text[:200]!r} leaves the item's directory", reason="BadInput") from None
 
 
 def _read(parent: int, name: str, bytes_max: int) -> bytes:
@@ -64,15 +68,23 @@ def _create(parent: int, name: str, mode: int) -> BinaryIO:
     return open(file, "wb")
 
 
+def _exists(parent: int, name: str) -> bool:
+    return os.access(name, os.F_OK, dir_fd=parent, follow_symlinks=False)
+
+
 class Directory:
-    """`mask` removes secrets from the output of a failure, which is shown as a log."""
+    """Only one thread at a time may call the methods that change the project or a view. `mask` is as in `Packing`."""
 
     def __init__(
         self, path: Path, each: BatchCommand, environment: Environment, *, mask: Callable[[str], str] = str
     ) -> None:
         self.path, self.root = path, os.open(path, os.O_RDONLY | os.O_DIRECTORY)
-        self._each, self._environment, self._mask = each, environment, mask
+        self._each, self._environment, self._packing = each, environment, Packing(each, mask)
         self._invoker = Invoker(each)
+        self.project = Project(self.root, (), frozenset())
+        self._private: set[str] = set()  # the large files that items change
+        self._views: dict[str, View] = {}  # by item
+        self._spares: list[tuple[str, View]] = []
 
     def close(self) -> None:
         os.close(self.root)
@@ -80,8 +92,57 @@ class Directory:
     def pipe(self, name: str) -> int:
         return batch_shell.open_pipe(self.root, name)
 
-    def has(self, name: str) -> bool:
-        return os.access(name, os.F_OK, dir_fd=self.root, follow_symlinks=False)
+    def knows_user(self) -> bool:
+        """A batch that names no directory may be in a container of 0.3, whose loop never tells its user."""
+        return not self._each.directory or _exists(self.root, batch_shell.USER)
+
+    def has_project(self) -> bool:
+        return _exists(self.root, PROJECT)
+
+    def open_project(self) -> None:
+        """Raises ValueError too."""
+        each, entries, self._host = self._each, [], host_of(self.root)
+        if each.files:
+            with entered(self.root, PROJECT) as directory:
+                entries = bundle.read_index(directory)
+        if not each.directory:
+            entries = [dataclasses.replace(one, mode=0o777) for one in entries]
+        places = [Given("/".join(tarstream.parts(path))) for path in (each.directory, each.home)]
+        entries = bundle.with_parents([*places, *entries])
+        # An attempt that runs at most once cannot be made void.
+        private = {one.path for one in entries} if each.at_most_once else self._private
+        self.project, self._spares = Project(self.root, entries, private), []
+        if self.project.linked:
+            self._give_linked()
+        remove(self.root, _SPARES)
+        for name in (_SPARES, "cache"):
+            with entered(self.root, name, make=True):
+                pass
+
+    def _give_linked(self) -> None:
+        """Only once for a bundle, because afterwards an item may have changed its files."""
+        with entered(self.root, PROJECT) as directory:
+            for entry in () if _exists(directory, _GIVEN) else self.project.linked.values():
+                with opened(directory, entry.content) as file:
+                    self._host.give(file, entry)
+                self.project.trust(directory, entry)
+            with contextlib.suppress(FileExistsError):
+                _create(directory, _GIVEN, 0o600).close()
+
+    def drop_damaged_project(self) -> bool:
+        """Removes the project if an item has changed a file that it shared with others. Returns whether it did."""
+        try:
+            damaged = self.project.damaged()
+        except OSError:
+            damaged = set(self.project.linked)
+        if damaged:
+            self._private |= damaged
+            remove(self.root, PROJECT)
+        return bool(damaged)
+
+    def is_void(self, task: Task) -> bool:
+        """Whether the item had a link to a file that was damaged."""
+        return self._views[name_of(task)].project is not self.project
 
     def recover(self) -> list[tuple[Task, bool, bool]]:
         """Each item that was staged whole, whether it has started, and whether it has ended. Removes the others."""
@@ -90,44 +151,72 @@ class Directory:
             try:
                 with entered(self.root, name) as item:
                     task = msgspec.json.decode(_read(item, "run", _SCRIPT_BYTES_MAX).partition(b"\n")[0][1:], type=Task)
+                    self._views[name] = View(self._host, self.project, self._given_before(item))
                     found.append((task, bool(_read(item, "pid", 1)), bool(_read(item, "status", 1))))
-            except (OSError, msgspec.DecodeError):
+            except (OSError, ValueError):
                 remove(self.root, name)
         return found
 
-    def prepare(self, task: Task) -> None:
-        """Makes the item's directories. The batch's files appear in `work` as links, around the path of the input."""
-        path = _input_path(task)
-        with entered(self.root, name_of(task), make=True) as item:
-            with entered(item, CHECKPOINT, make=True), entered(item, WORK, *path[:-1], make=True):
-                pass
-            for depth in range(max(len(path), 1) if self._each.files else 0):
-                for name, target in self._links(path, depth):
-                    with entered(item, WORK, *path[:depth]) as directory:
-                        os.symlink(target, name, dir_fd=directory)
+    def _given_before(self, item: int) -> Iterator[Given]:
+        if _exists(item, _TMP):
+            yield from self.project.entries
+        if _exists(item, OWN):
+            with entered(item, OWN) as directory:
+                paths = {each.path for each in self.project.entries}
+                yield from (each for each in bundle.read_index(directory) if each.digest or each.path not in paths)
 
-    def _links(self, path: Sequence[str], depth: int) -> Iterator[tuple[str, str]]:
-        with (
-            contextlib.suppress(FileNotFoundError, NotADirectoryError),
-            entered(self.root, SHARED, *path[:depth]) as at,
-        ):
-            names = [name for name in os.listdir(at) if name not in ("__pycache__", *path[depth : depth + 1])]
-            yield from ((name, "/".join([*[".."] * (depth + 2), SHARED, *path[:depth], name])) for name in names)
+    def prepare(self, task: Task) -> bool:
+        """Gives the item a directory with a view of the project. Returns whether it had to make files for that."""
+        name = name_of(task)
+        if self._spares:
+            spare, view = self._spares.pop()
+            with entered(self.root, _SPARES) as spares:
+                os.rename(spare, name, src_dir_fd=spares, dst_dir_fd=self.root)
+        else:
+            view = View(self._host, self.project)
+            for inner in (WORK, _TMP, CHECKPOINT):
+                with entered(self.root, name, inner, make=True):
+                    pass
+        self._views[name] = view
+        view.is_reusable = False  # unless it is filled whole
+        with entered(self.root, name) as item:
+            has_made = view.add_project(item)
+        view.is_reusable = True
+        return has_made
 
-    def input_path(self, task: Task) -> tuple[str, ...]:
-        if not (path := _input_path(task)):
-            raise InvalidArgument("the input file has no name", reason="BadInput")
-        return name_of(task), WORK, *path
+    @contextlib.contextmanager
+    def own_bundle(self, task: Task) -> Iterator[int]:
+        with entered(self.root, name_of(task), OWN, make=True) as directory:
+            yield directory
 
-    def create_input(self, task: Task) -> BinaryIO:
-        *parents, name = self.input_path(task)
-        with entered(self.root, *parents) as directory:
-            return _create(directory, name, 0o666)
+    def create(self, task: Task, *path: str) -> BinaryIO:
+        with entered(self.root, name_of(task), *path[:-1]) as directory:
+            return _create(directory, path[-1], 0o644)
 
-    def finish_input(self, task: Task) -> None:
-        *parents, name = self.input_path(task)
-        with entered(self.root, *parents) as directory:
-            os.utime(name, (INPUT_TIME_S, INPUT_TIME_S), dir_fd=directory, follow_symlinks=False)
+    def index_input(self, task: Task, others: Sequence[Given]) -> list[Given]:
+        """Completes the bundle of an item whose input has come as a plain content, from a bucket or an older client."""
+        try:
+            parts = tarstream.parts(task.item.text)
+        except tarstream.BadArchive:
+            parts = ()
+        if not parts:
+            raise InvalidArgument(f"{task.item.text[:200]!r} is no path in the item's directory", reason="BadInput")
+        path = "/".join((*tarstream.parts(self._each.directory), *parts))
+        with self.own_bundle(task) as directory, regular(directory, INPUT) as file:
+            size, earlier_ns = os.fstat(file).st_size, time.time_ns() - 10**9
+            given = Given(
+                path, "file", 0o644 if self._each.directory else 0o666, earlier_ns, size, bundle.digest_of(file), INPUT
+            )
+            entries = bundle.with_parents([*others, given])
+            bundle.write_index(directory, entries)
+        return entries
+
+    def add_own(self, task: Task, entries: Sequence[Given]) -> None:
+        view = self._views[name_of(task)]
+        view.is_reusable = False  # unless it is filled whole
+        with entered(self.root, name_of(task)) as item:
+            view.add_own(item, entries)
+        view.is_reusable = True
 
     def commit(self, task: Task) -> None:
         """Writes the script, with which the item is staged. One that may run only once must be known after a crash."""
@@ -139,15 +228,23 @@ class Directory:
 
     def _script(self, task: Task) -> str:
         each, root = self._each, f'"${batch_shell.DIRECTORY_VARIABLE}"'
+        item = f"{root}/{name_of(task)}"
+
+        def quoted(text: str) -> str:
+            text = text.replace("'", "'\\''").replace(SLOT, "'\"$CLOUDLESS_SLOT\"'")
+            return "'" + (text.replace(batch_files.VIEW_ROOT, f"'{item}/{WORK}/'") if each.directory else text) + "'"
+
         arguments, names = self._invoker.invocation(task.item.text, task.item.rows, task.item.number)
+        own = [f"TMPDIR={item}/{_TMP}"]
+        own += [f"HOME={item}/{WORK}{quoted(each.home)}", f"XDG_CACHE_HOME={root}/cache"] if each.home else []
         threads = {"OMP_NUM_THREADS": str(max(1, each.cpu_millis // 1000))}  # or each item would use every core
         variables = {**threads, **each.env, **names, "CLOUDLESS_ATTEMPT": str(task.attempt)}
-        exports = [f"{name}={shlex.quote(value)}" for name, value in variables.items()]
-        exports.append(f"CLOUDLESS_CHECKPOINT={root}/{name_of(task)}/{CHECKPOINT}")
-        lines = [f"cd {name_of(task)}/{WORK} || exit", f"export {' '.join(exports)}"]
+        exports = [*own, *(f"{name}={quoted(value)}" for name, value in variables.items())]
+        exports.append(f"CLOUDLESS_CHECKPOINT={item}/{CHECKPOINT}")
+        lines = [f"cd {item}/{WORK}{quoted(each.directory)} || exit", f"export {' '.join(exports)}"]
         lines += self._environment.shell_lines()
-        words = (shlex.quote(word).replace(SLOT, "'\"$CLOUDLESS_SLOT\"'") for word in arguments)
-        return "\n".join([*lines, f"exec {' '.join(words)}\n"])
+        lines += [f"exec <{item}/{STDIN}"] * bool(task.item.stdin)
+        return "\n".join([*lines, f"exec {' '.join(map(quoted, arguments))}\n"])
 
     def status(self, task: Task) -> int | None:
         """None: the item was interrupted."""
@@ -155,67 +252,54 @@ class Directory:
             return int(_read(item, "status", 16))
         return None
 
-    def result(self, task: Task, *, succeeded: bool) -> Iterator[bytes]:
-        """The archive of the result; nothing if it would be empty. Of a failure, it has only the end of the output.
-        Raises InvalidArgument."""
+    def examine(self, task: Task) -> tuple[Changes, InvalidArgument | None]:
+        """Returns what the item has changed, and why that cannot be a result, if so."""
+        try:
+            with entered(self.root, name_of(task)) as item:
+                changes = self._views[name_of(task)].changes(item)
+                if not self._views[name_of(task)].is_reusable and not _exists(item, _TMP):
+                    _leave_out_given_by_0_3(changes)
+        except OSError as error:
+            return Changes(), InvalidArgument(f"cannot read its files: {error}", reason="InvalidFiles")
+        except InvalidArgument as error:
+            return Changes(), error
+        return changes, self._packing.problem(changes)
+
+    def result(self, task: Task, changes: Changes, *, succeeded: bool) -> Iterator[bytes]:
+        """The archive of the result. Of a failure, it has only the end of the output, and the smaller files."""
+        seen_at = f"{self._environment.seen_at}/{name_of(task)}/{WORK}"
         with entered(self.root, name_of(task)) as item:
-            pieces = self._success(item, task) if succeeded else self._failure(item)
-            is_empty = True
-            for piece in (each for each in pieces if each is not tarstream.END):
-                is_empty = False
-                yield piece
-            if not is_empty:
-                yield tarstream.END
-
-    def _failure(self, item: int) -> Iterator[bytes]:
-        for name in (batches.STDOUT, batches.STDERR):
-            with contextlib.suppress(FileNotFoundError), regular(item, name) as file:
-                length = 2 * FAILURE_TAIL_BYTES  # a secret may span the cut
-                text = os.pread(file, length, max(0, os.fstat(file).st_size - length)).decode(errors="surrogateescape")
-                if data := self._mask(text).encode(errors="surrogateescape")[-FAILURE_TAIL_BYTES:]:
-                    head = tarstream.header(tarstream.Entry(name, tarstream.Kind.FILE, size=len(data)))
-                    yield head + data + tarstream.padding(len(data))
-
-    def _success(self, item: int, task: Task) -> Iterator[bytes]:
-        packer = Packer(strict=True)
-        for name in (batches.STDOUT, batches.STDERR):
-            with contextlib.suppress(FileNotFoundError), regular(item, name) as file:
-                if os.fstat(file).st_size:
-                    yield from limited(packer, packer.stream(file, name))
-        with entered(item, WORK) as work:
-            self._remove_given(work, _input_path(task))
-            if os.listdir(work):
-                yield from limited(packer, packer.stream(work, batches.FILES))
-        if packer.report.left_out:
-            raise InvalidArgument(f"cannot return {packer.report.left_out[0]}", reason="InvalidFiles")
-
-    def _remove_given(self, work: int, path: Sequence[str]) -> None:
-        """Leaves only what the item has written."""
-        for depth in reversed(range(max(len(path), 1) if path or self._each.files else 0)):
-            with contextlib.suppress(FileNotFoundError, NotADirectoryError), entered(work, *path[:depth]) as directory:
-                for name, target in self._links(path, depth):
-                    with contextlib.suppress(OSError):
-                        if os.readlink(name, dir_fd=directory) == target:
-                            os.unlink(name, dir_fd=directory)
-                with contextlib.suppress(OSError):
-                    if depth < len(path) - 1:
-                        os.rmdir(path[depth], dir_fd=directory)
-                    elif (
-                        path and os.stat(path[depth], dir_fd=directory, follow_symlinks=False).st_mtime == INPUT_TIME_S
-                    ):
-                        os.unlink(path[depth], dir_fd=directory)
-
-    def shared_files(self) -> dict[str, tuple[int, int]]:
-        """The size and time of each, by which a write shows."""
-        found = {}
-        with contextlib.suppress(OSError), entered(self.root, SHARED) as top:
-            for path, directories, files, at in os.fwalk(dir_fd=top):
-                directories[:] = (each for each in directories if each != "__pycache__")
-                for name in files:
-                    status = os.stat(name, dir_fd=at, follow_symlinks=False)
-                    found[os.path.normpath(f"{path}/{name}")] = status.st_size, status.st_mtime_ns
-        return found
+            yield from self._packing.archive(item, seen_at, changes, succeeded=succeeded)
 
     def discard(self, tasks: Iterable[Task]) -> None:
-        for task in tasks:
-            remove(self.root, name_of(task))
+        for name in map(name_of, tasks):
+            view = self._views.pop(name, None)
+            if view is not None and view.is_reusable and view.project is self.project:
+                with contextlib.suppress(OSError, InvalidArgument):
+                    self._keep_as_spare(name, view)
+                    continue
+            remove(self.root, name)
+
+    def _keep_as_spare(self, name: str, view: View) -> None:
+        with entered(self.root, name) as item:
+            os.unlink("run", dir_fd=item)  # first, so that a restarted agent does not take it for staged
+            view.restore(item)
+            for inner in (_TMP, CHECKPOINT):
+                empty_tree(inner, dir_fd=item)
+            for inner in (each for each in os.listdir(item) if each not in _KEPT):
+                try:
+                    os.unlink(inner, dir_fd=item)
+                except IsADirectoryError:
+                    remove(item, inner)
+        with entered(self.root, _SPARES) as spares:
+            os.rename(name, name, src_dir_fd=self.root, dst_dir_fd=spares)
+        self._spares.append((name, view))
+
+
+def _leave_out_given_by_0_3(changes: Changes) -> None:
+    """An item may run across an upgrade of the agent. Release 0.3 gave it links and an input with a fixed time."""
+    changes.written = {
+        path: status
+        for path, status in changes.written.items()
+        if stat.S_ISREG(status.st_mode) and status.st_mtime != _INPUT_TIME_OF_0_3_S
+    }

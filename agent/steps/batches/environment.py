@@ -47,7 +47,7 @@ class Environment:
     interpreter as `python`. `seen_at` is the path at which the replica sees the batch's directory."""
 
     def __init__(self, each: BatchCommand, *, platform: str, own_python: bool, seen_at: str) -> None:
-        self._each, self._platform, self._own_python, self._seen_at = each, platform, own_python, seen_at
+        self._each, self._platform, self._own_python, self.seen_at = each, platform, own_python, seen_at
 
     async def install(self, root: int, store: Artifacts) -> None:
         """Fills the batch's directory, unless that was done. Raises OSError, ValueError and CloudlessError."""
@@ -72,7 +72,7 @@ class Environment:
     def _finish(self, root: int, unfinished: str, name: str) -> None:
         with entered(root, unfinished) as top:
             if name == PROGRAMS:
-                _relocate(top, os.fsencode(f"{self._seen_at}/{PROGRAMS}"))
+                _relocate(top, os.fsencode(f"{self.seen_at}/{PROGRAMS}"))
             _seal(top)
         os.rename(unfinished, name, src_dir_fd=root, dst_dir_fd=root)
 

@@ -208,7 +208,7 @@ class Feeder:
             item = batches.item_of(each.item_json)
             held = self._hold(Task(*key, each.id.attempt, item, each.group, each.checkpoint, each.speculative))
             self._staging += 1
-            if item.file or item.object or each.checkpoint:  # a download must not delay the others
+            if item.has_files or each.checkpoint:  # a download must not delay the others
                 self._tasks.create_task(self._stage([held]))
             else:
                 plain.append(held)

@@ -11,16 +11,21 @@ from typing import Final, TypeAlias
 
 from cloudless.agent.runtime import batch_shell
 from cloudless.agent.steps.artifacts import Artifacts, blocking
-from cloudless.agent.steps.batches.directory import CHECKPOINT, SHARED, Directory, name_of
+from cloudless.agent.steps.batches.bundle import Given, Receiver
+from cloudless.agent.steps.batches.directory import CHECKPOINT, INPUT, STDIN, Directory, name_of
 from cloudless.agent.steps.batches.environment import Environment
 from cloudless.agent.steps.batches.feeder import Collected, Task
+from cloudless.agent.steps.batches.project import PROJECT
+from cloudless.agent.steps.batches.view import OWN
 from cloudless.agent.steps.checkpoint import Checkpoint
+from cloudless.agent.steps.shared_files import filling
 from cloudless.core.spec import BatchCommand
 from cloudless.errors import CloudlessError, InvalidArgument, NotFound
-from cloudless.workflow import batches
+from cloudless.workflow import batch_files, batches
 from cloudless.workflow.artifacts import Span
 
 _RETRY_S: Final = 5.0
+_TICK_S: Final = 0.01  # of the clock that dates files: a change within the tick in which a file was made may not show
 
 ReadObject: TypeAlias = Callable[[str, Path, Sequence[str]], Awaitable[None]]
 """Copies an object of the replica's bucket to a path below a directory. Raises InvalidArgument."""
@@ -42,7 +47,7 @@ class ShellRunner:
         self._environment, self._read_object = environment, read_object
         self._started: dict[bytes, Task] = {}
         self._checkpoints: dict[str, Checkpoint] = {}  # by item
-        self._shared: dict[str, tuple[int, int]] = {}
+        self._views_lock = asyncio.Lock()
         self._pipes: list[int] = []
         self._unread, self._unsent, self._problem = b"", b"", ""
 
@@ -52,7 +57,7 @@ class ShellRunner:
 
     @property
     def ahead_max(self) -> int:
-        return 96
+        return self._directory.project.ahead_max
 
     def close(self) -> None:
         loop = asyncio.get_running_loop()
@@ -63,17 +68,8 @@ class ShellRunner:
         self._directory.close()
 
     async def open(self) -> Sequence[tuple[Task, bool]]:
-        while True:
-            try:
-                await self._install()
-                for name in (batch_shell.QUEUE, batch_shell.DONE)[len(self._pipes) :]:
-                    self._pipes.append(self._directory.pipe(name))
-                found = await blocking(self._directory.recover)
-                break
-            except (OSError, ValueError, CloudlessError) as error:
-                self._problem = f"cannot install the batch's files: {error}"
-                await asyncio.sleep(_RETRY_S)
-        self._problem = ""
+        await self._install()
+        found = await blocking(self._directory.recover)
         self._started = {name_of(task).encode(): task for task, has_started, _ in found if has_started}
         self._unread = b"".join(name_of(task).encode() + b"\n" for task, _, has_ended in found if has_ended)
         return [(task, has_started) for task, has_started, _ in found]
@@ -83,24 +79,47 @@ class ShellRunner:
         self._on_done(on_end)
 
     async def _install(self) -> None:
+        """Tries until it succeeds."""
         each, directory = self._each, self._directory
-        if each.files and not directory.has(SHARED):
-            await self._store.unpack(Span.parse(each.files), directory.root, SHARED, compressed=True, writable=False)
-        await self._environment.install(directory.root, self._store)
-        self._shared = await blocking(directory.shared_files)
+        while True:
+            try:
+                if each.files and not directory.has_project():
+                    with contextlib.ExitStack() as stack:
+                        bundle = await blocking(stack.enter_context, filling(directory.root, PROJECT, writable=False))
+                        await self._receive(each.files, bundle, compressed=True)
+                        await blocking(stack.close)
+                await self._environment.install(directory.root, self._store)
+                while not directory.knows_user():  # noqa: ASYNC110 - the loop makes a file, in another process
+                    await asyncio.sleep(2 * _TICK_S)
+                await blocking(directory.open_project)
+                for name in (batch_shell.QUEUE, batch_shell.DONE)[len(self._pipes) :]:
+                    self._pipes.append(directory.pipe(name))
+                break
+            except (OSError, ValueError, CloudlessError) as error:
+                self._problem = f"cannot install the batch's files: {error}"
+                await asyncio.sleep(_RETRY_S)
+        self._problem = ""
+
+    async def _receive(self, span: str, bundle: int, *, compressed: bool) -> list[Given]:
+        with contextlib.closing(Receiver(bundle, compressed=compressed)) as receiver:
+            await self._store.read(Span.parse(span), receiver.feed)
+            return await blocking(receiver.finish)
 
     async def stage(self, tasks: Sequence[Task]) -> None:
         directory = self._directory
 
-        def prepare() -> None:
+        def prepare() -> bool:
+            has_made_files = False
             for task in tasks:
-                directory.prepare(task)
-                if not (task.item.file or task.item.object or task.checkpoint):
+                has_made_files |= directory.prepare(task)
+                if not _has_downloads(task):
                     directory.commit(task)
+            return has_made_files
 
         try:
-            await blocking(prepare)
-            for task in (each for each in tasks if each.item.file or each.item.object or each.checkpoint):
+            async with self._views_lock:
+                has_made_files = await blocking(prepare)
+            for task in filter(_has_downloads, tasks):
                 await self._fetch(task)
                 await blocking(directory.commit, task)
         except NotFound as error:
@@ -108,18 +127,29 @@ class ShellRunner:
         except (OSError, ValueError) as error:
             cause = getattr(error, "strerror", error)
             raise InvalidArgument(f"cannot write its files: {cause}", reason="InputNotWritten") from None
+        if has_made_files or any(map(_has_downloads, tasks)):
+            await asyncio.sleep(_TICK_S)
 
     async def _fetch(self, task: Task) -> None:
-        directory = self._directory
-        if task.item.file:
-            with await blocking(directory.create_input, task) as file:
-                await self._store.read(Span.parse(task.item.file), file.write)
-        elif task.item.object:
-            await self._read_object(task.item.object, directory.path, directory.input_path(task))
-        if task.item.file or task.item.object:
-            await blocking(directory.finish_input, task)
+        directory, item = self._directory, task.item
+        if item.file or item.object or item.tree:
+            with directory.own_bundle(task) as bundle:
+                entries = await self._receive(item.tree, bundle, compressed=False) if item.tree else []
+            if item.file:
+                await self._download(item.file, task, OWN, INPUT)
+            elif item.object:
+                await self._read_object(item.object, directory.path, (name_of(task), OWN, INPUT))
+            if item.file or item.object:
+                entries = await blocking(directory.index_input, task, entries)
+            await blocking(directory.add_own, task, entries)
+        if item.stdin:
+            await self._download(item.stdin, task, STDIN)
         if task.checkpoint:
             await self._checkpoint(task).restore(task.checkpoint)
+
+    async def _download(self, span: str, task: Task, *path: str) -> None:
+        with await blocking(self._directory.create, task, *path) as file:
+            await self._store.read(Span.parse(span), file.write)
 
     def start(self, task: Task, slot: int) -> None:
         self._started[name_of(task).encode()] = task
@@ -149,26 +179,38 @@ class ShellRunner:
                 on_end(task)
 
     async def collect(self, tasks: Sequence[Task]) -> list[Collected]:
-        statuses = await blocking(lambda: [self._directory.status(task) for task in tasks])
-        shared = await blocking(self._directory.shared_files) if self._each.files else {}
-        if written := sorted({name for name, _ in shared.items() ^ self._shared.items()}):
-            what = f"an item wrote to {written[0][:200]}, among the files that went along and that all items share"
-            problem = InvalidArgument(f"{what}; write to another name in the working directory", reason="InvalidFiles")
-            return [Collected(status, problem=problem) for status in statuses]
+        directory = self._directory
+        statuses, examined = await blocking(
+            lambda: ([directory.status(task) for task in tasks], [directory.examine(task) for task in tasks])
+        )
+        if directory.project.linked:
+            async with self._views_lock:
+                if await blocking(directory.drop_damaged_project):
+                    await self._install()
+        valid = [at for at, task in enumerate(tasks) if not directory.is_void(task)]
         spans: dict[int, str | Exception] = {}
-        for group in dict.fromkeys(task.group for task in tasks):
-            own = [at for at, task in enumerate(tasks) if task.group == group]
-            contents = [self._directory.result(tasks[at], succeeded=statuses[at] == 0) for at in own]
+        for group in dict.fromkeys(tasks[at].group for at in valid):
+            own = [at for at in valid if tasks[at].group == group]
+            contents = [
+                directory.result(tasks[at], examined[at][0], succeeded=statuses[at] == 0 and not examined[at][1])
+                for at in own
+            ]
             spans.update(zip(own, await self._store.write(group, contents), strict=True))
         found = []
         for at, (task, status) in enumerate(zip(tasks, statuses, strict=True)):
+            if at not in spans:
+                found.append(Collected(status, is_void=True))
+                continue
             checkpoint = unsaved = ""
             if status != 0 and not task.speculative:
                 checkpoint, unsaved = await self.save_checkpoint(task), self._checkpoint(task).problem
-            if isinstance(span := spans[at], str):
-                found.append(Collected(status, span, checkpoint, None, unsaved))
-            else:
-                found.append(Collected(status, "", checkpoint, _unreadable(span) if status == 0 else None, unsaved))
+            span, problem = spans[at], examined[at][1]
+            if isinstance(span, Exception):
+                span, problem = "", problem or InvalidArgument(f"cannot read its files: {span}", reason="InvalidFiles")
+            # A file that did not go along explains a failure. Other problems only follow from it.
+            if status != 0 and problem is not None and problem.reason != batch_files.FILE_NOT_SENT:
+                problem = None
+            found.append(Collected(status, span, checkpoint, problem, unsaved))
         return found
 
     async def save_checkpoint(self, task: Task) -> str:
@@ -182,10 +224,9 @@ class ShellRunner:
     async def discard(self, tasks: Sequence[Task]) -> None:
         for task in tasks:
             self._checkpoints.pop(name_of(task), None)
-        await blocking(self._directory.discard, tasks)
+        async with self._views_lock:
+            await blocking(self._directory.discard, tasks)
 
 
-def _unreadable(error: Exception) -> InvalidArgument:
-    if isinstance(error, InvalidArgument):
-        return error
-    return InvalidArgument(f"cannot read its files: {error}", reason="InvalidFiles")
+def _has_downloads(task: Task) -> bool:
+    return task.item.has_files or bool(task.checkpoint)

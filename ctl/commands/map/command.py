@@ -9,7 +9,7 @@ from typing import Annotated, Any
 
 import typer
 
-from cloudless.batch import batch, halting, inputs
+from cloudless.batch import batch, halting
 from cloudless.batch.model import Existing, MapOptions, MapResult, MapSummary, Observer
 from cloudless.batch.printing import Printer
 from cloudless.core.syntax import quantity
@@ -83,6 +83,9 @@ def map_(
     dry_run: Annotated[bool, _flag("--dry-run", "--dryrun", help="Print each item's command, and run none.")] = False,
     include: Annotated[
         tuple[str, ...], _flag("--include", metavar="PATH", help="Another file or directory for every item.")
+    ] = (),
+    exclude: Annotated[
+        tuple[str, ...], _flag("--exclude", metavar="PATH", help="Hide a file or directory from items.")
     ] = (),
     requirements: Annotated[
         str,
@@ -191,6 +194,7 @@ def map_(
     chosen = MapOptions(
         image=image,
         include=include,
+        exclude=exclude,
         requirements=False if requirements == "none" else Path(requirements) if requirements else None,
         python=python,
         env=variables(env, "--env", app.note),
@@ -254,7 +258,7 @@ def _run(
         observer: Observer = display
         if output == "table" and (keeps_order or tags):
             show = lambda data: display.result(MapResult("", stdout=data))  # noqa: E731
-            printer = Printer(display, show, inputs.inputs_of(asked.given), results, keeps_order=keeps_order, tags=tags)
+            printer = Printer(display, show, results, keeps_order=keeps_order, tags=tags)
             observer = stack.enter_context(contextlib.closing(printer))
         try:
             summary = batch.run(
@@ -281,9 +285,5 @@ def _run(
         if asked.record is not None:
             asked.record.unlink(missing_ok=True)
     if output != "table":
-        data = display.data(summary)
-        if keeps_order:
-            positions = {each.text: each.number for each in inputs.inputs_of(asked.given)}
-            data["items"].sort(key=lambda each: positions[each["input"]])
-        formats.print_data(app, output, data)
+        formats.print_data(app, output, display.data(summary, keeps_order=keeps_order))
     return summary

@@ -104,10 +104,11 @@ class Display(Observer):
                 f"missing; `cloudlessctl map --cancel {summary.batch}` ends it."
             )
 
-    def data(self, summary: MapSummary) -> dict[str, Any]:
+    def data(self, summary: MapSummary, *, keeps_order: bool = False) -> dict[str, Any]:
         counts = {"total": summary.total, "earlier": summary.earlier, "succeeded": summary.succeeded}
         counts |= {"failed": len(summary.failed), "pending": summary.pending}
-        return {"batch": summary.batch, **counts, "nodes": summary.by_node, "items": list(map(_plain, self._kept))}
+        kept = sorted(self._kept, key=lambda each: each.number) if keeps_order else self._kept
+        return {"batch": summary.batch, **counts, "nodes": summary.by_node, "items": list(map(_plain, kept))}
 
 
 def _plain(result: MapResult) -> dict[str, Any]:

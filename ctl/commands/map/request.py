@@ -10,7 +10,7 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from cloudless.batch import definition, groups, inputs, slots
+from cloudless.batch import definition, groups, inputs, slots, state
 from cloudless.batch.model import MapOptions
 from cloudless.batch.results import STATE
 from cloudless.ctl.app import App
@@ -65,7 +65,11 @@ def _grouped(
         return Request(list(map(inputs.Values, groups.of_size(rows, flags.size or 1))), options)
     is_lasting = results is not None or options.merge
     if is_lasting:
-        record = groups.Record((results or Path()) / STATE, line.command)
+        record = (
+            groups.Record(results / STATE, line.command)
+            if results
+            else groups.Record(state.directory_of("groups"), [os.getcwd(), line.command])
+        )
     else:
         cache = Path(app.environment.get("XDG_CACHE_HOME") or Path.home() / ".cache")
         record = groups.Record(cache / "cloudless/map", [os.getcwd(), line.command, rows])

@@ -152,8 +152,8 @@ def test_a_batch_halts_where_gnu_parallel_does_and_with_its_status(text, statuse
 
 def test_outputs_wait_for_earlier_ones_and_none_is_lost_when_the_batch_ends_early():
     shown = []
-    printer = Printer(Observer(), shown.append, inputs.inputs_of("abcde"), None, keeps_order=True, tags=False)
-    printer.planned([1, 2, 3, 4, 5])
+    printer = Printer(Observer(), shown.append, None, keeps_order=True, tags=False)
+    printer.planned(inputs.inputs_of("abcde"), [1, 2, 3, 4, 5])
     for number, expected in ((2, b""), (5, b""), (1, b"12"), (4, b"12")):
         printer.result(MapResult("", stdout=b"%d" % number, number=number))
         assert b"".join(shown) == expected
@@ -167,7 +167,7 @@ def test_tags_precede_each_line_of_new_and_earlier_results(tmp_path):
     for item, data in zip(items, (b"one\n\n", long + b"\nend"), strict=True):
         (tmp_path / item.name).mkdir()
         (tmp_path / item.name / "stdout").write_bytes(data)
-    with contextlib.closing(Printer(Observer(), shown.append, items, tmp_path, keeps_order=True, tags=True)) as printer:
-        printer.planned([1])
+    with contextlib.closing(Printer(Observer(), shown.append, tmp_path, keeps_order=True, tags=True)) as printer:
+        printer.planned(items, [1])
         printer.result(MapResult("", directory=tmp_path / items[0].name, number=1))
     assert b"".join(shown) == b"a 1\tone\na 1\t\nb\t" + long + b"\nb\tend"

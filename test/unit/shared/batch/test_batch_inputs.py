@@ -1,4 +1,4 @@
-"""The inputs of a batch, and what goes along with its command."""
+"""The inputs of a batch."""
 
 from pathlib import Path
 
@@ -6,10 +6,9 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from cloudless.batch import hints, packages
+from cloudless.batch import packages
 from cloudless.batch.inputs import inputs_of, lines_of
-from cloudless.batch.model import MapOptions, MapResult
-from cloudless.batch.payload import payload_of
+from cloudless.batch.model import MapOptions
 from cloudless.errors import InvalidArgument
 
 
@@ -52,69 +51,6 @@ def test_a_file_keeps_its_path_inside_the_items_directory(files, tmp_path):
     for wrong, cause in (("d", "not a regular file"), ("*.jpg", "cannot read")):
         with pytest.raises(InvalidArgument, match=cause):
             inputs_of([Path(wrong)])
-
-
-def test_a_script_takes_its_modules_and_named_files_along_and_nothing_else(files):
-    files({"t/run.py": "import os, a\nfrom p.x import y", "t/a.py": "import b", "t/b.py": "", "t/unused.py": ""})
-    files(
-        {
-            "t/p/__init__.py": "",
-            "t/p/table.csv": "",
-            "t/p/.env": "",
-            "c.json": "",
-            ".env": "",
-            "m/w": "",
-            "m/.git/x": "",
-        }
-    )
-    sent = payload_of(["python", "t/run.py", "--config=./c.json", "/etc/passwd", "{}"], ["m"])
-    assert sent.command == ("python", "t/run.py", "--config=c.json", "/etc/passwd", "{}")
-    assert sorted(sent.files) == ["c.json", "m/w", "t/a.py", "t/b.py", "t/p/__init__.py", "t/p/table.csv", "t/run.py"]
-    assert payload_of(["./t/run.py"], []).command == ("python3", "./t/run.py")
-    assert "t/b.py" in payload_of(["python t/a.py {} | sort"], []).files
-    with pytest.raises(InvalidArgument, match=r"script rnu\.py does not exist"):
-        payload_of(["python", "rnu.py"], [])
-
-
-@pytest.mark.parametrize(
-    ("command", "names"),
-    [
-        (["sort {} > out.txt"], []),
-        (["sort {} | tee out.txt"], []),
-        (["grep -c .env {}"], []),
-        (["grep", ".env", "{}"], []),
-        (["cat {} .aws/a.json out.txt >&2"], ["out.txt"]),
-        (["python3 -um h {} | sort"], ["h.py", "i.py"]),
-        (["python", "-u", "-m", "h"], ["h.py", "i.py"]),
-    ],
-)
-def test_an_output_or_a_hidden_file_is_not_sent_for_being_named(files, command, names):
-    files({"out.txt": "", ".env": "", ".aws/a.json": "", "h.py": "import i", "i.py": ""})
-    assert sorted(payload_of(command, []).files) == names
-    assert ".env" in payload_of(command, [".env"]).files
-
-
-@pytest.mark.parametrize("command", [["./job"], ["sh", "job.sh"], ["bash job.sh {} | sort"]])
-def test_a_shell_script_with_windows_line_ends_is_refused(files, command):
-    files({"job": "#!/bin/sh\r\necho\r\n", "job.sh": "echo\r\n"})
-    with pytest.raises(InvalidArgument, match="CRLF"):
-        payload_of(command, [])
-
-
-@pytest.mark.parametrize(
-    ("command", "line", "hint"),
-    [
-        (["ls tpl/ {}"], "ls: cannot access 'tpl/': No such file or directory", "--include tpl/"),
-        (["app", "--env-file=.env"], "open .env: no such file", "--include .env"),
-        (["sort", "-o", "out.txt"], "sort: open failed: out.txt: Permission denied", "move your own copy"),
-        (["python", "-m", "PIL"], "ModuleNotFoundError: No module named 'PIL'", "requirements.txt"),
-        (["ls tpl/ {}"], "ls: cannot access 'a'", "runs the failed items again"),
-    ],
-)
-def test_the_hint_names_the_cause_of_a_failure(files, command, line, hint):
-    files({"out.txt": "", ".env": "", "tpl/a": ""})
-    failed = [MapResult("a", error="it exited with status 1", code="ExitStatus", last_lines=(line,))]
-    assert hint in hints.after(failed, payload_of(command, []), MapOptions())
 
 
 def test_inline_metadata_comes_before_a_requirements_file_and_an_image_has_its_own_packages(files):

@@ -7,6 +7,7 @@ from pathlib import Path
 import pytest
 
 from cloudless.archive.tarstream import END, BadArchive, Entry, Kind, header, padding
+from cloudless.batch.received import receive
 from cloudless.batch.results import STATE, Results
 from cloudless.errors import FailedPrecondition
 
@@ -21,6 +22,10 @@ def archive(files, *links):
     return [*pieces, END]
 
 
+def stage(results, pieces):
+    return results.stage(receive(pieces, results.journal.new_path()))
+
+
 def tree(directory):
     return {
         each.relative_to(directory).as_posix(): each.read_bytes() for each in directory.rglob("*") if each.is_file()
@@ -29,9 +34,9 @@ def tree(directory):
 
 def test_a_result_appears_whole_and_is_known_to_the_next_call(tmp_path):
     with closing(Results(tmp_path)) as results:
-        staged = results.stage(archive({"stdout": b"out", "files/d/x": b"1", "files/stdout": b"own"}))
+        staged = stage(results, archive({"stdout": b"out", "files/d/x": b"1", "files/stdout": b"own"}))
         assert results.state("in/a", "k") == "missing"
-        results.commit([("in/a", "k", staged), ("b", "k", results.stage([]))])
+        results.commit([("in/a", "k", staged), ("b", "k", stage(results, []))])
         with pytest.raises(FailedPrecondition, match="another batch"):
             Results(tmp_path)
     assert tree(tmp_path / "in/a") == {"stdout": b"out", "stdout~": b"own", "d/x": b"1"}
@@ -45,7 +50,7 @@ def test_a_result_appears_whole_and_is_known_to_the_next_call(tmp_path):
             "outdated",
             "foreign",
         ]
-        results.commit([("in/a", "l", results.stage(archive({"stdout": b"new"})))])
+        results.commit([("in/a", "l", stage(results, archive({"stdout": b"new"})))])
     assert tree(tmp_path / "in/a") == {"stdout": b"new"}
     with closing(Results(tmp_path)) as results:
         assert results.state("in/a", "l") == "done"
@@ -53,17 +58,17 @@ def test_a_result_appears_whole_and_is_known_to_the_next_call(tmp_path):
 
 def test_a_replacement_keeps_the_users_own_files_and_a_deleted_file_is_made_again(tmp_path):
     with closing(Results(tmp_path)) as results:
-        results.commit([("a", "k", results.stage(archive({"files/d/old": b"1", "files/\udcff": b"1"})))])
+        results.commit([("a", "k", stage(results, archive({"files/d/old": b"1", "files/\udcff": b"1"})))])
     for name in ("notes", "d/notes", "new"):
         (tmp_path / "a" / name).write_bytes(b"mine")
     with closing(Results(tmp_path)) as results:
-        results.commit([("a", "l", results.stage(archive({"stdout": b"2", "files/new": b"2"})))])
+        results.commit([("a", "l", stage(results, archive({"stdout": b"2", "files/new": b"2"})))])
         mine = dict.fromkeys(("notes", "d/notes", "new~"), b"mine")
         assert tree(tmp_path / "a") == {**mine, "stdout": b"2", "new": b"2"}
         (tmp_path / "a/stdout").unlink()
         (tmp_path / "a/new").write_bytes(b"edited")
         assert results.state("a", "l") == "incomplete"
-        results.commit([("a", "l", results.stage(archive({"stdout": b"3", "files/new": b"3"})))])
+        results.commit([("a", "l", stage(results, archive({"stdout": b"3", "files/new": b"3"})))])
         assert (results.state("a", "l"), tree(tmp_path / "a")) == ("done", {**mine, "stdout": b"3", "new": b"edited"})
 
 
@@ -71,8 +76,8 @@ def test_no_name_or_link_of_a_result_leaves_its_directory(tmp_path):
     with closing(Results(tmp_path / "out")) as results:
         for name in ("files/../../../x", "/x", "stdout/x"):
             with pytest.raises(BadArchive):
-                results.stage(archive({name: b"1"}))
-        staged = results.stage(archive({"files/up/x": b"1"}, ("files/up", str(tmp_path))))
+                stage(results, archive({name: b"1"}))
+        staged = stage(results, archive({"files/up/x": b"1"}, ("files/up", str(tmp_path))))
         assert (staged.warnings, tree(staged.directory)) == (
             ("links are not copied: up",),
             {"up/x": b"1", "stdout": b""},
@@ -86,7 +91,7 @@ def test_the_journal_of_format_1_opens_and_a_newer_one_is_refused(tmp_path):
     (tmp_path / "photos/a.jpg/a b").touch()
     shutil.copy(GOLDEN, tmp_path / STATE / "journal")
     with closing(Results(tmp_path)) as results:
-        assert (results.batch, results.state("photos/a.jpg", "9d4e1e23bd5b7270")) == ("map-0123456789", "done")
+        assert (results.journal.batch, results.state("photos/a.jpg", "9d4e1e23bd5b7270")) == ("map-0123456789", "done")
     (tmp_path / STATE / "journal").write_text('{"format":2}\n')
     with pytest.raises(FailedPrecondition, match="newer version"):
         Results(tmp_path)

@@ -1,0 +1,133 @@
+"""A part of this machine's file system, and the archive from which a node makes it again."""
+
+from __future__ import annotations
+
+import contextlib
+import gzip
+import hashlib
+import os
+import stat
+import zlib
+from collections import deque
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import Final
+
+from cloudless.archive import tarstream
+from cloudless.batch.paths import view_path
+from cloudless.errors import InvalidArgument
+from cloudless.host import portable
+from cloudless.workflow import artifacts, batch_files
+
+_TOOLS_OWN: Final = ("__pycache__", "node_modules")
+_SAMPLE_BYTES: Final = 16 * 2**10
+
+
+@dataclass(slots=True)
+class Tree:
+    """`files` go along with their content, by their paths in the view. The others are absolute paths here."""
+
+    files: dict[str, str] = field(default_factory=dict)
+    stand_ins: set[str] = field(default_factory=set)
+    directories: set[str] = field(default_factory=set)
+
+    def __bool__(self) -> bool:
+        return bool(self.files or self.stand_ins or self.directories)
+
+    def add(self, path: str) -> None:
+        self.files[view_path(path)] = os.path.abspath(path)
+
+    def add_listed(self, entries: Iterable[os.DirEntry[str]]) -> None:
+        for each in entries:
+            if each.is_dir():
+                self.directories.add(each.path)
+            else:
+                self.add(each.path)
+
+    def size_bytes(self) -> int:
+        return sum(map(os.path.getsize, self.files.values()))
+
+    def archive(self, digests: Mapping[str, str] | None = None) -> Iterator[bytes]:
+        """Yields a tar archive. Raises InvalidArgument if a file changes meanwhile, or has lost its digest."""
+        implied = (os.path.dirname(path) for name, path in self.files.items() if name == view_path(path))
+        for path in sorted({*self.directories, *implied, *map(os.path.dirname, self.stand_ins)}):
+            with contextlib.suppress(FileNotFoundError):
+                if name := view_path(path):
+                    yield tarstream.header(_entry(name, os.stat(path)))
+        for path in sorted(each for each in self.stand_ins if view_path(each) not in self.files):
+            with contextlib.suppress(FileNotFoundError):
+                yield tarstream.header(_entry(view_path(path), os.stat(path), is_stand_in=True))
+        for name, path in sorted(self.files.items()):
+            yield from _file(name, path, (digests or {}).get(path))
+        yield tarstream.END
+
+
+def _entry(name: str, status: os.stat_result, *, is_stand_in: bool = False) -> tarstream.Entry:
+    mode, mtime_ns = portable.mode_of(status), status.st_mtime_ns
+    if stat.S_ISDIR(status.st_mode):
+        return tarstream.Entry(name, tarstream.Kind.DIRECTORY, mode, mtime_ns=mtime_ns)
+    if is_stand_in and status.st_size:
+        size = ((batch_files.STAND_IN, b"%d" % status.st_size),)
+        return tarstream.Entry(name, tarstream.Kind.FILE, mode, mtime_ns=mtime_ns, xattrs=size)
+    return tarstream.Entry(name, tarstream.Kind.FILE, mode, status.st_size, mtime_ns=mtime_ns)
+
+
+def _file(name: str, path: str, expected: str | None) -> Iterator[bytes]:
+    with open(path, "rb") as file:
+        entry, digest = _entry(name, os.fstat(file.fileno())), artifacts.Digest()
+        yield tarstream.header(entry)
+        left = entry.size
+        while left and (data := file.read(min(left, artifacts.PART_BYTES))):
+            left -= len(data)
+            digest.update(data if expected else b"")
+            yield data
+    if left or (expected and expected != str(digest)):
+        raise InvalidArgument(f"{path} changed during the batch", reason="BadInput", remedy="try again")
+    yield tarstream.padding(entry.size)
+
+
+def compressed(pieces: Iterable[bytes]) -> Iterator[bytes]:
+    """Yields gzip members. A piece that hardly shrinks, as those of a model, is only stored, which is much quicker."""
+    pending = bytearray()
+    for piece in pieces:
+        pending += piece
+        if len(pending) >= artifacts.PART_BYTES:
+            shrinks = len(zlib.compress(pending[:_SAMPLE_BYTES], 1)) < _SAMPLE_BYTES * 0.8
+            yield gzip.compress(pending, 1 if shrinks else 0, mtime=0)
+            pending.clear()
+    yield gzip.compress(pending, 1, mtime=0)
+
+
+def digest_of(path: str | Path) -> str:
+    with open(path, "rb") as file:
+        return hashlib.file_digest(file, "sha256").hexdigest()[:32]
+
+
+def walk(tops: Iterable[str], is_wanted: Callable[[str], bool] = lambda _: True) -> Iterator[os.DirEntry[str]]:
+    """Yields the files and directories below these, level by level, and follows links. It leaves out hidden ones,
+    which often hold credentials, and what tools keep for themselves."""
+    todo = deque((os.path.abspath(each), frozenset[str]()) for each in tops)
+    while todo:
+        directory, above = todo.popleft()
+        if (real := os.path.realpath(directory)) in above:  # a link to a directory that it is in
+            continue
+        try:
+            with os.scandir(directory) as listing:
+                entries = sorted(listing, key=lambda each: each.name)
+        except (PermissionError, FileNotFoundError, NotADirectoryError):
+            continue
+        for each in (one for one in entries if one.name[0] != "." and is_wanted(one.path)):
+            try:
+                is_file, is_directory = each.is_file(), each.is_dir()
+            except OSError:  # a link that leads to itself
+                continue
+            if is_directory and each.name not in _TOOLS_OWN and not _is_environment(each.path):
+                todo.append((each.path, above | {real}))
+                yield each
+            elif is_file:
+                yield each
+
+
+def _is_environment(directory: str) -> bool:
+    return any(os.path.exists(os.path.join(directory, name)) for name in ("pyvenv.cfg", "conda-meta"))

@@ -1,0 +1,98 @@
+"""A feeder with the real shell loop and directory, and a stand-in for the coordinators."""
+
+import asyncio
+import contextlib
+import io
+import itertools
+import json
+import os
+import signal
+import subprocess
+import tarfile
+
+import psutil
+
+from cloudless.agent.runtime import batch_shell
+from cloudless.agent.steps.artifacts import Artifacts
+from cloudless.agent.steps.batches.directory import Directory
+from cloudless.agent.steps.batches.environment import Environment
+from cloudless.agent.steps.batches.feeder import Feeder
+from cloudless.agent.steps.batches.runner import ShellRunner
+from cloudless.api.v1 import artifact_pb2
+from cloudless.api.v1 import batch_pb2 as pb
+from cloudless.core.spec import BatchCommand, Container
+from cloudless.testing.waiting import eventually
+from cloudless.workflow.artifacts import Packer, Span
+
+
+class Node:
+    def __init__(self, path):
+        self.path, self.parts, self.queue, self.results, self.unwanted = path, {}, [], [], False
+        self.shell, self._tokens, self._read = None, itertools.count(1), 0
+
+    def start_shell(self):
+        batch_shell.make_pipes(self.path)
+        words = batch_shell.with_loop(Container("main", process=("sh",))).process
+        environment = {"PATH": "/usr/bin:/bin", batch_shell.DIRECTORY_VARIABLE: str(self.path)}
+        self.shell = subprocess.Popen(words, env=environment, start_new_session=True)
+
+    def kill_shell(self):
+        os.killpg(self.shell.pid, signal.SIGKILL)
+        self.shell.wait()
+
+    def sleepers(self):
+        return [each for each in psutil.Process(self.shell.pid).children(recursive=True) if each.name() == "sleep"]
+
+    def store(self, pieces):
+        packer = Packer(f"in/{len(self.parts)}")
+        self.parts |= {(packer.name, at): data for at, data in [*packer.add(b"".join(pieces)), *packer.rest()]}
+        return str(packer.end_content())
+
+    def offer(self, text, **fields):
+        item = pb.ItemId(run=1, token=next(self._tokens), attempt=1)
+        self.queue.append(pb.BatchItem(id=item, item_json=json.dumps({"v": text, **fields}), group="run-a"))
+
+    async def use(self, request):
+        if request.HasField("put"):
+            self.parts[request.put.name, request.put.part] = request.put.data
+            return artifact_pb2.UseReplicaArtifactResponse()
+        data = self.parts[request.get.name, request.get.part][request.get.offset :][: request.get.length]
+        return artifact_pb2.UseReplicaArtifactResponse(data=data)
+
+    async def exchange(self, request):
+        await asyncio.sleep(0.01 if request.wait_ms else 0)
+        self.results += request.results
+        items, self.queue = self.queue[: request.limit], self.queue[request.limit :]
+        return pb.ExchangeItemsResponse(items=items, unwanted=[each.id for each in request.held if self.unwanted])
+
+    @contextlib.asynccontextmanager
+    async def agent(self, script, *, slots=1, **fields):
+        each = BatchCommand((script,), **fields)
+        environment = Environment(each, platform="", own_python=True, seen_at=str(self.path))
+        directory = Directory(self.path, each, environment)
+        runner = ShellRunner(directory, each, Artifacts("r", self.use), environment=environment, read_object=None)
+        feeder = Feeder("r", each, runner, exchange=self.exchange, slots=lambda: slots, is_active=lambda: True)
+        task = asyncio.create_task(feeder.run())
+        try:
+            yield feeder
+        finally:
+            task.cancel()
+            with contextlib.suppress(asyncio.CancelledError):
+                await task
+            runner.close()
+
+    async def result(self):
+        """The next one, with the files in its archive."""
+        count, self._read = self._read, self._read + 1
+        await eventually(lambda: len(self.results) > count)
+        if not (result := self.results[count]).artifact:
+            return result, {}
+        span = Span.parse(result.artifact)
+        data = b"".join(self.parts[span.name, part][at : at + length] for part, at, length in span.ranges())
+        with tarfile.open(fileobj=io.BytesIO(data)) as tar:
+            files = {
+                each.name: each.linkname or tar.extractfile(each).read().decode(errors="replace")
+                for each in tar
+                if not each.isdir()
+            }
+        return result, files

@@ -1,0 +1,208 @@
+"""How results land in the user's directory, and what a repeat knows of them."""
+
+import os
+import shutil
+from contextlib import closing
+from pathlib import Path
+
+import pytest
+from hypothesis import given
+from hypothesis import strategies as st
+
+from cloudless.archive.tarstream import END, BadArchive, Entry, Kind, header, padding
+from cloudless.batch import trees
+from cloudless.batch.inputs import Input
+from cloudless.batch.merge import Merger
+from cloudless.batch.merge_journal import MergeJournal
+from cloudless.batch.model import MapOptions
+from cloudless.batch.own_files import Own
+from cloudless.batch.pages import Planned
+from cloudless.batch.payload import payload_of
+from cloudless.batch.received import receive
+from cloudless.errors import FailedPrecondition
+from cloudless.workflow.batch_files import Notes, notes_of
+
+GOLDEN = Path(__file__).parents[3] / "golden" / "map-merge-journal-1.jsonl"
+
+
+@pytest.fixture(autouse=True)
+def here(tmp_path, monkeypatch):
+    (tmp_path / "project").mkdir()
+    monkeypatch.chdir(tmp_path / "project")
+    monkeypatch.setenv("HOME", str(tmp_path))
+    for name in ("a", "b", "mine"):
+        Path(name).write_text(name)
+
+
+def tree():
+    return {str(each): each.read_text() for each in Path().rglob("*") if each.is_file()}
+
+
+def planned(name):
+    own = trees.Tree()
+    own.add(name)
+    given = {path: trees.digest_of(path) for path in own.files.values()}
+    return Planned("key", Input(name, name, 1), Own(own, frozenset(given)), given)
+
+
+class Call:
+    """One call of a command with --merge."""
+
+    def __init__(self, *command, existing="refuse"):
+        self.journal = MergeJournal(Path("../state"))
+        sent = payload_of(["tool", *command], MapOptions())
+        shared = {path: trees.digest_of(path) for path in sent.tree.files.values()}
+        self.journal.begin(str(shared), shared, "")
+        self.merger = Merger(self.journal, sent, existing)
+
+    def close(self):
+        self.journal.close()
+
+    def merge(self, item, files=(), *, links=(), deleted=(), mode=0o644):
+        pieces = [header(Entry(name, Kind.SYMLINK, target=target)) for name, target in links]
+        for name, data in {**dict(files), "notes": Notes(deleted=list(deleted)).encode().decode()}.items():
+            pieces += [header(Entry(name, Kind.FILE, mode, len(data))), data.encode(), padding(len(data))]
+        item = planned(item) if isinstance(item, str) else item
+        return self.merger.merge(item, receive([*pieces, END], self.merger.new_path()))
+
+
+def refusal(call, *arguments, **options):
+    before = tree()
+    with pytest.raises(FailedPrecondition) as raised:
+        call.merge(*arguments, **options)
+    assert tree() == before
+    return raised.value.reason
+
+
+def test_an_item_edits_and_deletes_its_input_and_writes_where_the_command_says():
+    with closing(Call("../converted")) as call:
+        call.merge("a", {"files/a": "edited", "up1/converted/a": "1"})
+        call.merge("b", {"files/d/b.gz": "2"}, deleted=["files/b"])
+    assert tree() == {"a": "edited", "d/b.gz": "2", "mine": "mine"}
+    assert Path("../converted/a").read_text() == "1"
+
+
+@pytest.mark.parametrize("change", [{"files": {"files/new": "1", "files/mine": "2"}}, {"deleted": ["files/mine"]}])
+def test_another_file_of_the_user_changes_only_with_overwrite(change):
+    with closing(Call()) as call:
+        assert refusal(call, "a", **change) == "FileExists"
+    with closing(Call(existing="keep")) as call:
+        assert (call.merge("a", **change), tree()["mine"]) == (["mine stays as it was"], "mine")
+    with closing(Call(existing="overwrite")) as call:
+        call.merge("a", **change)
+    assert tree().get("mine") != "mine"
+
+
+def test_two_items_that_write_to_one_path_are_reported_also_with_overwrite_and_on_a_repeat():
+    with closing(Call(existing="overwrite")) as call:
+        call.merge("a", {"files/log": "a"})
+        assert refusal(call, "b", {"files/log": "b"}) == "Conflict"
+        assert "only once" in call.merge("mine", {"files/log": "a"})[0]
+    with closing(Call(existing="overwrite")) as call:
+        assert refusal(call, "b", {"files/log": "b"}) == "Conflict"
+        assert refusal(call, "b", {"files/log/below": "b"}) == "Conflict"
+
+
+def test_an_input_that_the_user_has_edited_meanwhile_stays():
+    item = planned("a")
+    Path("a").write_text("newer")
+    with closing(Call(existing="overwrite")) as call:
+        assert refusal(call, item, {"files/a": "edited"}) == refusal(call, item, deleted=["files/a"]) == "Conflict"
+
+
+@pytest.mark.parametrize(
+    "result",
+    [
+        {"files": {"up1/elsewhere": "1"}},
+        {"files": {"up1/.bashrc": "1"}},
+        {"files": {"up30/etc/cron.d/x": "1"}},
+        {"files": {"files/.git/hooks/pre-commit": "1"}},
+        {"links": [("files/l", "..")]},
+        {"links": [("files/l", "/etc")]},
+        {"links": [("files/l", ".git")]},
+        {"links": [("files/l", "later/..")]},
+        {"deleted": ["files/.git"]},
+    ],
+)
+def test_no_result_leaves_its_place(result):
+    Path(".git").mkdir()
+    with closing(Call("../out", existing="overwrite")) as call:
+        assert refusal(call, "a", **result) == "OutsideProject"
+    assert sorted(os.listdir("..")) == ["project", "state"]
+
+
+def test_links_of_results_do_not_add_up_to_a_way_out():
+    with closing(Call()) as call:
+        call.merge("a", links=[("files/d/up", "..")])
+        assert refusal(call, "b", links=[("files/d/up/out", "..")]) == "OutsideProject"
+        assert refusal(call, "b", {"files/e/up/.git/config": "1"}, links=[("files/e/up", "..")]) == "Conflict"
+        Path(".git").mkdir()
+        assert refusal(call, "b", {"files/d/up/.git/config": "1"}) == "OutsideProject"
+
+
+def test_a_file_that_the_item_never_saw_is_not_deleted():
+    Path(".env").write_text("1")
+    with closing(Call(existing="overwrite")) as call:
+        call.merge("a", deleted=["files/.env"])
+    assert ".env" in tree()
+
+
+def test_a_result_gets_no_permission_that_the_umask_withholds():
+    before = os.umask(0o077)
+    try:
+        with closing(Call()) as call:
+            call.merge("a", {"files/new": "1"}, mode=0o4755)
+    finally:
+        os.umask(before)
+    assert Path("new").stat().st_mode & 0o7777 == 0o700
+
+
+def states(*command):
+    with closing(Call(*command)) as call:
+        return [call.journal.state(planned(name)) for name in ("a", "b", "mine")]
+
+
+def test_a_repeat_does_what_is_missing_and_edits_no_input_twice():
+    with closing(Call()) as call:
+        call.merge("a", {"files/a": "edited", "files/a.bak": "a"})
+        call.merge("b", {"files/b.1": "1", "files/b.2": "2"})
+    assert states() == ["done", "done", "missing"]
+    Path("a.bak").unlink()
+    Path("b.1").unlink()
+    Path("b.2").write_text("retouched")
+    assert states() == ["outdated", "incomplete", "missing"]
+    Path("a").write_text("a")
+    Path("b").write_text("other")
+    assert states() == ["missing", "outdated", "missing"]
+
+
+def test_only_the_users_edit_of_a_shared_file_outdates_the_results():
+    Path("table").write_text("1")
+    with closing(Call("table", existing="overwrite")) as call:
+        call.merge("a", {"files/table": "12"})
+    assert states("table")[0] == "done"
+    Path("table").write_text("3")
+    assert states("table")[0] == "outdated"
+
+
+def test_the_journal_of_format_1_opens():
+    Path("../state").mkdir()
+    Path("../state/journal").write_text(GOLDEN.read_text().replace("/project/", f"{Path.cwd()}/"))
+    Path("a b").write_text("1")
+    assert states() == ["done", "missing", "missing"]
+    shutil.move("a b", "moved")
+    assert states()[0] == "missing"
+
+
+@given(
+    st.recursive(
+        st.none() | st.integers() | st.text(), lambda inner: st.lists(inner) | st.dictionaries(st.text(), inner)
+    )
+)
+def test_notes_of_any_shape_are_read_or_refused(value):
+    try:
+        notes = notes_of(Notes(deleted=value, dated=value).encode())
+    except BadArchive:
+        return
+    assert all(isinstance(each, str) for each in notes.deleted)
+    assert isinstance(notes.dated, dict)
