@@ -5,7 +5,7 @@ from __future__ import annotations
 import contextlib
 import hashlib
 import math
-from collections import defaultdict, deque
+from collections import Counter, defaultdict, deque
 from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 from typing import Final, TypeAlias
@@ -33,7 +33,7 @@ def spread(rows: Sequence[Row], slots: Callable[[], int], earlier: Groups) -> Gr
         unused[row].append(at)
     found: list[list[int]] = []
     for group in earlier:
-        if all(len(unused[row]) >= group.count(row) for row in group):
+        if all(len(unused[row]) >= count for row, count in Counter(group).items()):
             found.append([unused[row].popleft() for row in group])
     if rest := sorted(at for positions in unused.values() for at in positions):
         found += _filled(rows, rest, math.ceil(len(rest) / slots()))
