@@ -129,12 +129,13 @@ class Claim:
     since_ms: int
     cpu_millis: int
     memory_bytes: int
+    batch: bool = False  # it is the warm container of a batch
 
 
 def surplus(claims: Iterable[Claim], *, cpu_millis: int, memory_bytes: int) -> tuple[str, ...]:
-    """The replicas to evict so that the rest fit this capacity: lowest priority first, then youngest first. System
-    replicas go last."""
-    order = sorted(claims, key=lambda c: (c.system, c.priority, -c.since_ms, c.replica_id))
+    """The replicas to evict so that the rest fit this capacity: batches, then by lowest priority, then the youngest.
+    Other system replicas go last."""
+    order = sorted(claims, key=lambda c: (not c.batch, c.system, c.priority, -c.since_ms, c.replica_id))
     cpu, memory = sum(c.cpu_millis for c in order), sum(c.memory_bytes for c in order)
     gone: list[str] = []
     for claim in order:

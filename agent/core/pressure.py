@@ -12,13 +12,15 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field, replace
 from enum import StrEnum
-from typing import Final
+from typing import Final, TypeVar
+
+Key = TypeVar("Key")
 
 SETTLE_MS: Final = 3_000
 RELEASE_MS: Final = 30_000
 EVICTION_INTERVAL_MS: Final = 10_000
 # The release level, as a multiple of the threshold.
-_RELEASE_PERMILLE: Final = 1_500
+RELEASE_PERMILLE: Final = 1_500
 # With this multiple of the threshold available, stalls come from the tasks' own limits, not from node pressure.
 _STALL_MEMORY_TIMES: Final = 3
 _BATTERY_RELEASE_PERCENT: Final = 5
@@ -129,6 +131,7 @@ class Candidate:
     requested_bytes: int
     since_ms: int
     unlimited: bool = False  # memory is short, and one of its containers has no memory limit
+    batch: bool = False  # it is the warm container of a batch
 
 
 def step(state: State, reading: Reading, limits: Limits, *, now_ms: int) -> Decision:
@@ -161,11 +164,12 @@ def evicted(state: State, *, now_ms: int) -> State:
 
 
 def victim(candidates: Iterable[Candidate]) -> Candidate | None:
-    """The replica to evict first. The order is: no memory limit, lowest priority, furthest above its request, youngest.
-    Among replicas with a limit, and among replicas without, system replicas go last."""
+    """The replica to evict first. The order is: a batch, no memory limit, lowest priority, furthest above its request,
+    youngest. Among replicas with a limit, and among replicas without, system replicas go last."""
     return min(
         candidates,
         key=lambda c: (
+            not c.batch,
             not c.unlimited,
             c.system,
             c.priority,
@@ -177,7 +181,18 @@ def victim(candidates: Iterable[Candidate]) -> Candidate | None:
     )
 
 
-def shortages(reading: Reading, limits: Limits) -> list[Shortage]:
+def culprit(used: Mapping[Key, int], *, lost: int, least: int) -> Key | None:
+    """The item of a batch that has caused a shortage, or None if something else has.
+
+    `used` is what each running item holds, and `lost` by how much the free amount has fallen since the oldest started.
+    The largest item is at fault if together they hold half of that, and at least `least`."""
+    if sum(used.values()) < max(1, least, lost // 2):
+        return None
+    return max(used, key=used.__getitem__)
+
+
+def shortages(reading: Reading, limits: Limits, *, permille: int = 1000) -> list[Shortage]:
+    """The amounts that are below `permille` of their threshold."""
     found = (
         Shortage(volume, *amounts)
         for volume in reading.volumes
@@ -186,7 +201,7 @@ def shortages(reading: Reading, limits: Limits) -> list[Shortage]:
             (True, volume.inodes_free, volume.inodes * limits.inodes_percent // 100),
         )
     )
-    return [each for each in found if each.free < each.threshold]
+    return [each for each in found if each.free * 1000 < each.threshold * permille]
 
 
 def worth_evicting(shortage: Shortage, used: Mapping[str, int], *, used_before: Mapping[str, int]) -> set[str]:
@@ -230,7 +245,7 @@ def _memory(reading: Reading, limits: Limits) -> Measure:
     detail = f"{_mib(available)} of memory available, {_mib(threshold)} needed"
     if stalled:
         detail += f", all tasks stalled on memory {reading.memory_stall_percent:.0f} % of the time"
-    recovered = available * 1000 >= threshold * _RELEASE_PERMILLE and not stalled
+    recovered = available * 1000 >= threshold * RELEASE_PERMILLE and not stalled
     return Measure(available < threshold or stalled, recovered, detail)
 
 
@@ -243,8 +258,8 @@ def disk(reading: Reading, limits: Limits) -> Measure:
         full = volume.free_bytes < threshold
         crowded = volume.inodes_free < inodes
         low = low or full or crowded
-        recovered = recovered and volume.free_bytes * 1000 >= threshold * _RELEASE_PERMILLE
-        recovered = recovered and volume.inodes_free * 1000 >= inodes * _RELEASE_PERMILLE
+        recovered = recovered and volume.free_bytes * 1000 >= threshold * RELEASE_PERMILLE
+        recovered = recovered and volume.inodes_free * 1000 >= inodes * RELEASE_PERMILLE
         if full:
             details.append(f"{_mib(volume.free_bytes)} free at {volume.where}, {_mib(threshold)} needed")
         if crowded:

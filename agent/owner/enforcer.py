@@ -141,6 +141,7 @@ class OwnerRules:
                 since_ms=observation.status.since_ms,
                 cpu_millis=sum(request.cpu_millis for request in requests),
                 memory_bytes=sum(request.memory_bytes for request in requests),
+                batch=spec.batch is not None,
             )
             claims.append(claim)
         message = (

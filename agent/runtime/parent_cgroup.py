@@ -10,7 +10,7 @@ from typing import Final
 
 # Under memory pressure the kernel kills workloads before the owner's programs and the agent.
 OOM_SCORE_ADJ_MAX: Final = 1000
-_OOM_SCORE_ADJ_MIN: Final = 500
+OOM_SCORE_ADJ_MIN: Final = 500
 # The pids limit of an unlimited container without a parent limit: enough for any server, too few for a fork bomb.
 PIDS_WITHOUT_PARENT: Final = 4096
 _NO_LIMIT_BYTES: Final = 2**62  # cgroup v1 shows no limit as a number above this
@@ -38,7 +38,7 @@ class Bounds:
         """The kernel kills the process with the highest sum of this value and its share of memory, in thousandths.
         Subtracting the limit's share ranks every limited container below every unlimited container."""
         share = -(-1000 * limit_bytes // self.memory_bytes) if self.memory_bytes else 0
-        return max(_OOM_SCORE_ADJ_MIN, OOM_SCORE_ADJ_MAX - share)
+        return max(OOM_SCORE_ADJ_MIN, OOM_SCORE_ADJ_MAX - share)
 
 
 class ParentCgroup:

@@ -45,7 +45,8 @@ class PressureWatch:
     owner's current floor.
 
     `reclaim` frees disk space without stopping anything, until its argument returns True. It returns the number of
-    images removed; 0: none is left to remove.
+    images removed; 0: none is left to remove. `before_eviction` gets a replica that still runs, and the resource of
+    which the node is short.
     """
 
     config: PressureConfig
@@ -59,6 +60,7 @@ class PressureWatch:
     runtime: Runtime
     clock: Clock
     reclaim: Callable[[Callable[[], bool]], Awaitable[int]] | None = None
+    before_eviction: Callable[[str, Resource], Awaitable[None]] | None = None
 
     def __post_init__(self) -> None:
         self._state = pressure.State()
@@ -94,9 +96,9 @@ class PressureWatch:
 
     async def poll(self) -> None:
         """Measures pressure once, and evicts a replica if necessary."""
-        reading = await asyncio.to_thread(self._read)
+        reading = await asyncio.to_thread(self.read)
         before = self._state.active
-        decision = pressure.step(self._state, reading, self._limits(), now_ms=self.clock.monotonic_ms())
+        decision = pressure.step(self._state, reading, self.limits(), now_ms=self.clock.monotonic_ms())
         self._state, self._details = decision.state, decision.details
         if Resource.DISK.value not in self.active:
             self._disk_detail, self._measured, self._used_before = "", None, {}
@@ -109,36 +111,39 @@ class PressureWatch:
             PRESSURE.labels(resource.value).set(resource.value in self.active)
         clearing = self._clears()
         if decision.evict_for is Resource.MEMORY:
-            await self.relieve_memory(decision.details[Resource.MEMORY])
+            await self.relieve_memory(decision.details[Resource.MEMORY], is_pressure=True)
         elif decision.evict_for is Resource.DISK and self._relief is None:
             has_freed = await self._freed_space()
             if not (has_freed or clearing or self._ending()):
-                relief = self._relieve_disk(
-                    pressure.shortages(reading, self._limits()), decision.details[Resource.DISK]
-                )
+                relief = self._relieve_disk(pressure.shortages(reading, self.limits()), decision.details[Resource.DISK])
                 self._relief = asyncio.create_task(relief)
         # Measuring may take minutes, during which memory must still be watched.
         if self._relief is not None and (await asyncio.wait([self._relief], timeout=_INTERVAL_S))[0]:
             finished, self._relief = self._relief, None
             finished.result()
 
-    async def relieve_memory(self, detail: str) -> None:
-        """Evicts one replica because of `detail`, unless an evicted replica is still stopping."""
+    async def relieve_memory(self, detail: str, *, is_pressure: bool = False) -> None:
+        """Evicts one replica because of `detail`, unless an evicted replica is still stopping. Without `is_pressure`,
+        the owner lends less than before, which is no replica's doing."""
         if not self._ending():
             used = {each: await self._memory_of(each, assignment) for each, assignment in self._evictable().items()}
-            self._evict(Resource.MEMORY, detail, used, "memory")
+            await self._evict(Resource.MEMORY, detail, used, "memory", is_pressure=is_pressure)
 
     async def _relieve_disk(self, shortages: list[Shortage], detail: str) -> None:
         """Evicts one replica if that frees what is short. Otherwise notes what fills the disk."""
         if self._measured is not None and _is_like(*self._measured, shortages, now_ms=self.clock.monotonic_ms()):
             return
-        uses = {each: await self._use_of(each) for each in self._evictable()}
+        evictable = self._evictable()
+        uses = {each: await self._use_of(each) for each in evictable}
+        batches = {replica_id for replica_id, assignment in evictable.items() if assignment.spec.batch is not None}
         for shortage in shortages:
             used = {each: _amount(shortage, found) for each, found in uses.items()}
             key = shortage.volume.device, shortage.of_inodes
             before = self._used_before[key] = used | self._used_before.get(key, {})
-            helpful = {each: used[each] for each in pressure.worth_evicting(shortage, used, used_before=before)}
-            if self._evict(Resource.DISK, detail, helpful, "inodes" if shortage.of_inodes else "disk space"):
+            helpful = pressure.worth_evicting(shortage, used, used_before=before)
+            # No service goes while a batch runs, however little that holds.
+            candidates = {each: used[each] for each in helpful | batches} if helpful else {}
+            if await self._evict(Resource.DISK, detail, candidates, "inodes" if shortage.of_inodes else "disk space"):
                 self._disk_detail, self._measured = "replicas that fill it are evicted", None
                 return
         volume = shortages[0].volume
@@ -159,7 +164,7 @@ class PressureWatch:
         pull. Eviction is then postponed."""
         if self.reclaim is None:
             return False
-        limits = self._limits()
+        limits = self.limits()
 
         def disk() -> pressure.Measure:
             return pressure.disk(Reading(0, 0, volumes=volumes(self.folders, self.system)), limits)
@@ -174,7 +179,7 @@ class PressureWatch:
             self._state = pressure.evicted(self._state, now_ms=self.clock.monotonic_ms())
         return removed > 0 or not disk().low
 
-    def _limits(self) -> Limits:
+    def limits(self) -> Limits:
         config = self.config
         return Limits(
             memory_bytes=config.memory_bytes,
@@ -185,7 +190,8 @@ class PressureWatch:
             battery_percent=config.battery_percent,
         )
 
-    def _read(self) -> Reading:
+    def read(self) -> Reading:
+        """Measures the node now. Blocks."""
         used, total = self.sampler.memory()
         power = self.conditions.power
         return Reading(
@@ -208,7 +214,9 @@ class PressureWatch:
         )
         return {key: each for key, each, seen in running if seen and not seen.gone and seen.status.phase in _EVICTABLE}
 
-    def _evict(self, resource: Resource, detail: str, used: Mapping[str, int], unit: str) -> bool:
+    async def _evict(
+        self, resource: Resource, detail: str, used: Mapping[str, int], unit: str, *, is_pressure: bool = True
+    ) -> bool:
         """Evicts the first of the replicas in `used`. Returns whether there was one."""
         candidates = []
         for replica_id, assignment in self._evictable().items():
@@ -229,14 +237,19 @@ class PressureWatch:
                     ),
                     since_ms=min(started, default=observation.status.since_ms),
                     unlimited=resource is Resource.MEMORY and any(map(_is_unlimited, containers)),
+                    batch=assignment.spec.batch is not None,
                 )
             )
         chosen = pressure.victim(candidates)
         if chosen is None:
             return False
         message = f"the node is low on {resource.value}: {detail}; priority {chosen.priority}, {_uses(unit, chosen)}"
-        if chosen.unlimited:
+        if chosen.batch:
+            message += "; batches are evicted first"
+        elif chosen.unlimited:
             message += "; replicas without a memory limit are evicted first"
+        if is_pressure and self.before_eviction is not None:
+            await self.before_eviction(chosen.replica_id, resource)
         if self.supervisor.evict(chosen.replica_id, EVICTED, message):
             self._state = pressure.evicted(self._state, now_ms=self.clock.monotonic_ms())
             EVICTIONS.labels(resource.value).inc()

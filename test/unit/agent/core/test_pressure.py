@@ -124,6 +124,8 @@ def test_eviction_order() -> None:
         return Candidate(replica_id, system, priority, used, requested, since_ms)
 
     order = [
+        Candidate("batch", True, 100, 0, 900, 0, batch=True),
+        Candidate("unlimited", False, 0, 9000, 0, 0, unlimited=True),
         candidate("low", priority=1, used=0),
         candidate("greedy", used=900, requested=500),
         candidate("over", used=300),
@@ -141,6 +143,20 @@ def test_eviction_order() -> None:
         left.remove(chosen)
     assert gone == [c.replica_id for c in order]
     assert pressure.victim([]) is None
+
+
+@pytest.mark.parametrize(
+    ("used", "lost", "blamed"),
+    [
+        ({"hog": 900, "small": 20}, 1000, "hog"),
+        ({"a": 260, "b": 250, "c": 240, "d": 250}, 1000, "a"),
+        ({"a": 200, "b": 200}, 1000, None),  # something else took most
+        ({"a": 9}, 0, None),  # the node was short already
+        ({}, 0, None),
+    ],
+)
+def test_an_item_is_blamed_only_for_a_shortage_that_items_have_caused(used, lost, blamed) -> None:
+    assert pressure.culprit(used, lost=lost, least=10) == blamed
 
 
 # The shell ----------------------------------------------------------------------------------------------------

@@ -496,6 +496,8 @@ def test_surplus_evicts_only_as_many_as_needed() -> None:
     assert owner.surplus(claims, cpu_millis=400, memory_bytes=39) == ("young",)
     assert owner.surplus(claims, cpu_millis=150, memory_bytes=40) == ("young", "old", "high")
     assert owner.surplus(claims, cpu_millis=0, memory_bytes=0) == ("young", "old", "high", "daemon")
+    warm = owner.Claim("batch", True, 100, 0, 10, 1, batch=True)
+    assert owner.surplus([*claims, warm], cpu_millis=400, memory_bytes=40) == ("batch",)
 
 
 # The program --------------------------------------------------------------------------------------------------

@@ -17,6 +17,7 @@ from cloudless.agent.device import Conditions, System, UsageSampler
 from cloudless.agent.supervisor.eviction import PressureWatch
 from cloudless.config import PressureConfig
 from cloudless.core.model import ReplicaPhase
+from cloudless.core.spec import BatchWorker, WorkloadType
 from cloudless.errors import Unavailable
 from cloudless.testing.fakes.runtime import Behaviour, FakeRuntime
 from cloudless.testing.fakes.supervised import Node, assignment, tell
@@ -97,6 +98,21 @@ def test_evicted_replica_frees_its_space_without_a_coordinator(on_node) -> None:
             assert node.starts()["db-0"] == 1
             await supervisor.assign(2, [replace(assignment("db-0"), stopping=True)])
             await node.until(lambda: supervisor.reports.get("db-0").gone)
+
+    on_node(story)
+
+
+def test_a_batch_goes_before_the_service_that_fills_the_disk_however_little_it_holds(on_node) -> None:
+    async def story(node: Node) -> None:
+        warm = assignment("map-0")
+        warm = replace(warm, spec=replace(warm.spec, type=WorkloadType.SYSTEM, batch=BatchWorker("map", 1, "items")))
+        async with node.agent() as supervisor:
+            await supervisor.assign(1, [assignment("db-0"), warm])
+            await node.until(lambda: all(supervisor.phase(name) is ReplicaPhase.READY for name in ("db-0", "map-0")))
+            async with Disk(node, {"db-0": SIZE - GIB // 2}).watched():
+                await node.until(lambda: failed(node))
+                assert failed(node) == ["map-0"]
+                await node.until(lambda: failed(node) == ["db-0", "map-0"])
 
     on_node(story)
 
