@@ -217,7 +217,7 @@ class Agent:
         metrics: str,
     ) -> None:
         from cloudless.agent.device import Conditions, System, UsageSampler
-        from cloudless.agent.supervisor.eviction import PressureWatch
+        from cloudless.agent.supervisor.eviction import EVICTED, PressureWatch
         from cloudless.agent.supervisor.storage_limits import StorageWatch
         from cloudless.identity.renewal import Renewer
 
@@ -260,6 +260,8 @@ class Agent:
             lent=lambda: device.known.capacity,
             on_done=lambda namespace: contribution.count_item(namespace),
             read_object=steps.read_object,
+            gauges=lambda: pressure,
+            evict=lambda replica_id, cause: supervisor.evict(replica_id, EVICTED, cause),
         )
 
         async def before_removal(assignment: Assignment) -> None:
@@ -323,6 +325,7 @@ class Agent:
             runtime=router,
             clock=clock,
             reclaim=reclaim,
+            before_eviction=warm.evicting,
         )
         limits = NodeLimits(
             ParentCgroup(config.runtime.cgroup_prefix),
@@ -466,6 +469,7 @@ class Agent:
             admit_round=rounds.admit,
             snapshot_files=SnapshotFiles(self._storage.endpoint),
             access_log=self._ingress.access_log,
+            item_output=warm.output,
             last_clients=self._ingress.last_clients,
             ingress_findings=lambda: self._ingress.findings(credentials.spiffe_id.name),
             ask_held=calls.held_images,

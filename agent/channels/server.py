@@ -73,7 +73,7 @@ SessionStream: TypeAlias = MessageStream[pb.ConnectRequest, pb.ConnectResponse]
 CHANNELS_AT_ONCE: Final = 128
 DETACHED_MAX: Final = 64
 _ADOPTION_S: Final = 20.0  # how long a channel to a replica waits for adoption after an agent start
-_TO_A_REPLICA: Final = frozenset({"logs", "exec", "port", "copy"})
+_TO_A_REPLICA: Final = frozenset({"logs", "exec", "port", "copy", "item_output"})
 _OVER: Final = frozenset({None, ReplicaPhase.SUCCEEDED, ReplicaPhase.FAILED})
 
 
@@ -108,6 +108,7 @@ class ChannelServer:
     volumes: VolumeCopies | None = None
     admit_round: volume_rounds.Admit | None = None
     access_log: Callable[[pb.AccessLogOpen], AsyncGenerator[bytes, None]] | None = None
+    item_output: Callable[[Assignment, pb.ItemOutputOpen], AsyncGenerator[bytes, None]] | None = None
     last_clients: Callable[[TrafficOpen], Awaitable[list[RecentClient]]] | None = None
     ingress_findings: Callable[[], list[Finding]] = list
     receive_release: Callable[[pb.ReleaseOpen, Stream], Awaitable[None]] | None = None
@@ -166,6 +167,10 @@ class ChannelServer:
                     await self._logs(order.logs, stream)
                 case "access_log" if self.access_log is not None:
                     await until_disconnected(_send_log(self.access_log(order.access_log), stream), stream)
+                case "item_output" if self.item_output is not None:
+                    if (assignment := self.replicas.assignment(order.item_output.replica_id)) is None:
+                        raise self._absent(order.item_output.replica_id)
+                    await until_disconnected(_send_log(self.item_output(assignment, order.item_output), stream), stream)
                 case "exec":
                     return pb.ChannelEnd(exit_code=await self._exec(order.exec, stream))
                 case "port":

@@ -3,14 +3,17 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import AsyncGenerator, Awaitable, Callable, Sequence
 from dataclasses import KW_ONLY, dataclass
 from functools import cached_property
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, Protocol
 
+from cloudless.agent.core.pressure import Limits, Reading, Resource
 from cloudless.agent.runtime_api import Runtime
 from cloudless.agent.state.status import StatusReports
+from cloudless.agent.supervisor.oom_order import OomOrder
+from cloudless.api.v1.session_pb2 import ItemOutputOpen
 from cloudless.core.model import Assignment, ReplicaPhase
 from cloudless.core.spec import ResourceAmounts
 
@@ -30,6 +33,14 @@ class Replicas(Protocol):
     def is_frozen(self, replica_id: str) -> bool: ...
 
 
+class Gauges(Protocol):
+    """The watch for node pressure. `read` blocks."""
+
+    def read(self) -> Reading: ...
+
+    def limits(self) -> Limits: ...
+
+
 @dataclass(eq=False)
 class WarmReplicas:
     """Event loop only. The functions are those of `Feeders`."""
@@ -40,6 +51,8 @@ class WarmReplicas:
     lent: Callable[[], ResourceAmounts]
     on_done: Callable[[str], None]
     read_object: Callable[[Assignment, str, Path, Sequence[str]], Awaitable[None]]
+    gauges: Callable[[], Gauges]
+    evict: Callable[[str, str], object]
 
     def __post_init__(self) -> None:
         self._feeding: dict[str, asyncio.Task[None]] = {}
@@ -57,18 +70,24 @@ class WarmReplicas:
             is_active=is_active,
             on_done=self.on_done,
             read_object=self.read_object,
+            gauges=self.gauges(),
+            evict=self.evict,
         )
 
     async def run(self, replicas: Replicas) -> None:
         """Runs until cancelled."""
-        version = 0
+        version, order = 0, OomOrder(self.runtime)
         async with asyncio.TaskGroup() as tasks:
+            tasks.create_task(order.run())
             while True:
                 await replicas.reports.wait_beyond(version)
                 changed, version = replicas.reports.since(version), replicas.reports.version
                 for each in changed:
                     replica_id, assignment = each.replica_id, replicas.assignment(each.replica_id)
-                    if each.gone or assignment is None or assignment.spec.batch is None:
+                    is_batch = assignment is not None and assignment.spec.batch is not None
+                    has_processes = not each.gone and any(one.state == "running" for one in each.status.containers)
+                    order.note(replica_id, is_batch=is_batch, has_processes=has_processes)
+                    if each.gone or assignment is None or not is_batch:
                         self._end(replica_id)
                         continue
                     runs = each.status.phase in _RUNNING and all(
@@ -79,6 +98,15 @@ class WarmReplicas:
                     if runs and replica_id not in self._feeding:
                         self._feeding[replica_id] = tasks.create_task(self._feeders.feed(assignment, each.status))
                     self._feeders.changed(replica_id)
+
+    async def evicting(self, replica_id: str, resource: Resource) -> None:
+        """Call before a replica is evicted under pressure, so that the item which has caused that fails."""
+        if replica_id in self._feeding:
+            await self._feeders.evicting(replica_id, resource)
+
+    def output(self, assignment: Assignment, asked: ItemOutputOpen) -> AsyncGenerator[bytes, None]:
+        """The masked output of an item that has not ended. Raises NotFound (ItemNotRunning)."""
+        return self._feeders.output(assignment, asked)
 
     async def removing(self, assignment: Assignment) -> None:
         """Call before the sandbox is removed, so that finished items and checkpoints are not lost with it."""

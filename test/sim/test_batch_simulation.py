@@ -8,7 +8,7 @@ import pytest
 
 from cloudless.coordinator.core.commands import UpdateNode
 from cloudless.testing.sim_raft import mutants
-from cloudless.testing.sim_workflow.batches import Batch, BatchProfile, draw
+from cloudless.testing.sim_workflow.batches import FLAKY_S, Batch, BatchProfile, draw
 from cloudless.testing.sim_workflow.profile import FAULTS, Profile
 from cloudless.testing.sim_workflow.scenario import run_seed
 from cloudless.testing.soak import variations
@@ -55,6 +55,27 @@ def test_a_slow_device_does_less_and_its_last_items_also_run_elsewhere():
     assert 2 <= counts["speculative copies"] <= 4
     assert beside.done_by["n2"] == 0
     assert beside.took_s < without.took_s + 2
+
+
+@pytest.mark.parametrize("seed", variations(range(10)))
+def test_copies_of_hung_items_give_way_to_a_retry(seed):
+    profile = replace(STEADY, items=16, slowness=(1.0, 1.0, 1.0), hung=("13", "14"), flaky="15")
+    violation, counts, batch = simulate(profile, seed=seed)
+    assert violation == ""
+    assert counts["speculative copies"] >= 3
+    assert batch.started_s["15", 2] - batch.started_s["15", 1] < FLAKY_S + 3
+
+
+def test_items_that_were_fetched_ahead_do_not_stay_behind_hung_ones():
+    async def script(fabric):
+        running = asyncio.create_task(
+            Batch(fabric, replace(STEADY, item_s=0.05, slowness=(1.0,), hung=("20", "21"))).run()
+        )
+        await asyncio.sleep(30)
+        assert sorted(token.index for _, token, _ in fabric.tokens() if token.holder) == [20, 21]
+        await running
+
+    assert run_seed(0, profile=CALM, script=script).violation == ""
 
 
 def test_a_device_that_fails_what_others_complete_gets_no_more_items():

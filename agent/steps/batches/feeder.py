@@ -28,6 +28,7 @@ AHEAD_S: Final = 0.25  # short items are fetched this far ahead, so that no slot
 GATHER_S: Final = 0.05  # their results are sent together
 CHECKPOINT_S: Final = 30.0
 TICK_S: Final = 0.5
+STALL_S: Final = 2.0  # once every slot has had its item for this long, those that were fetched ahead are returned
 _REMEMBERED_MAX: Final = 4096
 
 
@@ -50,6 +51,14 @@ class Collected(NamedTuple):
     problem: InvalidArgument | None = None
     unsaved: str = ""  # why its checkpoint was not stored
     is_void: bool = False  # another item changed a shared file, so the attempt says nothing about this one
+
+
+class Excess(NamedTuple):
+    """An item has used more than it may. `clean_up` is awaited once it has ended, before its output is stored."""
+
+    code: str
+    message: str
+    clean_up: Callable[[], Awaitable[None]] | None = None
 
 
 class Runner(Protocol):
@@ -95,13 +104,15 @@ class _Held:
     duration_s: float = 0.0
     checkpoint: str = ""
     timed_out: bool = False
+    excess: Excess | None = None
     unwanted: bool = False
     result: pb.ItemResult = field(default_factory=pb.ItemResult)
 
 
 @dataclass(eq=False)
 class Feeder:
-    """Event loop only. `is_active`: the replica runs and is not frozen; call `changed` when that changes."""
+    """Event loop only. `is_active`: the replica runs and is not frozen; `shortage`: why the node takes no items for
+    now, or nothing. Call `changed` when either changes."""
 
     replica_id: str
     each: BatchCommand
@@ -110,7 +121,9 @@ class Feeder:
     exchange: Callable[[pb.ExchangeItemsRequest], Awaitable[pb.ExchangeItemsResponse]]
     slots: Callable[[], int]
     is_active: Callable[[], bool]
+    on_start: Callable[[], None] = lambda: None
     on_done: Callable[[], None] = lambda: None
+    shortage: Callable[[], str] = lambda: ""
 
     def __post_init__(self) -> None:
         self._held: dict[tuple[int, int], _Held] = {}
@@ -130,7 +143,29 @@ class Feeder:
 
     @property
     def is_busy(self) -> bool:
-        return bool(self._running)
+        """Whether it runs an item that is no copy. Copies take nothing from another batch's share of the node."""
+        return any(not held.speculative for held in self._running.values())
+
+    @property
+    def running(self) -> list[Task]:
+        return [held.task for held in self._running.values()]
+
+    @property
+    def is_clearing(self) -> bool:
+        """Whether an item that was stopped for its excess may still hold what it took."""
+        return any(held.excess is not None for held in self._held.values())
+
+    def task_of(self, *, run: int, token: int) -> Task | None:
+        """The item, unless it has ended or is not here."""
+        held = self._held.get((run, token))
+        return held.task if held is not None and (not held.slot or self._running.get(held.slot) is held) else None
+
+    def fail(self, task: Task, excess: Excess) -> None:
+        """Stops a running item, which has then failed. One that has ended meanwhile keeps its result."""
+        for held in list(self._running.values()):
+            if held.task is task and held.excess is None:
+                held.excess = excess
+                self.runner.stop(task)
 
     async def run(self) -> None:
         """Runs until cancelled."""
@@ -172,17 +207,34 @@ class Feeder:
         return held
 
     def _ahead(self) -> int:
-        if not self._durations_s or self.each.at_most_once:
+        if not self._durations_s or self.each.at_most_once or self._is_stalled():
             return 0
         typical_s = max(statistics.median(self._durations_s), 1e-4)
         return min(self.runner.ahead_max, int(self.slots() * AHEAD_S / typical_s))
 
+    def _is_stalled(self) -> bool:
+        running = self._running.values()
+        return all(held.ran_s >= STALL_S and not held.speculative for held in running) and len(running) >= self.slots()
+
     def _wanted(self) -> int:
-        """No more while results pile up, as when the coordinators are away."""
+        """No more while results pile up, as when the coordinators are away. The slot of a copy counts as free."""
         room, at_work = self.slots() + self._ahead(), self._staging + len(self._ready) + len(self._running)
-        if not self.is_active() or len(self._held) - at_work > 3 * room:
+        if not self.is_active() or self.shortage() or len(self._held) - at_work > 3 * room:
             return 0
-        return max(0, min(room - at_work - self._asked, batches.EXCHANGE_MAX))
+        return max(0, min(room - at_work + len(self._copies()) - self._asked, batches.EXCHANGE_MAX))
+
+    def _copies(self) -> list[_Held]:
+        """The speculative copies that have a slot, the oldest first."""
+        return [held for held in self._running.values() if held.speculative]
+
+    def _give_way(self) -> None:
+        """Frees a slot for each item that waits, as far as copies have them. A copy waits for no slot itself."""
+        for held in [each for each in self._ready if each.speculative]:
+            self._drop(held)
+        ending = sum(held.unwanted for held in self._running.values())
+        copies = [held for held in reversed(self._copies()) if not held.unwanted]
+        for held in copies[: max(0, len(self._ready) + len(self._running) - ending - self.slots())]:
+            self._drop(held)
 
     def _occupy(self, held: _Held) -> None:
         held.slot = next(slot for slot in itertools.count(1) if slot not in self._running)
@@ -192,9 +244,12 @@ class Feeder:
         is_active, slots = self.is_active(), self.slots()
         while self._ready and is_active and len(self._running) < slots:
             self._occupy(held := self._ready.popleft())
+            self.on_start()
             self.runner.start(held.task, held.slot)
         while self._ready and not is_active:
             self._finish(self._ready.pop(), pb.ITEM_OUTCOME_RETURNED, message="its node did not start it")
+        if self._ready:
+            self._give_way()
         self._to_exchange.set()
         if self._starved:
             self._to_poll.set()
@@ -248,6 +303,9 @@ class Feeder:
                 await asyncio.sleep(GATHER_S)
             self._to_collect.clear()
             helds, self._ended = self._ended, []
+            for held in helds:
+                if held.excess is not None and held.excess.clean_up is not None:
+                    await held.excess.clean_up()
             for held, found in zip(helds, await self.runner.collect([each.task for each in helds]), strict=True):
                 held.checkpoint = found.checkpoint or held.checkpoint
                 outcome, code, message = self._verdict(held, found)
@@ -257,6 +315,8 @@ class Feeder:
     def _verdict(self, held: _Held, found: Collected) -> tuple[pb.ItemOutcome, str, str]:
         if found.is_void:
             return pb.ITEM_OUTCOME_INTERRUPTED, "Interrupted", "another item changed a file that it shared"
+        if held.excess is not None:
+            return pb.ITEM_OUTCOME_FAILED, held.excess.code, held.excess.message
         if found.problem is not None:
             return pb.ITEM_OUTCOME_FAILED, found.problem.reason, found.problem.message
         if found.status == 0:
@@ -298,7 +358,7 @@ class Feeder:
             self._tasks.create_task(self.runner.discard([each.task for each in helds]))
 
     def _drop(self, held: _Held) -> None:
-        """Another attempt has the result. An item that is in transfer is dropped afterwards."""
+        """Another attempt has the result, or a copy gives way. An item that is in transfer is dropped afterwards."""
         held.unwanted = True
         if self._running.get(held.slot) is held:
             self.runner.stop(held.task)
@@ -340,7 +400,7 @@ class Feeder:
             held.result.id.CopyFrom(held.id)
             request.results.append(held.result)
         if self._must_renew or (self.is_active() and self._now_s() >= self._renew_s):
-            request.renew, request.unfit, reported = True, self.runner.problem, set(sent)
+            request.renew, request.unfit, reported = True, self.runner.problem or self.shortage(), set(sent)
             self._must_renew, self._renew_s = False, self._now_s() + RENEW_S
             for held in (each for each in self._held.values() if each not in reported and not each.unwanted):
                 request.held.add(id=held.id, speculative=held.speculative, checkpoint=held.checkpoint)
@@ -352,7 +412,8 @@ class Feeder:
         del self._results[: len(sent)]
         self._forget(sent)
         for each in response.adopted:
-            if (known := self._held.get((each.run, each.token))) is not None:
+            # A copy that has given way meanwhile keeps its number, so that the item is accepted when it comes again.
+            if (known := self._held.get((each.run, each.token))) is not None and not known.unwanted:
                 known.id.attempt, known.speculative = each.attempt, False
         for each in response.unwanted:
             if (known := self._held.get((each.run, each.token))) is not None:
@@ -362,13 +423,16 @@ class Feeder:
         self._fill()
 
     async def _polling(self) -> None:
-        """Waits at a coordinator while a slot is idle. Only this call gets copies of other nodes' slow items."""
+        """Waits at a coordinator while a slot is idle or has a copy. Only this call gets copies of other nodes' slow
+        items, and only for an idle slot."""
         while True:
             await self._to_poll.wait()
             self._to_poll.clear()
             if not (self._starved and self._wanted() > self._ahead()):
                 continue
-            typical_ms = max(1, round(statistics.median(self._durations_s) * 1000)) if self._durations_s else 0
+            typical_ms = 0
+            if self._durations_s and self._staging + len(self._running) < self.slots():
+                typical_ms = max(1, round(statistics.median(self._durations_s) * 1000))
             request = pb.ExchangeItemsRequest(
                 replica_id=self.replica_id, limit=1, wait_ms=POLL_MS, typical_ms=typical_ms
             )
@@ -394,6 +458,8 @@ class Feeder:
                 if 0 < self.each.timeout_ms <= held.ran_s * 1000 and not held.timed_out:
                     held.timed_out = True
                     self.runner.stop(held.task)
+            while self._ready and self._is_stalled():
+                self._finish(self._ready.pop(), pb.ITEM_OUTCOME_RETURNED, message="its node had no free slot")
 
     async def _checkpointing(self) -> None:
         """Also once when the replica is frozen, as another node is about to take its items."""

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import AsyncGenerator, Awaitable, Callable, Sequence
 from dataclasses import KW_ONLY, dataclass
 from functools import partial
 from pathlib import Path
@@ -12,16 +12,23 @@ from typing import Any, Final
 
 import structlog
 
+from cloudless.agent.core.pressure import Resource
 from cloudless.agent.runtime import batch_shell
 from cloudless.agent.runtime_api import Runtime, Sandbox
 from cloudless.agent.steps.artifacts import Artifacts
-from cloudless.agent.steps.batches.directory import Directory
+from cloudless.agent.steps.batches import output
+from cloudless.agent.steps.batches.directory import Directory, name_of
 from cloudless.agent.steps.batches.environment import Environment
 from cloudless.agent.steps.batches.feeder import Feeder
+from cloudless.agent.steps.batches.item_watch import ItemWatch
 from cloudless.agent.steps.batches.runner import ShellRunner
+from cloudless.agent.steps.batches.usage import Meter
+from cloudless.agent.steps.warm import Gauges
+from cloudless.aio.tasks import cancel_all
+from cloudless.api.v1.session_pb2 import ItemOutputOpen
 from cloudless.core.model import Assignment, ReplicaStatus
 from cloudless.core.spec import ResourceAmounts
-from cloudless.errors import CloudlessError
+from cloudless.errors import CloudlessError, NotFound
 from cloudless.observe.replica_text import ReplicaMask
 from cloudless.workflow import batch_names, batches
 
@@ -42,9 +49,30 @@ class Feeders:
     is_active: Callable[[str], bool]
     on_done: Callable[[str], None]  # gets the namespace of each item that succeeds
     read_object: Callable[[Assignment, str, Path, Sequence[str]], Awaitable[None]]
+    gauges: Gauges
+    evict: Callable[[str, str], object]  # gets a replica and the cause
 
     def __post_init__(self) -> None:
         self._feeders: dict[str, Feeder] = {}
+        self._watches: dict[str, ItemWatch] = {}
+        self._directories: dict[str, Path] = {}
+
+    async def evicting(self, replica_id: str, resource: Resource) -> None:
+        if (watch := self._watches.get(replica_id)) is not None:
+            await watch.evicting(resource)
+
+    def output(self, assignment: Assignment, asked: ItemOutputOpen) -> AsyncGenerator[bytes, None]:
+        """The masked output of an item that has not ended. Raises NotFound (ItemNotRunning)."""
+        feeder = self._feeders.get(assignment.replica_id)
+        if feeder is None or (task := feeder.task_of(run=asked.run, token=asked.token)) is None:
+            raise NotFound("the item does not run on this node", reason="ItemNotRunning")
+
+        def goes_on() -> bool:
+            is_fed = self._feeders.get(assignment.replica_id) is feeder
+            return asked.follow and is_fed and feeder.task_of(run=asked.run, token=asked.token) is task
+
+        path, mask = self._directories[assignment.replica_id], ReplicaMask(assignment.replica_id, assignment)
+        return output.chunks(path, name_of(task), mask, tail_lines=asked.tail_lines, goes_on=goes_on)
 
     def changed(self, replica_id: str) -> None:
         if (feeder := self._feeders.get(replica_id)) is not None:
@@ -90,19 +118,28 @@ class Feeders:
             share = 1 + others
             return batches.slots_of(each, cpu_millis=lent.cpu_millis // share, memory_bytes=lent.memory_bytes // share)
 
+        meter = Meter(self.runtime, sandbox, shared.path, is_tmp=is_process)
         feeder = self._feeders[replica_id] = Feeder(
             replica_id,
             each,
             runner,
             exchange=partial(self.call, "Batch", "ExchangeItems"),
             slots=slots,
+            on_start=meter.note_start,
             on_done=partial(self.on_done, assignment.namespace),
             is_active=partial(self.is_active, replica_id),
+            shortage=lambda: watch.shortage,
         )
+        watch: ItemWatch = ItemWatch(feeder, meter, self.gauges, evict=partial(self.evict, replica_id))
+        self._watches[replica_id], self._directories[replica_id] = watch, shared.path
+        tasks = []
         try:
-            await feeder.run()
+            await watch.check()  # before the first item is taken
+            tasks = [asyncio.create_task(feeder.run()), asyncio.create_task(watch.run())]
+            await asyncio.gather(*tasks)
         finally:
-            del self._feeders[replica_id]
+            del self._feeders[replica_id], self._watches[replica_id], self._directories[replica_id]
+            await cancel_all(tasks)
             runner.close()
 
 

@@ -132,12 +132,30 @@ class ExchangeItemsResponse(_message.Message):
     def __init__(self, items: _Optional[_Iterable[_Union[BatchItem, _Mapping]]] = ..., unwanted: _Optional[_Iterable[_Union[ItemId, _Mapping]]] = ..., adopted: _Optional[_Iterable[_Union[ItemId, _Mapping]]] = ...) -> None: ...
 
 class ListBatchNodesRequest(_message.Message):
-    __slots__ = ("namespace", "workflow")
+    __slots__ = ("namespace", "workflow", "running_max", "input")
     NAMESPACE_FIELD_NUMBER: _ClassVar[int]
     WORKFLOW_FIELD_NUMBER: _ClassVar[int]
+    RUNNING_MAX_FIELD_NUMBER: _ClassVar[int]
+    INPUT_FIELD_NUMBER: _ClassVar[int]
     namespace: str
     workflow: str
-    def __init__(self, namespace: _Optional[str] = ..., workflow: _Optional[str] = ...) -> None: ...
+    running_max: int
+    input: str
+    def __init__(self, namespace: _Optional[str] = ..., workflow: _Optional[str] = ..., running_max: _Optional[int] = ..., input: _Optional[str] = ...) -> None: ...
+
+class RunningBatchItem(_message.Message):
+    __slots__ = ("run", "token", "input", "node", "running_ms")
+    RUN_FIELD_NUMBER: _ClassVar[int]
+    TOKEN_FIELD_NUMBER: _ClassVar[int]
+    INPUT_FIELD_NUMBER: _ClassVar[int]
+    NODE_FIELD_NUMBER: _ClassVar[int]
+    RUNNING_MS_FIELD_NUMBER: _ClassVar[int]
+    run: int
+    token: int
+    input: str
+    node: str
+    running_ms: int
+    def __init__(self, run: _Optional[int] = ..., token: _Optional[int] = ..., input: _Optional[str] = ..., node: _Optional[str] = ..., running_ms: _Optional[int] = ...) -> None: ...
 
 class BatchNode(_message.Message):
     __slots__ = ("node", "replica_id", "reason", "message", "items")
@@ -154,9 +172,11 @@ class BatchNode(_message.Message):
     def __init__(self, node: _Optional[str] = ..., replica_id: _Optional[str] = ..., reason: _Optional[str] = ..., message: _Optional[str] = ..., items: _Optional[int] = ...) -> None: ...
 
 class ListBatchNodesResponse(_message.Message):
-    __slots__ = ("nodes", "workloads")
+    __slots__ = ("nodes", "workloads", "running")
     NODES_FIELD_NUMBER: _ClassVar[int]
     WORKLOADS_FIELD_NUMBER: _ClassVar[int]
+    RUNNING_FIELD_NUMBER: _ClassVar[int]
     nodes: _containers.RepeatedCompositeFieldContainer[BatchNode]
     workloads: _containers.RepeatedScalarFieldContainer[str]
-    def __init__(self, nodes: _Optional[_Iterable[_Union[BatchNode, _Mapping]]] = ..., workloads: _Optional[_Iterable[str]] = ...) -> None: ...
+    running: _containers.RepeatedCompositeFieldContainer[RunningBatchItem]
+    def __init__(self, nodes: _Optional[_Iterable[_Union[BatchNode, _Mapping]]] = ..., workloads: _Optional[_Iterable[str]] = ..., running: _Optional[_Iterable[_Union[RunningBatchItem, _Mapping]]] = ...) -> None: ...

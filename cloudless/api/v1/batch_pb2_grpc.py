@@ -63,7 +63,7 @@ class BatchServiceServicer(object):
         raise NotImplementedError('Method not implemented!')
 
     def ListBatchNodes(self, request, context):
-        """Lists the nodes while a workflow has a batch, with the reason why one takes no items.
+        """Lists the nodes while a workflow has a batch, with the reason why one takes no items, and the items that run.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

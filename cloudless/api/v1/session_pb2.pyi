@@ -568,7 +568,7 @@ class Assignment(_message.Message):
     def __init__(self, replica_id: _Optional[str] = ..., workload: _Optional[str] = ..., namespace: _Optional[str] = ..., generation: _Optional[int] = ..., spec: _Optional[_Union[_spec_pb2.WorkloadSpec, _Mapping]] = ..., stopping: bool = ..., stop_reason: _Optional[str] = ..., signatures: _Optional[_Iterable[_Union[_types_pb2.SignatureDemand, _Mapping]]] = ..., name: _Optional[str] = ..., labels: _Optional[_Mapping[str, str]] = ..., volumes: _Optional[_Iterable[_Union[_types_pb2.VolumeAttachment, _Mapping]]] = ..., config_maps: _Optional[_Iterable[_Union[ConfigMapData, _Mapping]]] = ..., host_grant: _Optional[_Union[_types_pb2.NodeGrant, _Mapping]] = ..., granted_paths: _Optional[_Iterable[str]] = ..., more_capabilities: _Optional[_Iterable[str]] = ..., unsandboxed: bool = ..., image_digests: _Optional[_Mapping[str, str]] = ..., gpus: _Optional[_Iterable[_Union[_types_pb2.GpuAllocation, _Mapping]]] = ..., stopped_containers: _Optional[_Iterable[_Union[_types_pb2.StoppedContainer, _Mapping]]] = ..., fails_over: bool = ...) -> None: ...
 
 class OpenChannel(_message.Message):
-    __slots__ = ("channel_id", "logs", "exec", "import_image", "list_images", "pull_image", "prune_images", "serve_blob", "resolve_image", "port", "copy", "usage", "idle", "listeners", "traffic", "usage_samples", "volume_round", "meet", "path", "ping", "diagnose", "access_log", "release", "recovery_copy", "chunk_call", "snapshot_files")
+    __slots__ = ("channel_id", "logs", "exec", "import_image", "list_images", "pull_image", "prune_images", "serve_blob", "resolve_image", "port", "copy", "usage", "idle", "listeners", "traffic", "usage_samples", "volume_round", "meet", "path", "ping", "diagnose", "access_log", "release", "recovery_copy", "chunk_call", "snapshot_files", "item_output")
     CHANNEL_ID_FIELD_NUMBER: _ClassVar[int]
     LOGS_FIELD_NUMBER: _ClassVar[int]
     EXEC_FIELD_NUMBER: _ClassVar[int]
@@ -595,6 +595,7 @@ class OpenChannel(_message.Message):
     RECOVERY_COPY_FIELD_NUMBER: _ClassVar[int]
     CHUNK_CALL_FIELD_NUMBER: _ClassVar[int]
     SNAPSHOT_FILES_FIELD_NUMBER: _ClassVar[int]
+    ITEM_OUTPUT_FIELD_NUMBER: _ClassVar[int]
     channel_id: str
     logs: LogsOpen
     exec: ExecOpen
@@ -621,7 +622,8 @@ class OpenChannel(_message.Message):
     recovery_copy: _recovery_copy_pb2.RecoveryCopyOpen
     chunk_call: ChunkCallOpen
     snapshot_files: _snapshot_files_pb2.SnapshotFilesOpen
-    def __init__(self, channel_id: _Optional[str] = ..., logs: _Optional[_Union[LogsOpen, _Mapping]] = ..., exec: _Optional[_Union[ExecOpen, _Mapping]] = ..., import_image: _Optional[_Union[ImportOpen, _Mapping]] = ..., list_images: _Optional[_Union[ListImagesOpen, _Mapping]] = ..., pull_image: _Optional[_Union[PullImageOpen, _Mapping]] = ..., prune_images: _Optional[_Union[PruneImagesOpen, _Mapping]] = ..., serve_blob: _Optional[_Union[ServeBlobOpen, _Mapping]] = ..., resolve_image: _Optional[_Union[ResolveImageOpen, _Mapping]] = ..., port: _Optional[_Union[PortOpen, _Mapping]] = ..., copy: _Optional[_Union[CopyOpen, _Mapping]] = ..., usage: _Optional[_Union[UsageOpen, _Mapping]] = ..., idle: _Optional[_Union[_sleep_pb2.IdleOpen, _Mapping]] = ..., listeners: _Optional[_Union[_ingress_backends_pb2.ListenersOpen, _Mapping]] = ..., traffic: _Optional[_Union[_sleep_pb2.TrafficOpen, _Mapping]] = ..., usage_samples: _Optional[_Union[_usage_pb2.UsageSamplesOpen, _Mapping]] = ..., volume_round: _Optional[_Union[VolumeRoundOpen, _Mapping]] = ..., meet: _Optional[_Union[MeetOpen, _Mapping]] = ..., path: _Optional[_Union[PathOpen, _Mapping]] = ..., ping: _Optional[_Union[PingOpen, _Mapping]] = ..., diagnose: _Optional[_Union[DiagnoseOpen, _Mapping]] = ..., access_log: _Optional[_Union[AccessLogOpen, _Mapping]] = ..., release: _Optional[_Union[ReleaseOpen, _Mapping]] = ..., recovery_copy: _Optional[_Union[_recovery_copy_pb2.RecoveryCopyOpen, _Mapping]] = ..., chunk_call: _Optional[_Union[ChunkCallOpen, _Mapping]] = ..., snapshot_files: _Optional[_Union[_snapshot_files_pb2.SnapshotFilesOpen, _Mapping]] = ...) -> None: ...
+    item_output: ItemOutputOpen
+    def __init__(self, channel_id: _Optional[str] = ..., logs: _Optional[_Union[LogsOpen, _Mapping]] = ..., exec: _Optional[_Union[ExecOpen, _Mapping]] = ..., import_image: _Optional[_Union[ImportOpen, _Mapping]] = ..., list_images: _Optional[_Union[ListImagesOpen, _Mapping]] = ..., pull_image: _Optional[_Union[PullImageOpen, _Mapping]] = ..., prune_images: _Optional[_Union[PruneImagesOpen, _Mapping]] = ..., serve_blob: _Optional[_Union[ServeBlobOpen, _Mapping]] = ..., resolve_image: _Optional[_Union[ResolveImageOpen, _Mapping]] = ..., port: _Optional[_Union[PortOpen, _Mapping]] = ..., copy: _Optional[_Union[CopyOpen, _Mapping]] = ..., usage: _Optional[_Union[UsageOpen, _Mapping]] = ..., idle: _Optional[_Union[_sleep_pb2.IdleOpen, _Mapping]] = ..., listeners: _Optional[_Union[_ingress_backends_pb2.ListenersOpen, _Mapping]] = ..., traffic: _Optional[_Union[_sleep_pb2.TrafficOpen, _Mapping]] = ..., usage_samples: _Optional[_Union[_usage_pb2.UsageSamplesOpen, _Mapping]] = ..., volume_round: _Optional[_Union[VolumeRoundOpen, _Mapping]] = ..., meet: _Optional[_Union[MeetOpen, _Mapping]] = ..., path: _Optional[_Union[PathOpen, _Mapping]] = ..., ping: _Optional[_Union[PingOpen, _Mapping]] = ..., diagnose: _Optional[_Union[DiagnoseOpen, _Mapping]] = ..., access_log: _Optional[_Union[AccessLogOpen, _Mapping]] = ..., release: _Optional[_Union[ReleaseOpen, _Mapping]] = ..., recovery_copy: _Optional[_Union[_recovery_copy_pb2.RecoveryCopyOpen, _Mapping]] = ..., chunk_call: _Optional[_Union[ChunkCallOpen, _Mapping]] = ..., snapshot_files: _Optional[_Union[_snapshot_files_pb2.SnapshotFilesOpen, _Mapping]] = ..., item_output: _Optional[_Union[ItemOutputOpen, _Mapping]] = ...) -> None: ...
 
 class ChunkCallOpen(_message.Message):
     __slots__ = ()
@@ -648,6 +650,20 @@ class LogsOpen(_message.Message):
     namespace: str
     from_position: int
     def __init__(self, replica_id: _Optional[str] = ..., container: _Optional[str] = ..., follow: bool = ..., tail_lines: _Optional[int] = ..., since_ms: _Optional[int] = ..., timestamps: bool = ..., previous: bool = ..., namespace: _Optional[str] = ..., from_position: _Optional[int] = ...) -> None: ...
+
+class ItemOutputOpen(_message.Message):
+    __slots__ = ("replica_id", "run", "token", "follow", "tail_lines")
+    REPLICA_ID_FIELD_NUMBER: _ClassVar[int]
+    RUN_FIELD_NUMBER: _ClassVar[int]
+    TOKEN_FIELD_NUMBER: _ClassVar[int]
+    FOLLOW_FIELD_NUMBER: _ClassVar[int]
+    TAIL_LINES_FIELD_NUMBER: _ClassVar[int]
+    replica_id: str
+    run: int
+    token: int
+    follow: bool
+    tail_lines: int
+    def __init__(self, replica_id: _Optional[str] = ..., run: _Optional[int] = ..., token: _Optional[int] = ..., follow: bool = ..., tail_lines: _Optional[int] = ...) -> None: ...
 
 class AccessLogOpen(_message.Message):
     __slots__ = ("namespace", "ingress", "follow", "tail_lines", "since_ms")

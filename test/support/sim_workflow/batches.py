@@ -37,6 +37,8 @@ WORKFLOW: Final = "map-a"
 _PAGE: Final = 400
 _CALL_S: Final = 8.0
 _STUCK_S: Final = 150.0
+HUNG_S: Final = 100.0
+FLAKY_S: Final = 20.0
 _EXCHANGES: Final[weakref.WeakKeyDictionary[RunEngine, Exchanges]] = weakref.WeakKeyDictionary()
 
 
@@ -48,6 +50,8 @@ class BatchProfile:
     device_faults: tuple[str, ...] = ("sleep", "pause", "restart_agent", "power_cut")
     broken: int | None = None  # the device on which every item fails
     at_most_once: bool = False
+    hung: tuple[str, ...] = ()  # the items that take `HUNG_S` on every device
+    flaky: str = ""  # the item whose first attempt fails, after `FLAKY_S`
 
 
 def draw(rng: random.Random) -> BatchProfile:
@@ -130,7 +134,9 @@ class Device(Host):
             if entry.left_s is not None and not entry.has_ended:
                 entry.left_s -= seconds
                 if entry.left_s <= 0:
-                    self.finish(entry, 1 if self.number == self.batch.profile.broken else 0)
+                    profile, task = self.batch.profile, entry.task
+                    is_flaky = task.item.text == profile.flaky and task.attempt == 1
+                    self.finish(entry, 1 if self.number == profile.broken or is_flaky else 0)
 
     def finish(self, entry: _Entry, status: int) -> None:
         entry.has_ended, entry.status = True, status
@@ -162,6 +168,12 @@ class _Runner:
     def start(self, task: Task, slot: int) -> None:
         profile = self._device.batch.profile
         self._entries[task].left_s = profile.item_s * profile.slowness[self._device.number] * self.rng.uniform(0.8, 1.2)
+        if task.item.text in profile.hung:
+            self._entries[task].left_s = HUNG_S
+        elif task.item.text == profile.flaky and task.attempt == 1:
+            self._entries[task].left_s = profile.item_s if task.speculative else FLAKY_S
+        if not task.speculative:
+            self._device.batch.started_s[task.item.text, task.attempt] = self._device.world.loop.time()
         self._device.batch.starts[task.item.text].append(self._device.name)
 
     def stop(self, task: Task) -> None:
@@ -188,6 +200,7 @@ class Batch:
     def __init__(self, fabric: Fabric, profile: BatchProfile) -> None:
         self.fabric, self.profile = fabric, profile
         self.starts: dict[str, list[str]] = defaultdict(list)  # by item: the nodes
+        self.started_s: dict[tuple[str, int], float] = {}  # by item and attempt, without copies
         self.done_by: Counter[str] = Counter()
         self.took_s = 0.0
         self._rng = random.Random(fabric.world.rng.getrandbits(64))

@@ -95,6 +95,7 @@ READERS = {
     "logs/last_lines.py": "mask.ending(",
     "logs/follower.py": "masking.masker(",
     "steps/reporter.py": "ReplicaMask(",
+    "steps/batches/output.py": "self._mask.output(",
     "steps/batches/directory.py": "self._mask(",
 }
 # `logs`, `exec`, and the node's own files
