@@ -1,4 +1,4 @@
-"""Tells the user why nodes take no items, and notices a batch whose containers start nowhere."""
+"""Finds the slowest items, tells why nodes take no items, and notices a batch whose containers start nowhere."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from collections.abc import Callable, Sequence
 from typing import Final
 
 from cloudless.api.v1 import batch_pb2
-from cloudless.batch.model import MapSummary
+from cloudless.batch.model import MapSummary, RunningItem
 from cloudless.batch.remote import Remote
 from cloudless.errors import FailedPrecondition
 from cloudless.workflow import batches
@@ -15,6 +15,7 @@ from cloudless.workflow import batches
 PERIOD_S: Final = 2.0
 PATIENCE_S: Final = 10.0
 _NOTES_MAX: Final = 30
+_SLOWEST_MAX: Final = 64  # more than are named, because their number shows whether any item still waits
 # Any other reason is a failure of the container.
 _PASSING: Final = ("", "Starting", "Stopping", "Frozen", "Paused", "Away", "Pending", "NotEligible", "Unfit")
 _UNSANDBOXED: Final = "add --allow-unsandboxed"
@@ -37,7 +38,9 @@ class NodeWatch:
         """Raises FailedPrecondition (BatchCannotStart), unless an item has ever run."""
         if (now_s := time.monotonic()) < self._due_s:
             return
-        self._due_s, nodes = now_s + PERIOD_S, self._remote.nodes()
+        survey = self._remote.survey(running_max=_SLOWEST_MAX)
+        self._due_s, nodes = now_s + PERIOD_S, survey.nodes
+        self._summary.slowest = [RunningItem(each.input, each.node, each.running_ms / 1000) for each in survey.running]
         self._tell(nodes)
         reasons = {each.reason for each in nodes}
         held = [each.node for each in nodes if each.items and each.reason]

@@ -63,8 +63,14 @@ class Remote:
             return None
 
     def nodes(self) -> Sequence[batch_pb2.BatchNode]:
-        request = batch_pb2.ListBatchNodesRequest(namespace=self.namespace, workflow=self.workflow)
-        return self.call(rpc.ListBatchNodes, request).nodes
+        return self.survey(running_max=0).nodes
+
+    def survey(self, *, running_max: int) -> batch_pb2.ListBatchNodesResponse:
+        """The nodes, and the items that have run for longest."""
+        request = batch_pb2.ListBatchNodesRequest(
+            namespace=self.namespace, workflow=self.workflow, running_max=running_max
+        )
+        return self.call(rpc.ListBatchNodes, request)
 
     def write(self, name: str, contents: Iterable[Iterable[bytes]], *, told: Callable[[int], None]) -> list[Span]:
         """Stores the contents as one artifact. `told` gets the bytes so far."""

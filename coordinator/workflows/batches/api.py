@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import itertools
 import weakref
 from collections import Counter, OrderedDict
 from collections.abc import Collection
@@ -19,11 +20,11 @@ from cloudless.coordinator.rpc.backend import Backend, required
 from cloudless.coordinator.rpc.call import current
 from cloudless.coordinator.rpc.method import LOCAL, READ, Method, Servicer
 from cloudless.coordinator.storage.objects.listing import list_objects
-from cloudless.coordinator.workflows.batches import dispatch, standing
+from cloudless.coordinator.workflows.batches import dispatch, running, standing
 from cloudless.coordinator.workflows.batches.pools import Pool
 from cloudless.coordinator.workflows.core.records import find_version
 from cloudless.coordinator.workflows.runs.engine import RunEngine, engine_of
-from cloudless.coordinator.workflows.runs.index import BATCH, BATCH_LEASED, Entry
+from cloudless.coordinator.workflows.runs.index import BATCH, Entry
 from cloudless.coordinator.workflows.runs.transaction import Transaction
 from cloudless.coordinator.workloads.core.scheduler.eligibility import refusals
 from cloudless.core.storage.bucket_access import is_internal
@@ -133,7 +134,9 @@ class Batches:
         await self._engine.index.settle()
         state, namespace = self._engine.store.snapshot.state, namespace_or_default(request.namespace)
         wanted, response = (namespace, required(request.workflow, "workflow")), pb.ListBatchNodesResponse()
-        held = Counter(self._holders(wanted))
+        leased = list(running.leased(self._engine, *wanted))
+        held = Counter(token.holder for _, token in leased)
+        response.running.extend(running.oldest(self._engine, leased, request))
         if not state.nodes:
             response.nodes.add(reason="NotEligible", message=_NO_NODES)
         for record in state.workloads.values():
@@ -154,7 +157,12 @@ class Batches:
                     items=held[replica.id],
                 )
             placed = set(map(standing.node_of, replicas))
-            for node_id, why in refusals(state, record.metadata, record.spec).items():
+            refused = refusals(state, record.metadata, record.spec)
+            # Until the scheduler has planned the workload, the nodes that refuse it must not look like all nodes.
+            coming = () if replicas else (each for each in state.nodes if each not in refused)
+            for node_id in itertools.islice(coming, _NODES_MAX):
+                response.nodes.add(node=node_id, reason=standing.STARTING)
+            for node_id, why in refused.items():
                 if node_id not in placed and len(response.nodes) < _NODES_MAX:
                     response.nodes.add(node=node_id, reason="NotEligible", message=why)
         return response
@@ -168,15 +176,6 @@ class Batches:
         page = await store.tables.read(lambda view: list_objects(view, bucket, wanted))
         objects = (pb.BatchObject(key=each.key, etag=each.etag) for each in page.objects)
         return pb.ListBatchObjectsResponse(objects=objects, next_page_token=page.next_key if page.truncated else "")
-
-    def _holders(self, workflow: tuple[str, str]) -> list[str]:
-        index = self._engine.index
-        members = (one for each in index.buckets(BATCH_LEASED) if each[1:3] == workflow for one in index.members(each))
-        return [
-            live[1].tokens[token].holder
-            for namespace, run, token in members
-            if (live := self._engine.live(namespace, run))
-        ]
 
 
 SERVICERS: Final = (

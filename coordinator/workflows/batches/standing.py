@@ -61,7 +61,8 @@ def idleness(state: State, version: WorkflowVersion, step: str, replica: Replica
     """The reason why the replica takes no items, with a message; both are empty if it takes them."""
     node, status = state.nodes.get(replica.node_id), replica.status
     if node is None:
-        return "Pending", next((each.reason for each in replica.placement.rejections), replica.placement.summary)
+        why = next((each.reason for each in replica.placement.rejections), replica.placement.summary)
+        return ("Pending", why) if why else (STARTING, "")
     if not state.is_ready(node.id):
         return "Away", "the node does not answer"
     if why := why_closed(node):

@@ -16,6 +16,7 @@ from cloudless.coordinator.rpc.services.channels import (
 )
 from cloudless.coordinator.rpc.services.logs_exec import ALL_LINES
 from cloudless.coordinator.tables.view import View
+from cloudless.coordinator.workflows.batches.running import output_of
 from cloudless.coordinator.workflows.core.records import WorkflowVersion
 from cloudless.coordinator.workflows.jobs.jobs import job_name
 from cloudless.coordinator.workflows.runs import tables
@@ -43,6 +44,7 @@ class _Attempt(NamedTuple):
     number: int
     job: str
     redact: tuple[str, ...]
+    is_item: bool  # of a batch, so it has no job
 
 
 class _Stored(NamedTuple):
@@ -63,7 +65,11 @@ async def step_logs(backend: Backend, request: Any) -> AsyncIterator[GetStepLogs
         raise InvalidArgument("a step or a token is required, and no number may be negative", reason="BadLogsRequest")
     attempt = await backend.store.tables.read(lambda view: _find(view, request))
     redactor = LogRedactor(attempt.redact)
-    async with contextlib.aclosing(_pieces(backend, attempt, request)) as pieces:
+    if attempt.is_item:
+        source = output_of(backend, attempt.namespace, request, token_id=attempt.token, attempt=attempt.number)
+    else:
+        source = _pieces(backend, attempt, request)
+    async with contextlib.aclosing(source) as pieces:
         async for piece in pieces:
             data, note = (redactor.feed(piece), "") if isinstance(piece, bytes) else (b"", piece)
             yield GetStepLogsResponse(data=data, note=note, token=attempt.token, attempt=attempt.number)
@@ -83,7 +89,8 @@ def _find(view: View, request: Any) -> _Attempt:
         raise NotFound(f"workflow {run.workflow} has no step {request.step[:80]!r}", reason="StepNotFound")
     found = view.query(_LATEST, (run.id, Type.ATTEMPT_STARTED.value, request.step, request.token, request.attempt))
     node = nodes.get(found[0][0] if found else request.step or None)  # type: ignore[arg-type]
-    if node is not None and (node.work is None or node.work.executor is not Executor.JOB):
+    executor = node.work.executor if node is not None and node.work is not None else None
+    if node is not None and executor not in (Executor.JOB, Executor.BATCH):
         raise FailedPrecondition(f"step {node.id} is not a job, so it has no log", reason="NotAJobStep")
     if not found:
         what = f"step {request.step}" if request.step else f"task {request.token}"
@@ -91,7 +98,7 @@ def _find(view: View, request: Any) -> _Attempt:
         raise NotFound(f"{what} of run {run.id} {which}", reason="AttemptNotFound")
     step, token, number = found[0]
     job = job_name(run.workflow, step, run=run.id, token=token, attempt=number)
-    return _Attempt(namespace, run.id, token, number, job, graph.definition.redact)
+    return _Attempt(namespace, run.id, token, number, job, graph.definition.redact, executor is Executor.BATCH)
 
 
 async def _pieces(backend: Backend, attempt: _Attempt, request: Any) -> AsyncGenerator[bytes | str, None]:

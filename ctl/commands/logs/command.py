@@ -46,7 +46,7 @@ def logs(
     what: Annotated[
         str,
         typer.Argument(
-            metavar="REPLICA | workload/NAME | app/NAME | ingress/NAME | run/ID",
+            metavar="REPLICA | workload/NAME | app/NAME | ingress/NAME | run/ID | batch/NAME",
             autocompletion=options.names_of("replica"),
         ),
     ] = "",
@@ -78,7 +78,7 @@ def logs(
     token: run_options.Token = 0,
     format: Annotated[str, options.output("text", "json")] = "text",
 ) -> int:
-    """Print the logs of replicas, or of the job steps of a workflow run.
+    """Print the logs of replicas, of the job steps of a workflow run, or of a running item of a batch.
 
     For a workload, the lines of all replicas are merged by timestamp, according to each node's clock, and prefixed with
     the replica's name. Unreachable replicas are listed at the end and cause a nonzero exit status. With -f, the stream
@@ -94,19 +94,31 @@ def logs(
 
     For a run without STEP, it prints the logs of all its job steps; with -f, until the run has finished.
 
+    For a batch, STEP is the input of a running item, whose standard output and error it prints; with -f, until the item
+    ends. Without it, it takes the only running item, or lists them.
+
     \b
     cloudlessctl logs workload/web -f --since 10m
     cloudlessctl logs app/shop --since 12h --until 6h --grep timeout --timestamps
     cloudlessctl logs web-x7k2p --previous --tail 50
     cloudlessctl logs ingress/photos --tail 20
     cloudlessctl logs run/12 load --attempt 1
+    cloudlessctl logs batch/map-8ef7166ef3 videos/a.mov -f
     """
     searched = bool(until or grep or format == "json")
-    if what.partition("/")[0].lower() in kinds.RUN.names and "/" in what:
+    is_batch = what.lower().startswith(("batch/", "batches/"))
+    if is_batch or (what.partition("/")[0].lower() in kinds.RUN.names and "/" in what):
+        from cloudless.ctl.commands.logs import items
         from cloudless.ctl.commands.logs.steps import StepLogs
         from cloudless.ctl.resources.run.calls import id_of
 
-        if selector or all_containers or all_replicas or since or previous or timestamps or searched or tail == 0:
+        of_replicas = selector or all_containers or all_replicas or since or previous or timestamps or until or grep
+        if is_batch:
+            if of_replicas or container or attempt or token or tail == 0 or (format == "json" and (step or follow)):
+                remedy = "it takes -f and --tail from 1, or -o json for the list of running items"
+                raise usage("this option is not for the output of a batch", remedy)
+            return items.show(app, what.partition("/")[2], step, follow=follow, tail=tail, as_json=format == "json")
+        if of_replicas or searched or tail == 0:
             remedy = "it takes -f, -c, --attempt, --token, --prefix, and --tail from 1"
             raise usage("this option is for the logs of replicas, not of a run", remedy)
         reader = StepLogs(app, id_of(what), container=container, follow=follow, tail=tail, prefix=prefix)

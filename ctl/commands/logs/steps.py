@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import sys
 import threading
 import time
@@ -10,13 +11,14 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Final
 
 from cloudless.api import rpc
-from cloudless.api.v1 import step_job_pb2
+from cloudless.api.v1 import step_job_pb2, workflow_pb2
 from cloudless.client._calls.resuming import RECONNECT_ATTEMPTS_MAX, log_may_return, reconnect_delay_ms
+from cloudless.core.batch import BATCH_LABEL
 from cloudless.ctl.app import App
 from cloudless.ctl.output.table import safe
 from cloudless.ctl.resources.run import calls
 from cloudless.ctl.terminal import terminal
-from cloudless.errors import CloudlessError, NotFound, PermissionDenied
+from cloudless.errors import CloudlessError, FailedPrecondition, NotFound, PermissionDenied
 
 if TYPE_CHECKING:
     from cloudless.api.v1 import run_pb2
@@ -32,6 +34,7 @@ class Source:
     token: int = 0
     attempt: int = 0
     label: str = ""
+    is_item: bool = False  # of a batch, whose two outputs are merged differently at each reading
 
 
 class _DelayedNote:
@@ -74,8 +77,12 @@ class StepLogs:
         """Shows one step or all: the last attempt of each visit and item. Returns the exit status."""
         run = calls.get(self._app, str(self._id))
         jobs = {each.id: each for each in run.steps if each.type == "job" and step in ("", each.id)}
+        if not token and self._is_of_map(run):
+            listing = calls.command(self._app, run.namespace, "logs", f"batch/{run.workflow}")
+            what = f"run/{run.id} is part of a batch, which has an output for each item"
+            raise FailedPrecondition(what, reason="NotAJobStep", remedy=f"`{listing}` shows those that run")
         if token or (step and (not jobs or (jobs[step].visits <= 1 and not jobs[step].items))):
-            self._copy(Source(step, token, attempt, step if self._prefix else ""))
+            self.copy(Source(step, token, attempt, step if self._prefix else ""))
             return 0
         if not jobs:
             history = calls.command(self._app, run.namespace, "workflow", "history", f"run/{run.id}")
@@ -89,6 +96,12 @@ class StepLogs:
             if not sources:
                 self._app.note(f"no job of run/{run.id} has started" + (f" attempt {attempt}" if attempt else ""))
         return self._errors[0].exit_code if self._errors else 0
+
+    def _is_of_map(self, run: run_pb2.WorkflowRun) -> bool:
+        with contextlib.suppress(NotFound):
+            request = workflow_pb2.GetWorkflowRequest(namespace=run.namespace, name=run.workflow)
+            return BATCH_LABEL in rpc.GetWorkflow(self._app.client, request).workflow.metadata.labels
+        return False
 
     def _started(self, jobs: dict[str, Any], attempt: int) -> list[Source]:
         records = calls.history(self._app, self._id, next(iter(jobs)) if len(jobs) == 1 else "")
@@ -133,13 +146,14 @@ class StepLogs:
 
     def _copy_or_note(self, source: Source) -> None:
         try:
-            self._copy(source)
+            self.copy(source)
         except CloudlessError as error:
             if not (self._errors and isinstance(error, PermissionDenied)):  # a missing role fails every item
                 self._app.note(safe(f"error: logs of {source.step}: {error.message}"))
             self._errors.append(error)
 
-    def _copy(self, source: Source) -> None:
+    def copy(self, source: Source) -> None:
+        """Prints one log."""
         prefix, rest = f"[{safe(source.label)}] ".encode() if source.label else b"", b""
         by_line = bool(prefix) or sys.stdout.isatty()
         for data in self._chunks(source):
@@ -189,7 +203,7 @@ class StepLogs:
             finally:
                 notes.close()
                 cancel()
-            if had and request.tail_lines:
+            if had and (request.tail_lines or source.is_item):
                 had = 0
                 self._app.note(f"note: the log of {source.step} was interrupted; lines may be missing or repeat")
             time.sleep(reconnect_delay_ms(failures) / 1000)

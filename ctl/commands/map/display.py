@@ -9,6 +9,7 @@ from typing import Any, Final
 from cloudless.batch.model import MapResult, MapSummary, Observer
 from cloudless.ctl.app import App
 from cloudless.ctl.output.progress import Progress
+from cloudless.ctl.output.table import safe
 from cloudless.wording import counted, span
 
 LOG_EVERY_MS: Final = 30_000
@@ -16,6 +17,10 @@ FAILURES_SHOWN: Final = 20
 _BAR_CHARS: Final = 16
 _RATE_WINDOW_MS: Final = 60_000
 _NODES_SHOWN: Final = 6
+_SLOWEST_SHOWN: Final = 2
+_INPUT_CHARS: Final = 24
+_NAMED_AFTER_S: Final = 3.0
+_SLOW_S: Final = 15.0
 
 
 def _parts(summary: MapSummary) -> str:
@@ -24,15 +29,28 @@ def _parts(summary: MapSummary) -> str:
     return ", ".join(shown + [f"{len(parts) - _NODES_SHOWN} more"] * (len(parts) > _NODES_SHOWN))
 
 
+def _slowest(summary: MapSummary) -> str:
+    """A long input keeps its end, where the name of a file is."""
+    named = []
+    for item in summary.slowest[: min(_SLOWEST_SHOWN, summary.pending)]:
+        if item.seconds >= _NAMED_AFTER_S:
+            text = item.input if len(item.input) <= _INPUT_CHARS else "..." + item.input[3 - _INPUT_CHARS :]
+            named.append(f"{safe(text)} ({item.node}, {span(round(item.seconds * 1000))})")
+    return f"slowest: {', '.join(named)}" if named else ""
+
+
 def status_line(summary: MapSummary, per_s: float, activity: str) -> str:
+    """Once no item waits for a slot, the rate of the others says nothing about the time that is left."""
     ended = summary.total - summary.pending
     filled = _BAR_CHARS * ended // max(summary.total, 1)
     words = [f"[{'#' * filled}{'.' * (_BAR_CHARS - filled)}] {ended}/{summary.total}"]
     words += [f"{len(summary.failed)} failed"] * bool(summary.failed)
-    if per_s:
+    if 0 < summary.pending <= len(summary.slowest):
+        words.append(f"{summary.pending} running")
+    elif per_s:
         rate = f"{per_s:.1f}/s" if per_s >= 0.5 else f"{per_s * 60:.1f}/min"
         words += [rate, f"{span(max(1000, round(summary.pending / per_s * 1000)))} left"]
-    return "  ".join(filter(None, (*words, activity, _parts(summary))))
+    return "  ".join(filter(None, (*words, activity, _slowest(summary), _parts(summary))))
 
 
 class Display(Observer):
@@ -43,6 +61,7 @@ class Display(Observer):
         self._started_ms = self._logged_ms = app.clock.monotonic_ms()
         self._samples: deque[tuple[int, int]] = deque()  # the time, and the items that had ended
         self._kept: list[MapResult] = []
+        self._has_named_logs = False
         self.summary: MapSummary | None = None
 
     def note(self, text: str) -> None:
@@ -51,11 +70,24 @@ class Display(Observer):
 
     def activity(self, summary: MapSummary | None, text: str) -> None:
         self.summary, now_ms = summary or self.summary, self._app.clock.monotonic_ms()
+        if summary is not None:
+            self._name_logs(summary)
         line = text if summary is None else status_line(summary, self._rate(summary, now_ms), text)
         self._progress.show(line)
         if not self._progress.is_live and now_ms - self._logged_ms >= LOG_EVERY_MS:
             self._logged_ms = now_ms
             self._app.note(line)
+
+    def _name_logs(self, summary: MapSummary) -> None:
+        """Tells once how to see what a slow item does."""
+        if self._has_named_logs or not summary.slowest or (item := summary.slowest[0]).seconds < _SLOW_S:
+            return
+        from cloudless.ctl.resources.run.calls import command
+
+        self._has_named_logs = True
+        is_one_word = item.input.isprintable() and 0 < len(item.input) <= 200 and not item.input.startswith("-")
+        words = ("logs", f"batch/{summary.batch}", *([item.input] if is_one_word else []), "-f")
+        self.note(f"note: `{command(self._app, self._app.namespace, *words)}` follows the output of the slowest item")
 
     def _rate(self, summary: MapSummary, now_ms: int) -> float:
         """Over the last minute, or since the last but two results if items take longer."""
@@ -83,9 +115,12 @@ class Display(Observer):
 
     def report(self, summary: MapSummary) -> None:
         for each in summary.failed[:FAILURES_SHOWN]:
-            self.note(f"failed: {each.input}: {each.error}{f' on {each.node}' * bool(each.node)}")
+            cause, separator, remedy = each.error.partition("; ")
+            self.note(f"failed: {each.input}: {cause}{f' on {each.node}' * bool(each.node)}{separator}{remedy}")
             for line in each.last_lines:
                 self.note(f"    {line}")
+            if each.directory is not None:
+                self.note(f"    its files: {each.directory}")
         if (more := len(summary.failed) - FAILURES_SHOWN) > 0:
             self.note(f"{counted(more, 'more item')} failed; -o json lists all")
         took = span(max(1000, self._app.clock.monotonic_ms() - self._started_ms))
@@ -94,11 +129,13 @@ class Display(Observer):
         words += [f"{summary.earlier} had a result already"] * bool(summary.earlier)
         words += [f"{len(summary.failed)} failed"] * bool(summary.failed)
         self.note(", ".join(words))
+        if summary.halted and summary.pending:
+            self.note(f"{summary.halted}, so {counted(summary.pending, 'item')} did not run or finish")
         if summary.hint:
             self.note(f"hint: {summary.hint}")
 
     def detached(self) -> None:
-        if (summary := self.summary) is not None and summary.is_submitted:
+        if (summary := self.summary) is not None and summary.is_submitted and not summary.halted:
             self.note(
                 f"{summary.batch} goes on in the fabric. The same command collects its results and sends what is "
                 f"missing; `cloudlessctl map --cancel {summary.batch}` ends it."
@@ -108,7 +145,8 @@ class Display(Observer):
         counts = {"total": summary.total, "earlier": summary.earlier, "succeeded": summary.succeeded}
         counts |= {"failed": len(summary.failed), "pending": summary.pending}
         kept = sorted(self._kept, key=lambda each: each.number) if keeps_order else self._kept
-        return {"batch": summary.batch, **counts, "nodes": summary.by_node, "items": list(map(_plain, kept))}
+        data = {"batch": summary.batch, **counts, "nodes": summary.by_node, "items": list(map(_plain, kept))}
+        return data | ({"halted": summary.halted} if summary.halted else {})
 
 
 def _plain(result: MapResult) -> dict[str, Any]:

@@ -18,7 +18,7 @@ async def test_a_fabric_without_nodes_is_named_once_with_the_command_that_adds_o
     async with running_coordinator(tmp_path) as coordinator:
         with contextlib.closing(App(environment={"CLOUDLESS_CONFIG": str(coordinator.admin_context)})) as app:
             watch = NodeWatch(
-                Mock(nodes=lambda: rpc.ListBatchNodes(app.client, request).nodes), MapSummary("b", 1), notes.append
+                Mock(survey=lambda **_: rpc.ListBatchNodes(app.client, request)), MapSummary("b", 1), notes.append
             )
             for _ in range(2):
                 await asyncio.to_thread(watch.check, has_worked=False)

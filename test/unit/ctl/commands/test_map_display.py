@@ -1,0 +1,41 @@
+"""What `map` shows of slow items, of a failed item's files, and of a halt."""
+
+from pathlib import Path
+from unittest.mock import Mock
+
+from cloudless.batch.model import MapResult, MapSummary, RunningItem
+from cloudless.ctl.commands.map.display import Display, status_line
+
+SLOW = [RunningItem("videos/of/last/summer/a b.mov", "pi", 75.0), RunningItem("b.mov", "laptop", 1.0)]
+
+
+def display_with(notes):
+    app = Mock(note=notes.append, namespace="lab", environment={}, context=Mock(namespace="default"))
+    app.clock.monotonic_ms.return_value, app.settings.flags = 0, {}
+    return Display(app, keeps=False)
+
+
+def test_the_bar_names_slow_items_and_estimates_no_time_for_stragglers():
+    waiting = status_line(MapSummary("b", 10, succeeded=4, slowest=SLOW), 1.0, "")
+    assert waiting.endswith("4/10  1.0/s  6s left  slowest: ...f/last/summer/a b.mov (pi, 1m15s)")
+    ending = status_line(MapSummary("b", 10, succeeded=8, slowest=SLOW), 1.0, "")
+    assert ending.endswith("8/10  2 running  slowest: ...f/last/summer/a b.mov (pi, 1m15s)")
+
+
+def test_the_command_that_follows_an_item_is_told_once_when_one_is_slow():
+    display = display_with(notes := [])
+    for slowest in (SLOW[1:], SLOW, SLOW):
+        display.activity(MapSummary("map-1", 10, slowest=slowest), "")
+    command = "cloudlessctl logs batch/map-1 'videos/of/last/summer/a b.mov' -f -n lab"
+    assert notes == [f"note: `{command}` follows the output of the slowest item"]
+
+
+def test_the_report_of_a_halted_batch_has_the_cause_and_the_files_of_a_failure():
+    failed = [MapResult("a", "pi", directory=Path("out/a"), error="it wrote 9Mi; raise --scratch")]
+    display_with(notes := []).report(MapSummary("b", 5, succeeded=1, failed=failed, halted="1 item failed"))
+    assert notes == [
+        "failed: a: it wrote 9Mi on pi; raise --scratch",
+        "    its files: out/a",
+        "1 of 5 items done in 1s, 1 failed",
+        "1 item failed, so 3 items did not run or finish",
+    ]
