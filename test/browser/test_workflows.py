@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import json
+import os
 import re
+import subprocess
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -305,3 +307,45 @@ def test_the_api_reference_shows_an_operation_by_its_url(visit) -> None:
     page.get_by_text("WorkflowRun", exact=True).click()
     expect(page.get_by_text("Queued, Running, Succeeded, Failed or Cancelled")).to_be_visible()
     accessible(page)
+
+
+def test_a_batch_shows_its_command_and_devices_and_names_failed_and_running_inputs_as_text(visit, fabric, tmp_path):
+    command = "case {} in *bad) exit 3;; *slow) sleep 300;; esac"
+    started = subprocess.run(
+        [
+            fabric.programs / "cloudlessctl",
+            "map",
+            "--detach",
+            "--retries",
+            "0",
+            "-j",
+            "3",
+            "--image",
+            IMAGE,
+            "--",
+            command,
+        ],
+        input=f"good\n{MARKUP}bad\n{MARKUP}slow\n",
+        env=os.environ | {"CLOUDLESS_CONFIG": str(fabric.context_file)},
+        cwd=tmp_path,
+        capture_output=True,
+        text=True,
+        check=True,
+    )
+    name = re.findall(r"map-[0-9a-f]+", started.stderr)[0]
+    try:
+        page = visit("/workflows")
+        page.get_by_role("link", name=name).click()
+        expect(page.get_by_role("figure", name="command")).to_have_text(command)
+        failed = page.get_by_role("table", name="failed inputs")
+        shows_as_text(failed)
+        expect(failed).to_contain_text("it exited with status 3")
+        expect(page.get_by_role("table", name="running items")).to_contain_text(f"{MARKUP}slow")
+        expect(
+            page.get_by_role("table", name="devices").get_by_role("row").nth(1).get_by_role("cell").nth(1)
+        ).to_have_text("1")
+        accessible(page)
+    finally:
+        fabric.ctl("map", "--cancel", name)
+        fabric.ctl("delete", "workflow", name)
+    expect(page.get_by_text("The fabric has no such batch")).to_be_visible()

@@ -13,7 +13,10 @@ export const AREAS = [
     Routes: lazy(() => import("@/areas/workloads/routes")),
   },
   { segments: ["volumes", "snapshots", "buckets", "backups"], Routes: lazy(() => import("@/areas/storage/routes")) },
-  { segments: ["workflows", "runs", "incidents", "lineage"], Routes: lazy(() => import("@/areas/workflows/routes")) },
+  {
+    segments: ["workflows", "batches", "runs", "incidents", "lineage"],
+    Routes: lazy(() => import("@/areas/workflows/routes")),
+  },
   { segments: ["notifications", "silences"], Routes: lazy(() => import("@/areas/notify/routes")) },
   { segments: ["tasks"], Routes: lazy(() => import("@/areas/tasks/routes")) },
   {

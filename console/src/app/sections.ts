@@ -132,7 +132,7 @@ function useKindsInUse(enabled: boolean): Set<KindName> {
 /** The sections with the pages to offer, and the one that the present page belongs to. */
 export function useSections(): { sections: Section[]; current: Section | undefined } {
   const segment = useLocation()[0].split("/")[1] ?? "";
-  const here = ["apps", "deploy"].includes(segment) ? "/" : `/${segment}`;
+  const here = ["apps", "deploy"].includes(segment) ? "/" : `/${segment === "batches" ? "workflows" : segment}`;
   const onlyTasks = useOnlyTasks();
   const allows = useAllows();
   const used = useKindsInUse(!onlyTasks);

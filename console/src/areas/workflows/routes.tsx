@@ -1,5 +1,6 @@
 import { Route, Switch } from "wouter";
 import { NotFound } from "@/ui";
+import { BatchPage } from "./batch";
 import { IncidentsPage } from "./incidents";
 import { LineagePage } from "./lineage";
 import { RunPage } from "./run";
@@ -13,6 +14,7 @@ export default function Routes() {
     <Switch>
       <Route path="/workflows" component={WorkflowsPage} />
       <Route path="/workflows/:namespace/:name">{(params) => <WorkflowPage {...params} />}</Route>
+      <Route path="/batches/:namespace/:name">{(params) => <BatchPage {...params} />}</Route>
       <Route path="/runs" component={RunsPage} />
       <Route path="/runs/:namespace/:id">{(params) => <RunPage {...params} />}</Route>
       <Route path="/incidents" component={IncidentsPage} />

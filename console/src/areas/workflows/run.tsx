@@ -22,6 +22,7 @@ import {
   Time,
   useParam,
 } from "@/ui";
+import { batchPath, inputsOf, isBatch } from "./batch-outcomes";
 import { Diagram, progressOf, useVersion } from "./diagram";
 import { Facts } from "./facts";
 import { useRun } from "./history";
@@ -109,15 +110,33 @@ function Actions({ run }: { run: Run }) {
   );
 }
 
+/** The run's error begins with the position of the first item that has failed. */
+function failedItem(run: Run): { input: string; message: string } | undefined {
+  const [, index, message = ""] = /^item (\d+)(?: \(.*?\))?: (.*)$/s.exec(run.error?.message ?? "") ?? [];
+  const input = inputsOf(run)[Number(index)];
+  return input === undefined ? undefined : { input, message };
+}
+
 /** What the run needs from a user, or why it ended badly. */
 function Notices({ run }: { run: Run }) {
   const { namespace, id, error } = run;
   const named = (stepId: string) => run.steps.find((step) => step.id === stepId)?.name || stepId || "the run";
   const incidents = run.tokens.filter(({ status }) => status === "incident");
   const tasks = run.tokens.filter(({ executor, status }) => executor === "human" && status === "waiting");
+  const ofBatch = isBatch(useApi("GetWorkflow", { namespace, name: run.workflow }, { everyMs: false }).data?.workflow);
+  const item = ofBatch ? failedItem(run) : undefined;
   return (
     <>
-      {error && (
+      {ofBatch && (
+        <Notice tone={item ? "danger" : "info"} title={item && `${item.input} failed`}>
+          {item && <p className="pre-line">{item.message}</p>}
+          <p>
+            This run is part of <Link href={batchPath(namespace, run.workflow)}>batch {run.workflow}</Link>, whose page
+            has the command and the failed inputs.
+          </p>
+        </Notice>
+      )}
+      {error && !item && (
         <Notice
           tone={run.phase === "Failed" ? "danger" : "neutral"}
           title={error.step ? `${error.code} at ${named(error.step)}` : error.code}

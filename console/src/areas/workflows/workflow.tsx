@@ -1,7 +1,22 @@
 import { Play } from "lucide-react";
 import { lazy, Suspense, useId, useState } from "react";
 import { Can, useAction, useApi } from "@/api";
-import { Async, Button, Card, CodeBlock, Dialog, JsonBlock, Loading, navigate, Page, Tabs, Tag, useParam } from "@/ui";
+import {
+  Async,
+  Button,
+  Card,
+  CodeBlock,
+  Dialog,
+  JsonBlock,
+  LinkButton,
+  Loading,
+  navigate,
+  Page,
+  Tabs,
+  Tag,
+  useParam,
+} from "@/ui";
+import { batchPath, isBatch } from "./batch-outcomes";
 import { Definition, withoutDefaults } from "./definition";
 import { Diagram, useVersion } from "./diagram";
 import { Grid } from "./grid";
@@ -78,6 +93,7 @@ export function WorkflowPage({ namespace, name }: { namespace: string; name: str
   const key = { namespace, workflow: name };
   const actions = current.data && (
     <>
+      {isBatch(workflow) && <LinkButton href={batchPath(namespace, name)}>Show batch</LinkButton>}
       <PauseButton {...key} />
       <Can rpc="StartWorkflowRun" namespace={namespace}>
         <Button variant="primary" icon={Play} onClick={() => setStarting(true)}>

@@ -1,9 +1,10 @@
 import { Workflow as WorkflowIcon } from "lucide-react";
 import { type Schema, useApi, useLive, useNamespace } from "@/api";
 import { type Column, Link } from "@/ui";
-import { hrefIn, ListPage, NAME, NAMESPACE } from "@/ui/resource";
+import { ListPage, NAME, NAMESPACE } from "@/ui/resource";
+import { batchPath, isBatch } from "./batch-outcomes";
 import { hasSchedule, NextRun } from "./schedule";
-import { runPath, StateMark, stateOfRun, styleOfState } from "./states";
+import { runPath, StateMark, stateOfRun, styleOfState, workflowPath } from "./states";
 
 type Workflow = Schema<"Workflow">;
 
@@ -49,7 +50,7 @@ export function WorkflowsPage() {
       icon={WorkflowIcon}
       of={workflows}
       columns={COLUMNS}
-      href={hrefIn("workflows")}
+      href={(row) => (isBatch(row) ? batchPath : workflowPath)(keyOf(row).namespace, keyOf(row).workflow)}
     >
       Add one with <code>cloudlessctl apply -f FILE</code>, from a manifest or a BPMN file.
     </ListPage>
