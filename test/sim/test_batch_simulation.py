@@ -6,9 +6,12 @@ from dataclasses import replace
 
 import pytest
 
+from cloudless.api.v1.batch_pb2 import ListBatchNodesRequest
 from cloudless.coordinator.core.commands import UpdateNode
+from cloudless.coordinator.workflows.batches.api import survey
 from cloudless.testing.sim_raft import mutants
-from cloudless.testing.sim_workflow.batches import FLAKY_S, Batch, BatchProfile, draw
+from cloudless.testing.sim_workflow.batches import FLAKY_S, WORKFLOW, Batch, BatchProfile, draw
+from cloudless.testing.sim_workflow.fabric import NAMESPACE
 from cloudless.testing.sim_workflow.profile import FAULTS, Profile
 from cloudless.testing.sim_workflow.scenario import run_seed
 from cloudless.testing.soak import variations
@@ -94,6 +97,18 @@ def test_a_cordoned_node_finishes_its_items_and_gets_no_more():
         await fabric.world.write(UpdateNode("n1", cordoned=True))
         await running
         assert 2 <= batch.done_by["n1"] <= 8
+
+    assert run_seed(0, profile=CALM, script=script).violation == ""
+
+
+def test_a_node_whose_container_is_not_planned_yet_is_starting_beside_one_that_refuses():
+    async def script(fabric):
+        batch = Batch(fabric, STEADY)
+        await batch.submit()
+        await fabric.world.write(UpdateNode("n1", cordoned=True))
+        request = ListBatchNodesRequest(namespace=NAMESPACE, workflow=WORKFLOW)
+        nodes = (await fabric.call(lambda engine: survey(engine, request))).nodes
+        assert {each.node: each.reason for each in nodes} == {"n0": "Starting", "n1": "NotEligible"}
 
     assert run_seed(0, profile=CALM, script=script).violation == ""
 

@@ -122,6 +122,45 @@ class Exchanges:
         return token is not None and token.attempt >= item.attempt and bool(token.holder)
 
 
+async def survey(engine: RunEngine, request: pb.ListBatchNodesRequest) -> pb.ListBatchNodesResponse:
+    """The nodes of a workflow's batches, and their running items."""
+    await engine.index.settle()
+    state, namespace = engine.store.snapshot.state, namespace_or_default(request.namespace)
+    wanted, response = (namespace, required(request.workflow, "workflow")), pb.ListBatchNodesResponse()
+    leased = list(running.leased(engine, *wanted))
+    held = Counter(token.holder for _, token in leased)
+    response.running.extend(running.oldest(engine, leased, request))
+    if not state.nodes:
+        response.nodes.add(reason="NotEligible", message=_NO_NODES)
+    for record in state.workloads.values():
+        worker = record.spec.batch
+        if worker is None or record.deleting or (record.metadata.namespace, worker.workflow) != wanted:
+            continue
+        if (version := find_version(state, namespace, worker.workflow, worker.version)) is None:
+            continue
+        response.workloads.append(record.metadata.name)
+        replicas = state.replicas_of(namespace, record.metadata.name)
+        for replica in replicas:
+            reason, message = standing.idleness(state, version, worker.step, replica)
+            response.nodes.add(
+                node=standing.node_of(replica),
+                replica_id=replica.id,
+                reason=reason,
+                message=message,
+                items=held[replica.id],
+            )
+        placed = set(map(standing.node_of, replicas))
+        refused = refusals(state, record.metadata, record.spec)
+        # Until the scheduler has planned the workload, the nodes that refuse it must not look like all nodes.
+        coming = () if replicas else (each for each in state.nodes if each not in refused)
+        for node_id in itertools.islice(coming, _NODES_MAX):
+            response.nodes.add(node=node_id, reason=standing.STARTING)
+        for node_id, why in refused.items():
+            if node_id not in placed and len(response.nodes) < _NODES_MAX:
+                response.nodes.add(node=node_id, reason="NotEligible", message=why)
+    return response
+
+
 class Batches:
     def __init__(self, backend: Backend) -> None:
         self._engine = engine_of(backend)
@@ -131,41 +170,7 @@ class Batches:
         return await self._exchanges.exchange(current().caller.name, request)
 
     async def ListBatchNodes(self, request: pb.ListBatchNodesRequest, context: Any) -> pb.ListBatchNodesResponse:
-        await self._engine.index.settle()
-        state, namespace = self._engine.store.snapshot.state, namespace_or_default(request.namespace)
-        wanted, response = (namespace, required(request.workflow, "workflow")), pb.ListBatchNodesResponse()
-        leased = list(running.leased(self._engine, *wanted))
-        held = Counter(token.holder for _, token in leased)
-        response.running.extend(running.oldest(self._engine, leased, request))
-        if not state.nodes:
-            response.nodes.add(reason="NotEligible", message=_NO_NODES)
-        for record in state.workloads.values():
-            worker = record.spec.batch
-            if worker is None or record.deleting or (record.metadata.namespace, worker.workflow) != wanted:
-                continue
-            if (version := find_version(state, namespace, worker.workflow, worker.version)) is None:
-                continue
-            response.workloads.append(record.metadata.name)
-            replicas = state.replicas_of(namespace, record.metadata.name)
-            for replica in replicas:
-                reason, message = standing.idleness(state, version, worker.step, replica)
-                response.nodes.add(
-                    node=standing.node_of(replica),
-                    replica_id=replica.id,
-                    reason=reason,
-                    message=message,
-                    items=held[replica.id],
-                )
-            placed = set(map(standing.node_of, replicas))
-            refused = refusals(state, record.metadata, record.spec)
-            # Until the scheduler has planned the workload, the nodes that refuse it must not look like all nodes.
-            coming = () if replicas else (each for each in state.nodes if each not in refused)
-            for node_id in itertools.islice(coming, _NODES_MAX):
-                response.nodes.add(node=node_id, reason=standing.STARTING)
-            for node_id, why in refused.items():
-                if node_id not in placed and len(response.nodes) < _NODES_MAX:
-                    response.nodes.add(node=node_id, reason="NotEligible", message=why)
-        return response
+        return await survey(self._engine, request)
 
     async def ListBatchObjects(self, request: pb.ListBatchObjectsRequest, context: Any) -> pb.ListBatchObjectsResponse:
         store, key = self._engine.store, (namespace_or_default(request.namespace), required(request.bucket, "bucket"))

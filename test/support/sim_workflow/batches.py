@@ -26,6 +26,7 @@ from cloudless.coordinator.workflows.runs.engine import RunEngine
 from cloudless.coordinator.workflows.runs.starts import StartRequest
 from cloudless.core import model as m
 from cloudless.core.spec import BatchCommand, ResourceAmounts
+from cloudless.core.spec_schema import SPEC_SCHEMA
 from cloudless.errors import Unavailable
 from cloudless.resources.workflow.model import WorkflowSpec
 from cloudless.testing.sim_storage.world import Host
@@ -209,7 +210,8 @@ class Batch:
 
     async def run(self) -> None:
         fabric, world, faults = self.fabric, self.fabric.world, Faults(self.fabric)
-        await self._set_up()
+        await self.submit()
+        await self._place()
         started_s = world.loop.time()
         async with asyncio.TaskGroup() as group:
             computing = group.create_task(self._compute())
@@ -229,7 +231,8 @@ class Batch:
             await asyncio.sleep(1)
         raise AssertionError("the warm containers stay after the batch")
 
-    async def _set_up(self) -> None:
+    async def submit(self) -> None:
+        """Returns once the workload of the warm containers exists, which has no replicas yet."""
         fabric, write = self.fabric, self.fabric.world.write
         options = MapOptions(at_most_once=self.profile.at_most_once)
         request = definition.request_of(NAMESPACE, WORKFLOW, definition.command_of(["work"], options), options)
@@ -237,14 +240,18 @@ class Batch:
         await write(c.CreateToken(m.JoinToken("join", "*", max_uses=len(self.devices), expires_at_ms=2**60)))
         for device in self.devices:
             await write(c.EnrollNode("join", device.name, device.name))
-            info = m.DeviceInfo(capacity=ResourceAmounts(2000, 2**30), spec_schema=18)
+            runtimes = (m.RuntimeInfo("process", "1", True),)
+            info = m.DeviceInfo(capacity=ResourceAmounts(2000, 2**30), runtimes=runtimes, spec_schema=SPEC_SCHEMA)
             await write(c.ReportNode(device.name, m.NodeState.READY, "connected", info))
         for first in range(0, self.profile.items, _PAGE):
             texts = [str(each) for each in range(first, min(first + _PAGE, self.profile.items))]
             start = StartRequest(NAMESPACE, WORKFLOW, json.dumps({"items": texts}, separators=(",", ":")), key=texts[0])
             self._pages[(await fabric.call(lambda engine: engine.start(start)))[0]] = texts  # noqa: B023
-        while not (workloads := list(fabric.ledger.state.workloads.values())):  # noqa: ASYNC110
+        while not fabric.ledger.state.workloads:  # noqa: ASYNC110
             await asyncio.sleep(0.1)
+
+    async def _place(self) -> None:
+        workloads, write = list(self.fabric.ledger.state.workloads.values()), self.fabric.world.write
         name, worker = workloads[0].metadata.name, workloads[0].spec.batch
         assert worker is not None
         planned = tuple(
