@@ -41,8 +41,8 @@ class Environments:
             self._note(note)
         try:
             self._build(wanted, platforms)
-        except FailedPrecondition as error:
-            if not wanted.is_optional or error.reason not in ("BuildFailed", "ToolMissing"):
+        except (FailedPrecondition, InvalidArgument) as error:
+            if not wanted.is_optional or error.reason not in ("BuildFailed", "ToolMissing", "BadInput"):
                 raise
             self._note(f"warning: items run without the packages of {wanted.origin}: {error.message}")
             if asked := tuple(self._options.programs):

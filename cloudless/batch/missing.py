@@ -12,7 +12,7 @@ from cloudless.workflow import batches
 _RESULTS_MAX: Final = 100
 _NAME: Final = r"([A-Za-z0-9][\w.+-]*)"
 _NOT_FOUND: Final = re.compile(
-    rf": {_NAME}: (?:command )?not found$"  # a shell
+    rf"(?: \d+|exec|sh): {_NAME}: (?:command )?not found$"  # a shell
     rf"|env: \W?{_NAME}\W?: No such file"  # the first line of a script
     rf"|raise child_exception_type.*\n\s*FileNotFoundError: .*: '{_NAME}'$",  # Python's subprocess
     re.MULTILINE,
@@ -56,6 +56,8 @@ def hint(failed: Sequence[MapResult], options: MapOptions) -> str:
     if found := _NOT_FOUND.search(output):
         program = "".join(filter(None, found.groups()))
         package = next((name for name, programs in _PROGRAMS.items() if program in programs.split()), program)
+        if package in options.programs and options.image:
+            return f"{program} does not start in {options.image}; programs of --with need an image with glibc"
         if package in options.programs:
             return f"the package {package} has no program {program}; name the one that has it with --with"
         return f"items lack the program {program}; --with {package} sends it along, or name an image that has it"

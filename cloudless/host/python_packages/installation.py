@@ -18,7 +18,7 @@ from cloudless.host.python_packages.interpreter import Interpreter
 from cloudless.host.python_packages.pip_settings import PipSettings
 
 _ATTEMPTS_MAX: Final = 20
-_MESSAGE_LINES_MAX: Final = 15
+_MESSAGE_LINES_MAX: Final = 10
 _LACKS_WHEEL: Final = re.compile(r"Wheels are required for `([\w.-]+)`|`([\w.-]+)==[^`]*` can't be installed.*--no-b")
 _HAS_SOURCE: Final = "Building source distributions is disabled"  # the requirement is a directory or a repository
 _CREDENTIALS: Final = re.compile(r"(?<=://)[^/\s]*@")
@@ -60,7 +60,11 @@ def install(
             else:
                 break
     if message := message or _compiled_here(target):
-        lines = _CREDENTIALS.sub("", message).strip().splitlines()[-_MESSAGE_LINES_MAX:]
+        lines = _CREDENTIALS.sub("", message).strip().splitlines()
+        if len(lines) > _MESSAGE_LINES_MAX:  # the output of a build has its cause at the end
+            lines[3 : 4 - _MESSAGE_LINES_MAX] = ["..."]
+        if uv.built:
+            lines.insert(0, f"there is no wheel of {', '.join(sorted(uv.built))}, and only pure Python is built here")
         raise FailedPrecondition(
             "\n  ".join([f"cannot install the packages for {python}:", *filter(None, lines)]),
             reason="BuildFailed",

@@ -1,0 +1,379 @@
+"""A batch's packages and programs, from the user's files to an item's shell. They come from local directories."""
+
+import asyncio
+import base64
+import hashlib
+import http.server
+import json
+import os
+import stat
+import subprocess
+import sys
+import threading
+from pathlib import Path
+
+import pytest
+
+from cloudless.agent.runtime import batch_shell
+from cloudless.agent.steps.artifacts import Artifacts
+from cloudless.agent.steps.batches.environment import Environment
+from cloudless.api.v1 import artifact_pb2
+from cloudless.batch import definition, packages, targets
+from cloudless.batch.environments import Environments
+from cloudless.batch.model import MapOptions, MapResult
+from cloudless.core.spec import BatchCommand
+from cloudless.errors import FailedPrecondition, InvalidArgument
+from cloudless.host import package_tools
+from cloudless.host.python_packages import installation
+from cloudless.release import checkout
+from cloudless.testing.package_files import PLACEHOLDER, conda_package, source_distribution, wheel
+from cloudless.workflow import relocation
+from cloudless.workflow.artifacts import Packer
+
+OLD, NEW, TERMUX, PI = "3.11-x86_64-gnu", "3.13-aarch64-gnu", "3.12-aarch64-android", "3.11-armv7l-gnu"
+WHEELS, CHANNEL = Path("wheels"), Path("channel")
+
+
+@pytest.fixture(autouse=True)
+def _project(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path / "cache"))
+    monkeypatch.delenv("UV_CACHE_DIR", raising=False)
+    monkeypatch.setenv("PIP_NO_INDEX", "1")
+    monkeypatch.setenv("PIP_FIND_LINKS", f"{tmp_path}/wheels {tmp_path}/absent")
+    Path("work.py").write_text("import tool\n")
+    WHEELS.mkdir()
+
+
+class Batch:
+    """Builds the environment as the client does, and installs it as a node does."""
+
+    def __init__(self, *platforms, versions="", **options):
+        self.notes, self._parts, options = [], {}, MapOptions(**options)
+        wanted = packages.requirements_of(Path("work.py"), options)
+        built = Environments(options, store=self._store, note=self.notes.append)
+        nodes = [{"batch.python": each, "batch.versions": versions} for each in platforms]
+        built.build(wanted, targets.targets_of(nodes, options))
+        env = {**wanted.variables, **options.env}
+        self.each = BatchCommand(packages=built.packages, programs=built.programs, env=env)
+
+    def _store(self, pieces, _):
+        packer = Packer(f"shared/{len(self._parts)}")
+        self._parts |= {(packer.name, at): data for at, data in [*packer.add(b"".join(pieces)), *packer.rest()]}
+        return str(packer.end_content())
+
+    async def _use(self, request):
+        data = self._parts[request.get.name, request.get.part][request.get.offset :][: request.get.length]
+        return artifact_pb2.UseReplicaArtifactResponse(data=data)
+
+    def run(self, platform, script):
+        (root := Path("nodes", platform).absolute()).mkdir(parents=True, exist_ok=True)
+        environment = Environment(self.each, platform=platform, own_python=True, seen_at=str(root))
+        descriptor = os.open(root, os.O_RDONLY)
+        try:
+            asyncio.run(environment.install(descriptor, Artifacts("r", self._use)))
+        finally:
+            os.close(descriptor)
+        variables = {"PATH": "/usr/bin:/bin", batch_shell.DIRECTORY_VARIABLE: str(root), **self.each.env}
+        command = ["sh", "-c", "\n".join([*environment.shell_lines(), script])]
+        return subprocess.run(command, env=variables, check=True, stdout=subprocess.PIPE, text=True).stdout.strip()
+
+    def modules(self, platform):
+        return self.run(platform, 'cd "$CLOUDLESS_BATCH/packages"; echo *.py').replace(".py", "").split()
+
+
+def inline(*, python="", dependencies=()):
+    fields = f"# requires-python = '{python}'\n# dependencies = {json.dumps(dependencies)}\n"
+    Path("work.py").write_text(f"# /// script\n{fields}# ///\n")
+
+
+def conda_file(*dependencies, **more):
+    channels = [CHANNEL.absolute().as_uri(), "nodefaults"]
+    Path("environment.yml").write_text(json.dumps({"channels": channels, "dependencies": dependencies, **more}))
+
+
+def test_markers_are_those_of_the_node_and_not_of_the_client():
+    needs = [
+        "cgi313; python_version >= '3.13'",
+        "arm; platform_machine == 'aarch64'",
+        "pi; 'armv7' in platform_machine",
+    ]
+    wheel(WHEELS, "tool", requires=[*needs, "linux; sys_platform == 'linux'", "mac; sys_platform == 'darwin'"])
+    for name in ("cgi313", "arm", "pi", "linux", "mac"):
+        wheel(WHEELS, name)
+    Path("requirements.txt").write_text("tool\r\n", encoding="utf-16")
+    batch = Batch(OLD, NEW, PI)
+    assert batch.modules(OLD) == ["linux", "tool"]
+    assert batch.modules(NEW) == ["arm", "cgi313", "linux", "tool"]
+    assert batch.modules(PI) == ["linux", "pi", "tool"]
+
+
+def test_a_mac_installs_the_dependencies_of_linux(tmp_path, monkeypatch):
+    """uv learns about its machine by running a script in the interpreter."""
+    Path("mac").mkdir()
+    Path("mac/python").write_text(
+        f'#!/bin/sh\n{sys.executable} "$@" | sed \'s/"sys_platform": "linux"/"sys_platform": "darwin"/\'\n'
+    )
+    Path("mac/python").chmod(0o755)
+    monkeypatch.setattr(sys, "executable", str(tmp_path / "mac/python"))
+    wheel(WHEELS, "tool", requires=["linux; sys_platform == 'linux'", "mac; sys_platform == 'darwin'"])
+    wheel(WHEELS, "linux"), wheel(WHEELS, "mac")
+    Path("requirements.txt").write_text("tool\n")
+    own = [package_tools.uv(), "pip", "install", "-p", sys.executable, "--no-index", "-f", WHEELS, "-t", "own", "tool"]
+    subprocess.run(own, check=True)
+    assert Path("own/mac.py").exists()
+    batch = Batch(OLD, TERMUX)
+    monkeypatch.setattr(batch_shell, "interpreter", lambda: "/bin/false")
+    assert batch.modules(OLD) == batch.modules(TERMUX) == ["linux", "tool"]
+
+
+def test_each_platform_gets_its_own_wheel_with_its_program_and_termux_only_pure_python():
+    tags = {
+        OLD: "cp311-cp311-manylinux_2_34_x86_64",
+        PI: "cp311-cp311-manylinux2014_armv7l",
+        "3.12-x86_64-musl": "cp312-cp312-musllinux_1_2_x86_64",
+        TERMUX: "py3-none-any",
+    }
+    for tag in (*tags.values(), "cp312-cp312-manylinux2014_aarch64", "cp312-cp312-android_24_arm64_v8a"):
+        wheel(WHEELS, "tool", tag=tag)
+    inline(dependencies=["tool"])
+    batch = Batch(*tags, versions="Python 3.11.2, glibc 2.36")
+    assert {platform: batch.run(platform, "tool") for platform in tags} == {k: f"1 {v}" for k, v in tags.items()}
+
+
+def test_a_launcher_of_windows_becomes_a_script(tmp_path):
+    Path("target/tool-1.dist-info").mkdir(parents=True), Path("target/bin").mkdir()
+    Path("target/tool-1.dist-info/entry_points.txt").write_text("[console_scripts]\ntool = platform:system\n")
+    Path("target/tool-1.dist-info/RECORD").touch(), Path("target/bin/tool.exe").touch()
+    installation._make_portable(tmp_path / "target")
+    assert os.listdir("target/bin") == ["tool"]
+    assert subprocess.run([sys.executable, "target/bin/tool"], capture_output=True).stderr == b"Linux\n"
+
+
+def test_a_node_whose_python_does_not_fit_gets_no_items_and_the_user_is_told():
+    inline(python=">=3.12")
+    batch = Batch(OLD, NEW)
+    assert "requires Python >=3.12, not Python 3.11 on x86_64" in batch.notes[-1]
+    assert batch.run(NEW, "echo runs") == "runs"
+    with pytest.raises(InvalidArgument, match="no Python packages for 3.11"):
+        batch.run(OLD, "true")
+    assert Batch(NEW).each == BatchCommand()
+
+
+def test_an_error_names_the_flag_if_no_python_fits_and_none_can_go_along():
+    inline(python="==3.10.*")
+    with pytest.raises(FailedPrecondition, match="need a 64-bit Linux with glibc"):
+        Batch(TERMUX)
+    inline(python=">=3.90")
+    with pytest.raises(FailedPrecondition) as caught:
+        Batch(OLD)
+    assert "--with python=3.X" in caught.value.remedy
+
+
+@pytest.mark.parametrize("lock", ["uv.lock", "pylock.toml"])
+def test_a_lock_decides_the_versions_also_for_a_later_python_than_the_clients(lock):
+    wheel(WHEELS, "tool", "1")
+    Path("pyproject.toml").write_text(
+        "[project]\nname='p'\nversion='1'\nrequires-python='>=3.9'\ndependencies=['tool']"
+    )
+    verb = ["lock"] if lock == "uv.lock" else ["pip", "compile", "pyproject.toml", "-o", lock]
+    subprocess.run([package_tools.uv(), *verb, "-p", sys.executable, "--no-index", "-f", WHEELS], check=True)
+    Path(lock).write_text(Path(lock).read_text().replace(">=3.9", ">=3.40"))
+    wheel(WHEELS, "tool", "2")
+    before = sorted(os.listdir()), Path(lock).read_text()
+    batch = Batch("3.40-x86_64-gnu")
+    assert (sorted(os.listdir()), Path(lock).read_text()) == before
+    assert batch.run("3.40-x86_64-gnu", "tool") == "1 py3-none-any"
+    Path("pyproject.toml").write_text("[project]\ndependencies=['tool', 'Added_Later>1']")
+    with pytest.raises(InvalidArgument, match="lacks added-later"):
+        Batch(OLD, requirements=Path("pyproject.toml"))
+
+
+def test_a_project_that_the_user_has_not_named_fails_no_command():
+    Path("pyproject.toml").write_text("[project]\nname='p'\nversion='1'\ndependencies=['absent']")
+    Path("poetry.lock").touch()
+    notes = "\n".join(Batch(OLD).notes)
+    assert "poetry.lock is ignored" in notes
+    assert "items run without the packages of pyproject.toml" in notes
+    with pytest.raises(FailedPrecondition, match="absent"):
+        Batch(OLD, requirements=Path("pyproject.toml"))
+    Path("tool.py").write_text("import json\n")
+    assert packages.requirements_of(Path("work.py"), MapOptions()) is None
+
+
+def test_a_package_without_a_wheel_is_built_only_if_it_is_pure_python():
+    source_distribution(WHEELS, wheel(Path("built"), "tool"))
+    source_distribution(WHEELS, wheel(Path("built"), "compiled", tag="py3-none-linux_x86_64"))
+    inline(dependencies=["tool"])
+    batch = Batch(NEW, TERMUX)
+    assert batch.modules(NEW) == batch.modules(TERMUX) == ["tool"]
+    assert "building tool from source, for lack of a wheel" in batch.notes
+    Path("pyproject.toml").write_text("[project]\nname='p'\nversion='1'\ndependencies=['tool']")
+    subprocess.run([package_tools.uv(), "lock", "-p", sys.executable, "--no-index", "-f", WHEELS], check=True)
+    assert Batch(PI, requirements=Path("pyproject.toml")).modules(PI) == ["tool"]
+    inline(dependencies=["compiled"])
+    with pytest.raises(FailedPrecondition, match="not pure Python"):
+        Batch(OLD)
+
+
+@pytest.mark.parametrize("line", ["./own", "-e ./own"])
+def test_a_local_project_is_built_without_a_write_into_it(line, monkeypatch):
+    Path("own").mkdir(), Path("own/own.py").touch()
+    Path("own/setup.py").write_text("import setuptools; setuptools.setup(name='own', py_modules=['own'])")
+    Path("requirements.txt").write_text(line)
+    monkeypatch.setenv("UV_NO_BUILD_ISOLATION", "1")  # it takes this installation's setuptools
+    assert Batch(OLD).modules(OLD) == ["own"]
+    assert sorted(os.listdir("own")) == ["own.py", "setup.py"]
+
+
+def test_the_index_of_pip_conf_is_used_and_its_password_is_not_shown(monkeypatch):
+    content = (path := wheel(Path("built"), "tool")).read_bytes()
+
+    class Index(http.server.BaseHTTPRequestHandler):
+        def do_GET(self):
+            body = {"/tool/": f"<a href='/{path.name}'>x</a>".encode(), f"/{path.name}": content}.get(self.path)
+            is_known = self.headers["Authorization"] == "Basic " + base64.b64encode(b"me:hunter2").decode()
+            self.send_response(401 if not is_known else 200 if body else 404)
+            self.send_header("Content-Type", "text/html")
+            self.end_headers()
+            self.wfile.write(body if body and self.command == "GET" else b"")
+
+        do_HEAD = do_GET
+
+    with http.server.ThreadingHTTPServer(("127.0.0.1", 0), Index) as server:
+        threading.Thread(target=server.serve_forever, args=(0.01,), daemon=True).start()
+        Path("pip.conf").write_text(f"[global]\nindex-url = http://me:hunter2@127.0.0.1:{server.server_port}/\n")
+        monkeypatch.setenv("PIP_CONFIG_FILE", "pip.conf")
+        for name in ("PIP_NO_INDEX", "PIP_INDEX_URL"):
+            monkeypatch.delenv(name, raising=False)
+        inline(dependencies=["tool"])
+        batch = Batch(OLD, TERMUX)
+        inline(dependencies=["absent"])
+        with pytest.raises(FailedPrecondition) as caught:
+            Batch(OLD)
+        server.shutdown()
+    assert batch.modules(OLD) == batch.modules(TERMUX) == ["tool"]
+    assert "hunter2" not in caught.value.message
+
+
+def test_programs_are_relocated_activated_and_read_only():
+    files = {
+        "bin/show": f"#!{PLACEHOLDER}/bin/interpret\n",
+        "bin/interpret": "->../libexec/interpret",
+        "libexec/interpret": f'#!/bin/sh\necho "$FROM_BASH $FROM_JSON $OWN $STATED"; head -c 1 {PLACEHOLDER}/lib/a.so',
+        "lib/a.so": f"x\0{PLACEHOLDER}/share\0end",
+        "lib/outside": "->/etc/passwd",
+        "include/a.h": "",
+        "etc/conda/activate.d/a.sh": "echo noise; if [[ -d $CONDA_PREFIX ]]; then export FROM_BASH='a b' OWN=lost; fi",
+        "etc/conda/env_vars.d/a.json": '{"FROM_JSON": "it\'s"}',
+    }
+    conda_package(CHANNEL, "show", files, depends=["__glibc >=2.34", "other"])
+    conda_package(CHANNEL, "other", {"lib/a.so": "replaced"})
+    conda_file("show", variables={"STATED": 1})
+    batch = Batch(OLD, TERMUX, versions="Python 3.11.2, glibc 2.36", env={"OWN": "new\nline"})
+    assert batch.run(OLD, "show") == "a b it's new\nline 1\nx"
+    prefix = Path("nodes", OLD, "programs").absolute()
+    assert (prefix / "lib/a.so").read_text() == "x\0" + f"{prefix}/share".ljust(len(PLACEHOLDER) + 6, "\0") + "\0end"
+    assert sorted(each.name for each in prefix.glob("[!.]*")) == ["bin", "etc", "lib", "libexec"]
+    assert not any(each.stat().st_mode & (stat.S_IWUSR | stat.S_IWOTH) for each in prefix.rglob("*"))
+    assert "not aarch64 with android" in batch.notes[-1]
+    with pytest.raises(InvalidArgument, match="no programs for"):
+        batch.run(TERMUX, "true")
+    with pytest.raises(FailedPrecondition, match="__glibc"):
+        Batch(OLD, requirements=Path("environment.yml"))
+
+
+def test_the_pip_part_is_for_the_python_of_conda_and_leaves_out_what_conda_brings():
+    conda_package(CHANNEL, "python", {"bin/python": "#!/bin/sh\necho conda"}, version="3.12.1")
+    entry_points = json.dumps({"noarch": {"type": "python", "entry_points": ["base = base:main"]}})
+    files = {"site-packages/base.py": "", "site-packages/base-1.dist-info/METADATA": "", "info/link.json": entry_points}
+    conda_package(CHANNEL, "base", files, depends=["python"], noarch="python")
+    wheel(WHEELS, "tool", tag="cp312-none-any", requires=["base"])
+    Path("more.txt").write_text("tool\n")
+    conda_file("base", {"pip": ["-r more.txt"]})
+    batch = Batch(OLD)
+    assert batch.modules(OLD) == ["tool"]
+    assert batch.run(OLD, 'python; cd "$CONDA_PREFIX"; ls bin/base lib/python3.12/site-packages/base.py')[:5] == "conda"
+
+
+def test_a_program_that_is_missing_or_damaged_is_refused():
+    conda_package(CHANNEL, "show", {})
+    for name, message in (("absent", "has no package absent for x86_64"), ("show", "digest that its channel lists")):
+        Path("channel/noarch/show-1-0.tar.bz2").write_bytes(b"other")
+        conda_file(name)
+        with pytest.raises(FailedPrecondition, match=message):
+            Batch(OLD, requirements=Path("environment.yml"))
+
+
+def test_a_prefix_that_is_longer_than_a_binary_takes_is_refused():
+    with pytest.raises(ValueError, match="at most 4 bytes"):
+        relocation.relocated(b"/old\0", relocation.Placeholder("a", "/old", True), b"/longer")
+
+
+def test_programs_enter_the_digest_and_nothing_else_has_changed_it():
+    def text(script=Path("work.py"), **options):
+        found = packages.requirements_of(script, MapOptions(**options))
+        return found and found.text
+
+    inline(python=">=3.9")
+    assert text() is text(None) is None
+    inline(python=">=3.9", dependencies=["a", "b"])
+    assert text() == b"a\nb"
+    assert len({text(), text(programs=["sox"]), text(programs=["sox=14"]), text(None, programs=["sox"])}) == 4
+
+
+def test_the_oldest_of_the_nodes_counts_and_an_image_has_its_own_python():
+    reported = [(OLD, "Python 3.11.9, glibc 2.31"), (OLD, "Python 3.11.2, glibc 2.36"), ("3.11-x --target=/-gnu", "")]
+    nodes = [{"batch.python": platform, "batch.versions": versions} for platform, versions in reported]
+    assert targets.targets_of(nodes, MapOptions()) == [(OLD, ("3.11.2", "x86_64", "gnu", 31))]
+    assert targets.targets_of(nodes, MapOptions(image="python:3.13-alpine")) == [
+        ("image-x86_64", ("3.13", "x86_64", "musl", 28))
+    ]
+    Path("requirements.txt").write_text("tool\n")
+    with pytest.raises(InvalidArgument, match="depend on the version of its Python"):
+        Batch(OLD, image="mine:1", requirements=Path("requirements.txt"))
+
+
+SUBPROCESS = "    raise child_exception_type(errno_num, err_msg, err_filename)\n"
+NO_FILE = "FileNotFoundError: [Errno 2] No such file or directory: 'pdftotext'"
+
+
+@pytest.mark.parametrize(
+    ("output", "expected"),
+    [
+        ("cloudless-batch: 4: exec: ffmpeg: not found", "--with ffmpeg "),
+        ("job.sh: line 2: convert: command not found", "--with imagemagick "),
+        ("/usr/bin/env: 'Rscript': No such file or directory", "--with r-base "),
+        (SUBPROCESS + NO_FILE, "--with poppler "),
+        ("ModuleNotFoundError: No module named 'PIL'", "list pillow in a requirements.txt"),
+        (NO_FILE, ""),
+        ("lookup: error: not found", ""),
+    ],
+)
+def test_the_hint_names_what_is_missing(output, expected):
+    hint = packages.hint([MapResult("a", code="ExitStatus", last_lines=tuple(output.split("\n")))], MapOptions())
+    assert expected in hint if expected else hint == ""
+
+
+def test_gpus_and_shared_memory_need_a_container_and_keep_the_label_of_released_options():
+    def job(**options):
+        return definition.request_of("n", "w", BatchCommand(), MapOptions(**options)).spec.steps[0].job
+
+    (device,) = job(gpus=2).containers[0].devices
+    assert (device.cdi, device.count, job(shm_size_bytes=2**30).shm_size_bytes) == ("nvidia.com/gpu", 2, 2**30)
+    assert [bool(each.containers[0].process) for each in (job(), job(gpus=1), job(shm_size_bytes=1))] == [1, 0, 0]
+    released = hashlib.sha256(repr(([], [], False, (0, 0, 0, None, 0))).encode()).hexdigest()[:12]
+    labels = [definition.settings_of(MapOptions(**each)) for each in ({}, {"gpus": 1}, {"shm_size_bytes": 1})]
+    assert (labels[0], len(set(labels))) == (released, 3)
+
+
+def test_a_tool_is_fetched_on_first_use_in_the_tested_version_or_the_error_names_the_extra(monkeypatch):
+    assert set(package_tools.PINS.values()) <= set(checkout.beside("constraints/constraints.txt").read_text().split())
+    monkeypatch.setattr(sys, "path", sys.path.copy())
+    monkeypatch.setitem(package_tools.PINS, "fetched", "fetched==1")
+    with pytest.raises(FailedPrecondition) as caught:
+        package_tools.load("fetched")
+    assert "[packages]" in caught.value.remedy
+    wheel(WHEELS, "fetched")
+    assert package_tools.load("fetched").BUILD == "1 py3-none-any"
+    del sys.modules["fetched"]
