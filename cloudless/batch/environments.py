@@ -14,7 +14,7 @@ from cloudless.archive import tarstream
 from cloudless.batch import programs, targets
 from cloudless.batch.model import MapOptions
 from cloudless.batch.packages import Requirements
-from cloudless.errors import FailedPrecondition
+from cloudless.errors import FailedPrecondition, InvalidArgument
 from cloudless.host.python_packages import installation
 from cloudless.host.python_packages.interpreter import Interpreter
 from cloudless.workflow import artifacts

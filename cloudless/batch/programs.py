@@ -103,8 +103,8 @@ async def _solve(
     if node.version and not any(each.name.normalized == "python" for each in wanted):
         with contextlib.suppress(exceptions.SolverError):
             records = await solve(constraints=[f"python {node.series}.*"])
-    # Where two packages have the same file, the later one counts, so the order must not vary.
-    return sorted(records or await solve(), key=lambda record: record.file_name)
+    # Where two packages have the same file, that of the newer build counts: an old sqlite has libsqlite's library.
+    return sorted(records or await solve(), key=lambda each: (str(each.timestamp or ""), each.file_name))
 
 
 def _site_packages(python: Any) -> str:

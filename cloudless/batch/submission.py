@@ -74,6 +74,8 @@ class Submitter:
             if error.reason == "PolicyDenied":  # its remedy is for a manifest
                 image = self._options.image or batch_names.IMAGE
                 error.remedy = f"the batch runs the image {image}; change its flags, or have an admin change the policy"
+                if self._options.gpus:  # a grant is for a workload's name, and a batch's changes
+                    error.remedy = "--gpus needs a policy that allows the devices nvidia.com/gpu=*; see docs/policy.md"
             raise
 
     def _selected_nodes(self) -> list[dict[str, str]]:

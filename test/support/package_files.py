@@ -9,6 +9,7 @@ import tarfile
 import zipfile
 from collections.abc import Mapping, Sequence
 from pathlib import Path
+from typing import Any
 
 PLACEHOLDER = "/built/" + "placehold_" * 24
 
@@ -42,7 +43,7 @@ def source_distribution(directory: Path, built: Path) -> None:
 
 
 def conda_package(
-    channel: Path, name: str, files: Mapping[str, str], *, version: str = "1", depends: Sequence[str] = (), **more: str
+    channel: Path, name: str, files: Mapping[str, str], *, version: str = "1", depends: Sequence[str] = (), **more: Any
 ) -> None:
     """Adds a package for every platform. A content that starts with `->` is a link, and one with NUL is binary."""
     index = {"name": name, "version": version, "build": "0", "build_number": 0, "depends": list(depends), **more}

@@ -19,7 +19,7 @@ from cloudless.host.python_packages.pip_settings import PipSettings
 
 _ATTEMPTS_MAX: Final = 20
 _MESSAGE_LINES_MAX: Final = 10
-_LACKS_WHEEL: Final = re.compile(r"Wheels are required for `([\w.-]+)`|`([\w.-]+)==[^`]*` can't be installed.*--no-b")
+_LACKS_WHEEL: Final = re.compile(r"Wheels are required for `([\w.-]+)`|`([\w.-]+)[^`]*` can't be installed.*--no-b")
 _HAS_SOURCE: Final = "Building source distributions is disabled"  # the requirement is a directory or a repository
 _CREDENTIALS: Final = re.compile(r"(?<=://)[^/\s]*@")
 _SCRIPT: Final = """#!/usr/bin/env python3

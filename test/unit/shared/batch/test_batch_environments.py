@@ -155,7 +155,7 @@ def test_a_node_whose_python_does_not_fit_gets_no_items_and_the_user_is_told():
     batch = Batch(OLD, NEW)
     assert "requires Python >=3.12, not Python 3.11 on x86_64" in batch.notes[-1]
     assert batch.run(NEW, "echo runs") == "runs"
-    with pytest.raises(InvalidArgument, match="no Python packages for 3.11"):
+    with pytest.raises(InvalidArgument, match=f"no Python packages for {OLD}"):
         batch.run(OLD, "true")
     assert Batch(NEW).each == BatchCommand()
 
@@ -267,8 +267,8 @@ def test_programs_are_relocated_activated_and_read_only():
         "etc/conda/activate.d/a.sh": "echo noise; if [[ -d $CONDA_PREFIX ]]; then export FROM_BASH='a b' OWN=lost; fi",
         "etc/conda/env_vars.d/a.json": '{"FROM_JSON": "it\'s"}',
     }
-    conda_package(CHANNEL, "show", files, depends=["__glibc >=2.34", "other"])
-    conda_package(CHANNEL, "other", {"lib/a.so": "replaced"})
+    conda_package(CHANNEL, "show", files, depends=["__glibc >=2.34", "very-old"], timestamp=1_700_000_000_000)
+    conda_package(CHANNEL, "very-old", {"lib/a.so": "replaced"}, timestamp=1_600_000_000_000)
     conda_file("show", variables={"STATED": 1})
     batch = Batch(OLD, TERMUX, versions="Python 3.11.2, glibc 2.36", env={"OWN": "new\nline"})
     assert batch.run(OLD, "show") == "a b it's new\nline 1\nx"
