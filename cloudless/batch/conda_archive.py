@@ -20,7 +20,7 @@ import tarfile
 import zipfile
 from collections.abc import Iterator, Sequence
 from pathlib import Path
-from typing import IO, Final, NamedTuple
+from typing import IO, Any, Final, NamedTuple
 
 import msgspec
 
@@ -111,7 +111,8 @@ def _frame_bytes(file: IO[bytes]) -> int:
 
 def _entries(package: Path) -> Iterator[tuple[tarfile.TarInfo, IO[bytes] | None]]:
     with contextlib.ExitStack() as stack:
-        streams = [file := stack.enter_context(package.open("rb"))]
+        file = stack.enter_context(package.open("rb"))
+        streams: list[Any] = [file]
         if file.peek(2)[:2] == b"PK":
             outer = stack.enter_context(zipfile.ZipFile(file))
             streams = [zstd.open(outer.open(name)) for name in outer.namelist() if name.endswith(".tar.zst")]
