@@ -170,6 +170,9 @@ def _command_of(sent: payload.Payload, options: MapOptions) -> BatchCommand:
 def _archive(sent: payload.Payload, digests: dict[str, str], observer: Observer) -> Iterable[bytes]:
     if digests:
         observer.note(f"sending along {listed(sorted(map(paths.shown, digests)))}")
+    if sent.unlisted:
+        what = f"items do not see all that is here, such as all of {sent.unlisted}/, because it is too much to list"
+        observer.note(f"note: {what}; --include sends what they need")
     if any(VIEW_ROOT in each for each in (*sent.command, *sent.env.values())):
         observer.note("note: absolute paths mean this machine's files; write //PATH for a path on the nodes")
     return trees.compressed(sent.tree.archive(digests))

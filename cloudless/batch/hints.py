@@ -10,7 +10,7 @@ from typing import Final
 from cloudless.batch import merge, packages
 from cloudless.batch.collection import NOT_COLLECTED
 from cloudless.batch.model import MapOptions, MapResult
-from cloudless.batch.payload import LISTED_MAX, Payload
+from cloudless.batch.payload import Payload
 from cloudless.workflow import batch_files
 
 _NEEDED: Final = re.compile(r"it needs (.+?)(?:, | and )")
@@ -44,8 +44,7 @@ def after(failed: Sequence[MapResult], sent: Payload, options: MapOptions) -> st
     if any(map(_ABSOLUTE.search, about_files)):
         return _AS_ARGUMENT
     if about_files:
-        unlisted = "" if sent.is_listed_whole else f", and the names of {LISTED_MAX} others"
-        return f"an item has its own input and the files that the command names{unlisted}; --include sends more"
+        return "an item has its own input and the files that the command names; --include sends more"
     if codes & {"Interrupted", "Lost"}:
         return (
             "items that were stopped, as by a drain or for a service that needed the room, may have run in part; "

@@ -101,10 +101,10 @@ def _in_python(script: Path) -> Iterator[Mention]:
         # These hold keys and the values of comparisons, which only happen to be the names of directories.
         has_keys = isinstance(parent, ast.Subscript | ast.Compare | ast.Dict | ast.List | ast.Tuple | ast.Set)
         called = getattr(parent, "func", None)
-        function = getattr(called, "attr", None) or getattr(called, "id", "")
+        function: str = getattr(called, "attr", "") or getattr(called, "id", "")
         has_keys |= function in ("get", "add_argument", "print", "getLogger", "argument", "option")
-        texts = [each.value for each in ast.iter_child_nodes(parent) if isinstance(each, ast.Constant)]
-        texts = [each for each in texts if isinstance(each, str) and 0 < len(each) <= _PATH_CHARS_MAX]
+        values = [each.value for each in ast.iter_child_nodes(parent) if isinstance(each, ast.Constant)]
+        texts = [each for each in values if isinstance(each, str) and 0 < len(each) <= _PATH_CHARS_MAX]
         is_written = bool(_WRITING_CALL.fullmatch(function) or (function == "open" and {"w", "wb"} & set(texts)))
         name = getattr(getattr(parent, "targets", [None])[0], "id", "")
         for text in (each for each in texts if not has_keys or re.search(r"[./]", each)):

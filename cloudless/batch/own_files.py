@@ -93,7 +93,7 @@ class Finder:
             if item.rows or mention.path != item.text:
                 named.add(path := os.path.abspath(mention.path))
                 self._take_mention(tree, path, is_written=mention.is_written)
-        for path in inputs if not self._sent.is_listed_whole else ():
+        for path in inputs if self._sent.unlisted else ():
             tree.stand_ins.update(self._siblings(path))
         if len(tree.files) > FILES_MAX:
             what = f"the input {item.text[:200]} has more than {FILES_MAX:,} files"

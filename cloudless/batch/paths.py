@@ -25,8 +25,16 @@ _BEFORE_TEXT: Final = re.compile(r"""(^|[\s|;&(/])([efz]?grep|rg|sed|[gm]?awk|jq
 
 def view_path(path: str | Path) -> str:
     """Returns where a local path lies in a view, without a leading slash. A drive of Windows becomes a directory."""
-    absolute = PurePath(os.path.abspath(path))
-    return "/".join(filter(None, (re.sub(r"\W", "", absolute.drive), *absolute.parts[1:])))
+    drive, rest = os.path.splitdrive(os.path.abspath(path))
+    name = (re.sub(r"\W", "", drive) + rest.replace(os.sep, "/")).lstrip("/")
+    if name.isascii():
+        return name
+    # The path of the working directory is part of the batch's definition, which must be Unicode.
+    here = Path.cwd().parts
+    return "/".join(
+        part.encode(errors="replace").decode() if here[at + 1 : at + 2] == (part,) else part
+        for at, part in enumerate(name.split("/"))
+    )
 
 
 def shown(path: str | Path) -> str:

@@ -19,11 +19,14 @@ from cloudless.batch import mentions, paths, trees
 from cloudless.batch.inputs import relative_path
 from cloudless.batch.mentions import Mention
 from cloudless.batch.model import MapOptions
+from cloudless.batch.results import STATE
 from cloudless.errors import InvalidArgument
 
 FILES_MAX: Final = 10_000
 BYTES_MAX: Final = 16 * 2**30
-LISTED_MAX: Final = 500  # stand-ins, and as many directories: a node checks each after every item
+# A node checks each stand-in and directory after every item, so only this many go along.
+LISTED_MAX: Final = 1000
+_LISTED_DEEPER_MAX: Final = 200  # below the working directory's own entries, and those of named directories
 _GUESSED_FILES_MAX: Final = 2000  # of a directory that goes along without --include
 _GUESSED_BYTES_MAX: Final = 4 * 2**30
 _PYTHON: Final = re.compile(r"python[0-9.]*")
@@ -45,7 +48,7 @@ class Payload:
     script: Path | None = None  # the Python script, if there is one
     named: set[str] = field(default_factory=set)  # the absolute form of each path that is named, existing or not
     left_out: list[str] = field(default_factory=list)  # hidden files and directories that are named
-    is_listed_whole: bool = True
+    unlisted: str = ""  # the directory at which the stand-ins end, if there are too many
 
     def identity(self, digest_of: Callable[[str], str]) -> tuple[list[str], str]:
         """Returns the command and a digest of the files, in the form in which journals of results have them."""
@@ -208,19 +211,19 @@ class _Selection:
         """An item sees no other item's input. A directory that anyone may write to, such as /tmp, is not the user's."""
         tree, payload = self._tree, self.payload
         tops = [each for each in dict.fromkeys((*self._to_list, os.getcwd())) if not os.stat(each).st_mode & 0o1000]
-        stand_ins, directories = set[str](), set[str]()
-        for entry in trees.walk(tops, lambda path: path not in self._inputs and self._is_visible(path)):
-            found = directories if entry.is_dir() else stand_ins
+        count = 0
+
+        def is_wanted(path: str) -> bool:
+            return path not in self._inputs and self._is_visible(path) and not os.path.isdir(f"{path}/{STATE}")
+
+        for entry in trees.walk(tops, is_wanted):
             if entry.path in tree.directories or paths.view_path(entry.path) in tree.files:
                 continue
-            if len(found) < LISTED_MAX:
-                found.add(entry.path)
-                continue
-            payload.is_listed_whole = False
-            if found is directories:
+            if count >= (LISTED_MAX if os.path.dirname(entry.path) in tops else _LISTED_DEEPER_MAX):
+                payload.unlisted = paths.shown(os.path.dirname(entry.path))
                 break
-        tree.stand_ins |= stand_ins
-        tree.directories |= directories
+            count += 1
+            (tree.directories if entry.is_dir() else tree.stand_ins).add(entry.path)
         sent = {str(each) for path in tree.files.values() for each in (path, *Path(path).parents)}
         payload.left_out = [each for each in payload.left_out if os.path.abspath(each) not in sent]
 

@@ -1,7 +1,7 @@
 """`cloudlessctl map` against GNU parallel and Dask on the same cores. Needs root, for containers.
 
 Each side starts warm: the fabric has assembled its image, and Dask's cluster is up. The time of `map` is that of the
-whole command, with the start of its containers. Name parts to run only those: parallel, dask, slow, scale.
+whole command, with the start of its containers. Name parts to run only those: parallel, dask, slow, scale, release.
 """
 
 from __future__ import annotations
@@ -20,6 +20,7 @@ from pathlib import Path
 from cloudless.dev.bench import Report, sample
 from cloudless.dev.fabric import AgentPlan, LocalFabric
 from cloudless.testing.fabric import running_fabric
+from cloudless.testing.last_release import V0_3
 
 ROUNDS = int(os.environ.get("ROUNDS", "3"))
 CORES = len(os.sched_getaffinity(0))
@@ -28,20 +29,21 @@ ALL_CORES = {"owner-cpu": str(CORES), "owner-dedicated": "true"}
 
 
 @contextmanager
-def pool(*names: str) -> Iterator[tuple[LocalFabric, Path]]:
+def pool(*names: str, programs: Path | None = None) -> Iterator[tuple[LocalFabric, Path]]:
     plans = [AgentPlan(name, at + 1, labels={"kind": name[:4]}, settings=ALL_CORES) for at, name in enumerate(names)]
     with (
         tempfile.TemporaryDirectory(dir="/var/tmp") as scratch,  # /tmp may be in memory
-        running_fabric(Path(scratch), tag="bmap", agents=plans) as fabric,
+        running_fabric(Path(scratch), tag="bmap", agents=plans, programs=programs) as fabric,
     ):
+        (Path(scratch) / "project").mkdir()
         for kind in {each.labels["kind"] for each in plans}:
-            mapped(fabric, Path(scratch), 40, "-j", "1", "-l", f"kind={kind}", "--", "sleep 0.25 # {}")
-        yield fabric, Path(scratch)
+            mapped(fabric, Path(scratch, "project"), 40, "-j", "1", "-l", f"kind={kind}", "--", "sleep 0.25 # {}")
+        yield fabric, Path(scratch, "project")
 
 
 def mapped(fabric: LocalFabric, scratch: Path, count: int, *arguments: str) -> tuple[float, float]:
     """The seconds, and the client's peak memory in MiB."""
-    results = tempfile.mkdtemp(dir=scratch)
+    results = tempfile.mkdtemp(dir=scratch.parent)
     command = [str(fabric.programs / "cloudlessctl"), "map", "--config", str(fabric.context_file), "--results", results]
     began = time.perf_counter()
     with subprocess.Popen([*command, *arguments], stdin=subprocess.PIPE, stderr=subprocess.DEVNULL, cwd=scratch) as run:
@@ -70,7 +72,14 @@ def against_parallel(report: Report) -> None:
         (scratch / "second.py").write_text(ONE_SECOND)
         python, rounds = os.path.realpath(sys.executable), []
         for _ in range(ROUNDS):
-            command = ["parallel", "--will-cite", "--results", tempfile.mkdtemp(dir=scratch), python, "second.py"]
+            command = [
+                "parallel",
+                "--will-cite",
+                "--results",
+                tempfile.mkdtemp(dir=scratch.parent),
+                python,
+                "second.py",
+            ]
             began = time.perf_counter()
             subprocess.run(command, input=numbers(200), cwd=scratch, check=True)
             rounds.append((time.perf_counter() - began, mapped(fabric, scratch, 200, "--", "python", "second.py")[0]))
@@ -126,9 +135,25 @@ def at_scale(report: Report) -> None:
         ratio(report, f"50,000 items, {what}", "5,000 items", [(few[at], many[at]) for few, many in rounds], 11, unit)
 
 
+def trivial_times(programs: Path | None) -> list[float]:
+    with pool("node", programs=programs) as (fabric, scratch):
+        alone = mapped(fabric, scratch, 5000, "--", "/bin/echo")[0]
+        with (scratch / "model").open("wb") as model:
+            model.writelines(os.urandom(2**20) for _ in range(1024))
+        return [alone, mapped(fabric, scratch, 5000, "--include", "model", "--", "/bin/echo")[0]]
+
+
+def against_release(report: Report) -> None:
+    released = V0_3.compiled_programs()
+    rounds = [(trivial_times(released), trivial_times(None)) for _ in range(ROUNDS)]
+    for at, what in enumerate(("5,000 times echo", "the same beside a shared file of 1 GiB")):
+        ratio(report, what, "release 0.3", [(old[at], new[at]) for old, new in rounds], 1.1)
+
+
 def main() -> None:
     report = Report("map", f"Batches on {CORES} cores, {ROUNDS} turns")
     parts = {"parallel": against_parallel, "dask": against_dask, "slow": with_slow_node, "scale": at_scale}
+    parts["release"] = against_release
     for name in sys.argv[1:] or parts:
         parts[name](report)
     report.write()

@@ -9,6 +9,10 @@ import os
 import signal
 import subprocess
 import tarfile
+from collections.abc import AsyncIterator, Iterable
+from pathlib import Path
+from typing import Any
+from unittest.mock import AsyncMock
 
 import psutil
 
@@ -26,51 +30,56 @@ from cloudless.workflow.artifacts import Packer, Span
 
 
 class Node:
-    def __init__(self, path):
-        self.path, self.parts, self.queue, self.results, self.unwanted = path, {}, [], [], False
-        self.shell, self._tokens, self._read = None, itertools.count(1), 0
+    def __init__(self, path: Path) -> None:
+        self.path, self.unwanted = path, False
+        self.parts: dict[tuple[str, int], bytes] = {}
+        self.queue: list[pb.BatchItem] = []
+        self.results: list[pb.ItemResult] = []
+        self._tokens, self._read = itertools.count(1), 0
 
-    def start_shell(self):
+    def start_shell(self) -> None:
         batch_shell.make_pipes(self.path)
         words = batch_shell.with_loop(Container("main", process=("sh",))).process
         environment = {"PATH": "/usr/bin:/bin", batch_shell.DIRECTORY_VARIABLE: str(self.path)}
         self.shell = subprocess.Popen(words, env=environment, start_new_session=True)
 
-    def kill_shell(self):
+    def kill_shell(self) -> None:
         os.killpg(self.shell.pid, signal.SIGKILL)
         self.shell.wait()
 
-    def sleepers(self):
+    def sleepers(self) -> list[psutil.Process]:
         return [each for each in psutil.Process(self.shell.pid).children(recursive=True) if each.name() == "sleep"]
 
-    def store(self, pieces):
+    def store(self, pieces: Iterable[bytes]) -> str:
         packer = Packer(f"in/{len(self.parts)}")
         self.parts |= {(packer.name, at): data for at, data in [*packer.add(b"".join(pieces)), *packer.rest()]}
         return str(packer.end_content())
 
-    def offer(self, text, **fields):
+    def offer(self, text: str, **fields: Any) -> None:
         item = pb.ItemId(run=1, token=next(self._tokens), attempt=1)
         self.queue.append(pb.BatchItem(id=item, item_json=json.dumps({"v": text, **fields}), group="run-a"))
 
-    async def use(self, request):
+    async def use(self, request: artifact_pb2.UseReplicaArtifactRequest) -> artifact_pb2.UseReplicaArtifactResponse:
         if request.HasField("put"):
             self.parts[request.put.name, request.put.part] = request.put.data
             return artifact_pb2.UseReplicaArtifactResponse()
         data = self.parts[request.get.name, request.get.part][request.get.offset :][: request.get.length]
         return artifact_pb2.UseReplicaArtifactResponse(data=data)
 
-    async def exchange(self, request):
+    async def exchange(self, request: pb.ExchangeItemsRequest) -> pb.ExchangeItemsResponse:
         await asyncio.sleep(0.01 if request.wait_ms else 0)
         self.results += request.results
         items, self.queue = self.queue[: request.limit], self.queue[request.limit :]
         return pb.ExchangeItemsResponse(items=items, unwanted=[each.id for each in request.held if self.unwanted])
 
     @contextlib.asynccontextmanager
-    async def agent(self, script, *, slots=1, **fields):
+    async def agent(self, script: str, *, slots: int = 1, **fields: Any) -> AsyncIterator[Feeder]:
         each = BatchCommand((script,), **fields)
         environment = Environment(each, platform="", own_python=True, seen_at=str(self.path))
         directory = Directory(self.path, each, environment)
-        runner = ShellRunner(directory, each, Artifacts("r", self.use), environment=environment, read_object=None)
+        runner = ShellRunner(
+            directory, each, Artifacts("r", self.use), environment=environment, read_object=AsyncMock()
+        )
         feeder = Feeder("r", each, runner, exchange=self.exchange, slots=lambda: slots, is_active=lambda: True)
         task = asyncio.create_task(feeder.run())
         try:
@@ -81,7 +90,7 @@ class Node:
                 await task
             runner.close()
 
-    async def result(self):
+    async def result(self) -> tuple[pb.ItemResult, dict[str, str]]:
         """The next one, with the files in its archive."""
         count, self._read = self._read, self._read + 1
         await eventually(lambda: len(self.results) > count)
@@ -91,7 +100,7 @@ class Node:
         data = b"".join(self.parts[span.name, part][at : at + length] for part, at, length in span.ranges())
         with tarfile.open(fileobj=io.BytesIO(data)) as tar:
             files = {
-                each.name: each.linkname or tar.extractfile(each).read().decode(errors="replace")
+                each.name: each.linkname or data[each.offset_data :][: each.size].decode(errors="replace")
                 for each in tar
                 if not each.isdir()
             }

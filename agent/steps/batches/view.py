@@ -97,6 +97,8 @@ class View:
 
     def add_project(self, item: int) -> bool:
         """Adds those entries of the project that the view lacks. Returns whether there were any."""
+        if "" in self._stamps and len(self._given) > len(self.project.entries):
+            return False
         missing = [each for each in self.project.entries if each.path not in self._given]
         if missing or "" not in self._stamps:
             self._add(item, missing, is_own=False)
@@ -166,16 +168,21 @@ class View:
         read_ns = status.st_atime_ns if entry.kind == "stand-in" else 0
         return status.st_ino, status.st_mode, status.st_size, status.st_mtime_ns, changed_ns, read_ns
 
+    def _is_untouched(self, top: int) -> bool:
+        """It lists no directory, because a new entry changes the time of its directory."""
+        try:
+            return all(
+                self._stamp(entry, os.stat(path or ".", dir_fd=top, follow_symlinks=False)) == self._stamps[path]
+                for path, entry in self._given.items()
+            )
+        except OSError:
+            return False
+
     def _differences(self, top: int) -> dict[str, os.stat_result | None]:
         """Returns the entries that are new or may have changed, and None for those that are gone."""
+        if self._differing is None and self.is_reusable and self._is_untouched(top):
+            self._differing = {}
         if self._differing is None:
-            with contextlib.suppress(OSError):
-                if self.is_reusable and all(
-                    self._stamp(entry, os.stat(path or ".", dir_fd=top, follow_symlinks=False)) == self._stamps[path]
-                    for path, entry in self._given.items()
-                ):
-                    self._differing = {}
-                    return {}
             found = dict(_walk(top, len(self._given) + shared_files.RESULT_FILES_MAX))
             self._differing = dict.fromkeys(path for path in self._given if path not in found) | {
                 path: status
@@ -236,6 +243,9 @@ class View:
 
     def restore(self, item: int) -> None:
         """Removes all that is not the project's, or has changed. Raises InvalidArgument for too many files."""
+        if self._differing == {} and not self._own:
+            self._differing = None
+            return
         with entered(item, WORK) as top:
             differing, directories = self._differences(top), set()
             for path in sorted({*differing, *self._own}):
