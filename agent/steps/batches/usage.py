@@ -77,13 +77,13 @@ class Meter:
 
     async def stray(self, tasks: Sequence[Task]) -> Scratch:
         """What has been written to the shared /tmp since the first of these items started; with none, by any item."""
-        root, names = str(self.path), []
+        root, names = self.path, []
         if not self.is_tmp:
             try:
                 access = await self.runtime.files(self.sandbox.replica_id, self.sandbox.spec.containers[0].name)
             except (CloudlessError, OSError):  # not every runtime shows a container's files
                 return Scratch()
-            root, names = access.root, ["tmp"]
+            root, names = Path(access.root), ["tmp"]
 
         def measure() -> Scratch:
             starts_ns = [status.st_mtime_ns for task in tasks if (status := self._status(task, _STARTED))]
