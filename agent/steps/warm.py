@@ -9,16 +9,17 @@ from functools import cached_property
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, Protocol
 
-from cloudless.agent.core.pressure import Limits, Reading, Resource
+from cloudless.agent.core.pressure import Resource
+from cloudless.agent.runtime.oom_order import OomOrder
 from cloudless.agent.runtime_api import Runtime
 from cloudless.agent.state.status import StatusReports
-from cloudless.agent.supervisor.oom_order import OomOrder
 from cloudless.api.v1.session_pb2 import ItemOutputOpen
 from cloudless.core.model import Assignment, ReplicaPhase
 from cloudless.core.spec import ResourceAmounts
 
 if TYPE_CHECKING:
     from cloudless.agent.steps.batches.feeders import Feeders
+    from cloudless.agent.steps.batches.item_watch import Gauges
 
 _RUNNING: Final = (ReplicaPhase.RUNNING, ReplicaPhase.READY)
 
@@ -31,14 +32,6 @@ class Replicas(Protocol):
     def assignment(self, replica_id: str) -> Assignment | None: ...
 
     def is_frozen(self, replica_id: str) -> bool: ...
-
-
-class Gauges(Protocol):
-    """The watch for node pressure. `read` blocks."""
-
-    def read(self) -> Reading: ...
-
-    def limits(self) -> Limits: ...
 
 
 @dataclass(eq=False)

@@ -20,10 +20,9 @@ from cloudless.agent.steps.batches import output
 from cloudless.agent.steps.batches.directory import Directory, name_of
 from cloudless.agent.steps.batches.environment import Environment
 from cloudless.agent.steps.batches.feeder import Feeder
-from cloudless.agent.steps.batches.item_watch import ItemWatch
+from cloudless.agent.steps.batches.item_watch import Gauges, ItemWatch
 from cloudless.agent.steps.batches.runner import ShellRunner
 from cloudless.agent.steps.batches.usage import Meter
-from cloudless.agent.steps.warm import Gauges
 from cloudless.aio.tasks import cancel_all
 from cloudless.api.v1.session_pb2 import ItemOutputOpen
 from cloudless.core.model import Assignment, ReplicaStatus

@@ -11,13 +11,12 @@ import asyncio
 from collections.abc import Callable
 from dataclasses import KW_ONLY, dataclass
 from functools import partial
-from typing import Final
+from typing import Final, Protocol
 
 from cloudless.agent.core import pressure
-from cloudless.agent.core.pressure import Reading, Resource, Shortage
+from cloudless.agent.core.pressure import Limits, Reading, Resource, Shortage
 from cloudless.agent.steps.batches.feeder import TICK_S, Excess, Feeder, Task
 from cloudless.agent.steps.batches.usage import Meter, Scratch
-from cloudless.agent.steps.warm import Gauges
 from cloudless.core.syntax.quantity import format_bytes
 
 SCRATCH_EXCEEDED: Final = "ScratchExceeded"
@@ -26,6 +25,14 @@ _STOP_PERMILLE: Final = 1_250  # of the threshold of disk pressure
 _BLAMED_MEMORY_BYTES_MIN: Final = 32 * 2**20
 _BLAMED_DIVISOR: Final = 10  # items that hold less than this fraction of a disk's threshold have not filled it
 _SHARE_OF_TIME: Final = 0.05  # the largest fraction of time spent measuring
+
+
+class Gauges(Protocol):
+    """The watch for node pressure. `read` blocks."""
+
+    def read(self) -> Reading: ...
+
+    def limits(self) -> Limits: ...
 
 
 @dataclass(eq=False)

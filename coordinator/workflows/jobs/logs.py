@@ -16,8 +16,8 @@ from cloudless.coordinator.rpc.services.channels import (
 )
 from cloudless.coordinator.rpc.services.logs_exec import ALL_LINES
 from cloudless.coordinator.tables.view import View
-from cloudless.coordinator.workflows.batches.running import output_of
 from cloudless.coordinator.workflows.core.records import WorkflowVersion
+from cloudless.coordinator.workflows.jobs.item_output import output_of
 from cloudless.coordinator.workflows.jobs.jobs import job_name
 from cloudless.coordinator.workflows.runs import tables
 from cloudless.coordinator.workflows.runs.commands import StoredRun

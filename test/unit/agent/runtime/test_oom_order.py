@@ -5,7 +5,7 @@ import subprocess
 import types
 from pathlib import Path
 
-from cloudless.agent.supervisor.oom_order import OomOrder
+from cloudless.agent.runtime.oom_order import OomOrder
 from cloudless.testing.waiting import eventually
 
 
