@@ -26,7 +26,8 @@ VARIABLES: Final = {
 }
 MARK: Final = "\0"  # follows the brace of a placeholder with a position, so that {1} itself can stay text
 PARTS: Final = r"(?:\.|/|//|/\.)?"  # of a path, as in {/.}
-_PLACEHOLDER: Final = re.compile(rf"\{{(?:(?:{MARK}-?\d+)?{PARTS}|#|%)\}}")
+_OF_INPUT: Final = re.compile(rf"\{{(?:{MARK}-?\d+)?{PARTS}\}}")
+_PLACEHOLDER: Final = re.compile(rf"{_OF_INPUT.pattern}|\{{[#%]\}}")
 _POSITION: Final = re.compile(rf"{MARK}(-?\d+)")
 _UNSUPPORTED: Final = re.compile(r"(?<![$\w\])])\{(-?1(\.|/|//|/\.)?|=.*=)\}")
 _SHELL_TOKEN: Final = re.compile(rf"{_PLACEHOLDER.pattern}|\$\{{#\}}|\$\(\(|\$\(|.", re.DOTALL)
@@ -138,10 +139,10 @@ def spelled(words: Sequence[str], values: Mapping[str, str]) -> list[str]:
 
 
 def _is_in_code(words: Sequence[str]) -> bool:
-    """Whether a placeholder is among other text in an argument of a program that takes code, such as awk."""
+    """Whether an input is among other text in an argument of a program that takes code, such as awk."""
     code = {index for index, _ in scripts(words)}
     takes_code = any(_TAKES_CODE.search(word) for index, word in enumerate(words) if index not in code)
-    mixed = (word for index, word in enumerate(words) if index not in code and _PLACEHOLDER.search(word))
+    mixed = (word for index, word in enumerate(words) if index not in code and _OF_INPUT.search(word))
     return takes_code and not all(_PLAIN.fullmatch(_PLACEHOLDER.sub("", word)) for word in mixed)
 
 

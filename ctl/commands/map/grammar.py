@@ -34,6 +34,7 @@ class Line(NamedTuple):
 
 
 def _has_sources(words: Sequence[str]) -> bool:
+    """After `--`, `:::+` alone is an ordinary argument."""
     return ":::" in words or "::::" in words
 
 
@@ -43,7 +44,8 @@ class MapCommand(Command):
     def parse_args(self, ctx: Context, args: list[str]) -> list[str]:
         own = list(outside_values(args, self.valued_flags))
         first = next((at for at in own if not args[at].startswith("-")), len(args))
-        is_parallel = _has_sources(args) or any(args[at] in _SOURCE_FLAGS for at in own if at < first or "--" in args)
+        has_sources = _has_sources(args) if "--" in args else any(word in _SOURCES for word in args)
+        is_parallel = has_sources or any(args[at] in _SOURCE_FLAGS for at in own if at < first or "--" in args)
         if "--" in args:
             flags, rest = args[: args.index("--")], ["--", _ARGUMENTS, *args[args.index("--") + 1 :]]
         elif is_parallel:
@@ -72,8 +74,8 @@ def line_of(words: Sequence[str], lists: Sequence[str]) -> Line:
     """Takes the arguments that `MapCommand` has marked, and the files of --arg-file. Raises InvalidArgument."""
     start = next((at for at, word in enumerate(words) if word in (_ARGUMENTS, _JOINED)), len(words))
     command, sources = list(words[start + 1 :]), list[tuple[str, Sequence[str]]]()
-    if _has_sources(command):
-        edges = [at for at, word in enumerate(command) if word in _SOURCES]
+    edges = [at for at, word in enumerate(command) if word in _SOURCES]
+    if _has_sources(command) or (edges and words[start] == _JOINED):
         sources = [(command[at], command[at + 1 : end]) for at, end in zip(edges, [*edges[1:], None], strict=True)]
         del command[edges[0] :]
     sources[:0] = [("::::", lists)] if lists else []

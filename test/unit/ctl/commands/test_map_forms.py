@@ -71,6 +71,8 @@ def test_a_generated_form_gives_the_commands_of_gnu_parallel(dry, seed):
         ("-a s.wav echo {2}{1} ::: x", ["echo x1", "echo x2"]),
         ("--pipe -a s.wav --recend '' --block 3 wc {#}", ["wc 1", "wc 2"]),
         ("s.wav --pipe --recend '' --block 1 -- wc {#}", ["wc 1", "wc 2", "wc 3", "wc 4"]),
+        ("echo ::::+ s.wav s.wav", ["echo 1 1", "echo 2 2"]),
+        ("-- 'sed 1d {} > $d/{#}' ::: 'a b'", ["sed 1d 'a b' > $d/1"]),
         ("s.wav --pipe -N1 -- wc -l {#}", ["wc -l 1", "wc -l 2"]),
     ],
 )
