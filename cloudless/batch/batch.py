@@ -19,6 +19,7 @@ from cloudless.batch.inputs import Given, Input, inputs_of
 from cloudless.batch.merge import Merger
 from cloudless.batch.merge_journal import ABSENT, MergeJournal
 from cloudless.batch.model import MapOptions, MapSummary, Observer
+from cloudless.batch.pages import Planned
 from cloudless.batch.planning import Planner, digest
 from cloudless.batch.remote import Remote
 from cloudless.batch.results import STATE, Results
@@ -48,11 +49,12 @@ def run(
     form = [options.form, options.columns] if options.form else []
     settings = options.image, dict(options.env), sorted(options.secrets)
     # What a merged command has written becomes a part of its next call's files, so those cannot decide its name.
-    name = _name(digest(command, *settings, *form), ["merge", os.getcwd()])
+    recipe = digest(command, *settings, *form, os.getcwd())
+    name = _name(recipe, "merge")
     with contextlib.ExitStack() as stack:
-        merged = (
-            stack.enter_context(contextlib.closing(MergeJournal(state.directory_of(name)))) if options.merge else None
-        )
+        merged = None
+        if options.merge:  # not under the batch's name, which changes with the host name of a laptop
+            merged = stack.enter_context(contextlib.closing(MergeJournal(state.directory_of(f"merge-{recipe[:16]}"))))
         items = [own_files.placed(each, options) for each in _inputs(given, merged, observer)]
         inputs, is_visible = set(own_files.input_paths(items)), _visibility(options, results, merged)
         with_common = dataclasses.replace(options, include=[*options.include, *own_files.common_paths(items)])
@@ -81,6 +83,7 @@ def run(
             options=options,
             observer=observer,
         ).plan(items)
+        _note_directories(planned, observer)
         summary = MapSummary(name, len(items), earlier=len(items) - len(planned))
         observer.planned(items, [one.item.number for one in planned])
         remote = Remote(send, namespace, name, on_wait=lambda cause: observer.activity(summary, f"waiting: {cause}"))
@@ -106,7 +109,8 @@ def run(
         except BrokenPipeError:  # as after `| head`: nobody wants the rest
             batch.abandon()
             raise
-    summary.hint = hints.after(summary.failed, sent, options)
+    has_results = journal is not None and bool(summary.succeeded or summary.earlier)
+    summary.hint = hints.after(summary.failed, sent, options, has_results=has_results)
     return summary
 
 
@@ -142,6 +146,13 @@ def _inputs(given: Iterable[Given], merged: MergeJournal | None, observer: Obser
     if len({each.stored.bucket for each in items if each.stored}) > 1:
         raise InvalidArgument("the inputs of one batch must be in one bucket", reason="BadInput")
     return items
+
+
+def _note_directories(planned: Sequence[Planned], observer: Observer) -> None:
+    """A value such as `train` may only happen to name a directory."""
+    values = (value for each in planned if each.own.tree.directories for row in each.item.rows for value in row)
+    if found := sorted(filter(os.path.isdir, set(map(paths.unmapped, values)) - {".", ".."})):
+        observer.note(f"sending the directories {listed(found)} to the items that name them")
 
 
 def _visibility(options: MapOptions, results: Path | None, merged: MergeJournal | None) -> Callable[[str], bool]:

@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import Final
 
 from cloudless.archive.tarstream import BadArchive
-from cloudless.batch import state
+from cloudless.batch import merge, state
 from cloudless.batch.merge import Merger
 from cloudless.batch.model import MapResult, MapSummary, Observer
 from cloudless.batch.pages import Planned
@@ -30,6 +30,7 @@ NOT_COLLECTED: Final = "NotCollected"
 _LINE_CHARS_MAX: Final = 500
 _COMMIT_S: Final = 0.25  # results that arrive together share a sync of the journal
 _WARNINGS_MAX: Final = 20
+_NOT_ABOUT_A_NODE: Final = (merge.EXISTS, merge.CONFLICT, merge.OUTSIDE, batch_files.FILE_NOT_SENT, NOT_COLLECTED)
 
 
 class Collector:
@@ -91,10 +92,10 @@ class Collector:
         try:
             self._check_notes(planned, received)
             if self._merger is not None:
-                self._warn(planned, self._merger.merge(planned, received))
+                self._warn(planned, self._merger.merge(planned, received, prints=self._prints))
                 received.written = []
         except FailedPrecondition as error:
-            self._once(error.reason, f"warning: {planned.item.text}: {error.message}; it does not count as done")
+            self._once(error.reason, f"warning: {planned.shown}: {error.message}; it does not count as done")
             self._fail(planned, outcome._replace(code=error.reason, message=error.message), received)
             return []
         if self._has_failed_files:
@@ -107,7 +108,7 @@ class Collector:
     def _check_notes(self, planned: Planned, received: Received) -> None:
         """Raises FailedPrecondition for an item that seems to have left its result on its node. Items share the places
         where files are left, so for one that has another result, this is only a warning."""
-        notes, text = received.notes, planned.item.text
+        notes, text = received.notes, planned.shown
         if notes.strays:
             what = f"{listed(notes.strays)} changed on its node, where nothing collects files"
             if not received.written and (self._merger or batches.STDOUT not in received.streams):
@@ -134,7 +135,7 @@ class Collector:
         for each in warnings:
             self._warnings += 1
             if self._warnings <= _WARNINGS_MAX:
-                self._observer.note(f"warning: {planned.item.text}: {each}")
+                self._observer.note(f"warning: {planned.shown}: {each}")
             else:
                 self._once("many", f"warning: there are more than {_WARNINGS_MAX} warnings about results")
 
@@ -152,7 +153,7 @@ class Collector:
         output = stdout.read_bytes() if stdout is not None and is_small else b""
         if is_small and not received.written:
             for line in _last_lines(received.streams.get(batches.STDERR)):
-                self._observer.note(f"{planned.item.text}: {line}")
+                self._observer.note(f"{planned.shown}: {line}")
             self._count(planned, outcome, None, output)
             return
         if self._results is None:
@@ -169,7 +170,7 @@ class Collector:
         summary, item, node = self._summary, planned.item, outcome.output.node
         summary.succeeded += 1
         summary.by_node[node] = summary.by_node.get(node, 0) + 1
-        result = MapResult(_shown(item.text), node, outcome.output.ms / 1000, directory, stdout, number=item.number)
+        result = MapResult(planned.shown, node, outcome.output.ms / 1000, directory, stdout, number=item.number)
         self._observer.result(result)
 
     def failed(self, planned: Planned, outcome: Outcome) -> None:
@@ -183,6 +184,12 @@ class Collector:
     def _fail(self, planned: Planned, outcome: Outcome, received: Received) -> None:
         item, streams, directory = planned.item, received.streams, None
         lines = _last_lines(streams.get(batches.STDERR)) or _last_lines(streams.get(batches.STDOUT))
+        output = b""
+        # GNU parallel prints it, as `diff` needs. A node sends only the end of a long one.
+        if self._prints and (item.rows or item.block) and outcome.code == "ExitStatus" and batches.STDOUT in streams:
+            output = streams[batches.STDOUT].read_bytes()
+            if len(output) >= batch_files.FAILURE_TAIL_BYTES:
+                self._warn(planned, ["only the end of a failed item's output is printed"])
         if received.written:
             with contextlib.suppress(OSError):
                 shutil.rmtree(kept := self._failed / item.name, ignore_errors=True)
@@ -190,10 +197,11 @@ class Collector:
                 lay_out(received, kept)
                 directory = kept
         result = MapResult(
-            _shown(item.text),
-            outcome.output.node,
+            planned.shown,
+            outcome.output.node if outcome.code not in _NOT_ABOUT_A_NODE else "",
             outcome.output.ms / 1000,
             directory,
+            output,
             error=outcome.message or outcome.code,
             code=outcome.code,
             last_lines=lines,
@@ -201,10 +209,6 @@ class Collector:
         )
         self._summary.failed.append(result)
         self._observer.result(result)
-
-
-def _shown(text: str) -> str:
-    return text.replace(batch_files.VIEW_ROOT, "/")
 
 
 def _last_lines(path: Path | None) -> tuple[str, ...]:

@@ -26,14 +26,14 @@ _BY_CODE: Final = {
 }
 
 
-def after(failed: Sequence[MapResult], sent: Payload, options: MapOptions) -> str:
+def after(failed: Sequence[MapResult], sent: Payload, options: MapOptions, *, has_results: bool = False) -> str:
     if not failed:
         return ""
     codes, lines = {each.code for each in failed}, {line for each in failed[:100] for line in each.last_lines}
     needed = (_NEEDED.match(each.error) for each in failed if each.code == batch_files.FILE_NOT_SENT)
     if found := next(filter(None, needed), None):
-        name = shlex.quote(found[1])
-        return f"--include {name} sends it, as it does a whole directory; --exclude {name} hides it from items"
+        name, kept = shlex.quote(found[1]), "; with --keep, the items that are done stay done" * has_results
+        return f"--include {name} sends it, and so does its directory; --exclude {name} hides it from items{kept}"
     if hint := next((hint for code, hint in _BY_CODE.items() if code in codes), ""):
         return hint
     if hint := packages.hint(failed, options):

@@ -26,6 +26,7 @@ from cloudless.batch.payload import Payload
 from cloudless.batch.received import Received, Written, parts_of, set_date
 from cloudless.errors import FailedPrecondition
 from cloudless.host import portable
+from cloudless.workflow import batches
 
 EXISTS: Final = "FileExists"
 CONFLICT: Final = "Conflict"
@@ -52,7 +53,7 @@ class Merger:
         """Returns an unused path at which a result can be received."""
         return self._journal.journal.new_path()
 
-    def merge(self, planned: Planned, received: Received) -> list[str]:
+    def merge(self, planned: Planned, received: Received, *, prints: bool = False) -> list[str]:
         """Returns warnings. Raises FailedPrecondition before it has changed anything, BadArchive and OSError."""
         plan = _Plan()
         for name in sorted(received.notes.deleted, reverse=True):
@@ -66,7 +67,7 @@ class Merger:
             if (plan.states[above][1] if above in plan.states else self._journal.state_of(above)) != DIRECTORY:
                 raise _refusal(CONFLICT, f"it wrote {paths.shown(path)}, but {paths.shown(above)} is no directory here")
         # A crash from here on leaves a result that the next call finds incomplete.
-        self._journal.record(planned, plan.states)
+        self._journal.record(planned, plan.states, printed=prints and batches.STDOUT in received.streams)
         self._apply(plan)
         for name, time_ns in received.notes.dated.items():
             if (path := _absolute(parts_of(name))) in planned.given or path in self._journal.shared:

@@ -29,6 +29,7 @@ class _Line(Line, omit_defaults=True):
     key: str = ""
     work: str = ""
     source: str = ""
+    printed: bool = False  # it had output, which no directory of results has kept
     given: dict[str, str] = {}
     wrote: dict[str, tuple[str, str]] = {}
 
@@ -73,6 +74,9 @@ class MergeJournal:
     def has(self, item: str) -> bool:
         return item in self._items
 
+    def has_printed(self, item: str) -> bool:
+        return item in self._items and self._items[item].printed
+
     def _learn(self, line: _Line) -> None:
         (self._items if line.item else self._works)[line.item or line.work] = line
         for text, (before, after) in line.wrote.items():
@@ -95,11 +99,13 @@ class MergeJournal:
         self.journal.record([line])
         self._learn(line)
 
-    def record(self, planned: Planned, wrote: Mapping[str, tuple[str, str]]) -> None:
+    def record(self, planned: Planned, wrote: Mapping[str, tuple[str, str]], *, printed: bool) -> None:
         given = {_encoded(path): digest for path, digest in planned.given.items()}
         changes = {_encoded(path): states for path, states in wrote.items()}
         item, key, source = planned.item.name, planned.key, planned.source
-        self._record(_Line(item=item, key=key, work=self._work, source=source, given=given, wrote=changes))
+        self._record(
+            _Line(item=item, key=key, work=self._work, source=source, printed=printed, given=given, wrote=changes)
+        )
 
     def state_of(self, path: str) -> str:
         """A user's link has the state of what it leads to, as it has for an item."""
@@ -137,6 +143,10 @@ class MergeJournal:
         if (line := self._items.get(planned.item.name)) is None:
             return "missing"
         changed = {_decoded(path): old for path, (old, new) in line.wrote.items() if new not in (old, DIRECTORY)}
+        if not changed:
+            changed = {_decoded(path): old for path, (old, new) in line.wrote.items() if new != old}
+        if not changed and line.printed:
+            return "missing"
         undone = {path for path, old in changed.items() if self.state_of(path) == old and not self.is_as_written(path)}
         is_current = self._is_current.get(line.work) and line.source == planned.source
         is_current = is_current and self._has_same_files(line, planned.given)

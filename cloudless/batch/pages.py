@@ -15,7 +15,7 @@ from cloudless.batch.own_files import NOTHING, Own
 from cloudless.batch.remote import Remote
 from cloudless.batch.trees import Tree
 from cloudless.errors import InvalidArgument, ResourceExhausted
-from cloudless.workflow import artifacts, batches
+from cloudless.workflow import artifacts, batch_files, batches
 
 _SPAN_BYTES: Final = 110  # in a page's text, with its key
 
@@ -29,6 +29,11 @@ class Planned(NamedTuple):
     own: Own = NOTHING
     given: Mapping[str, str] = MappingProxyType({})
     source: str = ""
+
+    @property
+    def shown(self) -> str:
+        """The input as the user wrote it."""
+        return self.item.text.replace(batch_files.VIEW_ROOT, "/")
 
 
 def submit(remote: Remote, page: Sequence[Planned], activity: Callable[[str], None]) -> runs.Page:

@@ -42,7 +42,7 @@ class Planner:
     def plan(self, items: Sequence[Input]) -> tuple[list[pages.Planned], set[str]]:
         """Returns the items to run, and the keys of all. Raises FailedPrecondition (ResultsExist)."""
         todo, known, outdated = [], self.merged.keys if self.merged else set(), []
-        options, incomplete, shown_s = self.options, 0, time.monotonic()
+        options, incomplete, printed, shown_s = self.options, 0, 0, time.monotonic()
         for item in items:
             if time.monotonic() - shown_s > _PROGRESS_S:
                 self.observer.activity(None, f"reading input {item.number} of {len(items)}")
@@ -54,6 +54,8 @@ class Planner:
             incomplete += completes
             if state == "missing" or completes or (state == "outdated" and options.existing == "overwrite"):
                 todo.append(planned)
+            elif self.merged is not None:
+                printed += self.merged.has_printed(item.name)
         if outdated and options.existing == "refuse":
             where = self.results.root if self.results and not self.merged else "this directory"
             raise FailedPrecondition(
@@ -65,6 +67,9 @@ class Planner:
         if incomplete:
             what = f"files are gone from {counted(incomplete, 'result')}"
             self.observer.note(f"note: {what}, and are made again; --keep leaves such results as they are")
+        if printed:
+            what = f"the output of {counted(printed, 'item')} with a result is not printed again"
+            self.observer.note(f"warning: {what}; --results keeps outputs")
         return todo, known
 
     def _planned(self, item: Input) -> pages.Planned:

@@ -69,7 +69,7 @@ class Submitter:
         remote = self._remote
         request = definition.request_of(remote.namespace, remote.workflow, each, self._options, bucket=self._bucket)
         try:
-            remote.call(rpc.PutWorkflow, request)
+            stored = remote.call(rpc.PutWorkflow, request).workflow
         except PermissionDenied as error:
             if error.reason == "PolicyDenied":  # its remedy is for a manifest
                 image = self._options.image or batch_names.IMAGE
@@ -77,6 +77,13 @@ class Submitter:
                 if self._options.gpus:  # a grant is for a workload's name, and a batch's changes
                     error.remedy = "--gpus needs a policy that allows the devices nvidia.com/gpu=*; see docs/policy.md"
             raise
+        if stored.spec.steps[0].batch.directory != each.directory:  # an older coordinator drops what it does not know
+            runs.delete_workflow(remote, [SHARED_GROUP])
+            raise FailedPrecondition(
+                "the fabric's release is too old for the batches of this client",
+                reason="UpgradeRequired",
+                remedy="run `cloudlessctl upgrade`",
+            )
 
     def _selected_nodes(self) -> list[dict[str, str]]:
         """Returns the details of their features. If no node has the selector's labels yet, any may get them."""

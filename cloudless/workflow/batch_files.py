@@ -22,6 +22,7 @@ VIEW_ROOT: Final = "/././"
 STAND_IN: Final = b"user.cloudless.stand-in"
 NOTES: Final = "notes"  # the entry of a result with its `Notes`
 NOTES_BYTES_MAX: Final = 32 * 2**20
+FAILURE_TAIL_BYTES: Final = 64 * 2**10  # of each output of a failed item
 FILE_NOT_SENT: Final = "FileNotSent"
 _ABOVE: Final = re.compile(r"up([1-9][0-9]?)")
 

@@ -55,6 +55,11 @@ def name_of(task: Task) -> str:
     return f"i{task.run}-{task.token}-{task.attempt}"
 
 
+def is_agents(name: str) -> bool:
+    """Whether an entry of the batch's directory is an item's, or one that the agent keeps for items."""
+    return name in (PROJECT, _SPARES) or bool(_ITEM.fullmatch(name))
+
+
 def _read(parent: int, name: str, bytes_max: int) -> bytes:
     """Empty if there is no such file."""
     with contextlib.suppress(FileNotFoundError), regular(parent, name) as file:

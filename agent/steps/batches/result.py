@@ -21,7 +21,6 @@ from cloudless.errors import InvalidArgument
 from cloudless.wording import listed
 from cloudless.workflow import artifacts, batch_files, batches
 
-FAILURE_TAIL_BYTES: Final = 64 * 2**10
 FAILURE_FILES_BYTES_MAX: Final = 64 * 2**20  # each attempt sends them
 _TEXT_BYTES_MAX: Final = 16 * 2**20
 _STRAYS_MAX: Final = 5
@@ -100,9 +99,9 @@ class Packing:
         return data.replace(view + b"/", b"/") if self.each.directory else data
 
     def _tail(self, file: int, name: str, view: bytes) -> Iterator[bytes]:
-        length = 2 * FAILURE_TAIL_BYTES  # a secret may span the cut
+        length = 2 * batch_files.FAILURE_TAIL_BYTES  # a secret may span the cut
         text = os.pread(file, length, max(0, os.fstat(file).st_size - length)).decode(errors="surrogateescape")
-        if data := self.mask(text).encode(errors="surrogateescape")[-FAILURE_TAIL_BYTES:]:
+        if data := self.mask(text).encode(errors="surrogateescape")[-batch_files.FAILURE_TAIL_BYTES :]:
             yield _whole(name, self._as_at_home(data, view))
 
 

@@ -19,14 +19,13 @@ from typing import Final, NamedTuple
 from cloudless.agent.runtime import process_trees
 from cloudless.agent.runtime_api import Runtime, Sandbox
 from cloudless.agent.steps.artifacts import blocking
-from cloudless.agent.steps.batches.directory import name_of
+from cloudless.agent.steps.batches.directory import is_agents, name_of
 from cloudless.agent.steps.batches.feeder import Task
 from cloudless.agent.steps.shared_files import entered
 from cloudless.errors import CloudlessError
 from cloudless.host.files import opened
 
 _DEPTH_MAX: Final = 200  # each level takes a descriptor and a frame
-_ITEM: Final = re.compile(r"i[0-9]+-[0-9]+-[0-9]+")
 _STARTED: Final = "pid"  # the shell loop writes it when it starts the item
 _DIRECTORY: Final = os.O_RDONLY | os.O_DIRECTORY
 
@@ -134,7 +133,7 @@ def _changed(
 ) -> Iterator[tuple[int, str, os.stat_result]]:
     """Each entry below the directory that counts: the directory that has it, its name, and its status."""
     for name in os.listdir(directory):
-        if skips_items and _ITEM.fullmatch(name):
+        if skips_items and is_agents(name):
             continue
         with contextlib.suppress(OSError):  # the item goes on meanwhile
             status = os.stat(name, dir_fd=directory, follow_symlinks=False)

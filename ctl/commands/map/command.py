@@ -20,7 +20,6 @@ from cloudless.ctl.cli.tree import command
 from cloudless.ctl.commands.map import grammar, reading, request
 from cloudless.ctl.commands.map.display import Display
 from cloudless.ctl.output import formats
-from cloudless.wording import counted
 from cloudless.workflow import batches
 
 
@@ -280,8 +279,6 @@ def _run(
         display.detached()
     else:
         display.report(summary)
-        if summary.halted and summary.pending:
-            display.note(f"{summary.halted}, so {counted(summary.pending, 'item')} did not run or finish")
         if asked.record is not None:
             asked.record.unlink(missing_ok=True)
     if output != "table":

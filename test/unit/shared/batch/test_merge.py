@@ -176,6 +176,13 @@ def test_a_repeat_does_what_is_missing_and_edits_no_input_twice():
     assert states() == ["missing", "outdated", "missing"]
 
 
+def test_an_item_runs_again_if_its_only_result_was_printed():
+    with closing(Call()) as call:
+        for name, pieces in (("a", [header(Entry("stdout", Kind.FILE, size=1)), b"1", padding(1), END]), ("b", [])):
+            call.merger.merge(planned(name), receive(pieces, call.merger.new_path()), prints=True)
+    assert states() == ["missing", "done", "missing"]
+
+
 def test_only_the_users_edit_of_a_shared_file_outdates_the_results():
     Path("table").write_text("1")
     with closing(Call("table", existing="overwrite")) as call:

@@ -1,0 +1,48 @@
+"""A batch of release 0.3 across an upgrade, and each release's client with the other's fabric."""
+
+import os
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+from cloudless.dev.fabric import AgentPlan
+from cloudless.testing.fabric import require_containerd, running_fabric
+from cloudless.testing.last_release import V0_3
+from cloudless.testing.waiting import until
+
+pytestmark = [pytest.mark.containerd, pytest.mark.soak, pytest.mark.timeout(600)]
+
+
+def test_items_that_run_across_an_upgrade_have_their_results(tmp_path, monkeypatch):
+    require_containerd()
+    old, new, node = V0_3.programs(), Path(sys.executable).parent, AgentPlan("node", 1)
+    (tmp_path / "project").mkdir()
+    monkeypatch.chdir(tmp_path / "project")
+    Path("job.sh").write_text('until [ -e "$CLOUDLESS_BATCH/go" ]; do sleep 0.1; done; cp $1 $1.copy')
+    for name in "abc":
+        Path(name).write_text(name)
+    command = ("--results", "out", "-j", "1", "--at-most-once", "--", "sh", "job.sh")
+
+    with running_fabric(tmp_path / "fabric", tag="clmu", agents=[node], programs=old) as fabric:
+
+        def run(programs, *arguments):
+            environment = os.environ | {"CLOUDLESS_CONFIG": str(fabric.context_file)}
+            words = [programs / "cloudlessctl", "map", *arguments]
+            return subprocess.run(words, env=environment, capture_output=True, text=True, check=False).stderr
+
+        assert "cloudlessctl upgrade" in run(new, "a", "--", "cat")
+        run(old, "a", "b", "--detach", *command)
+        (started,) = until(lambda: list(fabric.directory.glob("**/i*-*-*/pid")), timeout_s=120)
+        fabric.programs = new
+        fabric.stop_coordinator("c1")
+        fabric.start_coordinator("c1")
+        fabric.wait_coordinator("c1")
+        fabric.stop("agent-node")
+        fabric.start_agent(node)
+        (started.parents[1] / "go").touch()
+        assert "2 of 2 items done" in run(new, "a", "b", *command)
+        assert "1 of 3 items done" in run(old, "a", "b", "c", *command)
+    found = {each.name: sorted(os.listdir(each)) for each in Path("out").glob("?")}
+    assert found == {name: [f"{name}.copy", "stdout"] for name in "abc"}
