@@ -90,7 +90,7 @@ def run(
         submitter = submission.Submitter(
             remote,
             each,
-            functools.partial(_archive, sent, shared, observer) if sent.tree else None,
+            functools.partial(_archive, sent, shared, observer) if sent.tree or sent.warnings else None,
             requirements,
             options,
             bucket=next((one.stored.bucket for one in items if one.stored), ""),
@@ -98,7 +98,8 @@ def run(
             note=observer.note,
         )
         merger = None if merged is None else Merger(merged, sent, options.existing)
-        collector = stack.enter_context(contextlib.closing(Collector(remote, stored, merger, summary, observer)))
+        collector = Collector(remote, stored, merger, summary, observer, has_image=bool(options.image))
+        stack.callback(collector.close)
         batch = Driver(remote, submitter, collector, summary, observer, options, planned=planned, known=known)
         if stored is not None:
             _note_other_batch(send, namespace, stored.journal.batch if stored.journal.batch != name else "", observer)
@@ -181,6 +182,8 @@ def _command_of(sent: payload.Payload, options: MapOptions) -> BatchCommand:
 def _archive(sent: payload.Payload, digests: dict[str, str], observer: Observer) -> Iterable[bytes]:
     if digests:
         observer.note(f"sending along {listed(sorted(map(paths.shown, digests)))}")
+    for each in sent.warnings:
+        observer.note(f"warning: {each}")
     if sent.unlisted:
         what = f"items do not see all that is here, such as all of {sent.unlisted}/, because it is too much to list"
         observer.note(f"note: {what}; --include sends what they need")

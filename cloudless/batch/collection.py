@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import Final
 
 from cloudless.archive.tarstream import BadArchive
-from cloudless.batch import merge, state
+from cloudless.batch import merge, missing, state
 from cloudless.batch.merge import Merger
 from cloudless.batch.model import MapResult, MapSummary, Observer
 from cloudless.batch.pages import Planned
@@ -29,6 +29,7 @@ PRINTED_BYTES_MAX: Final = 64 * 2**20
 NOT_COLLECTED: Final = "NotCollected"
 _LINE_CHARS_MAX: Final = 500
 _COMMIT_S: Final = 0.25  # results that arrive together share a sync of the journal
+_SEARCHED_BYTES: Final = 2**20
 _WARNINGS_MAX: Final = 20
 _NOT_ABOUT_A_NODE: Final = (merge.EXISTS, merge.CONFLICT, merge.OUTSIDE, batch_files.FILE_NOT_SENT, NOT_COLLECTED)
 
@@ -38,9 +39,16 @@ class Collector:
     is named after the batch."""
 
     def __init__(
-        self, remote: Remote, results: Results | None, merger: Merger | None, summary: MapSummary, observer: Observer
+        self,
+        remote: Remote,
+        results: Results | None,
+        merger: Merger | None,
+        summary: MapSummary,
+        observer: Observer,
+        *,
+        has_image: bool,
     ) -> None:
-        self._remote, self._results, self._merger = remote, results, merger
+        self._remote, self._results, self._merger, self._has_image = remote, results, merger, has_image
         self._summary, self._observer, self._prints = summary, observer, results is None
         self._failed = (results.root / STATE if results else state.directory_of(summary.batch)) / state.FAILED
         self._resources = contextlib.ExitStack()
@@ -90,6 +98,7 @@ class Collector:
     def _take(self, planned: Planned, outcome: Outcome, received: Received) -> list[tuple[Planned, Outcome, Staged]]:
         """Returns the result if it has still to get its name in the results directory."""
         try:
+            self._check_programs(received)
             self._check_notes(planned, received)
             if self._merger is not None:
                 self._warn(planned, self._merger.merge(planned, received, prints=self._prints))
@@ -104,6 +113,15 @@ class Collector:
             return [(planned, outcome, self._results.stage(received))]
         self._print(planned, outcome, received)
         return []
+
+    def _check_programs(self, received: Received) -> None:
+        """Raises FailedPrecondition if a script went on without a program that it would have had on this machine."""
+        if not self._has_image and (stderr := received.streams.get(batches.STDERR)) is not None:
+            with stderr.open("rb") as file:
+                text = file.read(_SEARCHED_BYTES).decode(errors="replace")
+            if program := next(filter(shutil.which, missing.programs_in(text) if "not found" in text else ()), ""):
+                what = f"its script went on after sh: {program}: not found"
+                raise FailedPrecondition(what, reason=batches.COMMAND_NOT_FOUND)
 
     def _check_notes(self, planned: Planned, received: Received) -> None:
         """Raises FailedPrecondition for an item that seems to have left its result on its node. Items share the places

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import re
+import shutil
 import tempfile
 import zlib
 from collections.abc import Callable, Iterable, Iterator, Sequence
@@ -20,6 +21,7 @@ from cloudless.host.python_packages.interpreter import Interpreter
 from cloudless.workflow import artifacts
 
 # The order in which a series is taken from conda-forge: the one with the most wheels first.
+_OTHER_PYTHONS: Final = re.compile(r"only found wheels for .* Python ABI tags?: .*cp3[0-9].*")  # in uv's message
 _SERIES: Final = ("3.13", "3.12", "3.14", "3.11", "3.10", "3.9", "3.8", "3.7")
 
 
@@ -68,7 +70,13 @@ class Environments:
                     raise
                 failures.append(error)
         if len(failures) == len(platforms):
-            raise failures[0]
+            tags = _OTHER_PYTHONS.search(failures[0].message)
+            if not tags or names_python or wanted.python or self._options.image:
+                raise failures[0]
+            series = f"3.{max(map(int, re.findall(r'cp3([0-9]+)', tags[0])))}"
+            self._note(f"note: the packages have wheels only for another Python, so {series} goes along")
+            self._build(wanted._replace(programs=(*wanted.programs, f"python={series}")), platforms)
+            return
         for failure in failures:
             self._note(f"warning: some nodes get no items: {failure.message}")
 
@@ -113,7 +121,24 @@ class Environments:
                     provided=sorted(name for name in provided if name.lower() not in words),
                     on_build=lambda names: self._note(f"building {names} from source, for lack of a wheel"),
                 )
+                if not self._options.image:
+                    self._use_headless_opencv(directory, python)
             return self._store(archive(directory), "packages")
+
+    def _use_headless_opencv(self, packages: Path, python: Interpreter) -> None:
+        """The usual wheel cannot be imported without a desktop's libraries. Its twin lacks only the windows."""
+        for info in sorted(packages.glob("opencv_*python-*.dist-info"), key=lambda each: len(each.name)):
+            name, _, version = info.stem.partition("-")
+            listed, twin = packages.with_name(f"{name}.txt"), packages.with_name(name)
+            listed.write_text(f"{name}_headless=={version}")
+            try:
+                installation.install(listed, twin, python, provided=["numpy"])
+            except FailedPrecondition:  # the items' error then names the library that they lack
+                continue
+            self._note(f"note: nodes have no display, so {name.replace('_', '-')}-headless is used")
+            for each in (packages / "cv2", packages / f"{name}.libs"):
+                shutil.rmtree(each, ignore_errors=True)
+            shutil.copytree(twin, packages, dirs_exist_ok=True)
 
 
 def _name(spec: str) -> str:

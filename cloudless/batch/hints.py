@@ -20,7 +20,8 @@ _ABSOLUTE: Final = re.compile(r"""(^|[\s'"‘])/\w""")  # noqa: RUF001 - GNU's t
 _AS_ARGUMENT: Final = "an absolute path in a script means the node; pass it as an argument, or make it relative"
 _BY_CODE: Final = {
     merge.EXISTS: "--overwrite lets items replace or delete files that you have, and --keep leaves those as they are",
-    merge.CONFLICT: "items do not see each other's files; let each write its own file, or print, and collect with -k",
+    merge.CONFLICT: "items do not see each other's files; "
+    "let each write its own, print and collect with -k, or give one item all inputs with -N",
     merge.OUTSIDE: "if the command may write there, name the directory with --include",
     NOT_COLLECTED: f"{_AS_ARGUMENT}; temporary files belong in $TMPDIR",
 }

@@ -32,6 +32,7 @@ class Mention(NamedTuple):
     path: str
     is_written: bool = False  # the command replaces that file without reading it
     is_output: bool = False  # by its name or its flag, it is a place for results
+    is_match: bool = False  # a pattern matches it, so nobody has written its name
 
 
 def in_command(words: Sequence[str]) -> Iterator[Mention]:
@@ -56,7 +57,7 @@ def _in_shell(text: str) -> Iterator[Mention]:
         yield from _in_word(word, before)
         # Without a directory, it may be a pattern of `case`, or a product, and would match all that the user has here.
         if re.match(r"[^*?\[]*[^./*?\[]/.*[*?\[]", word) and word == token and (pattern := paths.unmapped(word)):
-            yield from map(Mention, itertools.islice(glob.iglob(pattern), _MATCHES_MAX))
+            yield from (Mention(each, is_match=True) for each in itertools.islice(glob.iglob(pattern), _MATCHES_MAX))
         elif word != token and " " in word:  # the code of another program
             yield from (Mention(each) for each in _PLAIN.findall(word) if "." in each[1:] and each[0] not in "/~")
 
@@ -97,9 +98,16 @@ def _in_other_script(script: Path) -> Iterator[Mention]:
 
 
 def _in_python(script: Path) -> Iterator[Mention]:
-    for parent in _nodes(script):
-        # These hold keys and the values of comparisons, which only happen to be the names of directories.
-        has_keys = isinstance(parent, ast.Subscript | ast.Compare | ast.Dict | ast.List | ast.Tuple | ast.Set)
+    nodes = _nodes(script)
+    # A name that a script compares with, or keeps in a list of files to skip, is not one that it opens.
+    unused = {id(inner) for each in nodes if _only_tests_names(each) for inner in ast.iter_child_nodes(each)}
+    for parent in (
+        each
+        for each in nodes
+        if not _only_tests_names(each) and not (id(each) in unused and isinstance(each, ast.List | ast.Tuple | ast.Set))
+    ):
+        # These hold keys and arguments, which only happen to be the names of directories.
+        has_keys = isinstance(parent, ast.Subscript | ast.Dict | ast.List | ast.Tuple | ast.Set)
         called = getattr(parent, "func", None)
         function: str = getattr(called, "attr", "") or getattr(called, "id", "")
         has_keys |= function in ("get", "add_argument", "print", "getLogger", "argument", "option")
@@ -110,6 +118,11 @@ def _in_python(script: Path) -> Iterator[Mention]:
         for text in (each for each in texts if not has_keys or re.search(r"[./]", each)):
             if path := paths.unmapped(text.lstrip("/") if isinstance(parent, ast.JoinedStr | ast.BinOp) else text):
                 yield Mention(path, is_written, bool(is_written or _NAMES_OUTPUT.search(f"{name} {text}")))
+
+
+def _only_tests_names(node: ast.AST) -> bool:
+    name = getattr(node.targets[0], "id", "") if isinstance(node, ast.Assign) else ""
+    return isinstance(node, ast.Compare) or bool(re.search("skip|ignore|exclude", name, re.IGNORECASE))
 
 
 def imports_of(script: Path) -> set[str]:

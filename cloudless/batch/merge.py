@@ -38,6 +38,7 @@ class _Plan:
     states: dict[str, tuple[str, str]] = field(default_factory=dict)  # by path: before and after
     written: dict[str, Written] = field(default_factory=dict)
     deleted: list[str] = field(default_factory=list)
+    kept: list[str] = field(default_factory=list)  # the user's files that --keep spares
     warnings: list[str] = field(default_factory=list)
 
 
@@ -62,6 +63,9 @@ class Merger:
         for each in received.written:
             if self._admits(path := _absolute(each.parts), self._state_after(path, each, planned), planned, plan):
                 plan.written[path] = each
+        if plan.kept and any(before not in (ABSENT, after) for before, after in plan.states.values()):
+            raise _refusal(EXISTS, f"it changed {plan.kept[0]}, which stays, so its input must stay too")
+        plan.warnings += (f"{each} stays as it was" for each in plan.kept)
         for path in plan.written:
             above = next(each for each in map(str, Path(path).parents) if each in plan.written or os.path.lexists(each))
             if (plan.states[above][1] if above in plan.states else self._journal.state_of(above)) != DIRECTORY:
@@ -118,7 +122,8 @@ class Merger:
         now, seen = journal.state_of(path), planned.given.get(path, journal.shared.get(path))
         is_replaced = plan.states.get(path, (now, now))[1] != now  # by another kind of entry, after its deletion
         if now == after and after in (ABSENT, DIRECTORY) and not is_replaced:
-            return False
+            # A node returns a directory that it was given only if the item has changed its mode.
+            return now == DIRECTORY and any(path in each.directories for each in (self._sent.tree, planned.own.tree))
         self._check_place(path, after, planned)
         writer = journal.writes[path].item if journal.is_as_written(path) else None
         is_of_other = writer not in (None, planned.item.name) and now != seen and (now != ABSENT or seen is not None)
@@ -137,10 +142,12 @@ class Merger:
         elif now != ABSENT and path not in planned.own.inputs and writer is None and self._existing != "overwrite":
             if self._existing == "refuse":
                 raise _refusal(EXISTS, f"it {'deleted' if after == ABSENT else 'changed'} {shown}, which you have")
-            plan.warnings.append(f"{shown} stays as it was")
+            plan.kept.append(shown)
             return False
         if now not in (ABSENT, after) and after != ABSENT and os.path.islink(path) and writer is None:
             plan.warnings.append(f"the link {shown} is replaced, and what it led to is unchanged")
+        elif now not in (ABSENT, DIRECTORY, after) and after != ABSENT and os.lstat(path).st_nlink > 1:
+            plan.warnings.append(f"{shown} is replaced, and its other hard links are unchanged")
         plan.states[path] = now, after
         return True
 
@@ -148,9 +155,11 @@ class Merger:
         """New files come first and deletions last, so that a crash loses no input whose result is missing."""
         if deletes_first := not plan.written.keys().isdisjoint(plan.deleted):
             plan.warnings += _delete(plan.deleted)
-        for path, each in sorted(plan.written.items(), key=lambda one: plan.states[one[0]][0] != ABSENT):
+        for path, each in sorted(plan.written.items(), key=lambda one: os.path.lexists(one[0])):
             os.makedirs(path if each.entry.kind is tarstream.Kind.DIRECTORY else os.path.dirname(path), exist_ok=True)
-            if each.entry.kind is tarstream.Kind.SYMLINK:
+            if each.entry.kind is tarstream.Kind.DIRECTORY:  # it may only lose permissions, and none of its owner
+                os.chmod(path, stat.S_IMODE(os.stat(path).st_mode) & (each.entry.mode | 0o7700))
+            elif each.entry.kind is tarstream.Kind.SYMLINK:
                 with contextlib.suppress(FileNotFoundError):
                     os.unlink(path)
                 os.symlink(each.entry.target, path)
@@ -166,6 +175,8 @@ class Merger:
         set_date(written)
         try:
             shutil.move(written.content, beside)
+            if os.path.isfile(path):
+                _copy_access(path, beside)
             with open(beside, "rb" if portable.POSIX else "rb+") as file:
                 portable.set_mode(file.fileno(), written.entry.mode & 0o777 & allowed)
                 os.fsync(file.fileno())
@@ -174,6 +185,18 @@ class Merger:
             with contextlib.suppress(OSError):
                 os.unlink(beside)
             raise
+
+
+def _copy_access(old: str, new: str) -> None:
+    """An edited file keeps its owner and its attributes, among which are its access lists, as far as the user may."""
+    status = os.stat(old)
+    with contextlib.suppress(OSError):
+        if portable.POSIX:
+            os.chown(new, status.st_uid, status.st_gid)
+    with contextlib.suppress(OSError):
+        for name in os.listxattr(old) if hasattr(os, "listxattr") else ():
+            if name.startswith(("user.", "system.posix_acl")):
+                os.setxattr(new, name, os.getxattr(old, name))
 
 
 def _delete(deleted: Sequence[str]) -> Iterator[str]:

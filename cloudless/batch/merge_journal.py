@@ -133,9 +133,10 @@ class MergeJournal:
         return path in self.writes and self.writes[path].original == ABSENT and self.is_as_written(path)
 
     def _has_same_files(self, line: _Line, now: Mapping[str, str]) -> bool:
-        """The command's own changes do not count."""
+        """The command's own changes do not count, and neither does what the user has since done to its outputs."""
         before = {_decoded(path): digest for path, digest in line.given.items()}
-        return all(before.get(path) == now.get(path) or self.is_as_written(path) for path in {*before, *now})
+        differing = (path for path in {*before, *now} if before.get(path) != now.get(path))
+        return all(self.is_as_written(path) or (path not in before and path in self.writes) for path in differing)
 
     def state(self, planned: Planned) -> Literal["missing", "done", "incomplete", "outdated"]:
         """`incomplete`: a part of its result was undone. `outdated`: its result is of another script or input, or a

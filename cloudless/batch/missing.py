@@ -17,6 +17,7 @@ _NOT_FOUND: Final = re.compile(
     rf"|raise child_exception_type.*\n\s*FileNotFoundError: .*: '{_NAME}'$",  # Python's subprocess
     re.MULTILINE,
 )
+_NO_LIBRARY: Final = re.compile(r"([\w.+-]+): cannot open shared object file")
 _NO_MODULE: Final = re.compile(r"No module named '?(\w*)")
 # The packages of conda-forge and PyPI whose names differ from those of their programs and modules.
 _PROGRAMS: Final = {
@@ -50,11 +51,17 @@ _MODULES: Final = {
 }
 
 
+def programs_in(output: str) -> list[str]:
+    """Returns the programs that an item's error output reports as not found."""
+    return ["".join(filter(None, each.groups())) for each in _NOT_FOUND.finditer(output)]
+
+
 def hint(failed: Sequence[MapResult], options: MapOptions) -> str:
     """Returns the next step if items have failed for lack of a program or a package, and otherwise nothing."""
-    output = "\n".join(line for each in failed[:_RESULTS_MAX] for line in each.last_lines)
-    if found := _NOT_FOUND.search(output):
-        program = "".join(filter(None, found.groups()))
+    output = "\n".join(line for each in failed[:_RESULTS_MAX] for line in (*each.last_lines, each.error))
+    if found := _NO_LIBRARY.search(output):
+        return f"items lack the library {found[1]}; name an image that has it, or take its program with --with"
+    if program := next(iter(programs_in(output)), ""):
         package = next((name for name, programs in _PROGRAMS.items() if program in programs.split()), program)
         if package in options.programs and options.image:
             return f"{program} does not start in {options.image}; programs of --with need an image with glibc"

@@ -6,6 +6,7 @@ exists, and fails with the name of a file that it needs.
 
 from __future__ import annotations
 
+import fnmatch
 import hashlib
 import itertools
 import os
@@ -21,6 +22,7 @@ from cloudless.batch.mentions import Mention
 from cloudless.batch.model import MapOptions
 from cloudless.batch.results import STATE
 from cloudless.errors import InvalidArgument
+from cloudless.wording import listed
 
 FILES_MAX: Final = 10_000
 BYTES_MAX: Final = 16 * 2**30
@@ -48,6 +50,7 @@ class Payload:
     script: Path | None = None  # the Python script, if there is one
     named: set[str] = field(default_factory=set)  # the absolute form of each path that is named, existing or not
     left_out: list[str] = field(default_factory=list)  # hidden files and directories that are named
+    warnings: list[str] = field(default_factory=list)
     unlisted: str = ""  # the directory at which the stand-ins end, if there are too many
 
     def identity(self, digest_of: Callable[[str], str]) -> tuple[list[str], str]:
@@ -98,6 +101,7 @@ class _Selection:
         self.payload, self._tree, self._inputs, self._is_visible = payload, payload.tree, inputs, is_visible
         self._scanned: set[str] = set()
         self._to_list: list[str] = []
+        self._projects: list[Path] = []  # the directories in which a script's word is enough to send a file
 
     def take_command(self) -> None:
         payload, words = self.payload, list(self.payload.command)
@@ -128,6 +132,10 @@ class _Selection:
         for each in (one for one in scripts if one.suffix == ".sh"):
             _check_line_ends(each)
         modules = _imported(set(_MODULE.findall(" ".join(words))), Path())
+        homes = (Path.cwd(), *(each.absolute().parent for each in scripts))
+        self._projects = [
+            home for home in map(Path, map(os.path.abspath, homes)) if not Path.home().is_relative_to(home)
+        ]
         self._take_scripts([*scripts, *modules])
 
     def _take_scripts(self, scripts: Iterable[Path]) -> None:
@@ -150,21 +158,26 @@ class _Selection:
         path = os.path.abspath(mention.path)
         if not is_guess or mention.path.startswith(("../", f"{Path.home()}/")):
             self.payload.named.add(path)
+        if "*." in mention.path and len(fnmatch.filter(itertools.islice(self._inputs, 1000), path)) > 1:
+            what = f"for an item, {mention.path} matches only its own inputs; -N gives it several"
+            self.payload.warnings += [what] * (what not in self.payload.warnings)
         if not self._is_visible(path) or Path.cwd().is_relative_to(path):
             return False
+        # A script may name any of the user's files in a branch that never runs.
+        is_foreign = is_guess and not any(Path(path).is_relative_to(each) for each in self._projects)
         if not os.path.exists(path):
             above = next(each for each in Path(path).parents if os.path.isdir(each) or each == each.parent)
             if not paths.is_hidden(above) and self._is_visible(str(above)) and above != Path.cwd():
                 self._tree.directories.add(str(above))
-        elif paths.is_hidden(path) or (is_guess and _CREDENTIAL.search(os.path.basename(path))):
+        elif paths.is_hidden(path) or ((is_guess or mention.is_match) and _is_credential(path)):
             self.payload.left_out.append(mention.path)
             self._stand_in(path)
         elif os.path.isdir(path):
             self._tree.directories.add(path)
-            if not (takes_directory and not mention.is_output and self._take_directory(path)):
+            if not (takes_directory and not is_foreign and not mention.is_output and self._take_directory(path)):
                 self.payload.left_out.append(mention.path)
                 self._to_list.append(path)
-        elif mention.is_written or not os.access(path, os.R_OK):
+        elif mention.is_written or is_foreign or not os.access(path, os.R_OK):
             self._stand_in(path)
         elif os.path.isfile(path):
             self._tree.add(path)
@@ -184,7 +197,7 @@ class _Selection:
             return False
         if sum(each.stat().st_size for each in entries) > _GUESSED_BYTES_MAX:
             return False
-        kept = {each.path for each in entries if each.is_file() and _CREDENTIAL.search(each.name)}
+        kept = {each.path for each in entries if each.is_file() and _is_credential(each.path)}
         self._tree.add_listed(each for each in entries if each.path not in kept)
         self._tree.stand_ins |= kept
         return True
@@ -200,6 +213,11 @@ class _Selection:
                 self._tree.add_listed(itertools.islice(trees.walk([each], self._is_visible), 2 * FILES_MAX + 1))
             else:
                 self._tree.add(each)
+        named = set(map(os.path.abspath, include))
+        below = (path for path in self._tree.files.values() if not named.isdisjoint(map(str, Path(path).parents)))
+        if keys := sorted(map(paths.shown, filter(_is_credential, below))):
+            what = f"--include sends what may be credentials, which every node can read: {listed(keys)}"
+            self.payload.warnings.append(f"{what}; --exclude leaves a file out")
         if len(self._tree.files) > FILES_MAX or len(self._tree.directories) > FILES_MAX:
             what = f"more than {FILES_MAX:,} files would go along with the command"
             raise InvalidArgument(what, reason="BadInput", remedy="name fewer, or put them into an image")
@@ -226,6 +244,13 @@ class _Selection:
             (tree.directories if entry.is_dir() else tree.stand_ins).add(entry.path)
         sent = {str(each) for path in tree.files.values() for each in (path, *Path(path).parents)}
         payload.left_out = [each for each in payload.left_out if os.path.abspath(each) not in sent]
+
+
+def _is_credential(path: str) -> bool:
+    """Judges by the name of the file, and by that of the file to which it is a link."""
+    real = Path(os.path.realpath(path))
+    is_in_keys = not {".ssh", ".gnupg", ".aws", ".kube"}.isdisjoint(real.parts)
+    return is_in_keys or any(map(_CREDENTIAL.search, (os.path.basename(path), real.name)))
 
 
 def _check_line_ends(script: Path) -> None:

@@ -121,7 +121,7 @@ def lay_out(received: Received, directory: Path) -> Staged:
     for each in received.written:
         path = directory.joinpath(*(part for part in each.parts if part != ".."))
         if each.entry.kind is tarstream.Kind.DIRECTORY:
-            path.mkdir(parents=True, exist_ok=True)
+            path.mkdir(each.entry.mode & 0o777 | 0o700, parents=True, exist_ok=True)
         elif each.entry.kind is not tarstream.Kind.FILE:
             links.append("/".join(each.parts))
         elif os.path.lexists(path):

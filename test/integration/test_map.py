@@ -124,6 +124,13 @@ def test_an_item_that_leaves_its_result_on_the_node_is_not_done(pool, node, flag
     assert "failed: a: /tmp/thumbnails changed on its node, where nothing collects files" in said
 
 
+def test_a_script_that_goes_on_without_a_program_of_this_machine_is_not_done(pool):
+    Path("job.sh").write_text("git hash-object $1 >$1.id; echo done")
+    Path("a").touch()
+    _, said = pool.map("a", "--merge", "-l", "node=server", "--", "sh", "job.sh", status=1)
+    assert ("--with git" in said, Path("a.id").exists()) == (True, False)
+
+
 def on(node, script, image=BOX, **fields):
     container = {"name": "main", "image": image, "command": ["sh", "-c", script], **fields}
     if image is None:

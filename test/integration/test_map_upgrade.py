@@ -20,7 +20,7 @@ def test_items_that_run_across_an_upgrade_have_their_results(tmp_path, monkeypat
     old, new, node = V0_3.programs(), Path(sys.executable).parent, AgentPlan("node", 1)
     (tmp_path / "project").mkdir()
     monkeypatch.chdir(tmp_path / "project")
-    Path("job.sh").write_text('until [ -e "$CLOUDLESS_BATCH/go" ]; do sleep 0.1; done; cp $1 $1.copy')
+    Path("job.sh").write_text('until [ $1 = c -o -e "$CLOUDLESS_BATCH/go" ]; do sleep 0.1; done; cp $1 $1.copy')
     for name in "abc":
         Path(name).write_text(name)
     command = ("--results", "out", "-j", "1", "--at-most-once", "--", "sh", "job.sh")

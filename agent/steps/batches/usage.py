@@ -87,7 +87,7 @@ class Meter:
         def measure() -> Scratch:
             starts_ns = [status.st_mtime_ns for task in tasks if (status := self._status(task, _STARTED))]
             since_ns = min(starts_ns, default=self._first_start_ns)
-            with contextlib.suppress(OSError), opened(root, _DIRECTORY) as top, entered(top, *names) as tmp:
+            with contextlib.suppress(OSError), opened(Path(root), _DIRECTORY) as top, entered(top, *names) as tmp:
                 return _total(_changed(tmp, since_ns, skips_items=self.is_tmp)) if since_ns else Scratch()
             return Scratch()
 

@@ -207,6 +207,8 @@ class View:
                 elif entry is None or entry.kind != "directory" or not stat.S_ISDIR(status.st_mode):
                     changes.deleted += [path] * (entry is not None)
                     changes.written[path] = status
+                elif path and stat.S_IMODE(status.st_mode) != entry.mode:
+                    changes.written[path] = status
         if changes.copies and not changes.unsent:
             moved = [each for each in changes.deleted if self._given[each].kind == "stand-in"]
             changes.unsent = moved or changes.copies

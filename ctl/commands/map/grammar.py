@@ -22,6 +22,7 @@ _ARGUMENTS: Final = "\0"
 _JOINED: Final = "\0\0"
 _SOURCES: Final = (":::", "::::", ":::+", "::::+")
 _SOURCE_FLAGS: Final = ("--pipe", "-a", "--arg-file")
+_BUILTINS: Final = (".", ":", "cd", "command", "eval", "exec", "exit", "export", "read", "set", "type", "ulimit")
 _PLAIN_WORD: Final = re.compile(r"(?:[\w@%+=:,./-]|\{[\w#%./-]*\})+")
 
 
@@ -85,7 +86,7 @@ def line_of(words: Sequence[str], lists: Sequence[str]) -> Line:
         raise usage("the command is missing", f"write it after --, as in: {EXAMPLE}")
     if _has_sources(words[:start]):
         raise usage("::: is before --", "write it after the command, as in: cloudlessctl map -- echo {1} ::: a b")
-    needs_shell = "=" in command[0] or not all(map(_PLAIN_WORD.fullmatch, command))
+    needs_shell = "=" in command[0] or command[0] in _BUILTINS or not all(map(_PLAIN_WORD.fullmatch, command))
     starts_with_script = bool(sources) and " " in command[0] and not os.path.exists(command[0])
     if starts_with_script or (words[start] == _JOINED and needs_shell):
         command = [" ".join(command)]

@@ -213,3 +213,27 @@ def test_notes_of_any_shape_are_read_or_refused(value):
         return
     assert all(isinstance(each, str) for each in notes.deleted)
     assert isinstance(notes.dated, dict)
+
+
+def test_keep_does_not_delete_an_input_whose_new_name_is_taken():
+    with closing(Call(existing="keep")) as call:
+        assert refusal(call, "a", {"files/mine": "a"}, deleted=["files/a"]) == "FileExists"
+
+
+def test_a_private_directory_stays_private_and_an_edited_file_keeps_its_attributes():
+    Path("old").mkdir(0o755)
+    os.setxattr("a", "user.tag", b"red")
+    pieces = [header(Entry(f"files/{name}", Kind.DIRECTORY, 0o700)) for name in ("old", "new")]
+    with closing(Call()) as call:
+        call.merger.merge(planned("b"), receive([*pieces, END], call.merger.new_path()))
+        call.merge("a", {"files/a": "edited"})
+    assert [Path(each).stat().st_mode & 0o777 for each in ("old", "new")] == [0o700, 0o700]
+    assert os.getxattr("a", "user.tag") == b"red"
+
+
+def test_an_output_that_the_user_has_edited_is_still_the_result():
+    with closing(Call()) as call:
+        call.merge("a", {"files/a.out": "1"})
+        Path("a.out").write_text("retouched")
+        item = planned("a")
+        assert call.journal.state(item._replace(given={**item.given, os.path.abspath("a.out"): "x"})) == "done"

@@ -119,9 +119,9 @@ row["private"]; os.path.join("fonts", name); f"{here}/table.txt"; OUTPUT = "done
 def test_a_shell_script_takes_what_it_sources_and_reads(files):
     script = '. "$(dirname "$0")/lib.sh"\nREF=genome\n# see notes.txt\necho test >old.txt\n'
     script += "case $1 in *) cat f/*;; *.txt) ;; esac"
-    files({"bin/go.sh": script, "bin/lib.sh": "grep -f ../words.txt", "../words.txt": "1"})
+    files({"bin/go.sh": script, "bin/lib.sh": "grep -f words.txt", "words.txt": "1"})
     files(dict.fromkeys(("genome/a", "notes.txt", "test/x", "old.txt", "f/a"), "1"))
-    assert sent_by("sh", "bin/go.sh") == ["../words.txt", "bin/go.sh", "bin/lib.sh", "f/a", "genome/a"]
+    assert sent_by("sh", "bin/go.sh") == ["bin/go.sh", "bin/lib.sh", "f/a", "genome/a", "words.txt"]
 
 
 def test_a_named_directory_goes_along_unless_it_is_for_results_or_has_inputs(files):
@@ -194,3 +194,18 @@ def test_a_command_has_the_identity_that_release_0_3_gave_it(files):
     files({"../tools/run.py": "import a", "../tools/a.py": "", "c.json": "{}"})
     sent = payload_of(["python", "../tools/run.py", "--config=./c.json", "{}"], MapOptions())
     assert digest(*sent.identity(trees.digest_of)) == "eefff6be19fe29b7b6e79c65d9bcfb956de15f51501588111293ffdf0a205f08"
+
+
+def test_a_script_sends_nothing_from_outside_its_project_and_no_key_behind_a_link(files, tmp_path, monkeypatch):
+    monkeypatch.setenv("HOME", str(tmp_path))
+    files(dict.fromkeys(("../diary.txt", "../Documents/tax.pdf", "../.ssh/key", "conf/a", "payroll.csv"), "1"))
+    Path("conf/deploy").symlink_to("../../.ssh/key")
+    files({"go.sh": "cat ~/diary.txt ../diary.txt; tar c ~/Documents conf/", "go.py": "SKIP = ['payroll.csv']"})
+    assert (sent_by("sh", "go.sh"), sent_by("python", "go.py")) == (["conf/a", "go.sh"], ["go.py"])
+    assert sent_by("cat conf/* {}") == ["conf/a"]
+    assert "conf/deploy" in payload_of(["true"], MapOptions(include=["conf"])).warnings[0]
+
+
+def test_a_pattern_for_the_other_inputs_gets_a_warning(files):
+    inputs = {os.path.abspath(each) for each in ("a.txt", "b.txt")}
+    assert "only its own inputs" in payload_of(["cat *.txt | wc"], MapOptions(), inputs=inputs).warnings[0]
