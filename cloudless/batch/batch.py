@@ -56,7 +56,7 @@ def run(
         if options.merge:  # not under the batch's name, which changes with the host name of a laptop
             merged = stack.enter_context(contextlib.closing(MergeJournal(state.directory_of(f"merge-{recipe[:16]}"))))
         items = [own_files.placed(each, options) for each in _inputs(given, merged, observer)]
-        inputs, is_visible = set(own_files.input_paths(items)), _visibility(options, results, merged)
+        inputs, is_visible = set(own_files.input_paths(items)), visibility(options, results, merged)
         with_common = dataclasses.replace(options, include=[*options.include, *own_files.common_paths(items)])
         sent = payload.payload_of(command, with_common, inputs=inputs, is_visible=is_visible)
         requirements, each = packages.requirements_of(sent.script, options), _command_of(sent, options)
@@ -75,7 +75,7 @@ def run(
             name = _name(work, os.path.abspath(results) if results else [os.getcwd(), *(one.name for one in items)])
         planned, known = Planner(
             work=work,
-            finder=own_files.Finder(invoker, sent, inputs, is_visible),
+            finder=own_files.Finder(invoker, sent, inputs, is_visible, keeps_links=options.merge),
             digest_of=digest_of,
             is_numbered=invoker.is_numbered,
             results=stored,
@@ -131,7 +131,7 @@ def _inputs(given: Iterable[Given], merged: MergeJournal | None, observer: Obser
     skipped: list[str] = []
 
     def is_input(path: Path) -> bool:
-        if merged is None or (absolute := os.path.abspath(path)) not in merged.writes:
+        if merged is None or not merged.writes or (absolute := paths.resolved(str(path))) not in merged.writes:
             return True
         if is_result := merged.is_as_written(absolute) and ABSENT in merged.writes[absolute][1:]:
             skipped.append(str(path))
@@ -156,7 +156,9 @@ def _note_directories(planned: Sequence[Planned], observer: Observer) -> None:
         observer.note(f"sending the directories {listed(found)} to the items that name them")
 
 
-def _visibility(options: MapOptions, results: Path | None, merged: MergeJournal | None) -> Callable[[str], bool]:
+def visibility(
+    options: MapOptions, results: Path | None = None, merged: MergeJournal | None = None
+) -> Callable[[str], bool]:
     """Items see neither the results of batches nor what their own command has made, so a repeat is like the first."""
     excluded = tuple(os.path.join(os.path.abspath(each), "") for each in options.exclude)
 
@@ -174,7 +176,7 @@ def _has_results(path: str) -> bool:
 
 def _command_of(sent: payload.Payload, options: MapOptions) -> BatchCommand:
     """An image keeps its own home directory, where it may have settings and models."""
-    home = "" if options.image else f"/{paths.view_path(Path.home())}"
+    home = "" if options.image else f"/{paths.view_path(Path.home().resolve() if options.merge else Path.home())}"
     each = definition.command_of(sent.command, options)
     return replace(each, env=sent.env, directory=f"/{paths.view_path('.')}", home=home)
 

@@ -170,7 +170,12 @@ class Collector:
         is_small = stdout is None or stdout.stat().st_size <= PRINTED_BYTES_MAX
         output = stdout.read_bytes() if stdout is not None and is_small else b""
         if is_small and not received.written:
-            for line in _last_lines(received.streams.get(batches.STDERR)):
+            lines = _last_lines(received.streams.get(batches.STDERR), LAST_LINES + 1)
+            if len(lines) > LAST_LINES:
+                self._once(
+                    "cut", f"note: only the last {LAST_LINES} lines of an item's stderr are shown; --results keeps all"
+                )
+            for line in lines[-LAST_LINES:]:
                 self._observer.note(f"{planned.shown}: {line}")
             self._count(planned, outcome, None, output)
             return
@@ -229,10 +234,10 @@ class Collector:
         self._observer.result(result)
 
 
-def _last_lines(path: Path | None) -> tuple[str, ...]:
+def _last_lines(path: Path | None, count: int = LAST_LINES) -> tuple[str, ...]:
     if path is None:
         return ()
     with path.open("rb") as file:
         file.seek(max(0, path.stat().st_size - 64 * 2**10))
         lines = (each[:_LINE_CHARS_MAX] for each in file.read().decode(errors="replace").splitlines() if each.strip())
-        return tuple(lines)[-LAST_LINES:]
+        return tuple(lines)[-count:]

@@ -19,14 +19,15 @@ from typing import Final
 
 from cloudless.archive import tarstream
 from cloudless.batch import paths
+from cloudless.batch.inputs import Block
 from cloudless.batch.merge_journal import ABSENT, DIRECTORY, MergeJournal
 from cloudless.batch.model import Existing
-from cloudless.batch.pages import Planned
+from cloudless.batch.pages import Planned, content_of
 from cloudless.batch.payload import Payload
 from cloudless.batch.received import Received, Written, parts_of, set_date
 from cloudless.errors import FailedPrecondition
 from cloudless.host import portable
-from cloudless.workflow import batches
+from cloudless.workflow import artifacts, batches
 
 EXISTS: Final = "FileExists"
 CONFLICT: Final = "Conflict"
@@ -46,7 +47,7 @@ class Merger:
     def __init__(self, journal: MergeJournal, sent: Payload, existing: Existing) -> None:
         self._journal, self._sent, self._existing = journal, sent, existing
         self._shared_places = [each for each in sent.named if paths.is_outside(each)]
-        self._told: set[str] = set()
+        self._sizes = {path: os.path.getsize(path) for path in journal.shared}
         self._umask = os.umask(0o077)
         os.umask(self._umask)
 
@@ -68,7 +69,7 @@ class Merger:
         plan.warnings += (f"{each} stays as it was" for each in plan.kept)
         for path in plan.written:
             above = next(each for each in map(str, Path(path).parents) if each in plan.written or os.path.lexists(each))
-            if (plan.states[above][1] if above in plan.states else self._journal.state_of(above)) != DIRECTORY:
+            if not (plan.states[above][1] == DIRECTORY if above in plan.states else os.path.isdir(above)):
                 raise _refusal(CONFLICT, f"it wrote {paths.shown(path)}, but {paths.shown(above)} is no directory here")
         # A crash from here on leaves a result that the next call finds incomplete.
         self._journal.record(planned, plan.states, printed=prints and batches.STDOUT in received.streams)
@@ -92,7 +93,9 @@ class Merger:
 
     def _was_seen(self, path: str, planned: Planned) -> bool:
         name, trees = paths.view_path(path), (planned.own.tree, self._sent.tree)
-        return os.path.isdir(path) or any(name in each.files or path in each.stand_ins for each in trees)
+        is_listed = any(name in each.files or path in each.stand_ins or path in each.links for each in trees)
+        # What lies behind a link is seen only under its real path.
+        return (is_listed or self._journal.state_of(path) == DIRECTORY) and paths.resolved(path) == path
 
     def _is_in_place(self, path: str, planned: Planned) -> bool:
         """A named path may be the beginning of a name, or a pattern such as frames/%03d.png."""
@@ -120,6 +123,10 @@ class Merger:
         """Returns whether the path has to change. Raises FailedPrecondition if it must not."""
         journal, shown = self._journal, paths.shown(path)
         now, seen = journal.state_of(path), planned.given.get(path, journal.shared.get(path))
+        if path in planned.own.tree.links or path in self._sent.tree.links:
+            seen = now
+        elif after == DIRECTORY and os.path.islink(path) and os.path.isdir(path):  # a link that was not listed
+            return False
         is_replaced = plan.states.get(path, (now, now))[1] != now  # by another kind of entry, after its deletion
         if now == after and after in (ABSENT, DIRECTORY) and not is_replaced:
             # A node returns a directory that it was given only if the item has changed its mode.
@@ -130,8 +137,9 @@ class Merger:
         if is_replaced or (now == DIRECTORY and after == ABSENT):
             pass
         elif now == after:
-            if is_of_other and path not in self._told and os.path.getsize(path):
-                self._told.add(path)
+            if is_of_other and self._was_appended(path):
+                raise _refusal(CONFLICT, f"it appended to {shown}, and so did the item {writer}")
+            if is_of_other and after != ABSENT and os.lstat(path).st_size:
                 plan.warnings.append(f"another item wrote the same to {shown}, which has it only once")
         elif is_of_other:
             raise _refusal(CONFLICT, f"it changed {shown}, and so did the item {writer}, in another way")
@@ -144,12 +152,21 @@ class Merger:
                 raise _refusal(EXISTS, f"it {'deleted' if after == ABSENT else 'changed'} {shown}, which you have")
             plan.kept.append(shown)
             return False
-        if now not in (ABSENT, after) and after != ABSENT and os.path.islink(path) and writer is None:
+        if now not in (ABSENT, after) and after != ABSENT and os.path.islink(path) and seen is None:
             plan.warnings.append(f"the link {shown} is replaced, and what it led to is unchanged")
         elif now not in (ABSENT, DIRECTORY, after) and after != ABSENT and os.lstat(path).st_nlink > 1:
             plan.warnings.append(f"{shown} is replaced, and its other hard links are unchanged")
         plan.states[path] = now, after
         return True
+
+    def _was_appended(self, path: str) -> bool:
+        """Whether a file that all items got has kept that content, and has more after it."""
+        if path not in self._sizes or not os.path.isfile(path) or os.path.getsize(path) <= self._sizes[path]:
+            return False
+        digest = artifacts.Digest()
+        for data in content_of(Block(Path(path), 0, self._sizes[path])):
+            digest.update(data)
+        return str(digest) == self._journal.shared[path]
 
     def _apply(self, plan: _Plan) -> None:
         """New files come first and deletions last, so that a crash loses no input whose result is missing."""

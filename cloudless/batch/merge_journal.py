@@ -16,6 +16,7 @@ from urllib.parse import quote, unquote_to_bytes
 
 from cloudless.batch.journal import Journal, Line
 from cloudless.batch.pages import Planned
+from cloudless.batch.paths import resolved
 
 ABSENT: Final = ""
 DIRECTORY: Final = "directory"
@@ -108,17 +109,13 @@ class MergeJournal:
         )
 
     def state_of(self, path: str) -> str:
-        """A user's link has the state of what it leads to, as it has for an item."""
         try:
-            if os.path.islink(path) and (not os.path.exists(path) or self._is_own_link(path)):
+            if os.path.islink(path):
                 return LINK + _encoded(os.readlink(path))
             mode = os.stat(path).st_mode
         except (FileNotFoundError, NotADirectoryError):
             return ABSENT
         return DIRECTORY if stat.S_ISDIR(mode) else self.journal.digest(path) if stat.S_ISREG(mode) else "special"
-
-    def _is_own_link(self, path: str) -> bool:
-        return path in self.writes and self.writes[path].state.startswith(LINK)
 
     @staticmethod
     def link_state(target: str) -> str:
@@ -130,6 +127,7 @@ class MergeJournal:
 
     def is_made(self, path: str) -> bool:
         """Whether the command has created what is at the path."""
+        path = resolved(path) if self.writes else path
         return path in self.writes and self.writes[path].original == ABSENT and self.is_as_written(path)
 
     def _has_same_files(self, line: _Line, now: Mapping[str, str]) -> bool:

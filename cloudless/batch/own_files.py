@@ -63,11 +63,18 @@ def common_paths(items: Sequence[Input]) -> list[str]:
 
 
 class Finder:
-    """`inputs` is as for `payload_of`, and so is `is_visible`."""
+    """`inputs` is as for `payload_of`, and so is `is_visible`. `keeps_links`: see `Tree.with_links`."""
 
     def __init__(
-        self, invoker: Invoker, sent: Payload, inputs: Collection[str], is_visible: Callable[[str], bool]
+        self,
+        invoker: Invoker,
+        sent: Payload,
+        inputs: Collection[str],
+        is_visible: Callable[[str], bool],
+        *,
+        keeps_links: bool = False,
     ) -> None:
+        self._keeps_links = keeps_links
         self._invoker, self._sent, self._inputs, self._is_visible = invoker, sent, inputs, is_visible
         self._shared = set(mentions.in_command(sent.command))
         self._by_stem: dict[str, dict[str, list[str]]] = {}
@@ -95,9 +102,14 @@ class Finder:
                 self._take_mention(tree, path, is_written=mention.is_written)
         for path in inputs if self._sent.unlisted else ():
             tree.stand_ins.update(self._siblings(path))
-        if len(tree.files) > FILES_MAX:
+        if len(tree.files) + len(tree.stand_ins) + len(tree.directories) > FILES_MAX:
             what = f"the input {item.text[:200]} has more than {FILES_MAX:,} files"
             raise InvalidArgument(what, reason="BadInput", remedy="make its parts the inputs")
+        if self._keeps_links and tree:
+            tree = tree.with_links()
+            named |= paths.behind_links(named - {""}, tree.links)
+        if tree.links:
+            inputs = {*map(paths.resolved, inputs), *(set(map(os.path.realpath, inputs)) & set(tree.files.values()))}
         outside = frozenset(each for each in named | inputs if each and paths.is_outside(each))
         return Own(tree, frozenset(inputs), outside) if tree or outside else NOTHING
 
@@ -109,10 +121,10 @@ class Finder:
             return [path]
         if not os.path.isdir(path) or not self._is_visible(path):
             return []
-        entries = list(itertools.islice(trees.walk([path], self._is_visible), 2 * FILES_MAX + 1))
+        entries = list(itertools.islice(trees.walk([path], self._is_visible, whole=True), 2 * FILES_MAX + 1))
         tree.directories.add(path)
-        tree.add_listed(each for each in entries if paths.view_path(each.path) not in self._sent.tree.files)
-        return [each.path for each in entries if each.is_file()]
+        tree.add_contents(each for each in entries if paths.view_path(each.path) not in self._sent.tree.files)
+        return [each.path for each in entries if paths.view_path(each.path) in tree.files or each.is_symlink()]
 
     def _take_mention(self, tree: trees.Tree, path: str, *, is_written: bool) -> None:
         name = paths.view_path(path)

@@ -66,7 +66,7 @@ def submit(remote: Remote, page: Sequence[Planned], activity: Callable[[str], No
 
 
 def _identity(tree: Tree) -> Hashable:
-    return frozenset(tree.files.items()), frozenset(tree.stand_ins), frozenset(tree.directories)
+    return frozenset(tree.files.items()), frozenset(tree.stand_ins), frozenset(tree.directories), frozenset(tree.links)
 
 
 def content_of(block: Block) -> Iterator[bytes]:

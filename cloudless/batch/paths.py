@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import re
+from collections.abc import Iterable, Mapping
 from pathlib import Path, PurePath
 from typing import Final
 
@@ -98,3 +99,16 @@ def with_mapped_paths(word: str, *, before: str = "", has_image: bool) -> str:
 def is_outside(path: str) -> bool:
     """Whether an absolute path is neither the working directory nor in it."""
     return not os.path.join(path, "").startswith(os.path.join(os.getcwd(), ""))
+
+
+def resolved(path: str) -> str:
+    """Returns the absolute path without links among its directories. The entry itself may be a link."""
+    directory, name = os.path.split(os.path.abspath(path))
+    return os.path.join(os.path.realpath(directory), name)
+
+
+def behind_links(named: Iterable[str], links: Mapping[str, str]) -> set[str]:
+    """Returns where the named paths and the links of a view really are, unless that is hidden, as ~/.ssh is."""
+    return (
+        {each for each in (*map(os.path.realpath, named), *links.values()) if not is_hidden(each)} if links else set()
+    )

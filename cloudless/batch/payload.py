@@ -33,11 +33,6 @@ _GUESSED_FILES_MAX: Final = 2000  # of a directory that goes along without --inc
 _GUESSED_BYTES_MAX: Final = 4 * 2**30
 _PYTHON: Final = re.compile(r"python[0-9.]*")
 _MODULE: Final = re.compile(r"\bpython[0-9.]* (?:-[A-Za-ln-z]+ )*-[A-Za-ln-z]*m (\w+)")
-_CREDENTIAL: Final = re.compile(
-    r"^id_(rsa|dsa|ecdsa|ed25519)$|\.(env|key|pem|p12|pfx|jks|keystore|keytab|kdbx)$"
-    r"|passw|secret|credential|cookies|service.account|api.?key|token(?!iz|s)",
-    re.IGNORECASE,
-)
 
 
 @dataclass(slots=True)
@@ -93,7 +88,11 @@ def payload_of(
     selection.take_command()
     selection.take_included(options.include)
     selection.list_the_rest()
-    return selection.payload
+    payload = selection.payload
+    if options.merge:
+        payload.tree = payload.tree.with_links()
+        payload.named |= paths.behind_links(payload.named, payload.tree.links)
+    return payload
 
 
 class _Selection:
@@ -169,7 +168,7 @@ class _Selection:
             above = next(each for each in Path(path).parents if os.path.isdir(each) or each == each.parent)
             if not paths.is_hidden(above) and self._is_visible(str(above)) and above != Path.cwd():
                 self._tree.directories.add(str(above))
-        elif paths.is_hidden(path) or ((is_guess or mention.is_match) and _is_credential(path)):
+        elif paths.is_hidden(path) or ((is_guess or mention.is_match) and trees.is_credential(path)):
             self.payload.left_out.append(mention.path)
             self._stand_in(path)
         elif os.path.isdir(path):
@@ -197,9 +196,7 @@ class _Selection:
             return False
         if sum(each.stat().st_size for each in entries) > _GUESSED_BYTES_MAX:
             return False
-        kept = {each.path for each in entries if each.is_file() and _is_credential(each.path)}
-        self._tree.add_listed(each for each in entries if each.path not in kept)
-        self._tree.stand_ins |= kept
+        self._tree.add_contents(entries)
         return True
 
     def take_included(self, include: Sequence[str | Path]) -> None:
@@ -215,7 +212,7 @@ class _Selection:
                 self._tree.add(each)
         named = set(map(os.path.abspath, include))
         below = (path for path in self._tree.files.values() if not named.isdisjoint(map(str, Path(path).parents)))
-        if keys := sorted(map(paths.shown, filter(_is_credential, below))):
+        if keys := sorted(map(paths.shown, filter(trees.is_credential, below))):
             what = f"--include sends what may be credentials, which every node can read: {listed(keys)}"
             self.payload.warnings.append(f"{what}; --exclude leaves a file out")
         if len(self._tree.files) > FILES_MAX or len(self._tree.directories) > FILES_MAX:
@@ -244,13 +241,6 @@ class _Selection:
             (tree.directories if entry.is_dir() else tree.stand_ins).add(entry.path)
         sent = {str(each) for path in tree.files.values() for each in (path, *Path(path).parents)}
         payload.left_out = [each for each in payload.left_out if os.path.abspath(each) not in sent]
-
-
-def _is_credential(path: str) -> bool:
-    """Judges by the name of the file, and by that of the file to which it is a link."""
-    real = Path(os.path.realpath(path))
-    is_in_keys = not {".ssh", ".gnupg", ".aws", ".kube"}.isdisjoint(real.parts)
-    return is_in_keys or any(map(_CREDENTIAL.search, (os.path.basename(path), real.name)))
 
 
 def _check_line_ends(script: Path) -> None:

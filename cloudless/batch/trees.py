@@ -3,9 +3,12 @@
 from __future__ import annotations
 
 import contextlib
+import functools
 import gzip
 import hashlib
 import os
+import posixpath
+import re
 import stat
 import zlib
 from collections import deque
@@ -21,6 +24,12 @@ from cloudless.host import portable
 from cloudless.workflow import artifacts, batch_files
 
 _TOOLS_OWN: Final = ("__pycache__", "node_modules")
+_CREDENTIAL: Final = re.compile(
+    r"^id_(rsa|dsa|ecdsa|ed25519)$|\.(env|key|pem|p12|pfx|jks|keystore|keytab|kdbx)$"
+    r"|^\.(env|netrc|npmrc|pgpass|pypirc)|_history$"
+    r"|passw|secret|credential|cookies|service.account|api.?key|token(?!iz|s)",
+    re.IGNORECASE,
+)
 _SAMPLE_BYTES: Final = 16 * 2**10
 
 
@@ -31,6 +40,7 @@ class Tree:
     files: dict[str, str] = field(default_factory=dict)
     stand_ins: set[str] = field(default_factory=set)
     directories: set[str] = field(default_factory=set)
+    links: dict[str, str] = field(default_factory=dict)  # with the real paths to which they lead
 
     def __bool__(self) -> bool:
         return bool(self.files or self.stand_ins or self.directories)
@@ -45,19 +55,53 @@ class Tree:
             else:
                 self.add(each.path)
 
+    def add_contents(self, entries: Iterable[os.DirEntry[str]]) -> None:
+        """Adds the entries below a directory of which nobody has named the files. What may be a credential, and what
+        lies in a hidden or linked directory, goes as a stand-in."""
+        withheld = set[str]()
+        for each in entries:
+            is_withheld = os.path.dirname(each.path) in withheld
+            if each.is_dir():
+                self.directories.add(each.path)
+                withheld.update([each.path] * (is_withheld or each.is_symlink() or each.name[0] == "."))
+            elif is_withheld or is_credential(each.path):
+                self.stand_ins.add(each.path)
+            else:
+                self.add(each.path)
+
+    def with_links(self) -> Tree:
+        """Returns the tree with each entry at its real path, and with the symbolic links that lead there. In a view of
+        that, `rm -r` and `find` stop at a link, as they do here."""
+        found = Tree()
+
+        @functools.cache
+        def real(path: str) -> str:
+            parent, name = os.path.split(path)
+            if name and os.path.islink(path := os.path.join(real(parent), name)):
+                return found.links.setdefault(path, os.path.realpath(path))
+            return path
+
+        for path in self.files.values():
+            found.add(real(path))
+        found.stand_ins, found.directories = set(map(real, self.stand_ins)), set(map(real, self.directories))
+        return found
+
     def size_bytes(self) -> int:
         return sum(map(os.path.getsize, self.files.values()))
 
     def archive(self, digests: Mapping[str, str] | None = None) -> Iterator[bytes]:
         """Yields a tar archive. Raises InvalidArgument if a file changes meanwhile, or has lost its digest."""
         implied = (os.path.dirname(path) for name, path in self.files.items() if name == view_path(path))
-        for path in sorted({*self.directories, *implied, *map(os.path.dirname, self.stand_ins)}):
+        for path in sorted({*self.directories, *implied, *map(os.path.dirname, (*self.stand_ins, *self.links))}):
             with contextlib.suppress(FileNotFoundError):
                 if name := view_path(path):
                     yield tarstream.header(_entry(name, os.stat(path)))
         for path in sorted(each for each in self.stand_ins if view_path(each) not in self.files):
             with contextlib.suppress(FileNotFoundError):
                 yield tarstream.header(_entry(view_path(path), os.stat(path), is_stand_in=True))
+        for path, real in sorted(self.links.items()):
+            target = posixpath.relpath(f"/{view_path(real)}", f"/{view_path(os.path.dirname(path))}")
+            yield tarstream.header(tarstream.Entry(view_path(path), tarstream.Kind.SYMLINK, target=target))
         for name, path in sorted(self.files.items()):
             yield from _file(name, path, (digests or {}).get(path))
         yield tarstream.END
@@ -104,9 +148,11 @@ def digest_of(path: str | Path) -> str:
         return hashlib.file_digest(file, "sha256").hexdigest()[:32]
 
 
-def walk(tops: Iterable[str], is_wanted: Callable[[str], bool] = lambda _: True) -> Iterator[os.DirEntry[str]]:
-    """Yields the files and directories below these, level by level, and follows links. It leaves out hidden ones,
-    which often hold credentials, and what tools keep for themselves."""
+def walk(
+    tops: Iterable[str], is_wanted: Callable[[str], bool] = lambda _: True, *, whole: bool = False
+) -> Iterator[os.DirEntry[str]]:
+    """Yields the files and directories below these, level by level, and follows links. Unless `whole`, it leaves
+    out hidden ones, which often hold credentials, and what tools keep for themselves."""
     todo = deque((os.path.abspath(each), frozenset[str]()) for each in tops)
     while todo:
         directory, above = todo.popleft()
@@ -117,12 +163,12 @@ def walk(tops: Iterable[str], is_wanted: Callable[[str], bool] = lambda _: True)
                 entries = sorted(listing, key=lambda each: each.name)
         except (PermissionError, FileNotFoundError, NotADirectoryError):
             continue
-        for each in (one for one in entries if one.name[0] != "." and is_wanted(one.path)):
+        for each in (one for one in entries if (whole or one.name[0] != ".") and is_wanted(one.path)):
             try:
                 is_file, is_directory = each.is_file(), each.is_dir()
             except OSError:  # a link that leads to itself
                 continue
-            if is_directory and each.name not in _TOOLS_OWN and not _is_environment(each.path):
+            if is_directory and (whole or not (each.name in _TOOLS_OWN or _is_environment(each.path))):
                 todo.append((each.path, above | {real}))
                 yield each
             elif is_file:
@@ -131,3 +177,10 @@ def walk(tops: Iterable[str], is_wanted: Callable[[str], bool] = lambda _: True)
 
 def _is_environment(directory: str) -> bool:
     return any(os.path.exists(os.path.join(directory, name)) for name in ("pyvenv.cfg", "conda-meta"))
+
+
+def is_credential(path: str) -> bool:
+    """Judges by the name of the file, and by that of the file to which it is a link."""
+    real = Path(os.path.realpath(path))
+    is_in_keys = not {".ssh", ".gnupg", ".aws", ".kube"}.isdisjoint(real.parts)
+    return is_in_keys or any(map(_CREDENTIAL.search, (os.path.basename(path), real.name)))

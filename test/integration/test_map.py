@@ -8,6 +8,7 @@ import hashlib
 import json
 import os
 import signal
+import subprocess
 import zipfile
 from collections import Counter
 from pathlib import Path
@@ -129,6 +130,24 @@ def test_a_script_that_goes_on_without_a_program_of_this_machine_is_not_done(poo
     Path("a").touch()
     _, said = pool.map("a", "--merge", "-l", "node=server", "--", "sh", "job.sh", status=1)
     assert ("--with git" in said, Path("a.id").exists()) == (True, False)
+
+
+def test_a_merge_treats_links_as_a_local_loop_does(pool):
+    script = """case $1 in
+        removed) rm -r $1;; found) find $1 -type f -delete;; moved) mv $1 new;;
+        appended) echo more >>$1;; edited) sed -i s/own/new/ $1;; *) cp $1 out/;; esac"""
+    names = ["removed", "found", "moved", "appended", "edited", "plain"]
+    for top in ("loop", "pool"):
+        Path(top, "project").mkdir(parents=True)
+        Path(top, "project/job.sh").write_text(script)
+        layout = """mkdir ../data ../big; echo precious >../data/ref; ln -s ../big out; echo own >plain
+            for each in removed found moved; do mkdir $each; echo own >$each/own; ln -s ../../data $each/ref; done
+            for each in appended edited; do echo own >../data/$each; ln -s ../data/$each .; done"""
+        subprocess.run(["sh", "-ec", layout], cwd=f"{top}/project", check=True)
+    for name in names:
+        subprocess.run(["sh", "job.sh", name], cwd="loop/project", check=True)
+    pool.map("--merge", "-l", "node=server", "--", "sh", "job.sh", ":::", *names, cwd="pool/project")
+    assert subprocess.run(["diff", "-r", "--no-dereference", "loop", "pool"], capture_output=True).stdout == b""
 
 
 def on(node, script, image=BOX, **fields):

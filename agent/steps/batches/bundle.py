@@ -30,12 +30,13 @@ class Given:
     """An entry of a view as the item gets it. `content` is the name of a file's content in its bundle."""
 
     path: str
-    kind: Literal["directory", "file", "stand-in"] = "directory"
+    kind: Literal["directory", "file", "stand-in", "link"] = "directory"
     mode: int = 0o777
     mtime_ns: int = 0
     size: int = 0
     digest: str = ""
     content: str = ""
+    target: str = ""  # of a link
 
 
 def digest_of(file: int) -> str:
@@ -127,8 +128,10 @@ class Receiver:
         mtime_ns = entry.mtime_s * 10**9 if entry.mtime_ns is None else entry.mtime_ns
         if entry.kind is tarstream.Kind.DIRECTORY:
             self._entries.append(Given(path, "directory", mode | 0o700, mtime_ns))
+        elif entry.kind is tarstream.Kind.SYMLINK:
+            self._entries.append(Given(path, "link", target=entry.target))
         elif entry.kind is not tarstream.Kind.FILE:
-            raise ValueError(f"{path[:200]} is neither a file nor a directory")
+            raise ValueError(f"{path[:200]} is not a file, directory or link")
         elif size := dict(entry.xattrs).get(batch_files.STAND_IN):
             self._entries.append(Given(path, "stand-in", mode | 0o400, mtime_ns, int(size)))
         else:

@@ -43,6 +43,9 @@ class Packing:
         if special := [path for path, status in written.items() if _kind(status) is None]:
             what = f"cannot return {posixpath.basename(special[0])[:200]!a}: not a file, directory or link"
             return InvalidArgument(what, reason="InvalidFiles")
+        # An item that ends between two measurements of its scratch space is not stopped.
+        if 0 < self.each.scratch_bytes < sum(512 * each.st_blocks for each in written.values()):
+            return InvalidArgument("it wrote more than its --scratch; raise that", reason="ScratchExceeded")
         if sum(each.st_size for each in written.values()) > shared_files.RESULT_BYTES_MAX:
             what = f"it wrote more than {shared_files.RESULT_BYTES_MAX // 2**30} GiB"
             return InvalidArgument(f"{what}; write temporary files to $TMPDIR", reason="InvalidFiles")
@@ -82,11 +85,22 @@ class Packing:
         )
         for path, status in written.items():
             yield from _entry(item, path, status, batch_files.entry_name(path, directory), view, notes)
-        with contextlib.suppress(FileNotFoundError), regular(item, batch_shell.STRAYS) as file:
-            notes.strays = sorted(set(os.read(file, 4096).decode(errors="replace").splitlines()))[:_STRAYS_MAX]
+        notes.strays = self._strays(item, changes)
         # Clients that name no directory know no notes.
         if directory and succeeded and notes != batch_files.Notes():
             yield _whole(batch_files.NOTES, notes.encode())
+
+    def _strays(self, item: int, changes: Changes) -> list[str]:
+        returned, home = self._returned(changes), self.each.home.strip("/")
+        files = (path for path, status in changes.written.items() if stat.S_ISREG(status.st_mode))
+        found = {
+            f"~{path.removeprefix(home)}"
+            for path in files
+            if path not in returned and "cache" not in path[len(home) :].lower()
+        }
+        with contextlib.suppress(FileNotFoundError), regular(item, batch_shell.STRAYS) as file:
+            found.update(os.read(file, 4096).decode(errors="replace").splitlines())
+        return sorted(found)[:_STRAYS_MAX]
 
     def _output(self, file: int, name: str, view: bytes) -> Iterator[bytes]:
         """In text, the paths of the view become those of the user's machine."""

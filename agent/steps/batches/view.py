@@ -131,6 +131,8 @@ class View:
     def _make(self, item: int, directory: int, name: str, entry: Given, *, is_own: bool) -> None:
         if entry.kind == "directory":
             os.mkdir(name, 0o700, dir_fd=directory)
+        elif entry.kind == "link":
+            os.symlink(entry.target, name, dir_fd=directory)
         elif entry.kind == "stand-in":
             self._make_stand_in(item, directory, name, entry)
         elif is_own:
@@ -226,7 +228,7 @@ class View:
         if entry is not None and entry.kind == "directory":
             changes.deleted.append(path)
         if stat.S_ISLNK(status.st_mode):
-            if entry is None or os.readlink(name, dir_fd=directory) != Project.link_target(entry):
+            if entry is None or os.readlink(name, dir_fd=directory) != (entry.target or Project.link_target(entry)):
                 changes.written[path] = status
             return
         if entry is not None and entry.kind == "stand-in":

@@ -20,6 +20,7 @@ from cloudless.ctl.cli.tree import command
 from cloudless.ctl.commands.map import grammar, reading, request
 from cloudless.ctl.commands.map.display import Display
 from cloudless.ctl.output import formats
+from cloudless.wording import listed
 from cloudless.workflow import batches
 
 
@@ -235,6 +236,8 @@ def map_(
     with request.opened(app, line, flags, chosen, directory, is_dry=dry_run) as asked:
         if dry_run:
             found = list(request.commands(asked, line.command))
+            if sent := request.files_sent(asked, line.command):
+                app.note(f"would send along {listed(sent, 100)}")
             formats.print_result(app, output, {"commands": found}, *found)
             return 0
         summary = _run(app, asked, line.command, directory, output, keeps_order=keep_order, tags=tag)

@@ -10,7 +10,7 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from cloudless.batch import definition, groups, inputs, slots, state
+from cloudless.batch import batch, definition, groups, inputs, own_files, paths, payload, slots, state
 from cloudless.batch.model import MapOptions
 from cloudless.batch.results import STATE
 from cloudless.ctl.app import App
@@ -83,6 +83,13 @@ def _grouped(
     if not is_dry:
         record.write(found)
     return Request(list(map(inputs.Values, found)), options, None if is_lasting else record.path)
+
+
+def files_sent(request: Request, command: Sequence[str]) -> list[str]:
+    """Returns the files that all items would get."""
+    own = set(own_files.input_paths(inputs.inputs_of(request.given)))
+    sent = payload.payload_of(command, request.options, inputs=own, is_visible=batch.visibility(request.options))
+    return sorted(map(paths.shown, sent.tree.files.values()))
 
 
 def commands(request: Request, command: Sequence[str]) -> Iterator[str]:

@@ -140,8 +140,21 @@ async def test_a_restarted_agent_finds_the_changes_by_content(node, tmp_path):
         assert (await outcome(node))[1] == {"files/table": "tablex", "deleted": ["files/input"]}
 
 
+async def test_a_file_among_the_settings_of_the_home_directory_is_reported(node):
+    offer(node)
+    async with agent(node, "mkdir -p ~/.config ~/.cache; cp input ~/.config; cp input ~/.cache"):
+        strays = json.loads((await node.result())[1]["notes"])["strays"]
+    assert [each for each in strays if each[0] == "~"] == ["~/.config/input"]
+
+
 async def test_a_failure_has_its_files_and_an_item_reads_its_block(node):
     node.offer("1", i=node.store([b"block"]))
     async with agent(node, "cat >partial; exit 1"):
         result, found = await outcome(node)
     assert (result.code, found) == ("ExitStatus", {"files/partial": "block"})
+
+
+async def test_a_quick_item_cannot_return_more_than_its_scratch_space(node):
+    offer(node)
+    async with agent(node, "head -c 100000 /dev/urandom >big", scratch_bytes=50_000):
+        assert (await node.result())[0].code == "ScratchExceeded"

@@ -237,3 +237,9 @@ def test_an_output_that_the_user_has_edited_is_still_the_result():
         Path("a.out").write_text("retouched")
         item = planned("a")
         assert call.journal.state(item._replace(given={**item.given, os.path.abspath("a.out"): "x"})) == "done"
+
+
+def test_the_same_line_that_two_items_append_is_not_taken_for_one():
+    with closing(Call("mine", existing="overwrite")) as call:
+        call.merge("a", {"files/mine": "mine+"})
+        assert refusal(call, "b", {"files/mine": "mine+"}) == "Conflict"

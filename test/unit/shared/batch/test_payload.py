@@ -175,7 +175,12 @@ def test_an_image_keeps_a_path_that_does_not_exist_here(files):
 
 
 def test_an_item_gets_the_files_that_its_values_name_and_a_line_stays_text(files):
-    files(dict.fromkeys(("a_1.fq", "a_2.fq", "b_2.fq", "a_1.json", "a_1.out", "d/x", "d/.x"), "1"))
+    files(
+        dict.fromkeys(
+            ("a_1.fq", "a_2.fq", "b_2.fq", "a_1.json", "a_1.out", "d/x", "d/.x", "d/.env", "d/id_rsa", "d/.git/config"),
+            "1",
+        )
+    )
 
     def own(command, item):
         sent = payload_of([command], MapOptions())
@@ -186,7 +191,7 @@ def test_an_item_gets_the_files_that_its_values_name_and_a_line_stays_text(files
     assert own("cat {} {.}.json >{.}.out", inputs_of([Path("a_1.fq")])[0]) == ["a_1.fq", "a_1.json"]
     assert own("cat {}_2.fq", Input("a", "a", 1)) == ["a_2.fq"]
     assert own("wc -l {}", Input("a_1.fq", "a", 1)) == []
-    assert own("ls -l {}", Input("", "a", 1, rows=(("a_2.fq", "d", ".", "7"),))) == ["a_2.fq", "d/x"]
+    assert own("ls -l {}", Input("", "a", 1, rows=(("a_2.fq", "d", ".", "7"),))) == ["a_2.fq", "d/.x", "d/x"]
 
 
 def test_a_command_has_the_identity_that_release_0_3_gave_it(files):
