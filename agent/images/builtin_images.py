@@ -73,9 +73,9 @@ _UNUSED_STDLIB: Final = re.compile(
 _WANTED_BY_SCRIPTS: Final = re.compile(r"_?sqlite3(\..*)?")
 _TOOLS: Final = """
     sh bash [ awk base64 basename bc bzip2 cat chmod cksum cmp comm cp cut date dd df diff dirname du echo env expr
-    factor false find fold grep gunzip gzip head hostname id join ln ls md5sum mkdir mktemp mv nl nproc od paste
-    printenv printf pwd readlink realpath rev rm rmdir sed seq sha1sum sha256sum sha512sum shuf sleep sort split stat
-    tac tail tar tee test timeout touch tr true truncate uname uniq wc xargs xz yes zcat
+    factor false find fold grep gunzip gzip head hostname id join ln ls md5sum mkdir mkfifo mktemp mv nl nproc od
+    paste printenv printf pwd readlink realpath rev rm rmdir sed seq sha1sum sha256sum sha512sum shuf sleep sort split
+    stat tac tail tar tee test timeout touch tr true truncate uname uniq wc xargs xz yes zcat
 """
 _WHEEL_LIBRARIES: Final = (  # a manylinux wheel or a conda package may link to these without bringing them
     "libstdc++.so.6", "libm.so.6", "libdl.so.2", "librt.so.1", "libpthread.so.0", "libutil.so.1", "libz.so.1",

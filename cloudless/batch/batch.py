@@ -67,7 +67,12 @@ def run(
         journal = merged.journal if merged else stored.journal if stored else None
         digest_of = functools.cache(trees.digest_of) if journal is None else journal.digest
         # Only what decides the results, so that a repeat with other limits or nodes goes on with the same batch.
-        work = digest(*sent.identity(digest_of), *settings, requirements and requirements.text, *form)
+        rest = *settings, requirements and requirements.text, *form
+        work, as_0_3 = digest(*sent.identity(digest_of), *rest), False
+        if results is not None and stored is not None and stored.journal.is_of_0_3 and merged is None:
+            earlier = digest(*sent.identity(digest_of, as_0_3=True), *rest)
+            if as_0_3 := _name(earlier, os.path.abspath(results)) == stored.journal.batch:
+                work = earlier
         shared = {path: digest_of(path) for path in sent.tree.files.values()}
         if merged is not None:
             merged.begin(work, shared, digest(requirements and requirements.text))
@@ -78,6 +83,7 @@ def run(
             finder=own_files.Finder(invoker, sent, inputs, is_visible, keeps_links=options.merge),
             digest_of=digest_of,
             is_numbered=invoker.is_numbered,
+            as_0_3=as_0_3,
             results=stored,
             merged=merged,
             options=options,
@@ -97,7 +103,7 @@ def run(
             activity=lambda text: observer.activity(summary, text),
             note=observer.note,
         )
-        merger = None if merged is None else Merger(merged, sent, options.existing)
+        merger = None if merged is None else Merger(merged, sent, options.existing, inputs)
         collector = Collector(remote, stored, merger, summary, observer, has_image=bool(options.image))
         stack.callback(collector.close)
         batch = Driver(remote, submitter, collector, summary, observer, options, planned=planned, known=known)

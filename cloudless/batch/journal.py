@@ -23,6 +23,7 @@ class Line(msgspec.Struct, omit_defaults=True):
 
     format: int = 0
     batch: str = ""
+    views: bool = False  # with `batch`: its keys cover all that items see, which those of release 0.3 do not
     file: str = ""  # with its `stamp`, so that an unchanged file is not read again
     stamp: str = ""
     digest: str = ""
@@ -37,6 +38,7 @@ class Journal(Generic[L]):
 
     def __init__(self, directory: Path, kind: type[L], *, about: Path) -> None:
         self.directory, self.batch, self._kind, self._about = directory, "", kind, about
+        self.is_of_0_3 = False
         self.lines: list[L] = []  # those that it had when it was opened, other than digests
         self._digests: dict[str, tuple[str, str]] = {}
         self._staging, self._count = directory / "partial", 0
@@ -72,7 +74,8 @@ class Journal(Generic[L]):
                 if line.format > FORMAT:
                     what = f"a newer version wrote the results in {self._about}"
                     raise FailedPrecondition(what, reason="FormatTooNew", remedy="upgrade cloudlessctl")
-                self.batch = line.batch or self.batch
+                if line.batch:
+                    self.batch, self.is_of_0_3 = line.batch, not line.views
                 if line.file:
                     self._digests[line.file] = line.stamp, line.digest
                 else:
@@ -98,7 +101,7 @@ class Journal(Generic[L]):
 
     def note_batch(self, name: str) -> None:
         if name != self.batch:
-            self._append(Line(batch=name))
+            self._append(Line(batch=name, views=True))
             self._file.flush()
 
     def new_path(self) -> Path:

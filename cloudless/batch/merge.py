@@ -12,7 +12,7 @@ import os
 import re
 import shutil
 import stat
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Final
@@ -44,7 +44,10 @@ class _Plan:
 
 
 class Merger:
-    def __init__(self, journal: MergeJournal, sent: Payload, existing: Existing) -> None:
+    """`inputs` has the absolute paths of all items' inputs."""
+
+    def __init__(self, journal: MergeJournal, sent: Payload, existing: Existing, inputs: Iterable[str] = ()) -> None:
+        self._inputs = set(map(paths.resolved, inputs))
         self._journal, self._sent, self._existing = journal, sent, existing
         self._shared_places = [each for each in sent.named if paths.is_outside(each)]
         self._sizes = {path: os.path.getsize(path) for path in journal.shared}
@@ -145,6 +148,9 @@ class Merger:
             raise _refusal(CONFLICT, f"it changed {shown}, and so did the item {writer}, in another way")
         elif seen is not None and now != seen:
             raise _refusal(CONFLICT, f"it changed {shown}, which has changed here since it was sent")
+        elif now != ABSENT and path in self._inputs and seen is None and path not in planned.own.inputs:
+            # The item could not see it, so `mv -n` or a search for a free name had no chance.
+            raise _refusal(CONFLICT, f"it wrote {shown}, which is another item's input")
         elif now == DIRECTORY:
             raise _refusal(CONFLICT, f"it wrote {shown}, which is a directory here")
         elif now != ABSENT and path not in planned.own.inputs and writer is None and self._existing != "overwrite":
@@ -172,6 +178,7 @@ class Merger:
         """New files come first and deletions last, so that a crash loses no input whose result is missing."""
         if deletes_first := not plan.written.keys().isdisjoint(plan.deleted):
             plan.warnings += _delete(plan.deleted)
+        renamed = {plan.states[each][0]: each for each in plan.deleted}  # by content
         for path, each in sorted(plan.written.items(), key=lambda one: os.path.lexists(one[0])):
             os.makedirs(path if each.entry.kind is tarstream.Kind.DIRECTORY else os.path.dirname(path), exist_ok=True)
             if each.entry.kind is tarstream.Kind.DIRECTORY:  # it may only lose permissions, and none of its owner
@@ -181,19 +188,20 @@ class Merger:
                     os.unlink(path)
                 os.symlink(each.entry.target, path)
             elif each.entry.kind is tarstream.Kind.FILE:
-                self._put(each, path)
+                self._put(each, path, renamed.get(str(each.digest), path))
         if not deletes_first:
             plan.warnings += _delete(plan.deleted)
 
-    def _put(self, written: Written, path: str) -> None:
-        """A file gets no permission that neither the umask allows nor the replaced file had."""
-        allowed = ~self._umask | (stat.S_IMODE(os.stat(path).st_mode) if os.path.isfile(path) else 0)
+    def _put(self, written: Written, path: str, earlier: str) -> None:
+        """`earlier` is the file's path before the item ran. It gets no permission that it lacked there, unless the
+        umask allows that."""
+        allowed = ~self._umask | (stat.S_IMODE(os.stat(earlier).st_mode) if os.path.isfile(earlier) else 0)
         beside = os.path.join(os.path.dirname(path), f".cloudless-map-{os.getpid()}")
         set_date(written)
         try:
             shutil.move(written.content, beside)
-            if os.path.isfile(path):
-                _copy_access(path, beside)
+            if os.path.isfile(earlier):
+                _copy_access(earlier, beside)
             with open(beside, "rb" if portable.POSIX else "rb+") as file:
                 portable.set_mode(file.fileno(), written.entry.mode & 0o777 & allowed)
                 os.fsync(file.fileno())
@@ -205,7 +213,7 @@ class Merger:
 
 
 def _copy_access(old: str, new: str) -> None:
-    """An edited file keeps its owner and its attributes, among which are its access lists, as far as the user may."""
+    """An edited or renamed file keeps its owner, attributes and access lists, as far as the user may set them."""
     status = os.stat(old)
     with contextlib.suppress(OSError):
         if portable.POSIX:

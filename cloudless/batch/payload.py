@@ -45,12 +45,15 @@ class Payload:
     script: Path | None = None  # the Python script, if there is one
     named: set[str] = field(default_factory=set)  # the absolute form of each path that is named, existing or not
     left_out: list[str] = field(default_factory=list)  # hidden files and directories that are named
+    stated: set[str] = field(default_factory=set)  # the files that are named, imported or included, which 0.3 sent
     warnings: list[str] = field(default_factory=list)
     unlisted: str = ""  # the directory at which the stand-ins end, if there are too many
 
-    def identity(self, digest_of: Callable[[str], str]) -> tuple[list[str], str]:
+    def identity(self, digest_of: Callable[[str], str], *, as_0_3: bool = False) -> tuple[list[str], str]:
         """Returns the command and a digest of the files, in the form in which journals of results have them."""
-        names = {path: relative_path(os.path.relpath(path)) for path in self.tree.files.values()}
+        names = {
+            path: relative_path(os.path.relpath(path)) for path in (self.stated if as_0_3 else self.tree.files.values())
+        }
         whole = hashlib.sha256()
         for name, path in sorted((name, path) for path, name in names.items()):
             whole.update(f"{name}\0{digest_of(path)}\0".encode(errors="surrogateescape"))
@@ -135,7 +138,9 @@ class _Selection:
         self._projects = [
             home for home in map(Path, map(os.path.abspath, homes)) if not Path.home().is_relative_to(home)
         ]
+        imported = _imported(mentions.imports_of(payload.script), payload.script.parent) if payload.script else ()
         self._take_scripts([*scripts, *modules])
+        payload.stated = set(map(os.path.abspath, (*files, *modules, *imported))) & set(self._tree.files.values())
 
     def _take_scripts(self, scripts: Iterable[Path]) -> None:
         todo = list(scripts)
@@ -211,7 +216,8 @@ class _Selection:
             else:
                 self._tree.add(each)
         named = set(map(os.path.abspath, include))
-        below = (path for path in self._tree.files.values() if not named.isdisjoint(map(str, Path(path).parents)))
+        below = [path for path in self._tree.files.values() if not named.isdisjoint(map(str, Path(path).parents))]
+        self.payload.stated.update(below, filter(os.path.isfile, named))
         if keys := sorted(map(paths.shown, filter(trees.is_credential, below))):
             what = f"--include sends what may be credentials, which every node can read: {listed(keys)}"
             self.payload.warnings.append(f"{what}; --exclude leaves a file out")

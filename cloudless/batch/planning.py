@@ -34,6 +34,7 @@ class Planner:
     finder: Finder
     digest_of: Callable[[str], str]
     is_numbered: bool
+    as_0_3: bool  # it continues a batch of that release, whose keys cover only an item's input
     results: Results | None
     merged: MergeJournal | None
     options: MapOptions
@@ -82,7 +83,7 @@ class Planner:
                 whole.update(data)
             source = whole.hexdigest()
         # For a single file, or none, this is the key that the journals of every release have.
-        content = "".join((source, *(given[path] for path in sorted(given))))
+        content = "".join((source, *(given[path] for path in sorted(own.inputs if self.as_0_3 else given))))
         number = item.number * self.is_numbered
         key = digest(self.work, item.name, content, number, *([item.rows] if item.rows else ()))[:16]
         return pages.Planned(key, item, own, given, digest(source, number, item.rows)[:16] if self.merged else "")

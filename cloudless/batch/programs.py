@@ -6,6 +6,7 @@ import asyncio
 import contextlib
 import functools
 import hashlib
+import os
 import re
 import tempfile
 import time
@@ -88,7 +89,12 @@ async def _solve(
         )
         for name, version in system.items()
     ]
-    sources = [*map(rattler.Channel, channels), *(each.channel for each in wanted if each.channel)]
+    alias = os.environ.get("CONDA_CHANNEL_ALIAS", "").rstrip("/")  # conda's setting for a mirror
+    config = rattler.ChannelConfig(f"{alias}/") if alias else None
+    sources = [
+        *(rattler.Channel(each, config) for each in channels),
+        *(each.channel for each in wanted if each.channel),
+    ]
     solve = functools.partial(
         rattler.solve,
         list({each.base_url: each for each in sources}.values()),

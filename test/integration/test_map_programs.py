@@ -8,6 +8,7 @@ from pathlib import Path
 import pytest
 
 from cloudless.errors import FailedPrecondition
+from cloudless.testing import conda_mirror
 
 pytestmark = [pytest.mark.containerd, pytest.mark.xdist_group("map"), pytest.mark.timeout(600)]
 
@@ -17,6 +18,7 @@ SHM = ("--shm-size", "96Mi", "--allow-unsandboxed")  # with these, the phone run
 @pytest.fixture(autouse=True)
 def _here(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
+    monkeypatch.setenv("CONDA_CHANNEL_ALIAS", conda_mirror.alias())
     with wave.open("a.wav", "w") as sound:
         sound.setparams((1, 2, 8000, 0, "NONE", ""))
         sound.writeframes(bytes(1600))

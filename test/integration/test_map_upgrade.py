@@ -30,7 +30,7 @@ def test_items_that_run_across_an_upgrade_have_their_results(tmp_path, monkeypat
         def run(programs, *arguments):
             environment = os.environ | {"CLOUDLESS_CONFIG": str(fabric.context_file)}
             words = [programs / "cloudlessctl", "map", *arguments]
-            return subprocess.run(words, env=environment, capture_output=True, text=True, check=False).stderr
+            return subprocess.run(words, env=environment, capture_output=True, text=True, timeout=90).stderr
 
         assert "cloudlessctl upgrade" in run(new, "a", "--", "cat")
         run(old, "a", "b", "--detach", *command)

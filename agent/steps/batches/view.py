@@ -233,6 +233,8 @@ class View:
             return
         if entry is not None and entry.kind == "stand-in":
             if status.st_size == max(entry.size, len(_MARK)) and is_same_time(status.st_mtime_ns, entry.mtime_ns):
+                given_mode = entry.mode if self._host.shows_reads else _WRITE_ONLY
+                changes.unsent += [path] * (stat.S_IMODE(status.st_mode) != given_mode)
                 return
             if stat.S_IMODE(status.st_mode) == _WRITE_ONLY:
                 with open(os.open(name, os.O_WRONLY | os.O_NOFOLLOW | os.O_NONBLOCK, dir_fd=directory), "wb") as own:

@@ -88,7 +88,15 @@ async def test_an_absolute_path_leads_into_the_view_and_is_printed_as_it_was_wri
 
 @pytest.mark.parametrize(
     "script",
-    ["cat private", "echo >>private", "sed -i s/a/b/ private", "gzip -f private", "cp private x", "mv private x"],
+    [
+        "cat private",
+        "echo >>private",
+        "sed -i s/a/b/ private",
+        "gzip -f private",
+        "cp private x",
+        "chmod 600 private",
+        "mv private x",
+    ],
 )
 async def test_an_item_that_needs_a_file_which_did_not_go_along_fails_with_its_name(node, script):
     offer(node)

@@ -53,7 +53,7 @@ class Call:
         sent = payload_of(["tool", *command], MapOptions())
         shared = {path: trees.digest_of(path) for path in sent.tree.files.values()}
         self.journal.begin(str(shared), shared, "")
-        self.merger = Merger(self.journal, sent, existing)
+        self.merger = Merger(self.journal, sent, existing, ["a", "b"])
 
     def close(self):
         self.journal.close()
@@ -243,3 +243,19 @@ def test_the_same_line_that_two_items_append_is_not_taken_for_one():
     with closing(Call("mine", existing="overwrite")) as call:
         call.merge("a", {"files/mine": "mine+"})
         assert refusal(call, "b", {"files/mine": "mine+"}) == "Conflict"
+
+
+def test_not_even_overwrite_replaces_the_input_of_another_item():
+    with closing(Call(existing="overwrite")) as call:
+        assert refusal(call, "a", {"files/b": "a"}, deleted=["files/a"]) == "Conflict"
+        call.merge("b", {"files/c": "b"}, deleted=["files/b"])
+        call.merge("a", {"files/b": "a"}, deleted=["files/a"])
+    assert tree() == {"b": "a", "c": "b", "mine": "mine"}
+
+
+def test_a_renamed_file_keeps_its_attributes_and_its_mode():
+    os.setxattr("a", "user.tag", b"red")
+    Path("a").chmod(0o666)
+    with closing(Call()) as call:
+        call.merge("a", {"files/d/a": "a"}, deleted=["files/a"], mode=0o666)
+    assert (os.getxattr("d/a", "user.tag"), Path("d/a").stat().st_mode & 0o777) == (b"red", 0o666)
