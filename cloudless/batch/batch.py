@@ -116,7 +116,7 @@ def run(
         except BrokenPipeError:  # as after `| head`: nobody wants the rest
             batch.abandon()
             raise
-    has_results = journal is not None and bool(summary.succeeded or summary.earlier)
+    has_results = journal is not None and options.existing == "refuse" and bool(summary.succeeded or summary.earlier)
     summary.hint = hints.after(summary.failed, sent, options, has_results=has_results)
     return summary
 

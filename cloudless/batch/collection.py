@@ -135,6 +135,9 @@ class Collector:
         if notes.with_view_paths:
             name = "/".join(parts_of(notes.with_view_paths[0]))
             self._once("paths", f"warning: {text}: {name} contains an absolute path of the node, not of this machine")
+        if notes.incomplete:
+            name = "/".join(parts_of(notes.incomplete[0]))
+            self._warn(planned, [f"the extended attributes and hard links of {name} do not come back"])
         if self._merger is not None:
             return
         if above := next((each.parts for each in received.written if each.parts[0] == ".."), None):

@@ -109,7 +109,10 @@ def check_file(path: Path) -> None:
         remedy = "no file matches that pattern" if is_pattern else "plain text goes on stdin, without --files"
         raise _refused(f"cannot read {path}: {getattr(error, 'strerror', error)}", remedy) from None
     if not stat.S_ISREG(mode):
-        raise _refused(f"{path} is not a regular file", f"name the files in it, as in {path}/*" * stat.S_ISDIR(mode))
+        raise _refused(
+            f"{path} is not a regular file",
+            f"name the files in it, as in {path}/*, or put it after :::" * stat.S_ISDIR(mode),
+        )
 
 
 def _check_text(text: str, number: int) -> None:

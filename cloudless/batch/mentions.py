@@ -23,6 +23,7 @@ _PLAIN: Final = re.compile(r"[\w./+~-]+")
 _DIRECTORY_BEFORE_VARIABLE: Final = re.compile(r"[^{$%]*/(?=[^/]*[{$%])")
 _WRITES: Final = re.compile(r">\|?|tee")
 _NAMES_OUTPUT: Final = re.compile(r"^-o$|(^|[\W_])(out|dest|dst|result|target|save|export|tmp|temp|log)", re.IGNORECASE)
+_APPENDS: Final = re.compile(r""">>|\btee -a|--append|(, *|mode *= *|open\()["']a[bt+]*["']""")
 _WRITING_CALL: Final = re.compile(r"to_\w+|save\w*|\w*write\w*|export|dump|makedirs|mkdir")
 
 
@@ -62,6 +63,11 @@ def _in_shell(text: str) -> Iterator[Mention]:
             yield from (Mention(each) for each in _PLAIN.findall(word) if "." in each[1:] and each[0] not in "/~")
 
 
+def appends(code: str) -> bool:
+    """Whether the text of a command or a script may append to a file."""
+    return _APPENDS.search(code) is not None
+
+
 def is_script(path: Path) -> bool:
     if path.suffix.lower() in (".py", *_SCRIPT_SUFFIXES):
         return True
@@ -86,9 +92,7 @@ def in_script(script: Path) -> Iterator[Mention]:
 
 
 def _in_other_script(script: Path) -> Iterator[Mention]:
-    with script.open("rb") as file:
-        text = re.sub(r"(?m)(^|\s)#.*", " ", file.read(_SOURCE_BYTES_MAX).decode(errors="replace"))
-    for line in text.splitlines():
+    for line in re.sub(r"(?m)(^|\s)#.*", " ", text_of(script)).splitlines():
         # What follows `$DIR/` or `$(dirname "$0")/` is usually beside the script.
         line = re.sub(r"""(?!\$\{?HOME)\$(\w+|\{[^{}]*\}|\([^()]*\))(?="?/)""", ".", line)
         is_assignment = re.match(r"\s*(export )?\w+=", line)
@@ -131,6 +135,11 @@ def imports_of(script: Path) -> set[str]:
     names = [each.name for node in nodes if isinstance(node, ast.Import) for each in node.names]
     names += [node.module for node in nodes if isinstance(node, ast.ImportFrom) and node.module and not node.level]
     return {name.partition(".")[0] for name in names}
+
+
+def text_of(script: Path) -> str:
+    with script.open("rb") as file:
+        return file.read(_SOURCE_BYTES_MAX).decode(errors="replace")
 
 
 def _nodes(script: Path) -> list[ast.AST]:

@@ -19,15 +19,14 @@ from typing import Final
 
 from cloudless.archive import tarstream
 from cloudless.batch import paths
-from cloudless.batch.inputs import Block
 from cloudless.batch.merge_journal import ABSENT, DIRECTORY, MergeJournal
 from cloudless.batch.model import Existing
-from cloudless.batch.pages import Planned, content_of
+from cloudless.batch.pages import Planned
 from cloudless.batch.payload import Payload
 from cloudless.batch.received import Received, Written, parts_of, set_date
 from cloudless.errors import FailedPrecondition
 from cloudless.host import portable
-from cloudless.workflow import artifacts, batches
+from cloudless.workflow import batches
 
 EXISTS: Final = "FileExists"
 CONFLICT: Final = "Conflict"
@@ -140,9 +139,9 @@ class Merger:
         if is_replaced or (now == DIRECTORY and after == ABSENT):
             pass
         elif now == after:
-            if is_of_other and self._was_appended(path):
-                raise _refusal(CONFLICT, f"it appended to {shown}, and so did the item {writer}")
             if is_of_other and after != ABSENT and os.lstat(path).st_size:
+                if self._sent.appends or (seen is not None and os.lstat(path).st_size > self._sizes.get(path, 0)):
+                    raise _refusal(CONFLICT, f"it may have appended to {shown}, as did the item {writer}")
                 plan.warnings.append(f"another item wrote the same to {shown}, which has it only once")
         elif is_of_other:
             raise _refusal(CONFLICT, f"it changed {shown}, and so did the item {writer}, in another way")
@@ -164,15 +163,6 @@ class Merger:
             plan.warnings.append(f"{shown} is replaced, and its other hard links are unchanged")
         plan.states[path] = now, after
         return True
-
-    def _was_appended(self, path: str) -> bool:
-        """Whether a file that all items got has kept that content, and has more after it."""
-        if path not in self._sizes or not os.path.isfile(path) or os.path.getsize(path) <= self._sizes[path]:
-            return False
-        digest = artifacts.Digest()
-        for data in content_of(Block(Path(path), 0, self._sizes[path])):
-            digest.update(data)
-        return str(digest) == self._journal.shared[path]
 
     def _apply(self, plan: _Plan) -> None:
         """New files come first and deletions last, so that a crash loses no input whose result is missing."""

@@ -46,6 +46,7 @@ class Payload:
     named: set[str] = field(default_factory=set)  # the absolute form of each path that is named, existing or not
     left_out: list[str] = field(default_factory=list)  # hidden files and directories that are named
     stated: set[str] = field(default_factory=set)  # the files that are named, imported or included, which 0.3 sent
+    appends: bool = False  # the command or a script may append to a file
     warnings: list[str] = field(default_factory=list)
     unlisted: str = ""  # the directory at which the stand-ins end, if there are too many
 
@@ -128,9 +129,9 @@ class _Selection:
                 words.insert(0, "python3")  # its first line names an interpreter of this machine
             else:
                 _check_line_ends(Path(program))
-                # The release of 0.3 ran a script that lacks the permission, as one from a download does.
+                # A script from a download lacks the permission, and still runs.
                 words[:0] = _interpreter_of(Path(program)) if not os.access(program, os.X_OK) else ()
-        payload.command = tuple(words)
+        payload.command, payload.appends = tuple(words), mentions.appends(" ".join(words))
         for each in (one for one in scripts if one.suffix == ".sh"):
             _check_line_ends(each)
         modules = _imported(set(_MODULE.findall(" ".join(words))), Path())
@@ -151,6 +152,7 @@ class _Selection:
             self._tree.add(path)
             if not mentions.is_script(script):
                 continue
+            self.payload.appends |= mentions.appends(mentions.text_of(script))
             if mentions.is_python(script):
                 todo += (each for each in _imported(mentions.imports_of(script), script.parent))
             for mention in set(mentions.in_script(script)):

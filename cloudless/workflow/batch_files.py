@@ -6,6 +6,7 @@ that fill it name each entry by its absolute path. A result names each entry rel
 
 from __future__ import annotations
 
+import contextlib
 import json
 import posixpath
 import re
@@ -34,6 +35,7 @@ class Notes(msgspec.Struct, omit_defaults=True):
     dated: dict[str, int] = {}  # files of which only the time has changed, with that time in nanoseconds
     strays: list[str] = []  # paths of the container that changed while it ran, and that nothing collects
     with_view_paths: list[str] = []  # returned files that contain the path at which it ran
+    incomplete: list[str] = []  # files with an attribute or a hard link, which does not come back
 
     def encode(self) -> bytes:
         """The standard library's encoder is used because a file's name need not be Unicode."""
@@ -41,20 +43,15 @@ class Notes(msgspec.Struct, omit_defaults=True):
 
 
 def notes_of(data: bytes) -> Notes:
-    """Raises BadArchive."""
-    try:
-        fields = json.loads(data)
-        names = [*fields["deleted"], *fields["dated"], *fields["strays"], *fields["with_view_paths"]]
-        notes = Notes(**{name: fields[name] for name in Notes.__struct_fields__})
+    """Ignores the fields of a newer node. Raises BadArchive."""
+    with contextlib.suppress(ValueError, TypeError, AttributeError, RecursionError):
+        fields = {name: value for name, value in json.loads(data).items() if name in Notes.__struct_fields__}
+        notes = Notes(**fields)
         is_shaped = all(isinstance(value, type(getattr(Notes(), name))) for name, value in fields.items())
-        if (
-            is_shaped
-            and all(isinstance(each, str) and "\0" not in each for each in names)
-            and all(isinstance(each, int) and abs(each) < 2**63 for each in notes.dated.values())
-        ):
+        has_paths = all(isinstance(each, str) and "\0" not in each for value in fields.values() for each in value)
+        has_times = all(isinstance(each, int) and abs(each) < 2**63 for each in notes.dated.values())
+        if is_shaped and has_paths and has_times:
             return notes
-    except (ValueError, TypeError, KeyError, AttributeError, RecursionError):
-        pass
     raise tarstream.BadArchive("the notes of the result are not valid")
 
 

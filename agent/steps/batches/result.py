@@ -81,6 +81,7 @@ class Packing:
             written = _smallest(written) if directory else {}
         notes = batch_files.Notes(
             deleted=[batch_files.entry_name(each, directory) for each in changes.deleted],
+            incomplete=[batch_files.entry_name(each, directory) for each in changes.incomplete],
             dated={batch_files.entry_name(each, directory): time for each, time in changes.dated.items()},
         )
         for path, status in written.items():

@@ -78,6 +78,7 @@ class Changes:
     deleted: list[str] = dataclasses.field(default_factory=list)
     dated: dict[str, int] = dataclasses.field(default_factory=dict)
     unsent: list[str] = dataclasses.field(default_factory=list)  # the stand-ins whose content it needed
+    incomplete: list[str] = dataclasses.field(default_factory=list)  # as in `Notes`
     copies: list[str] = dataclasses.field(default_factory=list)  # new files that were made from one
 
 
@@ -240,6 +241,7 @@ class View:
                 with open(os.open(name, os.O_WRONLY | os.O_NOFOLLOW | os.O_NONBLOCK, dir_fd=directory), "wb") as own:
                     os.fchmod(own.fileno(), entry.mode)
         with opened(directory, name) as file:
+            changes.incomplete += [path] * ((entry is None and status.st_nlink > 1) or _has_attributes(file))
             if os.pread(file, len(_MARK), 0) == _MARK:
                 (changes.unsent if entry is not None else changes.copies).append(path)
             elif entry is None or not _has_content(file, entry):
@@ -276,6 +278,12 @@ def _has_content(file: int, entry: Given) -> bool:
     status = os.fstat(file)
     is_alike = (entry.kind, entry.size, entry.mode) == ("file", status.st_size, stat.S_IMODE(status.st_mode))
     return is_alike and digest_of(file) == entry.digest
+
+
+def _has_attributes(file: int) -> bool:
+    with contextlib.suppress(OSError):
+        return any(each.startswith("user.") for each in os.listxattr(file))
+    return False
 
 
 def _held_name(path: str) -> str:

@@ -166,3 +166,10 @@ async def test_a_quick_item_cannot_return_more_than_its_scratch_space(node):
     offer(node)
     async with agent(node, "head -c 100000 /dev/urandom >big", scratch_bytes=50_000):
         assert (await node.result())[0].code == "ScratchExceeded"
+
+
+async def test_an_attribute_or_a_hard_link_that_does_not_come_back_is_named(node):
+    offer(node)
+    async with agent(node, """ln table twin; python -c 'import os; os.setxattr("input", "user.a", b"")'"""):
+        notes = json.loads((await node.result())[1]["notes"])
+    assert sorted(notes["incomplete"]) == ["files/input", "files/twin"]

@@ -259,3 +259,9 @@ def test_a_renamed_file_keeps_its_attributes_and_its_mode():
     with closing(Call()) as call:
         call.merge("a", {"files/d/a": "a"}, deleted=["files/a"], mode=0o666)
     assert (os.getxattr("d/a", "user.tag"), Path("d/a").stat().st_mode & 0o777) == (b"red", 0o666)
+
+
+def test_equal_inputs_that_are_appended_to_a_new_file_are_not_taken_for_one():
+    with closing(Call("cat {} >>all")) as call:
+        call.merge("a", {"files/all": "same"})
+        assert refusal(call, "b", {"files/all": "same"}, deleted=["files/b"]) == "Conflict"
