@@ -104,7 +104,9 @@ def run(
             note=observer.note,
         )
         merger = None if merged is None else Merger(merged, sent, options.existing, inputs)
-        collector = Collector(remote, stored, merger, summary, observer, has_image=bool(options.image))
+        collector = Collector(
+            remote, stored, merger, summary, observer, has_image=bool(options.image), absolute_path=sent.absolute_path
+        )
         stack.callback(collector.close)
         batch = Driver(remote, submitter, collector, summary, observer, options, planned=planned, known=known)
         if stored is not None:

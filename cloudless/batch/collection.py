@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import re
 import shutil
 import tempfile
 import time
@@ -31,12 +32,19 @@ _LINE_CHARS_MAX: Final = 500
 _COMMIT_S: Final = 0.25  # results that arrive together share a sync of the journal
 _SEARCHED_BYTES: Final = 2**20
 _WARNINGS_MAX: Final = 20
-_NOT_ABOUT_A_NODE: Final = (merge.EXISTS, merge.CONFLICT, merge.OUTSIDE, batch_files.FILE_NOT_SENT, NOT_COLLECTED)
+_NOT_ABOUT_A_NODE: Final = (
+    merge.EXISTS,
+    merge.UNSEEN,
+    merge.CONFLICT,
+    merge.OUTSIDE,
+    batch_files.FILE_NOT_SENT,
+    NOT_COLLECTED,
+)
 
 
 class Collector:
     """Without `results`, an item's output goes to the observer. Its files go to `merger`, or else to a directory that
-    is named after the batch."""
+    is named after the batch. `absolute_path` is as in `Payload`."""
 
     def __init__(
         self,
@@ -47,10 +55,12 @@ class Collector:
         observer: Observer,
         *,
         has_image: bool,
+        absolute_path: str,
     ) -> None:
         self._remote, self._results, self._merger, self._has_image = remote, results, merger, has_image
         self._summary, self._observer, self._prints = summary, observer, results is None
         self._failed = (results.root / STATE if results else state.directory_of(summary.batch)) / state.FAILED
+        self._absolute_path = absolute_path
         self._resources = contextlib.ExitStack()
         self._scratch = Path(self._resources.enter_context(tempfile.TemporaryDirectory(prefix="cloudless-map-")))
         self._warnings, self._told, self._has_failed_files = 0, set[str](), self._failed.exists()
@@ -98,7 +108,7 @@ class Collector:
     def _take(self, planned: Planned, outcome: Outcome, received: Received) -> list[tuple[Planned, Outcome, Staged]]:
         """Returns the result if it has still to get its name in the results directory."""
         try:
-            self._check_programs(received)
+            self._check_errors(received)
             self._check_notes(planned, received)
             if self._merger is not None:
                 self._warn(planned, self._merger.merge(planned, received, prints=self._prints))
@@ -114,14 +124,17 @@ class Collector:
         self._print(planned, outcome, received)
         return []
 
-    def _check_programs(self, received: Received) -> None:
-        """Raises FailedPrecondition if a script went on without a program that it would have had on this machine."""
+    def _check_errors(self, received: Received) -> None:
+        """Raises FailedPrecondition if a script went on without a program or a path that it would have had here."""
         if not self._has_image and (stderr := received.streams.get(batches.STDERR)) is not None:
             with stderr.open("rb") as file:
                 text = file.read(_SEARCHED_BYTES).decode(errors="replace")
             if program := next(filter(shutil.which, missing.programs_in(text) if "not found" in text else ()), ""):
                 what = f"its script went on after sh: {program}: not found"
                 raise FailedPrecondition(what, reason=batches.COMMAND_NOT_FOUND)
+            if self._absolute_path and re.search("Permission denied|Read-only file|No such file", text):
+                what = f"its script names {self._absolute_path}, which nodes lack, and went on after an error"
+                raise FailedPrecondition(what, reason=NOT_COLLECTED)
 
     def _check_notes(self, planned: Planned, received: Received) -> None:
         """Raises FailedPrecondition for an item that seems to have left its result on its node. Items share the places

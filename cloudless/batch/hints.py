@@ -19,9 +19,11 @@ _DENIED: Final = re.compile(r"permission denied|read-only file system", re.IGNOR
 _ABSOLUTE: Final = re.compile(r"""(^|[\s'"‘])/\w""")  # noqa: RUF001 - GNU's tools quote so
 _AS_ARGUMENT: Final = "an absolute path in a script means the node; pass it as an argument, or make it relative"
 _BY_CODE: Final = {
-    merge.EXISTS: "--overwrite lets items replace or delete files that you have, and --keep leaves those as they are",
+    merge.EXISTS: "--overwrite lets items replace or delete files that you have; "
+    "with --keep those stay, and an item still fails if it would lose its input",
     merge.CONFLICT: "items do not see each other's files; "
     "let each write its own, print and collect with -k, or give one item all inputs with -N",
+    merge.UNSEEN: "move your file away, or show it to items with --include; --keep leaves it as it is",
     merge.OUTSIDE: "if the command may write there, name the directory with --include",
     NOT_COLLECTED: f"{_AS_ARGUMENT}; temporary files belong in $TMPDIR",
 }

@@ -24,6 +24,10 @@ _DIRECTORY_BEFORE_VARIABLE: Final = re.compile(r"[^{$%]*/(?=[^/]*[{$%])")
 _WRITES: Final = re.compile(r">\|?|tee")
 _NAMES_OUTPUT: Final = re.compile(r"^-o$|(^|[\W_])(out|dest|dst|result|target|save|export|tmp|temp|log)", re.IGNORECASE)
 _APPENDS: Final = re.compile(r""">>|\btee -a|--append|(, *|mode *= *|open\()["']a[bt+]*["']""")
+_DESTINATION: Final = re.compile(
+    r"""\b(?:cp|mv|ln|rsync|install) [^;|&\n]*\s["']?([^\s;|&"')]+)["']?\s*(?=$|[;|&)\n])"""
+)
+_VARIABLE: Final = re.compile(r"""(?:\$\{?|environ\[["']|(?:environ\.get|getenv)\(["'])([A-Za-z_]\w*)""")
 _WRITING_CALL: Final = re.compile(r"to_\w+|save\w*|\w*write\w*|export|dump|makedirs|mkdir")
 
 
@@ -63,6 +67,16 @@ def _in_shell(text: str) -> Iterator[Mention]:
             yield from (Mention(each) for each in _PLAIN.findall(word) if "." in each[1:] and each[0] not in "/~")
 
 
+def destinations(code: str) -> set[str]:
+    """Returns the directories into which shell code copies or moves files."""
+    return {paths.unmapped(re.sub(r"(?<=/)[^/]*[{$].*", "", each)) for each in _DESTINATION.findall(code)} - {""}
+
+
+def variables(code: str) -> set[str]:
+    """Returns the variables of the environment that the code reads, and does not set."""
+    return {each for each in _VARIABLE.findall(code) if not re.search(rf"\b{each}=|\b(for|read) .*\b{each}\b", code)}
+
+
 def appends(code: str) -> bool:
     """Whether the text of a command or a script may append to a file."""
     return _APPENDS.search(code) is not None
@@ -86,6 +100,7 @@ def in_script(script: Path) -> Iterator[Mention]:
     for each in _in_python(script) if is_in_python else _in_other_script(script):
         start = _DIRECTORY_BEFORE_VARIABLE.match(each.path)
         if (path := start[0] if start else each.path).strip("./"):
+            each = each._replace(is_output=each.is_output or bool(_NAMES_OUTPUT.match(Path(path).name)))
             yield each._replace(path=path)
             if re.search(r"[./]", path) or is_in_python:
                 yield each._replace(path=str(script.parent / path.lstrip("/")))

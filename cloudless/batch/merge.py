@@ -29,6 +29,7 @@ from cloudless.host import portable
 from cloudless.workflow import batches
 
 EXISTS: Final = "FileExists"
+UNSEEN: Final = "FileNotSeen"
 CONFLICT: Final = "Conflict"
 OUTSIDE: Final = "OutsideProject"
 
@@ -152,11 +153,14 @@ class Merger:
             raise _refusal(CONFLICT, f"it wrote {shown}, which is another item's input")
         elif now == DIRECTORY:
             raise _refusal(CONFLICT, f"it wrote {shown}, which is a directory here")
-        elif now != ABSENT and path not in planned.own.inputs and writer is None and self._existing != "overwrite":
+        elif now != ABSENT and path not in planned.own.inputs and writer is None:
+            if self._existing == "keep":
+                plan.kept.append(shown)
+                return False
+            if not self._was_seen(path, planned):  # here, it might have appended to the file, or skipped it
+                raise _refusal(UNSEEN, f"it wrote {shown}, which you have, and which it could not see")
             if self._existing == "refuse":
                 raise _refusal(EXISTS, f"it {'deleted' if after == ABSENT else 'changed'} {shown}, which you have")
-            plan.kept.append(shown)
-            return False
         if now not in (ABSENT, after) and after != ABSENT and os.path.islink(path) and seen is None:
             plan.warnings.append(f"the link {shown} is replaced, and what it led to is unchanged")
         elif now not in (ABSENT, DIRECTORY, after) and after != ABSENT and os.lstat(path).st_nlink > 1:

@@ -32,6 +32,7 @@ _LISTED_DEEPER_MAX: Final = 200  # below the working directory's own entries, an
 _GUESSED_FILES_MAX: Final = 2000  # of a directory that goes along without --include
 _GUESSED_BYTES_MAX: Final = 4 * 2**30
 _PYTHON: Final = re.compile(r"python[0-9.]*")
+_OF_EVERY_SHELL: Final = re.compile(r"_|HOME|PATH|(OLD)?PWD|TMPDIR|SHELL|SHLVL|TERM|LANG|(LC|XDG|CLOUDLESS)_\w+")
 _MODULE: Final = re.compile(r"\bpython[0-9.]* (?:-[A-Za-ln-z]+ )*-[A-Za-ln-z]*m (\w+)")
 
 
@@ -47,6 +48,7 @@ class Payload:
     left_out: list[str] = field(default_factory=list)  # hidden files and directories that are named
     stated: set[str] = field(default_factory=set)  # the files that are named, imported or included, which 0.3 sent
     appends: bool = False  # the command or a script may append to a file
+    absolute_path: str = ""  # a path of this machine that stands in a script, where it cannot be mapped
     warnings: list[str] = field(default_factory=list)
     unlisted: str = ""  # the directory at which the stand-ins end, if there are too many
 
@@ -93,6 +95,11 @@ def payload_of(
     selection.take_included(options.include)
     selection.list_the_rest()
     payload = selection.payload
+    if payload.absolute_path:
+        payload.warnings.append(f"a script names {payload.absolute_path}, which nodes lack; pass it as an argument")
+    unset = selection.variables & os.environ.keys() - env.keys()
+    if names := sorted(each for each in unset if not _OF_EVERY_SHELL.fullmatch(each)):
+        payload.warnings.append(f'items lack your variables {listed(names)}; pass one as -e {names[0]}="${names[0]}"')
     if options.merge:
         payload.tree = payload.tree.with_links()
         payload.named |= paths.behind_links(payload.named, payload.tree.links)
@@ -102,6 +109,8 @@ def payload_of(
 class _Selection:
     def __init__(self, payload: Payload, inputs: Collection[str], is_visible: Callable[[str], bool]) -> None:
         self.payload, self._tree, self._inputs, self._is_visible = payload, payload.tree, inputs, is_visible
+        self.variables: set[str] = set()  # those that the command and its scripts read
+        self._destinations: set[str] = set()
         self._scanned: set[str] = set()
         self._to_list: list[str] = []
         self._projects: list[Path] = []  # the directories in which a script's word is enough to send a file
@@ -118,6 +127,7 @@ class _Selection:
         scripts = [Path(each) for each in files if self._is_visible(os.path.abspath(each))]
         scripts = [each for each in scripts if mentions.is_script(each)]
         payload.script = next(filter(mentions.is_python, scripts), None)
+        self._read_code(" ".join(words))
         for each in scripts:
             self._tree.add(str(each))
         for mention in found:
@@ -131,7 +141,7 @@ class _Selection:
                 _check_line_ends(Path(program))
                 # A script from a download lacks the permission, and still runs.
                 words[:0] = _interpreter_of(Path(program)) if not os.access(program, os.X_OK) else ()
-        payload.command, payload.appends = tuple(words), mentions.appends(" ".join(words))
+        payload.command = tuple(words)
         for each in (one for one in scripts if one.suffix == ".sh"):
             _check_line_ends(each)
         modules = _imported(set(_MODULE.findall(" ".join(words))), Path())
@@ -152,12 +162,20 @@ class _Selection:
             self._tree.add(path)
             if not mentions.is_script(script):
                 continue
-            self.payload.appends |= mentions.appends(mentions.text_of(script))
+            self._read_code(code := mentions.text_of(script))
+            own = "|".join(re.escape(str(each)) for each in (Path.cwd(), Path.home()) if len(each.parts) > 2)
+            if own and (found := re.search(rf"""(?m)^[^#\n]*?(({own})\b[^\s'";]*)""", code)):
+                self.payload.absolute_path = found[1][:200]
             if mentions.is_python(script):
                 todo += (each for each in _imported(mentions.imports_of(script), script.parent))
             for mention in set(mentions.in_script(script)):
                 if self._take(mention, takes_directory=True, is_guess=True):
                     todo.append(Path(mention.path))
+
+    def _read_code(self, code: str) -> None:
+        self.payload.appends |= mentions.appends(code)
+        self._destinations.update(map(os.path.abspath, mentions.destinations(code)))
+        self.variables |= mentions.variables(code)
 
     def _take(self, mention: Mention, *, takes_directory: bool, is_guess: bool = False) -> bool:
         """Returns whether it is a file that goes along. `is_guess`: only a script names it."""
@@ -180,7 +198,8 @@ class _Selection:
             self._stand_in(path)
         elif os.path.isdir(path):
             self._tree.directories.add(path)
-            if not (takes_directory and not is_foreign and not mention.is_output and self._take_directory(path)):
+            is_output = mention.is_output or path in self._destinations
+            if not (takes_directory and not is_foreign and not is_output and self._take_directory(path)):
                 self.payload.left_out.append(mention.path)
                 self._to_list.append(path)
         elif mention.is_written or is_foreign or not os.access(path, os.R_OK):

@@ -160,6 +160,8 @@ REPLACED: Final[Mapping[str, str]] = {
     "WorkflowStep.timeout": "the step has the default timeout of its type, or none",
     "BatchCommand.cpu": "an item counts as one core",
     **_each("the node's size decides how many items run", "BatchCommand.memory BatchCommand.slots"),
+    "BatchCommand.form": "an item has one value",
+    "BatchCommand.scratch": "an item may write what its node can spare",
     "BatchCommand.timeout": "an attempt has no limit",
     "WorkflowStep.startTimeout": "the limit follows from timeout",
     "WorkflowStep.when": "the step always runs",

@@ -7,7 +7,9 @@ from collections.abc import Iterator
 from cloudless.coordinator.core import commands as c
 from cloudless.coordinator.network.acme.state import SetAcmeAgreement
 from cloudless.coordinator.network.certificates.state import PutHostCertificate
+from cloudless.core import spec as s
 from cloudless.core.access.certificate import ACME, LETS_ENCRYPT, HostCertificate
+from cloudless.testing.golden.workflow_formats import BATCH_WITH_VIEW
 
 
 def commands() -> Iterator[tuple[str, c.Command]]:
@@ -21,3 +23,7 @@ def commands() -> Iterator[tuple[str, c.Command]]:
     yield admin, SetAcmeAgreement(LETS_ENCRYPT)  # unchanged
     yield admin, SetAcmeAgreement()
     yield admin, SetAcmeAgreement("https://ca.example.org/directory", "admin@example.org", "root")
+
+    worker = s.BatchWorker("map-a", 7, "items", BATCH_WITH_VIEW)
+    warm = s.WorkloadSpec(type=s.WorkloadType.SYSTEM, containers=(s.Container("main", "a"),), batch=worker)
+    yield "system/workflows", c.PutWorkload(s.Metadata("map-a-9", "shop"), warm)

@@ -87,6 +87,9 @@ TEXTS: Final[tuple[tuple[type, str], ...]] = (
 _GPU: Final = s.Device(cdi="a.com/gpu", count=1, min_memory_bytes=2, shared=True)
 _JOB: Final = s.WorkloadSpec(containers=(s.Container("a", "a", devices=(_GPU,)),), step=s.StepAttempt(downloads=True))
 BATCH_COMMAND: Final = s.BatchCommand(("a", "{}"), {"A": "b"}, 1, 2, 3, 4, True, "shared/a:0:1:ab", {"3.11-x": "b"})
+BATCH_WITH_VIEW: Final = s.BatchCommand(
+    ("a", "{1}"), programs={"3.11-x": "c"}, directory="/a/b", home="/a", form="list", columns=("n",), scratch_bytes=5
+)
 # Line by line in test/golden/workflow-specs.hex.
 SPECS: Final = (
     m.WorkflowSpec(
@@ -124,4 +127,5 @@ SPECS: Final = (
         allowed_causes=("task",),
     ),
     *(m.WorkflowSpec(schedule=m.WorkflowSchedule(timetable=m.ScheduleTimetable(each))) for each in _TIMETABLES),
+    m.WorkflowSpec(steps=(m.WorkflowStep(batch=BATCH_WITH_VIEW),)),
 )

@@ -265,3 +265,9 @@ def test_equal_inputs_that_are_appended_to_a_new_file_are_not_taken_for_one():
     with closing(Call("cat {} >>all")) as call:
         call.merge("a", {"files/all": "same"})
         assert refusal(call, "b", {"files/all": "same"}, deleted=["files/b"]) == "Conflict"
+
+
+def test_not_even_overwrite_replaces_a_file_that_the_item_could_not_see():
+    with closing(Call(existing="overwrite")) as call:
+        Path("unlisted").write_text("precious")
+        assert refusal(call, "a", {"files/unlisted": "appended"}) == "FileNotSeen"

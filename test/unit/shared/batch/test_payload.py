@@ -214,3 +214,17 @@ def test_a_script_sends_nothing_from_outside_its_project_and_no_key_behind_a_lin
 def test_a_pattern_for_the_other_inputs_gets_a_warning(files):
     inputs = {os.path.abspath(each) for each in ("a.txt", "b.txt")}
     assert "only its own inputs" in payload_of(["cat *.txt | wc"], MapOptions(), inputs=inputs).warnings[0]
+
+
+@pytest.mark.parametrize("command", [["cp", "{}", "done/"], ["mv {} done/{/} && echo"], ["sh", "a.sh"], ["sh", "b.sh"]])
+def test_the_destination_of_a_copy_does_not_go_along(files, command):
+    files({"done/a": "1", "out/a": "1", "a.sh": 'cp -n "$1" done/\n', "b.sh": "o=out/$(basename $1)"})
+    assert {"done/a", "out/a"}.isdisjoint(sent_by(*command))
+
+
+def test_a_variable_and_an_absolute_path_that_items_lack_get_a_warning(files, monkeypatch):
+    monkeypatch.setenv("FACTOR", "9")
+    files({"a.sh": f"cp $1 {Path.cwd()}/out; echo ${{FACTOR:-1}} $HOME"})
+    path, variable = payload_of(["sh", "a.sh"], MapOptions()).warnings
+    assert (f"{Path.cwd()}/out," in path, "variables FACTOR;" in variable) == (True, True)
+    assert payload_of(["echo $FACTOR"], MapOptions(env={"FACTOR": "9"})).warnings == []
