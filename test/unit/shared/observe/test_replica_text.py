@@ -96,7 +96,7 @@ READERS = {
     "logs/follower.py": "masking.masker(",
     "steps/reporter.py": "ReplicaMask(",
     "steps/batches/output.py": "self._mask.output(",
-    "steps/batches/directory.py": "self._mask(",
+    "steps/batches/result.py": "self.mask(",
 }
 # `logs`, `exec`, and the node's own files
 ONLY_FOR_OPERATORS = {"channels/server.py", "channels/exec_relay.py", "logs/recorder.py"}
