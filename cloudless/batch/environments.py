@@ -21,7 +21,6 @@ from cloudless.host.python_packages.interpreter import Interpreter
 from cloudless.workflow import artifacts
 
 # The order in which a series is taken from conda-forge: the one with the most wheels first.
-_OTHER_PYTHONS: Final = re.compile(r"only found wheels for .* Python ABI tags?: .*cp3[0-9].*")  # in uv's message
 _SERIES: Final = ("3.13", "3.12", "3.14", "3.11", "3.10", "3.9", "3.8", "3.7")
 
 
@@ -61,6 +60,7 @@ class Environments:
         if not fitting and not names_python:
             self._note(f"note: no node has a Python {wanted.python}, which {wanted.origin} requires, so one goes along")
             wanted = wanted._replace(programs=(*wanted.programs, f"python={_series_for(wanted)}"))
+            names_python = True
         failures = []
         for target in platforms:
             try:
@@ -70,10 +70,9 @@ class Environments:
                     raise
                 failures.append(error)
         if len(failures) == len(platforms):
-            tags = _OTHER_PYTHONS.search(failures[0].message)
-            if not tags or names_python or wanted.python or self._options.image:
+            is_chosen = names_python or self._options.image
+            if is_chosen or not (series := _series_with_wheels(wanted, zip(platforms, failures, strict=True))):
                 raise failures[0]
-            series = f"3.{max(map(int, re.findall(r'cp3([0-9]+)', tags[0])))}"
             self._note(f"note: the packages have wheels only for another Python, so {series} goes along")
             self._build(wanted._replace(programs=(*wanted.programs, f"python={series}")), platforms)
             return
@@ -101,10 +100,7 @@ class Environments:
     def _install(self, wanted: Requirements, python: Interpreter, provided: Iterable[str]) -> str:
         assert wanted.origin is not None
         with tempfile.TemporaryDirectory(prefix="cloudless-map-") as scratch:
-            listed, directory = wanted.file or Path(scratch, "requirements.txt"), Path(scratch, "packages")
-            home = wanted.origin.parent.absolute()
-            if wanted.listed:
-                listed.write_text("\n".join(_anchored(each, home) for each in wanted.listed), encoding="utf-8")
+            listed, directory = _list_file(wanted, Path(scratch)), Path(scratch, "packages")
             if listed.exists():
                 if not python.version:
                     raise targets.unknown_python(self._options)
@@ -117,7 +113,7 @@ class Environments:
                     listed,
                     directory,
                     python,
-                    directory=home,
+                    directory=wanted.origin.parent,
                     provided=sorted(name for name in provided if name.lower() not in words),
                     on_build=lambda names: self._note(f"building {names} from source, for lack of a wheel"),
                 )
@@ -146,6 +142,15 @@ def _name(spec: str) -> str:
     return spec.rpartition("::")[2]
 
 
+def _list_file(wanted: Requirements, scratch: Path) -> Path:
+    """Returns the file that lists the Python packages. It does not exist if there are none."""
+    assert wanted.origin is not None
+    listed, home = wanted.file or scratch / "requirements.txt", wanted.origin.parent.absolute()
+    if wanted.listed:
+        listed.write_text("\n".join(_anchored(each, home) for each in wanted.listed), encoding="utf-8")
+    return listed
+
+
 def _anchored(line: str, home: Path) -> str:
     """uv looks for an included file beside the list, which is temporary."""
     included = re.fullmatch(r"(-r|-c|--requirement|--constraint)[\s=]*(?:file:)?([^:]+)", line)
@@ -158,6 +163,35 @@ def _series_for(wanted: Requirements) -> str:
             return series
     what = f"{wanted.origin} requires Python {wanted.python}, which no node has"
     raise FailedPrecondition(what, reason="BuildFailed", remedy="correct it, or name a version: --with python=3.X")
+
+
+def _series_with_wheels(wanted: Requirements, failures: Iterable[tuple[targets.Target, FailedPrecondition]]) -> str:
+    """Returns another series of Python for which the packages can be installed, or nothing.
+
+    Each series is tried, because uv names the versions that have wheels only for a package without a source archive.
+    """
+    for target, failure in failures:
+        compiled = installation.needing_wheels(failure)
+        if not compiled or wanted.origin is None or target.python.library != "gnu":  # conda-forge needs glibc
+            continue
+        for series in _SERIES:
+            if series == target.python.series or not targets.fits(series, wanted.python):
+                continue
+            with tempfile.TemporaryDirectory(prefix="cloudless-map-") as scratch:
+                try:
+                    installation.install(
+                        _list_file(wanted, Path(scratch)),
+                        Path(scratch, "packages"),
+                        target.python._replace(version=series),
+                        directory=wanted.origin.parent,
+                        on_build=lambda _: None,
+                        never_built=compiled,
+                    )
+                except FailedPrecondition as error:
+                    compiled |= installation.needing_wheels(error)
+                else:
+                    return series
+    return ""
 
 
 def archive(directory: Path) -> Iterator[bytes]:

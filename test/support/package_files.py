@@ -29,13 +29,15 @@ def wheel(
     return path
 
 
-def source_distribution(directory: Path, built: Path) -> None:
+def source_distribution(directory: Path, built: Path, *, fails: bool = False) -> None:
     """Its own backend gives the wheel `built`, so that it needs no index."""
     backend = (
         "def build_wheel(directory, *_, **__):\n"
         f"    open(directory + '/{built.name}', 'wb').write({built.read_bytes()!r})\n"
         f"    return '{built.name}'\n"
     )
+    if fails:
+        backend = "raise SystemExit('no compiler')\n"
     project = "[build-system]\nrequires = []\nbuild-backend = 'backend'\nbackend-path = ['.']\n"
     stem = "-".join(built.name.split("-")[:2])
     directory.mkdir(exist_ok=True)

@@ -11,6 +11,8 @@ from importlib import metadata
 from pathlib import Path
 from typing import Final
 
+from packaging.utils import canonicalize_name
+
 from cloudless.errors import FailedPrecondition
 from cloudless.host import package_tools
 from cloudless.host.python_packages import locks
@@ -20,6 +22,9 @@ from cloudless.host.python_packages.pip_settings import PipSettings
 _ATTEMPTS_MAX: Final = 20
 _MESSAGE_LINES_MAX: Final = 10
 _LACKS_WHEEL: Final = re.compile(r"Wheels are required for `([\w.-]+)`|`([\w.-]+)[^`]*` can't be installed.*--no-b")
+_NEEDS_WHEEL: Final = re.compile(
+    r"(?:Failed to build|only found wheels for) `([\w.-]+)|([\w.]+)-\S+ has no wheel, and is not pure Python"
+)
 _HAS_SOURCE: Final = "Building source distributions is disabled"  # the requirement is a directory or a repository
 _CREDENTIALS: Final = re.compile(r"(?<=://)[^/\s]*@")
 _SCRIPT: Final = """#!/usr/bin/env python3
@@ -38,12 +43,14 @@ def install(
     directory: Path | None = None,
     provided: Collection[str] = (),
     on_build: Callable[[str], None] | None = None,
+    never_built: Collection[str] = (),
 ) -> None:
     """Fills `target` from a requirements file, a pyproject.toml, a uv.lock or a pylock.toml.
 
     Relative paths start at `directory`, by default that of the file. The distributions in `provided` are left out,
     unless the file is a lock. A package of an index that has no wheel is built only if `on_build` is given, which gets
-    its name. Whatever is built here must be pure Python. Raises FailedPrecondition (BuildFailed, ToolMissing).
+    its name, and if `never_built` lacks its normalized name. Whatever is built here must be pure Python. Raises
+    FailedPrecondition (BuildFailed, ToolMissing).
     """
     target.mkdir()
     with tempfile.TemporaryDirectory(prefix="cloudless-uv-") as scratch:
@@ -54,7 +61,7 @@ def install(
             lacking = {first or second for first, second in _LACKS_WHEEL.findall(message)} - uv.built
             if _HAS_SOURCE in message and not uv.builds_any:
                 uv.builds_any = True
-            elif lacking and on_build is not None:
+            elif lacking and on_build is not None and lacking.isdisjoint(never_built):
                 uv.built |= lacking
                 on_build(", ".join(sorted(lacking)))
             else:
@@ -71,6 +78,11 @@ def install(
             remedy="check the requirements; each that is not pure Python needs a wheel for that platform",
         )
     _make_portable(target)
+
+
+def needing_wheels(failure: FailedPrecondition) -> set[str]:
+    """Returns the normalized names of the packages that `install` could neither find as a wheel nor build."""
+    return {canonicalize_name(first or second) for first, second in _NEEDS_WHEEL.findall(failure.message)}
 
 
 class _Refused(Exception):

@@ -283,6 +283,25 @@ def test_programs_are_relocated_activated_and_read_only():
         Batch(OLD, requirements=Path("environment.yml"))
 
 
+@pytest.mark.parametrize("source", ["none", "compiled", "broken"])
+def test_another_python_goes_along_if_the_pins_have_wheels_only_for_that(source, monkeypatch):
+    monkeypatch.setenv("CONDA_CHANNEL_ALIAS", Path.cwd().as_uri())
+    for version in ("3.9.1", "3.10.1", "3.12.1"):
+        conda_package(Path("conda-forge"), "python", {"bin/python": f"#!/bin/sh\necho {version}"}, version=version)
+    for series in ("cp39", "cp310"):
+        wheel(WHEELS, "old_tool", tag=f"{series}-{series}-manylinux2014_x86_64")
+    if source != "none":
+        built = wheel(Path("built"), "old_tool", tag="py3-none-linux_x86_64")
+        source_distribution(WHEELS, built, fails=source == "broken")
+    source_distribution(WHEELS, wheel(Path("built"), "pure"))
+    Path("requirements.txt").write_text("Old_Tool==1\npure\n")
+    batch = Batch(TERMUX, OLD)
+    assert batch.run(OLD, "python") == "3.10.1"
+    assert batch.modules(OLD) == ["old_tool", "pure"]
+    with pytest.raises(FailedPrecondition, match="old-tool"):  # the user's choice stands
+        Batch(OLD, programs=["python=3.12"])
+
+
 def test_the_pip_part_is_for_the_python_of_conda_and_leaves_out_what_conda_brings():
     conda_package(CHANNEL, "python", {"bin/python": "#!/bin/sh\necho conda"}, version="3.12.1")
     entry_points = json.dumps({"noarch": {"type": "python", "entry_points": ["base = base:main"]}})
