@@ -335,7 +335,7 @@ def _command_lines(node):
 
 
 @pytest.mark.soak
-def test_a_thousand_items_have_one_right_result_each_through_sleep_kills_and_a_restart_of_the_client(pool):
+def test_a_thousand_items_have_one_right_result_each_through_sleep_kills_and_a_restart_of_the_client(pool, request):
     Path("in").mkdir()
     for number in range(1000):
         Path("in", str(number)).write_text(f"content of {number}\n")
@@ -351,7 +351,9 @@ def test_a_thousand_items_have_one_right_result_each_through_sleep_kills_and_a_r
             pool.laptop.suspend()
             progress(200)
             pool.phone.kill()
-            pool.fabric.kill_coordinator(pool.fabric.leader())
+            request.addfinalizer(pool.phone.start)  # later tests share the pool
+            pool.fabric.kill_coordinator(leader := pool.fabric.leader())
+            request.addfinalizer(lambda: pool.fabric.start_coordinator(leader))
             progress(300)
             assert first.poll() is None
         finally:

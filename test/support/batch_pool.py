@@ -28,10 +28,17 @@ class Pool(NamedTuple):
         return subprocess.Popen([program, "map", *arguments], env=environment, text=True, **pipes, **options)
 
     def map(self, *arguments: str, stdin: str = "", status: int = 0, **options: Any) -> tuple[str, str]:
+        done = self.run(*arguments, stdin=stdin, **options)
+        assert done.returncode == status, done.stderr
+        return done.stdout, done.stderr
+
+    def run(self, *arguments: str, stdin: str = "", **options: Any) -> subprocess.CompletedProcess[str]:
         with self.start(*arguments, **options) as process:
-            out, said = process.communicate(stdin, timeout=300)
-        assert process.returncode == status, said
-        return out, said
+            try:
+                out, said = process.communicate(stdin, timeout=300)
+            finally:  # after a timeout, leaving the block would wait for the batch
+                process.kill()
+        return subprocess.CompletedProcess(process.args, process.returncode, out, said)
 
 
 @contextlib.contextmanager
