@@ -103,7 +103,7 @@ def run(
             activity=lambda text: observer.activity(summary, text),
             note=observer.note,
         )
-        merger = None if merged is None else Merger(merged, sent, options.existing, inputs)
+        merger = None if merged is None else Merger(merged, sent, invoker, options.existing, inputs)
         collector = Collector(
             remote, stored, merger, summary, observer, has_image=bool(options.image), absolute_path=sent.absolute_path
         )

@@ -56,9 +56,13 @@ def _in_word(word: str, before: str) -> Iterator[Mention]:
             yield Mention(path, bool(_WRITES.fullmatch(flag)), is_output)
 
 
+def _unquoted(token: str) -> str:
+    return _QUOTED.sub(lambda found: found[1] or found[2] or found[3] or "", token)
+
+
 def _in_shell(text: str) -> Iterator[Mention]:
     for before, token in itertools.pairwise(("", *_TOKEN.findall(text))):
-        word = _QUOTED.sub(lambda found: found[1] or found[2] or found[3] or "", token)
+        word = _unquoted(token)
         yield from _in_word(word, before)
         # Without a directory, it may be a pattern of `case`, or a product, and would match all that the user has here.
         if re.match(r"[^*?\[]*[^./*?\[]/.*[*?\[]", word) and word == token and (pattern := paths.unmapped(word)):
@@ -80,6 +84,18 @@ def variables(code: str) -> set[str]:
 def appends(code: str) -> bool:
     """Whether the text of a command or a script may append to a file."""
     return _APPENDS.search(code) is not None
+
+
+def without_other_appends(script: str, name: str) -> str:
+    """Returns a shell script without each `>>` whose target is spelled out, and is not a file of that name."""
+    if "<<" in script:  # a here-document may be code in another language
+        return script
+    for operator, target in reversed(list(itertools.pairwise(_TOKEN.finditer(script)))):
+        is_literal = not re.search(r"[$`*?\[]", re.sub(r"'[^'\"]*'", "", target[0]) + script[target.end() :][:1])
+        is_adjacent = not script[operator.end() : target.start()].strip()
+        if operator[0] == ">>" and is_literal and is_adjacent and os.path.basename(_unquoted(target[0])) != name:
+            script = script[: operator.start()] + script[target.end() :]
+    return script
 
 
 def is_script(path: Path) -> bool:

@@ -18,7 +18,7 @@ from pathlib import Path
 from typing import Final
 
 from cloudless.archive import tarstream
-from cloudless.batch import paths
+from cloudless.batch import mentions, paths
 from cloudless.batch.merge_journal import ABSENT, DIRECTORY, MergeJournal
 from cloudless.batch.model import Existing
 from cloudless.batch.pages import Planned
@@ -27,6 +27,7 @@ from cloudless.batch.received import Received, Written, parts_of, set_date
 from cloudless.errors import FailedPrecondition
 from cloudless.host import portable
 from cloudless.workflow import batches
+from cloudless.workflow.invocation import Invoker
 
 EXISTS: Final = "FileExists"
 UNSEEN: Final = "FileNotSeen"
@@ -46,9 +47,11 @@ class _Plan:
 class Merger:
     """`inputs` has the absolute paths of all items' inputs."""
 
-    def __init__(self, journal: MergeJournal, sent: Payload, existing: Existing, inputs: Iterable[str] = ()) -> None:
+    def __init__(
+        self, journal: MergeJournal, sent: Payload, invoker: Invoker, existing: Existing, inputs: Iterable[str] = ()
+    ) -> None:
         self._inputs = set(map(paths.resolved, inputs))
-        self._journal, self._sent, self._existing = journal, sent, existing
+        self._journal, self._sent, self._invoker, self._existing = journal, sent, invoker, existing
         self._shared_places = [each for each in sent.named if paths.is_outside(each)]
         self._sizes = {path: os.path.getsize(path) for path in journal.shared}
         self._umask = os.umask(0o077)
@@ -136,16 +139,18 @@ class Merger:
             return now == DIRECTORY and any(path in each.directories for each in (self._sent.tree, planned.own.tree))
         self._check_place(path, after, planned)
         writer = journal.writes[path].item if journal.is_as_written(path) else None
+        other = (writer or "").replace("%2F", "/")
         is_of_other = writer not in (None, planned.item.name) and now != seen and (now != ABSENT or seen is not None)
         if is_replaced or (now == DIRECTORY and after == ABSENT):
             pass
         elif now == after:
             if is_of_other and after != ABSENT and os.lstat(path).st_size:
-                if self._sent.appends or (seen is not None and os.lstat(path).st_size > self._sizes.get(path, 0)):
-                    raise _refusal(CONFLICT, f"it may have appended to {shown}, as did the item {writer}")
+                has_grown = seen is not None and os.lstat(path).st_size > self._sizes.get(path, 0)
+                if has_grown or self._may_append(path, planned):
+                    raise _refusal(CONFLICT, f"it may have appended to {shown}, as did the item {other}")
                 plan.warnings.append(f"another item wrote the same to {shown}, which has it only once")
         elif is_of_other:
-            raise _refusal(CONFLICT, f"it changed {shown}, and so did the item {writer}, in another way")
+            raise _refusal(CONFLICT, f"it changed {shown}, and so did the item {other}, in another way")
         elif seen is not None and now != seen:
             raise _refusal(CONFLICT, f"it changed {shown}, which has changed here since it was sent")
         elif now != ABSENT and path in self._inputs and seen is None and path not in planned.own.inputs:
@@ -167,6 +172,15 @@ class Merger:
             plan.warnings.append(f"{shown} is replaced, and its other hard links are unchanged")
         plan.states[path] = now, after
         return True
+
+    def _may_append(self, path: str, planned: Planned) -> bool:
+        """Whether the item's command or one of its scripts may append to the file, judged by their text."""
+        item = planned.item
+        words = self._invoker.spelled(item.text, item.rows, item.number)
+        has_slot = any("{%}" in word for word in self._sent.command)  # the spelled command does not have its value
+        if words[:2] == ["sh", "-c"] and not has_slot:
+            words[2] = mentions.without_other_appends(words[2], os.path.basename(path))
+        return self._sent.script_appends or mentions.appends(" ".join(words))
 
     def _apply(self, plan: _Plan) -> None:
         """New files come first and deletions last, so that a crash loses no input whose result is missing."""

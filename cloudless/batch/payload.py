@@ -47,7 +47,7 @@ class Payload:
     named: set[str] = field(default_factory=set)  # the absolute form of each path that is named, existing or not
     left_out: list[str] = field(default_factory=list)  # hidden files and directories that are named
     stated: set[str] = field(default_factory=set)  # the files that are named, imported or included, which 0.3 sent
-    appends: bool = False  # the command or a script may append to a file
+    script_appends: bool = False  # a script may append to a file
     absolute_path: str = ""  # a path of this machine that stands in a script, where it cannot be mapped
     warnings: list[str] = field(default_factory=list)
     unlisted: str = ""  # the directory at which the stand-ins end, if there are too many
@@ -163,6 +163,7 @@ class _Selection:
             if not mentions.is_script(script):
                 continue
             self._read_code(code := mentions.text_of(script))
+            self.payload.script_appends |= mentions.appends(code)
             own = "|".join(re.escape(str(each)) for each in (Path.cwd(), Path.home()) if len(each.parts) > 2)
             if own and (found := re.search(rf"""(?m)^[^#\n]*?(({own})\b[^\s'";]*)""", code)):
                 self.payload.absolute_path = found[1][:200]
@@ -173,7 +174,6 @@ class _Selection:
                     todo.append(Path(mention.path))
 
     def _read_code(self, code: str) -> None:
-        self.payload.appends |= mentions.appends(code)
         self._destinations.update(map(os.path.abspath, mentions.destinations(code)))
         self.variables |= mentions.variables(code)
 

@@ -19,8 +19,10 @@ from cloudless.batch.own_files import Own
 from cloudless.batch.pages import Planned
 from cloudless.batch.payload import payload_of
 from cloudless.batch.received import receive
+from cloudless.core.spec import BatchCommand
 from cloudless.errors import FailedPrecondition
 from cloudless.workflow.batch_files import Notes, notes_of
+from cloudless.workflow.invocation import Invoker
 
 GOLDEN = Path(__file__).parents[3] / "golden" / "map-merge-journal-1.jsonl"
 
@@ -48,12 +50,12 @@ def planned(name):
 class Call:
     """One call of a command with --merge."""
 
-    def __init__(self, *command, existing="refuse"):
+    def __init__(self, *arguments, command=("tool",), existing="refuse"):
         self.journal = MergeJournal(Path("../state"))
-        sent = payload_of(["tool", *command], MapOptions())
+        sent = payload_of([*command, *arguments], MapOptions())
         shared = {path: trees.digest_of(path) for path in sent.tree.files.values()}
         self.journal.begin(str(shared), shared, "")
-        self.merger = Merger(self.journal, sent, existing, ["a", "b"])
+        self.merger = Merger(self.journal, sent, Invoker(BatchCommand(command=sent.command)), existing, ["a", "b"])
 
     def close(self):
         self.journal.close()
@@ -261,10 +263,32 @@ def test_a_renamed_file_keeps_its_attributes_and_its_mode():
     assert (os.getxattr("d/a", "user.tag"), Path("d/a").stat().st_mode & 0o777) == (b"red", 0o666)
 
 
-def test_equal_inputs_that_are_appended_to_a_new_file_are_not_taken_for_one():
-    with closing(Call("cat {} >>all")) as call:
+@pytest.mark.parametrize(
+    "command",
+    [
+        ["cat {} >>all"],
+        ["cd d && cat {} >> ../'a'll; echo >> {}"],
+        ["cat {} >> {//}/all"],
+        ['to=all; cat {} >> "$to"'],
+        ["cat {} >> al?"],
+        ["cat {} | tee -a all >> {}.log"],
+        ["awk -v to=all '{ print >> to }' {}"],
+        ["awk", "-v", "to=all", "{ print >> to }"],
+        ["sh", "append.sh"],
+    ],
+)
+def test_equal_inputs_that_are_appended_to_a_new_file_are_not_taken_for_one(command):
+    Path("append.sh").write_text('cat "$1" >> all')
+    with closing(Call(command=command)) as call:
         call.merge("a", {"files/all": "same"})
         assert refusal(call, "b", {"files/all": "same"}, deleted=["files/b"]) == "Conflict"
+
+
+def test_items_may_write_the_same_to_one_file_while_they_append_to_others():
+    with closing(Call(command=["echo same > all; echo done >> {}.log"])) as call:
+        call.merge("a", {"files/all": "same", "files/a.log": "done"})
+        call.merge("b", {"files/all": "same", "files/b.log": "done"})
+    assert tree()["b.log"] == "done"
 
 
 def test_not_even_overwrite_replaces_a_file_that_the_item_could_not_see():
