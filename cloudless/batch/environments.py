@@ -70,8 +70,9 @@ class Environments:
                     raise
                 failures.append(error)
         if len(failures) == len(platforms):
-            is_chosen = names_python or self._options.image
-            if is_chosen or not (series := _series_with_wheels(wanted, zip(platforms, failures, strict=True))):
+            if names_python or self._options.image:  # the Python is already chosen
+                raise failures[0]
+            if not (series := _series_with_wheels(wanted, zip(platforms, failures, strict=True), self._note)):
                 raise failures[0]
             self._note(f"note: the packages have wheels only for another Python, so {series} goes along")
             self._build(wanted._replace(programs=(*wanted.programs, f"python={series}")), platforms)
@@ -165,15 +166,18 @@ def _series_for(wanted: Requirements) -> str:
     raise FailedPrecondition(what, reason="BuildFailed", remedy="correct it, or name a version: --with python=3.X")
 
 
-def _series_with_wheels(wanted: Requirements, failures: Iterable[tuple[targets.Target, FailedPrecondition]]) -> str:
+def _series_with_wheels(
+    wanted: Requirements, failures: Iterable[tuple[targets.Target, FailedPrecondition]], note: Callable[[str], None]
+) -> str:
     """Returns another series of Python for which the packages can be installed, or nothing.
 
     Each series is tried, because uv names the versions that have wheels only for a package without a source archive.
     """
     for target, failure in failures:
         compiled = installation.needing_wheels(failure)
-        if not compiled or wanted.origin is None or target.python.library != "gnu":  # conda-forge needs glibc
+        if not compiled or wanted.origin is None or not programs.supports(target.python):
             continue
+        note(f"looking for a Python for which {', '.join(sorted(compiled))} has a wheel")
         for series in _SERIES:
             if series == target.python.series or not targets.fits(series, wanted.python):
                 continue

@@ -38,10 +38,15 @@ class Programs(NamedTuple):
         return conda_archive.joined(self.frames)
 
 
+def supports(node: Interpreter) -> bool:
+    """Whether programs from conda-forge run on the node's platform."""
+    return node.library == "gnu" and node.machine in _SUBDIRS
+
+
 def fetch(specs: Sequence[str], channels: Sequence[str], node: Interpreter, *, has_gpu: bool = False) -> Programs:
     """Returns the packages that match, with their dependencies. If they need a Python, it is of the node's series
     where possible. Raises InvalidArgument, and FailedPrecondition (BuildFailed, ToolMissing)."""
-    if node.library != "gnu" or node.machine not in _SUBDIRS:
+    if not supports(node):
         what = f"programs from conda-forge need a 64-bit Linux with glibc, not {node.machine} with {node.library}"
         raise FailedPrecondition(what, reason="BuildFailed", remedy="name an image that has them")
     rattler = package_tools.load("rattler")

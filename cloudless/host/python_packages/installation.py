@@ -23,7 +23,7 @@ _ATTEMPTS_MAX: Final = 20
 _MESSAGE_LINES_MAX: Final = 10
 _LACKS_WHEEL: Final = re.compile(r"Wheels are required for `([\w.-]+)`|`([\w.-]+)[^`]*` can't be installed.*--no-b")
 _NEEDS_WHEEL: Final = re.compile(
-    r"(?:Failed to build|only found wheels for) `([\w.-]+)|([\w.]+)-\S+ has no wheel, and is not pure Python"
+    r"Failed to build `([\w.-]+)==|only found wheels for `([\w.-]+)|([\w.]+)-\S+ has no wheel, and is not pure Python"
 )
 _HAS_SOURCE: Final = "Building source distributions is disabled"  # the requirement is a directory or a repository
 _CREDENTIALS: Final = re.compile(r"(?<=://)[^/\s]*@")
@@ -49,14 +49,14 @@ def install(
 
     Relative paths start at `directory`, by default that of the file. The distributions in `provided` are left out,
     unless the file is a lock. A package of an index that has no wheel is built only if `on_build` is given, which gets
-    its name, and if `never_built` lacks its normalized name. Whatever is built here must be pure Python. Raises
-    FailedPrecondition (BuildFailed, ToolMissing).
+    its name. The packages in `never_built`, by their normalized names, need a wheel in any case. Whatever is built
+    here must be pure Python. Raises FailedPrecondition (BuildFailed, ToolMissing).
     """
     target.mkdir()
     with tempfile.TemporaryDirectory(prefix="cloudless-uv-") as scratch:
         uv = _Uv(requirements.absolute(), (directory or requirements.parent).absolute(), Path(scratch), python)
         for _ in range(_ATTEMPTS_MAX):
-            if not (message := uv.install(target.absolute(), provided)):
+            if not (message := uv.install(target.absolute(), provided, never_built)):
                 break
             lacking = {first or second for first, second in _LACKS_WHEEL.findall(message)} - uv.built
             if _HAS_SOURCE in message and not uv.builds_any:
@@ -81,8 +81,8 @@ def install(
 
 
 def needing_wheels(failure: FailedPrecondition) -> set[str]:
-    """Returns the normalized names of the packages that `install` could neither find as a wheel nor build."""
-    return {canonicalize_name(first or second) for first, second in _NEEDS_WHEEL.findall(failure.message)}
+    """Returns the normalized names of the index's packages that `install` could neither find as a wheel nor build."""
+    return {canonicalize_name("".join(groups)) for groups in _NEEDS_WHEEL.findall(failure.message)}
 
 
 class _Refused(Exception):
@@ -108,12 +108,15 @@ class _Uv:
         self.built: set[str] = set()
         self.builds_any = re.search(rb"(?m)^\s*(-e|--editable)\b", content) is not None
 
-    def install(self, target: Path, provided: Collection[str]) -> str:
+    def install(self, target: Path, provided: Collection[str], never_built: Collection[str]) -> str:
         """Returns why it failed, or nothing."""
         python, listed = self._python, self._requirements
         (excludes := self._scratch / "excludes.txt").write_text("\n".join(provided))
         options = [f"--python-version={python.version}", *(f"--no-binary={name}" for name in sorted(self.built))]
-        options += ["--no-cache"] if self.builds_any else ["--only-binary=:all:"]
+        if self.builds_any:
+            options += ["--no-cache", *(f"--only-binary={name}" for name in sorted(never_built))]
+        else:
+            options.append("--only-binary=:all:")
         resolving = [f"--excludes={excludes}"] * bool(provided)
         try:
             if (lock := self._lock([*options, *resolving])) is not None:

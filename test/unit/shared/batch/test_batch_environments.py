@@ -226,6 +226,28 @@ def test_a_local_project_is_built_without_a_write_into_it(line, monkeypatch):
     assert sorted(os.listdir("own")) == ["own.py", "setup.py"]
 
 
+@pytest.mark.parametrize("line", ["./own", "-e ./own", "-e ./fine\nbroken"])
+def test_a_build_that_fails_is_not_repeated_for_each_python(line, monkeypatch):
+    for name, code in {"own": "raise SystemExit(1)", "fine": "import setuptools; setuptools.setup()"}.items():
+        Path(name).mkdir()
+        Path(name, "setup.py").write_text(code)
+        Path(name, "pyproject.toml").write_text(f"[project]\nname='{name}'\nversion='1'")
+    source_distribution(WHEELS, wheel(Path("built"), "broken"), fails=True)
+    Path("requirements.txt").write_text(line)
+    monkeypatch.setenv("UV_NO_BUILD_ISOLATION", "1")
+    run, failed_builds = subprocess.run, []
+
+    def counting(*arguments, **options):
+        done = run(*arguments, **options)
+        failed_builds.extend([done] if "build backend returned an error" in str(done.stderr) else [])
+        return done
+
+    monkeypatch.setattr(subprocess, "run", counting)
+    with pytest.raises(FailedPrecondition, match="Failed to build"):
+        Batch(OLD)
+    assert len(failed_builds) == 1
+
+
 def test_the_index_of_pip_conf_is_used_and_its_password_is_not_shown(monkeypatch):
     content = (path := wheel(Path("built"), "tool")).read_bytes()
 
