@@ -90,12 +90,16 @@ def without_other_appends(script: str, name: str) -> str:
     """Returns a shell script without each `>>` whose target is spelled out, and is not a file of that name."""
     if "<<" in script:  # a here-document may be code in another language
         return script
-    for operator, target in reversed(list(itertools.pairwise(_TOKEN.finditer(script)))):
-        is_literal = not re.search(r"[$`*?\[]", re.sub(r"'[^'\"]*'", "", target[0]) + script[target.end() :][:1])
-        is_adjacent = not script[operator.end() : target.start()].strip()
-        if operator[0] == ">>" and is_literal and is_adjacent and os.path.basename(_unquoted(target[0])) != name:
-            script = script[: operator.start()] + script[target.end() :]
-    return script
+    kept, start = [], 0
+    for operator, target in itertools.pairwise(_TOKEN.finditer(script)):
+        if operator[0] != ">>" or script[operator.end() : target.start()].strip():
+            continue
+        expandable = re.sub(r"'[^'\"]*'", "", target[0])  # the shell expands nothing between single quotes
+        is_literal = not re.search(r"[$`*?\[]", expandable) and not script.startswith("`", target.end())
+        if is_literal and os.path.basename(_unquoted(target[0])) != name:
+            kept.append(script[start : operator.start()])
+            start = target.end()
+    return "".join([*kept, script[start:]])
 
 
 def is_script(path: Path) -> bool:

@@ -26,7 +26,7 @@ LONG = [
 
 
 def is_equal(pool, runtime, seed, root):
-    """Fails unless both are equal, or `map` names a path outside the project or a possible append."""
+    """Fails unless both are equal, or the case leaves the project and `map` names a path there."""
     case = case_of(seed, root)
     flags = ["-k", "-j2", *case.flags]
     sources = [":::", *case.named] if case.named else case.sources
@@ -35,15 +35,13 @@ def is_equal(pool, runtime, seed, root):
     expected = tree_of(root)
 
     arguments = [*case.named, *flags, "--merge", "--overwrite", *RUNTIMES[runtime], "--", case.script, *case.sources]
-    process = pool.run("--retries", "0", *arguments, stdin=case.stdin, cwd=case.create(root))
+    process = pool.run("--retries", "0", *arguments, stdin=case.stdin, cwd=case.create(root), timeout_s=120)
     out, said = process.stdout, process.stderr
     found = tree_of(root)
     differing = sorted(name for name in {*expected, *found} if expected.get(name, ()) != found.get(name, ()))
     if (process.returncode, out, differing) == (0, theirs.stdout.decode(), []):
         return True
     story = f"seed {seed}: map {shlex.join(arguments)}\n{said}\ndiffering: {differing}\n{out!r}\n{theirs.stdout!r}"
-    if '>> "$f"' in case.script and "may have appended to out/common" in said:  # the variable might name that file
-        return False
     assert case.leaves_project, story
     complaints = [line for line in said.splitlines() if process.returncode or line.startswith("warning:")]
     assert any(place in line for line in complaints for place in ("../", str(root))), story

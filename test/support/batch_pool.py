@@ -32,10 +32,12 @@ class Pool(NamedTuple):
         assert done.returncode == status, done.stderr
         return done.stdout, done.stderr
 
-    def run(self, *arguments: str, stdin: str = "", **options: Any) -> subprocess.CompletedProcess[str]:
+    def run(
+        self, *arguments: str, stdin: str = "", timeout_s: float = 300, **options: Any
+    ) -> subprocess.CompletedProcess[str]:
         with self.start(*arguments, **options) as process:
             try:
-                out, said = process.communicate(stdin, timeout=300)
+                out, said = process.communicate(stdin, timeout=timeout_s)
             finally:  # after a timeout, leaving the block would wait for the batch
                 process.kill()
         return subprocess.CompletedProcess(process.args, process.returncode, out, said)

@@ -271,6 +271,7 @@ def test_a_renamed_file_keeps_its_attributes_and_its_mode():
         ["cat {} >> {//}/all"],
         ['to=all; cat {} >> "$to"'],
         ["cat {} >> al?"],
+        ["cat {} >> a`echo ll`"],
         ["cat {} | tee -a all >> {}.log"],
         ["awk -v to=all '{ print >> to }' {}"],
         ["awk", "-v", "to=all", "{ print >> to }"],
