@@ -28,7 +28,7 @@ _POLL_S: Final = 0.05
 
 def launcher(name: str) -> list[str]:
     """The command prefix that runs the daemons in their scope; empty without cgroup v2 or a systemd of the user."""
-    if not (ROOT / "cgroup.controllers").exists() or not _succeeds(*_SCOPE, "true"):
+    if not os.path.exists(ROOT / "cgroup.controllers") or not _succeeds(*_SCOPE, "true"):
         return []
     return [*_SCOPE, f"--unit={name}-daemons", "--description=Cloudless container runtime", "--"]
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import os
 from collections.abc import Mapping
 from dataclasses import dataclass
 from pathlib import Path
@@ -48,7 +49,7 @@ class ParentCgroup:
         self._root = root
         self._mount = root / "sys/fs/cgroup"
         self._prefix = Path(prefix.strip("/"))
-        self._is_unified = (self._mount / "cgroup.controllers").exists()
+        self._is_unified = os.path.exists(self._mount / "cgroup.controllers")  # `Path.exists` raises if it is denied
         self._memory = self._mount / ("" if self._is_unified else "memory") / self._prefix
         self._pids = self._mount / ("" if self._is_unified else "pids") / self._prefix
         self._cpu = self._mount / ("" if self._is_unified else "cpu") / self._prefix
@@ -80,7 +81,7 @@ class ParentCgroup:
     def _priority(self) -> tuple[Path, int, int]:
         """The file, with its idle and its normal value."""
         group = self._cpu
-        if (group / "cpu.idle").exists():  # since Linux 5.15
+        if os.path.exists(group / "cpu.idle"):  # since Linux 5.15
             return group / "cpu.idle", 1, 0
         return (group / "cpu.weight", 1, 100) if self._is_unified else (group / "cpu.shares", 2, 1024)
 

@@ -65,7 +65,7 @@ def own_capabilities() -> tuple[str, ...]:
 
 
 def seccomp_available() -> bool:
-    return Path("/proc/sys/kernel/seccomp/actions_avail").exists()
+    return os.path.exists("/proc/sys/kernel/seccomp/actions_avail")
 
 
 def features(

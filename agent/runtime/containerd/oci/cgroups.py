@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import os
 from pathlib import Path
 
 ROOT = Path("/sys/fs/cgroup")
@@ -10,12 +11,12 @@ ROOT = Path("/sys/fs/cgroup")
 
 def unified(root: Path = ROOT) -> bool:
     """True: cgroup version 2 alone. False: version 1, or both (hybrid), where the OCI runtimes use version 1."""
-    return (root / "cgroup.controllers").exists()
+    return os.path.exists(root / "cgroup.controllers")
 
 
 def hybrid(root: Path = ROOT) -> bool:
     """Whether version 2 is mounted inside version 1's directory, as older systemd does."""
-    return not unified(root) and (root / "unified" / "cgroup.controllers").exists()
+    return not unified(root) and os.path.exists(root / "unified" / "cgroup.controllers")
 
 
 def controllers(root: Path = ROOT) -> frozenset[str]:
@@ -32,7 +33,7 @@ def swap_accounting(root: Path = ROOT) -> bool:
     """Whether swap can be limited. If not, setting a swap limit fails."""
     if unified(root):
         return any(root.glob("*/memory.swap.max"))
-    return (root / "memory" / "memory.memsw.limit_in_bytes").exists()
+    return os.path.exists(root / "memory" / "memory.memsw.limit_in_bytes")
 
 
 def oom_kills(path: str, root: Path = ROOT) -> int:
