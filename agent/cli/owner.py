@@ -216,7 +216,7 @@ def _status(config: AgentConfig, given: argparse.Namespace) -> int:
     if given.output == "json":
         sys.stdout.write(json.dumps(owner_status.document(ledger, state), indent=2) + "\n")
         return 0
-    lines = [("now", _now(state)), ("fabric", ledger.fabric), ("priority", ledger.priority)]
+    lines = [("now", _now(state)), *_warnings(state), ("fabric", ledger.fabric), ("priority", ledger.priority)]
     if ledger.since_ms:
         lines.append(("contributed", f"{owner_status.total(ledger)} since {_time(ledger.since_ms)}"))
     _print([(name, text) for name, text in lines if text])
@@ -246,9 +246,7 @@ def _show(config: AgentConfig, given: argparse.Namespace) -> int:
         }
         sys.stdout.write(json.dumps(document, indent=2) + "\n")
         return EXIT_FAILED if problem else 0
-    lines = [("now", _now(state))]
-    if state.get("warning"):
-        lines.append(("warning", str(state["warning"])))
+    lines = [("now", _now(state)), *_warnings(state)]
     if pause is not None and paused:
         lines.append(("paused", "until it is resumed" if pause.until_ms is None else f"until {_time(pause.until_ms)}"))
     if terms is not None:
@@ -270,6 +268,7 @@ def _as_json(config: AgentConfig, terms: Terms) -> dict[str, Any]:
         "batteryResumePercent": terms.battery_resume_percent,
         "power": "mains" if terms.power == "mains" else "any",
         "whenHot": "pause" if terms.when_hot == "pause" else "continue",
+        "whenBusy": "pause" if terms.yields_to_host else "continue",
         "allowMetered": terms.allow_metered,
         "namespaces": terms.namespaces,
         "allowPrivileged": terms.allow_privileged,
@@ -296,6 +295,10 @@ def _now(state: dict[str, Any]) -> str:
     if Verdict(False, state["reason"], evicting=state["evicting"]).freezing:
         running = f"batch work is frozen and other replicas {'are stopped' if state['evicting'] else 'continue'}"
     return f"not accepting work ({state['reason']}: {state['message']}), {running}, since {_time(state['sinceMs'])}"
+
+
+def _warnings(state: dict[str, Any]) -> list[tuple[str, str]]:
+    return [("warning", text) for text in owner_status.warnings(state)]
 
 
 def _described(config: AgentConfig, terms: Terms) -> list[tuple[str, str]]:

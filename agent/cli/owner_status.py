@@ -17,6 +17,7 @@ def document(ledger: Ledger, state: dict[str, Any]) -> dict[str, Any]:
     return {
         "agentRunning": bool(state),
         **{key: state.get(key, default) for key, default in (("accepting", False), ("reason", ""), ("message", ""))},
+        "warnings": warnings(state),
         "fabric": ledger.fabric,
         "priority": ledger.priority,
         "replicas": msgspec.to_builtins(ledger.replicas),
@@ -28,6 +29,10 @@ def document(ledger: Ledger, state: dict[str, Any]) -> dict[str, Any]:
             "namespaces": msgspec.to_builtins(ledger.namespaces),
         },
     }
+
+
+def warnings(state: dict[str, Any]) -> list[str]:
+    return [str(text) for text in (state.get("warning"), *state.get("shortcomings", ())) if text]
 
 
 def total(ledger: Ledger) -> str:

@@ -15,6 +15,14 @@ _RESUME_ABOVE_FLOOR_PERCENT = 10
 _DEFAULT_FLOOR_PERCENT = 20
 _COOL_MARGIN_C = 3  # a hot device is cool again this far below its limit
 _COOLING_MS = 60_000  # a chip cools within seconds of a freeze, and the case much later
+_BUSY_PERCENT = 25  # of a host's cores, as in BOINC
+_CALM_PERCENT = 15
+_BUSY_AFTER_MS = 3_000  # a program that only starts is no reason to freeze
+_CALM_AFTER_MS = 15_000
+_HOST_SILENT = (
+    "the Cloudless program on the Mac or Windows PC sends no reports, so its battery and load are unknown; log in "
+    "there, or run the join line again"
+)
 
 
 class Reason(StrEnum):
@@ -25,8 +33,10 @@ class Reason(StrEnum):
     BATTERY_LOW = "BatteryLow"
     TERMS_UNREADABLE = "OwnerTermsUnreadable"
     REMOVED = "NodeRemoved"
+    HOST_SILENT = batch.HOST_SILENT
     ON_BATTERY = batch.ON_BATTERY
     HOT = batch.HOT
+    HOST_BUSY = batch.HOST_BUSY
     METERED = "Metered"
 
 
@@ -43,6 +53,7 @@ class Terms:
     battery_resume_percent: int = 0
     power: str = "auto"  # mains, any; auto is any unless `with_defaults` decides it
     when_hot: str = "auto"  # pause, continue; likewise
+    when_busy: str = "auto"  # pause, continue; auto is pause unless the device is dedicated
     allow_metered: bool = False
     namespaces: tuple[str, ...] = ()
     allow_privileged: bool = False
@@ -61,6 +72,10 @@ class Terms:
     @property
     def limits_capacity(self) -> bool:
         return self.share < 1 or bool(self.cpu_millis or self.memory_bytes)
+
+    @property
+    def yields_to_host(self) -> bool:
+        return self.when_busy == "pause" or (self.when_busy == "auto" and not self.dedicated)
 
     def volume_bytes(self, *, offered_bytes: int) -> int:
         """The disk space lent for volumes. `offered_bytes` is the owner's share of the disk. Unless the owner states an
@@ -101,6 +116,16 @@ class DeviceConditions:
     metered: bool = False
     hot: bool = False
     removed: bool = False  # a coordinator has answered that the node is not a member
+    host_silent: bool = False  # this is a guest whose host should report, and does not
+    host_busy: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class HostLoad:
+    """Whether the programs of a guest's host are busy. `turning_since_ms` is when the load began to say otherwise."""
+
+    busy: bool = False
+    turning_since_ms: int | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -116,7 +141,7 @@ class Verdict:
     @property
     def freezing(self) -> bool:
         """Whether batch work is frozen."""
-        return self.evicting or self.reason in (Reason.REMOVED, Reason.ON_BATTERY, Reason.HOT)
+        return self.evicting or self.reason in (Reason.REMOVED, *batch.FREEZING)
 
 
 @dataclass(frozen=True, slots=True)
@@ -187,6 +212,18 @@ def hot_at_ms(before_ms: int | None, margin_c: float | None, *, now_ms: int) -> 
     return before_ms if before_ms is not None and (is_warm or now_ms - before_ms < _COOLING_MS) else None
 
 
+def host_load(before: HostLoad, busy_percent: float | None, *, now_ms: int) -> HostLoad:
+    """Returns the load after a report. It turns only once it has stayed beyond the threshold for a while."""
+    percent = busy_percent or 0
+    is_turning = percent < _CALM_PERCENT if before.busy else percent >= _BUSY_PERCENT
+    if not is_turning:
+        return HostLoad(before.busy)
+    since_ms = now_ms if before.turning_since_ms is None else before.turning_since_ms
+    if now_ms - since_ms >= (_CALM_AFTER_MS if before.busy else _BUSY_AFTER_MS):
+        return HostLoad(not before.busy)
+    return HostLoad(before.busy, since_ms)
+
+
 def decide(stated: Terms | None, now: DeviceConditions, *, battery_low: bool) -> Verdict:
     """Decides whether the device accepts work now.
 
@@ -197,6 +234,8 @@ def decide(stated: Terms | None, now: DeviceConditions, *, battery_low: bool) ->
     low = _battery_low(stated, now, before=battery_low)
     if now.paused:
         return Verdict(False, Reason.PAUSED, "the owner has paused this device", evicting=True, battery_low=low)
+    if stated is None and now.host_silent:
+        return Verdict(False, Reason.HOST_SILENT, _HOST_SILENT, battery_low=low)
     if stated is None:
         message = "the owner's terms cannot be read"
         return Verdict(False, Reason.TERMS_UNREADABLE, message, evicting=False, battery_low=low)
@@ -213,6 +252,8 @@ def decide(stated: Terms | None, now: DeviceConditions, *, battery_low: bool) ->
     if now.removed:
         message = "the fabric has removed this device; uninstall the agent, or join it again with a new token"
         return Verdict(False, Reason.REMOVED, message)
+    if now.host_silent:
+        return Verdict(False, Reason.HOST_SILENT, _HOST_SILENT)
     if stated.power == "mains" and now.power_source != "mains":
         cause = "the device is on battery power"
         if now.power_source != "battery":
@@ -222,6 +263,9 @@ def decide(stated: Terms | None, now: DeviceConditions, *, battery_low: bool) ->
     if stated.when_hot == "pause" and now.hot:
         message = f"the device is hot, and works again when it has cooled; `{batch.REMEDIES[batch.HOT]}` changes that"
         return Verdict(False, Reason.HOT, message)
+    if stated.yields_to_host and now.host_busy:
+        message = f"the host's own programs are busy; `{batch.REMEDIES[batch.HOST_BUSY]}` changes that"
+        return Verdict(False, Reason.HOST_BUSY, message)
     if now.metered and not stated.allow_metered:
         return Verdict(False, Reason.METERED, "the link is metered: no new work", evicting=False)
     return Verdict()

@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import asyncio
+from pathlib import Path
 
-from cloudless.agent.device import heat, network, power
+from cloudless.agent.device import guest, heat, network, power
+from cloudless.agent.device.host_report import HostReports
 from cloudless.agent.device.system import System
 from cloudless.aio.clock import Clock
 
@@ -14,21 +16,33 @@ _UNANSWERED_MAX = 4  # after this many consecutive failures, the last reading is
 
 
 class Conditions:
-    """Event loop only. `power` and `metered` are as of the last `refresh`. The caller sets `metered` from `detect`; it
-    holds until the default route changes or the system reports otherwise."""
+    """Event loop only. `power` and `metered` are as of the last `refresh`. In a guest with a `host_report_file`, they
+    are those of the host, and `host` has its other reports."""
 
-    def __init__(self, system: System, clock: Clock) -> None:
+    def __init__(self, system: System, clock: Clock, *, host_report_file: Path = Path()) -> None:
         self._system = system
         self._clock = clock
+        self.host = HostReports(host_report_file) if host_report_file != Path() else None
         self._interface = network.default_interface(system)
+        self._battery_program = "" if self.host else power.termux_program(system)
+        self._link_program = "" if self.host else network.networkmanager_program()
         self._asked: power.Power | None = None  # as reported by a system program
+        self._unanswered = 0
+        self._is_started = False
         self.power = power.read(system)
-        self.metered = False
+        self.metered = network.is_cellular(system, self._interface)
         self._read_at_ms = clock.monotonic_ms()
+        self.refresh()
 
     def refresh(self) -> None:
-        """Refreshes readings older than 5 s. Takes at most a few milliseconds."""
+        """Reads the host's report, or refreshes readings older than 5 s. Takes at most a few milliseconds."""
         now_ms = self._clock.monotonic_ms()
+        if self.host is not None:
+            self.host.refresh(now_ms=now_ms)
+            report = self.host.latest
+            self.power = power.Power(report.power, int(report.battery_percent)) if report else power.UNKNOWN
+            self.metered = bool(report and report.metered)
+            return
         if now_ms - self._read_at_ms < _INTERVAL_MS:
             return
         self._read_at_ms = now_ms
@@ -42,21 +56,33 @@ class Conditions:
         """As `heat.margin`. It blocks on the sensors, so call it in a thread."""
         return heat.margin(self._system, self.power)
 
+    def shortcomings(self) -> list[str]:
+        """Returns what the owner of a guest should be warned of."""
+        return [found.detail for found in guest.shortcomings(self._system, has_host_reports=self.host is not None)]
+
+    async def start(self) -> None:
+        """Asks the system's programs for the first time, so that the first verdict rests on their answers."""
+        if not self._is_started:
+            self._is_started = True
+            await self._ask()
+
     async def ask_programs(self) -> None:
         """Polls system programs until cancelled: Termux for the battery if sysfs shows none (Android), and
         NetworkManager for the link. Returns immediately if neither is present."""
-        battery = power.termux_program(self._system)
-        link = network.networkmanager_program()
-        unanswered = 0
-        while battery or link:
-            if battery:
-                reported = await asyncio.to_thread(power.ask_termux, battery)
-                unanswered = 0 if reported else unanswered + 1
-                if reported or unanswered >= _UNANSWERED_MAX:
-                    self._asked = reported
-            if link:
-                interface = self._interface
-                metered = await asyncio.to_thread(network.is_metered_in_networkmanager, interface)
-                if interface == self._interface:
-                    self.metered = metered or network.is_cellular(self._system, interface)
+        await self.start()
+        while self._battery_program or self._link_program:
             await asyncio.sleep(_PROGRAMS_INTERVAL_S)
+            await self._ask()
+
+    async def _ask(self) -> None:
+        if self._battery_program:
+            reported = await asyncio.to_thread(power.ask_termux, self._battery_program)
+            self._unanswered = 0 if reported else self._unanswered + 1
+            if reported or self._unanswered >= _UNANSWERED_MAX:
+                self._asked = reported
+                self.power = reported or power.read(self._system)
+        if self._link_program:
+            interface = self._interface
+            metered = await asyncio.to_thread(network.is_metered_in_networkmanager, interface)
+            if interface == self._interface:
+                self.metered = metered or network.is_cellular(self._system, interface)

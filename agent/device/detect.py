@@ -6,8 +6,9 @@ import os
 import re
 import sys
 from collections.abc import Sequence
+from pathlib import Path
 
-from cloudless.agent.device import capacity, classify, features, iops, network, power
+from cloudless.agent.device import capacity, classify, features, guest, host_report, iops, network, power
 from cloudless.agent.device.system import System
 from cloudless.agent.images.this_platform import platform_of_machine
 from cloudless.agent.runtime.batch_shell import python_platform
@@ -46,9 +47,9 @@ def _power(system: System) -> power.Power:
     return (power.ask_termux(program) if program else None) or power.read(system)
 
 
-def _class_of(config: AgentConfig, system: System) -> DeviceClass:
+def class_of(config: AgentConfig, system: System) -> DeviceClass:
     if not config.device_class:
-        return classify.device_class(system)
+        return DeviceClass.LAPTOP if config.host_report_file != Path() else classify.device_class(system)
     try:
         return DeviceClass(config.device_class)
     except ValueError:
@@ -73,8 +74,15 @@ def detect(
     system = system or System.here(config.power_supply_dir)
     clock = clock or SystemClock()
     interface = network.default_interface(system)
+    has_host_reports = config.host_report_file != Path()
+    if has_host_reports:
+        report = host_report.read(config.host_report_file)
+        power_source, metered = (report.power, bool(report.metered)) if report else ("unknown", False)
+    else:
+        power_source = _power(system).source
+        metered = network.is_cellular(system, interface) or network.is_metered_in_networkmanager(interface)
     return DeviceInfo(
-        device_class=_class_of(config, system),
+        device_class=class_of(config, system),
         arch=system.arch,
         os="android" if power.is_android(system) else system.os,
         kernel=system.kernel,
@@ -83,13 +91,14 @@ def detect(
         capacity=capacity.offered(system, config.owner, config.data_dir),
         iops_class=iops.iops_class(config.data_dir, now_ms=clock.now_ms()),
         gpus=gpus(system),
-        power_source=_power(system).source,
-        metered=network.is_cellular(system, interface) or network.is_metered_in_networkmanager(interface),
+        power_source=power_source,
+        metered=metered,
         runtimes=tuple(info for info, _ in runtimes),
         features=features.combined(
             (features.consent(allow_privileged=config.owner.allow_privileged),),
             (Feature(DEDICATED_FEATURE, True, "an admin's grant is enough for host access"),) * config.owner.dedicated,
             features.device_features(system),
+            guest.shortcomings(system, has_host_reports=has_host_reports),
             (Feature(authority.FEATURE, available=True), Feature(FREEZE_FEATURE, available=True)),
             (Feature(PLATFORM_FEATURE, True, python_platform()), Feature(VERSIONS_FEATURE, True, _versions())),
             (Feature(platforms.FEATURE, True, str(platform_of_machine(system.machine))),),

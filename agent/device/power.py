@@ -28,6 +28,9 @@ class Power:
     battery_celsius: float | None = field(default=None, compare=False)  # only as Android reports it
 
 
+UNKNOWN = Power("unknown", NO_BATTERY)
+
+
 def _supplies(system: System, *kinds: str) -> list[str]:
     return [
         f"{system.supplies}/{name}"
@@ -98,7 +101,7 @@ def ask_termux(program: str) -> Power | None:
     celsius = status.get("temperature")
     # PLUGGED_-1 is unknown: Android did not report it.
     found = Power(source, _termux_percent(status), celsius if isinstance(celsius, int | float) else None)
-    return None if found == Power("unknown", NO_BATTERY) else found
+    return None if found == UNKNOWN else found
 
 
 def _termux_percent(status: dict[str, object]) -> int:

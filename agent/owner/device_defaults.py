@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 from cloudless.agent.core.owner import DeviceDefaults
-from cloudless.agent.device import System, capacity, classify
+from cloudless.agent.device import System, capacity
+from cloudless.agent.device.detect import class_of
 from cloudless.agent.paths import JOINED_FILE
 from cloudless.config import AgentConfig
 from cloudless.core.model import DeviceClass
@@ -17,5 +18,5 @@ def of_device(config: AgentConfig) -> DeviceDefaults | None:
     if not (config.data_dir / JOINED_FILE).exists():
         return None
     system = System.here(config.power_supply_dir)
-    divisor = _MEMORY_DIVISOR.get(DeviceClass(config.device_class or classify.device_class(system)))
+    divisor = _MEMORY_DIVISOR.get(class_of(config, system))
     return DeviceDefaults(capacity.memory_limit(system)[0] // divisor // _MIB * _MIB) if divisor else None

@@ -22,6 +22,7 @@ from prometheus_client import Gauge
 
 from cloudless.agent.core import owner
 from cloudless.agent.device import Conditions
+from cloudless.agent.device.host_report import stamp
 from cloudless.agent.device.power import Power
 from cloudless.agent.owner import device_defaults, terms_file
 from cloudless.aio.clock import Clock
@@ -50,8 +51,9 @@ class OwnerWatch:
     """Event loop only. `terms`, `verdict` and `reported` are as of the last `poll`; `terms` is None while they are
     unknown. Only `run` calls `on_change`, whenever one of them changes."""
 
-    def __init__(self, config: AgentConfig, conditions: Conditions, clock: Clock) -> None:
-        """Raises InvalidArgument when the settings themselves are wrong."""
+    def __init__(self, config: AgentConfig, conditions: Conditions, clock: Clock, *, halting: bool = False) -> None:
+        """A `halting` agent runs only to stop the replicas, so its device counts as paused. Raises InvalidArgument when
+        the settings themselves are wrong."""
         self._config = config
         self._conditions = conditions
         self._clock = clock
@@ -66,7 +68,9 @@ class OwnerWatch:
         self._problem = ""
         self._warning = ""
         self._started = self._removed = False
-        self.halting = False  # the agent runs only to stop the replicas, so the device counts as paused
+        self._halting = halting
+        self._host_load = owner.HostLoad()
+        self._shortcomings = conditions.shortcomings()
         self._reload_wanted = asyncio.Event()
         self._since_ms = clock.now_ms()
         self.terms: owner.Terms | None = self._settings
@@ -106,6 +110,7 @@ class OwnerWatch:
 
     async def start(self) -> None:
         """Evaluates the terms before anything runs. Idempotent."""
+        await self._conditions.start()
         await self.poll()
         self._started = True
         await self._note()
@@ -126,23 +131,28 @@ class OwnerWatch:
 
     async def poll(self) -> None:
         """Evaluates the terms once, without calling `on_change`."""
-        seen = (_stamp(self._terms_path), _stamp(self._pause_path))
+        seen = (stamp(self._terms_path), stamp(self._pause_path))
         if seen != self._seen:
             await asyncio.to_thread(self._read)
             self._seen = seen
         self._conditions.refresh()
         await self._read_heat()
         now_ms, power = self._clock.now_ms(), self._conditions.power
-        weekday, minute = local_time(now_ms, self._zone)
+        host, monotonic_ms = self._conditions.host, self._clock.monotonic_ms()
+        report = host.latest if host else None
+        self._host_load = owner.host_load(self._host_load, report.busy_percent if report else None, now_ms=monotonic_ms)
+        weekday, minute = local_time(now_ms, self._zone or (report.zone if report else None))
         situation = owner.DeviceConditions(
             weekday=weekday,
             minute=minute,
-            paused=self.halting or (self._pause is not None and self._pause.holds(now_ms)),
+            paused=self._halting or (self._pause is not None and self._pause.holds(now_ms)),
             power_source=power.source,
             battery_percent=power.battery_percent,
             metered=self._conditions.metered,
             hot=self._hot_at_ms is not None,
             removed=self._removed,
+            host_silent=host is not None and host.is_silent(now_ms=monotonic_ms),
+            host_busy=self._host_load.busy,
         )
         before = self.verdict
         self.verdict = owner.decide(self.terms, situation, battery_low=before.battery_low)
@@ -165,7 +175,7 @@ class OwnerWatch:
     def _warn(self, power: Power) -> None:
         """Warns once if a battery floor is set but the battery level cannot be read."""
         floor = self.terms.battery_floor_percent if self.terms else 0
-        blind = floor > 0 and power.source != "mains" and power.battery_percent < 0
+        blind = floor > 0 and power.source != "mains" and power.battery_percent < 0 and self._conditions.host is None
         if blind and not self._warning:
             log.warning("owner.battery_unknown", floor_percent=floor, remedy=_ASK_ANDROID)
         self._warning = (
@@ -215,6 +225,7 @@ class OwnerWatch:
             "sinceMs": self._since_ms,
             "problem": self._problem,
             "warning": self._warning,
+            "shortcomings": self._shortcomings,
             "defaults": self._defaults and dataclasses.asdict(self._defaults),
             "pid": os.getpid(),
             "settings": {name: getattr(self._config.owner, name) for name in SETTINGS},
@@ -234,11 +245,3 @@ def local_time(now_ms: int, zone: object = None) -> tuple[int, int]:
         return local.tm_wday, local.tm_hour * 60 + local.tm_min
     there = datetime.fromtimestamp(now_ms / 1000, zone)  # type: ignore[arg-type]
     return there.weekday(), there.hour * 60 + there.minute
-
-
-def _stamp(path: Path) -> object:
-    try:
-        stat = path.stat()
-    except OSError:
-        return None
-    return stat.st_mtime_ns, stat.st_size, stat.st_ino

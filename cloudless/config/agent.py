@@ -52,6 +52,12 @@ class OwnerTermsConfig:
         "phone or laptop that joined with release 0.3 or later and is not dedicated, otherwise continue.",
         kinds.one_of("auto", "pause", "continue"),
     )
+    when_busy: str = setting(
+        "auto",
+        "With pause, a guest on a Mac or a Windows PC takes no new work while the host's own programs are busy, and "
+        "freezes batch work. auto: pause unless the device is dedicated.",
+        kinds.one_of("auto", "pause", "continue"),
+    )
     allow_metered: bool = setting(False, "Accept new work while the uplink is metered.")
     namespaces: tuple[str, ...] = setting((), "Namespaces whose workloads may run here; empty: all.", kinds.NAMESPACES)
     allow_privileged: bool = setting(
@@ -403,6 +409,12 @@ class AgentConfig:
         Path("/sys/class/power_supply"),
         "Directory in which Linux lists batteries and mains adapters; change it when the agent runs in a container.",
         kinds.FOLDER,
+    )
+    host_report_file: Path = setting(
+        Path(),
+        "File in which a Mac or a Windows PC reports its power, load and idle time to this guest. The node takes no "
+        "work while the reports stop; empty: none are expected.",
+        kinds.FILE,
     )
     stand_in_ms: int = setting(
         10 * 60_000,

@@ -15,7 +15,11 @@ FREEZE_FEATURE: Final = "freeze"
 # The reasons for taking no work that freeze batch work, although other replicas keep running.
 ON_BATTERY: Final = "OnBattery"
 HOT: Final = "Hot"
+HOST_SILENT: Final = "HostSilent"
+HOST_BUSY: Final = "HostBusy"
+FREEZING: Final = (ON_BATTERY, HOT, HOST_SILENT, HOST_BUSY)
 REMEDIES: Final = {  # the command with which the owner lets the device work anyway
+    HOST_BUSY: "cloudless-agent owner set --when-busy continue",
     ON_BATTERY: "cloudless-agent owner set --power any",
     HOT: "cloudless-agent owner set --when-hot continue",
 }
@@ -34,6 +38,6 @@ def runs_items_once(spec: WorkloadSpec) -> bool:
 def freezes(device: DeviceInfo) -> bool:
     """Whether the device keeps its batch work frozen now. An older agent stops it instead."""
     owner = device.owner
-    if owner is None or not (owner.evicting or owner.not_accepting_reason in (ON_BATTERY, HOT)):
+    if owner is None or not (owner.evicting or owner.not_accepting_reason in FREEZING):
         return False
     return any(each.name == FREEZE_FEATURE and each.available for each in device.features)

@@ -462,9 +462,8 @@ class Clock:
 STAT = "cpu  {user} 0 0 {idle} 0 0 0 0 0 0\ncpu0 0 0 0 0 0 0 0 0 0 0\ncpu1 0 0 0 0 0 0 0 0 0 0\n"
 
 
-def sampler_of(directory, system, clock, *, metered=False):
+def sampler_of(directory, system, clock):
     conditions = Conditions(system, clock)
-    conditions.metered = metered
     return UsageSampler(directory, system, conditions)
 
 
@@ -483,7 +482,7 @@ def test_sample_reports_usage_since_the_previous_one(make, tmp_path):
 
 def test_power_and_link_state_are_refreshed_periodically(make, tmp_path):
     clock = Clock()
-    sampler = sampler_of(tmp_path, make(LAPTOP), clock, metered=True)
+    sampler = sampler_of(tmp_path, make(LAPTOP | {"/proc/net/route": ROUTE + route("wwan0")}), clock)
     make({"/sys/class/power_supply/AC/online": "1\n"})
     clock.ms = 4_999
     assert sampler.sample().power_source == "battery"
