@@ -286,14 +286,11 @@ class Agent:
         )
         supervisor.load()
         system = System.here(config.power_supply_dir)
-        conditions = Conditions(system, clock)
-        owner = self._owner = OwnerWatch(config, conditions, clock)
-        owner.halting = self._halting
+        conditions = Conditions(system, clock, host_report_file=config.host_report_file)
+        owner = self._owner = OwnerWatch(config, conditions, clock, halting=self._halting)
         await owner.start()
         runtimes.allows_unsandboxed = lambda: owner.terms is not None and owner.terms.allow_unsandboxed
         await device.detect(runtimes, owner)
-        conditions.metered = device.known.metered
-        await owner.start()  # again, now that the link is known
         device.take_owner(owner)
         runtimes.volume_store.lent_bytes = lambda: device.known.owner.volume_bytes if device.known.owner else 0
         runtimes.host_access.terms = lambda: owner.reported
