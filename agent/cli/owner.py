@@ -17,12 +17,13 @@ import sys
 import time
 import typing
 from collections.abc import Callable, Sequence
-from datetime import UTC, datetime
+from datetime import UTC, datetime, tzinfo
 from pathlib import Path
 from typing import Any, Final
 
 from cloudless.agent.cli import owner_status
 from cloudless.agent.core.owner import DeviceDefaults, Terms, Verdict, with_defaults
+from cloudless.agent.device import System, android, host_report, power
 from cloudless.agent.offline.terms import offline_refusal
 from cloudless.agent.owner import contribution, device_defaults, terms_file
 from cloudless.agent.owner.watcher import SETTINGS, STATE_FILE, local_time
@@ -42,6 +43,7 @@ _EXAMPLES: Final = """examples:
   cloudless-agent owner show
   cloudless-agent owner set --power any --memory 12Gi
   cloudless-agent owner set --share 0.5 --hours '22:00-06:00,Sat-Sun 00:00-24:00'
+  cloudless-agent owner set --idle 10m --when-idle sleep
   cloudless-agent owner set --battery-floor-percent 40 --allow-metered false
   cloudless-agent owner set --disk 100Gi --object-disk 200Gi
   cloudless-agent owner set --host-paths /srv/media:ro,/srv/backup --devices '/dev/ttyUSB*'
@@ -81,7 +83,10 @@ def _check_access(config: AgentConfig) -> None:
 
 def _with_running_settings(config: AgentConfig) -> AgentConfig:
     """The config with the running agent's owner settings, which may come from its flags or environment."""
-    running = _state(config).get("settings")
+    state = _state(config)
+    running = state.get("settings")
+    if state.get("hostReportFile"):
+        config = dataclasses.replace(config, host_report_file=Path(state["hostReportFile"]))
     if not isinstance(running, dict):
         return config
     known: dict[str, Any] = {
@@ -205,7 +210,7 @@ def _in_effect(config: AgentConfig, stated: Terms) -> Terms:
     state = _state(config)
     if not state:
         return with_defaults(stated, device_defaults.of_device(config))
-    return with_defaults(stated, DeviceDefaults(state["defaults"]["memory_bytes"]) if state.get("defaults") else None)
+    return with_defaults(stated, DeviceDefaults(**state["defaults"]) if state.get("defaults") else None)
 
 
 def _status(config: AgentConfig, given: argparse.Namespace) -> int:
@@ -239,7 +244,7 @@ def _show(config: AgentConfig, given: argparse.Namespace) -> int:
         document = {
             "file": str(path),
             "problem": problem,
-            "terms": None if terms is None else _as_json(config, terms),
+            "terms": None if terms is None else _as_json(terms),
             "paused": paused,
             "pausedUntilMs": pause.until_ms if pause is not None and paused else None,
             "agent": state or None,
@@ -257,13 +262,15 @@ def _show(config: AgentConfig, given: argparse.Namespace) -> int:
     return EXIT_FAILED if problem else 0
 
 
-def _as_json(config: AgentConfig, terms: Terms) -> dict[str, Any]:
+def _as_json(terms: Terms) -> dict[str, Any]:
     return {
         "share": terms.share,
         "cpuMillis": terms.cpu_millis,
         "memoryBytes": terms.memory_bytes,
         "hours": terms.hours,
-        "timeZone": config.owner.time_zone,
+        "timeZone": terms.time_zone,
+        "idleMs": terms.idle_ms,
+        "whenIdle": "stay-awake" if terms.when_idle == "stay-awake" else "sleep",
         "batteryFloorPercent": terms.battery_floor_percent,
         "batteryResumePercent": terms.battery_resume_percent,
         "power": "mains" if terms.power == "mains" else "any",
@@ -313,9 +320,12 @@ def _described(config: AgentConfig, terms: Terms) -> list[tuple[str, str]]:
     return [
         ("share", ", ".join(share)),
         ("hours", _hours(config, terms)),
+        ("in use", _in_use(terms)),
+        ("when idle", _when_idle(config, terms)),
         ("battery", battery),
         ("power", "works only on mains power" if terms.power == "mains" else "works on mains and battery power"),
         ("when hot", "freezes batch work and takes no new work" if terms.when_hot == "pause" else "continues"),
+        *_when_busy(config, terms),
         ("metered link", "new work is accepted" if terms.allow_metered else "no new work"),
         ("namespaces", ", ".join(terms.namespaces) or "all"),
         ("dedicated", "yes: an admin's grant is enough for host access" if terms.dedicated else "no, lent"),
@@ -329,6 +339,28 @@ def _described(config: AgentConfig, terms: Terms) -> list[tuple[str, str]]:
         ("devices", ", ".join(terms.devices) or "none"),
         ("upgrades", "allowed, if signed by the pinned key" if terms.allow_upgrades else "not allowed"),
     ]
+
+
+def _in_use(terms: Terms) -> str:
+    if not terms.idle_ms:
+        return "works also while the device is in use"
+    return (
+        f"freezes batch work and takes no new work until it has been idle for {quantity.format_duration(terms.idle_ms)}"
+    )
+
+
+def _when_idle(config: AgentConfig, terms: Terms) -> str:
+    if power.is_android(System.here(config.power_supply_dir)):
+        return "Termux's wake lock decides whether the phone sleeps"
+    if terms.when_idle == "stay-awake":
+        return "stays awake while batch work runs on mains power, unless its lid is closed"
+    return "may fall asleep during batch work"
+
+
+def _when_busy(config: AgentConfig, terms: Terms) -> list[tuple[str, str]]:
+    if config.host_report_file == Path():
+        return []
+    return [("busy host", "freezes batch work and takes no new work" if terms.yields_to_host else "continues")]
 
 
 def _volumes(terms: Terms) -> str:
@@ -352,7 +384,14 @@ def _objects(terms: Terms) -> str:
 def _hours(config: AgentConfig, terms: Terms) -> str:
     if not terms.hours:
         return "always"
-    weekday, minute = local_time(int(time.time() * 1000), terms_file.zone_of(config.owner))
+    zone: tzinfo | None = terms_file.zone_of(terms)
+    if zone is None and power.is_android(system := System.here(config.power_supply_dir)):
+        zone = android.time_zone(system)
+        if zone is None and "TZ" not in os.environ:
+            return f"{', '.join(terms.hours)} (the time zone is unknown)"
+    elif zone is None and config.host_report_file != Path() and (report := host_report.read(config.host_report_file)):
+        zone = report.zone
+    weekday, minute = local_time(int(time.time() * 1000), zone)
     change = hours.next_change(terms.windows, weekday=weekday, minute=minute)
     within = hours.inside(terms.windows, weekday=weekday, minute=minute)
     until = f" until {hours.show(*change)}" if change is not None else ""

@@ -10,6 +10,7 @@ from cloudless.core import batch
 from cloudless.core.model import OwnerTerms
 from cloudless.core.rules.host_access import device_entries, host_path_entries
 from cloudless.core.syntax.hours import Window, inside, parse
+from cloudless.core.syntax.quantity import format_duration
 
 _RESUME_ABOVE_FLOOR_PERCENT = 10
 _DEFAULT_FLOOR_PERCENT = 20
@@ -19,6 +20,12 @@ _BUSY_PERCENT = 25  # of a host's cores, as in BOINC
 _CALM_PERCENT = 15
 _BUSY_AFTER_MS = 3_000  # a program that only starts is no reason to freeze
 _CALM_AFTER_MS = 15_000
+_BETWEEN_ITEMS_MS = 5_000  # a desktop whose timer has run out falls asleep in the first gap
+_HOW_TO_TELL_IDLENESS = {
+    "phone": "this Android does not tell apps whether its screen is on",
+    "guest": "this virtual machine does not learn whether its host is in use",
+    "computer": "its desktop does not tell (lock the screen, install xprintidle for X11, or run the agent as root)",
+}
 _HOST_SILENT = (
     "the Cloudless program on the Mac or Windows PC sends no reports, so its battery and load are unknown; log in "
     "there, or run the join line again"
@@ -37,6 +44,10 @@ class Reason(StrEnum):
     ON_BATTERY = batch.ON_BATTERY
     HOT = batch.HOT
     HOST_BUSY = batch.HOST_BUSY
+    TIME_ZONE_UNKNOWN = batch.TIME_ZONE_UNKNOWN
+    IDLE_TIME_UNKNOWN = batch.IDLE_TIME_UNKNOWN
+    IN_USE = batch.IN_USE
+    LINK_UNKNOWN = batch.LINK_UNKNOWN
     METERED = "Metered"
 
 
@@ -49,11 +60,14 @@ class Terms:
     memory_bytes: int = 0
     hours: tuple[str, ...] = ()
     windows: tuple[Window, ...] = ()
+    time_zone: str = ""
+    idle_ms: int = 0
     battery_floor_percent: int = 0
     battery_resume_percent: int = 0
     power: str = "auto"  # mains, any; auto is any unless `with_defaults` decides it
     when_hot: str = "auto"  # pause, continue; likewise
     when_busy: str = "auto"  # pause, continue; auto is pause unless the device is dedicated
+    when_idle: str = "auto"  # stay-awake, sleep; auto is sleep unless `with_defaults` decides it
     allow_metered: bool = False
     namespaces: tuple[str, ...] = ()
     allow_privileged: bool = False
@@ -99,9 +113,11 @@ class Terms:
 
 @dataclass(frozen=True, slots=True)
 class DeviceDefaults:
-    """Only a newly joined phone or laptop has them."""
+    """Only a newly joined phone, laptop or desktop has them. A desktop is not portable."""
 
     memory_bytes: int
+    is_portable: bool = True
+    stays_awake: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -118,6 +134,10 @@ class DeviceConditions:
     removed: bool = False  # a coordinator has answered that the node is not a member
     host_silent: bool = False  # this is a guest whose host should report, and does not
     host_busy: bool = False
+    kind: str = "computer"  # phone, guest
+    idle_ms: float | None = None  # since the last input; None: unknown
+    zone_unknown: bool = False  # `weekday` and `minute` then mean nothing
+    link_unknown: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -190,8 +210,11 @@ def validated(stated: Terms) -> Terms:
 
 
 def with_defaults(stated: Terms, defaults: DeviceDefaults | None) -> Terms:
-    """The terms with the device's defaults for those that the owner has left open. A dedicated device has none."""
-    if defaults is None or stated.dedicated:
+    """The terms with the device's defaults for those that the owner has left open. A dedicated device only stays
+    awake."""
+    if defaults is not None and defaults.stays_awake and stated.when_idle == "auto":
+        stated = replace(stated, when_idle="stay-awake")
+    if defaults is None or stated.dedicated or not defaults.is_portable:
         return stated
     if stated.power == "auto":
         floor = stated.battery_floor_percent or _DEFAULT_FLOOR_PERCENT
@@ -239,7 +262,7 @@ def decide(stated: Terms | None, now: DeviceConditions, *, battery_low: bool) ->
     if stated is None:
         message = "the owner's terms cannot be read"
         return Verdict(False, Reason.TERMS_UNREADABLE, message, evicting=False, battery_low=low)
-    if not inside(stated.windows, weekday=now.weekday, minute=now.minute):
+    if not now.zone_unknown and not inside(stated.windows, weekday=now.weekday, minute=now.minute):
         message = f"outside the owner's allowed hours: {', '.join(stated.hours)}"
         return Verdict(False, Reason.OUTSIDE_HOURS, message, evicting=True, battery_low=low)
     if low:
@@ -254,21 +277,42 @@ def decide(stated: Terms | None, now: DeviceConditions, *, battery_low: bool) ->
         return Verdict(False, Reason.REMOVED, message)
     if now.host_silent:
         return Verdict(False, Reason.HOST_SILENT, _HOST_SILENT)
-    if stated.power == "mains" and now.power_source != "mains":
-        cause = "the device is on battery power"
-        if now.power_source != "battery":
-            cause = "the power source cannot be read (on Android, install Termux:API and its app)"
-        message = f"{cause}, and it works only on mains power; `{batch.REMEDIES[batch.ON_BATTERY]}` changes that"
-        return Verdict(False, Reason.ON_BATTERY, message)
-    if stated.when_hot == "pause" and now.hot:
-        message = f"the device is hot, and works again when it has cooled; `{batch.REMEDIES[batch.HOT]}` changes that"
-        return Verdict(False, Reason.HOT, message)
-    if stated.yields_to_host and now.host_busy:
-        message = f"the host's own programs are busy; `{batch.REMEDIES[batch.HOST_BUSY]}` changes that"
-        return Verdict(False, Reason.HOST_BUSY, message)
+    if (obstacle := _obstacle(stated, now)) is not None:
+        reason, cause = obstacle
+        return Verdict(False, reason, f"{cause}; `{batch.REMEDIES[reason]}` changes that")
     if now.metered and not stated.allow_metered:
         return Verdict(False, Reason.METERED, "the link is metered: no new work", evicting=False)
     return Verdict()
+
+
+def _obstacle(stated: Terms, now: DeviceConditions) -> tuple[Reason, str] | None:
+    """Returns the first condition that the owner can override with a term, and its cause. The unknown counts as one."""
+    if stated.power == "mains" and now.power_source != "mains":
+        cause = "the device is on battery power"
+        if now.power_source != "battery":
+            hint = "" if now.kind == "guest" else " (on Android, install Termux:API and its app)"
+            cause = f"the power source cannot be read{hint}"
+        return Reason.ON_BATTERY, f"{cause}, and it works only on mains power"
+    if stated.when_hot == "pause" and now.hot:
+        return Reason.HOT, "the device is hot, and works again when it has cooled"
+    if stated.yields_to_host and now.host_busy:
+        return Reason.HOST_BUSY, "the host's own programs are busy"
+    if stated.windows and now.zone_unknown:
+        return Reason.TIME_ZONE_UNKNOWN, "Android's time zone cannot be read, so the allowed hours cannot be kept"
+    if stated.idle_ms and now.idle_ms is None:
+        return Reason.IDLE_TIME_UNKNOWN, f"the device works only while idle, and {_HOW_TO_TELL_IDLENESS[now.kind]}"
+    if now.idle_ms is not None and now.idle_ms < stated.idle_ms:
+        return Reason.IN_USE, f"the device works once nobody has used it for {format_duration(stated.idle_ms)}"
+    if now.link_unknown and not stated.allow_metered:
+        return Reason.LINK_UNKNOWN, "the phone may be on mobile data: it is behind a VPN or has no known link"
+    return None
+
+
+def keeps_awake(stated: Terms | None, power_source: str, *, worked_at_ms: int | None, now_ms: int) -> bool:
+    """Decides whether the device is kept from falling asleep. `worked_at_ms` is when batch work last ran unfrozen."""
+    if stated is None or stated.when_idle != "stay-awake" or power_source != "mains":
+        return False
+    return worked_at_ms is not None and now_ms - worked_at_ms < _BETWEEN_ITEMS_MS
 
 
 def reported(stated: Terms | None, verdict: Verdict) -> OwnerTerms:

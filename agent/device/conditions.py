@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from pathlib import Path
 
-from cloudless.agent.device import guest, heat, network, power
+from cloudless.agent.device import classify, guest, heat, network, power
 from cloudless.agent.device.host_report import HostReports
 from cloudless.agent.device.system import System
 from cloudless.aio.clock import Clock
@@ -17,22 +17,36 @@ _UNANSWERED_MAX = 4  # after this many consecutive failures, the last reading is
 
 class Conditions:
     """Event loop only. `power` and `metered` are as of the last `refresh`. In a guest with a `host_report_file`, they
-    are those of the host, and `host` has its other reports."""
+    are those of the host, and `host` has its other reports. A link of unknown kind counts as metered."""
 
     def __init__(self, system: System, clock: Clock, *, host_report_file: Path = Path()) -> None:
-        self._system = system
+        self.system = system
         self._clock = clock
         self.host = HostReports(host_report_file) if host_report_file != Path() else None
-        self._interface = network.default_interface(system)
+        self.is_phone = power.is_android(system)
+        self.is_guest = self.host is not None or classify.is_personal_guest(system)
+        self._interface, self._is_cellular = network.uplink(system)
         self._battery_program = "" if self.host else power.termux_program(system)
         self._link_program = "" if self.host else network.networkmanager_program()
         self._asked: power.Power | None = None  # as reported by a system program
         self._unanswered = 0
         self._is_started = False
         self.power = power.read(system)
-        self.metered = network.is_cellular(system, self._interface)
+        self.metered = self._is_cellular is not False
         self._read_at_ms = clock.monotonic_ms()
         self.refresh()
+
+    @property
+    def is_link_unknown(self) -> bool:
+        return self._is_cellular is None
+
+    @property
+    def due_ms(self) -> int:
+        """When `refresh` may next find a change without a report of the host, on the monotonic clock."""
+        now_ms = self._clock.monotonic_ms()
+        if self.host is None:
+            return self._read_at_ms + _INTERVAL_MS
+        return now_ms + _INTERVAL_MS if self.host.is_silent(now_ms=now_ms) else self.host.expires_at_ms
 
     def refresh(self) -> None:
         """Reads the host's report, or refreshes readings older than 5 s. Takes at most a few milliseconds."""
@@ -46,19 +60,19 @@ class Conditions:
         if now_ms - self._read_at_ms < _INTERVAL_MS:
             return
         self._read_at_ms = now_ms
-        self.power = self._asked or power.read(self._system)
-        interface = network.default_interface(self._system)
+        self.power = self._asked or power.read(self.system)
+        interface, self._is_cellular = network.uplink(self.system)
         if interface != self._interface:
             self._interface = interface
-            self.metered = network.is_cellular(self._system, interface)
+            self.metered = self._is_cellular is not False
 
     def heat_margin(self) -> float | None:
         """As `heat.margin`. It blocks on the sensors, so call it in a thread."""
-        return heat.margin(self._system, self.power)
+        return heat.margin(self.system, self.power)
 
     def shortcomings(self) -> list[str]:
         """Returns what the owner of a guest should be warned of."""
-        return [found.detail for found in guest.shortcomings(self._system, has_host_reports=self.host is not None)]
+        return [found.detail for found in guest.shortcomings(self.system, has_host_reports=self.host is not None)]
 
     async def start(self) -> None:
         """Asks the system's programs for the first time, so that the first verdict rests on their answers."""
@@ -80,9 +94,9 @@ class Conditions:
             self._unanswered = 0 if reported else self._unanswered + 1
             if reported or self._unanswered >= _UNANSWERED_MAX:
                 self._asked = reported
-                self.power = reported or power.read(self._system)
+                self.power = reported or power.read(self.system)
         if self._link_program:
             interface = self._interface
             metered = await asyncio.to_thread(network.is_metered_in_networkmanager, interface)
             if interface == self._interface:
-                self.metered = metered or network.is_cellular(self._system, interface)
+                self.metered = metered or self._is_cellular is not False

@@ -73,14 +73,14 @@ def detect(
     Raises InvalidArgument for an unknown device class."""
     system = system or System.here(config.power_supply_dir)
     clock = clock or SystemClock()
-    interface = network.default_interface(system)
     has_host_reports = config.host_report_file != Path()
     if has_host_reports:
         report = host_report.read(config.host_report_file)
         power_source, metered = (report.power, bool(report.metered)) if report else ("unknown", False)
     else:
         power_source = _power(system).source
-        metered = network.is_cellular(system, interface) or network.is_metered_in_networkmanager(interface)
+        interface, is_cellular = network.uplink(system)
+        metered = is_cellular is not False or network.is_metered_in_networkmanager(interface)
     return DeviceInfo(
         device_class=class_of(config, system),
         arch=system.arch,

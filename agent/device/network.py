@@ -11,11 +11,14 @@ import subprocess
 from collections.abc import Sequence
 from functools import partial
 
+from cloudless.agent.device import android
+from cloudless.agent.device.power import is_android
 from cloudless.agent.device.system import System
 from cloudless.agent.network.addresses import access_link
 from cloudless.agent.rootless import host as host_network
 
-_CELLULAR = ("wwan", "rmnet", "ccmni", "ppp", "wwp")
+_CELLULAR = ("wwan", "rmnet", "ccmni", "ppp", "wwp", "seth_")
+_LOCAL_ON_ANDROID = ("wlan", "eth")
 _ZERO = "00000000"
 
 
@@ -107,6 +110,18 @@ def egress_bps(system: System) -> int:
 
 def is_cellular(system: System, interface: str) -> bool:
     return interface.startswith(_CELLULAR) or "DEVTYPE=wwan" in system.read(f"/sys/class/net/{interface}/uevent")
+
+
+def uplink(system: System) -> tuple[str, bool | None]:
+    """Returns the link of the default route, and whether it is cellular. On a phone that is None, for unknown, unless
+    the link's name tells: a VPN may run over either kind."""
+    interface = default_interface(system)
+    if interface or not is_android(system):
+        return interface, is_cellular(system, interface)
+    interface = android.uplink()
+    if interface.startswith(_LOCAL_ON_ANDROID):
+        return interface, False
+    return interface, is_cellular(system, interface) or None
 
 
 def networkmanager_program() -> str:

@@ -13,7 +13,7 @@ from typing import Final
 
 import structlog
 
-from cloudless.agent.paths import JOINED_FILE
+from cloudless.agent.paths import JOINED_FILE, JOINED_WITH
 from cloudless.agent.rootless import host as host_network
 from cloudless.agent.state.journal import FACTS
 from cloudless.aio.backoff import Backoff
@@ -77,7 +77,7 @@ async def obtain(
                 remedy="create a token with `cloudlessctl node token create` and set join_token_file",
             ) from None
         config.data_dir.mkdir(mode=0o700, parents=True, exist_ok=True)
-        write_private(config.data_dir / JOINED_FILE, b"")
+        write_private(config.data_dir / JOINED_FILE, JOINED_WITH)
         return await _enroll(config, jitter=jitter)
     if config.node_name and config.node_name != known.spiffe_id.name:
         raise InvalidArgument(

@@ -32,6 +32,7 @@ VERSION: Final = 1
 NAMESPACES_MAX: Final = 256  # further ones are counted together
 OTHERS: Final = "(others)"
 _INTERVAL_S: Final = 1.0
+_IDLE_INTERVAL_S: Final = 15.0  # while nothing runs, only the priority can change
 _DELAY_MS_MIN: Final = 3_000
 _SAMPLE_DELAY_MS_MAX: Final = 30_000
 _SAMPLE_DELAY_MS_PER_REPLICA: Final = 1_000  # a reading costs the agent, containerd and the shim milliseconds
@@ -170,7 +171,13 @@ class ContributionRecorder:
                 saved_ms = now_ms
                 if saved != (saved := msgspec.json.encode(ledger)):
                     await asyncio.to_thread(self._save, saved)
-            await asyncio.sleep(_INTERVAL_S)
+            is_settled = not ledger.replicas and not is_news and saved == msgspec.json.encode(ledger)
+            if is_settled and version == self.replicas.reports.version:
+                with contextlib.suppress(TimeoutError):
+                    async with asyncio.timeout(_IDLE_INTERVAL_S):
+                        await self.replicas.reports.wait_beyond(version)
+            else:
+                await asyncio.sleep(_INTERVAL_S)
 
     def _statuses(self) -> list[tuple[Assignment, ReplicaStatus]]:
         found = ((each, self.replicas.reports.get(key)) for key, each in sorted(self.replicas.running().items()))

@@ -14,9 +14,14 @@ _MEMORY_DIVISOR = {DeviceClass.LAPTOP: 2, DeviceClass.PHONE: 4}  # Android itsel
 
 
 def of_device(config: AgentConfig) -> DeviceDefaults | None:
-    """None unless this is a phone or laptop that joined with release 0.3 or later."""
-    if not (config.data_dir / JOINED_FILE).exists():
+    """Only phones and laptops that joined with release 0.3 or later have defaults, and desktops from 0.4 on."""
+    try:
+        joined_with = (config.data_dir / JOINED_FILE).read_bytes()
+    except OSError:
         return None
     system = System.here(config.power_supply_dir)
-    divisor = _MEMORY_DIVISOR.get(class_of(config, system))
-    return DeviceDefaults(capacity.memory_limit(system)[0] // divisor // _MIB * _MIB) if divisor else None
+    device_class = class_of(config, system)
+    stays_awake = bool(joined_with) and device_class in (DeviceClass.LAPTOP, DeviceClass.DESKTOP)
+    if divisor := _MEMORY_DIVISOR.get(device_class):
+        return DeviceDefaults(capacity.memory_limit(system)[0] // divisor // _MIB * _MIB, stays_awake=stays_awake)
+    return DeviceDefaults(0, is_portable=False, stays_awake=True) if stays_awake else None

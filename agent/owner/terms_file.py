@@ -59,7 +59,9 @@ def read_terms(settings: OwnerConfig, path: Path | None = None) -> Terms:
             if path.stat().st_size > _SIZE_MAX:
                 raise ValueError(f"larger than {_SIZE_MAX} bytes")
             stated = dataclasses.asdict(overlaid(OwnerTermsConfig, path, under=stated))
-        return validated(Terms(**stated))
+        terms = validated(Terms(**stated))
+        zone_of(terms)
+        return terms
     except InvalidArgument as error:
         raise _bad(error.message) from None
     except (OSError, ValueError) as error:
@@ -72,7 +74,7 @@ def check(settings: OwnerConfig) -> None:
     read_terms(settings)
 
 
-def zone_of(settings: OwnerConfig) -> zoneinfo.ZoneInfo | None:
+def zone_of(settings: OwnerConfig | Terms) -> zoneinfo.ZoneInfo | None:
     """The time zone of the hours; None: the device's own. Raises InvalidArgument (BadSetting)."""
     if not settings.time_zone:
         return None

@@ -1,6 +1,6 @@
 """Evaluates the owner's terms continuously and reports changes.
 
-Every second it checks the modification times of the owner's files, and the device's clock, power and link. If a file is
+It wakes when one of the owner's files or a host's report changes, and when a reading or a deadline is due. If a file is
 unreadable, the last valid terms stay in effect, also across agent restarts.
 """
 
@@ -25,6 +25,8 @@ from cloudless.agent.device import Conditions
 from cloudless.agent.device.host_report import stamp
 from cloudless.agent.device.power import Power
 from cloudless.agent.owner import device_defaults, terms_file
+from cloudless.agent.owner.file_changes import FileChanges
+from cloudless.agent.owner.senses import Senses
 from cloudless.aio.clock import Clock
 from cloudless.aio.waiting import wait_for_event
 from cloudless.config import AgentConfig, OwnerConfig
@@ -37,8 +39,8 @@ log = structlog.get_logger(__name__)
 ACCEPTING = Gauge("cloudless_owner_accepting", "1 while the owner's terms allow new work on this device.")
 EVICTING = Gauge("cloudless_owner_evicting", "1 while the owner's terms allow nothing to run on this device.")
 
-_INTERVAL_S: Final = 1.0
-_HEAT_INTERVAL_MS: Final = 5_000
+_POLL_INTERVAL_MS: Final = 1_000  # without inotify
+_LATE_MS: Final = 10  # a timer may fire a little early
 _PERSONAL: Final = (DeviceClass.PHONE, DeviceClass.LAPTOP, DeviceClass.DESKTOP)
 _ASK_ANDROID: Final = "on Android, install Termux:API and its app"
 STATE_FILE: Final = "owner.state.json"
@@ -57,11 +59,10 @@ class OwnerWatch:
         self._config = config
         self._conditions = conditions
         self._clock = clock
-        self._zone = terms_file.zone_of(config.owner)
+        terms_file.check(config.owner)
+        self._senses = Senses(conditions, clock)
         self._defaults = device_defaults.of_device(config)
         self._settings = owner.with_defaults(terms_file.read_terms(config.owner), self._defaults)
-        self._hot_at_ms: int | None = None
-        self._heat_due_ms = 0
         self._terms_path, self._pause_path = terms_file.terms_file(config), terms_file.pause_file(config)
         self._seen: tuple[object, object] | None = None
         self._pause: terms_file.Pause | None = None
@@ -69,7 +70,8 @@ class OwnerWatch:
         self._warning = ""
         self._started = self._removed = False
         self._halting = halting
-        self._host_load = owner.HostLoad()
+        self._may_sleep = ""
+        self._noted: object = None
         self._shortcomings = conditions.shortcomings()
         self._reload_wanted = asyncio.Event()
         self._since_ms = clock.now_ms()
@@ -103,6 +105,14 @@ class OwnerWatch:
             self._removed = not is_member
             self._reload_wanted.set()
 
+    def learn_wakefulness(self, problem: str) -> None:
+        """Takes the cause why the device could not be kept awake, for `owner status`; empty if it could."""
+        may_sleep = problem and f"the device may fall asleep during batch work: {problem}"
+        if may_sleep != self._may_sleep:
+            log.info("owner.wakefulness", problem=problem)
+            self._may_sleep = may_sleep
+            self._reload_wanted.set()
+
     def reload(self) -> None:
         """Forces the files to be read again immediately."""
         self._seen = None
@@ -117,17 +127,56 @@ class OwnerWatch:
 
     async def run(self, on_change: Callable[[], None]) -> None:
         """Evaluates the terms until cancelled."""
-        while True:
-            await wait_for_event(self._reload_wanted, _INTERVAL_S)
-            self._reload_wanted.clear()
-            before = self._all()
-            await self.poll()
-            if self._all() != before:
-                await self._note()
-                on_change()
+        host = self._conditions.host
+        files = FileChanges(
+            [self._terms_path, self._pause_path, *([host.path] if host else [])], self._reload_wanted.set
+        )
+        try:
+            while True:
+                is_watched = files.renew()
+                self._reload_wanted.clear()
+                await self.poll()
+                if self._all() != self._noted:
+                    await self._note()
+                    on_change()
+                wait_ms = self._wait_ms() if is_watched else min(self._wait_ms(), _POLL_INTERVAL_MS)
+                await wait_for_event(self._reload_wanted, wait_ms / 1000)
+        finally:
+            files.close()
+
+    def _wait_ms(self) -> int:
+        """Returns the time until the verdict may change without an event. It is a few seconds at most, so a jump of
+        the wall clock is soon noticed too."""
+        now_ms, monotonic_ms = self._clock.now_ms(), self._clock.monotonic_ms()
+        waits_ms = [due_ms - monotonic_ms for due_ms in (self._conditions.due_ms, *self._senses.due_ms)]
+        if self.terms is not None and self.terms.windows:
+            waits_ms.append(60_000 - now_ms % 60_000)
+        if self._pause is not None and self._pause.until_ms is not None and self._pause.holds(now_ms):
+            waits_ms.append(self._pause.until_ms - now_ms)
+        return max(0, min(waits_ms)) + _LATE_MS
 
     def _all(self) -> object:
-        return self.terms, self.reported, self._problem, self._warning
+        return self.terms, self.verdict, self._problem, self._warning, self._may_sleep
+
+    def _situation(self, now_ms: int) -> owner.DeviceConditions:
+        conditions, senses = self._conditions, self._senses
+        weekday, minute = local_time(now_ms, senses.zone)
+        return owner.DeviceConditions(
+            weekday=weekday,
+            minute=minute,
+            paused=self._halting or (self._pause is not None and self._pause.holds(now_ms)),
+            power_source=conditions.power.source,
+            battery_percent=conditions.power.battery_percent,
+            metered=conditions.metered,
+            hot=senses.is_hot,
+            removed=self._removed,
+            host_silent=conditions.host is not None and conditions.host.is_silent(now_ms=self._clock.monotonic_ms()),
+            host_busy=senses.host_load.busy,
+            kind="phone" if conditions.is_phone else "guest" if conditions.is_guest else "computer",
+            idle_ms=senses.idle_ms,
+            zone_unknown=not senses.is_zone_known,
+            link_unknown=conditions.is_link_unknown,
+        )
 
     async def poll(self) -> None:
         """Evaluates the terms once, without calling `on_change`."""
@@ -136,24 +185,9 @@ class OwnerWatch:
             await asyncio.to_thread(self._read)
             self._seen = seen
         self._conditions.refresh()
-        await self._read_heat()
+        await self._senses.read(self.terms or owner.Terms())
         now_ms, power = self._clock.now_ms(), self._conditions.power
-        host, monotonic_ms = self._conditions.host, self._clock.monotonic_ms()
-        report = host.latest if host else None
-        self._host_load = owner.host_load(self._host_load, report.busy_percent if report else None, now_ms=monotonic_ms)
-        weekday, minute = local_time(now_ms, self._zone or (report.zone if report else None))
-        situation = owner.DeviceConditions(
-            weekday=weekday,
-            minute=minute,
-            paused=self._halting or (self._pause is not None and self._pause.holds(now_ms)),
-            power_source=power.source,
-            battery_percent=power.battery_percent,
-            metered=self._conditions.metered,
-            hot=self._hot_at_ms is not None,
-            removed=self._removed,
-            host_silent=host is not None and host.is_silent(now_ms=monotonic_ms),
-            host_busy=self._host_load.busy,
-        )
+        situation = self._situation(now_ms)
         before = self.verdict
         self.verdict = owner.decide(self.terms, situation, battery_low=before.battery_low)
         self.reported = owner.reported(self.terms, self.verdict)
@@ -164,13 +198,6 @@ class OwnerWatch:
         self._warn(power)
         ACCEPTING.set(self.verdict.accepting)
         EVICTING.set(self.verdict.evicting)
-
-    async def _read_heat(self) -> None:
-        now_ms = self._clock.monotonic_ms()
-        if self.terms is not None and self.terms.when_hot == "pause" and now_ms >= self._heat_due_ms:
-            self._heat_due_ms = now_ms + _HEAT_INTERVAL_MS
-            margin_c = await asyncio.to_thread(self._conditions.heat_margin)
-            self._hot_at_ms = owner.hot_at_ms(self._hot_at_ms, margin_c, now_ms=now_ms)
 
     def _warn(self, power: Power) -> None:
         """Warns once if a battery floor is set but the battery level cannot be read."""
@@ -217,6 +244,7 @@ class OwnerWatch:
 
     async def _note(self) -> None:
         """Writes the state file for `cloudless-agent owner show`."""
+        self._noted = self._all()
         state = {
             "accepting": self.verdict.accepting,
             "reason": self.verdict.reason,
@@ -225,7 +253,8 @@ class OwnerWatch:
             "sinceMs": self._since_ms,
             "problem": self._problem,
             "warning": self._warning,
-            "shortcomings": self._shortcomings,
+            "shortcomings": [*self._shortcomings, self._may_sleep],
+            "hostReportFile": str(self._conditions.host.path) if self._conditions.host else "",
             "defaults": self._defaults and dataclasses.asdict(self._defaults),
             "pid": os.getpid(),
             "settings": {name: getattr(self._config.owner, name) for name in SETTINGS},

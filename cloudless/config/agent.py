@@ -29,6 +29,13 @@ class OwnerTermsConfig:
         "Hours in which the fabric may use the device, in local time: 22:00-06:00, Mon-Fri 18:00-23:00; empty: always.",
         kinds.HOURS,
     )
+    time_zone: str = setting("", "Time zone of owner.hours, for example Europe/Berlin; empty: the device's time zone.")
+    idle_ms: int = setting(
+        0,
+        "Take work only once nobody has used the device for this long, and freeze batch work when somebody does; 0: "
+        "also while it is in use.",
+        kinds.DURATION_OR_NONE,
+    )
     battery_floor_percent: int = setting(
         0,
         "Minimum battery level for running workloads on battery power; 0: no minimum, or 20 if power is auto and "
@@ -57,6 +64,12 @@ class OwnerTermsConfig:
         "With pause, a guest on a Mac or a Windows PC takes no new work while the host's own programs are busy, and "
         "freezes batch work. auto: pause unless the device is dedicated.",
         kinds.one_of("auto", "pause", "continue"),
+    )
+    when_idle: str = setting(
+        "auto",
+        "With stay-awake, a device on mains power does not fall asleep from idleness while batch work runs. auto: "
+        "stay-awake on a laptop or desktop that joined with release 0.4 or later, otherwise sleep.",
+        kinds.one_of("auto", "stay-awake", "sleep"),
     )
     allow_metered: bool = setting(False, "Accept new work while the uplink is metered.")
     namespaces: tuple[str, ...] = setting((), "Namespaces whose workloads may run here; empty: all.", kinds.NAMESPACES)
@@ -122,7 +135,6 @@ class OwnerConfig(OwnerTermsConfig):
         "changes; empty: DATA_DIR/owner.yaml.",
         kinds.FILE,
     )
-    time_zone: str = setting("", "Time zone of owner.hours, for example Europe/Berlin; empty: the device's time zone.")
 
 
 @dataclasses.dataclass(frozen=True)

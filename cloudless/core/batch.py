@@ -17,9 +17,25 @@ ON_BATTERY: Final = "OnBattery"
 HOT: Final = "Hot"
 HOST_SILENT: Final = "HostSilent"
 HOST_BUSY: Final = "HostBusy"
-FREEZING: Final = (ON_BATTERY, HOT, HOST_SILENT, HOST_BUSY)
+IN_USE: Final = "InUse"
+IDLE_TIME_UNKNOWN: Final = "IdleTimeUnknown"
+TIME_ZONE_UNKNOWN: Final = "TimeZoneUnknown"
+FREEZING: Final = (ON_BATTERY, HOT, HOST_SILENT, HOST_BUSY, IN_USE, IDLE_TIME_UNKNOWN, TIME_ZONE_UNKNOWN)
+LINK_UNKNOWN: Final = "LinkUnknown"  # like a metered link, it only keeps new work away
+CAUSES: Final = {  # for the reasons that do not explain themselves
+    HOST_SILENT: "the Cloudless program on its Mac or Windows PC sends no reports",
+    HOST_BUSY: "the programs of its Mac or Windows PC are busy",
+    IN_USE: "it is lent only while idle, and was used recently",
+    IDLE_TIME_UNKNOWN: "it is lent only while idle, and cannot tell whether it is in use",
+    TIME_ZONE_UNKNOWN: "it is lent only at certain hours, and cannot read its time zone",
+    LINK_UNKNOWN: "it cannot tell whether it is on mobile data",
+}
 REMEDIES: Final = {  # the command with which the owner lets the device work anyway
     HOST_BUSY: "cloudless-agent owner set --when-busy continue",
+    IN_USE: "cloudless-agent owner set --idle 0",
+    IDLE_TIME_UNKNOWN: "cloudless-agent owner set --idle 0",
+    TIME_ZONE_UNKNOWN: "cloudless-agent owner set --time-zone AREA/CITY",
+    LINK_UNKNOWN: "cloudless-agent owner set --allow-metered true",
     ON_BATTERY: "cloudless-agent owner set --power any",
     HOT: "cloudless-agent owner set --when-hot continue",
 }
@@ -33,6 +49,11 @@ def is_batch(spec: WorkloadSpec, labels: Mapping[str, str]) -> bool:
 def runs_items_once(spec: WorkloadSpec) -> bool:
     """Whether it is a warm container of `map --at-most-once`, for whose items a drain waits."""
     return spec.batch is not None and spec.batch.each.at_most_once
+
+
+def explained(reason: str) -> str:
+    """Returns a reason for taking no work, with its cause if it needs one."""
+    return f"{reason}: {CAUSES[reason]}" if reason in CAUSES else reason
 
 
 def freezes(device: DeviceInfo) -> bool:

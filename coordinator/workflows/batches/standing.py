@@ -9,6 +9,7 @@ import msgspec
 from cloudless.coordinator.core.failing import failing_reason
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.workflows.core.records import EngineRecord, WorkflowVersion, record_name
+from cloudless.core.batch import explained
 from cloudless.core.model import Node, Replica, ReplicaPhase
 
 KIND: Final = "batch-node"
@@ -48,7 +49,7 @@ def standing_in(text: str, replica: Replica) -> Standing:
 def why_closed(node: Node) -> str:
     """A node that takes no new replicas takes no new items, although its warm replica may stay."""
     if node.device.owner is not None and not node.device.owner.accepting:
-        return f"its owner's terms pause it ({node.device.owner.not_accepting_reason})"
+        return f"its owner's terms pause it ({explained(node.device.owner.not_accepting_reason)})"
     return "it is cordoned" if node.cordoned or node.draining else ""
 
 

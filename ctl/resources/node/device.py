@@ -50,9 +50,12 @@ def owner(device: types_pb2.DeviceInfo) -> Pairs:
         leaving = "; its replicas are evicted" if terms.evicting else ""
         if leaving and any(feature.name == batch.FREEZE_FEATURE for feature in device.features):
             leaving = "; its batch work is frozen and other replicas are evicted"
-        elif remedy := batch.REMEDIES.get(terms.not_accepting_reason):
-            leaving = f"; its batch work is frozen; its owner can change that with `{remedy}`"
-        yield "accepting", f"no: {terms.not_accepting_reason or 'its owner does not accept work'}{leaving}"
+        elif terms.not_accepting_reason in batch.FREEZING:
+            leaving = "; its batch work is frozen"
+        if remedy := batch.REMEDIES.get(terms.not_accepting_reason):
+            leaving += f"; its owner can change that with `{remedy}`"
+        reason = batch.explained(terms.not_accepting_reason) or "its owner does not accept work"
+        yield "accepting", f"no: {reason}{leaving}"
     yield "share", f"{terms.share_percent} % of CPU and memory" if terms.share_percent else "not stated"
     yield "hours", ", ".join(terms.hours) + " (its local time)" if terms.hours else "always"
     if terms.battery_floor_percent:
