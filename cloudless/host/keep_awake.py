@@ -29,7 +29,7 @@ _OF_DESKTOPS: Final = {  # by the service that the program calls
         "--inhibit",
         "suspend",
     ),
-    "org.kde.Solid.PowerManagement": ("kde-inhibit", "--power"),
+    "org.freedesktop.PowerManagement.Inhibit": ("kde-inhibit", "--power"),
 }
 # The shell's input is a pipe from this process, so it ends its group when this process ends, however that happens.
 _WHILE_HELD: Final = ("sh", "-c", '("$@"; kill 0) & read -r _; kill 0', "sh")
