@@ -14,7 +14,7 @@ from cloudless.coordinator.controllers import runner
 from cloudless.coordinator.sessions import failure_detector
 from cloudless.coordinator.sessions import session as agent_session
 from cloudless.testing.sim import checks
-from cloudless.testing.sim.mutants import DEFAULTS, EDITS, FAILOVERS, INDEXED, MOVES, RESTORES, STANDBYS
+from cloudless.testing.sim.mutants import DEFAULTS, EDITS, FAILOVERS, INDEXED, MOVES, RESTORES, RETURNING, STANDBYS
 from cloudless.testing.sim.profile import Profile
 from cloudless.testing.sim.scenario import SimulationFailed, run_seed
 from cloudless.testing.soak import repetitions, variations
@@ -54,6 +54,11 @@ def test_volumes_have_one_writer_and_are_not_lost(seed):
 @pytest.mark.parametrize("seed", variations(range(10)))
 def test_each_index_of_a_job_counts_once_while_devices_pause_and_sleep(seed):
     run_seed(seed, profile=INDEXED)
+
+
+@pytest.mark.parametrize("seed", variations(range(10)))
+def test_batch_work_freezes_and_goes_on_while_owners_come_and_go(seed):
+    run_seed(seed, profile=RETURNING)
 
 
 def test_moves_lose_no_data_and_failovers_lose_only_writes_after_the_snapshot():

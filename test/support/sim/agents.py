@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 import random
 from collections.abc import Iterator, Sequence
 from pathlib import Path
@@ -45,7 +46,8 @@ if TYPE_CHECKING:
 
 ROOMY: Final = ResourceAmounts(cpu_millis=64_000, memory_bytes=64 * 2**30, storage_bytes=100 * 2**30)
 MAINS_PERCENT: Final = 100
-_TERMS: Final = owner.Terms(battery_floor_percent=20, battery_resume_percent=40)
+_TERMS: Final = owner.Terms(battery_floor_percent=20, battery_resume_percent=40, idle_ms=600_000)
+UNUSED: Final = owner.DeviceConditions(weekday=0, minute=0, idle_ms=math.inf)
 _OVER: Final = (ReplicaPhase.SUCCEEDED, ReplicaPhase.FAILED, ReplicaPhase.STOPPING)
 
 
@@ -135,16 +137,16 @@ class _Guard(RollbackGuard):
 
 
 class _Owner:
-    """Applies the owner's terms like `OwnerWatch`, but considers only the battery."""
+    """Applies the owner's terms like `OwnerWatch`, but knows no hours."""
 
     def __init__(self, *, dedicated: bool = False) -> None:
         self.terms: owner.Terms | None = replace(_TERMS, dedicated=dedicated)
         self.verdict = owner.Verdict()
         self.reported = owner.reported(self.terms, self.verdict)
 
-    def look(self, percent: int) -> None:
+    def look(self, percent: int, use: owner.DeviceConditions) -> None:
         source = "mains" if percent >= MAINS_PERCENT else "battery"
-        now = owner.DeviceConditions(weekday=0, minute=0, power_source=source, battery_percent=percent)
+        now = replace(use, power_source=source, battery_percent=percent)
         self.verdict = owner.decide(self.terms, now, battery_low=self.verdict.battery_low)
         self.reported = owner.reported(self.terms, self.verdict)
 
@@ -171,6 +173,8 @@ class SimAgent(Host):
         self.gpus_given: dict[str, dict[str, bool]] = {}  # `gpus.held` of each replica that has started here
         self.sessions = 0  # the number of sessions that it has opened
         self.battery_percent = MAINS_PERCENT
+        self._use = UNUSED
+        self.freezing_since_s: float | None = None
         self.capacity = self._lent(1.0)
         self.pressure: tuple[str, ...] = ()
         self.volume_room_bytes: int | None = None
@@ -343,6 +347,11 @@ class SimAgent(Host):
         if self.process is not None:
             self.world.loop.enter(self.process, self._battery_changed)
 
+    def use(self, conditions: owner.DeviceConditions) -> None:
+        """Sets all that the device knows of its owner and its host, except for the battery."""
+        self._use = conditions
+        self.drain_battery(self.battery_percent)
+
     def _battery_changed(self) -> None:
         if self._rules is not None:
             self._look_at_battery()
@@ -350,7 +359,11 @@ class SimAgent(Host):
             self._device_changed()
 
     def _look_at_battery(self) -> None:
-        self._owner.look(self.battery_percent)
+        self._owner.look(self.battery_percent, self._use)
+        if not self._owner.verdict.freezing:
+            self.freezing_since_s = None
+        elif self.freezing_since_s is None:
+            self.freezing_since_s = self.world.loop.time()
         if not self._owner.verdict.evicting:
             self.evicting_since_s = None
         elif self.evicting_since_s is None:

@@ -12,7 +12,7 @@ from cloudless.core.model import Taint
 from cloudless.core.replacing import replace
 from cloudless.core.spec import TaintEffect
 from cloudless.errors import CloudlessError, NotFound
-from cloudless.testing.sim.agents import MAINS_PERCENT, SimAgent
+from cloudless.testing.sim.agents import MAINS_PERCENT, UNUSED, SimAgent
 from cloudless.testing.sim.coordinators import SimCoordinator
 from cloudless.testing.sim.departures import Departures
 from cloudless.testing.sim.hosts import Host
@@ -83,7 +83,8 @@ class Nemesis:
             next(agent for agent in world.agents if agent.identity == twin.identity).end()
         world.twins.clear()
         for agent in world.agents:
-            agent.drain_battery(MAINS_PERCENT)
+            agent.battery_percent = MAINS_PERCENT
+            agent.use(UNUSED)
             agent.press(())
             agent.grow()
             agent.thaw()
@@ -237,6 +238,21 @@ class Nemesis:
         agent.drain_battery(self._rng.choice((30, 45, MAINS_PERCENT)))
         await asyncio.sleep(self._a_while())
         agent.drain_battery(MAINS_PERCENT)
+
+    async def owner_returns(self) -> None:
+        """Lets an owner use a device, or leaves the device unable to tell."""
+        agent = self._agent()
+        uses = (
+            replace(UNUSED, idle_ms=0),
+            replace(UNUSED, idle_ms=None),
+            replace(UNUSED, host_busy=True),
+            replace(UNUSED, host_silent=True),
+            replace(UNUSED, link_unknown=True),
+        )
+        for use in self._rng.sample(uses, 2):
+            agent.use(use)
+            await asyncio.sleep(self._a_while())
+        agent.use(UNUSED)
 
     async def pressure(self) -> None:
         agent = self._agent()

@@ -6,6 +6,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
 from cloudless.agent.core.leases import Lease
+from cloudless.core.batch import is_batch
 from cloudless.core.leases import LEASE_MS_MIN, lease_ms
 
 if TYPE_CHECKING:
@@ -64,6 +65,7 @@ class LeaseChecker:
         for agent in self._world.devices():
             self._look_at(agent)
             self._of_owner(agent)
+            self._of_batch_work(agent)
 
     def _of_owner(self, agent: SimAgent) -> None:
         """Checks that replicas stop within `SLACK_S` once the owner allows none."""
@@ -72,6 +74,16 @@ class LeaseChecker:
             return
         running = list(agent.running())
         assert not running, f"{agent.name} runs {running}, and its owner wants it to run nothing"
+
+    def _of_batch_work(self, agent: SimAgent) -> None:
+        """Checks that batch work is frozen within `SLACK_S` once the owner's terms demand that."""
+        now_s, process, since_s = self._world.loop.time(), agent.process, agent.freezing_since_s
+        if process is None or process.frozen or since_s is None or now_s - max(since_s, agent.awake_since_s) < SLACK_S:
+            return
+        for replica_id in agent.running():
+            assignment = agent.supervisor.assignment(replica_id) if agent.supervisor else None
+            if assignment is not None and not assignment.stopping:
+                assert not is_batch(assignment.spec, assignment.labels), f"{agent.name} has not frozen {replica_id}"
 
     def _look_at(self, agent: SimAgent) -> None:
         now_s = self._world.loop.time()

@@ -51,6 +51,7 @@ _LEAVING: Final = _with(faults=(("remove_node", 1.0),), pause_s=1.5, safety_s=8.
 _SERVICES: Final = _with(faults=(("kill_agent", 1.0), ("cut_agent", 1.0)), pause_s=1.0, safety_s=8.0, network=True)
 _OWNERS: Final = _with(faults=(("battery", 2.0), ("cut_agent", 3.0)), pause_s=0.5, safety_s=25.0)
 INDEXED: Final = replace(_OWNERS, indexed_jobs=True, services=1)
+RETURNING: Final = replace(INDEXED, faults=(("owner_returns", 3.0), *_OWNERS.faults))
 _CHAIN: Final = _with(start_order=True, agents=3, services=1, think_s=0.5)
 _VOLUMES: Final = _with(volumes=True, agents=3, services=1, safety_s=8.0, think_s=0.5)
 _VOLUMES_AWAY: Final = replace(_VOLUMES, faults=(("vanish", 1.0),), pause_s=3.0, safety_s=14.0, node_lease_ms=4_000)
@@ -184,6 +185,13 @@ MUTANTS: Final = (
         "agent.supervisor.supervisor:Supervisor._hold_on",
         (("if batch and self._freeze is not None:", "if False:"),),
         profile=_OWNERS,
+    ),
+    Mutant(
+        "batch work goes on when its owner returns",
+        "has not frozen",
+        "agent.owner.enforcer:OwnerRules.apply",
+        (("verdict.freezing and", "verdict.evicting and"),),
+        profile=RETURNING,
     ),
     Mutant(
         "a frozen job is evicted",

@@ -150,3 +150,15 @@ async def test_a_guest_made_by_hand_says_what_it_lacks_and_works(tmp_path, capsy
     described = [feature.detail for feature in features if feature.name.startswith("guest.")]
     assert len(shown) == len(described) == len(expected)
     assert all(text in "".join(shown) and text in "".join(described) for text in expected)
+
+
+async def test_a_guest_is_idle_when_its_host_is(tmp_path):
+    guest = await Guest(tmp_path, idle_ms=600_000).start()
+    reasons = [await guest.told(idleSeconds=seconds) for seconds in (None, 599, 600, 1)]
+    assert reasons == ["IdleTimeUnknown", "InUse", "", "InUse"]
+    assert (guest.watch.verdict.freezing, guest.watch.verdict.evicting) == (True, False)
+
+
+async def test_a_guest_made_by_hand_does_not_take_its_own_idleness_for_that_of_its_host(tmp_path):
+    guest = await Guest(tmp_path, reports=False, files=LIMA, idle_ms=1).start()
+    assert await guest.after(60) == "IdleTimeUnknown"
