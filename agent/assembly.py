@@ -289,7 +289,7 @@ class Agent:
         conditions = Conditions(system, clock, host_report_file=config.host_report_file)
         owner = self._owner = OwnerWatch(config, conditions, clock, halting=self._halting)
         await owner.start()
-        runtimes.allows_unsandboxed = lambda: owner.terms is not None and owner.terms.allow_unsandboxed
+        runtimes.terms = lambda: owner.terms
         await device.detect(runtimes, owner)
         device.take_owner(owner)
         runtimes.volume_store.lent_bytes = lambda: device.known.owner.volume_bytes if device.known.owner else 0

@@ -2,7 +2,7 @@
 
 It opens the container's root, then drops every privilege that the container lacks: it joins the container's cgroups and
 user namespace (if any), switches to its user, and keeps only its file-related capabilities. Only then does it resolve a
-path. Symbolic links cannot escape that root (openat2). PLAN is a JSON object (`Plan`).
+path. Symbolic links cannot escape that root. PLAN is a JSON object (`Plan`).
 
 It writes the line `opened` to standard error, and at the end one line of JSON: files, bytes, left_out, left_out_count,
 and on failure error (a code of cloudless.errors), message, reason and remedy. It starts after reading one byte from
@@ -37,6 +37,7 @@ _CLONE_NEWUSER: Final = 0x1000_0000
 _PR_SET_PDEATHSIG, _PR_SET_KEEPCAPS, _PR_CAPBSET_DROP, _PR_SET_NO_NEW_PRIVS = 1, 8, 24, 38
 _CAPABILITY_VERSION_3: Final = 0x2008_0522
 _FOLDER: Final = os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC
+_LINKS_MAX: Final = 40  # as in the kernel
 _READ_BYTES: Final = 256 * 1024
 
 
@@ -185,8 +186,7 @@ def inside(plan: Plan) -> str:
 
 
 def resolve(root: int, path: str, flags: int, restrictions: int = 0) -> int:
-    """Opens a path confined to `root`: neither `..` nor symbolic links can leave it. Raises OSError, or
-    FailedPrecondition (`FeatureMissing`) if the kernel has no openat2."""
+    """Opens a path confined to `root`: neither `..` nor symbolic links can leave it. Raises OSError."""
     how = struct.pack("=QQQ", flags | os.O_CLOEXEC, 0, _RESOLVE_IN_ROOT | _RESOLVE_NO_MAGICLINKS | restrictions)
     encoded = os.fsencode(path)
     for _ in range(16):
@@ -197,8 +197,39 @@ def resolve(root: int, path: str, flags: int, restrictions: int = 0) -> int:
         if number != errno.EAGAIN:  # something was renamed meanwhile
             break
     if number == errno.ENOSYS:
-        raise FailedPrecondition("copying requires Linux 5.6 or newer on the node", reason="FeatureMissing")
+        return resolve_by_steps(root, path, flags, follow=not restrictions & _RESOLVE_NO_SYMLINKS)
     raise OSError(number, os.strerror(number), path)
+
+
+def resolve_by_steps(root: int, path: str, flags: int, *, follow: bool) -> int:
+    """Does the work of `resolve` without openat2, which Android and Linux before 5.6 lack. The kernel gets one name at
+    a time, and never a link or `..`, so a concurrent change cannot lead it outside either."""
+    names, parents, links = path.split("/")[::-1], [os.dup(root)], 0
+
+    def go_up(depth: int) -> None:
+        while len(parents) > max(depth, 1):
+            os.close(parents.pop())
+
+    try:
+        while names:
+            name = names.pop()
+            if name in ("", ".", ".."):
+                go_up(len(parents) - (name == ".."))
+            elif stat.S_ISLNK(os.lstat(name, dir_fd=parents[-1]).st_mode):
+                if (links := links + 1) > _LINKS_MAX or not follow:
+                    raise OSError(errno.ELOOP, os.strerror(errno.ELOOP), path)
+                target = os.readlink(name, dir_fd=parents[-1])
+                names += target.split("/")[::-1]
+                if target.startswith("/"):
+                    go_up(1)
+            elif names:
+                parents.append(os.open(name, os.O_PATH | os.O_DIRECTORY | os.O_NOFOLLOW, dir_fd=parents[-1]))
+            else:
+                return os.open(name, flags | os.O_NOFOLLOW, dir_fd=parents[-1])
+        return os.open(".", flags, dir_fd=parents[-1])
+    finally:
+        for parent in parents:
+            os.close(parent)
 
 
 def confine(plan: Plan) -> None:

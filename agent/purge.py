@@ -59,7 +59,8 @@ async def remove_all(config: AgentConfig, *, delete_volumes: bool = False, keep_
     await asyncio.to_thread(stand_in.remove, config.data_dir)
     await asyncio.to_thread(proxy.remove, config.data_dir / INGRESS_DIRECTORY)
     await asyncio.to_thread(remove_tree, config.data_dir / SEALED_DIRECTORY, ignore_errors=True)
-    await asyncio.to_thread(freezer.thaw_cgroups, runtime.cgroup_prefix)
+    with contextlib.suppress(PermissionError):  # an agent that may not see cgroups, as on Android, has made none
+        await asyncio.to_thread(freezer.thaw_cgroups, runtime.cgroup_prefix)
     fifos = await asyncio.to_thread(AbandonedFifos, folders.fifos)
     client = Client(runtime.containerd_address, runtime.containerd_namespace)
     try:
@@ -98,7 +99,8 @@ async def remove_all(config: AgentConfig, *, delete_volumes: bool = False, keep_
     modules = config.data_dir / "wasm"
     if await asyncio.to_thread(modules.is_dir):
         await WasmRuntime(modules, clock=SystemClock(), cgroup_prefix=runtime.cgroup_prefix).purge()
-    await asyncio.to_thread(cgroups.remove, runtime.cgroup_prefix)
+    with contextlib.suppress(PermissionError):
+        await asyncio.to_thread(cgroups.remove, runtime.cgroup_prefix)
     for logs in (retention.FOLDER, follower.FOLDER):
         await asyncio.to_thread(remove_tree, config.data_dir / logs, ignore_errors=True)
     if not keep_chunks:

@@ -15,13 +15,14 @@ from typing import TYPE_CHECKING, Any
 
 import structlog
 
+from cloudless.agent.core.owner import Terms
 from cloudless.agent.images.credentials import AskSecrets
 from cloudless.agent.images.peers import Neighbours
 from cloudless.agent.network.addresses import ServerFor
 from cloudless.agent.network.subnets import Subnets
 from cloudless.agent.owner.terms_file import pause_file, terms_file
 from cloudless.agent.runtime.host_access import HostAccess
-from cloudless.agent.runtime.process import users
+from cloudless.agent.runtime.process import consent, users
 from cloudless.agent.runtime.router import RouterRuntime
 from cloudless.agent.runtime.service_accounts import ServiceAccounts
 from cloudless.agent.runtime_api import Runtime
@@ -87,7 +88,7 @@ class Runtimes:
             owners_only=[Path(f"{self.config.runtime.containerd_address}.ttrpc"), *map(Path, _NEVER_GRANTED)],
         )
         self.volume_store.use(self.host_access, lambda namespace, name: self.read_secret(namespace, name, ""))
-        self.allows_unsandboxed: Callable[[], bool] = lambda: False
+        self.terms: Callable[[], Terms | None] = lambda: None
         self._used = self.config.data_dir / "runtimes"
         self._missing: dict[str, str] = {}  # the cause, by runtime name
 
@@ -202,15 +203,21 @@ class Runtimes:
             return proot_runtime(
                 config,
                 self.clock,
-                allowed=lambda: self.allows_unsandboxed(),
+                allowed=lambda: (terms := self.terms()) is not None and terms.allow_unsandboxed,
                 neighbours=self.neighbours,
                 ask_secrets=self.ask_secrets,
                 **of_processes,
             )
         from cloudless.agent.runtime.process.runtime import ProcessRuntime
 
-        prefix = config.runtime.cgroup_prefix
-        return ProcessRuntime(config.data_dir / "process", clock=self.clock, cgroup_prefix=prefix, **of_processes)
+        consent.note_new_node(config.data_dir)
+        return ProcessRuntime(
+            config.data_dir / "process",
+            clock=self.clock,
+            cgroup_prefix=config.runtime.cgroup_prefix,
+            owner_refuses=lambda: consent.refuses(config.data_dir, self.terms()),
+            **of_processes,
+        )
 
     def _node(self) -> NodeFacts:
         device = self.device()

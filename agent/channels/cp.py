@@ -10,9 +10,8 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import json
-import os
 import sys
-from collections.abc import Callable, Collection
+from collections.abc import AsyncIterator, Callable, Collection
 from dataclasses import asdict, replace
 from pathlib import Path
 from typing import Any, Final
@@ -21,6 +20,8 @@ import structlog
 
 from cloudless.agent.channels.frames import Stream, Window, receive, send, until_disconnected
 from cloudless.agent.copier import Plan
+from cloudless.agent.runtime.process.processes import Process
+from cloudless.agent.runtime.process.records import start_time
 from cloudless.agent.runtime_api import FileAccess, Runtime
 from cloudless.agent.volumes import copy_from
 from cloudless.aio.flow import Receipts
@@ -29,7 +30,6 @@ from cloudless.api.v1 import session_pb2 as pb
 from cloudless.archive.tarstream import BadArchive
 from cloudless.archive.unpacking import Owners
 from cloudless.errors import FailedPrecondition, Internal, InvalidArgument, from_code
-from cloudless.host import linux
 
 log = structlog.get_logger(__name__)
 
@@ -56,7 +56,7 @@ async def copy(runtime: Runtime, asked: pb.CopyOpen, container: str, stream: Str
     async with contextlib.AsyncExitStack() as stack:
         ended = asyncio.Event()
         if access.pid:
-            stack.enter_context(_watched(access.pid, ended))
+            await stack.enter_async_context(_watched(access.pid, ended))
             if await runtime.files(asked.replica_id, container) != access:
                 raise _gone(asked.replica_id, container)
         process = await _start(_plan(access, asked))
@@ -160,27 +160,20 @@ def _plan(access: FileAccess, asked: pb.CopyOpen) -> Plan:
     return Plan(**asdict(access), path=asked.path, upload=asked.upload, contents=asked.contents)
 
 
-@contextlib.contextmanager
-def _watched(pid: int, ended: asyncio.Event) -> Any:
+@contextlib.asynccontextmanager
+async def _watched(pid: int, ended: asyncio.Event) -> AsyncIterator[None]:
     """Sets `ended` when the process exits."""
-    try:
-        descriptor = linux.open_process(pid)
-    except ProcessLookupError:
-        ended.set()
-        yield
-        return
-    loop = asyncio.get_running_loop()
+    process = Process(pid, start_time(pid))
 
-    def over() -> None:
-        loop.remove_reader(descriptor)
+    async def watch() -> None:
+        await process.ended()
         ended.set()
 
-    loop.add_reader(descriptor, over)
+    watching = asyncio.create_task(watch())
     try:
         yield
     finally:
-        loop.remove_reader(descriptor)
-        os.close(descriptor)
+        await cancel_all([watching])
 
 
 async def _start(plan: Plan) -> asyncio.subprocess.Process:

@@ -106,6 +106,8 @@ _CONFIG: Final = {
 
 @functools.cache
 def why_unavailable(program: Program) -> str:
+    if os.path.realpath("/bin") == "/system/bin":
+        return "Android's programs do not run in an image"
     if shutil.which("ldd") is None:
         return "ldd is not installed"
     if parts.OWN.missing(providing(program.distributions)):

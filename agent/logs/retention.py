@@ -18,6 +18,7 @@ import structlog
 
 from cloudless.agent.logs.files import base_of, index_of, rotated
 from cloudless.agent.logs.run_index import runs_of
+from cloudless.host.files import link_or_copy
 from cloudless.host.trees import remove_tree
 
 log = structlog.get_logger(__name__)
@@ -62,8 +63,8 @@ class RetainedLogs:
         now_ms: int,
         redact: Sequence[str] = (),
     ) -> None:
-        """Retains the files as hard links, so that nothing is copied and late output is included. Idempotent. A log
-        that cannot be retained is skipped."""
+        """Retains the files as hard links, so that nothing is copied and late output is included. Where links are
+        denied, it copies them. Idempotent. A log that cannot be retained is skipped."""
         if not self._bytes_max or not self._keep_ms:
             return
         own = self._folder / replica_id
@@ -72,7 +73,7 @@ class RetainedLogs:
             for container, path in logs.items():
                 for source, target in zip(_files(path), _files(own / f"{container}.log"), strict=True):
                     if source.exists() and not target.exists():
-                        os.link(source, target)
+                        link_or_copy(source, target)
             about = {"namespace": namespace, "workload": workload, "containers": list(logs), "kept_at_ms": now_ms}
             (own / _ABOUT).write_text(json.dumps(about | {"redact": redact} if redact else about))
         except OSError as error:

@@ -24,6 +24,7 @@ from cloudless.config import AgentConfig
 from cloudless.core.overlay.paths import Endpoint
 from cloudless.discovery import calls, choice
 from cloudless.discovery.probe import coordinator_at
+from cloudless.discovery.source import multicast_source
 from cloudless.errors import Unavailable
 from cloudless.identity.credentials import Credentials
 from cloudless.identity.keys import load_key_pem, public_key_sha256
@@ -90,7 +91,7 @@ class Discovery:
                 await self.finder.run(session)
 
     def _own(self) -> Sequence[str]:
-        return addresses(System.here(), bridge=self._config.runtime.bridge)
+        return addresses(System.here(), bridge=self._config.runtime.bridge) or (multicast_source(),)
 
     def _listen(self, stack: contextlib.ExitStack) -> None:
         try:

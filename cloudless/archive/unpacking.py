@@ -10,6 +10,7 @@ import enum
 import errno
 import os
 import secrets
+import shutil
 import stat
 from collections.abc import Callable
 from contextlib import suppress
@@ -261,7 +262,12 @@ class Unpacker:
             parent = self._open(path[:-1])
 
             def link(temporary: str) -> None:
-                os.link(source[-1], temporary, src_dir_fd=folder, dst_dir_fd=parent, follow_symlinks=False)
+                try:
+                    os.link(source[-1], temporary, src_dir_fd=folder, dst_dir_fd=parent, follow_symlinks=False)
+                except OSError as error:
+                    if error.errno != errno.EACCES:  # Android's answer to every link
+                        raise
+                    _copy(source[-1], temporary, source_parent=folder, parent=parent)
 
             _place(parent, path[-1], link)
         finally:
@@ -471,6 +477,20 @@ def _place(parent: int, name: str, make: Callable[[str], None]) -> None:
         # If both names are links to one file, rename leaves both in place.
         with suppress(FileNotFoundError):
             os.unlink(temporary, dir_fd=parent)
+
+
+def _copy(source: str, name: str, *, source_parent: int, parent: int) -> None:
+    """Copies a regular file with its mode and times. Follows no link. Raises OSError."""
+    flags = os.O_RDONLY | portable.O_NOFOLLOW | portable.O_NONBLOCK
+    with open(os.open(source, flags, dir_fd=source_parent), "rb") as original:
+        status = os.fstat(original.fileno())
+        if not stat.S_ISREG(status.st_mode):
+            raise OSError(errno.EACCES, os.strerror(errno.EACCES), source)
+        with open(os.open(name, _NEW, 0o600, dir_fd=parent), "wb") as copy:
+            shutil.copyfileobj(original, copy)
+            copy.flush()
+            os.fchmod(copy.fileno(), status.st_mode & 0o777)
+            os.utime(copy.fileno(), ns=(status.st_atime_ns, status.st_mtime_ns))
 
 
 def _temporary(name: str) -> str:

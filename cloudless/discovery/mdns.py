@@ -14,10 +14,11 @@ from collections.abc import AsyncIterator, Collection, Sequence
 from typing import Any, Final, cast
 
 import ifaddr
-from zeroconf import DNSQuestionType, ServiceStateChange
+from zeroconf import DNSQuestionType, InterfaceChoice, ServiceStateChange
 from zeroconf.asyncio import AsyncServiceBrowser, AsyncServiceInfo, AsyncZeroconf
 
 from cloudless.discovery.choice import is_on_lan
+from cloudless.discovery.source import multicast_source
 
 SERVICE: Final = "_cloudless._tcp.local."
 NODES: Final = "_cloudless-node._udp.local."
@@ -28,8 +29,24 @@ _ADDRESSES_MAX: Final = 4  # of one service
 
 def lan_hosts() -> list[str]:
     """This machine's private IPv4 addresses. Raises OSError."""
-    every = (each.ip for adapter in ifaddr.get_adapters() for each in adapter.ips)
+    if not _can_list_interfaces():
+        return list(filter(is_on_lan, [multicast_source()]))
+    every = (address.ip for adapter in ifaddr.get_adapters() for address in adapter.ips)
     return list(dict.fromkeys(host for host in every if isinstance(host, str) and is_on_lan(host)))
+
+
+def _can_list_interfaces() -> bool:
+    """Android denies the netlink socket of getifaddrs(3)."""
+    try:
+        ifaddr.get_adapters()
+    except PermissionError:
+        return False
+    return True
+
+
+def _zeroconf(hosts: Sequence[str], *, unicast: bool = False) -> AsyncZeroconf:
+    """zeroconf lists the interfaces for any choice but the default one."""
+    return AsyncZeroconf(list(hosts) if _can_list_interfaces() else InterfaceChoice.Default, unicast=unicast)
 
 
 @contextlib.asynccontextmanager
@@ -50,7 +67,7 @@ async def responding(
     service = AsyncServiceInfo(
         kind, f"{name}.{kind}", port=port, properties=properties, server=f"{name}.local.", parsed_addresses=list(hosts)
     )
-    async with AsyncZeroconf(interfaces=list(hosts)) as responder:
+    async with _zeroconf(hosts) as responder:
         await responder.zeroconf.async_wait_for_start()
         for reader in responder.zeroconf.engine.readers:
             reader.transport.set_protocol(_OnlyFromLan(cast(Any, reader.transport.get_protocol())))
@@ -90,10 +107,17 @@ async def browse(kind: str, hosts: list[str]) -> list[AsyncServiceInfo]:
     """The services of this kind that answer on the interfaces with these addresses. Raises OSError."""
     if not hosts:
         return []
+    # A host's firewall does not relate a unicast answer to a multicast query. A phone's Wi-Fi drops multicast unless an
+    # app holds a MulticastLock. So both kinds of answer are asked for (RFC 6762, 6.7).
+    answers = await asyncio.gather(_browse(kind, hosts, unicast=False), _browse(kind, hosts, unicast=True))
+    complete_last = sorted((*answers[0], *answers[1]), key=lambda service: bool(hosts_of(service)))
+    return list({service.name: service for service in complete_last}.values())
+
+
+async def _browse(kind: str, hosts: list[str], *, unicast: bool) -> list[AsyncServiceInfo]:
     services: dict[str, AsyncServiceInfo] = {}
     requests: list[asyncio.Task[bool]] = []
-    async with AsyncZeroconf(interfaces=hosts) as querier:
-        # Multicast answers, because a host's firewall does not relate a unicast answer to a multicast query.
+    async with _zeroconf(hosts, unicast=unicast) as querier:
         question = DNSQuestionType.QM
 
         def seen(name: str, state_change: ServiceStateChange, **_: object) -> None:

@@ -32,6 +32,16 @@ def put_in_place(complete: Path, path: Path) -> None:
     sync_directory(path.parent)
 
 
+def link_or_copy(source: Path, target: Path) -> None:
+    """Makes a hard link, or a copy where that is denied, as on Android. Raises OSError."""
+    try:
+        os.link(source, target)
+    except PermissionError:
+        import shutil
+
+        shutil.copy2(source, target)
+
+
 def _sync(path: Path, flags: int = 0) -> None:
     if portable.POSIX or path.is_file():
         with opened(path, flags if portable.POSIX else os.O_RDWR) as descriptor:

@@ -11,6 +11,8 @@ import struct
 from collections.abc import Iterator
 from typing import Final
 
+from cloudless.host import sigsys
+
 _IOPRIO_SET: Final = {("x86_64", 8): 251, ("arm", 8): 30, ("arm", 4): 314, ("riscv64", 8): 30}  # by pointer size
 _IOPRIO_WHO_PROCESS: Final = 1
 # These system call numbers are equal on all architectures.
@@ -21,6 +23,8 @@ MNT_DETACH: Final = 2
 _AT_FDCWD, _RENAME_EXCHANGE = -100, 2
 
 libc = ctypes.CDLL(None, use_errno=True)
+# At import, so that it covers every raw call: those through `libc`, and those of asyncio and other libraries.
+sigsys.answer_with_enosys()
 EXTENT_LAST, EXTENT_UNWRITTEN, EXTENT_SHARED = 0x1, 0x800, 0x2000
 _FIEMAP, _EXTENTS = 0xC020_660B, 1024  # the ioctl, and the extents per request
 _FIEMAP_REQUEST, _EXTENT = struct.Struct("=QQIIII"), struct.Struct("=QQQ16xI12x")

@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 import ssl
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass, replace
 from typing import Final
 
@@ -108,17 +108,16 @@ _BY_VERIFY_CODE = {  # X509_V_ERR_..., x509_vfy.h
 @contextmanager
 def _readable(secret: bytes) -> Iterator[str]:
     """Yields a path from which this process can read the secret, as the ssl module accepts only files. The file is in
-    memory on Linux; elsewhere it is a private temporary file."""
-    try:
-        from cloudless.host import linux
+    memory where the system allows that, and otherwise a private temporary file."""
+    with ExitStack() as stack:
+        try:
+            from cloudless.host import linux
 
-        descriptor = linux.memory_file("credentials")
-    except (ImportError, OSError):
-        with temporary_file(secret) as path:
-            yield path
-        return
-    try:
-        os.write(descriptor, secret)
-        yield f"/proc/self/fd/{descriptor}"
-    finally:
-        os.close(descriptor)
+            descriptor = linux.memory_file("credentials")
+            stack.callback(os.close, descriptor)
+            os.write(descriptor, secret)
+            path = f"/proc/self/fd/{descriptor}"
+            os.close(os.open(path, os.O_RDONLY))  # Android lets an app use such a file, but not open it again
+        except (ImportError, OSError):
+            path = stack.enter_context(temporary_file(secret))
+        yield path

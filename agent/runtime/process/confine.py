@@ -14,9 +14,9 @@ from pathlib import Path
 
 from cloudless.agent.runtime import batch_shell, ids, variables
 from cloudless.agent.runtime.parent_cgroup import OOM_SCORE_ADJ_MAX, PIDS_WITHOUT_PARENT
-from cloudless.agent.runtime.process import landlock, memory, seccomp
+from cloudless.agent.runtime.process import consent, landlock, memory, seccomp
 from cloudless.agent.runtime.process.cgroups import Cgroups
-from cloudless.agent.runtime.process.findings import Finding
+from cloudless.agent.runtime.process.findings import Finding, confines_reads
 from cloudless.agent.runtime.process.processes import tasks_of_user
 from cloudless.agent.runtime.process.state import ReplicaDirectory
 from cloudless.agent.runtime.process.users import SHARED
@@ -53,11 +53,7 @@ class Confinement:
 
     @property
     def confines_reads(self) -> bool:
-        """Whether reads can be confined. Under proot every program starts through proot's loader. If no Landlock rule
-        can name that file, reading and executing stay unrestricted."""
-        return self.has("landlock") and (
-            not self.has("proot") or self.has("loader-by-path") or self.has("loader-by-exe")
-        )
+        return confines_reads(self.probes)
 
     @property
     def private_tmp(self) -> bool:
@@ -96,6 +92,8 @@ class Confinement:
                 "replicas can read every file of the agent's user, because proot's loader is hidden: "
                 f"start proot with --bind={directory}",
             )
+        elif not files.available and not self.root:
+            files = Feature("process.files", False, f"{consent.EXPOSED}; Landlock: {files.detail}")
         syscalls = probed("process.syscalls", "seccomp", "deny list; no_new_privs" + caveat)
         if syscalls.available and not self.filtered:
             syscalls = Feature("process.syscalls", False, f"no system call numbers for {self.arch}")

@@ -21,7 +21,18 @@ from opentelemetry import trace
 from cloudless import __version__
 from cloudless.agent.runtime import environment, freezer, ids, process_trees, sources
 from cloudless.agent.runtime.disk_use import measure
-from cloudless.agent.runtime.process import confine, exec, findings, memory, processes, records, state, users, volumes
+from cloudless.agent.runtime.process import (
+    confine,
+    consent,
+    exec,
+    findings,
+    memory,
+    processes,
+    records,
+    state,
+    users,
+    volumes,
+)
 from cloudless.agent.runtime.process.cgroups import Cgroups
 from cloudless.agent.runtime.process.events import EventHub
 from cloudless.agent.runtime.process.failures import refused
@@ -82,9 +93,11 @@ class ProcessRuntime:
         node: Callable[[], NodeFacts] = NodeFacts,
         read_secret: ReadSecret = no_secrets,
         accounts: ServiceAccounts | None = None,
+        owner_refuses: Callable[[], bool] = lambda: False,
     ) -> None:
         """`address` is the replicas' listen address (`CLOUDLESS_ADDRESS`), and is also reported in their status.
-        `proxy` returns the variables by which a replica finds services."""
+        `proxy` returns the variables by which a replica finds services. `owner_refuses` is as `consent.refuses`."""
+        self._owner_refuses = owner_refuses
         self._directory = directory
         self._clock = clock
         self._cgroup_prefix = cgroup_prefix
@@ -151,7 +164,11 @@ class ProcessRuntime:
         confinement = self._confinement or await self._detect()
         features = confinement.features()
         missing = [f.name for f in features if not f.available]
+        if self._owner_refuses():
+            return RuntimeInfo(self.name, __version__, False, consent.MISSING), features
         detail = f"without {', '.join(missing)}" if missing else ""
+        if not (confinement.root or confinement.confines_reads):
+            detail = f"{consent.EXPOSED}; {detail}"
         return RuntimeInfo(self.name, __version__, True, detail), features
 
     def _ready(self) -> confine.Confinement:
@@ -239,6 +256,8 @@ class ProcessRuntime:
         self, sandbox: Sandbox, container: Container, folder: state.ReplicaDirectory, attempt: int
     ) -> ContainerView:
         confinement = self._ready()
+        if self._owner_refuses():  # the scheduler may not know yet
+            raise FailedPrecondition(consent.MISSING, reason="FeatureMissing")
         replica_id, group = sandbox.replica_id, group_of(sandbox.replica_id, container.name)
         run = folder.run(container.name)
         if earlier := self._watches.settled(folder, container.name):

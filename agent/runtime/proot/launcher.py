@@ -19,9 +19,11 @@ from cloudless.core import loopback
 from cloudless.errors import FailedPrecondition
 
 OWN: Final = "/.cloudless"  # in the guest: the agent's interpreter, for `guest_init.py`
+PYTHON: Final = (f"{OWN}/ld", f"{OWN}/python", "-S", "-B")
 _SCRIPTS: Final = Path(records.__file__).resolve().parent
 _TERMUX_BIN: Final = "/data/data/com.termux/files/usr/bin"
 _DYNAMIC_LOADER: Final = re.compile(r"ld[-.].*so.*|linker(64)?")
+_LINK_OPTION: Final = "--link2symlink"
 _TIMEOUT_S: Final = 60.0
 # proot 5.1 writes its loader to /tmp at each start, which Landlock forbids. So it is copied from a running guest once.
 _SURVEY: Final = """
@@ -45,6 +47,7 @@ class Launcher:
     version: str
     loader: Path
     binds: Mapping[str, Path]
+    options: Sequence[str] = ()  # further arguments of proot
 
     @property
     def loses_heap(self) -> bool:
@@ -52,23 +55,26 @@ class Launcher:
         after system(3) or popen(3). glibc 2.34 and later avoid that through clone3, if it is allowed."""
         return self.version == "5.1.0"
 
+    @property
+    def python_variables(self) -> dict[str, str]:
+        """The variables that `PYTHON` needs in a guest."""
+        libraries = ":".join(path for path in self.binds if path.startswith(f"{OWN}/lib"))
+        return {"PYTHONHOME": f"{OWN}/home", "PYTHONUTF8": "1", "LD_LIBRARY_PATH": libraries}
+
     def fields(
         self, root: Path, binds: Mapping[str, Path], *, uid: int, gid: int, scratch: Path
     ) -> dict[str, str | int | list[str]]:
         """`binds` includes the launcher's own. `scratch`: a directory for proot's temporary files."""
-        libraries = ":".join(each for each in self.binds if each.startswith(f"{OWN}/lib"))
         return {
             "proot": [
-                *(self.program, f"--rootfs={root}", "--cwd=/", f"--change-id={uid}:{gid}"),
+                *(self.program, *self.options, f"--rootfs={root}", "--cwd=/", f"--change-id={uid}:{gid}"),
                 *(f"--bind={source}:{target}" for target, source in sorted(binds.items())),
-                *(f"{OWN}/ld", f"{OWN}/python", "-S", "-B", f"{OWN}/scripts/guest_init.py"),
+                *(*PYTHON, f"{OWN}/scripts/guest_init.py"),
             ],
             "proot_env": [
                 f"PROOT_LOADER={self.loader}",
                 f"PROOT_TMP_DIR={scratch}",
-                f"PYTHONHOME={OWN}/home",
-                "PYTHONUTF8=1",
-                f"LD_LIBRARY_PATH={libraries}",
+                *(f"{name}={value}" for name, value in self.python_variables.items()),
             ],
         }
 
@@ -113,6 +119,7 @@ def find(directory: Path) -> Launcher:
         version = re.search(r"\d+\.\d+[\w.-]*", _output([program, "--version"], directory))
         mapped = set(_output([program, str(python), "-I", "-S", "-c", _SURVEY, str(fresh)], directory).splitlines())
         fresh.chmod(0o700)
+        options = () if _can_link(fresh) else _emulating_links(program, directory)
         fresh.rename(loader)
     except (OSError, subprocess.SubprocessError) as error:
         said = (getattr(error, "stderr", "") or str(error)).strip().splitlines()
@@ -129,7 +136,23 @@ def find(directory: Path) -> Launcher:
         f"{OWN}/home/{sys.platlibdir}/{stdlib.name}": stdlib,
         **{f"{OWN}/lib{number}": each for number, each in enumerate(libraries)},
     }
-    return Launcher(os.path.realpath(program), version[0] if version else "", loader, binds)
+    return Launcher(os.path.realpath(program), version[0] if version else "", loader, binds, options)
+
+
+def _can_link(file: Path) -> bool:
+    link = file.with_suffix(".link")
+    link.unlink(missing_ok=True)
+    try:
+        os.link(file, link)
+    except PermissionError:
+        return False
+    link.unlink()
+    return True
+
+
+def _emulating_links(program: str, directory: Path) -> tuple[str, ...]:
+    """Android denies hard links, which dpkg, git and others need. Termux's proot can emulate them; Debian's cannot."""
+    return (_LINK_OPTION,) if _LINK_OPTION in _output([program, "--help"], directory) else ()
 
 
 def _output(command: Sequence[str], directory: Path) -> str:

@@ -1,6 +1,6 @@
-"""Runs one WebAssembly module: `python -I host.py run|check MODULE [options]`.
+"""Runs one WebAssembly module: `python -I host.py run|check MODULE [options]`, or `host.py probe DIRECTORY`.
 
-This standalone program imports nothing from the project and is fully confined from its start. It exits with the
+This standalone program loads only `sigsys.py` of the project and is fully confined from its start. It exits with the
 module's exit code. SIGTERM interrupts the module even in an endless loop (epoch interruption), and the exit status is
 143. After a trap, the exit status is 134 and stderr describes the trap.
 """
@@ -8,6 +8,7 @@ module's exit code. SIGTERM interrupts the module even in an endless loop (epoch
 from __future__ import annotations
 
 import argparse
+import importlib.util
 import os
 import signal
 import sys
@@ -17,11 +18,25 @@ from typing import Any, Final
 TRAPPED: Final = 134  # the exit status of a program that aborts
 STOPPED: Final = 143
 NOT_A_MODULE: Final = 65
+SIGSYS: Final = os.path.abspath(f"{__file__}/../../../../host/sigsys.py")
+# Opens /data/. and reads its metadata, for which the engine makes system calls that a device may forbid.
+PROBE: Final = """(module
+  (import "wasi_snapshot_preview1" "path_open" (func $open (param i32 i32 i32 i32 i32 i64 i64 i32 i32) (result i32)))
+  (import "wasi_snapshot_preview1" "fd_filestat_get" (func $stat (param i32 i32) (result i32)))
+  (import "wasi_snapshot_preview1" "proc_exit" (func $exit (param i32)))
+  (memory (export "memory") 1)
+  (data (i32.const 0) ".")
+  (func (export "_start")
+    (call $exit (i32.or
+      (call $open (i32.const 3) (i32.const 0) (i32.const 0) (i32.const 1) (i32.const 2) (i64.const 0) (i64.const 0)
+        (i32.const 0) (i32.const 8))
+      (call $stat (i32.load (i32.const 8)) (i32.const 16))))))
+"""
 
 
 def _arguments() -> argparse.Namespace:
     parser = argparse.ArgumentParser("host")
-    parser.add_argument("what", choices=("run", "check"))
+    parser.add_argument("what", choices=("run", "check", "probe"))
     parser.add_argument("module")
     parser.add_argument(
         "--memory", type=int, default=0, help="maximum linear memory in bytes; 0: the WebAssembly limit"
@@ -47,11 +62,11 @@ def check(path: str) -> int:
 
 
 def _compiled(engine: Any, path: str) -> Any:
-    """The compiled module. If it cannot be run, prints the reason and returns None."""
+    """The compiled module, or `PROBE` without a path. If it cannot be run, prints the reason and returns None."""
     import wasmtime
 
     try:
-        module = wasmtime.Module.from_file(engine, path)
+        module = wasmtime.Module.from_file(engine, path) if path else wasmtime.Module(engine, PROBE)
     except wasmtime.WasmtimeError as error:
         _complain(str(error).splitlines()[0])
         return None
@@ -115,8 +130,21 @@ def run(options: argparse.Namespace) -> int:
     return 0
 
 
+def _survive_traps() -> None:
+    """The engine tries openat2 and statx, and does without them after ENOSYS."""
+    spec = importlib.util.spec_from_file_location("sigsys", SIGSYS)
+    assert spec is not None
+    assert spec.loader is not None
+    sigsys = sys.modules["sigsys"] = importlib.util.module_from_spec(spec)
+    spec.loader.exec_module(sigsys)
+    sigsys.answer_with_enosys()
+
+
 def main() -> None:
     options = _arguments()
+    if options.what == "probe":
+        options.data, options.module = options.module, ""
+    _survive_traps()
     code = check(options.module) if options.what == "check" else run(options)
     sys.stdout.flush()
     sys.stderr.flush()

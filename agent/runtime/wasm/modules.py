@@ -13,6 +13,7 @@ import hashlib
 import json
 import os
 import shutil
+import signal
 import subprocess
 import sys
 import threading
@@ -26,7 +27,7 @@ import structlog
 from cloudless.agent.images import reference as references
 from cloudless.agent.runtime_api import Image
 from cloudless.errors import FailedPrecondition, InvalidArgument
-from cloudless.host.files import put_in_place, write_private
+from cloudless.host.files import link_or_copy, put_in_place, write_private
 
 log = structlog.get_logger(__name__)
 
@@ -230,7 +231,19 @@ def full_name(reference: str) -> str:
 def _link(file: Path, to: Path) -> None:
     """Hard-links one of the store's own temporary files, instead of copying it."""
     to.unlink(missing_ok=True)
-    os.link(file, to)
+    link_or_copy(file, to)
+
+
+def why_engine_fails(directory: Path) -> str:
+    """Runs a small module in a subprocess, with this directory as its /data. Returns the cause if that fails. Raises
+    OSError or subprocess.TimeoutExpired if the attempt shows nothing about the engine."""
+    argv = [sys.executable, "-I", str(HOST), "probe", str(directory)]
+    done = subprocess.run(argv, capture_output=True, timeout=_CHECK_TIMEOUT_S, env={}, check=False)
+    if not done.returncode:
+        return ""
+    ending = signal.strsignal(-done.returncode) if done.returncode < 0 else f"exit status {done.returncode}"
+    last_line = done.stderr.decode(errors="replace").strip().rpartition("\n")[2]
+    return f"the engine does not work on this device: {last_line[:300] or ending}"
 
 
 def _check(file: Path) -> None:

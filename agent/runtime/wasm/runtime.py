@@ -8,6 +8,7 @@ import importlib.util
 import os
 import shutil
 import stat
+import subprocess
 import sys
 import time
 from collections.abc import Callable, Mapping, Sequence
@@ -28,8 +29,9 @@ from cloudless.agent.runtime.process.confine import Confinement, loader_rules
 from cloudless.agent.runtime.process.replica_secrets import files_directory
 from cloudless.agent.runtime.process.runtime import ProcessRuntime
 from cloudless.agent.runtime.secret_source import ReadSecret, no_secrets
+from cloudless.agent.runtime.wasm.host import SIGSYS
 from cloudless.agent.runtime.wasm.image_store import ModuleStore
-from cloudless.agent.runtime.wasm.modules import HOST, Module, Modules
+from cloudless.agent.runtime.wasm.modules import HOST, Module, Modules, why_engine_fails
 from cloudless.agent.runtime.wasm.pull import ModulePuller
 from cloudless.agent.runtime_api import ContainerView, ExecRequest, Image, Sandbox, StepDirectory
 from cloudless.aio.clock import Clock
@@ -41,6 +43,7 @@ from cloudless.core.replacing import replace
 from cloudless.core.rules.volume import mount_target
 from cloudless.core.spec import Container
 from cloudless.errors import FailedPrecondition, InvalidArgument
+from cloudless.host.files import link_or_copy
 from cloudless.release.parts import WASM
 
 # The host process's overhead beyond the module's memory: the interpreter, the engine and the compiled code.
@@ -81,6 +84,7 @@ class WasmRuntime(ProcessRuntime):
         self._registries = registries or RegistriesConfig()
         self._ask_secrets = ask_secrets
         self._manager: ImageManager | None = None
+        self._has_worked = False  # whether the engine has run the probe's module
         self._found: dict[tuple[str, str], tuple[Path, Module]] = {}  # the starting module, by (replica, container)
 
     async def start(self) -> None:
@@ -111,7 +115,7 @@ class WasmRuntime(ProcessRuntime):
         await asyncio.to_thread(state.delete, self._top)
 
     async def describe(self) -> tuple[RuntimeInfo, tuple[Feature, ...]]:
-        if why := _missing():
+        if why := _missing() or await self._probe():
             return RuntimeInfo(self.name, "", False, why), ()
         info, features = await super().describe()
         confined = {feature.name: feature for feature in features}
@@ -121,10 +125,23 @@ class WasmRuntime(ProcessRuntime):
             if not confined[name].available
         ]
         detail = f"the engine's process runs without {', '.join(lacking)}" if lacking else ""
+        if not self._has_worked:
+            detail = "; ".join(filter(None, ("not tried yet: the engine is fetched for the first module", detail)))
         network = Feature("wasm.network", False, "modules have no network")
         secrets = replace(confined["process.secrets"], name="wasm.secrets")
         version = "" if parts.OWN.missing([WASM]) else importlib.metadata.version("wasmtime")
         return RuntimeInfo(self.name, version, info.available, detail), (network, secrets)
+
+    async def _probe(self) -> str:
+        """Returns why the engine cannot run modules here, or "". An engine that is not fetched yet cannot be tried."""
+        if self._has_worked or parts.OWN.missing([WASM]):
+            return ""
+        try:
+            why = await asyncio.to_thread(why_engine_fails, self._top)
+        except (OSError, subprocess.TimeoutExpired) as error:
+            why = f"the engine could not be tried: {error}"
+        self._has_worked = not why
+        return why
 
     async def start_container(self, sandbox: Sandbox, container: Container, *, attempt: int) -> ContainerView:
         if not container.module:
@@ -164,11 +181,10 @@ class WasmRuntime(ProcessRuntime):
         # Link the module into the replica's directory, as the sandbox can see no other file of the agent.
         link = folder.work / MODULE
         link.unlink(missing_ok=True)
-        if self._ready().has("proot"):
-            # Android forbids hard links, and proot emulates them with symbolic links that lead out of the sandbox.
+        if self._ready().has("proot"):  # it may emulate a hard link with a symbolic one that leads out of the sandbox
             shutil.copyfile(path, link)
         else:
-            os.link(path, link)
+            link_or_copy(path, link)
         limits = container.resources.limits
         argv = [sys.executable, "-I", str(HOST), "run", MODULE, f"--name={container.module}"]
         if limits.memory_bytes:
@@ -286,7 +302,7 @@ def _interpreter() -> list[str]:
     """The paths that the host process reads: Python, its packages, the engine and `host.py`."""
     spec = importlib.util.find_spec("wasmtime")
     engine = [str(Path(spec.origin).parent.parent)] if spec is not None and spec.origin else []
-    return sorted({sys.prefix, sys.base_prefix, *engine, str(HOST)})
+    return sorted({sys.prefix, sys.base_prefix, *engine, str(HOST), SIGSYS})
 
 
 def _everyone_reaches() -> bool:
