@@ -23,7 +23,8 @@ attempts = {
     "landlock": lambda: checked(libc.syscall(444, 0, 0, 1)),
     "userns": lambda: checked(libc.unshare(0x10000000)),
 }
-for path in "/proc/net/route /proc/stat /proc/meminfo /sys/fs/cgroup/x /tmp /dev/shm /etc/localtime /usr/bin/env".split():
+paths = "/proc/net/route /proc/stat /proc/meminfo /sys/fs/cgroup/x /tmp /dev/shm /etc/localtime /usr/bin/env"
+for path in paths.split():
     attempts[path] = lambda path=path: os.open(path, os.O_RDONLY)
 for name, attempt in attempts.items():
     try:

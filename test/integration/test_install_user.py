@@ -1,4 +1,4 @@
-"""The line that `join` prints, run by an ordinary user and in an imitation of Termux.
+"""The line that `join` prints, run by an ordinary user. `test_android.py` runs it in Termux.
 
 The release is signed and downloaded as any other, but its programs are this checkout's.
 """
@@ -6,8 +6,6 @@ The release is signed and downloaded as any other, but its programs are this che
 from __future__ import annotations
 
 import json
-import os
-import shutil
 import socket
 import subprocess
 from collections.abc import Iterator
@@ -21,9 +19,8 @@ from cloudless.ctl.app import App
 from cloudless.ctl.commands.upgrade.upload import upload
 from cloudless.dev.fabric import LocalFabric
 from cloudless.testing.fabric import running_fabric
-from cloudless.testing.missing import require_program
 from cloudless.testing.releases import new_key, release_of_checkout
-from cloudless.testing.rootless import UID, OrdinaryUser, ordinary_user
+from cloudless.testing.rootless import OrdinaryUser, ordinary_user
 from cloudless.testing.waiting import until
 
 pytestmark = [pytest.mark.containerd, pytest.mark.xdist_group("install-user"), pytest.mark.timeout(400)]
@@ -106,7 +103,7 @@ def test_a_device_without_subordinate_ids_says_so_and_keeps_its_way(fabric, user
     assert "sudo usermod --add-subuids 100000-165535 --add-subgids 100000-165535 owner" in said
     assert "owner set --allow-unsandboxed true" in said
     user.allow_rootless()
-    assert "but no images" in succeeds(user.run("sh", stdin=fabric.ctl("join", "plain").stdout))
+    assert "It did not run an image" in succeeds(user.run("sh", stdin=fabric.ctl("join", "plain").stdout))
     assert "containerd" not in runtimes(fabric, "plain")
     with (user.home / ".config/cloudless-agent/agent.yaml").open("a") as settings:
         settings.write("runtime: {rootless: always}\n")
@@ -123,7 +120,7 @@ def test_a_new_node_whose_namespaces_cannot_be_entered_runs_processes(fabric, us
     said = succeeds(
         user.run("sh", stdin=fabric.ctl("join", "shut").stdout, setup="mount --bind /bin/false /bin/nsenter")
     )
-    assert "but no images" in said
+    assert "It ran a process.\nIt did not run an image" in said
     assert "process" in runtimes(fabric, "shut")
     assert not Namespaces(user.home / STATE / "agent").processes()
     uninstall(fabric, user)
@@ -139,45 +136,6 @@ def test_a_refused_token_is_reported(fabric, user: OrdinaryUser) -> None:
     assert "cloudless" not in (user.home / ".profile").read_text(), "it would join at a later login"
     assert "wrong" not in (user.home / ".config/cloudless-agent/agent.yaml").read_text()
     uninstall(fabric, user)
-
-
-@pytest.mark.parametrize("answer", ["yes", ""])
-@pytest.mark.soak
-def test_termux_asks_about_proot_holds_a_wake_lock_and_starts_at_boot(fabric, user: OrdinaryUser, answer) -> None:
-    require_program("proot")
-    user.allow_rootless(False)
-    prefix, name = user.directory / "com.termux/files/usr", f"phone{answer}"
-    for directory in ("bin", "tmp", "glibc/lib"):
-        (prefix / directory).mkdir(parents=True)
-        os.chown(prefix / directory, UID, UID)
-    (prefix / "bin/sh").symlink_to(shutil.which("sh") or "")
-    (prefix / "glibc/lib/ld-linux-aarch64.so.1").touch()
-    stubs = dict.fromkeys(("pkg", "termux-wake-lock", "termux-wake-unlock"), 'echo "${0##*/}" "$@" >>~/calls')
-    for program, script in (stubs | {"patchelf": 'echo "$2" >"$3"'}).items():
-        (prefix / "bin" / program).write_text(f"#!/bin/sh\n{script}\n")
-        (prefix / "bin" / program).chmod(0o755)
-    options = {
-        "environment": {"PREFIX": str(prefix), "TERMUX_VERSION": "0.118", "TMPDIR": str(prefix / "tmp")},
-        "setup": "mount -t tmpfs -o mode=755 none /var/tmp",
-    }
-    user.write(user.home / "line", fabric.ctl("join", name).stdout)
-    on_terminal = ("script", "--quiet", "--return", "--command", "sh line", "/dev/null")
-    said = succeeds(user.run(*on_terminal, stdin=f"{answer}\n", **options))
-    assert "proot is no sandbox" in said
-    assert "Termux:Boot" in said
-    assert "sudo" not in said
-    assert "process" in runtimes(fabric, name)
-    shown = succeeds(user.run(str(prefix / "bin/cloudless-agent"), "owner", "show", "-o", "json"))
-    assert json.loads(shown)["terms"]["allowUnsandboxed"] is (answer == "yes")
-
-    succeeds(user.run(f"{PROGRAMS}/service", "stop"))
-    (started := user.home / STATE / "agent/listen.json").unlink()
-    succeeds(user.run(".termux/boot/cloudless-agent"))
-    fabric.wait_for(started.exists, what="the agent to start at boot")
-    uninstall(fabric, user, **options)
-    calls = (user.home / "calls").read_text().splitlines()
-    assert "pkg install -y glibc gcc-libs-glibc libseccomp-glibc" in calls
-    assert calls[-3:] == ["termux-wake-lock", "termux-wake-lock", "termux-wake-unlock"]
 
 
 # It notes a graceful stop where its log is kept.

@@ -1,4 +1,6 @@
-"""A node as a phone is one: an ordinary user without user namespaces, whose images run under proot.
+"""A small Linux node: an ordinary user without user namespaces, whose images run under proot.
+
+It has Landlock and the broker, and none of Android's denials. `cloudless.testing.android` has Android's rules.
 
     with running_fabric(...) as fabric, phone(fabric, "phone") as device:
         fabric.ctl("image", "import", archive, "--node", device.name)
@@ -103,7 +105,7 @@ class Phone:
         _signal(set(self.pids()), signal.SIGCONT)
 
     def kill(self) -> None:
-        """Kills all of its processes at once, as Android does."""
+        """Kills all of its processes at once, as a power cut does."""
         self.suspend()
 
         def gone() -> bool:

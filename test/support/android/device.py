@@ -18,8 +18,6 @@ from typing import Any
 
 import psutil
 
-from cloudless.ctl.app import App
-from cloudless.ctl.commands.upgrade.upload import upload
 from cloudless.dev.fabric import LocalFabric
 from cloudless.testing.android import rules, termux
 from cloudless.testing.missing import missing
@@ -28,9 +26,17 @@ from cloudless.testing.waiting import until
 
 PROGRAMS, STATE = ".local/lib/cloudless-agent", ".local/state/cloudless-agent"
 _USERS = itertools.count(200_000_000 + os.getpid() * 64)  # no other process has them
+# In a process, because the coordinator may be reachable only from the phone's network.
+_UPLOAD = """
+import pathlib, sys
+from cloudless.ctl.app import App
+from cloudless.ctl.commands.upgrade.upload import upload
+upload(App(environment={"CLOUDLESS_CONFIG": sys.argv[1]}), pathlib.Path(sys.argv[2]), current=True)
+"""
 _WITH_RELEASE: weakref.WeakSet[LocalFabric] = weakref.WeakSet()
-# Several phones share the test's network.
+# Several phones share the test's network, which has no link that looks like Wi-Fi.
 _SETTINGS = {
+    "owner": {"allow_metered": True},
     "metrics": {"listen": "127.0.0.1:0"},
     "discovery": {"methods": ["calls"]},
     "mesh": {"listen": "127.0.0.1:0", "open_port": False},
@@ -106,7 +112,7 @@ class Android:
         hidden = {"bssid": "02:00:00:00:00:00" if connected else None, "ssid": "<unknown ssid>", "network_id": -1}
         link = {"ip": "192.168.1.23", "link_speed_mbps": 433, "rssi": -50, "supplicant_state": "COMPLETED"}
         if not connected:
-            link = {"ip": "0.0.0.0", "link_speed_mbps": -1, "rssi": -127, "supplicant_state": "DISCONNECTED"}
+            link = {"ip": "0.0.0.0", "link_speed_mbps": -1, "rssi": -127, "supplicant_state": "DISCONNECTED"}  # noqa: S104
         self.set_api("WifiConnectionInfo", hidden | link)
 
     def calls(self) -> list[str]:
@@ -122,8 +128,8 @@ class Android:
         if fabric not in _WITH_RELEASE:
             release = Path(tempfile.mkdtemp(dir=self.directory))
             release_of_checkout(release / "release", new_key(release))
-            with contextlib.closing(App(environment={"CLOUDLESS_CONFIG": str(fabric.context_file)})) as app:
-                upload(app, release / "release", current=True)
+            upload = [*self.enter, sys.executable, "-c", _UPLOAD, str(fabric.context_file), str(release / "release")]
+            subprocess.run(upload, check=True, capture_output=True, timeout=120)
             _WITH_RELEASE.add(fabric)
         if not (self.home / (file := ".config/cloudless-agent/agent.yaml")).exists():
             sections = _SETTINGS | dict(settings or {})
@@ -139,7 +145,7 @@ class Android:
         return path.read_text() if path.exists() else ""
 
     def processes(self) -> list[psutil.Process]:
-        found = psutil.process_iter(["uids", "status"])
+        found = psutil.process_iter(["uids", "status", "cmdline"])
         living = (process for process in found if process.info["status"] != psutil.STATUS_ZOMBIE)
         return [process for process in living if process.info["uids"] and process.info["uids"].real == self.uid]
 

@@ -25,7 +25,7 @@ _CLONE_NEWNS, _MS_BIND, _MS_REC, _MS_PRIVATE = 0x20000, 0x1000, 0x4000, 0x40000
 _OPEN_TREE, _MOVE_MOUNT, _AT_FDCWD, _CLONE_WITHOUT_FOLLOWING, _FROM_DESCRIPTOR = 428, 429, -100, 0x101, 4
 _RECEIVE, _SEND, _ADD_DESCRIPTOR = 0xC050_2100, 0xC018_2101, 0x4018_2103  # SECCOMP_IOCTL_NOTIF_*
 _CONTINUE, _ADD_AND_ANSWER = 1, 2
-_DEVICES = ("null", "zero", "full", "random", "urandom", "tty", "pts")
+_DEVICES = ("null", "zero", "full", "random", "urandom", "tty")
 
 
 def _checked(result: int, what: object) -> int:
@@ -88,11 +88,11 @@ def _enter_file_system(directory: Path) -> None:
         links[str(step)[1:]] = str(python[1])
         step = step.parent / step.readlink()
     for name, target in links.items():
-        if name == "dev/ptmx":
-            _bind(Path("/dev/ptmx"), root / name)
-        elif not (root / name).is_symlink():
+        if not (root / name).is_symlink():
             (root / name).parent.mkdir(parents=True, exist_ok=True)
             (root / name).symlink_to(target)
+    (root / "dev/pts").mkdir()
+    _mount("devpts", root / "dev/pts", "devpts", options="newinstance,ptmxmode=0666")
     for name, kind, options in (("proc", "proc", "hidepid=2"), ("sys", "sysfs", "")):
         (root / name).mkdir()
         _mount(kind, root / name, kind, options=options)
@@ -104,8 +104,8 @@ def _enter_file_system(directory: Path) -> None:
 def _load_filter(release: int) -> int:
     """Returns the descriptor on which the supervised calls arrive."""
     actions = dict.fromkeys(rules.allowed_calls(release), pyseccomp.ALLOW)
-    actions |= dict.fromkeys(rules.ABSENT_IN_GLIBC, pyseccomp.ERRNO(errno.ENOSYS))
-    actions |= dict.fromkeys(rules.IGNORED_BY_GLIBC, pyseccomp.ERRNO(0))
+    actions |= dict.fromkeys(rules.ABSENT_IN_GLIBC.split(), pyseccomp.ERRNO(errno.ENOSYS))
+    actions |= dict.fromkeys(rules.IGNORED_BY_GLIBC.split(), pyseccomp.ERRNO(0))
     actions |= dict.fromkeys(rules.DENIED_CALLS, pyseccomp.ERRNO(errno.EACCES))
     actions["memfd_create"] = pyseccomp.NOTIFY
     if not rules.may_bind_netlink(release):
@@ -129,7 +129,7 @@ def _answer(listener: int) -> None:
     key, pid, _, number, _, _, _, second = struct.unpack_from("=QIIiIQQQ", request)
     if number == pyseccomp.resolve_syscall(pyseccomp.Arch.NATIVE, "memfd_create"):
         # public/te_macros grants an app `read`, `write` and `map` on such a file, but not `open`.
-        with open(os.memfd_create("android", second), "rb") as file:
+        with open(os.memfd_create("android", second), "rb") as file:  # noqa: TID251
             os.fchmod(file.fileno(), 0)
             flags = os.O_CLOEXEC if second & os.MFD_CLOEXEC else 0
             fcntl.ioctl(listener, _ADD_DESCRIPTOR, struct.pack("=QIIII", key, _ADD_AND_ANSWER, file.fileno(), 0, flags))
@@ -173,7 +173,7 @@ def main(directory: str, release: str, uid: str, *words: str) -> None:
     os.umask(0o077)  # as in Termux
     listener = _load_filter(int(release))
     supervisor.sendmsg([b"."], [(socket.SOL_SOCKET, socket.SCM_RIGHTS, struct.pack("i", listener))])
-    os.execve("/.debian/env", ["env", *words], {})
+    os.execve("/.debian/env", ["env", *words], {})  # noqa: S606
 
 
 if __name__ == "__main__":

@@ -7,8 +7,8 @@ from typing import Final
 OLDEST, NEWEST = RELEASES = (10, 15)
 SDK: Final = {10: 29, 15: 35}
 
-# For arm64, as bionic's libc/tools/genseccomp.py computes it: libc/SYSCALLS.TXT, without SECCOMP_BLOCKLIST_{APP,COMMON},
-# with SECCOMP_ALLOWLIST_{APP,COMMON}. Every other call raises SIGSYS.
+# For arm64, as bionic's libc/tools/genseccomp.py computes it: libc/SYSCALLS.TXT, without SECCOMP_BLOCKLIST_*, with
+# SECCOMP_ALLOWLIST_*, both for APP and COMMON. Every other call raises SIGSYS.
 _ALLOWED_IN_10: Final = """
     accept4 bind brk capget capset chdir clock_getres clock_gettime clock_nanosleep clone close connect
     copy_file_range dup dup3 epoll_create1 epoll_ctl epoll_pwait eventfd2 execve execveat exit exit_group faccessat
@@ -42,8 +42,15 @@ _OF_X86: Final = """
 
 # Termux's glibc never makes these calls (termux-pacman/glibc-packages: gpkg/glibc/fakesyscall.json). It answers ENOSYS,
 # or emulates the call, as Debian's glibc does after ENOSYS.
-ABSENT_IN_GLIBC: Final = ["clone3", "close_range", "epoll_pwait2", "faccessat2", "fchmodat2", "futex_waitv", "get_mempolicy", "get_robust_list", "io_uring_enter", "io_uring_register", "io_uring_setup", "kcmp", "landlock_create_ruleset", "mbind", "mq_open", "msgctl", "msgget", "msgrcv", "msgsnd", "name_to_handle_at", "open_by_handle_at", "pidfd_getfd", "pidfd_send_signal", "rseq", "semctl", "semget", "semop", "semtimedop", "set_mempolicy", "set_robust_list", "shmat", "shmctl", "shmdt", "shmget", "statx"]
-IGNORED_BY_GLIBC: Final = ["setfsgid", "setfsuid", "setgid", "setregid", "setresgid", "setresuid", "setreuid", "setuid"]  # return 0
+ABSENT_IN_GLIBC: Final = """
+    clone3 close_range epoll_pwait2 faccessat2 fchmodat2 futex_waitv get_mempolicy get_robust_list io_uring_enter
+    io_uring_register io_uring_setup kcmp landlock_create_ruleset mbind mq_open msgctl msgget msgrcv msgsnd
+    name_to_handle_at open_by_handle_at pidfd_getfd pidfd_send_signal rseq semctl semget semop semtimedop
+    set_mempolicy set_robust_list shmat shmctl shmdt shmget statx
+"""
+IGNORED_BY_GLIBC: Final = """
+    setfsgid setfsuid setgid setregid setresgid setresuid setreuid setuid
+"""  # return 0
 _REPLACED_BY_GLIBC: Final = "accept"
 
 # The SELinux policy: `neverallow all_untrusted_apps file_type:file link` in private/app_neverallows.te.

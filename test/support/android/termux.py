@@ -7,13 +7,15 @@ import shutil
 from pathlib import Path
 from typing import Final
 
+from cloudless.agent.runtime.proot import launcher
+
 FILES: Final = "/data/data/com.termux/files"
 HOME, PREFIX = f"{FILES}/home", f"{FILES}/usr"
 ENVIRONMENT: Final = {
     "HOME": HOME,
     "PREFIX": PREFIX,
     "PATH": f"{PREFIX}/bin",
-    "TMPDIR": f"{PREFIX}/tmp",
+    "TMPDIR": f"{PREFIX}/tmp",  # noqa: S108
     "SHELL": f"{PREFIX}/bin/bash",
     "LANG": "en_US.UTF-8",
     "TERMUX_VERSION": "0.118.3",
@@ -80,8 +82,13 @@ def _add_packages(packages: Path) -> None:
         (packages / name).mkdir(parents=True)
     _write(packages / "glibc/glibc/lib/ld-linux-aarch64.so.1", "")
     _write(packages / "patchelf/bin/patchelf", f'#!{PREFIX}/bin/sh\n[ "$1" = --set-interpreter ] && echo "$2" >"$3"\n')
-    if proot := os.environ.get("TERMUX_PROOT") or shutil.which("proot"):
+    if proot := os.environ.get("TERMUX_PROOT"):
         shutil.copy(proot, packages / "proot/bin/proot")
+    elif shutil.which("proot"):  # Debian's would write its loader to /tmp; Termux's package has it as a file
+        (packages / "proot/libexec").mkdir()
+        launcher.find(packages / "proot/libexec")
+        script = f'PROOT_LOADER=${{PROOT_LOADER:-{PREFIX}/libexec/loader}} exec {_of_debian("proot")} "$@"'
+        _write(packages / "proot/bin/proot", f"#!{PREFIX}/bin/sh\n{script}\n")
 
 
 def _of_debian(name: str) -> str:
