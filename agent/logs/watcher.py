@@ -7,9 +7,7 @@ logs together. Elsewhere, sizes are polled once per second.
 from __future__ import annotations
 
 import asyncio
-import ctypes
 import os
-import struct
 from collections.abc import Iterable
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -20,15 +18,12 @@ import structlog
 from cloudless.agent.logs.files import INDEX_ENTRY, index_of
 from cloudless.agent.logs.rotation import rotate
 from cloudless.aio.waiting import wait_for_event
+from cloudless.host.inotify import Inotify
 
 log = structlog.get_logger(__name__)
 
 _SETTLE_DELAY_S: Final = 0.1
 _POLL_INTERVAL_S: Final = 1.0
-_IN_MODIFY: Final = 0x2
-_IN_Q_OVERFLOW: Final = 0x4000
-_IN_IGNORED: Final = 0x8000
-_IN_NONBLOCK_CLOEXEC: Final = 0o2004000
 
 
 @dataclass(slots=True)
@@ -56,7 +51,7 @@ class LogWatcher:
         self._max_bytes = max_bytes
         self._watched: dict[Path, WatchedLog] = {}
         self._by_watch: dict[int, WatchedLog] = {}
-        self._inotify: _Inotify | None = None
+        self._inotify: Inotify | None = None
         self._wake = asyncio.Event()
         self.rotating = asyncio.Lock()  # held during a rotation, and by readers while they compare offsets
 
@@ -77,7 +72,7 @@ class LogWatcher:
 
     async def run(self) -> None:
         """Watches until cancelled."""
-        self._inotify = _Inotify.open()
+        self._inotify = Inotify.open()
         if self._inotify is None:
             log.info("logs.polled", interval_ms=int(_POLL_INTERVAL_S * 1000))
         loop = asyncio.get_running_loop()
@@ -183,46 +178,3 @@ def _rotate(held: WatchedLog, max_bytes: int) -> None:
         return
     held.rotations += 1
     held.size = held.index_bytes = 0
-
-
-class _Inotify:
-    """Wraps the three inotify system calls with ctypes, because the standard library has no binding."""
-
-    def __init__(self, libc: ctypes.CDLL, file: int) -> None:
-        self._libc = libc
-        self.file = file
-
-    @classmethod
-    def open(cls) -> _Inotify | None:
-        try:
-            libc = ctypes.CDLL(None, use_errno=True)
-            file = libc.inotify_init1(_IN_NONBLOCK_CLOEXEC)
-        except (OSError, AttributeError):
-            return None
-        return cls(libc, file) if file >= 0 else None
-
-    def add(self, path: Path) -> int:
-        return int(self._libc.inotify_add_watch(self.file, os.fsencode(path), _IN_MODIFY))
-
-    def remove(self, watch: int) -> None:
-        self._libc.inotify_rm_watch(self.file, watch)
-
-    def drain(self) -> tuple[bool, set[int], set[int]]:
-        """Whether events were lost, which watches fired, and which ended."""
-        watches: set[int] = set()
-        ended: set[int] = set()
-        overflow = False
-        while True:
-            try:
-                data = os.read(self.file, 65536)
-            except BlockingIOError:
-                return overflow, watches, ended
-            at = 0
-            while at + 16 <= len(data):
-                watch, mask, _, length = struct.unpack_from("=iIII", data, at)
-                overflow = overflow or bool(mask & _IN_Q_OVERFLOW)
-                (ended if mask & _IN_IGNORED else watches).add(watch)
-                at += 16 + length
-
-    def close(self) -> None:
-        os.close(self.file)

@@ -92,6 +92,9 @@ class WarmReplicas:
                         self._feeding[replica_id] = tasks.create_task(self._feeders.feed(assignment, each.status))
                     self._feeders.changed(replica_id)
 
+    def has_items(self, replica_id: str) -> bool:
+        return replica_id in self._feeding and self._feeders.has_items(replica_id)
+
     async def evicting(self, replica_id: str, resource: Resource) -> None:
         """Call before a replica is evicted under pressure, so that the item which has caused that fails."""
         if replica_id in self._feeding:

@@ -1,5 +1,6 @@
 """What a phone knows of its time zone, its link and its screen, under Android's rules."""
 
+import re
 import subprocess
 import sys
 from subprocess import PIPE
@@ -77,7 +78,7 @@ def test_a_phone_notices_mobile_data(phone, network, verdict):
     assert leave_by("wlan0") == ""
     assert leave_by("v4-rmnet_data0").startswith("Metered")
     behind_vpn = leave_by("tun0")
-    assert behind_vpn.startswith("LinkUnknown") and "VPN" in behind_vpn and "--allow-metered true" in behind_vpn
+    assert re.match(r"LinkUnknown .*VPN.*--allow-metered true", behind_vpn)
     phone.write("owner.yaml", "allow_metered: true")
     assert verdict() == ""
 
@@ -89,8 +90,7 @@ def test_hours_are_in_the_time_zone_of_the_phone(phone, verdict):
 
     phone.set_property("persist.sys.timezone", "")
     assert "the time zone is unknown" in owner("set", "--hours", "13:00-14:00")
-    unknown = verdict()
-    assert unknown.startswith("TimeZoneUnknown") and "--time-zone" in unknown
+    assert re.match(r"TimeZoneUnknown .*--time-zone", verdict())
     phone.set_property("persist.sys.timezone", "Europe/Berlin")
     assert verdict() == ""
     phone.set_property("persist.sys.timezone", "Asia/Tokyo")
@@ -101,8 +101,7 @@ def test_hours_are_in_the_time_zone_of_the_phone(phone, verdict):
 
 def test_a_phone_is_idle_while_its_screen_is_off(phone, verdict):
     phone.write("owner.yaml", "idle: 2m")
-    unknown = verdict()
-    assert unknown.startswith("IdleTimeUnknown") and "--idle 0" in unknown
+    assert re.match(r"IdleTimeUnknown .*--idle 0", verdict())
     phone.set_property("debug.tracing.screen_state", "1")
     assert [verdict()[:5] for _ in range(3)] == ["InUse", "InUse", ""]
     phone.set_property("debug.tracing.screen_state", "2")

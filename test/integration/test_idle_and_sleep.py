@@ -106,7 +106,8 @@ def test_a_desktop_that_does_not_tell_is_idle_only_while_it_is_locked():
 def test_an_x_server_tells_its_idle_time():
     require_program("xprintidle")
     with running([require_program("Xvfb"), "-displayfd", "1", "-noreset"], stdout=subprocess.PIPE, text=True) as server:
-        with logind({"TYPE": "x11", "DISPLAY": f":{server.stdout.readline().strip()}"}) as host:
+        display = f":{server.stdout.readline().strip()}"
+        with logind({"TYPE": "x11", "DISPLAY": display}) as host:
             idle = IdleTime(host.logins, Clock())
             first = idle.idle_ms()
             until(lambda: idle.idle_ms() > first)

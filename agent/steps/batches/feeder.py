@@ -147,6 +147,11 @@ class Feeder:
         return any(not held.speculative for held in self._running.values())
 
     @property
+    def has_items(self) -> bool:
+        """Whether an item is being fetched, runs, or has a result to deliver."""
+        return bool(self._held)
+
+    @property
     def running(self) -> list[Task]:
         return [held.task for held in self._running.values()]
 

@@ -73,6 +73,9 @@ class Feeders:
         path, mask = self._directories[assignment.replica_id], ReplicaMask(assignment.replica_id, assignment)
         return output.chunks(path, name_of(task), mask, tail_lines=asked.tail_lines, goes_on=goes_on)
 
+    def has_items(self, replica_id: str) -> bool:
+        return replica_id in self._feeders and self._feeders[replica_id].has_items
+
     def changed(self, replica_id: str) -> None:
         if (feeder := self._feeders.get(replica_id)) is not None:
             feeder.changed()
