@@ -41,6 +41,7 @@ from cloudless.agent.offline.keeper import Keeper, uses_of
 from cloudless.agent.offline.terms import offline_refusal
 from cloudless.agent.owner.contribution import ContributionRecorder
 from cloudless.agent.owner.enforcer import OwnerRules
+from cloudless.agent.owner.wakefulness import Wakefulness
 from cloudless.agent.owner.watcher import OwnerWatch
 from cloudless.agent.paths import SEALED_DIRECTORY
 from cloudless.agent.proxy.balanced import BalancedRelays
@@ -639,6 +640,11 @@ class Agent:
             limits.run(),
             priority.run(),
             contribution.run(),
+            _for_ever(
+                Wakefulness(
+                    owner, conditions=conditions, replicas=supervisor, has_items=warm.has_items, clock=clock
+                ).run()
+            ),
             malloc_tuning.trim_when_quiet(),
             upgrades.run(adopted=supervisor.ready.is_set, connected=lambda: session.connected),
             self._storage.run(storage_facts, features_changed=storage_changed),
