@@ -34,7 +34,6 @@ class AccessRole:
         self._learned = asyncio.Event()
         self._report: AccessReport | None = None
         self._reported = asyncio.Event()  # replaced with a new event each time it is set
-        ingress.on_change = self._wake
 
     @property
     def running(self) -> bool:
@@ -51,7 +50,7 @@ class AccessRole:
     def learn(self, table: AccessTable) -> None:
         self._table = table
         self._learned.set()
-        self._wake()
+        self.wake()
 
     async def next_report(self, last: AccessReport | None) -> AccessReport:
         """Waits for a report other than `last`, and returns the latest."""
@@ -100,7 +99,8 @@ class AccessRole:
         else:
             log.info("access.gateway_removed")
 
-    def _wake(self) -> None:
+    def wake(self) -> None:
+        """Call when the ports of the ingress may have changed."""
         if self._gateway is not None:
             self._gateway.due.set()
 

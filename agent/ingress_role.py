@@ -10,8 +10,6 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from cloudless.agent.paths import INGRESS_DIRECTORY
-from cloudless.agent.proxy.dialer import Relay
-from cloudless.agent.proxy.relays import Relays
 from cloudless.api.v1.ingress_table_pb2 import IngressReport, IngressTable
 from cloudless.api.v1.session_pb2 import AccessLogOpen
 from cloudless.api.v1.sleep_pb2 import RecentClient, TrafficOpen
@@ -24,6 +22,7 @@ if TYPE_CHECKING:
     from cloudless.agent.ingress.node import IngressNode
     from cloudless.agent.node_network import NodeNetwork
     from cloudless.agent.offline.keeper import Keeper
+    from cloudless.agent.proxy.dialer import Relay
 
 
 class IngressRole:
@@ -34,12 +33,16 @@ class IngressRole:
         config: AgentConfig,
         coordinator: Callable[[], Coordinator],
         s3_gateway: Callable[[], Awaitable[tuple[str, str]]],
+        *,
+        keeper: Keeper,
+        on_change: Callable[[], None],
     ) -> None:
+        """`on_change` is called when `device_ports` may have changed."""
         self._coordinator = coordinator
         self._s3_gateway = s3_gateway
         self._config = config
-        self.on_change: Callable[[], None] = lambda: None  # called when `device_ports` may have changed
-        self.keeper: Keeper | None = None
+        self._on_change = on_change
+        self._keeper = keeper
         self._devices: Devices | None = None
         self._directory = config.data_dir / INGRESS_DIRECTORY
         self._node: IngressNode | None = None
@@ -58,8 +61,7 @@ class IngressRole:
             table.MergeFrom(part)
         table.more = False
         self._table = table
-        if self.keeper is not None:
-            self.keeper.learn_table(table)
+        self._keeper.learn_table(table)
         if self._node is not None:
             self._node.take(table)
         elif table.enabled or self.running:
@@ -133,6 +135,7 @@ class IngressRole:
             await self._wanted.wait()
             from cloudless.agent.ingress.node import IngressNode, NodeContext
             from cloudless.agent.network.catalogue import CatalogueCache
+            from cloudless.agent.proxy.relays import Relays
 
             catalogue = network.catalogue or CatalogueCache(self._directory / "catalogue", fabric=fabric)
             services = catalogue.services.copy if network.services is None else network.services.current
@@ -146,7 +149,7 @@ class IngressRole:
                 meshed,
                 coordinator=self._coordinator,
                 s3_gateway=self._s3_gateway,
-                sealed=self.keeper.ingress_table if self.keeper is not None else None,
+                sealed=self._keeper.ingress_table,
                 with_relayed=partial(relays.expose, address="127.0.0.1"),
             )
             self._node = IngressNode(self._config.ingress, self._directory, around, self._publish)
@@ -164,4 +167,4 @@ class IngressRole:
         self._report = report
         reported, self._reported = self._reported, asyncio.Event()
         reported.set()
-        self.on_change()
+        self._on_change()

@@ -9,7 +9,9 @@ import asyncio
 import contextlib
 import os
 import time
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from dataclasses import dataclass
+from functools import partial
 from ipaddress import IPv4Address
 from typing import TYPE_CHECKING
 
@@ -17,7 +19,6 @@ from cloudless.agent.network import cut_off
 from cloudless.agent.network.sleep.node import NodeSleep
 from cloudless.agent.network.subnets import Subnets
 from cloudless.agent.overlay.membership import Membership
-from cloudless.agent.overlay.service import Overlay, Paths
 from cloudless.agent.paths import ACCESS_TABLE_FILE
 from cloudless.agent.state.descriptors import Descriptors
 from cloudless.agent.state.journal import fabric_of
@@ -32,68 +33,100 @@ if TYPE_CHECKING:
     from cloudless.agent.network.isolation import AttachedReplica
     from cloudless.agent.network.services import ServiceNetwork
     from cloudless.agent.overlay.overlaps import Overlaps
+    from cloudless.agent.overlay.service import Overlay, Paths
+    from cloudless.agent.proxy.dialer import Relay
     from cloudless.agent.proxy.node import NodeProxy
+    from cloudless.agent.supervisor.supervisor import Supervisor
+    from cloudless.api.v1.session_pb2 import EgressDenial
+    from cloudless.api.v1.sleep_pb2 import WakeRequest
+    from cloudless.core.model import Assignment
+    from cloudless.core.overlay.paths import Endpoint
+
+
+@dataclass(frozen=True, kw_only=True)
+class NetworkCallbacks:
+    """What the network needs of the rest of the agent. The defaults serve a stand-in, which has no session."""
+
+    credentials: Callable[[], Credentials]
+    addresses: Callable[[], Sequence[str]]  # of this device
+    coordinators: Callable[[], Sequence[str]]
+    overlay_changed: Callable[[], None] = lambda: None
+    call_back: Callable[[str], None] = lambda node_id: None  # asks that node to dial this one
+    take_call: Callable[[bytes, Endpoint], None] = lambda datagram, source: None
+    directions: Callable[[], Sequence[str]] = tuple
+    wake: Callable[[WakeRequest], None] = lambda request: None
+    assignment: Callable[[str], Assignment | None] = lambda replica_id: None
 
 
 class NodeNetwork:
-    """Event loop only. Call `open` before any replica starts. `addresses` returns this device's addresses. `overlay` is
-    set by `join`."""
+    """Event loop only. Call `open` before any replica starts, and then `join`, which creates the `overlay`.
+
+    The answer to a DNS query depends on the replica that asks, so queries wait for `serve`, or for `dns_wait_s`.
+    """
 
     def __init__(
         self,
         config: AgentConfig,
         credentials: Credentials,
+        callbacks: NetworkCallbacks,
         *,
         ipv6: Embedding | None,
-        addresses: Callable[[], Sequence[str]],
         descriptors: Descriptors,
+        dns_wait_s: float = 0.0,
     ) -> None:
-        self._config = config
-        self._descriptors = descriptors
+        self._config, self._callbacks, self._descriptors = config, callbacks, descriptors
         self._serving = asyncio.Event()
-        node_id, fabric = credentials.spiffe_id.name, fabric_of(credentials.first_bundle_pem)
-        self._fabric = fabric
+        self._node_id, self._fabric = credentials.spiffe_id.name, fabric_of(credentials.first_bundle_pem)
         mesh = config.mesh
         self.subnets = Subnets(config.runtime.subnet, mtu=mesh.mtu if mesh.listen else 0, ipv6=ipv6)
+        self.services = self._services(ipv6, dns_wait_s) if has_replica_networks(config) else None
         self.membership = Membership(
-            node_id,
+            self._node_id,
             config.data_dir / "overlay",
-            fabric=fabric,
+            fabric=self._fabric,
             subnets=self.subnets,
-            addresses=addresses,
+            addresses=callbacks.addresses,
             relays=mesh.relay_bytes > 0,
+            when_admitted=self.services.when_isolated if self.services is not None else lambda then: then(),
         )
-        self.services = _services(config, node_id=node_id, fabric=fabric, ipv6=ipv6)
-        self.proxy = _proxy(config, node_id=node_id, fabric=fabric, services=self.services)
-        self.sleep = self.services.sleep if self.services is not None else NodeSleep(node_id, self.catalogue)
+        self.proxy = _proxy(config, node_id=self._node_id, fabric=self._fabric, services=self.services)
         self.overlay: Overlay | None = None
         self.overlaps: Overlaps | None = None
-        if self.services is not None:
+        if self.services is None:
+            self.sleep = NodeSleep(self._node_id, self.catalogue, ask=callbacks.wake, assignment=callbacks.assignment)
+        else:
             from cloudless.agent.overlay import overlaps
 
-            self.overlaps = overlaps.Overlaps(self.membership, self.services.catalogue, bridge=config.runtime.bridge)
-            self.services.subnets = self.subnets
-            self.services.resolver.descriptors = descriptors
-            self.membership.lookups.when_admitted = self.services.when_isolated
+            self.sleep = self.services.sleep
+            self.overlaps = overlaps.Overlaps(
+                self.membership,
+                self.services.catalogue,
+                bridge=config.runtime.bridge,
+                coordinators=callbacks.coordinators,
+            )
 
-    @classmethod
-    async def create(
-        cls,
-        config: AgentConfig,
-        credentials: Credentials,
-        *,
-        addresses: Callable[[], Sequence[str]],
-        descriptors: Descriptors,
-    ) -> NodeNetwork:
-        ipv6 = await asyncio.to_thread(_ipv6, config, credentials.spiffe_id.trust_domain)
-        return cls(config, credentials, ipv6=ipv6, addresses=addresses, descriptors=descriptors)
+    def _services(self, ipv6: Embedding | None, dns_wait_s: float) -> ServiceNetwork:
+        from cloudless.agent.network.services import ServiceNetwork
 
-    def open(self, *, answer_within_s: float) -> None:
-        """Loads the saved network state and opens the sockets for replicas. An answer depends on the replica that asks,
-        so DNS queries wait for `serve`, or for that time."""
+        async def until_serving() -> None:
+            await wait_for_event(self._serving, dns_wait_s)
+
+        return ServiceNetwork(
+            bridge=self._config.runtime.bridge,
+            node_id=self._node_id,
+            path=self._config.data_dir / "catalogue",
+            fabric=self._fabric,
+            ipv6=ipv6,
+            subnets=self.subnets,
+            descriptors=self._descriptors,
+            before_answering=until_serving,
+            ask=self._callbacks.wake,
+            assignment=self._callbacks.assignment,
+        )
+
+    def open(self) -> None:
+        """Loads the saved network state and opens the sockets for replicas."""
         self._load()
-        if self.services is not None:
-            self.services.resolver.before_answering = lambda: wait_for_event(self._serving, answer_within_s)
         if self.proxy is not None:
             self.proxy.open(self._descriptors)
 
@@ -145,38 +178,56 @@ class NodeNetwork:
         if self.services is not None:
             await self.services.close()
 
-    def join(
-        self,
-        *,
-        credentials: Callable[[], Credentials],
-        own: Callable[[], Sequence[str]],
-        changed: Callable[[], None],
-        call: Callable[[str], None],
-        coordinators: Callable[[], Sequence[str]],
-    ) -> None:
-        """Creates the `overlay` if replicas can have their own networks. The arguments are those of `Overlay`."""
-        if self.overlaps is not None:
-            self.overlaps.coordinators = coordinators
-            self.overlaps.refresh()
-            self.overlay = Overlay(
-                self._config.mesh,
-                self.membership,
-                bridge=self._config.runtime.bridge,
-                credentials=credentials,
-                own=own,
-                changed=changed,
-                call=call,
-                coordinators=coordinators,
-                descriptors=self._descriptors,
-            )
-            self.overlay.access_port = self._config.access.port
-            overlaps = self.overlaps
-            self.overlay.overlaps = lambda: overlaps.features
+    def join(self) -> None:
+        """Creates the `overlay` if replicas can have their own networks."""
+        if (overlaps := self.overlaps) is None:
+            return
+        from cloudless.agent.overlay.service import Overlay
 
-    async def evict_cut_off(self, evict: Callable[[str, str, str], bool], all_known: asyncio.Event) -> None:
+        overlaps.refresh()
+        callbacks = self._callbacks
+        self.overlay = Overlay(
+            self._config.mesh,
+            self.membership,
+            bridge=self._config.runtime.bridge,
+            credentials=callbacks.credentials,
+            own=callbacks.addresses,
+            changed=callbacks.overlay_changed,
+            call=callbacks.call_back,
+            coordinators=callbacks.coordinators,
+            descriptors=self._descriptors,
+            directions=callbacks.directions,
+            overlaps=lambda: overlaps.features,
+            on_call=callbacks.take_call,
+            access_port=self._config.access.port,
+        )
+
+    def jobs(
+        self, supervisor: Supervisor, *, relay: Relay, denied: Callable[[EgressDenial], None]
+    ) -> list[Callable[[], Awaitable[None]]]:
+        """Lists the background work, except that of `membership` and `overlay`, which must outlast it."""
+        jobs: list[Callable[[], Awaitable[None]]] = [self.sleep.run]
+        if self.services is not None and self.overlaps is not None:
+            from cloudless.agent.proxy.balanced import BalancedRelays
+
+            jobs += [
+                partial(self.services.run, supervisor.reports, supervisor.ready, denied=denied),
+                BalancedRelays(self.services, node_id=self._node_id, relay=relay).run,
+                partial(self.overlaps.run, self._callbacks.overlay_changed),
+                partial(self._evict_cut_off, supervisor),
+            ]
+        if self.proxy is not None:
+            gate, home = self.sleep.gate, supervisor.namespace
+            jobs.append(partial(self.proxy.run, home=home, gate=gate, meshed=self._is_meshed, relay=relay))
+        return jobs
+
+    def _is_meshed(self) -> bool:
+        return self.overlay is not None and self.overlay.available
+
+    async def _evict_cut_off(self, supervisor: Supervisor) -> None:
         """Evicts each replica whose address is outside the node's subnets. Runs until cancelled."""
-        await all_known.wait()
-        await cut_off.evict_cut_off(self.subnets, self._addresses, evict)
+        await supervisor.ready.wait()
+        await cut_off.evict_cut_off(self.subnets, self._addresses, supervisor.evict)
 
     def _addresses(self) -> dict[str, IPv4Address]:
         residents = self.services.isolation.residents if self.services is not None else {}
@@ -201,6 +252,10 @@ def has_replica_networks(config: AgentConfig) -> bool:
     return "containerd" in config.runtime.names and os.geteuid() == 0
 
 
+async def ipv6_of_replicas(config: AgentConfig, credentials: Credentials) -> Embedding | None:
+    return await asyncio.to_thread(_ipv6, config, credentials.spiffe_id.trust_domain)
+
+
 def _ipv6(config: AgentConfig, trust_domain: str) -> Embedding | None:
     """The replicas' IPv6 addressing; None if IPv6 is unavailable (`containerd.ipv6` says why)."""
     if not has_replica_networks(config) or (config.mesh.listen and config.mesh.mtu < IPV6_MTU_MIN):
@@ -208,17 +263,6 @@ def _ipv6(config: AgentConfig, trust_domain: str) -> Embedding | None:
     from cloudless.agent.network.families import why_no_ipv6
 
     return None if why_no_ipv6() else Embedding(trust_domain)
-
-
-def _services(config: AgentConfig, *, node_id: str, fabric: str, ipv6: Embedding | None) -> ServiceNetwork | None:
-    """None if replicas cannot have their own networks (the feature `containerd.services` says why)."""
-    if not has_replica_networks(config):
-        return None
-    from cloudless.agent.network.services import ServiceNetwork
-
-    return ServiceNetwork(
-        bridge=config.runtime.bridge, node_id=node_id, path=config.data_dir / "catalogue", fabric=fabric, ipv6=ipv6
-    )
 
 
 def _proxy(config: AgentConfig, *, node_id: str, fabric: str, services: ServiceNetwork | None) -> NodeProxy | None:

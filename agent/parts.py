@@ -8,9 +8,11 @@ An installation from source, or of a bundle without parts, lacks nothing.
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import fcntl
 import sys
-from collections.abc import Awaitable, Callable, Iterable
+from collections.abc import Awaitable, Callable, Iterable, Iterator
+from contextvars import ContextVar
 from pathlib import Path
 from typing import Final, TypeAlias
 
@@ -36,14 +38,29 @@ RANGE_BYTES_MAX: Final = 2**20
 _LOCK_POLL_S: Final = 0.2
 
 
-async def _unconnected(_: pb.ReadReleaseRequest) -> pb.ReadReleaseResponse:
-    raise Unavailable("no coordinator is connected", reason="CoordinatorUnreachable")
+_reader: Final[ContextVar[Read | None]] = ContextVar("release_reader", default=None)
+
+
+@contextlib.contextmanager
+def fetching_with(read: Read) -> Iterator[None]:
+    """Within the block and the tasks that it starts, parts are fetched with this call."""
+    token = _reader.set(read)
+    try:
+        yield
+    finally:
+        _reader.reset(token)
+
+
+async def _read_from_coordinator(request: pb.ReadReleaseRequest) -> pb.ReadReleaseResponse:
+    if (read := _reader.get()) is None:
+        raise Unavailable("no coordinator is connected", reason="CoordinatorUnreachable")
+    return await read(request)
 
 
 class Parts:
     """The parts of the release in `directory`. Several tasks and processes may fetch at once."""
 
-    def __init__(self, directory: Path, read: Read = _unconnected) -> None:
+    def __init__(self, directory: Path, read: Read = _read_from_coordinator) -> None:
         self.directory = directory
         self.read = read
 
@@ -101,5 +118,5 @@ def _try_lock(descriptor: int) -> bool:
     return True
 
 
-# Resolved at import: after an upgrade, a link to the current release leads to the new one. The agent sets its `read`.
+# Resolved at import: after an upgrade, a link to the current release leads to the new one.
 OWN: Final = Parts(Path(sys.prefix).resolve())

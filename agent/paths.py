@@ -13,6 +13,11 @@ INGRESS_DIRECTORY: Final = "ingress"  # in the data directory of an ingress node
 SEALED_DIRECTORY: Final = "sealed"  # in the data directory of a node that boots without a coordinator
 ACCESS_TABLE_FILE: Final = "access-table"  # in the data directory of a gateway
 ACCESS_KEY_FILE: Final = "access-key"
+VOLUMES_DIRECTORY: Final = "persistent"
+LOG_BUFFER_DIRECTORY: Final = "log-buffer"  # output that waits to be shipped
+KEPT_LOGS_DIRECTORY: Final = "kept-logs"  # the logs of removed replicas
+SPOOL_DIRECTORY: Final = "spool"  # the archives of images that are being imported
+SUBSYSTEMS_FILE: Final = "subsystems.json"  # the reason for each subsystem that is off, for `doctor`
 
 
 def nearest_existing(path: Path) -> Path:
@@ -21,3 +26,9 @@ def nearest_existing(path: Path) -> Path:
     while not path.exists():
         path = path.parent
     return path
+
+
+def empty_spool(spool: Path) -> None:
+    """Deletes the files left from before an agent restart."""
+    for leftover in spool.glob("import-*.tar"):
+        leftover.unlink(missing_ok=True)

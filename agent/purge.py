@@ -19,11 +19,18 @@ import sys
 from collections.abc import Sequence
 
 from cloudless.agent.access import tunnel
-from cloudless.agent.images.archive_import import empty_spool
 from cloudless.agent.ingress import proxy
-from cloudless.agent.logs import follower, retention
 from cloudless.agent.network.bridge import ReplicaNetworks
-from cloudless.agent.paths import ACCESS_KEY_FILE, ACCESS_TABLE_FILE, INGRESS_DIRECTORY, SEALED_DIRECTORY
+from cloudless.agent.paths import (
+    ACCESS_KEY_FILE,
+    ACCESS_TABLE_FILE,
+    INGRESS_DIRECTORY,
+    KEPT_LOGS_DIRECTORY,
+    LOG_BUFFER_DIRECTORY,
+    SEALED_DIRECTORY,
+    SPOOL_DIRECTORY,
+    empty_spool,
+)
 from cloudless.agent.recovery.store import RecoveryStore
 from cloudless.agent.rootless import mode
 from cloudless.agent.rootless.namespaces import Namespaces
@@ -101,12 +108,12 @@ async def remove_all(config: AgentConfig, *, delete_volumes: bool = False, keep_
         await WasmRuntime(modules, clock=SystemClock(), cgroup_prefix=runtime.cgroup_prefix).purge()
     with contextlib.suppress(PermissionError):
         await asyncio.to_thread(cgroups.remove, runtime.cgroup_prefix)
-    for logs in (retention.FOLDER, follower.FOLDER):
+    for logs in (KEPT_LOGS_DIRECTORY, LOG_BUFFER_DIRECTORY):
         await asyncio.to_thread(remove_tree, config.data_dir / logs, ignore_errors=True)
     if not keep_chunks:
         await asyncio.to_thread(layout.remove, config.data_dir / layout.DIRECTORY)
         await asyncio.to_thread(remove_tree, RecoveryStore(config.data_dir).directory, ignore_errors=True)
-    await asyncio.to_thread(empty_spool, config.data_dir / "spool")
+    await asyncio.to_thread(empty_spool, config.data_dir / SPOOL_DIRECTORY)
     # An agent waits at start for runtimes that it has used before. After a purge they hold no replicas.
     await asyncio.to_thread((config.data_dir / "runtimes").unlink, missing_ok=True)
     return skipped

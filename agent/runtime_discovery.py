@@ -26,7 +26,6 @@ from cloudless.agent.runtime.process import consent, users
 from cloudless.agent.runtime.router import RouterRuntime
 from cloudless.agent.runtime.service_accounts import ServiceAccounts
 from cloudless.agent.runtime_api import Runtime
-from cloudless.agent.volumes.store import VolumeStore
 from cloudless.aio.backoff import Backoff
 from cloudless.aio.clock import Clock
 from cloudless.config import AgentConfig
@@ -40,6 +39,7 @@ if TYPE_CHECKING:
     from cloudless.agent.network.isolation import Isolation
     from cloudless.agent.proxy.node import NodeProxy
     from cloudless.agent.runtime.secret_source import ReadSecret
+    from cloudless.agent.volumes.store import VolumeStore
 from cloudless.findings import NO_ROOT
 
 log = structlog.get_logger(__name__)
@@ -52,6 +52,15 @@ _NEVER_GRANTED = (
     "/var/lib/cloudless",
     "/var/lib/private/cloudless",
 )
+
+
+def protected_paths(config: AgentConfig) -> tuple[list[Path], list[Path]]:
+    """Returns the host paths that no replica may get, and those that only the device's owner can allow."""
+    containerd = config.runtime.containerd_address
+    return (
+        [config.data_dir, terms_file(config), pause_file(config), Path(containerd)],
+        [Path(f"{containerd}.ttrpc"), *map(Path, _NEVER_GRANTED)],
+    )
 
 
 @dataclass(eq=False)
@@ -68,6 +77,11 @@ class Runtimes:
     ask_secrets: AskSecrets
     read_secret: ReadSecret
     neighbours: Neighbours
+    router: RouterRuntime
+    accounts: ServiceAccounts
+    host_access: HostAccess
+    volume_store: Callable[[], VolumeStore]  # only containers can have volumes
+    terms: Callable[[], Terms | None] = lambda: None
     resolver: ServerFor | None = None
     subnets: Subnets | None = None
     isolation: Isolation | None = None
@@ -75,20 +89,6 @@ class Runtimes:
     device: Callable[[], DeviceInfo] = DeviceInfo
 
     def __post_init__(self) -> None:
-        self.router = RouterRuntime(())
-        self.accounts = ServiceAccounts()
-        self.volume_store = VolumeStore(self.config.data_dir, floor_bytes=2 * self.config.pressure.disk_bytes)
-        self.host_access = HostAccess(
-            [
-                self.config.data_dir,
-                terms_file(self.config),
-                pause_file(self.config),
-                Path(self.config.runtime.containerd_address),
-            ],
-            owners_only=[Path(f"{self.config.runtime.containerd_address}.ttrpc"), *map(Path, _NEVER_GRANTED)],
-        )
-        self.volume_store.use(self.host_access, lambda namespace, name: self.read_secret(namespace, name, ""))
-        self.terms: Callable[[], Terms | None] = lambda: None
         self._used = self.config.data_dir / "runtimes"
         self._missing: dict[str, str] = {}  # the cause, by runtime name
 
@@ -173,7 +173,7 @@ class Runtimes:
                 resolver=self.resolver,
                 subnets=self.subnets,
                 isolation=self.isolation,
-                volume_store=self.volume_store,
+                volume_store=self.volume_store(),
                 host_access=self.host_access,
                 accounts=self.accounts,
                 node=self._node,

@@ -31,6 +31,7 @@ class Ability(Protocol):
 
 
 ROOTLESS_FEATURE: Final = "containerd.rootless"
+SUBSYSTEM_PREFIX: Final = "subsystem."  # of the features that name the agent's subsystems which are off
 NO_ROOT: Final = "the agent has no root"  # in the detail of a missing containerd
 # Abilities whose absence deserves a warning, each with its consequence and remedy.
 _MISSED: Final[Mapping[str, tuple[str, str]]] = {
@@ -71,6 +72,13 @@ _MISSED: Final[Mapping[str, tuple[str, str]]] = {
         "apt-get install nftables; the kernel must support it too",
     ),
 }
+_SUBSYSTEMS: Final = {
+    "limits": (
+        "the kernel does not keep replicas within the lent memory, so only eviction does",
+        'give workloads memory limits, or see "Limits without root" in docs/lend.md',
+    )
+}
+_RETRIED: Final = "remove that cause; the agent tries again within 5 minutes, and its log has more"
 # The remedies that differ on a rootless node.
 _WITHOUT_ROOT: Final = {
     **dict.fromkeys(
@@ -82,7 +90,8 @@ _WITHOUT_ROOT: Final = {
 
 
 def missed(abilities: Iterable[Ability]) -> list[Finding]:
-    """A warning for each missing ability in `_MISSED`. Abilities that few users need are not reported."""
+    """A warning for each missing ability in `_MISSED`, and for each subsystem that is off. Abilities that few users
+    need are not reported."""
     every = {ability.name: ability for ability in abilities}
     found = []
     for name, (meaning, remedy) in _MISSED.items():
@@ -96,6 +105,11 @@ def missed(abilities: Iterable[Ability]) -> list[Finding]:
         elif NO_ROOT in ability.detail:
             remedy = "run `cloudless-agent doctor` there: it says what containers need without root"
         found.append(Finding(WARNING, name, f"{meaning}: {ability.detail or 'missing'}", remedy))
+    for name, ability in every.items():
+        if name.startswith(SUBSYSTEM_PREFIX) and not ability.available:
+            subsystem = name.removeprefix(SUBSYSTEM_PREFIX)
+            meaning, remedy = _SUBSYSTEMS.get(subsystem, (f"the agent's subsystem {subsystem} is off", _RETRIED))
+            found.append(Finding(WARNING, name, f"{meaning}: {ability.detail}", remedy))
     return found
 
 

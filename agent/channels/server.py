@@ -1,8 +1,6 @@
-"""Serves the channels that a coordinator requests: logs, exec, ports, files, usage and images.
+"""Does the work of the channels that a coordinator requests: logs, exec, ports, files, usage and images.
 
-The agent dials each channel itself, alongside its session, so a node needs no open port. Every channel ends with a
-ChannelEnd that carries the result, unless the peer disconnected. In every case, the process of an exec that is not
-detached is terminated, and the file of an import is deleted.
+However a channel ends, the process of an exec that is not detached is terminated, and the file of an import is deleted.
 
 Sending waits for the transport, which provides back-pressure: a slow reader slows the log read or the program's
 output, and nothing is buffered here.
@@ -16,19 +14,16 @@ import os
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Sequence
 from dataclasses import KW_ONLY, dataclass
 from pathlib import Path
-from typing import Final, Protocol, TypeAlias
+from typing import Final, Protocol
 
 import structlog
-from opentelemetry import trace
 
-from cloudless.agent import metrics
 from cloudless.agent.channels import chunk_calls, cp, diagnostics, port_forward, stats, volume_rounds
 from cloudless.agent.channels.exec_relay import ExecRelay, discard_output
-from cloudless.agent.channels.frames import PeerDisconnected, Stream, StreamBroken, receive, send, until_disconnected
+from cloudless.agent.channels.frames import Stream, receive, send, until_disconnected
 from cloudless.agent.channels.image_blobs import NOT_SERVING, BlobServer
 from cloudless.agent.channels.requests_in_flight import InFlight, averaged
 from cloudless.agent.channels.snapshot_files import SnapshotFiles
-from cloudless.agent.channels.usage_samples import UsageSamples
 from cloudless.agent.channels.volume_copies import VolumeCopies
 from cloudless.agent.images import ahead, holds
 from cloudless.agent.images.archive_import import receive_archive
@@ -42,7 +37,6 @@ from cloudless.agent.logs.watcher import LogWatcher
 from cloudless.agent.network.sleep.node import NodeSleep
 from cloudless.agent.overlay.service import Overlay
 from cloudless.agent.runtime_api import ExecRequest, Image, Runtime
-from cloudless.aio.streams import MessageStream
 from cloudless.aio.tasks import TaskSet, cancel_all
 from cloudless.aio.waiting import wait_for_event
 from cloudless.api.v1 import session_pb2 as pb
@@ -56,21 +50,15 @@ from cloudless.core.spec import running_containers
 from cloudless.errors import (
     CloudlessError,
     FailedPrecondition,
-    Internal,
     InvalidArgument,
     NotFound,
     ResourceExhausted,
     Unavailable,
 )
 from cloudless.findings import Finding
-from cloudless.observe import tracing
 
 log = structlog.get_logger(__name__)
-_tracer = trace.get_tracer("cloudless.agent")
 
-SessionStream: TypeAlias = MessageStream[pb.ConnectRequest, pb.ConnectResponse]
-
-CHANNELS_AT_ONCE: Final = 128
 DETACHED_MAX: Final = 64
 _ADOPTION_S: Final = 20.0  # how long a channel to a replica waits for adoption after an agent start
 _TO_A_REPLICA: Final = frozenset({"logs", "exec", "port", "copy", "item_output"})
@@ -90,18 +78,15 @@ class Replicas(Protocol):
 
 @dataclass(eq=False)
 class ChannelServer:
-    """`dial` opens a channel's stream on the connection of the session that requested it. `spool` is a directory for
-    archives. Without an `overlay` this node has no path to other nodes."""
+    """`spool` is a directory for archives. Without an `overlay` this node has no path to other nodes."""
 
     runtime: Runtime
     replicas: Replicas
     watcher: LogWatcher
     _: KW_ONLY
-    dial: Callable[[SessionStream], Awaitable[Stream]]
     spool: Path
     log_recorder: LogRecorder | None = None
     blobs: BlobServer | None = None
-    usage_samples: UsageSamples | None = None
     in_flight: InFlight | None = None
     overlay: Overlay | None = None
     sleep: NodeSleep | None = None
@@ -118,134 +103,90 @@ class ChannelServer:
     snapshot_files: SnapshotFiles | None = None
 
     def __post_init__(self) -> None:
-        self._tasks = TaskSet()
         self._detached = TaskSet()  # commands that outlive their channel, until the agent stops
 
-    def open(self, order: pb.OpenChannel, session: SessionStream) -> None:
-        """Serves one channel in the background. Returns at once."""
-        self._tasks.spawn(self._serve(order, session))
-
     async def close(self) -> None:
-        await cancel_all(self._tasks)
         await cancel_all(self._detached)
 
-    async def _serve(self, order: pb.OpenChannel, session: SessionStream) -> None:
-        kind = order.WhichOneof("open") or "unknown"
-        try:
-            stream = await self.dial(session)
-        except (CloudlessError, OSError) as error:
-            log.warning("channel.dial_failed", kind=kind, cause=str(error))
-            return
-        try:
-            with tracing.span(_tracer, f"channel.{kind}"), metrics.CHANNELS.labels(kind).track_inprogress():
-                await stream.send(pb.ChannelRequest(channel_id=order.channel_id))
-                with self._keeping_awake(kind, order):
-                    end = await self._run(kind, order, stream)
-                await stream.send(pb.ChannelRequest(end=end))
-        except CloudlessError as error:  # also the refusal of a channel that the coordinator no longer waits for
-            log.info("channel.broken", kind=kind, cause=str(error))
-        finally:
-            await stream.close()
-
-    def _keeping_awake(self, kind: str, order: pb.OpenChannel) -> contextlib.AbstractContextManager[None]:
+    async def operate(self, kind: str, order: pb.OpenChannel, stream: Stream) -> int | None:
+        """Does the work of one channel, and returns the exit code of an exec."""
         if self.sleep is None or kind not in ("exec", "port", "copy"):
-            return contextlib.nullcontext()
-        return self.sleep.in_use(getattr(order, kind).replica_id)
+            return await self._operate(kind, order, stream)
+        with self.sleep.in_use(getattr(order, kind).replica_id):
+            return await self._operate(kind, order, stream)
 
-    async def _run(self, kind: str, order: pb.OpenChannel, stream: Stream) -> pb.ChannelEnd:
-        """Runs the channel's operation. A failure becomes the returned ChannelEnd; a broken stream is raised."""
-        try:
-            if len(self._tasks) > CHANNELS_AT_ONCE:
-                raise ResourceExhausted(
-                    f"this node is at its limit of {CHANNELS_AT_ONCE} open channels", reason="TooManyChannels"
-                )
-            if kind in _TO_A_REPLICA and not self.replicas.ready.is_set():
-                # The session begins before adoption, and the coordinator still has the replicas' last status.
-                await wait_for_event(self.replicas.ready, _ADOPTION_S)
-            match kind:
-                case "logs":
-                    await self._logs(order.logs, stream)
-                case "access_log" if self.access_log is not None:
-                    await until_disconnected(_send_log(self.access_log(order.access_log), stream), stream)
-                case "item_output" if self.item_output is not None:
-                    if (assignment := self.replicas.assignment(order.item_output.replica_id)) is None:
-                        raise self._absent(order.item_output.replica_id)
-                    await until_disconnected(_send_log(self.item_output(assignment, order.item_output), stream), stream)
-                case "exec":
-                    return pb.ChannelEnd(exit_code=await self._exec(order.exec, stream))
-                case "port":
-                    await self._port(order.port, stream)
-                case "copy" if (order.copy.volume_uid or order.copy.of_node) and self.volumes is not None:
-                    await self.volumes.serve(order.copy, stream)
-                case "copy":
-                    container = self._container(order.copy.replica_id, order.copy.container)
-                    await cp.copy(self.runtime, order.copy, container, stream)
-                case "snapshot_files" if self.snapshot_files is not None:
-                    await self.snapshot_files.serve(order.snapshot_files, stream)
-                case "volume_round" if self.admit_round is not None:
-                    await volume_rounds.serve(self.admit_round, order.volume_round, stream)
-                case "idle" if self.sleep is not None:
-                    await send(stream, pb.ChannelRequest(idle_ms=await self.sleep.idle_ms(order.idle)))
-                case "traffic" if self.sleep is not None and self.last_clients is not None:
-                    for client in (*await self.last_clients(order.traffic), *self.sleep.last_clients(order.traffic)):
-                        await send(stream, pb.ChannelRequest(client=client))
-                case "listeners":
-                    await self._listeners(order.listeners.replica_id, stream)
-                case "usage":
-                    await self._usage(order.usage, stream)
-                case "usage_samples" if self.usage_samples is not None:
-                    for sample in self.usage_samples.held(order.usage_samples):
-                        await send(stream, pb.ChannelRequest(usage_sample=sample))
-                case "meet" if self.overlay is not None:
-                    self.overlay.meet(order.meet.node_id)
-                case "path":
-                    await diagnostics.path(self.overlay, order.path.node_id, stream)
-                case "ping":
-                    await diagnostics.ping(self.overlay, order.ping, stream)
-                case "diagnose":
-                    await diagnostics.diagnose(self.overlay, order.diagnose, stream, more=self.ingress_findings())
-                case "import_image":
-                    await self._import(order.import_image, stream)
-                case "release" if self.receive_release is not None:
-                    await self.receive_release(order.release, stream)
-                case "recovery_copy" if self.receive_recovery_copy is not None:
-                    await self.receive_recovery_copy(order.recovery_copy, stream)
-                case "chunk_call" if self.chunk_call is not None:
-                    await chunk_calls.serve(self.chunk_call, stream)
-                case "list_images":
-                    for image in await self.runtime.images():
-                        await _send_image(stream, image)
-                case "pull_image":
-                    await until_disconnected(self._pull(order.pull_image, stream), stream)
-                case "resolve_image":
-                    await until_disconnected(self._resolve(order.resolve_image, stream), stream)
-                case "prune_images":
-                    held = await holds.irreplaceable(self.runtime, self.ask_held) if self.ask_held else ()
-                    for image in await self.runtime.prune_images(
-                        self.replicas.images().union(held, self.sleep.images() if self.sleep else ()),
-                        unused_for_ms=max(0, order.prune_images.unused_for_ms),
-                    ):
-                        await _send_image(stream, image)
-                case "serve_blob":
-                    if self.blobs is None:
-                        raise FailedPrecondition("this node does not serve images to other nodes", reason=NOT_SERVING)
-                    await self.blobs.serve(order.serve_blob, stream)
-                case _:
-                    raise InvalidArgument("this agent does not support that channel type", reason="UnknownChannel")
-        except PeerDisconnected:
-            raise Unavailable("the peer disconnected", reason="HungUp") from None
-        except StreamBroken as broken:
-            raise broken.error from None
-        except CloudlessError as error:
-            return pb.ChannelEnd(
-                error_code=error.code,
-                error_message=error.message,
-                error_reason=error.reason,
-                error_remedy=error.remedy,
-            )
-        except OSError as error:
-            return pb.ChannelEnd(error_code=Internal.code, error_message=str(error))
-        return pb.ChannelEnd()
+    async def _operate(self, kind: str, order: pb.OpenChannel, stream: Stream) -> int | None:
+        if kind in _TO_A_REPLICA and not self.replicas.ready.is_set():
+            # The session begins before adoption, and the coordinator still has the replicas' last status.
+            await wait_for_event(self.replicas.ready, _ADOPTION_S)
+        match kind:
+            case "logs":
+                await self._logs(order.logs, stream)
+            case "access_log" if self.access_log is not None:
+                await until_disconnected(_send_log(self.access_log(order.access_log), stream), stream)
+            case "item_output" if self.item_output is not None:
+                if (assignment := self.replicas.assignment(order.item_output.replica_id)) is None:
+                    raise self._absent(order.item_output.replica_id)
+                await until_disconnected(_send_log(self.item_output(assignment, order.item_output), stream), stream)
+            case "exec":
+                return await self._exec(order.exec, stream)
+            case "port":
+                await self._port(order.port, stream)
+            case "copy" if (order.copy.volume_uid or order.copy.of_node) and self.volumes is not None:
+                await self.volumes.serve(order.copy, stream)
+            case "copy":
+                container = self._container(order.copy.replica_id, order.copy.container)
+                await cp.copy(self.runtime, order.copy, container, stream)
+            case "snapshot_files" if self.snapshot_files is not None:
+                await self.snapshot_files.serve(order.snapshot_files, stream)
+            case "volume_round" if self.admit_round is not None:
+                await volume_rounds.serve(self.admit_round, order.volume_round, stream)
+            case "idle" if self.sleep is not None:
+                await send(stream, pb.ChannelRequest(idle_ms=await self.sleep.idle_ms(order.idle)))
+            case "traffic" if self.sleep is not None and self.last_clients is not None:
+                for client in (*await self.last_clients(order.traffic), *self.sleep.last_clients(order.traffic)):
+                    await send(stream, pb.ChannelRequest(client=client))
+            case "listeners":
+                await self._listeners(order.listeners.replica_id, stream)
+            case "usage":
+                await self._usage(order.usage, stream)
+            case "meet" if self.overlay is not None:
+                self.overlay.meet(order.meet.node_id)
+            case "path":
+                await diagnostics.path(self.overlay, order.path.node_id, stream)
+            case "ping":
+                await diagnostics.ping(self.overlay, order.ping, stream)
+            case "diagnose":
+                await diagnostics.diagnose(self.overlay, order.diagnose, stream, more=self.ingress_findings())
+            case "import_image":
+                await self._import(order.import_image, stream)
+            case "release" if self.receive_release is not None:
+                await self.receive_release(order.release, stream)
+            case "recovery_copy" if self.receive_recovery_copy is not None:
+                await self.receive_recovery_copy(order.recovery_copy, stream)
+            case "chunk_call" if self.chunk_call is not None:
+                await chunk_calls.serve(self.chunk_call, stream)
+            case "list_images":
+                for image in await self.runtime.images():
+                    await _send_image(stream, image)
+            case "pull_image":
+                await until_disconnected(self._pull(order.pull_image, stream), stream)
+            case "resolve_image":
+                await until_disconnected(self._resolve(order.resolve_image, stream), stream)
+            case "prune_images":
+                held = await holds.irreplaceable(self.runtime, self.ask_held) if self.ask_held else ()
+                for image in await self.runtime.prune_images(
+                    self.replicas.images().union(held, self.sleep.images() if self.sleep else ()),
+                    unused_for_ms=max(0, order.prune_images.unused_for_ms),
+                ):
+                    await _send_image(stream, image)
+            case "serve_blob":
+                if self.blobs is None:
+                    raise FailedPrecondition("this node does not serve images to other nodes", reason=NOT_SERVING)
+                await self.blobs.serve(order.serve_blob, stream)
+            case _:
+                raise InvalidArgument("this agent does not support that channel type", reason="UnknownChannel")
+        return None
 
     def _absent(self, replica_id: str) -> CloudlessError:
         if self.replicas.ready.is_set():

@@ -11,9 +11,11 @@ from collections.abc import Awaitable, Callable, Iterator, Mapping
 from dataclasses import KW_ONLY, dataclass
 from typing import Final
 
+from cloudless.agent.channels.frames import Stream, send
 from cloudless.agent.runtime_api import ContainerStats, Runtime
 from cloudless.aio.clock import Clock
 from cloudless.api.v1 import usage_pb2 as pb
+from cloudless.api.v1.session_pb2 import ChannelRequest
 from cloudless.core.model import Assignment, NodeUsage
 from cloudless.core.spec import running_containers
 from cloudless.errors import CloudlessError, FailedPrecondition, NotFound
@@ -58,6 +60,10 @@ class UsageSamples:
             await self.measure()
             # A timer may fire slightly early, which must not cause a second sample.
             await asyncio.sleep((_MINUTE_MS + 1000 - (self.clock.now_ms() + self._skew_ms + 1000) % _MINUTE_MS) / 1000)
+
+    async def serve(self, asked: pb.UsageSamplesOpen, stream: Stream) -> None:
+        for sample in self.held(asked):
+            await send(stream, ChannelRequest(usage_sample=sample))
 
     def held(self, asked: pb.UsageSamplesOpen) -> Iterator[pb.UsageSample]:
         """The samples, oldest first. Each age is as of the moment that it is yielded."""

@@ -22,6 +22,7 @@ from pathlib import Path
 from typing import Final
 
 import grpc.aio
+import msgspec
 
 from cloudless.agent.cli.doctor_containers import containerd_features, rootless_findings
 from cloudless.agent.cli.doctor_logs import log_push_findings
@@ -32,6 +33,7 @@ from cloudless.agent.device import System
 from cloudless.agent.device.features import device_features
 from cloudless.agent.device.power import is_android
 from cloudless.agent.identity import enrollment
+from cloudless.agent.paths import SUBSYSTEMS_FILE
 from cloudless.agent.rootless import mode
 from cloudless.agent.state.journal import journaled_coordinators
 from cloudless.agent.supervisor.eviction import volumes
@@ -211,7 +213,7 @@ async def _ask(address: str, known: Credentials) -> CloudlessError | None:
 def _abilities(config: AgentConfig) -> Iterator[Finding]:
     """Reports missing kernel features and programs that workloads need."""
     system = System.here(config.power_supply_dir)
-    found: list[Feature | RuntimeInfo] = [*device_features(system)]
+    found: list[Feature | RuntimeInfo] = [*device_features(system), *_subsystems_off(config)]
     if os.geteuid() != 0 and "containerd" in config.runtime.names and not _uses_system_containerd(config):
         if not is_android(system):  # which has no user namespaces, whatever is installed
             found += yield from rootless_findings(config)
@@ -222,6 +224,15 @@ def _abilities(config: AgentConfig) -> Iterator[Finding]:
             found += containerd_features(config)
     warnings = missed(found)
     yield from warnings or [Finding(OK, "kernel", f"{system.kernel} has the features that workloads need")]
+
+
+def _subsystems_off(config: AgentConfig) -> list[Feature]:
+    """Lists the subsystems that are off, as the agent has last recorded them."""
+    try:
+        reasons = msgspec.json.decode((config.data_dir / SUBSYSTEMS_FILE).read_bytes(), type=dict[str, str])
+    except (OSError, msgspec.DecodeError):
+        return []
+    return [Feature(name, False, reason) for name, reason in reasons.items()]
 
 
 def _uses_system_containerd(config: AgentConfig) -> bool:

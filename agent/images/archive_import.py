@@ -50,12 +50,6 @@ def _make_file(spool: Path) -> tuple[int, Path]:
     return descriptor, Path(name)
 
 
-def empty_spool(spool: Path) -> None:
-    """Deletes the files left from before an agent restart."""
-    for leftover in spool.glob("import-*.tar"):
-        leftover.unlink(missing_ok=True)
-
-
 def check_space(spool: Path, *, needed: int) -> None:
     """Raises ResourceExhausted(DiskFull) if `needed` more bytes would leave the node too little free space."""
     status = os.statvfs(spool)

@@ -48,15 +48,19 @@ UNKNOWN: Final = ""  # the sender of data left by an earlier attempt
 
 
 class Neighbours:
-    """Event loop only. `dial` opens a stream on the session's connection, and raises Unavailable if there is none. It
-    and `imported`, which asks what was imported under a name, are set once the session exists."""
+    """Event loop only. `dial` opens a stream on the session's connection, and raises Unavailable if there is none.
+    `imported` asks what was imported under a name. Without them, no other node is asked."""
 
     def __init__(
-        self, *, jitter: Callable[[], float] = random.random, now_s: Callable[[], float] = time.monotonic
+        self,
+        *,
+        dial: Callable[[], Stream] | None = None,
+        imported: Callable[[str], Awaitable[pb.GetImportedImageResponse]] | None = None,
+        jitter: Callable[[], float] = random.random,
+        now_s: Callable[[], float] = time.monotonic,
     ) -> None:
         """`jitter` gives numbers in [0, 1), `now_s` is monotonic."""
-        self.dial: Callable[[], Stream] | None = None
-        self.imported: Callable[[str], Awaitable[pb.GetImportedImageResponse]] | None = None
+        self.dial, self.imported = dial, imported
         self.jitter = jitter
         self.now_s = now_s
         # by digest: the nodes to avoid, and until when

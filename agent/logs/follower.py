@@ -35,7 +35,6 @@ from cloudless.observe import redaction
 
 log = structlog.get_logger(__name__)
 
-FOLDER: Final = "log-buffer"  # below the agent's data directory
 INTERVAL_S: Final = 1.0
 CHECKPOINT_MS: Final = 5 * 60_000  # rare, to spare memory cards
 BURST_S: Final = 64  # a container may use this many seconds of its rate at once

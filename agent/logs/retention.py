@@ -23,7 +23,6 @@ from cloudless.host.trees import remove_tree
 
 log = structlog.get_logger(__name__)
 
-FOLDER: Final = "kept-logs"  # below the agent's data directory
 _ABOUT: Final = "about"
 _MS_PER_HOUR: Final = 3_600_000
 _BLOCK_BYTES: Final = 4096  # files take whole blocks, which dominate the size of short jobs' logs

@@ -11,7 +11,7 @@ import contextlib
 import dataclasses
 import functools
 import time
-from collections.abc import Callable, Collection, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Collection, Iterator, Mapping, Sequence
 from ipaddress import IPv4Address, IPv4Network, ip_network
 from pathlib import Path
 from typing import Final
@@ -34,11 +34,13 @@ from cloudless.agent.network.node_ports import NodePorts
 from cloudless.agent.network.outlier_detection import OutlierDetector
 from cloudless.agent.network.sleep.node import NodeSleep
 from cloudless.agent.network.subnets import Subnets
+from cloudless.agent.state.descriptors import Descriptors
 from cloudless.agent.state.status import PacedReader, StatusReports
 from cloudless.aio.backoff import Backoff
 from cloudless.aio.waiting import run_to_completion
 from cloudless.api.v1.session_pb2 import EgressDenial
-from cloudless.core.model import ReplicaPhase
+from cloudless.api.v1.sleep_pb2 import WakeRequest
+from cloudless.core.model import Assignment, ReplicaPhase
 from cloudless.core.overlay import host_networks
 from cloudless.core.overlay.embedded import Embedding
 from cloudless.core.overlay.subnets import holds, merged
@@ -62,25 +64,42 @@ _WITHDRAWAL_S: Final = 2.0
 _ROUTING_S: Final = 10.0  # a start must not wait for ever for a kernel that hangs
 
 
+async def _at_once() -> None:
+    pass
+
+
 class ServiceNetwork:
     """Call `open` before any replica starts, then `run`. `close` leaves the kernel unchanged, so that connections
     survive."""
 
-    def __init__(self, *, bridge: str, node_id: str, path: Path, fabric: str, ipv6: Embedding | None = None) -> None:
-        """`path` is the catalogue's file. `ipv6` is None if this node has no IPv6."""
+    def __init__(
+        self,
+        *,
+        bridge: str,
+        node_id: str,
+        path: Path,
+        fabric: str,
+        ipv6: Embedding | None = None,
+        subnets: Subnets | None = None,
+        descriptors: Descriptors | None = None,
+        before_answering: Callable[[], Awaitable[None]] = _at_once,
+        ask: Callable[[WakeRequest], None] = lambda _: None,
+        assignment: Callable[[str], Assignment | None] = lambda _: None,
+    ) -> None:
+        """`path` is the catalogue's file. `ipv6` is None if this node has no IPv6. `Resolver` explains `descriptors`
+        and `before_answering`, and `NodeSleep` the last two."""
         self.catalogue = CatalogueCache(path, fabric=fabric, node_id=node_id)
         known = self.catalogue
         self.isolation = Isolation(
             bridge, ipv6, restrictions=known.restrictions, apps=known.apps, redirects=known.redirects
         )
-        self.sleep = NodeSleep(node_id, known, self.isolation)
+        self.sleep = NodeSleep(node_id, known, self.isolation, ask=ask, assignment=assignment)
         self._ipv6 = ipv6
         self._families = families(ipv6)
         self._bridge = bridge
         self._node_id = node_id
         self.seen: dict[tuple[str, str], CatalogueService] = {}  # the services as this node sees them; updated in place
-        # Adds the relayed endpoints, at local listeners.
-        self.with_relayed: Callable[[Collection[CatalogueService]], list[CatalogueService]] = list
+        self._with_relayed: Callable[[Collection[CatalogueService]], list[CatalogueService]] = list
         self._names = ServiceResolver(self.seen, ipv6)
         servers = HostServers(lambda address: self.resolver.is_own(address), now_s=time.monotonic)
         self.resolver = Resolver(
@@ -89,12 +108,14 @@ class ServiceNetwork:
             tell=self.isolation.tell,
             resident_at=self.isolation.resident_at,
             app_replica_at=self.isolation.app_replica_at,
+            descriptors=descriptors,
+            before_answering=before_answering,
         )
         self._written: Sequence[Mapping[Key, Backends]] = ()  # by family
         # The kernel table's virtual IP network, own address, name servers and spared networks. None: unknown.
         self._written_as: tuple[object, ...] | None = None
         self._spared: Collection[IPv4Network] | None = None  # what the routes leave out; None: unknown
-        self.subnets = Subnets()  # for the host's networks
+        self.subnets = subnets or Subnets()  # for the host's networks
         self.entrances = NodePorts()
         self._programming = False  # keeps a newly reserved port from being reported before it is forwarded
         self._awaiting_isolation: list[Callable[[], None]] = []
@@ -107,6 +128,16 @@ class ServiceNetwork:
         self._left_s: dict[str, float] = {}  # when each recently removed endpoint left the catalog
         self._synced = asyncio.Condition()
         self._reports: StatusReports | None = None  # set once all of the node's replicas are known
+
+    @contextlib.contextmanager
+    def relaying(self, expose: Callable[[Collection[CatalogueService]], list[CatalogueService]]) -> Iterator[None]:
+        """Within the block, `expose` adds the relayed endpoints to the services, at local listeners."""
+        self._with_relayed = expose
+        self.catalogue.changed.set()
+        try:
+            yield
+        finally:
+            self._with_relayed = list
 
     def open(self, networks: Collection[IPv4Network]) -> None:
         """Loads the saved catalog, and starts answering DNS queries from these networks."""
@@ -310,7 +341,7 @@ class ServiceNetwork:
         if silent := self._outliers.addresses:
             services = [without(service, silent) for service in services]
         distance = distance_from(self._node_id, self.catalogue.nodes)
-        everywhere = self.with_relayed(services)  # the listeners have no IPv6 address
+        everywhere = self._with_relayed(services)  # the listeners have no IPv6 address
         found: list[Mapping[Key, Backends]] = [backends_of(everywhere, distance, held)]
         if self._ipv6 is not None:  # endpoints outside the fabric have no IPv6 address
             reached = within(services, self._is_inside())

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import KW_ONLY, dataclass
 from functools import cached_property
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, NamedTuple, Protocol, TypeVar
@@ -64,18 +64,18 @@ def uses_of(assignments: Iterable[Assignment], volumes: Iterable[AssignedVolume]
 
 @dataclass(eq=False, repr=False)
 class Keeper:
-    """Event loop only. Set `refusal`, `uses` and `is_connected` before anything starts, and call `wake` when their
-    results may have changed."""
+    """Event loop only. Call `wake` when the results of `refusal`, `uses` or `is_connected` may have changed."""
 
     directory: Path
     fabric: str
     coordinators: Coordinators
+    _: KW_ONLY
+    # Why this node keeps nothing; empty: it keeps. None: unknown, so the store is read and not changed.
+    refusal: Callable[[], str | None] = lambda: None
+    uses: Callable[[], Collection[Use]] = tuple
+    is_connected: Callable[[], bool] = bool
 
     def __post_init__(self) -> None:
-        # Why this node keeps nothing; empty: it keeps. None: unknown, so the store is read and not changed.
-        self.refusal: Callable[[], str | None] = lambda: None
-        self.uses: Callable[[], Collection[Use]] = tuple
-        self.is_connected: Callable[[], bool] = lambda: False
         self._is_member = True
         self._table: IngressTable | None = None  # from a coordinator
         self._sealed_table: IngressTable | None = None

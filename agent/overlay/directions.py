@@ -16,8 +16,8 @@ _BYTES_MAX: Final = 512  # below the smallest MTU
 class Directions:
     """Event loop only. `known` returns the coordinators' addresses while this node has a session with one."""
 
-    def __init__(self) -> None:
-        self.known: Callable[[], Sequence[str]] = tuple
+    def __init__(self, known: Callable[[], Sequence[str]] = tuple) -> None:
+        self.known = known
         self._asked: dict[str, asyncio.Future[list[str]]] = {}  # by peer
 
     async def ask(self, node_id: str, send: Callable[[bytes], None]) -> list[str]:

@@ -8,6 +8,8 @@ from functools import partial
 from typing import Final, TypeAlias
 
 Key: TypeAlias = str | int  # a node id, or a block of addresses (`routing.block_of`)
+# Calls back once the firewall knows the new peers' addresses. Until then it would drop their first packets.
+WhenAdmitted: TypeAlias = Callable[[Callable[[], None]], None]
 
 TIMEOUT_S: Final = 3.0
 KEYS_MAX: Final = 256  # of each type, so that a replica that scans addresses cannot keep peers out
@@ -17,10 +19,11 @@ WAITING_MAX: Final = 16  # for each key
 class Lookups:
     """Event loop only. `enabled`: the map is partial. `changed` is called when the pending keys change."""
 
-    def __init__(self, changed: Callable[[], None] = lambda: None) -> None:
+    def __init__(
+        self, changed: Callable[[], None] = lambda: None, *, when_admitted: WhenAdmitted = lambda then: then()
+    ) -> None:
         self.enabled = False
-        # Calls back once the firewall knows the new peers' addresses. Until then it would drop their first packets.
-        self.when_admitted: Callable[[Callable[[], None]], None] = lambda then: then()
+        self.when_admitted = when_admitted
         self._changed = changed
         self._pending: dict[Key, tuple[asyncio.TimerHandle, list[Callable[[], None]]]] = {}
 

@@ -14,7 +14,7 @@ from typing import Final
 import structlog
 
 from cloudless.agent.network.subnets import Subnets
-from cloudless.agent.overlay.lookups import Lookups
+from cloudless.agent.overlay.lookups import Lookups, WhenAdmitted
 from cloudless.agent.state.stored_copy import StoredCopy
 from cloudless.api.v1.session_pb2 import NetworkMap, NetworkPeer, NodeEndpoints
 from cloudless.core.overlay.host_networks import HostNetworks
@@ -43,6 +43,7 @@ class Membership:
         subnets: Subnets,
         addresses: Callable[[], Sequence[str]],
         relays: bool = False,
+        when_admitted: WhenAdmitted = lambda then: then(),
     ) -> None:
         self.node_id = node_id
         self.peers: dict[str, Peer] = {}  # without this node
@@ -65,7 +66,7 @@ class Membership:
             not_read="network.map_not_read",
             not_written="network.map_not_written",
         )
-        self.lookups = Lookups(lambda: self._tell_endpoints())
+        self.lookups = Lookups(lambda: self._tell_endpoints(), when_admitted=when_admitted)
 
     def watch(self, watcher: Callable[[], None]) -> None:
         """Calls `watcher` after each change of the members or their endpoints."""

@@ -27,8 +27,15 @@ _NAMED_MAX: Final = 3
 class Overlaps:
     """Event loop only. `coordinators` returns host:port of each."""
 
-    def __init__(self, membership: Membership, catalogue: CatalogueCache, *, bridge: str) -> None:
-        self.coordinators: Callable[[], Sequence[str]] = tuple
+    def __init__(
+        self,
+        membership: Membership,
+        catalogue: CatalogueCache,
+        *,
+        bridge: str,
+        coordinators: Callable[[], Sequence[str]] = tuple,
+    ) -> None:
+        self.coordinators = coordinators
         self._membership, self._subnets = membership, membership.subnets
         self._catalogue = catalogue
         self._bridge = bridge

@@ -77,10 +77,15 @@ class Overlay:
         call: Callable[[str], None],
         coordinators: Callable[[], Sequence[str]],
         descriptors: Descriptors | None = None,
+        directions: Callable[[], Sequence[str]] = tuple,
+        overlaps: Callable[[], Sequence[Feature]] = tuple,
+        on_call: Callable[[bytes, Endpoint], None] = lambda datagram, source: None,
+        access_port: int = 0,
     ) -> None:
-        self.directions = Directions()
-        self.overlaps: Callable[[], Sequence[Feature]] = tuple
-        self.on_call: Callable[[bytes, Endpoint], None] = lambda datagram, source: None  # gets all that is not QUIC
+        """`directions` returns the coordinators' addresses that peers may learn. `on_call` gets all that is not QUIC.
+        `access_port` is that of the WireGuard gateway, for the diagnosis of firewalls."""
+        self.directions = Directions(directions)
+        self.overlaps, self.on_call, self.access_port = overlaps, on_call, access_port
         self._descriptors = descriptors
         self._paths: Paths = {}  # those of the last mesh, in this process or the previous one
         self._config = config
@@ -95,7 +100,6 @@ class Overlay:
         self._mapper: PortMapper | None = None
         self._fast: list[Feature] = []  # the fast path feature; empty until the mesh has started
         self._why_not = device.why_not() if config.listen else "disabled: mesh.listen is empty"
-        self.access_port = 0  # of the WireGuard gateway, for the diagnosis of firewalls
         self._members_changed = asyncio.Event()
         self._reach_changed = asyncio.Event()
 
@@ -219,7 +223,7 @@ class Overlay:
         socket = UdpSocket(opened=create() if kept is None else kept.socket("mesh", settings, create))
         self._membership.listen(socket.port)
         if self._membership.is_alone:  # otherwise the queued packets are for the mesh
-            loop.add_reader(socket.fileno(), read_into, socket, self._called)  # until the mesh reads the socket
+            loop.add_reader(socket.fileno(), read_into, socket, self.on_call)  # until the mesh reads the socket
         try:
             while self._membership.is_alone:
                 self._members_changed.clear()
@@ -229,9 +233,6 @@ class Overlay:
             loop.remove_reader(socket.fileno())
             self._membership.listen(0)
             socket.close()
-
-    def _called(self, datagram: bytes, source: Endpoint) -> None:
-        self.on_call(datagram, source)
 
     async def _carry(self, socket: UdpSocket, mesh_module: ModuleType) -> None:
         loop = asyncio.get_running_loop()
@@ -276,7 +277,7 @@ class Overlay:
             ipv6=ipv6,
             relay=relay,
             directions=self.directions,
-            other=self._called,
+            other=self.on_call,
             lookups=self._membership.lookups,
         )
         self._mesh = mesh

@@ -40,10 +40,8 @@ class BalancedRelays:
 
     async def run(self) -> None:
         """Runs until cancelled."""
-        self._services.with_relayed = self._expose
-        self._services.catalogue.changed.set()
         isolation, opened = self._services.isolation, frozenset[tuple[str, int]]()
-        try:
+        with contextlib.closing(self._relays), self._services.relaying(self._expose):
             while True:
                 await wait_for_event(self._changed, _CHECK_INTERVAL_S if opened else None)
                 self._changed.clear()
@@ -55,9 +53,6 @@ class BalancedRelays:
                     await isolation.write()
                 except (CloudlessError, OSError) as error:
                     log.warning("services.relay_ports_not_opened", cause=str(error))
-        finally:
-            self._services.with_relayed = list
-            self._relays.close()
 
     def _expose(self, services: Collection[CatalogueService]) -> list[CatalogueService]:
         here = self._services.catalogue.nodes.get(self._node_id)

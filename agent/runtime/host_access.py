@@ -25,31 +25,43 @@ NOT_ALLOWED: Final = "HostAccessDenied"
 
 
 class HostAccess:
-    """Blocks: call it in a thread. `terms` returns the owner's current terms; until it is set, nothing is allowed.
-    `protected` are the agent's own files and directories, which no entry can allow. `owners_only` are
-    those that the owner can list, and no grant can."""
+    """Blocks: call it in a thread. `terms` returns the owner's current terms; without them, nothing is allowed.
 
-    def __init__(self, protected: Iterable[Path] = (), owners_only: Iterable[Path] = ()) -> None:
-        self.terms: Callable[[], OwnerTerms] = OwnerTerms
-        self.is_dedicated: Callable[[], bool] = bool
-        self.allows_privileged: Callable[[], bool] = bool
-        # These two are never resolved, because their disk or server may not answer.
-        self.volume_directories: Callable[[], Iterable[str]] = tuple  # that containers write as volumes
-        self.volume_homes: Callable[[], Iterable[str]] = tuple  # with the images of volumes, on other disks
+    `protected` are the agent's own files and directories, which no entry can allow. `owners_only` are those that the
+    owner can list, and no grant can. `volume_directories` are those that containers write as volumes, and
+    `volume_homes` hold the images of volumes on other disks. These two are never resolved, because their disk or server
+    may not answer. With `of_others`, the terms are a grant, and these are the paths that other containers may have.
+    """
+
+    def __init__(
+        self,
+        protected: Iterable[Path] = (),
+        owners_only: Iterable[Path] = (),
+        *,
+        terms: Callable[[], OwnerTerms] = OwnerTerms,
+        is_dedicated: Callable[[], bool] = bool,
+        allows_privileged: Callable[[], bool] = bool,
+        volume_directories: Callable[[], Iterable[str]] = tuple,
+        volume_homes: Callable[[], Iterable[str]] = tuple,
+        of_others: tuple[str, ...] | None = None,
+    ) -> None:
+        self.terms, self.is_dedicated, self.allows_privileged = terms, is_dedicated, allows_privileged
+        self.volume_directories, self.volume_homes = volume_directories, volume_homes
         self._protected = tuple(protected)
         self._owners_only = tuple(owners_only)
-        self._others: tuple[str, ...] = ()  # the paths that other containers may have, besides those of `terms`
-        self._is_grant = False
+        self._others, self._is_grant = of_others or (), of_others is not None
 
     def of(self, sandbox: Sandbox) -> HostAccess:
         """What this replica may use. On a dedicated device, its grant takes the place of the owner's lists."""
         if (grant := sandbox.host_grant) is None or not self.is_dedicated():
             return self
-        granted = HostAccess((*self._protected, *self._owners_only))
-        granted.terms = lambda: OwnerTerms(host_paths=_outermost(grant.host_paths), devices=grant.devices)
-        granted.volume_directories, granted.volume_homes = self.volume_directories, self.volume_homes
-        granted._others, granted._is_grant = (*self.terms().host_paths, *sandbox.granted_paths), True
-        return granted
+        return HostAccess(
+            (*self._protected, *self._owners_only),
+            terms=lambda: OwnerTerms(host_paths=_outermost(grant.host_paths), devices=grant.devices),
+            volume_directories=self.volume_directories,
+            volume_homes=self.volume_homes,
+            of_others=(*self.terms().host_paths, *sandbox.granted_paths),
+        )
 
     def path(self, path: str, *, writes: bool) -> str:
         """The path without symbolic links. The caller must not follow links when opening it, because a container may

@@ -55,6 +55,13 @@ class ParentCgroup:
         self._cpu = self._mount / ("" if self._is_unified else "cpu") / self._prefix
         self._memory_limit = self._memory / ("memory.max" if self._is_unified else "memory.limit_in_bytes")
 
+    def why_no_limits(self) -> str:
+        """Returns why this process can limit neither memory nor processes here, or an empty string."""
+        nearest = [next(filter(os.path.exists, (group, *group.parents))) for group in (self._memory, self._pids)]
+        if any(os.access(group, os.W_OK) and os.path.exists(group / "cgroup.procs") for group in nearest):
+            return ""
+        return f"the agent cannot write cgroups at {nearest[0]}"
+
     def bounds(self) -> Bounds:
         memory_bytes = _number(self._memory_limit)
         pids = _number(self._pids / "pids.max")

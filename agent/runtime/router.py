@@ -58,12 +58,19 @@ class RouterRuntime:
 
     name = "router"
 
-    def __init__(self, runtimes: Sequence[Runtime]) -> None:
-        self.s3_endpoint: bucket_variables.Endpoint = bucket_variables.no_endpoint
-        self.step_input: step_variables.ReadInput = step_variables.no_input
-        self.step_download: step_variables.Download | None = None
-        self.is_frozen: Callable[[str], bool] = lambda replica_id: False
-        self.on_start: Callable[[str], None] = lambda replica_id: None  # after a container or an exec has started
+    def __init__(
+        self,
+        runtimes: Sequence[Runtime],
+        *,
+        s3_endpoint: bucket_variables.Endpoint = bucket_variables.no_endpoint,
+        step_input: step_variables.ReadInput = step_variables.no_input,
+        step_download: step_variables.Download | None = None,
+        is_frozen: Callable[[str], bool] = lambda replica_id: False,
+        on_start: Callable[[str], None] = lambda replica_id: None,
+    ) -> None:
+        """`on_start` gets the replica's id after a container or an exec has started."""
+        self.s3_endpoint, self.step_input, self.step_download = s3_endpoint, step_input, step_download
+        self.is_frozen, self.on_start = is_frozen, on_start
         self._runtimes = tuple(runtimes)
         self._holders: dict[str, Runtime] = {}
         # by replica: a runtime whose sandbox creation failed, but may have taken effect

@@ -51,10 +51,10 @@ class _Account:
 
 
 class ServiceAccounts:
-    """Set `fabric` before a replica starts. Calls for one replica must not overlap."""
+    """Without a `fabric`, no replica gets a token. Calls for one replica must not overlap."""
 
-    def __init__(self) -> None:
-        self.fabric: TokenSource | None = None
+    def __init__(self, fabric: TokenSource | None = None) -> None:
+        self.fabric = fabric
         self._accounts: dict[str, _Account] = {}  # by replica
 
     def outdated(self, sandbox: Sandbox) -> bool:

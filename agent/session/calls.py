@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 
 from cloudless.agent.images.credentials import SECRETS_UNAVAILABLE
 from cloudless.agent.images.reference import PullSecrets
@@ -18,13 +18,17 @@ _REMEDY = "wait until a coordinator is reachable"
 
 
 class CoordinatorCalls:
-    """Event loop only. Exists before `session` is set, because the runtimes start first."""
+    """Event loop only. `session` is a function, because the session needs the parts that make these calls."""
 
-    session: Session | None = None
+    def __init__(self, session: Callable[[], Session]) -> None:
+        self._session = session
+
+    def is_connected(self) -> bool:
+        return self._session().connected
 
     def connection(self) -> Connection:
         """The current session's connection. Raises Unavailable."""
-        stream = self.session.stream if self.session is not None else None
+        stream = self._session().stream
         if not isinstance(stream, GrpcStream):
             raise Unavailable("no coordinator is connected", reason="CoordinatorUnreachable")
         return stream.connection

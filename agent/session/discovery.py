@@ -77,11 +77,7 @@ class Discovery:
         """Runs until cancelled. Start it, and the overlay, before the session: Hello names the port."""
         overlay = self._network.overlay
         with contextlib.ExitStack() as stack:
-            if overlay is not None and choice.PEERS in self._methods:
-                overlay.directions.known = lambda: self.finder.addresses() if session.connected else ()
-            if choice.CALLS in self._methods and overlay is not None and overlay.available:
-                overlay.on_call = self._take
-            elif choice.CALLS in self._methods and self._config.mesh.listen:
+            if choice.CALLS in self._methods and self._config.mesh.listen and not (overlay and overlay.available):
                 self._listen(stack)
             async with asyncio.TaskGroup() as group:
                 if overlay is not None and choice.MDNS in self._methods:
@@ -89,6 +85,10 @@ class Discovery:
                     nearby = NearbyPeers(membership, self._key_sha256, session.is_served, self._own, overlay.found_at)
                     group.create_task(nearby.run())
                 await self.finder.run(session)
+
+    def directions(self, session: Session) -> Sequence[str]:
+        """Returns the coordinators' addresses that this node tells a peer which asks."""
+        return self.finder.addresses() if choice.PEERS in self._methods and session.connected else ()
 
     def _own(self) -> Sequence[str]:
         return addresses(System.here(), bridge=self._config.runtime.bridge) or (multicast_source(),)
@@ -101,10 +101,13 @@ class Discovery:
             return
         stack.callback(socket.close)
         loop = asyncio.get_running_loop()
-        loop.add_reader(socket.fileno(), read_into, socket, self._take)
+        loop.add_reader(socket.fileno(), read_into, socket, self.take_call)
         stack.callback(loop.remove_reader, socket.fileno())
 
-    def _take(self, datagram: bytes, source: Endpoint) -> None:
+    def take_call(self, datagram: bytes, source: Endpoint) -> None:
+        """Passes on the address in a coordinator's call, and ignores any other datagram."""
+        if choice.CALLS not in self._methods:
+            return
         if calls.is_call(datagram) and (hint := calls.hint(datagram, source=source[0], key_sha256=self._key_sha256)):
             self.finder.called(hint)
 

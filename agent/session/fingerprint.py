@@ -8,26 +8,23 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import dataclasses
-from collections.abc import Callable, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Sequence
 from typing import Final
 
 import structlog
 
-from cloudless.agent.device import System
+from cloudless.agent.device import System, detect
 from cloudless.agent.device.gpus import GpuScanner
+from cloudless.agent.device.network import addresses, source_address
 from cloudless.agent.network.netlink import watch_addresses
-from cloudless.agent.overlay import service as overlay_service
-from cloudless.agent.overlay.service import Overlay
 from cloudless.agent.owner.enforcer import OwnerRules
 from cloudless.agent.owner.watcher import OwnerWatch
-from cloudless.agent.runtime_discovery import Runtimes
-from cloudless.agent.session.client import Session
-from cloudless.agent.volumes.filesystems import FEATURE
+from cloudless.agent.volumes.filesystems import FEATURE as VOLUMES_FEATURE
 from cloudless.aio.clock import Clock
 from cloudless.backups.control_plane import parts
 from cloudless.config import AgentConfig
 from cloudless.core.gpus import is_lent
-from cloudless.core.model import DeviceClass, DeviceInfo, Feature, NodeUsage, ReleaseStatus
+from cloudless.core.model import DeviceClass, DeviceInfo, Feature, NodeUsage, ReleaseStatus, RuntimeInfo
 
 log = structlog.get_logger(__name__)
 
@@ -38,88 +35,86 @@ _BY_DEFAULT_ROUTE: Final = "192.0.2.1:9"
 
 
 class DeviceWatch:
-    """Event loop only. `known` is the latest description; a caller that changes it must notify the `Session`."""
+    """Event loop only. `known` is the latest description, and `changed` is called after each change of it.
 
-    def __init__(self, config: AgentConfig, clock: Clock) -> None:
+    `runtimes` describes the runtimes. `features` returns those of the agent's other parts, given the disk space that
+    the owner lends for chunks. Call `refresh` when they change.
+    """
+
+    def __init__(
+        self,
+        config: AgentConfig,
+        clock: Clock,
+        *,
+        owner: OwnerWatch,
+        runtimes: Callable[[], Awaitable[Sequence[tuple[RuntimeInfo, tuple[Feature, ...]]]]],
+        features: Callable[[int], Iterable[Feature]],
+        changed: Callable[[], None],
+    ) -> None:
         self.known = DeviceInfo()
         self.object_bytes = 0  # disk space that the owner lends for chunks
         self.recovery_bytes = 0  # and for a recovery copy
-        self.storage_features: Callable[[int], Sequence[Feature]] = lambda object_bytes: ()
-        self.on_terms: Callable[[], None] = lambda: None  # called when the owner's terms change
-        self._offline_boot: list[Feature] = []
-        self._config = config
-        self._clock = clock
-        self._overlay: Overlay | None = None
+        self._config, self._clock, self._owner = config, clock, owner
+        self._runtimes, self._features, self._changed = runtimes, features, changed
+        self._detected = DeviceInfo()
+        self._release = self.known.release
         self._describing = asyncio.Lock()
         self._gpus = GpuScanner(config.runtime.cdi_dirs, System.here())
 
-    async def detect(self, runtimes: Runtimes, owner: OwnerWatch) -> None:
-        """Rebuilds the whole description."""
-        from cloudless.agent import device
-
+    async def detect(self) -> None:
+        """Examines the device again, and rebuilds the whole description."""
         await self._scan_gpus()
         async with self._describing:
-            described = await runtimes.describe()
-            config = dataclasses.replace(self._config, owner=owner.limits)
-            found = await asyncio.to_thread(device.detect, config, described, clock=self._clock)
-            self.known = dataclasses.replace(found, labels=self._config.labels, release=self.known.release)
-            self.take_owner(owner)
-            self._add_overlay()
+            described = await self._runtimes()
+            config = dataclasses.replace(self._config, owner=self._owner.limits)
+            self._detected = await asyncio.to_thread(detect, config, described, clock=self._clock)
+            self.refresh()
 
     async def _scan_gpus(self) -> bool:
         async with self._describing:
             return await asyncio.to_thread(self._gpus.scan)
 
-    def take_owner(self, owner: OwnerWatch) -> None:
-        """Updates the description with the owner's current terms."""
-        known, lent_bytes = self.known, 0
-        if owner.terms is not None and any(each.name == FEATURE and each.available for each in known.features):
-            lent_bytes = owner.terms.volume_bytes(offered_bytes=known.capacity.storage_bytes)
-        self.known = dataclasses.replace(known, owner=dataclasses.replace(owner.reported, volume_bytes=lent_bytes))
-        if owner.terms is not None:
-            listed, dedicated = owner.terms.devices, owner.terms.dedicated
-            lent = tuple(each for each in self._gpus.devices if is_lent(each, listed, dedicated=dedicated))
-            self.known = dataclasses.replace(self.known, cdi_devices=lent)
-            phone = known.device_class is DeviceClass.PHONE
-            self.object_bytes = owner.terms.object_bytes(offered_bytes=known.capacity.storage_bytes, phone=phone)
-            self.recovery_bytes = owner.terms.recovery_disk_bytes if self.object_bytes else 0
-        self.take_storage()
-
-    def take_storage(self) -> None:
-        """Updates the features that say whether this node can run a storage process, and hold chunks and a recovery
-        copy."""
-        lent = self.recovery_bytes > 0
-        features = {each.name: each for each in (*self.known.features, *self.storage_features(self.object_bytes))}
-        features |= {each.name: each for each in self._offline_boot}
-        features[parts.FEATURE] = Feature(parts.FEATURE, lent, "" if lent else "the owner lends no disk space")
-        self.known = dataclasses.replace(self.known, features=tuple(features[name] for name in sorted(features)))
-
-    def take_offline_boot(self, feature: Feature) -> None:
-        self._offline_boot = [feature]
-        self.take_storage()
-
     def take_release(self, status: ReleaseStatus) -> None:
-        self.known = dataclasses.replace(self.known, release=status)
+        self._release = status
+        self.refresh()
 
-    def take_overlay(self, overlay: Overlay | None) -> None:
-        """Updates the overlay features; None: there is no overlay."""
-        self._overlay = overlay
-        self._add_overlay()
+    def refresh(self) -> None:
+        """Combines what was detected with the owner's current terms and the features of the agent's parts."""
+        detected, terms = self._detected, self._owner.terms
+        features = {feature.name: feature for feature in detected.features}
+        volume_bytes, gpus = 0, detected.cdi_devices
+        if terms is not None:
+            offered_bytes, is_phone = detected.capacity.storage_bytes, detected.device_class is DeviceClass.PHONE
+            if VOLUMES_FEATURE in features and features[VOLUMES_FEATURE].available:
+                volume_bytes = terms.volume_bytes(offered_bytes=offered_bytes)
+            gpus = tuple(gpu for gpu in self._gpus.devices if is_lent(gpu, terms.devices, dedicated=terms.dedicated))
+            self.object_bytes = terms.object_bytes(offered_bytes=offered_bytes, phone=is_phone)
+            self.recovery_bytes = terms.recovery_disk_bytes if self.object_bytes else 0
+        features |= {feature.name: feature for feature in self._features(self.object_bytes)}
+        keeps_copies = self.recovery_bytes > 0
+        why_not = "" if keeps_copies else "the owner lends no disk space"
+        features[parts.FEATURE] = Feature(parts.FEATURE, keeps_copies, why_not)
+        before, self.known = (
+            self.known,
+            dataclasses.replace(
+                detected,
+                labels=self._config.labels,
+                release=self._release,
+                owner=dataclasses.replace(self._owner.reported, volume_bytes=volume_bytes),
+                cdi_devices=gpus,
+                features=tuple(features[name] for name in sorted(features)),
+            ),
+        )
+        if self.known != before:
+            self._changed()
 
-    def _add_overlay(self) -> None:
-        if self._overlay is not None:
-            others = [each for each in self.known.features if each.name not in overlay_service.FEATURES]
-            features = sorted([*others, *self._overlay.features], key=lambda feature: feature.name)
-            self.known = dataclasses.replace(self.known, features=tuple(features))
-
-    async def follow_owner(self, runtimes: Runtimes, session: Session, owner: OwnerWatch, rules: OwnerRules) -> None:
-        """Applies changes of the owner's terms immediately, then reports them to the coordinator. Runs until
-        cancelled."""
-        changed = asyncio.Event()
+    async def follow_owner(self, rules: OwnerRules, *, on_terms: Callable[[], None]) -> None:
+        """Applies changes of the owner's terms immediately, then describes them. Runs until cancelled."""
+        changed, owner = asyncio.Event(), self._owner
 
         def note() -> None:
             rules.apply()
-            self.on_terms()
+            on_terms()
             changed.set()
 
         async def report() -> None:
@@ -129,36 +124,27 @@ class DeviceWatch:
                 changed.clear()
                 if owner.limits != limits:
                     limits = owner.limits
-                    await self.detect(runtimes, owner)
+                    await self.detect()
                     rules.fit(self.known.capacity)
                 else:
                     await self._scan_gpus()
-                    self.take_owner(owner)
-                session.device_changed()
+                    self.refresh()
+                self._changed()  # a term such as `dedicated` matters without being in the description
 
         async with asyncio.TaskGroup() as group:
             group.create_task(owner.run(note))
             group.create_task(report())
 
-    async def follow_runtimes(self, runtimes: Runtimes, session: Session, owner: OwnerWatch) -> None:
-        """Reports each runtime that starts late. Returns when none is missing."""
-        while await runtimes.await_missing():
-            await self.detect(runtimes, owner)
-            session.device_changed()
-            session.endpoints_changed()
-
     async def poll(
         self,
-        runtimes: Runtimes,
-        session: Session,
-        owner: OwnerWatch,
         usage: Callable[[], NodeUsage],
         *,
         towards: Callable[[], Sequence[str]],
+        on_moved: Callable[[], None],
+        on_detected: Callable[[], None],
     ) -> None:
         """Polls cheaply for rare changes: addresses, power and the link. A change of the source address used to
-        reach the coordinators (`towards`) is detected immediately. Runs until cancelled."""
-        from cloudless.agent.device.network import addresses, source_address
+        reach the coordinators (`towards`) is detected immediately, and calls `on_moved`. Runs until cancelled."""
 
         def current_source() -> str:
             return source_address([*towards(), _BY_DEFAULT_ROUTE])
@@ -173,15 +159,11 @@ class DeviceWatch:
                         await asyncio.sleep(_SETTLE_DELAY_S)
                         changed.clear()
                     source = now_from
-                    # The old connection may be dead, and its timeout comes after the node is declared unreachable.
-                    session.rotate()
-                    if self._overlay is not None:
-                        self._overlay.moved()
+                    on_moved()
             now, known = usage(), self.known
             link = (now.power_source or known.power_source, now.metered if now.power_source else known.metered)
             moved = addresses(system, bridge=bridge) != known.addresses
             if await self._scan_gpus() or moved or link != (known.power_source, known.metered):
-                await self.detect(runtimes, owner)
+                await self.detect()
                 log.info("device.changed", addresses=list(self.known.addresses), power=self.known.power_source)
-                session.device_changed()
-                session.endpoints_changed()
+                on_detected()

@@ -324,3 +324,9 @@ class GrpcStream(Generic[Out, In]):
 def _refused(error: grpc.aio.BaseError) -> Unavailable:
     """Converts an error of gRPC's core that is not an RpcError, as raised on a call whose connection has closed."""
     return Unavailable(f"the stream broke: {error}", reason="StreamBroken")
+
+
+async def channel_of(session: object) -> GrpcStream[pb.ChannelRequest, pb.ChannelResponse]:
+    """Opens a channel's stream on the connection of the session that has requested it."""
+    assert isinstance(session, GrpcStream)
+    return session.connection.channel()

@@ -42,7 +42,7 @@ class StandIn:
         self._config = config
         self._descriptors = descriptors
         self._connection: socket.socket | None = None
-        descriptors.evict = self._evict
+        descriptors.share(self._evict)
 
     @property
     def present(self) -> bool:

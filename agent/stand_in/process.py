@@ -23,7 +23,7 @@ with extras.hidden("rich"):
     from cloudless.agent.device import network as device_network
     from cloudless.agent.device.system import System
     from cloudless.agent.identity import enrollment
-    from cloudless.agent.node_network import NodeNetwork
+    from cloudless.agent.node_network import NetworkCallbacks, NodeNetwork, ipv6_of_replicas
     from cloudless.agent.stand_in import protocol
     from cloudless.agent.stand_in.protocol import State
     from cloudless.agent.state.descriptors import Descriptors
@@ -110,14 +110,12 @@ class Program:
         config = self._config
         credentials = stored_credentials.load(enrollment.identity_directory(config))
         own = device_network.addresses(System.here(), bridge=config.runtime.bridge)
-        network = await NodeNetwork.create(config, credentials, addresses=lambda: own, descriptors=self._descriptors)
-        network.join(
-            credentials=lambda: credentials,
-            own=lambda: own,
-            changed=lambda: None,
-            call=lambda _: None,
-            coordinators=lambda: self._state.coordinators,
+        callbacks = NetworkCallbacks(
+            credentials=lambda: credentials, addresses=lambda: own, coordinators=lambda: self._state.coordinators
         )
+        ipv6 = await ipv6_of_replicas(config, credentials)
+        network = NodeNetwork(config, credentials, callbacks, ipv6=ipv6, descriptors=self._descriptors)
+        network.join()
         return network
 
 

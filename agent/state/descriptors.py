@@ -17,13 +17,16 @@ class Kept(NamedTuple):
 
 
 class Descriptors:
-    """Owns one copy of each descriptor, by name. `evict` is called before a descriptor is closed in order to be opened
-    again. It must make other processes close their copies."""
+    """Owns one copy of each descriptor, by name."""
 
     def __init__(self) -> None:
         self.kept: dict[str, Kept] = {}
-        self.evict: Callable[[], None] = lambda: None
+        self._sharers: list[Callable[[], None]] = []
         self._unused: set[str] = set()
+
+    def share(self, evict: Callable[[], None]) -> None:
+        """Registers another holder of copies. `evict` makes it close them, before a descriptor is opened again."""
+        self._sharers.append(evict)
 
     def open(self, name: str, settings: str, create: Callable[[], int]) -> int:
         """A copy of the descriptor, which the caller owns. Calls `create` if none has this name and these settings."""
@@ -42,7 +45,8 @@ class Descriptors:
 
     def drop(self, name: str) -> None:
         if (gone := self.kept.pop(name, None)) is not None:
-            self.evict()
+            for evict in self._sharers:
+                evict()
             os.close(gone.number)
 
     def inherit(self, received: Mapping[str, Kept]) -> None:

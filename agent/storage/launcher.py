@@ -18,7 +18,7 @@ import socket
 from collections.abc import AsyncIterator, Callable, Iterator, Sequence
 from dataclasses import dataclass
 from functools import partial
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 import structlog
 from prometheus_client import REGISTRY, Counter, Gauge, Metric
@@ -29,7 +29,6 @@ from cloudless.agent.network.addresses import gateway
 from cloudless.agent.network.subnets import Subnets
 from cloudless.agent.state.descriptors import Descriptors
 from cloudless.agent.storage import listeners, sockets, support
-from cloudless.agent.storage.firewall import StorageFirewall
 from cloudless.agent.storage.holder import layout
 from cloudless.agent.storage.listeners import BRIDGE, CHUNKS, HTTPS, LOOPBACK, PLAIN
 from cloudless.agent.storage.on_demand import OnDemand
@@ -43,6 +42,10 @@ from cloudless.core.storage.storage_node import HOLDER_FEATURE, STORAGE_FEATURE
 from cloudless.core.syntax.quantity import format_bytes
 from cloudless.errors import CloudlessError, FailedPrecondition, Unavailable
 from cloudless.identity.credentials import Credentials
+
+if TYPE_CHECKING:
+    from cloudless.agent.network.isolation import Isolation
+    from cloudless.agent.storage.firewall import StorageFirewall
 
 log = structlog.get_logger(__name__)
 
@@ -69,12 +72,25 @@ class NodeFacts:
 
 
 class StorageLauncher:
-    """Event loop only."""
+    """Event loop only. Without `subnets` and `isolation`, replicas here have no networks of their own. `descriptors`
+    keeps the replicas' sockets open while the agent restarts."""
 
-    def __init__(self, config: AgentConfig, *, boot_id: str) -> None:
-        self.subnets: Subnets | None = None  # None: replicas here have no networks of their own
+    def __init__(
+        self,
+        config: AgentConfig,
+        *,
+        boot_id: str,
+        subnets: Subnets | None = None,
+        isolation: Isolation | None = None,
+        descriptors: Descriptors | None = None,
+        features_changed: Callable[[], None] = lambda: None,
+    ) -> None:
+        self.subnets, self.descriptors = subnets, descriptors
         self.firewall: StorageFirewall | None = None
-        self.descriptors: Descriptors | None = None  # keeps the replicas' sockets open while the agent restarts
+        if isolation is not None:
+            from cloudless.agent.storage import firewall
+
+            self.firewall = firewall.StorageFirewall(isolation)
         self._config = config
         self._machine = hashlib.sha256(boot_id.encode()).hexdigest()[:16] if boot_id else ""
         self._wanted = self._gateway = False
@@ -84,7 +100,7 @@ class StorageLauncher:
         self._bound: dict[str, tuple[str, int]] = {}  # the running process's addresses, by role
         self._process: OnDemand | None = None
         self._problem = ""  # why the process keeps failing
-        self._changed: Callable[[], None] = lambda: None
+        self._changed = features_changed
 
     def want(self, wanted: bool, is_gateway: bool) -> None:
         """Sets the storage role that a coordinator assigned."""
@@ -137,9 +153,8 @@ class StorageLauncher:
         if self._process is not None:
             yield from self._process.metrics()
 
-    async def run(self, facts: Callable[[], NodeFacts], *, features_changed: Callable[[], None]) -> None:
+    async def run(self, facts: Callable[[], NodeFacts]) -> None:
         """Runs until cancelled, which also stops the process."""
-        self._changed = features_changed
         loop, failures = asyncio.get_running_loop(), 0
         RUNNING.set_function(lambda: self._process is not None and self._process.child is not None)
         REGISTRY.register(self)
@@ -169,6 +184,7 @@ class StorageLauncher:
             REGISTRY.unregister(self)
             for listener in self._local.values():
                 listener.close()
+            self._local.clear()
 
     def _report(self, problem: str) -> None:
         if problem != self._problem:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import KW_ONLY, dataclass
 from pathlib import Path
@@ -34,6 +35,7 @@ EVICTIONS = from_zero(
 
 EVICTED: Final = "Evicted"
 _INTERVAL_S: Final = 1.0
+_EMPTY_INTERVAL_S: Final = 5.0  # as the heartbeats of such a node, which report the pressure
 _MEASURED_MS: Final = 1_800_000
 _STATS_TIMEOUT_S: Final = 5.0
 _EVICTABLE: Final = (ReplicaPhase.STARTING, ReplicaPhase.RUNNING, ReplicaPhase.READY)
@@ -61,6 +63,7 @@ class PressureWatch:
     clock: Clock
     reclaim: Callable[[Callable[[], bool]], Awaitable[int]] | None = None
     before_eviction: Callable[[str, Resource], Awaitable[None]] | None = None
+    saves_power: Callable[[], bool] = bool  # whether to check less often while there is nothing to evict
 
     def __post_init__(self) -> None:
         self._state = pressure.State()
@@ -89,6 +92,10 @@ class PressureWatch:
         try:
             while True:
                 await self.poll()
+                if self.supervisor.is_empty and self.saves_power() and not self.active:
+                    with contextlib.suppress(TimeoutError):
+                        async with asyncio.timeout(_EMPTY_INTERVAL_S - _INTERVAL_S):
+                            await self.supervisor.until_occupied()
                 await asyncio.sleep(_INTERVAL_S)
         finally:
             if self._relief is not None:

@@ -15,6 +15,7 @@ from typing import Final
 import structlog
 
 from cloudless.agent.runtime.parent_cgroup import ParentCgroup
+from cloudless.aio.waiting import wait_for_event
 from cloudless.core.spec import ResourceAmounts
 from cloudless.core.syntax.quantity import format_bytes
 
@@ -27,21 +28,31 @@ _HEADROOM_BYTES: Final = 64 * 2**20  # added to the current usage, for kernel me
 
 @dataclass(eq=False)
 class NodeLimits:
-    """Event loop only. `lent` gives the node's capacity now; `evict` evicts one replica for the given cause."""
+    """Event loop only. `lent` gives the node's capacity now; call `wake` when it changes.
+    `evict` evicts one replica for the given cause. `report` gets a resource, and why it has no limit; the
+    cause is empty once it has."""
 
     cgroup: ParentCgroup
     _: KW_ONLY
     lent: Callable[[], ResourceAmounts]
     evict: Callable[[str], Awaitable[None]]
+    report: Callable[[str, str], None] = lambda resource, cause: None
 
     def __post_init__(self) -> None:
         self._applied = {"memory": 0, "pids": 0}
         self._failures: dict[str, str] = {}
+        self._changed = asyncio.Event()
+
+    def wake(self) -> None:
+        self._changed.set()
 
     async def run(self) -> None:
         """Runs until cancelled."""
         while True:
-            await asyncio.sleep(_INTERVAL_S)
+            lent = self.lent()
+            is_applied = lent.pids in (0, self._applied["pids"]) and lent.memory_bytes in (0, self._applied["memory"])
+            await wait_for_event(self._changed, None if is_applied else _INTERVAL_S)
+            self._changed.clear()
             await self.apply()
 
     async def apply(self) -> None:
@@ -69,7 +80,9 @@ class NodeLimits:
             self._failures[resource] = str(error)
             if error.errno not in _TRANSIENT:  # a permanent error, as on a phone: retrying would waste power
                 self._applied[resource] = amount
+                self.report(resource, f"cannot limit {resource}: {error}")
         else:
             self._applied[resource] = amount
             self._failures.pop(resource, None)
+            self.report(resource, "")
             log.info("node.limited", resource=resource, limit=amount)

@@ -6,14 +6,13 @@ import asyncio
 import time
 from collections.abc import Awaitable, Callable
 from dataclasses import KW_ONLY, dataclass
-from typing import Final, TypeAlias
+from typing import Final, Protocol, TypeAlias
 
 import structlog
 from opentelemetry import trace
 
 from cloudless.agent import metrics
 from cloudless.agent.core import model as m
-from cloudless.agent.logs.recorder import LogRecorder
 from cloudless.agent.runtime.sources import check_config_maps
 from cloudless.agent.runtime_api import Runtime, Sandbox, VolumesRequested
 from cloudless.core.model import Assignment
@@ -57,6 +56,14 @@ def sandbox_of(assignment: Assignment) -> Sandbox:
     )
 
 
+class RunRecorder(Protocol):
+    """Preserves the containers' logs across their runs. `logs.recorder` explains the methods."""
+
+    async def starting(self, replica_id: str, container: str, attempt: int) -> None: ...
+    def started(self, replica_id: str, container: str) -> None: ...
+    async def removing(self, replica_id: str, assignment: Assignment | None) -> None: ...
+
+
 @dataclass(eq=False)
 class OperationRunner:
     """Runs at most `operations_at_once` operations at a time. Stops and new sandboxes have their own limits."""
@@ -64,7 +71,7 @@ class OperationRunner:
     runtime: Runtime
     _: KW_ONLY
     operations_at_once: int
-    log_recorder: LogRecorder | None = None
+    log_recorder: RunRecorder | None = None
     before_removal: BeforeRemoval | None = None
 
     def __post_init__(self) -> None:

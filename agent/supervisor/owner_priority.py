@@ -68,6 +68,11 @@ class OwnerPriority:
         self._trees: dict[str, _Tree] = {}
         self._stale: set[str] = set()
         self._changed = asyncio.Event()
+        self._has_trees = asyncio.Event()
+
+    def wake(self) -> None:
+        """Call when the result of `lent_millis` may have changed."""
+        self._changed.set()
 
     def started(self, replica_id: str) -> None:
         """Call when a container or an exec has started."""
@@ -125,7 +130,8 @@ class OwnerPriority:
                     await self._sweep()
                     await asyncio.sleep(_SWEEP_PAUSE_S)
                 if self._lent is None or not self._stale:
-                    await wait_for_event(self._changed, _INTERVAL_S)
+                    has_work = self._lent is not None and not self.supervisor.is_empty
+                    await wait_for_event(self._changed, _INTERVAL_S if has_work else None)
 
     async def _sweep(self) -> None:
         stale, self._stale = self._stale, set()
@@ -144,6 +150,7 @@ class OwnerPriority:
         groups = filter(None, map(priority.cpu_cgroup, pids))
         in_cgroup = self._has_cgroup and all(map(self.cgroup.contains, groups))
         tree = self._trees[replica_id] = _Tree(tuple(Process(pid, start_time(pid)) for pid in pids), in_cgroup, now_s)
+        self._has_trees.set()
         if not await asyncio.to_thread(lambda: priority.lower(tree.pids(), cpu=not in_cgroup)):
             self._stale.add(replica_id)
 
@@ -185,7 +192,10 @@ class OwnerPriority:
                     )
                     began_s = now_s
                 self._resume(stopped)
-                await asyncio.sleep(_INTERVAL_S / 2 if self._lent is not None and self._trees else _INTERVAL_S)
+                if not self._trees:
+                    self._has_trees.clear()
+                    await self._has_trees.wait()
+                await asyncio.sleep(_INTERVAL_S / 2)
         finally:
             self._resume(stopped)
 

@@ -21,12 +21,16 @@ log = structlog.get_logger(__name__)
 
 
 class RollbackGuard:
-    """Event loop only. Set `on_change` to learn when `held` or `awaits_verdict` changes."""
+    """Event loop only."""
 
     def __init__(self, generation: Generation) -> None:
         self.generation = generation
         self.awaits_verdict = True
-        self.on_change: Callable[[], None] = lambda: None
+        self._watchers: list[Callable[[], None]] = []
+
+    def watch(self, watcher: Callable[[], None]) -> None:
+        """Calls `watcher` after each change of `held` or `awaits_verdict`."""
+        self._watchers.append(watcher)
 
     @property
     def held(self) -> str:
@@ -38,7 +42,8 @@ class RollbackGuard:
         if self.awaits_verdict or cause != self.held:
             self.awaits_verdict = False
             self.generation.note_held(cause)
-            self.on_change()
+            for watcher in self._watchers:
+                watcher()
 
     def expected(self, assigned: Mapping[str, AssignedVolume]) -> dict[str, int]:
         """The least mark of each volume, by uid. Call it before a scan, during which the marks may advance."""

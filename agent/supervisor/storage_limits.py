@@ -35,6 +35,7 @@ class StorageWatch:
     async def run(self) -> None:
         """Checks every five seconds, or less often if measuring is slow, until cancelled."""
         while True:
+            await self._supervisor.until_occupied()
             began = time.monotonic()
             await self.poll()
             await asyncio.sleep(max(_INTERVAL_S, (time.monotonic() - began) / _SHARE_OF_TIME))

@@ -18,7 +18,6 @@ from cloudless.agent.core import model as m
 from cloudless.agent.core import plan, replica
 from cloudless.agent.core.leases import LEASE_EXPIRED
 from cloudless.agent.core.reducer import is_evicted, is_frozen
-from cloudless.agent.logs.recorder import LogRecorder
 from cloudless.agent.runtime_api import Runtime, SandboxView
 from cloudless.agent.state.journal import Journal
 from cloudless.agent.state.signed_assignments import Renewal, VerifiedAssignments
@@ -28,7 +27,7 @@ from cloudless.agent.supervisor.executor import EffectExecutor, LocalReplica
 from cloudless.agent.supervisor.freezing import Freezer
 from cloudless.agent.supervisor.host_ports import HostPortRouter
 from cloudless.agent.supervisor.leases import LeaseTracker
-from cloudless.agent.supervisor.operations import BeforeRemoval, OperationRunner
+from cloudless.agent.supervisor.operations import BeforeRemoval, OperationRunner, RunRecorder
 from cloudless.agent.supervisor.probes import Prober
 from cloudless.agent.supervisor.resync import Resyncer
 from cloudless.agent.supervisor.rollbacks import RollbackGuard
@@ -73,12 +72,13 @@ class Supervisor:
         jitter: Callable[[], float],
         runtime_name: Callable[[WorkloadSpec], str] | None = None,
         lease_tracker: LeaseTracker | None = None,
-        log_recorder: LogRecorder | None = None,
+        log_recorder: RunRecorder | None = None,
         before_removal: BeforeRemoval | None = None,
         withdrawn: Callable[[str], Awaitable[None]] | None = None,
         routed: Callable[[], Awaitable[None]] | None = None,
         volume_disk: VolumeDisk | None = None,
         guard: RollbackGuard | None = None,
+        on_assigned: Callable[[], None] = lambda: None,
         operations_at_once: int = 4,
         resync_interval_s: float = RESYNC_INTERVAL_S,
     ) -> None:
@@ -136,7 +136,7 @@ class Supervisor:
         self._assigning = asyncio.Lock()
         self._hold: _Hold | None = None
         self._freeze: m.Held | None = None
-        self.on_assigned: Callable[[], None] = lambda: None
+        self._on_assigned = on_assigned
         self._lease_tracker = lease_tracker or LeaseTracker(clock)
 
     def load(self) -> None:
@@ -206,7 +206,7 @@ class Supervisor:
             self.volumes.assign_tasks(granted.volume_tasks if granted else ())
             self._lease_tracker.take(granted.lease if granted else None)
             log.info("assignments.received", revision=revision, assignments=len(wanted))
-            self.on_assigned()
+            self._on_assigned()
             if self.ready.is_set():
                 self._reconcile(self._unclaimed)
                 self._unclaimed = frozenset()
@@ -354,6 +354,15 @@ class Supervisor:
     def running(self) -> Mapping[str, Assignment]:
         """Every assigned replica on this node, by id."""
         return {r: h.state.assignment for r, h in self._replicas.items() if h.state.assignment is not None}
+
+    @property
+    def is_empty(self) -> bool:
+        return not self._replicas
+
+    async def until_occupied(self) -> None:
+        """Returns once the node has a replica. A loop that only concerns replicas waits here, to save power."""
+        while self.is_empty:
+            await self.reports.wait_beyond(self.reports.version)
 
     def assigned(self) -> Collection[Assignment]:
         """The latest assignments, including those of replicas that have not been observed yet."""

@@ -34,7 +34,10 @@ _IDLE_SAMPLE_S: Final = 5.0
 class VolumeDisk(Protocol):
     """The volumes' storage. Every call is idempotent and may raise OSError."""
 
-    sample_interval_s: float  # the interval between scans while a replica uses a volume
+    @property
+    def sample_interval_s(self) -> float:
+        """Returns the interval between scans while a replica uses a volume."""
+        ...
 
     def assign(self, volumes: Sequence[AssignedVolume]) -> None:
         """Tells which directories and shares to keep mounted. Does not block."""
@@ -74,7 +77,7 @@ class Volumes:
 
     def __post_init__(self) -> None:
         if self.guard is not None:
-            self.guard.on_change = self._verdict_changed
+            self.guard.watch(self._verdict_changed)
         self._scan_ended = asyncio.Event()
         self.version = 0  # the version of `reports`
         self.tasks: dict[str, VolumeTask] = {}  # by id

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
 from typing import Protocol
 
 from cloudless.errors import FailedPrecondition
@@ -10,9 +9,6 @@ from cloudless.errors import FailedPrecondition
 
 class Access(Protocol):
     """The owner's consent. Both methods block, and raise FailedPrecondition."""
-
-    volume_directories: Callable[[], Iterable[str]]
-    volume_homes: Callable[[], Iterable[str]]
 
     def volume_path(self, path: str, *, writes: bool, is_home: bool = False) -> str:
         """The path without symbolic links."""

@@ -51,7 +51,7 @@ class _Record:
     format: int = _FORMAT
 
 
-async def _no_secrets(namespace: str, name: str) -> Mapping[str, bytes]:
+async def no_secrets(namespace: str, name: str) -> Mapping[str, bytes]:
     raise FailedPrecondition(f"cannot fetch secret {namespace}/{name} yet", reason="SecretUnavailable")
 
 
@@ -59,9 +59,16 @@ class ExternalVolumes:
     """No method calls into a volume's file system. Only `assign` must be called in the event loop; the others may
     block for a bounded time, and raise OSError."""
 
-    def __init__(self, root: Path, *, mounts: Path = MOUNTS, timing: Timing = Timing()) -> None:  # noqa: B008
-        self.access: Access | None = None
-        self.read_secret: ReadSecret = _no_secrets
+    def __init__(
+        self,
+        root: Path,
+        *,
+        access: Access | None = None,
+        read_secret: ReadSecret = no_secrets,
+        mounts: Path = MOUNTS,
+        timing: Timing = Timing(),  # noqa: B008
+    ) -> None:
+        self.access, self.read_secret = access, read_secret
         self._root, self._mounts, self._timing = root / DIRECTORY, Path(os.path.realpath(mounts)), timing
         self._lock = threading.RLock()
         self._assigned: Mapping[str, AssignedVolume] | None = None

@@ -26,13 +26,14 @@ import os
 import threading
 import time
 from collections import defaultdict
-from collections.abc import AsyncIterator, Callable, Sequence
+from collections.abc import AsyncIterator, Callable, Iterable, Sequence
 from dataclasses import replace
 from pathlib import Path
 from typing import Final
 
 import structlog
 
+from cloudless.agent import paths
 from cloudless.agent.core.volumes import VOLUME_MISSING, VOLUME_RESTORING, VOLUME_UNAVAILABLE, StoredVolume
 from cloudless.agent.volumes import (
     anchors,
@@ -62,7 +63,7 @@ from cloudless.resources.volume.thin import thin_size
 
 log = structlog.get_logger(__name__)
 
-DIRECTORY: Final = "persistent"  # in the agent's data directory
+DIRECTORY: Final = paths.VOLUMES_DIRECTORY
 NEW_ROOT_MODE: Final = 0o777  # any user of a container can write to a new volume
 _IMAGE, _MOUNT, _DATA, _MAPPED = images.IMAGE, images.MOUNT, images.DATA, images.MAPPED
 _POOL, _OWN = pool.DIRECTORY, images.OWN
@@ -80,13 +81,21 @@ _RESERVE_INTERVAL_S: Final = 60.0
 
 class VolumeStore:
     """Implements VolumeDisk. Methods that are not async block; all may be called from several threads.
-    `Space` explains `lent_bytes` and `floor_bytes`."""
+    `Space` explains `lent_bytes` and `floor_bytes`. Without `access`, no volume can be outside the data directory."""
 
     sample_interval_s = 0.25  # a volume that is not thin and has no size must grow before a fast writer fills it
 
-    def __init__(self, data_dir: Path, *, floor_bytes: int = 0) -> None:
+    def __init__(
+        self,
+        data_dir: Path,
+        *,
+        floor_bytes: int = 0,
+        lent_bytes: Callable[[], int] = lambda: 2**63,
+        access: Access | None = None,
+        read_secret: external.ReadSecret = external.no_secrets,
+    ) -> None:
         self.root = Path(os.path.realpath(data_dir)) / DIRECTORY
-        self.lent_bytes: Callable[[], int] = lambda: 2**63
+        self.lent_bytes = lent_bytes
         self._space = Space(self.root, lambda: self.lent_bytes(), floor_bytes)
         self._locks: defaultdict[str, threading.RLock] = defaultdict(threading.RLock)
         self._records = Records(self.root)
@@ -97,13 +106,11 @@ class VolumeStore:
         self._usage = pool_usage.Usage(self._pool)
         self._stated_bytes: dict[str, int] = {}  # by uid: the size that a thin volume gets once it is not in use
         self._too_small: dict[str, int] = {}  # by uid: a size for which that copy is not tried again
-        self.external = external.ExternalVolumes(self.root)
+        self.external = external.ExternalVolumes(self.root, access=access, read_secret=read_secret)
 
-    def use(self, access: Access, read_secret: external.ReadSecret) -> None:
-        """Until this is called, no volume can be outside the data directory."""
-        self.external.access, self.external.read_secret = access, read_secret
-        access.volume_directories = self.external.written_paths
-        access.volume_homes = lambda: other_disks.homes(self.root)
+    def homes(self) -> Iterable[str]:
+        """Lists the directories on other disks that hold the images of volumes."""
+        return other_disks.homes(self.root)
 
     def assign(self, volumes: Sequence[AssignedVolume]) -> None:
         self.external.assign(volumes)

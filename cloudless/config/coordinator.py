@@ -203,7 +203,9 @@ class SessionConfig:
     heartbeat_interval_ms: int = setting(
         1000, "Interval between an agent's heartbeats, unless the next two settings make it longer."
     )
-    heartbeat_interval_battery_ms: int = setting(5000, "Interval for devices on battery or on a metered link.")
+    heartbeat_interval_battery_ms: int = setting(
+        5000, "Interval for devices on battery or on a metered link, and for phones and laptops that run nothing."
+    )
     heartbeat_rate_max: int = setting(
         1000,
         "Heartbeats per second from all nodes, above which the interval grows; less while the coordinator is "

@@ -46,7 +46,7 @@ from cloudless.coordinator.store.store import Store
 from cloudless.coordinator.volumes.core.inventory import assigned_volumes
 from cloudless.coordinator.volumes.core.tasks import assigned_tasks
 from cloudless.coordinator.workloads.core.assignments import assignments_for
-from cloudless.core.model import AssignedVolume, Assignment, Node, NodeUsage
+from cloudless.core.model import AssignedVolume, Assignment, DeviceClass, Node, NodeUsage
 from cloudless.core.storage.generations import NODE_OLDER
 from cloudless.core.storage.volume_tasks import VolumeTask
 from cloudless.errors import CloudlessError, InvalidArgument, PermissionDenied, ResourceExhausted
@@ -64,6 +64,7 @@ HEARTBEATS = Counter("cloudless_heartbeats_total", "Heartbeats received.")
 ASSIGNMENT_SETS = Counter("cloudless_assignment_sets_total", "Assignment sets sent to nodes.")
 
 SessionStream = MessageStream[session_pb2.ConnectResponse, session_pb2.ConnectRequest]
+_PORTABLE = (DeviceClass.PHONE, DeviceClass.LAPTOP)
 
 
 class AgentSession:
@@ -435,7 +436,14 @@ class AgentSession:
             battery_ms=config.heartbeat_interval_battery_ms,
             usage=self.usage,
             renewal_ms=None if self._assignment_signer is None else self._assignment_signer.interval_ms,
+            is_resting=self._is_resting(),
         )
+
+    def _is_resting(self) -> bool:
+        if self._assignments is None or self._assignments or self._volumes or self._volume_tasks:
+            return False
+        node = self._store.snapshot.state.nodes.get(self.node_id)
+        return node is not None and node.device is not None and node.device.device_class in _PORTABLE
 
     def _ask_interval(self) -> int:
         """The `next_heartbeat_ms` of a message that is sent now."""

@@ -12,6 +12,7 @@ from google.protobuf.message import DecodeError
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
+from cloudless.agent.channels.dispatcher import ChannelDispatcher
 from cloudless.agent.channels.server import ChannelServer
 from cloudless.agent.core import model as m
 from cloudless.agent.logs.watcher import LogWatcher
@@ -143,7 +144,8 @@ def test_no_coordinator_message_breaks_the_supervisor(script: list[pb.ConnectRes
         async def dial(session: object) -> Script:
             return Script([])
 
-        channels = ChannelServer(runtime, supervisor, LogWatcher(max_bytes=0), dial=dial, spool=directory / "s")  # type: ignore[arg-type]
+        server = ChannelServer(runtime, supervisor, LogWatcher(max_bytes=0), spool=directory / "s")
+        channels = ChannelDispatcher(dial, server.operate)
         services = LinkServices(
             node=supervisor,
             clock=clock,

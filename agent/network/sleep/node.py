@@ -36,12 +36,19 @@ _FORGET_S: Final = 900.0  # without a question, the replica is gone or no longer
 
 
 class NodeSleep:
-    """Event loop only. Set `ask` and `assignment` before `run`. `isolation` is None without replica networks."""
+    """Event loop only. `isolation` is None without replica networks. `ask` sends a request to the coordinators."""
 
-    def __init__(self, node_id: str, catalogue: CatalogueCache | None, isolation: Isolation | None = None) -> None:
-        self.ask: Callable[[WakeRequest], None] = lambda _: None
-        self.assignment: Callable[[str], Assignment | None] = lambda _: None
-        self.gate = Gate(self._ask)
+    def __init__(
+        self,
+        node_id: str,
+        catalogue: CatalogueCache | None,
+        isolation: Isolation | None = None,
+        *,
+        ask: Callable[[WakeRequest], None] = lambda _: None,
+        assignment: Callable[[str], Assignment | None] = lambda _: None,
+    ) -> None:
+        self.assignment = assignment
+        self.gate = Gate(ask)
         self._node_id, self._catalogue, self._isolation = node_id, catalogue, isolation
         self._holder: Holder | None = None
         self._failure = ""  # why the kernel does not hold connections
@@ -51,9 +58,6 @@ class NodeSleep:
         self._polling = asyncio.Lock()
         if catalogue is not None and isolation is None:
             catalogue.followers.append(lambda: self.gate.update(catalogue.services))
-
-    def _ask(self, request: WakeRequest) -> None:
-        self.ask(request)
 
     def as_routed(self, service: CatalogueService) -> CatalogueService:
         """A waking service counts as awake on a node that has seen it accept connections."""

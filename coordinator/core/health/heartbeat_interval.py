@@ -61,11 +61,18 @@ def fabric_interval(*, configured_ms: int, rate_max: int, nodes: int, load: Load
 
 
 def node_interval_ms(
-    *, configured_ms: int, fabric_ms: int, battery_ms: int, usage: NodeUsage | None, renewal_ms: int | None
+    *,
+    configured_ms: int,
+    fabric_ms: int,
+    battery_ms: int,
+    usage: NodeUsage | None,
+    renewal_ms: int | None,
+    is_resting: bool = False,
 ) -> int:
-    """`renewal_ms`: the renewal interval of the node's lease. Only a heartbeat response renews it."""
+    """`renewal_ms`: the renewal interval of the node's lease. Only a heartbeat response renews it. `is_resting`: the
+    node is a phone or laptop without replicas and volumes, so nothing waits for the detection of its loss."""
     interval_ms = fabric_ms
-    if usage is not None and (usage.power_source == "battery" or usage.metered):
+    if is_resting or (usage is not None and (usage.power_source == "battery" or usage.metered)):
         interval_ms = max(interval_ms, battery_ms)
     if renewal_ms is not None:
         interval_ms = min(interval_ms, renewal_ms // 2)

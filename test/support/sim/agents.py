@@ -206,7 +206,7 @@ class SimAgent(Host):
             runtime = gpus.GpuRuntime(self)
         network: NodeNetwork | None = None
         if world.profile.network:
-            network = self.network = NodeNetwork(self.identity, self._directory)
+            network = self.network = NodeNetwork(self.identity, self._directory, wake=lambda asked: session.wake(asked))
             network.load()
             runtime = self._network_runtime(network)
         lease_tracker = LeaseTracker(self.clock, boottime=self._boottime_ms, boot_id=self.boot_id)
@@ -254,7 +254,6 @@ class SimAgent(Host):
         )
         if network is not None:
             network.membership.on_endpoints_changed(session.endpoints_changed)
-            network.sleep.ask = session.wake
             self.spawn(network.membership.run())
             self.spawn(network.catalogue.keep())
             self.spawn(network.evict_cut_off(self.device, supervisor))

@@ -6,6 +6,7 @@ connections from each node to each service would succeed.
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from ipaddress import IPv4Address, IPv4Network
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
@@ -17,6 +18,7 @@ from cloudless.agent.network.subnets import Subnets
 from cloudless.agent.overlay.membership import Membership
 from cloudless.agent.runtime_api import Sandbox, SandboxView
 from cloudless.agent.supervisor.supervisor import Supervisor
+from cloudless.api.v1.sleep_pb2 import WakeRequest
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.network.core.address_owners import address_owners_of
 from cloudless.coordinator.network.services.state import PutService
@@ -46,7 +48,7 @@ def services(names: tuple[str, ...]) -> list[PutService]:
 class NodeNetwork:
     """One agent's network state. `directory` stores it for use while no coordinator is reachable."""
 
-    def __init__(self, node_id: str, directory: Path) -> None:
+    def __init__(self, node_id: str, directory: Path, *, wake: Callable[[WakeRequest], None]) -> None:
         self.subnets = Subnets(mtu=1280)
         host = int(node_id[1:]) + 1
         self.membership = Membership(
@@ -58,7 +60,7 @@ class NodeNetwork:
         )
         self.membership.port = 7000
         self.catalogue = CatalogueCache(directory / "catalogue", fabric=TRUST_DOMAIN)
-        self.sleep = NodeSleep(node_id, self.catalogue)
+        self.sleep = NodeSleep(node_id, self.catalogue, ask=wake)
         self.catalogue.followers.append(self._call_services)
 
     def _call_services(self) -> None:

@@ -11,6 +11,7 @@ from contextlib import asynccontextmanager
 from pathlib import Path
 from typing import Any, Final, NamedTuple, cast
 
+from cloudless.agent.channels.dispatcher import ChannelDispatcher
 from cloudless.agent.channels.server import ChannelServer
 from cloudless.agent.channels.volume_copies import VolumeCopies
 from cloudless.agent.core import model as m
@@ -96,15 +97,15 @@ class ServingAgent(SimAgent):
             async with supervisor.volumes.copying(asked.volume_uid, asked.volume, upload=asked.upload):
                 yield self.files.data(asked.volume_uid)
 
-        channels = ChannelServer(
+        server = ChannelServer(
             runtime,
             supervisor,
             LogWatcher(max_bytes=2**20),
-            dial=self._dial_channel,
             spool=self._directory,
             sleep=network.sleep,
             volumes=VolumeCopies(open_volume, supervisor.volumes.exclusively, host_access=cast(Any, None)),
         )
+        channels = ChannelDispatcher(self._dial_channel, server.operate)
         return dataclasses.replace(services, open_channel=channels.open, next_port_report=self._next_port_report)
 
     async def _dial_channel(self, session: Any) -> calls.ClientStream:

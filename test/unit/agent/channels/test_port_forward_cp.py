@@ -13,6 +13,7 @@ from typing import Any
 
 import pytest
 
+from cloudless.agent.channels.dispatcher import ChannelDispatcher
 from cloudless.agent.channels.server import ChannelServer
 from cloudless.agent.logs.watcher import LogWatcher
 from cloudless.agent.runtime_api import ContainerStats, FileAccess, Sandbox
@@ -72,9 +73,8 @@ class Node:
         self.where = "127.0.0.1"
         self.ready = asyncio.Event()
         self.ready.set()
-        self.server = ChannelServer(
-            self.runtime, self, LogWatcher(max_bytes=0), dial=self._dial, spool=directory / "spool"
-        )
+        self.server = ChannelServer(self.runtime, self, LogWatcher(max_bytes=0), spool=directory / "spool")
+        self.channels = ChannelDispatcher(self._dial, self.server.operate)
         self.files = directory / "device/r1/files"
 
     async def _dial(self, session: object) -> Pipe:
@@ -91,7 +91,7 @@ class Node:
 
     def open(self, *, room: int = 1000, **order: Any) -> Pipe:
         self.pipe = Pipe(room)
-        self.server.open(pb.OpenChannel(channel_id="c1", **order), None)  # type: ignore[arg-type]
+        self.channels.open(pb.OpenChannel(channel_id="c1", **order), None)  # type: ignore[arg-type]
         return self.pipe
 
 
@@ -103,7 +103,7 @@ async def node(tmp_path: Path) -> AsyncIterator[Node]:
     for container in node.spec.containers:
         await node.runtime.start_container(sandbox, container, attempt=0)
     yield node
-    await node.server.close()
+    await node.channels.close()
 
 
 class Server:

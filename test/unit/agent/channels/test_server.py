@@ -13,13 +13,15 @@ import pytest
 from structlog.testing import capture_logs
 
 from cloudless.agent.channels import exec_relay
+from cloudless.agent.channels.dispatcher import CHANNELS_AT_ONCE, ChannelDispatcher
 from cloudless.agent.channels.image_blobs import BlobServer, why_not_serving
-from cloudless.agent.channels.server import CHANNELS_AT_ONCE, ChannelServer
+from cloudless.agent.channels.server import ChannelServer
 from cloudless.agent.core.owner import Verdict
 from cloudless.agent.images import archive_import
 from cloudless.agent.logs.recorder import LogRecorder
 from cloudless.agent.logs.retention import RetainedLogs
 from cloudless.agent.logs.watcher import LogWatcher
+from cloudless.agent.paths import empty_spool
 from cloudless.agent.runtime_api import ExecRequest, Image, Sandbox
 from cloudless.aio.clock import SystemClock
 from cloudless.aio.flow import WINDOW_BYTES
@@ -103,14 +105,17 @@ class Node:
         self.pipe = Pipe()
         self.watcher = LogWatcher(max_bytes=0)
         self.spool = directory / "spool"
-        self.server = ChannelServer(self.runtime, self.replicas, self.watcher, dial=self._dial, spool=self.spool)
+        self.server = ChannelServer(self.runtime, self.replicas, self.watcher, spool=self.spool)
+        self.channels = ChannelDispatcher(
+            lambda session: self._dial(session), lambda *asked: self.server.operate(*asked)
+        )
 
     async def _dial(self, session: object) -> Pipe:
         return self.pipe
 
     def open(self, **order: Any) -> Pipe:
         self.pipe = Pipe()
-        self.server.open(pb.OpenChannel(channel_id="c1", **order), None)  # type: ignore[arg-type]
+        self.channels.open(pb.OpenChannel(channel_id="c1", **order), None)  # type: ignore[arg-type]
         return self.pipe
 
     def log(self, data: bytes) -> None:
@@ -126,6 +131,7 @@ async def node(tmp_path: Path):
     for container in assignment.spec.containers:
         await node.runtime.start_container(sandbox, container, attempt=0)
     yield node
+    await node.channels.close()
     await node.server.close()
 
 
@@ -169,7 +175,6 @@ async def test_retained_log_is_served_while_a_replica_is_being_removed(node: Nod
         node.runtime,
         node.replicas,
         node.watcher,
-        dial=node._dial,
         spool=node.spool,
         log_recorder=LogRecorder(node.runtime, kept),
     )
@@ -337,7 +342,7 @@ async def test_a_slow_reader_slows_the_program(node: Node) -> None:
 
     node.device.program = program
     pipe = node.pipe = Pipe(room=3)
-    node.server.open(pb.OpenChannel(channel_id="c", exec=pb.ExecOpen(replica_id="r1", command=["x"])), None)  # type: ignore[arg-type]
+    node.channels.open(pb.OpenChannel(channel_id="c", exec=pb.ExecOpen(replica_id="r1", command=["x"])), None)  # type: ignore[arg-type]
     await eventually(lambda: written, lambda seen: seen >= 1000, poll_s=0.001)
     assert pipe.sent.qsize() == 3
     frames = await pipe.all()
@@ -353,7 +358,7 @@ async def test_a_slow_reader_gets_all_output_of_a_program_that_has_exited(node: 
     monkeypatch.setattr(exec_relay, "_OUTPUT_GRACE_S", 0.01)
     node.device.program = program
     pipe = node.pipe = Pipe(room=3)
-    node.server.open(pb.OpenChannel(channel_id="c", exec=pb.ExecOpen(replica_id="r1", command=["x"])), None)
+    node.channels.open(pb.OpenChannel(channel_id="c", exec=pb.ExecOpen(replica_id="r1", command=["x"])), None)
     await eventually(pipe.sent.full, bool, poll_s=0.001)
     await asyncio.sleep(0.2)
     frames = await pipe.all()
@@ -479,15 +484,16 @@ async def test_a_flood_of_channels_is_refused(node: Node) -> None:
         await pipes[-1].next()
     frames = await node.open(logs=pb.LogsOpen(replica_id="r1", follow=True)).all()
     assert frames[-1].end.error_code == "resource_exhausted"
+    await node.channels.close()
     await node.server.close()
     assert all(pipe.closed.is_set() for pipe in pipes)
 
 
 def test_leftover_archives_are_swept(tmp_path: Path) -> None:
     (tmp_path / "import-x.tar").write_bytes(b"x")
-    archive_import.empty_spool(tmp_path)
+    empty_spool(tmp_path)
     assert list(tmp_path.iterdir()) == []
-    archive_import.empty_spool(tmp_path / "none")
+    empty_spool(tmp_path / "none")
 
 
 BLOB = bytes(range(256)) * (6 * 2**20 // 256)
@@ -499,9 +505,7 @@ def sharing(node: Node) -> Node:
     node.device.blobs["r.lan/team/app", "sha256:1"] = BLOB
     node.why = ""  # type: ignore[attr-defined]
     blobs = BlobServer(node.runtime, at_once=1, why_not_serving=lambda: node.why)  # type: ignore[attr-defined]
-    node.server = ChannelServer(
-        node.runtime, node.replicas, node.watcher, dial=node._dial, spool=node.spool, blobs=blobs
-    )
+    node.server = ChannelServer(node.runtime, node.replicas, node.watcher, spool=node.spool, blobs=blobs)
     return node
 
 

@@ -5,10 +5,12 @@ from __future__ import annotations
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
+from unittest.mock import AsyncMock
 
 import pytest
 
 from cloudless.agent.owner import terms_file
+from cloudless.agent.session import fingerprint
 from cloudless.agent.session.fingerprint import DeviceWatch
 from cloudless.agent.volumes.filesystems import FEATURE
 from cloudless.aio.clock import SystemClock
@@ -23,12 +25,15 @@ GI = 2**30
     ("stated", "possible", "lent"),
     [("", True, 50 * GI), ("disk: 7Gi", True, 7 * GI), ("allow_volumes: false", True, 0), ("disk: 7Gi", False, 0)],
 )
-def test_lent_disk_space(tmp_path: Path, stated: str, possible: bool, lent: int) -> None:
+async def test_lent_disk_space(tmp_path: Path, monkeypatch, stated: str, possible: bool, lent: int) -> None:
     (tmp_path / "owner.yaml").write_text(stated)
     owner: Any = SimpleNamespace(
-        terms=terms_file.read_terms(OwnerConfig(), tmp_path / "owner.yaml"), reported=OwnerTerms()
+        terms=terms_file.read_terms(OwnerConfig(), tmp_path / "owner.yaml"), reported=OwnerTerms(), limits=OwnerConfig()
     )
-    device = DeviceWatch(AgentConfig(), SystemClock())
-    device.known = DeviceInfo(capacity=ResourceAmounts(storage_bytes=100 * GI), features=(Feature(FEATURE, possible),))
-    device.take_owner(owner)
+    found = DeviceInfo(capacity=ResourceAmounts(storage_bytes=100 * GI), features=(Feature(FEATURE, possible),))
+    monkeypatch.setattr(fingerprint, "detect", lambda *_, clock: found)
+    device = DeviceWatch(
+        AgentConfig(), SystemClock(), owner=owner, runtimes=AsyncMock(), features=lambda _: (), changed=lambda: None
+    )
+    await device.detect()
     assert device.known.owner == OwnerTerms(volume_bytes=lent)

@@ -5,6 +5,7 @@ from types import SimpleNamespace
 
 import pytest
 
+from cloudless.agent.runtime.router import RouterRuntime
 from cloudless.agent.runtime_discovery import Runtimes
 from cloudless.aio.clock import SystemClock
 from cloudless.config import AgentConfig, RuntimeConfig
@@ -14,7 +15,8 @@ from cloudless.testing.engines import run_virtual
 @pytest.mark.parametrize(("failures", "tried_at"), [(0, [0]), (1, [0, 1]), (8, [0, 1, 3, 7, 15, 31, 63, 123, 183])])
 def test_it_is_retried_soon_and_then_once_a_minute(tmp_path, monkeypatch, failures, tried_at):
     config = AgentConfig(data_dir=tmp_path, runtime=RuntimeConfig(names=("wasm",)))
-    runtimes = Runtimes(config, SystemClock(), node_name="n1", ask_secrets=None, read_secret=None, neighbours=None)
+    unused = dict.fromkeys(("ask_secrets", "read_secret", "neighbours", "accounts", "host_access", "volume_store"))
+    runtimes = Runtimes(config, SystemClock(), node_name="n1", router=RouterRuntime(()), **unused)
     times = []
 
     async def start():

@@ -101,7 +101,7 @@ async def test_a_process_above_its_memory_limit_is_stopped_and_started_again(tmp
     launcher, facts = StorageLauncher(config, boot_id=""), NodeFacts(None, (), (), 0, "", False, ())
     launcher.want(True, False)
     with capture_logs() as logs:
-        running = asyncio.create_task(launcher.run(lambda: facts, features_changed=lambda: None))
+        running = asyncio.create_task(launcher.run(lambda: facts))
         first, second = [await asyncio.wait_for(children.get(), 60) for _ in range(2)]
         running.cancel()
         await asyncio.wait([running])
