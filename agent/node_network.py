@@ -29,8 +29,8 @@ from cloudless.errors import CloudlessError
 from cloudless.identity.credentials import Credentials
 
 if TYPE_CHECKING:
+    from cloudless.agent.network.attached import AttachedReplica
     from cloudless.agent.network.catalogue import CatalogueCache
-    from cloudless.agent.network.isolation import AttachedReplica
     from cloudless.agent.network.services import ServiceNetwork
     from cloudless.agent.overlay.overlaps import Overlaps
     from cloudless.agent.overlay.service import Overlay, Paths

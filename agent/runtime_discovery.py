@@ -159,7 +159,7 @@ class Runtimes:
             if not Path(address := config.runtime.containerd_address).is_socket():
                 more = "" if os.geteuid() == 0 else f", and {NO_ROOT}"
                 raise Unavailable(f"the socket {address} does not exist{more}", reason="RuntimeUnavailable")
-            from cloudless.agent.runtime.containerd import ContainerdRuntime
+            from cloudless.agent.runtime.containerd.runtime import ContainerdRuntime
 
             return ContainerdRuntime(
                 config.runtime,

@@ -34,10 +34,11 @@ from cloudless.agent.network import (
     ports,
     shaping,
 )
+from cloudless.agent.network.attached import AttachedReplica, NameServers
 from cloudless.agent.network.dns import docker_resolver
 from cloudless.agent.network.families import families
 from cloudless.agent.network.firewall import host_firewall
-from cloudless.agent.network.isolation import AttachedReplica, Isolation, NameServers
+from cloudless.agent.network.isolation import Isolation
 from cloudless.agent.network.netlink import Netlink
 from cloudless.agent.network.porttable import PortTable
 from cloudless.agent.network.subnets import Subnets

@@ -23,7 +23,6 @@ from collections import defaultdict
 from collections.abc import Callable, Container, Coroutine, Iterable, Mapping
 from dataclasses import dataclass, field
 from ipaddress import IPv4Address, IPv4Network
-from pathlib import Path
 from typing import Any, Final
 
 import structlog
@@ -32,6 +31,7 @@ from cloudless.agent.core import dns, egress_hosts
 from cloudless.agent.core.egress_hosts import NamedAddresses
 from cloudless.agent.network import egress, nft, policies, ports
 from cloudless.agent.network.addresses import access_link, gateway, hardware_address
+from cloudless.agent.network.attached import AttachedReplica
 from cloudless.agent.network.families import IPV4, Family, families
 from cloudless.agent.network.families import remove_tables as remove_named
 from cloudless.agent.network.firewall import app_rules
@@ -51,26 +51,6 @@ from cloudless.resources.service.networks import AppReplicas
 log = structlog.get_logger(__name__)
 
 _NO_APPS: Final = AppAddresses()  # equal from one write to the next, whatever the catalog
-
-
-@dataclass(frozen=True, slots=True)
-class NameServers:
-    """A replica's own upstream DNS servers, and the file of its network namespace."""
-
-    addresses: tuple[str, ...]
-    namespace: Path
-
-
-@dataclass(frozen=True, slots=True)
-class AttachedReplica:
-    """A replica of this node, and the name of its link on the bridge."""
-
-    link: str
-    address: IPv4Address
-    namespace: str
-    egress: Egress | None = None  # None: anywhere
-    nameservers: NameServers | None = None  # None: the node's
-    network: Path | None = None  # the file of its network namespace
 
 
 @dataclass(frozen=True, slots=True)

@@ -9,7 +9,6 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import errno
-import socket as sockets
 from collections.abc import Callable, Collection, Mapping, Sequence
 from functools import partial
 from ipaddress import IPv4Network
@@ -25,10 +24,10 @@ from cloudless.agent.overlay import device
 from cloudless.agent.overlay.device import Tun
 from cloudless.agent.overlay.directions import Directions
 from cloudless.agent.overlay.membership import Membership
+from cloudless.agent.overlay.mesh_port import open_socket, read_into
 from cloudless.agent.overlay.port_mapping import PortMapper
-from cloudless.agent.rootless import host as host_network
 from cloudless.agent.state.descriptors import Descriptors
-from cloudless.aio.datagrams import UdpSocket, bound
+from cloudless.aio.datagrams import UdpSocket
 from cloudless.api.v1.session_pb2 import NetworkPath
 from cloudless.config import MeshConfig
 from cloudless.core.model import Feature
@@ -56,7 +55,6 @@ _RETRY_DELAY_S: Final = 30.0
 _ROUTES_S: Final = 30.0  # how often to check that the routes still exist
 _REPORT_DELAY_S: Final = 10.0  # a briefly unreachable peer is not reported
 _NAMED_MAX: Final = 5
-_BATCH: Final = 64
 _ASK_TIMEOUT_S: Final = 15.0
 
 
@@ -219,7 +217,7 @@ class Overlay:
     async def _serve(self) -> None:
         config, kept, loop = self._config, self._descriptors, asyncio.get_running_loop()
         # With other settings, the stand-in of the previous run must not resume.
-        settings, create = f"{config.listen} {config.mtu} {config.relay_bytes}", partial(_bound, config.listen)
+        settings, create = f"{config.listen} {config.mtu} {config.relay_bytes}", partial(open_socket, config.listen)
         socket = UdpSocket(opened=create() if kept is None else kept.socket("mesh", settings, create))
         self._membership.listen(socket.port)
         if self._membership.is_alone:  # otherwise the queued packets are for the mesh
@@ -355,29 +353,6 @@ class Overlay:
             if self._reach != reported:
                 reported = self._reach
                 self._changed()
-
-
-def bind(listen: str) -> UdpSocket:
-    """Binds the configured port, or a free one if that is in use. Peers are told the actual port. Raises OSError."""
-    return UdpSocket(opened=_bound(listen))
-
-
-def _bound(listen: str) -> sockets.socket:
-    host, _, port = listen.rpartition(":")
-    host = host.strip("[]")
-    try:
-        return host_network.call(lambda: bound(host, int(port)))
-    except OSError as error:
-        if error.errno != errno.EADDRINUSE:
-            raise
-    socket = host_network.call(lambda: bound(host, 0))
-    log.warning("mesh.port_in_use", port=int(port), used=socket.getsockname()[1])
-    return socket
-
-
-def read_into(socket: UdpSocket, take: Callable[[bytes, Endpoint], None]) -> None:
-    for datagram, source in socket.receive(_BATCH):
-        take(datagram, source)
 
 
 def _load() -> ModuleType:

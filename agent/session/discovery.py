@@ -14,7 +14,7 @@ import structlog
 from cloudless.agent.device.network import addresses
 from cloudless.agent.device.system import System
 from cloudless.agent.node_network import NodeNetwork
-from cloudless.agent.overlay.service import bind, read_into
+from cloudless.agent.overlay.mesh_port import bind, read_into
 from cloudless.agent.rootless import host as host_network
 from cloudless.agent.session.client import Session
 from cloudless.agent.session.finder import Finder, Source

@@ -18,7 +18,7 @@ from typing import Final, TypeVar
 
 import msgspec
 
-from cloudless.agent.network.isolation import AttachedReplica
+from cloudless.agent.network.attached import AttachedReplica
 from cloudless.agent.state.descriptors import Kept
 from cloudless.aio.waiting import ready
 from cloudless.config import AgentConfig

@@ -14,7 +14,7 @@ from pathlib import Path
 
 import structlog
 
-from cloudless.agent.runtime.containerd import ContainerdRuntime
+from cloudless.agent.runtime.containerd.runtime import ContainerdRuntime
 from cloudless.aio.clock import SystemClock
 from cloudless.config import RegistriesConfig
 from cloudless.dev import containerd

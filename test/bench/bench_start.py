@@ -15,7 +15,7 @@ from pathlib import Path
 
 import structlog
 
-from cloudless.agent.runtime.containerd import ContainerdRuntime
+from cloudless.agent.runtime.containerd.runtime import ContainerdRuntime
 from cloudless.agent.runtime_api import Sandbox
 from cloudless.aio.clock import SystemClock
 from cloudless.core.spec import Container, ResourceAmounts, Resources, WorkloadSpec

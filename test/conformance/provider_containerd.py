@@ -7,7 +7,7 @@ import asyncio
 import dataclasses
 import os
 
-from cloudless.agent.runtime.containerd import ContainerdRuntime
+from cloudless.agent.runtime.containerd.runtime import ContainerdRuntime
 from cloudless.aio.clock import SystemClock
 from cloudless.core.spec import Container
 from cloudless.dev import containerd

@@ -14,7 +14,7 @@ from pathlib import Path
 
 import pytest
 
-from cloudless.agent.runtime.containerd import ContainerdRuntime
+from cloudless.agent.runtime.containerd.runtime import ContainerdRuntime
 from cloudless.agent.runtime_api import ContainerState, ExecRequest, Sandbox
 from cloudless.aio.clock import SystemClock
 from cloudless.core.spec import Container, SecurityContext, WorkloadSpec

@@ -11,7 +11,7 @@ import tarfile
 import pytest
 import pytest_asyncio
 
-from cloudless.agent.runtime.containerd import ContainerdRuntime
+from cloudless.agent.runtime.containerd.runtime import ContainerdRuntime
 from cloudless.agent.runtime_api import Sandbox
 from cloudless.aio.clock import SystemClock
 from cloudless.core.spec import Container, WorkloadSpec

@@ -11,7 +11,7 @@ import pytest
 import pytest_asyncio
 
 from cloudless.agent.copier import Plan
-from cloudless.agent.runtime.containerd import ContainerdRuntime
+from cloudless.agent.runtime.containerd.runtime import ContainerdRuntime
 from cloudless.agent.runtime_api import ExecRequest, Sandbox
 from cloudless.aio.clock import SystemClock
 from cloudless.archive.tarstream import END, Entry, Kind, header, padding

@@ -8,7 +8,7 @@ import psutil
 import pytest
 import pytest_asyncio
 
-from cloudless.agent.runtime.containerd import ContainerdRuntime
+from cloudless.agent.runtime.containerd.runtime import ContainerdRuntime
 from cloudless.agent.runtime_api import ExecRequest, Sandbox
 from cloudless.agent.supervisor.probes import NetworkProber
 from cloudless.aio.clock import SystemClock

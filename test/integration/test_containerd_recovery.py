@@ -13,9 +13,10 @@ import pytest_asyncio
 
 from cloudless.agent.network import namespaces
 from cloudless.agent.network.netlink import Netlink
-from cloudless.agent.runtime.containerd import ContainerdRuntime, execs, labels
+from cloudless.agent.runtime.containerd import execs, labels
 from cloudless.agent.runtime.containerd.api import leases_pb2, snapshots_pb2
 from cloudless.agent.runtime.containerd.execs import ContainerdExec
+from cloudless.agent.runtime.containerd.runtime import ContainerdRuntime
 from cloudless.agent.runtime.containerd.tasks import Tasks
 from cloudless.agent.runtime_api import ContainerState, ExecRequest, Sandbox
 from cloudless.aio.clock import SystemClock

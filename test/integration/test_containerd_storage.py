@@ -9,8 +9,8 @@ from pathlib import Path
 import pytest
 import pytest_asyncio
 
-from cloudless.agent.runtime.containerd import ContainerdRuntime
 from cloudless.agent.runtime.containerd.oci import classes
+from cloudless.agent.runtime.containerd.runtime import ContainerdRuntime
 from cloudless.agent.runtime.containerd.volumes.storage import Storage
 from cloudless.agent.runtime_api import ExecRequest, Sandbox
 from cloudless.aio.clock import SystemClock

@@ -8,7 +8,7 @@ import pytest
 import pytest_asyncio
 
 from cloudless.agent.images import registry as client
-from cloudless.agent.runtime.containerd import ContainerdRuntime
+from cloudless.agent.runtime.containerd.runtime import ContainerdRuntime
 from cloudless.agent.runtime_api import Sandbox
 from cloudless.aio.clock import SystemClock
 from cloudless.config import RegistriesConfig

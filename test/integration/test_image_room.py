@@ -9,7 +9,8 @@ import subprocess
 import pytest
 import pytest_asyncio
 
-from cloudless.agent.runtime.containerd import ContainerdRuntime, client
+from cloudless.agent.runtime.containerd import client
+from cloudless.agent.runtime.containerd.runtime import ContainerdRuntime
 from cloudless.aio.clock import SystemClock
 from cloudless.config import RegistriesConfig
 from cloudless.errors import CloudlessError

@@ -18,7 +18,8 @@ from unittest import mock
 
 import pytest
 
-from cloudless.agent.runtime.containerd import ContainerdRuntime, host
+from cloudless.agent.runtime.containerd import host
+from cloudless.agent.runtime.containerd.runtime import ContainerdRuntime
 from cloudless.agent.runtime.containerd.volumes import storage
 from cloudless.agent.runtime_api import ExecRequest, Sandbox
 from cloudless.aio.clock import SystemClock

@@ -8,7 +8,7 @@ from contextlib import contextmanager
 import pytest
 from structlog.testing import capture_logs
 
-from cloudless.agent.runtime.containerd import ContainerdRuntime
+from cloudless.agent.runtime.containerd.runtime import ContainerdRuntime
 from cloudless.agent.runtime.containerd.volumes.storage import why_no_limits
 from cloudless.agent.runtime.process.state import ReplicaDirectory
 from cloudless.agent.runtime.wasm.modules import MAGIC, Modules

@@ -18,7 +18,7 @@ import pytest_asyncio
 
 from cloudless.agent.core.model import RunProbe
 from cloudless.agent.core.probes import ProbeKind
-from cloudless.agent.runtime.containerd import ContainerdRuntime
+from cloudless.agent.runtime.containerd.runtime import ContainerdRuntime
 from cloudless.agent.state.journal import Journal
 from cloudless.agent.supervisor.probes import NetworkProber, Prober
 from cloudless.agent.supervisor.supervisor import Supervisor

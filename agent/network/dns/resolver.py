@@ -25,8 +25,8 @@ from cloudless.agent.core import dns
 from cloudless.agent.core.service_dns import Client, Referral, ServiceResolver
 from cloudless.agent.core.service_names import zone_of
 from cloudless.agent.network.addresses import gateway
+from cloudless.agent.network.attached import AttachedReplica, NameServers
 from cloudless.agent.network.dns.upstream import Upstream
-from cloudless.agent.network.isolation import AttachedReplica, NameServers
 from cloudless.agent.state.descriptors import Descriptors
 from cloudless.aio.tasks import TaskSet, cancel_all
 from cloudless.core.service import CatalogueReplica

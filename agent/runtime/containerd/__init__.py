@@ -7,7 +7,3 @@ replica, and `volumes` backs their mounts. `tasks`, `execs`, `events` and `stats
 
 May import: `core`, `images`, `network`, `paths`, `volumes`, the modules of `runtime` but the router, and `runtime_api`.
 """
-
-from cloudless.agent.runtime.containerd.runtime import ContainerdRuntime
-
-__all__ = ["ContainerdRuntime"]

@@ -6,7 +6,7 @@ from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from pathlib import Path
 
-from cloudless.agent.runtime.containerd import ContainerdRuntime
+from cloudless.agent.runtime.containerd.runtime import ContainerdRuntime
 from cloudless.agent.runtime_api import ExecRequest, Sandbox
 from cloudless.aio.clock import SystemClock
 from cloudless.testing.containers.exits import exited_container

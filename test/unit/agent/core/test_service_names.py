@@ -10,9 +10,9 @@ import pytest
 from cloudless.agent.core import dns
 from cloudless.agent.core.proxy_routing import ServiceRouter
 from cloudless.agent.core.service_dns import ServiceResolver
+from cloudless.agent.network.attached import AttachedReplica
 from cloudless.agent.network.dns.resolver import Resolver
 from cloudless.agent.network.dns.upstream import Upstream
-from cloudless.agent.network.isolation import AttachedReplica
 from cloudless.core.service import CatalogueService, ServiceEndpoint, ServicePort
 from cloudless.core.spec import Protocol
 from cloudless.errors import CloudlessError

@@ -8,9 +8,10 @@ from ipaddress import IPv4Address
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from cloudless.agent.network.attached import AttachedReplica
 from cloudless.agent.network.egress import leaving
 from cloudless.agent.network.families import families
-from cloudless.agent.network.isolation import AttachedReplica, RemoteFabric, elsewhere, frames, packets
+from cloudless.agent.network.isolation import RemoteFabric, elsewhere, frames, packets
 from cloudless.agent.network.tables import Table, script
 from cloudless.core.overlay.embedded import Embedding
 from cloudless.core.service import CatalogueNode, CatalogueService, ServiceEndpoint, ServicePort

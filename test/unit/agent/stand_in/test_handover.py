@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 
 from cloudless.agent.identity import enrollment
-from cloudless.agent.network.isolation import AttachedReplica, NameServers
+from cloudless.agent.network.attached import AttachedReplica, NameServers
 from cloudless.agent.stand_in import link, protocol
 from cloudless.agent.stand_in.link import StandIn
 from cloudless.agent.stand_in.protocol import State

@@ -9,8 +9,9 @@ import pytest
 
 from cloudless.agent.core import dns
 from cloudless.agent.core.service_dns import Client, ServiceResolver
+from cloudless.agent.network.attached import AttachedReplica
 from cloudless.agent.network.catalogue import CatalogueCache
-from cloudless.agent.network.isolation import AttachedReplica, Isolation, RemoteFabric, packets
+from cloudless.agent.network.isolation import Isolation, RemoteFabric, packets
 from cloudless.agent.state.journal import frame
 from cloudless.api.v1 import session_pb2
 from cloudless.coordinator.core.commands import PutWorkload, ReportNetwork
