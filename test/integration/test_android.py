@@ -36,8 +36,10 @@ MODULE = """(module
     (if (call $stat (i32.const 3) (i32.const 0) (i32.const 8) (i32.const 1) (i32.const 64)) (then unreachable))
     (drop (call $write (i32.const 1) (i32.const 0) (i32.const 1) (i32.const 32)))))
 """
-READ_OBJECT = """curl -fsS --aws-sigv4 "aws:amz:$AWS_REGION:s3" -u "$AWS_ACCESS_KEY_ID:$AWS_SECRET_ACCESS_KEY" \
--H 'x-amz-content-sha256: UNSIGNED-PAYLOAD' "$AWS_ENDPOINT_URL/$CLOUDLESS_BUCKET/note" """
+READ_OBJECT = (
+    'curl -fsS --aws-sigv4 "aws:amz:$AWS_REGION:s3" -u "$AWS_ACCESS_KEY_ID:$AWS_SECRET_ACCESS_KEY"'
+    ' -H "x-amz-content-sha256: UNSIGNED-PAYLOAD" "$AWS_ENDPOINT_URL/$CLOUDLESS_BUCKET/notes/one" | uniq'
+)
 # As a phone's Wi-Fi, for an app without a MulticastLock.
 NO_MULTICAST = "table ip wifi { chain in { type filter hook input priority 0; ip daddr 224.0.0.0/4 drop; }; }"
 
@@ -120,7 +122,7 @@ def test_the_node_advertises_only_what_works(fabric, joined) -> None:
     assert set(found) == {"process", "proot", "wasm"}
     assert found["process"].startswith("no sandbox")
     features = {feature["name"] for feature in device_of(fabric, name)["features"] if feature.get("available")}
-    assert features.isdisjoint({"process.files", "process.ipc", "proot.ports", "proot.read-only"})
+    assert features.isdisjoint({"process.files", "process.ipc", "process.secrets", "proot.ports", "proot.read-only"})
     assert features.isdisjoint(program.feature for program in builtin_images.PROGRAMS)
 
 
@@ -149,11 +151,14 @@ def test_it_runs_a_module_that_uses_files(fabric, joined, tmp_path: Path) -> Non
     assert fabric.ctl("logs", f"{name}-module").stdout == "wasm\n"
 
 
-def test_it_reads_a_bucket(fabric, joined, tmp_path: Path) -> None:
-    _, name, _ = joined
-    (tmp_path / "note").write_text("from the bucket\n")
+def test_it_reads_a_bucket(fabric, joined, tmp_path: Path, monkeypatch) -> None:
+    phone, name, _ = joined
+    monkeypatch.chdir(tmp_path)
+    Path("note").write_text("from the bucket\n" * 10_000)
     fabric.ctl("bucket", "create", name)
-    fabric.ctl("bucket", "cp", str(tmp_path / "note"), f"s3://{name}/note")
+    fabric.ctl("bucket", "cp", "note", f"s3://{name}/notes/one")
+    assert fabric.ctl("map", f"s3://{name}/notes", "-l", f"node={name}", "--", "uniq {}").stdout == "from the bucket\n"
+    assert any("cloudless.agent.storage.process" in process.info["cmdline"] for process in phone.processes())
     start(fabric, name, "reader", {"process": ["sh", "-c", READ_OBJECT]}, phase="Succeeded", bucket={"name": name})
     assert fabric.ctl("logs", f"{name}-reader").stdout == "from the bucket\n"
 

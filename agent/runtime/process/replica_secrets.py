@@ -14,7 +14,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Final
 
-from cloudless.agent.runtime import environment, sources
+from cloudless.agent.runtime import bucket_variables, environment, sources
 from cloudless.agent.runtime.process import memory, records
 from cloudless.agent.runtime.process.state import ReplicaDirectory
 from cloudless.agent.runtime.secret_source import ReadSecret, read_all
@@ -66,7 +66,9 @@ class ReplicaSecrets:
         references = [(each.name, each.optional) for each in (*volumes.values(), *environment_secrets(container))]
         if not references or _values_file(folder, container.name) is not None:
             return None
-        if problem := memory.problem():
+        # A replica's bucket key may be on the disk: the node's key, which is there anyway, can fetch it.
+        has_secrets = any(name != bucket_variables.SOURCE for name, _ in references)
+        if has_secrets and (problem := memory.problem()):
             raise FailedPrecondition(f"cannot keep secrets off the disk: {problem}", reason="FeatureMissing")
         data = await read_all(self._read_secret, sandbox, references)
         files: dict[str, bytes] = {}

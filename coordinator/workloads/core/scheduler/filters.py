@@ -360,7 +360,7 @@ def _needed_features(spec: WorkloadSpec) -> set[str]:
         needed.add(STORAGE_FEATURE)
     if only_images and (spec.bucket or any(map(secrets_of, all_containers(spec)))):
         needed.add("containerd.secret-variables")
-    if sources in ((Source.MODULE,), (Source.PROCESS,)) and (spec.bucket or secret_names(spec)):
+    if sources in ((Source.MODULE,), (Source.PROCESS,)) and secret_names(spec):
         needed.add("wasm.secrets" if Source.MODULE in sources else "process.secrets")
     if any(volume.ephemeral is not None and volume.ephemeral.from_image for volume in spec.volumes):
         needed.add("containerd.volume-from-image")
