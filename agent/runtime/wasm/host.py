@@ -143,6 +143,9 @@ def _survive_traps() -> None:
 def main() -> None:
     options = _arguments()
     if options.what == "probe":
+        from importlib import metadata
+
+        sys.stdout.write(metadata.version("wasmtime"))
         options.data, options.module = options.module, ""
     _survive_traps()
     code = check(options.module) if options.what == "check" else run(options)

@@ -234,16 +234,19 @@ def _link(file: Path, to: Path) -> None:
     link_or_copy(file, to)
 
 
-def why_engine_fails(directory: Path) -> str:
-    """Runs a small module in a subprocess, with this directory as its /data. Returns the cause if that fails. Raises
-    OSError or subprocess.TimeoutExpired if the attempt shows nothing about the engine."""
+def probe_engine(directory: Path) -> str:
+    """Runs a small module in a subprocess, with this directory as its /data, and returns the engine's version. Raises
+    FailedPrecondition with the cause."""
     argv = [sys.executable, "-I", str(HOST), "probe", str(directory)]
-    done = subprocess.run(argv, capture_output=True, timeout=_CHECK_TIMEOUT_S, env={}, check=False)
-    if not done.returncode:
-        return ""
-    ending = signal.strsignal(-done.returncode) if done.returncode < 0 else f"exit status {done.returncode}"
-    last_line = done.stderr.decode(errors="replace").strip().rpartition("\n")[2]
-    return f"the engine does not work on this device: {last_line[:300] or ending}"
+    try:
+        done = subprocess.run(argv, capture_output=True, timeout=_CHECK_TIMEOUT_S, env={}, check=False)
+    except (OSError, subprocess.TimeoutExpired) as error:
+        raise FailedPrecondition(f"the engine could not be tried: {error}", reason="FeatureMissing") from None
+    if done.returncode:
+        ending = signal.strsignal(-done.returncode) if done.returncode < 0 else f"exit status {done.returncode}"
+        cause = done.stderr.decode(errors="replace").strip().rpartition("\n")[2][:300] or ending
+        raise FailedPrecondition(f"the engine does not work on this device: {cause}", reason="FeatureMissing")
+    return done.stdout.decode().strip()
 
 
 def _check(file: Path) -> None:

@@ -3,12 +3,10 @@
 from __future__ import annotations
 
 import asyncio
-import importlib.metadata
 import importlib.util
 import os
 import shutil
 import stat
-import subprocess
 import sys
 import time
 from collections.abc import Callable, Mapping, Sequence
@@ -31,7 +29,7 @@ from cloudless.agent.runtime.process.runtime import ProcessRuntime
 from cloudless.agent.runtime.secret_source import ReadSecret, no_secrets
 from cloudless.agent.runtime.wasm.host import SIGSYS
 from cloudless.agent.runtime.wasm.image_store import ModuleStore
-from cloudless.agent.runtime.wasm.modules import HOST, Module, Modules, why_engine_fails
+from cloudless.agent.runtime.wasm.modules import HOST, Module, Modules, probe_engine
 from cloudless.agent.runtime.wasm.pull import ModulePuller
 from cloudless.agent.runtime_api import ContainerView, ExecRequest, Image, Sandbox, StepDirectory
 from cloudless.aio.clock import Clock
@@ -84,7 +82,7 @@ class WasmRuntime(ProcessRuntime):
         self._registries = registries or RegistriesConfig()
         self._ask_secrets = ask_secrets
         self._manager: ImageManager | None = None
-        self._has_worked = False  # whether the engine has run the probe's module
+        self._version = ""  # of the engine, once it has run the probe's module
         self._found: dict[tuple[str, str], tuple[Path, Module]] = {}  # the starting module, by (replica, container)
 
     async def start(self) -> None:
@@ -115,8 +113,13 @@ class WasmRuntime(ProcessRuntime):
         await asyncio.to_thread(state.delete, self._top)
 
     async def describe(self) -> tuple[RuntimeInfo, tuple[Feature, ...]]:
-        if why := _missing() or await self._probe():
+        if why := _missing():
             return RuntimeInfo(self.name, "", False, why), ()
+        if not self._version and not parts.OWN.missing([WASM]):
+            try:
+                self._version = await asyncio.to_thread(probe_engine, self._top)
+            except FailedPrecondition as error:
+                return RuntimeInfo(self.name, "", False, error.message), ()
         info, features = await super().describe()
         confined = {feature.name: feature for feature in features}
         lacking = [
@@ -125,23 +128,11 @@ class WasmRuntime(ProcessRuntime):
             if not confined[name].available
         ]
         detail = f"the engine's process runs without {', '.join(lacking)}" if lacking else ""
-        if not self._has_worked:
+        if not self._version:
             detail = "; ".join(filter(None, ("not tried yet: the engine is fetched for the first module", detail)))
         network = Feature("wasm.network", False, "modules have no network")
         secrets = replace(confined["process.secrets"], name="wasm.secrets")
-        version = "" if parts.OWN.missing([WASM]) else importlib.metadata.version("wasmtime")
-        return RuntimeInfo(self.name, version, info.available, detail), (network, secrets)
-
-    async def _probe(self) -> str:
-        """Returns why the engine cannot run modules here, or "". An engine that is not fetched yet cannot be tried."""
-        if self._has_worked or parts.OWN.missing([WASM]):
-            return ""
-        try:
-            why = await asyncio.to_thread(why_engine_fails, self._top)
-        except (OSError, subprocess.TimeoutExpired) as error:
-            why = f"the engine could not be tried: {error}"
-        self._has_worked = not why
-        return why
+        return RuntimeInfo(self.name, self._version, info.available, detail), (network, secrets)
 
     async def start_container(self, sandbox: Sandbox, container: Container, *, attempt: int) -> ContainerView:
         if not container.module:
