@@ -102,3 +102,21 @@ def _bad(text: str, why: str) -> InvalidArgument:
         reason="BadReference",
         remedy="write it as registry/repository:tag, for example docker.io/library/nginx:1.27",
     )
+
+
+def reference_candidates(reference: str) -> tuple[str, ...]:
+    """The names under which an image may be stored: as written, in full (`docker.io/library/x:latest`), and short. For
+    `latest` also without the tag, as imported archives may be named."""
+    name, at, digest = reference.partition("@")
+    head, slash, rest = name.partition("/")
+    registry = head if slash and ("." in head or ":" in head or head == "localhost") else ""
+    path = rest if registry else name
+    if registry in DOCKER_HUB_NAMES:
+        path = path if "/" in path else f"library/{path}"
+        registry = "docker.io"
+    if not at and ":" not in path.rpartition("/")[2]:
+        path += ":latest"
+    full = f"{registry}/{path}{at}{digest}"
+    short = full.removeprefix("docker.io/").removeprefix("library/")
+    names = (reference, full, short)
+    return tuple(dict.fromkeys((*names, *(name.removesuffix(":latest") for name in names))))

@@ -21,8 +21,8 @@ from cloudless.agent.images.pulls import Pulls, Tell
 from cloudless.agent.images.reference import PullSecrets
 from cloudless.agent.images.registry import Registry
 from cloudless.agent.images.sources import Sources
+from cloudless.agent.images.this_platform import this_platform
 from cloudless.agent.images.trust import SignatureVerifier
-from cloudless.agent.runtime.containerd.image_store.images import this_platform
 from cloudless.agent.runtime.process.state import delete
 from cloudless.agent.runtime.proot.pull import Puller
 from cloudless.agent.runtime.proot.store import ImageStore

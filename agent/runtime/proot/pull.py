@@ -18,7 +18,7 @@ from cloudless.agent.images.reference import Reference
 from cloudless.agent.images.registry import Document, mismatch
 from cloudless.agent.images.selection import PLATFORM_MISSING, candidates, check_config
 from cloudless.agent.images.sources import LayerSources, Sources
-from cloudless.agent.runtime.containerd.image_store.images import this_platform
+from cloudless.agent.images.this_platform import this_platform
 from cloudless.agent.runtime.proot.store import ImageStore, StoredImage, full_disks
 from cloudless.agent.runtime_api import Image
 from cloudless.errors import CloudlessError, FailedPrecondition

@@ -26,9 +26,10 @@ from cloudless.agent.images import reference as references
 from cloudless.agent.images.archive_import import check_space
 from cloudless.agent.images.documents import BadDocument, parse_config
 from cloudless.agent.images.pins import Origin
+from cloudless.agent.images.reference import reference_candidates
 from cloudless.agent.images.simplesigning import Signed, decode, encode
+from cloudless.agent.images.this_platform import this_platform
 from cloudless.agent.runtime.containerd.image_store import archive
-from cloudless.agent.runtime.containerd.image_store.images import reference_candidates, this_platform
 from cloudless.agent.runtime.process.state import delete
 from cloudless.agent.runtime.proot.unpack import Layer, unpack
 from cloudless.agent.runtime_api import BLOB_NOT_FOUND, Image, ImageBlob

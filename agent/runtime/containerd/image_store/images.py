@@ -22,6 +22,7 @@ from prometheus_client import Counter
 from cloudless.agent.images import reference as references
 from cloudless.agent.images.documents import digest_of
 from cloudless.agent.images.pins import Origin
+from cloudless.agent.images.reference import reference_candidates as reference_candidates
 from cloudless.agent.images.this_platform import this_platform as this_platform
 from cloudless.agent.paths import nearest_existing
 from cloudless.agent.runtime.containerd.api import diff_pb2, images_pb2, snapshots_pb2, types_pb2
@@ -63,24 +64,6 @@ class ResolvedImage:
     digest: str  # the digest of the manifest for this platform
     chain_id: str  # the unpacked snapshot; empty: the image has no layers
     config: Mapping[str, Any]  # the `config` object of the image's config document
-
-
-def reference_candidates(reference: str) -> tuple[str, ...]:
-    """The names under which an image may be stored: as written, in full (`docker.io/library/x:latest`), and short. For
-    `latest` also without the tag, as imported archives may be named."""
-    name, at, digest = reference.partition("@")
-    head, slash, rest = name.partition("/")
-    registry = head if slash and ("." in head or ":" in head or head == "localhost") else ""
-    path = rest if registry else name
-    if registry in references.DOCKER_HUB_NAMES:
-        path = path if "/" in path else f"library/{path}"
-        registry = "docker.io"
-    if not at and ":" not in path.rpartition("/")[2]:
-        path += ":latest"
-    full = f"{registry}/{path}{at}{digest}"
-    short = full.removeprefix("docker.io/").removeprefix("library/")
-    names = (reference, full, short)
-    return tuple(dict.fromkeys((*names, *(name.removesuffix(":latest") for name in names))))
 
 
 class ImageStore:
