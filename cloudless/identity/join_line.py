@@ -1,18 +1,26 @@
-"""The shell command that installs the agent and joins a machine to the fabric.
+"""The command that installs the agent and joins a machine to the fabric.
 
 If the fabric has a release, the command downloads a script from a coordinator, and checks it against a digest. The
 script has the digests of the release's files, and takes only the node's part of the bundle.
 The device trusts no certificate yet, so it does not verify TLS, and sends only a ticket for the download, never the
 join token.
 
+On a Mac or a Windows PC, the script installs `cloudless.host_program`, which runs the command for Linux in a guest.
+
 `printf` and `echo` are shell builtins, so neither secret appears in a process's arguments.
 """
 
 from __future__ import annotations
 
+import re
 import shlex
 from collections.abc import Mapping
+from dataclasses import dataclass
 from typing import Any, Final
+
+LINUX: Final = "linux"
+MACOS: Final = "macos"  # also the name of its script, as is the next
+WINDOWS: Final = "windows"
 
 _FOLDER: Final = "cloudless"
 # A coordinator serves gRPC to clients that offer HTTP/2. No proxy is used, because the agent will not use one either.
@@ -29,8 +37,29 @@ _DOWNLOADING: Final = (
     """[ "$(printf %s "$s"|sha256sum)" = '{sha256}  -' ]||x 'the download was altered';"""
     'printf %s {jwt}|u=$u sh -c "$s" sh {arguments})'
 )
+# For zsh. A coordinator of another version has another script, so a wrong digest leads to the next address.
+_ON_MACOS: Final = (
+    " (for a in {addresses};do u=https://$a{path};"
+    f's=$(echo "url=${{{{u}}}}{MACOS}"|{_CURL} -sS)&&'
+    """[ "$(printf %s "$s"|shasum -a 256)" = '{sha256}  -' ]&&break;s=;done;"""
+    """[ "$s" ]||{{ echo '{failure}' >&2;exit 1;}};"""
+    'printf %s {jwt}|u=$u sh -c "$s" sh{arguments})'
+)
+# For Windows PowerShell 5.1. A script block needs no execution policy, and the address reaches curl in a file.
+# PSReadLine keeps a line with the word `token` out of its history file.
+_ON_WINDOWS: Final = (
+    " &{{$token={jwt};$f=[IO.Path]::GetTempFileName();$s='';"
+    "foreach($a in {addresses}){{$u='https://'+$a+{path};"
+    f"Set-Content -LiteralPath $f ('url='+$u+'{WINDOWS}');"
+    "curl.exe -fgk -K $f --http1.1 --noproxy '*' --connect-timeout 9 -sS -o $f;"
+    "if((Get-FileHash -LiteralPath $f).Hash -eq '{sha256}'){{$s=[IO.File]::ReadAllText($f);break}}}};"
+    "Remove-Item -LiteralPath $f;if(!$s){{throw '{failure}. It needs Windows 11'}};"
+    "&([scriptblock]::Create($s)) $u $token @({arguments})}}"
+)
+_NO_DOWNLOAD: Final = "no intact download: the port is closed, or this command is used or expired"
 _SCRIPT: Final = f"""set -eu
 fail() {{ echo "$1" >&2; exit 1; }}
+[ "$(uname -s)" != Darwin ] || fail "this command is for Linux; 'cloudlessctl join --system macos' prints a Mac's"
 case $(uname -m) in x86_64) machine=amd64 ;; aarch64) machine=arm64 ;; *) machine=$(uname -m) ;; esac
 sums=$(echo "$sums" | grep " $machine/") ||
   fail "the fabric has no release for $machine: 'cloudlessctl join' says which devices its command is for"
@@ -63,6 +92,15 @@ fi
 sh "$machine/install" "$@\""""
 
 
+@dataclass(frozen=True, slots=True)
+class Download:
+    """The fields of the `JoinDownload` message that the line for Linux needs, for a program without protobuf."""
+
+    addresses: tuple[str, ...]
+    path: str
+    sha256: str
+
+
 def line_for(
     jwt: str,
     *,
@@ -73,7 +111,7 @@ def line_for(
     new_identity: bool = False,
     download: Any = None,
 ) -> str:
-    """The line for a POSIX shell. `download` is the `JoinDownload` message that came with the token; an `archive`
+    """Returns the line for Linux. `download` is the `JoinDownload` message that came with the token; an `archive`
     overrides it. With neither, the line needs the source tree."""
     arguments = ["--role", "agent", *(["--name", node] if node else []), *(["--dedicated"] if dedicated else [])]
     arguments += [
@@ -93,6 +131,38 @@ def line_for(
     fetch = f"mkdir -p {_FOLDER} && curl -fsSL {shlex.quote(archive)} | tar -xz --strip-components=1 -C {_FOLDER} && "
     pipe = f"printf %s {shlex.quote(jwt)} | {shlex.join([f'{_FOLDER}/deployments/install', *arguments])}"
     return f" {fetch if archive else ''}{pipe}"
+
+
+def host_lines_for(
+    jwt: str, download: Any, *, node: str = "", dedicated: bool = False, new_identity: bool = False
+) -> dict[str, str]:
+    """Returns the lines for MACOS and WINDOWS, or none if the `JoinDownload` message does not offer their scripts."""
+    if not (download.macos_sha256 and download.windows_sha256):
+        return {}
+    flags = {f"--name={node}": bool(node), "--dedicated": dedicated, "--new-identity": new_identity}
+    arguments = [flag for flag, is_given in flags.items() if is_given]
+    on_macos = _ON_MACOS.format(
+        addresses=shlex.join(download.addresses),
+        path=shlex.quote(download.path),
+        sha256=bytes.fromhex(download.macos_sha256).hex(),
+        failure=_NO_DOWNLOAD,
+        jwt=shlex.quote(jwt),
+        arguments="".join(f" {shlex.quote(argument)}" for argument in arguments),
+    )
+    on_windows = _ON_WINDOWS.format(
+        addresses=",".join(map(_powershell_text, download.addresses)),
+        path=_powershell_text(download.path),
+        sha256=bytes.fromhex(download.windows_sha256).hex(),
+        failure=_NO_DOWNLOAD,
+        jwt=_powershell_text(jwt),
+        arguments=",".join(map(_powershell_text, arguments)),
+    )
+    return {MACOS: on_macos, WINDOWS: on_windows}
+
+
+def _powershell_text(text: str) -> str:
+    """Quotes a text for PowerShell, which also takes typographic apostrophes for quotes."""
+    return "'" + re.sub("['\u2018-\u201b]", r"\g<0>\g<0>", text) + "'"
 
 
 def script_for(digests: Mapping[str, str]) -> bytes:

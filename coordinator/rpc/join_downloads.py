@@ -1,6 +1,7 @@
 """Serves a release to `curl` and `wget` on a device that is about to enrol (see `cloudless.identity.join_line`).
 
     GET /join/TOKEN_ID/RELEASES/TICKET/                     the script
+    GET /join/TOKEN_ID/RELEASES/TICKET/FILE                 a file for a Mac or a Windows PC (`host_program.bootstrap`)
     GET /join/TOKEN_ID/RELEASES/TICKET/ARCHITECTURE/FILE    a file of that architecture's release
     GET /join/TOKEN_ID/RELEASES/TICKET/ARCHITECTURE/FILE/N  its first N bytes: the part of a bundle that a node needs
 
@@ -32,14 +33,16 @@ from cloudless.coordinator.releases.core.losses import lost_releases
 from cloudless.coordinator.rpc.backend import Backend
 from cloudless.coordinator.rpc.sources import peer_name
 from cloudless.errors import CloudlessError, NotFound, ResourceExhausted, TokenRefused
-from cloudless.identity.join_line import script_for
-from cloudless.release.metadata import ARCHITECTURES, FILE_BYTES_MAX, INSTALLER, ROOT, TARGETS, bundle_name
+from cloudless.host_program import bootstrap
+from cloudless.identity.join_line import MACOS, WINDOWS, script_for
+from cloudless.release.metadata import ARCHITECTURES, FILE_BYTES_MAX, INSTALLER, ROOT, TARGETS, bundle_name, version_order
 
 BYTES_PER_S_MAX: Final = 32 * 2**20  # of all downloads together
 AT_ONCE_MAX: Final = 16
 AT_ONCE_PER_USE_MAX: Final = 2  # a retry may overlap a connection that has died
 REQUESTS_PER_USE_MAX: Final = 100  # an installation makes five
 
+_GUESTS_SINCE: Final = (0, 4)  # an older agent reads no reports of its host
 _HEAD_BYTES_MAX: Final = 8192
 _HEAD_TIMEOUT_S: Final = 10
 _STALL_S: Final = 60
@@ -63,10 +66,13 @@ def offer(backend: Backend, token_id: str) -> control_pb2.JoinDownload | None:
     if not any(current):
         return None
     ids = "+".join(release.id if release else "" for release in current)
+    digests = {name: hashlib.sha256(data).hexdigest() for name, data in _scripts(_files(backend.state, ids)).items()}
     return control_pb2.JoinDownload(
         addresses=backend.api_addresses,
         path=f"/join/{token_id}/{ids}/{_ticket(backend, token_id, ids)}/",
-        sha256=hashlib.sha256(_script(_files(backend.state, ids))).hexdigest(),
+        sha256=digests[""],
+        macos_sha256=digests.get(MACOS, ""),
+        windows_sha256=digests.get(WINDOWS, ""),
         architectures=[each for each, release in zip(ARCHITECTURES, current, strict=True) if release],
     )
 
@@ -120,8 +126,7 @@ class JoinDownloads:
         self._count(token_id, uses=token.max_uses, state=state)
         self._admit(peer_name(writer.get_extra_info("peername")))
         files = _files(state, ids)
-        if not path:
-            script = _script(files)
+        if "/" not in path and (script := _scripts(files).get(path)):
             writer.write(_head(HTTPStatus.OK, len(script)) + script)
             return
         prefix = _PREFIX.fullmatch(path)
@@ -176,8 +181,12 @@ def _files(state: State, ids: str) -> dict[str, tuple[catalog.Release, str]]:
     return files
 
 
-def _script(files: Mapping[str, tuple[catalog.Release, str]]) -> bytes:
-    return script_for({path: release.file(name).sha256 for path, (release, name) in files.items()})
+def _scripts(files: Mapping[str, tuple[catalog.Release, str]]) -> dict[str, bytes]:
+    """Returns the files that install these releases, by name. That of the script for Linux is empty."""
+    linux = script_for({path: release.file(name).sha256 for path, (release, name) in files.items()})
+    if any(version_order(release.version) < _GUESTS_SINCE for release, _ in files.values()):
+        return {"": linux}
+    return {"": linux, **bootstrap.files_for(hashlib.sha256(linux).hexdigest())}
 
 
 def _head(status: HTTPStatus, size_bytes: int) -> bytes:

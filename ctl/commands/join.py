@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import io
 import sys
-from typing import Annotated, Final
+from typing import Annotated, Final, Literal
 
 import typer
 
@@ -22,11 +22,12 @@ from cloudless.ctl.output.times import instant
 from cloudless.ctl.resources.node.resource import exact_node
 from cloudless.ctl.terminal import terminal
 from cloudless.errors import CloudlessError, FailedPrecondition, NotFound
-from cloudless.identity.join_line import line_for
+from cloudless.identity.join_line import LINUX, MACOS, WINDOWS, host_lines_for, line_for
 from cloudless.release.join_limits import check_reachable, limits_of
 from cloudless.release.metadata import ARCHITECTURES
 
 _BORDER_MODULES: Final = 2  # the standard asks for 4; readers manage with less, and terminals are small
+_PLACES: Final = {MACOS: "on a Mac, in Terminal", WINDOWS: "on Windows, in PowerShell"}
 
 
 @command("join")
@@ -52,6 +53,10 @@ def join(
         bool, typer.Option("--user", help="Install for the user who runs the command, even if that user has sudo.")
     ] = False,
     new_identity: NewIdentity = False,
+    system: Annotated[
+        Literal["linux", "macos", "windows"] | None,
+        typer.Option("--system", help="Print only the command for this system. Android counts as linux."),
+    ] = None,
     format: options.DataOutput = "table",
 ) -> None:
     """Print a shell command that joins a machine to the fabric as a node.
@@ -66,6 +71,9 @@ def join(
     The command picks the best way that the device has: containers as root, containers without root, images under
     proot if the owner agrees, or only processes and modules. It also works in Termux.
 
+    A terminal also shows a command for macOS and one for Windows, which create a Linux guest and join it. All three
+    share one token. A pipe gets only the command for Linux, or that of --system.
+
     \b
     cloudlessctl join pi-1 --zone garage
     cloudlessctl join pi-1 | ssh pi-1 sh
@@ -77,6 +85,8 @@ def join(
 
     for violation in validate_name(node, "node") if node else ():
         raise usage(violation.message, violation.remedy)
+    if archive and system in _PLACES:
+        raise usage("--archive works only for Linux", "leave out --archive")
     request = request_for(node or "*", region=region, zone=zone, labels=labels, ttl=ttl, uses=1)
     if not archive:
         _supply_release(app)
@@ -90,18 +100,30 @@ def join(
         new_identity=new_identity,
         download=answer.download,
     )
+    host_lines = host_lines_for(answer.jwt, answer.download, node=node, dedicated=dedicated, new_identity=new_identity)
+    lines = {LINUX: line} if archive else {LINUX: line, **host_lines}
+    if system and system not in lines:
+        rpc.RevokeToken(app.client, control_pb2.RevokeTokenRequest(id=answer.token.id))
+        raise FailedPrecondition(
+            "a Mac or a Windows PC can join only a fabric of version 0.4 or later", remedy="run `cloudlessctl upgrade`"
+        )
+    line = lines[system or LINUX]
     if node:
         _warn_if_taken(app, node, is_new_device=new_identity)
     published_ports.warn(app, "the new device", labels)
     for limit in () if archive else limits_of(answer.download):
         app.note(f"warning: {limit}")
     if format != "table":
-        formats.print_data(app, format, {"command": line, "token": formats.plain(answer.token)})
+        formats.print_data(app, format, {"command": line, "commands": lines, "token": formats.plain(answer.token)})
         return
     app.note(f"# run this on the new machine, once, until {instant(answer.token.expires_at_ms)}:")
     app.print(line)
-    if sys.stdout.isatty():
-        app.note(qr_code(line, columns=terminal.size()[0]))
+    if not sys.stdout.isatty() or system in _PLACES:
+        return
+    app.note(qr_code(line, columns=terminal.size()[0]))
+    for other, place in _PLACES.items():
+        if other in lines and not system:
+            app.note(f"\n# or {place}:\n{lines[other]}")
 
 
 def _warn_if_taken(app: App, node: str, *, is_new_device: bool) -> None:

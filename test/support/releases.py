@@ -54,7 +54,7 @@ def tiny_release(
     )
 
 
-def release_of_checkout(directory: Path, key: signing.Key) -> Release:
+def release_of_checkout(directory: Path, key: signing.Key, *, files: Mapping[str, bytes] | None = None) -> Release:
     """A tiny release with this checkout's installer, whose programs are those of this environment. Like a real
     bundle, it does not run in Termux until `bin/python3.13` names another ELF interpreter."""
     root = Path(__file__).resolve().parents[2]
@@ -69,6 +69,7 @@ def release_of_checkout(directory: Path, key: signing.Key) -> Release:
         "bin/python": python.encode(),
         "bin/python3.13": b"",
         "bin/cloudless-agent": b'#!/bin/sh\nexec "$(dirname "$0")/python" -P -m cloudless.agent.main "$@"\n',
+        **(files or {}),
     }
     for program in ("cloudless-coordinator", "cloudlessctl"):
         files[f"bin/{program}"] = (

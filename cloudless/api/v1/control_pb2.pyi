@@ -135,16 +135,20 @@ class CreateTokenResponse(_message.Message):
     def __init__(self, token: _Optional[_Union[_types_pb2.JoinToken, _Mapping]] = ..., jwt: _Optional[str] = ..., download: _Optional[_Union[JoinDownload, _Mapping]] = ...) -> None: ...
 
 class JoinDownload(_message.Message):
-    __slots__ = ("addresses", "path", "sha256", "architectures")
+    __slots__ = ("addresses", "path", "sha256", "architectures", "macos_sha256", "windows_sha256")
     ADDRESSES_FIELD_NUMBER: _ClassVar[int]
     PATH_FIELD_NUMBER: _ClassVar[int]
     SHA256_FIELD_NUMBER: _ClassVar[int]
     ARCHITECTURES_FIELD_NUMBER: _ClassVar[int]
+    MACOS_SHA256_FIELD_NUMBER: _ClassVar[int]
+    WINDOWS_SHA256_FIELD_NUMBER: _ClassVar[int]
     addresses: _containers.RepeatedScalarFieldContainer[str]
     path: str
     sha256: str
     architectures: _containers.RepeatedScalarFieldContainer[str]
-    def __init__(self, addresses: _Optional[_Iterable[str]] = ..., path: _Optional[str] = ..., sha256: _Optional[str] = ..., architectures: _Optional[_Iterable[str]] = ...) -> None: ...
+    macos_sha256: str
+    windows_sha256: str
+    def __init__(self, addresses: _Optional[_Iterable[str]] = ..., path: _Optional[str] = ..., sha256: _Optional[str] = ..., architectures: _Optional[_Iterable[str]] = ..., macos_sha256: _Optional[str] = ..., windows_sha256: _Optional[str] = ...) -> None: ...
 
 class ListTokensRequest(_message.Message):
     __slots__ = ("page_size", "page_token")

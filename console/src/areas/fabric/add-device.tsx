@@ -6,10 +6,20 @@ import { Button, CodeBlock, Confirm, Dialog, Link, Notice, path, SelectField, Te
 
 interface Invitation {
   command: string;
+  hostCommands: Record<string, string>;
   qrCode: string;
   limits: string[];
   token: Schema<"JoinToken">;
 }
+
+const SYSTEMS: Record<string, { label: string; instruction: string }> = {
+  linux: {
+    label: "Linux or Android",
+    instruction: "Run this command on the device, or scan the code to copy it there.",
+  },
+  macos: { label: "macOS", instruction: "Run this command in Terminal. It creates a Linux guest with Lima." },
+  windows: { label: "Windows", instruction: "Run this command in PowerShell. It creates a Linux guest with WSL." },
+};
 
 function parseLabels(text: string): Record<string, string> {
   const pairs = text.split(/[\s,]+/).filter(Boolean);
@@ -61,16 +71,22 @@ function InvitationForm({ onCreated, onClose }: { onCreated(invitation: Invitati
 }
 
 function InvitationDialog({ invitation, onClose }: { invitation: Invitation; onClose(): void }) {
-  const { command, qrCode, limits, token } = invitation;
+  const { command, hostCommands, qrCode, limits, token } = invitation;
+  const [system, setSystem] = useState("linux");
+  const systems = ["linux", ...Object.keys(hostCommands)].map((name): [string, string] => [
+    name,
+    SYSTEMS[name]?.label ?? name,
+  ]);
   const tokens = useApi("ListTokens", { pageSize: 1000 }).data?.tokens;
   const joined = tokens?.find(({ id }) => id === token.id)?.usedBy[0];
   return (
     <Dialog title="Add a device" wide onClose={onClose} footer={<Button onClick={onClose}>Done</Button>}>
-      <p>Run this command on the device, or scan the code to copy it there.</p>
+      {systems.length > 1 && <SelectField label="System" value={system} onChange={setSystem} options={systems} />}
+      <p>{SYSTEMS[system]?.instruction}</p>
       {limits.length > 0 && <Notice tone="warn">{limits.join(" ")}</Notice>}
       <div className="invitation">
-        <CodeBlock label="join command" text={command} wrap />
-        {qrCode && <img src={qrCode} alt="QR code of the join command" />}
+        <CodeBlock label="join command" text={hostCommands[system] ?? command} wrap />
+        {qrCode && system === "linux" && <img src={qrCode} alt="QR code of the join command" />}
       </div>
       {joined ? (
         <Notice tone="ok">

@@ -1,0 +1,96 @@
+"""The files that a coordinator serves to a Mac or a Windows PC: the program's archive, and a script for each system.
+
+Neither system has a Python. The script fetches uv, which fetches one, and four small packages. The join command has
+the script's digest; the script has those of the archive, uv and the packages; and uv has that of the Python.
+"""
+
+from __future__ import annotations
+
+import functools
+import hashlib
+import io
+import zipfile
+from pathlib import Path
+from typing import Final
+
+from cloudless.host_program.home import ARCHIVE
+from cloudless.identity.join_line import MACOS, WINDOWS
+
+PYTHON: Final = "3.13"
+_WHEELS: Final = "https://files.pythonhosted.org/packages"
+_UV: Final = {  # the path below _WHEELS and the SHA-256 digest, by the machine's name for its CPU
+    "arm64": (
+        "11/e6/4aa347863e6dfd61e834e529ea8b0d16e357cc798ced8af406cc13cb1f35/uv-0.13.15-py3-none-macosx_11_0_arm64.whl",
+        "ad07db18d9b73584fdd080232756121175c8444f09a1c2198c5652f5ff28a796",
+    ),
+    "x86_64": (
+        "56/40/51cc69e0b10352e7904b3fa2e578449d829326d49e7ad29a1d5e0c49673e/uv-0.13.15-py3-none-macosx_10_12_x86_64.whl",
+        "c3ca48aa0e7c8a9af3af6317f4e9c7be139df337a0bb3c6259512cc650f18680",
+    ),
+    "ARM64": (
+        "ec/f1/c538715e3d99e2426567d5d5ad551b97f2aef2015f8365502c8c0ab5fbd5/uv-0.13.15-py3-none-win_arm64.whl",
+        "cc51dc81a84f4213d005ba6f81e024da00b7e9ef9730c7f839c357b65ab8f9f1",
+    ),
+    "AMD64": (
+        "c6/3b/0c1e2fe29bb0d87f6ba80b278c70f1d6b773646b548c56e8c99c5e48ac4c/uv-0.13.15-py3-none-win_amd64.whl",
+        "6183584b554ee33119f58fde4fb7b30bbabc31515a8b4f6bcc7933dc9810c97b",
+    ),
+}
+_PACKAGES: Final = {  # with the digests of their wheels for the same four machines
+    "psutil==7.2.2": (
+        "1a7b04c10f32cc88ab39cbf606e117fd74721c831c98a27dc04578deb0c16979",
+        "ed0cace939114f62738d808fdcecd4c869222507e266e574799e9c0faa17d486",
+        "8c233660f575a5a89e6d4cb65d9f938126312bca76d8fe087b947b3a1aaac9ee",
+        "eb7e81434c8d223ec4a219b5fc1c47d0417b12be7ea866e24fb5ad6e84b3d988",
+    ),
+    "wakepy==1.0.0": ("d5497640791517982cf66d894c502e9fa5133dc75c4a45d3b18a3495d1cf8afb",),
+    "tzlocal==5.4.5": ("ecab534f6d65d9deb4c4ea52c121ab6dd5958e9b878e71dcb102578269752454",),
+    "tzdata==2026.6": ("0a10eec6e13ef16b627fabed9a5f2ba61a62b1c67f327305f4e7e412a70b4aec",),
+}
+REQUIREMENTS: Final = "\n".join(" --hash=sha256:".join((pin, *digests)) for pin, digests in _PACKAGES.items())
+_SHARED_MODULES: Final = ("errors.py", "identity/join_line.py")
+_HERE: Final = Path(__file__).parent
+
+
+def files_for(linux_sha256: str) -> dict[str, bytes]:
+    """Returns the files by name. `linux_sha256` is the digest of the script that the guest will download."""
+    values = {
+        "ARCHIVE": ARCHIVE,
+        "ARCHIVE_SHA256": hashlib.sha256(archive()).hexdigest(),
+        "LINUX_SHA256": linux_sha256,
+        "PYTHON": PYTHON,
+        "REQUIREMENTS": REQUIREMENTS,
+    }
+    for machine, (path, sha256) in _UV.items():
+        values |= {f"UV_{machine}": f"{_WHEELS}/{path}", f"UV_{machine}_SHA256": sha256}
+    return {ARCHIVE: archive(), MACOS: _script("join.sh", values), WINDOWS: _script("join.ps1", values)}
+
+
+@functools.cache
+def archive() -> bytes:
+    """Returns the program as a zip application. Coordinators of one version make the same bytes."""
+    members = {
+        "__main__.py": b"from cloudless.host_program.main import main\n\nmain()\n",
+        "cloudless/__init__.py": b"",
+        "cloudless/identity/__init__.py": b"",
+    }
+    for path in (*_HERE.glob("*.py"), *(_HERE.parent / name for name in _SHARED_MODULES)):
+        if path.name != "bootstrap.py":
+            members[f"cloudless/{path.relative_to(_HERE.parent).as_posix()}"] = path.read_bytes()
+    packed = io.BytesIO()
+    with zipfile.ZipFile(packed, "w") as file:
+        for name, data in sorted(members.items()):
+            file.writestr(zipfile.ZipInfo(name), data)
+    return packed.getvalue()
+
+
+@functools.cache
+def _template(name: str) -> str:
+    return (_HERE / name).read_text().rstrip()  # a shell would remove the final newline before it checks the digest
+
+
+def _script(name: str, values: dict[str, str]) -> bytes:
+    text = _template(name)
+    for key, value in values.items():
+        text = text.replace(f"@{key}@", value)
+    return text.encode("ascii")

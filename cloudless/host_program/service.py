@@ -1,0 +1,165 @@
+"""The service that runs from login: it keeps the guest running, reports to it, and keeps the host awake for it.
+
+One shell in the guest takes a line with each report, and answers with a line. WSL keeps a distribution running only
+while such a process from Windows lasts.
+"""
+
+from __future__ import annotations
+
+import json
+import logging
+import logging.handlers
+import re
+import subprocess
+import threading
+import time
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager, suppress
+from typing import Any, Final, NoReturn
+
+import psutil
+import wakepy
+
+from cloudless.errors import CloudlessError, FailedPrecondition, Unavailable
+from cloudless.host_program.guest import REPORT_DIRECTORY, Guest
+from cloudless.host_program.home import Home
+from cloudless.host_program.programs import NO_WINDOW
+from cloudless.host_program.report import Reporter
+from cloudless.host_program.system import System
+
+REPORTING: Final = "reporting"  # the state in which all is well; any other is a sentence about a problem
+_INTERVAL_S: Final = 1
+_ANSWER_TIMEOUT_S: Final = 60
+_RETRY_DELAY_S_MAX: Final = 60
+_LOG_BYTES_MAX: Final = 2**20
+# The guest is not trusted, so nothing else of its output is used.
+_ANSWER: Final = re.compile(rb"(awake|idle) (\d{1,15})\r?\n")
+
+# An agent that was killed has left its file behind. /proc/stat counts in hundredths of a second.
+_RELAY: Final = f"""mkdir -p {REPORT_DIRECTORY}
+cd {REPORT_DIRECTORY}
+while read -r now report; do
+  if [ "$now" != - ]; then
+    behind=$((now - $(date +%s)))
+    [ "${{behind#-}}" -le 10 ] || date -s "@$now" >/dev/null || :
+  fi
+  printf '%s\\n' "$report" >report.new
+  mv report.new report.json
+  wish=idle
+  if [ -e keep-awake ] && systemctl -q is-active cloudless-agent; then wish=awake; fi
+  read -r _ user nice system _ _ irq softirq _ </proc/stat
+  echo "$wish $((user + nice + system + irq + softirq))"
+done
+"""
+
+log = logging.getLogger(__name__)
+
+
+def process_of(home: Home) -> psutil.Process | None:
+    """Returns the service's process, if it runs."""
+    state = home.service_state()
+    with suppress(psutil.Error, LookupError):
+        process = psutil.Process(state["pid"])
+        # After a reboot, another program may have the number.
+        if process.cmdline()[-2:] == [str(home.archive), "service"]:
+            return process
+    return None
+
+
+class Service:
+    def __init__(self, system: System, guest: Guest) -> None:
+        self._system, self._guest = system, guest
+        self._state = ""
+        self._retry_delay_s = 1
+
+    def run(self) -> NoReturn:
+        """Runs until the process is terminated. Raises FailedPrecondition if the service already runs."""
+        home = self._system.home
+        if (running := process_of(home)) and running != psutil.Process():
+            raise FailedPrecondition(f"the service already runs, as process {running.pid}")
+        file = logging.handlers.RotatingFileHandler(home.log, maxBytes=_LOG_BYTES_MAX, backupCount=1, encoding="utf-8")
+        logging.basicConfig(handlers=[file], format="%(asctime)s %(message)s")
+        log.setLevel(logging.INFO)
+        self._enter("it is starting the guest")
+        while True:
+            try:
+                self._guest.start()
+                self._guest.check_isolation()
+                self._report()
+            except (CloudlessError, OSError) as error:
+                self._enter(str(error))
+            except Exception as error:  # Windows would not start the service again before the next login
+                log.exception("unexpected error")
+                self._enter(f"it failed with {error!r}; see {home.log}")
+            time.sleep(self._retry_delay_s)
+            self._retry_delay_s = min(2 * self._retry_delay_s, _RETRY_DELAY_S_MAX)
+
+    def _report(self) -> NoReturn:
+        reporter, is_awake = Reporter(self._system), False
+        with _relay(self._guest) as relay, ExitStack() as wakefulness:
+            while True:
+                due_s = time.monotonic() + _INTERVAL_S
+                report = reporter.report()
+                is_wished, guest_s = _exchange(relay, report, sets_clock=not self._guest.follows_host_clock)
+                reporter.count_cpu(guest_s=guest_s)
+                self._enter(REPORTING)
+                self._retry_delay_s = 1
+                is_needed = is_wished and report["power"] == "mains"
+                if is_needed and not is_awake:
+                    # This prevents only sleep from idleness: a closed lid and the power button still work.
+                    wakefulness.enter_context(wakepy.keep.running(on_fail=_log_failure))
+                elif not is_needed:
+                    wakefulness.close()
+                is_awake = is_needed
+                time.sleep(max(due_s - time.monotonic(), 0))
+
+    def _enter(self, state: str) -> None:
+        if state == self._state:
+            return
+        with suppress(OSError):  # the disk is full, or Windows has a reader; the next report tries again
+            self._system.home.save_service_state({"pid": psutil.Process().pid, "state": state})
+            self._state = state
+            log.info("%s", state)
+
+
+def _log_failure(result: wakepy.ActivationResult) -> None:
+    log.warning("cannot keep this computer awake: %s", result.get_failure_text())
+
+
+@contextmanager
+def _relay(guest: Guest) -> Iterator[subprocess.Popen[bytes]]:
+    pipe, command = subprocess.PIPE, guest.command("sh", "-ec", _RELAY)
+    with subprocess.Popen(
+        command, bufsize=0, stdin=pipe, stdout=pipe, stderr=subprocess.DEVNULL, creationflags=NO_WINDOW
+    ) as relay:
+        try:
+            yield relay
+        finally:
+            _kill(relay)
+
+
+def _kill(relay: subprocess.Popen[bytes]) -> None:
+    """Kills the relay with its children, because the ssh that limactl has started holds the pipes."""
+    if relay.poll() is None:
+        with suppress(psutil.Error):
+            for child in psutil.Process(relay.pid).children(recursive=True):
+                child.kill()
+        relay.kill()
+
+
+def _exchange(relay: subprocess.Popen[bytes], report: dict[str, Any], *, sets_clock: bool) -> tuple[bool, float]:
+    """Sends a report. Returns whether the agent wants the host awake, and the guest's CPU time in seconds."""
+    assert relay.stdin and relay.stdout  # noqa: PT018
+    watchdog = threading.Timer(_ANSWER_TIMEOUT_S, _kill, [relay])
+    watchdog.daemon = True
+    watchdog.start()
+    try:
+        relay.stdin.write(f"{int(time.time()) if sets_clock else '-'} {json.dumps(report)}\n".encode())
+        answer = _ANSWER.fullmatch(relay.stdout.readline(64))
+    except OSError:
+        answer = None
+    finally:
+        watchdog.cancel()
+    if not answer:
+        raise Unavailable("the guest has stopped or does not answer; the service is starting it again")
+    return answer[1] == b"awake", int(answer[2]) / 100

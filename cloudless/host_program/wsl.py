@@ -1,0 +1,122 @@
+"""The guest of a Windows PC: a WSL 2 distribution without Windows' drives and programs."""
+
+from __future__ import annotations
+
+import shutil
+from pathlib import Path
+from typing import Final
+
+from cloudless.errors import CloudlessError, FailedPrecondition
+from cloudless.host_program.guest import AGAIN, Guest, writing
+from cloudless.host_program.programs import agrees, output_of, run_visibly, version_in
+
+VERSION_MIN: Final = (2, 4, 4)  # the first with `--install --name`
+_CONFIG: Final = """[boot]
+systemd=true
+[automount]
+enabled=false
+mountFsTab=false
+[interop]
+enabled=false
+appendWindowsPath=false
+[gpu]
+enabled=false
+[general]
+guiApplications=false
+"""
+# No setting of one distribution removes these: the desktop's display and microphone, and what other distributions
+# share, as Docker Desktop does its socket. They become private first, so that the other distributions keep them.
+_SEAL: Final = """for shared in /mnt/wsl /mnt/wslg /tmp/.X11-unix; do
+  if mountpoint -q $shared; then mount --make-rprivate $shared; fi
+done
+for path in $(cut -d ' ' -f 2 /proc/mounts | grep -E '^(/mnt/wsl/|/mnt/wslg$|/tmp/.X11-unix$)' | sort); do
+  path=$(printf %b "$(printf %s "$path" | sed 's/\\\\/\\\\0/g')")
+  if mountpoint -q "$path"; then umount --lazy "$path"; fi
+done
+"""
+_ROOT_WARNING: Final = (
+    "WSL cannot keep root in the guest from mounting your drives, and the fabric's upgrades run as root there. "
+    "To forbid them: cloudless-host owner set --allow-upgrades false"
+)
+_MIRRORED_WARNING: Final = (
+    "With networkingMode=mirrored in your .wslconfig, the guest shares this computer's addresses, and reaches "
+    "programs that listen on 127.0.0.1."
+)
+
+
+class Wsl(Guest):
+    """`disk` is the directory for the distribution's virtual disk."""
+
+    seal = _SEAL
+    follows_host_clock = True
+
+    def __init__(self, name: str, disk: Path) -> None:
+        super().__init__(name)
+        self._disk = disk
+
+    def require_tool(self) -> None:
+        try:
+            version = version_in(output_of(_wsl("--version")))
+        except CloudlessError:  # without WSL, Windows has a wsl.exe that can only install it
+            version = ()
+        if version >= VERSION_MIN:
+            return
+        problem = "WSL is older than version 2.4.4" if version else "WSL, which runs the guest, is not installed"
+        words = ("--update",) if version else ("--install", "--no-distribution")
+        typed = f"`wsl {' '.join(words)}`"
+        if not agrees(f"{problem}. Run {typed}? It needs an administrator, and stops running distributions."):
+            raise FailedPrecondition(problem, remedy=f"run {typed}, restart Windows, then {AGAIN}")
+        run_visibly(_wsl(*words), failure=f"{typed} failed", remedy=f"run it as an administrator, then {AGAIN}")
+        if not version:
+            raise FailedPrecondition("WSL is now installed, and needs a restart", remedy=f"restart Windows, then {AGAIN}")
+
+    def names(self) -> list[str]:
+        return output_of(_wsl("--list", "--all", "--quiet")).split()
+
+    def is_running(self) -> bool:
+        return self.name in output_of(_wsl("--list", "--running", "--quiet")).split()
+
+    def create(self) -> None:
+        place = ("--name", self.name, "--location", str(self._disk))
+        run_visibly(
+            _wsl("--install", "Debian", *place, "--version", "2", "--no-launch"),
+            failure="WSL cannot create the guest",
+            remedy=f"WSL 2 needs virtualisation to be on in the PC's firmware; then {AGAIN}",
+        )
+        if self.name not in self.names():  # wsl.exe has only turned on a feature of Windows, and reports success
+            raise FailedPrecondition("WSL needs a restart", remedy=f"restart Windows, then {AGAIN}")
+
+    def configure(self) -> None:
+        if self.output_of("cat /etc/wsl.conf 2>/dev/null || :") == _CONFIG.strip() and not self.openings():
+            return
+        self.output_of(writing("/etc/wsl.conf", _CONFIG) + "ln -sf /dev/null /etc/systemd/system/wslg.service; sync")
+        self.stop()  # WSL reads the file when the distribution starts
+
+    def start(self) -> None:
+        """Does nothing: each command starts the distribution, and it runs until 15 s after the last has ended."""
+
+    def stop(self) -> None:
+        output_of(_wsl("--terminate", self.name))
+
+    def delete(self) -> None:
+        output_of(_wsl("--unregister", self.name))
+
+    def command(self, *words: str) -> list[str]:
+        return _wsl("--distribution", self.name, "--user", "root", "--cd", "/", "--exec", *words)
+
+    def openings(self) -> list[str]:
+        # The entry in binfmt_misc proves nothing, because all distributions share it.
+        if self.output_of('echo "${WSL_INTEROP:-}"'):
+            return ["it can start Windows programs"]
+        return []
+
+    def warnings(self) -> list[str]:
+        if self.is_running() and self.output_of("wslinfo --networking-mode 2>/dev/null || :") == "mirrored":
+            return [_ROOT_WARNING, _MIRRORED_WARNING]
+        return [_ROOT_WARNING]
+
+
+def _wsl(*words: str) -> list[str]:
+    if not (program := shutil.which("wsl.exe")):
+        raise FailedPrecondition("this Windows has no wsl.exe", remedy="update to Windows 11")
+    return [program, *words]
