@@ -43,6 +43,7 @@ jobs:
           PINS: ${{ needs.resolve.outputs.pins }}
           BRANCH: update-python-pins
         run: |
+          # shellcheck disable=SC2094 # tar reads the archive, not the file
           for file in constraints/constraints.txt constraints/bundle.json; do base64 -d <<<"$PINS" | tar -xzO "$file" >"$file"; done
           if git diff --quiet; then exit 0; fi
           git switch -c "$BRANCH"

@@ -55,8 +55,8 @@ def is_hidden(path: str | Path) -> bool:
 
 def is_users(path: str, *, has_image: bool) -> bool:
     """Whether an absolute path means this machine's file rather than the node's. One with two leading slashes never
-    does, which is how a user says so."""
-    if path.startswith("//") or "\0" in path:
+    does, which is how a user says so. Nor does one without a drive on Windows."""
+    if path.startswith("//") or "\0" in path or not PurePath(path).is_absolute():
         return False
     plain = Path(os.path.normpath(path))
     owns = (each for each in (Path.cwd(), Path.home()) if len(each.parts) > 2)

@@ -84,7 +84,7 @@ def payload_of(
         for index, word in enumerate(command)
     ]
     if command[1:] and _PYTHON.fullmatch(command[0]) and command[1].endswith(".py") and "{" not in command[1]:
-        if os.path.isabs(words[1]) and os.path.isfile(words[1]) and not paths.unmapped(words[1]):
+        if Path(words[1]).is_absolute() and os.path.isfile(words[1]) and not paths.unmapped(words[1]):
             words[1] = paths.mapped(words[1])
         if (local := paths.unmapped(words[1])) and not os.path.isfile(local):
             what = f"the script {command[1]} does not exist"

@@ -118,8 +118,7 @@ class Lima(Guest):
         output_of(self._limactl("autostart", "disable", self.name))
 
     def delete(self) -> None:
-        output_of(self._limactl("autostart", "disable", self.name))
-        output_of(self._limactl("delete", "--force", self.name))
+        output_of(self._limactl("delete", "--force", self.name))  # also its login item
 
     def command(self, *words: str) -> list[str]:
         return self._limactl("shell", "--workdir=/", self.name, "sudo", *words)

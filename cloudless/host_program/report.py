@@ -59,11 +59,11 @@ class Reporter:
 
     def __init__(self, system: System) -> None:
         self._system = system
-        self._machines = [
-            process
-            for process in psutil.process_iter(["name"])
-            if (process.info["name"] or "").startswith(system.guest_processes)
-        ]
+        self._machines: list[psutil.Process] = []
+        for process in psutil.process_iter():
+            with suppress(psutil.Error, OSError):
+                if process.name().startswith(system.guest_processes):
+                    self._machines.append(process)
         self._samples: deque[CpuTimes] = deque(maxlen=_LOAD_SAMPLES)
         self._zone: tzinfo | None = None
         self._zone_due_s = 0.0
@@ -91,7 +91,7 @@ class Reporter:
         }
 
     def _machines_s(self) -> float | None:
-        with suppress(psutil.Error):
+        with suppress(psutil.Error, OSError):
             return sum(sum(process.cpu_times()[:2]) for process in self._machines) or None
         return None
 

@@ -68,7 +68,9 @@ class Wsl(Guest):
             raise FailedPrecondition(problem, remedy=f"run {typed}, restart Windows, then {AGAIN}")
         run_visibly(_wsl(*words), failure=f"{typed} failed", remedy=f"run it as an administrator, then {AGAIN}")
         if not version:
-            raise FailedPrecondition("WSL is now installed, and needs a restart", remedy=f"restart Windows, then {AGAIN}")
+            raise FailedPrecondition(
+                "WSL is now installed, and needs a restart", remedy=f"restart Windows, then {AGAIN}"
+            )
 
     def names(self) -> list[str]:
         return output_of(_wsl("--list", "--all", "--quiet")).split()

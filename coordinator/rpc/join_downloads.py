@@ -35,7 +35,15 @@ from cloudless.coordinator.rpc.sources import peer_name
 from cloudless.errors import CloudlessError, NotFound, ResourceExhausted, TokenRefused
 from cloudless.host_program import bootstrap
 from cloudless.identity.join_line import MACOS, WINDOWS, script_for
-from cloudless.release.metadata import ARCHITECTURES, FILE_BYTES_MAX, INSTALLER, ROOT, TARGETS, bundle_name, version_order
+from cloudless.release.metadata import (
+    ARCHITECTURES,
+    FILE_BYTES_MAX,
+    INSTALLER,
+    ROOT,
+    TARGETS,
+    bundle_name,
+    version_order,
+)
 
 BYTES_PER_S_MAX: Final = 32 * 2**20  # of all downloads together
 AT_ONCE_MAX: Final = 16

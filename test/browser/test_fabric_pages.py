@@ -118,6 +118,8 @@ def test_a_device_gets_a_command_and_a_qr_code_whose_token_can_be_revoked(visit:
     page.keyboard.press("Enter")
     expect(dialog.get_by_role("figure", name="join command")).to_contain_text("attic")
     expect(dialog.get_by_alt_text("QR code")).not_to_have_js_property("naturalWidth", 0)
+    dialog.get_by_label("System").select_option("Windows")
+    expect(dialog.get_by_role("figure", name="join command")).to_contain_text("curl.exe")
     button(dialog, "Done").click()
 
     active = row(page, "attic").filter(has_text="Active")

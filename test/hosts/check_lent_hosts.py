@@ -25,6 +25,7 @@ from cloudless.dev.fabric import LocalFabric
 from cloudless.host_program import bootstrap
 from cloudless.testing import namespaces
 from cloudless.testing.fakes import guest_shell, host_tools
+from cloudless.testing.fixtures import guest_image
 from cloudless.testing.fixtures.lent_hosts import Host, Mac, write_programs
 from cloudless.testing.fixtures.underlay import Underlay
 from cloudless.testing.releases import new_key, release_of_checkout
@@ -46,11 +47,14 @@ mkdir '/mnt/wsl/docker desktop' && mount -t tmpfs none '/mnt/wsl/docker desktop'
 printf '#!/bin/sh\\n[ $1 = on ] || ! mountpoint -q /mnt/c || umount -l /mnt/c\\n' >/stubs/share && chmod +x /stubs/share
 exec unshare -m sh -c 'mount --move /results /mnt/c && exec "$@"' - "$2" "$3" "$1" "$4" "$5"
 """
+# Python 3.13 does without these two functions, at which Wine 8 aborts.
+FOR_WINE = "import sys, _winapi; sys.modules['_wmi'] = None; vars(_winapi).pop('CopyFile2', None)"
 COUNTER = "while :; do sleep 1; done # counted"
 
 
 @pytest.fixture(scope="module", autouse=True)
 def _own_network_and_mounts():
+    guest_image.debian_kernel(ROOT / "build/hosts")  # while there is a network
     assert namespaces.isolate()
 
 
@@ -94,6 +98,7 @@ def booted(directory, name):
                 with closing(App(environment={"CLOUDLESS_CONFIG": str(fabric.context_file)})) as app:
                     upload(app, directory / "release", current=True)
                 until(lambda: machine.poll() or guest.shell(":"), timeout_s=900, poll_s=2, retry=(OSError,))
+                assert machine.poll() is None
                 try:
                     yield guest
                 finally:
@@ -175,7 +180,10 @@ class Pc(Host):
         self.local = directory / "wine/drive_c/users/root/AppData/Local"
         self.home = self.local / "cloudless-host"
         python = windows_path(WINDOWS / "python/python.exe")
-        succeeded(self.wine(python, "-m", "venv", "--without-pip", windows_path(self.home / "python")))
+        succeeded(self.wine("winecfg", "-v", "win10"))
+        environment = windows_path(self.home / "python")
+        succeeded(self.wine(python, "-c", f"{FOR_WINE}; import venv; venv.create({environment!r})"))
+        (self.home / "python/Lib/site-packages/wine.pth").write_text(FOR_WINE)
         for wheel in WINDOWS.glob("win_amd64/*.whl"):
             shutil.unpack_archive(wheel, self.home / "python/Lib/site-packages", "zip")
         (self.home / "host.pyz").write_bytes(bootstrap.archive())
@@ -210,7 +218,8 @@ class Pc(Host):
 
 
 def windows_path(path):
-    return "Z:" + str(path).replace("/", "\\")
+    _, in_prefix, rest = str(path).partition("/drive_c")
+    return (f"C:{rest}" if in_prefix else f"Z:{path}").replace("/", "\\")
 
 
 def arguments_from_powershell(line, directory):

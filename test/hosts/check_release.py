@@ -135,6 +135,13 @@ def test_the_core_extras_have_wheels_for_musl(tools, machine):
     assert "grpcio==" in output(*resolve, f"--python-platform={machine}-unknown-linux-musl", cwd=ROOT)
 
 
+def test_the_clients_pins_have_wheels_for_the_x64_python_of_windows(tools):
+    """Windows on ARM uses that Python too, because gRPC has no wheel for it."""
+    resolve = [tools / "uv", "--system-certs", "pip", "compile", "pyproject.toml", "-c", "constraints/constraints.txt"]
+    resolve += ["--extra=host", "--only-binary=:all:", "--python-version=3.13"]
+    assert "grpcio==" in output(*resolve, "--python-platform=x86_64-pc-windows-msvc", cwd=ROOT)
+
+
 @pytest.mark.parametrize("python", ["3.11", "3.14"])
 @pytest.mark.parametrize("machine", ["x86_64", "aarch64"])
 def test_the_pins_have_wheels_for_macs(tools, machine, python, monkeypatch):

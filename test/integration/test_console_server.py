@@ -7,6 +7,7 @@ import json
 import shutil
 import ssl
 import threading
+from contextlib import closing
 
 import aiohttp
 import pytest
@@ -16,10 +17,13 @@ from cloudless.aio import work_pool
 from cloudless.aio.clock import SystemClock
 from cloudless.console import local, manifests, streams
 from cloudless.core.model import Role
+from cloudless.ctl.app import App
+from cloudless.ctl.commands.upgrade.upload import upload
 from cloudless.identity.tls import MutualTls
 from cloudless.testing.console_client import console_client, pasted
 from cloudless.testing.coordinator import running_coordinator, running_coordinators
 from cloudless.testing.ctl import in_thread
+from cloudless.testing.releases import new_key, tiny_release
 from cloudless.testing.waiting import eventually
 
 WEB = {"metadata": {"name": "web"}, "spec": {"containers": [{"name": "main", "image": "docker.io/library/web:1"}]}}
@@ -479,6 +483,15 @@ async def test_no_join_command_is_shown_that_cannot_work(coordinator):
         refusal = await admin.json("POST", "/console/join", {}, status=400)
         assert (refusal["reason"], "cloudlessctl start" in refusal["remedy"]) == ("FabricOnLoopback", True)
         assert [token["revoked"] for token in (await admin.json("GET", "/v1/tokens"))["tokens"]] == [True]
+
+
+async def test_there_is_a_join_command_for_each_system(coordinator, tmp_path):
+    tiny_release(tmp_path / "release", new_key(tmp_path))
+    with closing(App(environment={"CLOUDLESS_CONFIG": str(coordinator.admin_context)})) as app:
+        await asyncio.to_thread(upload, app, tmp_path / "release", current=True)
+    async with logged_in(coordinator, "coordinator", await coordinator.api_token((Role.ADMIN, "*"))) as admin:
+        lines = (await admin.json("POST", "/console/join", {"node": "air"}))["hostCommands"]
+        assert {system: "--name=air" in line for system, line in lines.items()} == {"macos": True, "windows": True}
 
 
 async def test_the_join_command_comes_with_the_ports_that_it_opens(coordinator):

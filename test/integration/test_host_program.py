@@ -133,7 +133,9 @@ def test_lima_is_found_without_the_path_or_installed_with_consent(mac: Mac, tmp_
     monkeypatch.setenv("PATH", "/usr/bin:/bin")
     with pytest.raises(FailedPrecondition, match=r"not installed .*lima-vm\.io"):
         lima.Lima("ours").require_tool()
-    write_programs(tmp_path / "intel", {"brew": f'[ "$*" = "install lima" ] && cp {mac.directory}/bin/limactl "${{0%/*}}"'})
+    write_programs(
+        tmp_path / "intel", {"brew": f'[ "$*" = "install lima" ] && cp {mac.directory}/bin/limactl "${{0%/*}}"'}
+    )
     with pytest.raises(FailedPrecondition, match="run `brew install lima`"):
         lima.Lima("ours").require_tool()
     monkeypatch.setenv("CLOUDLESS_YES", "1")

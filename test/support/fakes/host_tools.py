@@ -27,8 +27,8 @@ if __package__:
 else:
     import guest_shell  # type: ignore[no-redef]
 
-LIMA_KEYS = """base minimumLimaVersion vmType vmOpts os arch images cpus memory disk additionalDisks mounts mountType ssh
-    provision containerd probes portForwards copyToHost networks env param dns hostResolver propagateProxyEnv plain
+LIMA_KEYS = """base minimumLimaVersion vmType vmOpts os arch images cpus memory disk additionalDisks mounts mountType
+    ssh provision containerd probes portForwards copyToHost networks env param dns hostResolver propagateProxyEnv plain
     timezone user"""
 SSH_KEYS = "localPort loadDotSSHPubKeys forwardAgent forwardX11 forwardX11Trusted overVsock"
 WSL_KEYS = """automount.enabled automount.root automount.options automount.mountFsTab automount.ldconfig boot.command

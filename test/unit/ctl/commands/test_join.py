@@ -168,3 +168,24 @@ def test_a_terminal_that_is_wide_enough_shows_a_qr_code() -> None:
     drawn = qr_code("x" * 700, columns=width).splitlines()
     assert {len(line) for line in drawn} == {width}
     assert qr_code("x" * 700, columns=width - 1) == f"# widen the terminal to {width} columns to see it as a QR code"
+
+
+def test_a_terminal_shows_a_command_for_each_system_and_a_pipe_gets_one(ctl: Ctl, laptop, monkeypatch) -> None:
+    piped = ctl("join", "air")
+    assert (len(piped.out.splitlines()), "sha256sum" in piped.out, "PowerShell" in piped.err) == (1, True, False)
+    shown = json.loads(ctl("join", "air", "--dedicated", "--system", "windows", "-o", "json").out)
+    assert list(shown["commands"]) == ["linux", "macos", "windows"]
+    assert shown["command"] == shown["commands"]["windows"]
+    assert shown["command"].endswith("@('--name=air','--dedicated')}")
+    assert shown["commands"]["macos"].endswith("sh --name=air --dedicated)")
+    monkeypatch.setattr(join, "sys", Mock())  # whose standard output is a terminal
+    assert re.search(r"on a Mac, in Terminal:\n .*shasum.*\n\n.*in PowerShell:\n &\{.*\}\n$", ctl("join").err)
+
+
+def test_a_mac_cannot_join_with_an_archive_or_an_old_release(ctl: Ctl, control: Control, laptop, tmp_path) -> None:
+    assert ctl("join", "--system", "macos", "--archive", "file:///a.tar.gz").code == 2
+    tiny_release(tmp_path / "old", signing.ensure_key(tmp_path / "key.json"), "0.3.0")
+    give(ctl, tmp_path / "old")
+    refused = ctl("join", "--system", "macos")
+    assert (refused.out, "version 0.4 or later" in refused.err) == ("", True)
+    assert [token.revoked for token in control.tokens.values()] == [True]
