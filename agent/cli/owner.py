@@ -27,6 +27,7 @@ from cloudless.agent.device import System, android, host_report, power
 from cloudless.agent.offline.terms import offline_refusal
 from cloudless.agent.owner import contribution, device_defaults, terms_file
 from cloudless.agent.owner.watcher import SETTINGS, STATE_FILE, local_time
+from cloudless.agent.runtime.process import consent
 from cloudless.config import AgentConfig, OwnerTermsConfig, leaves, load
 from cloudless.core.syntax import hours, quantity
 from cloudless.errors import CloudlessError, Corrupt, InvalidArgument, PermissionDenied
@@ -331,7 +332,7 @@ def _described(config: AgentConfig, terms: Terms) -> list[tuple[str, str]]:
         ("dedicated", "yes: an admin's grant is enough for host access" if terms.dedicated else "no, lent"),
         ("offline boot", f"no: {why}" if (why := offline_refusal(config, terms)) else "keeps its secrets sealed"),
         ("privileged", "allowed" if terms.allow_privileged else "not allowed"),
-        ("unsandboxed", "images may run under proot" if terms.allow_unsandboxed else "not allowed"),
+        ("unsandboxed", consent.summary(config.data_dir, terms)),
         ("volumes", _volumes(terms)),
         ("objects", _objects(terms)),
         ("recovery", f"a copy of at most {quantity.format_bytes(terms.recovery_disk_bytes)}, if it holds objects"),

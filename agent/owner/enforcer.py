@@ -103,6 +103,8 @@ class OwnerRules:
             return f"the owner of this device allows only the namespaces {', '.join(terms.namespaces)}"
         if not terms.allow_unsandboxed and self._runtime_of(assignment) == unsandboxed.RUNTIME:
             return "the owner of this device does not allow unsandboxed images"
+        if self._runtime_of(assignment) == "process" and self._watch.refuses_processes:
+            return "the owner of this device does not allow processes without a sandbox"
         if terms.dedicated and assignment.host_grant is not None:
             return ""
         if not terms.allow_privileged and (what := reaches_out(assignment.spec)):

@@ -27,6 +27,7 @@ from cloudless.agent.device.power import Power
 from cloudless.agent.owner import device_defaults, terms_file
 from cloudless.agent.owner.file_changes import FileChanges
 from cloudless.agent.owner.senses import Senses
+from cloudless.agent.runtime.process import consent
 from cloudless.aio.clock import Clock
 from cloudless.aio.waiting import wait_for_event
 from cloudless.config import AgentConfig, OwnerConfig
@@ -94,6 +95,11 @@ class OwnerWatch:
             allow_unsandboxed=terms.allow_unsandboxed,
             dedicated=terms.dedicated,
         )
+
+    @property
+    def refuses_processes(self) -> bool:
+        """Whether processes would have no sandbox here, and the owner has not agreed to that."""
+        return consent.refuses(self._config.data_dir, self.terms)
 
     def comes_first(self, device: DeviceInfo) -> bool:
         """Whether replicas must give way to the owner's own programs."""

@@ -80,8 +80,9 @@ class OwnerTermsConfig:
     )
     allow_unsandboxed: bool = setting(
         False,
-        "Run images under proot on a device without containers. proot is no sandbox: such a replica may be able to "
-        "read and change every file of the agent's user, including the node's key.",
+        "Without root, run images under proot, and processes where there is no Landlock. Neither has a sandbox: such a "
+        "replica may be able to read and change every file of the agent's user, including the node's key. Processes "
+        "need no consent on a dedicated device, or on a node that ran them before release 0.4.",
     )
     allow_volumes: bool = setting(True, "Accept new persistent volumes; existing ones are kept either way.")
     disk_bytes: int = setting(

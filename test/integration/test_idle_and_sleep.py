@@ -164,6 +164,12 @@ def test_sleep_is_not_blocked_where_that_would_disable_the_lid():
         assert "leaves the lid working" in problem
 
 
+def test_a_closed_lid_ends_every_inhibitor(monkeypatch):
+    with logind({"TYPE": "wayland"}) as host:
+        monkeypatch.setattr(Logins, "lid", lambda self: (True, False))  # this machine has no lid to close
+        assert keep_awake.inhibitors(host.logins) == ([], "")
+
+
 def test_a_refused_inhibitor_is_reported():
     holder = keep_awake.Holder()
     with logind() as host:

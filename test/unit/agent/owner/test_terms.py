@@ -21,6 +21,7 @@ from cloudless.agent.device import Conditions, System
 from cloudless.agent.owner import terms_file
 from cloudless.agent.owner.enforcer import OwnerRules
 from cloudless.agent.owner.watcher import STATE_FILE, OwnerWatch, local_time
+from cloudless.agent.runtime.process import consent
 from cloudless.agent.state.status import StatusReports
 from cloudless.config import AgentConfig, OwnerConfig
 from cloudless.config.agent import OwnerTermsConfig
@@ -617,3 +618,21 @@ def test_agent_program_has_the_owner_subcommand(tmp_path: Path) -> None:
     done = subprocess.run([program, "owner", "show", f"--data-dir={tmp_path}"], capture_output=True, text=True)
     assert done.returncode == 0, done.stderr
     assert "share" in done.stdout
+
+
+async def test_withdrawn_consent_evicts_processes_that_have_no_sandbox(tmp_path: Path, monkeypatch) -> None:
+    monkeypatch.setattr(consent, "lacks_sandbox", lambda: True)
+    monkeypatch.setattr(consent.users, "is_root", lambda: False)
+    device, supervisor = Device(tmp_path, allow_unsandboxed=True), Supervisor()
+    consent.note_new_node(device.data)
+    for runtime in ("process", "wasm"):
+        supervisor.assign(runtime)
+        supervisor.reports.put(runtime, ReplicaStatus(runtime=runtime))
+    watch = await device.agent()
+    rules = OwnerRules(watch, supervisor)
+    rules.apply()
+    assert list(supervisor.assigned) == ["process", "wasm"]
+    device.file.write_text("allow_unsandboxed: false")
+    await watch.poll()
+    rules.apply()
+    assert list(supervisor.assigned) == ["wasm"]
