@@ -14,6 +14,8 @@ device_class: ""
 labels: {}
 # Directory in which Linux lists batteries and mains adapters; change it when the agent runs in a container.
 power_supply_dir: /sys/class/power_supply
+# File in which a Mac or a Windows PC reports its power, load and idle time to this guest. The node takes no work while the reports stop; empty: none are expected.
+host_report_file: ""
 # Maximum time that a stand-in process serves DNS and the overlay after the agent is stopped; 0: none starts.
 stand_in: 10m
 
@@ -26,6 +28,10 @@ owner:
   memory: 0
   # Hours in which the fabric may use the device, in local time: 22:00-06:00, Mon-Fri 18:00-23:00; empty: always.
   hours: []
+  # Time zone of owner.hours, for example Europe/Berlin; empty: the device's time zone.
+  time_zone: ""
+  # Take work only once nobody has used the device for this long, and freeze batch work when somebody does; 0: also while it is in use.
+  idle: 0s
   # Minimum battery level for running workloads on battery power; 0: no minimum, or 20 if power is auto and means mains.
   battery_floor_percent: 0
   # Battery level at which the node accepts work again (on mains power it always does); 0: 10 above the minimum.
@@ -34,13 +40,17 @@ owner:
   power: auto
   # With pause, the node takes no new work while the device is hot, and freezes batch work. auto: pause on a phone or laptop that joined with release 0.3 or later and is not dedicated, otherwise continue.
   when_hot: auto
+  # With pause, a guest on a Mac or a Windows PC takes no new work while the host's own programs are busy, and freezes batch work. auto: pause unless the device is dedicated.
+  when_busy: auto
+  # With stay-awake, a device on mains power does not fall asleep from idleness while batch work runs. auto: stay-awake on a laptop or desktop that joined with release 0.4 or later, otherwise sleep.
+  when_idle: auto
   # Accept new work while the uplink is metered.
   allow_metered: false
   # Namespaces whose workloads may run here; empty: all.
   namespaces: []
   # Allow workloads with host access: privileged mode, the host's network, PID or IPC namespace, or capabilities such as SYS_ADMIN.
   allow_privileged: false
-  # Run images under proot on a device without containers. proot is no sandbox: such a replica may be able to read and change every file of the agent's user, including the node's key.
+  # Without root, run images under proot, and processes where there is no Landlock. Neither has a sandbox: such a replica may be able to read and change every file of the agent's user, including the node's key. Processes need no consent on a dedicated device, or on a node that ran them before release 0.4.
   allow_unsandboxed: false
   # Accept new persistent volumes; existing ones are kept either way.
   allow_volumes: true
@@ -64,8 +74,6 @@ owner:
   allow_upgrades: true
   # File written by `cloudless-agent owner`. It overrides the other owner settings and is reloaded when it changes; empty: DATA_DIR/owner.yaml.
   file: ""
-  # Time zone of owner.hours, for example Europe/Berlin; empty: the device's time zone.
-  time_zone: ""
 
 pressure:
   # Evict the lowest-priority replica when available memory falls below this; 0: 5 percent of the total, at most 100Mi.

@@ -124,7 +124,7 @@ backup:
 session:
   # Interval between an agent's heartbeats, unless the next two settings make it longer.
   heartbeat_interval: 1s
-  # Interval for devices on battery or on a metered link.
+  # Interval for devices on battery or on a metered link, and for phones and laptops that run nothing.
   heartbeat_interval_battery: 5s
   # Heartbeats per second from all nodes, above which the interval grows; less while the coordinator is overloaded; 0: no limit.
   heartbeat_rate_max: 1000

@@ -74,6 +74,7 @@ def detect(
     system = system or System.here(config.power_supply_dir)
     clock = clock or SystemClock()
     has_host_reports = config.host_report_file != Path()
+    power_source: str
     if has_host_reports:
         report = host_report.read(config.host_report_file)
         power_source, metered = (report.power, bool(report.metered)) if report else ("unknown", False)
