@@ -42,7 +42,6 @@ from cloudless.aio.waiting import wait_for_event
 from cloudless.api.v1 import session_pb2 as pb
 from cloudless.api.v1.convert import to_proto
 from cloudless.api.v1.ingress_backends_pb2 import ReplicaListeners
-from cloudless.api.v1.recovery_copy_pb2 import RecoveryCopyOpen
 from cloudless.api.v1.sleep_pb2 import RecentClient, TrafficOpen
 from cloudless.core.model import Assignment, ReplicaPhase
 from cloudless.core.rules.exec_user import context_as
@@ -97,7 +96,6 @@ class ChannelServer:
     last_clients: Callable[[TrafficOpen], Awaitable[list[RecentClient]]] | None = None
     ingress_findings: Callable[[], list[Finding]] = list
     receive_release: Callable[[pb.ReleaseOpen, Stream], Awaitable[None]] | None = None
-    receive_recovery_copy: Callable[[RecoveryCopyOpen, Stream], Awaitable[None]] | None = None
     ask_held: holds.AskHeld | None = None
     chunk_call: Callable[[bytes], Awaitable[bytes]] | None = None
     snapshot_files: SnapshotFiles | None = None
@@ -162,8 +160,6 @@ class ChannelServer:
                 await self._import(order.import_image, stream)
             case "release" if self.receive_release is not None:
                 await self.receive_release(order.release, stream)
-            case "recovery_copy" if self.receive_recovery_copy is not None:
-                await self.receive_recovery_copy(order.recovery_copy, stream)
             case "chunk_call" if self.chunk_call is not None:
                 await chunk_calls.serve(self.chunk_call, stream)
             case "list_images":

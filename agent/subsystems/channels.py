@@ -13,7 +13,6 @@ from cloudless.agent.channels.image_blobs import BlobServer, why_not_serving
 from cloudless.agent.channels.server import ChannelServer
 from cloudless.agent.channels.snapshot_files import SnapshotFiles
 from cloudless.agent.channels.volume_copies import VolumeCopies
-from cloudless.agent.recovery.receiver import RecoveryReceiver
 from cloudless.agent.subsystems.subsystem import Job
 from cloudless.api.v1 import session_pb2
 
@@ -52,9 +51,6 @@ class Channels:
             ask_held=node.calls.held_images,
             chunk_call=node.storage.chunk_call,
             receive_release=lambda asked, stream: subsystems.releases.part.upgrades.receive(asked, stream),
-            receive_recovery_copy=RecoveryReceiver(
-                node.recovery_server.store, lambda: node.device.recovery_bytes
-            ).receive,
         )
 
     def jobs(self) -> list[Job]:

@@ -28,6 +28,7 @@ from cloudless.agent.offline.terms import offline_refusal
 from cloudless.agent.owner.contribution import ContributionRecorder
 from cloudless.agent.owner.enforcer import OwnerRules
 from cloudless.agent.owner.watcher import OwnerWatch
+from cloudless.agent.recovery.receiver import RecoveryReceiver
 from cloudless.agent.recovery.server import RecoveryServer
 from cloudless.agent.recovery.store import RecoveryStore
 from cloudless.agent.runtime.host_access import HostAccess
@@ -537,10 +538,16 @@ class Node:
 
     @cached_property
     def channels(self) -> ChannelDispatcher:
+        recovery = RecoveryReceiver(self.recovery_server.store, lambda: self.device.recovery_bytes)
+
         async def operate(kind: str, order: session_pb2.OpenChannel, stream: ChannelStream) -> int | None:
-            if kind == "usage_samples":  # each node is asked every minute, so this must load nothing more
+            # A node that runs nothing gets the first two, so they must not load the code of the others.
+            if kind == "usage_samples":
                 await self._usage_samples.serve(order.usage_samples, stream)
-                return None
-            return await self.subsystems.channels.part.server.operate(kind, order, stream)
+            elif kind == "recovery_copy":
+                await recovery.receive(order.recovery_copy, stream)
+            else:
+                return await self.subsystems.channels.part.server.operate(kind, order, stream)
+            return None
 
         return ChannelDispatcher(channel_of, operate)

@@ -101,6 +101,8 @@ class Dispatcher:
             feed.changed(changes)
         told = nodes_to_notify(before, after, changes)
         self._to_each([s.assignments_changed for node_id in told if (s := self.sessions.get(node_id)) is not None])
+        if any(change.kind in ("bucket", "bucketkey") for change in changes):
+            self._to_all([session.roles_changed for session in self.sessions.values() if session.is_slow])
         nodes = [change.key for change in changes if change.kind == "node"]
         if nodes:
             self._nodes_changed(after, nodes)

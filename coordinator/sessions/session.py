@@ -172,11 +172,20 @@ class AgentSession:
         peer = RolePeer(node_id, address, hello.access_running, is_other, self._write_due.set)
         self._access = access.attach(peer) if access is not None and hello.access else None
         self._ended: asyncio.Future[None] = asyncio.get_running_loop().create_future()
+        self._told_roles: tuple[bool, bool, bool] | None = None
         self.interval_ms = self._asked_ms_max = self._wanted_interval_ms()  # the first heartbeat may be read late
 
     def assignments_changed(self) -> None:
         """Sends the node's assignments if they changed."""
         self._assignments_due = True
+        self._write_due.set()
+
+    @property
+    def is_slow(self) -> bool:
+        """Whether the node's next heartbeat, whose answer names its roles, may be seconds away."""
+        return self._asked_ms > self._config.heartbeat_interval_ms
+
+    def roles_changed(self) -> None:
         self._write_due.set()
 
     def coordinators_changed(self) -> None:
@@ -394,6 +403,8 @@ class AgentSession:
                     # Request the shorter interval now, or a short lease could expire before the next heartbeat. This
                     # acknowledges no heartbeat, so it renews no lease.
                     await self._send(heartbeat_ack=self._acknowledgement(0))
+            if self._heartbeat_ack is None and self.is_slow and self._told_roles not in (None, self._roles()):
+                await self._send(heartbeat_ack=self._acknowledgement(0))  # the first bucket must not wait for holders
             if self._catalogue is not None and self._catalogue_due and self._current.is_set():
                 self._catalogue_due = False
                 await self._send_catalogue(self._catalogue)
@@ -421,10 +432,12 @@ class AgentSession:
         step = authority_of(self._store.snapshot.state).step
         ack = session_pb2.HeartbeatAck(sequence=sequence, leaderless=self._leaderless(), authority_step=step)
         if self._current.is_set():
-            ack.storage, ack.storage_gateway = self._storage_role(self.node_id)
-            ack.archive_logs = is_archiving(self._store.snapshot.state)
+            ack.storage, ack.storage_gateway, ack.archive_logs = self._told_roles = self._roles()
         ack.next_heartbeat_ms = self._ask_interval()
         return ack
+
+    def _roles(self) -> tuple[bool, bool, bool]:
+        return *self._storage_role(self.node_id), is_archiving(self._store.snapshot.state)
 
     def _wanted_interval_ms(self) -> int:
         config = self._config

@@ -1,16 +1,18 @@
 """Idle cost of the agent of a lent laptop that runs nothing: resident memory, and wake-ups of all its threads.
 
-Agents of release 0.3.0 run in the same fabric, on the same Python and libraries, as the base.
+A fabric of release 0.3.0 runs beside it, on the same Python and libraries, as the base.
 """
 
 from __future__ import annotations
 
 import argparse
+import contextlib
+import os
+import subprocess
 import sys
 import tempfile
 import time
 from pathlib import Path
-from unittest import mock
 
 import psutil
 
@@ -50,31 +52,30 @@ def measure(report: Report, pids: dict[str, int]) -> None:
             report.row(f"{kind}: {what}", ours, base=base, bar=f"at most {ratio_max}", met=met)
 
 
+def floor_mib() -> float:
+    """Measures a process that has only imported the libraries without which no agent can keep a session."""
+    libraries = "asyncio, ssl, grpc.aio, google.protobuf.descriptor_pool, cryptography.x509, msgspec, prometheus_client"
+    code = f"import {libraries}, structlog; print(open('/proc/self/statm').read().split()[1])"
+    return int(subprocess.check_output([sys.executable, "-c", code])) * os.sysconf("SC_PAGE_SIZE") / 2**20
+
+
 def main() -> None:
     argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter).parse_args()
     if reason := containerd.missing():
         sys.exit(f"this benchmark needs containers: {reason}")
-    programs = V0_3.compiled_programs()
-    new, old = (
-        [AgentPlan(f"{age}-{kind}", first + at, runtimes=KINDS[kind], settings=LENT) for at, kind in enumerate(KINDS)]
-        for age, first in (("new", 1), ("old", 3))
-    )
-    report = Report("lent", "Idle cost of a lent node's agent")
-    with (
-        tempfile.TemporaryDirectory() as scratch,
-        running_fabric(Path(scratch), tag="cllent", agents=new, subnet_prefix="10.203") as fabric,
-    ):
-        try:
-            with mock.patch.object(fabric, "programs", programs):
-                for plan in old:
-                    fabric.start_agent(plan)
-            fabric.wait_for(lambda: len(fabric.ready_nodes()) == len(new + old), what="the release's nodes")
-            time.sleep(SETTLE_S)
-            measure(report, {plan.name: fabric.pid(f"agent-{plan.name}") for plan in new + old})
-        finally:
-            for plan in old:
-                fabric.stop(f"agent-{plan.name}")
-                fabric.purge_agent(plan)
+    report, pids = Report("lent", "Idle cost of a lent node's agent"), {}
+    with tempfile.TemporaryDirectory() as scratch, contextlib.ExitStack() as stack:
+        for age, prefix, programs in (("old", "10.203", V0_3.compiled_programs()), ("new", "10.204", None)):
+            plans = [AgentPlan(kind, at + 1, runtimes=KINDS[kind], settings=LENT) for at, kind in enumerate(KINDS)]
+            fabric = stack.enter_context(
+                running_fabric(
+                    Path(scratch, age), tag=f"cl{age}", agents=plans, subnet_prefix=prefix, programs=programs
+                )
+            )
+            pids |= {f"{age}-{kind}": fabric.pid(f"agent-{kind}") for kind in KINDS}
+        time.sleep(SETTLE_S)
+        measure(report, pids)
+    report.row("the libraries alone: memory", sample([floor_mib()], "MiB"))
     report.write()
 
 

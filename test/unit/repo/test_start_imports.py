@@ -38,7 +38,7 @@ def test_the_agent_imports_no_unused_feature():
     features = (
         "agent.ingress agent.storage.s3 agent.storage.chunks agent.storage.repair agent.snapshots.worker "
         "workflow.expressions workflow.engine.advance workflow.engine.model.graph resources.workflow builtin_worker "
-        "manifest client console coordinator ctl"
+        "manifest client console coordinator ctl agent.channels.server agent.logs.follower agent.steps agent.snapshots"
     )
     packages = (*LIBRARIES.split(), "yaml", "psutil", "tarfile", *(f"cloudless.{name}" for name in features.split()))
     assert imported(AGENT, *packages) == []

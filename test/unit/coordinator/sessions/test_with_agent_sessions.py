@@ -19,11 +19,13 @@ from cloudless.coordinator.core import commands as c
 from cloudless.coordinator.core.health.heartbeat_interval import IntervalCause, Load, fabric_interval, node_interval_ms
 from cloudless.coordinator.network.services.state import DeleteService, PutService
 from cloudless.coordinator.sessions.hub import SessionHub
+from cloudless.coordinator.storage.buckets.grants import in_use
 from cloudless.coordinator.store.store import Store
 from cloudless.coordinator.wal.machine import FabricMachine
-from cloudless.core.model import DeviceInfo, JoinToken, NodeState, NodeUsage
+from cloudless.core.model import DeviceClass, DeviceInfo, JoinToken, NodeState, NodeUsage
 from cloudless.core.service import Service, ServiceSpec
 from cloudless.core.spec import Metadata
+from cloudless.testing.buckets import put_bucket
 from cloudless.testing.fakes.disk import SimDisk
 from cloudless.testing.fakes.peers import LocalPeers, MemberView
 from cloudless.testing.fakes.streams import pair
@@ -39,6 +41,7 @@ class Device:
         self.fabric, self.name, self.hub, self.usage = fabric, name, hub, usage
         self.edit = lambda message: True
         self.sent = Counter()
+        self.info, self.stores = DeviceInfo(arch="amd64"), False
         self.catalogue, self.full_catalogues = CatalogueCache(Path("/unused"), fabric="f"), 0
         self.reports, self.ready, self.revision = StatusReports(), asyncio.Event(), 0
         services = LinkServices(
@@ -46,7 +49,8 @@ class Device:
             clock=fabric.clock,
             boot_id="boot",
             instance_id="instance",
-            device=lambda: DeviceInfo(arch="amd64"),
+            device=lambda: self.info,
+            learn_storage_role=lambda wanted, gateway: setattr(self, "stores", wanted),
             usage=lambda: self.usage,
             open_channel=lambda order, stream: None,
             learn_coordinators=lambda addresses: None,
@@ -126,7 +130,15 @@ class Fabric:
 
     def _new_hub(self, name):
         view, peers = MemberView(self.store, leader_id="c1"), LocalPeers(name, self.hubs)
-        self.hubs[name] = SessionHub(view, self.clock, self.config, (), coordinator_id=name, peers=peers)
+        self.hubs[name] = SessionHub(
+            view,
+            self.clock,
+            self.config,
+            (),
+            coordinator_id=name,
+            peers=peers,
+            storage_role=lambda _: (in_use(self.store.snapshot.state), False),
+        )
         return view
 
     async def restart_follower(self):
@@ -192,6 +204,22 @@ def test_power_source_changes_cause_no_false_alarm_and_keep_the_detection_time(h
             await asyncio.sleep(0.3 + 0.45 * number)
         assert fabric.false_alarms() == []
         assert await device.seconds_to_detect_silence() < 2.7
+
+    play(story)
+
+
+@pytest.mark.parametrize(("device_class", "beats"), [("laptop", 12), ("phone", 12), ("server", 60)])
+def test_a_portable_device_that_runs_nothing_beats_rarely_and_still_learns_its_role_at_once(device_class, beats):
+    async def story(fabric):
+        device = fabric.add()
+        device.info = DeviceInfo(arch="amd64", device_class=DeviceClass(device_class))
+        await asyncio.sleep(20.5)
+        assert await device.heartbeats_in(60) == beats
+        while not await device.heartbeats_in(0.1):
+            pass
+        await fabric.store.propose(put_bucket("first"), actor="user/admin")
+        await asyncio.sleep(1.1)
+        assert (device.stores, fabric.false_alarms()) == (True, [])
 
     play(story)
 
