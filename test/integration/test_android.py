@@ -143,6 +143,16 @@ def test_it_works_on_a_batch(fabric, joined, image, tmp_path: Path, monkeypatch)
         assert (work / "out" / word / "stdout").read_text() == f"{name}\n"
 
 
+@pytest.mark.parametrize("interpreter", ["/bin/bash -e", "/usr/bin/env bash", "/bin/sh"])
+def test_a_script_runs_with_the_first_line_that_it_has_on_a_laptop(fabric, joined, interpreter, tmp_path, monkeypatch):
+    _, name, _ = joined
+    monkeypatch.chdir(tmp_path)
+    Path("greet.sh").write_text(f'#!{interpreter}\necho "hello $1"\n')
+    Path("greet.sh").chmod(0o755)
+    done = fabric.ctl("map", "-l", f"node={name}", "--", "./greet.sh", "{}", stdin="a *\n")
+    assert done.stdout == "hello a *\n"
+
+
 def test_it_runs_a_module_that_uses_files(fabric, joined, tmp_path: Path) -> None:
     _, name, _ = joined
     (tmp_path / "m.wasm").write_bytes(wasmtime.wat2wasm(MODULE))
@@ -195,11 +205,15 @@ def test_without_consent_a_new_node_runs_only_modules_and_an_old_one_goes_on(fab
         assert "It ran a module." in said
         assert set(runtimes(fabric, "wary")) == {"wasm"}
 
-        phone.agent("owner", "set", "--allow-unsandboxed", "true")
-        start(fabric, "wary", "service", {"process": ["sleep", "77011"]}, phase="Ready")
-
         def sleepers() -> list[int]:
             return [process.pid for process in phone.processes() if process.info["cmdline"] == ["sleep", "77011"]]
+
+        phone.agent("owner", "set", "--allow-unsandboxed", "true")
+        start(fabric, "wary", "service", {"process": ["sleep", "77011"]}, phase="Ready")
+        phone.agent("owner", "set", "--allow-unsandboxed", "false")
+        until(lambda: not sleepers() and set(runtimes(fabric, "wary")) == {"wasm"})
+        phone.agent("owner", "set", "--allow-unsandboxed", "true")
+        until(sleepers)
 
         # An earlier release left no note, and had not asked.
         before = sleepers()
@@ -209,6 +223,7 @@ def test_without_consent_a_new_node_runs_only_modules_and_an_old_one_goes_on(fab
         start(fabric, "wary", "job", {"process": ["true"]}, phase="Succeeded")
         assert sleepers() == before != []
         assert runtimes(fabric, "wary")["process"].startswith("no sandbox")
+        assert "processes run without a sandbox" in phone.agent("owner", "show")
 
         phone.run("sh", f"{PROGRAMS}/install", "--uninstall", "--purge")
         until(lambda: not phone.processes())

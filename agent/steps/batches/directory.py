@@ -49,6 +49,15 @@ _KEPT: Final = (WORK, HELD, _TMP, CHECKPOINT)  # of a spare
 _ITEM: Final = re.compile(r"i[0-9]+-[0-9]+-[0-9]+")
 _SCRIPT_BYTES_MAX: Final = 4 * 2**20
 _INPUT_TIME_OF_0_3_S: Final = 946_684_800
+# Android has neither /bin/bash nor /usr/bin/env, so a script's interpreter is looked up by its name.
+_EXEC_WITH_INTERPRETER_FROM_PATH: Final = """\
+with_interpreter() { [ -e "$1" ] || { cloudless_name=${1##*/}; shift; exec "$cloudless_name" "$@"; }; }
+if [ -f "$1" ] && [ -x "$1" ] && read -r cloudless_line <"$1"; then
+  set -f
+  case $cloudless_line in '#!'*/*) with_interpreter ${cloudless_line#??} "$@" ;; esac
+fi
+exec "$@"
+"""
 
 
 def name_of(task: Task) -> str:
@@ -249,7 +258,10 @@ class Directory:
         lines = [f"cd {item}/{WORK}{quoted(each.directory)} || exit", f"export {' '.join(exports)}"]
         lines += self._environment.shell_lines()
         lines += [f"exec <{item}/{STDIN}"] * bool(task.item.stdin)
-        return "\n".join([*lines, f"exec {' '.join(map(quoted, arguments))}\n"])
+        command = " ".join(map(quoted, arguments))
+        if "/" in arguments[0] and not os.path.exists("/usr/bin/env"):
+            return "\n".join([*lines, f"set -- {command}", _EXEC_WITH_INTERPRETER_FROM_PATH])
+        return "\n".join([*lines, f"exec {command}\n"])
 
     def status(self, task: Task) -> int | None:
         """None: the item was interrupted."""
