@@ -153,6 +153,16 @@ def test_a_script_runs_with_the_first_line_that_it_has_on_a_laptop(fabric, joine
     assert done.stdout == "hello a *\n"
 
 
+def test_a_guest_makes_hard_links_if_proot_can_emulate_them(fabric, joined, tmp_path: Path) -> None:
+    phone, name, _ = joined
+    build_image(tmp_path / "box.tar", BOX, cmd=["/bin/sh"])
+    fabric.ctl("image", "import", str(tmp_path / "box.tar"), "--node", name)
+    container = {"image": BOX, "command": ["/bin/sh", "-c", "echo linked >/a; ln /a /b 2>&1 && cat /b; true"]}
+    start(fabric, name, "links", container, phase="Succeeded", securityContext={"allowUnsandboxed": True})
+    can_emulate = "--link2symlink" in phone.run("proot", "--help").stdout
+    assert ("linked" if can_emulate else "Permission denied") in fabric.ctl("logs", f"{name}-links").stdout
+
+
 def test_it_runs_a_module_that_uses_files(fabric, joined, tmp_path: Path) -> None:
     _, name, _ = joined
     (tmp_path / "m.wasm").write_bytes(wasmtime.wat2wasm(MODULE))

@@ -129,7 +129,7 @@ class WasmRuntime(ProcessRuntime):
         ]
         detail = f"the engine's process runs without {', '.join(lacking)}" if lacking else ""
         if not self._version:
-            detail = "; ".join(filter(None, ("not tried yet: the engine is fetched for the first module", detail)))
+            detail = "; ".join(filter(None, ("the engine is fetched on demand, so it was not tried at start", detail)))
         network = Feature("wasm.network", False, "modules have no network")
         secrets = replace(confined["process.secrets"], name="wasm.secrets")
         return RuntimeInfo(self.name, self._version, info.available, detail), (network, secrets)
