@@ -41,7 +41,10 @@ _MISSED: Final[Mapping[str, tuple[str, str]]] = {
     ),
     "wasm": ("Wasm modules cannot run on this node", "install wasmtime, or remove wasm from runtime.names"),
     "seccomp": ("system calls of workloads are not filtered", "use a kernel with CONFIG_SECCOMP_FILTER"),
-    "landlock": ("processes and modules have weaker isolation", "use Linux 5.13 or newer, with landlock in lsm="),
+    "landlock": (
+        "processes and modules have weaker isolation; without root, a process can read the files of the agent's user",
+        "use Linux 5.13 or newer, with landlock in lsm=; Android has none, so run only work that you trust there",
+    ),
     "tun": ("replicas on this node cannot reach those on other nodes", "modprobe tun"),
     "overlay.addresses": (
         "a network of this host overlaps the fabric's",
