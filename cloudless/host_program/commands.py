@@ -58,6 +58,7 @@ def join(system: System, *, jwt: str, download: Download, node: str, dedicated: 
     system.home.save_installation(replace(installation, node=node))
     say(f"This computer is now lent as the node {node} while you are logged in. Its guest has none of your files.")
     say(f"To see or change what it lends, pause it, or remove it: {system.typed} --help")
+    say(f"Where a message names cloudless-agent, run {system.typed} instead.")
     for warning in guest.warnings():
         say(f"warning: {warning}")
     return 0
@@ -114,8 +115,8 @@ def uninstall(system: System, *, yes: bool) -> int:
     guest = system.guest(installation.guest) if installation else None
     if guest and guest.name not in guest.names():
         guest = None
-    if guest and not yes:
-        say(f"This deletes the guest {guest.name} with all data in it: volumes, stored objects and unfinished work.")
+    if (guest or any(system.home.disk.glob("*"))) and not yes:  # a disk outlasts a reset of WSL
+        say("This deletes the guest with all data in it: volumes, stored objects and unfinished work.")
         say("The fabric may have no other copy. To move them first, its admin runs `cloudlessctl drain NODE`.")
         if answer_to("Type yes to delete the guest:") != "yes":
             raise FailedPrecondition("nothing was removed", remedy="--yes skips this question")

@@ -28,6 +28,7 @@ class Home:
     def __init__(self, directory: Path) -> None:
         self.directory = directory
         self.archive = directory / ARCHIVE
+        self.disk = directory / "disk"
         self.log = directory / "service.log"
 
     def installation(self) -> Installation | None:

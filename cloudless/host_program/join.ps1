@@ -1,12 +1,13 @@
 # Installs cloudless-host on Windows, and joins. It has to work in Windows PowerShell 5.1, and runs in the owner's
-# session, so it must not call `exit`.
+# session, so it must not call `exit`. Get-FileHash and Expand-Archive are scripts there, which a policy can forbid.
 param([string]$Address, [string]$Token, [string[]]$Options = @())
 $ErrorActionPreference = 'Stop'
 $ProgressPreference = 'SilentlyContinue'
 
-function Assert-Digest($Path, $Sha256) {
-  if ((Get-FileHash -LiteralPath $Path -Algorithm SHA256).Hash -ne $Sha256) {
-    throw "the download of $(Split-Path -Leaf $Path) was altered; nothing was installed"
+function Assert-Digest($Name, $Sha256) {
+  $digest = [Security.Cryptography.SHA256]::Create().ComputeHash([IO.File]::ReadAllBytes((Join-Path $scratch $Name)))
+  if ([BitConverter]::ToString($digest).Replace('-', '') -ne $Sha256) {
+    throw "the download of $Name was altered; nothing was installed"
   }
 }
 
@@ -45,7 +46,8 @@ try {
       curl.exe -fsSL --retry 3 -o uv.zip $url
       if ($LASTEXITCODE) { throw $offline }
       Assert-Digest 'uv.zip' $sha256
-      Expand-Archive 'uv.zip' 'wheel'
+      Add-Type -AssemblyName System.IO.Compression.FileSystem
+      [IO.Compression.ZipFile]::ExtractToDirectory((Join-Path $scratch 'uv.zip'), (Join-Path $scratch 'wheel'))
       $uv = (Get-ChildItem 'wheel' -Recurse -Filter 'uv.exe').FullName
     }
     foreach ($name in $variables.Keys) {

@@ -53,4 +53,5 @@ fi
 
 mv @ARCHIVE@ "$home"
 cd "$home"
+echo "If macOS asks whether limactl may use the local network, allow it: the guest needs that to reach the fabric."
 echo "$u $token" | "$home/python/bin/python" -I "$home/@ARCHIVE@" join --sha256 @LINUX_SHA256@ "$@"

@@ -41,7 +41,7 @@ class Windows(System):
         super().__init__(Home(self._local / PROGRAM), launcher=self._local / _LAUNCHER, typed=PROGRAM)
 
     def guest(self, name: str) -> Wsl:
-        return Wsl(name, self.home.directory / "disk")
+        return Wsl(name, self.home.disk)
 
     def idle_s(self) -> float | None:
         last = _LastInput(size_bytes=ctypes.sizeof(_LastInput))

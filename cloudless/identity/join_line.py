@@ -46,13 +46,15 @@ _ON_MACOS: Final = (
     'printf %s {jwt}|u=$u sh -c "$s" sh{arguments})'
 )
 # For Windows PowerShell 5.1. A script block needs no execution policy, and the address reaches curl in a file.
-# PSReadLine keeps a line with the word `token` out of its history file.
+# PSReadLine keeps a line with the word `token` out of its history file. The curl of Windows 10 lacks TLS 1.3.
 _ON_WINDOWS: Final = (
     " &{{$token={jwt};$f=[IO.Path]::GetTempFileName();$s='';"
     "foreach($a in {addresses}){{$u='https://'+$a+{path};"
     f"Set-Content -LiteralPath $f ('url='+$u+'{WINDOWS}');"
     "curl.exe -fgk -K $f --http1.1 --noproxy '*' --connect-timeout 9 -sS -o $f;"
-    "if((Get-FileHash -LiteralPath $f).Hash -eq '{sha256}'){{$s=[IO.File]::ReadAllText($f);break}}}};"
+    "$b=[IO.File]::ReadAllBytes($f);$h=[Security.Cryptography.SHA256]::Create().ComputeHash($b);"
+    "if([BitConverter]::ToString($h).Replace('-','') -eq '{sha256}')"
+    "{{$s=[Text.Encoding]::ASCII.GetString($b);break}}}};"
     "Remove-Item -LiteralPath $f;if(!$s){{throw '{failure}. It needs Windows 11'}};"
     "&([scriptblock]::Create($s)) $u $token @({arguments})}}"
 )

@@ -9,11 +9,12 @@ import os
 import re
 import secrets
 import shutil
+import signal
 import subprocess
 import sys
 import time
 import zipfile
-from contextlib import closing, contextmanager
+from contextlib import closing, contextmanager, suppress
 from pathlib import Path
 
 import pip._vendor.distlib
@@ -49,6 +50,7 @@ exec unshare -m sh -c 'mount --move /results /mnt/c && exec "$@"' - "$2" "$3" "$
 """
 # Python 3.13 does without these two functions, at which Wine 8 aborts.
 FOR_WINE = "import sys, _winapi; sys.modules['_wmi'] = None; vars(_winapi).pop('CopyFile2', None)"
+IGNORE_LOAD = "owner set --when-busy continue"  # the reports have the real load of the machine that runs the tests
 COUNTER = "while :; do sleep 1; done # counted"
 
 
@@ -99,12 +101,12 @@ def booted(directory, name):
                     upload(app, directory / "release", current=True)
                 until(lambda: machine.poll() or guest.shell(":"), timeout_s=900, poll_s=2, retry=(OSError,))
                 assert machine.poll() is None
-                try:
-                    yield guest
-                finally:
-                    (ROOT / "build/hosts" / name / "journal").write_text(guest.shell("journalctl")[1])
+                yield guest
             finally:
-                machine.send_signal(2)
+                with suppress(OSError, subprocess.TimeoutExpired):
+                    guest.shell("kill $PPID")  # the guest then saves its journal, and powers off
+                    machine.wait(120)
+                machine.send_signal(signal.SIGINT)
                 fabric.stop_together(list(fabric.started()))
 
 
@@ -157,6 +159,7 @@ def test_a_mac(tmp_path):
             succeeded(mac.type(f"export CLOUDLESS_YES=1\n{guest.lines()['macos']}", timeout_s=1500))
             assert guest.shell(loopback)[0] == 7
             assert abs(int(guest.shell("date +%s")[1]) - time.time()) < 60
+            succeeded(mac.run(IGNORE_LOAD))
             check_batch_follows_the_plug(guest, mac)
             until(mac.is_kept_awake, timeout_s=120)
             assert "count" in succeeded(mac.run("status"))
@@ -255,11 +258,13 @@ def test_a_windows_pc(tmp_path):
             assert "--allow-upgrades false" in succeeded(pc.wine(*program, *arguments, stdin=given))
             assert "/mnt/c" not in guest.shell("cat /proc/mounts")[1]
             assert re.findall(r"/mnt/wsl\S*", guest.shell("cat /proc/1/mounts")[1]) == ["/mnt/wsl"]
+            succeeded(pc.run(*IGNORE_LOAD.split()))
             check_batch_follows_the_plug(guest, pc)
             report = json.loads(guest.shell("cat /run/cloudless-host/report.json")[1])
             print(report)
             assert (report["system"], report["batteryPercent"], report["timeZone"]) == ("windows", 80, "Asia/Tokyo")
             assert None not in (report["idleSeconds"], report["busyPercent"])
+            until(lambda: guest.shell("test -e /run/cloudless-host/keep-awake")[0] == 0, timeout_s=120, poll_s=1)
             assert "count" in succeeded(pc.run("status"))
             at_login = pc.login_command()
             check_batch_freezes_without_reports(guest, stop=pc.log_out, start=lambda: pc.wine("start", *at_login))

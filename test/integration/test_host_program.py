@@ -123,7 +123,11 @@ async def test_a_mac_that_cannot_join_is_told_why(mac: Mac, line: str, tmp_path:
     mac.set(override={})
     write_programs(tmp_path / "guest/stubs", {"share": "echo 'mount0 /Users/anna virtiofs ro 0 0' >/proc/mounts"})
     assert "a directory of this computer at /Users/anna" in await refusal(AGREED + line)
-    assert len(mac.tools.names()) == 1, "each attempt goes on with the same guest"
+    (name,) = mac.tools.names()  # each attempt has gone on with the same guest
+
+    mac.tools.delete(name)
+    write_programs(mac.home / "Library/Application Support/cloudless-host/disk", {"ext4.vhdx": ""})
+    assert "nothing was removed" in mac.run("uninstall").stderr
 
 
 def test_lima_is_found_without_the_path_or_installed_with_consent(mac: Mac, tmp_path: Path, monkeypatch) -> None:
