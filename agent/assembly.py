@@ -12,6 +12,7 @@ from typing import Any, Final, TypeVar
 import structlog
 
 from cloudless.agent import parts, paths
+from cloudless.agent.device import System, capacity
 from cloudless.agent.identity import enrollment, renewal
 from cloudless.agent.node_network import ipv6_of_replicas
 from cloudless.agent.rootless import host as host_network
@@ -60,6 +61,7 @@ class Agent:
 
     async def run(self) -> None:
         """Runs until `stop`. Raises a CloudlessError when it cannot start."""
+        capacity.require_meminfo(System.here())
         async with contextlib.AsyncExitStack() as stack:
             # Before enrollment, so that a start that fails on a port in use does not consume the join token.
             serving = await metrics_server.serve(

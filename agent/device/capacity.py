@@ -12,6 +12,7 @@ from cloudless.agent.device.system import System
 from cloudless.agent.paths import nearest_existing
 from cloudless.config import OwnerConfig
 from cloudless.core.spec import ResourceAmounts
+from cloudless.errors import FailedPrecondition
 from cloudless.host.files import write_atomic
 
 
@@ -57,6 +58,16 @@ def meminfo(system: System) -> dict[str, int]:
         if number and number[0].isdigit():
             found[name] = int(number[0]) * 1024
     return found
+
+
+def require_meminfo(system: System) -> None:
+    """Raises FailedPrecondition if the device hides its memory, the one fact that no agent can do without."""
+    if "MemTotal" not in meminfo(system):
+        raise FailedPrecondition(
+            "cannot read /proc/meminfo, without which replicas could take all memory of this device",
+            reason="FeatureMissing",
+            remedy="let the agent read that file; in a systemd unit, remove ProcSubset=pid",
+        )
 
 
 def memory_limit(system: System) -> tuple[int, str]:
