@@ -82,13 +82,17 @@ def _add_packages(packages: Path) -> None:
         (packages / name).mkdir(parents=True)
     _write(packages / "glibc/glibc/lib/ld-linux-aarch64.so.1", "")
     _write(packages / "patchelf/bin/patchelf", f'#!{PREFIX}/bin/sh\n[ "$1" = --set-interpreter ] && echo "$2" >"$3"\n')
+    (libexec := packages / "proot/libexec").mkdir()
     if proot := os.environ.get("TERMUX_PROOT"):
-        shutil.copy(proot, packages / "proot/bin/proot")
+        # Here seccomp denies links, not SELinux. Its error would outrank the filter by which proot intercepts them.
+        shutil.copy(proot, libexec / "proot")
+        start = f"PROOT_NO_SECCOMP=1 exec {PREFIX}/libexec/proot"
     elif shutil.which("proot"):  # Debian's would write its loader to /tmp; Termux's package has it as a file
-        (packages / "proot/libexec").mkdir()
-        launcher.find(packages / "proot/libexec")
-        script = f'PROOT_LOADER=${{PROOT_LOADER:-{PREFIX}/libexec/loader}} exec {_of_debian("proot")} "$@"'
-        _write(packages / "proot/bin/proot", f"#!{PREFIX}/bin/sh\n{script}\n")
+        launcher.find(libexec)
+        start = f"PROOT_LOADER=${{PROOT_LOADER:-{PREFIX}/libexec/loader}} exec {_of_debian('proot')}"
+    else:
+        return
+    _write(packages / "proot/bin/proot", f'#!{PREFIX}/bin/sh\n{start} "$@"\n')
 
 
 def _of_debian(name: str) -> str:
