@@ -161,8 +161,9 @@ class ReplicaNetworks:
             await self._run(self._reattach, frozenset(known))
             removed = await self._run(self._remove_unknown, frozenset(known))
         except OSError as error:
+            at = f" for {error.filename}" if error.filename else ""
             raise FailedPrecondition(
-                f"cannot create the bridge {self.bridge}: {error.strerror}",
+                f"cannot create the bridge {self.bridge}: {error.strerror}{at}",
                 reason="NetworkUnavailable",
                 remedy="the agent needs root and the kernel's bridge and veth drivers",
             ) from None

@@ -100,7 +100,7 @@ class RouterRuntime:
 
     async def describe_all(self) -> tuple[tuple[RuntimeInfo, ...], tuple[Feature, ...]]:
         """Every runtime, and their combined features: a feature is available if any runtime enforces it."""
-        described = [await runtime.describe() for runtime in self._runtimes]
+        described = [await _described(runtime) for runtime in self._runtimes]
         features: dict[str, Feature] = {}
         for _, found in described:
             for feature in found:
@@ -372,6 +372,14 @@ def _redacted_errors(*, replica: str) -> Iterator[None]:
         error.message = redaction.redact(error.message, redaction.known(replica=replica, namespace=""))
         error.args = (error.message,)
         raise
+
+
+async def _described(runtime: Runtime) -> tuple[RuntimeInfo, tuple[Feature, ...]]:
+    """A runtime whose probes the device denies has not been shown to work, so it gets no new replicas."""
+    try:
+        return await runtime.describe()
+    except (OSError, CloudlessError) as error:
+        return RuntimeInfo(runtime.name, "", False, str(error)), ()
 
 
 async def _views(runtime: Runtime) -> Sequence[SandboxView] | CloudlessError:

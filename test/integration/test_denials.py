@@ -55,18 +55,19 @@ def node(request, fabric):
     """A stopped node of root with containers, or of an ordinary user without them."""
     local, plan = fabric
     if request.param == "root":
-        yield Node(local, "root", lambda: local.start_agent(plan))
+        yield Node(local, "root", local.directory / "agents/root", lambda: local.start_agent(plan))
         return
     with phones.phone(local, "user", settings={"runtime-names": "containerd,process,wasm"}) as phone:
         local.stop("agent-user", number=signal.SIGINT)
         flags = [f"--{name}={value}" for name, value in phone.settings.items()]
-        yield Node(local, "user", lambda: local.spawn("agent-user", phone.command(*flags)))
+        yield Node(local, "user", phone.data, lambda: local.spawn("agent-user", phone.command(*flags)))
 
 
 @dataclasses.dataclass
 class Node:
     fabric: object
     name: str
+    data: Path
     start: object
 
     def run(self, *strace):
@@ -79,6 +80,8 @@ class Node:
             return spawn(name, [*argv[:at], "strace", "-D", "-f", "-qq", *strace, *argv[at:]], **options)
 
         log.write_text("")
+        # An agent waits for a runtime that it has used before. This device has always denied what it denies.
+        (self.data / "runtimes").unlink(missing_ok=True)
         until(lambda: self.name not in fabric.ready_nodes())
         with mock.patch.object(fabric, "spawn", traced):
             self.start()
@@ -141,4 +144,5 @@ def test_the_agent_starts_or_names_what_it_needs(node):
         print(what, problem or "starts", flush=True)
         if "Traceback" in log or (problem and not is_named):
             failures[what] = f"{problem}\n{log[-1500:]}"
+            print(failures[what], flush=True)
     assert not failures, f"CHAOS_SEED={seed}\n" + "\n".join(f"== {what}: {why}" for what, why in failures.items())

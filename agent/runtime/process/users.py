@@ -21,7 +21,10 @@ def is_root() -> bool:
     """Whether the process is really root. `proot -0` only emulates root, and cannot isolate users."""
     if os.geteuid() != 0:
         return False
-    lines = Path("/proc/self/status").read_bytes().splitlines()
+    try:
+        lines = Path("/proc/self/status").read_bytes().splitlines()
+    except OSError:  # proot does not hide the file
+        return True
     return next(line for line in lines if line.startswith(b"Uid:")).split()[2] == b"0"
 
 
