@@ -219,6 +219,10 @@ class Pc(Host):
         subprocess.run(["wineserver", "--kill"], env=self._environment, check=False)  # of this prefix only
         subprocess.run(["wineserver", "--wait"], env=self._environment, check=False)
 
+    def close(self):
+        self.log_out()
+        subprocess.run(["umount", "--lazy", "/sys/class/power_supply"], check=False)
+
 
 def windows_path(path):
     _, in_prefix, rest = str(path).partition("/drive_c")
@@ -273,5 +277,17 @@ def test_a_windows_pc(tmp_path):
             assert (pc.tools.names(), pc.login_command()) == ([], [])
             until(lambda: not pc.home.exists() and not list(pc.local.rglob("cloudless-host.cmd")), timeout_s=60)
         finally:
-            pc.log_out()
-            subprocess.run(["umount", "--lazy", "/sys/class/power_supply"], check=False)
+            pc.close()
+
+
+def test_the_client_on_the_python_of_windows(tmp_path):
+    """Wine has no PowerShell, and gRPC aborts under it."""
+    pc = Pc(tmp_path / "pc", {})
+    try:
+        packages = "\n".join(windows_path(path) for path in (ROOT, WINDOWS / "client"))
+        (pc.home / "python/Lib/site-packages/client.pth").write_text(packages)
+        options = ("--noconftest", "-p", "no:cacheprovider", "-k", "not grpc and not stock_shell")
+        python, tests = windows_path(pc.home / "python/Scripts/python.exe"), windows_path(ROOT / "test/unit/portable")
+        assert "skipped" not in succeeded(pc.wine(python, "-B", "-m", "pytest", *options, tests))
+    finally:
+        pc.close()
