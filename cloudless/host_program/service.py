@@ -35,9 +35,11 @@ _LOG_BYTES_MAX: Final = 2**20
 # The guest is not trusted, so nothing else of its output is used.
 _ANSWER: Final = re.compile(rb"(awake|idle) (\d{1,15})\r?\n")
 
-# An agent that was killed has left its file behind. /proc/stat counts in hundredths of a second.
+# An agent that was killed may have left its file behind, so every 30th round asks systemd, which is slow.
+# /proc/stat counts in hundredths of a second.
 _RELAY: Final = f"""mkdir -p {REPORT_DIRECTORY}
 cd {REPORT_DIRECTORY}
+round=0 has_agent=true
 while read -r now report; do
   if [ "$now" != - ]; then
     behind=$((now - $(date +%s)))
@@ -46,7 +48,15 @@ while read -r now report; do
   printf '%s\\n' "$report" >report.new
   mv report.new report.json
   wish=idle
-  if [ -e keep-awake ] && systemctl -q is-active cloudless-agent; then wish=awake; fi
+  if [ -e keep-awake ]; then
+    if [ $((round += 1)) -eq 30 ]; then
+      round=0 has_agent=true
+      systemctl -q is-active cloudless-agent || has_agent=false
+    fi
+    if $has_agent; then wish=awake; fi
+  else
+    has_agent=true
+  fi
   read -r _ user nice system _ _ irq softirq _ </proc/stat
   echo "$wish $((user + nice + system + irq + softirq))"
 done

@@ -118,13 +118,15 @@ def check_batch_follows_the_plug(guest, host):
     guest.fabric.ctl("apply", "-f", "-", stdin=json.dumps(manifest))
     process = until(lambda: guest.counted()[0], timeout_s=600, poll_s=2)
     until(lambda: guest.replica().get("phase") in ("Running", "Ready"), timeout_s=300, poll_s=2)
-    # The guest prints a line once the kernel has frozen the process.
+    # This waits for the kernel to freeze the process. It starts no program meanwhile, which would starve the agent.
     events = f"/sys/fs/cgroup$(cut -d : -f 3 /proc/{process}/cgroup)/cgroup.events"
-    frozen = f"f={events}; for _ in $(seq 300); do if grep -q 'frozen 1' $f; then exit; fi; sleep 0.1; done; exit 1"
+    events = guest.shell(f"echo {events}")[1].strip()
+    frozen = f"exec 3<> <(:); while ((SECONDS < 30)); do mapfile f <{events}; [[ ${{f[*]}} = *'frozen 1'* ]] && exit; "
+    frozen += "read -t 0.1 <&3; done; exit 1"
     for _ in range(3):
         host.plug(False)
         unplugged_s = time.monotonic()
-        assert guest.shell(frozen)[0] == 0
+        assert guest_shell.call(guest.reached, ["bash", "-c", frozen])[0] == 0
         took_s = time.monotonic() - unplugged_s
         print(f"frozen {took_s:.1f} s after the unplugging")
         assert took_s < 5
