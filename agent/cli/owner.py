@@ -171,7 +171,11 @@ def _set(config: AgentConfig, given: argparse.Namespace) -> int:
     if not changed and not given.unset:
         raise InvalidArgument("no change was specified", reason="BadUsage", remedy=f"see: {PROGRAM} set --help")
     _make_folder(path)
-    _print(_described(config, _in_effect(config, terms_file.write_terms(config.owner, path, stated))))
+    terms = terms_file.write_terms(config.owner, path, stated)
+    if given.set_allow_unsandboxed is not None and (config.data_dir / "process").exists():
+        consent.require_from_now_on(config.data_dir)
+        path.touch()  # so that the agent looks again
+    _print(_described(config, _in_effect(config, terms)))
     for name, switch in (("disk", "--allow-volumes"), ("object_disk", "--allow-objects")):
         if (text := getattr(given, f"set_{name}")) and not quantity.parse_bytes(text):
             warning = f"{wanted[name].flag} 0 selects the default size; to lend no space, use {switch} false"

@@ -13,7 +13,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from typing import Final, Protocol
 
-from cloudless.agent.core.owner import Claim, Terms, surplus
+from cloudless.agent.core.owner import Claim, surplus
 from cloudless.agent.owner.watcher import OwnerWatch
 from cloudless.agent.state.status import PacedReader, StatusReports
 from cloudless.core import unsandboxed
@@ -50,7 +50,7 @@ class OwnerRules:
         self._watch = watch
         self._halting = halting
         self._supervisor = supervisor
-        self._applied: tuple[str, str, Terms | None] | None = None
+        self._applied: tuple[object, ...] | None = None
         self._capacity: ResourceAmounts | None = None
 
     def apply(self) -> None:
@@ -67,7 +67,7 @@ class OwnerRules:
     def _hold(self) -> None:
         verdict, terms = self._watch.verdict, self._watch.terms
         reason = verdict.reason if verdict.evicting else ""
-        wanted = (reason, verdict.message, None) if reason else ("", "", terms)
+        wanted = (reason, verdict.message) if reason else (terms, self._watch.refuses_processes)
         if wanted == self._applied:
             return
         self._applied = wanted

@@ -162,7 +162,7 @@ class OwnerWatch:
         return max(0, min(waits_ms)) + _LATE_MS
 
     def _all(self) -> object:
-        return self.terms, self.verdict, self._problem, self._warning, self._may_sleep
+        return self.terms, self.verdict, self._problem, self._warning, self._may_sleep, self.refuses_processes
 
     def _situation(self, now_ms: int) -> owner.DeviceConditions:
         conditions, senses = self._conditions, self._senses

@@ -118,12 +118,12 @@ class DeviceWatch:
             changed.set()
 
         async def report() -> None:
-            limits = owner.limits
+            described = owner.limits, owner.refuses_processes
             while True:
                 await changed.wait()
                 changed.clear()
-                if owner.limits != limits:
-                    limits = owner.limits
+                if (now := (owner.limits, owner.refuses_processes)) != described:
+                    described = now
                     await self.detect()
                     rules.fit(self.known.capacity)
                 else:

@@ -228,12 +228,14 @@ def test_without_consent_a_new_node_runs_only_modules_and_an_old_one_goes_on(fab
         # An earlier release left no note, and had not asked.
         before = sleepers()
         (phone.data / "process.asks-owner").unlink()
-        phone.agent("owner", "set", "--allow-unsandboxed", "false")
+        phone.agent("owner", "set", "--unset", "allow-unsandboxed")
         restart_agent(fabric, phone, ".termux/boot/cloudless-agent")
         start(fabric, "wary", "job", {"process": ["true"]}, phase="Succeeded")
         assert sleepers() == before != []
         assert runtimes(fabric, "wary")["process"].startswith("no sandbox")
         assert "processes run without a sandbox" in phone.agent("owner", "show")
+        phone.agent("owner", "set", "--allow-unsandboxed", "false")
+        until(lambda: not sleepers() and set(runtimes(fabric, "wary")) == {"wasm"})
 
         phone.run("sh", f"{PROGRAMS}/install", "--uninstall", "--purge")
         until(lambda: not phone.processes())

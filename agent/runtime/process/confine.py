@@ -125,7 +125,11 @@ class Confinement:
             limited("process.cpu-limit", "cpu", "nice only"),
             limited("process.memory-limit", "memory", rlimit),
             limited("process.pids-limit", "pids", "RLIMIT_NPROC, which counts all of the user's processes"),
-            Feature("process.secrets", not no_memory, no_memory or "from memory"),
+            Feature(
+                "process.secrets",
+                not no_memory,
+                f"{no_memory}; a bucket's key is kept on disk" if no_memory else "from memory",
+            ),
             Feature("process.volumes", True, "config maps and ephemeral volumes, below $CLOUDLESS_VOLUMES_DIR"),
             self._ipc(),
             Feature("process.network", False, "processes share the device's network and its ports"),

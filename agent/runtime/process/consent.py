@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 from cloudless.agent.runtime.process import findings, users
+from cloudless.errors import Unavailable
 from cloudless.host.files import write_private
 
 if TYPE_CHECKING:
@@ -26,12 +27,20 @@ _ASKS_FILE: Final = "process.asks-owner"  # in the data directory of a node whos
 def note_new_node(data_dir: Path) -> None:
     """Call before the process runtime creates its directory. Raises OSError."""
     if not (data_dir / "process").exists() and not users.is_root():
-        write_private(data_dir / _ASKS_FILE, b"")
+        require_from_now_on(data_dir)
+
+
+def require_from_now_on(data_dir: Path) -> None:
+    """Call when the owner of an older node refuses unsandboxed work, which then includes processes. Raises OSError."""
+    write_private(data_dir / _ASKS_FILE, b"")
 
 
 def lacks_sandbox() -> bool:
-    """Whether processes can read the agent's files. The first call blocks, and raises as `findings.run` does."""
-    return not users.is_root() and not findings.confines_reads(findings.run())
+    """Whether processes can read the agent's files. The first call blocks."""
+    try:
+        return not users.is_root() and not findings.confines_reads(findings.run())
+    except Unavailable:  # no probe has shown a sandbox
+        return True
 
 
 def refuses(data_dir: Path, terms: Terms | None) -> bool:

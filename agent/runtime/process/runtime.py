@@ -133,6 +133,7 @@ class ProcessRuntime:
             self._watches.guard_memory()
 
     async def _detect(self) -> confine.Confinement:
+        await asyncio.to_thread(os.listdir, "/proc")  # without that list, no replica could be counted or stopped
         probes = await asyncio.to_thread(findings.run)
         cgroups = Cgroups.prepare(self._cgroup_prefix, root=self._root)
         arch = _ARCHITECTURES.get(platform.machine(), platform.machine())

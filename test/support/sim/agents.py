@@ -139,6 +139,8 @@ class _Guard(RollbackGuard):
 class _Owner:
     """Applies the owner's terms like `OwnerWatch`, but knows no hours."""
 
+    refuses_processes = False
+
     def __init__(self, *, dedicated: bool = False) -> None:
         self.terms: owner.Terms | None = replace(_TERMS, dedicated=dedicated)
         self.verdict = owner.Verdict()

@@ -26,6 +26,7 @@ class FakeOwner:
 
     terms: Terms = Terms()
     verdict: Verdict = Verdict()
+    refuses_processes: bool = False
 
 
 @pytest.fixture

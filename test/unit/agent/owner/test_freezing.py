@@ -29,7 +29,7 @@ def job(**fields):
 
 
 def enforce(supervisor, verdict=Verdict()):  # noqa: B008 (frozen)
-    OwnerRules(SimpleNamespace(terms=Terms(), verdict=verdict), supervisor).apply()
+    OwnerRules(SimpleNamespace(terms=Terms(), verdict=verdict, refuses_processes=False), supervisor).apply()
 
 
 def status(node, replica_id="job-1"):
