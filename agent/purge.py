@@ -49,9 +49,10 @@ from cloudless.agent.stand_in import link as stand_in
 from cloudless.agent.storage.holder import layout
 from cloudless.agent.volumes.store import VolumeStore
 from cloudless.aio.clock import SystemClock
-from cloudless.config import AgentConfig, load
+from cloudless.config import AgentConfig, LogConfig, load
 from cloudless.errors import CloudlessError, Unavailable
 from cloudless.host.trees import remove_tree
+from cloudless.observe import log as logging_setup
 
 _PROGRAM = "cloudless-agent purge"
 _SWITCHES = ("--yes", "--delete-volumes", "--keep-chunks")
@@ -149,4 +150,5 @@ def main(argv: Sequence[str] | None = None) -> int:
 
 
 if __name__ == "__main__":
+    logging_setup.configure(LogConfig(level="warning"), "agent")  # an owner who uninstalls reads this output
     sys.exit(main())

@@ -16,6 +16,8 @@ from typing import TYPE_CHECKING, Any
 import structlog
 
 from cloudless.agent.core.owner import Terms
+from cloudless.agent.device import System
+from cloudless.agent.device.power import is_android
 from cloudless.agent.images.credentials import AskSecrets
 from cloudless.agent.images.peers import Neighbours
 from cloudless.agent.network.addresses import ServerFor
@@ -40,7 +42,7 @@ if TYPE_CHECKING:
     from cloudless.agent.proxy.node import NodeProxy
     from cloudless.agent.runtime.secret_source import ReadSecret
     from cloudless.agent.volumes.store import VolumeStore
-from cloudless.findings import NO_ROOT
+from cloudless.findings import ANDROID, NO_ROOT
 
 log = structlog.get_logger(__name__)
 
@@ -82,6 +84,7 @@ class Runtimes:
     host_access: HostAccess
     volume_store: Callable[[], VolumeStore]  # only containers can have volumes
     terms: Callable[[], Terms | None] = lambda: None
+    on_waiting: Callable[[str], None] = lambda cause: None  # gets why `open` waits, and at last an empty string
     resolver: ServerFor | None = None
     subnets: Subnets | None = None
     isolation: Isolation | None = None
@@ -108,9 +111,11 @@ class Runtimes:
                     "runtime.awaited",
                     runtime=name,
                     cause=self._missing[name],
-                    remedy="start it, or remove it from runtime.names if it is no longer used",
+                    remedy="remove that cause, or remove it from runtime.names if it is no longer used",
                 )
+                self.on_waiting(f"{name}: {self._missing[name]}")
                 await asyncio.sleep(backoff.fail())
+        self.on_waiting("")
         for name, cause in self._missing.items():
             log.warning("runtime.missing", runtime=name, cause=cause)
 
@@ -157,6 +162,8 @@ class Runtimes:
         config = self.config
         if name == "containerd":
             if not Path(address := config.runtime.containerd_address).is_socket():
+                if is_android(System.here()):
+                    raise Unavailable(f"{ANDROID} containers", reason="RuntimeUnavailable")
                 more = "" if os.geteuid() == 0 else f", and {NO_ROOT}"
                 raise Unavailable(f"the socket {address} does not exist{more}", reason="RuntimeUnavailable")
             from cloudless.agent.runtime.containerd.runtime import ContainerdRuntime

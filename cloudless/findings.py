@@ -32,6 +32,8 @@ class Ability(Protocol):
 
 ROOTLESS_FEATURE: Final = "containerd.rootless"
 SUBSYSTEM_PREFIX: Final = "subsystem."  # of the features that name the agent's subsystems which are off
+AWAITED_RUNTIME: Final = f"{SUBSYSTEM_PREFIX}runtimes"
+ANDROID: Final = "Android allows an app no"  # begins the detail of what no phone can have
 NO_ROOT: Final = "the agent has no root"  # in the detail of a missing containerd
 # Abilities whose absence deserves a warning, each with its consequence and remedy.
 _MISSED: Final[Mapping[str, tuple[str, str]]] = {
@@ -76,10 +78,14 @@ _MISSED: Final[Mapping[str, tuple[str, str]]] = {
     ),
 }
 _SUBSYSTEMS: Final = {
+    "runtimes": (
+        "the agent waits for a runtime that may have replicas, and until then neither connects nor enforces terms",
+        "remove that cause, or remove the runtime from runtime.names if it is no longer used",
+    ),
     "limits": (
         "the kernel does not keep replicas within the lent memory, so only eviction does",
-        'give workloads memory limits, or see "Limits without root" in docs/lend.md',
-    )
+        'give workloads memory limits, or let the agent write cgroups: see "Limits without root" in docs/lend.md',
+    ),
 }
 _RETRIED: Final = "remove that cause; the agent tries again within 5 minutes, and its log has more"
 # The remedies that differ on a rootless node.
@@ -99,7 +105,7 @@ def missed(abilities: Iterable[Ability]) -> list[Finding]:
     found = []
     for name, (meaning, remedy) in _MISSED.items():
         ability = every.get(name)
-        if ability is None or ability.available:
+        if ability is None or ability.available or ability.detail.startswith(ANDROID):
             continue
         if name == "tun" and not ("containerd" in every and every["containerd"].available):
             continue  # only containers have their own network, so only they need the overlay
@@ -112,7 +118,10 @@ def missed(abilities: Iterable[Ability]) -> list[Finding]:
         if name.startswith(SUBSYSTEM_PREFIX) and not ability.available:
             subsystem = name.removeprefix(SUBSYSTEM_PREFIX)
             meaning, remedy = _SUBSYSTEMS.get(subsystem, (f"the agent's subsystem {subsystem} is off", _RETRIED))
-            found.append(Finding(WARNING, name, f"{meaning}: {ability.detail}", remedy))
+            if ability.detail.startswith(ANDROID):
+                remedy = "no phone can change that, so give its workloads memory limits"
+            level = PROBLEM if name == AWAITED_RUNTIME else WARNING
+            found.append(Finding(level, name, f"{meaning}: {ability.detail}", remedy))
     return found
 
 

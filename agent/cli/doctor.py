@@ -22,8 +22,8 @@ from pathlib import Path
 from typing import Final
 
 import grpc.aio
-import msgspec
 
+from cloudless.agent.cli import subsystems_file
 from cloudless.agent.cli.doctor_containers import containerd_features, rootless_findings
 from cloudless.agent.cli.doctor_logs import log_push_findings
 from cloudless.agent.cli.doctor_storage import storage_findings
@@ -33,7 +33,6 @@ from cloudless.agent.device import System
 from cloudless.agent.device.features import device_features
 from cloudless.agent.device.power import is_android
 from cloudless.agent.identity import enrollment
-from cloudless.agent.paths import SUBSYSTEMS_FILE
 from cloudless.agent.rootless import mode
 from cloudless.agent.state.journal import journaled_coordinators
 from cloudless.agent.supervisor.eviction import volumes
@@ -213,7 +212,8 @@ async def _ask(address: str, known: Credentials) -> CloudlessError | None:
 def _abilities(config: AgentConfig) -> Iterator[Finding]:
     """Reports missing kernel features and programs that workloads need."""
     system = System.here(config.power_supply_dir)
-    found: list[Feature | RuntimeInfo] = [*device_features(system), *_subsystems_off(config)]
+    found: list[Feature | RuntimeInfo] = [*device_features(system)]
+    found += (Feature(name, False, reason) for name, reason in subsystems_file.reasons(config.data_dir).items())
     if os.geteuid() != 0 and "containerd" in config.runtime.names and not _uses_system_containerd(config):
         if not is_android(system):  # which has no user namespaces, whatever is installed
             found += yield from rootless_findings(config)
@@ -224,15 +224,6 @@ def _abilities(config: AgentConfig) -> Iterator[Finding]:
             found += containerd_features(config)
     warnings = missed(found)
     yield from warnings or [Finding(OK, "kernel", f"{system.kernel} has the features that workloads need")]
-
-
-def _subsystems_off(config: AgentConfig) -> list[Feature]:
-    """Lists the subsystems that are off, as the agent has last recorded them."""
-    try:
-        reasons = msgspec.json.decode((config.data_dir / SUBSYSTEMS_FILE).read_bytes(), type=dict[str, str])
-    except (OSError, msgspec.DecodeError):
-        return []
-    return [Feature(name, False, reason) for name, reason in reasons.items()]
 
 
 def _uses_system_containerd(config: AgentConfig) -> bool:

@@ -21,7 +21,7 @@ from datetime import UTC, datetime, tzinfo
 from pathlib import Path
 from typing import Any, Final
 
-from cloudless.agent.cli import owner_status
+from cloudless.agent.cli import owner_status, subsystems_file
 from cloudless.agent.core.owner import DeviceDefaults, Terms, Verdict, with_defaults
 from cloudless.agent.device import System, android, host_report, power
 from cloudless.agent.offline.terms import offline_refusal
@@ -31,6 +31,7 @@ from cloudless.agent.runtime.process import consent
 from cloudless.config import AgentConfig, OwnerTermsConfig, leaves, load
 from cloudless.core.syntax import hours, quantity
 from cloudless.errors import CloudlessError, Corrupt, InvalidArgument, PermissionDenied
+from cloudless.findings import AWAITED_RUNTIME
 
 PROGRAM: Final = "cloudless-agent owner"
 EXIT_FAILED: Final = 1
@@ -420,6 +421,9 @@ def _state(config: AgentConfig) -> dict[str, Any]:
     with contextlib.suppress(OSError, ValueError, KeyError, TypeError):
         state = dict(json.loads((config.data_dir / STATE_FILE).read_text("utf-8")))
         if _alive(int(state["pid"])):
+            if cause := subsystems_file.reasons(config.data_dir).get(AWAITED_RUNTIME):
+                message = f"the agent enforces no terms while it waits for {cause}"
+                state |= {"accepting": False, "evicting": False, "reason": "RuntimeUnavailable", "message": message}
             return state
     return {}
 

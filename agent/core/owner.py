@@ -42,6 +42,7 @@ class Reason(StrEnum):
     REMOVED = "NodeRemoved"
     HOST_SILENT = batch.HOST_SILENT
     ON_BATTERY = batch.ON_BATTERY
+    POWER_UNKNOWN = batch.POWER_UNKNOWN
     HOT = batch.HOT
     HOST_BUSY = batch.HOST_BUSY
     TIME_ZONE_UNKNOWN = batch.TIME_ZONE_UNKNOWN
@@ -287,12 +288,11 @@ def decide(stated: Terms | None, now: DeviceConditions, *, battery_low: bool) ->
 
 def _obstacle(stated: Terms, now: DeviceConditions) -> tuple[Reason, str] | None:
     """Returns the first condition that the owner can override with a term, and its cause. The unknown counts as one."""
+    if stated.power == "mains" and now.power_source == "battery":
+        return Reason.ON_BATTERY, "the device is on battery power, and it works only on mains power"
     if stated.power == "mains" and now.power_source != "mains":
-        cause = "the device is on battery power"
-        if now.power_source != "battery":
-            hint = "" if now.kind == "guest" else " (on Android, install Termux:API and its app)"
-            cause = f"the power source cannot be read{hint}"
-        return Reason.ON_BATTERY, f"{cause}, and it works only on mains power"
+        hint = "" if now.kind == "guest" else " (on Android, install Termux:API and its app)"
+        return Reason.POWER_UNKNOWN, f"the power source cannot be read{hint}, and it works only on mains power"
     if stated.when_hot == "pause" and now.hot:
         return Reason.HOT, "the device is hot, and works again when it has cooled"
     if stated.yields_to_host and now.host_busy:

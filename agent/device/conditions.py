@@ -26,7 +26,6 @@ class Conditions:
         self.is_phone = power.is_android(system)
         self.is_guest = self.host is not None or classify.is_personal_guest(system)
         self._interface, self._is_cellular = network.uplink(system)
-        self._battery_program = "" if self.host else power.termux_program(system)
         self._link_program = "" if self.host else network.networkmanager_program()
         self._asked: power.Power | None = None  # as reported by a system program
         self._unanswered = 0
@@ -82,15 +81,15 @@ class Conditions:
 
     async def ask_programs(self) -> None:
         """Polls system programs until cancelled: Termux for the battery if sysfs shows none (Android), and
-        NetworkManager for the link. Returns immediately if neither is present."""
+        NetworkManager for the link. Returns immediately if this is no phone, and has no NetworkManager."""
         await self.start()
-        while self._battery_program or self._link_program:
+        while self.is_phone or self._link_program:
             await asyncio.sleep(_PROGRAMS_INTERVAL_S)
             await self._ask()
 
     async def _ask(self) -> None:
-        if self._battery_program:
-            reported = await asyncio.to_thread(power.ask_termux, self._battery_program)
+        if self.is_phone and (program := power.termux_program(self.system)):  # its owner may install it at any time
+            reported = await asyncio.to_thread(power.ask_termux, program)
             self._unanswered = 0 if reported else self._unanswered + 1
             if reported or self._unanswered >= _UNANSWERED_MAX:
                 self._asked = reported

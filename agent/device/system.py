@@ -48,7 +48,7 @@ class System:
             os=uname.system.lower(),
             kernel=uname.release,
             hostname=socket.gethostname(),
-            affinity_cpus=len(os.sched_getaffinity(0)) if hasattr(os, "sched_getaffinity") else os.cpu_count() or 1,
+            affinity_cpus=_usable_cpus(),
             statvfs=os.statvfs,
             probe=findings.run,
             supplies=str(supplies or cls.supplies),
@@ -95,3 +95,10 @@ class System:
             return sorted(os.listdir(self.path(path)))
         except OSError:
             return []
+
+
+def _usable_cpus() -> int:
+    try:
+        return len(os.sched_getaffinity(0))
+    except (AttributeError, OSError):  # the system lacks the call, or denies it
+        return os.cpu_count() or 1

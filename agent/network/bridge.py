@@ -165,7 +165,7 @@ class ReplicaNetworks:
             raise FailedPrecondition(
                 f"cannot create the bridge {self.bridge}: {error.strerror}{at}",
                 reason="NetworkUnavailable",
-                remedy="the agent needs root and the kernel's bridge and veth drivers",
+                remedy="the agent needs root, a writable /proc/sys/net, and the kernel's bridge and veth drivers",
             ) from None
         await self._table.write()
         await self.isolation.write()
@@ -363,7 +363,9 @@ class ReplicaNetworks:
                     kernel.set_master(link.index, master=bridge.index)
 
     def _set(self, family: str, name: str, value: str) -> None:
-        Path(f"/proc/sys/net/{family}/conf/{self.bridge}/{name}").write_text(value)
+        setting = Path(f"/proc/sys/net/{family}/conf/{self.bridge}/{name}")
+        if setting.read_text().strip() != value:  # a hardened service may only read it
+            setting.write_text(value)
 
     def _make(self, replica_id: str, address: IPv4Address, egress_bps: int = 0, users: Path | None = None) -> None:
         path, outer = self.namespace_path(replica_id), self._link_name(replica_id)

@@ -28,7 +28,8 @@ def enable_ipv6(settings: Path = _SETTINGS) -> None:
         _switch_on(every / "all/force_forwarding")
         for link in every.glob("*/force_forwarding"):  # new links inherit from `default`, not from `all`
             with contextlib.suppress(FileNotFoundError):
-                link.write_text("1")
+                if link.read_text().strip() != "1":
+                    link.write_text("1")
         return
     if (every / "all/forwarding").read_text().strip() == "0":
         # A router ignores router advertisements unless accept_ra is 2, so the device would lose its routes.

@@ -23,6 +23,7 @@ from cloudless.agent.volumes.filesystems import FEATURE as VOLUMES_FEATURE
 from cloudless.aio.clock import Clock
 from cloudless.backups.control_plane import parts
 from cloudless.config import AgentConfig
+from cloudless.core import unsandboxed
 from cloudless.core.gpus import is_lent
 from cloudless.core.model import DeviceClass, DeviceInfo, Feature, NodeUsage, ReleaseStatus, RuntimeInfo
 
@@ -73,6 +74,12 @@ class DeviceWatch:
     async def _scan_gpus(self) -> bool:
         async with self._describing:
             return await asyncio.to_thread(self._gpus.scan)
+
+    async def _has_new_runtime(self) -> bool:
+        """Whether proot works now. Unlike other runtimes, it starts without its program, which may come later."""
+        if not any(runtime.name == unsandboxed.RUNTIME and not runtime.available for runtime in self.known.runtimes):
+            return False
+        return any(info.name == unsandboxed.RUNTIME and info.available for info, _ in await self._runtimes())
 
     def take_release(self, status: ReleaseStatus) -> None:
         self._release = status
@@ -163,7 +170,12 @@ class DeviceWatch:
             now, known = usage(), self.known
             link = (now.power_source or known.power_source, now.metered if now.power_source else known.metered)
             moved = addresses(system, bridge=bridge) != known.addresses
-            if await self._scan_gpus() or moved or link != (known.power_source, known.metered):
+            if (
+                await self._scan_gpus()
+                or await self._has_new_runtime()
+                or moved
+                or link != (known.power_source, known.metered)
+            ):
                 await self.detect()
                 log.info("device.changed", addresses=list(self.known.addresses), power=self.known.power_source)
                 on_detected()

@@ -18,7 +18,7 @@ from cloudless.agent import paths
 from cloudless.agent.runtime.parent_cgroup import ParentCgroup
 from cloudless.agent.subsystems.subsystem import Job, Need, Subsystem
 from cloudless.core.model import Feature
-from cloudless.findings import SUBSYSTEM_PREFIX
+from cloudless.findings import ANDROID, AWAITED_RUNTIME, SUBSYSTEM_PREFIX
 from cloudless.host.files import write_private
 
 if TYPE_CHECKING:
@@ -46,6 +46,7 @@ class Subsystems:
     def __init__(self, node: Node) -> None:
         self._node = node
         self.all: list[Subsystem[Any]] = []
+        self._waiting = ""
         declare = self._declare
 
         self.volumes: Subsystem[VolumeFiles] = declare("volumes", "volumes:VolumeFiles", until_used=_never)
@@ -78,9 +79,17 @@ class Subsystems:
             subsystem.probe()
         self.save()
 
+    def note_waiting(self, cause: str) -> None:
+        """Records why the agent waits for a runtime. It has no session meanwhile, so only its device can show that."""
+        if cause != self._waiting:
+            self._waiting = cause
+            self.save()
+
     def save(self) -> None:
         """Records the subsystems that are off, for `cloudless-agent doctor`."""
         reasons = {feature.name: feature.detail for feature in self.features()}
+        if self._waiting:
+            reasons[AWAITED_RUNTIME] = self._waiting
         file = self._node.config.data_dir / paths.SUBSYSTEMS_FILE
         with contextlib.suppress(OSError):  # the disk may be full, and `describe node` still shows them
             if reasons:
@@ -113,7 +122,7 @@ class Subsystems:
     def _writable_cgroup(self) -> str:
         if cause := ParentCgroup(self._node.config.runtime.cgroup_prefix).why_no_limits():
             log.warning("node.not_limited", cause=cause)
-        return cause
+        return f"{ANDROID} cgroups" if cause and self._node.conditions.is_phone else cause
 
     async def _until_replica(self) -> None:
         await self._node.supervisor.reports.wait_beyond(0)

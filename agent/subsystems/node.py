@@ -343,6 +343,7 @@ class Node:
             host_access=self.host_access,
             volume_store=lambda: self.subsystems.volumes.part.store,
             terms=lambda: self.owner.terms,
+            on_waiting=self.subsystems.note_waiting,
             resolver=services.resolver.server_for if services is not None else None,
             subnets=self.network.subnets,
             isolation=services.isolation if services is not None else None,

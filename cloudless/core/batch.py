@@ -14,15 +14,17 @@ FROZEN: Final = "Frozen"  # the reason in the status of a frozen replica
 FREEZE_FEATURE: Final = "freeze"
 # The reasons for taking no work that freeze batch work, although other replicas keep running.
 ON_BATTERY: Final = "OnBattery"
+POWER_UNKNOWN: Final = "PowerUnknown"
 HOT: Final = "Hot"
 HOST_SILENT: Final = "HostSilent"
 HOST_BUSY: Final = "HostBusy"
 IN_USE: Final = "InUse"
 IDLE_TIME_UNKNOWN: Final = "IdleTimeUnknown"
 TIME_ZONE_UNKNOWN: Final = "TimeZoneUnknown"
-FREEZING: Final = (ON_BATTERY, HOT, HOST_SILENT, HOST_BUSY, IN_USE, IDLE_TIME_UNKNOWN, TIME_ZONE_UNKNOWN)
+FREEZING: Final = (ON_BATTERY, POWER_UNKNOWN, HOT, HOST_SILENT, HOST_BUSY, IN_USE, IDLE_TIME_UNKNOWN, TIME_ZONE_UNKNOWN)
 LINK_UNKNOWN: Final = "LinkUnknown"  # like a metered link, it only keeps new work away
 CAUSES: Final = {  # for the reasons that do not explain themselves
+    POWER_UNKNOWN: "it cannot tell whether it is charging; a phone needs Termux:API and its app for that",
     HOST_SILENT: "the Cloudless program on its Mac or Windows PC sends no reports",
     HOST_BUSY: "the programs of its Mac or Windows PC are busy",
     IN_USE: "it is lent only while idle, and was used recently",
@@ -37,6 +39,7 @@ REMEDIES: Final = {  # the command with which the owner lets the device work any
     TIME_ZONE_UNKNOWN: "cloudless-agent owner set --time-zone AREA/CITY",
     LINK_UNKNOWN: "cloudless-agent owner set --allow-metered true",
     ON_BATTERY: "cloudless-agent owner set --power any",
+    POWER_UNKNOWN: "cloudless-agent owner set --power any",
     HOT: "cloudless-agent owner set --when-hot continue",
 }
 

@@ -100,9 +100,9 @@ class Guest(ABC):
     def openings(self) -> list[str]:
         """Describes each path from the running guest to the host's files or programs, other than a mount."""
 
+    @abstractmethod
     def warnings(self) -> list[str]:
-        """Describes the paths to the host that this program cannot close."""
-        return []
+        """Describes the protections that this program cannot give on this system."""
 
     def output_of(self, script: str) -> str:
         return output_of(self.command("sh", "-ec", script))

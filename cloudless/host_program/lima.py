@@ -129,6 +129,9 @@ class Lima(Guest):
             openings.append("it reaches the Mac's loopback interface")
         return openings
 
+    def warnings(self) -> list[str]:
+        return ["On a Mac, the node does not notice a metered link, such as a phone's hotspot. Pause it there."]
+
     def _instance(self) -> dict[str, Any]:
         return dict(json.loads(output_of(self._limactl("list", "--json", self.name))))
 

@@ -38,6 +38,10 @@ _ROOT_WARNING: Final = (
     "WSL cannot keep root in the guest from mounting your drives, and the fabric's upgrades run as root there. "
     "To forbid them: cloudless-host owner set --allow-upgrades false"
 )
+_NETWORK_WARNING: Final = (
+    "All WSL distributions share one network, so the guest reaches the ports of your other ones. Its own ports "
+    "appear on this computer's localhost."
+)
 _MIRRORED_WARNING: Final = (
     "With networkingMode=mirrored in your .wslconfig, the guest shares this computer's addresses, and reaches "
     "programs that listen on 127.0.0.1."
@@ -114,8 +118,8 @@ class Wsl(Guest):
 
     def warnings(self) -> list[str]:
         if self.is_running() and self.output_of("wslinfo --networking-mode 2>/dev/null || :") == "mirrored":
-            return [_ROOT_WARNING, _MIRRORED_WARNING]
-        return [_ROOT_WARNING]
+            return [_ROOT_WARNING, _NETWORK_WARNING, _MIRRORED_WARNING]
+        return [_ROOT_WARNING, _NETWORK_WARNING]
 
 
 def _wsl(*words: str) -> list[str]:

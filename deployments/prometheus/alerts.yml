@@ -225,7 +225,7 @@ groups:
         # lease or a reboot are not failures.
         expr: >-
           sum by (instance, reason) (increase(cloudless_replica_restarts_total{
-          reason!~"Paused|OutsideHours|BatteryLow|OnBattery|NodeRemoved|Hot|Metered|InUse|Host(Silent|Busy)|(IdleTime|TimeZone|Link)Unknown|OwnerTerms.*|LeaseExpired|DeviceRebooted"}[1h])) > 5
+          reason!~"Paused|OutsideHours|BatteryLow|OnBattery|NodeRemoved|Hot|Metered|InUse|Host(Silent|Busy)|(IdleTime|TimeZone|Link|Power)Unknown|OwnerTerms.*|LeaseExpired|DeviceRebooted"}[1h])) > 5
         labels: {severity: warning}
         annotations:
           summary: "Containers on {{ $labels.instance }} restart frequently"

@@ -146,3 +146,18 @@ def test_the_agent_starts_or_names_what_it_needs(node):
             failures[what] = f"{problem}\n{log[-1500:]}"
             print(failures[what], flush=True)
     assert not failures, f"CHAOS_SEED={seed}\n" + "\n".join(f"== {what}: {why}" for what, why in failures.items())
+
+
+def test_a_node_with_containers_restarts_where_kernel_settings_are_read_only(fabric):
+    """That is what systemd's ProtectKernelTunables does."""
+    local, plan = fabric
+    local.start_agent(plan)
+    local.wait_for(lambda: "root" in local.ready_nodes(), what="the node", process="agent-root")
+    local.stop("agent-root", number=signal.SIGINT)
+    until(lambda: "root" not in local.ready_nodes())
+    spawn, hardened = local.spawn, ("unshare", "-m", "sh", "-ec", 'mount -Br /proc/sys /proc/sys; exec "$@"', "sh")
+    with mock.patch.object(local, "spawn", lambda name, argv, **options: spawn(name, [*hardened, *argv], **options)):
+        local.start_agent(plan)
+    local.wait_for(lambda: "root" in local.ready_nodes(), what="the node", process="agent-root")
+    local.stop("agent-root", number=signal.SIGINT)
+    assert "containerd" in (local.directory / "agents/root/runtimes").read_text()

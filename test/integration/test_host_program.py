@@ -166,9 +166,10 @@ def test_a_distribution_loses_the_drives_and_programs_of_windows(pc: Host, tmp_p
     wsl.prepare()
     assert pc.calls().count("--terminate") == 1, "a second join does not interrupt the node"
     assert (tmp_path / "guest/etc/cloudless/agent.yaml").read_text().count("host_report_file") == 1
-    assert ["--allow-upgrades false" in warning for warning in wsl.warnings()] == [True]
+    assert ["--allow-upgrades false" in warning for warning in wsl.warnings()] == [True, False]
+    assert "reaches the ports of your other ones" in wsl.warnings()[1]
     write_programs(tmp_path / "guest/stubs", {"wslinfo": "echo mirrored"})
-    assert "127.0.0.1" in wsl.warnings()[1]
+    assert "127.0.0.1" in wsl.warnings()[2]
     words = ["printf", "%s|", "a b", '"$HOME"']
     assert subprocess.run(wsl.command(*words), input=b"", capture_output=True).stdout == b'a b|"$HOME"|'
 

@@ -25,6 +25,7 @@ from cloudless.core.model import Feature
 from cloudless.core.rules import security as security_rules
 from cloudless.core.spec import Container, SecurityContext
 from cloudless.errors import FailedPrecondition, InvalidArgument
+from cloudless.host import linux
 
 _CAPABILITIES = {"NET_BIND_SERVICE": 10}
 _FILES_MAX = 65_536
@@ -32,6 +33,7 @@ _PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 _TERMUX_BIN = "/data/data/com.termux/files/usr/bin"
 _PROOT_CAVEAT = "; not safe against hostile programs: proot emulates some system calls outside the sandbox"
 _PROFILES = ("", "RuntimeDefault")
+_PR_GET_NO_NEW_PRIVS = 39
 
 
 @dataclass(frozen=True, slots=True)
@@ -72,6 +74,17 @@ class Confinement:
         """Whether `broker.py` stands in for the namespaces that an agent without root lacks. Under proot it would see
         paths that proot has translated."""
         return not self.root and self.filtered and self.has("broker") and not self.has("proot")
+
+    def why_no_launch(self) -> str:
+        """Tries the steps that every launch takes, and returns why the device denies one, or an empty string."""
+        try:
+            os.listdir("/proc")  # without that list, no replica could be counted or stopped
+            self.cgroups.shim_folders()
+        except OSError as error:
+            return f"cannot use {error.filename}: {error.strerror}"
+        if linux.libc.prctl(_PR_GET_NO_NEW_PRIVS, 0, 0, 0, 0) < 0:
+            return "the system call prctl is denied, so a process could gain privileges"
+        return ""
 
     def features(self) -> tuple[Feature, ...]:
         def probed(name: str, probe: str, detail: str) -> Feature:

@@ -133,7 +133,6 @@ class ProcessRuntime:
             self._watches.guard_memory()
 
     async def _detect(self) -> confine.Confinement:
-        await asyncio.to_thread(os.listdir, "/proc")  # without that list, no replica could be counted or stopped
         probes = await asyncio.to_thread(findings.run)
         cgroups = Cgroups.prepare(self._cgroup_prefix, root=self._root)
         arch = _ARCHITECTURES.get(platform.machine(), platform.machine())
@@ -167,6 +166,8 @@ class ProcessRuntime:
         missing = [f.name for f in features if not f.available]
         if self._owner_refuses():
             return RuntimeInfo(self.name, __version__, False, consent.MISSING), features
+        if cause := await asyncio.to_thread(confinement.why_no_launch):
+            return RuntimeInfo(self.name, __version__, False, cause), features
         detail = f"without {', '.join(missing)}" if missing else ""
         if not (confinement.root or confinement.confines_reads):
             detail = f"{consent.EXPOSED}; {detail}"

@@ -110,7 +110,9 @@ def find(directory: Path) -> Launcher:
     """Tries proot, and keeps its loader in `directory`. Blocks. Raises FailedPrecondition with the cause."""
     program = shutil.which("proot") or shutil.which("proot", path=_TERMUX_BIN)
     if program is None:
-        raise _unusable("proot is not installed; run `pkg install proot` in Termux, or `apt-get install proot`")
+        raise _unusable(
+            "proot is not installed; run `pkg install proot` in Termux, or `apt-get install proot`, and wait a minute"
+        )
     if ":" in str(directory):
         raise _unusable(f"proot cannot use a directory with a colon in its name, as {directory} has")
     loader, python = directory / "loader", Path(sys.executable).resolve()

@@ -271,6 +271,8 @@ def _runtime(spec: WorkloadSpec, *, by_policy: bool) -> Check:
                 detail = _why_not_under_proot(spec, proot, by_policy=by_policy)
                 if not detail:
                     continue
+                if Source.PROCESS in sources:  # the user needs no image, so the cause for processes is the useful one
+                    detail = next((r.detail for r in found if r.name == "process" and r.detail), detail)
             return f"{reason}: {detail}" if detail else reason
         return None
 

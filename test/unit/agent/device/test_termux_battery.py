@@ -3,18 +3,21 @@
 The keys and values are those that BatteryStatusAPI.java of termux/termux-api writes.
 """
 
+import asyncio
 import json
 from dataclasses import replace
 from pathlib import Path
 
 import pytest
 
-from cloudless.agent.device import power
+from cloudless.agent.core.owner import DeviceConditions, Terms, decide
+from cloudless.agent.device import conditions, power
 from cloudless.agent.device.power import Power
 from cloudless.agent.device.system import System
 from cloudless.agent.runtime.process.processes import Process
 from cloudless.agent.runtime.process.records import start_time
-from cloudless.testing.waiting import until
+from cloudless.aio.clock import SystemClock
+from cloudless.testing.waiting import eventually, until
 
 
 @pytest.fixture
@@ -75,3 +78,15 @@ def test_a_command_that_hangs_leaves_no_process(phone: System, tmp_path: Path, m
     pid = int(pid_file.read_text())
     child = Process(pid, start_time(pid) or 0)
     until(lambda: not child.alive())
+
+
+async def test_a_command_that_is_installed_later_is_used(phone: System, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(conditions, "_PROGRAMS_INTERVAL_S", 0.01)
+    watched = conditions.Conditions(replace(phone, kernel="5.10-android12"), SystemClock())
+    await watched.start()
+    now = DeviceConditions(0, 0, power_source=watched.power.source, kind="phone")
+    assert decide(Terms(power="mains"), now, battery_low=False).reason == "PowerUnknown"
+    asking = asyncio.create_task(watched.ask_programs())
+    install(phone, """echo '{"plugged": "PLUGGED_AC", "percentage": 50}'""")
+    await eventually(lambda: watched.power == Power("mains", 50))
+    asking.cancel()

@@ -32,3 +32,20 @@ def test_it_is_retried_soon_and_then_once_a_minute(tmp_path, monkeypatch, failur
     monkeypatch.setattr(runtimes, "_make", lambda name: SimpleNamespace(start=start))
     run_virtual(main)
     assert [round(each - times[0]) for each in times] == tried_at
+
+
+def test_the_cause_is_told_while_a_used_runtime_is_awaited(tmp_path, monkeypatch):
+    (tmp_path / "runtimes").write_text("wasm\n")
+    config, causes = AgentConfig(data_dir=tmp_path, runtime=RuntimeConfig(names=("wasm",))), []
+    unused = dict.fromkeys(("ask_secrets", "read_secret", "neighbours", "accounts", "host_access", "volume_store"))
+    runtimes = Runtimes(
+        config, SystemClock(), node_name="n1", router=RouterRuntime(()), on_waiting=causes.append, **unused
+    )
+
+    async def start():
+        if not causes:
+            raise OSError("denied")
+
+    monkeypatch.setattr(runtimes, "_make", lambda name: SimpleNamespace(start=start))
+    run_virtual(runtimes.open)
+    assert causes == ["wasm: OSError: denied", ""]

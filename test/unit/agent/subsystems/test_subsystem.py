@@ -3,17 +3,20 @@
 import asyncio
 import errno
 import json
+import os
 from types import SimpleNamespace
 
 import pytest
 
 from cloudless.agent import paths
-from cloudless.agent.cli import doctor
+from cloudless.agent.cli import doctor, owner
+from cloudless.agent.owner.watcher import STATE_FILE
 from cloudless.agent.subsystems.on_demand import DiskOnDemand
 from cloudless.agent.subsystems.subsystem import RECOVERED_S, Subsystem
 from cloudless.config import AgentConfig, RuntimeConfig
 from cloudless.core.model import AssignedVolume
 from cloudless.errors import FailedPrecondition
+from cloudless.findings import AWAITED_RUNTIME
 from cloudless.testing.engines import run_virtual
 
 DENIED = PermissionError(errno.EACCES, "Permission denied", "/sys/x")
@@ -126,3 +129,13 @@ def test_doctor_names_a_subsystem_that_is_off(tmp_path):
     config = AgentConfig(data_dir=tmp_path, runtime=RuntimeConfig(names=("process",)))
     (finding,) = (finding for finding in doctor.examine(config) if finding.check == "subsystem.logs")
     assert finding.text == f"the agent's subsystem logs is off: {DENIED}"
+
+
+def test_the_owner_learns_that_the_agent_waits_for_a_runtime(tmp_path, capsys):
+    (tmp_path / paths.SUBSYSTEMS_FILE).write_text(json.dumps({AWAITED_RUNTIME: "containerd: no bridge"}))
+    (tmp_path / STATE_FILE).write_text(json.dumps({"pid": os.getpid(), "accepting": True, "sinceMs": 1}))
+    assert owner.main(["--data-dir", str(tmp_path), "status"]) == 0
+    assert "not accepting work (RuntimeUnavailable" in capsys.readouterr().out
+    config = AgentConfig(data_dir=tmp_path, runtime=RuntimeConfig(names=("process",)))
+    (finding,) = (finding for finding in doctor.examine(config) if finding.check == AWAITED_RUNTIME)
+    assert (finding.level, finding.text.endswith("containerd: no bridge")) == ("problem", True)
