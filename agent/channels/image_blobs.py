@@ -11,8 +11,8 @@ from collections.abc import Callable
 from typing import Final
 
 import structlog
-from prometheus_client import Counter
 
+from cloudless.agent import metrics
 from cloudless.agent.channels.frames import Stream, Window, send, until_disconnected
 from cloudless.agent.core.owner import Verdict
 from cloudless.agent.runtime_api import ImageBlob, Runtime
@@ -20,7 +20,6 @@ from cloudless.api.v1 import session_pb2 as pb
 from cloudless.errors import FailedPrecondition, InvalidArgument, ResourceExhausted
 
 log = structlog.get_logger(__name__)
-SERVED_BYTES = Counter("cloudless_image_served_bytes_total", "Image bytes served to other nodes.")
 
 NOT_SERVING: Final = "NotServing"
 BUSY: Final = "NeighbourBusy"
@@ -76,6 +75,6 @@ class BlobServer:
                         await window.take(len(data))
                         await send(stream, pb.ChannelRequest(data=data))
                         sent += len(data)
-                        SERVED_BYTES.inc(len(data))
+                        metrics.IMAGE_SERVED_BYTES.inc(len(data))
         await send(stream, pb.ChannelRequest(data_end=True))
         log.info("image.blob_served", image=asked.repository, blob=asked.digest, bytes=sent)

@@ -1,4 +1,4 @@
 """Container logs: reading, following, rotation, and retention after a replica is removed.
 
-May import: `runtime_api`.
+May import: `metrics` and `runtime_api`.
 """

@@ -16,8 +16,8 @@ from typing import Final
 
 import msgspec
 import structlog
-from prometheus_client import Counter
 
+from cloudless.agent import metrics
 from cloudless.agent.logs import increments, masking
 from cloudless.agent.logs.chunks import LogSource
 from cloudless.agent.logs.increments import Position
@@ -40,11 +40,6 @@ CHECKPOINT_MS: Final = 5 * 60_000  # rare, to spare memory cards
 BURST_S: Final = 64  # a container may use this many seconds of its rate at once
 _BURST_BYTES_MAX: Final = 16 * 1024 * 1024  # one read is held in memory
 _POSITIONS: Final = "positions.json"
-
-_SKIPPED: Final = Counter(
-    "cloudless_log_shipping_skipped_bytes_total",
-    "Replica output that was not shipped because of the rate limit or log rotation.",
-)
 
 
 @dataclass(slots=True)
@@ -214,7 +209,7 @@ class LogFollower:
             )
         followed.budget.charge(min(budget_bytes, increment.cost_bytes), now_ms)
         followed.unfinished = increment.unfinished
-        _SKIPPED.inc(sum(chunk.skipped_bytes for chunk in increment.chunks))
+        metrics.LOG_SKIPPED_BYTES.inc(sum(chunk.skipped_bytes for chunk in increment.chunks))
         for outbox in list(self._outboxes.values()):
             await outbox.put(increment.chunks)
         if increment.chunks:

@@ -19,8 +19,8 @@ from typing import Final, TypeAlias
 
 import msgspec
 import structlog
-from prometheus_client import Counter, Gauge
 
+from cloudless.agent import metrics
 from cloudless.agent.logs.chunks import LogChunk
 from cloudless.aio.backoff import Backoff
 from cloudless.aio.waiting import run_to_completion, wait_for_event
@@ -36,14 +36,6 @@ _MEMORY_BYTES_MAX: Final = 8 * BATCH_BYTES_MAX
 _BLOCK_BYTES: Final = 4096
 _FILE: Final = re.compile(r"(\d{12})-(\d+)-(\d+)")  # number, cost, lines
 
-_LINES: Final = Counter(
-    "cloudless_log_shipping_lines_total",
-    "Lines of replica output, by destination and result: delivered, rejected (at least in part) or dropped.",
-    ["destination", "result"],
-)
-_BUFFERED: Final = Gauge(
-    "cloudless_log_shipping_buffer_bytes", "Disk space of undelivered replica output.", ["destination"]
-)
 
 Send: TypeAlias = Callable[[Sequence[LogChunk]], Awaitable[None]]
 """Returns once the destination has stored the batch, in bounded time. After InvalidArgument the batch is dropped; after
@@ -189,7 +181,7 @@ class Outbox:
                 with contextlib.suppress(OSError):
                     await asyncio.to_thread(os.unlink, self._directory / segment.name)
             self._segments.remove(segment)
-            _LINES.labels(self.name, result).inc(segment.lines)
+            metrics.LOG_LINES.labels(self.name, result).inc(segment.lines)
             self._changed()
 
     def _memory_bytes(self) -> int:
@@ -198,7 +190,7 @@ class Outbox:
     def _changed(self) -> None:
         for event, count in ((self._filled, 1), (self._full, 2)):
             event.set() if len(self._segments) >= count else event.clear()
-        _BUFFERED.labels(self.name).set(sum(each.disk_bytes for each in self._segments))
+        metrics.LOG_BUFFER_BYTES.labels(self.name).set(sum(each.disk_bytes for each in self._segments))
 
     def _write(self, segment: _Segment) -> None:
         data = zlib.compress(msgspec.msgpack.encode(segment.chunks), 3)

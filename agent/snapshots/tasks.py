@@ -13,9 +13,8 @@ from dataclasses import KW_ONLY, dataclass
 from typing import Any, Final, Protocol
 
 import structlog
-from prometheus_client import Counter, Histogram
 
-from cloudless.agent import parts
+from cloudless.agent import metrics, parts
 from cloudless.agent.core.model import ReplicaState
 from cloudless.agent.runtime_api import Runtime
 from cloudless.agent.snapshots import damage, freezer, hook, launcher
@@ -35,15 +34,6 @@ from cloudless.s3.endpoint import S3Location
 
 log = structlog.get_logger(__name__)
 
-TASKS: Final = Counter("cloudless_volume_tasks_total", "Finished snapshot tasks of this node.", ["task", "result"])
-TRANSFERRED: Final = Counter(
-    "cloudless_volume_transferred_bytes_total", "Bytes that finished snapshot tasks sent and received.", ["task"]
-)
-PAUSE_SECONDS: Final = Histogram(
-    "cloudless_volume_freeze_duration_seconds",
-    "Longest time for which a snapshot held the writes to a volume.",
-    buckets=(0.01, 0.05, 0.25, 1, 2.5, 10, 60),
-)
 
 WORKERS_MAX: Final = 3  # excludes tasks that a replica waits for
 SENDERS_MAX: Final = 6  # likewise; a drain takes up to four of them
@@ -126,11 +116,11 @@ class VolumeTasks:
         finally:
             reporting.cancel()
             # Here, because the end of a round can cancel its source's task before that has ended.
-            TRANSFERRED.labels(kind).inc(progress.transferred_bytes)
+            metrics.VOLUME_TRANSFERRED_BYTES.labels(kind).inc(progress.transferred_bytes)
             if progress.pause_ms and task.receive is None:
-                PAUSE_SECONDS.observe(progress.pause_ms / 1000)
+                metrics.VOLUME_FREEZE_SECONDS.observe(progress.pause_ms / 1000)
         state = VolumeTaskState.FAILED if progress.reason else VolumeTaskState.DONE
-        TASKS.labels(kind, state.lower()).inc()
+        metrics.VOLUME_TASKS.labels(kind, state.lower()).inc()
         log_result = log.warning if progress.reason else log.info
         log_result("volume_task.ended", task=task.id, kind=kind, uid=task.volume_uid, **dataclasses.asdict(progress))
         if task.send is not None and not progress.reason:

@@ -67,3 +67,16 @@ import asyncio.events
 assert asyncio.run(call()) == "refused"
 """
     assert imported(APPLY + program, "grpc.aio._channel") == ["grpc.aio._channel"]
+
+
+def test_a_subsystem_that_is_loaded_on_use_brings_no_metric_of_its_own():
+    """Its metrics would be missing until then, which breaks a dashboard."""
+    program = """
+import cloudless.agent.main
+from prometheus_client import REGISTRY
+before = {metric.name for metric in REGISTRY.collect()}
+from cloudless.agent.subsystems import channels, keep_awake, limits, logs, replica_files, steps, upgrades, volumes
+import cloudless.agent.snapshots.tasks
+assert {metric.name for metric in REGISTRY.collect()} == before
+"""
+    assert imported(program, "cloudless.agent.subsystems.logs") == ["cloudless.agent.subsystems.logs"]
