@@ -32,7 +32,7 @@ owner:
   time_zone: ""
   # Take work only once nobody has used the device for this long, and freeze batch work when somebody does; 0: also while it is in use.
   idle: 0s
-  # Minimum battery level for running workloads on battery power; 0: no minimum, or 20 if power is auto and means mains.
+  # Minimum battery level for running workloads on battery power; 0: no minimum, or 20 on a lent phone or laptop. One that joined with release 0.3 has that default only while power is auto.
   battery_floor_percent: 0
   # Battery level at which the node accepts work again (on mains power it always does); 0: 10 above the minimum.
   battery_resume_percent: 0

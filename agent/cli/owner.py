@@ -172,7 +172,11 @@ def _set(config: AgentConfig, given: argparse.Namespace) -> int:
     if not changed and not given.unset:
         raise InvalidArgument("no change was specified", reason="BadUsage", remedy=f"see: {PROGRAM} set --help")
     _make_folder(path)
+    floor_before = _floor_percent(config)
     terms = terms_file.write_terms(config.owner, path, stated)
+    if floor_before and given.set_power and not given.set_battery_floor_percent and not _floor_percent(config):
+        warning = f"--power also ends the default battery floor; to keep it, add --battery-floor-percent {floor_before}"
+        sys.stderr.write(f"{PROGRAM}: warning: {warning}\n")
     if given.set_allow_unsandboxed is not None and (config.data_dir / "process").exists():
         consent.require_from_now_on(config.data_dir)
         path.touch()  # so that the agent looks again
@@ -182,6 +186,16 @@ def _set(config: AgentConfig, given: argparse.Namespace) -> int:
             warning = f"{wanted[name].flag} 0 selects the default size; to lend no space, use {switch} false"
             sys.stderr.write(f"{PROGRAM}: warning: {warning}\n")
     return 0
+
+
+def _floor_percent(config: AgentConfig) -> int:
+    """Returns the battery floor in effect, or 0 if the terms cannot be read."""
+    try:
+        return _in_effect(
+            config, terms_file.read_terms(config.owner, terms_file.terms_file(config))
+        ).battery_floor_percent
+    except InvalidArgument:
+        return 0
 
 
 def _pause(config: AgentConfig, given: argparse.Namespace) -> int:

@@ -27,8 +27,8 @@ _HOW_TO_TELL_IDLENESS = {
     "computer": "its desktop does not tell (lock the screen, install xprintidle for X11, or run the agent as root)",
 }
 _HOST_SILENT = (
-    "the Cloudless program on the Mac or Windows PC sends no reports, so its battery and load are unknown; log in "
-    "there, or run the join line again"
+    "the Cloudless program on the Mac or Windows PC sends no valid reports, so its battery and load are unknown; "
+    "log in there, or run the join line again"
 )
 
 
@@ -119,6 +119,7 @@ class DeviceDefaults:
     memory_bytes: int
     is_portable: bool = True
     stays_awake: bool = False
+    keeps_floor: bool = False  # whatever the term `power` says; nodes that joined with 0.3 have it only with `auto`
 
 
 @dataclass(frozen=True, slots=True)
@@ -217,9 +218,10 @@ def with_defaults(stated: Terms, defaults: DeviceDefaults | None) -> Terms:
         stated = replace(stated, when_idle="stay-awake")
     if defaults is None or stated.dedicated or not defaults.is_portable:
         return stated
-    if stated.power == "auto":
+    if stated.power == "auto" or defaults.keeps_floor:
         floor = stated.battery_floor_percent or _DEFAULT_FLOOR_PERCENT
-        stated = validated(replace(stated, power="mains", battery_floor_percent=floor))
+        power = "mains" if stated.power == "auto" else stated.power
+        stated = validated(replace(stated, power=power, battery_floor_percent=floor))
     return replace(
         stated,
         when_hot="pause" if stated.when_hot == "auto" else stated.when_hot,

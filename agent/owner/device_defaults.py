@@ -23,5 +23,6 @@ def of_device(config: AgentConfig) -> DeviceDefaults | None:
     device_class = class_of(config, system)
     stays_awake = bool(joined_with) and device_class in (DeviceClass.LAPTOP, DeviceClass.DESKTOP)
     if divisor := _MEMORY_DIVISOR.get(device_class):
-        return DeviceDefaults(capacity.memory_limit(system)[0] // divisor // _MIB * _MIB, stays_awake=stays_awake)
+        memory_bytes = capacity.memory_limit(system)[0] // divisor // _MIB * _MIB
+        return DeviceDefaults(memory_bytes, stays_awake=stays_awake, keeps_floor=bool(joined_with))
     return DeviceDefaults(0, is_portable=False, stays_awake=True) if stays_awake else None

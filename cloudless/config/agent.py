@@ -38,8 +38,8 @@ class OwnerTermsConfig:
     )
     battery_floor_percent: int = setting(
         0,
-        "Minimum battery level for running workloads on battery power; 0: no minimum, or 20 if power is auto and "
-        "means mains.",
+        "Minimum battery level for running workloads on battery power; 0: no minimum, or 20 on a lent phone or "
+        "laptop. One that joined with release 0.3 has that default only while power is auto.",
         kinds.PERCENT,
     )
     battery_resume_percent: int = setting(

@@ -25,7 +25,7 @@ FREEZING: Final = (ON_BATTERY, POWER_UNKNOWN, HOT, HOST_SILENT, HOST_BUSY, IN_US
 LINK_UNKNOWN: Final = "LinkUnknown"  # like a metered link, it only keeps new work away
 CAUSES: Final = {  # for the reasons that do not explain themselves
     POWER_UNKNOWN: "it cannot tell whether it is charging; a phone needs Termux:API and its app for that",
-    HOST_SILENT: "the Cloudless program on its Mac or Windows PC sends no reports",
+    HOST_SILENT: "the Cloudless program on its Mac or Windows PC sends no valid reports",
     HOST_BUSY: "the programs of its Mac or Windows PC are busy",
     IN_USE: "it is lent only while idle, and was used recently",
     IDLE_TIME_UNKNOWN: "it is lent only while idle, and cannot tell whether it is in use",

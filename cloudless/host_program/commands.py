@@ -14,9 +14,9 @@ from typing import Final
 
 import psutil
 
-from cloudless.errors import DeadlineExceeded, FailedPrecondition, NotFound
+from cloudless.errors import CloudlessError, DeadlineExceeded, FailedPrecondition, NotFound
 from cloudless.host_program import service
-from cloudless.host_program.guest import AGAIN, AGENT, SETTINGS, Guest
+from cloudless.host_program.guest import AGAIN, AGENT, NOT_ISOLATED, SETTINGS, Guest
 from cloudless.host_program.home import Installation
 from cloudless.host_program.programs import answer_to, run_visibly, say
 from cloudless.host_program.report import power
@@ -44,17 +44,23 @@ def join(system: System, *, jwt: str, download: Download, node: str, dedicated: 
     names = guest.names()
     if _HAND_MADE in names:
         say(f"warning: the guest '{_HAND_MADE}' is left alone. If it is a node, it may see your files: remove it.")
+    _warn_of_unrecorded(names, own=guest.name)
+    was_running = guest.name in names and guest.is_running()
     if guest.name not in names:
         say(f"Creating the Linux guest {guest.name}. This downloads Debian, and takes some minutes.")
         guest.create()
-    say("Preparing the guest")
-    guest.prepare()
-    guest.check_isolation()
-    _start_service(system)
     node = node or installation.node or node_name(socket.gethostname())
     line = line_for(jwt, node=node, dedicated=dedicated, new_identity=new_identity, download=download)
-    remedy = f"{AGAIN}; `{system.typed} uninstall` removes the guest"
-    run_visibly(guest.command("sh"), stdin=f"{line}\n".encode(), failure="the guest has not joined", remedy=remedy)
+    try:
+        _run_in_guest(system, guest, line)
+    except BaseException as error:
+        # An earlier fabric must not get the computer back because a line of another one has failed.
+        if not was_running or getattr(error, "reason", "") == NOT_ISOLATED:
+            with suppress(CloudlessError, OSError):
+                _stop_service(system)
+                guest.stop()
+                say("The guest is stopped.")
+        raise
     system.home.save_installation(replace(installation, node=node))
     say(f"This computer is now lent as the node {node} while you are logged in. Its guest has none of your files.")
     say(f"To see or change what it lends, pause it, or remove it: {system.typed} --help")
@@ -62,6 +68,22 @@ def join(system: System, *, jwt: str, download: Download, node: str, dedicated: 
     for warning in guest.warnings():
         say(f"warning: {warning}")
     return 0
+
+
+def _run_in_guest(system: System, guest: Guest, line: str) -> None:
+    say("Preparing the guest")
+    guest.prepare()
+    guest.check_isolation()
+    _start_service(system)
+    remedy = f"{AGAIN}; `{system.typed} uninstall` removes the guest"
+    run_visibly(guest.command("sh"), stdin=f"{line}\n".encode(), failure="the guest has not joined", remedy=remedy)
+
+
+def _warn_of_unrecorded(names: Sequence[str], *, own: str) -> None:
+    for name in names:
+        if name != own and re.fullmatch(r"cloudless-[0-9a-f]{8}", name):
+            say(f"warning: {name} looks like the guest of an earlier join, and may still work for its fabric.")
+            say("This program has no record of it. To remove it with its data, use limactl delete or wsl --unregister.")
 
 
 def status(system: System) -> int:
@@ -102,9 +124,8 @@ def start(system: System) -> int:
 
 
 def stop(system: System) -> int:
-    guest = guest_of(system)
-    _stop_service(system)
-    guest.stop()
+    _stop_service(system)  # first, because that needs neither Lima nor WSL
+    guest_of(system).stop()
     say(f"The guest is stopped, and keeps its data. It starts again with `{system.typed} start`.")
     return 0
 
@@ -113,7 +134,9 @@ def uninstall(system: System, *, yes: bool) -> int:
     """Deletes the guest, after the owner has agreed, and then this program."""
     installation = system.home.installation()
     guest = system.guest(installation.guest) if installation else None
-    if guest and guest.name not in guest.names():
+    names = guest.names() if guest else []
+    _warn_of_unrecorded(names, own=guest.name if guest else "")
+    if guest and guest.name not in names:
         guest = None
     if (guest or any(system.home.disk.glob("*"))) and not yes:  # a disk outlasts a reset of WSL
         say("This deletes the guest with all data in it: volumes, stored objects and unfinished work.")
@@ -145,6 +168,8 @@ def _start_service(system: System) -> None:
     system.enable_service()
     deadline_s = time.monotonic() + _SERVICE_TIMEOUT_S
     while (state := system.home.service_state().get("state")) != service.REPORTING:
+        if cause := service.refusal_in(system.home):
+            raise FailedPrecondition(cause, reason=NOT_ISOLATED, remedy=f"then run `{system.typed} start`")
         if time.monotonic() > deadline_s:
             what = f"the service does not report to the guest: {state or 'it has not started'}"
             raise DeadlineExceeded(what, remedy=f"see {system.home.log}")

@@ -14,6 +14,7 @@ REPORT_DIRECTORY: Final = "/run/cloudless-host"
 AGENT: Final = "/opt/cloudless/current/bin/cloudless-agent"
 SETTINGS: Final = "/etc/cloudless/agent.yaml"
 SEAL: Final = "/etc/cloudless-seal"
+NOT_ISOLATED: Final = "GuestNotIsolated"
 AGAIN: Final = "run the join command again, or a new one if it has expired"
 
 # The seal closes the paths to the host that the hypervisor has no setting for. The agent cannot start without it.
@@ -72,7 +73,8 @@ class Guest(ABC):
         """Returns the names of all guests of the user, also those that others have created."""
 
     @abstractmethod
-    def is_running(self) -> bool: ...
+    def is_running(self) -> bool:
+        """Returns False only if the guest is certainly stopped."""
 
     @abstractmethod
     def create(self) -> None: ...
@@ -129,7 +131,7 @@ class Guest(ABC):
 def refuse_openings(name: str, openings: list[str], *, remedy: str = "undo that change to the guest") -> None:
     if openings:
         what = f"the guest {name} is not isolated from this computer: {'; '.join(openings)}"
-        raise FailedPrecondition(what, reason="GuestNotIsolated", remedy=remedy)
+        raise FailedPrecondition(what, reason=NOT_ISOLATED, remedy=remedy)
 
 
 def host_mounts(table: str) -> list[str]:

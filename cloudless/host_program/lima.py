@@ -87,7 +87,7 @@ class Lima(Guest):
         return output_of(self._limactl("list", "--quiet")).split()
 
     def is_running(self) -> bool:
-        return bool(self._instance()["status"] == "Running")
+        return bool(self._instance()["status"] != "Stopped")  # the machine of a broken instance may still run
 
     def create(self) -> None:
         config = template(cores=psutil.cpu_count() or 1, memory_bytes=psutil.virtual_memory().total)
@@ -113,8 +113,9 @@ class Lima(Guest):
         output_of(self._limactl("start", self.name), timeout_s=_START_TIMEOUT_S)
 
     def stop(self) -> None:
-        if self.is_running():
-            output_of(self._limactl("stop", self.name), timeout_s=_START_TIMEOUT_S)
+        if (status := self._instance()["status"]) != "Stopped":
+            force = () if status == "Running" else ("--force",)
+            output_of(self._limactl("stop", *force, self.name), timeout_s=_START_TIMEOUT_S)
         output_of(self._limactl("autostart", "disable", self.name))
 
     def delete(self) -> None:

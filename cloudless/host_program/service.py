@@ -21,13 +21,14 @@ import psutil
 import wakepy
 
 from cloudless.errors import CloudlessError, FailedPrecondition, Unavailable
-from cloudless.host_program.guest import REPORT_DIRECTORY, Guest
+from cloudless.host_program.guest import NOT_ISOLATED, REPORT_DIRECTORY, Guest
 from cloudless.host_program.home import Home
 from cloudless.host_program.programs import NO_WINDOW
 from cloudless.host_program.report import Reporter
 from cloudless.host_program.system import System
 
 REPORTING: Final = "reporting"  # the state in which all is well; any other is a sentence about a problem
+_REFUSED: Final = "it has stopped the guest: "
 _INTERVAL_S: Final = 1
 _ANSWER_TIMEOUT_S: Final = 60
 _RETRY_DELAY_S_MAX: Final = 60
@@ -76,6 +77,12 @@ def process_of(home: Home) -> psutil.Process | None:
     return None
 
 
+def refusal_in(home: Home) -> str:
+    """Returns why the service has stopped the guest as not isolated, or an empty string."""
+    state = str(home.service_state().get("state", ""))
+    return state.removeprefix(_REFUSED) if state.startswith(_REFUSED) else ""
+
+
 class Service:
     def __init__(self, system: System, guest: Guest) -> None:
         self._system, self._guest = system, guest
@@ -90,6 +97,8 @@ class Service:
         file = logging.handlers.RotatingFileHandler(home.log, maxBytes=_LOG_BYTES_MAX, backupCount=1, encoding="utf-8")
         logging.basicConfig(handlers=[file], format="%(asctime)s %(message)s")
         log.setLevel(logging.INFO)
+        if cause := refusal_in(home):  # only the owner's `start` lifts it, because even a check would boot the guest
+            self._refuse(cause)
         self._enter("it is starting the guest")
         while True:
             try:
@@ -97,12 +106,27 @@ class Service:
                 self._guest.check_isolation()
                 self._report()
             except (CloudlessError, OSError) as error:
+                if getattr(error, "reason", "") == NOT_ISOLATED:
+                    self._refuse(str(error))
                 self._enter(str(error))
             except Exception as error:  # Windows would not start the service again before the next login
                 log.exception("unexpected error")
                 self._enter(f"it failed with {error!r}; see {home.log}")
             time.sleep(self._retry_delay_s)
             self._retry_delay_s = min(2 * self._retry_delay_s, _RETRY_DELAY_S_MAX)
+
+    def _refuse(self, cause: str) -> NoReturn:
+        """Stops a guest that can reach the host, and then only stays, so that launchd does not start it again."""
+        while True:
+            try:
+                self._guest.stop()
+                break
+            except (CloudlessError, OSError) as error:
+                self._enter(f"{cause}, and it cannot be stopped: {error}")
+                time.sleep(_RETRY_DELAY_S_MAX)
+        self._enter(f"{_REFUSED}{cause}")
+        while True:
+            time.sleep(3600)
 
     def _report(self) -> NoReturn:
         reporter, is_awake = Reporter(self._system), False

@@ -8,7 +8,7 @@ from typing import Final
 
 from cloudless.errors import CloudlessError, FailedPrecondition
 from cloudless.host_program.guest import AGAIN, Guest, writing
-from cloudless.host_program.programs import agrees, output_of, run_visibly, version_in
+from cloudless.host_program.programs import agrees, output_of, run_visibly, say, version_in
 
 VERSION_MIN: Final = (2, 4, 4)  # the first with `--install --name`
 _CONFIG: Final = """[boot]
@@ -83,6 +83,8 @@ class Wsl(Guest):
         return self.name in output_of(_wsl("--list", "--running", "--quiet")).split()
 
     def create(self) -> None:
+        if not self.names():
+            say("WSL makes its first distribution the default. After adding your own, run `wsl --set-default NAME`.")
         place = ("--name", self.name, "--location", str(self._disk))
         run_visibly(
             _wsl("--install", "Debian", *place, "--version", "2", "--no-launch"),

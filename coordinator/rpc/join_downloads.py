@@ -120,7 +120,8 @@ class JoinDownloads:
                 writer.close()
                 await asyncio.wait_for(writer.wait_closed(), _STALL_S)
         finally:
-            writer.transport.abort()
+            with suppress(AttributeError):  # early releases of Python 3.11 raise that once the transport is closed
+                writer.transport.abort()
 
     async def _respond(self, head: str, writer: asyncio.StreamWriter) -> None:
         """Raises CloudlessError only before it has written."""

@@ -87,6 +87,8 @@ def join(
         raise usage(violation.message, violation.remedy)
     if archive and system in _PLACES:
         raise usage("--archive works only for Linux", "leave out --archive")
+    if user and system in _PLACES:
+        raise usage("--user works only for Linux: a Mac or a PC runs the agent in a guest", "leave out --user")
     request = request_for(node or "*", region=region, zone=zone, labels=labels, ttl=ttl, uses=1)
     if not archive:
         _supply_release(app)

@@ -90,9 +90,29 @@ async def test_a_mac_from_the_join_to_the_uninstall(mac: Mac, line: str, tmp_pat
     mac.log_in()
     until(lambda: mac.run("status").returncode == 0)
 
+    def is_off() -> bool:
+        return (mac.tools.guest(name)["status"], mac.tools.guest(name)["autostart"]) == ("Stopped", False)
+
+    mac.log_out()
+    mac.set(override={"plain": False, "mounts": [{"location": "~"}]})
+    mac.log_in()
+    until(is_off)
+    until(lambda: "has stopped the guest" in mac.run("status").stdout)
+    assert "Lima's setting mounts is in use" in mac.run("start").stderr
+    mac.set(override={})
+    assert mac.run("start").returncode == 0
+
     assert "nothing was removed" in mac.run("uninstall").stderr
+    mac.log_out()
+    mac.tools.save(name, mac.tools.guest(name) | {"status": "Broken"})
     assert mac.run("stop").returncode == 0
-    assert (mac.tools.guest(name)["status"], mac.tools.guest(name)["autostart"]) == ("Stopped", False)
+    assert is_off()
+    write_programs(tmp_path / "guest/stubs", {"mktemp": "exit 1"})
+    mac.tools.save("cloudless-0123abcd", theirs)
+    refused = await asyncio.to_thread(mac.type, AGREED + line)
+    assert ("has not joined" in refused.stderr, is_off()) == (True, True)
+    assert "cloudless-0123abcd looks like the guest of an earlier join" in refused.stdout
+    mac.tools.delete("cloudless-0123abcd")
     assert "cloudlessctl node remove air" in mac.run("uninstall --yes").stdout
     assert (mac.tools.names(), mac.tools.guest("cloudless")) == (["cloudless"], theirs)
     assert [path.name for path in mac.home.rglob("*") if not path.is_dir()] == ["caffeinate"]

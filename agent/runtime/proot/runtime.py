@@ -236,7 +236,7 @@ class ProotRuntime(ProcessRuntime):
         raise FailedPrecondition(
             "files cannot be copied to or from a replica under proot",
             reason="FeatureMissing",
-            remedy=f"use `cloudlessctl exec -i {replica_id} -- tar`",
+            remedy=f"use tar, as in `cloudlessctl exec {replica_id} -- tar -cC /data . >data.tar`",
         )
 
     async def step_directory(self, sandbox: Sandbox) -> StepDirectory:

@@ -20,6 +20,8 @@ ALLOWED = {
     "test_containerd_isolation.py::test_the_cpu_quota_holds_within_a_tenth",
     "test_wasm_runtime.py::test_looping_module_is_cpu_limited_and_stops_at_once",
     "test_log_shipping.py::test_a_real_server_gets_each_line_once_by_both_protocols_after_an_outage_and_beside_a_flood",
+    # The 5 s are a promise to the owner of a real battery. It runs on a guest, outside the gate.
+    "check_lent_hosts.py::check_batch_follows_the_plug",
     # These compare timestamps, not durations.
     "test_leases.py::test_boot_clock_is_at_least_the_monotonic_clock",
     "test_runtime.py::test_a_started_container_runs",

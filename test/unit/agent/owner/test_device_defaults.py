@@ -8,6 +8,7 @@ from dataclasses import replace
 import pytest
 
 from cloudless.agent.cli import owner as owner_cli
+from cloudless.agent.cli import owner as owner_command
 from cloudless.agent.device import Conditions, System, capacity
 from cloudless.agent.identity import enrollment
 from cloudless.agent.owner.watcher import OwnerWatch
@@ -119,3 +120,14 @@ async def test_only_the_first_enrollment_marks_a_node_as_new(tmp_path, monkeypat
     device = Device(tmp_path, new=False)
     await enrollment.obtain(device.config, device, jitter=float)
     assert (tmp_path / JOINED_FILE).exists() is not enrolled
+
+
+@pytest.mark.parametrize(("joined_with", "floor", "is_warned"), [(b"0.4", 20, False), (b"", 0, True)])
+def test_the_battery_floor_outlasts_a_change_of_power_or_the_owner_is_warned(
+    tmp_path, capsys, monkeypatch, joined_with, floor, is_warned
+):
+    (tmp_path / JOINED_FILE).write_bytes(joined_with)
+    monkeypatch.setenv("CLOUDLESS_DEVICE_CLASS", "laptop")
+    assert owner_command.main(["--data-dir", str(tmp_path), "set", "--power", "any"]) == 0
+    printed = capsys.readouterr()
+    assert ("stop below 20 %" in printed.out, "--battery-floor-percent 20" in printed.err) == (bool(floor), is_warned)

@@ -98,8 +98,8 @@ READERS = {
     "steps/batches/output.py": "self._mask.output(",
     "steps/batches/result.py": "self.mask(",
 }
-# `logs`, `exec`, and the node's own files
-ONLY_FOR_OPERATORS = {"channels/server.py", "channels/exec_relay.py", "logs/recorder.py"}
+# `logs`, `exec`, and the node's own files; and the installer's trial, whose replicas have no secret
+ONLY_FOR_OPERATORS = {"cli/trial.py", "channels/server.py", "channels/exec_relay.py", "logs/recorder.py"}
 
 
 def test_each_reader_of_a_replicas_output_uses_the_mask():
