@@ -293,7 +293,7 @@ def _obstacle(stated: Terms, now: DeviceConditions) -> tuple[Reason, str] | None
     if stated.power == "mains" and now.power_source == "battery":
         return Reason.ON_BATTERY, "the device is on battery power, and it works only on mains power"
     if stated.power == "mains" and now.power_source != "mains":
-        hint = "" if now.kind == "guest" else " (on Android, install Termux:API and its app)"
+        hint = " (on Android, install Termux:API and its app)" if now.kind == "phone" else ""
         return Reason.POWER_UNKNOWN, f"the power source cannot be read{hint}, and it works only on mains power"
     if stated.when_hot == "pause" and now.hot:
         return Reason.HOT, "the device is hot, and works again when it has cooled"

@@ -30,7 +30,8 @@ class Conditions:
         self._asked: power.Power | None = None  # as reported by a system program
         self._unanswered = 0
         self._is_started = False
-        self.power = power.read(system)
+        self._had_battery = False
+        self.power = self._read_power()
         self.metered = self._is_cellular is not False
         self._read_at_ms = clock.monotonic_ms()
         self.refresh()
@@ -59,11 +60,15 @@ class Conditions:
         if now_ms - self._read_at_ms < _INTERVAL_MS:
             return
         self._read_at_ms = now_ms
-        self.power = self._asked or power.read(self.system)
+        self.power = self._asked or self._read_power()
         interface, self._is_cellular = network.uplink(self.system)
         if interface != self._interface:
             self._interface = interface
             self.metered = self._is_cellular is not False
+
+    def _read_power(self) -> power.Power:
+        self._had_battery = self._had_battery or bool(power.batteries(self.system))
+        return power.read(self.system, had_battery=self._had_battery)
 
     def heat_margin(self) -> float | None:
         """As `heat.margin`. It blocks on the sensors, so call it in a thread."""
@@ -88,12 +93,13 @@ class Conditions:
             await self._ask()
 
     async def _ask(self) -> None:
-        if self.is_phone and (program := power.termux_program(self.system)):  # its owner may install it at any time
-            reported = await asyncio.to_thread(power.ask_termux, program)
+        if self.is_phone:
+            program = power.termux_program(self.system)  # its owner may install or remove it at any time
+            reported = await asyncio.to_thread(power.ask_termux, program) if program else None
             self._unanswered = 0 if reported else self._unanswered + 1
-            if reported or self._unanswered >= _UNANSWERED_MAX:
+            if reported or not program or self._unanswered >= _UNANSWERED_MAX:
                 self._asked = reported
-                self.power = reported or power.read(self.system)
+                self.power = reported or self._read_power()
         if self._link_program:
             interface = self._interface
             metered = await asyncio.to_thread(network.is_metered_in_networkmanager, interface)

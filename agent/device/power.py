@@ -56,9 +56,10 @@ def _percent(system: System, path: str) -> int | None:
     return None
 
 
-def read(system: System) -> Power:
+def read(system: System, *, had_battery: bool = False) -> Power:
     """A device without any power supply in sysfs has no battery: it is on mains power (boards, servers, VMs). Android
-    hides its supplies from programs, so there their absence means nothing."""
+    hides its supplies from programs, so there their absence means nothing. Nor does it where they are denied, or if
+    the device `had_battery` earlier."""
     cells = batteries(system) or _supplies(system, "UPS")
     known = [percent for path in cells if (percent := _percent(system, path)) is not None]
     level = max(0, min(100, sum(known) // len(known))) if known else NO_BATTERY
@@ -67,7 +68,8 @@ def read(system: System) -> Power:
     if any(online):
         return Power("mains", level)
     if not cells:
-        return Power("unknown" if is_android(system) else "mains", NO_BATTERY)
+        is_denied = system.exists(system.supplies) and not os.access(system.path(system.supplies), os.R_OK | os.X_OK)
+        return Power("unknown" if had_battery or is_denied or is_android(system) else "mains", NO_BATTERY)
     if "Discharging" in states:
         return Power("battery", level)
     if states & {"Charging", "Full", "Not charging"}:

@@ -77,7 +77,7 @@ class OwnerWatch:
         self._reload_wanted = asyncio.Event()
         self._since_ms = clock.now_ms()
         self.terms: owner.Terms | None = self._settings
-        self.verdict = owner.Verdict()
+        self.verdict = owner.Verdict(battery_low=_was_battery_low(config.data_dir / STATE_FILE))
         self.reported = OwnerTerms()
 
     @property
@@ -270,6 +270,14 @@ class OwnerWatch:
             await asyncio.to_thread(write_private, self._config.data_dir / STATE_FILE, data)
         except OSError as error:
             log.warning("owner.not_noted", cause=str(error))
+
+
+def _was_battery_low(state_file: Path) -> bool:
+    """Returns what the last agent knew, which still holds if the level cannot be read now."""
+    try:
+        return bool(json.loads(state_file.read_bytes())["reason"] == owner.Reason.BATTERY_LOW)
+    except (OSError, ValueError, LookupError, TypeError):
+        return False
 
 
 def local_time(now_ms: int, zone: object = None) -> tuple[int, int]:

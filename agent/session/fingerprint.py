@@ -147,11 +147,13 @@ class DeviceWatch:
         usage: Callable[[], NodeUsage],
         *,
         towards: Callable[[], Sequence[str]],
+        is_doubted: Callable[[], bool],
         on_moved: Callable[[], None],
         on_detected: Callable[[], None],
     ) -> None:
         """Polls cheaply for rare changes: addresses, power and the link. A change of the source address used to
-        reach the coordinators (`towards`) is detected immediately, and calls `on_moved`. Runs until cancelled."""
+        reach the coordinators (`towards`) is detected immediately, and calls `on_moved`.
+        `is_doubted`: work fails that the description promises, so the probes run again. Runs until cancelled."""
 
         def current_source() -> str:
             return source_address([*towards(), _BY_DEFAULT_ROUTE])
@@ -170,12 +172,8 @@ class DeviceWatch:
             now, known = usage(), self.known
             link = (now.power_source or known.power_source, now.metered if now.power_source else known.metered)
             moved = addresses(system, bridge=bridge) != known.addresses
-            if (
-                await self._scan_gpus()
-                or await self._has_new_runtime()
-                or moved
-                or link != (known.power_source, known.metered)
-            ):
+            is_stale = moved or link != (known.power_source, known.metered) or is_doubted()
+            if await self._scan_gpus() or is_stale or await self._has_new_runtime():
                 await self.detect()
                 log.info("device.changed", addresses=list(self.known.addresses), power=self.known.power_source)
                 on_detected()

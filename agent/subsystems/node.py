@@ -225,6 +225,7 @@ class Node:
             self.device.poll,
             lambda: self._last_usage,
             towards=self.coordinators,
+            is_doubted=lambda: self.supervisor.volumes.has_failed_action,
             on_moved=moved,
             on_detected=self.session.endpoints_changed,
         )

@@ -113,6 +113,10 @@ class Volumes:
     def assigned(self) -> Collection[AssignedVolume]:
         return self._assigned.values()
 
+    @property
+    def has_failed_action(self) -> bool:
+        return bool(self._errors)
+
     def assign_tasks(self, tasks: Sequence[VolumeTask]) -> None:
         self.tasks = {task.id: task for task in tasks}
         self.replicas_changed()

@@ -54,7 +54,7 @@ def why_unavailable() -> str:
     if host_network.is_rootless():
         return "a rootless node cannot use loop devices"
     try:
-        os.close(os.open(loop.CONTROL, os.O_RDWR | os.O_CLOEXEC))
+        loop.probe()
     except OSError as error:
         return f"cannot open {loop.CONTROL}: {error.strerror}"
     return _why_not(EXT4)

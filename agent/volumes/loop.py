@@ -78,7 +78,7 @@ def _attach(image: Path) -> tuple[str, int]:
         except BlockingIOError:
             raise OSError(errno.EBUSY, "its file is in use by another process") from None
         for _ in range(_ATTEMPTS):
-            path, descriptor = _open_device(f"loop{fcntl.ioctl(control, _GET_FREE)}")
+            path, descriptor = _open_device(f"loop{_free_number(control.fileno())}")
             try:
                 fcntl.ioctl(descriptor, _SET_FD, file.fileno())
                 _configure(descriptor)
@@ -89,6 +89,19 @@ def _attach(image: Path) -> tuple[str, int]:
             else:
                 return path, descriptor
     raise OSError(errno.EBUSY, "no loop device is free")
+
+
+def probe() -> None:
+    """Raises OSError unless this process can get a loop device."""
+    with open(CONTROL, "r+b", buffering=0) as control:
+        _free_number(control.fileno())
+
+
+def _free_number(control: int) -> int:
+    try:
+        return fcntl.ioctl(control, _GET_FREE)
+    except OSError as error:
+        raise OSError(error.errno, f"{CONTROL} gives no loop device: {error.strerror}") from None
 
 
 def _configure(descriptor: int) -> None:

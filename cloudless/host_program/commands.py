@@ -7,8 +7,8 @@ import secrets
 import socket
 import subprocess
 import time
-from collections.abc import Sequence
-from contextlib import suppress
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager, suppress
 from dataclasses import replace
 from typing import Final
 
@@ -16,7 +16,7 @@ import psutil
 
 from cloudless.errors import CloudlessError, DeadlineExceeded, FailedPrecondition, NotFound
 from cloudless.host_program import service
-from cloudless.host_program.guest import AGAIN, AGENT, NOT_ISOLATED, SETTINGS, Guest
+from cloudless.host_program.guest import AGAIN, AGENT, NOT_ISOLATED, RUNNING, SETTINGS, STOPPED, Guest
 from cloudless.host_program.home import Installation
 from cloudless.host_program.programs import answer_to, run_visibly, say
 from cloudless.host_program.report import power
@@ -45,22 +45,14 @@ def join(system: System, *, jwt: str, download: Download, node: str, dedicated: 
     if _HAND_MADE in names:
         say(f"warning: the guest '{_HAND_MADE}' is left alone. If it is a node, it may see your files: remove it.")
     _warn_of_unrecorded(names, own=guest.name)
-    was_running = guest.name in names and guest.is_running()
     if guest.name not in names:
         say(f"Creating the Linux guest {guest.name}. This downloads Debian, and takes some minutes.")
         guest.create()
     node = node or installation.node or node_name(socket.gethostname())
     line = line_for(jwt, node=node, dedicated=dedicated, new_identity=new_identity, download=download)
-    try:
-        _run_in_guest(system, guest, line)
-    except BaseException as error:
-        # An earlier fabric must not get the computer back because a line of another one has failed.
-        if not was_running or getattr(error, "reason", "") == NOT_ISOLATED:
-            with suppress(CloudlessError, OSError):
-                _stop_service(system)
-                guest.stop()
-                say("The guest is stopped.")
-        raise
+    remedy = f"{AGAIN}; `{system.typed} uninstall` removes the guest"
+    with _started(system, guest):
+        run_visibly(guest.command("sh"), stdin=f"{line}\n".encode(), failure="the guest has not joined", remedy=remedy)
     system.home.save_installation(replace(installation, node=node))
     say(f"This computer is now lent as the node {node} while you are logged in. Its guest has none of your files.")
     say(f"To see or change what it lends, pause it, or remove it: {system.typed} --help")
@@ -70,13 +62,26 @@ def join(system: System, *, jwt: str, download: Download, node: str, dedicated: 
     return 0
 
 
-def _run_in_guest(system: System, guest: Guest, line: str) -> None:
-    say("Preparing the guest")
-    guest.prepare()
-    guest.check_isolation()
-    _start_service(system)
-    remedy = f"{AGAIN}; `{system.typed} uninstall` removes the guest"
-    run_visibly(guest.command("sh"), stdin=f"{line}\n".encode(), failure="the guest has not joined", remedy=remedy)
+@contextmanager
+def _started(system: System, guest: Guest) -> Iterator[None]:
+    """Repairs and starts the guest and the service. If that or the block fails, they stop again, unless the computer
+    was lent before: an earlier fabric must not get it back because the line of another has failed."""
+    was_lent = service.process_of(system.home) is not None and not service.refusal_in(system.home)
+    try:
+        if not was_lent:
+            _stop_service(system)  # after a refusal, it would stop the guest in the middle of the repair
+        say("Preparing the guest")
+        guest.prepare()
+        guest.check_isolation()
+        _start_service(system)
+        yield
+    except BaseException as error:
+        if not was_lent or getattr(error, "reason", "") == NOT_ISOLATED:
+            with suppress(CloudlessError, OSError):
+                _stop_service(system)
+                guest.stop()
+                say("The guest is stopped.")
+        raise
 
 
 def _warn_of_unrecorded(names: Sequence[str], *, own: str) -> None:
@@ -89,10 +94,10 @@ def _warn_of_unrecorded(names: Sequence[str], *, own: str) -> None:
 def status(system: System) -> int:
     """Prints the state of the guest, the service and the agent. Returns 1 unless all three run."""
     guest = guest_of(system)
-    is_running = guest.is_running()
+    guest_state = guest.state()
     state = system.home.service_state().get("state") if service.process_of(system.home) else None
     source, charge_percent = power()
-    say(f"guest    {guest.name}, {'running' if is_running else 'stopped'}")
+    say(f"guest    {guest.name}, {guest_state}")
     say(f"power    {source}" + (f", {charge_percent} %" if charge_percent >= 0 else ""))
     if state == service.REPORTING:
         say("service  reporting to the guest")
@@ -100,7 +105,10 @@ def status(system: System) -> int:
         say(f"service  not reporting, so the node takes no work: {state or f'to start it, run `{system.typed} start`'}")
     for warning in guest.warnings():
         say(f"warning: {warning}")
-    if not is_running:
+    if guest_state != RUNNING:
+        return 1
+    if opening := service.opening_of(guest):
+        say(f"problem: {opening}")
         return 1
     return int(agent(system, ["owner", "status"]) != 0 or state != service.REPORTING)
 
@@ -108,8 +116,11 @@ def status(system: System) -> int:
 def agent(system: System, words: Sequence[str]) -> int:
     """Runs a command of `cloudless-agent` in the guest."""
     guest = guest_of(system)
-    if not guest.is_running():
+    if (state := guest.state()) == STOPPED:
         raise FailedPrecondition("the guest is stopped, so nothing is lent", remedy=f"run `{system.typed} start`")
+    if state != RUNNING:
+        remedy = f"`{system.typed} stop` ends it, and `{system.typed} start` repairs it"
+        raise FailedPrecondition(f"the guest is {state}, and may still work", remedy=remedy)
     if guest.output_of(f"[ -x {AGENT} ] || echo missing"):
         raise FailedPrecondition("the guest has not joined a fabric", remedy=AGAIN)
     command = guest.command(AGENT, words[0], "--config", SETTINGS, *words[1:])
@@ -117,9 +128,8 @@ def agent(system: System, words: Sequence[str]) -> int:
 
 
 def start(system: System) -> int:
-    guest_of(system)
-    _start_service(system)
-    say("The guest is running, and starts at each login.")
+    with _started(system, guest_of(system)):
+        say("The guest is running, and starts at each login.")
     return 0
 
 
@@ -169,7 +179,7 @@ def _start_service(system: System) -> None:
     deadline_s = time.monotonic() + _SERVICE_TIMEOUT_S
     while (state := system.home.service_state().get("state")) != service.REPORTING:
         if cause := service.refusal_in(system.home):
-            raise FailedPrecondition(cause, reason=NOT_ISOLATED, remedy=f"then run `{system.typed} start`")
+            raise FailedPrecondition(cause, reason=NOT_ISOLATED)
         if time.monotonic() > deadline_s:
             what = f"the service does not report to the guest: {state or 'it has not started'}"
             raise DeadlineExceeded(what, remedy=f"see {system.home.log}")

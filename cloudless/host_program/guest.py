@@ -14,6 +14,8 @@ REPORT_DIRECTORY: Final = "/run/cloudless-host"
 AGENT: Final = "/opt/cloudless/current/bin/cloudless-agent"
 SETTINGS: Final = "/etc/cloudless/agent.yaml"
 SEAL: Final = "/etc/cloudless-seal"
+RUNNING: Final = "running"
+STOPPED: Final = "stopped"
 NOT_ISOLATED: Final = "GuestNotIsolated"
 AGAIN: Final = "run the join command again, or a new one if it has expired"
 
@@ -73,8 +75,8 @@ class Guest(ABC):
         """Returns the names of all guests of the user, also those that others have created."""
 
     @abstractmethod
-    def is_running(self) -> bool:
-        """Returns False only if the guest is certainly stopped."""
+    def state(self) -> str:
+        """Returns RUNNING, STOPPED, or the tool's word for a state in which the guest may or may not run."""
 
     @abstractmethod
     def create(self) -> None: ...
@@ -124,11 +126,13 @@ class Guest(ABC):
         refuse_openings(self.name, mounted + self.openings())
 
     def _host_mounts(self) -> list[str]:
-        # Just after a boot, the seal may not have removed its mounts yet.
-        return host_mounts(self.output_of(f"{_START_SEAL}cat /proc/mounts"))
+        # Just after a boot, the seal may not have removed its mounts yet. If it fails, the mounts matter all the more.
+        return host_mounts(self.output_of(f"({_START_SEAL}) 2>/dev/null || :; cat /proc/mounts"))
 
 
-def refuse_openings(name: str, openings: list[str], *, remedy: str = "undo that change to the guest") -> None:
+def refuse_openings(
+    name: str, openings: list[str], *, remedy: str = "`cloudless-host start` repairs the guest's own settings"
+) -> None:
     if openings:
         what = f"the guest {name} is not isolated from this computer: {'; '.join(openings)}"
         raise FailedPrecondition(what, reason=NOT_ISOLATED, remedy=remedy)

@@ -7,19 +7,21 @@ import os
 import shutil
 import tempfile
 from collections.abc import Mapping
+from contextlib import suppress
 from pathlib import Path
 from typing import Any, Final
 
 import psutil
 
-from cloudless.errors import FailedPrecondition
-from cloudless.host_program.guest import AGAIN, Guest, refuse_openings
+from cloudless.errors import CloudlessError, FailedPrecondition
+from cloudless.host_program.guest import AGAIN, RUNNING, STOPPED, Guest, refuse_openings
 from cloudless.host_program.programs import agrees, output_of, run_visibly, version_in
 
 VERSION_MIN: Final = (2, 2, 0)  # the first with `limactl autostart`
 # Homebrew on Apple silicon, Homebrew on Intel, and MacPorts. The PATH of a login item has none of them.
 DIRECTORIES: Final = ("/opt/homebrew/bin", "/usr/local/bin", "/opt/local/bin")
 _START_TIMEOUT_S: Final = 900
+_STOP_TIMEOUT_S: Final = 300
 
 # Lima maps this address to the Mac's loopback interface, where programs listen that trust every local client.
 _SEAL: Final = """nft -f - <<'END'
@@ -86,8 +88,8 @@ class Lima(Guest):
     def names(self) -> list[str]:
         return output_of(self._limactl("list", "--quiet")).split()
 
-    def is_running(self) -> bool:
-        return bool(self._instance()["status"] != "Stopped")  # the machine of a broken instance may still run
+    def state(self) -> str:
+        return str(self._instance()["status"]).lower()  # the machine of a broken instance may still run
 
     def create(self) -> None:
         config = template(cores=psutil.cpu_count() or 1, memory_bytes=psutil.virtual_memory().total)
@@ -113,10 +115,14 @@ class Lima(Guest):
         output_of(self._limactl("start", self.name), timeout_s=_START_TIMEOUT_S)
 
     def stop(self) -> None:
-        if (status := self._instance()["status"]) != "Stopped":
-            force = () if status == "Running" else ("--force",)
-            output_of(self._limactl("stop", *force, self.name), timeout_s=_START_TIMEOUT_S)
-        output_of(self._limactl("autostart", "disable", self.name))
+        try:
+            if self.state() == RUNNING:
+                with suppress(CloudlessError):  # a guest that ignores the request is forced next
+                    output_of(self._limactl("stop", self.name), timeout_s=_STOP_TIMEOUT_S)
+            if self.state() != STOPPED:
+                output_of(self._limactl("stop", "--force", self.name))
+        finally:
+            output_of(self._limactl("autostart", "disable", self.name))
 
     def delete(self) -> None:
         output_of(self._limactl("delete", "--force", self.name))  # also its login item

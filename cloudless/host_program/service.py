@@ -21,7 +21,7 @@ import psutil
 import wakepy
 
 from cloudless.errors import CloudlessError, FailedPrecondition, Unavailable
-from cloudless.host_program.guest import NOT_ISOLATED, REPORT_DIRECTORY, Guest
+from cloudless.host_program.guest import NOT_ISOLATED, REPORT_DIRECTORY, STOPPED, Guest
 from cloudless.host_program.home import Home
 from cloudless.host_program.programs import NO_WINDOW
 from cloudless.host_program.report import Reporter
@@ -30,6 +30,8 @@ from cloudless.host_program.system import System
 REPORTING: Final = "reporting"  # the state in which all is well; any other is a sentence about a problem
 _REFUSED: Final = "it has stopped the guest: "
 _INTERVAL_S: Final = 1
+_ISOLATION_INTERVAL_S: Final = 20
+_REFUSED_INTERVAL_S: Final = 5
 _ANSWER_TIMEOUT_S: Final = 60
 _RETRY_DELAY_S_MAX: Final = 60
 _LOG_BYTES_MAX: Final = 2**20
@@ -116,22 +118,24 @@ class Service:
             self._retry_delay_s = min(2 * self._retry_delay_s, _RETRY_DELAY_S_MAX)
 
     def _refuse(self, cause: str) -> NoReturn:
-        """Stops a guest that can reach the host, and then only stays, so that launchd does not start it again."""
+        """Keeps a guest that can reach the host stopped, also if something else starts it."""
+        is_first = True
         while True:
             try:
-                self._guest.stop()
-                break
+                if is_first or self._guest.state() != STOPPED:
+                    self._guest.stop()
+                is_first = False
+                self._enter(f"{_REFUSED}{cause}")
             except (CloudlessError, OSError) as error:
                 self._enter(f"{cause}, and it cannot be stopped: {error}")
-                time.sleep(_RETRY_DELAY_S_MAX)
-        self._enter(f"{_REFUSED}{cause}")
-        while True:
-            time.sleep(3600)
+            time.sleep(_REFUSED_INTERVAL_S)
 
     def _report(self) -> NoReturn:
         reporter, is_awake = Reporter(self._system), False
-        with _relay(self._guest) as relay, ExitStack() as wakefulness:
+        with _relay(self._guest) as relay, _watching(self._guest) as openings, ExitStack() as wakefulness:
             while True:
+                if openings:
+                    raise openings[0]
                 due_s = time.monotonic() + _INTERVAL_S
                 report = reporter.report()
                 is_wished, guest_s = _exchange(relay, report, sets_clock=not self._guest.follows_host_clock)
@@ -158,6 +162,37 @@ class Service:
 
 def _log_failure(result: wakepy.ActivationResult) -> None:
     log.warning("cannot keep this computer awake: %s", result.get_failure_text())
+
+
+@contextmanager
+def _watching(guest: Guest) -> Iterator[list[CloudlessError]]:
+    """Yields a list that gets the error once the guest loses its isolation. A thread checks, so no report is late."""
+    found: list[CloudlessError] = []
+    ended = threading.Event()
+
+    def watch() -> None:
+        while not found and not ended.wait(_ISOLATION_INTERVAL_S):
+            if opening := opening_of(guest):
+                found.append(opening)
+
+    thread = threading.Thread(target=watch, daemon=True)
+    thread.start()
+    try:
+        yield found
+    finally:
+        ended.set()
+        thread.join()  # a check that went on would boot a stopped distribution again
+
+
+def opening_of(guest: Guest) -> CloudlessError | None:
+    """Returns the error if the running guest is not isolated, and None if it is or does not answer."""
+    try:
+        guest.check_isolation()
+    except CloudlessError as error:
+        return error if error.reason == NOT_ISOLATED else None
+    except OSError:
+        pass
+    return None
 
 
 @contextmanager

@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import Final
 
 from cloudless.errors import CloudlessError, FailedPrecondition
-from cloudless.host_program.guest import AGAIN, Guest, writing
+from cloudless.host_program.guest import AGAIN, RUNNING, STOPPED, Guest, writing
 from cloudless.host_program.programs import agrees, output_of, run_visibly, say, version_in
 
 VERSION_MIN: Final = (2, 4, 4)  # the first with `--install --name`
@@ -79,8 +79,8 @@ class Wsl(Guest):
     def names(self) -> list[str]:
         return output_of(_wsl("--list", "--all", "--quiet")).split()
 
-    def is_running(self) -> bool:
-        return self.name in output_of(_wsl("--list", "--running", "--quiet")).split()
+    def state(self) -> str:
+        return RUNNING if self.name in output_of(_wsl("--list", "--running", "--quiet")).split() else STOPPED
 
     def create(self) -> None:
         if not self.names():
@@ -119,7 +119,7 @@ class Wsl(Guest):
         return []
 
     def warnings(self) -> list[str]:
-        if self.is_running() and self.output_of("wslinfo --networking-mode 2>/dev/null || :") == "mirrored":
+        if self.state() == RUNNING and self.output_of("wslinfo --networking-mode 2>/dev/null || :") == "mirrored":
             return [_ROOT_WARNING, _NETWORK_WARNING, _MIRRORED_WARNING]
         return [_ROOT_WARNING, _NETWORK_WARNING]
 

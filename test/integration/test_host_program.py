@@ -98,15 +98,24 @@ async def test_a_mac_from_the_join_to_the_uninstall(mac: Mac, line: str, tmp_pat
     mac.log_in()
     until(is_off)
     until(lambda: "has stopped the guest" in mac.run("status").stdout)
+    mac.tools.save(name, mac.tools.guest(name) | {"status": "Running"})  # as after `limactl start`
+    until(is_off)
     assert "Lima's setting mounts is in use" in mac.run("start").stderr
     mac.set(override={})
+    assert mac.run("start").returncode == 0
+    (tmp_path / "guest/proc/mounts").write_text("mount0 /Users/anna virtiofs ro 0 0\n")
+    assert mac.run("status").returncode == 1
+    until(is_off)
+    (tmp_path / "guest/proc/mounts").write_text("")
     assert mac.run("start").returncode == 0
 
     assert "nothing was removed" in mac.run("uninstall").stderr
     mac.log_out()
     mac.tools.save(name, mac.tools.guest(name) | {"status": "Broken"})
+    assert "is broken, and may still work" in mac.run("owner pause").stderr
     assert mac.run("stop").returncode == 0
     assert is_off()
+    mac.tools.save(name, mac.tools.guest(name) | {"status": "Running"})
     write_programs(tmp_path / "guest/stubs", {"mktemp": "exit 1"})
     mac.tools.save("cloudless-0123abcd", theirs)
     refused = await asyncio.to_thread(mac.type, AGREED + line)

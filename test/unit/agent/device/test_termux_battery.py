@@ -80,13 +80,15 @@ def test_a_command_that_hangs_leaves_no_process(phone: System, tmp_path: Path, m
     until(lambda: not child.alive())
 
 
-async def test_a_command_that_is_installed_later_is_used(phone: System, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_a_command_that_comes_and_goes_is_noticed(phone: System, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(conditions, "_PROGRAMS_INTERVAL_S", 0.01)
     watched = conditions.Conditions(replace(phone, kernel="5.10-android12"), SystemClock())
     await watched.start()
     now = DeviceConditions(0, 0, power_source=watched.power.source, kind="phone")
     assert decide(Terms(power="mains"), now, battery_low=False).reason == "PowerUnknown"
     asking = asyncio.create_task(watched.ask_programs())
-    install(phone, """echo '{"plugged": "PLUGGED_AC", "percentage": 50}'""")
+    program = install(phone, """echo '{"plugged": "PLUGGED_AC", "percentage": 50}'""")
     await eventually(lambda: watched.power == Power("mains", 50))
+    Path(program).unlink()
+    await eventually(lambda: watched.power.source == "unknown")
     asking.cancel()

@@ -131,3 +131,18 @@ def test_the_battery_floor_outlasts_a_change_of_power_or_the_owner_is_warned(
     assert owner_command.main(["--data-dir", str(tmp_path), "set", "--power", "any"]) == 0
     printed = capsys.readouterr()
     assert ("stop below 20 %" in printed.out, "--battery-floor-percent 20" in printed.err) == (bool(floor), is_warned)
+
+
+async def test_a_laptop_whose_supplies_disappear_does_not_count_as_plugged_in(tmp_path):
+    device = await Device(tmp_path).start()
+    device.battery.rename(tmp_path / "hidden")
+    assert await device.verdict() == ("PowerUnknown", True, False)
+
+
+async def test_a_low_battery_whose_level_is_lost_stays_low_across_a_restart(tmp_path):
+    device = Device(tmp_path, power="any", battery_floor_percent=20)
+    device.set(capacity=5)
+    await device.start()
+    device.set(capacity="")
+    await device.start()
+    assert await device.verdict() == ("BatteryLow", True, True)

@@ -13,6 +13,7 @@ from cloudless.agent.cli import doctor, owner
 from cloudless.agent.owner.watcher import STATE_FILE
 from cloudless.agent.subsystems.on_demand import DiskOnDemand
 from cloudless.agent.subsystems.subsystem import RECOVERED_S, Subsystem
+from cloudless.agent.volumes import loop
 from cloudless.config import AgentConfig, RuntimeConfig
 from cloudless.core.model import AssignedVolume
 from cloudless.errors import FailedPrecondition
@@ -139,3 +140,9 @@ def test_the_owner_learns_that_the_agent_waits_for_a_runtime(tmp_path, capsys):
     config = AgentConfig(data_dir=tmp_path, runtime=RuntimeConfig(names=("process",)))
     (finding,) = (finding for finding in doctor.examine(config) if finding.check == AWAITED_RUNTIME)
     assert (finding.level, finding.text.endswith("containerd: no bridge")) == ("problem", True)
+
+
+def test_a_control_device_that_opens_but_gives_no_loop_device_fails_the_probe(monkeypatch):
+    monkeypatch.setattr(loop, "CONTROL", "/dev/null")
+    with pytest.raises(OSError, match="/dev/null gives no loop device"):
+        loop.probe()
