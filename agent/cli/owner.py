@@ -346,7 +346,7 @@ def _described(config: AgentConfig, terms: Terms) -> list[tuple[str, str]]:
         ("power", "works only on mains power" if terms.power == "mains" else "works on mains and battery power"),
         ("when hot", "freezes batch work and takes no new work" if terms.when_hot == "pause" else "continues"),
         *_when_busy(config, terms),
-        ("metered link", "new work is accepted" if terms.allow_metered else "no new work"),
+        ("metered link", _when_metered(config, terms)),
         ("namespaces", ", ".join(terms.namespaces) or "all"),
         ("dedicated", "yes: an admin's grant is enough for host access" if terms.dedicated else "no, lent"),
         ("offline boot", f"no: {why}" if (why := offline_refusal(config, terms)) else "keeps its secrets sealed"),
@@ -367,6 +367,14 @@ def _in_use(terms: Terms) -> str:
     return (
         f"freezes batch work and takes no new work until it has been idle for {quantity.format_duration(terms.idle_ms)}"
     )
+
+
+def _when_metered(config: AgentConfig, terms: Terms) -> str:
+    if terms.allow_metered:
+        return "new work is accepted"
+    if power.is_android(System.here(config.power_supply_dir)):
+        return "no new work on mobile data; the phone cannot recognise another phone's hotspot, so pause it there"
+    return "no new work"
 
 
 def _when_idle(config: AgentConfig, terms: Terms) -> str:

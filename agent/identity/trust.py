@@ -7,13 +7,14 @@ certificate may have expired or missed a rotation. Only the coordinator's clock 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from typing import TYPE_CHECKING, Final
 
 import structlog
 
 from cloudless.agent.identity.tunnel import SkewTunnel
 from cloudless.aio.backoff import Backoff
+from cloudless.aio.waiting import first_of
 from cloudless.errors import CloudlessError, Unavailable
 from cloudless.identity.credentials import Credentials
 
@@ -46,6 +47,7 @@ class TrustFollower:
         *,
         addresses: Callable[[], Sequence[str]],
         connected: Callable[[], bool],
+        until_disconnected: Callable[[], Awaitable[None]],
         jitter: Callable[[], float],
     ) -> None:
         """Runs until cancelled."""
@@ -64,6 +66,7 @@ class TrustFollower:
                     self._followed = step
             else:
                 backoff.reset()
+                await first_of(self._announced.wait, until_disconnected)
 
     async def _follow(self, renewer: Renewer, addresses: Sequence[str]) -> bool:
         from cloudless.identity.trust import REFUSALS

@@ -36,12 +36,14 @@ class NodePorts:
         self._held: dict[Entrance, socket.socket] = {}
         self._refused: dict[Entrance, str] = {}  # the reason, by refused port
         self._absent: frozenset[Entrance] = frozenset()
+        self.any_wanted = asyncio.Event()  # set while `retry` has a port to check
         self._report: NodePortReport | None = None
         self._reported = asyncio.Event()  # replaced each time that it is set
 
     def hold(self, wanted: frozenset[Entrance]) -> frozenset[Entrance]:
         """Reserves these ports and releases all others; returns the reserved ones. A port that is in use is retried on
         each call, and logged once. Raises OSError."""
+        (self.any_wanted.set if wanted else self.any_wanted.clear)()
         for gone in self._held.keys() - wanted:
             reservations.release(self._held.pop(gone))
         refused, warned = {}, 0

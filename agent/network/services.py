@@ -244,6 +244,7 @@ class ServiceNetwork:
     async def _watch_ports(self) -> None:
         """The kernel has no event for a port that becomes free."""
         while True:
+            await self.entrances.any_wanted.wait()
             await asyncio.sleep(_PORTS_INTERVAL_S)
             with contextlib.suppress(OSError):
                 if not self._programming and self.entrances.retry():

@@ -10,7 +10,7 @@ from typing import Final, Generic, Protocol, TypeAlias, TypeVar
 import structlog
 
 from cloudless.aio.backoff import Backoff
-from cloudless.aio.tasks import cancel_all
+from cloudless.aio.waiting import first_of
 from cloudless.errors import CloudlessError, FailedPrecondition
 
 log = structlog.get_logger(__name__)
@@ -145,16 +145,6 @@ class Subsystem(Generic[PartT]):
             reason=OFF,
             remedy="run `cloudless-agent doctor` on the device",
         )
-
-
-async def first_of(*jobs: Job) -> None:
-    """Returns when one of the jobs has ended, and cancels the others."""
-    tasks = [asyncio.ensure_future(job()) for job in jobs]
-    try:
-        done, _ = await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
-        done.pop().result()
-    finally:
-        await cancel_all(tasks)
 
 
 def _cause(error: BaseException) -> str:

@@ -5,8 +5,10 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import socket
-from collections.abc import Awaitable
+from collections.abc import Awaitable, Callable
 from typing import Any, TypeVar
+
+from cloudless.aio.tasks import cancel_all
 
 T = TypeVar("T")
 
@@ -94,3 +96,13 @@ async def accept(listener: socket.socket) -> tuple[socket.socket, Any]:
             connection, address = listener.accept()
             connection.setblocking(False)
             return connection, address
+
+
+async def first_of(*jobs: Callable[[], Awaitable[object]]) -> None:
+    """Returns when one of the jobs has ended, and cancels the others."""
+    tasks = [asyncio.ensure_future(job()) for job in jobs]
+    try:
+        done, _ = await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
+        done.pop().result()
+    finally:
+        await cancel_all(tasks)
