@@ -25,6 +25,7 @@ import fcntl
 import gc
 import signal
 import sys
+import threading
 from collections.abc import Sequence
 from typing import Final, TextIO
 
@@ -110,6 +111,18 @@ def lock_data_directory(config: AgentConfig) -> TextIO:
     return lock
 
 
+def _require_threads() -> None:
+    """Raises FailedPrecondition. The C library falls back to `clone` only if `clone3` is denied as unknown."""
+    try:
+        threading.Thread(target=int).start()
+    except RuntimeError:
+        raise FailedPrecondition(
+            "cannot start a thread: the system call clone3 is denied, or the limit of processes is reached",
+            reason="FeatureMissing",
+            remedy="allow clone3 in the seccomp profile, or raise that limit",
+        ) from None
+
+
 async def _run(config: AgentConfig) -> None:
     agent = Agent(config)
     loop = asyncio.get_running_loop()
@@ -168,6 +181,7 @@ def main(argv: Sequence[str] | None = None) -> int:
                 from cloudless.agent.rootless import mode
 
                 config = mode.start(config)
+            _require_threads()  # not earlier: only a process with one thread can enter a user namespace
             flush_traces = exporting.configure(config.tracing, PROGRAM, os.environ, instance=config.node_name)
             try:
                 asyncio.run(_run(config))

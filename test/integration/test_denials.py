@@ -122,10 +122,10 @@ def used_by(node):
     return sorted(lasting), sorted(calls)
 
 
-def denial(what, rng):
+def denial(what, error):
     if what.startswith("/"):
-        return "--trace=%file", f"--trace-path={what}", "--inject=%file:error=EACCES"
-    return f"--trace={what}", f"--inject={what}:error={rng.choice(['ENOSYS', 'EPERM'])}"
+        return "--trace=%file", f"--trace-path={what}", f"--inject=%file:error={error}"
+    return f"--trace={what}", f"--inject={what}:error={error}"
 
 
 def test_the_agent_starts_or_names_what_it_needs(node):
@@ -134,17 +134,18 @@ def test_the_agent_starts_or_names_what_it_needs(node):
     assert "sched_getaffinity" in calls
     print(len(paths), "files, and the calls", *calls, flush=True)
     rng = random.Random(seed := chaos_seed())
-    denied = os.environ.get("DENY", "").split() or paths + calls
+    names = os.environ.get("DENY", "").split() or paths + calls
+    denied = [(name, error) for name in names for error in (["EACCES"] if "/" in name else ["ENOSYS", "EPERM"])]
     if not os.environ.keys() & {"SOAK", "DENY"}:
         denied = rng.sample(denied, GATE_SAMPLE)
     failures = {}
-    for what in denied:
-        log, problem = node.run("--seccomp-bpf", "-o", "/dev/null", *denial(what, rng))
+    for what, error in denied:
+        log, problem = node.run("--seccomp-bpf", "-o", "/dev/null", *denial(what, error))
         is_named = problem == "it exited" and what in log.strip().rpartition("\n")[2]
-        print(what, problem or "starts", flush=True)
+        print(what, error, problem or "starts", flush=True)
         if "Traceback" in log or (problem and not is_named):
-            failures[what] = f"{problem}\n{log[-1500:]}"
-            print(failures[what], flush=True)
+            failures[what, error] = f"{problem}\n{log[-1500:]}"
+            print(failures[what, error], flush=True)
     assert not failures, f"CHAOS_SEED={seed}\n" + "\n".join(f"== {what}: {why}" for what, why in failures.items())
 
 
