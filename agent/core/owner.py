@@ -114,7 +114,10 @@ class Terms:
 
 @dataclass(frozen=True, slots=True)
 class DeviceDefaults:
-    """Only a newly joined phone, laptop or desktop has them. A desktop is not portable."""
+    """Holds the default terms of a phone, laptop or desktop that has joined with a release that has such terms.
+
+    A desktop is not portable, so it gets no defaults for power, heat or memory.
+    """
 
     memory_bytes: int
     is_portable: bool = True

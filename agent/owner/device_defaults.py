@@ -14,7 +14,10 @@ _MEMORY_DIVISOR = {DeviceClass.LAPTOP: 2, DeviceClass.PHONE: 4}  # Android itsel
 
 
 def of_device(config: AgentConfig) -> DeviceDefaults | None:
-    """Only phones and laptops that joined with release 0.3 or later have defaults, and desktops from 0.4 on."""
+    """Returns this device's default terms, or None if it has none.
+
+    A phone or laptop has them if it joined with release 0.3 or later, and a desktop if it joined with 0.4 or later.
+    """
     try:
         joined_with = (config.data_dir / JOINED_FILE).read_bytes()
     except OSError:

@@ -51,7 +51,10 @@ class _Account:
 
 
 class ServiceAccounts:
-    """Without a `fabric`, no replica gets a token. Calls for one replica must not overlap."""
+    """Gives replicas the tokens of their service accounts, and renews them.
+
+    `fabric` issues the tokens; without it, no replica gets one. Calls for one replica must not overlap.
+    """
 
     def __init__(self, fabric: TokenSource | None = None) -> None:
         self.fabric = fabric
