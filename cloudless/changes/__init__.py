@@ -6,6 +6,8 @@ change that takes several writes (`cloudless.deploy`).
 planner       `merged` makes a write safe where it can, and `plan` returns the findings on what remains
 change        its input: the stored resources, the written ones, and what the user asked for
 finding       its output
+links         the names by which a resource's neighbours are found
+properties    a finding is a property of the state that holds before a change, and not after it
 owners        which app or Compose project a resource belongs to, and its Kubernetes kind
 data          volumes that a workload would lose or share
 protection    snapshots, standbys and access restrictions

@@ -2,11 +2,15 @@
 
 from __future__ import annotations
 
+import heapq
+from collections import defaultdict
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass
+from functools import cache, cached_property
 from typing import TYPE_CHECKING, Any, Final, NamedTuple, Protocol, TypeAlias
 
 from cloudless.changes.finding import Finding, Level, Reason
+from cloudless.changes.links import Link, links_of
 from cloudless.core.spec import Metadata
 from cloudless.core.syntax.labels import APP, COMPOSE_PROJECT
 
@@ -50,13 +54,56 @@ def secret_resource(secret: Secret) -> Resource:
 
 
 class Stored(Protocol):
-    """The state before a change, without the resources that are being deleted."""
+    """A state, without the resources that are being deleted."""
 
     def get(self, key: Key) -> Resource | None: ...
 
     def all(self, kind: str, namespace: str) -> Iterable[Resource]:
         """Expensive, so a rule calls it only once it has a suspicion."""
         ...
+
+    def linked(self, kind: str, namespace: str, link: Link) -> Iterable[Resource]:
+        """Returns those that have this link, in the order of their names. A workload may also be among them because of
+        an earlier version."""
+        ...
+
+
+def by_link(resources: Iterable[Resource]) -> Mapping[tuple[str, str, Link], list[Resource]]:
+    """Indexes resources by their kind, their namespace and each of their links."""
+    index = defaultdict[tuple[str, str, Link], list[Resource]](list)
+    for resource in sorted(resources, key=lambda resource: resource.key):
+        for link in links_of(resource.kind, resource.metadata, resource.spec):
+            index[resource.kind, resource.metadata.namespace, link].append(resource)
+    return index
+
+
+@dataclass(frozen=True)
+class _Result:
+    """The state after a change, as a `Stored`."""
+
+    before: Stored
+    written: Mapping[Key, Resource | None]
+
+    @cached_property
+    def _index(self) -> Mapping[tuple[str, str, Link], list[Resource]]:
+        return by_link(filter(None, self.written.values()))
+
+    def get(self, key: Key) -> Resource | None:
+        return self.written[key] if key in self.written else self.before.get(key)
+
+    def all(self, kind: str, namespace: str) -> list[Resource]:
+        put = (new for key, new in self.written.items() if new is not None and key[:2] == (kind, namespace))
+        return sorted((*self._staying(self.before.all(kind, namespace)), *put), key=lambda resource: resource.key)
+
+    def linked(self, kind: str, namespace: str, link: Link) -> Iterable[Resource]:
+        staying, put = (
+            self._staying(self.before.linked(kind, namespace, link)),
+            self._index.get((kind, namespace, link)),
+        )
+        return heapq.merge(staying, put, key=lambda resource: resource.key) if put else staying
+
+    def _staying(self, stored: Iterable[Resource]) -> Iterator[Resource]:
+        return (resource for resource in stored if resource.key not in self.written)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -82,24 +129,24 @@ class Intent:
     are_two_directories: Callable[[str, str], bool] | None = None
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True)
 class Change:
     before: Stored
     written: Mapping[Key, Resource | None]  # None: deleted
     intent: Intent = Intent()
     now_ms: int = 0  # 0: nothing counts as expired
-    _listed: dict[tuple[str, str], list[Resource]] = field(default_factory=dict)
+
+    @cached_property
+    def result(self) -> Stored:
+        return _Result(self.before, self.written)
 
     def after(self, key: Key) -> Resource | None:
-        return self.written[key] if key in self.written else self.before.get(key)
+        return self.result.get(key)
 
-    def all_after(self, kind: str, namespace: str) -> list[Resource]:
-        """In the order of their names."""
-        if (kind, namespace) not in self._listed:
-            staying = (each for each in self.before.all(kind, namespace) if each.key not in self.written)
-            put = (each for each in self.puts(kind) if each.metadata.namespace == namespace)
-            self._listed[kind, namespace] = sorted((*staying, *put), key=lambda each: each.key)
-        return self._listed[kind, namespace]
+    @cached_property
+    def all_after(self) -> Callable[[str, str], list[Resource]]:
+        """Lists the result's resources of a kind and a namespace, in the order of their names."""
+        return cache(_Result(self.before, self.written).all)
 
     def puts(self, *kinds: str) -> Iterator[Resource]:
         return (new for new in self.written.values() if new is not None and new.kind in kinds)

@@ -56,6 +56,7 @@ class Finding:
     name: str
     message: str
     remedy: str = ""
+    breaks_property: bool = False  # a change that nobody watches then waits for approval
 
     @classmethod
     def of(cls, message: Any) -> Finding:

@@ -12,6 +12,7 @@ from typing import Any, Final, TypeAlias, TypeVar
 
 from cloudless.coordinator.core.bounded_log import BoundedLog
 from cloudless.coordinator.core.dedup_cache import DedupCache
+from cloudless.coordinator.core.link_index import LinkIndex
 from cloudless.coordinator.core.outcome import RememberedResult
 from cloudless.coordinator.core.persistent import Map
 from cloudless.coordinator.core.table import Key, Table, TableContents
@@ -52,6 +53,7 @@ _INDEXES: Final = (
     "reserved",
     "first_token_end_ms",
     "subnets",
+    "links",
 )
 
 K = TypeVar("K")
@@ -133,6 +135,7 @@ class State:
     reserved: Map[str, ResourceAmounts]  # per node, the sum of the fragments of its replicas
     first_token_end_ms: int  # the earliest `expires_at_ms` of all tokens; a token's expiry never changes
     subnets: Map[int, str]  # the node that has each block of addresses (`core.overlay.subnets`)
+    links: LinkIndex
     # Not a derived index. The last log entry that changed the on-disk tables (`disk_table`), or 0.
     rows_index: int = 0
     # Not derived indexes. The audit log's last sequence number and newest checkpoint; its records are on disk.
@@ -165,6 +168,7 @@ class State:
             reserved=Map(),
             first_token_end_ms=NEVER_MS,
             subnets=Map(),
+            links=LinkIndex.empty(),
         )
 
     def table(self, record_type: type[R]) -> Map[Key, R]:
@@ -233,10 +237,13 @@ class State:
         before = self.workloads.get(key)
         workloads, touched = self.workloads.set(key, record), Touched(key, self.touched_workloads)
         if before is not None and before.spec is record.spec:  # the other indexes depend only on the spec
-            return replace(self, workloads=workloads, touched_workloads=touched)
+            is_same = before.metadata is record.metadata and before.history is record.history
+            links = self.links if is_same else self.links.with_workload(record)
+            return replace(self, workloads=workloads, touched_workloads=touched, links=links)
         return replace(
             self,
             workloads=workloads,
+            links=self.links.with_workload(record),
             system_workloads=_listed(self.system_workloads, key, record.spec.type is WorkloadType.SYSTEM),
             near_workloads=_listed(self.near_workloads, key, awaits_other_workloads(record.spec)),
             touched_workloads=touched,
@@ -248,6 +255,7 @@ class State:
         return replace(
             self,
             workloads=self.workloads.delete(key),
+            links=self.links.updated(("Workload", *key)),
             system_workloads=_listed(self.system_workloads, key, False),
             near_workloads=_listed(self.near_workloads, key, False),
             touched_workloads=Touched(key, self.touched_workloads),
@@ -285,13 +293,21 @@ class State:
     def with_coordinator(self, coordinator: Coordinator) -> State:
         return replace(self, coordinators=self.coordinators.set(coordinator.id, coordinator))
 
-    def with_table(self, table: Table[R], records: Map[Key, R], *, epoch: int) -> State:
-        """Replaces a table's contents. Empty tables are dropped, so that a state equals its restored snapshot."""
+    def with_table(
+        self, table: Table[R], records: Map[Key, R], *, epoch: int, changed: Iterable[Key] | None = None
+    ) -> State:
+        """Replaces a table's contents. Empty tables are dropped, so that a state equals its restored snapshot.
+        `changed` names the records whose metadata or spec may differ; None stands for all."""
+        links = self.links
+        for key in {*self.table(table.record), *records} if changed is None else changed:
+            links = links.with_record(table, key, records.get(key))
         if records or epoch:
-            return replace(self, tables={**self.tables, table.record: TableContents(table, records, epoch)})
-        if table.record not in self.tables:
+            tables = {**self.tables, table.record: TableContents(table, records, epoch)}
+        elif table.record in self.tables:
+            tables = {key: contents for key, contents in self.tables.items() if key is not table.record}
+        else:
             return self
-        return replace(self, tables={key: each for key, each in self.tables.items() if key is not table.record})
+        return replace(self, tables=tables, links=links)
 
     def with_outcome(self, events: Sequence[Event], remembered: RememberedResult | None, rows_index: int = 0) -> State:
         """Records an entry's events and result, and may evict the oldest of each. The result's request id must be new;
@@ -361,6 +377,8 @@ class State:
             rebuilt = rebuilt.with_token(token)
         for node in self.nodes.values():
             rebuilt = rebuilt.with_node(node)
+        for contents in self.tables.values():
+            rebuilt = rebuilt.with_table(contents.table, contents.records, epoch=contents.epoch)
         for index in _INDEXES:
             here, there = getattr(self, index), getattr(rebuilt, index)
             assert here == there, f"index {index} is {here}, and should be {there}"

@@ -131,21 +131,22 @@ class Transition:
 
     def put(self, table: Table[R], record: R) -> None:
         namespace, name = key = table.key(record)
-        self.rewrite(table, self.state.table(table.record).set(key, table.with_revision(record, self.index)))
+        self.rewrite(table, self.state.table(table.record).set(key, table.with_revision(record, self.index)), key)
         self._touch(Change(table.kind, name, namespace))
 
     def remove(self, table: Table[R], key: Key) -> None:
         """Deletes a record, which must exist."""
         namespace, name = key
-        self.rewrite(table, self.state.table(table.record).delete(key))
+        self.rewrite(table, self.state.table(table.record).delete(key), key)
         self._touch(Change(table.kind, name, namespace, deleted=True))
 
-    def rewrite(self, table: Table[R], records: Map[Key, R]) -> None:
-        """Replaces all records without new revisions or watch events. Only for changes that the API does not show."""
-        self.state = self.state.with_table(table, records, epoch=self.state.epoch(table.record))
+    def rewrite(self, table: Table[R], records: Map[Key, R], *changed: Key) -> None:
+        """Replaces all records without new revisions or watch events. Only for changes that the API does not show.
+        `changed` names the records whose metadata or spec differs."""
+        self.state = self.state.with_table(table, records, epoch=self.state.epoch(table.record), changed=changed)
 
     def set_epoch(self, table: Table[R], epoch: int) -> None:
-        self.state = self.state.with_table(table, self.state.table(table.record), epoch=epoch)
+        self.state = self.state.with_table(table, self.state.table(table.record), epoch=epoch, changed=())
 
     def emit(
         self,

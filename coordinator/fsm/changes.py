@@ -7,6 +7,7 @@ from typing import Any, Final
 
 from cloudless.changes import planner
 from cloudless.changes.change import Key, Resource, secret_resource
+from cloudless.changes.links import Link
 from cloudless.coordinator.core.commands import Command
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.core.transition import Transition
@@ -29,6 +30,10 @@ class StoredState:
 
     def all(self, kind: str, namespace: str) -> Iterator[Resource]:
         return filter(None, (_resource(kind, each) for key, each in self._records(kind).items() if key[0] == namespace))
+
+    def linked(self, kind: str, namespace: str, link: Link) -> Iterator[Resource]:
+        records, names = self._records(kind), sorted(self._state.links.find(kind, namespace, link))
+        return filter(None, (_resource(kind, records[namespace, name]) for name in names))
 
     def everywhere(self, kind: str) -> Iterator[Resource]:
         return filter(None, (_resource(kind, each) for each in self._records(kind).values()))

@@ -9,6 +9,7 @@ from typing import Any, TypeVar
 
 from cloudless.coordinator.core.bounded_log import BoundedLog
 from cloudless.coordinator.core.dedup_cache import DedupCache
+from cloudless.coordinator.core.link_index import LinkIndex
 from cloudless.coordinator.core.outcome import RememberedResult
 from cloudless.coordinator.core.persistent import Map
 from cloudless.coordinator.core.state import (
@@ -53,6 +54,7 @@ class StateBuilder:
         self._reserved: dict[str, ResourceAmounts] = {}
         self._first_token_end_ms = NEVER_MS
         self._subnets: dict[int, str] = {}
+        self._links = LinkIndex.empty()
 
     def add_node(self, node: Node) -> None:
         self._nodes[node.id] = node
@@ -62,6 +64,7 @@ class StateBuilder:
     def add_workload(self, record: WorkloadRecord) -> None:
         key = (record.metadata.namespace, record.metadata.name)
         self._workloads[key] = record
+        self._links = self._links.with_workload(record)
         if record.spec.type is WorkloadType.SYSTEM:
             self._system[key] = True
         if awaits_other_workloads(record.spec):
@@ -126,6 +129,7 @@ class StateBuilder:
             reserved=Map(self._reserved),
             first_token_end_ms=self._first_token_end_ms,
             subnets=Map(self._subnets),
+            links=self._links,
             touched_nodes=Touched("", None),  # the start of the chain of changes for later states
             touched_workloads=Touched(("", ""), None),
             touched_replicas=Touched("", None),

@@ -25,15 +25,15 @@ _sym_db = _symbol_database.Default()
 
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1d\x63loudless/api/v1/change.proto\x12\x10\x63loudless.api.v1\"~\n\rChangeFinding\x12\x0e\n\x06reason\x18\x01 \x01(\t\x12\r\n\x05level\x18\x02 \x01(\t\x12\x0c\n\x04kind\x18\x03 \x01(\t\x12\x11\n\tnamespace\x18\x04 \x01(\t\x12\x0c\n\x04name\x18\x05 \x01(\t\x12\x0f\n\x07message\x18\x06 \x01(\t\x12\x0e\n\x06remedy\x18\x07 \x01(\t\"?\n\nChangePlan\x12\x31\n\x08\x66indings\x18\x01 \x03(\x0b\x32\x1f.cloudless.api.v1.ChangeFindingb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1d\x63loudless/api/v1/change.proto\x12\x10\x63loudless.api.v1\"\x97\x01\n\rChangeFinding\x12\x0e\n\x06reason\x18\x01 \x01(\t\x12\r\n\x05level\x18\x02 \x01(\t\x12\x0c\n\x04kind\x18\x03 \x01(\t\x12\x11\n\tnamespace\x18\x04 \x01(\t\x12\x0c\n\x04name\x18\x05 \x01(\t\x12\x0f\n\x07message\x18\x06 \x01(\t\x12\x0e\n\x06remedy\x18\x07 \x01(\t\x12\x17\n\x0f\x62reaks_property\x18\x08 \x01(\x08\"?\n\nChangePlan\x12\x31\n\x08\x66indings\x18\x01 \x03(\x0b\x32\x1f.cloudless.api.v1.ChangeFindingb\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
 _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'cloudless.api.v1.change_pb2', _globals)
 if not _descriptor._USE_C_DESCRIPTORS:
   DESCRIPTOR._loaded_options = None
-  _globals['_CHANGEFINDING']._serialized_start=51
-  _globals['_CHANGEFINDING']._serialized_end=177
-  _globals['_CHANGEPLAN']._serialized_start=179
-  _globals['_CHANGEPLAN']._serialized_end=242
+  _globals['_CHANGEFINDING']._serialized_start=52
+  _globals['_CHANGEFINDING']._serialized_end=203
+  _globals['_CHANGEPLAN']._serialized_start=205
+  _globals['_CHANGEPLAN']._serialized_end=268
 # @@protoc_insertion_point(module_scope)

@@ -8,7 +8,7 @@ from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
 DESCRIPTOR: _descriptor.FileDescriptor
 
 class ChangeFinding(_message.Message):
-    __slots__ = ("reason", "level", "kind", "namespace", "name", "message", "remedy")
+    __slots__ = ("reason", "level", "kind", "namespace", "name", "message", "remedy", "breaks_property")
     REASON_FIELD_NUMBER: _ClassVar[int]
     LEVEL_FIELD_NUMBER: _ClassVar[int]
     KIND_FIELD_NUMBER: _ClassVar[int]
@@ -16,6 +16,7 @@ class ChangeFinding(_message.Message):
     NAME_FIELD_NUMBER: _ClassVar[int]
     MESSAGE_FIELD_NUMBER: _ClassVar[int]
     REMEDY_FIELD_NUMBER: _ClassVar[int]
+    BREAKS_PROPERTY_FIELD_NUMBER: _ClassVar[int]
     reason: str
     level: str
     kind: str
@@ -23,7 +24,8 @@ class ChangeFinding(_message.Message):
     name: str
     message: str
     remedy: str
-    def __init__(self, reason: _Optional[str] = ..., level: _Optional[str] = ..., kind: _Optional[str] = ..., namespace: _Optional[str] = ..., name: _Optional[str] = ..., message: _Optional[str] = ..., remedy: _Optional[str] = ...) -> None: ...
+    breaks_property: bool
+    def __init__(self, reason: _Optional[str] = ..., level: _Optional[str] = ..., kind: _Optional[str] = ..., namespace: _Optional[str] = ..., name: _Optional[str] = ..., message: _Optional[str] = ..., remedy: _Optional[str] = ..., breaks_property: bool = ...) -> None: ...
 
 class ChangePlan(_message.Message):
     __slots__ = ("findings",)

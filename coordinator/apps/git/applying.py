@@ -126,7 +126,7 @@ class CommitApplying:
                 raise
             lost += [error.message] if error.reason != Reason.DATA_DETACHED else []  # that recurs as a warning
             outcome, after = await self._plan(approved=True)  # an approval covers everything, so list everything
-        lost += (each.message for each in outcome.findings if each.reason in NEEDS_APPROVAL)
+        lost += (each.message for each in outcome.findings if each.breaks_property or each.reason in NEEDS_APPROVAL)
         lost += self._lost_with_variables(outcome, after)
         if lost and not self._approved:
             return WAITING, "; ".join(lost)

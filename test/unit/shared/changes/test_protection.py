@@ -7,6 +7,7 @@ from cloudless.changes.change import Change, Intent, Resource
 from cloudless.core.spec import Metadata
 from cloudless.manifest import Source, parse
 from cloudless.resources.bucket.model import with_defaults
+from cloudless.testing.planning import MemoryStore
 
 APPLY, EDIT = Intent(from_files=True), Intent(is_edit=True)
 ROLLBACK = Intent(app=Metadata("shop", "default"), is_rollback=True)
@@ -26,10 +27,7 @@ def resource(kind, spec, name="data"):
     return Resource(kind, parsed.documents[0].metadata, parsed.documents[0].spec)
 
 
-class Store(dict):
-    def all(self, kind, namespace):
-        return [each for each in self.values() if each.kind == kind]
-
+class Store(MemoryStore):
     def write(self, intent, *wanted, deleted=()):
         written = dict.fromkeys(deleted) | {each.key: planner.merged(self, each, intent) for each in wanted}
         findings = planner.plan(Change(self, written, intent))

@@ -6,15 +6,11 @@ from cloudless.changes import planner
 from cloudless.changes.change import Change, Intent, Resource
 from cloudless.core.spec import Metadata
 from cloudless.resources.ingress.model import IngressRule, IngressSpec
+from cloudless.testing.planning import MemoryStore
 from cloudless.testing.work import calls
 
 APPLY, EDIT = Intent(from_files=True), Intent(is_edit=True)
 OFFICE = ("192.0.2.0/24",)
-
-
-class Store(dict):
-    def all(self, kind, namespace):
-        return [each for each in self.values() if each.kind == kind]
 
 
 def ingress(name, *addresses, allow_from=()):
@@ -32,7 +28,7 @@ def apart(pattern, count, **options):
 
 
 def plan(stored, wanted, intent=APPLY):
-    before = Store({each.key: each for each in stored})
+    before = MemoryStore({each.key: each for each in stored})
     return planner.plan(Change(before, {each.key: planner.merged(before, each, intent) for each in wanted}, intent))
 
 

@@ -1,0 +1,28 @@
+"""Judges a change by its result: a finding is a property that holds before the change, and not after it."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Hashable, Iterable, Iterator
+from dataclasses import replace
+from typing import NamedTuple, TypeAlias
+
+from cloudless.changes.change import Change, Key, Stored
+from cloudless.changes.finding import Finding
+
+
+class Breach(NamedTuple):
+    """A place where a property does not hold. `identity` is the same in every state that has this breach."""
+
+    identity: Hashable
+    finding: Finding
+
+
+# A property reads one state, and yields its breaches that involve these resources. Some of them may not exist.
+Property: TypeAlias = Callable[[Stored, Collection[Key]], Iterable[Breach]]
+
+
+def broken(change: Change, holds: Property) -> Iterator[Finding]:
+    """Yields a finding for each breach that the result has, and the state before has not."""
+    found = dict(holds(change.result, change.written))
+    known = {breach.identity for breach in holds(change.before, change.written)} if found else set()
+    yield from (replace(finding, breaks_property=True) for identity, finding in found.items() if identity not in known)

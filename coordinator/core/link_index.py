@@ -1,0 +1,61 @@
+"""Finds the records that name something, such as the workloads of an app or the ingresses of a host."""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+from typing import Any, Final, NamedTuple, TypeAlias
+
+from cloudless.changes.links import UNOWNED, Link, links_of, used_by
+from cloudless.changes.owners import KINDS
+from cloudless.coordinator.core.persistent import Map
+from cloudless.coordinator.core.table import Key, Table
+from cloudless.core.model import WorkloadRecord
+
+_Record: TypeAlias = tuple[str, str, str]  # a kind as in a manifest, a namespace and a name
+
+INDEXED: Final = {kind.lower(): kind for kind in (*KINDS, "App")}  # by `Table.kind`
+_NONE: Final = frozenset[Link]()
+_PLAIN: Final = frozenset({UNOWNED})
+
+
+class LinkIndex(NamedTuple):
+    """An immutable index of `changes.links`. Neither map has empty entries."""
+
+    names: Map[tuple[str, str, Link], Map[str, bool]]  # by kind, namespace and link
+    links: Map[_Record, frozenset[Link]]
+
+    @classmethod
+    def empty(cls) -> LinkIndex:
+        return cls(Map(), Map())
+
+    def find(self, kind: str, namespace: str, link: Link) -> Collection[str]:
+        """Returns the names in no particular order."""
+        return self.names.get((kind, namespace, link), ())
+
+    def with_workload(self, record: WorkloadRecord) -> LinkIndex:
+        """A workload also has the links of its earlier versions, because one of them may still run."""
+        key = "Workload", record.metadata.namespace, record.metadata.name
+        links = links_of("Workload", record.metadata, record.spec)
+        if links == _PLAIN == self.links.get(key):  # the most frequent write
+            return self
+        return self.updated(key, links.union(*(used_by(key[2], earlier.spec) for earlier in record.history[:-1])))
+
+    def with_record(self, table: Table[Any], key: Key, record: Any | None) -> LinkIndex:
+        """`record` is None if it is deleted."""
+        if (kind := INDEXED.get(table.kind)) is None:
+            return self
+        links = _NONE if record is None else links_of(kind, table.metadata(record), getattr(record, "spec", None))
+        return self.updated((kind, *key), links)
+
+    def updated(self, key: _Record, links: frozenset[Link] = _NONE) -> LinkIndex:
+        kind, namespace, name = key
+        if (earlier := self.links.get(key, _NONE)) == links:
+            return self
+        names = self.names.mutate()
+        for link in earlier ^ links:
+            found = names.get((kind, namespace, link), Map[str, bool]())
+            if found := found.set(name, True) if link in links else found.delete(name):
+                names[kind, namespace, link] = found
+            else:
+                del names[kind, namespace, link]
+        return LinkIndex(names.finish(), self.links.set(key, links) if links else self.links.delete(key))
