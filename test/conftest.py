@@ -32,6 +32,7 @@ IN_MEMORY = {
     "integration/test_access_matrix.py",
     "integration/test_agent_enrolling.py",
     "integration/test_api_tokens.py",
+    "integration/test_second_factor.py",
     "integration/test_apps_api.py",
     "integration/test_audit_log.py",
     "integration/test_authz.py",

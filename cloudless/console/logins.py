@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from typing import Annotated, Final
+import asyncio
+from typing import Annotated, Any, Final
 
 import msgspec
 from aiohttp import web
@@ -12,7 +13,9 @@ from cloudless.console.account import ask
 from cloudless.console.exchange import Exchange, Form, answer, read_form
 from cloudless.console.guards import origin_of
 from cloudless.console.host import Api, Host
+from cloudless.console.joining import qr_code
 from cloudless.errors import FailedPrecondition, InvalidArgument, PermissionDenied, Unauthenticated
+from cloudless.identity import totp
 from cloudless.transcoding.messages import to_json
 
 CALLBACK: Final = "/callback"
@@ -25,7 +28,10 @@ class Login(Form, frozen=True):
     name: str = ""
     invitation: _Secret = ""  # instead of the name: the password is a new one
     password: _Secret = ""
-    code: str = ""
+    factor_code: _Secret = ""
+    new_key: _Secret = ""
+    new_key_code: _Secret = ""
+    code: str = ""  # of the identity provider
     state: str = ""
     iss: str | None = None
 
@@ -57,26 +63,43 @@ async def log_in(host: Host, request: web.BaseRequest) -> web.Response:
         raise InvalidArgument("give one of key, token, code and password", reason="FieldRequired")
     ((method, secret),) = given.items()
     _check(host, method)
+    recovery_codes: list[str] = []
     if method == "oidc":
         credential = await _finish_oidc(host, request, form)
     elif method == "password":
-        credential = await _by_password(host.anonymous(request), form)
+        try:
+            result = await _by_password(host.anonymous(request), form)
+        except FailedPrecondition as error:
+            if error.reason != totp.SETUP_NEEDED:
+                raise
+            return answer({"setup": await _new_key(form.name.strip().lower() or "user")})
+        credential, recovery_codes = result.bearer_token, list(result.recovery_codes)
     else:
         credential = await host.log_in(request, secret.strip())
     cookie, csrf_token = sessions.begin(host.secret(), credential)
-    response = answer({"csrfToken": csrf_token})
+    response = answer({"csrfToken": csrf_token, "recoveryCodes": recovery_codes})
     sessions.set_cookie(request, response, sessions.SESSION, cookie)
     if method == "oidc":
         sessions.set_cookie(request, response, sessions.LOGIN, "")
     return response
 
 
-async def _by_password(api: Api, form: Login) -> str:
+async def _by_password(api: Api, form: Login) -> Any:
+    """Returns the LoginResult."""
+    factor = {"code": form.factor_code, "new_key": form.new_key, "new_key_code": form.new_key_code}
     if form.invitation:
-        done = await ask(api, "AcceptInvitation", invitation=form.invitation, password=form.password)
-    else:
-        done = await ask(api, "LogInWithPassword", name=form.name, password=form.password)
-    return str(done.result.bearer_token)
+        return (await ask(api, "AcceptInvitation", invitation=form.invitation, password=form.password, **factor)).result
+    return (await ask(api, "LogInWithPassword", name=form.name, password=form.password, **factor)).result
+
+
+async def offer_key(exchange: Exchange) -> web.Response:
+    """Answers with a key for an authenticator app. Nothing is stored until a code has confirmed it."""
+    return answer(await _new_key((await ask(exchange.api, "WhoAmI")).actor.removeprefix("user/")))
+
+
+async def _new_key(name: str) -> dict[str, str]:
+    key = totp.new_key()
+    return {"key": key, "qrCode": await asyncio.to_thread(qr_code, totp.uri(key, name=name[:63]))}
 
 
 async def start_oidc(host: Host, request: web.BaseRequest) -> web.Response:

@@ -42,6 +42,7 @@ _WITH_SESSION: Final[Mapping[tuple[str, str], _Handler]] = {
     ("GET", "permissions"): account.permissions,
     ("GET", "namespaces"): account.namespaces,
     ("POST", "logout"): logins.log_out,
+    ("POST", "second-factor:key"): logins.offer_key,
     ("POST", "join"): joining.join,
     ("POST", "access"): access.add_device,
     ("POST", "recovery-key"): _lazy("recovery", "new_key"),

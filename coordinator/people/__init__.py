@@ -1,4 +1,5 @@
-"""People: invitations, passwords and removal. It is above the subsystems whose records a removal ends or names."""
+"""People: invitations, passwords, second factors and removal. It is above the subsystems whose records a removal ends
+or names."""
 
 from __future__ import annotations
 
@@ -13,4 +14,4 @@ def _loops(backend: Any) -> list[Any]:
     return [UseRecorder(backend)]
 
 
-SUBSYSTEM: Final = Subsystem(state=("accounts",), api=("accounts",), loops=_loops)
+SUBSYSTEM: Final = Subsystem(state=("accounts", "second_factors"), api=("accounts",), loops=_loops)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from functools import partial
 from typing import Annotated
 
 import typer
@@ -54,6 +55,12 @@ def invite(
     formats.print_result(app, format, formats.plain(answer), answer.link)
     has = roles(answer.person.bindings) or "no role (a guest)"
     app.note(f"# user/{name} has {has}. The link works once, until {instant(answer.expires_at_ms)}: send it privately")
+    if answer.name_reused:
+        app.note(f"# a removed user had this name. None of their roles or credentials pass to the new {name}")
+    if not reset and (hosts := sorted({site.host for site in answer.person.sites})):
+        app.note(f"# these domains already name {name}, and admit whoever uses the link: {', '.join(hosts)}")
+    if answer.person.has_second_factor:
+        app.note(f"# the link needs a code of their second factor. If that is lost: cloudlessctl user 2fa reset {name}")
     if answer.link.startswith("https:"):
         app.note("# it opens in a browser, or with: cloudlessctl login 'LINK'")
     else:
@@ -88,6 +95,7 @@ def publish_console(app: App, *, host: Annotated[str, typer.Argument(metavar="HO
         raise Conflict("ingress default/console exists", reason=error.reason, remedy=remedy) from None
     app.print(f"anyone reaches the console's login at {host}, once its DNS record points to an ingress node")
     app.note("# to check it: cloudlessctl describe ingress console -n default")
+    app.note("# so that a password alone is not enough there: cloudlessctl user 2fa require")
 
 
 @command("remove")
@@ -102,7 +110,7 @@ def remove(
 
     Ends their sessions in the console and at sites, their password, tokens, certificates, devices, S3 keys and open
     invitations, and lists what stays. A user of the identity provider (oidc/NAME) cannot log in until `user readmit`.
-    The name of any other user cannot be used again. For a lost device, use `user revoke-credential` instead.
+    Any other user can be invited again, and starts with nothing. For a lost device, use `user revoke-credential`.
 
     \b
     cloudlessctl user remove ann --dry-run
@@ -173,11 +181,22 @@ def readmit(app: App, *, name: Name) -> None:
 def password(app: App) -> None:
     """Set your own password, for the console and for sites that name you. It ends your other sessions.
 
-    It is asked for, or read from standard input. Without a certificate, your current password comes first.
+    It is asked for, or read from standard input. Without a certificate, your current password comes first, and the
+    code of your second factor last.
 
     \b
     cloudlessctl user password
     """
+    from cloudless.ctl.commands.login import second_factor
+
+    name, current = own_name_and_password(app)
+    request = pb.SetPasswordRequest(password=passwords.choose(), current_password=current)
+    second_factor.send(app, partial(rpc.SetPassword, app.client), request, name=name)
+    app.print(f"user/{name} has a new password")
+
+
+def own_name_and_password(app: App) -> tuple[str, str]:
+    """Asks a session's user for the password. A user with a certificate needs none."""
     from cloudless.api.v1 import control_pb2
 
     me = rpc.WhoAmI(app.client, control_pb2.WhoAmIRequest())
@@ -185,6 +204,4 @@ def password(app: App) -> None:
         raise usage(
             "this credential is a token, which has no password", "use your certificate, or `cloudlessctl login`"
         )
-    current = passwords.read("Current password: ") if me.token_id else ""
-    rpc.SetPassword(app.client, pb.SetPasswordRequest(password=passwords.choose(), current_password=current))
-    app.print(f"{me.actor} has a new password")
+    return me.actor.removeprefix("user/"), passwords.read("Current password: ") if me.token_id else ""

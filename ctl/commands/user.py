@@ -29,7 +29,7 @@ user = group(
     "Manage users, their roles and their credentials.",
     headings={
         "Users": ("list", "invite", "put", "remove", "readmit", "publish-console"),
-        "Credentials": ("credentials", "revoke-credential", "token", "password", "restore-access"),
+        "Credentials": ("credentials", "revoke-credential", "token", "password", "2fa", "restore-access"),
         "Your own access": ("whoami", "can-i"),
     },
 )
@@ -189,5 +189,6 @@ user.add(
     whoami,
 )
 user.add_lazy("token", "auth:token")
+user.add_lazy("2fa", "second_factor:second_factor")
 user.add_lazy("can-i", "auth:can_i")
 user.add_lazy("restore-access", "admin_context:admin_context")

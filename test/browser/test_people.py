@@ -93,6 +93,7 @@ def invite(page: Page) -> str:
     page.goto("/users")
     page.get_by_role("button", name="Invite").click()
     dialog.get_by_label("Name", exact=True).fill("carla")
+    dialog.get_by_label("A guest").uncheck()
     dialog.get_by_label("Role", exact=True).select_option(label="Operator")
     dialog.get_by_label("Publish the console at").fill("console.test")
     dialog.get_by_role("button", name="Create link").click()

@@ -86,14 +86,17 @@ EXPECTED = {
     """,
     "admin* certificate": """
         PutUser AddCoordinator Backup RotateAuthority FinishAuthorityRotation AbortAuthorityRotation
-        ResetAuditLog PutRecoveryKey PutOffsiteTarget InvitePerson GetMove
+        ResetAuditLog PutRecoveryKey PutOffsiteTarget InvitePerson GetMove ResetSecondFactor RequireSecondFactor
     """,
     "user": """
         WhoAmI CanI GetLogArchive ListApiTokens RevokeApiToken EndConsoleSessions GetStatus ServerReflectionInfo
         AddAccessDevice ListAccessDevices RevokeAccessDevice GetProtection GetProfile ListCredentials RevokeCredential
         GetAcme
     """,
-    "user certificate": "RenewUserCertificate CreateApiToken SetPassword AuthorizeSiteLogin",
+    "user certificate": """
+        RenewUserCertificate CreateApiToken SetPassword AuthorizeSiteLogin EnableSecondFactor ReplaceRecoveryCodes
+        DisableSecondFactor
+    """,
     "user node": "ListCoordinators Check Watch",
     "node": """
         ConnectStorage PollRepair FinishRepair GetChunkDigests CompareChunks ReportChunks

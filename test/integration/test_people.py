@@ -5,86 +5,25 @@ from __future__ import annotations
 import asyncio
 import json
 from collections.abc import AsyncIterator
-from dataclasses import dataclass
 from pathlib import Path
-from typing import Any
 from urllib.parse import parse_qsl, urlsplit
 
 import pytest
-from google.protobuf import descriptor_pool
-from google.protobuf.message_factory import GetMessageClass
 
-from cloudless.aio.clock import SystemClock
 from cloudless.api.v1 import control_pb2, control_pb2_grpc
 from cloudless.coordinator.access.api_tokens.state import ApiToken, CreateApiToken
 from cloudless.coordinator.access.login import passwords
-from cloudless.coordinator.core.commands import UpdateNode
+from cloudless.coordinator.apps.git.rights import owner_bindings
 from cloudless.coordinator.network.devices import table
 from cloudless.coordinator.network.devices.state import AddAccessDevice
-from cloudless.coordinator.rpc.registry import METHODS
 from cloudless.core.model import Role
 from cloudless.errors import CloudlessError, Conflict
-from cloudless.identity.credentials import Credentials
+from cloudless.identity import totp
 from cloudless.resources.access import keys
 from cloudless.resources.access.model import AccessDevice
-from cloudless.resources.ingress.model import INGRESS_LABEL
-from cloudless.testing.coordinator import RunningCoordinator, failure_of, running_coordinator
-from cloudless.testing.ctl import Outcome, in_thread
-
-PASSWORD, OTHER = "correct horse battery", "another long password"
-OPERATOR = {"role": "ROLE_OPERATOR", "namespace": "shop"}
-ADMIN = {"role": "ROLE_ADMIN", "namespace": "*"}
-WIKI, NETWORK, DAY_MS = "https://wiki.test", "10.193.0.0/20", 86_400_000
-PATHS = {method.name: path for path, method in METHODS.items()}
-
-
-class Ahead(SystemClock):
-    by_ms = 0
-
-    def now_ms(self) -> int:
-        return super().now_ms() + self.by_ms
-
-
-@dataclass
-class World:
-    c: RunningCoordinator
-    clock: Ahead
-
-    async def call(self, method: str, by: Credentials | str | None = None, /, **fields: Any) -> Any:
-        """As the admin, or with these credentials or this token. An empty token is none."""
-        rpc = descriptor_pool.Default().FindMethodByName(PATHS[method][1:].replace("/", "."))
-        request, response = GetMessageClass(rpc.input_type)(**fields), GetMessageClass(rpc.output_type)
-        async with self.c.channel(self.c.bearer(by) if isinstance(by, str) else by) as channel:
-            return response.FromString(await channel.unary_unary(PATHS[method])(request.SerializeToString()))
-
-    async def refusal(self, method: str, by: Credentials | str | None = None, /, **fields: Any) -> str:
-        return (await failure_of(self.call(method, by, **fields))).reason
-
-    async def ctl(self, line: str, *, stdin: str = "", file: Path | None = None) -> Outcome:
-        return await in_thread(file or self.c.admin_context, *line.split(), stdin=stdin)
-
-    async def member(self, name: str, *bindings: dict[str, str]) -> str:
-        """The session of someone who has accepted an invitation."""
-        invited = await self.call("InvitePerson", name=name, bindings=bindings)
-        accepted = await self.call("AcceptInvitation", "", invitation=invited.invitation, password=PASSWORD)
-        return str(accepted.result.bearer_token)
-
-    async def site(self, name: str, *users: str) -> Any:
-        spec = {"rules": [{"host": f"{name}.test", "service": name}], "login": {"users": users}}
-        return (await self.call("PutIngress", metadata={"name": name}, spec=spec)).ingress
-
-    async def ingress_node(self) -> Credentials:
-        node = await self.c.node("edge")
-        await self.c.store.propose(UpdateNode("edge", set_labels={INGRESS_LABEL: "true"}), actor="user/admin")
-        return node
-
-    async def site_redirect(self, node: Credentials, by: str | None) -> dict[str, str]:
-        """What the node sends to finish a login to the wiki."""
-        started = await self.call("StartSiteLogin", node, origin=WIKI, ingress="default/wiki", client="192.0.2.1")
-        request = dict(parse_qsl(urlsplit(started.authorization_url).fragment))["request"]
-        url = (await self.call("AuthorizeSiteLogin", by, site_request=request)).redirect_url
-        assert url.startswith(f"{WIKI}/.cloudless/callback?")
-        return {"origin": WIKI, "login": started.login, "client": "192.0.2.1", **dict(parse_qsl(urlsplit(url).query))}
+from cloudless.resources.app.model import App
+from cloudless.testing.coordinator import failure_of, running_coordinator
+from cloudless.testing.people import ADMIN, DAY_MS, NETWORK, OPERATOR, OTHER, PASSWORD, WIKI, Ahead, World
 
 
 @pytest.fixture
@@ -221,7 +160,37 @@ async def test_one_entry_ends_everything_of_a_person(w: World) -> None:
     assert not table.build(w.c.state, NETWORK).peers
     assert w.c.state.tokens[join].revision == w.c.state.users["ann"].revision
     assert w.c.state.tokens[join].revoked
-    assert await w.refusal("InvitePerson", name="ann", reset=True) == "UserRevoked"
+    assert await w.refusal("InvitePerson", name="ann", reset=True) == "UserUnknown"
+
+
+async def test_a_removed_person_is_invited_again_and_inherits_nothing(w: World) -> None:
+    node, session = await w.ingress_node(), await w.member("ann", ADMIN)
+    certificate = await w.c.user("ann", (Role.ADMIN, "*"))
+    await w.site("wiki", "ann")
+    key = totp.new_key()
+    await w.call("EnableSecondFactor", session, password=PASSWORD, new_key=key, new_key_code=w.code(key))
+    site = (await w.call("FinishSiteLogin", node, **await w.site_redirect(node, session))).session
+    token = (await w.call("CreateApiToken", session, bindings=[OPERATOR])).bearer_token
+    invitation = (await w.call("InvitePerson", session, name="eve", bindings=[ADMIN])).invitation
+    await w.call("IssueBucketKey", certificate, namespace="shop", all_buckets=True)
+    git = {"url": "https://example.org/shop.git"}
+    await w.call("PutApp", certificate, metadata={"namespace": "shop", "name": "shop"}, spec={"git": git})
+    await w.ctl("user remove ann")
+
+    invited = await w.ctl("user invite ann")
+    assert "user/ann has no role (a guest)" in invited.err
+    assert "a removed user had this name" in invited.err
+    assert "these domains already name ann, and admit whoever uses the link: wiki.test" in invited.err
+    await w.member("ann", ADMIN)  # with no code, and with the same role as before
+    assert [await w.refusal("WhoAmI", old) for old in (session, token)] == ["TokenUnknown"] * 2
+    assert await w.refusal("WhoAmI", certificate) == "CredentialRevoked"
+    assert await w.refusal("InspectLogin", "", invitation=invitation) == "InvitationRefused"
+    assert not (await w.call("CheckSiteSession", node, origin=WIKI, ingress="default/wiki", session=site)).user
+    held = (await w.call("ListCredentials", name="ann")).credentials
+    assert sorted(credential.kind for credential in held) == ["password", "session"]
+    with pytest.raises(CloudlessError, match="who set this up, was revoked"):
+        owner_bindings(w.c.state, w.c.state.table(App)["shop", "shop"])
+    assert (await w.call("WhoAmI", await w.c.user("ann", (Role.ADMIN, "*")))).actor == "user/ann"
 
 
 async def test_a_person_of_the_provider_stays_out_until_readmitted(w: World) -> None:

@@ -26,47 +26,47 @@ _sym_db = _symbol_database.Default()
 from cloudless.api.v1 import auth_pb2 as cloudless_dot_api_dot_v1_dot_auth__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1c\x63loudless/api/v1/login.proto\x12\x10\x63loudless.api.v1\x1a\x1b\x63loudless/api/v1/auth.proto\"~\n\x0bLoginResult\x12)\n\x05token\x18\x01 \x01(\x0b\x32\x1a.cloudless.api.v1.ApiToken\x12\x14\n\x0c\x62\x65\x61rer_token\x18\x02 \x01(\t\x12\x14\n\x0c\x63oordinators\x18\x03 \x03(\t\x12\x18\n\x10trust_bundle_pem\x18\x04 \x01(\t\"\x19\n\x17StartDeviceLoginRequest\"\xa5\x01\n\x18StartDeviceLoginResponse\x12\r\n\x05login\x18\x01 \x01(\t\x12\x11\n\tuser_code\x18\x02 \x01(\t\x12\x18\n\x10verification_uri\x18\x03 \x01(\t\x12!\n\x19verification_uri_complete\x18\x04 \x01(\t\x12\x13\n\x0binterval_ms\x18\x05 \x01(\x03\x12\x15\n\rexpires_in_ms\x18\x06 \x01(\x03\"\'\n\x16PollDeviceLoginRequest\x12\r\n\x05login\x18\x01 \x01(\t\"[\n\x17PollDeviceLoginResponse\x12-\n\x06result\x18\x01 \x01(\x0b\x32\x1d.cloudless.api.v1.LoginResult\x12\x11\n\tslow_down\x18\x02 \x01(\x08\"0\n\x18StartBrowserLoginRequest\x12\x14\n\x0credirect_uri\x18\x01 \x01(\t\"k\n\x19StartBrowserLoginResponse\x12\r\n\x05login\x18\x01 \x01(\t\x12\x19\n\x11\x61uthorization_url\x18\x02 \x01(\t\x12\r\n\x05state\x18\x03 \x01(\t\x12\x15\n\rexpires_in_ms\x18\x04 \x01(\x03\"T\n\x19\x46inishBrowserLoginRequest\x12\r\n\x05login\x18\x01 \x01(\t\x12\x0c\n\x04\x63ode\x18\x02 \x01(\t\x12\r\n\x05state\x18\x03 \x01(\t\x12\x0b\n\x03iss\x18\x04 \x01(\t\"K\n\x1a\x46inishBrowserLoginResponse\x12-\n\x06result\x18\x01 \x01(\x0b\x32\x1d.cloudless.api.v1.LoginResult\"*\n\x16\x45xchangeCiTokenRequest\x12\x10\n\x08id_token\x18\x01 \x01(\t\"H\n\x17\x45xchangeCiTokenResponse\x12-\n\x06result\x18\x01 \x01(\x0b\x32\x1d.cloudless.api.v1.LoginResult\"?\n\x13InspectLoginRequest\x12\x12\n\ninvitation\x18\x01 \x01(\t\x12\x14\n\x0csite_request\x18\x02 \x01(\t\"\\\n\x14InspectLoginResponse\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x12\n\ninvited_by\x18\x02 \x01(\t\x12\x0c\n\x04site\x18\x03 \x01(\t\x12\x14\n\x0cprovider_url\x18\x04 \x01(\t\"?\n\x17\x41\x63\x63\x65ptInvitationRequest\x12\x12\n\ninvitation\x18\x01 \x01(\t\x12\x10\n\x08password\x18\x02 \x01(\t\"I\n\x18\x41\x63\x63\x65ptInvitationResponse\x12-\n\x06result\x18\x01 \x01(\x0b\x32\x1d.cloudless.api.v1.LoginResult\":\n\x18LogInWithPasswordRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x10\n\x08password\x18\x02 \x01(\t\"J\n\x19LogInWithPasswordResponse\x12-\n\x06result\x18\x01 \x01(\x0b\x32\x1d.cloudless.api.v1.LoginResult2\xe0\x06\n\x0cLoginService\x12i\n\x10StartDeviceLogin\x12).cloudless.api.v1.StartDeviceLoginRequest\x1a*.cloudless.api.v1.StartDeviceLoginResponse\x12\x66\n\x0fPollDeviceLogin\x12(.cloudless.api.v1.PollDeviceLoginRequest\x1a).cloudless.api.v1.PollDeviceLoginResponse\x12l\n\x11StartBrowserLogin\x12*.cloudless.api.v1.StartBrowserLoginRequest\x1a+.cloudless.api.v1.StartBrowserLoginResponse\x12o\n\x12\x46inishBrowserLogin\x12+.cloudless.api.v1.FinishBrowserLoginRequest\x1a,.cloudless.api.v1.FinishBrowserLoginResponse\x12\x66\n\x0f\x45xchangeCiToken\x12(.cloudless.api.v1.ExchangeCiTokenRequest\x1a).cloudless.api.v1.ExchangeCiTokenResponse\x12]\n\x0cInspectLogin\x12%.cloudless.api.v1.InspectLoginRequest\x1a&.cloudless.api.v1.InspectLoginResponse\x12i\n\x10\x41\x63\x63\x65ptInvitation\x12).cloudless.api.v1.AcceptInvitationRequest\x1a*.cloudless.api.v1.AcceptInvitationResponse\x12l\n\x11LogInWithPassword\x12*.cloudless.api.v1.LogInWithPasswordRequest\x1a+.cloudless.api.v1.LogInWithPasswordResponseb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1c\x63loudless/api/v1/login.proto\x12\x10\x63loudless.api.v1\x1a\x1b\x63loudless/api/v1/auth.proto\"\x96\x01\n\x0bLoginResult\x12)\n\x05token\x18\x01 \x01(\x0b\x32\x1a.cloudless.api.v1.ApiToken\x12\x14\n\x0c\x62\x65\x61rer_token\x18\x02 \x01(\t\x12\x14\n\x0c\x63oordinators\x18\x03 \x03(\t\x12\x18\n\x10trust_bundle_pem\x18\x04 \x01(\t\x12\x16\n\x0erecovery_codes\x18\x05 \x03(\t\"\x19\n\x17StartDeviceLoginRequest\"\xa5\x01\n\x18StartDeviceLoginResponse\x12\r\n\x05login\x18\x01 \x01(\t\x12\x11\n\tuser_code\x18\x02 \x01(\t\x12\x18\n\x10verification_uri\x18\x03 \x01(\t\x12!\n\x19verification_uri_complete\x18\x04 \x01(\t\x12\x13\n\x0binterval_ms\x18\x05 \x01(\x03\x12\x15\n\rexpires_in_ms\x18\x06 \x01(\x03\"\'\n\x16PollDeviceLoginRequest\x12\r\n\x05login\x18\x01 \x01(\t\"[\n\x17PollDeviceLoginResponse\x12-\n\x06result\x18\x01 \x01(\x0b\x32\x1d.cloudless.api.v1.LoginResult\x12\x11\n\tslow_down\x18\x02 \x01(\x08\"0\n\x18StartBrowserLoginRequest\x12\x14\n\x0credirect_uri\x18\x01 \x01(\t\"k\n\x19StartBrowserLoginResponse\x12\r\n\x05login\x18\x01 \x01(\t\x12\x19\n\x11\x61uthorization_url\x18\x02 \x01(\t\x12\r\n\x05state\x18\x03 \x01(\t\x12\x15\n\rexpires_in_ms\x18\x04 \x01(\x03\"T\n\x19\x46inishBrowserLoginRequest\x12\r\n\x05login\x18\x01 \x01(\t\x12\x0c\n\x04\x63ode\x18\x02 \x01(\t\x12\r\n\x05state\x18\x03 \x01(\t\x12\x0b\n\x03iss\x18\x04 \x01(\t\"K\n\x1a\x46inishBrowserLoginResponse\x12-\n\x06result\x18\x01 \x01(\x0b\x32\x1d.cloudless.api.v1.LoginResult\"*\n\x16\x45xchangeCiTokenRequest\x12\x10\n\x08id_token\x18\x01 \x01(\t\"H\n\x17\x45xchangeCiTokenResponse\x12-\n\x06result\x18\x01 \x01(\x0b\x32\x1d.cloudless.api.v1.LoginResult\"?\n\x13InspectLoginRequest\x12\x12\n\ninvitation\x18\x01 \x01(\t\x12\x14\n\x0csite_request\x18\x02 \x01(\t\"\\\n\x14InspectLoginResponse\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x12\n\ninvited_by\x18\x02 \x01(\t\x12\x0c\n\x04site\x18\x03 \x01(\t\x12\x14\n\x0cprovider_url\x18\x04 \x01(\t\"t\n\x17\x41\x63\x63\x65ptInvitationRequest\x12\x12\n\ninvitation\x18\x01 \x01(\t\x12\x10\n\x08password\x18\x02 \x01(\t\x12\x0c\n\x04\x63ode\x18\x03 \x01(\t\x12\x0f\n\x07new_key\x18\x04 \x01(\t\x12\x14\n\x0cnew_key_code\x18\x05 \x01(\t\"I\n\x18\x41\x63\x63\x65ptInvitationResponse\x12-\n\x06result\x18\x01 \x01(\x0b\x32\x1d.cloudless.api.v1.LoginResult\"o\n\x18LogInWithPasswordRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x10\n\x08password\x18\x02 \x01(\t\x12\x0c\n\x04\x63ode\x18\x03 \x01(\t\x12\x0f\n\x07new_key\x18\x04 \x01(\t\x12\x14\n\x0cnew_key_code\x18\x05 \x01(\t\"J\n\x19LogInWithPasswordResponse\x12-\n\x06result\x18\x01 \x01(\x0b\x32\x1d.cloudless.api.v1.LoginResult2\xe0\x06\n\x0cLoginService\x12i\n\x10StartDeviceLogin\x12).cloudless.api.v1.StartDeviceLoginRequest\x1a*.cloudless.api.v1.StartDeviceLoginResponse\x12\x66\n\x0fPollDeviceLogin\x12(.cloudless.api.v1.PollDeviceLoginRequest\x1a).cloudless.api.v1.PollDeviceLoginResponse\x12l\n\x11StartBrowserLogin\x12*.cloudless.api.v1.StartBrowserLoginRequest\x1a+.cloudless.api.v1.StartBrowserLoginResponse\x12o\n\x12\x46inishBrowserLogin\x12+.cloudless.api.v1.FinishBrowserLoginRequest\x1a,.cloudless.api.v1.FinishBrowserLoginResponse\x12\x66\n\x0f\x45xchangeCiToken\x12(.cloudless.api.v1.ExchangeCiTokenRequest\x1a).cloudless.api.v1.ExchangeCiTokenResponse\x12]\n\x0cInspectLogin\x12%.cloudless.api.v1.InspectLoginRequest\x1a&.cloudless.api.v1.InspectLoginResponse\x12i\n\x10\x41\x63\x63\x65ptInvitation\x12).cloudless.api.v1.AcceptInvitationRequest\x1a*.cloudless.api.v1.AcceptInvitationResponse\x12l\n\x11LogInWithPassword\x12*.cloudless.api.v1.LogInWithPasswordRequest\x1a+.cloudless.api.v1.LogInWithPasswordResponseb\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
 _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'cloudless.api.v1.login_pb2', _globals)
 if not _descriptor._USE_C_DESCRIPTORS:
   DESCRIPTOR._loaded_options = None
-  _globals['_LOGINRESULT']._serialized_start=79
-  _globals['_LOGINRESULT']._serialized_end=205
-  _globals['_STARTDEVICELOGINREQUEST']._serialized_start=207
-  _globals['_STARTDEVICELOGINREQUEST']._serialized_end=232
-  _globals['_STARTDEVICELOGINRESPONSE']._serialized_start=235
-  _globals['_STARTDEVICELOGINRESPONSE']._serialized_end=400
-  _globals['_POLLDEVICELOGINREQUEST']._serialized_start=402
-  _globals['_POLLDEVICELOGINREQUEST']._serialized_end=441
-  _globals['_POLLDEVICELOGINRESPONSE']._serialized_start=443
-  _globals['_POLLDEVICELOGINRESPONSE']._serialized_end=534
-  _globals['_STARTBROWSERLOGINREQUEST']._serialized_start=536
-  _globals['_STARTBROWSERLOGINREQUEST']._serialized_end=584
-  _globals['_STARTBROWSERLOGINRESPONSE']._serialized_start=586
-  _globals['_STARTBROWSERLOGINRESPONSE']._serialized_end=693
-  _globals['_FINISHBROWSERLOGINREQUEST']._serialized_start=695
-  _globals['_FINISHBROWSERLOGINREQUEST']._serialized_end=779
-  _globals['_FINISHBROWSERLOGINRESPONSE']._serialized_start=781
-  _globals['_FINISHBROWSERLOGINRESPONSE']._serialized_end=856
-  _globals['_EXCHANGECITOKENREQUEST']._serialized_start=858
-  _globals['_EXCHANGECITOKENREQUEST']._serialized_end=900
-  _globals['_EXCHANGECITOKENRESPONSE']._serialized_start=902
-  _globals['_EXCHANGECITOKENRESPONSE']._serialized_end=974
-  _globals['_INSPECTLOGINREQUEST']._serialized_start=976
-  _globals['_INSPECTLOGINREQUEST']._serialized_end=1039
-  _globals['_INSPECTLOGINRESPONSE']._serialized_start=1041
-  _globals['_INSPECTLOGINRESPONSE']._serialized_end=1133
-  _globals['_ACCEPTINVITATIONREQUEST']._serialized_start=1135
-  _globals['_ACCEPTINVITATIONREQUEST']._serialized_end=1198
-  _globals['_ACCEPTINVITATIONRESPONSE']._serialized_start=1200
-  _globals['_ACCEPTINVITATIONRESPONSE']._serialized_end=1273
-  _globals['_LOGINWITHPASSWORDREQUEST']._serialized_start=1275
-  _globals['_LOGINWITHPASSWORDREQUEST']._serialized_end=1333
-  _globals['_LOGINWITHPASSWORDRESPONSE']._serialized_start=1335
-  _globals['_LOGINWITHPASSWORDRESPONSE']._serialized_end=1409
-  _globals['_LOGINSERVICE']._serialized_start=1412
-  _globals['_LOGINSERVICE']._serialized_end=2276
+  _globals['_LOGINRESULT']._serialized_start=80
+  _globals['_LOGINRESULT']._serialized_end=230
+  _globals['_STARTDEVICELOGINREQUEST']._serialized_start=232
+  _globals['_STARTDEVICELOGINREQUEST']._serialized_end=257
+  _globals['_STARTDEVICELOGINRESPONSE']._serialized_start=260
+  _globals['_STARTDEVICELOGINRESPONSE']._serialized_end=425
+  _globals['_POLLDEVICELOGINREQUEST']._serialized_start=427
+  _globals['_POLLDEVICELOGINREQUEST']._serialized_end=466
+  _globals['_POLLDEVICELOGINRESPONSE']._serialized_start=468
+  _globals['_POLLDEVICELOGINRESPONSE']._serialized_end=559
+  _globals['_STARTBROWSERLOGINREQUEST']._serialized_start=561
+  _globals['_STARTBROWSERLOGINREQUEST']._serialized_end=609
+  _globals['_STARTBROWSERLOGINRESPONSE']._serialized_start=611
+  _globals['_STARTBROWSERLOGINRESPONSE']._serialized_end=718
+  _globals['_FINISHBROWSERLOGINREQUEST']._serialized_start=720
+  _globals['_FINISHBROWSERLOGINREQUEST']._serialized_end=804
+  _globals['_FINISHBROWSERLOGINRESPONSE']._serialized_start=806
+  _globals['_FINISHBROWSERLOGINRESPONSE']._serialized_end=881
+  _globals['_EXCHANGECITOKENREQUEST']._serialized_start=883
+  _globals['_EXCHANGECITOKENREQUEST']._serialized_end=925
+  _globals['_EXCHANGECITOKENRESPONSE']._serialized_start=927
+  _globals['_EXCHANGECITOKENRESPONSE']._serialized_end=999
+  _globals['_INSPECTLOGINREQUEST']._serialized_start=1001
+  _globals['_INSPECTLOGINREQUEST']._serialized_end=1064
+  _globals['_INSPECTLOGINRESPONSE']._serialized_start=1066
+  _globals['_INSPECTLOGINRESPONSE']._serialized_end=1158
+  _globals['_ACCEPTINVITATIONREQUEST']._serialized_start=1160
+  _globals['_ACCEPTINVITATIONREQUEST']._serialized_end=1276
+  _globals['_ACCEPTINVITATIONRESPONSE']._serialized_start=1278
+  _globals['_ACCEPTINVITATIONRESPONSE']._serialized_end=1351
+  _globals['_LOGINWITHPASSWORDREQUEST']._serialized_start=1353
+  _globals['_LOGINWITHPASSWORDREQUEST']._serialized_end=1464
+  _globals['_LOGINWITHPASSWORDRESPONSE']._serialized_start=1466
+  _globals['_LOGINWITHPASSWORDRESPONSE']._serialized_end=1540
+  _globals['_LOGINSERVICE']._serialized_start=1543
+  _globals['_LOGINSERVICE']._serialized_end=2407
 # @@protoc_insertion_point(module_scope)

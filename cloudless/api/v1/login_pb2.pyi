@@ -9,16 +9,18 @@ from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
 DESCRIPTOR: _descriptor.FileDescriptor
 
 class LoginResult(_message.Message):
-    __slots__ = ("token", "bearer_token", "coordinators", "trust_bundle_pem")
+    __slots__ = ("token", "bearer_token", "coordinators", "trust_bundle_pem", "recovery_codes")
     TOKEN_FIELD_NUMBER: _ClassVar[int]
     BEARER_TOKEN_FIELD_NUMBER: _ClassVar[int]
     COORDINATORS_FIELD_NUMBER: _ClassVar[int]
     TRUST_BUNDLE_PEM_FIELD_NUMBER: _ClassVar[int]
+    RECOVERY_CODES_FIELD_NUMBER: _ClassVar[int]
     token: _auth_pb2.ApiToken
     bearer_token: str
     coordinators: _containers.RepeatedScalarFieldContainer[str]
     trust_bundle_pem: str
-    def __init__(self, token: _Optional[_Union[_auth_pb2.ApiToken, _Mapping]] = ..., bearer_token: _Optional[str] = ..., coordinators: _Optional[_Iterable[str]] = ..., trust_bundle_pem: _Optional[str] = ...) -> None: ...
+    recovery_codes: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, token: _Optional[_Union[_auth_pb2.ApiToken, _Mapping]] = ..., bearer_token: _Optional[str] = ..., coordinators: _Optional[_Iterable[str]] = ..., trust_bundle_pem: _Optional[str] = ..., recovery_codes: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class StartDeviceLoginRequest(_message.Message):
     __slots__ = ()
@@ -123,12 +125,18 @@ class InspectLoginResponse(_message.Message):
     def __init__(self, name: _Optional[str] = ..., invited_by: _Optional[str] = ..., site: _Optional[str] = ..., provider_url: _Optional[str] = ...) -> None: ...
 
 class AcceptInvitationRequest(_message.Message):
-    __slots__ = ("invitation", "password")
+    __slots__ = ("invitation", "password", "code", "new_key", "new_key_code")
     INVITATION_FIELD_NUMBER: _ClassVar[int]
     PASSWORD_FIELD_NUMBER: _ClassVar[int]
+    CODE_FIELD_NUMBER: _ClassVar[int]
+    NEW_KEY_FIELD_NUMBER: _ClassVar[int]
+    NEW_KEY_CODE_FIELD_NUMBER: _ClassVar[int]
     invitation: str
     password: str
-    def __init__(self, invitation: _Optional[str] = ..., password: _Optional[str] = ...) -> None: ...
+    code: str
+    new_key: str
+    new_key_code: str
+    def __init__(self, invitation: _Optional[str] = ..., password: _Optional[str] = ..., code: _Optional[str] = ..., new_key: _Optional[str] = ..., new_key_code: _Optional[str] = ...) -> None: ...
 
 class AcceptInvitationResponse(_message.Message):
     __slots__ = ("result",)
@@ -137,12 +145,18 @@ class AcceptInvitationResponse(_message.Message):
     def __init__(self, result: _Optional[_Union[LoginResult, _Mapping]] = ...) -> None: ...
 
 class LogInWithPasswordRequest(_message.Message):
-    __slots__ = ("name", "password")
+    __slots__ = ("name", "password", "code", "new_key", "new_key_code")
     NAME_FIELD_NUMBER: _ClassVar[int]
     PASSWORD_FIELD_NUMBER: _ClassVar[int]
+    CODE_FIELD_NUMBER: _ClassVar[int]
+    NEW_KEY_FIELD_NUMBER: _ClassVar[int]
+    NEW_KEY_CODE_FIELD_NUMBER: _ClassVar[int]
     name: str
     password: str
-    def __init__(self, name: _Optional[str] = ..., password: _Optional[str] = ...) -> None: ...
+    code: str
+    new_key: str
+    new_key_code: str
+    def __init__(self, name: _Optional[str] = ..., password: _Optional[str] = ..., code: _Optional[str] = ..., new_key: _Optional[str] = ..., new_key_code: _Optional[str] = ...) -> None: ...
 
 class LogInWithPasswordResponse(_message.Message):
     __slots__ = ("result",)

@@ -2,6 +2,7 @@
 from cloudless.api.v1 import access_pb2 as _access_pb2
 from cloudless.api.v1 import auth_pb2 as _auth_pb2
 from cloudless.api.v1 import authority_pb2 as _authority_pb2
+from cloudless.api.v1 import master_key_pb2 as _master_key_pb2
 from cloudless.api.v1 import types_pb2 as _types_pb2
 from google.protobuf.internal import containers as _containers
 from google.protobuf import descriptor as _descriptor
@@ -12,7 +13,7 @@ from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
 DESCRIPTOR: _descriptor.FileDescriptor
 
 class Person(_message.Message):
-    __slots__ = ("name", "bindings", "created_at_ms", "revoked", "revision", "actor", "status", "has_password", "invited_by", "invitation_expires_at_ms", "sessions", "tokens", "certificates", "devices", "sites")
+    __slots__ = ("name", "bindings", "created_at_ms", "revoked", "revision", "actor", "status", "has_password", "invited_by", "invitation_expires_at_ms", "sessions", "tokens", "certificates", "devices", "sites", "has_second_factor", "recovery_codes_left")
     NAME_FIELD_NUMBER: _ClassVar[int]
     BINDINGS_FIELD_NUMBER: _ClassVar[int]
     CREATED_AT_MS_FIELD_NUMBER: _ClassVar[int]
@@ -28,6 +29,8 @@ class Person(_message.Message):
     CERTIFICATES_FIELD_NUMBER: _ClassVar[int]
     DEVICES_FIELD_NUMBER: _ClassVar[int]
     SITES_FIELD_NUMBER: _ClassVar[int]
+    HAS_SECOND_FACTOR_FIELD_NUMBER: _ClassVar[int]
+    RECOVERY_CODES_LEFT_FIELD_NUMBER: _ClassVar[int]
     name: str
     bindings: _containers.RepeatedCompositeFieldContainer[_types_pb2.RoleBinding]
     created_at_ms: int
@@ -43,7 +46,9 @@ class Person(_message.Message):
     certificates: _containers.RepeatedCompositeFieldContainer[PersonCertificate]
     devices: _containers.RepeatedCompositeFieldContainer[_access_pb2.AccessDevice]
     sites: _containers.RepeatedCompositeFieldContainer[PersonSite]
-    def __init__(self, name: _Optional[str] = ..., bindings: _Optional[_Iterable[_Union[_types_pb2.RoleBinding, _Mapping]]] = ..., created_at_ms: _Optional[int] = ..., revoked: bool = ..., revision: _Optional[int] = ..., actor: _Optional[str] = ..., status: _Optional[str] = ..., has_password: bool = ..., invited_by: _Optional[str] = ..., invitation_expires_at_ms: _Optional[int] = ..., sessions: _Optional[_Iterable[_Union[_auth_pb2.ApiToken, _Mapping]]] = ..., tokens: _Optional[_Iterable[_Union[_auth_pb2.ApiToken, _Mapping]]] = ..., certificates: _Optional[_Iterable[_Union[PersonCertificate, _Mapping]]] = ..., devices: _Optional[_Iterable[_Union[_access_pb2.AccessDevice, _Mapping]]] = ..., sites: _Optional[_Iterable[_Union[PersonSite, _Mapping]]] = ...) -> None: ...
+    has_second_factor: bool
+    recovery_codes_left: int
+    def __init__(self, name: _Optional[str] = ..., bindings: _Optional[_Iterable[_Union[_types_pb2.RoleBinding, _Mapping]]] = ..., created_at_ms: _Optional[int] = ..., revoked: bool = ..., revision: _Optional[int] = ..., actor: _Optional[str] = ..., status: _Optional[str] = ..., has_password: bool = ..., invited_by: _Optional[str] = ..., invitation_expires_at_ms: _Optional[int] = ..., sessions: _Optional[_Iterable[_Union[_auth_pb2.ApiToken, _Mapping]]] = ..., tokens: _Optional[_Iterable[_Union[_auth_pb2.ApiToken, _Mapping]]] = ..., certificates: _Optional[_Iterable[_Union[PersonCertificate, _Mapping]]] = ..., devices: _Optional[_Iterable[_Union[_access_pb2.AccessDevice, _Mapping]]] = ..., sites: _Optional[_Iterable[_Union[PersonSite, _Mapping]]] = ..., has_second_factor: bool = ..., recovery_codes_left: _Optional[int] = ...) -> None: ...
 
 class PersonCertificate(_message.Message):
     __slots__ = ("public_key_sha256", "expires_at_ms")
@@ -70,12 +75,14 @@ class ListPeopleRequest(_message.Message):
     def __init__(self) -> None: ...
 
 class ListPeopleResponse(_message.Message):
-    __slots__ = ("people", "console_url")
+    __slots__ = ("people", "console_url", "second_factor_required")
     PEOPLE_FIELD_NUMBER: _ClassVar[int]
     CONSOLE_URL_FIELD_NUMBER: _ClassVar[int]
+    SECOND_FACTOR_REQUIRED_FIELD_NUMBER: _ClassVar[int]
     people: _containers.RepeatedCompositeFieldContainer[Person]
     console_url: str
-    def __init__(self, people: _Optional[_Iterable[_Union[Person, _Mapping]]] = ..., console_url: _Optional[str] = ...) -> None: ...
+    second_factor_required: bool
+    def __init__(self, people: _Optional[_Iterable[_Union[Person, _Mapping]]] = ..., console_url: _Optional[str] = ..., second_factor_required: bool = ...) -> None: ...
 
 class GetProfileRequest(_message.Message):
     __slots__ = ()
@@ -102,28 +109,102 @@ class InvitePersonRequest(_message.Message):
     def __init__(self, name: _Optional[str] = ..., bindings: _Optional[_Iterable[_Union[_types_pb2.RoleBinding, _Mapping]]] = ..., ttl_ms: _Optional[int] = ..., reset: bool = ...) -> None: ...
 
 class InvitePersonResponse(_message.Message):
-    __slots__ = ("person", "link", "invitation", "expires_at_ms")
+    __slots__ = ("person", "link", "invitation", "expires_at_ms", "name_reused")
     PERSON_FIELD_NUMBER: _ClassVar[int]
     LINK_FIELD_NUMBER: _ClassVar[int]
     INVITATION_FIELD_NUMBER: _ClassVar[int]
     EXPIRES_AT_MS_FIELD_NUMBER: _ClassVar[int]
+    NAME_REUSED_FIELD_NUMBER: _ClassVar[int]
     person: Person
     link: str
     invitation: str
     expires_at_ms: int
-    def __init__(self, person: _Optional[_Union[Person, _Mapping]] = ..., link: _Optional[str] = ..., invitation: _Optional[str] = ..., expires_at_ms: _Optional[int] = ...) -> None: ...
+    name_reused: bool
+    def __init__(self, person: _Optional[_Union[Person, _Mapping]] = ..., link: _Optional[str] = ..., invitation: _Optional[str] = ..., expires_at_ms: _Optional[int] = ..., name_reused: bool = ...) -> None: ...
 
 class SetPasswordRequest(_message.Message):
-    __slots__ = ("password", "current_password")
+    __slots__ = ("password", "current_password", "code")
     PASSWORD_FIELD_NUMBER: _ClassVar[int]
     CURRENT_PASSWORD_FIELD_NUMBER: _ClassVar[int]
+    CODE_FIELD_NUMBER: _ClassVar[int]
     password: str
     current_password: str
-    def __init__(self, password: _Optional[str] = ..., current_password: _Optional[str] = ...) -> None: ...
+    code: str
+    def __init__(self, password: _Optional[str] = ..., current_password: _Optional[str] = ..., code: _Optional[str] = ...) -> None: ...
 
 class SetPasswordResponse(_message.Message):
     __slots__ = ()
     def __init__(self) -> None: ...
+
+class EnableSecondFactorRequest(_message.Message):
+    __slots__ = ("password", "code", "new_key", "new_key_code")
+    PASSWORD_FIELD_NUMBER: _ClassVar[int]
+    CODE_FIELD_NUMBER: _ClassVar[int]
+    NEW_KEY_FIELD_NUMBER: _ClassVar[int]
+    NEW_KEY_CODE_FIELD_NUMBER: _ClassVar[int]
+    password: str
+    code: str
+    new_key: str
+    new_key_code: str
+    def __init__(self, password: _Optional[str] = ..., code: _Optional[str] = ..., new_key: _Optional[str] = ..., new_key_code: _Optional[str] = ...) -> None: ...
+
+class EnableSecondFactorResponse(_message.Message):
+    __slots__ = ("recovery_codes",)
+    RECOVERY_CODES_FIELD_NUMBER: _ClassVar[int]
+    recovery_codes: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, recovery_codes: _Optional[_Iterable[str]] = ...) -> None: ...
+
+class ReplaceRecoveryCodesRequest(_message.Message):
+    __slots__ = ("password", "code")
+    PASSWORD_FIELD_NUMBER: _ClassVar[int]
+    CODE_FIELD_NUMBER: _ClassVar[int]
+    password: str
+    code: str
+    def __init__(self, password: _Optional[str] = ..., code: _Optional[str] = ...) -> None: ...
+
+class ReplaceRecoveryCodesResponse(_message.Message):
+    __slots__ = ("recovery_codes",)
+    RECOVERY_CODES_FIELD_NUMBER: _ClassVar[int]
+    recovery_codes: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, recovery_codes: _Optional[_Iterable[str]] = ...) -> None: ...
+
+class DisableSecondFactorRequest(_message.Message):
+    __slots__ = ("password", "code")
+    PASSWORD_FIELD_NUMBER: _ClassVar[int]
+    CODE_FIELD_NUMBER: _ClassVar[int]
+    password: str
+    code: str
+    def __init__(self, password: _Optional[str] = ..., code: _Optional[str] = ...) -> None: ...
+
+class DisableSecondFactorResponse(_message.Message):
+    __slots__ = ()
+    def __init__(self) -> None: ...
+
+class ResetSecondFactorRequest(_message.Message):
+    __slots__ = ("name",)
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    name: str
+    def __init__(self, name: _Optional[str] = ...) -> None: ...
+
+class ResetSecondFactorResponse(_message.Message):
+    __slots__ = ()
+    def __init__(self) -> None: ...
+
+class RequireSecondFactorRequest(_message.Message):
+    __slots__ = ("required", "dry_run")
+    REQUIRED_FIELD_NUMBER: _ClassVar[int]
+    DRY_RUN_FIELD_NUMBER: _ClassVar[int]
+    required: bool
+    dry_run: bool
+    def __init__(self, required: bool = ..., dry_run: bool = ...) -> None: ...
+
+class RequireSecondFactorResponse(_message.Message):
+    __slots__ = ("users_without", "ended_sessions")
+    USERS_WITHOUT_FIELD_NUMBER: _ClassVar[int]
+    ENDED_SESSIONS_FIELD_NUMBER: _ClassVar[int]
+    users_without: _containers.RepeatedScalarFieldContainer[str]
+    ended_sessions: int
+    def __init__(self, users_without: _Optional[_Iterable[str]] = ..., ended_sessions: _Optional[int] = ...) -> None: ...
 
 class RemovePersonRequest(_message.Message):
     __slots__ = ("name", "dry_run")
@@ -239,17 +320,41 @@ class Account(_message.Message):
     made_with: _containers.RepeatedCompositeFieldContainer[_types_pb2.CredentialUse]
     def __init__(self, actor: _Optional[str] = ..., password_hash: _Optional[str] = ..., removed_at_ms: _Optional[int] = ..., revision: _Optional[int] = ..., made_with: _Optional[_Iterable[_Union[_types_pb2.CredentialUse, _Mapping]]] = ...) -> None: ...
 
+class SecondFactor(_message.Message):
+    __slots__ = ("actor", "id", "last_step", "recovery_sha256", "failures_until_ms", "revision")
+    ACTOR_FIELD_NUMBER: _ClassVar[int]
+    ID_FIELD_NUMBER: _ClassVar[int]
+    LAST_STEP_FIELD_NUMBER: _ClassVar[int]
+    RECOVERY_SHA256_FIELD_NUMBER: _ClassVar[int]
+    FAILURES_UNTIL_MS_FIELD_NUMBER: _ClassVar[int]
+    REVISION_FIELD_NUMBER: _ClassVar[int]
+    actor: str
+    id: str
+    last_step: int
+    recovery_sha256: _containers.RepeatedScalarFieldContainer[str]
+    failures_until_ms: int
+    revision: int
+    def __init__(self, actor: _Optional[str] = ..., id: _Optional[str] = ..., last_step: _Optional[int] = ..., recovery_sha256: _Optional[_Iterable[str]] = ..., failures_until_ms: _Optional[int] = ..., revision: _Optional[int] = ...) -> None: ...
+
+class SecondFactorRequirement(_message.Message):
+    __slots__ = ("revision",)
+    REVISION_FIELD_NUMBER: _ClassVar[int]
+    revision: int
+    def __init__(self, revision: _Optional[int] = ...) -> None: ...
+
 class InviteUser(_message.Message):
-    __slots__ = ("user", "invitation", "ttl_ms", "reset")
+    __slots__ = ("user", "invitation", "ttl_ms", "reset", "reused_at_ms")
     USER_FIELD_NUMBER: _ClassVar[int]
     INVITATION_FIELD_NUMBER: _ClassVar[int]
     TTL_MS_FIELD_NUMBER: _ClassVar[int]
     RESET_FIELD_NUMBER: _ClassVar[int]
+    REUSED_AT_MS_FIELD_NUMBER: _ClassVar[int]
     user: _types_pb2.User
     invitation: _auth_pb2.ApiToken
     ttl_ms: int
     reset: bool
-    def __init__(self, user: _Optional[_Union[_types_pb2.User, _Mapping]] = ..., invitation: _Optional[_Union[_auth_pb2.ApiToken, _Mapping]] = ..., ttl_ms: _Optional[int] = ..., reset: bool = ...) -> None: ...
+    reused_at_ms: int
+    def __init__(self, user: _Optional[_Union[_types_pb2.User, _Mapping]] = ..., invitation: _Optional[_Union[_auth_pb2.ApiToken, _Mapping]] = ..., ttl_ms: _Optional[int] = ..., reset: bool = ..., reused_at_ms: _Optional[int] = ...) -> None: ...
 
 class PutPassword(_message.Message):
     __slots__ = ("actor", "password_hash", "invitation_id", "session_id", "made_with")
@@ -294,3 +399,41 @@ class RevokeCredentials(_message.Message):
     certificates: _containers.RepeatedCompositeFieldContainer[_authority_pb2.MemberCertificate]
     at_ms: int
     def __init__(self, ids: _Optional[_Iterable[str]] = ..., all_of: _Optional[str] = ..., keep: _Optional[_Iterable[str]] = ..., since_ms: _Optional[int] = ..., within: _Optional[str] = ..., certificates: _Optional[_Iterable[_Union[_authority_pb2.MemberCertificate, _Mapping]]] = ..., at_ms: _Optional[int] = ...) -> None: ...
+
+class PutSecondFactor(_message.Message):
+    __slots__ = ("factor", "key", "replaces", "session_id")
+    FACTOR_FIELD_NUMBER: _ClassVar[int]
+    KEY_FIELD_NUMBER: _ClassVar[int]
+    REPLACES_FIELD_NUMBER: _ClassVar[int]
+    SESSION_ID_FIELD_NUMBER: _ClassVar[int]
+    factor: SecondFactor
+    key: _master_key_pb2.SealedKey
+    replaces: str
+    session_id: str
+    def __init__(self, factor: _Optional[_Union[SecondFactor, _Mapping]] = ..., key: _Optional[_Union[_master_key_pb2.SealedKey, _Mapping]] = ..., replaces: _Optional[str] = ..., session_id: _Optional[str] = ...) -> None: ...
+
+class TrySecondFactor(_message.Message):
+    __slots__ = ("actor", "id", "step", "recovery_sha256")
+    ACTOR_FIELD_NUMBER: _ClassVar[int]
+    ID_FIELD_NUMBER: _ClassVar[int]
+    STEP_FIELD_NUMBER: _ClassVar[int]
+    RECOVERY_SHA256_FIELD_NUMBER: _ClassVar[int]
+    actor: str
+    id: str
+    step: int
+    recovery_sha256: str
+    def __init__(self, actor: _Optional[str] = ..., id: _Optional[str] = ..., step: _Optional[int] = ..., recovery_sha256: _Optional[str] = ...) -> None: ...
+
+class DeleteSecondFactor(_message.Message):
+    __slots__ = ("actor", "session_id")
+    ACTOR_FIELD_NUMBER: _ClassVar[int]
+    SESSION_ID_FIELD_NUMBER: _ClassVar[int]
+    actor: str
+    session_id: str
+    def __init__(self, actor: _Optional[str] = ..., session_id: _Optional[str] = ...) -> None: ...
+
+class SetSecondFactorRequirement(_message.Message):
+    __slots__ = ("required",)
+    REQUIRED_FIELD_NUMBER: _ClassVar[int]
+    required: bool
+    def __init__(self, required: bool = ...) -> None: ...

@@ -80,6 +80,31 @@ class PeopleServiceStub(object):
                 request_serializer=cloudless_dot_api_dot_v1_dot_people__pb2.AuthorizeSiteLoginRequest.SerializeToString,
                 response_deserializer=cloudless_dot_api_dot_v1_dot_people__pb2.AuthorizeSiteLoginResponse.FromString,
                 _registered_method=True)
+        self.EnableSecondFactor = channel.unary_unary(
+                '/cloudless.api.v1.PeopleService/EnableSecondFactor',
+                request_serializer=cloudless_dot_api_dot_v1_dot_people__pb2.EnableSecondFactorRequest.SerializeToString,
+                response_deserializer=cloudless_dot_api_dot_v1_dot_people__pb2.EnableSecondFactorResponse.FromString,
+                _registered_method=True)
+        self.ReplaceRecoveryCodes = channel.unary_unary(
+                '/cloudless.api.v1.PeopleService/ReplaceRecoveryCodes',
+                request_serializer=cloudless_dot_api_dot_v1_dot_people__pb2.ReplaceRecoveryCodesRequest.SerializeToString,
+                response_deserializer=cloudless_dot_api_dot_v1_dot_people__pb2.ReplaceRecoveryCodesResponse.FromString,
+                _registered_method=True)
+        self.DisableSecondFactor = channel.unary_unary(
+                '/cloudless.api.v1.PeopleService/DisableSecondFactor',
+                request_serializer=cloudless_dot_api_dot_v1_dot_people__pb2.DisableSecondFactorRequest.SerializeToString,
+                response_deserializer=cloudless_dot_api_dot_v1_dot_people__pb2.DisableSecondFactorResponse.FromString,
+                _registered_method=True)
+        self.ResetSecondFactor = channel.unary_unary(
+                '/cloudless.api.v1.PeopleService/ResetSecondFactor',
+                request_serializer=cloudless_dot_api_dot_v1_dot_people__pb2.ResetSecondFactorRequest.SerializeToString,
+                response_deserializer=cloudless_dot_api_dot_v1_dot_people__pb2.ResetSecondFactorResponse.FromString,
+                _registered_method=True)
+        self.RequireSecondFactor = channel.unary_unary(
+                '/cloudless.api.v1.PeopleService/RequireSecondFactor',
+                request_serializer=cloudless_dot_api_dot_v1_dot_people__pb2.RequireSecondFactorRequest.SerializeToString,
+                response_deserializer=cloudless_dot_api_dot_v1_dot_people__pb2.RequireSecondFactorResponse.FromString,
+                _registered_method=True)
 
 
 class PeopleServiceServicer(object):
@@ -148,6 +173,41 @@ class PeopleServiceServicer(object):
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def EnableSecondFactor(self, request, context):
+        """Turns the caller's second factor on or replaces it, and ends the sessions of other logins.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def ReplaceRecoveryCodes(self, request, context):
+        """Gives the caller new recovery codes in place of the earlier ones.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def DisableSecondFactor(self, request, context):
+        """Turns the caller's second factor off, and ends the sessions of other logins.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def ResetSecondFactor(self, request, context):
+        """Removes the second factor of a user who has lost it, and ends that user's sessions.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def RequireSecondFactor(self, request, context):
+        """Sets whether every login by password or invitation needs a second factor.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
 
 def add_PeopleServiceServicer_to_server(servicer, server):
     rpc_method_handlers = {
@@ -195,6 +255,31 @@ def add_PeopleServiceServicer_to_server(servicer, server):
                     servicer.AuthorizeSiteLogin,
                     request_deserializer=cloudless_dot_api_dot_v1_dot_people__pb2.AuthorizeSiteLoginRequest.FromString,
                     response_serializer=cloudless_dot_api_dot_v1_dot_people__pb2.AuthorizeSiteLoginResponse.SerializeToString,
+            ),
+            'EnableSecondFactor': grpc.unary_unary_rpc_method_handler(
+                    servicer.EnableSecondFactor,
+                    request_deserializer=cloudless_dot_api_dot_v1_dot_people__pb2.EnableSecondFactorRequest.FromString,
+                    response_serializer=cloudless_dot_api_dot_v1_dot_people__pb2.EnableSecondFactorResponse.SerializeToString,
+            ),
+            'ReplaceRecoveryCodes': grpc.unary_unary_rpc_method_handler(
+                    servicer.ReplaceRecoveryCodes,
+                    request_deserializer=cloudless_dot_api_dot_v1_dot_people__pb2.ReplaceRecoveryCodesRequest.FromString,
+                    response_serializer=cloudless_dot_api_dot_v1_dot_people__pb2.ReplaceRecoveryCodesResponse.SerializeToString,
+            ),
+            'DisableSecondFactor': grpc.unary_unary_rpc_method_handler(
+                    servicer.DisableSecondFactor,
+                    request_deserializer=cloudless_dot_api_dot_v1_dot_people__pb2.DisableSecondFactorRequest.FromString,
+                    response_serializer=cloudless_dot_api_dot_v1_dot_people__pb2.DisableSecondFactorResponse.SerializeToString,
+            ),
+            'ResetSecondFactor': grpc.unary_unary_rpc_method_handler(
+                    servicer.ResetSecondFactor,
+                    request_deserializer=cloudless_dot_api_dot_v1_dot_people__pb2.ResetSecondFactorRequest.FromString,
+                    response_serializer=cloudless_dot_api_dot_v1_dot_people__pb2.ResetSecondFactorResponse.SerializeToString,
+            ),
+            'RequireSecondFactor': grpc.unary_unary_rpc_method_handler(
+                    servicer.RequireSecondFactor,
+                    request_deserializer=cloudless_dot_api_dot_v1_dot_people__pb2.RequireSecondFactorRequest.FromString,
+                    response_serializer=cloudless_dot_api_dot_v1_dot_people__pb2.RequireSecondFactorResponse.SerializeToString,
             ),
     }
     generic_handler = grpc.method_handlers_generic_handler(
@@ -440,6 +525,141 @@ class PeopleService(object):
             '/cloudless.api.v1.PeopleService/AuthorizeSiteLogin',
             cloudless_dot_api_dot_v1_dot_people__pb2.AuthorizeSiteLoginRequest.SerializeToString,
             cloudless_dot_api_dot_v1_dot_people__pb2.AuthorizeSiteLoginResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def EnableSecondFactor(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/cloudless.api.v1.PeopleService/EnableSecondFactor',
+            cloudless_dot_api_dot_v1_dot_people__pb2.EnableSecondFactorRequest.SerializeToString,
+            cloudless_dot_api_dot_v1_dot_people__pb2.EnableSecondFactorResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def ReplaceRecoveryCodes(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/cloudless.api.v1.PeopleService/ReplaceRecoveryCodes',
+            cloudless_dot_api_dot_v1_dot_people__pb2.ReplaceRecoveryCodesRequest.SerializeToString,
+            cloudless_dot_api_dot_v1_dot_people__pb2.ReplaceRecoveryCodesResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def DisableSecondFactor(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/cloudless.api.v1.PeopleService/DisableSecondFactor',
+            cloudless_dot_api_dot_v1_dot_people__pb2.DisableSecondFactorRequest.SerializeToString,
+            cloudless_dot_api_dot_v1_dot_people__pb2.DisableSecondFactorResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def ResetSecondFactor(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/cloudless.api.v1.PeopleService/ResetSecondFactor',
+            cloudless_dot_api_dot_v1_dot_people__pb2.ResetSecondFactorRequest.SerializeToString,
+            cloudless_dot_api_dot_v1_dot_people__pb2.ResetSecondFactorResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def RequireSecondFactor(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/cloudless.api.v1.PeopleService/RequireSecondFactor',
+            cloudless_dot_api_dot_v1_dot_people__pb2.RequireSecondFactorRequest.SerializeToString,
+            cloudless_dot_api_dot_v1_dot_people__pb2.RequireSecondFactorResponse.FromString,
             options,
             channel_credentials,
             insecure,

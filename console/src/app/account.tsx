@@ -2,33 +2,24 @@
 import { KeyRound, LogOut } from "lucide-react";
 import { useState } from "react";
 import { call, useApi, useSession } from "@/api";
-import { Async, Button, Card, CodeBlock, Confirm, Page, TextField } from "@/ui";
+import { Async, Button, Card, CodeBlock, Confirm, Page } from "@/ui";
 import { Belongings } from "../areas/admin/belongings";
 import { logOut } from "./login";
 import { NewPassword } from "./new-password";
+import { SecondFactorCard, useProof } from "./second-factor";
 
 function SetPassword({ name, onClose }: { name: string; onClose(): void }) {
-  const { tokenId } = useSession().user;
-  const [currentPassword, setCurrent] = useState("");
+  const proof = useProof();
   const [password, setPassword] = useState("");
   return (
     <Confirm
       title="Set your password"
       action="Save"
       done="Saved the password"
-      onConfirm={() => call("SetPassword", { password, currentPassword })}
+      onConfirm={() => call("SetPassword", { password, currentPassword: proof.password, code: proof.code })}
       onClose={onClose}
     >
-      {tokenId && (
-        <TextField
-          label="Current password"
-          type="password"
-          autoComplete="current-password"
-          required
-          value={currentPassword}
-          onChange={setCurrent}
-        />
-      )}
+      {proof.fields}
       <NewPassword name={name} value={password} onChange={setPassword} />
       <p className="muted">Your other sessions end, also those at sites.</p>
     </Confirm>
@@ -62,6 +53,7 @@ export default function AccountPage() {
           person ? (
             <>
               <Belongings person={person} />
+              {inPerson && <SecondFactorCard person={person} />}
               {loginCommand && !isGuest && (
                 <Card title="Log in from a terminal">
                   <CodeBlock label="command" wrap text={loginCommand} />

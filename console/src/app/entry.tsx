@@ -6,7 +6,7 @@ import { ApiError, call } from "@/api/client";
 import { useSession } from "@/api/session";
 import { Button } from "@/ui/button";
 import { ErrorNotice, Loading } from "@/ui/states";
-import { fromFragment, inspect, LoginCard, logIn, logOut, ProviderLink } from "./login";
+import { fromFragment, inspect, LoginCard, logOut, ProviderLink, usePasswordLogin } from "./login";
 import { NewPassword } from "./new-password";
 
 export function Invitation() {
@@ -18,16 +18,15 @@ export function Invitation() {
     staleTime: "static",
     refetchInterval: false,
   });
+  const login = usePasswordLogin(() => navigate("/account", { replace: true }));
   const accept = useMutation({
-    mutationFn: async () => {
-      await logIn({ invitation, password });
-      navigate("/account", { replace: true });
-    },
+    mutationFn: () => login.send({ invitation, password, name: invited.data?.name ?? "" }),
   });
   const submit = (event: FormEvent) => {
     event.preventDefault();
     accept.mutate();
   };
+  if (login.lastPage) return login.lastPage;
   return (
     <LoginCard title={invited.data ? `Welcome, ${invited.data.name}` : "Invitation"}>
       <ErrorNotice error={accept.error ?? invited.error} />
@@ -40,6 +39,7 @@ export function Invitation() {
             <b>{invited.data.name}</b>, with the password that you choose here.
           </p>
           <NewPassword name={invited.data.name} value={password} onChange={setPassword} />
+          {login.fields}
           <Button type="submit" variant="primary" busy={accept.isPending}>
             Accept the invitation
           </Button>

@@ -8,6 +8,7 @@ import { TextField } from "@/ui/form";
 import { Async, ErrorNotice } from "@/ui/states";
 import { toastError } from "@/ui/toast";
 import icon from "./icon.svg";
+import { CodeField, type NewKey, NewKeyFields, needsCode, RecoveryCodes } from "./second-factor-fields";
 
 interface Inspection {
   name: string;
@@ -20,8 +21,57 @@ export const SITE_LOGIN = "/site-login";
 const RETURN_KEY = "cloudless.return";
 const STATE_KEY = "cloudless.state";
 
-export async function logIn(body: Record<string, string>): Promise<void> {
+async function logIn(body: Record<string, string>): Promise<void> {
   setCsrfToken((await request<{ csrfToken: string }>("POST", "/console/login", { body })).csrfToken);
+}
+
+interface PasswordAnswer {
+  csrfToken: string;
+  recoveryCodes: string[];
+  /** In place of the others: the user must set up a second factor with this key. */
+  setup?: NewKey;
+}
+
+/** A login by password, with the further steps that a second factor adds to its form. */
+export function usePasswordLogin(onDone?: () => void) {
+  const [asked, setAsked] = useState(false);
+  const [setup, setSetup] = useState<NewKey>();
+  const [code, setCode] = useState("");
+  const [done, setDone] = useState<PasswordAnswer>();
+  const finish = ({ csrfToken }: PasswordAnswer) => {
+    setCsrfToken(csrfToken);
+    onDone?.();
+  };
+  const send = async (first: Record<string, string>) => {
+    const body = { ...first, ...(setup ? { newKey: setup.key, newKeyCode: code } : { factorCode: code }) };
+    try {
+      const answer = await request<PasswordAnswer>("POST", "/console/login", { body });
+      if (answer.setup) setSetup(answer.setup);
+      else if (answer.recoveryCodes?.length) setDone(answer);
+      else finish(answer);
+    } catch (error) {
+      if (!needsCode(error)) throw error;
+      setSetup(undefined);
+      setAsked(true);
+    }
+  };
+  const fields = setup ? (
+    <>
+      <p>This fabric requires a second factor.</p>
+      <NewKeyFields offer={setup} value={code} onChange={setCode} />
+    </>
+  ) : (
+    asked && <CodeField autoFocus value={code} onChange={setCode} />
+  );
+  const lastPage = done && (
+    <LoginCard title="Your recovery codes">
+      <RecoveryCodes codes={done.recoveryCodes} />
+      <Button variant="primary" onClick={() => finish(done)}>
+        I have saved them
+      </Button>
+    </LoginCard>
+  );
+  return { send, fields, lastPage };
 }
 
 export function logOut(): void {
@@ -105,10 +155,12 @@ export function Login({ error }: { error: unknown }) {
   const asking = useAskingSite();
   const forSite = location.pathname === SITE_LOGIN;
   const attempt = useMutation({ mutationFn: (step: () => Promise<void>) => step() });
+  const byPassword = usePasswordLogin();
   const submit = (event: FormEvent) => {
     event.preventDefault();
-    attempt.mutate(() => logIn(token ? { token: token.trim() } : { name, password }));
+    attempt.mutate(() => (token ? logIn({ token: token.trim() }) : byPassword.send({ name, password })));
   };
+  if (byPassword.lastPage) return byPassword.lastPage;
   return (
     <LoginCard title={`Log in to ${asking.data ? new URL(asking.data.site).hostname : "Cloudless"}`}>
       <ErrorNotice error={attempt.isIdle ? (error ?? asking.error ?? offer.failureReason) : attempt.error} />
@@ -141,7 +193,8 @@ export function Login({ error }: { error: unknown }) {
                   value={password}
                   onChange={setPassword}
                 />
-                {!forSite && (
+                {byPassword.fields}
+                {!forSite && !byPassword.fields && (
                   <>
                     <p className="login-or">or</p>
                     <TextField label="API token" type="password" value={token} onChange={setToken} />

@@ -8,9 +8,7 @@ from typing import Any, Final
 from cloudless.api.v1 import control_pb2
 from cloudless.api.v1 import people_pb2 as pb
 from cloudless.api.v1.convert import from_proto
-from cloudless.coordinator.access.core import accounts
 from cloudless.coordinator.access.core.accounts import OWN, PROVIDED
-from cloudless.coordinator.access.login.passwords import Passwords
 from cloudless.coordinator.core.authority import MemberCertificate
 from cloudless.coordinator.core.commands import Command, PutUser
 from cloudless.coordinator.fsm.registry import Batch
@@ -19,33 +17,32 @@ from cloudless.coordinator.network.ingress.links import console_url
 from cloudless.coordinator.people.accounts import credentials_api, links, login_api, removal
 from cloudless.coordinator.people.accounts.directory import Directory
 from cloudless.coordinator.people.accounts.state import InviteUser, PutPassword, ReopenAccount
+from cloudless.coordinator.people.second_factors import api as second_factors
+from cloudless.coordinator.people.second_factors.state import is_required
 from cloudless.coordinator.rpc import origin
 from cloudless.coordinator.rpc.access import ADMIN_IN_PERSON, ANY_USER, CLUSTER_ADMIN, IN_PERSON
 from cloudless.coordinator.rpc.backend import Backend, BaseHandlers, refuse_violations, required
 from cloudless.coordinator.rpc.call import current, note_for_audit
 from cloudless.coordinator.rpc.method import READ, WRITE, Audit, Method, Servicer
-from cloudless.coordinator.rpc.sources import source_of
 from cloudless.coordinator.rpc.validation import user_violations
 from cloudless.core.model import RoleBinding, User
 from cloudless.core.replacing import replace
 from cloudless.core.rules.validation import validate_name
 from cloudless.core.violations import Violation
-from cloudless.errors import FailedPrecondition, PermissionDenied
+from cloudless.errors import FailedPrecondition
+from cloudless.resources.access.invitations import check_password
 
 _DAY_MS: Final = 24 * 3_600_000
 INVITATION_TTL_MS: Final = 7 * _DAY_MS
 INVITATION_TTL_MS_MAX: Final = 30 * _DAY_MS
 
 
-class People(BaseHandlers):
-    def __init__(self, backend: Backend) -> None:
-        super().__init__(backend)
-        self._passwords = Passwords(backend.clock)
-
+class People(second_factors.SecondFactors):
     async def ListPeople(self, request: pb.ListPeopleRequest, context: Any) -> pb.ListPeopleResponse:
         directory = self._directory()
         people = map(directory.person, directory.actors())
-        return pb.ListPeopleResponse(people=people, console_url=console_url(self._backend))
+        url, is_enforced = console_url(self._backend), is_required(self._backend.state)
+        return pb.ListPeopleResponse(people=people, console_url=url, second_factor_required=is_enforced)
 
     async def GetProfile(self, request: pb.GetProfileRequest, context: Any) -> pb.GetProfileResponse:
         caller = current().caller
@@ -60,22 +57,26 @@ class People(BaseHandlers):
         refuse_violations(_violations(user, request.ttl_ms))
         token, text = login_api.new_invitation(issuer=current().caller.actor)
         token = replace(token, made_with=origin.of_caller(backend))
-        command: Command = InviteUser(user, token, request.ttl_ms or INVITATION_TTL_MS, request.reset)
+        await backend.store.read_barrier()  # the name's user may just have been removed through another coordinator
+        earlier = backend.state.users.get(user.name)
+        reused_at_ms = backend.clock.now_ms() if earlier is not None and earlier.revoked else 0
+        command: Command = InviteUser(user, token, request.ttl_ms or INVITATION_TTL_MS, request.reset, reused_at_ms)
         if user.bindings or not request.reset:  # a repeated invitation may name other roles
             command = Batch.of([command, PutUser(user)])
         note_for_audit(resource=OWN + user.name)
         await backend.write(command, suffix=f"/{token.id}")
         person = self._directory().person(OWN + user.name)
         link, expires_at_ms = links.invitation_link(backend, text), person.invitation_expires_at_ms
-        return pb.InvitePersonResponse(person=person, link=link, invitation=text, expires_at_ms=expires_at_ms)
+        return pb.InvitePersonResponse(
+            person=person, link=link, invitation=text, expires_at_ms=expires_at_ms, name_reused=bool(reused_at_ms)
+        )
 
     async def SetPassword(self, request: pb.SetPasswordRequest, context: Any) -> pb.SetPasswordResponse:
         backend, caller = self._backend, current().caller
         note_for_audit(resource=caller.actor)
-        if caller.token_id and not backend.remembers():  # a stolen session must not become the password
-            stored, source = accounts.password_hash(backend.state, caller.actor), source_of(context.peer())
-            if not await self._passwords.matches(request.current_password, stored, name=caller.name, source=source):
-                raise PermissionDenied("the current password is wrong", reason="PasswordRefused")
+        check_password(request.password)  # before a code is used up
+        if not backend.remembers():
+            await self._confirm_caller(context, password=request.current_password, code=request.code)
         hashed = await self._passwords.hashed(request.password)
         made_with = () if caller.token_id else origin.of_caller(backend)  # a session has proved the earlier password
         await backend.write(PutPassword(caller.actor, hashed, session_id=caller.token_id, made_with=made_with))
@@ -89,9 +90,9 @@ class People(BaseHandlers):
         actor = removal.actor_named(self._directory(), required(request.name, "name"))
         if actor.startswith(OWN):
             raise FailedPrecondition(
-                f"{actor} is not from the identity provider, and the name of a removed user is not used again",
+                f"{actor} is not from the identity provider, so a removal has left nothing to return to",
                 reason="UserRevoked",
-                remedy="invite the person under another name",
+                remedy=f"invite the person again: cloudlessctl user invite {actor.removeprefix(OWN)}",
             )
         note_for_audit(resource=actor)
         await self._backend.write(ReopenAccount(actor))
@@ -154,6 +155,7 @@ SERVICERS: Final = (
             Method("RemovePerson", CLUSTER_ADMIN, WRITE, "POST /v1/people:remove"),
             Method("ReadmitPerson", CLUSTER_ADMIN, WRITE, "POST /v1/people:readmit"),
             Method("AuthorizeSiteLogin", IN_PERSON, READ, "POST /v1/profile:authorizeSite", audit=Audit.CALLS),
+            *second_factors.METHODS,
         ),
     ),
     Servicer(

@@ -18,6 +18,7 @@ from cloudless.coordinator.core.authority import MemberCertificate, recorded
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.network.devices.state import reaches
 from cloudless.coordinator.network.ingress.links import site_url
+from cloudless.coordinator.people.second_factors import state as factors
 from cloudless.core.replacing import replace
 from cloudless.resources.access.model import AccessDevice
 from cloudless.resources.ingress.hosts import hosts_of
@@ -91,6 +92,8 @@ class Directory:
         person.created_at_ms, person.revision, person.revoked = user.created_at_ms, user.revision, user.revoked
         person.invited_by = user.invited_by
         person.has_password = bool(accounts.password_hash(self._state, person.actor))
+        if (factor := factors.find(self._state, person.actor)) is not None:
+            person.has_second_factor, person.recovery_codes_left = True, len(factor.recovery_sha256)
         for each in () if user.revoked else self._certificates.get(person.actor, ()):
             person.certificates.add(public_key_sha256=each.public_key_sha256, expires_at_ms=each.expires_at_ms)
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import hashlib
 import hmac
 import secrets
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 from cloudless.api.v1 import login_pb2 as pb
 from cloudless.coordinator.access.api_tokens import issuing
@@ -15,9 +15,13 @@ from cloudless.coordinator.access.core.accounts import OWN
 from cloudless.coordinator.access.login.api import result_of
 from cloudless.coordinator.access.login.limits import LoginLimit
 from cloudless.coordinator.access.login.passwords import SESSION_TTL_MS, Passwords
+from cloudless.coordinator.core.commands import Command
+from cloudless.coordinator.fsm.registry import Batch
 from cloudless.coordinator.network.ingress import site_codes
 from cloudless.coordinator.people.accounts.credentials import password_id
 from cloudless.coordinator.people.accounts.state import PutPassword, invitation_refused
+from cloudless.coordinator.people.second_factors import codes
+from cloudless.coordinator.people.second_factors import state as factors
 from cloudless.coordinator.rpc.access import LOGIN
 from cloudless.coordinator.rpc.backend import Backend
 from cloudless.coordinator.rpc.call import note_for_audit
@@ -40,6 +44,14 @@ def _sha256(secret: str) -> str:
     return hashlib.sha256(f"invitation.{secret}".encode()).hexdigest()
 
 
+class _Proof(NamedTuple):
+    """What a login has shown of its second factor."""
+
+    factor_id: str  # empty: the user has none, and needs none
+    setup: tuple[Command, ...] = ()  # the entry that stores a new factor
+    recovery_codes: tuple[str, ...] = ()
+
+
 class OwnLogins:
     def __init__(self, backend: Backend) -> None:
         self._backend = backend
@@ -59,10 +71,10 @@ class OwnLogins:
             token = self._invitation(request.invitation)
             note_for_audit(actor=token.owner, resource=token.owner)
             hashed = await self._passwords.hashed(request.password)
-            # Anonymous callers share their request ids. Each attempt is an entry of its own, so only one can succeed.
+            proof = await self._second_factor(token.owner, request)  # a link replaces only the password
             command = PutPassword(token.owner, hashed, invitation_id=token.id, made_with=token.made_with)
-            await self._backend.write(command, suffix=f"/{secrets.token_hex(8)}")
-            return pb.AcceptInvitationResponse(result=await self._session(token.owner, "login by invitation"))
+            await self._write(command, *proof.setup)
+            return pb.AcceptInvitationResponse(result=await self._session(token.owner, "login by invitation", proof))
 
     async def LogInWithPassword(
         self, request: pb.LogInWithPasswordRequest, context: Any
@@ -74,13 +86,31 @@ class OwnLogins:
         with self._limit.call(source := source_of(context.peer())):
             is_right = await self._passwords.matches(request.password, stored, name=actor, source=source)
             if not is_right or stored != accounts.password_hash(self._backend.state, actor):
-                raise Unauthenticated(
-                    "the name or the password is wrong",
-                    reason="PasswordRefused",
-                    remedy="if you forgot it, ask an administrator for a new link",
-                )
+                raise _password_refused()
             note_for_audit(actor=actor)
-            return pb.LogInWithPasswordResponse(result=await self._session(actor, "login by password"))
+            proof = await self._second_factor(actor, request)
+            if proof.setup:
+                await self._write(*proof.setup)
+            if stored != accounts.password_hash(self._backend.state, actor):
+                raise _password_refused()
+            return pb.LogInWithPasswordResponse(result=await self._session(actor, "login by password", proof))
+
+    async def _second_factor(
+        self, actor: str, request: pb.AcceptInvitationRequest | pb.LogInWithPasswordRequest
+    ) -> _Proof:
+        """Checks the user's code, or the new key of a user who must set up a second factor."""
+        backend = self._backend
+        if (factor_id := await codes.prove(backend, actor, request.code)) or not factors.is_required(backend.state):
+            return _Proof(factor_id)
+        if not request.new_key:
+            raise codes.setup_needed()
+        command, recovery_codes = codes.with_new_key(backend, actor, key=request.new_key, code=request.new_key_code)
+        return _Proof(command.factor.id, (command,), tuple(recovery_codes))
+
+    async def _write(self, *commands: Command) -> None:
+        # Anonymous callers share their request ids. Each attempt is an entry of its own, so only one can succeed.
+        command = Batch.of(commands) if commands[1:] else commands[0]
+        await self._backend.write(command, suffix=f"/{secrets.token_hex(8)}")
 
     def _invitation(self, text: str) -> ApiToken:
         token_id, _, secret = text.removeprefix(issuing.PREFIX).partition("_")
@@ -92,7 +122,7 @@ class OwnLogins:
             raise invitation_refused()
         return token
 
-    async def _session(self, actor: str, description: str) -> pb.LoginResult:
+    async def _session(self, actor: str, description: str, proof: _Proof) -> pb.LoginResult:
         backend = self._backend
         bindings = backend.state.users[actor.removeprefix(OWN)].bindings
         if (account := accounts.find(backend.state, actor)) is None:  # revoked meanwhile
@@ -107,7 +137,18 @@ class OwnLogins:
             purpose=SESSION,
             made_with=lineage.extended(account.made_with, use),
         )
-        return result_of(backend, token, text)
+        # A change of the factor ends the sessions that exist, and this one may have come just after it.
+        state = backend.state
+        if factors.id_of(state, actor) != proof.factor_id or (factors.is_required(state) and not proof.factor_id):
+            raise factors.changed_meanwhile()
+        result = result_of(backend, token, text)
+        result.recovery_codes.extend(proof.recovery_codes)
+        return result
+
+
+def _password_refused() -> Unauthenticated:
+    remedy = "if you forgot it, ask an administrator for a new link"
+    return Unauthenticated("the name or the password is wrong", reason="PasswordRefused", remedy=remedy)
 
 
 SERVICER: Final = Servicer(

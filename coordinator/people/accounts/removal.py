@@ -61,6 +61,7 @@ def ended(state: State, directory: Directory, actor: str, *, now_ms: int) -> Ite
         "join token": len(join_tokens_of(state, actor, now_ms)) if versions.schema_of_all(state) >= SCHEMA else 0,
     }
     yield from ["the password"] if person.has_password else ()
+    yield from ["the second factor"] if person.has_second_factor else ()
     yield from (f"{count} {noun}{'s' * (count > 1)}" for noun, count in counts.items() if count)
     for device in devices_of(state, actor):
         if folded(device.owner) != own:

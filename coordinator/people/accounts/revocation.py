@@ -15,6 +15,7 @@ from cloudless.coordinator.core.transition import Transition
 from cloudless.coordinator.network.devices import state as devices
 from cloudless.coordinator.people.accounts import credentials as c
 from cloudless.coordinator.people.accounts.credentials import Credential, RevokeCredentials
+from cloudless.coordinator.people.second_factors import state as factors
 from cloudless.coordinator.storage.buckets import keys
 from cloudless.core.model import Role, Severity
 from cloudless.core.replacing import replace
@@ -82,6 +83,10 @@ def remaining(state: State, command: RevokeCredentials, ended: Sequence[Credenti
             if folded(token.created_by) in owners and not token.revoked and now_ms < token.expires_at_ms:
                 revoke = f"cloudlessctl secret revoke {name} {token.id} -n {namespace}"
                 yield f"A token that {token.created_by} made for a secret stays, until you run `{revoke}`."
+    for owner in sorted(certified):
+        if factors.find(state, owner) is not None:
+            reset = f"cloudlessctl user 2fa reset {owner.removeprefix(OWN)}"
+            yield f"The second factor of {owner} stays. If somebody else may have replaced it, run `{reset}`."
     users = [user for each in owners if each.startswith(OWN) and (user := state.users.get(each.removeprefix(OWN)))]
     if any(rbac.grants_somewhere(user.bindings, Role.OPERATOR) for user in users):
         yield (

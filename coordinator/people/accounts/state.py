@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
-from typing import Final
+from typing import Annotated, Final
 
 from cloudless.coordinator.access.api_tokens import state as tokens
 from cloudless.coordinator.access.api_tokens.state import INVITATION, ApiToken, CreateApiToken
 from cloudless.coordinator.access.core import accounts, lineage
 from cloudless.coordinator.access.core.accounts import OWN, SCHEMA, Account, folded
-from cloudless.coordinator.core.authority import MemberCertificate
+from cloudless.coordinator.apps.core import history
+from cloudless.coordinator.core.authority import CERTIFICATES, MemberCertificate, certificate_id
 from cloudless.coordinator.core.command_type import CommandType
 from cloudless.coordinator.core.commands import Command
 from cloudless.coordinator.core.outcome import ApplyResult
@@ -16,13 +17,18 @@ from cloudless.coordinator.core.state import State
 from cloudless.coordinator.core.transition import Transition
 from cloudless.coordinator.network.devices import state as devices
 from cloudless.coordinator.people.accounts.credentials import RevokeCredentials
-from cloudless.coordinator.people.accounts.revocation import revoke_credentials
+from cloudless.coordinator.people.accounts.revocation import REVOKED_PER_USER_MAX, revoke_credentials
+from cloudless.coordinator.people.second_factors import state as factors
+from cloudless.coordinator.storage.buckets import keys
 from cloudless.core.model import CredentialUse, JoinToken, Severity, User
 from cloudless.core.quick import quick_frozen
 from cloudless.core.replacing import replace
+from cloudless.core.since import Since
 from cloudless.core.syntax.labels import is_dns_label
 from cloudless.errors import AlreadyExists, FailedPrecondition, InvalidArgument, NotFound, Unauthenticated
 from cloudless.resources.access.model import AccessDevice
+from cloudless.resources.app.model import App
+from cloudless.resources.bucket.model import BucketKey
 
 TABLE: Final = accounts.TABLE
 
@@ -35,6 +41,8 @@ class InviteUser(Command):
     invitation: ApiToken = ApiToken()
     ttl_ms: int = 0
     reset: bool = False
+    # Set if a removed user has the name. It is by the clock that dates certificates, which the log's time may trail.
+    reused_at_ms: Annotated[int, Since(19)] = 0
 
 
 @quick_frozen
@@ -63,11 +71,14 @@ def invite_user(t: Transition, command: InviteUser) -> ApplyResult:
     actor, before = OWN + name, t.state.users.get(name)
     if not is_dns_label(name) or any(each.role is None or not each.namespace for each in command.user.bindings):
         raise InvalidArgument(f"{name[:80]!r} is no user name, or a binding is incomplete", reason="BadUserName")
-    if before is None and command.reset:
+    if command.reset and (before is None or (before.revoked and command.reused_at_ms)):
         raise NotFound(f"user {name} does not exist", reason="UserUnknown", remedy="leave out --reset")
+    new = User(name, command.user.bindings, created_at_ms=t.now_ms, invited_by=command.invitation.issuer)
     if before is None:
-        t.put_user(User(name, command.user.bindings, created_at_ms=t.now_ms, invited_by=command.invitation.issuer))
-    elif before.revoked:  # its certificates may still exist, and sites may still name it
+        t.put_user(new)
+    elif before.revoked and command.reused_at_ms:
+        _replace_removed_user(t, before, new, at_ms=command.reused_at_ms)
+    elif before.revoked:  # only in the entries of earlier releases, or just after a removal
         raise FailedPrecondition(
             f"user {name} was removed, and a name is used once", reason="UserRevoked", remedy="choose another name"
         )
@@ -82,6 +93,25 @@ def invite_user(t: Transition, command: InviteUser) -> ApplyResult:
     tokens.create_api_token(t, CreateApiToken(invitation, command.ttl_ms))
     t.emit("security.user_invited", actor, f"by {invitation.issuer}")
     return t.accepted("created")
+
+
+def _replace_removed_user(t: Transition, removed: User, new: User, *, at_ms: int) -> None:
+    """Deletes all that was dead only because its owner was, so that the new user of the name inherits nothing."""
+    actor, revoked = OWN + removed.name, list(removed.revoked_credentials)
+    close_account(t, CloseAccount(actor))
+    _end_tokens(t, tokens_of(t.state, actor))
+    for _, key in sorted(t.state.table(BucketKey).items()):
+        if key.owner == actor:
+            keys.remove(t, key.id)
+    for _, app in sorted(t.state.table(App).items()):
+        if app.git is not None and app.git.owner == actor:
+            t.put(history.TABLE, replace(app, git=replace(app.git, owner=f"{actor} (removed)")))
+    for table_key, certificate in sorted(t.state.table(MemberCertificate).items()):
+        if certificate.member == actor:
+            revoked.append(certificate_id(certificate.public_key_sha256))
+            t.remove(CERTIFICATES, table_key)
+    since_ms = at_ms // 1000 * 1000  # certificates have whole seconds
+    t.put_user(replace(new, revoked_credentials=tuple(revoked[-REVOKED_PER_USER_MAX:]), unrecorded_since_ms=since_ms))
 
 
 def _has_logged_in(state: State, actor: str) -> bool:
@@ -118,6 +148,7 @@ def close_account(t: Transition, command: CloseAccount) -> ApplyResult:
     for token in join_tokens_of(t.state, actor, t.now_ms):
         t.put_token(replace(token, revoked=True))
     if actor.startswith(OWN):
+        factors.forget(t, actor)
         if accounts.find(t.state, actor) is not None:
             t.remove(TABLE, accounts.key_of(actor))
     elif not accounts.is_removed(t.state, actor):

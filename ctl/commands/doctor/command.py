@@ -20,7 +20,7 @@ from cloudless.ctl.app import App
 from cloudless.ctl.cli import options
 from cloudless.ctl.cli.tree import command
 from cloudless.ctl.client.client import gather
-from cloudless.ctl.commands.doctor import from_outside, lost_releases, shared_settings
+from cloudless.ctl.commands.doctor import from_outside, lost_releases, password_logins, shared_settings
 from cloudless.ctl.commands.doctor.findings import findings_of
 from cloudless.ctl.commands.version import skew
 from cloudless.ctl.output import formats
@@ -154,7 +154,8 @@ def _fabric(app: App, statuses: list[Any]) -> list[Finding]:
         failures.append(Finding(WARNING, "nodes", f"not checked: {error.message}", error.remedy))
     settings = shared_settings.compare(statuses, [view.node for view in facts.nodes or ()])
     routes = [*from_outside.of_ingresses(facts.ingresses), *_earlier_routes(app, facts.ingresses)]
-    return [*findings_of(facts), *settings, *routes, *lost_releases.findings(app, facts.nodes or ()), *failures]
+    releases = lost_releases.findings(app, facts.nodes or ())
+    return [*findings_of(facts), *settings, *routes, *password_logins.findings(app), *releases, *failures]
 
 
 def _smoke_tests(app: App, only: str) -> list[Finding]:

@@ -15,7 +15,7 @@ from cloudless.ctl.app import App
 from cloudless.ctl.arguments import usage
 from cloudless.ctl.cli.tree import command
 from cloudless.ctl.commands.config import change_contexts
-from cloudless.ctl.commands.login import ci_tokens, flows, trust
+from cloudless.ctl.commands.login import ci_tokens, flows, second_factor, trust
 from cloudless.ctl.output.times import instant
 from cloudless.ctl.resources.user.resource import roles
 from cloudless.errors import FailedPrecondition, NotFound, Unauthenticated
@@ -53,6 +53,8 @@ def login(
     selects that context. The first login needs a link, or a coordinator's address and --ca-file or --ca-hash; later
     ones use the current context. A context with a certificate is never replaced.
 
+    The code of a second factor is asked for after the password, or read from the next line of standard input.
+
     With --ci it needs no browser and no stored secret. On GitHub Actions, give the job the permission
     `id-token: write`. On GitLab and other systems, put the job's ID token into CLOUDLESS_ID_TOKEN.
 
@@ -86,6 +88,7 @@ def login(
         result = flows.by_ci_token(app, fabric, ci_tokens.of_job(app.environment, audience=audience or host))
     else:
         result = flows.by_browser(app, fabric, port=port) if browser else flows.by_device_code(app, fabric)
+    second_factor.show_recovery_codes(app, result.recovery_codes)
     context = _context_of(fabric, result)
 
     def store(contexts: Contexts) -> Contexts:

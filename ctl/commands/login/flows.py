@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import time
 import webbrowser
+from functools import partial
 from http.server import BaseHTTPRequestHandler, HTTPServer
 from typing import Any, Final
 from urllib.parse import parse_qsl, urlsplit
@@ -15,7 +16,7 @@ from cloudless.api.methods import Request, Response, Unary
 from cloudless.api.v1 import login_pb2, login_pb2_grpc
 from cloudless.contexts import Context
 from cloudless.ctl.app import App
-from cloudless.ctl.commands.login import passwords
+from cloudless.ctl.commands.login import passwords, second_factor
 from cloudless.errors import DeadlineExceeded, FailedPrecondition, ResourceExhausted, Unauthenticated, Unavailable
 from cloudless.identity.channel import error_from_rpc, explain_distrust, open_sync_channel
 
@@ -77,12 +78,14 @@ def by_invitation(app: App, context: Context, invitation: str) -> login_pb2.Logi
     invited = _call(app, context, rpc.InspectLogin, login_pb2.InspectLoginRequest(invitation=invitation))
     app.note(f"{invited.invited_by} invites you as {invited.name}.")
     request = login_pb2.AcceptInvitationRequest(invitation=invitation, password=passwords.choose())
-    return _call(app, context, rpc.AcceptInvitation, request).result
+    return second_factor.send(
+        app, partial(_call, app, context, rpc.AcceptInvitation), request, name=invited.name
+    ).result
 
 
 def by_password(app: App, context: Context, name: str) -> login_pb2.LoginResult:
     request = login_pb2.LogInWithPasswordRequest(name=name, password=passwords.read(f"Password of {name}: "))
-    return _call(app, context, rpc.LogInWithPassword, request).result
+    return second_factor.send(app, partial(_call, app, context, rpc.LogInWithPassword), request, name=name).result
 
 
 def has_display(app: App) -> bool:

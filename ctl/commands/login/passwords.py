@@ -1,4 +1,4 @@
-"""Reads passwords from the terminal, or one for each line of standard input. No flag takes one."""
+"""Reads passwords and codes from the terminal, or one for each line of standard input. No flag takes one."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from cloudless.ctl.arguments import usage
 from cloudless.resources.access.invitations import PASSWORD_LENGTH_MAX, PASSWORD_LENGTH_MIN, check_password
 
 
-def read(prompt: str) -> str:
+def read(prompt: str, *, what: str = "password") -> str:
     import getpass
 
     try:
@@ -16,7 +16,7 @@ def read(prompt: str) -> str:
     except EOFError:
         text = ""
     if not (text := text.rstrip("\r\n")):
-        raise usage("no password was given", "type it, or pass it on standard input")
+        raise usage(f"no {what} was given", "type it, or pass it on standard input")
     return text
 
 

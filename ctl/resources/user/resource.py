@@ -58,6 +58,7 @@ USER: Final = Resource(
         Column("CERTIFICATES", lambda u, _: str(len(u.certificates))),
         Column("DEVICES", lambda u, _: ",".join(each.name for each in u.devices) or "-"),
         Column("SITES", lambda u, _: ",".join(dict.fromkeys(each.host for each in u.sites)) or "-"),
+        Column("2FA", lambda u, _: "on" if u.has_second_factor else "off" if u.has_password else "-"),
     ),
     _list_users,
     _get_user,

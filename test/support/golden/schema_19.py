@@ -4,11 +4,16 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+from cloudless.coordinator.access.api_tokens.state import ApiToken
 from cloudless.coordinator.core import commands as c
 from cloudless.coordinator.network.acme.state import SetAcmeAgreement
 from cloudless.coordinator.network.certificates.state import PutHostCertificate
+from cloudless.coordinator.people.accounts.state import CloseAccount, InviteUser
+from cloudless.coordinator.people.second_factors import state as factors
 from cloudless.core import spec as s
 from cloudless.core.access.certificate import ACME, LETS_ENCRYPT, HostCertificate
+from cloudless.core.access.master_key import SealedKey
+from cloudless.core.model import User
 from cloudless.testing.golden.workflow_formats import BATCH_WITH_VIEW
 
 
@@ -27,3 +32,17 @@ def commands() -> Iterator[tuple[str, c.Command]]:
     worker = s.BatchWorker("map-a", 7, "items", BATCH_WITH_VIEW)
     warm = s.WorkloadSpec(type=s.WorkloadType.SYSTEM, containers=(s.Container("main", "a"),), batch=worker)
     yield "system/workflows", c.PutWorkload(s.Metadata("map-a-9", "shop"), warm)
+
+    yield admin, c.PutUser(User("ann"))
+    yield admin, c.RevokeUser("ann")
+    yield admin, CloseAccount("user/ann")
+    yield admin, InviteUser(User("ann"), ApiToken("a1", issuer=admin), 60_000, reused_at_ms=1_500)
+    factor, key = factors.SecondFactor("user/ann", "f1", 7, ("r1", "r2")), factors.key_name("user/ann")
+    yield admin, factors.PutSecondFactor(factor, SealedKey(key, "", b"sealed", 0), session_id="s1")
+    yield admin, factors.DeleteSecondFactor("user/ann", session_id="s1")
+    yield admin, factors.PutSecondFactor(factor, SealedKey(key, "", b"sealed", 0))
+    yield admin, factors.PutSecondFactor(factors.SecondFactor("user/ann", recovery_sha256=("r3", "r4")), replaces="f1")
+    yield "anonymous", factors.TrySecondFactor("user/ann", "f1", 8)
+    yield "anonymous", factors.TrySecondFactor("user/ann", "f1", 8)  # used up
+    yield "anonymous", factors.TrySecondFactor("user/ann", "f1", recovery_sha256="r3")
+    yield admin, factors.SetSecondFactorRequirement(required=True)

@@ -14,7 +14,7 @@ interface Props {
 
 function InviteForm({ again, onInvited, onClose }: Props & { onInvited(invited: Invited): void }) {
   const [name, setName] = useState(again ?? "");
-  const [guest, setGuest] = useState(false);
+  const [guest, setGuest] = useState(true);
   const [bindings, setBindings] = useState<Binding[]>([{ role: "ROLE_VIEWER", namespace: "default" }]);
   const [host, setHost] = useState("");
   const unpublished = useApi("ListPeople", {}).data?.consoleUrl === "";
@@ -64,6 +64,7 @@ function InviteForm({ again, onInvited, onClose }: Props & { onInvited(invited: 
 export function InviteDialog(props: Props) {
   const [invited, setInvited] = useState<Invited>();
   if (!invited) return <InviteForm {...props} onInvited={setInvited} />;
+  const hosts = [...new Set(invited.person?.sites.map(({ host }) => host))];
   return (
     <Dialog
       title={`Link for ${invited.person?.name}`}
@@ -75,6 +76,12 @@ export function InviteDialog(props: Props) {
         It works once, {invited.link.startsWith("https:") ? "in a browser or " : "only "}with{" "}
         <code>cloudlessctl login</code>, until {formatTime(invited.expiresAtMs)}.
       </p>
+      {!props.again && hosts.length > 0 && (
+        <Notice tone="warn">
+          These domains already name {invited.person?.name}, and admit whoever uses the link: {hosts.join(", ")}.
+        </Notice>
+      )}
+      {invited.person?.hasSecondFactor && <p>It also needs a code of their second factor, unless you reset that.</p>}
       <Notice tone="warn">Copy it now, and send it privately. It is not shown again.</Notice>
     </Dialog>
   );

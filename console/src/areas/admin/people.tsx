@@ -19,6 +19,7 @@ import {
 import { Belongings } from "./belongings";
 import { Invite } from "./invite";
 import { PersonActions } from "./person-actions";
+import { Requirement } from "./requirement";
 import { ROLES_COLUMN } from "./roles";
 
 type Person = Schema<"Person">;
@@ -71,10 +72,11 @@ const COLUMNS: Column<Person>[] = [
   { header: "", width: 44, cell: (person) => <PersonActions small person={person} /> },
 ];
 
-function loginsOf({ actor, hasPassword, certificates, invitedBy }: Person): string {
+function loginsOf({ actor, hasPassword, hasSecondFactor, certificates, invitedBy }: Person): string {
   if (!actor.startsWith("user/")) return "Identity provider";
+  const password = hasSecondFactor ? "Password and second factor" : "Password";
   return (
-    [hasPassword && "Password", (certificates.length > 0 || !invitedBy) && "Certificate"].filter(Boolean).join(", ") ||
+    [hasPassword && password, (certificates.length > 0 || !invitedBy) && "Certificate"].filter(Boolean).join(", ") ||
     "Nothing"
   );
 }
@@ -124,7 +126,14 @@ export function PeoplePage() {
     <Page
       title="People"
       description="Everyone who can log in to the console or to a site, or has a device."
-      actions={mayInvite && <Invite />}
+      actions={
+        mayInvite && (
+          <>
+            {listed.data && <Requirement required={listed.data.secondFactorRequired} />}
+            <Invite />
+          </>
+        )
+      }
     >
       <Table
         label="people"

@@ -1,5 +1,5 @@
 import { useQuery } from "@tanstack/react-query";
-import { Link2, Pencil, Smartphone, UserCheck, UserMinus } from "lucide-react";
+import { Link2, Pencil, ShieldOff, Smartphone, UserCheck, UserMinus } from "lucide-react";
 import { useState } from "react";
 import { call, type Schema, useCan, useSession } from "@/api";
 import { Confirm, ErrorNotice, Loading, Menu, Notice, Prose } from "@/ui";
@@ -51,7 +51,9 @@ function Remove({ person: { name, actor }, onClose }: Props) {
         <>
           <p>
             {name} loses all access at once.{" "}
-            {actor.startsWith("user/") ? "The name cannot be used again." : "You can let them back in later."}
+            {actor.startsWith("user/")
+              ? "You can invite them again, but nothing of this returns."
+              : "You can let them back in later."}
           </p>
           {data.ended.length > 0 && (
             <p>
@@ -71,7 +73,7 @@ function Remove({ person: { name, actor }, onClose }: Props) {
 }
 
 export function PersonActions({ person, small }: { person: Person; small?: boolean }) {
-  const [open, setOpen] = useState<"roles" | "link" | "device" | "remove" | "readmit">();
+  const [open, setOpen] = useState<"roles" | "link" | "factor" | "device" | "remove" | "readmit">();
   const close = () => setOpen(undefined);
   const { name, actor, revoked } = person;
   const isOwn = actor.startsWith("user/");
@@ -81,6 +83,12 @@ export function PersonActions({ person, small }: { person: Person; small?: boole
     : [
         mayInvite && { label: "Edit roles", icon: Pencil, onSelect: () => setOpen("roles") },
         mayInvite && { label: "New login link", icon: Link2, onSelect: () => setOpen("link") },
+        mayInvite &&
+          person.hasSecondFactor && {
+            label: "Reset second factor",
+            icon: ShieldOff,
+            onSelect: () => setOpen("factor"),
+          },
         { label: "Add phone or laptop", icon: Smartphone, onSelect: () => setOpen("device") },
         { label: "Remove", icon: UserMinus, danger: true, onSelect: () => setOpen("remove") },
       ];
@@ -89,6 +97,18 @@ export function PersonActions({ person, small }: { person: Person; small?: boole
       <Menu small={small} label={`Actions for ${name}`} items={items} />
       {open === "roles" && <EditRoles person={person} onClose={close} />}
       {open === "link" && <InviteDialog again={name} onClose={close} />}
+      {open === "factor" && (
+        <Confirm
+          title={`Reset the second factor of ${name}`}
+          action="Reset"
+          danger
+          done={`${name} has no second factor`}
+          onConfirm={() => call("ResetSecondFactor", { name })}
+          onClose={close}
+        >
+          <p>Their sessions end, and their password alone works until they set up a new one.</p>
+        </Confirm>
+      )}
       {open === "device" && <DeviceDialog owner={actor} onClose={close} />}
       {open === "remove" && <Remove person={person} onClose={close} />}
       {open === "readmit" && (
