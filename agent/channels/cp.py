@@ -30,6 +30,7 @@ from cloudless.api.v1 import session_pb2 as pb
 from cloudless.archive.tarstream import BadArchive
 from cloudless.archive.unpacking import Owners
 from cloudless.errors import FailedPrecondition, Internal, InvalidArgument, from_code
+from cloudless.resources.volume.differences import REPORTED_MAX
 
 log = structlog.get_logger(__name__)
 
@@ -100,17 +101,27 @@ async def copy_volume(open_volume: OpenVolume, asked: pb.CopyOpen, stream: Strea
 
 async def _compare(root: Path, asked: pb.FileComparison, stream: Stream) -> None:
     check_paths(asked.digests)
+    check_paths(asked.deleted)
     try:
-        verdicts = await asyncio.to_thread(copy_from.compare, root, dict(asked.digests), workload=asked.workload)
+        report = await asyncio.to_thread(_compared, root, asked)
     except BadArchive as error:
         raise InvalidArgument(str(error), reason="BadPath") from None
     except OSError as error:
         raise FailedPrecondition(f"cannot read the volume: {error.strerror}", reason="CannotRead") from None
+    await send_report(stream, pb.CopyReport(compared=report))
+
+
+def _compared(root: Path, asked: pb.FileComparison) -> pb.ComparedFiles:
+    digests, known = dict(asked.digests), copy_from.Source(frozenset(asked.deleted), asked.whole)
+    verdicts = copy_from.compare(root, digests, workload=asked.workload)
     replaced, kept = (
         sorted(name for name, verdict in verdicts.items() if verdict is wanted)
         for wanted in (copy_from.Verdict.REPLACE, copy_from.Verdict.KEEP)
     )
-    await send_report(stream, pb.CopyReport(compared=pb.ComparedFiles(replaced=replaced, kept=kept)))
+    new, left = copy_from.news(root, kept, digests, workload=asked.workload, known=known)
+    return pb.ComparedFiles(
+        replaced=replaced, kept=kept, newly_kept=new, newly_left=left[:REPORTED_MAX], knows_news=True
+    )
 
 
 async def run_as_root(root: Path, asked: pb.CopyOpen, stream: Stream, **options: Any) -> pb.CopyReport:

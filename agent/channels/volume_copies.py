@@ -13,7 +13,7 @@ from typing import Final
 from cloudless.agent.channels import cp
 from cloudless.agent.channels.frames import Stream, Window, send, until_disconnected
 from cloudless.agent.runtime.host_access import HostAccess
-from cloudless.agent.volumes import imports, mirror
+from cloudless.agent.volumes import differences, imports, mirror
 from cloudless.api.v1 import session_pb2 as pb
 from cloudless.archive.tarstream import BadArchive
 from cloudless.errors import FailedPrecondition, InvalidArgument, ResourceExhausted
@@ -107,10 +107,26 @@ async def _mirror(data: Path, asked: pb.CopyOpen, stream: Stream) -> pb.CopyRepo
         return pb.CopyReport()
     cp.check_paths(asked.mirror.digests)
     report = await cp.run_as_root(await asyncio.to_thread(mirror.stage, data), _EXACT_UPLOAD, stream)
-    if not report.left_out_count:
+    if asked.mirror.action:
+        report.compared.CopyFrom(await asyncio.to_thread(_act, data, asked.mirror))
+    elif not report.left_out_count:
         changed, kept = await asyncio.to_thread(mirror.apply, data, dict(asked.mirror.digests))
         report.compared.CopyFrom(pb.ComparedFiles(replaced=changed, kept=kept))
     return report
+
+
+def _act(data: Path, step: pb.MirrorStep) -> pb.ComparedFiles:
+    cp.check_paths(step.kept)
+    cp.check_paths(step.left)
+    match step.action:
+        case pb.MIRROR_ACTION_RECORD:
+            return pb.ComparedFiles(newly_left=differences.record(data, kept=set(step.kept), left=list(step.left)))
+        case pb.MIRROR_ACTION_USE_SOURCE:
+            return pb.ComparedFiles(kept=differences.use_source(data, list(step.kept)))
+        case pb.MIRROR_ACTION_USE_VOLUME:
+            differences.use_volume(data, set(step.kept))
+            return pb.ComparedFiles()
+    raise InvalidArgument("this agent does not know that step of a mirror", reason="UnknownAction")
 
 
 async def _send(data: bytes, stream: Stream, window: Window) -> None:

@@ -44,6 +44,8 @@ class StoredVolume:
     warning: str = ""  # what is wrong, although the volume can be used
     broken: bool = False  # with `error`: its file system has failed, also for the replicas that have it open
     fingerprint: int = 0  # see `VolumeObservation`
+    unapplied_files: tuple[str, ...] = ()
+    left_files: tuple[str, ...] = ()
     external: bool = False  # a directory or a share
     opening: bool = False  # it is not known yet whether it can be used
     absent: bool = False  # with `error`: its files are not at their place, so its replicas must stop
@@ -109,6 +111,8 @@ def observation(
         stored.thin,
         broken=stored.broken,
         fingerprint=stored.fingerprint,
+        unapplied_files=stored.unapplied_files,
+        left_files=stored.left_files,
     )
 
 

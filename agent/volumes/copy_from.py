@@ -1,8 +1,8 @@
 """Copies the files of a file volume into a persistent one (`copyFrom`).
 
 A file is copied when it is new or has changed in the source, unless the application has changed, created or deleted it
-in the volume. Nothing is deleted. The digests of the copied files are kept in the volume, hidden from containers; a
-file that matches no digest belongs to the application.
+in the volume. Only a file that was deleted in git is deleted, on the same condition. The digests of the copied files
+are kept in the volume, hidden from containers; a file that matches no digest belongs to the application.
 """
 
 from __future__ import annotations
@@ -14,14 +14,15 @@ import json
 import os
 import signal
 import stat
-from collections.abc import Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
-from typing import Final
+from typing import Final, NamedTuple
 
 from cloudless.archive.digests import (
     DIRECTORY,
     HASHED_BYTES_MAX,
+    TOP,
     content_digests,
     large_digest,
     link_digest,
@@ -34,11 +35,12 @@ from cloudless.host.files import opened, write_private
 
 LEDGER: Final = "copied.json"
 # Special keys in the ledger, beside the workloads' names. NEWEST: the last copy by any workload. WITHHELD: the last
-# version that was not copied, which the user may copy by hand.
-NEWEST, WITHHELD = "", ":withheld"
+# version that was not copied, which the user may copy by hand. LEFT: the files that have left the source, and stay.
+NEWEST, WITHHELD, LEFT = "", ":withheld", ":left"
 _SAFELY: Final = os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK | os.O_NOCTTY | os.O_CLOEXEC
 # SQLite and DuckDB keep committed rows in such a file while the database itself is unchanged.
 _JOURNALS: Final = ("-wal", "-journal", ".wal")
+_IN_THE_WAY: Final = (errno.ENOENT, errno.ENOTDIR, errno.ELOOP, errno.EISDIR, errno.ENOTEMPTY, errno.EEXIST)
 
 Ledger = dict[str, dict[str, str]]
 
@@ -52,26 +54,69 @@ class Verdict(enum.Enum):
     KEEP = "keep"  # the application has changed, created or deleted it
 
 
+class Source(NamedTuple):
+    """What is known of a source besides its files."""
+
+    deleted: Collection[str] = ()  # in git
+    is_whole: bool = False  # it has no other files
+
+
+_UNKNOWN: Final = Source()
+
+
 def compare(data: Path, digests: Mapping[str, str], *, workload: str) -> dict[str, Verdict]:
     """The verdicts that `copy_changed` would reach now for these source files. Blocks. Raises OSError, BadArchive."""
     with opened(data, os.O_DIRECTORY) as root:
-        return verdicts(root, read_ledger(data), digests, workload=workload)
+        ledger = read_ledger(data)
+        note_copied_by_hand(root, ledger)
+        return verdicts(root, ledger, digests, workload=workload)
 
 
-def copy_changed(source: Path, data: Path, *, workload: str, uid: int, gid: int, is_new: bool = False) -> list[str]:
-    """`source` is written by the agent alone; `data` is as `VolumeStore.open` returns it. `is_new`: the volume has only
-    the image's files, which are replaced. The copies belong to `uid` and `gid`. Returns the files that were not copied
-    because of the application's changes. Blocks. Raises OSError."""
-    files = {path.relative_to(source).as_posix(): path for path in sorted(source.rglob("*")) if path.is_file()}
+def news(
+    data: Path, kept: Collection[str], digests: Mapping[str, str], *, workload: str, known: Source
+) -> tuple[list[str], list[str]]:
+    """Returns the differences that `copy_changed` would add: those of `kept`, and the files that would newly stay
+    although they have left the source. Blocks. Raises OSError, BadArchive."""
+    with opened(data, os.O_DIRECTORY) as root:
+        ledger = read_ledger(data)
+        leaving = _leaving(ledger, digests, workload, known) - ledger.get(LEFT, {}).keys()
+        present = (name for name in sorted(leaving) if stored(root, name) is not None)
+        left = [name for name in present if not (name in known.deleted and may_delete(root, ledger, name))]
+    return [name for name in kept if ledger.get(WITHHELD, {}).get(name) != digests[name]], left
+
+
+def copy_changed(
+    source: Path | None,
+    data: Path,
+    *,
+    workload: str,
+    uid: int,
+    gid: int,
+    is_new: bool = False,
+    known: Source = _UNKNOWN,
+) -> list[str]:
+    """`source` is written by the agent alone, and None if it has no files; `data` is as `VolumeStore.open` returns it.
+    `is_new`: the volume has only the image's files, which are replaced. The copies belong to `uid` and `gid`. Returns
+    the files that were not copied because of the application's changes. Blocks. Raises OSError."""
+    found = sorted(source.rglob("*")) if source else []
+    files = {path.relative_to(source or "").as_posix(): path for path in found if path.is_file()}
     digests = {name: upload_digest(path.read_bytes(), path.stat().st_mode) for name, path in files.items()}
-    with locked(data), opened(data, os.O_DIRECTORY) as root:
-        ledger, kept = read_ledger(data), []
-        before = json.dumps(ledger)
-        own, newest, withheld = (ledger.setdefault(key, {}) for key in (workload, NEWEST, WITHHELD))
+    kept = []
+    with editing(data) as (root, ledger):
+        for name in sorted(_leaving(ledger, digests, workload, known)):
+            is_gone = stored(root, name) is None
+            if name in known.deleted and (is_gone or (may_delete(root, ledger, name) and move(None, "", root, name))):
+                forget(ledger, name)
+            elif not is_gone:
+                ledger[LEFT][name] = ""
+        own, newest, withheld = ledger.setdefault(workload, {}), ledger[NEWEST], ledger[WITHHELD]
         for name in own.keys() - digests.keys() - newest.keys():  # a mirror deleted it, and a rollback brings it back
             del own[name]
+        for name in withheld.keys() - digests.keys() if known.is_whole else ():
+            del withheld[name]
         decided = verdicts(root, ledger, digests, workload=workload)
         for name, digest in digests.items():
+            ledger[LEFT].pop(name, None)
             verdict = Verdict.CREATE if is_new else decided.get(name)
             if verdict is Verdict.REPLACE and is_open_for_writing(root, name):
                 verdict = Verdict.KEEP  # another container would go on writing to the replaced file
@@ -82,12 +127,45 @@ def copy_changed(source: Path, data: Path, *, workload: str, uid: int, gid: int,
                 withheld[name] = digest
                 continue
             own[name] = digest
-            if verdict is not None:
+            if verdict is not None or newest.get(name) == digest:
                 newest[name] = digest
                 withheld.pop(name, None)
+    return kept
+
+
+def _leaving(ledger: Ledger, digests: Mapping[str, str], workload: str, known: Source) -> set[str]:
+    """Returns the copied files that the source lacks. Another project may share the volume, and bring newer files, so
+    only a workload that has copied none yet, as after a rename, answers for all."""
+    newest = ledger.get(NEWEST, {})
+    brought = {*known.deleted, *((ledger.get(workload) or newest) if known.is_whole else ())}
+    return {name for name in brought - digests.keys() - {TOP} if newest.get(name, DIRECTORY) != DIRECTORY}
+
+
+def note_copied_by_hand(root: int, ledger: Ledger) -> bool:
+    """Counts each withheld version that the volume has by now as copied. Returns whether there was one."""
+    arrived = [name for name, digest in ledger.get(WITHHELD, {}).items() if digest in (stored(root, name) or ())]
+    for name in arrived:
+        digest = ledger[WITHHELD][name]
+        forget(ledger, name)  # the versions before must be copied again if the source returns to them
+        ledger.setdefault(NEWEST, {})[name] = digest
+    return bool(arrived)
+
+
+def forget(ledger: Ledger, name: str) -> None:
+    for files in ledger.values():
+        files.pop(name, None)
+
+
+@contextmanager
+def editing(data: Path) -> Iterator[tuple[int, Ledger]]:
+    """Yields the opened `data` and its ledger, and stores the ledger if it has changed."""
+    with locked(data), opened(data, os.O_DIRECTORY) as root:
+        ledger: Ledger = {NEWEST: {}, WITHHELD: {}, LEFT: {}} | read_ledger(data)
+        before = json.dumps(ledger)
+        note_copied_by_hand(root, ledger)
+        yield root, ledger
         if json.dumps(ledger) != before:
             write_ledger(data, ledger)
-    return kept
 
 
 @contextmanager
@@ -118,7 +196,7 @@ def verdicts(root: int, ledger: Ledger, digests: Mapping[str, str], *, workload:
         found = stored(root, name)
         if found is None:
             verdict = Verdict.KEEP if name in newest else Verdict.CREATE
-        elif is_uploaded(ledger, name, found) and ledger.get(WITHHELD, {}).get(name) not in found & {digest}:
+        elif is_uploaded(ledger, name, found):
             verdict = Verdict.REPLACE
         else:
             verdict = Verdict.PRESENT if digest in found else Verdict.KEEP
@@ -130,6 +208,12 @@ def verdicts(root: int, ledger: Ledger, digests: Mapping[str, str], *, workload:
 
 def is_uploaded(ledger: Ledger, name: str, found: frozenset[str]) -> bool:
     return any(files.get(name) in found for files in ledger.values())
+
+
+def may_delete(root: int, ledger: Ledger, name: str) -> bool:
+    """Whether the file is as it was copied."""
+    is_unchanged = is_uploaded(ledger, name, stored(root, name) or frozenset())
+    return is_unchanged and not has_changed_database(root, ledger, {}, name)
 
 
 def has_changed_database(root: int, ledger: Ledger, digests: Mapping[str, str], name: str) -> bool:
@@ -204,6 +288,28 @@ def opened_file(root: int, name: str) -> Iterator[int]:
         yield file
     finally:
         os.close(file)
+
+
+def move(staging: int | None, staged: str, root: int, name: str, *, is_directory: bool = False) -> bool:
+    """Replaces an entry with a staged one, which gets its owner; without `staging`, with nothing. Returns False if
+    something of the application is in the way."""
+    try:
+        with parent_of(root, name) as (folder, leaf):
+            if stored(root, name) is not None:
+                old = os.stat(leaf, dir_fd=folder, follow_symlinks=False)
+                if stat.S_ISREG(old.st_mode) and is_open_for_writing(root, name):
+                    return False
+                if staging is not None:
+                    os.chown(staged, old.st_uid, old.st_gid, dir_fd=staging, follow_symlinks=False)
+            if staging is None:
+                (os.rmdir if is_directory else os.unlink)(leaf, dir_fd=folder)
+            else:
+                os.rename(staged, leaf, src_dir_fd=staging, dst_dir_fd=folder)
+    except OSError as error:
+        if error.errno not in _IN_THE_WAY:
+            raise
+        return False
+    return True
 
 
 def _place(root: int, name: str, file: Path, *, uid: int, gid: int) -> bool:

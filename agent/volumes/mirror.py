@@ -6,7 +6,6 @@ application has changed it. Every function takes the path of `data`, blocks, and
 
 from __future__ import annotations
 
-import errno
 import json
 import os
 import stat
@@ -15,7 +14,7 @@ from pathlib import Path
 from typing import Final
 
 from cloudless.agent.volumes import copy_from, imports
-from cloudless.agent.volumes.copy_from import NEWEST, WITHHELD, Ledger, Verdict
+from cloudless.agent.volumes.copy_from import LEFT, NEWEST, WITHHELD, Ledger, Verdict
 from cloudless.archive.digests import DELETED, DIRECTORY, FORGOTTEN, TOP
 from cloudless.errors import FailedPrecondition
 from cloudless.host.files import opened
@@ -23,7 +22,6 @@ from cloudless.host.files import opened
 _STAGING: Final = "mirror"
 _LEDGER_BYTES_MAX: Final = 48 * 2**20  # it must fit the root of a snapshot
 _READ_BYTES: Final = 2**20
-_IN_THE_WAY: Final = (errno.ENOENT, errno.ENOTDIR, errno.ELOOP, errno.EISDIR, errno.ENOTEMPTY, errno.EEXIST)
 
 
 def listing(data: Path) -> bytes:
@@ -46,13 +44,8 @@ def apply(data: Path, digests: Mapping[str, str]) -> tuple[list[str], list[str]]
     gone = {name for name, digest in digests.items() if digest in (DELETED, FORGOTTEN)}
     wanted = {name: digest for name, digest in sorted(digests.items()) if name not in gone and name != TOP}
     changed, kept = list[str](), list[str]()
-    with (
-        copy_from.locked(data),
-        opened(data, os.O_DIRECTORY) as root,
-        opened(data.parent / _STAGING, os.O_DIRECTORY) as staging,
-    ):
-        ledger = copy_from.read_ledger(data)
-        newest, withheld = ledger.setdefault(NEWEST, {}), ledger.setdefault(WITHHELD, {})
+    with copy_from.editing(data) as (root, ledger), opened(data.parent / _STAGING, os.O_DIRECTORY) as staging:
+        newest, withheld = ledger[NEWEST], ledger[WITHHELD]
         _check(staging, {staged[name]: each for name, each in wanted.items()}, ledger)
         if TOP in digests and imports.is_empty(data):
             top = os.stat(staged[TOP], dir_fd=staging, follow_symlinks=False)
@@ -63,20 +56,22 @@ def apply(data: Path, digests: Mapping[str, str]) -> tuple[list[str], list[str]]
         for name in sorted(gone & newest.keys(), reverse=True):
             if digests[name] == DELETED and copy_from.stored(root, name) is not None:
                 (changed if _delete(root, name, ledger) else kept).append(name)
-            del newest[name]
-            withheld.pop(name, None)
+            stays = newest[name] != DIRECTORY and copy_from.stored(root, name) is not None
+            copy_from.forget(ledger, name)
+            ledger[LEFT] |= {name: ""} if stays else {}
+        for name in wanted:
+            ledger[LEFT].pop(name, None)
         for name, verdict in copy_from.verdicts(root, ledger, wanted, workload=NEWEST).items():
             is_due = verdict in (Verdict.CREATE, Verdict.REPLACE)
             if verdict is Verdict.KEEP and _is_same(staging, staged[name], root, name):
-                _move(staging, staged[name], root, name)  # a large file gets the time that is in its digest
-            elif verdict is Verdict.KEEP or (is_due and not _move(staging, staged[name], root, name)):
+                copy_from.move(staging, staged[name], root, name)  # a large file gets the time that is in its digest
+            elif verdict is Verdict.KEEP or (is_due and not copy_from.move(staging, staged[name], root, name)):
                 kept.append(name)
                 withheld[name] = wanted[name]
                 continue
             changed += [name] if is_due else []
             newest[name] = wanted[name]
             withheld.pop(name, None)
-        copy_from.write_ledger(data, ledger)
     imports.discard(data.parent / _STAGING)
     return changed, kept
 
@@ -104,29 +99,5 @@ def _is_same(staging: int, staged: str, root: int, name: str) -> bool:
 
 
 def _delete(root: int, name: str, ledger: Ledger) -> bool:
-    found = copy_from.stored(root, name) or frozenset()
-    if not copy_from.is_uploaded(ledger, name, found) or copy_from.has_changed_database(root, ledger, {}, name):
-        return False
-    return _move(None, "", root, name, is_directory=DIRECTORY in found)
-
-
-def _move(staging: int | None, staged: str, root: int, name: str, *, is_directory: bool = False) -> bool:
-    """Replaces an entry with a staged one, which gets its owner; without `staging`, with nothing. Returns False if
-    something of the application is in the way."""
-    try:
-        with copy_from.parent_of(root, name) as (folder, leaf):
-            if copy_from.stored(root, name) is not None:
-                old = os.stat(leaf, dir_fd=folder, follow_symlinks=False)
-                if stat.S_ISREG(old.st_mode) and copy_from.is_open_for_writing(root, name):
-                    return False
-                if staging is not None:
-                    os.chown(staged, old.st_uid, old.st_gid, dir_fd=staging, follow_symlinks=False)
-            if staging is None:
-                (os.rmdir if is_directory else os.unlink)(leaf, dir_fd=folder)
-            else:
-                os.rename(staged, leaf, src_dir_fd=staging, dst_dir_fd=folder)
-    except OSError as error:
-        if error.errno not in _IN_THE_WAY:
-            raise
-        return False
-    return True
+    is_directory = DIRECTORY in (copy_from.stored(root, name) or ())
+    return copy_from.may_delete(root, ledger, name) and copy_from.move(None, "", root, name, is_directory=is_directory)

@@ -11,6 +11,7 @@ from typing import Final
 
 from cloudless.agent.core.volumes import StoredVolume
 from cloudless.agent.volumes import health, images
+from cloudless.agent.volumes.differences import DifferenceWatch
 from cloudless.agent.volumes.idleness import Idleness
 from cloudless.agent.volumes.store import VolumeStore
 from cloudless.core.model import AssignedVolume
@@ -37,6 +38,7 @@ class WatchedStore:
         self._failed_at_s: dict[str, list[float]] = {}  # by uid: its latest failures
         self._failing: set[str] = set()
         self._idleness = Idleness()
+        self._differences = DifferenceWatch()
         self.sample_interval_s = store.sample_interval_s
 
     def assign(self, volumes: Sequence[AssignedVolume]) -> None:
@@ -100,6 +102,15 @@ class WatchedStore:
                 device = await asyncio.to_thread(health.device_name, self._store.directory(uid) / images.MOUNT)
                 shared = (each for each in self._probes.values() if each.device == device)
                 self._probes[uid] = next(shared, health.DiskProbe(device))
+        return await asyncio.to_thread(self._with_differences, found) if usable else found
+
+    def _with_differences(self, volumes: Sequence[StoredVolume]) -> list[StoredVolume]:
+        found = []
+        for volume in volumes:
+            assigned, unapplied, left = self._assigned.get(volume.uid), tuple[str, ...](), tuple[str, ...]()
+            if assigned is not None and not (assigned.restoring or assigned.deleted or volume.error or volume.external):
+                unapplied, left = self._differences.of(self._store.directory(volume.uid) / images.MOUNT / images.DATA)
+            found.append(replace(volume, unapplied_files=unapplied, left_files=left) if unapplied or left else volume)
         return found
 
     def _count_failures(self) -> None:

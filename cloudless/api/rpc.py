@@ -71,6 +71,7 @@ if TYPE_CHECKING:
     from cloudless.api.v1 import upgrade_pb2
     from cloudless.api.v1 import usage_pb2
     from cloudless.api.v1 import visit_pb2
+    from cloudless.api.v1 import volume_files_pb2
     from cloudless.api.v1 import volume_pb2
     from cloudless.api.v1 import volume_task_pb2
     from cloudless.api.v1 import volumesnapshot_pb2
@@ -107,6 +108,7 @@ CheckDomain: Unary[exposure_pb2.CheckDomainRequest, exposure_pb2.CheckDomainResp
 CheckSiteSession: Unary[site_pb2.CheckSiteSessionRequest, site_pb2.CheckSiteSessionResponse] = Unary("site_pb2", "Site", "CheckSiteSession")
 ClaimHumanTask: Unary[task_pb2.ClaimHumanTaskRequest, task_pb2.ClaimHumanTaskResponse] = Unary("task_pb2", "HumanTask", "ClaimHumanTask", write=True)
 CompareChunks: Unary[repair_pb2.CompareChunksRequest, repair_pb2.CompareChunksResponse] = Unary("repair_pb2", "Repair", "CompareChunks")
+CompareVolumeFiles: Unary[volume_files_pb2.CompareVolumeFilesRequest, volume_files_pb2.CompareVolumeFilesResponse] = Unary("volume_files_pb2", "VolumeFiles", "CompareVolumeFiles")
 CompleteHumanTask: Unary[task_pb2.CompleteHumanTaskRequest, task_pb2.CompleteHumanTaskResponse] = Unary("task_pb2", "HumanTask", "CompleteHumanTask", write=True)
 CompleteTask: Unary[task_pb2.CompleteTaskRequest, task_pb2.CompleteTaskResponse] = Unary("task_pb2", "Worker", "CompleteTask", write=True)
 CompleteUpload: Unary[object_pb2.CompleteUploadRequest, object_pb2.CompleteUploadResponse] = Unary("object_pb2", "Object", "CompleteUpload", write=True)

@@ -32,6 +32,7 @@ class Reason(StrEnum):
     SOURCE_DROPPED = "SourceDropped"
     AHEAD_OF_IMAGE = "AheadOfImage"
     DEPENDENCY_MISSING = "DependencyMissing"
+    FILES_DIFFER = "FilesDiffer"
     NO_ENDPOINT = "NoEndpoint"
 
 

@@ -19,6 +19,7 @@ from cloudless.errors import InvalidArgument
 from cloudless.manifest import Parsed, Source, parse
 from cloudless.manifest.compose_discovery import project_files
 from cloudless.manifest.compose_files import is_compose
+from cloudless.manifest.git_history import deleted_in_git
 from cloudless.manifest.local_work import Holds
 from cloudless.manifest.workstation import Workstation
 from cloudless.wording import counted
@@ -64,7 +65,13 @@ def read(fabric: Fabric, sources: Sequence[Source], settings: ComposeSettings) -
         # This client cannot import data, so the manifests carry a small directory even if it looks like data.
         names, content = partial(fabric.app_names, adopting=settings.app), fabric.volume_content(Holds.UNRECORDED)
         local = Workstation(
-            Path.cwd(), os.environ, settings, app_names=names, volume_content=content, deployed=fabric.deployed()
+            Path.cwd(),
+            os.environ,
+            settings,
+            app_names=names,
+            volume_content=content,
+            deployed=fabric.deployed(),
+            deleted_in_git=deleted_in_git,
         )
     parsed = parse(sources, namespace=fabric.namespace, workstation=local)
     if problems := parsed.problems:

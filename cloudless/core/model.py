@@ -699,6 +699,8 @@ class VolumeObservation:
     thin: Annotated[bool, Since(17)] = False  # it is in the node's pool, and `size_bytes` follows its use
     broken: Annotated[bool, Since(18)] = False  # its file system has failed, also for the replicas that have it open
     fingerprint: Annotated[int, Since(18)] = 0  # of a `watched` volume's files, if none has changed lately
+    unapplied_files: Annotated[tuple[str, ...], Since(19)] = ()  # the source and the app have both changed them
+    left_files: Annotated[tuple[str, ...], Since(19)] = ()  # they have left the source, and stay in the volume
 
 
 @quick_frozen

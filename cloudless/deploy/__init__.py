@@ -4,6 +4,7 @@ A front end reads files, builds images, asks and prints. `sequence` does the res
 
 sequence      plan, upload, write and clean up
 fabric        the calls to a fabric, and what the parser must know about it
+mounted_files finds the mounted files that would differ from their source
 preview       runs the planner (`cloudless.changes`) on listed records
 requests      builds the requests of documents and of an app
 writes        writes the documents of no app, in order

@@ -8,7 +8,7 @@ The front end then prints the result, and waits for `result.workloads` with its 
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Collection, Iterable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, Final, TypeVar
@@ -18,7 +18,7 @@ from cloudless.changes.change import CONSOLE, Intent
 from cloudless.changes.finding import Finding, Level, Reason, other_warnings
 from cloudless.core.syntax.labels import COMPOSE_SERVICE
 from cloudless.core.translated.compose_settings import ComposeSettings
-from cloudless.deploy import NOTHING, leftovers, preview, projects, requests
+from cloudless.deploy import NOTHING, leftovers, mounted_files, preview, projects, requests
 from cloudless.deploy.fabric import Fabric
 from cloudless.deploy.writes import Outcome, Writes
 from cloudless.errors import CloudlessError, from_code
@@ -70,6 +70,10 @@ class FrontEnd:
 
     def upload(self, read: Parsed) -> None:
         """Copies `read.uploads` into their volumes."""
+
+    def mirrored(self, read: Parsed) -> Collection[str]:
+        """Returns the volumes in which `upload` deletes or names the files that have left their source."""
+        return ()
 
     def awaiting_images(self, write: Callable[[], T]) -> T:
         """Runs `pulls.awaiting` with this front end's limit and progress."""
@@ -178,7 +182,11 @@ class Deployment:
         with suppress(CloudlessError):
             existing = [each for each in self._read.manifests if self._before.get(preview.key_of(each))]
             found += _stakes(self._tried(existing))
-        return list(dict.fromkeys(found))
+        return list(dict.fromkeys([*found, *self._of_files()]))
+
+    def _of_files(self) -> Iterable[Finding]:
+        mirrored = self._front_end.mirrored(self._read)
+        return mounted_files.findings(self._fabric, self._read, mirrored=mirrored, is_preview=self._options.dry_run)
 
     def run(self) -> Result:
         """Raises CloudlessError if it ends before its first write."""
@@ -197,7 +205,7 @@ class Deployment:
             self._note_unpulled()
         else:
             self._refuse_in_advance()
-        self._show(self._of_plain)
+        self._show([*self._of_plain, *self._of_files()])
         for note in preview.earlier_defaults(self._before, self._read.manifests):
             self._fabric.note(note)
         superseded = leftovers.superseded(self._fabric, self._plain)

@@ -52,10 +52,10 @@ class Holds(StrEnum):
     """What the Volume of a local path holds. The values are those of its annotation COMPOSE_CONTENT."""
 
     DATA = "data"  # imported once
-    MERGED = "merged"  # data that gets new and edited files at each apply, and loses none
+    MERGED = "merged"  # data that gets new and edited files at each apply, and loses only those deleted in git
     SETTINGS = "settings"  # mirrored at each apply
     NOTHING = "undecided"  # the path had no files
-    UNRECORDED = ""  # small, and only `copyFrom` follows it, which deletes nothing
+    UNRECORDED = ""  # small, and only `copyFrom` follows it
 
 
 @quick_frozen
@@ -71,6 +71,10 @@ class VolumeUpload:
     owner: tuple[int, int] | None = None  # of settings: the `user:` that must be able to write them
     docker_volume: str = ""
     unfetched: frozenset[Path] = frozenset()  # git's stand-ins, which must not replace the volume's files
+
+    @property
+    def is_mirrored(self) -> bool:
+        return self.holds in (Holds.SETTINGS, Holds.MERGED)
 
     @property
     def source(self) -> str:

@@ -8,7 +8,7 @@ from __future__ import annotations
 import errno
 import os
 import stat
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from itertools import islice
 from pathlib import Path
@@ -36,6 +36,8 @@ class Workstation:
     volume_content: Callable[[str], str | None] | None = field(default=None, kw_only=True)
     # The records of the namespace's Volumes or Workloads, by that kind, for the directories that projects share.
     deployed: Callable[[str], Sequence[Any]] | None = field(default=None, kw_only=True)
+    # Which of these paths below a directory were deleted in git. Only a client with the user's own files has this.
+    deleted_in_git: Callable[[Path, Collection[str]], Collection[str]] | None = field(default=None, kw_only=True)
     submodules: tuple[Path, ...] = field(default=(), kw_only=True)  # besides those that .gitmodules lists
 
     def resolve(self, name: str, base: Path | None = None) -> Path:

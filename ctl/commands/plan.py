@@ -20,7 +20,6 @@ from cloudless.ctl.arguments import duration_ms, usage
 from cloudless.ctl.cli import options
 from cloudless.ctl.cli.tree import command
 from cloudless.ctl.commands.compose.front_end import preview
-from cloudless.ctl.commands.cp import changed_files
 from cloudless.ctl.output import formats, table
 from cloudless.ctl.output.times import instant
 from cloudless.ctl.resources import manifests
@@ -150,7 +149,6 @@ def _read(
         *first, last = sorted({other.kind.plural for other in others}, reverse=True)
         skipped = f"{', '.join(first)} and {last}" if first else last
         app.note(f"note: a plan shows only replicas; `cloudlessctl diff` shows the changes of {skipped}")
-    changed_files.note_changes(app, parsed)
     return parsed.manifests, volumes, preview(app, parsed, compose)
 
 

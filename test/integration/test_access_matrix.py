@@ -55,7 +55,7 @@ EXPECTED = {
         DeleteDisruptionBudget PutAutoscaler DeleteAutoscaler PutServiceAccount DeleteServiceAccount
         PutSecret GetSecret ListSecrets DeleteSecret CreateSecret UpdateSecret RollbackSecret ListSecretVersions
         PutIngress DeleteIngress PutVolumeSnapshot DeleteVolumeSnapshot TransferVolume CancelVolumeTransfer
-        PutSnapshotSchedule DeleteSnapshotSchedule ScrubVolume AcceptOlderVolume
+        PutSnapshotSchedule DeleteSnapshotSchedule ScrubVolume AcceptOlderVolume CompareVolumeFiles
         ListSnapshotFiles ReadSnapshotPath ImportVolumeSnapshot GenerateAccessToken ListAccessTokens RevokeAccessToken
         PutApp DeleteApp ApplyApp RollbackApp GetAppContent PullAppImages ReadLogs PutDomain DeleteDomain CheckDomain
         PutProxyConfig DeleteProxyConfig

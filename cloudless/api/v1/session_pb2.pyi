@@ -26,11 +26,22 @@ class ImportAction(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     IMPORT_ACTION_ADD: _ClassVar[ImportAction]
     IMPORT_ACTION_FINISH: _ClassVar[ImportAction]
     IMPORT_ACTION_CANCEL: _ClassVar[ImportAction]
+
+class MirrorAction(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
+    __slots__ = ()
+    MIRROR_ACTION_UNSPECIFIED: _ClassVar[MirrorAction]
+    MIRROR_ACTION_RECORD: _ClassVar[MirrorAction]
+    MIRROR_ACTION_USE_VOLUME: _ClassVar[MirrorAction]
+    MIRROR_ACTION_USE_SOURCE: _ClassVar[MirrorAction]
 IMPORT_ACTION_UNSPECIFIED: ImportAction
 IMPORT_ACTION_BEGIN: ImportAction
 IMPORT_ACTION_ADD: ImportAction
 IMPORT_ACTION_FINISH: ImportAction
 IMPORT_ACTION_CANCEL: ImportAction
+MIRROR_ACTION_UNSPECIFIED: MirrorAction
+MIRROR_ACTION_RECORD: MirrorAction
+MIRROR_ACTION_USE_VOLUME: MirrorAction
+MIRROR_ACTION_USE_SOURCE: MirrorAction
 
 class ConnectRequest(_message.Message):
     __slots__ = ("hello", "heartbeat", "report", "device", "goodbye", "endpoints", "call_back", "egress_denial", "volumes", "ingress", "access", "node_ports", "wake", "generation")
@@ -740,7 +751,7 @@ class ImportState(_message.Message):
     def __init__(self, importing: bool = ..., position: _Optional[str] = ..., has_files: bool = ...) -> None: ...
 
 class MirrorStep(_message.Message):
-    __slots__ = ("digests",)
+    __slots__ = ("digests", "action", "kept", "left")
     class DigestsEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -749,11 +760,17 @@ class MirrorStep(_message.Message):
         value: str
         def __init__(self, key: _Optional[str] = ..., value: _Optional[str] = ...) -> None: ...
     DIGESTS_FIELD_NUMBER: _ClassVar[int]
+    ACTION_FIELD_NUMBER: _ClassVar[int]
+    KEPT_FIELD_NUMBER: _ClassVar[int]
+    LEFT_FIELD_NUMBER: _ClassVar[int]
     digests: _containers.ScalarMap[str, str]
-    def __init__(self, digests: _Optional[_Mapping[str, str]] = ...) -> None: ...
+    action: MirrorAction
+    kept: _containers.RepeatedScalarFieldContainer[str]
+    left: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, digests: _Optional[_Mapping[str, str]] = ..., action: _Optional[_Union[MirrorAction, str]] = ..., kept: _Optional[_Iterable[str]] = ..., left: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class FileComparison(_message.Message):
-    __slots__ = ("workload", "digests")
+    __slots__ = ("workload", "digests", "deleted", "whole")
     class DigestsEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -763,17 +780,27 @@ class FileComparison(_message.Message):
         def __init__(self, key: _Optional[str] = ..., value: _Optional[str] = ...) -> None: ...
     WORKLOAD_FIELD_NUMBER: _ClassVar[int]
     DIGESTS_FIELD_NUMBER: _ClassVar[int]
+    DELETED_FIELD_NUMBER: _ClassVar[int]
+    WHOLE_FIELD_NUMBER: _ClassVar[int]
     workload: str
     digests: _containers.ScalarMap[str, str]
-    def __init__(self, workload: _Optional[str] = ..., digests: _Optional[_Mapping[str, str]] = ...) -> None: ...
+    deleted: _containers.RepeatedScalarFieldContainer[str]
+    whole: bool
+    def __init__(self, workload: _Optional[str] = ..., digests: _Optional[_Mapping[str, str]] = ..., deleted: _Optional[_Iterable[str]] = ..., whole: bool = ...) -> None: ...
 
 class ComparedFiles(_message.Message):
-    __slots__ = ("replaced", "kept")
+    __slots__ = ("replaced", "kept", "newly_kept", "newly_left", "knows_news")
     REPLACED_FIELD_NUMBER: _ClassVar[int]
     KEPT_FIELD_NUMBER: _ClassVar[int]
+    NEWLY_KEPT_FIELD_NUMBER: _ClassVar[int]
+    NEWLY_LEFT_FIELD_NUMBER: _ClassVar[int]
+    KNOWS_NEWS_FIELD_NUMBER: _ClassVar[int]
     replaced: _containers.RepeatedScalarFieldContainer[str]
     kept: _containers.RepeatedScalarFieldContainer[str]
-    def __init__(self, replaced: _Optional[_Iterable[str]] = ..., kept: _Optional[_Iterable[str]] = ...) -> None: ...
+    newly_kept: _containers.RepeatedScalarFieldContainer[str]
+    newly_left: _containers.RepeatedScalarFieldContainer[str]
+    knows_news: bool
+    def __init__(self, replaced: _Optional[_Iterable[str]] = ..., kept: _Optional[_Iterable[str]] = ..., newly_kept: _Optional[_Iterable[str]] = ..., newly_left: _Optional[_Iterable[str]] = ..., knows_news: bool = ...) -> None: ...
 
 class CopyReport(_message.Message):
     __slots__ = ("files", "bytes", "left_out", "left_out_count", "compared", "import_state")

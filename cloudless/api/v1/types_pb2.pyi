@@ -642,7 +642,7 @@ class VolumeShare(_message.Message):
     def __init__(self, type: _Optional[str] = ..., server: _Optional[str] = ..., path: _Optional[str] = ..., options: _Optional[_Iterable[str]] = ..., secret: _Optional[str] = ..., read_only: bool = ...) -> None: ...
 
 class VolumeObservation(_message.Message):
-    __slots__ = ("uid", "namespace", "name", "presence", "size_bytes", "used_bytes", "epoch", "message", "thin", "broken", "fingerprint")
+    __slots__ = ("uid", "namespace", "name", "presence", "size_bytes", "used_bytes", "epoch", "message", "thin", "broken", "fingerprint", "unapplied_files", "left_files")
     UID_FIELD_NUMBER: _ClassVar[int]
     NAMESPACE_FIELD_NUMBER: _ClassVar[int]
     NAME_FIELD_NUMBER: _ClassVar[int]
@@ -654,6 +654,8 @@ class VolumeObservation(_message.Message):
     THIN_FIELD_NUMBER: _ClassVar[int]
     BROKEN_FIELD_NUMBER: _ClassVar[int]
     FINGERPRINT_FIELD_NUMBER: _ClassVar[int]
+    UNAPPLIED_FILES_FIELD_NUMBER: _ClassVar[int]
+    LEFT_FILES_FIELD_NUMBER: _ClassVar[int]
     uid: str
     namespace: str
     name: str
@@ -665,7 +667,9 @@ class VolumeObservation(_message.Message):
     thin: bool
     broken: bool
     fingerprint: int
-    def __init__(self, uid: _Optional[str] = ..., namespace: _Optional[str] = ..., name: _Optional[str] = ..., presence: _Optional[_Union[VolumePresence, str]] = ..., size_bytes: _Optional[int] = ..., used_bytes: _Optional[int] = ..., epoch: _Optional[int] = ..., message: _Optional[str] = ..., thin: bool = ..., broken: bool = ..., fingerprint: _Optional[int] = ...) -> None: ...
+    unapplied_files: _containers.RepeatedScalarFieldContainer[str]
+    left_files: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, uid: _Optional[str] = ..., namespace: _Optional[str] = ..., name: _Optional[str] = ..., presence: _Optional[_Union[VolumePresence, str]] = ..., size_bytes: _Optional[int] = ..., used_bytes: _Optional[int] = ..., epoch: _Optional[int] = ..., message: _Optional[str] = ..., thin: bool = ..., broken: bool = ..., fingerprint: _Optional[int] = ..., unapplied_files: _Optional[_Iterable[str]] = ..., left_files: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class Replica(_message.Message):
     __slots__ = ("id", "workload", "namespace", "generation", "node_id", "stopping", "stop_reason", "status", "placement", "fragment", "created_at_ms", "assigned_at_ms", "revision", "phase_since_ms", "attempt", "run", "replaces", "ordinal", "volumes", "finished")

@@ -18,6 +18,7 @@ COMPOSE_DIRECTORY: Final = "com.docker.compose.project.working_dir"  # annotatio
 COMPOSE_RESTART_WITH: Final = "compose.cloudless.dev/restart-with"  # annotation: dependencies with `restart: true`
 COMPOSE_ADDRESSES: Final = "compose.cloudless.dev/addresses"  # annotation: ADDRESS=SERVICE for each `ipv4_address`
 COMPOSE_UPLOAD: Final = "compose.cloudless.dev/upload"  # label: config maps that are versions of one directory
+COMPOSE_INCOMPLETE: Final = "compose.cloudless.dev/incomplete"  # annotation: git has not fetched a Volume's source
 COMPOSE_CONTENT: Final = "compose.cloudless.dev/content"  # annotation: whether a Volume has data or settings
 # Label of a snapshot: "deletion" or "replacement" of uploaded files.
 BEFORE_UPLOAD: Final = "compose.cloudless.dev/before-upload"

@@ -10,6 +10,7 @@ from cloudless.core.storage.generations import VOLUME_OLDER
 from cloudless.problems.model import Facts, Problem, Severity
 from cloudless.problems.rules.nodes import is_ready, state_of
 from cloudless.problems.unprotected import volumes_with_snapshots
+from cloudless.resources.volume import differences
 from cloudless.resources.volume.damage import described
 from cloudless.resources.volume.model import FULL_SHARE as FULL_SHARE
 from cloudless.resources.volume.model import external_location, full_percent
@@ -32,6 +33,9 @@ def problems(facts: Facts) -> Iterator[Problem]:
             continue
         namespace, name = volume.metadata.namespace, volume.metadata.name
         describe = f"`cloudlessctl describe volume {name} -n {namespace}`"
+        if cause := differences.described(*differences.differing(volume)):
+            step = differences.how_to_settle(namespace, name)
+            yield Problem(Severity.WARNING, "volume", name, differences.FILES_DIFFER, cause, step, namespace)
         used = by_name.get((namespace, volume.status.kept_from))
         if used is not None and volume.status.diverged:
             yield _of_diverged(volume, is_absent=volume.status.node_id in absent)

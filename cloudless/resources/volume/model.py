@@ -95,6 +95,8 @@ class VolumeStatus:
     diverged: Annotated[bool, Since(18)] = False  # of a kept copy: replaced coordinators may have let replicas write it
     vacated_node: Annotated[str, Since(18)] = ""  # it left that node for its standby while unused; until it is attached
     origin_volume: Annotated[str, Since(18)] = ""  # the other volume that it was last cloned, restored or kept from
+    unapplied_files: Annotated[tuple[str, ...], Since(19)] = ()  # the source and the app have both changed them
+    left_files: Annotated[tuple[str, ...], Since(19)] = ()  # they have left the source, and stay in the volume
     # Computed when read.
     snapshot_obstacle: Annotated[str, Since(18)] = ""  # why the fabric's default snapshots are not taken now
     snapshot_days: Annotated[int, Since(18)] = 0  # of which the fabric's default schedule keeps the first snapshot

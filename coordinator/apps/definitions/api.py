@@ -19,6 +19,7 @@ from cloudless.coordinator.apps.definitions import contents, rollback, update_ap
 from cloudless.coordinator.apps.definitions.applying import ALONE, Applying, Outcome
 from cloudless.coordinator.apps.definitions.deleting import delete_app
 from cloudless.coordinator.apps.definitions.images import pull_app_images
+from cloudless.coordinator.apps.definitions.mounted_files import with_differences
 from cloudless.coordinator.apps.definitions.state import PutApp
 from cloudless.coordinator.apps.definitions.status import status_with_routes, statuses_touched
 from cloudless.coordinator.core.outcome import ApplyResult
@@ -58,8 +59,10 @@ class Apps(KindHandlers[App, AppSpec]):
         resources, backends = cache(partial(resources_in, state)), Backends(state)
 
         def render(app: App) -> Message:
-            message = to_proto(replace(app, history=history.judged_history(app)), pb.App)
-            fill(status_with_routes(backends, app, resources(app.metadata.namespace)), message.status)
+            status = status_with_routes(backends, app, resources(app.metadata.namespace))
+            app, status = with_differences(state, replace(app, history=history.judged_history(app)), status)
+            message = to_proto(app, pb.App)
+            fill(status, message.status)
             return message
 
         return render

@@ -18,7 +18,7 @@ from cloudless.coordinator.apps.core import leftovers, members
 from cloudless.coordinator.apps.core.history import find_app, require_no_update
 from cloudless.coordinator.apps.core.images import agreed
 from cloudless.coordinator.apps.core.members import Members, Name
-from cloudless.coordinator.apps.definitions import contents, resources
+from cloudless.coordinator.apps.definitions import contents, mounted_files, resources
 from cloudless.coordinator.apps.definitions.images import with_digests
 from cloudless.coordinator.apps.definitions.preflight import check_starts
 from cloudless.coordinator.apps.definitions.resources import request_of, shown
@@ -114,6 +114,7 @@ class Applying:
         await self._add_revision()
         await self._remove_configuration(left)
         self._plan()
+        await self._compare_files()
         if self._before is not None and (request.check_start or not self._stage.dry_run):
             outcome.warnings += await check_starts(self._stage, self._metadata, outcome.changes, request)
         may_see = partial(current_call().caller.may, Role.VIEWER)
@@ -125,6 +126,27 @@ class Applying:
     @property
     def _app(self) -> App:
         return find_app(self._stage.state, self._metadata.namespace, self._metadata.name)
+
+    @property
+    def _has_no_client(self) -> bool:
+        """Whether it is a commit or a rollback, whose mounted files no client has compared."""
+        return self._earlier is not None or self._request.HasField("commit")
+
+    async def _compare_files(self) -> None:
+        if self._has_no_client and self._stage.commands:
+            found = await mounted_files.findings(self._stage, members.workloads_of(self._stage.state, self._metadata))
+            # A commit has waited for these. Its notes would outlast them, whereas the app's status does not.
+            found = [finding for finding in found if not (self._unattended and finding.breaks_property)]
+            if self._earlier is None:  # a commit that waits shows only the messages
+                found = [
+                    dataclasses.replace(
+                        finding, message=f"{finding.message}; once the commit is applied, {finding.remedy}", remedy=""
+                    )
+                    for finding in found
+                ]
+            self._outcome.findings += found
+            self._outcome.warnings += map(str, found)
+            self._outcome.warnings += mounted_files.not_rolled_back(self._request.content) if self._earlier else ()
 
     def _merged(self, asked: Metadata) -> Metadata:
         before = self._before.metadata if self._before else asked
@@ -233,6 +255,9 @@ class Applying:
         stage, changes = self._stage, self._outcome.changes
         written = [name for name, each in self._wanted.items() if not each.HasField("stored")]
         workloads = [self._labelled(name) for name in written if name[0] == "Workload"]
+        if self._before is not None and self._has_no_client:
+            is_commit = self._earlier is None
+            mounted_files.add_deletions(stage, self._before, workloads, self._request.content, is_commit=is_commit)
         for name in written:
             if self._is_shared(name):
                 changes[name] = "unchanged"

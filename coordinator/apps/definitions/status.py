@@ -10,7 +10,9 @@ from cloudless.coordinator.core.outcome import Change
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.network.ingress.backends import Backends, namespaces_affected
 from cloudless.core.replacing import replace
+from cloudless.core.syntax.labels import APP
 from cloudless.resources.app.model import App, AppStatus
+from cloudless.resources.volume.model import PersistentVolume
 
 
 def status_with_routes(backends: Backends, app: App, resources: Members) -> AppStatus:
@@ -29,4 +31,6 @@ def statuses_touched(before: State, after: State, changes: Iterable[Change]) -> 
     changes = tuple(changes)
     namespaces = namespaces_affected(before, after, changes)
     routed = (key for key in (after.table(App) if namespaces else ()) if key[0] in namespaces)
-    return sorted({*apps_touched(before, after, changes), *routed})
+    volumes = (after.table(PersistentVolume).get((c.namespace, c.key)) for c in changes if c.kind == "volume")
+    owners = {(volume.metadata.namespace, volume.metadata.labels.get(APP, "")) for volume in volumes if volume}
+    return sorted({*apps_touched(before, after, changes), *routed, *(key for key in owners if key in after.table(App))})

@@ -101,6 +101,8 @@ def _present(t: Transition, volume: PersistentVolume, seen: VolumeObservation) -
         failed_at_ms=0,
         fingerprint=seen.fingerprint,
         unchanged_since=since,
+        unapplied_files=seen.unapplied_files,
+        left_files=seen.left_files,
     )
 
 

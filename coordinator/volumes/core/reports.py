@@ -17,6 +17,7 @@ from cloudless.core.model import VolumeObservation, VolumePresence
 from cloudless.core.replacing import replace
 from cloudless.core.rules.stateful import VOLUME_BYTES_MAX
 from cloudless.core.syntax.labels import is_dns_label, is_dns_name
+from cloudless.resources.volume.differences import REPORTED_MAX
 from cloudless.resources.volume.model import PersistentVolume, VolumePhase, is_external
 
 OBSERVATIONS_MAX: Final = 500  # in one entry
@@ -25,6 +26,7 @@ QUOTA_USED_UP: Final = "is filling up and cannot grow: the storage quota of its 
 BEYOND_QUOTA: Final = "is older than its namespace's storage quota, which is used up; give it a size to limit it"
 _MIB: Final = 2**20
 _MESSAGE_MAX: Final = 512
+_FILES_SCHEMA: Final = 19
 _EPOCH_MAX: Final = 2**62
 _UID: Final = re.compile(r"[0-9a-f]{32}")
 
@@ -70,6 +72,11 @@ def report_of(
         volume = known.get(seen.uid)
         if versions.schema_of_all(state) < protection.SCHEMA:
             seen = replace(seen, broken=False, fingerprint=0)
+        if seen.unapplied_files or seen.left_files:
+            count = REPORTED_MAX if versions.schema_of_all(state) >= _FILES_SCHEMA else 0
+            seen = replace(
+                seen, unapplied_files=_paths(seen.unapplied_files, count), left_files=_paths(seen.left_files, count)
+            )
         other = state.table(PersistentVolume).get((seen.namespace, seen.name)) if volume is None else None
         if other is not None and other.spec.share is not None and other.status.uid == seen.uid:
             continue  # another node reports on it
@@ -96,6 +103,10 @@ def report_of(
         if more or is_news or (with_use and _use_changed(volume, seen)):
             news.append(replace(seen, namespace="", name=""))
     return ReportVolumes(node_id, tuple(news[:OBSERVATIONS_MAX]), tuple(growth[:OBSERVATIONS_MAX])) if news else None
+
+
+def _paths(reported: tuple[str, ...], count: int) -> tuple[str, ...]:
+    return tuple(path[:_MESSAGE_MAX] for path in reported[:count])
 
 
 def is_failed(state: State, volume: PersistentVolume, seen: VolumeObservation) -> bool:
@@ -139,6 +150,7 @@ def _changes_status(volume: PersistentVolume, seen: VolumeObservation) -> bool:
         status.phase in (VolumePhase.CREATING, VolumePhase.LOST)
         or seen.epoch > status.epoch
         or seen.fingerprint != status.fingerprint
+        or (seen.unapplied_files, seen.left_files) != (status.unapplied_files, status.left_files)
         or bool(status.failed_at_ms)
         or (is_thin(volume, seen), seen.message) != (status.thin, status.message)
         or (seen.size_bytes != status.node_size_bytes and not (seen.thin and status.node_size_bytes))

@@ -19,6 +19,7 @@ from cloudless.coordinator.volumes.core import locations
 from cloudless.coordinator.volumes.core.checks import check_of
 from cloudless.coordinator.volumes.core.schedules import followed_by, is_default_local, policy_of
 from cloudless.coordinator.volumes.core.transfers import shown
+from cloudless.coordinator.volumes.persistent import files_api
 from cloudless.coordinator.volumes.persistent.state import TABLE, DeleteVolume, PutVolume
 from cloudless.coordinator.volumes.snapshots import default_snapshots, mounts
 from cloudless.coordinator.volumes.snapshots.plan_standbys import default_obstacle
@@ -99,4 +100,4 @@ class Volumes(KindHandlers[PersistentVolume, VolumeSpec]):
         return replace(volume, status=status)
 
 
-SERVICERS: Final = (Volumes.servicer(),)
+SERVICERS: Final = (Volumes.servicer(), files_api.SERVICER)

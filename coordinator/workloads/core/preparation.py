@@ -6,7 +6,6 @@ one running. `apps.updates.preparing` takes the steps, and ends it.
 
 from __future__ import annotations
 
-from collections.abc import Iterator
 from typing import Final, NamedTuple
 
 from cloudless.coordinator.core import versions
@@ -15,12 +14,12 @@ from cloudless.coordinator.core.state import State
 from cloudless.coordinator.core.transition import Transition
 from cloudless.coordinator.volumes.core.inventory import has_volumes
 from cloudless.coordinator.workloads.core.records import rollouts
+from cloudless.core.copied_files import CopiedFiles, copied_files
 from cloudless.core.model import Preparation, Replica, ReplicaPhase, WorkloadRecord, WorkloadRevision
-from cloudless.core.references import config_map_sources, secret_sources
 from cloudless.core.replacing import replace
 from cloudless.core.rules.image import is_pinnable, pull_policy, references_of
 from cloudless.core.sleep import SLEEP
-from cloudless.core.spec import ImagePullPolicy, RolloutStrategy, Volume, WorkloadSpec, WorkloadType, all_containers
+from cloudless.core.spec import ImagePullPolicy, RolloutStrategy, WorkloadSpec, WorkloadType, all_containers
 from cloudless.core.syntax.labels import APP, COMPOSE_ONE_OFF, COMPOSE_SERVICE
 from cloudless.resources.app.model import App
 from cloudless.resources.volume.model import PersistentVolume, VolumePhase
@@ -34,7 +33,7 @@ class Upload(NamedTuple):
     """A small bind mount of a Compose service."""
 
     volume: PersistentVolume
-    files: Volume  # of the spec; they are copied into it
+    files: CopiedFiles
     paths: frozenset[str]
 
 
@@ -85,20 +84,14 @@ def uploads_at_stake(state: State, record: WorkloadRecord) -> list[Upload]:
         return []
     app, pending = state.table(App).get((namespace, labels.get(APP, ""))), record.preparation
     old = rollouts.revision_of(record, pending.previous) if pending and app and app.history[:-1] else None
-    kept = {name: paths for name, _, paths in _uploads(old.spec)} if old else {}
+    kept = {copy.volume: copy.paths for copy in copied_files(old.spec)} if old else {}
     found = []
-    for name, files, paths in _uploads(record.spec):
-        volume, others = state.table(PersistentVolume).get((namespace, name)), paths - kept.get(name, frozenset())
+    for copy in copied_files(record.spec):
+        volume = state.table(PersistentVolume).get((namespace, copy.volume))
+        others = copy.paths - kept.get(copy.volume, frozenset())
         if others and volume is not None and volume.status.epoch and volume.status.phase is VolumePhase.READY:
-            found.append(Upload(volume, files, others))
+            found.append(Upload(volume, copy, others))
     return found
-
-
-def _uploads(spec: WorkloadSpec) -> Iterator[tuple[str, Volume, frozenset[str]]]:
-    for source in (each.persistent for each in spec.volumes if each.persistent and each.persistent.copy_from):
-        for files in (each for each in spec.volumes if each.name == source.copy_from):
-            items = [each.items for each in config_map_sources(files)] + [each.items for each in secret_sources(files)]
-            yield source.name, files, frozenset(one.path for each in items for one in each)
 
 
 def restarted(t: Transition, preparation: Preparation) -> Preparation:

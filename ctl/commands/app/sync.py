@@ -21,6 +21,7 @@ from cloudless.ctl.resources.app.resource import STUB, current
 from cloudless.errors import DeadlineExceeded, FailedPrecondition
 from cloudless.git_follower.names import build_name
 from cloudless.resources.app import git
+from cloudless.resources.volume.differences import SETTLE
 
 Wait = Annotated[bool, typer.Option("--wait/--no-wait", help="Wait until the commit is applied.")]
 _POLL_S: Final = 0.5
@@ -59,7 +60,7 @@ def approve(
     timeout: options.Timeout = "1h",
     format: options.DataOutput = "table",
 ) -> None:
-    """Apply a commit that waits because it would lose data or undo a restriction.
+    """Apply a commit that waits because it would lose data, undo a restriction or not take effect.
 
     `describe app` shows the commit and the data. Volumes that leave the app are kept; data outside volumes is erased.
 
@@ -68,7 +69,10 @@ def approve(
     """
     timeout_ms = positive_duration_ms(timeout, "--timeout")
     request = app_git_pb2.ApproveAppCommitRequest(namespace=app.namespace, name=name, commit=commit)
+    cause = STUB.get(app, app.namespace, name).git.message
     rpc.ApproveAppCommit(app.client, request)
+    if SETTLE in cause:  # the app's status has it only once the commit runs
+        app.note(f"warning: {cause}")
     settle(app, name, format, timeout_ms=timeout_ms if wait else 0)
 
 
@@ -99,6 +103,8 @@ def settle(app: App, name: str, format: str, *, timeout_ms: int) -> None:
         app.print(f"app/{name} is at commit {commit}, revision {current(item).number}")
         for line in item.git.message.splitlines():
             app.note(f"note: {line}")
+        if SETTLE in item.status.message:
+            app.note(f"warning: {item.status.message}")
         if current(item).outcome == VERIFYING:
             history = f"cloudlessctl app history {name} -n {app.namespace}"
             app.note(f"note: the revision is not known to work yet; `{history}` shows its outcome")

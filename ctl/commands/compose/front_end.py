@@ -7,7 +7,6 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final, TypeVar
 
 from cloudless.ctl.app import App
-from cloudless.ctl.commands.cp import changed_files
 from cloudless.deploy import sequence
 from cloudless.errors import PermissionDenied
 
@@ -36,9 +35,7 @@ class Terminal(sequence.FrontEnd):
     registry_auth: bool | None = None
 
     def prepare(self, read: Parsed, options: sequence.Options) -> Parsed:
-        read = sequence.prepare(self.app.fabric, read, options, self)
-        changed_files.note_changes(self.app, read)
-        return read
+        return sequence.prepare(self.app.fabric, read, options, self)
 
     def deployment(self, read: Parsed, options: sequence.Options) -> sequence.Deployment:
         return sequence.Deployment(self.app.fabric, read, options, self)
@@ -63,6 +60,9 @@ class Terminal(sequence.FrontEnd):
             choice = volume_uploads.Choice(self.offers_import, self.import_data, self.read_with)
             volume_uploads.upload_all(self.app, read, timeout_ms=self.timeout_ms, choice=choice)
 
+    def mirrored(self, read: Parsed) -> list[str]:
+        return [upload.volume for upload in read.uploads if upload.is_mirrored]
+
     def awaiting_images(self, write: Callable[[], T]) -> T:
         from cloudless.ctl.output import pull_wait
 
@@ -76,7 +76,7 @@ def preview(app: App, read: Parsed, settings: ComposeSettings) -> list[Finding]:
     """Prints and returns what `apply` would report."""
     options = sequence.Options(cause="apply", settings=settings, dry_run=True)
     try:
-        findings = sequence.Deployment(app.fabric, read, options).findings()
+        findings = Terminal(app, timeout_ms=0).deployment(read, options).findings()
     except PermissionDenied:  # a viewer may not list secrets
         app.note("note: your role cannot check whether the resources belong to another Compose project")
         return []

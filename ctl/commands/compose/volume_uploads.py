@@ -4,7 +4,7 @@ sends the changes of other directories each time. `apply` and `compose up` both 
 from __future__ import annotations
 
 import shlex
-from collections.abc import Collection
+from collections.abc import Collection, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
@@ -14,7 +14,7 @@ from cloudless.api.v1 import control_pb2, session_pb2, volume_pb2
 from cloudless.core.syntax.labels import APP, COMPOSE_CONTENT, COMPOSE_SERVICE
 from cloudless.core.translated.compose_names import dns_label
 from cloudless.ctl.app import App
-from cloudless.ctl.commands.cp import changed_files, transfer
+from cloudless.ctl.commands.cp import transfer
 from cloudless.ctl.commands.volume import importer, mirror, sources, upload_snapshots
 from cloudless.ctl.commands.volume.readers import Docker
 from cloudless.ctl.commands.volume.sources import Source
@@ -23,8 +23,10 @@ from cloudless.ctl.output import table
 from cloudless.ctl.resources.replica.calls import list_workloads
 from cloudless.ctl.resources.stub import fill_spec
 from cloudless.ctl.resources.volume.resource import location, phase, uses
+from cloudless.deploy.mounted_files import new_differences
 from cloudless.errors import CloudlessError, FailedPrecondition
 from cloudless.manifest.local_work import Holds, VolumeUpload
+from cloudless.resources.volume.differences import differing
 from cloudless.resources.volume.manifest import VolumeManifest
 from cloudless.wording import listed
 
@@ -62,20 +64,27 @@ def upload_all(app: App, parsed: Parsed, *, timeout_ms: int, choice: Choice = Ch
 
 def preview(app: App, parsed: Parsed) -> None:
     """Names the files that `upload_all` would delete or replace. Changes nothing."""
-    for each in (each for each in parsed.uploads if each.holds in (Holds.SETTINGS, Holds.MERGED)):
+    for each in (each for each in parsed.uploads if each.is_mirrored):
         target = Target(app, each.namespace, each.volume, timeout_ms=0)
         try:
             if (volume := target.get()) is None or not volume.status.node_id or target.state() is None:
                 continue
             listing = mirror.listing_of(each.directory, each.owner, each.unfetched)
-            plan = mirror.plan(target, listing, deletes=each.holds is Holds.SETTINGS)
+            plan = mirror.plan(target, listing, each.directory, deletes=each.holds is Holds.SETTINGS)
         except CloudlessError as error:
             app.note(f"note: cannot tell which files volume/{each.volume} would lose: {error.message}")
             continue
         if plan.deleted:
             app.note(f"warning: would delete in volume/{each.volume}: {table.safe(listed(plan.deleted, _NAMED_MAX))}")
-        if plan.replaced and not each.is_small:  # else `changed_files` names them
+        if plan.replaced and not each.is_small:  # else `deploy.mounted_files` names them
             app.note(f"note: would replace in volume/{each.volume}: {table.safe(listed(plan.replaced, _NAMED_MAX))}")
+        _note_differences(app, each, plan, [name for name in plan.missing if name not in plan.deleted])
+
+
+def _note_differences(app: App, upload: VolumeUpload, plan: mirror.Plan, left: Sequence[str]) -> None:
+    kept = [] if upload.is_small else plan.newly_kept  # the deployment has compared the files that its manifests carry
+    for finding in new_differences(upload.namespace, upload.volume, kept, left):
+        app.note_finding(finding)
 
 
 class _Uploads:
@@ -223,7 +232,7 @@ class _Uploads:
             raise FailedPrecondition(what, reason="UploadIncomplete", remedy=remedy)
 
     def send_changes(self, each: VolumeUpload) -> None:
-        """The manifests carry a small directory too (`copyFrom`), though without owners and deletions."""
+        """The manifests carry a small directory too (`copyFrom`), though without owners."""
         target = self._target(each)
         is_new = (before := target.get()) is None or not before.status.node_id
         if each.holds is Holds.NOTHING and not is_new:
@@ -246,32 +255,37 @@ class _Uploads:
                 what = f"node/{volume.status.node_id} or the coordinator runs an earlier release"
                 self._app.note(f"warning: {what}, so changes of {each.directory} are not copied; upgrade it")
             return
-        plan = mirror.plan(target, listing, deletes=each.holds is Holds.SETTINGS)
+        plan = mirror.plan(
+            target, listing, each.directory, deletes=each.holds is Holds.SETTINGS, asks_git=each.is_mirrored
+        )
         changes = self._undoable(each, plan)
         if each.holds is Holds.UNRECORDED and not is_new:  # a database may be running, so it waits for `copyFrom`
             return
         changed, kept = mirror.send(target, changes)
-        if gone := [name for name, has_left in kept.items() if has_left]:
-            names = table.safe(listed(gone))
-            self._app.note(f"warning: volume/{each.volume} keeps {names}, which the application may have changed")
-        if not each.is_small:  # else the translator and `changed_files` have warned, and the workloads change
+        left = [name for name, has_left in kept.items() if has_left and name in plan.missing]
+        if plan.missing or kept or any(differing(volume)):
+            staying = [name for name in plan.missing if name not in changed and name not in left]
+            left += mirror.record(target, kept=list(kept), left=staying)
+        _note_differences(self._app, each, plan, left)
+        if not each.is_small:  # else the translator has warned, and the workloads change
             transfer.note_left_out(self._app, listing.report)
-            for line in changed_files.kept_lines(each.namespace, each.volume, [n for n in kept if n not in gone]):
-                self._app.note(line)
             if changed and volume.status.epoch:
                 self._app.note(f"note: volume/{each.volume} follows your change of {table.safe(listed(changed))}")
                 self._restart_users(each)
 
     def _undoable(self, each: VolumeUpload, plan: mirror.Plan) -> list[tuple[str, mirror.Item]]:
         """Names what the volume is about to lose, and keeps a copy of it. Returns the changes that may be made."""
-        if not plan.deleted and (not plan.replaced or self._is_in_revision(each, plan.replaced)):
-            return plan.changes
-        target = self._target(each)
+        target, lost = self._target(each), [*plan.deleted, *plan.replaced]
         deleted, replaced = (table.safe(listed(names, _NAMED_MAX)) for names in (plan.deleted, plan.replaced))
+        if not lost or (not (deleted and each.holds is Holds.SETTINGS) and self._is_in_revision(each, lost)):
+            if deleted:
+                undo = "`cloudlessctl app rollback` undoes that"
+                self._app.note(f"note: deleting from volume/{each.volume} what you deleted in git: {deleted}; {undo}")
+            return plan.changes
         try:
             snapshot = upload_snapshots.take(target, deletes=bool(deleted))
         except CloudlessError as error:
-            if each.holds is not Holds.SETTINGS:
+            if each.holds is not Holds.SETTINGS and replaced:
                 raise FailedPrecondition(
                     f"{each.at}: your files would replace {replaced} in volume/{each.volume}, and no copy can be kept: "
                     f"{error.message}; no workload was applied",
@@ -285,7 +299,9 @@ class _Uploads:
             )
             staying = {name for name, item in plan.changes if item.entry is None}
             return [change for change in plan.changes if change[0] not in staying]
-        if deleted:
+        if deleted and each.holds is not Holds.SETTINGS:
+            self._app.note(f"note: deleting from volume/{each.volume} what you deleted in git: {deleted}")
+        elif deleted:
             self._app.note(f"warning: deleting from volume/{each.volume} what has left {each.source}: {deleted}")
         if replaced:
             self._app.note(f"note: replacing in volume/{each.volume}: {replaced}")

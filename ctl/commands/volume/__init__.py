@@ -17,7 +17,7 @@ from cloudless.ctl.commands import delete as delete_
 from cloudless.ctl.commands import describe as describe_
 from cloudless.ctl.commands import get as get_
 from cloudless.ctl.commands.accept import accept_volume
-from cloudless.ctl.commands.volume import failover, files, imports, scrubs, snapshots, transfers
+from cloudless.ctl.commands.volume import failover, files, imports, scrubs, settle, snapshots, transfers
 from cloudless.ctl.resources.volume.resource import STUB, location
 from cloudless.errors import AlreadyExists, Conflict, FailedPrecondition
 
@@ -134,5 +134,5 @@ _DELETE = "Delete volumes and destroy their data, but no file of a directory or 
 volume.add(create, get_.lister("volumes"), resize, snapshots.snapshot, snapshots.snapshots, snapshots.clone)
 volume.add(describe_.describer("volume", _DESCRIBE, "pgdata"), delete_.deleter("volume", _DELETE, "pgdata"))
 volume.add(files.files, imports.import_, transfers.move, transfers.restore, failover.failover, transfers.cancel)
-volume.add(accept_volume)
+volume.add(accept_volume, settle.settle)
 volume.add(scrubs.scrub, scrubs.repair)

@@ -5,12 +5,13 @@ from __future__ import annotations
 import json
 import os
 import stat
-from collections.abc import Collection, Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import partial
 from pathlib import Path
-from typing import Final
+from typing import Any, Final
 
+from cloudless.api.v1 import session_pb2
 from cloudless.archive import digests
 from cloudless.archive.report import Report
 from cloudless.archive.tarstream import END, Entry, Kind, header, padding
@@ -18,6 +19,7 @@ from cloudless.ctl.commands.cp import transfer
 from cloudless.ctl.commands.volume.target import Target
 from cloudless.ctl.output.progress import Progress
 from cloudless.host import portable
+from cloudless.manifest import git_history
 from cloudless.manifest.local_work import PLACEHOLDERS
 
 _BATCH_ENTRIES: Final = 2_000
@@ -38,21 +40,29 @@ class Listing:
     unknown: set[str] = field(default_factory=set)
     report: Report = field(default_factory=Report)
 
-    def changes(self, copied: Mapping[str, str], *, deletes: bool) -> list[tuple[str, Item]]:
-        """In the order in which they can be made. `copied` is the node's listing.
+    def changes(
+        self, copied: Mapping[str, str], *, deletes: bool, deleted: Collection[str] = ()
+    ) -> list[tuple[str, Item]]:
+        """In the order in which they can be made. `copied` is the node's listing. Without `deletes`, only the
+        files that were `deleted` in git are.
 
         A source without files deletes nothing: it is more likely a disk that is not mounted, or an incomplete checkout.
         What left the source while it was not mirrored stays too, because the user was promised that."""
         items, is_mirrored = dict(self.items), copied.get(digests.TOP) == digests.MIRRORED
         has_files = any(e.digest != digests.DIRECTORY and Path(n).name not in PLACEHOLDERS for n, e in items.items())
         top = items.pop(digests.TOP, None)
-        gone = {name for name in copied if name != digests.TOP and self._has_left(name, copied[name])}
-        gone = gone if deletes and (has_files or not is_mirrored) else set()
+        gone = self.gone(copied) if deletes and (has_files or not is_mirrored) else set()
         leaving = Item(digests.DELETED if is_mirrored else digests.FORGOTTEN)
-        changes = [(name, leaving) for name in sorted(gone, reverse=True)]
+        changes = [
+            (name, Item(digests.DELETED) if name in deleted else leaving)
+            for name in sorted({*gone, *deleted}, reverse=True)
+        ]
         if top is not None and not (is_mirrored and deletes):
             changes.append((digests.TOP, replace(top, digest=digests.MIRRORED) if deletes else top))
         return changes + [(name, each) for name, each in sorted(items.items()) if copied.get(name) != each.digest]
+
+    def gone(self, copied: Mapping[str, str]) -> set[str]:
+        return {name for name in copied if name != digests.TOP and self._has_left(name, copied[name])}
 
     def _has_left(self, name: str, digest: str) -> bool:
         if (item := self.items.get(name)) is not None:  # a directory cannot replace a file in one step
@@ -111,22 +121,41 @@ class Plan:
     changes: list[tuple[str, Item]]
     deleted: list[str]
     replaced: list[str]
+    newly_kept: list[str]  # the application has changed them, and this version was not withheld before
+    missing: list[str]  # the files that were copied, and that the source lacks
 
 
-def plan(target: Target, listing: Listing, *, deletes: bool) -> Plan:
+def plan(target: Target, listing: Listing, directory: Path, *, deletes: bool, asks_git: bool = True) -> Plan:
     """Changes nothing. Raises CloudlessError."""
     call = transfer.CopyCall(target.app, target.start(mirror={}))
     copied = json.loads(target.repeated(lambda: b"".join(call.received())))
-    changes = listing.changes(copied, deletes=deletes)
+    missing = sorted(name for name in listing.gone(copied) if copied[name] != digests.DIRECTORY)
+    if deletes and missing:
+        listing.unknown |= git_history.outside_checkout(directory)
+    in_git = git_history.deleted_in_git(directory, missing) if asks_git else ()
+    changes = listing.changes(copied, deletes=deletes, deleted=in_git)
     deleted = sorted(
         name for name, each in changes if each.digest == digests.DELETED and copied[name] != digests.DIRECTORY
     )
-    replaced: list[str] = []
+    replaced, newly_kept = list[str](), list[str]()
     for batch in batches([(name, each) for name, each in changes if each.entry and name != digests.TOP and copied]):
         start = target.start(compare={"digests": {name: each.digest for name, each in batch.items()}})
         report = target.repeated(partial(transfer.query, target.app, start))
         replaced += batch if report is None else report.compared.replaced
-    return Plan(changes, deleted, replaced)
+        if report is not None:
+            newly_kept += report.compared.newly_kept if report.compared.knows_news else report.compared.kept
+    return Plan(changes, deleted, replaced, newly_kept, missing)
+
+
+def record(target: Target, *, kept: Sequence[str], left: Sequence[str]) -> list[str]:
+    """Tells the node the differences that remain. Returns those of `left` that are new. Raises CloudlessError."""
+    action = session_pb2.MIRROR_ACTION_RECORD
+    return list(step(target, action=action, kept=kept[:_BATCH_ENTRIES], left=left[:_BATCH_ENTRIES]).newly_left)
+
+
+def step(target: Target, **fields: Any) -> Any:
+    """Sends a `MirrorStep` without files, and returns the `ComparedFiles`. Raises CloudlessError."""
+    return target.send(partial(archive, {}), lambda _: None, mirror=fields).compared
 
 
 def send(target: Target, changes: list[tuple[str, Item]]) -> tuple[list[str], dict[str, bool]]:

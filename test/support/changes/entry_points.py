@@ -51,7 +51,11 @@ def git(project: Project) -> Result:
     if project.repository is None:
         project.repository = Repository(project.directory / "git")
         project.git_url = project.stack.enter_context(project.stage.serve_git(project.repository))
-    project.repository.push("Change the project", project.tracked())
+    files = project.tracked()
+    for path in list(project.repository.clone.glob("[!.]*/*")):
+        if str(path.relative_to(project.repository.clone)) not in files:
+            path.unlink()
+    project.repository.push("Change the project", files)
     if is_followed(project):
         return project.ctl("app", "sync", APP, project.timeout)
     return project.ctl("app", "follow", APP, project.git_url, f"--interval={POLL_S}s", project.timeout)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import enum
 import random
+import subprocess
 import warnings
 from collections import Counter, defaultdict
 from collections.abc import Callable
@@ -96,7 +97,18 @@ class Project:
     def tracked(self) -> dict[str, str]:
         """The files of a commit."""
         paths = (each for each in sorted(self.home.rglob("*")) if each.is_file() and UNTRACKED not in each.name)
-        return {str(each.relative_to(self.home)): each.read_text() for each in paths}
+        return {str(each.relative_to(self.home)): each.read_text() for each in paths if ".git" not in each.parts}
+
+    def git(self, *words: str) -> None:
+        """Runs git in the user's checkout."""
+        identity = ("-c", "user.name=user", "-c", "user.email=user@example.org")
+        subprocess.run(["git", *identity, *words], cwd=self.home, check=True, capture_output=True)
+
+    def commit_locally(self) -> None:
+        if not (self.home / ".git").exists():
+            self.git("init", "-q")
+        self.git("add", "-A", "--", ".", f":!*{UNTRACKED}*")
+        self.git("commit", "-q", "--allow-empty", "-m", "Change the project")
 
     def publish(self, tag: str = "", *, breaks: bool = False) -> str:
         """Pushes a new version of the database, by default under a new tag. Returns the tag."""

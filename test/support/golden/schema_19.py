@@ -10,11 +10,25 @@ from cloudless.coordinator.network.acme.state import SetAcmeAgreement
 from cloudless.coordinator.network.certificates.state import PutHostCertificate
 from cloudless.coordinator.people.accounts.state import CloseAccount, InviteUser
 from cloudless.coordinator.people.second_factors import state as factors
+from cloudless.coordinator.volumes.persistent.state import PutVolume
+from cloudless.core import model as m
 from cloudless.core import spec as s
 from cloudless.core.access.certificate import ACME, LETS_ENCRYPT, HostCertificate
 from cloudless.core.access.master_key import SealedKey
 from cloudless.core.model import User
+from cloudless.core.replacing import replace
+from cloudless.resources.volume.model import VolumeSpec
 from cloudless.testing.golden.workflow_formats import BATCH_WITH_VIEW
+
+
+def _differing_files() -> Iterator[tuple[str, c.Command]]:
+    node = "node/files"
+    yield "user/admin", c.CreateToken(m.JoinToken("files", "*", max_uses=1, expires_at_ms=2**60))
+    yield node, c.EnrollNode("files", "files", "key")
+    found = m.VolumeObservation("f" * 32, "shop", "config", m.VolumePresence.PRESENT, 2**30)
+    yield "user/admin", PutVolume(s.Metadata("config", "shop"), VolumeSpec(2**30))
+    yield node, c.ReportVolumes("files", (found,))
+    yield node, c.ReportVolumes("files", (replace(found, unapplied_files=("a.yml",), left_files=("b.yml",)),))
 
 
 def commands() -> Iterator[tuple[str, c.Command]]:
@@ -46,3 +60,4 @@ def commands() -> Iterator[tuple[str, c.Command]]:
     yield "anonymous", factors.TrySecondFactor("user/ann", "f1", 8)  # used up
     yield "anonymous", factors.TrySecondFactor("user/ann", "f1", recovery_sha256="r3")
     yield admin, factors.SetSecondFactorRequirement(required=True)
+    yield from _differing_files()

@@ -13,7 +13,8 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Final
 
-from cloudless.core.syntax.labels import BIND_DIRECTORY, BIND_FILE, COMPOSE_CONTENT
+from cloudless.core.copied_files import deletion_annotation
+from cloudless.core.syntax.labels import BIND_DIRECTORY, BIND_FILE, COMPOSE_CONTENT, COMPOSE_INCOMPLETE
 from cloudless.manifest.foreign.compose import (
     contents,
     fields,
@@ -43,7 +44,7 @@ _HAS_SUFFIX: Final = re.compile(r"[^/]\.(?!d$)[A-Za-z][A-Za-z0-9]{0,9}$")
 _DATA_FILE: Final = re.compile(r"\.(db|sqlite3?|rdb|aof|log)$|^acme\.json$")
 _NAME_LENGTH_MAX: Final = 52  # leaves room for a version
 _COPIED: Final = "; a file is copied there when it changes only here, and nothing is copied back"
-_MERGED: Final = "; each apply copies new and edited files, nothing is deleted, and nothing is copied back"
+_MERGED: Final = "; each deployment copies your edits there, and nothing is copied back"
 # The consequence for one directory and for several, and the alternative with its key in x-cloudless.
 _CHOICES: Final = {
     Holds.DATA: (
@@ -52,7 +53,7 @@ _CHOICES: Final = {
         "to mirror it instead",
         "settings",
     ),
-    Holds.MERGED: (_MERGED, _MERGED, "to mirror deletions too", "settings"),
+    Holds.MERGED: (_MERGED, _MERGED, "to mirror deletions that git does not track", "settings"),
     Holds.SETTINGS: (
         "; it is settings, so each apply copies changes and deletions, and nothing is copied back",
         "; they are settings, so each apply copies changes and deletions, and nothing is copied back",
@@ -295,10 +296,16 @@ def _in_volume(mounter: Mounter, mount: Mount, project: Project, place: _Place, 
         if holds:
             set_entry(document, "metadata.annotations", COMPOSE_CONTENT, holds.value, mount.at)
         _upload(mounter, mount, project, place, content, holds)
-        _report_outcome(mounter, mount, project, place, content, holds)
+        if content.unfetched:
+            set_entry(document, "metadata.annotations", COMPOSE_INCOMPLETE, "true", mount.at)
+        if not contents.is_deployed_as(project, name, holds):
+            _report_outcome(mounter, mount, project, place, content, holds)
     volume = (BIND_FILE if place.is_file else BIND_DIRECTORY) + digest(place.identity)
     mounter.volume(volume, {"persistent": {"name": name, "startEmpty": True, "copyFrom": source}}, mount.at)
     mounter.mount(volume, mount)
+    is_carried = content.files is not None and holds is not Holds.DATA and not place.is_file
+    if is_carried and (deleted := contents.deleted_files(project, place.path, content, volume=name)) is not None:
+        set_entry(mounter.target, "spec.replicaAnnotations", *deletion_annotation(volume, deleted), mount.at)
 
 
 def _upload(mounter: Mounter, mount: Mount, project: Project, place: _Place, content: Content, holds: Holds) -> None:
@@ -318,13 +325,13 @@ def _upload(mounter: Mounter, mount: Mount, project: Project, place: _Place, con
 def _report_outcome(
     mounter: Mounter, mount: Mount, project: Project, place: _Place, content: Content, holds: Holds
 ) -> None:
-    """A warning where the user has a choice to make, and otherwise a note."""
+    """A warning if the local files are ignored from now on because of a guess, and otherwise a note."""
     name, shown = _name(project, place), project.shown(place.path)
     is_stated, level = place.path in project.stated, Level.NOTE
     why = f" because {content.sign}" if holds is Holds.DATA and content.sign and not is_stated else ""
     if holds in _CHOICES:
         one, several, purpose, other = _CHOICES[holds]
-        one, level = one.format(why), Level.NOTE if is_stated else Level.WARNING
+        one, level = one.format(why), Level.WARNING if holds is Holds.DATA and not is_stated else Level.NOTE
         remedy = f"{purpose}, add x-cloudless: {{{other}: [{mount.target}]}} to the service"
         remedies = (
             f"{purpose.replace(' it ', ' one ')}, add x-cloudless: {{{other}: [PATH IN THE CONTAINER]}} to the service"

@@ -1,4 +1,4 @@
-"""Decides whether a mounted local path holds data or settings. Only settings lose the files that leave their source.
+"""Decides whether a mounted local path holds data or settings. Only settings lose every file that leaves their source.
 
 A path is settings only if the user says so, with `:ro` or in `x-cloudless`. The first entries of any other directory
 decide merely whether later edits are merged into it. That answer is recorded on the Volume, and stays.
@@ -9,11 +9,15 @@ from __future__ import annotations
 import os
 import re
 import stat
+from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
 from itertools import islice
 from pathlib import Path
-from typing import Final
+from typing import Any, Final
 
+from cloudless.core.copied_files import copied_files
+from cloudless.core.spec import WorkloadSpec
+from cloudless.core.syntax.labels import COMPOSE_CONTENT
 from cloudless.host import portable
 from cloudless.manifest.foreign.compose import uploads
 from cloudless.manifest.foreign.compose.project import Project
@@ -119,3 +123,31 @@ def recorded(project: Project, volume: str) -> str | None:
     """None if the Volume does not exist, or the fabric cannot be asked."""
     ask = project.workstation and project.workstation.volume_content
     return ask(volume) if ask else None
+
+
+def is_deployed_as(project: Project, volume: str, holds: Holds) -> bool:
+    """Whether the Volume exists, and is recorded to hold this."""
+    found = (record.metadata for record in _deployed(project, "Volume") if record.metadata.name == volume)
+    return any(metadata.annotations.get(COMPOSE_CONTENT, "") == holds for metadata in found)
+
+
+def deleted_files(project: Project, path: Path, content: Content, *, volume: str) -> set[str] | None:
+    """Returns the files that the node may delete; None if the workload needs no such list. Only an app gets new
+    entries, because its previous revision has those files."""
+    from cloudless.api.v1.convert import from_proto
+
+    workloads = (record.spec for record in _deployed(project, "Workload"))
+    users = (spec for spec in workloads if any(mounted.persistent.name == volume for mounted in spec.volumes))
+    copies = [copy for spec in users for copy in copied_files(from_proto(spec, WorkloadSpec)) if copy.volume == volume]
+    present = {file.path for file in content.files or ()}
+    deleted = {name for copy in copies for name in copy.deleted} - present
+    missing = {name for copy in copies for name in copy.paths} - present
+    if project.app and not content.unfetched and project.workstation and project.workstation.deleted_in_git:
+        deleted.update(project.workstation.deleted_in_git(path, missing))
+    # Without files, the list tells the node that the others have left the source.
+    return deleted if deleted or (copies and not present) else None
+
+
+def _deployed(project: Project, kind: str) -> Sequence[Any]:
+    ask = project.workstation and project.workstation.deployed
+    return ask(kind) if ask else ()

@@ -155,7 +155,7 @@ def edit_files(project: Project) -> None:
     if volume := mounts(project, servers[0]).get("/small"):
         kept = {
             name
-            for part in result.said.split("keeps its version of ")[1:]
+            for part in result.said.split("does not get your version of ")[1:]
             for name in part.partition(", which")[0].split(", ")
         }
         if unnamed := set(edited) & set(project.facts[volume]) - kept:

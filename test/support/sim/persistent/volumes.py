@@ -8,11 +8,12 @@ again. Only the loss of a device's disk is excused, and must end in the phase Lo
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from itertools import combinations
 from typing import TYPE_CHECKING
 
+from cloudless.agent.core.volumes import StoredVolume
 from cloudless.coordinator.core import commands
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.volumes.core.inventory import can_give_way
@@ -40,6 +41,9 @@ class Disk(FakeVolumeDisk):
     def __init__(self, agent: SimAgent) -> None:
         super().__init__()
         self._agent = agent
+
+    async def scan(self) -> Sequence[StoredVolume]:
+        return [self._agent.world.volumes.scanned(volume) for volume in await super().scan()]
 
     async def create(self, volume: AssignedVolume) -> None:
         if volume.uid not in self.volumes:
@@ -71,6 +75,10 @@ class VolumeChecks:
         self._deleted: set[str] = set()  # uids whose deletion a user asked for
         self._unrecorded: set[str] = set()  # uids whose record a user has given up, but not their data
         self.wiped: set[str] = set()  # uids that were on a disk that is gone
+
+    def scanned(self, volume: StoredVolume) -> StoredVolume:
+        """Adds what an agent finds in the volume's files, if it has any."""
+        return volume
 
     # The log
 

@@ -22,11 +22,12 @@ from cloudless.agent.session.stream import LinkServices
 from cloudless.agent.volumes import copy_from
 from cloudless.api.v1 import session_pb2 as pb
 from cloudless.api.v1.service_pb2 import NodePortReport
+from cloudless.core.copied_files import CopiedFiles, copied_files
 from cloudless.core.model import Assignment, DeviceInfo, Feature
 from cloudless.core.node_ports import OPEN, port_key
 from cloudless.core.references import config_map_sources, volumes_at_start
 from cloudless.core.replacing import replace
-from cloudless.core.spec import Container, Volume
+from cloudless.core.spec import Container
 from cloudless.git_follower import names as git_follower
 from cloudless.identity.csr import read_certificate
 from cloudless.identity.spiffe import NODE
@@ -166,18 +167,27 @@ class _Runtime(NetworkRuntime):
         volumes = {each.name: each for each in volumes_at_start(sandbox.spec)}
         uids = {each.name: each.uid for each in sandbox.volumes}
         for mount in container.volume_mounts:
-            if persistent := volumes[mount.name].persistent:
+            if volumes[mount.name].persistent:
                 data = self._agent.files.data(uids[mount.name])
-                if persistent.copy_from:
-                    _copy_from(sandbox, volumes[persistent.copy_from], data)
+                for copy in (copy for copy in copied_files(sandbox.spec) if copy.name == mount.name):
+                    _copy_from(sandbox, copy, data)
                 yield mount.mount_path, data / mount.sub_path
 
 
-def _copy_from(sandbox: Sandbox, volume: Volume, data: Path) -> None:
+def _copy_from(sandbox: Sandbox, copy: CopiedFiles, data: Path) -> None:
+    volumes = {volume.name: volume for volume in volumes_at_start(sandbox.spec)}
     with tempfile.TemporaryDirectory() as directory:
-        for source in config_map_sources(volume):
+        for source in config_map_sources(volumes.get(copy.files.name, copy.files)):
             files = config_map_files(sandbox, source)
             for key, name in [(each.key, each.path) for each in source.items] or zip(files, files, strict=True):
                 if key in files:
+                    Path(directory, name).parent.mkdir(parents=True, exist_ok=True)
                     Path(directory, name).write_bytes(files[key])
-        copy_from.copy_changed(Path(directory), data, workload=sandbox.workload, uid=os.getuid(), gid=os.getgid())
+        copy_from.copy_changed(
+            Path(directory),
+            data,
+            workload=sandbox.workload,
+            uid=os.getuid(),
+            gid=os.getgid(),
+            known=copy_from.Source(copy.deleted, copy.is_whole),
+        )

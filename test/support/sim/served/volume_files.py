@@ -8,11 +8,14 @@ from pathlib import Path
 from typing import Any
 
 from cloudless.agent.channels.frames import Stream, receive, send
+from cloudless.agent.core.volumes import StoredVolume
+from cloudless.agent.volumes import copy_from, differences
 from cloudless.api.v1 import session_pb2 as pb
 from cloudless.archive.packing import Packer
 from cloudless.archive.unpacking import Unpacker
 from cloudless.coordinator.core.commands import Command
 from cloudless.coordinator.core.state import State
+from cloudless.core.replacing import replace
 from cloudless.core.storage.volume_tasks import VolumeTask
 from cloudless.host.files import opened
 from cloudless.resources.volume.model import PersistentVolume
@@ -37,6 +40,13 @@ class VolumeFiles(TransferChecks):
         """Only the test knows which deletions its user asked for."""
         self._deleted.update(each.status.uid for each in state.table(PersistentVolume).values() if each.deleting)
         super().entry(index, command, before, state)
+
+    def scanned(self, volume: StoredVolume) -> StoredVolume:
+        data = self._directory / volume.uid / "data"
+        if not (data.parent / copy_from.LEDGER).exists():
+            return volume
+        unapplied, left = differences.current(data)
+        return replace(volume, unapplied_files=unapplied, left_files=left)
 
     def look(self) -> None:
         """Its containers write only when the test tells them to."""

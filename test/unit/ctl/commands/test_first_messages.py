@@ -57,12 +57,12 @@ def test_verbose_shows_each_place_and_what_changes_nothing(ctl: Ctl, project: Pa
     assert sum("only to Windows" in line or "services.web.logging" in line for line in lines) == 2
 
 
-def test_a_stated_choice_for_a_directory_is_no_warning(ctl: Ctl, project: Path) -> None:
+def test_a_writable_directory_is_no_warning(ctl: Ctl, project: Path) -> None:
     (project.parent / "conf").mkdir()
     (project.parent / "conf/app.ini").write_text("a=1")
     project.write_text("services: {web: {image: nginx, volumes: ['./conf:/conf']}}")
     (line,) = told(ctl)
-    assert line.startswith("warning: ")
+    assert line.startswith("note: ")
     assert line.endswith("add x-cloudless: {settings: [/conf]} to the service")
     project.write_text("services: {web: {image: nginx, volumes: ['./conf:/conf'], x-cloudless: {settings: [/conf]}}}")
     (line,) = told(ctl)

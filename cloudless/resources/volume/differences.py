@@ -1,0 +1,41 @@
+"""Names the files in which a volume differs from the source that is copied into it. Its node finds them."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Any, Final
+
+from cloudless.core.syntax.labels import COMPOSE_CONTENT
+
+FILES_DIFFER: Final = "FilesDiffer"  # the reason of the problem, and the outcome of a commit that is not in effect
+SETTLE: Final = "cloudlessctl volume settle"
+REPORTED_MAX: Final = 50  # files of each kind in a volume's status
+_NAMED_MAX: Final = 10
+
+
+def differing(volume: Any) -> tuple[Sequence[str], Sequence[str]]:
+    """Returns the files whose edits have not arrived, and those that have left the source and are still there. Imported
+    data has no source any more. Takes a PersistentVolume or its message."""
+    status = volume.status
+    is_data = volume.metadata.annotations.get(COMPOSE_CONTENT) == "data"
+    return ((), ()) if is_data or status.copy_of or status.kept_from else (status.unapplied_files, status.left_files)
+
+
+def described(unapplied: Sequence[str], left: Sequence[str]) -> str:
+    """Returns a sentence without its subject, which is the volume; empty if there is no difference."""
+    parts = []
+    if unapplied:
+        parts.append(f"does not get your version of {_named(unapplied)}, which the app has changed")
+    if left:
+        parts.append(f"still has {_named(left)}, which your files no longer have")
+    return ", and ".join(parts)
+
+
+def how_to_settle(namespace: str, name: str) -> str:
+    command = f"{SETTLE} {name} -n {namespace}"
+    return f"run `{command} --use source` to follow your files, or `--use volume` to keep what is there"
+
+
+def _named(paths: Sequence[str]) -> str:
+    text = ", ".join(paths[:_NAMED_MAX]) + (" and more" if len(paths) > _NAMED_MAX else "")
+    return "".join(character if character.isprintable() else "?" for character in text)

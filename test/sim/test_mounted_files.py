@@ -1,0 +1,205 @@
+"""The files that an app sees are those of its source, or the difference is named, whichever client deploys them."""
+
+import random
+
+import pytest
+
+from cloudless.api.v1 import volume_pb2 as pb
+from cloudless.problems.model import Facts
+from cloudless.problems.rules.volumes import problems
+from cloudless.resources.volumesnapshot.model import VolumeSnapshot
+from cloudless.testing.changes.entry_points import apply, compose_up, console, git
+from cloudless.testing.changes.project import Form, Project
+from cloudless.testing.changes.simulated import SimulatedStage
+from cloudless.testing.changes.source import Source
+from cloudless.testing.changes.stage import WEB
+from cloudless.testing.sim.persistent import volume_tasks
+from cloudless.testing.sim.served.fabric import served_fabric
+from cloudless.testing.soak import variations
+
+FILE = "settings.yml"
+
+
+@pytest.fixture
+def project(tmp_path, monkeypatch):
+    monkeypatch.setattr(volume_tasks, "_FAILURES", 0.0)
+    with served_fabric(0, tmp_path) as fabric:
+        project = Project(SimulatedStage(fabric), tmp_path / "user", random.Random(0), Form.COMPOSE, print)
+        with project.stack:
+            project.save(Source())
+            for document in project.home.glob("*/document-*"):
+                document.unlink()
+            for directory in ("small", "large"):
+                (project.home / directory / FILE).write_text("open")
+            project.commit_locally()
+            yield project
+
+
+def client(project):
+    return project.call("Client.apply", lambda: project.client.apply(project.file, app="shop"))
+
+
+def web(project):
+    project.stage.pause(20)
+    (found,) = (container for container in project.stage.containers() if container.role == WEB)
+    return found
+
+
+def seen(project, directory="small"):
+    return project.stage.read(web(project)).get(f"/{directory}/{FILE}")
+
+
+def is_named(project):
+    project.stage.pause(10)
+    listed = project.client.call(pb.ListVolumesRequest(options={"namespace": "shop"}), pb.ListVolumesResponse)
+    in_app = FILE in project.ctl("describe", "app", "shop").said
+    assert in_app == any(FILE in problem.cause for problem in problems(Facts(0, volumes=listed.volumes)))
+    return in_app
+
+
+def settle(project, side, directory="small"):
+    (volume,) = (name for name in project.volumes() if directory in name)
+    assert project.ctl("volume", "settle", volume, "--use", side).ok
+
+
+def make_large(project):
+    (project.home / "large/bulk").write_text("x" * 2**20)
+
+
+@pytest.mark.parametrize("side", ["source", "volume"])
+@pytest.mark.parametrize("through", variations([compose_up, client, console]))
+def test_a_difference_is_named_until_it_is_settled(project, through, side):
+    assert compose_up(project).ok
+    project.stage.write(web(project), {f"/small/{FILE}": "open, dark"})
+    assert FILE not in through(project).said
+    assert not is_named(project)
+
+    (project.home / "small" / FILE).write_text("closed")
+    assert "volume settle" in through(project).said.partition(f"your version of {FILE}")[2]
+    assert seen(project) == "open, dark"
+    assert is_named(project)
+    assert "volume settle" not in through(project).said
+
+    settle(project, side)
+    assert seen(project) == ("closed" if side == "source" else "open, dark")
+    assert len(project.client.resources(VolumeSnapshot).list()) == (side == "source")
+    assert not is_named(project)
+    assert "volume settle" not in through(project).said
+
+
+def test_a_commit_whose_edit_cannot_arrive_waits_and_is_not_healthy(project):
+    assert git(project).ok
+    project.ctl("app", "update-policy", "shop", "--settle=3s")
+    project.stage.write(web(project), {f"/small/{FILE}": "open, dark"})
+    (project.home / "small" / FILE).write_text("closed")
+    result = git(project)
+    assert not result.ok
+    assert FILE in result.said
+    assert project.app().git.phase == "Waiting"
+
+    assert FILE in project.ctl("app", "approve", "shop", project.app().git.commit.id).said
+    assert seen(project) == "open, dark"
+    assert is_named(project)
+    assert project.app().current.outcome == "FilesDiffer"
+    assert FILE in project.ctl("app", "sync", "shop").said
+    settle(project, "source")
+    assert seen(project) == "closed"
+    assert not is_named(project)
+    assert project.app().current.outcome == "Healthy"
+
+
+def test_a_difference_ends_with_a_copy_by_hand_and_a_rollback_names_its_own(project):
+    assert compose_up(project).ok
+    project.stage.write(web(project), {f"/small/{FILE}": "open, dark"})
+    (project.home / "small" / FILE).write_text("closed")
+    assert compose_up(project).ok
+    project.stage.write(web(project), {f"/small/{FILE}": "closed"})
+    assert not is_named(project)
+    project.stage.write(web(project), {f"/small/{FILE}": "closed, dark"})
+    assert not is_named(project)
+    assert FILE in project.ctl("app", "rollback", "shop", project.timeout).said
+    assert seen(project) == "closed, dark"
+    assert is_named(project)
+
+
+@pytest.mark.parametrize("through", variations([git, compose_up, client]))
+def test_a_deletion_in_git_follows_and_a_rollback_undoes_it(project, through):
+    assert through(project).ok
+    project.stage.write(web(project), {f"/large/{FILE}": "the app's"})
+    (project.home / "small" / FILE).unlink()
+    assert "warning" not in through(project).said
+    assert seen(project) is None
+    assert not is_named(project)
+    before = web(project), project.app().current.number
+    assert through(project).ok
+    assert (web(project), project.app().current.number) == before
+    assert project.ctl("app", "rollback", "shop", project.timeout).ok
+    assert seen(project) == "open"
+
+    (project.home / "large" / FILE).unlink()
+    assert f"still has {FILE}" in through(project).said
+    assert seen(project, "large") == "the app's"
+
+
+def test_a_commit_deletes_the_last_file_and_a_rollback_the_file_of_a_commit(project):
+    assert git(project).ok
+    (project.home / "large/new").write_text("user-1")
+    for file in (project.home / "small").iterdir():
+        file.unlink()
+    assert git(project).ok
+    assert [path for path in project.stage.read(web(project)) if path.startswith(("/small", "/large/n"))] == [
+        "/large/new"
+    ]
+    assert project.ctl("app", "rollback", "shop", project.timeout).ok
+    assert seen(project) == "open"
+    assert "/large/new" not in project.stage.read(web(project))
+
+
+@pytest.mark.parametrize("directory", ["small", "large"])
+@pytest.mark.parametrize("side", variations(["source", "volume"]))
+def test_a_file_that_git_never_had_stays_and_is_named(project, directory, side):
+    make_large(project)
+    (project.home / directory / FILE).unlink()
+    project.git("rm", "-q", "--cached", f"{directory}/{FILE}")
+    project.git("commit", "-q", "--amend", "--no-edit")
+    (project.home / directory / FILE).write_text("open")
+    assert compose_up(project).ok
+    (project.home / directory / FILE).unlink()
+    assert compose_up(project).said.count(f"still has {FILE}") == 1
+    assert seen(project, directory) == "open"
+    assert is_named(project)
+    assert FILE not in compose_up(project).said
+    settle(project, side, directory)
+    assert seen(project, directory) == (None if side == "source" else "open")
+    assert not is_named(project)
+
+
+def test_a_large_directory_follows_git_after_a_snapshot(project):
+    make_large(project)
+    assert apply(project).ok
+    (project.home / "large" / FILE).unlink()
+    assert "volume restore" in apply(project).said
+    assert seen(project, "large") is None
+    assert len(project.client.resources(VolumeSnapshot).list()) == 1
+
+
+def test_an_edit_in_a_large_directory_is_named_once_and_settled(project):
+    make_large(project)
+    assert compose_up(project).ok
+    project.stage.write(web(project), {f"/large/{FILE}": "open, dark"})
+    (project.home / "large" / FILE).write_text("closed")
+    assert compose_up(project).said.count(f"your version of {FILE}") == 1
+    assert is_named(project)
+    assert FILE not in compose_up(project).said
+    settle(project, "source", "large")
+    assert compose_up(project).ok
+    assert seen(project, "large") == "closed"
+    assert not is_named(project)
+    project.save(Source(release=2))
+    assert compose_up(project).ok
+    assert project.ctl("app", "rollback", "shop").said.count("keeps the files of your last deployment") == 1
+
+
+def test_a_writable_directory_gets_its_note_once(project):
+    assert "small" in compose_up(project).said.partition(" become")[0].rpartition("\nnote: ")[2]
+    assert " become" not in compose_up(project).said
