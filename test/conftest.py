@@ -34,6 +34,7 @@ IN_MEMORY = {
     "integration/test_api_tokens.py",
     "integration/test_second_factor.py",
     "integration/test_apps_api.py",
+    "integration/test_audiences.py",
     "integration/test_audit_log.py",
     "integration/test_authz.py",
     "integration/test_ca_rotation_steps.py",

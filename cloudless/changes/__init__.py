@@ -11,7 +11,9 @@ properties    a finding is a property of the state that holds before a change, a
 owners        which app or Compose project a resource belongs to, and its Kubernetes kind
 data          volumes that a workload would lose or share
 protection    snapshots, standbys and access restrictions
-routes        the restrictions that a new route gets from an earlier one
+routes        the restrictions that a new route gets from its host
+surroundings  what each way reaches, and the restricted routes that serve or served it
+bypasses      the ways around those restrictions
 ways          the routes, ports and buckets that a resource opens, with their audiences
 narrowing     the restrictions that were made beside the files
 proxy_configs the routes that a proxy's settings close

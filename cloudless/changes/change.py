@@ -28,6 +28,7 @@ class Resource(NamedTuple):
     is_recovered: bool = False  # a volume that a node reported after the restore of a backup; it has lost its labels
     entries: tuple[str, ...] = ()  # of a secret: its keys, sorted
     expires_at_ms: int = 0  # of a secret; 0: never
+    origin: str = ""  # of a stored volume: the other one that it was cloned or restored from
 
     @property
     def key(self) -> Key:
@@ -125,6 +126,7 @@ class Intent:
     uploaded: Collection[Key] = ()  # resources that a dry run does not find, but the real change will
     rewritten: Collection[Key] = ()  # secrets that get other values
     restarted: Collection[Key] = ()  # workloads that keep their spec and get new replicas, as in an update of images
+    before: Stored | None = None  # the state before all its writes, if it has several
     # Whether both paths exist on the user's machine, and differ. None: the caller is not on that machine.
     are_two_directories: Callable[[str, str], bool] | None = None
 

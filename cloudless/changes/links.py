@@ -16,11 +16,14 @@ Link: TypeAlias = tuple[str, str]
 HOST: Final = "host"  # of an ingress; the empty name stands for every other host
 LABEL: Final = "label"  # "key=value", which an owned workload has or a service selects
 UNOWNED: Final = (LABEL, "")  # a workload whose labels are left out, because programs may change them at a high rate
+AUDIENCE: Final = "HostAudience"  # the kind of `exposure.hosts.HostAudience`
+GUARDED: Final = "guarded"  # what a route that may be restricted serves or served, as in service/web; empty: anything
 PER_REPLICA: Final = "perReplica"  # the start of the names of a workload's own volumes, before the replica's number
+_BACKENDS: Final = ("Service", "Bucket")
 
 
 def links_of(kind: str, metadata: Metadata, spec: Any) -> frozenset[Link]:
-    """`spec` is read only for workloads, services, ingresses and autoscalers."""
+    """`spec` is read only for workloads, services, ingresses, audiences and autoscalers."""
     labels = metadata.labels
     found = [(owner, labels[owner]) for owner in (APP, COMPOSE_PROJECT) if owner in labels]
     if kind == "Workload":
@@ -33,6 +36,13 @@ def links_of(kind: str, metadata: Metadata, spec: Any) -> frozenset[Link]:
         found += (("Bucket", rule.bucket.name) for rule in spec.rules if rule.bucket)
         found += (("Service", to.service) for to in (*spec.rules, spec.default_backend) if to and to.service)
         found += (("Secret", use.secret) for use in (*spec.tls, spec.basic_auth) if use and use.secret)
+        checks = spec.basic_auth or spec.forward_auth or spec.login or spec.allow_from or spec.deny_from or spec.private
+        for rule in spec.rules:
+            checks = checks or rule.when
+        if checks or spec.proxy is not None:
+            found += [(GUARDED, ""), *((GUARDED, f"{to.lower()}/{name}") for to, name in found if to in _BACKENDS)]
+    elif kind == AUDIENCE:
+        found += ((GUARDED, name) for guard in spec.guards for name in ("", *guard.serves))
     elif kind == "Autoscaler":
         found.append(("Workload", spec.workload))
     return frozenset(found)

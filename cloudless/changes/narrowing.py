@@ -13,12 +13,11 @@ from typing import Final
 from cloudless.changes import protection
 from cloudless.changes.change import CONSOLE, Change, Intent, Resource, Stored
 from cloudless.changes.finding import Finding, Reason
-from cloudless.changes.way_index import ByHost
 from cloudless.changes.ways import Way, ways_of
 from cloudless.core.replacing import replace
 from cloudless.core.spec import Metadata
 from cloudless.core.syntax.labels import RESTRICTED_BY
-from cloudless.exposure.audience import ANYONE
+from cloudless.exposure.audience import ANYONE, CLOSED
 
 EDIT: Final = "edit"
 _REMEMBERED_MAX: Final = 200
@@ -44,11 +43,8 @@ def _narrows(before: Stored, stored: Resource | None, new: Resource) -> bool:
     has = ways_of(new, before.get, configs)
     if stored is None:
         return new.kind == "Ingress" and any(each.audience.kind != ANYONE for each in has)
-    by_host = ByHost(has)
-    return not all(
-        any(each.place == old.place and old.audience.is_within(each.audience) for each in by_host.above(old))
-        for old in ways_of(stored, before.get, configs)
-    )
+    places, had = {way.place: way.audience for way in has}, ways_of(stored, before.get, configs)
+    return not all(old.audience.is_within(places.get(old.place, CLOSED)) for old in had)
 
 
 def _only_adds(stored: Resource, new: Resource) -> bool:
@@ -57,29 +53,27 @@ def _only_adds(stored: Resource, new: Resource) -> bool:
     return new.kind == "Ingress" and had.items() <= has.items() and protection.lasts(stored, new)
 
 
-def undone(change: Change, way: Way, earlier: Way | None) -> str:
+def undone(change: Change, way: Way, earlier: Way | None, behind: list[Resource]) -> str:
     """How a deployment that widens this way undoes what somebody did elsewhere; empty if it does not."""
     intent = change.intent
     if intent.is_edit or not (intent.app is not None or intent.from_files):
         return ""
     stored = change.before.get(way.resource.key)
     marks = [each.metadata.annotations.get(RESTRICTED_BY) for each in (stored, earlier and earlier.resource) if each]
-    marks += [_deleted_by(change, way)] if stored is None else []
+    marks += [_deleted_by(change, way, behind)] if stored is None else []
     # The console edits the files of the current revision. A deployment of some services may have replaced those.
     app = change.before.get(("App", way.resource.metadata.namespace, way.resource.app)) if intent.from_console else None
     is_continued = app is not None and app.spec.current.cause == CONSOLE
     return next((_UNDONE[each] for each in _UNDONE if each in marks and (each == EDIT or not is_continued)), "")
 
 
-def _deleted_by(change: Change, way: Way) -> str:
+def _deleted_by(change: Change, way: Way, behind: list[Resource]) -> str:
     """What `compose down` or `rm` deleted went together with its workload, and is meant to return."""
     namespace, member = way.resource.metadata.namespace, (way.resource.kind, way.resource.metadata.name)
     app = change.before.get(("App", namespace, way.resource.app)) if way.resource.app else None
     if app is not None and (mark := _at_down(app.metadata).get(str(way.resource))):
         return mark
-    kind, _, name = way.target.partition(":")[0].partition("/")
-    service = change.after(("Service", namespace, name)) if app is not None and kind == "service" else None
-    if app is None or service is None or not _has_workload(change, service):
+    if app is None or not any(change.before.get(workload.key) for workload in behind):
         return ""
     for age, revision in enumerate(reversed(app.spec.history)):
         if any((each.kind, each.name) == member for each in revision.members):
@@ -113,14 +107,8 @@ def _at_down(app: Metadata) -> dict[str, str]:
 
 
 def forgotten(change: Change) -> Iterator[Finding]:
-    """Only the app's own `down` remembers a mark."""
-    for old, new in change.replaced("Ingress", "Service") if change.intent.app is None else ():
+    """Only the app's own `down` remembers the mark of a port."""
+    for old, new in change.replaced("Service") if change.intent.app is None else ():
         if new is None and old.app and RESTRICTED_BY in old.metadata.annotations:
             message = f"{old} is deleted with a restriction that your files may lack"
             yield old.finding(Reason.PROTECTION_REDUCED, message, "add it to them before you deploy them again")
-
-
-def _has_workload(change: Change, service: Resource) -> bool:
-    from cloudless.changes.entrances import behind
-
-    return any(change.before.get(key) is not None for key in behind(change, service))

@@ -10,7 +10,7 @@ from cloudless.changes import data, dependencies, owners, protection, routes
 from cloudless.changes.change import Change, Intent, Resource, Stored
 from cloudless.changes.finding import Finding
 from cloudless.core.spec import Metadata, WorkloadSpec, all_containers
-from cloudless.core.syntax.labels import PERSISTENT_VOLUME
+from cloudless.core.syntax.labels import DOMAIN, PERSISTENT_VOLUME
 
 KINDS: Final = owners.KINDS  # the written kinds that a rule reads
 
@@ -26,10 +26,10 @@ def merged(before: Stored, wanted: Resource, intent: Intent) -> Resource:
         is_claim = PERSISTENT_VOLUME in wanted.metadata.annotations
         wanted = wanted._replace(spec=data.with_location(stored.spec, wanted.spec, is_claim=is_claim))
     is_source = intent.app is not None or not (intent.is_edit or owners.has_app(before, wanted))
-    if stored is not None:
-        new = protection.merged(stored, wanted, intent, is_source=is_source)
-    else:
-        new = routes.inheriting(before, wanted) if is_source and wanted.kind == "Ingress" else wanted
+    new = wanted if stored is None else protection.merged(stored, wanted, intent, is_source=is_source)
+    if new.kind == "Ingress" and not (intent.is_edit and DOMAIN in new.metadata.annotations):  # `domain add` decides
+        new = routes.inheriting(intent.before or before, new)
+    if stored is None:
         new = protection.created(new, stated=wanted if is_source else None)
     if new.kind not in ("Ingress", "Service", "Bucket"):
         return new
@@ -42,7 +42,7 @@ def plan(change: Change) -> list[Finding]:
     """The findings on a change whose resources are `merged`. It must not be made if one of them is a refusal."""
     rules: list[Callable[[Change], Iterable[Finding]]]
     rules = [owners.findings, data.findings, protection.findings]
-    if any(key[0] != "Workload" or (new and _uses_host_ports(new.spec)) for key, new in change.written.items()):
+    if any(key[0] != "Workload" or (new and _may_open(new.spec)) for key, new in change.written.items()):
         from cloudless.changes import reach
 
         rules.append(reach.findings)
@@ -74,6 +74,10 @@ def is_trivial(metadata: Metadata, spec: WorkloadSpec, new_metadata: Metadata, n
         and not any(each.env_from or any(one.value_from for one in each.env) for each in all_containers(new_spec))
         and not _uses_host_ports(new_spec)
     )
+
+
+def _may_open(spec: WorkloadSpec) -> bool:
+    return _uses_host_ports(spec) or any(volume.persistent for volume in spec.volumes)
 
 
 def _uses_host_ports(spec: WorkloadSpec) -> bool:

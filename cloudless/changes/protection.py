@@ -14,7 +14,7 @@ from typing import Any, Final
 from cloudless.changes.change import Change, Intent, Resource
 from cloudless.changes.finding import Finding, Level, Reason
 from cloudless.core.replacing import replace
-from cloudless.core.syntax.labels import COMPOSE_SERVICE, DECLARED
+from cloudless.core.syntax.labels import COMPOSE_SERVICE, DECLARED, DOMAIN
 from cloudless.resources import registered
 from cloudless.resources.document import document_class
 from cloudless.wording import listed
@@ -70,6 +70,16 @@ def _declared(resource: Resource | None) -> set[str]:
 def undeclared(resource: Resource) -> list[str]:
     """The settings that its source is not known to state."""
     return [name for name in settings(resource) if name not in _declared(resource)]
+
+
+def by_hand(ingress: Resource) -> Any:
+    """Returns a spec with only the restrictions that no file states, or None. Of a route of an earlier release that
+    is not known."""
+    annotations = ingress.metadata.annotations
+    if not is_restricted(ingress.spec) or not (DECLARED in annotations or DOMAIN in annotations):
+        return None
+    names = settings(ingress) if DOMAIN in annotations else undeclared(ingress)
+    return copied(names, source=ingress, target=ingress._replace(spec=type(ingress.spec)())).spec if names else None
 
 
 def _declaring(resource: Resource, names: Collection[str]) -> Resource:
@@ -181,9 +191,13 @@ def findings(change: Change) -> Iterator[Finding]:
             yield old.finding(Reason.PROTECTION_KEPT, message, remedy, Level.NOTE)
     for new in change.puts("Ingress"):
         is_deployed = intent.app is not None or not (intent.is_edit or new.app)
-        if is_deployed and change.before.get(new.key) is None and (inherited := undeclared(new)):
-            message = f"{new} gets {listed(sorted(inherited))} from an earlier route, on which it was set by hand"
-            remedy = f"to change that: cloudlessctl -n {new.metadata.namespace} edit {new}"
+        if is_deployed and change.before.get(new.key) is None and undeclared(new):
+            from cloudless.exposure.audience import of_ingress
+
+            host = next((rule.host for rule in new.spec.rules), "") or str(new)
+            message = f"{host} admits only {of_ingress(new.spec)}, as was set earlier beside the files"
+            command = f"domain add {new.app} {host} --anyone" if new.app else f"edit {new}"
+            remedy = f"to open it: cloudlessctl -n {new.metadata.namespace} {command}"
             yield new.finding(Reason.PROTECTION_KEPT, message, remedy, Level.NOTE)
     for old, new in change.replaced("App"):
         yield from _of_app(old, new) if new is not None else ()

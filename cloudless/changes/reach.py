@@ -5,21 +5,18 @@ What the user's own edit opens is stated. What opens as a side effect is refused
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Iterator
-from functools import cache, partial
+from collections.abc import Iterator
+from dataclasses import replace
 from itertools import chain
 from typing import Final
 
 from cloudless.changes import narrowing, ways
-from cloudless.changes.change import Change, Resource
+from cloudless.changes.bypasses import Bypass, Difference
+from cloudless.changes.change import Change, Resource, Stored
 from cloudless.changes.finding import Finding, Level, Reason
-from cloudless.changes.owners import has_app
-from cloudless.changes.protection import undeclared
-from cloudless.changes.routes import routes_of
-from cloudless.changes.way_index import ByHost, ByTarget
-from cloudless.changes.ways import ROUTE, Way, ways_of
-from cloudless.core.syntax.labels import DECLARED
-from cloudless.exposure.audience import ACCESS_KEY, ANYONE, NOBODY
+from cloudless.changes.links import AUDIENCE
+from cloudless.changes.ways import ROUTE, Way
+from cloudless.exposure.audience import ACCESS_KEY, NOBODY
 from cloudless.wording import listed
 
 CONSENT: Final = "--allow-wider"
@@ -29,11 +26,6 @@ ROLLBACK: Final = "the rollback"
 def findings(change: Change) -> Iterator[Finding]:
     for namespace in sorted({key[1] for key in change.written if key[0] in ways.KINDS}):
         yield from _Comparison(change, namespace).findings()
-    for old, new in change.replaced("Ingress"):
-        is_forgotten = new is None and DECLARED in old.metadata.annotations and not has_app(change.before, old)
-        if is_forgotten and not any(change.puts("Ingress")) and (lost := undeclared(old)):
-            message = f"{old} is deleted with its {listed(lost)}, which its files do not set"
-            yield old.finding(Reason.PROTECTION_REDUCED, message, "add that to the files before you apply them again")
     yield from narrowing.forgotten(change)
     for old, new in change.replaced("Secret"):
         if new is not None and old.spec and not new.spec and not change.intent.is_edit:
@@ -52,7 +44,7 @@ def side_effect(change: Change, resource: Resource, message: str, cause: str, re
     if cause == ROLLBACK:
         message = f"after the rollback, {message}"
         remedy = "to roll back without that, add --keep-closed" if change.intent.app else ""
-    else:
+    elif cause:
         message = f"{message}; {cause}"
     if change.intent.accepts_reach:
         return resource.finding(Reason.REACH_WIDENED, message)
@@ -64,120 +56,111 @@ class _Comparison:
     """Of the ways into one namespace."""
 
     def __init__(self, change: Change, namespace: str) -> None:
-        self._change, self._namespace = change, namespace
-        stored = cache(lambda: list(change.before.all("ProxyConfig", namespace)))
-        self._before = partial(ways_of, find=change.before.get, configs=stored)
-        self._after = partial(ways_of, find=change.after, configs=partial(change.all_after, "ProxyConfig", namespace))
+        self._change, self._difference = change, Difference(change, namespace)
+        self._before, self._after = self._difference.before, self._difference.after
         keys = [key for key in change.written if key[0] in ways.KINDS and key[1] == namespace]
         # A bucket's setting also changes the routes that lead to it.
-        buckets = {f"bucket/{key[2]}" for key in keys if key[0] == "Bucket" and change.before.get(key)}
-        keys += [each.key for each in self._others_to(buckets)]
-        self._old = [way for key in keys for way in self._before(change.before.get(key))]
-        self._new = [way for key in keys for way in self._after(change.after(key))]
+        for link in [("Bucket", key[2]) for key in keys if key[0] == "Bucket"]:
+            keys += [other.key for other in change.before.linked("Ingress", namespace, link) if other.key not in keys]
+        self._old = {way.place: way for key in keys for way in chain(*self._before.ways(key).values())}
+        self._new = [way for key in keys for way in chain(*self._after.ways(key).values())]
+        self._by_target = {way.target: way for way in self._old.values() if way.type != ROUTE}
 
     def findings(self) -> Iterator[Finding]:
-        had, staying = {(each.place, each.audience) for each in self._old}, {each.place for each in self._new}
-        if opened := [e for e in self._new if (e.place, e.audience) not in had and e.audience.kind != NOBODY]:
-            by_host = ByHost(chain(self._old, *map(self._before, self._others_beside(opened))))
-            others = self._others_to({each.target.removeprefix("service/") for each in opened if each.type == ROUTE})
-            by_target = ByTarget(chain(self._old, chain.from_iterable(map(self._before, others))))
-            for way in opened:
-                yield from self._of_opened(way, by_host, by_target)
-        if ended := [each for each in self._old if each.type == ROUTE and each.place not in staying]:
-            by_host = ByHost(chain(self._new, *map(self._after, self._others_beside(ended))))
-            for way in ended:
-                yield from self._of_ended(way, by_host)
+        bypasses = {(one.way.resource.key, one.way.place): one for one in self._difference.opened()}
+        for way in self._new:
+            yield from self._of_way(way, bypasses.pop((way.resource.key, way.place), None))
+        yield from map(self._of_bypass, bypasses.values())
 
-    def _others(self) -> Iterator[Resource]:
-        """The ingresses that are not written. There may be thousands, so few of them get their ways worked out."""
-        stored, written = self._change.before.all("Ingress", self._namespace), self._change.written
-        return (each for each in stored if each.key not in written)
-
-    def _others_beside(self, changed: Iterable[Way]) -> Iterator[Resource]:
-        hosts = {each.host for each in changed if each.type == ROUTE}
-        for other in self._others() if hosts else ():
-            if not hosts.isdisjoint([each.host for each in other.spec.rules] or [""]):
-                yield other
-
-    def _others_to(self, targets: Collection[str]) -> Iterator[Resource]:
-        for other in self._others() if targets else ():
-            if any(each.target in targets for each in routes_of(other.spec)):
-                yield other
-
-    def _of_opened(self, way: Way, by_host: ByHost, by_target: ByTarget) -> Iterator[Finding]:
-        on_host = by_host.above(way)
-        here = [each for each in on_host if each.place == way.place]
-        if any(way.audience.is_within(each.audience) for each in here):
+    def _of_way(self, way: Way, bypass: Bypass | None) -> Iterator[Finding]:
+        """Compares it with the way that had its clients: the same one, a shorter path, or a port that has moved."""
+        above = self._before.above(way.host, way.path) if way.type == ROUTE else []
+        same = self._old.get(way.place) or next((other for other in above if other.place == way.place), None)
+        earlier = same or next(iter(above), None) or self._by_target.get(way.target)
+        is_within = earlier is not None and way.audience.is_within(earlier.audience)
+        is_closed = way.audience.kind == NOBODY or (way.type == ways.BUCKET and way.audience.credential == ACCESS_KEY)
+        if is_closed or (same and is_within):
+            yield from [self._of_bypass(bypass)] if bypass else ()
             return
-        if way.type == ways.BUCKET and way.audience.credential == ACCESS_KEY:
-            return
-        above = here or by_host.nearest(way)
-        narrower = [each for each in above if not way.audience.is_within(each.audience)]
-        # A port may move, but a server may show something else under each host.
-        is_wider = bool(narrower) or not any(
-            each.target == way.target and way.audience.is_within(each.audience) for each in on_host
-        )
-        earlier = next(iter(narrower), None)
-        if earlier is None and not any(way.audience.is_within(each.audience) for each in by_target.above(way)):
-            earlier = next(by_target.above(way), None)
         message = f"{way.resource} opens {way.address} to {way.audience}"
-        if earlier is not None and earlier.audience.kind != NOBODY:
-            is_moved = earlier.type == ROUTE and earlier.address != way.address
-            message += (
-                f", while {earlier.address} admitted only {earlier.audience}"
-                if is_moved
-                else f", and not only to {earlier.audience}"
-            )
-        if is_wider and (finding := self._unasked(way, earlier, message)):
+        if earlier is not None and not is_within and earlier.audience.kind != NOBODY:
+            message += f", and not only to {earlier.audience}"
+        is_wider = earlier is None or not is_within or earlier.target != way.target
+        if is_wider and (finding := self._unasked(way, None if is_within else earlier, message)):
             yield finding
-        elif (
-            earlier is not None
-            and way.audience.drops_a_restriction(earlier.audience)
-            and (above or way.audience.kind == ANYONE)
-        ):
+        elif bypass is not None:
+            yield self._of_bypass(bypass)
+        elif earlier is not None and way.audience.drops_a_restriction(earlier.audience):
             yield way.resource.finding(Reason.REACH_WIDENED, message, "if you did not mean that, restrict it again")
+        elif way.type == ROUTE and self._is_taken_over(way.host):
+            message += "; the restriction that this host had in another namespace does not apply here"
+            yield replace(way.resource.finding(Reason.REACH_WIDENED, message), breaks_property=True)
         else:
             yield way.resource.finding(Reason.REACH_OPENED, message, level=Level.NOTE)
 
-    def _of_ended(self, way: Way, by_host: ByHost) -> Iterator[Finding]:
-        """Its requests go to the route with the next shorter path."""
-        for heir in by_host.nearest(way):
-            if heir.target == way.target and not heir.audience.is_within(way.audience):
-                message = (
-                    f"{heir.resource} gets the requests of {way.resource} for {way.address}, and opens them to "
-                    f"{heir.audience}, and not only to {way.audience}"
-                )
-                remedy = f"restrict {heir.resource}, or restore the route"
-                yield self._unasked(way, way, message) or way.resource.finding(Reason.REACH_WIDENED, message, remedy)
+    def _is_taken_over(self, host: str) -> bool:
+        """The other audience is not compared, because the outcome would reveal it."""
+        holders = self._change.before.get((AUDIENCE, "", host)) if host else None
+        return bool(holders and self._before.namespace not in holders.metadata.labels and not self._before.routes(host))
 
     def _unasked(self, way: Way, earlier: Way | None, message: str) -> Finding | None:
-        change = self._change
+        change, behind = self._change, self._after.workloads(way.backend)
         if change.intent.is_rollback:
             return side_effect(change, way.resource, message, ROLLBACK)
-        if undone := narrowing.undone(change, way, earlier):
+        if undone := narrowing.undone(change, way, earlier, behind):
             return side_effect(change, way.resource, message, undone, "to keep it closed, change your files too")
-        if earlier is not None and (idle := _unselected(change, way)):
-            cause = f"you did not select {idle}"
-            return side_effect(change, way.resource, message, cause, "select all services")
+        if earlier is not None and (idle := [str(one) for one in behind if one.key in change.intent.unselected]):
+            return side_effect(change, way.resource, message, f"you did not select {idle[0]}", "select all services")
         return None
 
+    def _of_bypass(self, bypass: Bypass) -> Finding:
+        change, message, cause = self._change, self._difference.search.describe(bypass), self._cause(bypass)
+        if change.intent.is_rollback:
+            finding = side_effect(change, cause, message, ROLLBACK)
+        elif self._is_stated(bypass):
+            finding = cause.finding(Reason.REACH_WIDENED, message, "if you did not mean that, close or restrict it")
+        else:
+            remedy = "to keep it closed, publish no port" if bypass.way.type == ways.PORT else "restrict it too"
+            finding = side_effect(change, cause, message, "", remedy)
+        return replace(finding, breaks_property=True)
 
-def _unselected(change: Change, way: Way) -> str:
-    """The workload behind a way, if a deployment of some services leaves it out."""
-    kind, _, name = way.target.partition(":")[0].partition("/")
-    namespace, unselected = way.resource.metadata.namespace, change.intent.unselected
-    service = change.after(("Service", namespace, name)) if kind == "service" and unselected else None
-    is_left_out = service is not None and ("Workload", namespace, service.spec.workload) in unselected
-    return f"workload/{service.spec.workload}" if service is not None and is_left_out else ""
+    def _cause(self, bypass: Bypass) -> Resource:
+        """Returns the resource whose change has opened it, which a rollback can leave as it is."""
+        guard, way, _ = bypass
+        behind = filter(None, (self._after.get(way.backend), *self._after.workloads(way.backend)))
+        ended = self._before.get(f"ingress/{guard.ingress}")
+        if ended is not None and way.host == guard.host and guard.path not in self._after.routes(guard.host):
+            return ended
+        stored = ((new, self._before.get(str(new))) for new in (way.resource, *behind))
+        return next((new for new, old in stored if old is None or old.spec != new.spec), way.resource)
+
+    def _is_stated(self, bypass: Bypass) -> bool:
+        """Returns whether the user has written both the guard and the way around it."""
+        (guard, way, _), change, intent = bypass, self._change, self._change.intent
+        is_same_app = self._after.owner(way) == guard.app
+        if not any(change.written.values()) or intent.removes_app:  # the user deletes the guard by its name
+            return True
+        if intent.is_edit:  # as `domain add --anyone` does
+            old = self._old.get(way.place)
+            is_set = way.resource.key in change.written and (old is None or old.audience != way.audience)
+            return way.type == ROUTE and is_set and (is_same_app or way.host == guard.host)
+        if not (guard.declared and is_same_app):
+            return False
+        if intent.app is not None:  # the files of a deleted app are not those of its namesake
+            return intent.app.name == guard.app and self._before.get(f"app/{guard.app}") is not None
+        # Only a client sees whole files. The coordinator gets their resources one by one.
+        is_in_files = ("Ingress", way.resource.metadata.namespace, guard.ingress) in change.written
+        return is_in_files if intent.from_files else not (guard.app and self._before.get(f"app/{guard.app}"))
 
 
-def password_users(ingresses: Iterable[Resource], secret: str) -> list[str]:
+def password_users(state: Stored, namespace: str, secret: str) -> list[str]:
+    ingresses = state.linked("Ingress", namespace, ("Secret", secret))
     return [str(each) for each in ingresses if each.spec.basic_auth and each.spec.basic_auth.secret == secret]
 
 
 def _earlier_passwords(change: Change) -> Iterator[Finding]:
     for secret in filter(None, map(change.after, change.intent.rewritten)):
-        if users := password_users(change.all_after("Ingress", secret.metadata.namespace), secret.metadata.name):
+        if users := password_users(change.result, secret.metadata.namespace, secret.metadata.name):
             yield side_effect(change, secret, f"the earlier passwords of {secret} open {listed(users)}", ROLLBACK)
 
 

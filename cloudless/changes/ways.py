@@ -30,6 +30,13 @@ class Way(NamedTuple):
     host: str = ""
     path: str = ""
     port: int = 0
+    strips: bool = False  # its service may get another path than the client sent
+
+    @property
+    def backend(self) -> str:
+        """The service, workload or bucket of `target`, as in service/web; empty if the fabric itself answers."""
+        name = self.target.partition(":")[0].partition(" ")[0]
+        return name if "/" in name else ""
 
 
 def ways_of(resource: Resource | None, find: Find, configs: Callable[[], Iterable[Any]] = tuple) -> Iterator[Way]:
@@ -64,7 +71,8 @@ def _routes(ingress: Resource, find: Find, configs: Callable[[], Iterable[Any]])
         address = (route.host or "any host") + ("" if route.path == "/" else route.path)
         target = target or ("the console" if ingress.spec.console else "")
         target = f"the git webhook of app/{route.path.rpartition('/')[2]}" if ingress.spec.git_webhook else target
-        yield Way(ROUTE, ingress, address, target, audience, route.key, route.host, route.path)
+        strips = bool(route.strip_prefix) or any(step.rewrite for step in served.middlewares)
+        yield Way(ROUTE, ingress, address, target, audience, route.key, route.host, route.path, strips=strips)
 
 
 def _through_route(audience: Audience, bucket: Resource | None, *, is_site: bool) -> Audience:

@@ -143,10 +143,10 @@ class AsyncResources(Generic[T]):
         after `timeout_s`."""
         return AsyncStream(self._transport, self._collection.watch(namespace, all_namespaces, selector, timeout_s))
 
-    async def put(self, resource: T) -> T:
+    async def put(self, resource: T, *, allow_wider: bool = False) -> T:
         """Creates or replaces a resource from its `metadata` and `spec`. If it has a `revision`, as one from `get`
-        does, raises Conflict when the stored resource has changed since."""
-        return await run(self._transport, _writes.put(self._collection, resource))
+        does, raises Conflict when the stored resource has changed since. `allow_wider` is the CLI's flag."""
+        return await run(self._transport, _writes.put(self._collection, resource, allow_wider=allow_wider))
 
     async def delete(self, name: str, *, namespace: str | None = None) -> None:
         """Raises NotFound."""

@@ -143,10 +143,10 @@ class Resources(Generic[T]):
         after `timeout_s`."""
         return Stream(self._transport, self._collection.watch(namespace, all_namespaces, selector, timeout_s))
 
-    def put(self, resource: T) -> T:
+    def put(self, resource: T, *, allow_wider: bool = False) -> T:
         """Creates or replaces a resource from its `metadata` and `spec`. If it has a `revision`, as one from `get`
-        does, raises Conflict when the stored resource has changed since."""
-        return run(self._transport, _writes.put(self._collection, resource))
+        does, raises Conflict when the stored resource has changed since. `allow_wider` is the CLI's flag."""
+        return run(self._transport, _writes.put(self._collection, resource, allow_wider=allow_wider))
 
     def delete(self, name: str, *, namespace: str | None = None) -> None:
         """Raises NotFound."""

@@ -33,7 +33,7 @@ def apply(send: Callable[[Call], Any], manifests: Sequence[Manifests], namespace
     return _apply.apply(Fabric(send=send, show=show, namespace=namespace, program=_PROGRAM), manifests, **options)
 
 
-def put(collection: Collection[T], resource: T) -> Steps[T]:
+def put(collection: Collection[T], resource: T, *, allow_wider: bool = False) -> Steps[T]:
     from cloudless.manifest.documents import CLASSES
 
     kind = collection.kind
@@ -47,20 +47,26 @@ def put(collection: Collection[T], resource: T) -> Steps[T]:
     document = cls("this request", 0, metadata, given.spec)
     if kind is WORKLOAD and not given.revision:  # only the batch call both creates and updates
         yield from _check_schemas(document)
-        (done,) = (yield from rpc.ApplyWorkloads.steps(next(workload_batches([document], dry_run=False)))).outcomes
+        batch = next(workload_batches([document], dry_run=False))
+        batch.allow_wider = allow_wider
+        (done,) = (yield from rpc.ApplyWorkloads.steps(batch)).outcomes
         if done.error_code:
             message = f"workload/{done.name}: {done.error_message}"
             raise from_code(done.error_code, message, reason=done.error_reason, remedy=done.error_remedy)
         return (yield from collection.get(metadata.name, metadata.namespace))
-    return (yield from put_document(collection, document, revision=given.revision))
+    return (yield from put_document(collection, document, revision=given.revision, allow_wider=allow_wider))
 
 
-def put_document(collection: Collection[T], document: Document, *, revision: int = 0) -> Steps[T]:
+def put_document(
+    collection: Collection[T], document: Document, *, revision: int = 0, allow_wider: bool = False
+) -> Steps[T]:
     yield from _check_schemas(document)
     verb = "Update" if document.kind is WORKLOAD else "Put"
     request = put_request(document, verb=verb)
     if revision:
         request.expected_revision = revision
+    if allow_wider and hasattr(request, "allow_wider"):
+        request.allow_wider = True
     response = yield getattr(rpc, f"{verb}{document.kind.name}").call(request)
     return collection.decode(getattr(response, document.kind.singular))
 

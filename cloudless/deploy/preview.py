@@ -12,11 +12,12 @@ from dataclasses import replace
 from functools import cache
 from typing import Any, Final, cast
 
+from cloudless.api import rpc
 from cloudless.api.v1.convert import from_proto
 from cloudless.changes import planner
 from cloudless.changes.change import Change, Intent, Key, Resource, by_link, secret_resource
 from cloudless.changes.finding import Finding, Level, Reason, refusal
-from cloudless.changes.links import Link
+from cloudless.changes.links import AUDIENCE, Link
 from cloudless.core import stored_defaults
 from cloudless.core.rules import defaults
 from cloudless.core.rules.image import references_of
@@ -60,15 +61,28 @@ class Listed:
     def _record(self, key: Key) -> Any | None:
         fabric, scope = self._deployed, key[:2]
         self._gets[scope] += 1
-        if scope in self._lists or self._gets[scope] > _GETS_MAX or not isinstance(fabric, Fabric):
+        if (
+            key[0] == AUDIENCE
+            or scope in self._lists
+            or self._gets[scope] > _GETS_MAX
+            or not isinstance(fabric, Fabric)
+        ):
             return self._list(*scope).get(key[2])
         return _if_known(lambda: fabric.get(*key))
 
     def _list(self, kind: str, namespace: str) -> dict[str, Any]:
         if (kind, namespace) not in self._lists:
-            records = _if_known(lambda: list(self._deployed.listed(kind, [(namespace, "")], ""))) or ()
+            records = _if_known(lambda: list(self._records(kind, namespace))) or ()
             self._lists[kind, namespace] = {each.metadata.name: each for each in records}
         return self._lists[kind, namespace]
+
+    def _records(self, kind: str, namespace: str) -> Iterable[Any]:
+        if kind != AUDIENCE:
+            return self._deployed.listed(kind, [(namespace, "")], "")
+        if not namespace or not isinstance(self._deployed, Fabric):
+            return ()
+        request = rpc.ListExposures.request(namespace=namespace, only_records=True)
+        return list(self._deployed.call(rpc.ListExposures, request).records)
 
 
 def _if_known(read: Callable[[], Any]) -> Any | None:
@@ -93,6 +107,10 @@ def _stored(kind: str, record: Any | None) -> Resource | None:
         from cloudless.resources.app.model import App
 
         return Resource(kind, metadata, from_proto(record, App))
+    if kind == AUDIENCE:
+        from cloudless.exposure.hosts import HostAudienceSpec
+
+        return Resource(kind, metadata, from_proto(record.spec, HostAudienceSpec))
     spec = from_proto(record.spec, field_types(CLASSES[kind])["spec"])
     return Resource(kind, metadata, spec, kind == "Volume" and not record.updated_at_ms)
 

@@ -16,6 +16,7 @@ from cloudless.deploy.fabric import Fabric
 from cloudless.deploy.requests import workload_batches
 from cloudless.errors import FailedPrecondition, NotFound
 from cloudless.manifest import Parsed
+from cloudless.wording import listed
 
 
 def warnings(fabric: Fabric, read: Parsed) -> Iterator[str]:
@@ -30,11 +31,16 @@ def warnings(fabric: Fabric, read: Parsed) -> Iterator[str]:
         origin, name = app.history[-1].origin, app.metadata.labels[COMPOSE_PROJECT]
         if not origin.startswith("/") or os.path.exists(origin):
             continue
-        ours = (each for batch in workload_batches(read.manifests, dry_run=True) for each in batch.workloads)
+        ours = [each for batch in workload_batches(read.manifests, dry_run=True) for each in batch.workloads]
         theirs = _outline(_workloads(fabric, app), built=())
         if any(paths for _, _, paths in theirs) and theirs <= _outline(ours, built=built):
+            before, now = _volumes(_workloads(fabric, app)), _volumes(ours)
+            volumes = (
+                "new volumes" if before.isdisjoint(now) else f"the existing data of {listed(sorted(before & now))}"
+            )
+            volumes += f" and new volumes {listed(sorted(now - before))}" if before & now and now - before else ""
             yield (
-                f"warning: {model.name!r} is a new project, with new volumes. The project {name!r} has the same "
+                f"warning: {model.name!r} is a new project, with {volumes}. The project {name!r} has the same "
                 f"services, images and mounts, and its directory {origin} is not on this machine; if you renamed it, "
                 f"add `name: {name}` to the file"
             )
@@ -46,6 +52,10 @@ def _workloads(fabric: Fabric, app: app_pb2.App) -> Iterator[control_pb2.Workloa
     with suppress(FailedPrecondition, NotFound):
         resources = fabric.call(rpc.GetAppContent, request).content.resources
         yield from (each.workload for each in resources if each.HasField("workload"))
+
+
+def _volumes(workloads: Iterable[control_pb2.WorkloadManifest]) -> set[str]:
+    return {volume.persistent.name for workload in workloads for volume in workload.spec.volumes} - {""}
 
 
 def _outline(

@@ -51,12 +51,13 @@ class Writes:
         self._batches = list(workload_batches(workloads, dry_run=dry_run, erase_data=erase_data))
         for batch in self._batches:
             batch.take_over = any(kind == WORKLOAD.name for kind, _, _ in taken)
+            batch.allow_wider = allow_wider
             check_request_size(batch)
         self._puts = [(each, put_request(each)) for each in documents if each.kind in KINDS]
         for document, request in self._puts:
             if (document.kind.name, *document.key) in taken:
                 request.take_over = True
-            if document.kind.name == "ProxyConfig":
+            if "allow_wider" in request.DESCRIPTOR.fields_by_name:
                 request.allow_wider = allow_wider
             check_request_size(request)
 

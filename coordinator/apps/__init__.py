@@ -44,7 +44,7 @@ def _loops(backend: Backend) -> list[Loop]:
 
 
 SUBSYSTEM: Final = Subsystem(
-    state=("definitions", "git", "offsite", "updates"),
+    state=("definitions", "domains", "git", "offsite", "updates"),
     api=("definitions", "domains", "git", "offsite"),
     routes=("git",),
     loops=_loops,

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection
 from typing import Any, Final, NamedTuple, TypeAlias
 
-from cloudless.changes.links import UNOWNED, Link, links_of, used_by
+from cloudless.changes.links import AUDIENCE, UNOWNED, Link, links_of, used_by
 from cloudless.changes.owners import KINDS
 from cloudless.coordinator.core.persistent import Map
 from cloudless.coordinator.core.table import Key, Table
@@ -13,7 +13,7 @@ from cloudless.core.model import WorkloadRecord
 
 _Record: TypeAlias = tuple[str, str, str]  # a kind as in a manifest, a namespace and a name
 
-INDEXED: Final = {kind.lower(): kind for kind in (*KINDS, "App")}  # by `Table.kind`
+INDEXED: Final = {kind.lower(): kind for kind in (*KINDS, "App", AUDIENCE)}  # by `Table.kind`
 _NONE: Final = frozenset[Link]()
 _PLAIN: Final = frozenset({UNOWNED})
 

@@ -10,10 +10,11 @@ from typing import Any, Final, TypeVar
 
 from cloudless.aio.clock import Clock
 from cloudless.changes import planner
-from cloudless.changes.change import Intent, Resource
+from cloudless.changes.change import Change, Intent, Key, Resource
 from cloudless.config import CoordinatorConfig
 from cloudless.coordinator.access.audit.checkpoints import Checkpoints
 from cloudless.coordinator.access.audit.recorder import Recorder
+from cloudless.coordinator.apps.core import audiences
 from cloudless.coordinator.backup.coverage import RecoveryStatus
 from cloudless.coordinator.backup.schedule import BackupStatus
 from cloudless.coordinator.cluster.addresses import Directory
@@ -35,6 +36,7 @@ from cloudless.coordinator.rpc.sightings import Sightings
 from cloudless.coordinator.sessions.hub import SessionHub
 from cloudless.coordinator.store.store import Store
 from cloudless.coordinator.usage.history import UsageHistory
+from cloudless.core.replacing import replace
 from cloudless.core.spec import Metadata
 from cloudless.core.violations import Violation
 from cloudless.errors import Conflict, InvalidArgument, from_code
@@ -117,7 +119,18 @@ class Backend:
         actor, request_id = call.caller.actor, write_id(call, suffix)
         if self.staged is None and request_id not in self.store.snapshot.state.results:
             review(call, self.store, command)
+            if (key := audiences.concerned_by(command, self.state)) is not None:
+                return self._write_remembering(command, key, request_id)
         return self.store.propose(command, actor=actor, request_id=request_id, sent_s=call.sent_s)
+
+    async def _write_remembering(self, command: Command, key: Key, request_id: str) -> ApplyResult:
+        """Also updates the audiences of the hosts that the written resource concerns."""
+        call, before = current(), StoredState(self.state)
+        result = await self.store.propose(command, actor=call.caller.actor, request_id=request_id, sent_s=call.sent_s)
+        change = Change(before, {key: StoredState(self.state).get(key)}, intent_of(call.request))
+        for update in list(audiences.to_remember(change, self.state)):
+            await self.store.propose(replace(update, expected_revision=None), actor=call.caller.actor)
+        return result
 
     def merged(self, kind: str, metadata: Metadata, spec: S) -> tuple[Metadata, S]:
         """What a put stores: see `planner.merged`. Call it before the policies are asked."""

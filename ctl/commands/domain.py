@@ -17,14 +17,22 @@ from cloudless.ctl.arguments import duration_ms, usage
 from cloudless.ctl.cli import options
 from cloudless.ctl.cli.tree import command, group
 from cloudless.ctl.commands import https
+from cloudless.ctl.commands.exposure import leads_to
 from cloudless.ctl.output import formats, table
-from cloudless.errors import FailedPrecondition
+from cloudless.ctl.terminal import questions
+from cloudless.errors import FailedPrecondition, InvalidArgument
 
 domain = group("domain", "Give an app a host name, and choose who gets in.")
 
 AppName = Annotated[str, typer.Argument(metavar="APP")]
 Host = Annotated[str, typer.Argument(metavar="HOST")]
 _POLL_S: Final = 0.5
+_DEVICES: Final = "private devices"
+_FLAGS: Final = (
+    ("name one of", "--service NAME"),
+    ("choose the port", "--port PORT"),
+    ("choose who", "--anyone, --user NAME, --network CIDR or --devices"),
+)
 
 
 def _repeated(flag: str, metavar: str, help: str) -> object:
@@ -42,6 +50,9 @@ def add(
     groups: Annotated[tuple[str, ...], _repeated("--group", "NAME", "Admit this group of the identity provider")] = (),
     networks: Annotated[tuple[str, ...], _repeated("--network", "CIDR", "Admit clients of this network")] = (),
     devices: Annotated[bool, typer.Option("--devices", help="Admit private devices; see `access`.")] = False,
+    removed: Annotated[tuple[str, ...], _repeated("--remove-user", "NAME", "No longer admit this person")] = (),
+    replace: Annotated[bool, typer.Option("--replace", help="Admit only those that this command names.")] = False,
+    allow_wider: options.AllowWider = False,
     service: Annotated[str, typer.Option("--service", metavar="NAME", help="The service, if there are several.")] = "",
     port: Annotated[int, options.number("--port", "The port on which it listens.", metavar="PORT", max=65535)] = 0,
     agree_to_terms: https.AgreeToTerms = False,
@@ -54,18 +65,20 @@ def add(
 ) -> None:
     """Route a host name to an app, or change the audience of one.
 
-    The domain is not in the app's files, and stays through deployments and rollbacks. With users and networks or
-    devices, a client needs both. The command ends with the checks of `domain check`.
+    The domain is not in the app's files, and its audience stays until you remove it. Users, groups, networks and
+    devices are added to that audience. With users and networks or devices, a client needs both. On a terminal, it
+    asks before it publishes a service or a port that you did not name. It ends with the checks of `domain check`.
 
     For the first public name, it asks an admin for agreement to the terms of Let's Encrypt; see `domain https`.
 
     \b
     cloudlessctl domain add blog blog.example.org --anyone
     cloudlessctl domain add photos photos.example.org --service web --port 2283 --user ada
+    cloudlessctl domain add photos photos.example.org --user carol --remove-user ada
     cloudlessctl domain add router router.home.arpa --devices --network 192.168.1.0/24
     """
-    if not (anyone or users or groups or networks or devices):
-        raise usage("the domain needs an audience", "add --anyone, --user NAME, --network CIDR or --devices")
+    if replace and removed:
+        raise usage("--replace already removes everybody whom you do not name", "leave out --remove-user")
     timeout_ms = duration_ms(timeout, "--timeout")
     request = pb.PutDomainRequest(
         namespace=app.namespace,
@@ -78,23 +91,29 @@ def add(
         groups=groups,
         networks=_split(networks),
         devices=devices,
-        dry_run=dry_run,
+        add=not replace,
+        remove_users=_split(removed),
+        allow_wider=allow_wider,
+        dry_run=True,
     )
-    chooses_ca = bool(agree_to_terms or directory or ca_file) and not dry_run
-    if chooses_ca:
-        # The trial comes first, so that a refusal of either the domain or the CA changes nothing.
-        trial = pb.PutDomainRequest(dry_run=True)
-        trial.MergeFrom(request)
-        rpc.PutDomain(app.client, trial)
+    # The trial comes first, so that a refusal of either the domain or the CA changes nothing.
+    answer = _put(app, request)
+    if answer.guessed:
+        _confirm_guess(app, host, answer, asks=not dry_run and format == "table" and _is_terminal())
+        request.service, request.port = answer.service, answer.port
+    if chooses_ca := bool(agree_to_terms or directory or ca_file) and not dry_run:
         https.choose(app, agree_to_terms=agree_to_terms, directory=directory, ca_file=ca_file)
-    answer = rpc.PutDomain(app.client, request)
+    if not dry_run:
+        request.dry_run = False
+        answer = _put(app, request)
     for each in (each for each in answer.plan.findings if each.reason != Reason.REACH_OPENED):
         app.note(Finding.of(each).line())
     for route in answer.exposures if format == "table" else ():
-        app.print(
-            f"{route.address} {'would be' if dry_run else 'is'} open to {route.open_to}, and leads to {route.target}"
-        )
-    if not (dry_run or chooses_ca) and format == "table" and sys.stdin.isatty() and _checked(app, host).offers_acme:
+        at = f", port {answer.port}" if route.domain and answer.port else ""
+        verbs = ("would be", "lead") if dry_run else ("is", "leads")
+        app.print(f"{route.address} {verbs[0]} open to {route.open_to}, and {verbs[1]} to {leads_to(route)}{at}")
+    _name_the_others(app, request, answer)
+    if not (dry_run or chooses_ca) and format == "table" and _is_terminal() and _checked(app, host).offers_acme:
         https.offer(app, host)
     found = [] if dry_run else _settled(app, host, timeout_ms if wait else 0)
     if format != "table":
@@ -103,6 +122,44 @@ def add(
         _show(app, found)
     if wait:
         _require_working(found, "the domain is added, but")
+
+
+def _is_terminal() -> bool:
+    return sys.stdin.isatty()
+
+
+def _put(app: App, request: pb.PutDomainRequest) -> pb.PutDomainResponse:
+    """The coordinator's remedies name no flag, because the console shows them too."""
+    try:
+        return rpc.PutDomain(app.client, request)
+    except InvalidArgument as error:
+        error.remedy += next((f"; add {flags}" for start, flags in _FLAGS if error.remedy.startswith(start)), "")
+        raise
+
+
+def _confirm_guess(app: App, host: str, trial: pb.PutDomainResponse, *, asks: bool) -> None:
+    guess = f"{table.safe(host)} will lead to service {trial.service}, port {trial.port}"
+    if not asks:
+        app.note(f"note: {guess}; --service and --port choose another")
+    elif not questions.agrees(app, f"{guess}, and be open to {trial.exposures[0].open_to}. Type yes to publish it."):
+        raise FailedPrecondition("nothing was published", reason="NotConfirmed", remedy="add --service and --port")
+
+
+def _name_the_others(app: App, request: pb.PutDomainRequest, answer: pb.PutDomainResponse) -> None:
+    """An earlier release replaced the audience, and a script may rely on that to shut somebody out."""
+    had = _names(answer.earlier)
+    has = {name for route in answer.exposures if route.address == route.host for name in _names(route.audience)}
+    named = {name.lower() for name in (*request.users, *request.groups, *request.networks)}
+    named |= {_DEVICES} if request.devices else set()
+    if named and request.add and (kept := [name for name in had if name in has and name.lower() not in named]):
+        app.note(f"warning: still admitted: {', '.join(kept)}; to admit only those that you name, add --replace")
+    if not request.anyone and (dropped := [name for name in had if name not in has]):
+        app.note(f"note: no longer in the audience: {', '.join(dropped)}")
+
+
+def _names(audience: pb.Audience) -> list[str]:
+    networks = (network for network in audience.networks if not network.endswith("/0"))
+    return [*audience.login_users, *audience.login_groups, *networks, *([_DEVICES] if audience.devices else ())]
 
 
 def _split(texts: Sequence[str]) -> list[str]:
@@ -163,18 +220,26 @@ def list_(
     all_namespaces: options.AllNamespaces = False,
     format: options.DataOutput = "table",
 ) -> None:
-    """List the routed hosts, with their audiences.
+    """List the hosts with their audiences, including those that have no route now.
 
     \b
     cloudlessctl domain list
     cloudlessctl domain list photos -o json
     """
     request = pb.ListExposuresRequest(namespace=app.namespace, all_namespaces=all_namespaces, app=name)
-    found = [each for each in rpc.ListExposures(app.client, request).exposures if each.type == "route"]
+    answer = rpc.ListExposures(app.client, request)
+    found = [each for each in (*answer.exposures, *answer.remembered) if each.type == "route"]
     found.sort(key=lambda each: each.address)
     header = ("ADDRESS", "OPEN TO", "LEADS TO", "APP", "NAMESPACE", "SET BY")
     rows = [
-        (e.address, e.open_to, e.target or "-", e.app or "-", e.namespace, "domain add" if e.domain else "files")
+        (
+            e.address,
+            e.open_to,
+            leads_to(e),
+            e.app or "-",
+            e.namespace,
+            "files" if e.name and not e.domain else "domain add",
+        )
         for e in found
     ]
     empty = "there are no domains; `cloudlessctl domain add` adds one"
@@ -183,13 +248,15 @@ def list_(
 
 @command("remove")
 def remove(app: App, *, name: AppName, host: Host) -> None:
-    """Remove a domain that `domain add` gave an app.
+    """Remove a domain that `domain add` gave an app, and forget its audience.
+
+    It also forgets the audience of a host that has no route any more, even if its app is deleted.
 
     \b
     cloudlessctl domain remove photos photos.example.org
     """
     rpc.DeleteDomain(app.client, pb.DeleteDomainRequest(namespace=app.namespace, name=name, host=host))
-    app.print(f"{table.safe(host)} is removed from app/{name}")
+    app.print(f"{table.safe(host)} is removed from app/{name}, and its audience is forgotten")
 
 
 domain.add(add, list_, check, remove, https.https)

@@ -26,6 +26,7 @@ def edit(
     what: Annotated[
         tuple[str, ...], typer.Argument(metavar="TYPE NAME | TYPE/NAME", autocompletion=options.complete_targets)
     ],
+    allow_wider: options.AllowWider = False,
 ) -> None:
     """Edit a resource in your editor (VISUAL or EDITOR).
 
@@ -49,7 +50,7 @@ def edit(
         app.print(f"{full_name} unchanged")
         return
     try:
-        live.stub.put(app, _read(app, edited, full_name), expected_revision=live.item.revision)
+        live.stub.put(app, _read(app, edited, full_name), expected_revision=live.item.revision, allow_wider=allow_wider)
     except CloudlessError:
         app.note(f"your changes are in {_keep(edited)}")
         raise

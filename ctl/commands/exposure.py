@@ -17,6 +17,13 @@ from cloudless.wording import counted
 _HEADER = ("OPEN TO", "TYPE", "ADDRESS", "LEADS TO", "APP", "NAMESPACE")
 
 
+def leads_to(way: pb.Exposure) -> str:
+    """Names the backend of a route as the user's Compose file does. A remembered audience has no resource."""
+    if not way.name:
+        return "nothing (remembered)"
+    return f"service {way.service}" if way.service and way.type == "route" else way.target or "-"
+
+
 @command("exposure")
 def exposure(
     app: App,
@@ -39,11 +46,11 @@ def exposure(
     request = pb.ListExposuresRequest(namespace=app.namespace, all_namespaces=not app.explicit_namespace, app=name)
     answer = rpc.ListExposures(app.client, request)
     public = [each for each in answer.exposures if each.audience_kind == "anyone"]
-    shown = public if anyone else answer.exposures
-    rows = [(e.open_to, e.type, e.address, e.target or "-", e.app or "-", e.namespace) for e in shown]
+    shown = public if anyone else [*answer.exposures, *answer.remembered]
+    rows = [(e.open_to, e.type, e.address, leads_to(e), e.app or "-", e.namespace) for e in shown]
     empty = "nothing is open to anyone" if anyone else "no route, published port or public bucket was found"
     formats.print_list(app, format, map(formats.plain, shown), _HEADER, rows, empty=empty)
     if answer.omitted:
         app.note(f"warning: {counted(answer.omitted, 'more way')} in are not listed; select a namespace with -n")
     elif shown and not anyone and format == "table":
-        app.note(f"open to anyone: {len(public)} of {len(shown)}")
+        app.note(f"open to anyone: {len(public)} of {len(answer.exposures)}")

@@ -69,13 +69,23 @@ class Stub:
         method = self._method("Get")
         return getattr(method(app.client, self._named(method, namespace, name)), self.kind.singular)
 
-    def put(self, app: App, document: Document, *, dry_run: bool = False, expected_revision: int | None = None) -> Any:
+    def put(
+        self,
+        app: App,
+        document: Document,
+        *,
+        dry_run: bool = False,
+        expected_revision: int | None = None,
+        allow_wider: bool = False,
+    ) -> Any:
         """Returns the response. Raises Conflict if the record's revision is not `expected_revision`."""
         from cloudless.deploy.requests import put_request
 
         method, request = self._method(self.put_verb), put_request(document, verb=self.put_verb)
         if dry_run:
             request.dry_run = True
+        if allow_wider and hasattr(request, "allow_wider"):
+            request.allow_wider = True
         if expected_revision is not None:
             request.expected_revision = expected_revision
         return method(app.client, request)

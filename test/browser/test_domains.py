@@ -52,6 +52,9 @@ def test_a_domain_is_added_restricted_and_removed(deploy, visit, size):
     expect(dialog.get_by_role("alert")).to_contain_text("home")
     dialog.get_by_label("Networks", exact=True).fill("192.168.1.0/24")
     page.keyboard.press("Enter")
+    expect(dialog.get_by_role("status")).to_contain_text("will lead to service web, port 80")
+    expect(ways).not_to_contain_text("album.test")
+    dialog.get_by_role("button", name="Publish").click()
     expect(ways).to_contain_text("Open to 192.168.1.0/24")
     expect(page.get_by_role("list", name="Checks of album.test")).to_contain_text("18099 leads to the same")
     assert not violations_in_both_themes(page)
@@ -70,6 +73,11 @@ def test_a_domain_is_added_restricted_and_removed(deploy, visit, size):
     routes = visit("/ingresses", size=size)
     routes.get_by_role("row").filter(has_text="album").get_by_text("Private", exact=True).click()
     expect(routes.get_by_text("Open to private devices")).to_be_visible()
+
+    deleting = visit("/apps/default/album", size=size)
+    deleting.get_by_role("button", name="More actions").first.click()
+    deleting.get_by_role("menuitem", name="Delete").click()
+    expect(deleting.get_by_role("dialog")).to_contain_text("album.test stops answering, and stays restricted to")
 
     ways.get_by_role("button", name="Remove").click()
     dialog.get_by_role("button", name="Remove").click()

@@ -316,7 +316,7 @@ async def test_a_restriction_that_was_set_by_hand_follows_its_route(user, entry,
     await restrict_by_hand(user)
     said = await getattr(user, entry)(SITE % rule)
     assert (said.is_applied, restrictions(user)) == (True, {("10.0.0.0/8",)})
-    assert "gets allowFrom from an earlier route" in said.text
+    assert "admits only 10.0.0.0/8, as was set earlier beside the files" in said.text
     await user.fabric.ctl("app", "rollback", "shop", "--no-wait", "--allow-wider")
     assert restrictions(user) == {("10.0.0.0/8",)}
 

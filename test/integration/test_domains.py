@@ -47,7 +47,7 @@ async def exposed(user, *words):
 async def test_a_domain_and_its_login_stay_through_deployments_and_rollbacks(user, entry):
     await user.compose_up(SHOP)
     added = await run(user, *ADD, "--user", "ada")
-    assert "a.example is open to ada, and leads to service/shop-web" in added.out
+    assert "a.example is open to ada, and leads to service web, port 80" in added.out
     assert (await getattr(user, entry)(SHOP.replace("web:1", "web:2"))).is_applied
     await user.fabric.ctl("app", "rollback", "shop", "--no-wait")
     await user.fabric.ctl("compose", "-f", str(user.file), "down")
@@ -65,7 +65,7 @@ async def test_a_port_that_the_files_lack_gets_a_service_that_goes_with_the_doma
     assert (user.stored()[3][name].workload, user.stored()[2][name].rules[0].port) == ("shop-db", "8081")
     await user.fabric.ctl(*ADD, "--network", "10.0.0.0/8")
     assert (name in user.stored()[3], await exposed(user)) == (True, {"a.example": "10.0.0.0/8"})
-    await user.fabric.ctl(*ADD, "--devices", "--service", "web")
+    await user.fabric.ctl(*ADD, "--devices", "--replace", "--service", "web")
     assert (user.stored()[3], await exposed(user)) == (before[3], {"a.example": "private devices"})
     await user.fabric.ctl("domain", "remove", "shop", "a.example")
     assert user.stored() == before

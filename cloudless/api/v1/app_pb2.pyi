@@ -452,10 +452,12 @@ class DeleteAppRequest(_message.Message):
     def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ..., volumes: bool = ..., keep_record: bool = ..., keep_orphans: bool = ..., dry_run: bool = ...) -> None: ...
 
 class DeleteAppResponse(_message.Message):
-    __slots__ = ("changes",)
+    __slots__ = ("changes", "domains")
     CHANGES_FIELD_NUMBER: _ClassVar[int]
+    DOMAINS_FIELD_NUMBER: _ClassVar[int]
     changes: _containers.RepeatedCompositeFieldContainer[AppChange]
-    def __init__(self, changes: _Optional[_Iterable[_Union[AppChange, _Mapping]]] = ...) -> None: ...
+    domains: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, changes: _Optional[_Iterable[_Union[AppChange, _Mapping]]] = ..., domains: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class PutApp(_message.Message):
     __slots__ = ("metadata", "spec", "expected_revision", "role")

@@ -214,18 +214,20 @@ class BucketKey(_message.Message):
     def __init__(self, id: _Optional[str] = ..., namespace: _Optional[str] = ..., bucket: _Optional[str] = ..., read_only: bool = ..., name: _Optional[str] = ..., owner: _Optional[str] = ..., token_id: _Optional[str] = ..., created_at_ms: _Optional[int] = ..., expires_at_ms: _Optional[int] = ..., revision: _Optional[int] = ...) -> None: ...
 
 class PutBucketRequest(_message.Message):
-    __slots__ = ("metadata", "spec", "expected_revision", "dry_run", "take_over")
+    __slots__ = ("metadata", "spec", "expected_revision", "dry_run", "take_over", "allow_wider")
     METADATA_FIELD_NUMBER: _ClassVar[int]
     SPEC_FIELD_NUMBER: _ClassVar[int]
     EXPECTED_REVISION_FIELD_NUMBER: _ClassVar[int]
     DRY_RUN_FIELD_NUMBER: _ClassVar[int]
     TAKE_OVER_FIELD_NUMBER: _ClassVar[int]
+    ALLOW_WIDER_FIELD_NUMBER: _ClassVar[int]
     metadata: _spec_pb2.Metadata
     spec: BucketSpec
     expected_revision: int
     dry_run: bool
     take_over: bool
-    def __init__(self, metadata: _Optional[_Union[_spec_pb2.Metadata, _Mapping]] = ..., spec: _Optional[_Union[BucketSpec, _Mapping]] = ..., expected_revision: _Optional[int] = ..., dry_run: bool = ..., take_over: bool = ...) -> None: ...
+    allow_wider: bool
+    def __init__(self, metadata: _Optional[_Union[_spec_pb2.Metadata, _Mapping]] = ..., spec: _Optional[_Union[BucketSpec, _Mapping]] = ..., expected_revision: _Optional[int] = ..., dry_run: bool = ..., take_over: bool = ..., allow_wider: bool = ...) -> None: ...
 
 class PutBucketResponse(_message.Message):
     __slots__ = ("bucket", "changed")

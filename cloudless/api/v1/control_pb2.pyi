@@ -390,16 +390,18 @@ class CreateWorkloadResponse(_message.Message):
     def __init__(self, workload: _Optional[_Union[_types_pb2.Workload, _Mapping]] = ...) -> None: ...
 
 class UpdateWorkloadRequest(_message.Message):
-    __slots__ = ("metadata", "spec", "expected_revision", "erase_data")
+    __slots__ = ("metadata", "spec", "expected_revision", "erase_data", "allow_wider")
     METADATA_FIELD_NUMBER: _ClassVar[int]
     SPEC_FIELD_NUMBER: _ClassVar[int]
     EXPECTED_REVISION_FIELD_NUMBER: _ClassVar[int]
     ERASE_DATA_FIELD_NUMBER: _ClassVar[int]
+    ALLOW_WIDER_FIELD_NUMBER: _ClassVar[int]
     metadata: _spec_pb2.Metadata
     spec: _spec_pb2.WorkloadSpec
     expected_revision: int
     erase_data: bool
-    def __init__(self, metadata: _Optional[_Union[_spec_pb2.Metadata, _Mapping]] = ..., spec: _Optional[_Union[_spec_pb2.WorkloadSpec, _Mapping]] = ..., expected_revision: _Optional[int] = ..., erase_data: bool = ...) -> None: ...
+    allow_wider: bool
+    def __init__(self, metadata: _Optional[_Union[_spec_pb2.Metadata, _Mapping]] = ..., spec: _Optional[_Union[_spec_pb2.WorkloadSpec, _Mapping]] = ..., expected_revision: _Optional[int] = ..., erase_data: bool = ..., allow_wider: bool = ...) -> None: ...
 
 class UpdateWorkloadResponse(_message.Message):
     __slots__ = ("workload",)
@@ -416,16 +418,18 @@ class WorkloadManifest(_message.Message):
     def __init__(self, metadata: _Optional[_Union[_spec_pb2.Metadata, _Mapping]] = ..., spec: _Optional[_Union[_spec_pb2.WorkloadSpec, _Mapping]] = ...) -> None: ...
 
 class ApplyWorkloadsRequest(_message.Message):
-    __slots__ = ("workloads", "dry_run", "erase_data", "take_over")
+    __slots__ = ("workloads", "dry_run", "erase_data", "take_over", "allow_wider")
     WORKLOADS_FIELD_NUMBER: _ClassVar[int]
     DRY_RUN_FIELD_NUMBER: _ClassVar[int]
     ERASE_DATA_FIELD_NUMBER: _ClassVar[int]
     TAKE_OVER_FIELD_NUMBER: _ClassVar[int]
+    ALLOW_WIDER_FIELD_NUMBER: _ClassVar[int]
     workloads: _containers.RepeatedCompositeFieldContainer[WorkloadManifest]
     dry_run: bool
     erase_data: bool
     take_over: bool
-    def __init__(self, workloads: _Optional[_Iterable[_Union[WorkloadManifest, _Mapping]]] = ..., dry_run: bool = ..., erase_data: bool = ..., take_over: bool = ...) -> None: ...
+    allow_wider: bool
+    def __init__(self, workloads: _Optional[_Iterable[_Union[WorkloadManifest, _Mapping]]] = ..., dry_run: bool = ..., erase_data: bool = ..., take_over: bool = ..., allow_wider: bool = ...) -> None: ...
 
 class ApplyOutcome(_message.Message):
     __slots__ = ("namespace", "name", "changed", "error_code", "error_message", "revision", "error_reason", "error_remedy")

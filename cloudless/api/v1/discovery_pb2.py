@@ -28,7 +28,7 @@ from cloudless.api.v1 import service_pb2 as cloudless_dot_api_dot_v1_dot_service
 from cloudless.api.v1 import spec_pb2 as cloudless_dot_api_dot_v1_dot_spec__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n cloudless/api/v1/discovery.proto\x12\x10\x63loudless.api.v1\x1a\x1e\x63loudless/api/v1/control.proto\x1a\x1e\x63loudless/api/v1/service.proto\x1a\x1b\x63loudless/api/v1/spec.proto\"\xc8\x01\n\x11PutServiceRequest\x12,\n\x08metadata\x18\x01 \x01(\x0b\x32\x1a.cloudless.api.v1.Metadata\x12+\n\x04spec\x18\x02 \x01(\x0b\x32\x1d.cloudless.api.v1.ServiceSpec\x12\x1e\n\x11\x65xpected_revision\x18\x03 \x01(\x03H\x00\x88\x01\x01\x12\x0f\n\x07\x64ry_run\x18\x04 \x01(\x08\x12\x11\n\ttake_over\x18\x0f \x01(\x08\x42\x14\n\x12_expected_revision\"Q\n\x12PutServiceResponse\x12*\n\x07service\x18\x01 \x01(\x0b\x32\x19.cloudless.api.v1.Service\x12\x0f\n\x07\x63hanged\x18\x02 \x01(\t\"4\n\x11GetServiceRequest\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\"@\n\x12GetServiceResponse\x12*\n\x07service\x18\x01 \x01(\x0b\x32\x19.cloudless.api.v1.Service\"E\n\x13ListServicesRequest\x12.\n\x07options\x18\x01 \x01(\x0b\x32\x1d.cloudless.api.v1.ListOptions\"n\n\x14ListServicesResponse\x12+\n\x08services\x18\x01 \x03(\x0b\x32\x19.cloudless.api.v1.Service\x12\x17\n\x0fnext_page_token\x18\x02 \x01(\t\x12\x10\n\x08revision\x18\x03 \x01(\x03\"]\n\x14WatchServicesRequest\x12.\n\x07options\x18\x01 \x01(\x0b\x32\x1d.cloudless.api.v1.ListOptions\x12\x15\n\rfrom_revision\x18\x02 \x01(\x03\"\x96\x01\n\x15WatchServicesResponse\x12*\n\x07service\x18\x01 \x01(\x0b\x32\x19.cloudless.api.v1.Service\x12\x19\n\x11\x64\x65leted_namespace\x18\x02 \x01(\t\x12\x14\n\x0c\x64\x65leted_name\x18\x03 \x01(\t\x12\x10\n\x08revision\x18\x04 \x01(\x03\x12\x0e\n\x06synced\x18\x05 \x01(\x08\"m\n\x14\x44\x65leteServiceRequest\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12\x1e\n\x11\x65xpected_revision\x18\x03 \x01(\x03H\x00\x88\x01\x01\x42\x14\n\x12_expected_revision\"\x17\n\x15\x44\x65leteServiceResponse2\xe9\x03\n\x10\x44iscoveryService\x12W\n\nPutService\x12#.cloudless.api.v1.PutServiceRequest\x1a$.cloudless.api.v1.PutServiceResponse\x12W\n\nGetService\x12#.cloudless.api.v1.GetServiceRequest\x1a$.cloudless.api.v1.GetServiceResponse\x12]\n\x0cListServices\x12%.cloudless.api.v1.ListServicesRequest\x1a&.cloudless.api.v1.ListServicesResponse\x12\x62\n\rWatchServices\x12&.cloudless.api.v1.WatchServicesRequest\x1a\'.cloudless.api.v1.WatchServicesResponse0\x01\x12`\n\rDeleteService\x12&.cloudless.api.v1.DeleteServiceRequest\x1a\'.cloudless.api.v1.DeleteServiceResponseb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n cloudless/api/v1/discovery.proto\x12\x10\x63loudless.api.v1\x1a\x1e\x63loudless/api/v1/control.proto\x1a\x1e\x63loudless/api/v1/service.proto\x1a\x1b\x63loudless/api/v1/spec.proto\"\xdd\x01\n\x11PutServiceRequest\x12,\n\x08metadata\x18\x01 \x01(\x0b\x32\x1a.cloudless.api.v1.Metadata\x12+\n\x04spec\x18\x02 \x01(\x0b\x32\x1d.cloudless.api.v1.ServiceSpec\x12\x1e\n\x11\x65xpected_revision\x18\x03 \x01(\x03H\x00\x88\x01\x01\x12\x0f\n\x07\x64ry_run\x18\x04 \x01(\x08\x12\x11\n\ttake_over\x18\x0f \x01(\x08\x12\x13\n\x0b\x61llow_wider\x18\x10 \x01(\x08\x42\x14\n\x12_expected_revision\"Q\n\x12PutServiceResponse\x12*\n\x07service\x18\x01 \x01(\x0b\x32\x19.cloudless.api.v1.Service\x12\x0f\n\x07\x63hanged\x18\x02 \x01(\t\"4\n\x11GetServiceRequest\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\"@\n\x12GetServiceResponse\x12*\n\x07service\x18\x01 \x01(\x0b\x32\x19.cloudless.api.v1.Service\"E\n\x13ListServicesRequest\x12.\n\x07options\x18\x01 \x01(\x0b\x32\x1d.cloudless.api.v1.ListOptions\"n\n\x14ListServicesResponse\x12+\n\x08services\x18\x01 \x03(\x0b\x32\x19.cloudless.api.v1.Service\x12\x17\n\x0fnext_page_token\x18\x02 \x01(\t\x12\x10\n\x08revision\x18\x03 \x01(\x03\"]\n\x14WatchServicesRequest\x12.\n\x07options\x18\x01 \x01(\x0b\x32\x1d.cloudless.api.v1.ListOptions\x12\x15\n\rfrom_revision\x18\x02 \x01(\x03\"\x96\x01\n\x15WatchServicesResponse\x12*\n\x07service\x18\x01 \x01(\x0b\x32\x19.cloudless.api.v1.Service\x12\x19\n\x11\x64\x65leted_namespace\x18\x02 \x01(\t\x12\x14\n\x0c\x64\x65leted_name\x18\x03 \x01(\t\x12\x10\n\x08revision\x18\x04 \x01(\x03\x12\x0e\n\x06synced\x18\x05 \x01(\x08\"m\n\x14\x44\x65leteServiceRequest\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12\x1e\n\x11\x65xpected_revision\x18\x03 \x01(\x03H\x00\x88\x01\x01\x42\x14\n\x12_expected_revision\"\x17\n\x15\x44\x65leteServiceResponse2\xe9\x03\n\x10\x44iscoveryService\x12W\n\nPutService\x12#.cloudless.api.v1.PutServiceRequest\x1a$.cloudless.api.v1.PutServiceResponse\x12W\n\nGetService\x12#.cloudless.api.v1.GetServiceRequest\x1a$.cloudless.api.v1.GetServiceResponse\x12]\n\x0cListServices\x12%.cloudless.api.v1.ListServicesRequest\x1a&.cloudless.api.v1.ListServicesResponse\x12\x62\n\rWatchServices\x12&.cloudless.api.v1.WatchServicesRequest\x1a\'.cloudless.api.v1.WatchServicesResponse0\x01\x12`\n\rDeleteService\x12&.cloudless.api.v1.DeleteServiceRequest\x1a\'.cloudless.api.v1.DeleteServiceResponseb\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -36,25 +36,25 @@ _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'cloudless.api.v1.discovery_
 if not _descriptor._USE_C_DESCRIPTORS:
   DESCRIPTOR._loaded_options = None
   _globals['_PUTSERVICEREQUEST']._serialized_start=148
-  _globals['_PUTSERVICEREQUEST']._serialized_end=348
-  _globals['_PUTSERVICERESPONSE']._serialized_start=350
-  _globals['_PUTSERVICERESPONSE']._serialized_end=431
-  _globals['_GETSERVICEREQUEST']._serialized_start=433
-  _globals['_GETSERVICEREQUEST']._serialized_end=485
-  _globals['_GETSERVICERESPONSE']._serialized_start=487
-  _globals['_GETSERVICERESPONSE']._serialized_end=551
-  _globals['_LISTSERVICESREQUEST']._serialized_start=553
-  _globals['_LISTSERVICESREQUEST']._serialized_end=622
-  _globals['_LISTSERVICESRESPONSE']._serialized_start=624
-  _globals['_LISTSERVICESRESPONSE']._serialized_end=734
-  _globals['_WATCHSERVICESREQUEST']._serialized_start=736
-  _globals['_WATCHSERVICESREQUEST']._serialized_end=829
-  _globals['_WATCHSERVICESRESPONSE']._serialized_start=832
-  _globals['_WATCHSERVICESRESPONSE']._serialized_end=982
-  _globals['_DELETESERVICEREQUEST']._serialized_start=984
-  _globals['_DELETESERVICEREQUEST']._serialized_end=1093
-  _globals['_DELETESERVICERESPONSE']._serialized_start=1095
-  _globals['_DELETESERVICERESPONSE']._serialized_end=1118
-  _globals['_DISCOVERYSERVICE']._serialized_start=1121
-  _globals['_DISCOVERYSERVICE']._serialized_end=1610
+  _globals['_PUTSERVICEREQUEST']._serialized_end=369
+  _globals['_PUTSERVICERESPONSE']._serialized_start=371
+  _globals['_PUTSERVICERESPONSE']._serialized_end=452
+  _globals['_GETSERVICEREQUEST']._serialized_start=454
+  _globals['_GETSERVICEREQUEST']._serialized_end=506
+  _globals['_GETSERVICERESPONSE']._serialized_start=508
+  _globals['_GETSERVICERESPONSE']._serialized_end=572
+  _globals['_LISTSERVICESREQUEST']._serialized_start=574
+  _globals['_LISTSERVICESREQUEST']._serialized_end=643
+  _globals['_LISTSERVICESRESPONSE']._serialized_start=645
+  _globals['_LISTSERVICESRESPONSE']._serialized_end=755
+  _globals['_WATCHSERVICESREQUEST']._serialized_start=757
+  _globals['_WATCHSERVICESREQUEST']._serialized_end=850
+  _globals['_WATCHSERVICESRESPONSE']._serialized_start=853
+  _globals['_WATCHSERVICESRESPONSE']._serialized_end=1003
+  _globals['_DELETESERVICEREQUEST']._serialized_start=1005
+  _globals['_DELETESERVICEREQUEST']._serialized_end=1114
+  _globals['_DELETESERVICERESPONSE']._serialized_start=1116
+  _globals['_DELETESERVICERESPONSE']._serialized_end=1139
+  _globals['_DISCOVERYSERVICE']._serialized_start=1142
+  _globals['_DISCOVERYSERVICE']._serialized_end=1631
 # @@protoc_insertion_point(module_scope)

@@ -11,18 +11,20 @@ from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
 DESCRIPTOR: _descriptor.FileDescriptor
 
 class PutServiceRequest(_message.Message):
-    __slots__ = ("metadata", "spec", "expected_revision", "dry_run", "take_over")
+    __slots__ = ("metadata", "spec", "expected_revision", "dry_run", "take_over", "allow_wider")
     METADATA_FIELD_NUMBER: _ClassVar[int]
     SPEC_FIELD_NUMBER: _ClassVar[int]
     EXPECTED_REVISION_FIELD_NUMBER: _ClassVar[int]
     DRY_RUN_FIELD_NUMBER: _ClassVar[int]
     TAKE_OVER_FIELD_NUMBER: _ClassVar[int]
+    ALLOW_WIDER_FIELD_NUMBER: _ClassVar[int]
     metadata: _spec_pb2.Metadata
     spec: _service_pb2.ServiceSpec
     expected_revision: int
     dry_run: bool
     take_over: bool
-    def __init__(self, metadata: _Optional[_Union[_spec_pb2.Metadata, _Mapping]] = ..., spec: _Optional[_Union[_service_pb2.ServiceSpec, _Mapping]] = ..., expected_revision: _Optional[int] = ..., dry_run: bool = ..., take_over: bool = ...) -> None: ...
+    allow_wider: bool
+    def __init__(self, metadata: _Optional[_Union[_spec_pb2.Metadata, _Mapping]] = ..., spec: _Optional[_Union[_service_pb2.ServiceSpec, _Mapping]] = ..., expected_revision: _Optional[int] = ..., dry_run: bool = ..., take_over: bool = ..., allow_wider: bool = ...) -> None: ...
 
 class PutServiceResponse(_message.Message):
     __slots__ = ("service", "changed")

@@ -24,49 +24,61 @@ _sym_db = _symbol_database.Default()
 
 
 from cloudless.api.v1 import change_pb2 as cloudless_dot_api_dot_v1_dot_change__pb2
+from cloudless.api.v1 import ingress_pb2 as cloudless_dot_api_dot_v1_dot_ingress__pb2
+from cloudless.api.v1 import spec_pb2 as cloudless_dot_api_dot_v1_dot_spec__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1f\x63loudless/api/v1/exposure.proto\x12\x10\x63loudless.api.v1\x1a\x1d\x63loudless/api/v1/change.proto\"\xc8\x01\n\x08\x41udience\x12\x10\n\x08networks\x18\x01 \x03(\t\x12\x0f\n\x07\x64\x65vices\x18\x02 \x01(\x08\x12\x17\n\x0f\x65xcept_networks\x18\x03 \x03(\t\x12\x13\n\x0blogin_users\x18\x04 \x03(\t\x12\x14\n\x0clogin_groups\x18\x05 \x03(\t\x12\x17\n\x0fpassword_secret\x18\x06 \x01(\t\x12\x0f\n\x07\x63hecker\x18\x07 \x01(\t\x12\x12\n\ncredential\x18\x08 \x01(\t\x12\x17\n\x0f\x64\x65vice_networks\x18\x32 \x03(\t\"\xf7\x01\n\x08\x45xposure\x12\x0c\n\x04type\x18\x01 \x01(\t\x12\x0c\n\x04kind\x18\x02 \x01(\t\x12\x11\n\tnamespace\x18\x03 \x01(\t\x12\x0c\n\x04name\x18\x04 \x01(\t\x12\x0b\n\x03\x61pp\x18\x05 \x01(\t\x12\x0f\n\x07\x61\x64\x64ress\x18\x06 \x01(\t\x12\x0e\n\x06target\x18\x07 \x01(\t\x12,\n\x08\x61udience\x18\x08 \x01(\x0b\x32\x1a.cloudless.api.v1.Audience\x12\x15\n\raudience_kind\x18\t \x01(\t\x12\x0f\n\x07open_to\x18\n \x01(\t\x12\x0c\n\x04host\x18\x0b \x01(\t\x12\x0c\n\x04port\x18\x0c \x01(\x05\x12\x0e\n\x06\x64omain\x18\r \x01(\x08\"N\n\x14ListExposuresRequest\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x16\n\x0e\x61ll_namespaces\x18\x02 \x01(\x08\x12\x0b\n\x03\x61pp\x18\x03 \x01(\t\"W\n\x15ListExposuresResponse\x12-\n\texposures\x18\x01 \x03(\x0b\x32\x1a.cloudless.api.v1.Exposure\x12\x0f\n\x07omitted\x18\x02 \x01(\x05\"\xc3\x01\n\x10PutDomainRequest\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12\x0c\n\x04host\x18\x03 \x01(\t\x12\x0f\n\x07service\x18\x04 \x01(\t\x12\x0c\n\x04port\x18\x05 \x01(\x05\x12\x0e\n\x06\x61nyone\x18\x06 \x01(\x08\x12\x10\n\x08networks\x18\x07 \x03(\t\x12\x0f\n\x07\x64\x65vices\x18\x08 \x01(\x08\x12\r\n\x05users\x18\t \x03(\t\x12\x0e\n\x06groups\x18\n \x03(\t\x12\x0f\n\x07\x64ry_run\x18\x0b \x01(\x08\"\x7f\n\x11PutDomainResponse\x12\x0f\n\x07\x63hanged\x18\x01 \x01(\t\x12-\n\texposures\x18\x02 \x03(\x0b\x32\x1a.cloudless.api.v1.Exposure\x12*\n\x04plan\x18\x03 \x01(\x0b\x32\x1c.cloudless.api.v1.ChangePlan\"D\n\x13\x44\x65leteDomainRequest\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12\x0c\n\x04host\x18\x03 \x01(\t\"\x16\n\x14\x44\x65leteDomainResponse\"K\n\x0b\x44omainCheck\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\r\n\x05state\x18\x02 \x01(\t\x12\x0f\n\x07message\x18\x03 \x01(\t\x12\x0e\n\x06remedy\x18\x04 \x01(\t\"5\n\x12\x43heckDomainRequest\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0c\n\x04host\x18\x02 \x01(\t\"Y\n\x13\x43heckDomainResponse\x12-\n\x06\x63hecks\x18\x01 \x03(\x0b\x32\x1d.cloudless.api.v1.DomainCheck\x12\x13\n\x0boffers_acme\x18\x02 \x01(\x08\"\x10\n\x0eGetAcmeRequest\"\x85\x01\n\x0fGetAcmeResponse\x12\x15\n\rdirectory_url\x18\x01 \x01(\t\x12\x0e\n\x06source\x18\x02 \x01(\t\x12\x0e\n\x06\x61greed\x18\x03 \x01(\x08\x12\x14\n\x0c\x61greed_at_ms\x18\x04 \x01(\x03\x12\x0f\n\x07\x63ontact\x18\x05 \x01(\t\x12\x14\n\x0chas_own_root\x18\x06 \x01(\x08\"\x81\x01\n\x0ePutAcmeRequest\x12\x16\n\x0e\x61gree_to_terms\x18\x01 \x01(\x08\x12\x15\n\rdirectory_url\x18\x02 \x01(\t\x12\x14\n\x07\x63ontact\x18\x03 \x01(\tH\x00\x88\x01\x01\x12\x13\n\x06\x63\x61_pem\x18\x04 \x01(\tH\x01\x88\x01\x01\x42\n\n\x08_contactB\t\n\x07_ca_pem\"\"\n\x0fPutAcmeResponse\x12\x0f\n\x07\x63hanged\x18\x01 \x01(\t\"\x13\n\x11\x44\x65leteAcmeRequest\"%\n\x12\x44\x65leteAcmeResponse\x12\x0f\n\x07\x63hanged\x18\x01 \x01(\t2\xfd\x04\n\x0f\x45xposureService\x12`\n\rListExposures\x12&.cloudless.api.v1.ListExposuresRequest\x1a\'.cloudless.api.v1.ListExposuresResponse\x12T\n\tPutDomain\x12\".cloudless.api.v1.PutDomainRequest\x1a#.cloudless.api.v1.PutDomainResponse\x12]\n\x0c\x44\x65leteDomain\x12%.cloudless.api.v1.DeleteDomainRequest\x1a&.cloudless.api.v1.DeleteDomainResponse\x12Z\n\x0b\x43heckDomain\x12$.cloudless.api.v1.CheckDomainRequest\x1a%.cloudless.api.v1.CheckDomainResponse\x12N\n\x07GetAcme\x12 .cloudless.api.v1.GetAcmeRequest\x1a!.cloudless.api.v1.GetAcmeResponse\x12N\n\x07PutAcme\x12 .cloudless.api.v1.PutAcmeRequest\x1a!.cloudless.api.v1.PutAcmeResponse\x12W\n\nDeleteAcme\x12#.cloudless.api.v1.DeleteAcmeRequest\x1a$.cloudless.api.v1.DeleteAcmeResponseb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1f\x63loudless/api/v1/exposure.proto\x12\x10\x63loudless.api.v1\x1a\x1d\x63loudless/api/v1/change.proto\x1a\x1e\x63loudless/api/v1/ingress.proto\x1a\x1b\x63loudless/api/v1/spec.proto\"\xc8\x01\n\x08\x41udience\x12\x10\n\x08networks\x18\x01 \x03(\t\x12\x0f\n\x07\x64\x65vices\x18\x02 \x01(\x08\x12\x17\n\x0f\x65xcept_networks\x18\x03 \x03(\t\x12\x13\n\x0blogin_users\x18\x04 \x03(\t\x12\x14\n\x0clogin_groups\x18\x05 \x03(\t\x12\x17\n\x0fpassword_secret\x18\x06 \x01(\t\x12\x0f\n\x07\x63hecker\x18\x07 \x01(\t\x12\x12\n\ncredential\x18\x08 \x01(\t\x12\x17\n\x0f\x64\x65vice_networks\x18\x32 \x03(\t\"\x88\x02\n\x08\x45xposure\x12\x0c\n\x04type\x18\x01 \x01(\t\x12\x0c\n\x04kind\x18\x02 \x01(\t\x12\x11\n\tnamespace\x18\x03 \x01(\t\x12\x0c\n\x04name\x18\x04 \x01(\t\x12\x0b\n\x03\x61pp\x18\x05 \x01(\t\x12\x0f\n\x07\x61\x64\x64ress\x18\x06 \x01(\t\x12\x0e\n\x06target\x18\x07 \x01(\t\x12,\n\x08\x61udience\x18\x08 \x01(\x0b\x32\x1a.cloudless.api.v1.Audience\x12\x15\n\raudience_kind\x18\t \x01(\t\x12\x0f\n\x07open_to\x18\n \x01(\t\x12\x0c\n\x04host\x18\x0b \x01(\t\x12\x0c\n\x04port\x18\x0c \x01(\x05\x12\x0e\n\x06\x64omain\x18\r \x01(\x08\x12\x0f\n\x07service\x18\x0e \x01(\t\"d\n\x14ListExposuresRequest\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x16\n\x0e\x61ll_namespaces\x18\x02 \x01(\x08\x12\x0b\n\x03\x61pp\x18\x03 \x01(\t\x12\x14\n\x0conly_records\x18\x04 \x01(\x08\"\xb8\x01\n\x15ListExposuresResponse\x12-\n\texposures\x18\x01 \x03(\x0b\x32\x1a.cloudless.api.v1.Exposure\x12\x0f\n\x07omitted\x18\x02 \x01(\x05\x12.\n\nremembered\x18\x03 \x03(\x0b\x32\x1a.cloudless.api.v1.Exposure\x12/\n\x07records\x18\x04 \x03(\x0b\x32\x1e.cloudless.api.v1.HostAudience\"\xfb\x01\n\x10PutDomainRequest\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12\x0c\n\x04host\x18\x03 \x01(\t\x12\x0f\n\x07service\x18\x04 \x01(\t\x12\x0c\n\x04port\x18\x05 \x01(\x05\x12\x0e\n\x06\x61nyone\x18\x06 \x01(\x08\x12\x10\n\x08networks\x18\x07 \x03(\t\x12\x0f\n\x07\x64\x65vices\x18\x08 \x01(\x08\x12\r\n\x05users\x18\t \x03(\t\x12\x0e\n\x06groups\x18\n \x03(\t\x12\x0f\n\x07\x64ry_run\x18\x0b \x01(\x08\x12\x0b\n\x03\x61\x64\x64\x18\x0c \x01(\x08\x12\x14\n\x0cremove_users\x18\r \x03(\t\x12\x13\n\x0b\x61llow_wider\x18\x0e \x01(\x08\"\xdc\x01\n\x11PutDomainResponse\x12\x0f\n\x07\x63hanged\x18\x01 \x01(\t\x12-\n\texposures\x18\x02 \x03(\x0b\x32\x1a.cloudless.api.v1.Exposure\x12*\n\x04plan\x18\x03 \x01(\x0b\x32\x1c.cloudless.api.v1.ChangePlan\x12\x0f\n\x07service\x18\x04 \x01(\t\x12\x0c\n\x04port\x18\x05 \x01(\x05\x12\x0f\n\x07guessed\x18\x06 \x01(\x08\x12+\n\x07\x65\x61rlier\x18\x07 \x01(\x0b\x32\x1a.cloudless.api.v1.Audience\"D\n\x13\x44\x65leteDomainRequest\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12\x0c\n\x04host\x18\x03 \x01(\t\"\x16\n\x14\x44\x65leteDomainResponse\"K\n\x0b\x44omainCheck\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\r\n\x05state\x18\x02 \x01(\t\x12\x0f\n\x07message\x18\x03 \x01(\t\x12\x0e\n\x06remedy\x18\x04 \x01(\t\"5\n\x12\x43heckDomainRequest\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0c\n\x04host\x18\x02 \x01(\t\"Y\n\x13\x43heckDomainResponse\x12-\n\x06\x63hecks\x18\x01 \x03(\x0b\x32\x1d.cloudless.api.v1.DomainCheck\x12\x13\n\x0boffers_acme\x18\x02 \x01(\x08\"\x10\n\x0eGetAcmeRequest\"\x85\x01\n\x0fGetAcmeResponse\x12\x15\n\rdirectory_url\x18\x01 \x01(\t\x12\x0e\n\x06source\x18\x02 \x01(\t\x12\x0e\n\x06\x61greed\x18\x03 \x01(\x08\x12\x14\n\x0c\x61greed_at_ms\x18\x04 \x01(\x03\x12\x0f\n\x07\x63ontact\x18\x05 \x01(\t\x12\x14\n\x0chas_own_root\x18\x06 \x01(\x08\"\x81\x01\n\x0ePutAcmeRequest\x12\x16\n\x0e\x61gree_to_terms\x18\x01 \x01(\x08\x12\x15\n\rdirectory_url\x18\x02 \x01(\t\x12\x14\n\x07\x63ontact\x18\x03 \x01(\tH\x00\x88\x01\x01\x12\x13\n\x06\x63\x61_pem\x18\x04 \x01(\tH\x01\x88\x01\x01\x42\n\n\x08_contactB\t\n\x07_ca_pem\"\"\n\x0fPutAcmeResponse\x12\x0f\n\x07\x63hanged\x18\x01 \x01(\t\"\x13\n\x11\x44\x65leteAcmeRequest\"%\n\x12\x44\x65leteAcmeResponse\x12\x0f\n\x07\x63hanged\x18\x01 \x01(\t\"x\n\x0bKnownBypass\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0c\n\x04path\x18\x02 \x01(\t\x12,\n\x08\x61udience\x18\x03 \x01(\x0b\x32\x1a.cloudless.api.v1.Audience\x12\x0f\n\x07volumes\x18\x04 \x03(\t\x12\x0e\n\x06\x61greed\x18\x05 \x01(\x08\"\xf6\x01\n\tHostGuard\x12\x0c\n\x04host\x18\x01 \x01(\t\x12\x0c\n\x04path\x18\x02 \x01(\t\x12,\n\x08\x61udience\x18\x03 \x01(\x0b\x32\x1a.cloudless.api.v1.Audience\x12.\n\x07\x62y_hand\x18\x04 \x01(\x0b\x32\x1d.cloudless.api.v1.IngressSpec\x12\x10\n\x08\x64\x65\x63lared\x18\x05 \x01(\x08\x12\x0b\n\x03\x61pp\x18\x06 \x01(\t\x12\x0f\n\x07ingress\x18\x07 \x01(\t\x12\x0e\n\x06serves\x18\x08 \x03(\t\x12/\n\x08\x62ypasses\x18\t \x03(\x0b\x32\x1d.cloudless.api.v1.KnownBypass\"\x80\x01\n\x0cHostAudience\x12,\n\x08metadata\x18\x01 \x01(\x0b\x32\x1a.cloudless.api.v1.Metadata\x12\x30\n\x04spec\x18\x02 \x01(\x0b\x32\".cloudless.api.v1.HostAudienceSpec\x12\x10\n\x08revision\x18\x03 \x01(\x03\"?\n\x10HostAudienceSpec\x12+\n\x06guards\x18\x01 \x03(\x0b\x32\x1b.cloudless.api.v1.HostGuard\"\xa8\x01\n\x0fSetHostAudience\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0c\n\x04host\x18\x02 \x01(\t\x12\x30\n\x04spec\x18\x03 \x01(\x0b\x32\".cloudless.api.v1.HostAudienceSpec\x12\x1e\n\x11\x65xpected_revision\x18\x04 \x01(\x03H\x00\x88\x01\x01\x12\x0c\n\x04\x61pps\x18\x05 \x03(\tB\x14\n\x12_expected_revision2\xfd\x04\n\x0f\x45xposureService\x12`\n\rListExposures\x12&.cloudless.api.v1.ListExposuresRequest\x1a\'.cloudless.api.v1.ListExposuresResponse\x12T\n\tPutDomain\x12\".cloudless.api.v1.PutDomainRequest\x1a#.cloudless.api.v1.PutDomainResponse\x12]\n\x0c\x44\x65leteDomain\x12%.cloudless.api.v1.DeleteDomainRequest\x1a&.cloudless.api.v1.DeleteDomainResponse\x12Z\n\x0b\x43heckDomain\x12$.cloudless.api.v1.CheckDomainRequest\x1a%.cloudless.api.v1.CheckDomainResponse\x12N\n\x07GetAcme\x12 .cloudless.api.v1.GetAcmeRequest\x1a!.cloudless.api.v1.GetAcmeResponse\x12N\n\x07PutAcme\x12 .cloudless.api.v1.PutAcmeRequest\x1a!.cloudless.api.v1.PutAcmeResponse\x12W\n\nDeleteAcme\x12#.cloudless.api.v1.DeleteAcmeRequest\x1a$.cloudless.api.v1.DeleteAcmeResponseb\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
 _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'cloudless.api.v1.exposure_pb2', _globals)
 if not _descriptor._USE_C_DESCRIPTORS:
   DESCRIPTOR._loaded_options = None
-  _globals['_AUDIENCE']._serialized_start=85
-  _globals['_AUDIENCE']._serialized_end=285
-  _globals['_EXPOSURE']._serialized_start=288
-  _globals['_EXPOSURE']._serialized_end=535
-  _globals['_LISTEXPOSURESREQUEST']._serialized_start=537
-  _globals['_LISTEXPOSURESREQUEST']._serialized_end=615
-  _globals['_LISTEXPOSURESRESPONSE']._serialized_start=617
-  _globals['_LISTEXPOSURESRESPONSE']._serialized_end=704
-  _globals['_PUTDOMAINREQUEST']._serialized_start=707
-  _globals['_PUTDOMAINREQUEST']._serialized_end=902
-  _globals['_PUTDOMAINRESPONSE']._serialized_start=904
-  _globals['_PUTDOMAINRESPONSE']._serialized_end=1031
-  _globals['_DELETEDOMAINREQUEST']._serialized_start=1033
-  _globals['_DELETEDOMAINREQUEST']._serialized_end=1101
-  _globals['_DELETEDOMAINRESPONSE']._serialized_start=1103
-  _globals['_DELETEDOMAINRESPONSE']._serialized_end=1125
-  _globals['_DOMAINCHECK']._serialized_start=1127
-  _globals['_DOMAINCHECK']._serialized_end=1202
-  _globals['_CHECKDOMAINREQUEST']._serialized_start=1204
-  _globals['_CHECKDOMAINREQUEST']._serialized_end=1257
-  _globals['_CHECKDOMAINRESPONSE']._serialized_start=1259
-  _globals['_CHECKDOMAINRESPONSE']._serialized_end=1348
-  _globals['_GETACMEREQUEST']._serialized_start=1350
-  _globals['_GETACMEREQUEST']._serialized_end=1366
-  _globals['_GETACMERESPONSE']._serialized_start=1369
-  _globals['_GETACMERESPONSE']._serialized_end=1502
-  _globals['_PUTACMEREQUEST']._serialized_start=1505
-  _globals['_PUTACMEREQUEST']._serialized_end=1634
-  _globals['_PUTACMERESPONSE']._serialized_start=1636
-  _globals['_PUTACMERESPONSE']._serialized_end=1670
-  _globals['_DELETEACMEREQUEST']._serialized_start=1672
-  _globals['_DELETEACMEREQUEST']._serialized_end=1691
-  _globals['_DELETEACMERESPONSE']._serialized_start=1693
-  _globals['_DELETEACMERESPONSE']._serialized_end=1730
-  _globals['_EXPOSURESERVICE']._serialized_start=1733
-  _globals['_EXPOSURESERVICE']._serialized_end=2370
+  _globals['_AUDIENCE']._serialized_start=146
+  _globals['_AUDIENCE']._serialized_end=346
+  _globals['_EXPOSURE']._serialized_start=349
+  _globals['_EXPOSURE']._serialized_end=613
+  _globals['_LISTEXPOSURESREQUEST']._serialized_start=615
+  _globals['_LISTEXPOSURESREQUEST']._serialized_end=715
+  _globals['_LISTEXPOSURESRESPONSE']._serialized_start=718
+  _globals['_LISTEXPOSURESRESPONSE']._serialized_end=902
+  _globals['_PUTDOMAINREQUEST']._serialized_start=905
+  _globals['_PUTDOMAINREQUEST']._serialized_end=1156
+  _globals['_PUTDOMAINRESPONSE']._serialized_start=1159
+  _globals['_PUTDOMAINRESPONSE']._serialized_end=1379
+  _globals['_DELETEDOMAINREQUEST']._serialized_start=1381
+  _globals['_DELETEDOMAINREQUEST']._serialized_end=1449
+  _globals['_DELETEDOMAINRESPONSE']._serialized_start=1451
+  _globals['_DELETEDOMAINRESPONSE']._serialized_end=1473
+  _globals['_DOMAINCHECK']._serialized_start=1475
+  _globals['_DOMAINCHECK']._serialized_end=1550
+  _globals['_CHECKDOMAINREQUEST']._serialized_start=1552
+  _globals['_CHECKDOMAINREQUEST']._serialized_end=1605
+  _globals['_CHECKDOMAINRESPONSE']._serialized_start=1607
+  _globals['_CHECKDOMAINRESPONSE']._serialized_end=1696
+  _globals['_GETACMEREQUEST']._serialized_start=1698
+  _globals['_GETACMEREQUEST']._serialized_end=1714
+  _globals['_GETACMERESPONSE']._serialized_start=1717
+  _globals['_GETACMERESPONSE']._serialized_end=1850
+  _globals['_PUTACMEREQUEST']._serialized_start=1853
+  _globals['_PUTACMEREQUEST']._serialized_end=1982
+  _globals['_PUTACMERESPONSE']._serialized_start=1984
+  _globals['_PUTACMERESPONSE']._serialized_end=2018
+  _globals['_DELETEACMEREQUEST']._serialized_start=2020
+  _globals['_DELETEACMEREQUEST']._serialized_end=2039
+  _globals['_DELETEACMERESPONSE']._serialized_start=2041
+  _globals['_DELETEACMERESPONSE']._serialized_end=2078
+  _globals['_KNOWNBYPASS']._serialized_start=2080
+  _globals['_KNOWNBYPASS']._serialized_end=2200
+  _globals['_HOSTGUARD']._serialized_start=2203
+  _globals['_HOSTGUARD']._serialized_end=2449
+  _globals['_HOSTAUDIENCE']._serialized_start=2452
+  _globals['_HOSTAUDIENCE']._serialized_end=2580
+  _globals['_HOSTAUDIENCESPEC']._serialized_start=2582
+  _globals['_HOSTAUDIENCESPEC']._serialized_end=2645
+  _globals['_SETHOSTAUDIENCE']._serialized_start=2648
+  _globals['_SETHOSTAUDIENCE']._serialized_end=2816
+  _globals['_EXPOSURESERVICE']._serialized_start=2819
+  _globals['_EXPOSURESERVICE']._serialized_end=3456
 # @@protoc_insertion_point(module_scope)

@@ -1,5 +1,7 @@
 # mypy: ignore-errors
 from cloudless.api.v1 import change_pb2 as _change_pb2
+from cloudless.api.v1 import ingress_pb2 as _ingress_pb2
+from cloudless.api.v1 import spec_pb2 as _spec_pb2
 from google.protobuf.internal import containers as _containers
 from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
@@ -31,7 +33,7 @@ class Audience(_message.Message):
     def __init__(self, networks: _Optional[_Iterable[str]] = ..., devices: bool = ..., except_networks: _Optional[_Iterable[str]] = ..., login_users: _Optional[_Iterable[str]] = ..., login_groups: _Optional[_Iterable[str]] = ..., password_secret: _Optional[str] = ..., checker: _Optional[str] = ..., credential: _Optional[str] = ..., device_networks: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class Exposure(_message.Message):
-    __slots__ = ("type", "kind", "namespace", "name", "app", "address", "target", "audience", "audience_kind", "open_to", "host", "port", "domain")
+    __slots__ = ("type", "kind", "namespace", "name", "app", "address", "target", "audience", "audience_kind", "open_to", "host", "port", "domain", "service")
     TYPE_FIELD_NUMBER: _ClassVar[int]
     KIND_FIELD_NUMBER: _ClassVar[int]
     NAMESPACE_FIELD_NUMBER: _ClassVar[int]
@@ -45,6 +47,7 @@ class Exposure(_message.Message):
     HOST_FIELD_NUMBER: _ClassVar[int]
     PORT_FIELD_NUMBER: _ClassVar[int]
     DOMAIN_FIELD_NUMBER: _ClassVar[int]
+    SERVICE_FIELD_NUMBER: _ClassVar[int]
     type: str
     kind: str
     namespace: str
@@ -58,28 +61,35 @@ class Exposure(_message.Message):
     host: str
     port: int
     domain: bool
-    def __init__(self, type: _Optional[str] = ..., kind: _Optional[str] = ..., namespace: _Optional[str] = ..., name: _Optional[str] = ..., app: _Optional[str] = ..., address: _Optional[str] = ..., target: _Optional[str] = ..., audience: _Optional[_Union[Audience, _Mapping]] = ..., audience_kind: _Optional[str] = ..., open_to: _Optional[str] = ..., host: _Optional[str] = ..., port: _Optional[int] = ..., domain: bool = ...) -> None: ...
+    service: str
+    def __init__(self, type: _Optional[str] = ..., kind: _Optional[str] = ..., namespace: _Optional[str] = ..., name: _Optional[str] = ..., app: _Optional[str] = ..., address: _Optional[str] = ..., target: _Optional[str] = ..., audience: _Optional[_Union[Audience, _Mapping]] = ..., audience_kind: _Optional[str] = ..., open_to: _Optional[str] = ..., host: _Optional[str] = ..., port: _Optional[int] = ..., domain: bool = ..., service: _Optional[str] = ...) -> None: ...
 
 class ListExposuresRequest(_message.Message):
-    __slots__ = ("namespace", "all_namespaces", "app")
+    __slots__ = ("namespace", "all_namespaces", "app", "only_records")
     NAMESPACE_FIELD_NUMBER: _ClassVar[int]
     ALL_NAMESPACES_FIELD_NUMBER: _ClassVar[int]
     APP_FIELD_NUMBER: _ClassVar[int]
+    ONLY_RECORDS_FIELD_NUMBER: _ClassVar[int]
     namespace: str
     all_namespaces: bool
     app: str
-    def __init__(self, namespace: _Optional[str] = ..., all_namespaces: bool = ..., app: _Optional[str] = ...) -> None: ...
+    only_records: bool
+    def __init__(self, namespace: _Optional[str] = ..., all_namespaces: bool = ..., app: _Optional[str] = ..., only_records: bool = ...) -> None: ...
 
 class ListExposuresResponse(_message.Message):
-    __slots__ = ("exposures", "omitted")
+    __slots__ = ("exposures", "omitted", "remembered", "records")
     EXPOSURES_FIELD_NUMBER: _ClassVar[int]
     OMITTED_FIELD_NUMBER: _ClassVar[int]
+    REMEMBERED_FIELD_NUMBER: _ClassVar[int]
+    RECORDS_FIELD_NUMBER: _ClassVar[int]
     exposures: _containers.RepeatedCompositeFieldContainer[Exposure]
     omitted: int
-    def __init__(self, exposures: _Optional[_Iterable[_Union[Exposure, _Mapping]]] = ..., omitted: _Optional[int] = ...) -> None: ...
+    remembered: _containers.RepeatedCompositeFieldContainer[Exposure]
+    records: _containers.RepeatedCompositeFieldContainer[HostAudience]
+    def __init__(self, exposures: _Optional[_Iterable[_Union[Exposure, _Mapping]]] = ..., omitted: _Optional[int] = ..., remembered: _Optional[_Iterable[_Union[Exposure, _Mapping]]] = ..., records: _Optional[_Iterable[_Union[HostAudience, _Mapping]]] = ...) -> None: ...
 
 class PutDomainRequest(_message.Message):
-    __slots__ = ("namespace", "name", "host", "service", "port", "anyone", "networks", "devices", "users", "groups", "dry_run")
+    __slots__ = ("namespace", "name", "host", "service", "port", "anyone", "networks", "devices", "users", "groups", "dry_run", "add", "remove_users", "allow_wider")
     NAMESPACE_FIELD_NUMBER: _ClassVar[int]
     NAME_FIELD_NUMBER: _ClassVar[int]
     HOST_FIELD_NUMBER: _ClassVar[int]
@@ -91,6 +101,9 @@ class PutDomainRequest(_message.Message):
     USERS_FIELD_NUMBER: _ClassVar[int]
     GROUPS_FIELD_NUMBER: _ClassVar[int]
     DRY_RUN_FIELD_NUMBER: _ClassVar[int]
+    ADD_FIELD_NUMBER: _ClassVar[int]
+    REMOVE_USERS_FIELD_NUMBER: _ClassVar[int]
+    ALLOW_WIDER_FIELD_NUMBER: _ClassVar[int]
     namespace: str
     name: str
     host: str
@@ -102,17 +115,28 @@ class PutDomainRequest(_message.Message):
     users: _containers.RepeatedScalarFieldContainer[str]
     groups: _containers.RepeatedScalarFieldContainer[str]
     dry_run: bool
-    def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ..., host: _Optional[str] = ..., service: _Optional[str] = ..., port: _Optional[int] = ..., anyone: bool = ..., networks: _Optional[_Iterable[str]] = ..., devices: bool = ..., users: _Optional[_Iterable[str]] = ..., groups: _Optional[_Iterable[str]] = ..., dry_run: bool = ...) -> None: ...
+    add: bool
+    remove_users: _containers.RepeatedScalarFieldContainer[str]
+    allow_wider: bool
+    def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ..., host: _Optional[str] = ..., service: _Optional[str] = ..., port: _Optional[int] = ..., anyone: bool = ..., networks: _Optional[_Iterable[str]] = ..., devices: bool = ..., users: _Optional[_Iterable[str]] = ..., groups: _Optional[_Iterable[str]] = ..., dry_run: bool = ..., add: bool = ..., remove_users: _Optional[_Iterable[str]] = ..., allow_wider: bool = ...) -> None: ...
 
 class PutDomainResponse(_message.Message):
-    __slots__ = ("changed", "exposures", "plan")
+    __slots__ = ("changed", "exposures", "plan", "service", "port", "guessed", "earlier")
     CHANGED_FIELD_NUMBER: _ClassVar[int]
     EXPOSURES_FIELD_NUMBER: _ClassVar[int]
     PLAN_FIELD_NUMBER: _ClassVar[int]
+    SERVICE_FIELD_NUMBER: _ClassVar[int]
+    PORT_FIELD_NUMBER: _ClassVar[int]
+    GUESSED_FIELD_NUMBER: _ClassVar[int]
+    EARLIER_FIELD_NUMBER: _ClassVar[int]
     changed: str
     exposures: _containers.RepeatedCompositeFieldContainer[Exposure]
     plan: _change_pb2.ChangePlan
-    def __init__(self, changed: _Optional[str] = ..., exposures: _Optional[_Iterable[_Union[Exposure, _Mapping]]] = ..., plan: _Optional[_Union[_change_pb2.ChangePlan, _Mapping]] = ...) -> None: ...
+    service: str
+    port: int
+    guessed: bool
+    earlier: Audience
+    def __init__(self, changed: _Optional[str] = ..., exposures: _Optional[_Iterable[_Union[Exposure, _Mapping]]] = ..., plan: _Optional[_Union[_change_pb2.ChangePlan, _Mapping]] = ..., service: _Optional[str] = ..., port: _Optional[int] = ..., guessed: bool = ..., earlier: _Optional[_Union[Audience, _Mapping]] = ...) -> None: ...
 
 class DeleteDomainRequest(_message.Message):
     __slots__ = ("namespace", "name", "host")
@@ -203,3 +227,69 @@ class DeleteAcmeResponse(_message.Message):
     CHANGED_FIELD_NUMBER: _ClassVar[int]
     changed: str
     def __init__(self, changed: _Optional[str] = ...) -> None: ...
+
+class KnownBypass(_message.Message):
+    __slots__ = ("name", "path", "audience", "volumes", "agreed")
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    PATH_FIELD_NUMBER: _ClassVar[int]
+    AUDIENCE_FIELD_NUMBER: _ClassVar[int]
+    VOLUMES_FIELD_NUMBER: _ClassVar[int]
+    AGREED_FIELD_NUMBER: _ClassVar[int]
+    name: str
+    path: str
+    audience: Audience
+    volumes: _containers.RepeatedScalarFieldContainer[str]
+    agreed: bool
+    def __init__(self, name: _Optional[str] = ..., path: _Optional[str] = ..., audience: _Optional[_Union[Audience, _Mapping]] = ..., volumes: _Optional[_Iterable[str]] = ..., agreed: bool = ...) -> None: ...
+
+class HostGuard(_message.Message):
+    __slots__ = ("host", "path", "audience", "by_hand", "declared", "app", "ingress", "serves", "bypasses")
+    HOST_FIELD_NUMBER: _ClassVar[int]
+    PATH_FIELD_NUMBER: _ClassVar[int]
+    AUDIENCE_FIELD_NUMBER: _ClassVar[int]
+    BY_HAND_FIELD_NUMBER: _ClassVar[int]
+    DECLARED_FIELD_NUMBER: _ClassVar[int]
+    APP_FIELD_NUMBER: _ClassVar[int]
+    INGRESS_FIELD_NUMBER: _ClassVar[int]
+    SERVES_FIELD_NUMBER: _ClassVar[int]
+    BYPASSES_FIELD_NUMBER: _ClassVar[int]
+    host: str
+    path: str
+    audience: Audience
+    by_hand: _ingress_pb2.IngressSpec
+    declared: bool
+    app: str
+    ingress: str
+    serves: _containers.RepeatedScalarFieldContainer[str]
+    bypasses: _containers.RepeatedCompositeFieldContainer[KnownBypass]
+    def __init__(self, host: _Optional[str] = ..., path: _Optional[str] = ..., audience: _Optional[_Union[Audience, _Mapping]] = ..., by_hand: _Optional[_Union[_ingress_pb2.IngressSpec, _Mapping]] = ..., declared: bool = ..., app: _Optional[str] = ..., ingress: _Optional[str] = ..., serves: _Optional[_Iterable[str]] = ..., bypasses: _Optional[_Iterable[_Union[KnownBypass, _Mapping]]] = ...) -> None: ...
+
+class HostAudience(_message.Message):
+    __slots__ = ("metadata", "spec", "revision")
+    METADATA_FIELD_NUMBER: _ClassVar[int]
+    SPEC_FIELD_NUMBER: _ClassVar[int]
+    REVISION_FIELD_NUMBER: _ClassVar[int]
+    metadata: _spec_pb2.Metadata
+    spec: HostAudienceSpec
+    revision: int
+    def __init__(self, metadata: _Optional[_Union[_spec_pb2.Metadata, _Mapping]] = ..., spec: _Optional[_Union[HostAudienceSpec, _Mapping]] = ..., revision: _Optional[int] = ...) -> None: ...
+
+class HostAudienceSpec(_message.Message):
+    __slots__ = ("guards",)
+    GUARDS_FIELD_NUMBER: _ClassVar[int]
+    guards: _containers.RepeatedCompositeFieldContainer[HostGuard]
+    def __init__(self, guards: _Optional[_Iterable[_Union[HostGuard, _Mapping]]] = ...) -> None: ...
+
+class SetHostAudience(_message.Message):
+    __slots__ = ("namespace", "host", "spec", "expected_revision", "apps")
+    NAMESPACE_FIELD_NUMBER: _ClassVar[int]
+    HOST_FIELD_NUMBER: _ClassVar[int]
+    SPEC_FIELD_NUMBER: _ClassVar[int]
+    EXPECTED_REVISION_FIELD_NUMBER: _ClassVar[int]
+    APPS_FIELD_NUMBER: _ClassVar[int]
+    namespace: str
+    host: str
+    spec: HostAudienceSpec
+    expected_revision: int
+    apps: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, namespace: _Optional[str] = ..., host: _Optional[str] = ..., spec: _Optional[_Union[HostAudienceSpec, _Mapping]] = ..., expected_revision: _Optional[int] = ..., apps: _Optional[_Iterable[str]] = ...) -> None: ...

@@ -91,7 +91,7 @@ class ExposureServiceServicer(object):
         raise NotImplementedError('Method not implemented!')
 
     def DeleteDomain(self, request, context):
-        """Deletes what PutDomain created for a host.
+        """Deletes what PutDomain created for a host, and the audience that the namespace remembers for it.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

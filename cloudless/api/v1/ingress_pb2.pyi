@@ -183,18 +183,20 @@ class Ingress(_message.Message):
     def __init__(self, metadata: _Optional[_Union[_spec_pb2.Metadata, _Mapping]] = ..., spec: _Optional[_Union[IngressSpec, _Mapping]] = ..., revision: _Optional[int] = ..., created_at_ms: _Optional[int] = ..., updated_at_ms: _Optional[int] = ..., status: _Optional[_Union[IngressStatus, _Mapping]] = ..., own_names: bool = ..., exempts_known_monitors: bool = ...) -> None: ...
 
 class PutIngressRequest(_message.Message):
-    __slots__ = ("metadata", "spec", "expected_revision", "dry_run", "take_over")
+    __slots__ = ("metadata", "spec", "expected_revision", "dry_run", "take_over", "allow_wider")
     METADATA_FIELD_NUMBER: _ClassVar[int]
     SPEC_FIELD_NUMBER: _ClassVar[int]
     EXPECTED_REVISION_FIELD_NUMBER: _ClassVar[int]
     DRY_RUN_FIELD_NUMBER: _ClassVar[int]
     TAKE_OVER_FIELD_NUMBER: _ClassVar[int]
+    ALLOW_WIDER_FIELD_NUMBER: _ClassVar[int]
     metadata: _spec_pb2.Metadata
     spec: IngressSpec
     expected_revision: int
     dry_run: bool
     take_over: bool
-    def __init__(self, metadata: _Optional[_Union[_spec_pb2.Metadata, _Mapping]] = ..., spec: _Optional[_Union[IngressSpec, _Mapping]] = ..., expected_revision: _Optional[int] = ..., dry_run: bool = ..., take_over: bool = ...) -> None: ...
+    allow_wider: bool
+    def __init__(self, metadata: _Optional[_Union[_spec_pb2.Metadata, _Mapping]] = ..., spec: _Optional[_Union[IngressSpec, _Mapping]] = ..., expected_revision: _Optional[int] = ..., dry_run: bool = ..., take_over: bool = ..., allow_wider: bool = ...) -> None: ...
 
 class PutIngressResponse(_message.Message):
     __slots__ = ("ingress", "changed")

@@ -43,7 +43,9 @@ export function Message({ text, className }: { text: string; className?: string 
 }
 
 export function Remedy({ text }: { text: string | undefined }) {
-  return text ? <Message className="muted" text={text} /> : null;
+  // The console offers a checkbox instead of this flag.
+  const shown = text?.replace(/(; )?if you want that, add --allow-wider$/, "");
+  return shown ? <Message className="muted" text={shown} /> : null;
 }
 
 /** The cause of an error, and its remedy. */

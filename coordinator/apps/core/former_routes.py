@@ -1,8 +1,13 @@
-"""Records the deleted routes of an app, so that their successors get the restrictions that were set by hand."""
+"""Records the deleted routes of an app in a fabric of log schema 18, whose entries must keep their effect.
+
+From schema 19 on, `audiences` remembers hosts, and takes these records over.
+"""
 
 from __future__ import annotations
 
-from cloudless.changes import protection, routes
+from typing import Final
+
+from cloudless.changes import protection
 from cloudless.changes.change import Resource
 from cloudless.coordinator.apps.core.history import TABLE
 from cloudless.coordinator.core import versions
@@ -11,16 +16,22 @@ from cloudless.coordinator.core.transition import Transition
 from cloudless.core.replacing import replace
 from cloudless.core.syntax.labels import APP
 from cloudless.resources.app.model import App, AppRoute
-from cloudless.resources.ingress.model import Ingress
+from cloudless.resources.ingress.model import Ingress, IngressSpec
+
+_FORMER_MAX: Final = 50  # of an app
 
 
 def remember_route(t: Transition, ingress: Ingress) -> None:
     """An open route is recorded too while its app has a restricted one, or it would return with that restriction."""
     namespace, name = ingress.metadata.namespace, ingress.metadata.name
     app = t.state.table(App).get((namespace, ingress.metadata.labels.get(APP, "")))
-    if app is None or versions.level(t.state) < REVISIONS_SCHEMA:
+    if app is None or versions.level(t.state) != REVISIONS_SCHEMA:
         return
-    route = AppRoute(name, routes.to_remember(_resource(ingress)), app.current.number)
+    stored = _resource(ingress)
+    bare = stored._replace(spec=IngressSpec(ingress.spec.rules, ingress.spec.default_backend))
+    route = AppRoute(
+        name, protection.copied(protection.undeclared(stored), source=stored, target=bare).spec, app.current.number
+    )
     former = (*(each for each in app.former_routes if each.name != name), route)
     own = (
         _resource(each)
@@ -32,7 +43,7 @@ def remember_route(t: Transition, ingress: Ingress) -> None:
     restricted = [each for each in former if protection.is_restricted(each.spec)]
     if not (restricted or any(map(protection.undeclared, own))):
         former = ()
-    if len(former) > routes.FORMER_MAX:  # to forget an open one widens nothing
+    if len(former) > _FORMER_MAX:  # to forget an open one widens nothing
         dropped = next((each for each in former if each not in restricted), former[0])
         former = tuple(each for each in former if each is not dropped)
     if former != app.former_routes:

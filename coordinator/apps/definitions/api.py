@@ -105,7 +105,8 @@ class Apps(KindHandlers[App, AppSpec]):
     async def delete(self, request: pb.DeleteAppRequest, context: Any) -> Message:  # type: ignore[override]
         write = partial(delete_app, namespace=self.key(request)[0], request=request)
         outcome, _ = await transact(self._backend, write, dry_run=request.dry_run)
-        return pb.DeleteAppResponse(changes=outcome.messages() if outcome else ())
+        outcome = outcome or Outcome()
+        return pb.DeleteAppResponse(changes=outcome.messages(), domains=outcome.warnings)
 
     async def _change(
         self, key: tuple[str, str], write: Callable[[Stage], Awaitable[Outcome]], *, dry_run: bool

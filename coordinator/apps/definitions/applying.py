@@ -14,7 +14,7 @@ from cloudless.changes import narrowing, owners
 from cloudless.changes.change import CONSOLE, Change, Intent, Resource
 from cloudless.changes.finding import Finding, Reason
 from cloudless.coordinator.access.secrets.encryption import Envelope
-from cloudless.coordinator.apps.core import leftovers, members
+from cloudless.coordinator.apps.core import audiences, leftovers, members
 from cloudless.coordinator.apps.core.history import find_app, require_no_update
 from cloudless.coordinator.apps.core.images import agreed
 from cloudless.coordinator.apps.core.members import Members, Name
@@ -81,6 +81,7 @@ class Applying:
         self._existing = members.resources_in(stage.state, asked.namespace)
         stage.intent = Intent(
             app=self._metadata,
+            before=StoredState(stage.before),
             is_rollback=earlier is not None,
             take_over=request.take_over,
             accepts_loss=request.erase_data,
@@ -121,6 +122,8 @@ class Applying:
         outcome.warnings += lone_networks(self._stage.state, self._metadata.namespace, self._metadata.name, may_see)
         if self._stage.commands:
             outcome.changed = "created" if self._before is None else "updated"
+        for command in audiences.to_remember(self._stage.change, self._stage.state):
+            await self._stage.backend.write(command)
         return outcome
 
     @property

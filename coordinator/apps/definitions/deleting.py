@@ -10,7 +10,7 @@ from cloudless.changes import narrowing
 from cloudless.changes.change import Intent, Resource
 from cloudless.coordinator.access.host_grants.state import DeleteHostGrant
 from cloudless.coordinator.access.secrets.encryption import Envelope
-from cloudless.coordinator.apps.core import leftovers, members
+from cloudless.coordinator.apps.core import audiences, leftovers, members
 from cloudless.coordinator.apps.core.history import find_app, require_no_update
 from cloudless.coordinator.apps.definitions import contents, resources
 from cloudless.coordinator.apps.definitions.applying import Outcome
@@ -81,7 +81,9 @@ async def delete_app(stage: Stage, namespace: str, request: pb.DeleteAppRequest)
         if (namespace, request.name) in stage.state.table(HostGrant):  # the next app of this name is another
             await stage.backend.write(DeleteHostGrant(namespace, request.name))
             changes["HostGrant", request.name] = "deleted"
-    return Outcome("deleted", changes)
+    for update in audiences.to_remember(stage.change, stage.state):
+        await stage.backend.write(update)
+    return Outcome("deleted", changes, [] if keeps_record else list(audiences.fates(stage.change, stage.state, app)))
 
 
 async def _remember_restrictions(stage: Stage, app: App) -> None:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Sequence
 from typing import Any
 
 from cloudless.api.v1 import app_pb2 as pb
@@ -14,17 +14,22 @@ from cloudless.coordinator.apps.definitions import resources
 from cloudless.core.spec import Metadata, all_containers
 
 
-def keep_closed(before: Stored, app: Metadata, content: pb.AppContent, refusals: Iterable[Finding]) -> None:
+def keep_closed(before: Stored, app: Metadata, content: pb.AppContent, refusals: Sequence[Finding]) -> None:
     """A workload, a service and a secret still return to the rest of their earlier state."""
     wanted = resources.by_name(content, app)
+    bypasses = {(refusal.kind, refusal.name) for refusal in refusals if refusal.breaks_property}
     for name in dict.fromkeys((each.kind, each.name) for each in refusals):
         present, earlier = before.get((name[0], app.namespace, name[1])), wanted.get(name)
-        has_passwords = name[0] == "Secret" and password_users(before.all("Ingress", app.namespace), name[1])
+        has_passwords = name[0] == "Secret" and password_users(before, app.namespace, name[1])
         if present is not None and name[0] == "Ingress" and present.spec.proxy is not None:
             wanted |= _present_proxies(before, app)
         if present is not None and earlier is None and not belongs(present.metadata, app):
             continue  # another app's route, behind this one's proxy
-        if earlier is not None and name[0] == "Service":
+        if name in bypasses and present is not None:  # it would lead to restricted data, whatever its ports
+            wanted[name] = pb.AppResource(stored={"kind": name[0], "name": name[1]})
+        elif name in bypasses:
+            wanted.pop(name, None)
+        elif earlier is not None and name[0] == "Service":
             _publish_alike(earlier.service.spec, present)
         elif earlier is not None and name[0] == "Workload":
             _use_the_host_alike(earlier.workload.spec, present)

@@ -3,21 +3,24 @@
 from __future__ import annotations
 
 import asyncio
+import dataclasses
 from collections.abc import Sequence
 from typing import Any, Final
 
 from cloudless.aio import work_pool
 from cloudless.api.v1 import exposure_pb2 as pb
-from cloudless.api.v1.convert import fill
+from cloudless.api.v1.convert import fill, to_proto
 from cloudless.changes.change import Intent
-from cloudless.changes.finding import Finding, Reason
+from cloudless.changes.finding import Reason
+from cloudless.changes.surroundings import Surroundings
 from cloudless.changes.ways import Way
 from cloudless.coordinator.access.secrets.encryption import Envelope
-from cloudless.coordinator.apps.core import members
+from cloudless.coordinator.apps.core import audiences, members
 from cloudless.coordinator.apps.core.history import find_app
 from cloudless.coordinator.apps.definitions import resources as writes
 from cloudless.coordinator.apps.domains import checks, listing, resources
 from cloudless.coordinator.core.state import State
+from cloudless.coordinator.fsm.changes import StoredState
 from cloudless.coordinator.network.acme.choice import chosen
 from cloudless.coordinator.network.acme.handlers import AcmeHandlers
 from cloudless.coordinator.network.core.endpoints import Selection, endpoints_of
@@ -40,15 +43,18 @@ from cloudless.coordinator.rpc.call import current
 from cloudless.coordinator.rpc.method import READ, WRITE, Method, Servicer
 from cloudless.coordinator.rpc.review import plan_message
 from cloudless.coordinator.rpc.staging import Stage, transact
+from cloudless.core.image_port import image_port
 from cloudless.core.model import Role
 from cloudless.core.service import Service
 from cloudless.core.sleep import SLEEP
 from cloudless.core.syntax.host_names import parse_network
 from cloudless.errors import FailedPrecondition, InvalidArgument, NotFound
+from cloudless.exposure.hosts import HostAudience
 from cloudless.host import dns
 from cloudless.resources.ingress.authentication import IngressLogin
 from cloudless.resources.ingress.hosts import hosts_of
-from cloudless.resources.ingress.model import ACME, Ingress
+from cloudless.resources.ingress.model import ACME, Ingress, IngressSpec
+from cloudless.wording import listed
 
 EXPOSURES_MAX: Final = 5000
 _PORT_MAX: Final = 65_535
@@ -64,22 +70,32 @@ class Exposures(AcmeHandlers):
         caller, state = current().caller, self._backend.state
         only = None if request.all_namespaces else namespace_or_default(request.namespace)
 
+        def is_shown(namespace: str) -> bool:
+            return bool(namespace) and only in (None, namespace) and caller.may(Role.VIEWER, namespace)
+
         def answer() -> pb.ListExposuresResponse:
-            found = listing.ways_in(state, lambda each: only in (None, each) and caller.may(Role.VIEWER, each))
+            records = [record for key, record in sorted(state.table(HostAudience).items()) if is_shown(key[0])]
+            if request.only_records:
+                return pb.ListExposuresResponse(records=[to_proto(record, pb.HostAudience) for record in records])
+            found = listing.ways_in(state, is_shown)
+            remembered = [one for one in listing.remembered(records, found) if request.app in ("", one.app)]
             found = [each for each in found if not request.app or listing.app_of(state, each) == request.app]
             shown = [listing.to_message(state, each) for each in found[:EXPOSURES_MAX]]
-            return pb.ListExposuresResponse(exposures=shown, omitted=len(found) - len(shown))
+            omitted = len(found) - len(shown)
+            return pb.ListExposuresResponse(exposures=shown, omitted=omitted, remembered=remembered[:EXPOSURES_MAX])
 
         return await work_pool.compute(caller.share, answer)
 
     async def PutDomain(self, request: pb.PutDomainRequest, context: Any) -> pb.PutDomainResponse:
-        namespace, wanted = (
-            namespace_or_default(request.namespace),
-            _wanted(request, has_provider=bool(self._backend.config.oidc.issuer)),
-        )
+        namespace = namespace_or_default(request.namespace)
+        asked = _asked(request, has_provider=bool(self._backend.config.oidc.issuer))
 
-        async def write(stage: Stage) -> tuple[str, list[Finding]]:
+        async def write(stage: Stage) -> pb.PutDomainResponse:
             app, own = _app(stage, namespace, request.name)
+            stage.intent = Intent(is_edit=True, accepts_reach=request.allow_wider)
+            place = Surroundings(StoredState(stage.state), namespace, [app.name])
+            wanted = _combined(request, asked, _present(place, asked.host))
+            wanted = dataclasses.replace(wanted, image_ports=_image_ports(stage.state, own))
             planned = {(each.kind, each.metadata.name): each for each in resources.planned(app, own, wanted)}
             for name in writes.in_order(planned):
                 put = stage.request(f"Put{name[0]}")
@@ -92,26 +108,42 @@ class Exposures(AcmeHandlers):
             policies = (each for name, each in planned.items() if name[0] == "NetworkPolicy" and name not in own)
             opened = [each.finding(Reason.REACH_WIDENED, _OTHER_NETWORKS) for each in policies]
             is_new = any(name[0] == "Ingress" and name not in own for name in planned)
-            return "created" if is_new else "updated" if stage.commands else "unchanged", [*stage.plan(), *opened]
+            changed = "created" if is_new else "updated" if stage.commands else "unchanged"
+            response = pb.PutDomainResponse(changed=changed, plan=plan_message([*stage.plan(), *opened]))
+            backend = resources.backend_of(_app(stage, namespace, app.name)[1], wanted.host)
+            response.service, response.port = backend
+            is_chosen = bool(wanted.service and wanted.port) or backend == resources.backend_of(own, wanted.host)
+            response.guessed = not is_chosen
+            if (root := place.guards(wanted.host).get("/")) is not None:
+                fill(root.audience, response.earlier)
+            for command in audiences.to_remember(stage.change, stage.state):
+                await stage.backend.write(command)
+            return response
 
-        outcome, state = await transact(self._backend, write, dry_run=request.dry_run)
-        changed, findings = outcome or ("updated", [])
-        routes = (each for each in await _ways(state, namespace) if each.host == wanted.host)
-        exposures = [listing.to_message(state, each) for each in routes]
-        return pb.PutDomainResponse(changed=changed, exposures=exposures, plan=plan_message(findings))
+        response, state = await transact(self._backend, write, dry_run=request.dry_run)
+        response = response or pb.PutDomainResponse(changed="updated")
+        routes = (each for each in await _ways(state, namespace) if each.host == asked.host)
+        response.exposures.extend(listing.to_message(state, each) for each in routes)
+        return response
 
     async def DeleteDomain(self, request: pb.DeleteDomainRequest, context: Any) -> pb.DeleteDomainResponse:
         namespace, host = namespace_or_default(request.namespace), resources.host_of(request.host)
 
         async def write(stage: Stage) -> None:
-            _, own = _app(stage, namespace, request.name)
-            if not (created := resources.created_for(own, host)):
-                if any(kind == "Ingress" and host in hosts_of(each.spec) for (kind, _), each in own.items()):
-                    message, remedy = f"the app's files route {host}", "remove the route there, and deploy them"
-                    raise FailedPrecondition(message, reason="DomainInFiles", remedy=remedy)
-                raise _unknown(host, f"app {request.name}")
-            for name in reversed(writes.in_order(created)):
-                await writes.delete(stage, namespace, name, erase_data=False)
+            place = Surroundings(StoredState(stage.state), namespace, [request.name])
+            stage.intent = Intent(is_edit=True)
+            # Without a route, the audience belongs to no app, and its last one may be gone.
+            if place.routes(host) or not place.guards(host):
+                _, own = _app(stage, namespace, request.name)
+                if not (created := resources.created_for(own, host)):
+                    if any(kind == "Ingress" and host in hosts_of(each.spec) for (kind, _), each in own.items()):
+                        message, remedy = f"the app's files route {host}", "remove the route there, and deploy them"
+                        raise FailedPrecondition(message, reason="DomainInFiles", remedy=remedy)
+                    raise _unknown(host, f"app {request.name}")
+                for name in reversed(writes.in_order(created)):
+                    await writes.delete(stage, namespace, name, erase_data=False)
+            for command in audiences.to_remember(stage.change, stage.state, forgotten=(namespace, request.name, host)):
+                await stage.backend.write(command)
 
         await transact(self._backend, write, dry_run=False)
         return pb.DeleteDomainResponse()
@@ -129,11 +161,13 @@ class Exposures(AcmeHandlers):
         addresses = sorted({each for status in statuses for each in status.addresses})
         verdicts = await asyncio.to_thread(dns.verdicts, [host], addresses, where="the coordinator")
         idle, away = _why_idle(state, routes), _absent_nodes(state, routes)
-        results = (
+        results: Sequence[checks.Check] = (
             checks.of_dns(host, routes, addresses, verdicts.get(host)),
             *checks.of_statuses(host, statuses, now_ms=self._backend.clock.now_ms(), idle=idle, away=away),
             *checks.of_other_ways(routes, found),
         )
+        names = {way.backend.replace("/", " "): listing.service_name(state, way) for way in routes}
+        results = tuple(checks.in_own_words(result, names) for result in results)
         offers_acme = await self._offers_acme(state, host)
         return pb.CheckDomainResponse(checks=[each._asdict() for each in results], offers_acme=offers_acme)
 
@@ -167,13 +201,13 @@ def _why_idle(state: State, routes: Sequence[Way]) -> str:
     selection, services = Selection(state), _services(state, routes)
     for record in (state.workloads.get(key) for each in services for key in selection.workloads_of(each)):
         if record is not None and record.stopped_by:
-            return f"workload/{record.metadata.name} {'sleeps' if SLEEP in record.stopped_by else 'is stopped'}"
+            return f"service {resources.label(record)} {'sleeps' if SLEEP in record.stopped_by else 'is stopped'}"
     return ""
 
 
 def _app(stage: Stage, namespace: str, name: str) -> tuple[Any, members.Members]:
-    """Its metadata and its resources."""
-    stage.intent, app = Intent(is_edit=True), find_app(stage.state, namespace, name).metadata
+    """Returns its metadata and its resources."""
+    app = find_app(stage.state, namespace, name).metadata
     return app, members.owned(members.resources_in(stage.state, namespace), app)
 
 
@@ -182,19 +216,59 @@ def _unknown(host: str, owner: str) -> NotFound:
     return NotFound(f"{owner} has no domain {host}", reason="DomainNotFound", remedy=remedy)
 
 
-def _wanted(request: pb.PutDomainRequest, *, has_provider: bool) -> resources.Wanted:
-    users = tuple(each if has_provider else each.lower() for each in request.users)  # as the login page reads them
+def _image_ports(state: State, own: members.Members) -> dict[str, int]:
+    """Only a node that runs an image knows what it exposes."""
+    workloads = (record.metadata for (kind, _), record in own.items() if kind == "Workload")
+    replicas = (replica for workload in workloads for replica in state.replicas_of(workload.namespace, workload.name))
+    return {one.workload: port for one in replicas if (port := image_port(state.spec_of(one), one.status))}
+
+
+def _present(place: Surroundings, host: str) -> IngressSpec | None:
+    """Returns the restrictions of the host's route, or else those that it remembers. None: it has no audience."""
+    if (root := place.guards(host).get("/")) is None:
+        return None
+    route = next((way for way in place.routes(host).get("/", ()) if way.resource.metadata.name == root.ingress), None)
+    return route.resource.spec if route else root.by_hand
+
+
+def _combined(request: pb.PutDomainRequest, asked: resources.Wanted, present: IngressSpec | None) -> resources.Wanted:
+    if request.anyone or present is None or not request.add:
+        if not (request.anyone or asked.login or asked.networks or asked.devices):
+            remedy = "choose who gets in: anyone, or users, networks or devices"
+            raise InvalidArgument("the domain needs an audience", reason="BadDomain", remedy=remedy)
+        return asked
+    had, added = present.login or IngressLogin(), asked.login or IngressLogin()
+    if unknown := [name for name in asked.removed_users if {name, f"user/{name}"}.isdisjoint(had.users)]:
+        remedy = f"its users are {listed(had.users)}" if had.users else "it has no list of users"
+        raise InvalidArgument(f"{unknown[0][:80]} is no user of {asked.host}", reason="BadDomain", remedy=remedy)
+    login = IngressLogin(
+        *(tuple(dict.fromkeys(names)) for names in (had.users + added.users, had.groups + added.groups))
+    )
+    return dataclasses.replace(
+        asked,
+        networks=tuple(dict.fromkeys(present.allow_from + asked.networks)),
+        devices=present.private or asked.devices,
+        login=resources.without(login, asked.removed_users) if login.users or login.groups else None,
+    )
+
+
+def _asked(request: pb.PutDomainRequest, *, has_provider: bool) -> resources.Wanted:
+    users, removed = (  # as the login page reads them
+        tuple(name if has_provider else name.lower() for name in names)
+        for names in (request.users, request.remove_users)
+    )
     login = IngressLogin(users, tuple(request.groups)) if users or request.groups else None
-    if request.anyone == bool(login or request.networks or request.devices):
-        message = "anyone excludes every other audience" if request.anyone else "the domain needs an audience"
-        raise InvalidArgument(message, reason="BadDomain", remedy="choose anyone, or users, networks or devices")
+    if request.anyone and (login or request.networks or request.devices or removed):
+        remedy = "choose anyone, or users, networks or devices"
+        raise InvalidArgument("anyone excludes every other audience", reason="BadDomain", remedy=remedy)
     if not 0 <= request.port <= _PORT_MAX:
         raise InvalidArgument(f"{request.port} is not a port", reason="BadDomain", remedy=f"use 1 to {_PORT_MAX}")
     if wrong := [each for each in request.networks if parse_network(each) is None]:
         message = f"{wrong[0][:80]!r} is not an address or a network"
         raise InvalidArgument(message, reason="BadDomain", remedy="write it as 192.0.2.7 or 192.0.2.0/24")
     host = resources.host_of(request.host)
-    return resources.Wanted(host, request.service, request.port, tuple(request.networks), request.devices, login)
+    fields = host, request.service, request.port, tuple(request.networks), request.devices, login
+    return resources.Wanted(*fields, removed_users=removed)
 
 
 SERVICERS: Final = (

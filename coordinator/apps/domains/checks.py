@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+import re
+from collections.abc import Iterator, Mapping, Sequence
 from typing import Final, NamedTuple
 
 from cloudless.changes import ways
@@ -34,6 +35,12 @@ class Check(NamedTuple):
     remedy: str = ""
 
 
+def in_own_words(check: Check, names: Mapping[str, str]) -> Check:
+    """`names` has the name in the user's file for each phrase such as "service blog-web"."""
+    message = re.sub(r"service ([a-z0-9-]+)", lambda found: f"service {names.get(found[0]) or found[1]}", check.message)
+    return check._replace(message=message)
+
+
 def of_dns(host: str, routes: Sequence[Way], addresses: Sequence[str], wrong: str | None) -> Check:
     """`wrong` is empty if the records are right, and None if they are not known."""
     nodes = listed(sorted({each.rpartition(":")[0].strip("[]") for each in addresses}))
@@ -57,6 +64,7 @@ def of_statuses(
     """`idle`: why the backend has no replica to ask, although nothing is wrong. `away`: the disconnected nodes that
     have all replicas of a service; the probes notice that only later."""
     problems = [each for status in statuses for each in status.problems if each.host in ("", host)]
+    problems = [problem for problem in problems if problem.reason != "Bypassed"]  # see `of_other_ways`
     of_certificate = [each for each in problems if each.reason.startswith("Certificate")]
     of_backend = [each for each in problems if each.reason.startswith(_OF_BACKEND) and each.reason != "PortTaken"]
     of_login = [each for each in problems if each.reason in _OF_LOGIN]

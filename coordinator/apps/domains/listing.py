@@ -4,19 +4,22 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator
 from functools import partial
+from typing import Any
 
 from cloudless.api.v1 import exposure_pb2 as pb
 from cloudless.api.v1.convert import to_proto
 from cloudless.changes import ways
 from cloudless.changes.change import Resource
+from cloudless.changes.surroundings import Surroundings
 from cloudless.changes.ways import Way, ways_of
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.fsm.changes import StoredState
 from cloudless.core import allowance
 from cloudless.core.replacing import replace
 from cloudless.core.service import Service
-from cloudless.core.syntax.labels import DOMAIN
+from cloudless.core.syntax.labels import COMPOSE_SERVICE, DOMAIN
 from cloudless.exposure import audience
+from cloudless.exposure.hosts import HostAudience
 
 
 def ways_in(state: State, is_shown: Callable[[str], bool]) -> list[Way]:
@@ -56,6 +59,27 @@ def app_of(state: State, way: Way) -> str:
     return way.resource.app or (behind.app if behind else "")
 
 
+def remembered(records: Iterable[HostAudience], ways_in: Iterable[Way]) -> Iterator[pb.Exposure]:
+    """Yields the audiences that were set by hand, and that no route has now."""
+    routed = {(way.resource.metadata.namespace, way.host, way.path) for way in ways_in}
+    for record in records:
+        namespace = record.metadata.namespace
+        for guard in record.spec.guards:
+            if guard.restricts and not guard.declared and (namespace, guard.host, guard.path) not in routed:
+                fields = _audience_fields(guard.audience) | {"address": guard.address, "host": guard.host}
+                yield pb.Exposure(type=ways.ROUTE, namespace=namespace, app=guard.app, **fields)
+
+
+def _audience_fields(admitted: audience.Audience) -> dict[str, Any]:
+    return {"audience": to_proto(admitted, pb.Audience), "audience_kind": admitted.kind, "open_to": str(admitted)}
+
+
+def service_name(state: State, way: Way) -> str:
+    """Returns the name that a Compose file has for the backend; empty if it is from no such file."""
+    behind = Surroundings(StoredState(state), way.resource.metadata.namespace).workloads(way.backend)
+    return behind[0].metadata.labels.get(COMPOSE_SERVICE, "") if behind else ""
+
+
 def to_message(state: State, way: Way) -> pb.Exposure:
     kind, namespace, name = way.resource.key
     return pb.Exposure(
@@ -66,9 +90,8 @@ def to_message(state: State, way: Way) -> pb.Exposure:
         app=app_of(state, way),
         address=way.address,
         target=way.target,
-        audience=to_proto(way.audience, pb.Audience),
-        audience_kind=way.audience.kind,
-        open_to=str(way.audience),
+        service=service_name(state, way),
+        **_audience_fields(way.audience),
         host=way.host,
         port=way.port,
         domain=DOMAIN in way.resource.metadata.annotations,

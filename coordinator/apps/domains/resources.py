@@ -7,8 +7,8 @@ from __future__ import annotations
 
 import hashlib
 import re
-from collections.abc import Iterator
-from dataclasses import dataclass
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass, field
 from typing import Any, Final
 
 import idna
@@ -35,6 +35,8 @@ from cloudless.resources.networkpolicy.model import (
 from cloudless.wording import listed
 
 _NAME_PART_MAX: Final = 40
+# SSH, mail, DNS, databases and queues. Such a port is chosen only if there is no other.
+_NOT_HTTP: Final = frozenset({22, 25, 53, 465, 587, 993, 1433, 1883, 3306, 5432, 5672, 6379, 11211, 27017})
 _TIMEOUT_MS: Final = 3_600_000  # uploads and long polls of an app whose needs are not known
 
 
@@ -46,6 +48,8 @@ class Wanted:
     networks: tuple[str, ...]
     devices: bool
     login: IngressLogin | None
+    image_ports: Mapping[str, int] = field(default_factory=dict)  # what the image of each workload exposes, if known
+    removed_users: tuple[str, ...] = ()  # from every path of the host
 
 
 def host_of(text: str) -> str:
@@ -71,7 +75,8 @@ def planned(app: Metadata, own: Members, wanted: Wanted) -> list[Resource]:
     """All that should be written. `own` are the app's resources."""
     routes = [each for (kind, _), each in own.items() if kind == "Ingress" and wanted.host in hosts_of(each.spec)]
     of_files = [each for each in routes if DOMAIN not in each.metadata.annotations]
-    others = [Resource("Ingress", each.metadata, _restricted(each, wanted)) for each in of_files]
+    shared = next((route.spec.login for route in routes if _has_root(route.spec)), None)
+    others = [Resource("Ingress", each.metadata, _restricted(each, wanted, shared)) for each in of_files]
     if any(_has_root(each.spec) for each in of_files):
         if wanted.service or wanted.port:
             message = f"the app's files route {wanted.host}, so only its audience can be changed here"
@@ -93,8 +98,9 @@ def _admitting(spec: IngressSpec, wanted: Wanted) -> IngressSpec:
     return replace(spec, allow_from=wanted.networks, private=wanted.devices, login=wanted.login)
 
 
-def _restricted(ingress: Ingress, wanted: Wanted) -> IngressSpec:
-    """A path with rules of its own, such as /admin, keeps them, and gets the new restrictions too."""
+def _restricted(ingress: Ingress, wanted: Wanted, shared: IngressLogin | None) -> IngressSpec:
+    """A path with rules of its own, such as /admin, keeps them, and gets the new restrictions too. One that has the
+    host's present login, `shared`, gets the new one."""
     spec = ingress.spec
     if len(hosts := hosts_of(spec)) > 1:
         name = ingress.metadata.name
@@ -107,7 +113,30 @@ def _restricted(ingress: Ingress, wanted: Wanted) -> IngressSpec:
         return _admitting(spec, wanted)
     if not (spec.allow_from or spec.private):
         spec = replace(spec, allow_from=wanted.networks, private=wanted.devices)
-    return replace(spec, login=spec.login or wanted.login)
+    if spec.login is None or (spec.login == shared and wanted.login):
+        return replace(spec, login=wanted.login)
+    return replace(spec, login=without(spec.login, wanted.removed_users))
+
+
+def without(login: IngressLogin, users: tuple[str, ...]) -> IngressLogin:
+    """Raises FailedPrecondition if nobody would be left."""
+    removed = {name.removeprefix("user/").lower() for name in users}
+    left = tuple(name for name in login.users if name.removeprefix("user/").lower() not in removed)
+    if not (left or login.groups):
+        message, remedy = f"without {listed(users)}, nobody could log in", "name another user, or remove the domain"
+        raise FailedPrecondition(message, reason="BadDomain", remedy=remedy)
+    return replace(login, users=left)
+
+
+def backend_of(own: Members, host: str) -> tuple[str, int]:
+    """Returns the service of a domain as the app's files name it, and the port on which that listens."""
+    ingress = next((each for (kind, _), each in created_for(own, host).items() if kind == "Ingress"), None)
+    if ingress is None or not ingress.spec.rules or ("Service", ingress.spec.rules[0].service) not in own:
+        return "", 0
+    service = own["Service", ingress.spec.rules[0].service]
+    index = port_index(service.spec.ports, ingress.spec.rules[0].port)
+    names = (label(record) for (kind, _), record in own.items() if kind == "Workload" and _selects(service, record))
+    return next(names, ""), 0 if index is None else _target(service.spec.ports[index])
 
 
 def _created(app: Metadata, own: Members, wanted: Wanted, present: Ingress | None) -> Iterator[Resource]:
@@ -116,7 +145,7 @@ def _created(app: Metadata, own: Members, wanted: Wanted, present: Ingress | Non
     metadata = Metadata(name, app.namespace, {APP: app.name}, {DOMAIN: wanted.host})
     workload = _workload(own, wanted, present)
     services = _services(own, workload)
-    port = wanted.port or _only_port(workload, services)
+    port = wanted.port or _only_port(workload, _ports(workload, services) or _exposed(workload, wanted))
     rule = next(_rules_for(services, port), None)
     if rule is None:
         spec = ServiceSpec(workload=workload.metadata.name, ports=(ServicePort("http", port, str(port)),))
@@ -131,7 +160,7 @@ def _created(app: Metadata, own: Members, wanted: Wanted, present: Ingress | Non
     yield Resource("Ingress", metadata, _admitting(replace(earlier, rules=(rule,)), wanted))
 
 
-def _label(workload: WorkloadRecord) -> str:
+def label(workload: WorkloadRecord) -> str:
     return workload.metadata.labels.get(COMPOSE_SERVICE) or workload.metadata.name
 
 
@@ -139,20 +168,36 @@ def _workload(own: Members, wanted: Wanted, present: Ingress | None) -> Workload
     workloads: list[WorkloadRecord] = [each for (kind, _), each in own.items() if kind == "Workload"]
     routed = own.get(("Service", present.spec.rules[0].service)) if present and present.spec.rules else None
     if wanted.service:
-        found = [each for each in workloads if wanted.service in (_label(each), each.metadata.name)]
+        found = [each for each in workloads if wanted.service in (label(each), each.metadata.name)]
     elif routed is not None:
         found = [each for each in workloads if _selects(routed, each)]
     else:
-        ports = ((each, _ports(each, _services(own, each))) for each in workloads)
-        found = [each for each, own_ports in ports if (wanted.port in own_ports if wanted.port else own_ports)]
-        found = workloads if len(workloads) == 1 else found
+        found = workloads if len(workloads) == 1 else _likely(own, workloads, wanted)
     if len(found) == 1:
         return found[0]
     if not workloads:
-        raise FailedPrecondition("the app has no workload", reason="BadDomain", remedy="deploy it first")
-    message = f"the app has no service {wanted.service[:63]!r}" if wanted.service else "the app has several services"
-    remedy = f"with --service, name one of: {listed(sorted(map(_label, workloads)))}"
+        raise FailedPrecondition("no service of the app is deployed", reason="BadDomain", remedy="deploy the app first")
+    message = (
+        f"the app has no service {wanted.service[:63]!r}"
+        if wanted.service
+        else "the app has several services that could serve the domain"
+    )
+    remedy = f"name one of: {listed(sorted(map(label, workloads)))}"
     raise InvalidArgument(message, reason="BadDomain", remedy=remedy)
+
+
+def _likely(own: Members, workloads: list[WorkloadRecord], wanted: Wanted) -> list[WorkloadRecord]:
+    """Prefers a port that may speak HTTP, and then one that the files declare over one that only the image does."""
+    declared = [(workload, _ports(workload, _services(own, workload))) for workload in workloads]
+    exposed = [(workload, _exposed(workload, wanted)) for workload in workloads]
+    for candidates, unlikely in ((declared, _NOT_HTTP), (exposed, _NOT_HTTP), (declared, frozenset[int]())):
+        if found := [one for one, ports in candidates if (wanted.port in ports if wanted.port else ports - unlikely)]:
+            return found
+    return []
+
+
+def _exposed(workload: WorkloadRecord, wanted: Wanted) -> set[int]:
+    return {wanted.image_ports.get(workload.metadata.name, 0)} - {0}
 
 
 def _selects(service: Service, workload: WorkloadRecord) -> bool:
@@ -177,14 +222,14 @@ def _ports(workload: WorkloadRecord, services: list[Service]) -> set[int]:
     return {*(each.container_port for each in declared), *served} - {0}
 
 
-def _only_port(workload: WorkloadRecord, services: list[Service]) -> int:
-    if len(ports := sorted(_ports(workload, services))) == 1:
+def _only_port(workload: WorkloadRecord, candidates: set[int]) -> int:
+    if len(ports := sorted(candidates - _NOT_HTTP or candidates)) == 1:
         return ports[0]
     what = f"has the ports {listed([str(each) for each in ports])}" if ports else "declares no port"
     raise InvalidArgument(
-        f"service {_label(workload)} {what}",
+        f"service {label(workload)} {what}",
         reason="BadDomain",
-        remedy="give the port on which its container serves HTTP, with --port PORT",
+        remedy="choose the port on which its container serves HTTP",
     )
 
 

@@ -7,19 +7,24 @@ from typing import Any, Final
 
 from cloudless.api.v1 import app_backup_pb2 as pb
 from cloudless.api.v1 import app_pb2, spec_pb2, volume_pb2
-from cloudless.api.v1.convert import to_proto
-from cloudless.changes import protection
-from cloudless.changes.change import Resource
+from cloudless.api.v1.convert import from_proto, to_proto
+from cloudless.changes import planner, protection
+from cloudless.changes.change import Intent, Resource
 from cloudless.coordinator.access.secrets.encryption import Envelope
 from cloudless.coordinator.apps.core import leftovers, members
 from cloudless.coordinator.apps.core.members import Members, Name
 from cloudless.coordinator.apps.definitions import contents, resources
 from cloudless.coordinator.apps.offsite.coverage import has_data, local_images
 from cloudless.coordinator.core.state import State
+from cloudless.coordinator.fsm.changes import StoredState
 from cloudless.coordinator.volumes.core.inventory import may_mount
 from cloudless.coordinator.volumes.core.schedules import policy_of
 from cloudless.core.model import WorkloadRecord
+from cloudless.core.replacing import replace
+from cloudless.core.spec import Metadata
+from cloudless.core.syntax.labels import APP
 from cloudless.resources.app.model import App
+from cloudless.resources.ingress.model import IngressSpec
 from cloudless.resources.volume.model import PersistentVolume
 from cloudless.resources.volume.policy import location_of
 
@@ -70,6 +75,13 @@ def backup_of(state: State, envelope: Envelope, app: App, present: Members) -> p
         for name in resources.in_order(beside | routes.keys())
         if name[0] not in ("Workload", "Volume")
     )
+    # A route that is down has its audience only in the fabric's memory of its host.
+    for put in (one.ingress for name, one in stated.items() if one.HasField("ingress") and name not in present):
+        metadata = replace(from_proto(put.metadata, Metadata), namespace=app.metadata.namespace)
+        metadata = replace(metadata, labels={**metadata.labels, APP: app.metadata.name})
+        route = Resource("Ingress", metadata, from_proto(put.spec, IngressSpec))
+        if protection.undeclared(route := planner.merged(StoredState(state), route, Intent(app=app.metadata))):
+            backup.resources.append(_resource(envelope, "Ingress", route))
     backup.content.CopyFrom(content)
     return backup
 

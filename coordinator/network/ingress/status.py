@@ -3,9 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator
+from functools import cache, partial
+from itertools import islice
 from typing import Final
 
+from cloudless.changes.bypasses import Search
 from cloudless.changes.change import Resource
+from cloudless.changes.protection import is_restricted
+from cloudless.changes.surroundings import Surroundings
 from cloudless.changes.ways import ways_of
 from cloudless.coordinator.access.core.policy.messages import format_finding
 from cloudless.coordinator.core.outcome import Change
@@ -63,6 +68,8 @@ class Statuses:
         self._now_ms = now_ms
         self._nodes = sorted(filter(is_ingress_node, state.nodes.values()), key=lambda node: node.id)
         self._backends = Backends(state)
+        self._place = cache(partial(Surroundings, StoredState(state)))
+        self._search = cache(lambda place, serves: Search(place, place.sharing(serves)))
 
     def of(self, ingress: Ingress) -> IngressStatus:
         if ingress.spec.proxy is None:
@@ -96,6 +103,7 @@ class Statuses:
         routes = list(routes_of(ingress.spec))
         problems = [closed, *problems] if closed else [*problems, *self._backends.problems(ingress)]
         problems += self._of_login(self.state, ingress)
+        problems += islice(self._bypasses(ingress), _DENIALS_MAX) if is_restricted(ingress.spec) else ()
         if (auth := ingress.spec.basic_auth) is not None:
             users = self._users.of(self.state, key, auth.secret, now_ms=self._now_ms)
             if isinstance(users, IngressProblem):
@@ -127,6 +135,15 @@ class Statuses:
                 for node_id, fault in faults.items()
             ),
         )
+
+    def _bypasses(self, ingress: Ingress) -> Iterator[IngressProblem]:
+        place = self._place(ingress.metadata.namespace)
+        guards = (guard for host in hosts_of(ingress.spec) for guard in place.guards(host).values())
+        for guard in (guard for guard in guards if guard.ingress == ingress.metadata.name):
+            search = self._search(place, guard.serves)
+            for bypass in search.breaches(guard):
+                remedy = "close or restrict that way in; if you want it, deploy the app with --allow-wider"
+                yield IngressProblem("Bypassed", search.describe(bypass), remedy, guard.host, warning=True)
 
     def _certifier(self, namespace: str, host: str) -> str:
         """The namespace whose certificate serves a host of `namespace`: another one if the two share the host."""

@@ -15,7 +15,7 @@ from cloudless.ctl.arguments import duration_ms, usage
 from cloudless.ctl.cli import options
 from cloudless.ctl.cli.tree import command
 from cloudless.ctl.commands.app import charts
-from cloudless.ctl.output import formats
+from cloudless.ctl.output import formats, table
 from cloudless.ctl.resources import manifests
 from cloudless.ctl.resources.app import changes
 from cloudless.ctl.resources.app.resource import STUB
@@ -127,5 +127,7 @@ def delete(
     answer.changes.extend(app_pb2.AppChange(kind="Volume", name=each, changed="kept") for each in left)
     said = [*(f"{each.kind.lower()}/{each.name} {each.changed}" for each in answer.changes), f"app/{name} deleted"]
     formats.print_result(app, format, formats.plain(answer), *(each + " (dry run)" * dry_run for each in said))
+    for sentence in answer.domains:
+        app.note(f"note: {table.safe(sentence)}")
     if volumes and left:
         app.note(f"hint: to destroy the data: cloudlessctl -n {app.namespace} delete volume {' '.join(left)}")

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from cloudless.coordinator.access.api_tokens.state import ApiToken
+from cloudless.coordinator.apps.core.audiences import SetHostAudience
 from cloudless.coordinator.core import commands as c
 from cloudless.coordinator.network.acme.state import SetAcmeAgreement
 from cloudless.coordinator.network.certificates.state import PutHostCertificate
@@ -17,6 +18,10 @@ from cloudless.core.access.certificate import ACME, LETS_ENCRYPT, HostCertificat
 from cloudless.core.access.master_key import SealedKey
 from cloudless.core.model import User
 from cloudless.core.replacing import replace
+from cloudless.exposure.audience import Audience
+from cloudless.exposure.hosts import HostAudienceSpec, HostGuard, KnownBypass
+from cloudless.exposure.networks import ALL
+from cloudless.resources.ingress.model import IngressSpec
 from cloudless.resources.volume.model import VolumeSpec
 from cloudless.testing.golden.workflow_formats import BATCH_WITH_VIEW
 
@@ -61,3 +66,11 @@ def commands() -> Iterator[tuple[str, c.Command]]:
     yield "anonymous", factors.TrySecondFactor("user/ann", "f1", recovery_sha256="r3")
     yield admin, factors.SetSecondFactorRequirement(required=True)
     yield from _differing_files()
+    ada = Audience(("10.0.0.0/8",), True, ("10.1.0.0/16",), ("ada",), ("staff",), "users", "http://sso", "a key", ALL)
+    port = KnownBypass("port 80", "/", Audience(networks=(), devices=True), ("data",), agreed=True)
+    by_hand = IngressSpec(allow_from=("10.0.0.0/8",))
+    guard = HostGuard("shop.example.org", "/", ada, by_hand, True, "shop", "web", ("volume/data",), (port,))
+    for namespace in ("shop", "other"):
+        yield admin, SetHostAudience(namespace, guard.host, HostAudienceSpec((guard,)), 0, ("shop",))
+    yield admin, SetHostAudience("shop", guard.host, expected_revision=0)  # rejected: it exists
+    yield admin, SetHostAudience("other", guard.host)

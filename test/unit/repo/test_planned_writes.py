@@ -11,7 +11,7 @@ ROOT = Path(coordinator.__file__).parent
 BELOW_THE_API = ("store/", "raft/")
 # The modules that propose to the store themselves, and in how many places. Before you add one, use `Backend.write`.
 DIRECT = {
-    "the planned path itself": {"rpc/backend.py": 1, "rpc/staging.py": 3},
+    "the planned path itself": {"rpc/backend.py": 3, "rpc/staging.py": 3},
     "controllers: the fabric's own workloads and certificates, and the counts and digests that settings ask for": {
         "apps/git/controller.py": 1,
         "apps/updates/trial_loop.py": 1,

@@ -90,11 +90,12 @@ function DeleteDialog({ app, onClose }: DialogProps) {
     >
       <p>Its source, variables and revisions are deleted too. Snapshots and buckets are kept.</p>
       <Async of={plan}>
-        {() => (
+        {({ domains }) => (
           <KeyValue
             items={[
               ["Deleted", listed("deleted")],
               ["Kept", listed("kept")],
+              ["Domains", domains.join(". ")],
             ]}
           />
         )}

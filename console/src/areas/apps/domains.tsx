@@ -2,7 +2,7 @@
 import { Plus } from "lucide-react";
 import { useState } from "react";
 import { call, type Schema, useApi, useCan } from "@/api";
-import { Async, Badge, Button, Card, Confirm, Empty, Message, Remedy, SelectField, TextField, type Tone } from "@/ui";
+import { Async, Badge, Button, Card, Confirm, Empty, Message, Remedy, SelectField, TextField, type Tone, toast } from "@/ui";
 import { nameOf } from "@/ui/resource";
 import { type App, useAppFacts } from "../home/app-facts";
 import { AudienceBadge, type Exposure } from "../workloads/audience";
@@ -46,8 +46,12 @@ function DomainDialog({ app, present, onClose }: { app: App; present?: Exposure;
     onChange: (value: string) => setForm({ ...form, [key]: value }),
   });
   const { kind } = form;
-  const put = () =>
+  const [guess, setGuess] = useState<{ service: string; port: string }>();
+  const isGuessed = guess?.service === form.service && guess.port === form.port;
+  const put = (dryRun: boolean, allowWider?: true) =>
     call("PutDomain", {
+      dryRun,
+      allowWider,
       ...nameOf(app),
       host: form.host,
       service: form.service,
@@ -59,16 +63,28 @@ function DomainDialog({ app, present, onClose }: { app: App; present?: Exposure;
       users: kind === "users" ? words(form.users) : [],
       groups: kind === "users" ? names(form.groups) : [],
     });
+  // A service or a port that the coordinator has chosen is shown first, and published by the next click.
+  const save = async (_?: true, allowWider?: true) => {
+    const trial = await put(true, allowWider);
+    if (trial.guessed) {
+      const chosen = { service: trial.service, port: String(trial.port) };
+      setGuess(chosen);
+      return setForm({ ...form, ...chosen });
+    }
+    await put(false, allowWider);
+    toast("Domain saved");
+    onClose();
+  };
   const isComplete =
     kind === "users" ? form.users.trim() || form.groups.trim() : kind !== "networks" || form.networks.trim();
   return (
     <Confirm
       title={present ? `Change ${present.host}` : "Add a domain"}
-      action={present ? "Save" : "Add domain"}
+      action={isGuessed ? "Publish" : present ? "Save" : "Add domain"}
       disabled={!form.host.trim() || !isComplete}
-      done="Domain saved"
+      stayOpen
       onClose={onClose}
-      onConfirm={put}
+      onConfirm={save}
     >
       {!present && <TextField label="Host name" placeholder="photos.example.org" required {...field("host")} />}
       {(!present || present.domain) && (
@@ -76,7 +92,7 @@ function DomainDialog({ app, present, onClose }: { app: App; present?: Exposure;
           {services.length > 1 && (
             <SelectField
               label="Service"
-              options={[["", present ? "Unchanged" : "The one with this port"], ...services]}
+              options={[["", present ? "Unchanged" : "Suggest one"], ...services]}
               {...field("service")}
             />
           )}
@@ -85,7 +101,7 @@ function DomainDialog({ app, present, onClose }: { app: App; present?: Exposure;
             type="number"
             min={1}
             max={65535}
-            hint={`On which the service listens. Leave it empty ${present ? "to keep it" : "if it declares only one"}.`}
+            hint={`On which the service listens. Leave it empty ${present ? "to keep it" : "to get a suggestion"}.`}
             {...field("port")}
           />
         </>
@@ -106,6 +122,11 @@ function DomainDialog({ app, present, onClose }: { app: App; present?: Exposure;
         />
       )}
       {kind === "anyone" && <p className="muted">Everybody on the internet can then open it.</p>}
+      {isGuessed && (
+        <p role="status">
+          {form.host} will lead to service {form.service}, port {form.port}. Nothing is published yet.
+        </p>
+      )}
     </Confirm>
   );
 }
@@ -199,7 +220,7 @@ function WayIn({ app, way, url, checked }: { app: App; way: Exposure; url?: stri
           onClose={close}
           onConfirm={() => call("DeleteDomain", { ...target, host: way.host })}
         >
-          <p>{target.name} no longer answers under this name.</p>
+          <p>{target.name} no longer answers under this name, and the audience of the name is forgotten.</p>
         </Confirm>
       )}
     </li>

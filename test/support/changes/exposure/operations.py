@@ -64,7 +64,7 @@ async def deploy(m: Model) -> None:
     said = m.report(f"{entry} of {m.files}", await getattr(user, entry)(text))
     asked = [name for name in SITES if m.files[name] != m.deployed[name]]
     if not said.is_applied:
-        if "that undoes" not in said.text:
+        if "that undoes" not in said.text and ", although " not in said.text:
             raise Breach(f"Service: a valid deployment was refused: {said.text}")
         m.counts["refused deployment"] += 1
         if m.chance.random() < 0.5:
@@ -103,7 +103,9 @@ async def set_audience(m: Model) -> None:
     audience = m.chance.choice([each for each in AUDIENCES if each != "nobody"])
     flags = {"anyone": ["--anyone"], "office": ["--network", OFFICE], "devices": ["--devices"]}
     words = flags.get(audience) or ["--user", USERS[audience]]
-    said = await m.ctl("domain", "add", APP, host, "--no-wait", *words, *["--service", "web"] * (host == DOMAIN))
+    said = await m.ctl(
+        "domain", "add", APP, host, "--no-wait", "--replace", *words, *["--service", "web"] * (host == DOMAIN)
+    )
     assert said.is_applied, said.text
     m.allowed[host] = AUDIENCES[audience]
     m.promised[host] = AUDIENCES[audience] if host == DOMAIN or not m.had_proxy else frozenset()

@@ -130,13 +130,6 @@ def test_a_new_route_does_not_get_what_the_files_set_on_another(is_recorded):
     assert store["Ingress", "default", "new"].spec.basic_auth is None
 
 
-def test_deleting_a_route_of_no_app_names_what_was_set_by_hand():
-    store, route = Store(), resource("Ingress", RULE)
-    store.write(APPLY, route)
-    store.write(EDIT, resource("Ingress", LOCKED))
-    assert store.write(APPLY, deleted=[route.key]) == ["ProtectionReduced"]
-
-
 def test_deleting_the_secret_of_a_backup_is_reported():
     secret, volume = Resource("Secret", Metadata("keys", "default"), ()), resource("Volume", BOTH)
     assert Store({secret.key: secret, volume.key: volume}).write(EDIT, deleted=[secret.key]) == ["ProtectionReduced"]

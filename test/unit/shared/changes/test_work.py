@@ -3,7 +3,7 @@
 import pytest
 
 from cloudless.changes import planner
-from cloudless.changes.change import Change, Intent, Resource
+from cloudless.changes.change import Change, Intent, Resource, by_link
 from cloudless.core.spec import Metadata
 from cloudless.resources.ingress.model import IngressRule, IngressSpec
 from cloudless.testing.planning import MemoryStore
@@ -53,13 +53,14 @@ def test_the_work_follows_the_number_of_routes(change):
 @pytest.mark.parametrize("others", [together, apart])
 def test_one_more_route_only_glances_at_the_others_of_its_service(others):
     def work(count):
-        return calls(plan, others("a{}.test", count), [ingress("new", "new.test")])
+        stored = others("a{}.test", count)
+        return calls(plan, stored, [ingress("new", "new.test")]) - calls(by_link, stored)  # a coordinator has an index
 
     work(2)
     assert work(250) - work(50) <= 200 * 10
 
 
-@pytest.mark.parametrize(("open_one", "level"), [([], "warning"), ([ingress("shop", "shop.test")], "note")])
-def test_a_new_route_is_compared_with_the_last_route_of_its_service(open_one, level):
-    stored = [*apart("a{}.test", 50, allow_from=OFFICE), *open_one]
+@pytest.mark.parametrize(("last", "level"), [([ingress("z", "z.test", allow_from=OFFICE)], "refusal"), ([], "note")])
+def test_a_new_route_is_compared_with_the_last_route_of_its_service(last, level):
+    stored = [*apart("a{}.test", 50), *last]
     assert [each.level for each in plan(stored, [ingress("new", "new.test", "next.test")])] == [level, level]

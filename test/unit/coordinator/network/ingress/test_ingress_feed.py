@@ -281,7 +281,7 @@ async def test_a_policy_against_secrets_also_binds_ingresses(ctl):
     for text in (ingress(more="basicAuth: {secret: users}"), with_tls):
         assert "policy strict denies the use of secrets" in await ctl("apply -f -", text, code=4)
     await ctl("apply -f - -n free", ingress(more="basicAuth: {secret: users}", name="other"))
-    assert "belongs to another namespace" in await ctl("apply -f - -n free", ingress(), code=None)
+    assert "belongs to another namespace" in await ctl("apply -f - -n free --allow-wider", ingress(), code=None)
 
 
 async def test_route_is_removed_with_its_label(ctl):
