@@ -10,6 +10,7 @@ links         the names by which a resource's neighbours are found
 properties    a finding is a property of the state that holds before a change, and not after it
 owners        which app or Compose project a resource belongs to, and its Kubernetes kind
 data          volumes that a workload would lose or share
+writers       a volume has one writer of a program
 protection    snapshots, standbys and access restrictions
 routes        the restrictions that a new route gets from its host
 surroundings  what each way reaches, and the restricted routes that serve or served it
@@ -19,6 +20,6 @@ narrowing     the restrictions that were made beside the files
 proxy_configs the routes that a proxy's settings close
 reach         routes, ports, buckets and secrets that more clients could reach
 entrances     new ports and routes, which the previous version of a workload gets too
-endpoints     services that cannot reach a process or a module
+backends      every route leads to a service with replicas, and a service reaches what it selects
 dependencies  resources that a workload or a backup needs
 """

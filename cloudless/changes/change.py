@@ -69,42 +69,45 @@ class Stored(Protocol):
         ...
 
 
-def by_link(resources: Iterable[Resource]) -> Mapping[tuple[str, str, Link], list[Resource]]:
-    """Indexes resources by their kind, their namespace and each of their links."""
-    index = defaultdict[tuple[str, str, Link], list[Resource]](list)
-    for resource in sorted(resources, key=lambda resource: resource.key):
-        for link in links_of(resource.kind, resource.metadata, resource.spec):
-            index[resource.kind, resource.metadata.namespace, link].append(resource)
-    return index
+class Indexed:
+    """A `Stored` that holds these resources in memory."""
+
+    def __init__(self, resources: Iterable[Resource]) -> None:
+        self._by_key = {resource.key: resource for resource in sorted(resources, key=lambda resource: resource.key)}
+        self._by_link = defaultdict[tuple[str, str, Link], list[Resource]](list)
+        for (kind, namespace, _), resource in self._by_key.items():
+            for link in links_of(kind, resource.metadata, resource.spec):
+                self._by_link[kind, namespace, link].append(resource)
+
+    def get(self, key: Key) -> Resource | None:
+        return self._by_key.get(key)
+
+    def all(self, kind: str, namespace: str) -> list[Resource]:
+        return [resource for key, resource in self._by_key.items() if key[:2] == (kind, namespace)]
+
+    def linked(self, kind: str, namespace: str, link: Link) -> list[Resource]:
+        return self._by_link.get((kind, namespace, link), [])
 
 
-@dataclass(frozen=True)
 class _Result:
     """The state after a change, as a `Stored`."""
 
-    before: Stored
-    written: Mapping[Key, Resource | None]
-
-    @cached_property
-    def _index(self) -> Mapping[tuple[str, str, Link], list[Resource]]:
-        return by_link(filter(None, self.written.values()))
+    def __init__(self, before: Stored, written: Mapping[Key, Resource | None]) -> None:
+        self._before, self._written, self._put = before, written, Indexed(filter(None, written.values()))
 
     def get(self, key: Key) -> Resource | None:
-        return self.written[key] if key in self.written else self.before.get(key)
+        return self._written[key] if key in self._written else self._before.get(key)
 
-    def all(self, kind: str, namespace: str) -> list[Resource]:
-        put = (new for key, new in self.written.items() if new is not None and key[:2] == (kind, namespace))
-        return sorted((*self._staying(self.before.all(kind, namespace)), *put), key=lambda resource: resource.key)
+    def all(self, kind: str, namespace: str) -> Iterable[Resource]:
+        stored = sorted(self._before.all(kind, namespace), key=lambda resource: resource.key)
+        return self._merged(stored, self._put.all(kind, namespace))
 
     def linked(self, kind: str, namespace: str, link: Link) -> Iterable[Resource]:
-        staying, put = (
-            self._staying(self.before.linked(kind, namespace, link)),
-            self._index.get((kind, namespace, link)),
-        )
-        return heapq.merge(staying, put, key=lambda resource: resource.key) if put else staying
+        return self._merged(self._before.linked(kind, namespace, link), self._put.linked(kind, namespace, link))
 
-    def _staying(self, stored: Iterable[Resource]) -> Iterator[Resource]:
-        return (resource for resource in stored if resource.key not in self.written)
+    def _merged(self, stored: Iterable[Resource], put: list[Resource]) -> Iterable[Resource]:
+        staying = (resource for resource in stored if resource.key not in self._written)
+        return heapq.merge(staying, put, key=lambda resource: resource.key) if put else staying
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -148,7 +151,7 @@ class Change:
     @cached_property
     def all_after(self) -> Callable[[str, str], list[Resource]]:
         """Lists the result's resources of a kind and a namespace, in the order of their names."""
-        return cache(_Result(self.before, self.written).all)
+        return cache(lambda kind, namespace: list(self.result.all(kind, namespace)))
 
     def puts(self, *kinds: str) -> Iterator[Resource]:
         return (new for new in self.written.values() if new is not None and new.kind in kinds)

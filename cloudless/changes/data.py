@@ -6,12 +6,13 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Any, Final, NamedTuple
 
-from cloudless.changes.change import Change, Resource
+from cloudless.changes.change import Change, Key, Resource, Stored
 from cloudless.changes.finding import Finding, Level, Reason
+from cloudless.changes.links import PER_REPLICA
+from cloudless.changes.writers import program_of
 from cloudless.core.replacing import replace
 from cloudless.core.spec import all_containers
 from cloudless.core.syntax.labels import BIND_DIRECTORY, BIND_FILE, PERSISTENT_VOLUME
-from cloudless.core.translated.compose_names import repository
 
 # By the prefix of a mount's name: the mounts that the same line of a Compose file can turn into.
 _SAME_SOURCE: Final = {
@@ -59,7 +60,9 @@ def findings(change: Change) -> Iterator[Finding]:
         name = left.metadata.name
         if left.kind == "Workload":
             yield from _succeeded(change, left)
-        elif left.kind == "Bucket" or (left.kind == "Volume" and name not in named and not _users(change, left)):
+        elif left.kind == "Bucket" or (
+            left.kind == "Volume" and name not in named and not _users(change.result, left.key)
+        ):
             yield left.finding(Reason.DATA_DETACHED, f"{left} leaves the source, and is kept with its data")
     yield from _shared(change)
     for claim in change.puts("Volume"):
@@ -90,9 +93,10 @@ def _volumes(workload: Resource) -> set[str]:
     return {each.data.volume for each in _mounts(workload).values() if each.data} - {""}
 
 
-def _users(change: Change, volume: Resource) -> list[Resource]:
-    workloads = change.all_after("Workload", volume.metadata.namespace)
-    return [each for each in workloads if volume.metadata.name in _volumes(each)]
+def _users(state: Stored, volume: Key) -> list[Resource]:
+    _, namespace, name = volume
+    links = ("Volume", name), (PER_REPLICA, name.removesuffix("-0"))
+    return [user for link in links for user in state.linked("Workload", namespace, link) if name in _volumes(user)]
 
 
 def _detached(change: Change, old: Resource, new: Resource | None) -> Iterator[tuple[_Data, Finding]]:
@@ -148,8 +152,8 @@ def _has_moved(change: Change, old: Resource, data: _Data) -> bool:
     new = change.written[old.key]
     if any(each.data == data for each in _mounts(new).values()):
         return True
-    for other in change.puts("Workload") if new else change.all_after("Workload", old.metadata.namespace):
-        if other.key[1] == old.key[1] and any(each.data == data for each in _mounts(other).values()):
+    for other in _users(change.result, ("Volume", old.metadata.namespace, data.volume)):
+        if any(each.data == data for each in _mounts(other).values()):
             before = _mounts(change.before.get(other.key)).values()
             if (new is None and other.app == old.app) or all(each.data != data for each in before):
                 return True
@@ -166,18 +170,16 @@ def _remedy(workload: Resource, data: _Data) -> str:
 
 
 def _succeeded(change: Change, orphan: Resource) -> Iterator[Finding]:
-    """If a new service succeeds an orphan that keeps running, two databases may write one volume."""
+    """A new service may be an orphan under another name, and is then meant to have its data for itself."""
     _, namespace, name = orphan.key
-    volumes = _volumes(orphan)
+    volumes, programs = _volumes(orphan), set(map(program_of, orphan.spec.containers))
     for new in change.puts("Workload") if volumes and orphan.spec.replicas else ():
         if (new.metadata.namespace, new.project) != (namespace, orphan.project) or change.before.get(new.key):
             continue
-        if same := _same_program(orphan, new):
-            yield _runs_twice(change, orphan, new, same)
-            return
-        if shared := volumes & _volumes(new):
+        shared = volumes & _volumes(new)
+        if shared and programs.isdisjoint(map(program_of, new.spec.containers)):
             reason, effect = Reason.DATA_SHARED, f"it and the new {new} both use volume/{min(shared)}"
-        elif new.spec.containers[0].image == orphan.spec.containers[0].image:
+        elif not shared and new.spec.containers[0].image == orphan.spec.containers[0].image:
             reason, effect = Reason.DATA_DETACHED, f"the new {new} does not get its data, as in volume/{min(volumes)}"
         else:
             continue
@@ -186,41 +188,14 @@ def _succeeded(change: Change, orphan: Resource) -> Iterator[Finding]:
         return
 
 
-def _same_program(one: Resource, other: Resource) -> _Data | None:
-    """The data in a volume that both would write with the same image and command, at the same path."""
-
-    def writes(workload: Resource) -> Iterator[tuple[object, _Data]]:
-        mounts = _mounts(workload)
-        for container in workload.spec.containers:
-            program = repository(container.image), container.command, container.args
-            for mount in (each for each in container.volume_mounts if not each.read_only):
-                if (data := mounts[container.name, mount.mount_path].data) and data.volume:
-                    yield (program, mount.mount_path), data
-
-    return min((data for _, data in set(writes(one)) & set(writes(other))), default=None)
-
-
-def _runs_twice(change: Change, orphan: Resource, new: Resource, data: _Data) -> Finding:
-    """The lock file of a database does not stop a second server in another container."""
-    _, namespace, name = orphan.key
-    message = (
-        f"{orphan} is an orphan, and {new} would run beside it with the same program on {data}, which can damage it"
-    )
-    # Plain `apply` has no such flag.
-    step = "compose up --remove-orphans" if orphan.app else f"delete {orphan} service/{name}"
-    remedy = f"if you renamed the service, run: cloudlessctl -n {namespace} {step}"
-    return new.finding(
-        Reason.DATA_SHARED, message, remedy, Level.WARNING if change.intent.accepts_loss else Level.REFUSAL
-    )
-
-
 def _shared(change: Change) -> Iterator[Finding]:
     """As in Compose, a volume with `name:` belongs to no project, so two projects may use the same name."""
-    projects = {each.project for each in change.puts("Workload")} - {""}
+    projects = {workload.project for workload in change.puts("Workload")} - {""}
     volumes = (*change.puts("Volume"), *filter(None, map(change.before.get, change.intent.shared)))
-    for volume in volumes if projects else ():
-        for user in _users(change, volume) if volume.project not in projects else ():
-            if user.project not in projects and user.key not in change.written:
-                message = f"{volume} also holds the data of {user}, which is not in this project"
-                remedy = "rename the volume, or write external: true to share it"
-                yield volume.finding(Reason.DATA_SHARED, message, remedy)
+    for volume in (volume for volume in volumes if projects and volume.project not in projects):
+        if projects.isdisjoint(user.project for user in _users(change.before, volume.key)):
+            for user in _users(change.result, volume.key):
+                if user.project not in projects and user.key not in change.written:
+                    message = f"{volume} also holds the data of {user}, which is not in this project"
+                    remedy = "rename the volume, or write external: true to share it"
+                    yield volume.finding(Reason.DATA_SHARED, message, remedy)

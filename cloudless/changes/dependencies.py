@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Collection, Iterator
+from dataclasses import replace
+from functools import partial
 from typing import Any, Final, NamedTuple
 
-from cloudless.changes.change import Change, Key, Resource
+from cloudless.changes.change import Change, Key, Resource, Stored
 from cloudless.changes.finding import Finding, Level, Reason
+from cloudless.changes.properties import Breach, broken
 from cloudless.core import references
 from cloudless.core.rules.image import references_of
 from cloudless.core.spec import ConfigMapKeyReference, ConfigMapVolume, SecretKeyReference, SecretVolume
@@ -63,13 +66,10 @@ def _keys_of(resource: Resource) -> set[str]:
 
 
 def findings(change: Change) -> Iterator[Finding]:
-    for old, new in change.replaced("Workload"):
-        for lack in _new_lacks(change, old, new) if new is not None and new.spec != old.spec else ():
-            message = f"the new version of {old} cannot start, because {lack}"
-            yield old.finding(Reason.DEPENDENCY_MISSING, message, _REMEDIES[lack.cause])
-    for old, new in change.replaced("Secret", "ConfigMap"):
-        if new is None or not _keys_of(old) <= _keys_of(new) or (old.kind == "Secret" and new.spec != old.spec):
-            yield from _withdrawn(change, old, is_deleted=new is None)
+    # A commit needs no approval for these, because it is tried again until it can start.
+    yield from (replace(found, breaks_property=False) for found in broken(change, partial(_can_start, change)))
+    for old, new in change.replaced("Secret"):
+        yield from _of_backups(change, old) if new is None else ()
     for workload in filter(None, map(change.after, change.intent.restarted)):
         for lack in lacks(change.after, workload, now_ms=change.now_ms):
             message = f"{workload} could not start again, because {lack}"
@@ -98,30 +98,21 @@ def _targets(resource: Resource) -> set[tuple[object, ...]]:
     return {(resource.spec.workload, each.target_port) for each in resource.spec.ports}
 
 
-def _new_lacks(change: Change, old: Resource, new: Resource) -> list[Lack]:
-    known = set(lacks(change.before.get, old, now_ms=change.now_ms))
-    return [
-        each
-        for each in sorted(set(lacks(change.after, new, now_ms=change.now_ms)) - known)
-        if each.key in change.written or each.key not in change.intent.uploaded
-    ]
+def _can_start(change: Change, state: Stored, around: Collection[Key]) -> Iterator[Breach]:
+    """The property that a workload has what it needs. A new workload may be written before what it needs."""
+    keys = {key for key in around if key[0] == "Workload"}
+    for kind, namespace, name in (key for key in around if key[0] in ("Secret", "ConfigMap")):
+        keys.update(user.key for user in state.linked("Workload", namespace, (kind, name)))
+    for workload in filter(None, (state.get(key) for key in sorted(keys) if change.before.get(key))):
+        for lack in lacks(state.get, workload, now_ms=change.now_ms):
+            if lack.key in change.written or lack.key not in change.intent.uploaded:
+                message = f"{workload} cannot start a new replica, because {lack}"
+                finding = workload.finding(Reason.DEPENDENCY_MISSING, message, _REMEDIES[lack.cause])
+                yield Breach((workload.key, lack), finding)
 
 
-def _withdrawn(change: Change, old: Resource, *, is_deleted: bool) -> Iterator[Finding]:
-    namespace, remedy = old.metadata.namespace, f"create {old} again, or remove the reference"
-    for workload in change.all_after("Workload", namespace):
-        before = change.before.get(workload.key)
-        if before is None or before.spec != workload.spec:
-            continue
-        for lack in (each for each in _new_lacks(change, before, workload) if each.key == old.key):
-            if is_deleted:
-                message = f"{workload} needs {old}, and cannot start another replica without it"
-            else:
-                message = f"{workload} cannot start another replica, because {lack}"
-            yield workload.finding(Reason.DEPENDENCY_MISSING, message, remedy if is_deleted else _REMEDIES[lack.cause])
-    for kind in ("Volume", "Bucket", "SnapshotSchedule") if is_deleted and old.kind == "Secret" else ():
-        for each in change.all_after(kind, namespace):
-            destination = each.spec.snapshots and each.spec.snapshots.destination
-            if destination and destination.secret == old.metadata.name:
-                message = f"the off-site snapshots of {each} need {old}, which has their keys and password"
-                yield each.finding(Reason.PROTECTION_REDUCED, message, remedy)
+def _of_backups(change: Change, secret: Resource) -> Iterator[Finding]:
+    for kind in ("Volume", "Bucket", "SnapshotSchedule"):
+        for source in change.result.linked(kind, secret.metadata.namespace, ("Secret", secret.metadata.name)):
+            message = f"the off-site snapshots of {source} need {secret}, which has their keys and password"
+            yield source.finding(Reason.PROTECTION_REDUCED, message, f"create {secret} again, or remove the reference")

@@ -33,6 +33,8 @@ class Reason(StrEnum):
     AHEAD_OF_IMAGE = "AheadOfImage"
     DEPENDENCY_MISSING = "DependencyMissing"
     FILES_DIFFER = "FilesDiffer"
+    ROUTE_BROKEN = "RouteBroken"
+    ROUTE_MOVED = "RouteMoved"
     NO_ENDPOINT = "NoEndpoint"
 
 

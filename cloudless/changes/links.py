@@ -23,7 +23,7 @@ _BACKENDS: Final = ("Service", "Bucket")
 
 
 def links_of(kind: str, metadata: Metadata, spec: Any) -> frozenset[Link]:
-    """`spec` is read only for workloads, services, ingresses, audiences and autoscalers."""
+    """Returns the owners of a resource, and the other resources that its spec names."""
     labels = metadata.labels
     found = [(owner, labels[owner]) for owner in (APP, COMPOSE_PROJECT) if owner in labels]
     if kind == "Workload":
@@ -43,6 +43,8 @@ def links_of(kind: str, metadata: Metadata, spec: Any) -> frozenset[Link]:
             found += [(GUARDED, ""), *((GUARDED, f"{to.lower()}/{name}") for to, name in found if to in _BACKENDS)]
     elif kind == AUDIENCE:
         found += ((GUARDED, name) for guard in spec.guards for name in ("", *guard.serves))
+    elif (snapshots := getattr(spec, "snapshots", None)) and snapshots.destination:
+        found.append(("Secret", snapshots.destination.secret))
     elif kind == "Autoscaler":
         found.append(("Workload", spec.workload))
     return frozenset(found)

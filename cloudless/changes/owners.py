@@ -156,8 +156,8 @@ class _Ownership:
         """The directory that a stored resource came from; empty if that is not known."""
         if old.kind in ("Workload", "Volume"):
             return _directory(old)
-        workloads = self._change.before.all("Workload", old.metadata.namespace)
-        found = {_directory(each) for each in workloads if each.project == project}
+        workloads = self._change.before.linked("Workload", old.metadata.namespace, (COMPOSE_PROJECT, project))
+        found = set(map(_directory, workloads))
         return self._directories[project] if self._directories[project] in found else max(found, default="")
 
 

@@ -3,10 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable
-from functools import partial
 from typing import Final
 
-from cloudless.changes import data, dependencies, owners, protection, routes
+from cloudless.changes import backends, data, dependencies, owners, protection, routes, writers
 from cloudless.changes.change import Change, Intent, Resource, Stored
 from cloudless.changes.finding import Finding
 from cloudless.core.spec import Metadata, WorkloadSpec, all_containers
@@ -41,7 +40,7 @@ def merged(before: Stored, wanted: Resource, intent: Intent) -> Resource:
 def plan(change: Change) -> list[Finding]:
     """The findings on a change whose resources are `merged`. It must not be made if one of them is a refusal."""
     rules: list[Callable[[Change], Iterable[Finding]]]
-    rules = [owners.findings, data.findings, protection.findings]
+    rules = [owners.findings, data.findings, writers.findings, protection.findings]
     if any(key[0] != "Workload" or (new and _may_open(new.spec)) for key, new in change.written.items()):
         from cloudless.changes import reach
 
@@ -50,16 +49,11 @@ def plan(change: Change) -> list[Finding]:
         from cloudless.changes import proxy_configs
 
         rules.append(proxy_configs.findings)
-    rules.append(dependencies.findings)
-    if change.intent.app is not None or any(change.puts("Service", "Ingress")):
+    rules += [dependencies.findings, backends.findings]
+    if any(change.puts("Service", "Ingress")):
         from cloudless.changes import entrances  # the CLI applies a lone workload without it
 
-        rules += [entrances.findings, entrances.dead_ends] if change.intent.app else [entrances.findings]
-    imageless = [each for each in change.puts("Workload") if not _has_images(each.spec)]
-    if imageless or any(change.puts("Service")):
-        from cloudless.changes import endpoints
-
-        rules.append(partial(endpoints.findings, imageless=imageless))
+        rules.append(entrances.findings)
     return list(dict.fromkeys(finding for rule in rules for finding in rule(change)))
 
 
@@ -67,8 +61,11 @@ def is_trivial(metadata: Metadata, spec: WorkloadSpec, new_metadata: Metadata, n
     """A fast test that this update of one workload has no finding."""
     if owners.is_owned(metadata) or owners.is_owned(new_metadata):
         return False
+    if spec.volumes and metadata.labels != new_metadata.labels:  # another service may then select it
+        return False
     return spec == new_spec or (
         not (spec.volumes or new_spec.volumes)
+        and (new_spec.replicas > 0 or not spec.replicas)
         and _has_images(new_spec)
         and spec.replica_annotations == new_spec.replica_annotations
         and not any(each.env_from or any(one.value_from for one in each.env) for each in all_containers(new_spec))

@@ -21,8 +21,10 @@ class Breach(NamedTuple):
 Property: TypeAlias = Callable[[Stored, Collection[Key]], Iterable[Breach]]
 
 
-def broken(change: Change, holds: Property) -> Iterator[Finding]:
-    """Yields a finding for each breach that the result has, and the state before has not."""
-    found = dict(holds(change.result, change.written))
-    known = {breach.identity for breach in holds(change.before, change.written)} if found else set()
+def broken(change: Change, holds: Property, around: Collection[Key] = ()) -> Iterator[Finding]:
+    """Yields a finding for each breach that the result has, and the state before has not. `around` replaces the
+    written keys, if the result alone does not show their former neighbours."""
+    around = around or change.written
+    found = dict(holds(change.result, around))
+    known = {breach.identity for breach in holds(change.before, around)} if found else set()
     yield from (replace(finding, breaks_property=True) for identity, finding in found.items() if identity not in known)

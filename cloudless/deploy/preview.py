@@ -15,7 +15,7 @@ from typing import Any, Final, cast
 from cloudless.api import rpc
 from cloudless.api.v1.convert import from_proto
 from cloudless.changes import planner
-from cloudless.changes.change import Change, Intent, Key, Resource, by_link, secret_resource
+from cloudless.changes.change import Change, Indexed, Intent, Key, Resource, secret_resource
 from cloudless.changes.finding import Finding, Level, Reason, refusal
 from cloudless.changes.links import AUDIENCE, Link
 from cloudless.core import stored_defaults
@@ -45,7 +45,7 @@ class Listed:
         self._lists: dict[tuple[str, str], dict[str, Any]] = {}
         self._gets = Counter[tuple[str, str]]()
         self._known: dict[Key, Resource | None] = {}
-        self._index = cache(lambda kind, namespace: by_link(self.all(kind, namespace)))
+        self._index = cache(lambda kind, namespace: Indexed(self.all(kind, namespace)))
 
     def get(self, key: Key) -> Resource | None:
         if key not in self._known:
@@ -56,7 +56,7 @@ class Listed:
         return filter(None, (self.get((kind, namespace, name)) for name in self._list(kind, namespace)))
 
     def linked(self, kind: str, namespace: str, link: Link) -> Iterable[Resource]:
-        return self._index(kind, namespace).get((kind, namespace, link), ())
+        return self._index(kind, namespace).linked(kind, namespace, link)
 
     def _record(self, key: Key) -> Any | None:
         fabric, scope = self._deployed, key[:2]

@@ -28,6 +28,7 @@ from cloudless.problems.rules import (
     volumes,
     workflow_sources,
     workloads,
+    writers,
 )
 from cloudless.problems.subjects import completed
 
@@ -39,6 +40,7 @@ RULES: Final[tuple[Callable[[Facts], Iterable[Problem]], ...]] = (
     nodes.problems,
     storage.problems,
     volumes.problems,
+    writers.problems,
     snapshots.problems,
     protection.problems,
     offsite.problems,

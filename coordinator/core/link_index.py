@@ -13,7 +13,7 @@ from cloudless.core.model import WorkloadRecord
 
 _Record: TypeAlias = tuple[str, str, str]  # a kind as in a manifest, a namespace and a name
 
-INDEXED: Final = {kind.lower(): kind for kind in (*KINDS, "App", AUDIENCE)}  # by `Table.kind`
+INDEXED: Final = {kind.lower(): kind for kind in (*KINDS, "App", "SnapshotSchedule", AUDIENCE)}  # by `Table.kind`
 _NONE: Final = frozenset[Link]()
 _PLAIN: Final = frozenset({UNOWNED})
 

@@ -50,6 +50,7 @@ RECOUNTED_SCHEMA: Final = 12
 REWORDED_SCHEMA: Final = 17
 # As for KEPT_RUNS_SCHEMA. Apply prepares new generations, and remembers which revisions have failed.
 REVISIONS_SCHEMA: Final = 18
+OUTCOMES_SCHEMA: Final = 19  # revisions that watch their routes, and commits with their effects
 
 # The commands that form a cluster. Every member of a cluster supports them, because a schema 1 coordinator always runs
 # alone. `versions` relies on these commands, so it never blocks them.

@@ -50,7 +50,11 @@ def _resource(kind: str, record: Any) -> Resource | None:
         return secret_resource(record.secret)
     if kind == "App":
         return Resource(kind, record.metadata, record)
-    return Resource(kind, record.metadata, record.spec, kind == "Volume" and not getattr(record, "updated_at_ms", 1))
+    if kind == "Volume" and hasattr(record, "status"):
+        return Resource(
+            kind, record.metadata, record.spec, not record.updated_at_ms, origin=record.status.origin_volume
+        )
+    return Resource(kind, record.metadata, record.spec)
 
 
 def put_by(command: Command) -> Resource | None:

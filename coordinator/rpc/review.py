@@ -35,7 +35,9 @@ def review(call: Call, store: Store[State], command: Command) -> None:
     state = store.snapshot.state
     if type(command) is PutWorkload:  # the most frequent write
         stored = state.workloads.get((command.metadata.namespace, command.metadata.name))
-        if stored is None or planner.is_trivial(stored.metadata, stored.spec, command.metadata, command.spec):
+        if stored is None and not command.spec.volumes:
+            return
+        if stored is not None and planner.is_trivial(stored.metadata, stored.spec, command.metadata, command.spec):
             return
     intent = intent_of(call.request)
     if (put := put_by(command)) is not None:

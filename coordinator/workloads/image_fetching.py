@@ -18,8 +18,9 @@ from cloudless.coordinator.workloads.core.image_digests import digests_of
 from cloudless.coordinator.workloads.core.preparation import stops_first
 from cloudless.coordinator.workloads.core.start_obstacles import Fetched, Obstacle, pulling_nodes
 from cloudless.core.model import WorkloadRecord
+from cloudless.core.rules import security
 from cloudless.core.rules.image import DIGESTS_SCHEMA, pull_policy
-from cloudless.core.spec import Container, ImagePullPolicy, all_containers
+from cloudless.core.spec import Container, ImagePullPolicy, SecurityContext, WorkloadSpec, all_containers
 from cloudless.errors import CloudlessError
 
 if TYPE_CHECKING:
@@ -29,6 +30,7 @@ _NODES_AT_ONCE: Final = 16
 _BUILT_IN: Final = "builtin.cloudless.invalid/"
 # These say nothing about the image. A node's coordinator may not have applied the entry that grants the secrets yet.
 _PASSING: Final = ("SecretNotAssigned", "CredentialsUnavailable", "TooManyChannels", "PullCancelled")
+_OF_USERS: Final = ("UnknownUser", "RunAsNonRoot")
 
 
 async def fetch_images(
@@ -50,6 +52,13 @@ async def fetch_images(
     return Fetched(digests=frozenset(digest for each in answers for digest in each.digests))
 
 
+def user_of(spec: WorkloadSpec, container: Container) -> SecurityContext:
+    """Returns the settings that choose a container's user. The node checks them against the image."""
+    context = security.merged(spec.security_context, container.security_context)
+    names = ("run_as_non_root", "run_as_user", "run_as_group", "user", "group", "supplemental_groups")
+    return SecurityContext(**{name: getattr(context, name) for name in names})
+
+
 class _Node:
     def __init__(
         self, hub: SessionHub, state: State, node_id: str, record: WorkloadRecord, tell: Callable[[str], None]
@@ -66,7 +75,8 @@ class _Node:
             except CloudlessError as error:
                 if error.reason in _PASSING or (error.code == "unavailable" and error.reason != "RegistryUnavailable"):
                     return Fetched(unanswered=f"waits for node {self._id} to get {name}: {error.message}")
-                why = f"node {self._id} cannot get {name}: {error.message}"
+                action = "run" if error.reason in _OF_USERS else "get"
+                why = f"node {self._id} cannot {action} {name}: {error.message}"
                 return Fetched(Obstacle(error.reason or "ImagePullFailed", why))
         return Fetched(digests=frozenset(digests - {""}))
 
@@ -74,7 +84,10 @@ class _Node:
         """The image or module that this node would run, without the container's variables."""
         runs_images = any(each.available and each.name == "containerd" for each in self._device.runtimes)
         if container.image and (runs_images or not (container.module or container.process)):
-            return Container("main", image=container.image, image_pull_policy=container.image_pull_policy)
+            user = user_of(self._record.spec, container)
+            return Container(
+                "main", container.image, image_pull_policy=container.image_pull_policy, security_context=user
+            )
         if container.module and not container.process:
             return Container("main", module=container.module, image_pull_policy=container.image_pull_policy)
         return None

@@ -167,6 +167,12 @@ def test_a_mistyped_tag_stops_nothing_and_an_edited_one_is_undone_with_its_data(
     assert "the previous version still runs" in shop.compose("up", "-d", check=False).stderr
     assert shop.facts() == before
 
+    shop.file.write_text(source.replace('"stop_grace_period"', '"user": "ghost", "stop_grace_period"'))
+    refusal = shop.compose("up", "-d", check=False).stderr
+    assert "'ghost' is not in the image's /etc/passwd" in refusal
+    assert "the previous version still runs" in refusal
+    assert shop.facts() == before
+
     shop.publish(DAMAGE, status=1, tag="next")
     assert "failed with exit code 1" in shop.compose("up", "-d", check=False).stderr
     shop.file.write_text(source)

@@ -168,20 +168,20 @@ RISKS = {
         edit(COMPOSE, "'logs:/logs'", "'logs:/logs', 'gone:/gone'") + "  gone: {external: true}\n",
         edit(MANIFESTS, "volumes: [", "volumes: [{name: c, persistent: {name: gone}}, "),
         "DependencyMissing",
-        "the new version of workload/shop-db cannot start, because volume/gone does not exist",
+        "workload/shop-db cannot start a new replica, because volume/gone does not exist",
     ),
     "a secret without the key that a workload reads": Risk(
         None,
         edit(WITH_SECRET, "{password: x}", "{passwort: x}"),
         "DependencyMissing",
-        "workload/shop-db cannot start another replica, because secret/login has no key password",
+        "workload/shop-db cannot start a new replica, because secret/login has no key password",
         first={"manifests": WITH_SECRET},
     ),
     "a key that a secret lacks": Risk(
         None,
         edit(WITH_SECRET, "key: password", "key: passwort"),
         "DependencyMissing",
-        "the new version of workload/shop-db cannot start, because secret/login has no key passwort",
+        "workload/shop-db cannot start a new replica, because secret/login has no key passwort",
         first={"manifests": WITH_SECRET},
     ),
     "a port of the loopback address on all addresses": Risk(
@@ -349,7 +349,7 @@ async def test_a_renamed_database_does_not_start_beside_its_orphan(user, entry):
     before = user.stored()
     said = await getattr(user, entry)(edit(COMPOSE, "  db:", "  pg:"))
     assert (said.is_applied, user.stored()) == (False, before)
-    assert "workload/shop-db is an orphan, and workload/shop-pg would run beside it" in said.text
+    assert "workload/shop-db and workload/shop-pg run the same program on volume/shop-data" in said.text
 
 
 @pytest.mark.parametrize(

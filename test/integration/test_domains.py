@@ -159,9 +159,9 @@ async def test_exposure_lists_each_kind_of_way_and_only_what_the_caller_may_see(
 async def test_a_deployment_warns_when_it_removes_what_a_domain_leads_to(user, flags):
     await user.compose_up(SHOP)
     await user.fabric.ctl(*ADD, "--anyone", *flags)
-    assert "will not answer" not in (await user.compose_up(SHOP.replace("web:1", "web:2"))).text
+    assert "gets no answer" not in (await user.compose_up(SHOP.replace("web:1", "web:2"))).text
     file = user.write(SHOP.replace("  web:", "  www:"))
-    assert "a.example will not answer" in await user.fabric.ctl("compose", "-f", file, "up", "-d", "--remove-orphans")
+    assert "a.example gets no answer" in await user.fabric.ctl("compose", "-f", file, "up", "-d", "--remove-orphans")
 
 
 async def test_a_path_that_the_files_add_to_a_domain_gets_its_login(user):

@@ -45,7 +45,7 @@ from cloudless.agent.runtime.containerd.oci.exec_users import read_account_file,
 from cloudless.agent.runtime.containerd.persistent_volumes import PersistentVolumes
 from cloudless.agent.runtime.containerd.pipes import AbandonedFifos
 from cloudless.agent.runtime.containerd.planner import Planner
-from cloudless.agent.runtime.containerd.plans import signal_number
+from cloudless.agent.runtime.containerd.plans import signal_number, user_of
 from cloudless.agent.runtime.containerd.sandbox.sandbox_files import Directories
 from cloudless.agent.runtime.containerd.sandbox.sandboxes import Sandboxes
 from cloudless.agent.runtime.containerd.secret_env import Process
@@ -451,6 +451,8 @@ class ContainerdRuntime:
         self._images.manager.pulls.end_backoff(container.image)
         await self.prepare_image(sandbox, container, tell=tell)
         name = await self._images.pins.local_name(container, sandbox.image_digests.get(container.image, ""))
+        image = await self._images.store.resolve(name)
+        user_of(sandbox, container, image, await self._images.store.account_files(image))
         return await self._images.store.manifest_digest(name)
 
     async def was_pulled(self, reference: str) -> bool:

@@ -25,7 +25,7 @@ _sym_db = _symbol_database.Default()
 
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1e\x63loudless/api/v1/app_git.proto\x12\x10\x63loudless.api.v1\"\xee\x01\n\x0c\x41ppGitSource\x12\x0b\n\x03url\x18\x01 \x01(\t\x12\x0e\n\x06\x62ranch\x18\x02 \x01(\t\x12\x0b\n\x03tag\x18\x03 \x01(\t\x12\x0c\n\x04path\x18\x04 \x01(\t\x12\r\n\x05\x66iles\x18\x05 \x03(\t\x12\x10\n\x08profiles\x18\x06 \x03(\t\x12\x13\n\x0binterval_ms\x18\x07 \x01(\x03\x12\x1a\n\x12\x63redentials_secret\x18\x08 \x01(\t\x12\x12\n\nenv_secret\x18\t \x01(\t\x12\x11\n\thost_keys\x18\n \x03(\t\x12\x16\n\x0ewebhook_secret\x18\x0b \x01(\t\x12\x15\n\rbuilder_image\x18\x0c \x01(\t\"\xb0\x04\n\x0b\x41ppGitState\x12\r\n\x05owner\x18\x01 \x01(\t\x12\x0c\n\x04role\x18\x02 \x01(\t\x12\x13\n\x0b\x65nv_version\x18\x03 \x01(\t\x12\r\n\x05\x65poch\x18\x04 \x01(\x03\x12+\n\x06\x63ommit\x18\x05 \x01(\x0b\x32\x1b.cloudless.api.v1.AppCommit\x12\r\n\x05phase\x18\x06 \x01(\t\x12\x0f\n\x07message\x18\x07 \x01(\t\x12\x15\n\rchanged_at_ms\x18\x08 \x01(\x03\x12\x13\n\x0b\x66\x65tch_error\x18\t \x01(\t\x12\x0f\n\x07\x62locked\x18\n \x01(\t\x12\x10\n\x08\x61pproved\x18\x0b \x01(\t\x12\x10\n\x08host_key\x18\x0c \x01(\t\x12\x16\n\x0enotified_at_ms\x18\r \x01(\x03\x12\x39\n\x06images\x18\x0e \x03(\x0b\x32).cloudless.api.v1.AppGitState.ImagesEntry\x12\x0e\n\x06pushed\x18\x0f \x01(\x08\x12\x17\n\x0funapplied_files\x18\x10 \x01(\t\x12\x16\n\x0eunapplied_onto\x18\x11 \x01(\t\x12>\n\tbuild_for\x18_ \x03(\x0b\x32+.cloudless.api.v1.AppGitState.BuildForEntry\x1a-\n\x0bImagesEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\x1a/\n\rBuildForEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\"8\n\tAppCommit\x12\n\n\x02id\x18\x01 \x01(\t\x12\x0f\n\x07subject\x18\x02 \x01(\t\x12\x0e\n\x06\x61uthor\x18\x03 \x01(\t\"U\n\x0eSyncAppRequest\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12\x0f\n\x07rebuild\x18\x03 \x01(\x08\x12\x11\n\ttake_over\x18\x04 \x01(\x08\"?\n\x0fSyncAppResponse\x12,\n\x05state\x18\x01 \x01(\x0b\x32\x1d.cloudless.api.v1.AppGitState\"J\n\x17\x41pproveAppCommitRequest\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12\x0e\n\x06\x63ommit\x18\x03 \x01(\t\"H\n\x18\x41pproveAppCommitResponse\x12,\n\x05state\x18\x01 \x01(\x0b\x32\x1d.cloudless.api.v1.AppGitState\"g\n\x14NotifyAppPushRequest\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12\x0c\n\x04\x62ody\x18\x03 \x01(\x0c\x12\x11\n\tsignature\x18\x04 \x01(\t\x12\r\n\x05token\x18\x05 \x01(\t\"\x17\n\x15NotifyAppPushResponse\"b\n\x0eRequestAppSync\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12\x0f\n\x07rebuild\x18\x03 \x01(\x08\x12\x0c\n\x04role\x18\x04 \x01(\t\x12\x10\n\x08\x61pproved\x18\x05 \x01(\t\"\x8c\x01\n\x0cRecordAppGit\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12-\n\x06\x62\x65\x66ore\x18\x03 \x01(\x0b\x32\x1d.cloudless.api.v1.AppGitState\x12,\n\x05\x61\x66ter\x18\x04 \x01(\x0b\x32\x1d.cloudless.api.v1.AppGitState2\xac\x02\n\rAppGitService\x12N\n\x07SyncApp\x12 .cloudless.api.v1.SyncAppRequest\x1a!.cloudless.api.v1.SyncAppResponse\x12i\n\x10\x41pproveAppCommit\x12).cloudless.api.v1.ApproveAppCommitRequest\x1a*.cloudless.api.v1.ApproveAppCommitResponse\x12`\n\rNotifyAppPush\x12&.cloudless.api.v1.NotifyAppPushRequest\x1a\'.cloudless.api.v1.NotifyAppPushResponseb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1e\x63loudless/api/v1/app_git.proto\x12\x10\x63loudless.api.v1\"\xee\x01\n\x0c\x41ppGitSource\x12\x0b\n\x03url\x18\x01 \x01(\t\x12\x0e\n\x06\x62ranch\x18\x02 \x01(\t\x12\x0b\n\x03tag\x18\x03 \x01(\t\x12\x0c\n\x04path\x18\x04 \x01(\t\x12\r\n\x05\x66iles\x18\x05 \x03(\t\x12\x10\n\x08profiles\x18\x06 \x03(\t\x12\x13\n\x0binterval_ms\x18\x07 \x01(\x03\x12\x1a\n\x12\x63redentials_secret\x18\x08 \x01(\t\x12\x12\n\nenv_secret\x18\t \x01(\t\x12\x11\n\thost_keys\x18\n \x03(\t\x12\x16\n\x0ewebhook_secret\x18\x0b \x01(\t\x12\x15\n\rbuilder_image\x18\x0c \x01(\t\"\xc1\x04\n\x0b\x41ppGitState\x12\r\n\x05owner\x18\x01 \x01(\t\x12\x0c\n\x04role\x18\x02 \x01(\t\x12\x13\n\x0b\x65nv_version\x18\x03 \x01(\t\x12\r\n\x05\x65poch\x18\x04 \x01(\x03\x12+\n\x06\x63ommit\x18\x05 \x01(\x0b\x32\x1b.cloudless.api.v1.AppCommit\x12\r\n\x05phase\x18\x06 \x01(\t\x12\x0f\n\x07message\x18\x07 \x01(\t\x12\x15\n\rchanged_at_ms\x18\x08 \x01(\x03\x12\x13\n\x0b\x66\x65tch_error\x18\t \x01(\t\x12\x0f\n\x07\x62locked\x18\n \x01(\t\x12\x10\n\x08\x61pproved\x18\x0b \x01(\t\x12\x10\n\x08host_key\x18\x0c \x01(\t\x12\x16\n\x0enotified_at_ms\x18\r \x01(\x03\x12\x39\n\x06images\x18\x0e \x03(\x0b\x32).cloudless.api.v1.AppGitState.ImagesEntry\x12\x0e\n\x06pushed\x18\x0f \x01(\x08\x12\x17\n\x0funapplied_files\x18\x10 \x01(\t\x12\x16\n\x0eunapplied_onto\x18\x11 \x01(\t\x12\x0f\n\x07\x65\x66\x66\x65\x63ts\x18\x12 \x03(\t\x12>\n\tbuild_for\x18_ \x03(\x0b\x32+.cloudless.api.v1.AppGitState.BuildForEntry\x1a-\n\x0bImagesEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\x1a/\n\rBuildForEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\"8\n\tAppCommit\x12\n\n\x02id\x18\x01 \x01(\t\x12\x0f\n\x07subject\x18\x02 \x01(\t\x12\x0e\n\x06\x61uthor\x18\x03 \x01(\t\"U\n\x0eSyncAppRequest\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12\x0f\n\x07rebuild\x18\x03 \x01(\x08\x12\x11\n\ttake_over\x18\x04 \x01(\x08\"?\n\x0fSyncAppResponse\x12,\n\x05state\x18\x01 \x01(\x0b\x32\x1d.cloudless.api.v1.AppGitState\"J\n\x17\x41pproveAppCommitRequest\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12\x0e\n\x06\x63ommit\x18\x03 \x01(\t\"H\n\x18\x41pproveAppCommitResponse\x12,\n\x05state\x18\x01 \x01(\x0b\x32\x1d.cloudless.api.v1.AppGitState\"g\n\x14NotifyAppPushRequest\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12\x0c\n\x04\x62ody\x18\x03 \x01(\x0c\x12\x11\n\tsignature\x18\x04 \x01(\t\x12\r\n\x05token\x18\x05 \x01(\t\"\x17\n\x15NotifyAppPushResponse\"b\n\x0eRequestAppSync\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12\x0f\n\x07rebuild\x18\x03 \x01(\x08\x12\x0c\n\x04role\x18\x04 \x01(\t\x12\x10\n\x08\x61pproved\x18\x05 \x01(\t\"\x8c\x01\n\x0cRecordAppGit\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12-\n\x06\x62\x65\x66ore\x18\x03 \x01(\x0b\x32\x1d.cloudless.api.v1.AppGitState\x12,\n\x05\x61\x66ter\x18\x04 \x01(\x0b\x32\x1d.cloudless.api.v1.AppGitState2\xac\x02\n\rAppGitService\x12N\n\x07SyncApp\x12 .cloudless.api.v1.SyncAppRequest\x1a!.cloudless.api.v1.SyncAppResponse\x12i\n\x10\x41pproveAppCommit\x12).cloudless.api.v1.ApproveAppCommitRequest\x1a*.cloudless.api.v1.ApproveAppCommitResponse\x12`\n\rNotifyAppPush\x12&.cloudless.api.v1.NotifyAppPushRequest\x1a\'.cloudless.api.v1.NotifyAppPushResponseb\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -39,29 +39,29 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_APPGITSOURCE']._serialized_start=53
   _globals['_APPGITSOURCE']._serialized_end=291
   _globals['_APPGITSTATE']._serialized_start=294
-  _globals['_APPGITSTATE']._serialized_end=854
-  _globals['_APPGITSTATE_IMAGESENTRY']._serialized_start=760
-  _globals['_APPGITSTATE_IMAGESENTRY']._serialized_end=805
-  _globals['_APPGITSTATE_BUILDFORENTRY']._serialized_start=807
-  _globals['_APPGITSTATE_BUILDFORENTRY']._serialized_end=854
-  _globals['_APPCOMMIT']._serialized_start=856
-  _globals['_APPCOMMIT']._serialized_end=912
-  _globals['_SYNCAPPREQUEST']._serialized_start=914
-  _globals['_SYNCAPPREQUEST']._serialized_end=999
-  _globals['_SYNCAPPRESPONSE']._serialized_start=1001
-  _globals['_SYNCAPPRESPONSE']._serialized_end=1064
-  _globals['_APPROVEAPPCOMMITREQUEST']._serialized_start=1066
-  _globals['_APPROVEAPPCOMMITREQUEST']._serialized_end=1140
-  _globals['_APPROVEAPPCOMMITRESPONSE']._serialized_start=1142
-  _globals['_APPROVEAPPCOMMITRESPONSE']._serialized_end=1214
-  _globals['_NOTIFYAPPPUSHREQUEST']._serialized_start=1216
-  _globals['_NOTIFYAPPPUSHREQUEST']._serialized_end=1319
-  _globals['_NOTIFYAPPPUSHRESPONSE']._serialized_start=1321
-  _globals['_NOTIFYAPPPUSHRESPONSE']._serialized_end=1344
-  _globals['_REQUESTAPPSYNC']._serialized_start=1346
-  _globals['_REQUESTAPPSYNC']._serialized_end=1444
-  _globals['_RECORDAPPGIT']._serialized_start=1447
-  _globals['_RECORDAPPGIT']._serialized_end=1587
-  _globals['_APPGITSERVICE']._serialized_start=1590
-  _globals['_APPGITSERVICE']._serialized_end=1890
+  _globals['_APPGITSTATE']._serialized_end=871
+  _globals['_APPGITSTATE_IMAGESENTRY']._serialized_start=777
+  _globals['_APPGITSTATE_IMAGESENTRY']._serialized_end=822
+  _globals['_APPGITSTATE_BUILDFORENTRY']._serialized_start=824
+  _globals['_APPGITSTATE_BUILDFORENTRY']._serialized_end=871
+  _globals['_APPCOMMIT']._serialized_start=873
+  _globals['_APPCOMMIT']._serialized_end=929
+  _globals['_SYNCAPPREQUEST']._serialized_start=931
+  _globals['_SYNCAPPREQUEST']._serialized_end=1016
+  _globals['_SYNCAPPRESPONSE']._serialized_start=1018
+  _globals['_SYNCAPPRESPONSE']._serialized_end=1081
+  _globals['_APPROVEAPPCOMMITREQUEST']._serialized_start=1083
+  _globals['_APPROVEAPPCOMMITREQUEST']._serialized_end=1157
+  _globals['_APPROVEAPPCOMMITRESPONSE']._serialized_start=1159
+  _globals['_APPROVEAPPCOMMITRESPONSE']._serialized_end=1231
+  _globals['_NOTIFYAPPPUSHREQUEST']._serialized_start=1233
+  _globals['_NOTIFYAPPPUSHREQUEST']._serialized_end=1336
+  _globals['_NOTIFYAPPPUSHRESPONSE']._serialized_start=1338
+  _globals['_NOTIFYAPPPUSHRESPONSE']._serialized_end=1361
+  _globals['_REQUESTAPPSYNC']._serialized_start=1363
+  _globals['_REQUESTAPPSYNC']._serialized_end=1461
+  _globals['_RECORDAPPGIT']._serialized_start=1464
+  _globals['_RECORDAPPGIT']._serialized_end=1604
+  _globals['_APPGITSERVICE']._serialized_start=1607
+  _globals['_APPGITSERVICE']._serialized_end=1907
 # @@protoc_insertion_point(module_scope)

@@ -36,7 +36,7 @@ class AppGitSource(_message.Message):
     def __init__(self, url: _Optional[str] = ..., branch: _Optional[str] = ..., tag: _Optional[str] = ..., path: _Optional[str] = ..., files: _Optional[_Iterable[str]] = ..., profiles: _Optional[_Iterable[str]] = ..., interval_ms: _Optional[int] = ..., credentials_secret: _Optional[str] = ..., env_secret: _Optional[str] = ..., host_keys: _Optional[_Iterable[str]] = ..., webhook_secret: _Optional[str] = ..., builder_image: _Optional[str] = ...) -> None: ...
 
 class AppGitState(_message.Message):
-    __slots__ = ("owner", "role", "env_version", "epoch", "commit", "phase", "message", "changed_at_ms", "fetch_error", "blocked", "approved", "host_key", "notified_at_ms", "images", "pushed", "unapplied_files", "unapplied_onto", "build_for")
+    __slots__ = ("owner", "role", "env_version", "epoch", "commit", "phase", "message", "changed_at_ms", "fetch_error", "blocked", "approved", "host_key", "notified_at_ms", "images", "pushed", "unapplied_files", "unapplied_onto", "effects", "build_for")
     class ImagesEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -68,6 +68,7 @@ class AppGitState(_message.Message):
     PUSHED_FIELD_NUMBER: _ClassVar[int]
     UNAPPLIED_FILES_FIELD_NUMBER: _ClassVar[int]
     UNAPPLIED_ONTO_FIELD_NUMBER: _ClassVar[int]
+    EFFECTS_FIELD_NUMBER: _ClassVar[int]
     BUILD_FOR_FIELD_NUMBER: _ClassVar[int]
     owner: str
     role: str
@@ -86,8 +87,9 @@ class AppGitState(_message.Message):
     pushed: bool
     unapplied_files: str
     unapplied_onto: str
+    effects: _containers.RepeatedScalarFieldContainer[str]
     build_for: _containers.ScalarMap[str, str]
-    def __init__(self, owner: _Optional[str] = ..., role: _Optional[str] = ..., env_version: _Optional[str] = ..., epoch: _Optional[int] = ..., commit: _Optional[_Union[AppCommit, _Mapping]] = ..., phase: _Optional[str] = ..., message: _Optional[str] = ..., changed_at_ms: _Optional[int] = ..., fetch_error: _Optional[str] = ..., blocked: _Optional[str] = ..., approved: _Optional[str] = ..., host_key: _Optional[str] = ..., notified_at_ms: _Optional[int] = ..., images: _Optional[_Mapping[str, str]] = ..., pushed: bool = ..., unapplied_files: _Optional[str] = ..., unapplied_onto: _Optional[str] = ..., build_for: _Optional[_Mapping[str, str]] = ...) -> None: ...
+    def __init__(self, owner: _Optional[str] = ..., role: _Optional[str] = ..., env_version: _Optional[str] = ..., epoch: _Optional[int] = ..., commit: _Optional[_Union[AppCommit, _Mapping]] = ..., phase: _Optional[str] = ..., message: _Optional[str] = ..., changed_at_ms: _Optional[int] = ..., fetch_error: _Optional[str] = ..., blocked: _Optional[str] = ..., approved: _Optional[str] = ..., host_key: _Optional[str] = ..., notified_at_ms: _Optional[int] = ..., images: _Optional[_Mapping[str, str]] = ..., pushed: bool = ..., unapplied_files: _Optional[str] = ..., unapplied_onto: _Optional[str] = ..., effects: _Optional[_Iterable[str]] = ..., build_for: _Optional[_Mapping[str, str]] = ...) -> None: ...
 
 class AppCommit(_message.Message):
     __slots__ = ("id", "subject", "author")

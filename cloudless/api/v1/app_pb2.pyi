@@ -43,7 +43,7 @@ class AppMember(_message.Message):
     def __init__(self, kind: _Optional[str] = ..., name: _Optional[str] = ..., stored: bool = ...) -> None: ...
 
 class AppRevision(_message.Message):
-    __slots__ = ("number", "created_at_ms", "actor", "cause", "source_type", "origin", "content_secret", "members", "images", "commit", "content_digest", "outcome", "failure", "watched", "references", "unattended", "returns_to")
+    __slots__ = ("number", "created_at_ms", "actor", "cause", "source_type", "origin", "content_secret", "members", "images", "commit", "content_digest", "outcome", "failure", "watched", "references", "unattended", "returns_to", "watched_routes")
     class ImagesEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -68,6 +68,7 @@ class AppRevision(_message.Message):
     REFERENCES_FIELD_NUMBER: _ClassVar[int]
     UNATTENDED_FIELD_NUMBER: _ClassVar[int]
     RETURNS_TO_FIELD_NUMBER: _ClassVar[int]
+    WATCHED_ROUTES_FIELD_NUMBER: _ClassVar[int]
     number: int
     created_at_ms: int
     actor: str
@@ -85,7 +86,8 @@ class AppRevision(_message.Message):
     references: _containers.RepeatedScalarFieldContainer[str]
     unattended: bool
     returns_to: int
-    def __init__(self, number: _Optional[int] = ..., created_at_ms: _Optional[int] = ..., actor: _Optional[str] = ..., cause: _Optional[str] = ..., source_type: _Optional[str] = ..., origin: _Optional[str] = ..., content_secret: _Optional[str] = ..., members: _Optional[_Iterable[_Union[AppMember, _Mapping]]] = ..., images: _Optional[_Mapping[str, str]] = ..., commit: _Optional[_Union[_app_git_pb2.AppCommit, _Mapping]] = ..., content_digest: _Optional[str] = ..., outcome: _Optional[str] = ..., failure: _Optional[str] = ..., watched: _Optional[_Iterable[str]] = ..., references: _Optional[_Iterable[str]] = ..., unattended: bool = ..., returns_to: _Optional[int] = ...) -> None: ...
+    watched_routes: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, number: _Optional[int] = ..., created_at_ms: _Optional[int] = ..., actor: _Optional[str] = ..., cause: _Optional[str] = ..., source_type: _Optional[str] = ..., origin: _Optional[str] = ..., content_secret: _Optional[str] = ..., members: _Optional[_Iterable[_Union[AppMember, _Mapping]]] = ..., images: _Optional[_Mapping[str, str]] = ..., commit: _Optional[_Union[_app_git_pb2.AppCommit, _Mapping]] = ..., content_digest: _Optional[str] = ..., outcome: _Optional[str] = ..., failure: _Optional[str] = ..., watched: _Optional[_Iterable[str]] = ..., references: _Optional[_Iterable[str]] = ..., unattended: bool = ..., returns_to: _Optional[int] = ..., watched_routes: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class AppStatus(_message.Message):
     __slots__ = ("phase", "message", "workloads", "ready_workloads", "orphans")

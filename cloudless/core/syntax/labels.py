@@ -27,6 +27,7 @@ UPLOAD_SNAPSHOTS_KEPT: Final = 10
 RESTORED_FROM: Final = "cloudless.dev/restored-from"  # annotation of an app: `created_at_ms` of its original
 AWAITS_IMPORT: Final = "cloudless.dev/awaits-import"  # annotation: replicas wait for an import into the new Volume
 PROTECTION: Final = "cloudless.dev/protection"  # annotation of a Kubernetes claim: the volume's `protection`
+WRITERS: Final = "cloudless.dev/writers"  # annotation of a volume: with `many`, replicas of one program may share it
 DECLARED: Final = "cloudless.dev/declared-protection"  # annotation: the protective settings that the source states
 RESTRICTED_BY: Final = "cloudless.dev/restricted-by"  # annotation: a way in was narrowed by an "edit" or the "console"
 DOMAIN: Final = "cloudless.dev/domain"  # annotation: the host for which `domain add` created a resource of an app

@@ -88,6 +88,7 @@ class AppGitState:
     unapplied_files: Annotated[str, Since(18)] = ""
     unapplied_onto: Annotated[str, Since(18)] = ""
     build_for: Annotated[Mapping[str, str], Since(18)] = dataclasses.field(default_factory=dict)
+    effects: Annotated[tuple[str, ...], Since(19)] = ()
 
 
 NOT_PUSHED: Final = "is not in its registry, so the commit waits"
@@ -151,7 +152,7 @@ def troubles(git: Any, app: str) -> Iterator[tuple[str, str, str]]:
         yield "CommitFailed", f"commit {commit} failed: {git.message}", step
     elif git.phase == WAITING:
         step = f"push a fix, or accept that with `cloudlessctl app approve {app} {commit}`"
-        yield "CommitWaiting", f"commit {commit} would lose data or let more clients in: {git.message}", step
+        yield "CommitWaiting", f"commit {commit} waits for approval: {git.message}", step
 
 
 def git_violations(source: AppGitSource) -> Iterator[Violation]:

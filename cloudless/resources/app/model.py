@@ -62,6 +62,7 @@ class AppRevision:
     references: Annotated[tuple[str, ...], Since(18)] = ()
     unattended: Annotated[bool, Since(18)] = False
     returns_to: Annotated[int, Since(18)] = 0
+    watched_routes: Annotated[tuple[str, ...], Since(19)] = ()
 
 
 @quick_frozen

@@ -71,7 +71,8 @@ export function Confirm({ action, danger, disabled, done, stayOpen, onConfirm, c
   const [busy, setBusy] = useState(false);
   const [error, setError] = useState<unknown>();
   const [erase, setErase] = useState(false);
-  const atStake = erase || (error instanceof ApiError && error.reason === "DataAtStake");
+  const isShared = error instanceof ApiError && error.reason === "DataShared";
+  const atStake = erase || isShared || (error instanceof ApiError && error.reason === "DataAtStake");
   const [widen, setWiden] = useState(false);
   const widens = widen || (error instanceof ApiError && error.reason === "ReachWidened");
   const submit = async () => {
@@ -99,7 +100,7 @@ export function Confirm({ action, danger, disabled, done, stayOpen, onConfirm, c
     <Dialog {...dialog} footer={footer} onSubmit={submit}>
       {children}
       <ErrorNotice error={error} />
-      {atStake && <Checkbox label="Erase this data" checked={erase} onChange={setErase} />}
+      {atStake && <Checkbox label={isShared ? "Accept that risk" : "Erase this data"} checked={erase} onChange={setErase} />}
       {widens && <Checkbox label="Open it to these clients" checked={widen} onChange={setWiden} />}
     </Dialog>
   );

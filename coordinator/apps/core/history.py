@@ -37,7 +37,7 @@ def find_revision(app: App, number: int) -> AppRevision:
 
 def unjudged(revision: AppRevision) -> AppRevision:
     """Without what describes only the change that made it."""
-    return replace(revision, outcome="", failure="", watched=(), unattended=False, returns_to=0)
+    return replace(revision, outcome="", failure="", watched=(), watched_routes=(), unattended=False, returns_to=0)
 
 
 def judged_history(app: App) -> tuple[AppRevision, ...]:

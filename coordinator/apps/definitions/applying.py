@@ -18,15 +18,15 @@ from cloudless.coordinator.apps.core import audiences, leftovers, members
 from cloudless.coordinator.apps.core.history import find_app, require_no_update
 from cloudless.coordinator.apps.core.images import agreed
 from cloudless.coordinator.apps.core.members import Members, Name
-from cloudless.coordinator.apps.definitions import contents, mounted_files, resources
+from cloudless.coordinator.apps.definitions import contents, domain_targets, mounted_files, resources
 from cloudless.coordinator.apps.definitions.images import with_digests
 from cloudless.coordinator.apps.definitions.preflight import check_starts
 from cloudless.coordinator.apps.definitions.resources import request_of, shown
 from cloudless.coordinator.apps.definitions.state import AddAppRevision, PutApp
-from cloudless.coordinator.apps.updates import trial
+from cloudless.coordinator.apps.updates import routes, trial
 from cloudless.coordinator.core import versions
 from cloudless.coordinator.core.commands import StartWorkloads
-from cloudless.coordinator.core.schemas import REVISIONS_SCHEMA
+from cloudless.coordinator.core.schemas import OUTCOMES_SCHEMA, REVISIONS_SCHEMA
 from cloudless.coordinator.fsm.changes import StoredState
 from cloudless.coordinator.network.core.app_networks import lone_networks
 from cloudless.coordinator.rpc.backend import refuse_violations
@@ -45,7 +45,7 @@ from cloudless.core.syntax.labels import APP, COMPOSE_PROJECT, RESTRICTED_BY
 from cloudless.core.violations import Violation
 from cloudless.errors import Conflict, FailedPrecondition
 from cloudless.resources.app.git import AppCommit
-from cloudless.resources.app.model import SOURCE_TYPES, App, AppMember, AppRevision, AppSpec, validate_app
+from cloudless.resources.app.model import SOURCE_TYPES, VERIFYING, App, AppMember, AppRevision, AppSpec, validate_app
 from cloudless.resources.app.updates import AppUpdatePolicy
 
 ALONE: Final = (PutBucket, PutWorkflow)  # see `transact`
@@ -111,10 +111,11 @@ class Applying:
             if any(kind != "Workload" and f"/{name}" in error.message for kind, name in orphans):
                 error.remedy = "that is an orphan of this app; if you renamed its service, add --remove-orphans"
             raise
+        moved = await self._follow_with_domains(own)
         await self._start()
         await self._add_revision()
         await self._remove_configuration(left)
-        self._plan()
+        self._plan(moved)
         await self._compare_files()
         if self._before is not None and (request.check_start or not self._stage.dry_run):
             outcome.warnings += await check_starts(self._stage, self._metadata, outcome.changes, request)
@@ -212,7 +213,15 @@ class Applying:
         stated = {each.key: each for each in map(self._stated, written)}
         accepted(owners.conflicts(Change(StoredState(self._stage.before), stated, self._stage.intent)))
 
-    def _plan(self) -> None:
+    async def _follow_with_domains(self, own: Members) -> list[Finding]:
+        if not any(map(members.is_domain, own.values())):
+            return []
+        earlier = resources.by_name(self._current_content(), self._metadata)
+        moved = await domain_targets.follow(self._stage, own, earlier, self._wanted)
+        self._outcome.changes |= {(note.kind, note.name): "updated" for note in moved}
+        return moved
+
+    def _plan(self, notes: list[Finding]) -> None:
         stage, outcome, namespace = self._stage, self._outcome, self._metadata.namespace
         left = [(kind, namespace, name) for (kind, name), to in outcome.changes.items() if to in ("kept", "orphaned")]
         shared = [(kind, namespace, name) for kind, name in self._wanted if self._is_shared((kind, name))]
@@ -225,7 +234,7 @@ class Applying:
         stage.intent = dataclasses.replace(
             stage.intent, left_behind=left, shared=shared, uploaded=uploaded, rewritten=rewritten
         )
-        outcome.findings = stage.plan()
+        outcome.findings = [*stage.plan(), *notes]
         # For a client that knows no findings.
         outcome.warnings += (str(each) for each in outcome.findings if each.reason != Reason.REACH_OPENED)
 
@@ -359,6 +368,10 @@ class Applying:
         revision = replace(
             revision, unattended=self._unattended, returns_to=self._earlier.number if self._earlier else 0
         )
+        if versions.level(stage.state) >= OUTCOMES_SCHEMA:
+            suspects = revision.watched_routes if app.current.outcome == VERIFYING else ()
+            names = routes.watched(stage.before, app.metadata.namespace, stage.change.written, suspects)
+            revision = replace(revision, watched_routes=names)
         return trial.on_trial(stage.before, revision, deployed)
 
     def _commit(self) -> AppCommit | None:

@@ -33,7 +33,7 @@ from cloudless.coordinator.workloads.core.start_obstacles import (
     start_obstacle,
 )
 from cloudless.coordinator.workloads.core.waking import is_asleep
-from cloudless.coordinator.workloads.image_fetching import fetch_images
+from cloudless.coordinator.workloads.image_fetching import fetch_images, user_of
 from cloudless.coordinator.workloads.image_resolution import resolve_images
 from cloudless.core.model import WorkloadRecord
 from cloudless.core.secret import SecretRecord
@@ -133,9 +133,13 @@ def _serves(state: State, record: WorkloadRecord) -> bool:
 
 
 def _is_ahead(record: WorkloadRecord) -> bool:
-    """Whether its newest generation has other images than the one that runs in its place."""
-    serving = serving_revision(record)
-    return serving is not None and has_other_images(serving, record.history[-1])
+    """Whether its newest generation has other images, or other users in them, than the one that runs in its place."""
+    if (serving := serving_revision(record)) is None:
+        return False
+    old, new = (
+        [user_of(spec, container) for container in all_containers(spec)] for spec in (serving.spec, record.spec)
+    )
+    return has_other_images(serving, record.history[-1]) or not all(user in old for user in new)
 
 
 def _at_once(changes: Mapping[Name, str], harmless: Collection[str]) -> Iterator[str]:
@@ -158,7 +162,9 @@ class _Check:
         # A call that differs in any of these must not get the result of another.
         self._key = (
             (namespace, record.metadata.name, stops_first(spec)),
-            tuple((each.image, each.module, each.image_pull_policy) for each in all_containers(spec)),
+            tuple(
+                (each.image, each.module, each.image_pull_policy, user_of(spec, each)) for each in all_containers(spec)
+            ),
             tuple(sorted(digests_of(record).items())),
             (*secrets, *(each and each.secret.revision for each in stored)),
             tuple(pulling_nodes(stage.state, record)),

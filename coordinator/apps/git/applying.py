@@ -16,7 +16,7 @@ from cloudless.coordinator.apps.git import rights, unrelated
 from cloudless.coordinator.apps.git.state import RecordAppGit, followed
 from cloudless.coordinator.apps.git.variables import emptied
 from cloudless.coordinator.core import versions
-from cloudless.coordinator.core.schemas import REVISIONS_SCHEMA
+from cloudless.coordinator.core.schemas import OUTCOMES_SCHEMA, REVISIONS_SCHEMA
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.rpc.backend import Backend
 from cloudless.coordinator.rpc.call import current
@@ -33,7 +33,10 @@ from cloudless.resources.configmap.model import ConfigMap
 
 MESSAGE_MAX: Final = 2000
 _IMAGES_MAX: Final = 100
-_APPROVABLE: Final = NEEDS_APPROVAL | {Reason.REACH_WIDENED}  # of refusals
+_APPROVABLE: Final = NEEDS_APPROVAL | {Reason.REACH_WIDENED, Reason.DATA_SHARED}  # of refusals
+_EFFECTS: Final = (Reason.REACH_OPENED, Reason.REACH_WIDENED, Reason.PROTECTION_REDUCED)
+_EFFECT_MAX: Final = 300
+_EFFECTS_MAX: Final = 10
 _TRANSIENT: Final = ("unavailable", "deadline_exceeded", "disk_full")
 # Reasons that are not the commit's fault, and end without a new one.
 _PASSING: Final = (
@@ -124,7 +127,9 @@ class CommitApplying:
         except CloudlessError as error:
             if error.reason not in _APPROVABLE:
                 raise
-            lost += [error.message] if error.reason != Reason.DATA_DETACHED else []  # that recurs as a warning
+            lost += (
+                [error.message] if error.reason in (Reason.DATA_AT_STAKE, Reason.REACH_WIDENED) else []
+            )  # the others recur
             outcome, after = await self._plan(approved=True)  # an approval covers everything, so list everything
         lost += (each.message for each in outcome.findings if each.breaks_property or each.reason in NEEDS_APPROVAL)
         lost += self._lost_with_variables(outcome, after)
@@ -191,16 +196,19 @@ class CommitApplying:
 
     async def _apply(self, stage: Stage) -> None:
         outcome = await Applying(stage, self._request(approved=self._approved), unattended=True).run()
-        await stage.backend.write(
-            self._settled(stage.state, APPLIED, "\n".join([*self._given.warnings, *outcome.warnings]))
-        )
+        opened = (str(finding) for finding in outcome.findings if finding.reason == Reason.REACH_OPENED)
+        record = self._settled(stage.state, APPLIED, "\n".join([*opened, *outcome.warnings, *self._given.warnings]))
+        if versions.level(stage.state) >= OUTCOMES_SCHEMA:
+            effects = [printable(found.message, _EFFECT_MAX) for found in outcome.findings if found.reason in _EFFECTS]
+            record = replace(record, after=replace(record.after, effects=tuple(effects[:_EFFECTS_MAX])))
+        await stage.backend.write(record)
 
     def _settled(self, state: State, phase: str, message: str) -> RecordAppGit:
         git = unsettled(find_app(state, *self._key), self._given.epoch, self._commit.id)
         images = {key[:64]: value[:400] for key, value in sorted(self._given.images.items())[:_IMAGES_MAX]}
         after = replace(git, commit=self._commit, phase=phase, message=printable(message), approved="", images=images)
         if phase == APPLIED:
-            after = replace(after, unapplied_files="", unapplied_onto="")
+            after = replace(after, unapplied_files="", unapplied_onto="", effects=())
         elif not self._repeats_unapplied(git) and versions.level(state) >= REVISIONS_SCHEMA:
             files, onto = unrelated.files_digest(self._given.content), unrelated.deployment_digest(state, self._app)
             after = replace(after, unapplied_files=files, unapplied_onto=onto)

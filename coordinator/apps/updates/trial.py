@@ -6,7 +6,7 @@ from collections.abc import Iterable, Iterator
 from typing import Final
 
 from cloudless.coordinator.apps.core.members import workloads_of
-from cloudless.coordinator.apps.updates import health, volumes
+from cloudless.coordinator.apps.updates import health, routes, volumes
 from cloudless.coordinator.apps.updates.draft import TEXT_MAX, Draft
 from cloudless.coordinator.apps.updates.state import AdvancePreparation, JudgeAppRevision
 from cloudless.coordinator.apps.updates.verdict import judge
@@ -24,7 +24,7 @@ from cloudless.core.replacing import replace
 from cloudless.core.rules.image import references_of
 from cloudless.core.spec import WorkloadType
 from cloudless.resources.app.model import FAILED, HEALTHY, VERIFYING, App, AppRevision
-from cloudless.resources.app.updates import SETTLE_MS, AppUpdate, AppUpdateState, AppUpdateWorkload
+from cloudless.resources.app.updates import SETTLE_MS, TIMEOUT_MS, AppUpdate, AppUpdateState, AppUpdateWorkload
 
 _WAITS_FOR_USER: Final = (RolloutPhase.PAUSED, RolloutPhase.AWAITING_PROMOTION)
 
@@ -89,12 +89,13 @@ class Trial:
 
     def __init__(self, number: int, *, now_ms: int) -> None:
         self.number = number
+        self.is_intended = False  # the last verdict is a failure that a user approved or caused, so nothing undoes it
         self._seen = AppUpdate(phase_since_ms=now_ms)
 
     def verdict(self, draft: Draft, *, leading_since_ms: int) -> JudgeAppRevision | None:
         """None while it is open. The app must not be overtaken. `draft` is used up."""
         app, anew = draft.app, AppUpdate(phase_since_ms=draft.deadlines.now_ms)
-        records = [draft.records[name] for name in app.current.watched]
+        records, self.is_intended = [draft.records[name] for name in app.current.watched], False
         failure = next(_known_failures(draft, records), None)
         if failure is None and any(_is_delayed(draft.state, each) for each in records):
             self._seen = anew
@@ -108,9 +109,21 @@ class Trial:
             healthy, failure = judge(draft, watched, leading_since_ms=leading_since_ms)
             self._seen = draft.update
             if failure is None:
-                return _judged(app, HEALTHY) if healthy and len(watched) == len(records) else None
+                return self._by_routes(draft) if healthy and len(watched) == len(records) else None
         self._seen = anew  # it may still recover
         return _judged(app, FAILED, f"workload {failure.workload}: {failure.message}")
+
+    def _by_routes(self, draft: Draft) -> JudgeAppRevision | None:
+        """Judges a revision whose workloads are healthy. A program may need long before it listens."""
+        app, deadlines = draft.app, draft.deadlines
+        asked = draft.state, app.metadata.namespace, app.current.watched_routes
+        if cause := routes.dead_end(*asked):
+            self.is_intended = True
+            return _judged(app, FAILED, cause)
+        if not (cause := routes.outage(*asked)):
+            return _judged(app, HEALTHY)
+        is_late = deadlines.passed(deadlines.since(self._seen.phase_since_ms) + (draft.policy.timeout_ms or TIMEOUT_MS))
+        return _judged(app, FAILED, cause) if is_late else None
 
 
 def _known_failures(draft: Draft, records: Iterable[WorkloadRecord]) -> Iterator[health.Finding]:

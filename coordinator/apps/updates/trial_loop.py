@@ -67,7 +67,8 @@ class TrialLoop(ReconcileLoop[State, Key]):
         if trial is None or trial.number != revision.number:
             trial = Trial(revision.number, now_ms=now_ms)
         self._trials[key], verdict = trial, trial.verdict(draft, leading_since_ms=now_ms - self.led_ms())
-        if verdict is not None and verdict.outcome == FAILED and revision.unattended and app.history[:-1]:
+        may_return = revision.unattended and app.history[:-1] and not trial.is_intended
+        if verdict is not None and verdict.outcome == FAILED and may_return:
             if (key, verdict.number) not in self._returning:
                 self._returning.add((key, verdict.number))
                 self.spawn(self._return(key, verdict, is_news=revision.outcome != FAILED))

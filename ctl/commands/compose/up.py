@@ -186,6 +186,10 @@ def up(
     from cloudless.ctl.resources.app.audiences import audience_lines
 
     app.print_lines(audience_lines(app, app.namespace, answer.app.metadata.name))
+    if wait:
+        from cloudless.ctl.resources.ingress.wait import require_backends
+
+        require_backends(app, answer.app.metadata.name)
     return 0
 
 

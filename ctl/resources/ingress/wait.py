@@ -7,9 +7,10 @@ import time
 from collections.abc import Callable, Iterable, Iterator
 from typing import TYPE_CHECKING, Any, Final
 
+from cloudless.core.syntax.labels import APP
 from cloudless.ctl.app import App
 from cloudless.ctl.resources.ingress.resource import STUB, hosts, some
-from cloudless.errors import DeadlineExceeded, NotFound
+from cloudless.errors import DeadlineExceeded, FailedPrecondition, NotFound
 from cloudless.resources.ingress.backend_checks import FAILING, PENDING, START_S
 
 if TYPE_CHECKING:
@@ -48,6 +49,16 @@ def failing(app: App, keys: Iterable[tuple[str, str]], *, timeout_ms: int) -> bo
                 report(app, ingress, table=False)
                 found = True
     return found
+
+
+def require_backends(app: App, name: str) -> None:
+    """Raises FailedPrecondition if a route or domain of this app leads to a service or port that does not exist."""
+    for ingress in app.fabric.listed("Ingress", [(app.namespace, "")], f"{APP}={name}"):
+        for problem in (
+            found for found in ingress.status.problems if found.reason in ("ServiceMissing", "PortMissing")
+        ):
+            message = f"the app is deployed, but {some(hosts(ingress))} gets no answer: {problem.message}"
+            raise FailedPrecondition(message, reason="RouteBroken", remedy=problem.remedy)
 
 
 def answers(ingress: ingress_pb2.Ingress) -> bool:

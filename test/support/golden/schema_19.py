@@ -6,6 +6,8 @@ from collections.abc import Iterator
 
 from cloudless.coordinator.access.api_tokens.state import ApiToken
 from cloudless.coordinator.apps.core.audiences import SetHostAudience
+from cloudless.coordinator.apps.definitions.state import AddAppRevision, PutApp
+from cloudless.coordinator.apps.git.state import RecordAppGit
 from cloudless.coordinator.core import commands as c
 from cloudless.coordinator.network.acme.state import SetAcmeAgreement
 from cloudless.coordinator.network.certificates.state import PutHostCertificate
@@ -21,6 +23,8 @@ from cloudless.core.replacing import replace
 from cloudless.exposure.audience import Audience
 from cloudless.exposure.hosts import HostAudienceSpec, HostGuard, KnownBypass
 from cloudless.exposure.networks import ALL
+from cloudless.resources.app.git import AppGitState
+from cloudless.resources.app.model import AppRevision
 from cloudless.resources.ingress.model import IngressSpec
 from cloudless.resources.volume.model import VolumeSpec
 from cloudless.testing.golden.workflow_formats import BATCH_WITH_VIEW
@@ -74,3 +78,6 @@ def commands() -> Iterator[tuple[str, c.Command]]:
         yield admin, SetHostAudience(namespace, guard.host, HostAudienceSpec((guard,)), 0, ("shop",))
     yield admin, SetHostAudience("shop", guard.host, expected_revision=0)  # rejected: it exists
     yield admin, SetHostAudience("other", guard.host)
+    yield admin, PutApp(s.Metadata("site", "shop"))
+    yield admin, AddAppRevision("shop", "site", AppRevision(1, watched_routes=("web",)))
+    yield admin, RecordAppGit("shop", "site", AppGitState(), AppGitState(effects=("it opens a port",)))  # refused

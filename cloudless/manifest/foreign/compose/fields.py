@@ -32,6 +32,7 @@ OWN_VOLUME: Final = Table(
         "size": honoured("a fixed size, such as 10Gi"),
         "node": honoured(),
         "disk": honoured("a directory on another disk of that node"),
+        "writers": honoured("many: several replicas of one program may write it"),
         "protection": honoured("none: no default standby or snapshots"),
         **dict.fromkeys(("snapshots", "standby", "failover"), honoured("as in a Volume manifest")),
     },

@@ -2,12 +2,17 @@
 
 from __future__ import annotations
 
-from cloudless.manifest.foreign.compose.values import put
+from cloudless.core.syntax.labels import WRITERS
+from cloudless.manifest.foreign.compose.values import put, set_entry
 from cloudless.manifest.foreign.reading import Reader, Writer
 
 
 def describe(volume: Writer, own: Reader) -> None:
     for key in ("size", "node", "disk", "protection"):
         put(volume, f"spec.{key}", own.word(key), own.place(key))
+    if (writers := own.word("writers")) == "many":
+        set_entry(volume, "metadata.annotations", WRITERS, writers, own.place("writers"))
+    elif writers not in ("", "one"):
+        own.refuse("writers", f"{writers[:40]!r} is not known", "write one or many")
     for key in ("snapshots", "standby", "failover"):
         volume.put(f"spec.{key}", own.take(key), own.place(key))

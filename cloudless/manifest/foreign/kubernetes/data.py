@@ -6,12 +6,20 @@ import base64
 from collections.abc import Mapping
 from typing import Final
 
-from cloudless.core.syntax.labels import PROTECTION
+from cloudless.core.syntax.labels import PROTECTION, WRITERS
 from cloudless.manifest.foreign.kubernetes import persistent_volumes
 from cloudless.manifest.foreign.kubernetes.objects import ObjectIndex
 from cloudless.manifest.foreign.kubernetes.persistent_volumes import persistent_volume as persistent_volume
 from cloudless.manifest.foreign.kubernetes.pod_volumes import claim_size
-from cloudless.manifest.foreign.kubernetes_values import put_bytes, put_switch, put_texts, text_below, text_map
+from cloudless.manifest.foreign.kubernetes_values import (
+    below,
+    items_below,
+    put_bytes,
+    put_switch,
+    put_texts,
+    text_below,
+    text_map,
+)
 from cloudless.manifest.foreign.reading import Reader, Writer
 from cloudless.yamlfile.loader import Mapping as MappingNode
 from cloudless.yamlfile.loader import Node, Scalar
@@ -88,6 +96,10 @@ def claim(source: Reader, target: Writer, configs: ObjectIndex, namespace: str) 
     target.put("spec", Writer(spec.at).node, spec.at)
     if not persistent_volumes.bind(source, spec, target, configs, namespace):
         put_bytes(target, "spec.size", claim_size(spec), spec.place("resources"))
+    if "ReadWriteMany" in map(text_below, items_below(source.node, "spec", "accessModes")):
+        given = getattr(below(target.node, "metadata", "annotations"), "items", {})
+        at = spec.place("accessModes")
+        put_texts(target, "metadata.annotations", {WRITERS: Scalar(*at, "str", "many"), **given}, at)
     if protection := text_below(source.node, "metadata", "annotations", PROTECTION):
         target.text("spec.protection", protection, source.place("metadata"))
     return True

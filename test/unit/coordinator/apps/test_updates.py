@@ -18,6 +18,9 @@ from cloudless.coordinator.apps.updates.plan import Answer, plan, question_of
 from cloudless.coordinator.apps.updates.trial import Trial
 from cloudless.coordinator.core import commands as c
 from cloudless.coordinator.core.health.liveness import RETURN_MS_MIN
+from cloudless.coordinator.network.ingress.backends import Backends
+from cloudless.coordinator.network.ingress.state import PutIngress
+from cloudless.coordinator.network.services.state import DeleteService, PutService
 from cloudless.coordinator.volumes.snapshots.commands import DeleteVolumeSnapshot
 from cloudless.coordinator.workloads.core.image_digests import digests_of, digests_of_replica
 from cloudless.coordinator.workloads.core.reconcile.replica_groups import Deadlines
@@ -25,6 +28,7 @@ from cloudless.core import spec as s
 from cloudless.core.model import ContainerStatus, Feature, NodeState, ReplicaPhase, ReplicaStatus
 from cloudless.core.replacing import replace
 from cloudless.core.secret import SealedData, Secret, SecretEntry
+from cloudless.core.service import ServicePort, ServiceSpec
 from cloudless.core.syntax.labels import APP
 from cloudless.ctl.resources.app.updates import next_steps
 from cloudless.errors import FailedPrecondition
@@ -33,6 +37,7 @@ from cloudless.problems.rules.updates import problems
 from cloudless.resources.app.model import App, AppMember, AppRevision, AppSpec
 from cloudless.resources.app.updates import SETTLE_MS, TIMEOUT_MS, AppUpdatePolicy
 from cloudless.resources.app.updates import AppUpdatePhase as Phase
+from cloudless.resources.ingress.model import IngressRule, IngressSpec
 from cloudless.resources.quota.model import QuotaSpec
 from cloudless.resources.volume.model import VolumeSpec
 from cloudless.testing.fakes.fabric_model import NAMESPACE, refusal
@@ -223,6 +228,42 @@ def test_a_revision_is_not_healthy_before_a_new_leader_can_miss_a_dead_node():
         shop.advance(RETURN_MS_MIN)
         outcomes.append((verdict := trial.verdict(shop.draft(), leading_since_ms=elected_ms)) and verdict.outcome)
     assert outcomes == [None, "Healthy"]
+
+
+def routed_shop():
+    """Revision 2 watches a route to `web`, which one node serves."""
+    shop = Shop(settle_ms=1000)
+    shop.do(
+        PutService(
+            s.Metadata("web", NAMESPACE),
+            ServiceSpec(workload="web", ports=(ServicePort("", 80),)),
+            network="10.43.0.0/16",
+        )
+    )
+    shop.do(PutIngress(s.Metadata("site", NAMESPACE), IngressSpec(rules=(IngressRule(host="a.test", service="web"),))))
+    shop.do(AddAppRevision(*KEY, replace(shop.app.current, number=2, watched=("web",), watched_routes=("site",))))
+    return shop, Trial(2, now_ms=shop.now_ms)
+
+
+def verdict_after(shop, trial, duration_ms):
+    shop.advance(duration_ms)
+    return trial.verdict(shop.draft(), leading_since_ms=0)
+
+
+def test_a_revision_is_not_healthy_while_its_route_has_no_service():
+    shop, trial = routed_shop()
+    assert verdict_after(shop, trial, SETTLE_MS).outcome == "Healthy"
+    shop.do(DeleteService(NAMESPACE, "web"))
+    verdict = verdict_after(shop, trial, 1)
+    assert (verdict.outcome, "a.test gets no answer" in verdict.failure, trial.is_intended) == ("Failed", True, True)
+
+
+def test_a_revision_fails_if_its_route_gets_no_answer_until_the_timeout(monkeypatch):
+    shop, trial = routed_shop()
+    monkeypatch.setattr(Backends, "outage", lambda *_: "port 80 refuses connections")
+    assert verdict_after(shop, trial, TIMEOUT_MS - 1) is None
+    verdict = verdict_after(shop, trial, 1)
+    assert (verdict.outcome, verdict.failure, trial.is_intended) == ("Failed", "port 80 refuses connections", False)
 
 
 def test_an_outage_of_the_coordinators_does_not_use_up_the_timeout():

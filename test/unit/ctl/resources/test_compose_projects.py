@@ -205,17 +205,17 @@ def test_a_renamed_service_runs_twice_on_one_volume_only_on_request(ctl: Ctl) ->
     assert ctl("apply", "-f", "-", stdin=mounting("a:/data")).code == 0
     for flags, code in (((), 1), (("--erase-data",), 0)):
         outcome = ctl("apply", "-f", "-", *flags, stdin=mounting("a:/data", service="postgres"))
-        assert (outcome.code, "with the same program on volume/a" in outcome.err) == (code, True), outcome.err
+        assert (outcome.code, "run the same program on volume/a" in outcome.err) == (code, True), outcome.err
         assert "cloudlessctl -n default delete workload/db service/db" in outcome.err
 
 
 @pytest.mark.parametrize(
-    ("before", "after", "effect"),
-    [("a:/data", "a:/rows", "both use volume/a"), ("/data", "/data", "does not get its data")],
+    ("mount", "command", "effect"),
+    [("a:/data", b'"command": "other", ', "both use volume/a"), ("/data", b"", "does not get its data")],
 )
-def test_a_renamed_service_is_reported_to_run_twice(ctl: Ctl, before: str, after: str, effect: str) -> None:
-    assert ctl("apply", "-f", "-", stdin=mounting(before)).code == 0
-    renamed = mounting(after, service="postgres")
+def test_a_renamed_service_is_reported_to_run_twice(ctl: Ctl, mount: str, command: bytes, effect: str) -> None:
+    assert ctl("apply", "-f", "-", stdin=mounting(mount)).code == 0
+    renamed = mounting(mount, service="postgres").replace(b'"image"', command + b'"image"')
     outcome = ctl("apply", "-f", "-", stdin=renamed)
     assert (outcome.code, effect in outcome.err) == (0, True), outcome.err
     assert "cloudlessctl -n default delete workload/db service/db" in outcome.err

@@ -63,4 +63,6 @@ def test_one_more_route_only_glances_at_the_others_of_its_service(others):
 @pytest.mark.parametrize(("last", "level"), [([ingress("z", "z.test", allow_from=OFFICE)], "refusal"), ([], "note")])
 def test_a_new_route_is_compared_with_the_last_route_of_its_service(last, level):
     stored = [*apart("a{}.test", 50), *last]
-    assert [each.level for each in plan(stored, [ingress("new", "new.test", "next.test")])] == [level, level]
+    assert [
+        each.level for each in plan(stored, [ingress("new", "new.test", "next.test")]) if "Reach" in each.reason
+    ] == [level, level]

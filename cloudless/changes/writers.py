@@ -1,0 +1,104 @@
+"""The property that a volume has no second writer of the same program, unless the volume allows several.
+
+The lock file of a database does not stop a second server in another container, and the two lose committed rows.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Collection, Hashable, Iterator
+from dataclasses import replace
+from typing import Final
+
+from cloudless.changes.change import Change, Key, Resource, Stored
+from cloudless.changes.finding import Finding, Level, Reason
+from cloudless.changes.properties import Breach, broken
+from cloudless.core.rules.image import BUILT_REGISTRY
+from cloudless.core.spec import Container, WorkloadType
+from cloudless.core.syntax.labels import COMPOSE_CONTENT, WRITERS
+from cloudless.core.translated.compose_names import repository
+
+_SERVER_SUFFIXES: Final = ("", "d", "-server")  # as in postgres, mysqld and redis-server
+
+
+def findings(change: Change) -> Iterator[Finding]:
+    """It is a refusal if the volume has a sole writer, because then it is probably not made for more. That does not
+    hold for a local directory with the user's own files, such as the pages of a web server."""
+    for finding in broken(change, has_one_writer):
+        _, namespace, _ = key = finding.kind, finding.namespace, finding.name
+        earlier = [len(alike) for alike in _writers(change.before, key, change.written).values()]
+        users = change.result.linked("Workload", namespace, ("Volume", finding.name))
+        for orphan in (user for user in users if user.key in change.intent.left_behind):
+            # Plain `apply` has no such flag.
+            step = "compose up --remove-orphans" if orphan.app else f"delete {orphan} service/{orphan.metadata.name}"
+            remedy = f"{orphan} is an orphan; if you renamed the service, run: cloudlessctl -n {namespace} {step}"
+            finding = replace(finding, remedy=remedy)
+        volume = change.after(key)
+        has_files = volume is not None and volume.metadata.annotations.get(COMPOSE_CONTENT) == "merged"
+        is_refused = max(earlier, default=0) == 1 and not (has_files or change.intent.accepts_loss)
+        yield replace(finding, level=Level.REFUSAL.value) if is_refused else finding
+
+
+def has_one_writer(state: Stored, around: Collection[Key]) -> Iterator[Breach]:
+    """A volume that has several writers is one breach, so their number and names may change."""
+    scaled = (found for key in around if key[0] == "Autoscaler" and (found := state.get(key)))
+    keys = {*around, *(("Workload", scaler.metadata.namespace, scaler.spec.workload) for scaler in scaled)}
+    for workload in filter(None, (state.get(key) for key in keys.copy() if key[0] == "Workload")):
+        claims = (volume.persistent.name for volume in workload.spec.volumes if volume.persistent)
+        keys.update(("Volume", workload.metadata.namespace, name) for name in claims if name)
+    for key in sorted(key for key in keys if key[0] == "Volume"):
+        for (_, path), alike in _writers(state, key, around).items():
+            if len(alike) > 1 and any(writer.spec.type is not WorkloadType.JOB for writer in alike):
+                yield Breach((key, path), _finding(key, alike))
+
+
+def _writers(state: Stored, key: Key, around: Collection[Key]) -> dict[tuple[Hashable, str], list[Resource]]:
+    """Returns the workloads by program and path in the volume. One with several replicas is listed twice."""
+    found = defaultdict[tuple[Hashable, str], list[Resource]](list)
+    volume = state.get(key)
+    if volume is not None and _allows_several(volume):
+        return found
+    for workload in state.linked("Workload", key[1], ("Volume", key[2])):
+        if workload.spec.type is WorkloadType.JOB and workload.key not in around:
+            continue  # it has probably ended
+        names = {own.name for own in workload.spec.volumes if own.persistent and own.persistent.name == key[2]}
+        copies = min(_replicas_max(state, workload, volume), 2)
+        for container in workload.spec.containers:
+            mounts = (mount for mount in container.volume_mounts if mount.name in names and not mount.read_only)
+            for path in {mount.sub_path for mount in mounts if not mount.sub_path_expr}:
+                found[program_of(container), path] += [workload] * copies
+    return found
+
+
+def _allows_several(volume: Resource) -> bool:
+    """A local directory of settings or code holds no program's data."""
+    annotations = volume.metadata.annotations
+    is_read_only = volume.spec.directory is not None and volume.spec.directory.read_only
+    return is_read_only or annotations.get(WRITERS) == "many" or annotations.get(COMPOSE_CONTENT) == "settings"
+
+
+def _replicas_max(state: Stored, workload: Resource, volume: Resource | None) -> int:
+    if workload.spec.type is WorkloadType.SYSTEM:  # only a share lets it run on more than one node
+        return 2 if volume is not None and volume.spec.share and not volume.spec.node else 1
+    if workload.spec.type in (WorkloadType.JOB, WorkloadType.CRON):
+        return 1
+    scalers = state.linked("Autoscaler", workload.metadata.namespace, ("Workload", workload.metadata.name))
+    return int(max((workload.spec.replicas, *(scaler.spec.max_replicas for scaler in scalers))))
+
+
+def program_of(container: Container) -> Hashable:
+    """Returns what stays the same when an image's own server gets another version or other options. The built
+    images of an app may share a name, and then only their tags tell them apart."""
+    name, first = repository(container.image), next(iter(container.args), "-").rpartition("/")[2]
+    is_server = first.startswith("-") or any(first == name + suffix for suffix in _SERVER_SUFFIXES)
+    name = container.image.rpartition(":")[2] if container.image.startswith(BUILT_REGISTRY) else name
+    return name, container.command, () if is_server and not container.command else container.args
+
+
+def _finding(key: Key, writers: list[Resource]) -> Finding:
+    names = list(dict.fromkeys(map(str, writers)))
+    who = f"several replicas of {names[0]}" if len(names) == 1 else " and ".join(names[:2])
+    message = f"{who} run the same program on volume/{key[2]}, which damages the files of a database"
+    allow = "`x-cloudless: {writers: many}`" if writers[0].project else f"the annotation `{WRITERS}: many`"
+    remedy = f"keep one writer, or if the program is made for several, give the volume {allow}"
+    return Finding(Reason.DATA_SHARED.value, Level.WARNING.value, *key, message, remedy)

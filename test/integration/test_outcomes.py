@@ -1,0 +1,207 @@
+"""Each way to a bad state gets the same finding, on a coordinator in this process."""
+
+import pytest
+
+from cloudless.core.service import Service
+from cloudless.resources.networkpolicy.model import NetworkPolicy
+from cloudless.testing.ctl import in_thread
+from cloudless.testing.deploying_user import user as user
+
+DB = "  db: {image: 'postgres:16', volumes: ['rows:/data']}\n"
+SHOP = "name: shop\nvolumes: {rows: {}}\nservices:\n" + DB
+TWICE = SHOP.replace("volumes: ['rows", "scale: 2, volumes: ['rows")
+SHARED = "run the same program on volume/shop-rows"
+ENTRY_POINTS = ["apply", "compose_up", "client", "console", "git"]
+HEAD = "---\napiVersion: cloudless.dev/v1\n"
+NATIVE = f"""{HEAD}kind: Workload
+metadata: {{name: other}}
+spec:
+  volumes: [{{name: a, persistent: {{name: shop-rows}}}}]
+  containers: [{{name: main, image: 'postgres:17', volumeMounts: [{{name: a, mountPath: /pg}}]}}]
+"""
+AUTOSCALER = f"""{HEAD}kind: Autoscaler
+metadata: {{name: db}}
+spec: {{workload: shop-db, minReplicas: 1, maxReplicas: 3, metrics: [{{resource: cpu, utilization: 50}}]}}
+"""
+EXTERNAL = "name: copy\nvolumes: {rows: {external: true, name: shop-rows}}\nservices:\n" + DB
+
+
+async def run(user, *words, stdin=""):
+    return await in_thread(user.c.admin_context, *words, stdin=stdin)
+
+
+async def problems(user):
+    return (await run(user, "doctor")).out
+
+
+@pytest.mark.parametrize("entry", ENTRY_POINTS)
+@pytest.mark.parametrize(
+    "text",
+    [TWICE, SHOP + DB.replace("db:", "tuned:").replace("volumes", "command: [postgres, -N, '9'], volumes")],
+    ids=["replicas", "a copy with other options"],
+)
+async def test_files_do_not_give_a_volume_a_second_writer(user, entry, text):
+    await getattr(user, entry)(SHOP)
+    before = user.stored()
+    said = await getattr(user, entry)(text)
+    assert (said.is_applied, user.stored(), said.text.count(SHARED)) == (False, before, 1), said.text
+    assert entry != "git" or user.fabric.app.git.phase == "Waiting"
+    allowed = await getattr(user, entry)(text.replace("rows: {}", "rows: {x-cloudless: {writers: many}}"))
+    assert (allowed.is_applied, SHARED in allowed.text) == (True, False), allowed.text
+
+
+@pytest.mark.parametrize(
+    ("words", "stdin"),
+    [
+        (["scale", "shop-db", "--replicas", "2"], ""),
+        (["compose", "-f", "FILE", "up", "-d", "--scale", "db=2"], ""),
+        (["compose", "-f", "FILE", "run", "-d", "db"], ""),
+        (["apply", "-f", "-"], NATIVE),
+        (["apply", "-f", "-"], AUTOSCALER),
+        (["apply", "-f", "-"], EXTERNAL),
+    ],
+    ids=["scale", "--scale", "run", "a manifest", "an autoscaler", "another project"],
+)
+async def test_commands_do_not_give_a_volume_a_second_writer(user, words, stdin):
+    await user.compose_up(SHOP)
+    before = user.stored()
+    done = await run(user, *(str(user.file) if word == "FILE" else word for word in words), stdin=stdin)
+    assert (done.code, SHARED in done.out + done.err, user.stored()) == (1, True, before), done
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        TWICE.replace("rows:/data", "rows:/data:ro"),
+        SHOP + DB.replace("db:", "dump:").replace("volumes", "command: [pg_dump], volumes"),
+        SHOP + DB.replace("db:", "files:").replace("postgres", "nginx"),
+    ],
+    ids=["readers", "another command", "another image"],
+)
+async def test_readers_and_other_programs_may_share_a_volume(user, text):
+    await user.compose_up(SHOP)
+    said = await user.compose_up(text)
+    assert (said.is_applied, "warning" in said.text) == (True, False), said.text
+
+
+async def test_several_writers_stay_and_are_a_problem_until_the_volume_allows_them(user):
+    first = await user.compose_up(TWICE)
+    assert (first.is_applied, SHARED in first.text) == (True, True)
+    for text in (TWICE.replace("scale: 2", "scale: 3"), TWICE.replace("postgres:16", "pgvector:16")):
+        said = await user.compose_up(text)
+        assert (said.is_applied, SHARED in said.text) == (True, False)
+    await user.fabric.ctl("compose", "-f", str(user.file), "down")
+    assert (await user.compose_up(TWICE)).is_applied
+    assert SHARED in await problems(user)
+    await user.compose_up(TWICE.replace("rows: {}", "rows: {x-cloudless: {writers: many}}"))
+    assert SHARED not in await problems(user)
+
+
+async def test_a_claim_that_is_read_write_many_may_have_several_writers(user):
+    text = """apiVersion: v1
+kind: PersistentVolumeClaim
+metadata: {name: shop-rows, annotations: {a: b}}
+spec: {accessModes: [ReadWriteMany], resources: {requests: {storage: 1Gi}}}
+"""
+    assert (await run(user, "apply", "-f", "-", stdin=text + NATIVE)).code == 0
+    done = await run(user, "scale", "other", "--replicas", "2")
+    assert (done.code, done.err) == (0, "")
+
+
+SITE = "name: shop\nservices:\n  web: {image: 'web:1', expose: [80]}\n  db: {image: 'db:1'}\n"
+RENAMED = SITE.replace("  web:", "  site:")
+DEAD = "a.example gets no answer"
+
+
+async def add_domain(user, *flags):
+    await user.fabric.ctl("domain", "add", "shop", "a.example", "--no-wait", "--user", "ada", *flags)
+
+
+def backend(user):
+    """Returns the workload and the container's port that the domain leads to, and its users."""
+    spec = user.stored()[2][user.hosts()["a.example"]]
+    service = user.c.state.table(Service)["default", spec.rules[0].service].spec
+    (port,) = (port for port in service.ports if str(port.port) == spec.rules[0].port)
+    return service.workload, port.target_port or str(port.port), len(spec.login.users)
+
+
+@pytest.mark.parametrize("entry", ENTRY_POINTS)
+@pytest.mark.parametrize("port", ["80", "9000"])
+async def test_a_domain_follows_a_renamed_service(user, entry, port):
+    await getattr(user, entry)(SITE)
+    await add_domain(user, "--service", "web", "--port", port)
+    said = await getattr(user, entry)(RENAMED)
+    assert (said.is_applied, "a.example now leads to" in said.text, DEAD in said.text) == (True, True, False), said.text
+    assert backend(user) == ("shop-site", port, 1)
+    await user.fabric.ctl("app", "rollback", "shop", "--no-wait")
+    assert backend(user) == ("shop-web", port, 1)
+
+
+async def test_a_domain_follows_a_service_that_is_renamed_while_its_app_is_down(user):
+    text = SITE.replace("[80]", "[80], networks: [front]") + "networks: {front: {}}\n"
+    await user.compose_up(text)
+    await add_domain(user)
+    await user.fabric.ctl("compose", "-f", str(user.file), "down")
+    assert (await user.compose_up(text.replace("  web:", "  site:"))).is_applied
+    assert backend(user) == ("shop-site", "80", 1)
+    policy = user.c.state.table(NetworkPolicy)["default", user.hosts()["a.example"]]
+    assert "site" in policy.spec.selector.match_labels.values()
+
+
+async def test_a_domain_keeps_its_port_when_the_files_stop_declaring_it(user):
+    await user.compose_up(SITE)
+    await add_domain(user)
+    assert DEAD not in (await user.compose_up(SITE.replace(", expose: [80]", ""))).text
+    assert backend(user) == ("shop-web", "80", 1)
+
+
+BREAKING = {
+    "another program in its place": SITE.replace("web: {image: 'web:1'", "admin: {image: 'adminer:1'"),
+    "the same image in another role": RENAMED.replace("[80]", "[80], environment: [ROLE=admin]"),
+    "two successors": RENAMED + "  other: {image: 'web:1', expose: [80]}\n",
+    "another port": SITE.replace("[80]", "[81]"),
+    "no replicas": SITE.replace("[80]", "[80], scale: 0"),
+}
+
+
+@pytest.mark.parametrize("text", BREAKING.values(), ids=BREAKING)
+async def test_a_commit_that_leaves_a_domain_without_its_service_waits(user, text):
+    await user.git(SITE)
+    await add_domain(user)
+    said = await user.git(text)
+    assert (user.fabric.app.git.phase, DEAD in said.text) == ("Waiting", True), said.text
+    assert backend(user) == ("shop-web", "80", 1)
+
+
+async def test_up_with_wait_fails_while_a_domain_has_no_service_and_the_repair_works(user, monkeypatch):
+    for name in ("available", "gone"):
+        monkeypatch.setattr(f"cloudless.ctl.resources.workload.wait.{name}", lambda *_, **__: None)
+    await user.compose_up(SITE)
+    await add_domain(user)
+    up = ("compose", "-f", user.write(BREAKING["another program in its place"]), "up", "--wait", "--remove-orphans")
+    done = await run(user, *up)
+    assert (done.code, DEAD in done.err) == (1, True), done
+    assert user.fabric.app.current.watched_routes == (user.hosts()["a.example"],)
+    assert (await run(user, *up)).code == 1
+    repair = done.err.partition("run `cloudlessctl ")[2].partition("`")[0].replace("NAME", "admin")
+    await user.fabric.ctl(*repair.split(), "--no-wait", "--user", "ada")
+    assert backend(user) == ("shop-admin", "80", 1)
+    assert (await run(user, *up)).code == 0
+
+
+async def test_deleting_or_emptying_a_routed_workload_by_hand_names_the_host(user):
+    await user.compose_up(SITE)
+    await add_domain(user)
+    assert DEAD in (await run(user, "scale", "shop-web", "--replicas", "0")).err
+    await user.compose_up(SITE)
+    assert DEAD in (await run(user, "delete", "workload/shop-web")).err
+
+
+async def test_what_a_commit_opens_is_a_problem_for_the_channels(user):
+    await user.git(SITE)
+    assert "since commit" not in await problems(user)
+    said = await user.git(SITE.replace("expose: [80]", "ports: ['8080:80']"))
+    assert (said.is_applied, "opens port 8080 to anyone" in said.text) == (True, True), said.text
+    assert "opens port 8080 to anyone" in await problems(user)
+    await user.git(SITE)
+    assert "since commit" not in await problems(user)
