@@ -55,7 +55,7 @@ def findings(fabric: Fabric, read: Parsed, *, mirrored: Collection[str], is_prev
 
 def new_differences(namespace: str, volume: str, kept: Sequence[str], left: Sequence[str]) -> Iterator[Finding]:
     if what := differences.described(kept, left):
-        message, remedy = f"volume/{volume} {what}", differences.how_to_settle(namespace, volume)
+        message, remedy = f"volume/{volume} {what}", differences.how_to_settle(namespace, volume, [*kept, *left])
         yield Finding(Reason.FILES_DIFFER.value, Level.WARNING.value, "Volume", namespace, volume, message, remedy)
 
 

@@ -33,8 +33,9 @@ def problems(facts: Facts) -> Iterator[Problem]:
             continue
         namespace, name = volume.metadata.namespace, volume.metadata.name
         describe = f"`cloudlessctl describe volume {name} -n {namespace}`"
-        if cause := differences.described(*differences.differing(volume)):
-            step = differences.how_to_settle(namespace, name)
+        unapplied, left = differences.differing(volume)
+        if cause := differences.described(unapplied, left):
+            step = differences.how_to_settle(namespace, name, [*unapplied, *left])
             yield Problem(Severity.WARNING, "volume", name, differences.FILES_DIFFER, cause, step, namespace)
         used = by_name.get((namespace, volume.status.kept_from))
         if used is not None and volume.status.diverged:

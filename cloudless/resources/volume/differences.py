@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shlex
 from collections.abc import Sequence
 from typing import Any, Final
 
@@ -11,6 +12,7 @@ FILES_DIFFER: Final = "FilesDiffer"  # the reason of the problem, and the outcom
 SETTLE: Final = "cloudlessctl volume settle"
 REPORTED_MAX: Final = 50  # files of each kind in a volume's status
 _NAMED_MAX: Final = 10
+_IN_COMMAND_MAX: Final = 3
 
 
 def differing(volume: Any) -> tuple[Sequence[str], Sequence[str]]:
@@ -31,8 +33,10 @@ def described(unapplied: Sequence[str], left: Sequence[str]) -> str:
     return ", and ".join(parts)
 
 
-def how_to_settle(namespace: str, name: str) -> str:
-    command = f"{SETTLE} {name} -n {namespace}"
+def how_to_settle(namespace: str, name: str, paths: Sequence[str]) -> str:
+    """The command names a few files, so that it changes no others that differ by the time it runs."""
+    is_short = len(paths) <= _IN_COMMAND_MAX and all(path.isprintable() and not path.startswith("-") for path in paths)
+    command = f"{SETTLE} {shlex.join([name, *(paths if is_short else ())])} -n {namespace}"
     return f"run `{command} --use source` to follow your files, or `--use volume` to keep what is there"
 
 

@@ -70,7 +70,8 @@ def differences_of(state: State, app: App) -> Iterator[tuple[str, bool]]:
         volume = state.table(PersistentVolume).get((namespace, name))
         unapplied, left = differences.differing(volume) if volume is not None else ((), ())
         if what := differences.described(unapplied, left):
-            yield f"volume/{name} {what}; {differences.how_to_settle(namespace, name)}", bool(unapplied)
+            remedy = differences.how_to_settle(namespace, name, [*unapplied, *left])
+            yield f"volume/{name} {what}; {remedy}", bool(unapplied)
 
 
 def with_differences(state: State, app: App, status: AppStatus) -> tuple[App, AppStatus]:
