@@ -83,11 +83,12 @@ class App:
         self.rotated: Credentials | None = None  # new credentials obtained after a CA rotation
         self.learnt: tuple[str, ...] = ()  # the coordinators' addresses, if they differ from the context's
         self.expects: Callable[[Finding], bool] = lambda finding: False  # findings that the command itself asks for
-        self._noted: set[Finding | str] = set()
+        self.reword: Callable[[str], str] = lambda text: text  # applied to all that `print` and `note` write
+        self._noted: set[str] = set()
 
     def print(self, text: str = "", *, end: str = "\n") -> None:
         """Writes to stdout. Control characters are escaped on a terminal, and passed unchanged otherwise."""
-        shown = sys.stdout.isatty()
+        shown, text = sys.stdout.isatty(), self.reword(text)
         sys.stdout.write((sanitize(text) if shown else text) + end)
         if end != "\n" or shown:
             sys.stdout.flush()
@@ -104,7 +105,7 @@ class App:
 
     def note(self, text: str) -> None:
         """Writes a message for the user to stderr."""
-        sys.stderr.write(sanitize(text) + "\n")
+        sys.stderr.write(sanitize(self.reword(text)) + "\n")
         sys.stderr.flush()
 
     def note_once(self, text: str, *, covers: Iterable[str] = ()) -> None:
@@ -115,9 +116,8 @@ class App:
 
     def note_finding(self, finding: Finding) -> None:
         """Writes a finding of the planner to stderr, once."""
-        if finding not in self._noted and not self.expects(finding):
-            self._noted.add(finding)
-            self.note(finding.line())
+        if not self.expects(finding):
+            self.note_once(self.reword(finding.line()))
 
     def note_error(self, error: CloudlessError, message: str = "") -> int:
         """Writes an error, or `message` in its place, and its hint to stderr. Returns its exit status."""

@@ -49,7 +49,7 @@ def findings(change: Change) -> Iterator[Finding]:
     }
     for each in new_entrances(change) if changed and not change.intent.is_rollback else ():
         if each.is_first and (old := changed.get(each.workload)) is not None:
-            message = f"{each.by} also opens the previous version of {old}, until the new one has replaced it"
+            message = f"a new port or route also opens the previous version of {old}, until that is replaced"
             remedy = "if only the new one is safe to open, deploy it first, and then its port or route"
             yield each.by.finding(Reason.REACH_WIDENED, message, remedy)
 

@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
+import time
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
-from typing import Any, TypeAlias
+from typing import Any, Final, TypeAlias
 
 from cloudless.api import rpc
 from cloudless.api.v1 import app_pb2
@@ -15,11 +16,14 @@ from cloudless.core.spec import Metadata
 from cloudless.core.syntax.labels import APP, COMPOSE_PROJECT
 from cloudless.deploy import preview
 from cloudless.deploy.fabric import Fabric
+from cloudless.errors import FailedPrecondition
 from cloudless.manifest import Parsed
 from cloudless.manifest.local_work import Holds
 from cloudless.resources.document import Document
 
 _Write: TypeAlias = Callable[[], app_pb2.ApplyAppResponse]
+_DELETION_POLL_S: Final = 0.5
+_DELETION_POLLS_MAX: Final = 360
 
 
 @dataclass(frozen=True, slots=True)
@@ -63,7 +67,23 @@ class AppWrite:
     def send(
         self, fabric: Fabric, upload: Callable[[Parsed], None], awaiting: Callable[[_Write], app_pb2.ApplyAppResponse]
     ) -> app_pb2.ApplyAppResponse:
-        """Nothing is uploaded or stopped unless a dry run has passed. `awaiting`: see `pulls.awaiting`."""
+        """Nothing is uploaded or stopped unless a dry run has passed. `awaiting`: see `pulls.awaiting`.
+
+        It waits some minutes for a workload or volume of the same name that is still being deleted."""
+        for poll in range(_DELETION_POLLS_MAX):
+            try:
+                return self._send(fabric, upload, awaiting)
+            except FailedPrecondition as error:
+                if error.reason not in ("WorkloadDeleting", "VolumeDeleting"):
+                    raise
+                if not poll:
+                    fabric.note(f"note: {error.message}, so the deployment waits for that")
+            time.sleep(_DELETION_POLL_S)
+        return self._send(fabric, upload, awaiting)
+
+    def _send(
+        self, fabric: Fabric, upload: Callable[[Parsed], None], awaiting: Callable[[_Write], app_pb2.ApplyAppResponse]
+    ) -> app_pb2.ApplyAppResponse:
         self.request.await_images = True  # an older coordinator ignores it
         has_volumes = any(volume.persistent for each in self.read.manifests for volume in each.spec.volumes)
         self.request.merged[:] = [each.metadata.name for each in self.joined]

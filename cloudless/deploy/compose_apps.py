@@ -150,7 +150,7 @@ def orphan_warning(workload: Any, command: str = "") -> str:
     namespace, name = workload.metadata.namespace, workload.metadata.name
     command = command or f"cloudlessctl -n {namespace} delete workload/{name} service/{name}"
     return (
-        f"warning: workload/{workload.metadata.name} is an orphan: the service {service_of(workload)} is not in the "
+        f"warning: workload/{workload.metadata.name} is an orphan: it is not in the "
         f"project's files, and keeps its replicas and ports; to remove it: {command}"
     )
 

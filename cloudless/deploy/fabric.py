@@ -101,7 +101,7 @@ class Fabric:
 
         @cache
         def recorded() -> dict[str, str]:
-            volumes = self.listed("Volume", [(self.namespace, "")], "")
+            volumes = (volume for volume in self.listed("Volume", [(self.namespace, "")], "") if not volume.deleting)
             return {each.metadata.name: each.metadata.annotations.get(COMPOSE_CONTENT, "") for each in volumes}
 
         return lambda name: recorded().get(name, absent)

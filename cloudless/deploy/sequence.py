@@ -261,7 +261,12 @@ class Deployment:
         except CloudlessError as error:
             return [Outcome("App", namespace, name, error=error)]
         self._result.apps.append(answer)
-        self._show(_joined(previewed, answer))
+        is_same = all(change.changed in ("unchanged", "orphaned") for change in answer.changes)
+        is_repeated = is_same and answer.changed == "unchanged" and not self._options.dry_run
+        for finding in dict.fromkeys(_joined(previewed, answer)):
+            self._result.findings.append(finding)
+            if not is_repeated or finding.reason == Reason.FILES_DIFFER:  # that is reported only when it is new
+                self._front_end.show(finding)
         for warning in other_warnings(answer):
             fabric.note(f"warning: {warning}")
         members = (Outcome(each.kind, namespace, each.name, each.changed) for each in answer.changes)

@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 import shlex
 import sys
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import replace
 from functools import cache
 from pathlib import Path
@@ -105,8 +105,9 @@ def read_sources(
     bundles: Sequence[Bundle] = (),
     offline: bool = True,
     build: Build | None = None,
+    is_shown: Callable[[Problem], bool] | None = None,
 ) -> Parsed:
-    """Like `read_all`, for files that have been read."""
+    """Like `read_all`, for files that have been read. `is_shown` selects the warnings to print."""
     from cloudless.manifest import parse
 
     # If every manifest specifies its namespace, no context is needed to read them.
@@ -132,7 +133,7 @@ def read_sources(
     if parsed.warnings:
         from cloudless.ctl.output import file_warnings
 
-        for line in file_warnings.lines(parsed.warnings, verbose=app.settings.verbose):
+        for line in file_warnings.lines(filter(is_shown, parsed.warnings), verbose=app.settings.verbose):
             app.note_once(line)
     if not parsed.every and not parsed.warnings:
         raise InvalidArgument(

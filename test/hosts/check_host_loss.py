@@ -154,7 +154,7 @@ def home(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Home]:
 
 def test_the_database_is_protected_without_a_setting(home: Home) -> None:
     said = home.fleet.ctl("compose", "-f", str(home.fleet.directory / "compose.yaml"), "up", "-d").stderr
-    assert re.search(r"^protection: a standby .* and hourly snapshots for shop-data$", said, re.MULTILINE), said
+    assert re.search(r"^protection: a standby .* and hourly snapshots for data$", said, re.MULTILINE), said
     home.await_rows()
     home.await_standby(on=set(hosts.HOSTS))
     until(lambda: "Ready" in home.fleet.ctl("volume", "snapshots", "shop-data").stdout, what="a snapshot")

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 import shutil
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -152,8 +153,6 @@ RISKS = {
     "a schedule that was set by hand": Risk(
         edit(COMPOSE, "db:1", "db:2"),
         edit(MANIFESTS, "db:1", "db:2"),
-        "ProtectionKept",
-        "volume/shop-data keeps snapshots.schedule",
         meanwhile=schedule_by_hand,
     ),
     "the name of another's workload": Risk(
@@ -195,7 +194,7 @@ RISKS = {
         edit(COMPOSE, "    volumes:", "    command: [db, --password]\n    ports: ['5432:5432']\n    volumes:"),
         None,
         "ReachWidened",
-        "service/shop-db also opens the previous version of workload/shop-db",
+        "a new port or route also opens the previous version of workload/shop-db",
     ),
     "only a port": Risk(LOCAL_PORT, None),
     "a route without its restriction": Risk(
@@ -209,7 +208,14 @@ RISKS = {
 
 
 def messages_in(text):
-    return [each.message for each in RISKS.values() if each.message and each.message in text]
+    return [
+        each.message for each in RISKS.values() if each.message and in_file_terms(each.message) in in_file_terms(text)
+    ]
+
+
+def in_file_terms(text):
+    """Names the resources as `compose up` does."""
+    return re.sub("(workload|service)/(shop-)?", "service ", text).replace("volume/shop-", "volume ")
 
 
 ENTRY_POINTS = {
@@ -239,7 +245,7 @@ async def test_a_risky_change_has_the_same_findings_through_every_entry_point(us
     waits = entry == "git" and risk.reason in NEEDS_APPROVAL
     assert (messages_in(said.text), said.is_applied) == (expected, not (risk.is_refused or waits)), said.text
     assert (user.stored() != before) == said.is_applied
-    assert not risk.message or said.text.count(risk.message) == 1
+    assert not risk.message or in_file_terms(said.text).count(in_file_terms(risk.message)) == 1
     if said.reasons is not None:
         assert said.reasons - {"ReachOpened"} == {risk.reason.replace("OwnedByAnother", "OtherProject")} - {""}
     if waits:
@@ -349,7 +355,7 @@ async def test_a_renamed_database_does_not_start_beside_its_orphan(user, entry):
     before = user.stored()
     said = await getattr(user, entry)(edit(COMPOSE, "  db:", "  pg:"))
     assert (said.is_applied, user.stored()) == (False, before)
-    assert "workload/shop-db and workload/shop-pg run the same program on volume/shop-data" in said.text
+    assert "service db and service pg run the same program on volume data" in in_file_terms(said.text)
 
 
 @pytest.mark.parametrize(
@@ -396,7 +402,7 @@ async def test_the_first_deployment_reports_an_uploaded_volume_as_created(user, 
 
     monkeypatch.setattr(Terminal, "upload", create)
     said = await user.fabric.ctl("compose", "-f", user.write(COMPOSE), "up", "-d")
-    assert "volume/shop-data created" in said
+    assert "volume data created" in said
 
 
 @pytest.mark.parametrize("words", [["plan"], ["apply", "--dry-run=server"]])
@@ -424,10 +430,7 @@ async def test_a_published_port_moves_to_any_other_service_of_the_app(user):
     for ports in ((8001, 8002), (8002, 8003), (8001, 8002)):
         said = await user.compose_up(text % ports)
         assert said.is_applied, said.text
-    assert (
-        "port 8001/TCP of the nodes belongs to service default/shop-a"
-        in (await user.compose_up(text % (8001, 8001))).text
-    )
+    assert "port 8001/TCP of the nodes belongs to service a" in (await user.compose_up(text % (8001, 8001))).text
 
 
 async def test_outside_an_app_a_route_that_changes_before_the_image_has_arrived_is_named(user):

@@ -82,10 +82,14 @@ async def shop(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator
 
 async def test_up_stores_the_source_and_repeats_without_a_change(shop: Shop) -> None:
     Path(".env").write_text("TAG=2\n")
-    assert "workload/shop-web created (dry run)" in (await shop.ctl("compose up --dry-run")).out
+    assert (
+        "volume ./uploads created (dry run)\nservice db created (dry run)"
+        in (await shop.ctl("compose up --dry-run")).out
+    )
     assert shop.names("Workload") == shop.names("Volume") == []
     await shop.ctl("compose up -d")
-    assert "configured" not in (await shop.ctl("compose up -d")).out
+    again = await shop.ctl("compose up -d")
+    assert (again.out.splitlines()[0], again.err) == ("app shop is unchanged", "")
     assert (shop.generations(), shop.revision()) == ({"shop-db": 1, "shop-web": 1}, 1)
     async with shop.coordinator.channel() as channel:
         answer = await app_pb2_grpc.AppServiceStub(channel).GetAppContent(app_pb2.GetAppContentRequest(name="shop"))
@@ -118,7 +122,7 @@ async def test_a_renamed_service_gets_its_port_with_remove_orphans(shop: Shop) -
     await shop.ctl("compose up -d")
     shop.edit("  web:", "  front:")
     refused = await shop.ctl("compose up -d", 1)
-    assert "workload/shop-web is an orphan" in refused.err
+    assert "service web is an orphan" in refused.err
     assert "--remove-orphans" in refused.err.splitlines()[-1]
     assert shop.names("Workload") == ["shop-db", "shop-web"]
     await shop.ctl("compose up -d --remove-orphans")
@@ -128,7 +132,7 @@ async def test_a_renamed_service_gets_its_port_with_remove_orphans(shop: Shop) -
 async def test_down_leaves_orphans_unless_it_is_told_to_remove_them(shop: Shop) -> None:
     await shop.ctl("compose up -d")
     shop.edit("  web:", "  front:")
-    assert "workload/shop-web is an orphan" in (await shop.ctl("compose down")).err
+    assert "service web is an orphan" in (await shop.ctl("compose down")).err
     assert shop.names("Workload") == shop.names("Service") == ["shop-web"]
     await shop.ctl("compose down --remove-orphans")
     assert (shop.names("Workload"), shop.names("Service"), shop.revision()) == ([], [], 1)
@@ -148,7 +152,7 @@ async def test_down_with_volumes_spares_the_data_of_bind_mounts(shop: Shop, flag
     await shop.ctl(f"compose {flags} down -v --dry-run")
     await shop.ctl(f"compose {flags} down")
     assert (shop.names("Volume"), shop.names("Workload"), shop.names("Secret")) == (both, [], [])
-    assert f"volume/{both[1]} is kept" in (await shop.ctl(f"compose {flags} down -v")).err
+    assert f"delete volume {both[1]}\n" in (await shop.ctl(f"compose {flags} down -v")).err
     assert (both[0], shop.names("Volume")) == ("shop-data", both[1:])
     assert (await shop.ctl("compose ls -q")).out == ""
     assert (await shop.ctl("compose ls -a -q")).out == "shop\n"
@@ -169,7 +173,7 @@ async def test_a_project_of_the_first_release_is_adopted_without_a_rollout(shop:
     Path("../released.yaml").write_text(RELEASED)
     await shop.ctl("apply -f ../released.yaml")
     assert (
-        "workload/db does not belong to the Compose project 'shop'; it is taken over"
+        "service db does not belong to the Compose project 'shop'; it is taken over"
         in (await shop.ctl("compose up -d")).err
     )
     assert (shop.generations(), shop.names("Service")) == ({"db": 1}, ["db"])
@@ -258,7 +262,7 @@ async def test_a_renamed_service_is_told_where_its_anonymous_data_is(shop: Shop)
         await shop.ctl(f"compose -f {file} up -d")
     shop.edit("cache:", "redis:")
     (warning,) = [e for e in (await shop.ctl("compose up --dry-run --remove-orphans")).err.splitlines() if "kept" in e]
-    assert "-shop-cache-0 has the data of /data of the orphan workload/shop-cache" in warning
+    assert "-shop-cache-0 has the data of /data of the orphan service cache" in warning
 
 
 async def test_deleting_an_app_that_is_down_names_its_anonymous_volumes(shop: Shop) -> None:
@@ -355,7 +359,7 @@ async def test_up_says_why_nothing_protects_the_data_and_doctor_offers_the_comma
     assert "(default protection is off); to change that, run `cloudlessctl backup defaults on`" in said
     assert "`cloudlessctl backup defaults on`" in (await shop.ctl("doctor")).out
     assert "is on" in (await shop.ctl("backup defaults on")).out
-    assert "nothing protects it from the loss of its disk" in (await shop.ctl("compose up -d")).err
+    assert "nothing protects it from the loss of its disk" in (await shop.ctl("-v compose up -d")).err
     assert "add --yes" in (await shop.ctl("backup defaults off", 2)).err
     await shop.ctl("backup defaults off --yes")
     assert "backup defaults" not in (await shop.ctl("doctor")).out

@@ -74,7 +74,7 @@ def test_a_project_through_its_life(
         assert compose("logs", "--tail", "1", "store").stdout == "store-1  | store started\n"
 
         file.write_text(file.read_text().replace("  web:", "  front:"))
-        assert "service/diary-front port 8000/TCP is published" in compose("up", "-d", "--remove-orphans").stdout
+        assert "service front port 8000/TCP is published" in compose("up", "-d", "--remove-orphans").stdout
         assert states() == {"front": "running", "store": "running"}
 
         done = compose("up", "--exit-code-from", "check", "check", check=False)

@@ -82,11 +82,11 @@ async def test_a_restart_stops_nothing_while_a_secret_is_missing(shop, words):
     await shop.up(WITH_SECRET)
     await shop.fabric.ctl("delete", "secret", "token")
     said = await shop.compose(*words, code=1)
-    assert "workload/shop-web keeps running, because it could not start again: secret token does not exist" in said
+    assert "service web keeps running, because it could not start again: secret token does not exist" in said
     assert "stop it and then start it" in said
     assert [each.stopping for each in shop.replicas] == [False]
     await shop.create_secret()
-    assert "workload/shop-web restarted" in await shop.compose(*words)
+    assert "service web restarted" in await shop.compose(*words)
 
 
 @pytest.mark.parametrize(

@@ -13,11 +13,14 @@ import pytest
 from cloudless.api.v1 import control_pb2, control_pb2_grpc
 from cloudless.coordinator.access.api_tokens.state import ApiToken, CreateApiToken
 from cloudless.coordinator.access.login import passwords
+from cloudless.coordinator.apps.core.audiences import SetHostAudience
 from cloudless.coordinator.apps.git.rights import owner_bindings
 from cloudless.coordinator.network.devices import table
 from cloudless.coordinator.network.devices.state import AddAccessDevice
 from cloudless.core.model import Role
 from cloudless.errors import CloudlessError, Conflict
+from cloudless.exposure.audience import Audience
+from cloudless.exposure.hosts import HostAudienceSpec, HostGuard
 from cloudless.identity import totp
 from cloudless.resources.access import keys
 from cloudless.resources.access.model import AccessDevice
@@ -181,6 +184,9 @@ async def test_a_removed_person_is_invited_again_and_inherits_nothing(w: World) 
     assert "user/ann has no role (a guest)" in invited.err
     assert "a removed user had this name" in invited.err
     assert "these domains already name ann, and admit whoever uses the link: wiki.test" in invited.err
+    remembered = HostAudienceSpec((HostGuard("old.test", "/", Audience(login_users=("ann",))),))
+    await w.c.store.propose(SetHostAudience("default", "old.test", remembered), actor="user/admin")
+    assert "admit whoever uses the link: old.test, wiki.test" in (await w.ctl("user invite ann")).err
     await w.member("ann", ADMIN)  # with no code, and with the same role as before
     assert [await w.refusal("WhoAmI", old) for old in (session, token)] == ["TokenUnknown"] * 2
     assert await w.refusal("WhoAmI", certificate) == "CredentialRevoked"

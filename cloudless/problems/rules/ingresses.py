@@ -7,6 +7,7 @@ from typing import Any, Final
 
 from cloudless.exposure.closed import NOT_ENABLED, REMOVED
 from cloudless.problems.model import Facts, Problem, Severity
+from cloudless.resources.app.taken_down import APP_DOWN
 from cloudless.wording import span
 
 EXPIRING_MS: Final = 14 * 86_400_000
@@ -20,7 +21,7 @@ def problems(facts: Facts) -> Iterator[Problem]:
         for each in status.problems:
             if each.reason == "BackendPending":  # every start of a replica has it
                 continue
-            if each.reason == NOT_ENABLED:  # that is what its labels ask for
+            if each.reason in (NOT_ENABLED, APP_DOWN):  # that is what its labels or its user ask for
                 continue
             # A fabric need not have an ingress node, although its Kubernetes manifests contain an Ingress.
             mild = each.warning or not status.nodes or each.reason in ("NotApplied", REMOVED)

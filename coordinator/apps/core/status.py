@@ -12,6 +12,7 @@ from cloudless.core.model import Replica, WorkloadPhase, WorkloadRecord, Workloa
 from cloudless.core.spec import WorkloadType
 from cloudless.resources.app.git import AppGitState, troubles
 from cloudless.resources.app.model import App, AppMember, AppStatus
+from cloudless.resources.app.taken_down import taken_down
 from cloudless.resources.app.updates import describe_step
 from cloudless.resources.volume.model import full_percent
 
@@ -25,6 +26,8 @@ def app_status(state: State, app: App, resources: Members) -> AppStatus:
     statuses = {name: workload_status(state, record) for name, record in records.items()}
     ready = sum(_is_ready(records[name], status) for name, status in statuses.items())
     missing = [name for name in wanted if name not in records]
+    down = sorted(taken_down(app, lambda kind, name: (kind, name) in own).intersection(missing)) if missing else []
+    missing = [name for name in missing if name not in down]
     if not app.history:
         phase, message = "Empty", ""
     elif wanted and not records:
@@ -35,6 +38,9 @@ def app_status(state: State, app: App, resources: Members) -> AppStatus:
         phase, message = "Degraded", f"workload {missing[0]} was deleted"
     else:
         phase, message = _summary(state, [(record, statuses[name]) for name, record in records.items()])
+        if down:
+            services = ", ".join(name.removeprefix(f"{app.metadata.name}-") for name in down[:5])
+            message = "; ".join(filter(None, (message, f"taken down: {services}")))
     full = _full_volume(state, records.values(), resources)
     trouble = next(troubles(app.git or AppGitState(), app.metadata.name), None)
     message = "; ".join(filter(None, (message, full, trouble and trouble[1].partition("\n")[0].rstrip(":"))))

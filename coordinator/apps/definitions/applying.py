@@ -18,7 +18,7 @@ from cloudless.coordinator.apps.core import audiences, leftovers, members
 from cloudless.coordinator.apps.core.history import find_app, require_no_update
 from cloudless.coordinator.apps.core.images import agreed
 from cloudless.coordinator.apps.core.members import Members, Name
-from cloudless.coordinator.apps.definitions import contents, domain_targets, mounted_files, resources
+from cloudless.coordinator.apps.definitions import contents, domain_targets, followed, mounted_files, resources
 from cloudless.coordinator.apps.definitions.images import with_digests
 from cloudless.coordinator.apps.definitions.preflight import check_starts
 from cloudless.coordinator.apps.definitions.resources import request_of, shown
@@ -29,6 +29,7 @@ from cloudless.coordinator.core.commands import StartWorkloads
 from cloudless.coordinator.core.schemas import OUTCOMES_SCHEMA, REVISIONS_SCHEMA
 from cloudless.coordinator.fsm.changes import StoredState
 from cloudless.coordinator.network.core.app_networks import lone_networks
+from cloudless.coordinator.network.core.taken_down import exists
 from cloudless.coordinator.rpc.backend import refuse_violations
 from cloudless.coordinator.rpc.call import current as current_call
 from cloudless.coordinator.rpc.review import accepted
@@ -46,6 +47,7 @@ from cloudless.core.violations import Violation
 from cloudless.errors import Conflict, FailedPrecondition
 from cloudless.resources.app.git import AppCommit
 from cloudless.resources.app.model import SOURCE_TYPES, VERIFYING, App, AppMember, AppRevision, AppSpec, validate_app
+from cloudless.resources.app.taken_down import LEFT_DOWN, taken_down
 from cloudless.resources.app.updates import AppUpdatePolicy
 
 ALONE: Final = (PutBucket, PutWorkflow)  # see `transact`
@@ -97,6 +99,10 @@ class Applying:
     async def run(self) -> Outcome:
         request, outcome = self._request, self._outcome
         require_no_update(self._before or App())
+        git = self._before.spec.git if self._before and not (request.HasField("commit") or self._earlier) else None
+        if git is not None:
+            before = self._current_content().source
+            followed.check_variables(self._metadata.name, git, before=before, wanted=request.content.source)
         await self._put_app()
         self._check_owners()
         own = members.without_one_offs(members.owned(self._existing, self._metadata))
@@ -119,8 +125,11 @@ class Applying:
         await self._compare_files()
         if self._before is not None and (request.check_start or not self._stage.dry_run):
             outcome.warnings += await check_starts(self._stage, self._metadata, outcome.changes, request)
-        may_see = partial(current_call().caller.may, Role.VIEWER)
-        outcome.warnings += lone_networks(self._stage.state, self._metadata.namespace, self._metadata.name, may_see)
+        if any(change not in ("unchanged", "orphaned") for change in outcome.changes.values()):
+            may_see = partial(current_call().caller.may, Role.VIEWER)
+            outcome.warnings += lone_networks(self._stage.state, self._metadata.namespace, self._metadata.name, may_see)
+        if git is not None and self._app.current.number != (self._before or App()).current.number:
+            outcome.warnings.append(followed.warning(self._metadata.name))
         if self._stage.commands:
             outcome.changed = "created" if self._before is None else "updated"
         for command in audiences.to_remember(self._stage.change, self._stage.state):
@@ -165,7 +174,22 @@ class Applying:
             app = Resource("App", before, self._before)
             if text := narrowing.to_remember(StoredState(self._stage.before), app):
                 annotations[RESTRICTED_BY] = text
+        annotations.pop(LEFT_DOWN, None)
+        if left_down := self._left_down():
+            annotations[LEFT_DOWN] = ",".join(left_down)
         return replace(asked, labels=labels, annotations=annotations)
+
+    def _left_down(self) -> list[str]:
+        """Returns the parts that were taken down, and that this deployment of the same files leaves out."""
+        if self._before is None:
+            return []
+        state, namespace = self._stage.before, self._before.metadata.namespace
+        names = taken_down(self._before, partial(exists, state, namespace)) - {name for _, name in self._wanted}
+        with suppress(FailedPrecondition):
+            if names:
+                source = contents.opened(state, self._envelope, self._before, self._before.current).source
+                return sorted(names) if source.files == self._request.content.source.files else []
+        return []
 
     async def _put_app(self) -> None:
         request, before = self._request, self._before or App()

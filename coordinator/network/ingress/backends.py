@@ -10,6 +10,7 @@ from cloudless.coordinator.core.table import Key
 from cloudless.coordinator.network.core.endpoints import Selection, endpoints_of, obstacles_of
 from cloudless.coordinator.network.core.policies import admits_process
 from cloudless.coordinator.network.core.served import effective_of
+from cloudless.coordinator.network.core.taken_down import app_that_is_down
 from cloudless.coordinator.network.ingress.failures import Verdicts
 from cloudless.coordinator.network.ingress.state import NODES, IngressNode
 from cloudless.coordinator.network.ingress.wanted import is_ingress_node, is_present
@@ -18,6 +19,7 @@ from cloudless.core.model import Node
 from cloudless.core.service import Service, ServiceEndpoint
 from cloudless.core.sleep import SleepPhase
 from cloudless.exposure.closed import NOT_ENABLED
+from cloudless.resources.app.taken_down import APP_DOWN
 from cloudless.resources.ingress.backend_checks import backend_id, endpoint_id
 from cloudless.resources.ingress.matching import Route, port_index, routes_of
 from cloudless.resources.ingress.model import Ingress, IngressNodeReport, IngressProblem
@@ -44,6 +46,10 @@ class Backends:
         routes = {(each.service, each.port, each.protocol): each for each in routes_of(ingress.spec) if each.service}
         for route in (each for each in routes.values() if services is None or each.service in services):
             if (problem := self._backend_problem(namespace, route)) is not None:
+                is_missing = problem.reason == "ServiceMissing"
+                if is_missing and (app := app_that_is_down(self.state, ingress.metadata, route.service)):
+                    message = f"service {route.service} was taken down, so its route answers 503"
+                    problem = IngressProblem(APP_DOWN, message, f"deploy app {app} again", warning=True)
                 yield problem
                 continue
             key = backend_id(

@@ -11,6 +11,7 @@ from cloudless.api.v1.convert import from_proto
 from cloudless.coordinator.access.core.accounts import OWN, PROVIDED
 from cloudless.coordinator.core.authority import MemberCertificate
 from cloudless.coordinator.core.commands import Command, PutUser
+from cloudless.coordinator.core.state import State
 from cloudless.coordinator.fsm.registry import Batch
 from cloudless.coordinator.network.ingress import site_codes
 from cloudless.coordinator.network.ingress.links import console_url
@@ -30,6 +31,7 @@ from cloudless.core.replacing import replace
 from cloudless.core.rules.validation import validate_name
 from cloudless.core.violations import Violation
 from cloudless.errors import FailedPrecondition
+from cloudless.exposure.hosts import HostAudience
 from cloudless.resources.access.invitations import check_password
 
 _DAY_MS: Final = 24 * 3_600_000
@@ -66,6 +68,7 @@ class People(second_factors.SecondFactors):
         note_for_audit(resource=OWN + user.name)
         await backend.write(command, suffix=f"/{token.id}")
         person = self._directory().person(OWN + user.name)
+        person.sites.extend(_sites_without_route(backend.state, person))
         link, expires_at_ms = links.invitation_link(backend, text), person.invitation_expires_at_ms
         return pb.InvitePersonResponse(
             person=person, link=link, invitation=text, expires_at_ms=expires_at_ms, name_reused=bool(reused_at_ms)
@@ -135,6 +138,15 @@ def _directory(backend: Backend) -> Directory:
     own = MemberCertificate(caller.actor, caller.public_key_sha256, expires_at_ms=caller.certificate_expires_at_ms)
     presented = () if caller.token_id else (own,)
     return Directory(backend.state, backend.config.oidc, now_ms=backend.clock.now_ms(), presented=presented)
+
+
+def _sites_without_route(state: State, person: pb.Person) -> Iterator[pb.PersonSite]:
+    """Yields the hosts whose remembered audience names the person, and would admit them with the next route."""
+    served = {site.host for site in person.sites}
+    for (namespace, host), record in sorted(state.table(HostAudience).items()):
+        users = {user for guard in record.spec.guards for user in guard.audience.login_users}
+        if host not in served and users & {person.name, person.actor}:
+            yield pb.PersonSite(namespace=namespace, host=host)
 
 
 def _violations(user: User, ttl_ms: int) -> Iterator[Violation]:

@@ -2,6 +2,7 @@
 
 project     finds the project's files and name, and its deployed services; every command starts with `Project.of`
 front_end   builds, uploads and prints for a deployment, also for `apply` and `app apply`
+news        lets `up` say each fact once
 started     waits until services have started
 
 The other modules have the commands.

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Collection, Mapping, Sequence
+from contextlib import suppress
 from typing import TYPE_CHECKING, Annotated, Any, Final
 
 import typer
@@ -11,7 +12,7 @@ import typer
 from cloudless.api import rpc
 from cloudless.api.v1 import app_pb2, spec_pb2
 from cloudless.changes.finding import Reason
-from cloudless.core.syntax.labels import COMPOSE_PROJECT
+from cloudless.core.syntax.labels import APP, COMPOSE_PROJECT, DOMAIN
 from cloudless.core.translated.compose_names import dns_label, label_value
 from cloudless.ctl import resources
 from cloudless.ctl.app import App
@@ -20,6 +21,7 @@ from cloudless.ctl.cli.tree import command
 from cloudless.ctl.commands import delete
 from cloudless.ctl.commands.compose import DryRun, RemoveOrphans, Services, guests, proxy, stopping
 from cloudless.ctl.commands.compose.project import Project
+from cloudless.ctl.output.file_names import change_lines
 from cloudless.ctl.resources.volume import deletion
 from cloudless.ctl.resources.volume import wait as volume_wait
 from cloudless.ctl.resources.volume.resource import VOLUME, uses
@@ -28,7 +30,9 @@ from cloudless.deploy import compose_apps
 from cloudless.deploy.compose_apps import Name, service_of
 from cloudless.deploy.deletion import refuse_erasure
 from cloudless.deploy.fabric import Fabric
+from cloudless.errors import NotFound
 from cloudless.resources.app import updates
+from cloudless.wording import listed
 
 if TYPE_CHECKING:
     from cloudless.api.v1 import types_pb2
@@ -63,6 +67,7 @@ def down(
     app.flush_lines()
     app.expects = lambda finding: finding.reason == Reason.CHANGED_OUTSIDE_APP
     project, deployed = Project.of(app), app.fabric
+    project.use_file_names()
     namespace, name = project.key
     record = compose_apps.find_app(deployed, namespace, project.name)
     compose_apps.check_app(record, project.name)
@@ -70,6 +75,7 @@ def down(
     if record is not None and record.update.updates and (step := updates.activity(record.update.updates[-1])):
         raise updates.in_progress(namespace, name, step)
     stored = compose_apps.stored_resources(deployed, namespace, project.name)
+    project.names.learn("Ingress", [resource for key, resource in stored.items() if key[0] == "Ingress"])
     workloads = {key[1]: each for key, each in stored.items() if key[0] == "Workload"}
     configs = [e for e in compose_apps.proxy_configs(stored) if service_of(e) in map(label_value, names)]
     proxy.refuse_unrecorded(project, names)
@@ -95,7 +101,6 @@ def down(
             app.note(compose_apps.orphan_warning(each, "add --remove-orphans"))
     if not (stored or record):
         app.note(f"warning: the project {project.name!r} has nothing in namespace {namespace}")
-    targets = [(resources.find(kind.lower()), namespace, each) for kind, each in gone]
     data = deletion.Deletion([], [(VOLUME, namespace, each.metadata.name) for each in destroyed], kept)
     data.records = dict(zip(data.volumes, destroyed, strict=True))
     alone = [each.name for each in guests.without_host(services)]
@@ -103,7 +108,7 @@ def down(
     for guest in alone:
         app.note(f"note: {guest} shares the replica of another service, so it is stopped instead of removed")
     if dry_run:
-        app.print_lines(f"{kind.singular}/{each} deleted (dry run)" for kind, _, each in (*targets, *data.volumes))
+        _print_deleted(app, [*gone, *(("Volume", volume) for _, _, volume in data.volumes)], suffix=" (dry run)")
         return 0
     # A stop follows the order of the dependencies, which a deletion ignores.
     stopping.stop_services(
@@ -112,21 +117,48 @@ def down(
         grace_ms=0 if grace_s < 0 else max(1, 1000 * grace_s),
         erase_data=True,
     )
-    code = 0
     if compose_apps.is_app_of(record, project.name) and not staying and not names:
         request = app_pb2.DeleteAppRequest(namespace=namespace, name=name, keep_record=True)
         changes = rpc.DeleteApp(app.client, request).changes
-        app.print_lines(f"{each.kind.lower()}/{each.name} deleted" for each in changes if each.changed == "deleted")
+        gone = [(change.kind, change.name) for change in changes if change.changed == "deleted"]
     else:
-        code = delete.delete_all(app, targets, force=False, ignore_not_found=True, notes=data.destroyed)
-    for each in going if not code else ():
+        _delete(app, gone)
+    _print_deleted(app, gone)
+    for each in going:
         waiting.gone(app, (namespace, each), timeout_ms=_TIMEOUT_MS)
-    code = code or delete.delete_all(app, data.volumes, force=False, ignore_not_found=True, notes=data.destroyed)
+    code = delete.delete_all(app, data.volumes, force=False, ignore_not_found=True, notes=data.destroyed)
     for _, _, each in data.volumes if not code else ():
         volume_wait.gone(app, namespace, each, timeout_ms=_TIMEOUT_MS)
+    unselected = [workloads[name] for name in sorted(staying) if workloads[name] not in orphans and not names]
+    _note_what_remains(app, project, unselected, services={name for kind, name in gone if kind == "Service"})
     for line in data.kept_notes():
         app.note(line)
     return code
+
+
+def _delete(app: App, targets: Sequence[Name]) -> None:
+    for kind, name in targets:
+        remove = resources.find(kind.lower()).delete
+        assert remove is not None
+        with suppress(NotFound):
+            remove(app, app.namespace, name, False)
+
+
+def _print_deleted(app: App, deleted: Sequence[Name], *, suffix: str = "") -> None:
+    changes = [(kind, name, "deleted") for kind, name in deleted]
+    app.print_lines(line + suffix for line in change_lines(changes, verbose=app.settings.verbose))
+
+
+def _note_what_remains(app: App, project: Project, unselected: Sequence[Any], *, services: Collection[str]) -> None:
+    """`unselected` are the workloads of profiles that are not enabled, and `services` the deleted Services."""
+    if unselected:
+        names = listed([f"workload/{workload.metadata.name}" for workload in unselected])
+        remedy = "to remove all: cloudlessctl compose --profile '*' down"
+        app.note(f"note: still deployed, in a profile that is not enabled: {names}; {remedy}")
+    for ingress in app.fabric.listed("Ingress", [project.key], f"{APP}={project.key[1]}") if services else ():
+        host = ingress.metadata.annotations.get(DOMAIN)
+        if host and any(rule.service in services for rule in ingress.spec.rules):
+            app.note(f"domain {host} is kept with its audience, and answers 503 until the next `compose up`")
 
 
 def _volumes(

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Sequence
+from collections.abc import Callable, Collection, Sequence
 from dataclasses import dataclass, replace
 from functools import cached_property
 from graphlib import TopologicalSorter
@@ -13,6 +13,7 @@ from cloudless.core.translated.compose_names import dns_label, label_value
 from cloudless.core.translated.compose_settings import ComposeSettings
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import usage
+from cloudless.ctl.output.file_names import FileNames
 from cloudless.ctl.resources import Query, compose_directories, manifests
 from cloudless.ctl.resources.replica.calls import list_replicas
 from cloudless.ctl.resources.replica.resource import REPLICA
@@ -21,7 +22,7 @@ from cloudless.errors import NotFound
 from cloudless.wording import listed
 
 if TYPE_CHECKING:
-    from cloudless.manifest import Parsed, Source
+    from cloudless.manifest import Parsed, Problem, Source
     from cloudless.manifest.compose_model import ComposeModel
 
 
@@ -44,11 +45,17 @@ class Project:
     def __init__(self, app: App, files: Sequence[str], settings: ComposeSettings) -> None:
         self._app, self._given, self.settings = app, tuple(files), settings
         self._is_checked = False
+        self.names = FileNames()  # of the resources that were rendered or listed
 
     @classmethod
     def of(cls, app: App, *, import_data: bool = False) -> Project:
         settings = replace(app.settings.flags["compose_settings"], import_data=import_data)
         return cls(app, app.settings.flags["compose_files"], settings)
+
+    def use_file_names(self) -> None:
+        """From now on, messages name services and volumes as the file does. With --verbose, they name the resources."""
+        if not self._app.settings.verbose:
+            self._app.reword = self.names.reworded
 
     @cached_property
     def _found(self) -> list[str]:
@@ -71,6 +78,7 @@ class Project:
         )
         manifests.refuse_problems(self._app, problems)
         assert model is not None
+        self.names.learn_volumes(model)
         return model
 
     def require(self, names: Sequence[str]) -> None:
@@ -85,7 +93,13 @@ class Project:
                 raise NotFound(f"the project {self.name!r} {what}", reason="NoSuchService", remedy=hint)
 
     def render(
-        self, names: Sequence[str] = (), *, more: Sequence[Source] = (), offline: bool = False, consequence: str = ""
+        self,
+        names: Sequence[str] = (),
+        *,
+        more: Sequence[Source] = (),
+        offline: bool = False,
+        consequence: str = "",
+        is_shown: Callable[[Problem], bool] | None = None,
     ) -> Parsed:
         """The project's resources as an app. As in Compose, naming a service enables its profiles. `more` are override
         files. With `offline`, deployed services may have other names."""
@@ -94,9 +108,13 @@ class Project:
         local = manifests.workstation(self._app, replace(self.settings, profiles=profiles, app=True))
         if not offline:
             local = manifests.connected(self._app, local, adopting=True)
-        read = manifests.read_sources(self._app, [*self.sources, *more], local, consequence=consequence)
+        read = manifests.read_sources(
+            self._app, [*self.sources, *more], local, consequence=consequence, is_shown=is_shown
+        )
         if read.projects[1:]:
             raise usage("these files are separate projects, with different names", "give the files of one project")
+        for document in read.documents:
+            self.names.learn(document.kind.name, [document])
         return read
 
     @property
@@ -119,7 +137,9 @@ class Project:
 
     def listed(self, kind: str) -> list[Any]:
         """The project's stored resources of a kind, read again on each call."""
-        return compose_apps.of_project(self._app.fabric, kind, self.key[0], self.name)
+        found = compose_apps.of_project(self._app.fabric, kind, self.key[0], self.name)
+        self.names.learn(kind, found)
+        return found
 
     def all_replicas(self) -> list[Any]:
         return REPLICA.items(self._app, Query(self.key[0], selector=f"{COMPOSE_PROJECT}={label_value(self.name)}"))[0]

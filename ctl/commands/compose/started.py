@@ -75,8 +75,11 @@ class Watch:
         return lines
 
 
-def wait(app: App, project: Project, names: Collection[str], *, timeout_ms: int, warn: bool = True) -> None:
-    """A service that starts and then fails gets a warning. Raises CloudlessError."""
+def wait(
+    app: App, project: Project, names: Collection[str], *, timeout_ms: int, warn: bool = True, known: Sequence[Any] = ()
+) -> None:
+    """A service that starts and then fails gets a warning. `known` are earlier records of workloads, whose own
+    warnings are not repeated. Raises CloudlessError."""
     watch, end_ms = Watch(app, names), app.clock.monotonic_ms() + timeout_ms
     with Progress(app) as progress:
         while pending := watch.pending(workloads := project.listed("Workload"), project.all_replicas()):
@@ -86,8 +89,12 @@ def wait(app: App, project: Project, names: Collection[str], *, timeout_ms: int,
             progress.show("; ".join(pending))
             time.sleep(POLL_S)
     own = [each for each in workloads if warn and each.metadata.name in names]
-    for warning in dict.fromkeys(each.warning for each in own if each.warning):
-        subjects = [f"workload/{each.metadata.name}" for each in own if each.warning == warning]
+    said = {(workload.metadata.name, workload.warning) for workload in known}
+    warned = [
+        workload for workload in own if workload.warning and (workload.metadata.name, workload.warning) not in said
+    ]
+    for warning in dict.fromkeys(each.warning for each in warned):
+        subjects = [f"workload/{each.metadata.name}" for each in warned if each.warning == warning]
         app.note_once(f"warning: {listed(subjects)}: {warning}", covers=(f"warning: {e}: {warning}" for e in subjects))
     for each in own:
         if each.status.failed or each.status.reason:

@@ -44,6 +44,7 @@ def stop(app: App, *, names: Services = (), grace_s: Grace = -1, erase_data: opt
     cloudlessctl compose stop -t 60 db
     """
     project = Project.of(app)
+    project.use_file_names()
     _mind_proxy(app, project, names)
     _stop(app, project, project.services(names), grace_ms=_grace_ms(grace_s), erase_data=erase_data)
 
@@ -58,6 +59,7 @@ def start(app: App, *, names: Services = ()) -> None:
     cloudlessctl compose start web
     """
     project = Project.of(app)
+    project.use_file_names()
     services = _with_related(project, _existing(project, names), _depends_on)
     guests.note_others(app, project, [each for each in services if each.workload.stopped_by], "starts")
     _start(app, project, services, control_pb2.StartWorkloadsRequest(rerun=True), "started")
@@ -81,6 +83,7 @@ def restart(
     cloudlessctl compose restart web
     """
     project = Project.of(app)
+    project.use_file_names()
     services = _existing(project, names)
     if alone := _stopped_for_restart(app, project, services, _grace_ms(grace_s)):
         _start(app, project, project.services(alone), control_pb2.StartWorkloadsRequest(), "restarted")
@@ -112,6 +115,7 @@ def kill(
     from cloudless.ctl.commands.exec import execute
 
     number, project = _signal_number(signal_name), Project.of(app)
+    project.use_file_names()
     _mind_proxy(app, project, names)
     services = project.deployed() if orphans and not names else project.services(names)
     if number == _signal_number("KILL"):

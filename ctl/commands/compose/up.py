@@ -21,22 +21,24 @@ from cloudless.ctl.cli import options
 from cloudless.ctl.cli.tree import command
 from cloudless.ctl.commands.compose import DryRun, RemoveOrphans, Services, logs, started, stopping
 from cloudless.ctl.commands.compose.front_end import NO_INGRESS_NODE, Terminal
+from cloudless.ctl.commands.compose.news import News
 from cloudless.ctl.commands.compose.project import Project, chosen_workloads
-from cloudless.ctl.resources.volume.summary import note_protection
+from cloudless.ctl.output.file_names import change_lines
 from cloudless.ctl.resources.workload import image_volumes
 from cloudless.ctl.resources.workload import wait as waiting
+from cloudless.ctl.resources.workload.status import is_available
 from cloudless.ctl.terminal import terminal
 from cloudless.deploy import NOTHING, compose_apps, renamed
 from cloudless.deploy.projects import only
 from cloudless.deploy.sequence import Options
 from cloudless.errors import CloudlessError
+from cloudless.wording import listed
 
 if TYPE_CHECKING:
     from cloudless.api.v1 import app_pb2
     from cloudless.manifest import Parsed, Source
 
 _TIMEOUT_S: Final = 1800  # a large image on a slow link
-_WORDS: Final = {"updated": "configured"}
 _flag = partial(typer.Option, show_default=False)
 
 
@@ -85,6 +87,7 @@ def up(
     or whose profile is not enabled, stay as they are. A project that `apply` deployed becomes an app without a restart.
 
     If the project has data on this machine, in a directory or a Docker volume, it offers to import that once.
+    Each note is printed when its fact is new; `cloudlessctl -v` repeats them all, and names each resource.
 
     Without -d or --wait, it prints the logs until all services have exited, and Ctrl-C stops the services.
 
@@ -100,7 +103,9 @@ def up(
     app.flush_lines()
     project = Project.of(app, import_data=bool(import_data))
     project.require([exit_code_from] if exit_code_from else [])
-    read = project.render(names, more=_scaled(project, scale), consequence=NOTHING)
+    project.use_file_names()
+    news = News(app, project, repeats=app.settings.verbose or dry_run)
+    read = project.render(names, more=_scaled(project, scale), consequence=NOTHING, is_shown=news.is_new_warning)
     chosen = chosen_workloads(read, names, with_dependencies=not no_deps)
     configs = [each for each in read.documents if each.kind.name == "ProxyConfig"]
     if not chosen and not _named_among(configs, names):
@@ -140,11 +145,13 @@ def up(
     )
     deployment = front_end.deployment(front_end.prepare(read, wanted), wanted)
     deployment.refuse()
+    deployment.apps[0].request.metadata.annotations.update(news.annotations())
+    news.look_before({(app.namespace, name) for name in chosen})
     if not wanted.remove_orphans and not _is_set(app, "COMPOSE_IGNORE_ORPHANS"):
-        for each in deployment.orphans:
+        for each in filter(news.is_new_orphan, deployment.orphans):
             app.note(compose_apps.orphan_warning(each, "add --remove-orphans"))
     earlier = {each.id for each in project.all_replicas()}
-    if (detach or wait) and not dry_run:  # it ends with the audiences of all ways in
+    if (detach or wait) and not dry_run:  # it prints the audience of each new way in
         app.expects = lambda finding: finding.reason == Reason.REACH_OPENED
     try:
         (answer,) = deployment.run().checked().apps
@@ -152,7 +159,7 @@ def up(
         if error.reason == "NodePortInUse" and "nodePort" in error.remedy:  # a Compose file has no such field
             error.remedy = "choose another published port"
         raise
-    _print_changes(app, answer.changes, dry_run=dry_run)
+    _print_changes(app, answer, dry_run=dry_run, restarts=force_recreate and not dry_run)
     for each in (each for each in answer.changes if (each.kind, each.changed) == ("ProxyConfig", "orphaned")):
         what = "the proxy is not in the project's files, and still applies; to remove it: add --remove-orphans"
         app.note(f"warning: proxyconfig/{each.name} is an orphan: {what}")
@@ -169,23 +176,28 @@ def up(
             rpc.StartWorkloads(app.client, restart)
             app.print_lines(f"workload/{name} restarted" for name in sorted(due))
     keys = {each.key for each in services}
-    with_data = {each.key for each in services if each.workload.spec.volumes}
+    new = {(each.kind, each.name) for each in answer.changes if each.changed != "unchanged" or app.settings.verbose}
     if chosen and not (detach or wait):
-        note_protection(app, with_data)
+        news.note_protection(keys)
+        _report_addresses(app, project, chosen, new=new, wait_ms=0)
         following = logs.ServiceLogs(app, project, services, prefix=not no_prefix, timestamps=timestamps)
         return _attach(app, project, following, earlier, abort=abort, exit_code_from=exit_code_from)
-    started.wait(app, project, chosen, timeout_ms=timeout_ms)
+    news.print_audiences()  # before a wait that may fail, because the next `up` would not repeat them
+    known = [workload for name, workload in before.items() if ("Workload", name) not in new and not force_recreate]
+    started.wait(app, project, chosen, timeout_ms=timeout_ms, known=known)
     if wait:
-        done, check = partial(waiting.print_available, app), partial(started.check_health, app)
-        waiting.available(app, keys, timeout_ms=timeout_ms, done=done, check=check)
+        were_available = {workload.metadata.name for workload in known if is_available(workload)}
+
+        def done(workload: Any) -> None:
+            if workload.metadata.name not in were_available:
+                waiting.print_available(app, workload)
+
+        waiting.available(app, keys, timeout_ms=timeout_ms, done=done, check=partial(started.check_health, app))
         for name in (each.name for each in answer.changes if (each.kind, each.changed) == ("Workload", "deleted")):
             waiting.gone(app, (app.namespace, name), timeout_ms=timeout_ms)
-    image_volumes.warn_of_ephemeral(app, keys)
-    note_protection(app, keys)  # also of the volumes that their images have asked for meanwhile
-    _report_addresses(app, project, chosen, wait_ms=timeout_ms if wait else 0)
-    from cloudless.ctl.resources.app.audiences import audience_lines
-
-    app.print_lines(audience_lines(app, app.namespace, answer.app.metadata.name))
+    image_volumes.warn_of_ephemeral(app, {key for key in keys if ("Workload", key[1]) in new})
+    news.note_protection(keys)  # also of the volumes that their images have asked for meanwhile
+    _report_addresses(app, project, chosen, new=new, wait_ms=timeout_ms if wait else 0)
     if wait:
         from cloudless.ctl.resources.ingress.wait import require_backends
 
@@ -229,26 +241,36 @@ def restricted(
     return replace(read, manifests=tuple(replace(each, spec=startable(each.spec)) for each in read.manifests))
 
 
-def _print_changes(app: App, changes: Sequence[app_pb2.AppChange], *, dry_run: bool) -> None:
-    for each in changes:
-        if each.changed != "orphaned" and (each.changed != "unchanged" or each.kind == "Workload"):
-            word = _WORDS.get(each.changed, each.changed)
-            app.print(f"{each.kind.lower()}/{each.name} {word}{' (dry run)' if dry_run else ''}")
+def _print_changes(app: App, answer: app_pb2.ApplyAppResponse, *, dry_run: bool, restarts: bool) -> None:
+    changes = [(change.kind, change.name, change.changed) for change in answer.changes]
+    lines = list(change_lines(changes, verbose=app.settings.verbose))
+    if not (lines or restarts):
+        is_same = all(outcome in ("unchanged", "orphaned") for _, _, outcome in changes)
+        orphans = [f"workload/{name}" for kind, name, outcome in changes if (kind, outcome) == ("Workload", "orphaned")]
+        line = f"app {answer.app.metadata.name} {'is unchanged' if is_same else 'configured'}"
+        lines = [f"{line}; not in its files: {listed(orphans)}" if orphans else line]
+    app.print_lines(f"{line} (dry run)" if dry_run else line for line in lines)
 
 
-def _report_addresses(app: App, project: Project, workloads: Collection[str], *, wait_ms: int) -> None:
+def _report_addresses(
+    app: App, project: Project, workloads: Collection[str], *, new: Collection[tuple[str, str]], wait_ms: int
+) -> None:
+    """Reports the ports and routes that do not work, and those of the kinds and names in `new`."""
     from cloudless.ctl.resources.ingress import wait as serving
     from cloudless.ctl.resources.service import published
 
     services = published.reported(app, [each for each in project.listed("Service") if each.spec.workload in workloads])
-    app.print_lines(published.summary(published.published_ports(app, services)))
+    ports = published.published_ports(app, services)
+    app.print_lines(published.summary([port for port in ports if port.problem or ("Service", port.service) in new]))
     published.require_open(app, services)
     ingresses = project.listed("Ingress")
     if ingresses and wait_ms:
         keys = [(each.metadata.namespace, each.metadata.name) for each in ingresses]
         for ingress in serving.settled(app, keys, timeout_ms=wait_ms):
-            serving.report(app, ingress, table=True)
-    elif any(not each.status.nodes for each in ingresses):
+            is_new = ("Ingress", ingress.metadata.name) in new
+            if is_new or not (ingress.status.ready and serving.answers(ingress)):
+                serving.report(app, ingress, table=True)
+    elif any(not each.status.nodes and ("Ingress", each.metadata.name) in new for each in ingresses):
         app.note(NO_INGRESS_NODE)
 
 
@@ -269,9 +291,10 @@ def _attach(
         ended = following.exit_codes
         return interrupted.is_set() or (bool(ended) if abort else exit_code_from in ended)
 
-    _report_addresses(app, project, watch.names, wait_ms=0)
+    reword, app.reword = app.reword, str  # the services' logs stay as they are
     with terminal.on_signals(interrupt):
         code = following.follow(tail=lambda replica: 0 if replica.id in earlier else -1, is_over=is_over)
+        app.reword = reword
         if interrupted.is_set() or abort or exit_code_from:
             app.note("stopping the services; press Ctrl-C again to stop waiting")
             stopping.stop_services(app, following.services)

@@ -6,8 +6,10 @@ from collections.abc import Iterator
 from typing import Any, Final
 
 from cloudless.api.v1 import app_pb2
+from cloudless.core.syntax.labels import COMPOSE_PROJECT
 from cloudless.ctl.app import App
 from cloudless.ctl.output import formats
+from cloudless.ctl.output.file_names import FileNames
 from cloudless.ctl.output.times import age
 from cloudless.ctl.resources.app import updates
 from cloudless.ctl.resources.describe import block, metadata_lines, pair, rows
@@ -64,20 +66,30 @@ def _traffic(app: App, item: Any) -> Iterator[str]:
         yield from traffic.described(app, item.metadata.namespace, names)
 
 
+def _file_names(app: App, item: Any) -> FileNames:
+    """Returns the names that a Compose app's services have in its file."""
+    names, project = FileNames(), item.metadata.labels.get(COMPOSE_PROJECT)
+    for kind in ("Workload", "Service") if project else ():
+        names.learn(kind, app.fabric.listed(kind, [(item.metadata.namespace, "")], f"{COMPOSE_PROJECT}={project}"))
+    return names
+
+
 def _describe(app: App, item: Any) -> Iterator[str]:
     from cloudless.ctl.resources.app.audiences import audience_lines
     from cloudless.ctl.resources.app.git import git_lines
 
     revision, status = current(item), item.status
+    names, is_compose = _file_names(app, item), revision.source_type == "compose"
     yield from metadata_lines(item)
-    yield pair("Status", ": ".join(filter(None, (status.phase, status.message))))
-    yield pair("Ready", _ready(status, "{} of {} workloads"))
+    yield pair("Status", ": ".join(filter(None, (status.phase, names.reworded_status(status.message)))))
+    yield pair("Ready", _ready(status, "{} of {} services" if is_compose else "{} of {} workloads"))
     if revision.number:
         yield pair("Source", ", ".join(filter(None, (revision.source_type, revision.origin))))
     yield from git_lines(item, app.clock.now_ms())
     if status.orphans:
-        yield pair("Orphans", ", ".join(f"{each.kind.lower()}/{each.name}" for each in status.orphans))
-    yield from block("Ways in", audience_lines(app, item.metadata.namespace, item.metadata.name))
+        yield pair("Orphans", ", ".join(names.reworded(f"{each.kind.lower()}/{each.name}") for each in status.orphans))
+    ways = audience_lines(app, item.metadata.namespace, item.metadata.name)
+    yield from block("Ways in", [names.reworded(line) for line in ways])
     yield from _traffic(app, item)
     yield from block("Resources", [f"{each.kind.lower()}/{each.name}" for each in revision.members])
     yield from block("Images", rows(("IMAGE", "DIGEST"), sorted(revision.images.items())))

@@ -30,8 +30,8 @@ def policy_text(policy: pb.AppUpdatePolicy) -> str:
     verb = "reports new images" if policy.report_only else "updates"
     parts = [
         f"{verb} at '{policy.schedule}' {policy.time_zone or 'UTC'}" if policy.schedule else "updates on request",
-        f"healthy within {format_duration(policy.timeout_ms or TIMEOUT_MS)}"
-        f" and for {format_duration(policy.settle_ms or SETTLE_MS)}",
+        f"a new image has {format_duration(policy.timeout_ms or TIMEOUT_MS)} to become healthy,"
+        f" and must stay so for {format_duration(policy.settle_ms or SETTLE_MS)}",
         f"a failure restores the images{' and the data' if policy.restore_data else ' only'}",
         f"keeps {policy.keep or KEEP} snapshots",
     ]

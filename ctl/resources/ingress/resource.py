@@ -36,7 +36,7 @@ def _services(ingress: Any) -> list[str]:
 def _verdict(ingress: Any) -> str:
     reasons = [each.reason for each in ingress.status.problems]
     if ingress.status.ready:
-        return "BackendPending" if "BackendPending" in reasons else "Ready"
+        return next((reason for reason in ("AppDown", "BackendPending") if reason in reasons), "Ready")
     return next(iter(reasons), "")
 
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import contextlib
 from collections import defaultdict
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterator, Sequence
 from typing import Any, Final
 
 from cloudless.api import rpc
@@ -23,17 +23,23 @@ _GROUPS_MAX: Final = 4
 
 def note_protection(app: App, keys: Collection[tuple[str, str]]) -> None:
     """`keys` are those of workloads. Advisory: it prints nothing if they have no data, or if a list fails."""
-    try:
+    for note in protection_notes(app, keys):
+        app.note(note)
+
+
+def protection_notes(app: App, keys: Collection[tuple[str, str]], shown_name: Callable[[str], str] = str) -> list[str]:
+    """Returns a line for each namespace. `shown_name` gives the name by which the user knows a volume."""
+    notes = []
+    with contextlib.suppress(CloudlessError):
         for namespace in sorted({namespace for namespace, _ in keys}):
             listing = list_workloads(app, namespace)
             own = [each for each in listing if (namespace, each.metadata.name) in keys and each.spec.volumes]
-            if own and (text := _line(app, namespace, own)):
-                app.note(safe(f"protection: {text}"))
-    except CloudlessError:
-        return
+            if own and (text := _line(app, namespace, own, shown_name)):
+                notes.append(safe(f"protection: {text}"))
+    return notes
 
 
-def _line(app: App, namespace: str, workloads: Sequence[Any]) -> str:
+def _line(app: App, namespace: str, workloads: Sequence[Any], shown_name: Callable[[str], str]) -> str:
     from cloudless.ctl.resources.volume.resource import STUB, uses
 
     nodes: Sequence[Any] = ()
@@ -41,10 +47,14 @@ def _line(app: App, namespace: str, workloads: Sequence[Any]) -> str:
         nodes = rpc.ListNodes.pages(app.client, control_pb2.ListNodesRequest())[0]
     volumes = STUB.items(app, Query(namespace))[0]
     used = [each for each in volumes if any(uses(workload, each.metadata.name) for workload in workloads)]
-    return summary(used, sorted({path for each in workloads for path in written_host_paths(each.spec)}), nodes)
+    return summary(
+        used, sorted({path for each in workloads for path in written_host_paths(each.spec)}), nodes, shown_name
+    )
 
 
-def summary(volumes: Sequence[Any], host_paths: Sequence[str], nodes: Sequence[Any] = ()) -> str:
+def summary(
+    volumes: Sequence[Any], host_paths: Sequence[str], nodes: Sequence[Any] = (), shown_name: Callable[[str], str] = str
+) -> str:
     """The data without a copy comes first, and the line ends with the step for it."""
     from cloudless.problems.unprotected import gap_of, is_disposable, machines_by_node
 
@@ -52,12 +62,13 @@ def summary(volumes: Sequence[Any], host_paths: Sequence[str], nodes: Sequence[A
     others: dict[str, list[str]] = defaultdict(list)
     steps, machines = [], machines_by_node(nodes)
     for volume in volumes:
+        name = shown_name(volume.metadata.name)
         if (gap := gap_of(volume, machines)) is None:
-            others[" and ".join(_copies(volume))].append(volume.metadata.name)
+            others[" and ".join(_copies(volume))].append(name)
         elif is_disposable(volume):
-            others["no copy, as asked,"].append(volume.metadata.name)
+            others["no copy, as asked,"].append(name)
         else:
-            lacking[gap.cause].append(volume.metadata.name)
+            lacking[gap.cause].append(name)
             steps.append(gap.next_step)
     parts = [f"no copy of {listed(names, _NAMED_MAX)} ({cause})" for cause, names in lacking.items()]
     parts += [f"no copy of host path {listed(host_paths, _NAMED_MAX)}"] if host_paths else []

@@ -9,7 +9,7 @@ from cloudless.api.v1 import sleep_pb2
 from cloudless.core.syntax.quantity import format_duration
 from cloudless.ctl.app import App
 from cloudless.ctl.output.table import safe
-from cloudless.ctl.resources.describe import block
+from cloudless.ctl.resources.describe import block, pair
 from cloudless.errors import CloudlessError
 from cloudless.wording import span
 
@@ -22,10 +22,14 @@ def described(app: App, namespace: str, workloads: Sequence[str]) -> Iterator[st
         answer = rpc.GetTraffic(app.client, sleep_pb2.GetTrafficRequest(namespace=namespace, workloads=workloads))
     except CloudlessError:  # a coordinator of an earlier release
         return
+    if not answer.sleep_after_ms:
+        return
     recent = [each for each in answer.clients if each.age_ms < answer.sleep_after_ms + 1000]
     lines = [safe(f"{_client(each)}, {span(each.age_ms)} ago") for each in recent]
     lines += [f"hint: {_HINT}"] if any(each.path for each in recent) else []
-    yield from block(f"Kept awake by (it sleeps after {format_duration(answer.sleep_after_ms)} without traffic)", lines)
+    yield pair("Sleeps", f"after {format_duration(answer.sleep_after_ms)} without traffic")
+    if lines:
+        yield from block("Kept awake by", lines)
 
 
 def _client(client: sleep_pb2.RecentClient) -> str:

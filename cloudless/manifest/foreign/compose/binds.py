@@ -183,7 +183,7 @@ def _local(mounter: Mounter, mount: Mount, project: Project, path: Path) -> None
         what = f"x-cloudless names {project.shown(path)}, which is part of the mounted {project.shown(root)}"
         mounter.refuse(mount.at, what, "name the mount of that directory instead")
     if not is_file and shared_directories.local(
-        mounter, mount, project, root, identity=_identity(project, root), name=_volume_name
+        mounter, mount, project, root, identity=_identity(project, root), name=volume_name
     ):
         return
     try:
@@ -261,10 +261,10 @@ def _identity(project: Project, path: Path) -> str:
 
 
 def _name(project: Project, place: _Place) -> str:
-    return _volume_name(project.name, place.identity, is_file=place.is_file)
+    return volume_name(project.name, place.identity, is_file=place.is_file)
 
 
-def _volume_name(project: str, identity: str, *, is_file: bool = False) -> str:
+def volume_name(project: str, identity: str, *, is_file: bool = False) -> str:
     unique = f"{project} {identity}{' file' if is_file else ''}"
     return dns_label(f"{project}_{identity}" if project else identity, unique_by=unique, length_max=_NAME_LENGTH_MAX)
 

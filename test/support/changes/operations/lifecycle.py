@@ -111,7 +111,7 @@ def delete(project: Project) -> None:
     if result.ok:
         project.asked.stopped.add(DB)
     for name in volumes if flags else ():
-        if f"volume/{name} deleted" in result.said:
+        if f"volume/{name} deleted" in result.said.replace("volume ", f"volume/{APP}-"):
             project.asked.may_delete.add(name)
             project.facts.pop(name, None)
             project.snapshots = {key: each for key, each in project.snapshots.items() if each[0] != name}

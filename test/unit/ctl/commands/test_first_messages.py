@@ -120,7 +120,7 @@ def test_a_missing_grant_is_one_line_with_one_command(ctl: Ctl, project: Path) -
     cause, step = outcome.err.splitlines()
     assert (outcome.code, cause) == (
         4,
-        "error: workload default/shop-tv needs host access that has not been granted "
+        "error: service tv needs host access that has not been granted "
         "(policy deny-host-namespaces, rule host-namespaces)",
     )
     assert step.endswith("`cloudlessctl app grant shop -n default --node nas --host-path /srv/media:ro --host-network`")

@@ -1,0 +1,71 @@
+"""Lets `compose up` say each fact once: when it is new, and not again with every later deployment."""
+
+from __future__ import annotations
+
+import hashlib
+from collections.abc import Collection
+from functools import cached_property
+from typing import TYPE_CHECKING, Any, Final
+
+from cloudless.ctl.app import App
+from cloudless.ctl.commands.compose.project import Project
+from cloudless.ctl.resources.app.audiences import audience_lines
+from cloudless.ctl.resources.volume.summary import protection_notes
+
+if TYPE_CHECKING:
+    from cloudless.manifest import Problem
+
+NOTED: Final = "compose.cloudless.dev/noted"  # annotation of an app: digests of the warnings about its files
+_NOTED_MAX: Final = 100
+
+
+class News:
+    """Compares the app with the state in which it was before the deployment. With `repeats`, everything is new."""
+
+    def __init__(self, app: App, project: Project, *, repeats: bool) -> None:
+        self._app, self._project, self._repeats = app, project, repeats
+        self._known: set[str] = set()
+        self._digests: set[str] = set()  # of the present warnings about the files
+
+    @cached_property
+    def _record(self) -> Any | None:
+        return None if self._repeats else self._app.fabric.get("App", *self._project.key)
+
+    @property
+    def _noted(self) -> str:
+        return str(self._record.metadata.annotations.get(NOTED, "")) if self._record else ""
+
+    def is_new_warning(self, warning: Problem) -> bool:
+        self._digests.add(digest := _digest(warning))
+        return digest not in self._noted.split()
+
+    def is_new_orphan(self, workload: Any) -> bool:
+        if self._record is None or not self._record.history:
+            return True
+        members = self._record.history[-1].members
+        return any((member.kind, member.name) == ("Workload", workload.metadata.name) for member in members)
+
+    def annotations(self) -> dict[str, str]:
+        """Returns the annotations with which the app remembers the warnings that `is_new_warning` has seen."""
+        digests = " ".join(sorted(self._digests)[:_NOTED_MAX])
+        return {NOTED: digests} if digests or self._noted else {}
+
+    def look_before(self, workloads: Collection[tuple[str, str]]) -> None:
+        if self._record is not None:
+            self._known = {*audience_lines(self._app, *self._project.key), *self._protection(workloads)}
+
+    def print_audiences(self) -> None:
+        self._app.print_lines(line for line in audience_lines(self._app, *self._project.key) if line not in self._known)
+
+    def note_protection(self, workloads: Collection[tuple[str, str]]) -> None:
+        for note in self._protection(workloads):
+            if note not in self._known:
+                self._app.note(note)
+
+    def _protection(self, workloads: Collection[tuple[str, str]]) -> list[str]:
+        return protection_notes(self._app, workloads, shown_name=self._project.names.volume)
+
+
+def _digest(warning: Problem) -> str:
+    """Leaves out the line, which every edit above it moves."""
+    return hashlib.sha256(f"{warning.path}\n{warning.message}".encode(errors="replace")).hexdigest()[:6]
