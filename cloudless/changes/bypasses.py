@@ -14,6 +14,7 @@ from cloudless.changes.surroundings import Surroundings, continued
 from cloudless.changes.ways import PORT, ROUTE, Way
 from cloudless.core.replacing import replace
 from cloudless.core.syntax.labels import COMPOSE_SERVICE
+from cloudless.exposure.audience import of_ingress
 from cloudless.exposure.hosts import HostGuard, KnownBypass
 from cloudless.wording import listed
 
@@ -82,6 +83,7 @@ class Difference:
         keys = [key for key in change.written if key[1] == namespace]
         found = (one for key in keys for one in (change.before.get(key), change.after(key)) if one)
         apps = {*apps, *(one.metadata.name if one.kind == "App" else one.app for one in found)}
+        self._is_edit = change.intent.is_edit
         self.before = Surroundings(change.before, namespace, apps)
         self.after = Surroundings(change.result, namespace, before=change.before)
         has_guards = self.before.has_guards() or self.after.has_guards()
@@ -95,9 +97,10 @@ class Difference:
         for old in (guard for host in self.hosts for guard in self.before.guards(host).values()):
             guard = old
             if old.path in self.after.routes(old.host) and (new := self.after.guards(old.host).get(old.path)):
-                # A route that stays has the audience that the user gives it, but one that returns may not widen it.
-                is_staying = old.path in self.before.routes(old.host)
-                guard = continued(old, new if is_staying else replace(old, serves=new.serves))
+                # A route that stays gets the audience that it is given, but no file lifts one that was set by hand.
+                is_lifted = old.by_hand is not None and not new.audience.is_within(of_ingress(old.by_hand))
+                is_given = old.path in self.before.routes(old.host) and (self._is_edit or not is_lifted)
+                guard = continued(old, new if is_given else replace(old, serves=new.serves))
             alike = replace(guard, host="", ingress="")
             is_awaited = all(name.startswith("service/") and not self.before.get(name) for name in old.serves)
             if alike in seen or (is_awaited and self.before.get(f"app/{old.app}")):

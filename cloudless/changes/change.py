@@ -6,7 +6,7 @@ import heapq
 from collections import defaultdict
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass
-from functools import cache, cached_property
+from functools import cached_property
 from typing import TYPE_CHECKING, Any, Final, NamedTuple, Protocol, TypeAlias
 
 from cloudless.changes.finding import Finding, Level, Reason
@@ -147,11 +147,6 @@ class Change:
 
     def after(self, key: Key) -> Resource | None:
         return self.result.get(key)
-
-    @cached_property
-    def all_after(self) -> Callable[[str, str], list[Resource]]:
-        """Lists the result's resources of a kind and a namespace, in the order of their names."""
-        return cache(lambda kind, namespace: list(self.result.all(kind, namespace)))
 
     def puts(self, *kinds: str) -> Iterator[Resource]:
         return (new for new in self.written.values() if new is not None and new.kind in kinds)

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from typing import Final
 
-from cloudless.changes import backends, data, dependencies, owners, protection, routes, writers
+from cloudless.changes import backends, data, dependencies, owners, protection, writers
 from cloudless.changes.change import Change, Intent, Resource, Stored
 from cloudless.changes.finding import Finding
 from cloudless.core.spec import Metadata, WorkloadSpec, all_containers
@@ -27,6 +27,8 @@ def merged(before: Stored, wanted: Resource, intent: Intent) -> Resource:
     is_source = intent.app is not None or not (intent.is_edit or owners.has_app(before, wanted))
     new = wanted if stored is None else protection.merged(stored, wanted, intent, is_source=is_source)
     if new.kind == "Ingress" and not (intent.is_edit and DOMAIN in new.metadata.annotations):  # `domain add` decides
+        from cloudless.changes import routes
+
         new = routes.inheriting(intent.before or before, new)
     if stored is None:
         new = protection.created(new, stated=wanted if is_source else None)

@@ -142,6 +142,8 @@ def merged(stored: Resource, wanted: Resource, intent: Intent, *, is_source: boo
     else:
         kept = [name for name in had if name not in stated and not (intent.is_edit or (is_source and name in declared))]
     result = keeping(stored, wanted, [name for name in kept if not _has_moved(name, stored, wanted)])
+    if intent.is_edit and DECLARED in wanted.metadata.annotations:  # an edit may adopt a setting of the source
+        declared &= _declared(wanted)
     return _declaring(result, stated if is_source else declared & settings(result).keys())
 
 

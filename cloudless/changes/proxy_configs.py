@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
+from functools import cache
 
 from cloudless.changes.change import Change, Resource
 from cloudless.changes.finding import Finding, Level, Reason
@@ -17,16 +18,16 @@ _NAMED_MAX = 5
 
 
 def findings(change: Change) -> Iterator[Finding]:
+    configs = cache(lambda namespace: list(change.result.all("ProxyConfig", namespace)))
     for new in (each for each in change.puts("Ingress") if each.spec.proxy is not None):
-        configs = change.all_after("ProxyConfig", new.metadata.namespace)
-        if (closed := effective(new.metadata, new.spec, configs).closed) is not None:
+        if (closed := effective(new.metadata, new.spec, configs(new.metadata.namespace)).closed) is not None:
             yield new.finding(Reason.ROUTE_CLOSED, f"{new} for {_address(new)}: {closed.message}", closed.remedy)
     for namespace in sorted({key[1] for key in change.written if key[0] == "ProxyConfig"}):
         yield from _of_namespace(change, namespace)
 
 
 def _of_namespace(change: Change, namespace: str) -> Iterator[Finding]:
-    before, after = list(change.before.all("ProxyConfig", namespace)), change.all_after("ProxyConfig", namespace)
+    before, after = (list(state.all("ProxyConfig", namespace)) for state in (change.before, change.result))
     keys = (key for key in change.written if key[:2] == ("ProxyConfig", namespace))
     changed = [(change.before.get(key), change.after(key)) for key in keys]
     changed = [(old, new) for old, new in changed if (old and old.spec) != (new and new.spec)]
@@ -35,7 +36,7 @@ def _of_namespace(change: Change, namespace: str) -> Iterator[Finding]:
     earlier = [each for each in before if each.spec.removed not in returned]
     earlier += [each._replace(spec=returned[each.metadata.name]) for each in after if each.metadata.name in returned]
     closing, unrecorded = [], []
-    for route in change.all_after("Ingress", namespace) if changed else ():
+    for route in change.result.all("Ingress", namespace) if changed else ():
         if route.spec.proxy is None:
             unrecorded += [route] if COMPOSE_SERVICE in route.metadata.labels else []
         elif (stored := change.before.get(route.key)) is not None and stored.spec.proxy is not None:

@@ -16,6 +16,7 @@ from cloudless.changes.change import Change, Resource, Stored
 from cloudless.changes.finding import Finding, Level, Reason
 from cloudless.changes.links import AUDIENCE
 from cloudless.changes.ways import ROUTE, Way
+from cloudless.core.syntax.labels import DOMAIN
 from cloudless.exposure.audience import ACCESS_KEY, NOBODY
 from cloudless.wording import listed
 
@@ -82,7 +83,8 @@ class _Comparison:
         if is_closed or (same and is_within):
             yield from [self._of_bypass(bypass)] if bypass else ()
             return
-        message = f"{way.resource} opens {way.address} to {way.audience}"
+        is_unnamed = way.type == ROUTE and (way.resource.project or DOMAIN in way.resource.metadata.annotations)
+        message = f"{'this change' if is_unnamed else way.resource} opens {way.address} to {way.audience}"
         if earlier is not None and not is_within and earlier.audience.kind != NOBODY:
             message += f", and not only to {earlier.audience}"
         is_wider = earlier is None or not is_within or earlier.target != way.target
@@ -120,7 +122,11 @@ class _Comparison:
         elif self._is_stated(bypass):
             finding = cause.finding(Reason.REACH_WIDENED, message, "if you did not mean that, close or restrict it")
         else:
-            remedy = "to keep it closed, publish no port" if bypass.way.type == ways.PORT else "restrict it too"
+            guard, remedy = bypass.guard, "publish no port" if bypass.way.type == ways.PORT else "restrict it too"
+            if not self._after.routes(guard.host):
+                remedy += (
+                    f", or end that restriction with `cloudlessctl domain remove {guard.app or 'APP'} {guard.host}`"
+                )
             finding = side_effect(change, cause, message, "", remedy)
         return replace(finding, breaks_property=True)
 
@@ -171,6 +177,6 @@ def _inside_the_fabric(change: Change) -> Iterator[Finding]:
         if "*" not in had and (gained := [each for each in new.spec.allow_from if each not in had]):
             yield side_effect(change, new, f"{new} admits namespace {listed(gained)}", ROLLBACK)
     for old, successor in change.replaced("NetworkPolicy"):
-        others = change.all_after("NetworkPolicy", old.metadata.namespace) if successor is None else ()
+        others = change.result.all("NetworkPolicy", old.metadata.namespace) if successor is None else ()
         if successor is None and all(each.spec.selector != old.spec.selector for each in others):
             yield side_effect(change, old, f"{old} no longer restricts connections", ROLLBACK)

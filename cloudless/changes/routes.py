@@ -2,32 +2,15 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
-from typing import Any, NamedTuple
-
 from cloudless.changes import protection
 from cloudless.changes.change import Resource, Stored
+from cloudless.changes.surroundings import Surroundings
+from cloudless.changes.ways import ways_of
 from cloudless.core.syntax.labels import DECLARED, DOMAIN
-
-
-class Route(NamedTuple):
-    host: str
-    path: str
-    target: str  # a service or a bucket
-
-
-def routes_of(spec: Any) -> Iterator[Route]:
-    for rule in spec.rules:
-        yield Route(rule.host, rule.path, f"bucket/{rule.bucket.name}" if rule.bucket else rule.service)
-    if spec.default_backend:
-        yield Route("", "", spec.default_backend.service)
 
 
 def inheriting(before: Stored, wanted: Resource) -> Resource:
     """A route of an app's files that has a new host continues the present one to its service."""
-    from cloudless.changes.surroundings import Surroundings  # the CLI applies a lone workload without these
-    from cloudless.changes.ways import ways_of
-
     place, spec = Surroundings(before, wanted.metadata.namespace, [wanted.app]), wanted.spec
     if spec.console or spec.git_webhook or not place.has_guards():
         return wanted

@@ -11,12 +11,12 @@ from collections.abc import Collection, Iterable, Iterator
 from functools import cache
 
 from cloudless.changes import protection
+from cloudless.changes.backends import behind, services_of
 from cloudless.changes.change import Key, Resource, Stored
-from cloudless.changes.links import AUDIENCE, GUARDED, HOST, LABEL, UNOWNED, selected_by
+from cloudless.changes.links import AUDIENCE, GUARDED, HOST
 from cloudless.changes.ways import ROUTE, Way, ways_of
 from cloudless.core.replacing import replace
 from cloudless.core.spec import Metadata
-from cloudless.core.syntax.label_matching import replica_labels
 from cloudless.core.syntax.labels import APP, COMPOSE_PROJECT, DECLARED, RESTRICTED_BY
 from cloudless.exposure.hosts import HostGuard
 
@@ -65,13 +65,7 @@ class Surroundings:
     def _workloads(self, backend: str) -> list[Resource]:
         if (found := self.get(backend) if backend.startswith(("service/", "workload/")) else None) is None:
             return []
-        if found.kind == "Workload":
-            return [found]
-        selectors = [part.selector for part in found.spec.parts if part.selector]
-        candidates = self._linked("Workload", [*map(selected_by, selectors), UNOWNED] if selectors else ())
-        labelled = ((one, replica_labels(one.metadata, one.spec).items()) for one in candidates)
-        selected = [one for one, labels in labelled if any(selector.items() <= labels for selector in selectors)]
-        return [*selected, *filter(None, (self.get(f"workload/{p.workload}") for p in found.spec.parts if p.workload))]
+        return [found] if found.kind == "Workload" else list(behind(self.state, found))
 
     def _with_siblings(self, workloads: list[Resource]) -> list[Resource]:
         owners = [(APP, one.app) if one.app else (COMPOSE_PROJECT, one.project) for one in workloads]
@@ -105,8 +99,8 @@ class Surroundings:
         return frozenset((backend, *map(str, workloads), *self._volumes(workloads), *data))
 
     def owner(self, way: Way) -> str:
-        behind = next(iter(self.workloads(way.backend)), way.resource)
-        return behind.app or behind.project
+        first = next(iter(self.workloads(way.backend)), way.resource)
+        return first.app or first.project
 
     def _guard(self, way: Way, more: Iterable[str] = ()) -> HostGuard:
         ingress, serves, app = way.resource, {*self.reached(way.backend), *more}, self.owner(way)
@@ -138,9 +132,8 @@ class Surroundings:
         volumes = {name.partition("/")[2] for name in things if name.startswith(("volume/", "data/"))}
         workloads = [found for name in things if name.startswith("workload/") and (found := self.get(name))]
         workloads = self._with_siblings([*workloads, *self._linked("Workload", (("Volume", name) for name in volumes))])
-        labels = (pair for one in workloads for pair in replica_labels(one.metadata, one.spec).items())
-        links = [*(("Workload", one.metadata.name) for one in workloads), *((LABEL, "=".join(pair)) for pair in labels)]
-        return {*things, *map(str, workloads), *map(str, self._linked("Service", links))}
+        services = (service for workload in workloads for service in services_of(self.state, workload))
+        return {*things, *map(str, workloads), *map(str, services)}
 
     def has_guards(self) -> bool:
         stored = (self.state.linked(kind, self.namespace, (GUARDED, "")) for kind in (AUDIENCE, "Ingress"))

@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 
+from cloudless.api.v1 import app_pb2, ingress_pb2
 from cloudless.client import AsyncClient
 from cloudless.coordinator.access.secrets.encryption import Envelope
 from cloudless.coordinator.apps.core import audiences, former_routes, members
@@ -57,6 +58,11 @@ async def up(user, text, *flags):
 async def restricted(user, text):
     assert (await user.compose_up(text)).is_applied
     await user.fabric.ctl(*ADD, "--user", "ada")
+
+
+def saved(user):
+    state, envelope = user.c.state, Envelope.of(user.c.coordinator.keyring)
+    return backup_of(state, envelope, state.table(App)["default", "shop"], members.resources_in(state, "default"))
 
 
 async def delete(user):
@@ -126,8 +132,7 @@ async def test_what_an_earlier_release_remembered_in_the_app_outlives_it_too(use
 async def test_a_backup_has_the_audience_of_a_route_that_is_down(user):
     await restricted(user, project(web=web("a.example"), db={"image": "db:1"}))
     await user.fabric.ctl("compose", "-f", str(user.file), "down", "web")
-    state, envelope = user.c.state, Envelope.of(user.c.coordinator.keyring)
-    backup = backup_of(state, envelope, state.table(App)["default", "shop"], members.resources_in(state, "default"))
+    backup = saved(user)
     assert [list(one.ingress.spec.login.users) for one in backup.resources if one.HasField("ingress")] == [["ada"]]
 
 
@@ -182,6 +187,42 @@ async def test_new_volumes_are_not_the_data_of_a_deleted_app(user):
     assert (await user.compose_up(project(web=web("a.example")))).is_applied
 
 
+@pytest.mark.parametrize("labels", [{}, LOGIN])
+async def test_files_do_not_replace_a_login_that_was_set_by_hand_unasked(user, labels):
+    await restricted(user, project(web=web("a.example", labels=labels)))
+    said = await user.compose_up(project(web=web("a.example", labels={"cloudless.dev/login-users": "eve"})))
+    assert (said.is_applied, await exposed(user)) == (False, {"a.example": "ada"}), said.text
+    assert (await user.compose_up(project(web=web("a.example", labels=LOGIN)))).is_applied
+
+
+async def test_a_restore_brings_back_the_audience_and_the_ways_that_were_agreed(user):
+    await restricted(user, project(web=web()))
+    await user.fabric.ctl("domain", "add", "shop", "b.example", "--anyone", "--no-wait")
+    await up(user, project(web=web(ports=["8080:80"])), "--allow-wider")
+    backup, before = saved(user), await exposed(user)
+    await delete(user)
+    for is_remembered in (True, False):
+        async with AsyncClient.from_context(config_file=user.c.admin_context) as client:  # as `AppRestore.run` does
+            request = app_pb2.ApplyAppRequest(metadata=backup.metadata, content=backup.content)
+            await client.call(app_pb2.PutAppRequest(metadata=backup.metadata), app_pb2.PutAppResponse)
+            for route in (resource.ingress for resource in backup.resources if resource.HasField("ingress")):
+                await client.call(route, ingress_pb2.PutIngressResponse)
+            await client.call(request, app_pb2.ApplyAppResponse)
+        assert await exposed(user) == before, is_remembered
+        await delete(user)
+        await user.fabric.ctl("domain", "remove", "shop", "a.example")
+
+
+async def test_manifests_of_no_app_need_consent_unless_they_state_the_restriction_too(user):
+    head = "---\n{apiVersion: cloudless.dev/v1, kind: %s, metadata: {name: web}, spec: {%s}}\n"
+    route = head % ("Ingress", "rules: [{host: a.example, service: web, port: 80}], allowFrom: [10.0.0.0/8]")
+    workload = head % ("Workload", "containers: [{name: main, image: 'web:1'}]")
+    service = head % ("Service", "workload: web, ports: [{port: 80%s}]")
+    assert (await user.apply(workload + service % "" + route)).is_applied
+    assert not (await user.apply(service % ", nodePort: 30080")).is_applied
+    assert (await user.apply(service % ", nodePort: 30080" + route)).is_applied
+
+
 async def test_a_second_service_or_a_changed_selector_needs_consent_in_the_python_client(user):
     await restricted(user, project(web=web()))
     ports = (ServicePort(port=80, node_port=30080),)
@@ -213,6 +254,15 @@ async def test_a_port_that_was_there_before_the_login_is_a_problem_but_fails_no_
     assert "port 8080 opens service web to anyone, although a.example admits only ada" in await problems(user)
     await user.compose_up(project(web=web()))
     assert not (await user.compose_up(text)).is_applied
+
+
+async def test_a_service_that_was_open_before_the_login_returns_after_its_own_down(user):
+    text = project(web=web("a.example"), files=web("b.example", image="files:1"))
+    await restricted(user, text)
+    await user.fabric.ctl("compose", "-f", str(user.file), "down", "files")
+    await user.fabric.ctl("compose", "-f", user.write(text.replace("web:1", "web:2")), "up", "-d", "web")
+    said = await user.compose_up(text)
+    assert (said.is_applied, await exposed(user)) == (True, {"a.example": "ada", "b.example": "anyone"}), said.text
 
 
 async def test_a_rollback_does_not_give_restricted_data_to_an_open_service(user):

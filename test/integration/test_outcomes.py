@@ -184,7 +184,7 @@ async def test_up_with_wait_fails_while_a_domain_has_no_service_and_the_repair_w
     assert user.fabric.app.current.watched_routes == (user.hosts()["a.example"],)
     assert (await run(user, *up)).code == 1
     repair = done.err.partition("run `cloudlessctl ")[2].partition("`")[0].replace("NAME", "admin")
-    await user.fabric.ctl(*repair.split(), "--no-wait", "--user", "ada")
+    await user.fabric.ctl(*repair.split(), "--no-wait")
     assert backend(user) == ("shop-admin", "80", 1)
     assert (await run(user, *up)).code == 0
 

@@ -108,11 +108,17 @@ def _with_bypasses(change: Change, difference: Difference, guard: HostGuard, ope
         if not any(other.covers(bypass.known) for other in known):
             is_agreed = change.intent.accepts_reach or (guard.audience, bypass.known) in opened
             known.append(replace(bypass.known, agreed=is_agreed))
-    if change.intent.app is None or change.intent.removes_app or change.intent.app.name != guard.app:
-        existed = (bypass.known for bypass in islice(difference.earlier.around(guard), _BYPASSES_MAX))
-        for earlier in (*guard.bypasses, *existed):
-            if not any(other.covers(earlier) for other in known):
-                known.append(earlier)
+    existed = [bypass.known for bypass in islice(difference.earlier.around(guard), _BYPASSES_MAX)]
+    app, was_running = change.intent.app, any(map(difference.before.workloads, guard.serves))
+    if change.intent.removes_app or not any(change.written.values()):
+        away = [*guard.bypasses, *existed]
+    elif app is not None and app.name == guard.app and not was_running:  # it has returned with all that it still has
+        away = []
+    else:
+        away = [bypass for bypass in guard.bypasses if bypass not in existed]
+    for earlier in away:
+        if not any(other.covers(earlier) for other in known):
+            known.append(earlier)
     kept = sorted(known[-_BYPASSES_MAX:], key=lambda one: (one.name, one.path, str(one.audience), one.volumes))
     return replace(guard, bypasses=tuple(kept))
 

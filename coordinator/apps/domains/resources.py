@@ -20,7 +20,7 @@ from cloudless.core.replacing import replace
 from cloudless.core.service import Service, ServicePort, ServiceSpec
 from cloudless.core.spec import LabelSelector, Metadata, Protocol
 from cloudless.core.syntax.label_matching import replica_labels, selects
-from cloudless.core.syntax.labels import APP, COMPOSE_PROJECT, COMPOSE_SERVICE, DOMAIN
+from cloudless.core.syntax.labels import APP, COMPOSE_PROJECT, COMPOSE_SERVICE, DECLARED, DOMAIN
 from cloudless.errors import FailedPrecondition, InvalidArgument
 from cloudless.resources.ingress.authentication import IngressLogin
 from cloudless.resources.ingress.hosts import hosts_of
@@ -76,7 +76,7 @@ def planned(app: Metadata, own: Members, wanted: Wanted) -> list[Resource]:
     routes = [each for (kind, _), each in own.items() if kind == "Ingress" and wanted.host in hosts_of(each.spec)]
     of_files = [each for each in routes if DOMAIN not in each.metadata.annotations]
     shared = next((route.spec.login for route in routes if _has_root(route.spec)), None)
-    others = [Resource("Ingress", each.metadata, _restricted(each, wanted, shared)) for each in of_files]
+    others = [Resource("Ingress", _adopted(each), _restricted(each, wanted, shared)) for each in of_files]
     if any(_has_root(each.spec) for each in of_files):
         if wanted.service or wanted.port:
             message = f"the app's files route {wanted.host}, so only its audience can be changed here"
@@ -88,6 +88,15 @@ def planned(app: Metadata, own: Members, wanted: Wanted) -> list[Resource]:
         kept = (Resource(kind, each.metadata, each.spec) for (kind, _), each in present.items() if kind != "Ingress")
         return [*kept, Resource("Ingress", ingress.metadata, _admitting(ingress.spec, wanted)), *others]
     return [*_created(app, own, wanted, ingress), *others]
+
+
+def _adopted(ingress: Ingress) -> Metadata:
+    """Marks the audience as set by hand even where it equals that of the files, which then cannot widen it."""
+    annotations = ingress.metadata.annotations
+    if DECLARED not in annotations or not _has_root(ingress.spec):
+        return ingress.metadata
+    others = (name for name in annotations[DECLARED].split(",") if name not in ("login", "allowFrom", "private"))
+    return replace(ingress.metadata, annotations={**annotations, DECLARED: ",".join(others)})
 
 
 def _has_root(spec: IngressSpec) -> bool:

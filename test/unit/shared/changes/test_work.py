@@ -3,7 +3,7 @@
 import pytest
 
 from cloudless.changes import planner
-from cloudless.changes.change import Change, Intent, Resource, by_link
+from cloudless.changes.change import Change, Indexed, Intent, Resource
 from cloudless.core.spec import Metadata
 from cloudless.resources.ingress.model import IngressRule, IngressSpec
 from cloudless.testing.planning import MemoryStore
@@ -54,7 +54,7 @@ def test_the_work_follows_the_number_of_routes(change):
 def test_one_more_route_only_glances_at_the_others_of_its_service(others):
     def work(count):
         stored = others("a{}.test", count)
-        return calls(plan, stored, [ingress("new", "new.test")]) - calls(by_link, stored)  # a coordinator has an index
+        return calls(plan, stored, [ingress("new", "new.test")]) - calls(Indexed, stored)  # a coordinator has an index
 
     work(2)
     assert work(250) - work(50) <= 200 * 10
