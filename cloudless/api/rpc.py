@@ -89,6 +89,7 @@ AddLearner: Unary[member_pb2.AddLearnerRequest, member_pb2.AddLearnerResponse] =
 AppendLogs: Unary[replica_log_pb2.AppendLogsRequest, replica_log_pb2.AppendLogsResponse] = Unary("replica_log_pb2", "Log", "AppendLogs", write=True)
 ApplyApp: Unary[app_pb2.ApplyAppRequest, app_pb2.ApplyAppResponse] = Unary("app_pb2", "App", "ApplyApp", write=True)
 ApplyGitCommit: Unary[app_follower_pb2.ApplyGitCommitRequest, app_follower_pb2.ApplyGitCommitResponse] = Unary("app_follower_pb2", "GitFollower", "ApplyGitCommit", write=True)
+ApplyIngresses: Unary[ingress_pb2.ApplyIngressesRequest, ingress_pb2.ApplyIngressesResponse] = Unary("ingress_pb2", "Ingress", "ApplyIngresses", write=True)
 ApplyWorkloads: Unary[control_pb2.ApplyWorkloadsRequest, control_pb2.ApplyWorkloadsResponse] = Unary("control_pb2", "Workload", "ApplyWorkloads", write=True)
 ApproveAppCommit: Unary[app_git_pb2.ApproveAppCommitRequest, app_git_pb2.ApproveAppCommitResponse] = Unary("app_git_pb2", "AppGit", "ApproveAppCommit", write=True)
 AuthorizeSiteLogin: Unary[people_pb2.AuthorizeSiteLoginRequest, people_pb2.AuthorizeSiteLoginResponse] = Unary("people_pb2", "People", "AuthorizeSiteLogin")

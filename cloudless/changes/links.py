@@ -8,7 +8,7 @@ from typing import Any, Final, TypeAlias
 from cloudless.core import references
 from cloudless.core.spec import Metadata, WorkloadSpec
 from cloudless.core.syntax.label_matching import replica_labels
-from cloudless.core.syntax.labels import APP, COMPOSE_PROJECT
+from cloudless.core.syntax.labels import APP, COMPOSE_PROJECT, REVISION_OF
 
 # What is named, and its name: a kind as in a manifest, an owner's label, or one of the words below.
 Link: TypeAlias = tuple[str, str]
@@ -45,6 +45,10 @@ def links_of(kind: str, metadata: Metadata, spec: Any) -> frozenset[Link]:
         found += ((GUARDED, name) for guard in spec.guards for name in ("", *guard.serves))
     elif (snapshots := getattr(spec, "snapshots", None)) and snapshots.destination:
         found.append(("Secret", snapshots.destination.secret))
+    elif kind == "ProxyConfig":
+        found += (("Secret", step.basic_auth.secret) for step in spec.middlewares if step.basic_auth)
+    elif kind == "Secret" and REVISION_OF in labels:
+        found.append((REVISION_OF, labels[REVISION_OF]))
     elif kind == "Autoscaler":
         found.append(("Workload", spec.workload))
     return frozenset(found)

@@ -9,7 +9,7 @@ from typing import Any, Final, TypeAlias
 
 from cloudless.api import rpc
 from cloudless.api.v1 import app_pb2
-from cloudless.changes import owners, planner
+from cloudless.changes import data, owners, planner
 from cloudless.changes.change import Intent
 from cloudless.changes.finding import Finding
 from cloudless.core.spec import Metadata
@@ -36,8 +36,9 @@ class AppWrite:
     joined: Sequence[Any] = ()
     is_new: bool = False
 
-    def plan(self, before: preview.Listed, intent: Intent) -> list[Finding]:
-        """Of the resources that leave the app, it knows only the orphans. The coordinator's plan has all."""
+    def plan(self, before: preview.Listed, intent: Intent, *, is_whole: bool = True) -> list[Finding]:
+        """Of the resources that leave the app, it knows only the workloads. The coordinator's plan has all. Unless it
+        `is_whole`, it leaves out the rules that would list the whole namespace."""
         name, namespace = self.request.metadata.name, self.request.metadata.namespace
         stored = before.get(("App", namespace, name))
         app = Metadata(name, namespace, {**(stored.metadata.labels if stored else {}), **self.request.metadata.labels})
@@ -52,7 +53,14 @@ class AppWrite:
             self.request.keep_orphans,
         )
         intent = replace(intent, app=app, shared=sorted(shared), left_behind=orphans if stay else ())
-        return planner.plan(preview.change_of(before, documents, intent, () if stay else orphans))
+        staying = {
+            *map(preview.key_of, documents),
+            *((e.stored.kind, namespace, e.stored.name) for e in self.request.content.resources),
+        }
+        members = ((member.kind, namespace, member.name) for member in (stored.spec.current.members if stored else ()))
+        leaving = [key for key in members if key[0] == "Workload" and key not in staying]
+        change = preview.change_of(before, documents, intent, () if stay else [*orphans, *leaving], merges=is_whole)
+        return planner.plan(change) if is_whole else [*owners.findings(change), *data.findings(change)]
 
     def _is_shared(self, before: preview.Listed, document: Document, app: Metadata) -> bool:
         """A Compose volume with `name:` that exists is used as it is, whoever created it."""

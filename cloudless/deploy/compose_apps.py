@@ -15,6 +15,7 @@ if TYPE_CHECKING:
     from cloudless.manifest.compose_model import ComposeModel
 
 Name = tuple[str, str]  # a kind, as in a manifest, and a name
+UNLABELLED: Final = f"!{COMPOSE_PROJECT}"  # selects what belongs to no project, such as anonymous volumes
 KINDS: Final = (  # users come first
     *("Ingress", "ProxyConfig", "Workload", "Service", "NetworkPolicy", "Secret", "ConfigMap", "Volume"),
 )
@@ -31,8 +32,18 @@ def _listed(deployed: Deployed, kind: str, namespace: str, label: str = "") -> l
 
 def find_app(deployed: Deployed, namespace: str, project: str) -> Any | None:
     """The app with the project's name, whatever its source."""
-    apps = _listed(deployed, "App", namespace)
-    return next((each for each in apps if each.metadata.name == dns_label(project)), None)
+    get = getattr(deployed, "get", None)  # a `Fabric` has it, and other callers can only list
+    try:
+        apps = [get("App", namespace, dns_label(project))] if get else _listed(deployed, "App", namespace)
+    except FailedPrecondition as error:
+        if error.reason != "UpgradeNotFinished":
+            raise
+        return None
+    return next((app for app in apps if app and app.metadata.name == dns_label(project)), None)
+
+
+def _selector(project: str) -> str:
+    return f"{COMPOSE_PROJECT}={label_value(project)}"
 
 
 def is_app_of(app: Any | None, project: str) -> bool:
@@ -40,7 +51,7 @@ def is_app_of(app: Any | None, project: str) -> bool:
 
 
 def of_project(deployed: Deployed, kind: str, namespace: str, project: str) -> list[Any]:
-    found = _listed(deployed, kind, namespace, f"{COMPOSE_PROJECT}={label_value(project)}")
+    found = _listed(deployed, kind, namespace, _selector(project))
     return [each for each in found if not getattr(each, "deleting", False)]
 
 
@@ -65,10 +76,9 @@ def directories(deployed: Deployed, namespace: str, project: str) -> Iterator[st
     stored = [each for kind in ("Workload", "Volume") for each in of_project(deployed, kind, namespace, project)]
     yield from (each.metadata.annotations.get(COMPOSE_DIRECTORY, "") for each in stored)
     app = find_app(deployed, namespace, project)
-    if app is not None and app.history:
-        volumes = (each.metadata.name for each in deployed.listed("Volume", [(namespace, "")], ""))
-        if stored or anonymous_volumes_of(app, list(volumes)):
-            yield app.history[-1].origin
+    volumes = [] if stored else [volume.metadata.name for volume in _listed(deployed, "Volume", namespace, UNLABELLED)]
+    if app is not None and app.history and (stored or anonymous_volumes_of(app, volumes)):
+        yield app.history[-1].origin
 
 
 def check_directory(
@@ -91,25 +101,29 @@ def adopted_names(deployed: Deployed, namespace: str, model: ComposeModel, app: 
     """`ComposeSettings.adopted`. A service keeps the name that `apply -f` gave it, even after `down`: its anonymous
     volumes are named after its workload, and other resources may refer to its Service."""
     project, here = label_value(model.name), [(namespace, "")]
-    workloads = list(deployed.listed("Workload", here, ""))
-    stored = [*deployed.listed("Service", here, ""), *workloads]
     names = {
         service_of(each): each.metadata.name
-        for each in stored
+        for kind in ("Service", "Workload")
+        for each in deployed.listed(kind, here, _selector(model.name))
         if each.metadata.labels.get(COMPOSE_PROJECT) == project and service_of(each) and not is_one_off(each)
     }
     missing = {k: v for k, v in short_names(list(model.services)).items() if label_value(k) not in names}
     if not missing:
         return names
-    taken = {each.metadata.name for each in stored if not getattr(each, "deleting", False)}
+    workloads = list(deployed.listed("Workload", here, UNLABELLED))
+
+    def is_taken(name: str) -> bool:
+        stored = (found for kind in ("Service", "Workload") for found in deployed.listed(kind, here, ""))
+        return any(found.metadata.name == name and not getattr(found, "deleting", False) for found in stored)
+
     members = {each.name for revision in (app.history if app else ()) for each in revision.members}
-    volumes = [each.metadata.name for each in deployed.listed("Volume", here, "") if not each.deleting]
+    volumes = [each.metadata.name for each in deployed.listed("Volume", here, UNLABELLED) if not each.deleting]
     for service, short in missing.items():
         prefixed = dns_label(f"{model.name}-{short}")
         # Volumes under the short name may be another project's, so those under its own name count first.
         has_data = anonymous_volumes(short, volumes) and not anonymous_volumes(prefixed, volumes)
         if any(_predates_labels(each, service, model) for each in workloads) or (
-            short not in taken and prefixed not in members and (short in members or has_data)
+            prefixed not in members and (short in members or has_data) and not is_taken(short)
         ):
             names[label_value(service)] = short
     return names

@@ -21,6 +21,7 @@ if TYPE_CHECKING:
     from cloudless.resources.document import Document
 
 _PAGE_SIZE: Final = 1000
+_PROPERTIES_SCHEMA: Final = 19
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -73,6 +74,11 @@ class Fabric:
         if document is not None and document.required_schema():
             members = self.call(rpc.ListCoordinators, rpc.ListCoordinators.request()).coordinators
             check_schemas(members, document, program=self.program, consequence=consequence)
+
+    def judges_results(self) -> bool:
+        """Returns whether every coordinator's planner knows the properties of a state."""
+        members = self.call(rpc.ListCoordinators, rpc.ListCoordinators.request()).coordinators
+        return bool(members) and all(member.schema >= _PROPERTIES_SCHEMA for member in members)
 
     def are_two_directories(self, one: str, other: str) -> bool:
         """Whether both paths exist on the user's machine, and differ."""

@@ -137,8 +137,17 @@ def as_stored(before: Listed, document: Document, intent: Intent) -> Resource:
     return planner.merged(before, Resource(document.kind.name, metadata, spec), intent)
 
 
-def change_of(before: Listed, documents: Sequence[Document], intent: Intent, deleted: Iterable[Key] = ()) -> Change:
-    puts = {key_of(each): as_stored(before, each, intent) for each in documents if each.kind.name in planner.KINDS}
+def change_of(
+    before: Listed, documents: Sequence[Document], intent: Intent, deleted: Iterable[Key] = (), *, merges: bool = True
+) -> Change:
+    """Unless it `merges`, routes and services stay as they are stated, because their merge lists the namespace."""
+    puts = {
+        key_of(each): as_stored(before, each, intent)
+        if merges or each.kind.name not in ("Ingress", "Service")
+        else Resource(each.kind.name, each.metadata, cast(Any, each).spec)
+        for each in documents
+        if each.kind.name in planner.KINDS
+    }
     for each in (cast(Any, each) for each in documents if each.kind.name == "App" and intent.app is None):
         if (app := before.get(key_of(each))) is not None:
             puts[app.key] = app._replace(spec=replace(app.spec, spec=each.spec))

@@ -116,8 +116,8 @@ def app_write(
     labelled = {(e.kind.name, e.metadata.name) for e in read.documents if COMPOSE_PROJECT in e.metadata.labels}
     request.take_over = any(
         COMPOSE_PROJECT not in each.metadata.labels and (kind, each.metadata.name) in labelled
-        for kind in ("Workload", "Service", "Volume")
-        for each in deployed.listed(kind, [(namespace, "")], "")
+        for kind in {"Workload", "Service", "Volume"} & {kind for kind, _ in labelled - stored.keys()}
+        for each in deployed.listed(kind, [(namespace, "")], compose_apps.UNLABELLED)
     )
     return AppWrite(read, request, uploads, orphans, joined, is_new=not workloads)
 

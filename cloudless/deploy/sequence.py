@@ -142,7 +142,8 @@ class Deployment:
             are_two_directories=fabric.are_two_directories,
         )
         self._of_plain = planner.plan(preview.change_of(self._before, self._plain.documents, intent, self._routes))
-        self._of_apps = [each.plan(self._before, intent) for each in self.apps]
+        self._intent, is_whole = intent, bool(self.apps) and not fabric.judges_results()
+        self._of_apps = [each.plan(self._before, intent, is_whole=is_whole) for each in self.apps]
 
     def _divided(self) -> tuple[Parsed, list[AppWrite]]:
         fabric, options = self._fabric, self._options
@@ -176,9 +177,10 @@ class Deployment:
         found = list(self._of_plain)
         self._note_unpulled()
         for app, previewed in zip(self.apps, self._of_apps, strict=True):
-            with suppress(CloudlessError):  # as for a viewer, who may not try a write
-                previewed = _joined(previewed, app.dry_run(self._fabric))
-            found += previewed
+            try:
+                found += _joined(previewed, app.dry_run(self._fabric))
+            except CloudlessError:  # a refusal, or the caller is a viewer, who may not try a write
+                found += app.plan(self._before, self._intent)
         with suppress(CloudlessError):
             existing = [each for each in self._read.manifests if self._before.get(preview.key_of(each))]
             found += _stakes(self._tried(existing))

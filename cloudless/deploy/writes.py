@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
 from dataclasses import dataclass
 from itertools import groupby
 from typing import Any, Final
@@ -19,6 +20,7 @@ from cloudless.resources.document import Document
 # From this many on, the writes of a kind are concurrent, to share the log's syncs. They do not depend on each other.
 _CONCURRENT_FROM: Final = {"Service": 2, "Ingress": 33}
 _THREADS: Final = 16
+_BATCH: Final = 500
 
 
 @dataclass(slots=True)
@@ -88,13 +90,41 @@ class Writes:
             if refused := [each for each in tried if each.error]:
                 return refused
         if kind in _CONCURRENT_FROM and len(puts) >= _CONCURRENT_FROM[kind]:
+            done = self._ingresses(puts) if kind == "Ingress" else []
             with ThreadPoolExecutor(_THREADS) as pool:
-                return list(pool.map(self._put, puts))
+                return [*done, *pool.map(self._put, puts[len(done) :])]
         outcomes = []
         for each in puts:
             outcomes.append(self._put(each))
             if outcomes[-1].error and not self._dry_run:
                 break
+        return outcomes
+
+    def _ingresses(self, puts: Sequence[tuple[Document, Any]]) -> list[Outcome]:
+        """Writes them in batches, and returns the outcomes of the first ones. It stops at a batch that is refused, also
+        by an older coordinator, because single puts then show which ingress is the cause."""
+        outcomes: list[Outcome] = []
+        with suppress(CloudlessError):
+            for start in range(0, len(puts), _BATCH):
+                documents, requests = zip(*puts[start : start + _BATCH], strict=True)
+                batch = rpc.ApplyIngresses.request(
+                    namespace=documents[0].key[0],
+                    ingresses=requests,
+                    dry_run=self._dry_run,
+                    allow_wider=requests[0].allow_wider,
+                )
+                check_request_size(batch)
+                for document, put in zip(documents, self._fabric.call(rpc.ApplyIngresses, batch).results, strict=True):
+                    outcomes.append(
+                        Outcome(
+                            "Ingress",
+                            document.key[0],
+                            document.key[1],
+                            put.changed,
+                            put.ingress.revision,
+                            record=put.ingress,
+                        )
+                    )
         return outcomes
 
     def _put(self, put: tuple[Document, Any], *, dry_run: bool = False) -> Outcome:

@@ -42,8 +42,7 @@ class LinkIndex(NamedTuple):
 
     def with_record(self, table: Table[Any], key: Key, record: Any | None) -> LinkIndex:
         """`record` is None if it is deleted."""
-        if (kind := INDEXED.get(table.kind)) is None:
-            return self
+        kind = INDEXED[table.kind]
         links = _NONE if record is None else links_of(kind, table.metadata(record), getattr(record, "spec", None))
         return self.updated((kind, *key), links)
 

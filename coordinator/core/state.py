@@ -12,7 +12,7 @@ from typing import Any, Final, TypeAlias, TypeVar
 
 from cloudless.coordinator.core.bounded_log import BoundedLog
 from cloudless.coordinator.core.dedup_cache import DedupCache
-from cloudless.coordinator.core.link_index import LinkIndex
+from cloudless.coordinator.core.link_index import INDEXED, LinkIndex
 from cloudless.coordinator.core.outcome import RememberedResult
 from cloudless.coordinator.core.persistent import Map
 from cloudless.coordinator.core.table import Key, Table, TableContents
@@ -176,6 +176,11 @@ class State:
         contents = self.tables.get(record_type)
         return _NO_RECORDS if contents is None else contents.records
 
+    def totals(self, record_type: type) -> Map[Any, int]:
+        """The sums of `Table.tally` over the records of a registered kind."""
+        contents = self.tables.get(record_type)
+        return _NO_RECORDS if contents is None else contents.totals
+
     def epoch(self, record_type: type) -> int:
         """The epoch of a registered kind's table (see `Table`); 0 until it is first set."""
         contents = self.tables.get(record_type)
@@ -298,11 +303,13 @@ class State:
     ) -> State:
         """Replaces a table's contents. Empty tables are dropped, so that a state equals its restored snapshot.
         `changed` names the records whose metadata or spec may differ; None stands for all."""
-        links = self.links
-        for key in {*self.table(table.record), *records} if changed is None else changed:
+        links, totals, earlier = self.links, self.totals(table.record), self.table(table.record)
+        is_indexed = table.kind in INDEXED
+        for key in ({*earlier, *records} if changed is None else changed) if is_indexed else ():
             links = links.with_record(table, key, records.get(key))
+            totals = table.tallied(totals, earlier.get(key), records.get(key))
         if records or epoch:
-            tables = {**self.tables, table.record: TableContents(table, records, epoch)}
+            tables = {**self.tables, table.record: TableContents(table, records, epoch, totals)}
         elif table.record in self.tables:
             tables = {key: contents for key, contents in self.tables.items() if key is not table.record}
         else:
@@ -379,6 +386,7 @@ class State:
             rebuilt = rebuilt.with_node(node)
         for contents in self.tables.values():
             rebuilt = rebuilt.with_table(contents.table, contents.records, epoch=contents.epoch)
+            assert rebuilt.totals(contents.table.record) == contents.totals, f"wrong totals of {contents.table.kind}"
         for index in _INDEXES:
             here, there = getattr(self, index), getattr(rebuilt, index)
             assert here == there, f"index {index} is {here}, and should be {there}"

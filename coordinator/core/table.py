@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections import Counter
+from collections.abc import Callable, Hashable, Mapping
 from dataclasses import dataclass
 from typing import Any, Generic, TypeAlias, TypeVar
 
@@ -43,6 +44,8 @@ class Table(Generic[R]):
     invariants: Callable[[Map[Key, R], int], None] | None = None
     # Estimates a record's size, if it can reach megabytes. Snapshots encode fewer large records at once.
     size_bytes: Callable[[R], int] | None = None
+    # Counts what a record adds to the table's `totals`, so that a write need not read every record to check a limit.
+    tally: Callable[[R], Mapping[Hashable, int]] | None = None
     # Only for records that have no `metadata` and `revision` fields of their own.
     metadata: Callable[[R], Metadata] = _own_metadata
     with_revision: Callable[[R, int], R] = _with_own_revision
@@ -51,12 +54,24 @@ class Table(Generic[R]):
         metadata = self.metadata(record)
         return metadata.namespace, metadata.name
 
+    def tallied(self, totals: Map[Hashable, int], old: R | None, new: R | None) -> Map[Hashable, int]:
+        """Returns the totals after one record has changed."""
+        if self.tally is None or old is new:
+            return totals
+        more = Counter(self.tally(new) if new else ())
+        more.subtract(self.tally(old) if old else ())
+        for key in (key for key, count in more.items() if count):
+            total = totals.get(key, 0) + more[key]
+            totals = totals.set(key, total) if total else totals.delete(key)
+        return totals
+
 
 @dataclass(frozen=True, slots=True)
 class TableContents(Generic[R]):
     table: Table[R]
     records: Map[Key, R]
     epoch: int
+    totals: Map[Hashable, int]  # see `Table.tally`; derived, and without zeros
 
     @property
     def schema(self) -> int:

@@ -109,6 +109,8 @@ class KindHandlers(BaseHandlers, Generic[R, S]):
             await self._backend.store.read_barrier()  # a schedule may just have been set through another coordinator
         metadata, spec = self._backend.merged(self.kind.name, metadata, spec)
         result, state = await self.write(request, metadata, spec)
+        if self._backend.staged is not None:  # nobody reads the record, whose status may be expensive
+            return self._responses["Put"](changed=result.changed)
         response: Message = await self.put_response(metadata, spec, result, state)
         return response
 

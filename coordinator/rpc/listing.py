@@ -7,10 +7,11 @@ import binascii
 import hashlib
 import heapq
 import json
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass, replace
 from typing import Any, Final, Generic, Protocol, TypeVar
 
+from cloudless.coordinator.core.link_index import INDEXED
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.rpc.access import Named, namespace_or_default
 from cloudless.coordinator.rpc.backend import required
@@ -19,7 +20,7 @@ from cloudless.coordinator.rpc.collection import Collection, Key
 from cloudless.coordinator.store.store import Snapshot
 from cloudless.core.model import Role
 from cloudless.core.syntax import selectors
-from cloudless.core.syntax.labels import NAME_LENGTH_MAX, is_dns_label
+from cloudless.core.syntax.labels import APP, COMPOSE_PROJECT, NAME_LENGTH_MAX, is_dns_label
 from cloudless.core.syntax.selectors import Selector
 from cloudless.errors import InvalidArgument, NotFound
 
@@ -41,6 +42,7 @@ class Query(Generic[T]):
     visible: Callable[[str], bool]
     where: Callable[[T], bool]
     digest: str
+    namespace: str = ""  # the only one that was asked for
 
     def matches(self, collection: Collection[T], state: State, item: T) -> bool:
         return (
@@ -89,6 +91,7 @@ def query(
         visible=visible,
         where=where,
         digest=hashlib.sha256(encoded.encode()).hexdigest()[:12],
+        namespace="" if every else namespace,
     )
 
 
@@ -141,10 +144,20 @@ def page(
 
 
 def _matching(collection: Collection[T], state: State, query: Query[T], last: Key | None) -> Iterator[tuple[Any, T]]:
-    for item in collection.table(state).values():
+    for item in _candidates(collection, state, query):
         key: Any = collection.key(item)
         if (last is None or key > last) and query.matches(collection, state, item):
             yield key, item
+
+
+def _candidates(collection: Collection[T], state: State, query: Query[T]) -> Iterable[T]:
+    """A list of one app or project reads only its members."""
+    records, kind = collection.table(state), INDEXED.get(collection.name, "")
+    for term in query.selector.requirements if kind and query.namespace else ():
+        if term.key in (APP, COMPOSE_PROJECT) and term.operator == "in" and len(term.values) == 1:
+            names = state.links.find(kind, query.namespace, (term.key, term.values[0]))
+            return (records[query.namespace, name] for name in names)
+    return records.values()
 
 
 def encode_token(collection: Collection[Any], digest: str, revision: int, last: Key) -> str:

@@ -54,6 +54,7 @@ EXPECTED = {
         DeleteConfigMap PutVolume DeleteVolume PutNetworkPolicy DeleteNetworkPolicy PutDisruptionBudget
         DeleteDisruptionBudget PutAutoscaler DeleteAutoscaler PutServiceAccount DeleteServiceAccount
         PutSecret GetSecret ListSecrets DeleteSecret CreateSecret UpdateSecret RollbackSecret ListSecretVersions
+        ApplyIngresses
         PutIngress DeleteIngress PutVolumeSnapshot DeleteVolumeSnapshot TransferVolume CancelVolumeTransfer
         PutSnapshotSchedule DeleteSnapshotSchedule ScrubVolume AcceptOlderVolume CompareVolumeFiles
         ListSnapshotFiles ReadSnapshotPath ImportVolumeSnapshot GenerateAccessToken ListAccessTokens RevokeAccessToken

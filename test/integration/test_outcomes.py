@@ -1,8 +1,15 @@
 """Each way to a bad state gets the same finding, on a coordinator in this process."""
 
+import pkgutil
+
 import pytest
 
+from cloudless.api.v1 import ingress_pb2
+from cloudless.client import AsyncClient
+from cloudless.coordinator.workloads.core.reconcile import Plan
 from cloudless.core.service import Service
+from cloudless.errors import InvalidArgument
+from cloudless.resources.ingress.model import Ingress
 from cloudless.resources.networkpolicy.model import NetworkPolicy
 from cloudless.testing.ctl import in_thread
 from cloudless.testing.deploying_user import user as user
@@ -205,3 +212,57 @@ async def test_what_a_commit_opens_is_a_problem_for_the_channels(user):
     assert "opens port 8080 to anyone" in await problems(user)
     await user.git(SITE)
     assert "since commit" not in await problems(user)
+
+
+def ingresses(count, *, taken=None):
+    hosts = [f"site{number}.example" for number in range(count)]
+    hosts[count // 2] = taken or hosts[count // 2]
+    return "".join(
+        f"{HEAD}kind: Ingress\nmetadata: {{name: s{number}}}\nspec: {{rules: [{{host: {host}, service: shop-web}}]}}\n"
+        for number, host in enumerate(hosts)
+    )
+
+
+async def test_many_ingresses_are_one_entry_of_the_log_and_a_refused_one_spares_the_others(user):
+    await user.compose_up(SITE)
+    done = await run(user, "apply", "-f", "-", stdin=ingresses(40))
+    assert (done.code, done.out.count(" created")) == (0, 40), done
+    assert len({record.revision for record in user.c.state.table(Ingress).values()}) == 1
+    done = await run(user, "apply", "-f", "-", stdin=ingresses(42, taken="site0.example"))
+    assert (done.code, "ingress s0 already has the path" in done.err, len(user.hosts())) == (1, True, 42), done
+
+
+async def test_a_batch_of_ingresses_stays_in_the_namespace_that_it_names(user):
+    put = {"metadata": {"name": "a", "namespace": "other"}, "spec": {"rules": [{"host": "a.example", "service": "a"}]}}
+    async with AsyncClient.from_context(config_file=user.c.admin_context) as client:
+        with pytest.raises(InvalidArgument, match="must be in namespace default"):
+            await client.call(ingress_pb2.ApplyIngressesRequest(ingresses=[put]), ingress_pb2.ApplyIngressesResponse)
+
+
+async def test_the_work_of_a_deployment_does_not_grow_with_its_namespace(user, monkeypatch):
+    """It counts the records that the coordinator reads or sends."""
+    read = []
+    for name in ("rpc.listing.Query.matches", "fsm.changes._resource"):
+        real = pkgutil.resolve_name(f"cloudless.coordinator.{name}")
+        monkeypatch.setattr(f"cloudless.coordinator.{name}", lambda *args, real=real: read.append(1) or real(*args))
+    monkeypatch.setattr("cloudless.coordinator.apps.updates.trial_loop.TrialLoop._plan", lambda *_: Plan())
+
+    async def work(apps):
+        for number in apps:
+            await run(
+                user,
+                "compose",
+                "-p",
+                f"other{number}",
+                "-f",
+                user.write(SITE + DB.replace("db:", "pg:") + "volumes: {rows: {}}"),
+                "up",
+                "-d",
+            )
+        read.clear()
+        assert (await run(user, "plan", "-f", user.write(SHOP.replace(":16", ":17")))).code == 0
+        return len(read)
+
+    monkeypatch.delattr("cloudless.coordinator.apps.core.members.Namespace._names")  # only a scan needs it
+    await user.compose_up(SHOP)
+    assert await work(range(1)) == await work(range(1, 5))

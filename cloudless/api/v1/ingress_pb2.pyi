@@ -206,6 +206,24 @@ class PutIngressResponse(_message.Message):
     changed: str
     def __init__(self, ingress: _Optional[_Union[Ingress, _Mapping]] = ..., changed: _Optional[str] = ...) -> None: ...
 
+class ApplyIngressesRequest(_message.Message):
+    __slots__ = ("namespace", "ingresses", "dry_run", "allow_wider")
+    NAMESPACE_FIELD_NUMBER: _ClassVar[int]
+    INGRESSES_FIELD_NUMBER: _ClassVar[int]
+    DRY_RUN_FIELD_NUMBER: _ClassVar[int]
+    ALLOW_WIDER_FIELD_NUMBER: _ClassVar[int]
+    namespace: str
+    ingresses: _containers.RepeatedCompositeFieldContainer[PutIngressRequest]
+    dry_run: bool
+    allow_wider: bool
+    def __init__(self, namespace: _Optional[str] = ..., ingresses: _Optional[_Iterable[_Union[PutIngressRequest, _Mapping]]] = ..., dry_run: bool = ..., allow_wider: bool = ...) -> None: ...
+
+class ApplyIngressesResponse(_message.Message):
+    __slots__ = ("results",)
+    RESULTS_FIELD_NUMBER: _ClassVar[int]
+    results: _containers.RepeatedCompositeFieldContainer[PutIngressResponse]
+    def __init__(self, results: _Optional[_Iterable[_Union[PutIngressResponse, _Mapping]]] = ...) -> None: ...
+
 class GetIngressRequest(_message.Message):
     __slots__ = ("namespace", "name")
     NAMESPACE_FIELD_NUMBER: _ClassVar[int]

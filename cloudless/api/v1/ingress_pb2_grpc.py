@@ -40,6 +40,11 @@ class IngressServiceStub(object):
                 request_serializer=cloudless_dot_api_dot_v1_dot_ingress__pb2.PutIngressRequest.SerializeToString,
                 response_deserializer=cloudless_dot_api_dot_v1_dot_ingress__pb2.PutIngressResponse.FromString,
                 _registered_method=True)
+        self.ApplyIngresses = channel.unary_unary(
+                '/cloudless.api.v1.IngressService/ApplyIngresses',
+                request_serializer=cloudless_dot_api_dot_v1_dot_ingress__pb2.ApplyIngressesRequest.SerializeToString,
+                response_deserializer=cloudless_dot_api_dot_v1_dot_ingress__pb2.ApplyIngressesResponse.FromString,
+                _registered_method=True)
         self.GetIngress = channel.unary_unary(
                 '/cloudless.api.v1.IngressService/GetIngress',
                 request_serializer=cloudless_dot_api_dot_v1_dot_ingress__pb2.GetIngressRequest.SerializeToString,
@@ -67,6 +72,13 @@ class IngressServiceServicer(object):
 
     def PutIngress(self, request, context):
         """Creates or replaces an ingress.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def ApplyIngresses(self, request, context):
+        """Creates or replaces up to 1,000 ingresses of one namespace, all or none.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -104,6 +116,11 @@ def add_IngressServiceServicer_to_server(servicer, server):
                     servicer.PutIngress,
                     request_deserializer=cloudless_dot_api_dot_v1_dot_ingress__pb2.PutIngressRequest.FromString,
                     response_serializer=cloudless_dot_api_dot_v1_dot_ingress__pb2.PutIngressResponse.SerializeToString,
+            ),
+            'ApplyIngresses': grpc.unary_unary_rpc_method_handler(
+                    servicer.ApplyIngresses,
+                    request_deserializer=cloudless_dot_api_dot_v1_dot_ingress__pb2.ApplyIngressesRequest.FromString,
+                    response_serializer=cloudless_dot_api_dot_v1_dot_ingress__pb2.ApplyIngressesResponse.SerializeToString,
             ),
             'GetIngress': grpc.unary_unary_rpc_method_handler(
                     servicer.GetIngress,
@@ -153,6 +170,33 @@ class IngressService(object):
             '/cloudless.api.v1.IngressService/PutIngress',
             cloudless_dot_api_dot_v1_dot_ingress__pb2.PutIngressRequest.SerializeToString,
             cloudless_dot_api_dot_v1_dot_ingress__pb2.PutIngressResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def ApplyIngresses(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/cloudless.api.v1.IngressService/ApplyIngresses',
+            cloudless_dot_api_dot_v1_dot_ingress__pb2.ApplyIngressesRequest.SerializeToString,
+            cloudless_dot_api_dot_v1_dot_ingress__pb2.ApplyIngressesResponse.FromString,
             options,
             channel_credentials,
             insecure,

@@ -31,6 +31,7 @@ WRITERS: Final = "cloudless.dev/writers"  # annotation of a volume: with `many`,
 DECLARED: Final = "cloudless.dev/declared-protection"  # annotation: the protective settings that the source states
 RESTRICTED_BY: Final = "cloudless.dev/restricted-by"  # annotation: a way in was narrowed by an "edit" or the "console"
 DOMAIN: Final = "cloudless.dev/domain"  # annotation: the host for which `domain add` created a resource of an app
+REVISION_OF: Final = "cloudless.dev/revision-of"  # label: the app whose revision a secret holds
 GIT_OF: Final = "cloudless.dev/git-of"  # label: the app for which `app follow` created a secret or an ingress
 # The name prefixes of a workload's volumes for a local directory or file.
 BIND_DIRECTORY: Final = "bind-directory-"

@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping
+from functools import cached_property
 from typing import Any, Final, TypeAlias
 
+from cloudless.changes.links import Link
 from cloudless.changes.owners import belongs as belongs
 from cloudless.changes.owners import is_owned as is_owned
 from cloudless.coordinator.core.state import State
@@ -12,7 +14,7 @@ from cloudless.coordinator.volumes.core import inventory
 from cloudless.core.model import WorkloadRecord
 from cloudless.core.replacing import replace
 from cloudless.core.spec import Metadata
-from cloudless.core.syntax.labels import COMPOSE_ONE_OFF, DOMAIN
+from cloudless.core.syntax.labels import APP, COMPOSE_ONE_OFF, COMPOSE_PROJECT, DOMAIN
 from cloudless.resources.app.model import MEMBER_KINDS
 from cloudless.resources.volume.model import PersistentVolume
 
@@ -27,23 +29,44 @@ def metadata_of(record: Any) -> Metadata:
     return metadata
 
 
-def resources_in(state: State, namespace: str) -> dict[Name, Any]:
-    """Every resource of the namespace that an app could own."""
-    return dict(sorted(_resources_in(state, namespace), key=lambda each: each[0]))
+class Namespace(Mapping[Name, Any]):
+    """The resources of a namespace that an app could own. Only an iteration reads all of them."""
+
+    def __init__(self, state: State, name: str) -> None:
+        self.state, self.name = state, name
+        tables = ((_KINDS.get(contents.table.kind), contents.records) for contents in state.tables.values())
+        self._tables: dict[str, Any] = {"Workload": state.workloads} | {kind: found for kind, found in tables if kind}
+
+    def __getitem__(self, name: Name) -> Any:
+        return self._tables[name[0]][self.name, name[1]]
+
+    def __iter__(self) -> Iterator[Name]:
+        return iter(self._names)
+
+    def __len__(self) -> int:
+        return len(self._names)
+
+    @cached_property
+    def _names(self) -> list[Name]:
+        return sorted((kind, key[1]) for kind, found in self._tables.items() for key in found if key[0] == self.name)
+
+    def linked(self, links: Collection[Link], kinds: Iterable[str] = MEMBER_KINDS) -> dict[Name, Any]:
+        """Returns those that have one of these links, in the order of their kinds and names."""
+        find = self.state.links.find
+        names = {(kind, name) for kind in kinds for link in links for name in find(kind, self.name, link)}
+        return {name: self[name] for name in sorted(names)}
 
 
-def _resources_in(state: State, namespace: str) -> Iterator[tuple[Name, Any]]:
-    tables = ((_KINDS.get(each.table.kind), each.records) for each in state.tables.values())
-    for kind, records in (("Workload", state.workloads), *tables):
-        if kind is not None:
-            yield from (((kind, key[1]), record) for key, record in records.items() if key[0] == namespace)
+def resources_in(state: State, namespace: str) -> Namespace:
+    return Namespace(state, namespace)
 
 
-def owned(resources: Members, app: Metadata) -> dict[Name, Any]:
+def owned(resources: Namespace, app: Metadata, kinds: Iterable[str] = MEMBER_KINDS) -> dict[Name, Any]:
     """The app's resources, without those that are being deleted."""
+    links = (APP, app.name), (COMPOSE_PROJECT, app.labels.get(COMPOSE_PROJECT, ""))
     return {
         name: record
-        for name, record in resources.items()
+        for name, record in resources.linked(links, kinds).items()
         if belongs(metadata_of(record), app) and not getattr(record, "deleting", False)
     }
 
@@ -60,8 +83,7 @@ def is_domain(record: Any) -> bool:
 
 def workloads_of(state: State, app: Metadata) -> list[WorkloadRecord]:
     """In the order of their names, without those that are being deleted."""
-    found = (record for key, record in state.workloads.items() if key[0] == app.namespace and not record.deleting)
-    return sorted((each for each in found if belongs(each.metadata, app)), key=lambda each: each.metadata.name)
+    return list(owned(Namespace(state, app.namespace), app, ["Workload"]).values())
 
 
 def volumes_of(state: State, app: Metadata) -> list[PersistentVolume]:
@@ -72,10 +94,8 @@ def volumes_of(state: State, app: Metadata) -> list[PersistentVolume]:
         for each in workloads_of(state, app)
         if (per_replica := tuple(v for v in each.spec.volumes if v.persistent and v.persistent.per_replica))
     ]
-    return [
-        volume
-        for key, volume in sorted(each for each in state.table(PersistentVolume).items() if each[0][0] == app.namespace)
-        if not volume.deleting
-        and not volume.status.copy_of
-        and (belongs(volume.metadata, app) or any(inventory.may_mount(*each, key[1]) for each in templates))
-    ]
+    found = {name: volume for (_, name), volume in owned(Namespace(state, app.namespace), app, ["Volume"]).items()}
+    for (namespace, name), volume in state.table(PersistentVolume).items() if templates else ():
+        if namespace == app.namespace and any(inventory.may_mount(*template, name) for template in templates):
+            found[name] = volume
+    return [volume for _, volume in sorted(found.items()) if not (volume.deleting or volume.status.copy_of)]

@@ -4,12 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 
-from cloudless.coordinator.apps.core.members import Members, belongs, owned, without_one_offs
+from cloudless.coordinator.apps.core.members import Members, Namespace, owned, without_one_offs
 from cloudless.coordinator.core.outcome import Change
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.workloads.core.views import workload_status
 from cloudless.core.model import Replica, WorkloadPhase, WorkloadRecord, WorkloadStatus
 from cloudless.core.spec import WorkloadType
+from cloudless.core.syntax.labels import APP, COMPOSE_PROJECT
 from cloudless.resources.app.git import AppGitState, troubles
 from cloudless.resources.app.model import App, AppMember, AppStatus
 from cloudless.resources.app.taken_down import taken_down
@@ -17,7 +18,7 @@ from cloudless.resources.app.updates import describe_step
 from cloudless.resources.volume.model import full_percent
 
 
-def app_status(state: State, app: App, resources: Members) -> AppStatus:
+def app_status(state: State, app: App, resources: Namespace) -> AppStatus:
     """`resources` are those of the app's namespace."""
     own = without_one_offs(owned(resources, app.metadata))
     wanted = [member.name for member in app.current.members if member.kind == "Workload"]
@@ -108,8 +109,12 @@ def apps_touched(before: State, after: State, changes: Iterable[Change]) -> Iter
     nodes = (c.key for c in changes if c.kind == "node" and before.is_ready(c.key) != after.is_ready(c.key))
     keys |= {(replica.namespace, replica.workload) for node_id in nodes for replica in after.replicas_on(node_id)}
     records = [record for key in keys for state in (before, after) if (record := state.workloads.get(key))]
-    return [
-        key
-        for key, app in (after.table(App).items() if records else ())
-        if any(each.metadata.namespace == key[0] and belongs(each.metadata, app.metadata) for each in records)
-    ]
+    found = set[tuple[str, str]]()
+    for metadata in (record.metadata for record in records):
+        by_project = after.links.find(
+            "App", metadata.namespace, (COMPOSE_PROJECT, metadata.labels.get(COMPOSE_PROJECT, ""))
+        )
+        found.update(
+            (metadata.namespace, name) for name in ([metadata.labels[APP]] if APP in metadata.labels else by_project)
+        )
+    return [key for key in sorted(found) if key in after.table(App)]

@@ -107,7 +107,7 @@ class Applying:
         self._check_owners()
         own = members.without_one_offs(members.owned(self._existing, self._metadata))
         left = {k: v for k, v in own.items() if k not in self._wanted and not members.is_domain(v)}
-        staying = (record for name, record in self._existing.items() if name[0] == "Workload" and name in self._wanted)
+        staying = (self._existing[name] for name in self._wanted if name[0] == "Workload" and name in self._existing)
         unmerged = {k: v for k, v in left.items() if k[0] != "Workload" or k[1] not in request.merged}
         orphans = leftovers.orphans(unmerged, staying) if request.keep_orphans else set()
         await self._remove(left, orphans)  # first, so that a renamed service can have its ports and hosts
@@ -306,8 +306,8 @@ class Applying:
                 puts, warnings = await with_digests(stage, self._app, puts, self._request, self._earlier)
                 self._outcome.warnings += warnings
                 changes |= await resources.put_workloads(stage, puts, erase_data=self._request.erase_data)
-        for name in self._wanted.keys() - written - self._existing.keys() if not self._request.dry_run else ():
-            if name[0] in leftovers.CONFIGURATION:
+        for name in self._wanted.keys() - written if not self._request.dry_run else ():
+            if name[0] in leftovers.CONFIGURATION and name not in self._existing:
                 what = f"{shown(name)} is part of this revision, and does not exist"
                 raise FailedPrecondition(what, reason="ContentMissing", remedy="apply the app from its source")
 
@@ -407,7 +407,7 @@ class Applying:
     async def _remove_configuration(self, left: Members) -> None:
         """What replicas still use goes with a later apply."""
         state = self._stage.state
-        used = leftovers.in_use(state, members.resources_in(state, self._metadata.namespace), self._app)
+        used = leftovers.in_use(state, members.resources_in(state, self._metadata.namespace).linked(left), self._app)
         for name, record in left.items():
             if name[0] in leftovers.CONFIGURATION and name not in used and not leftovers.is_kept(name, record):
                 await self._delete(name)

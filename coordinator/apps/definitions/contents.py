@@ -14,10 +14,10 @@ from cloudless.coordinator.access.secrets.state import DeleteSecret, PutSecret
 from cloudless.coordinator.core.state import State
 from cloudless.core.secret import SecretRecord
 from cloudless.core.spec import Metadata
+from cloudless.core.syntax.labels import REVISION_OF
 from cloudless.errors import FailedPrecondition, ResourceExhausted
 from cloudless.resources.app.model import App, AppRevision
 
-LABEL: Final = "cloudless.dev/revision-of"
 _TYPE: Final = "cloudless.dev/app-revision"
 _BYTES_MAX: Final = 2**20 - 1024  # compressed; a secret holds 1 MiB
 _SALT_BYTES: Final = 16
@@ -35,7 +35,7 @@ def seal(state: State, envelope: Envelope, app: Metadata, number: int, content: 
         )
     data = os.urandom(_SALT_BYTES) + packed
     digest = hashlib.sha256(data).hexdigest()
-    metadata = Metadata(f"app.{app.name}.{number}.{digest[:6]}", app.namespace, {LABEL: app.name})
+    metadata = Metadata(f"app.{app.name}.{number}.{digest[:6]}", app.namespace, {REVISION_OF: app.name})
     return proposals.put_secret(state, envelope, metadata, _TYPE, {"content": data}, immutable=True), digest
 
 
@@ -59,8 +59,5 @@ def unused(state: State, app: Metadata) -> list[DeleteSecret]:
     """The commands that remove the contents that no revision of the app needs."""
     stored = state.table(App).get((app.namespace, app.name))
     needed = {each.content_secret for each in stored.history} if stored else set()
-    return [
-        DeleteSecret(*key)
-        for key, record in sorted(each for each in state.table(SecretRecord).items() if each[0][0] == app.namespace)
-        if record.secret.metadata.labels.get(LABEL) == app.name and key[1] not in needed
-    ]
+    names = state.links.find("Secret", app.namespace, (REVISION_OF, app.name))
+    return [DeleteSecret(app.namespace, name) for name in sorted(names) if name not in needed]

@@ -65,7 +65,7 @@ async def delete_app(stage: Stage, namespace: str, request: pb.DeleteAppRequest)
         ):
             await delete(name)
     remaining = members.resources_in(stage.state, namespace)
-    used = leftovers.in_use(stage.state, remaining, app if keeps_record else replace(app, history=()))
+    used = leftovers.in_use(stage.state, remaining.linked(own), app if keeps_record else replace(app, history=()))
     for name in own:
         if name[0] in leftovers.CONFIGURATION and name not in changes:
             changes[name] = "kept"

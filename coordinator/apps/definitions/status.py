@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from cloudless.coordinator.apps.core.members import Members, owned
+from cloudless.coordinator.apps.core.members import Namespace, owned
 from cloudless.coordinator.apps.core.status import app_status, apps_touched
 from cloudless.coordinator.core.outcome import Change
 from cloudless.coordinator.core.state import State
@@ -15,12 +15,13 @@ from cloudless.resources.app.model import App, AppStatus
 from cloudless.resources.volume.model import PersistentVolume
 
 
-def status_with_routes(backends: Backends, app: App, resources: Members) -> AppStatus:
+def status_with_routes(backends: Backends, app: App, resources: Namespace) -> AppStatus:
     status = app_status(backends.state, app, resources)
     if status.phase in ("Running", "Sleeping"):
         own = owned(resources, app.metadata)
         services = {name for kind, name in own if kind == "Service"}
-        for name, record in resources.items():
+        routes = resources.linked([("Service", name) for name in services], ["Ingress"])
+        for name, record in sorted((own | routes).items()):
             # Of an ingress that is not its own, only the routes to its services count.
             if name[0] == "Ingress" and (outage := backends.outage(record, None if name in own else services)):
                 return replace(status, phase="Degraded", message="; ".join(filter(None, (outage, status.message))))

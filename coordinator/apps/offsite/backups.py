@@ -31,7 +31,7 @@ from cloudless.resources.volume.policy import location_of
 DIGEST_PURPOSE: Final = "cloudless off-site app digest"  # of its key
 
 
-def backup_of(state: State, envelope: Envelope, app: App, present: Members) -> pb.AppBackup:
+def backup_of(state: State, envelope: Envelope, app: App, present: members.Namespace) -> pb.AppBackup:
     """`present` are the resources of its namespace. Raises FailedPrecondition (ContentMissing), and the errors of
     `Envelope.open`."""
     own = members.without_one_offs(members.owned(present, app.metadata))

@@ -16,7 +16,6 @@ from cloudless.backups.repository.repository import Objects, Repository
 from cloudless.coordinator.access.secrets import destinations
 from cloudless.coordinator.access.secrets.encryption import Envelope
 from cloudless.coordinator.apps.core import members
-from cloudless.coordinator.apps.core.members import Members
 from cloudless.coordinator.apps.offsite import backups
 from cloudless.coordinator.apps.offsite.coverage import has_data
 from cloudless.coordinator.apps.offsite.state import RecordSavedApps
@@ -94,7 +93,7 @@ class Saver:
                 self._outage = self._outage or error.message
             return replace(before, failure=str(error)[:_FAILURE_MAX])
 
-    def _save(self, app: App, present: Members, before: SavedApp, digest_key: bytes) -> SavedApp:
+    def _save(self, app: App, present: members.Namespace, before: SavedApp, digest_key: bytes) -> SavedApp:
         if before.saved_at_ms and (self._reads_back or before.failure or not before.digest):
             before = self._read_back(before, digest_key)
         is_down = backups.is_down(app, present)

@@ -7,6 +7,7 @@ from typing import Final
 
 from cloudless.coordinator.core.state import State
 from cloudless.core.service import Service
+from cloudless.core.syntax.labels import APP
 from cloudless.resources.service.networks import app_of, are_joined
 
 _NAMED_MAX: Final = 5
@@ -14,6 +15,9 @@ _NAMED_MAX: Final = 5
 
 def lone_networks(state: State, namespace: str, app: str, may_see: Callable[[str], bool]) -> Iterator[str]:
     """A warning for each such network. It names only the namespaces that the caller `may_see`."""
+    specs = (state.table(Service)[namespace, name].spec for name in state.links.find("Service", namespace, (APP, app)))
+    if not any(network.external for spec in specs if spec.in_app for network in spec.in_app.networks):
+        return
     members = [
         (key[0], app_of(service.metadata), network)
         for key, service in state.table(Service).items()

@@ -5,7 +5,8 @@ from __future__ import annotations
 import contextvars
 from collections.abc import Callable, Iterator
 from functools import partial
-from typing import Final, TypeVar
+from itertools import repeat
+from typing import Any, Final, TypeVar
 
 from google.protobuf.message import Message
 
@@ -19,29 +20,32 @@ from cloudless.coordinator.core.outcome import ApplyResult
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.core.table import Key
 from cloudless.coordinator.network.ingress import login_status, policies, site_api
-from cloudless.coordinator.network.ingress.shares import check_shares
+from cloudless.coordinator.network.ingress.shares import check_shares, has_plenty
 from cloudless.coordinator.network.ingress.state import TABLE, DeleteIngress, PutIngress
 from cloudless.coordinator.network.ingress.status import Statuses, ingresses_touched
 from cloudless.coordinator.network.ingress.users import Users
-from cloudless.coordinator.rpc.access import Named
+from cloudless.coordinator.rpc.access import Named, in_namespace, namespace_or_default, operate
 from cloudless.coordinator.rpc.backend import Backend
 from cloudless.coordinator.rpc.call import current, enter
 from cloudless.coordinator.rpc.console_address import console_url
 from cloudless.coordinator.rpc.kind import KindHandlers, PutRequest
+from cloudless.coordinator.rpc.method import WRITE, Method
 from cloudless.coordinator.rpc.request_reading import expected_revision
 from cloudless.coordinator.rpc.services import compose_values
 from cloudless.coordinator.rpc.services.admission import Admissions, role_in
+from cloudless.coordinator.rpc.staging import Stage, transact
 from cloudless.core import allowance
 from cloudless.core.model import Role
 from cloudless.core.policy import PolicyFinding
 from cloudless.core.replacing import replace
 from cloudless.core.spec import Metadata
-from cloudless.errors import AlreadyExists
+from cloudless.errors import AlreadyExists, InvalidArgument
 from cloudless.resources.ingress.hosts import hosts_of
 from cloudless.resources.ingress.model import Ingress, IngressProblem, IngressSpec
 from cloudless.resources.ingress.validation import validate_ingress
 
 T = TypeVar("T")
+_BATCH_MAX: Final = 1000
 _SHARING: Final = (
     "To share a host, the ingresses of both namespaces must list each other in shareHostsWith, or in a Compose file "
     "in the label cloudless.dev/share-hosts-with"
@@ -77,8 +81,9 @@ class Ingresses(KindHandlers[Ingress, IngressSpec]):
         key = metadata.namespace, metadata.name
         site_api.admit_change(self._backend, key, spec)
         audits = await self._admit(metadata, spec, dry_run=request.dry_run)
-        stored = {at: each.spec for at, each in self._backend.state.table(Ingress).items()}
-        check_shares(stored | dict(self._writing), key, spec)
+        if not has_plenty(self._backend.state.totals(Ingress), (spec, *(other for _, other in self._writing))):
+            stored = {at: each.spec for at, each in self._backend.state.table(Ingress).items()}
+            check_shares(stored | dict(self._writing), key, spec)
         if request.dry_run:
             return await self._write(request, metadata, spec)
         self._writing.append((key, spec))
@@ -100,6 +105,29 @@ class Ingresses(KindHandlers[Ingress, IngressSpec]):
                 raise
             # Not in `apply`, whose texts are part of the replicated state.
             raise AlreadyExists(error.message, reason=error.reason, remedy=f"{error.remedy}. {_SHARING}") from None
+
+    async def ApplyIngresses(self, request: ingress_pb2.ApplyIngressesRequest, context: Any) -> Message:
+        namespace = namespace_or_default(request.namespace)
+        if len(request.ingresses) > _BATCH_MAX:
+            raise InvalidArgument(f"a call takes at most {_BATCH_MAX} ingresses", reason="TooManyIngresses")
+        for put in request.ingresses:
+            if namespace_or_default(put.metadata.namespace) != namespace:
+                raise InvalidArgument(f"every ingress must be in namespace {namespace}", reason="BadNamespace")
+            put.dry_run = False  # the stage decides that
+
+        async def write(stage: Stage) -> list[str]:
+            return [(await stage.call("PutIngress", put)).changed for put in request.ingresses]
+
+        changes, state = await transact(self._backend, write, dry_run=request.dry_run)
+
+        def answer() -> Message:
+            render, stored, response = self.renderer(state), state.table(Ingress), ingress_pb2.ApplyIngressesResponse()
+            for put, changed in zip(request.ingresses, changes or repeat("updated"), strict=False):
+                record = stored.get((namespace, put.metadata.name))
+                response.results.add(ingress=render(record) if record else None, changed=changed)
+            return response
+
+        return await self.compute(namespace, answer)
 
     def deletion(self, request: Named) -> Command:
         site_api.admit_change(self._backend, self.key(request), IngressSpec())
@@ -150,4 +178,7 @@ class Ingresses(KindHandlers[Ingress, IngressSpec]):
         raise denial
 
 
-SERVICERS: Final = (Ingresses.servicer(), site_api.SERVICER)
+SERVICERS: Final = (
+    Ingresses.servicer(Method("ApplyIngresses", operate(in_namespace), WRITE, "POST /v1/ingresses:apply")),
+    site_api.SERVICER,
+)

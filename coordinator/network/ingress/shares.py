@@ -3,24 +3,40 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Mapping
+from collections.abc import Hashable, Iterable, Mapping
 from typing import Final
 
 from cloudless.api.v1 import ingress_pb2
 from cloudless.api.v1.convert import encode
 from cloudless.coordinator.core.table import Key
 from cloudless.coordinator.network.ingress.ownership import RULES_MAX
-from cloudless.coordinator.network.ingress.state import INGRESSES_MAX
 from cloudless.core.shares import room
 from cloudless.errors import ResourceExhausted
 from cloudless.resources.ingress.hosts import tls_of
 from cloudless.resources.ingress.model import NONE, IngressSpec
 from cloudless.resources.ingress.option_rules import regexes_in
 
+INGRESSES, RULES, OPTION_BYTES = "ingresses", "rules", "option bytes"
+INGRESSES_MAX: Final = 5000  # every coordinator holds all records in memory
 CERTIFICATES_MAX: Final = 4000  # each is one of the fabric's 5,000 secrets
 OPTION_BYTES_MAX: Final = 4 * 2**20  # of a namespace; a larger configuration would delay everyone's changes
 _STEP_BYTES: Final = 200
 _REGEX_GROWTH: Final = 32  # translated and compiled
+
+
+def usage(namespace: str, spec: IngressSpec) -> Counter[Hashable]:
+    """Counts what an ingress takes, both for its namespace and for the empty one, which stands for the fabric."""
+    taken = {INGRESSES: 1, RULES: len(spec.rules) or 1, OPTION_BYTES: _option_bytes(spec)}
+    return Counter({(what, scope): count for what, count in taken.items() for scope in (namespace, "")})
+
+
+def has_plenty(totals: Mapping[Hashable, int], added: Iterable[IngressSpec]) -> bool:
+    """Returns whether one namespace could have every stored ingress and the added ones, with a certificate for each
+    rule. Then `check_shares` passes. `totals` has the `usage` of the stored ones."""
+    more = sum((usage("", spec) for spec in added), Counter[Hashable]())
+    count, rules, size = (totals.get((what, ""), 0) + more[what, ""] for what in (INGRESSES, RULES, OPTION_BYTES))
+    has_rules = room(min(RULES_MAX, CERTIFICATES_MAX), used=rules, own=rules) > 0
+    return has_rules and size <= OPTION_BYTES_MAX and room(INGRESSES_MAX, used=count, own=count) > 0
 
 
 def check_shares(specs: Mapping[Key, IngressSpec], key: Key, spec: IngressSpec) -> None:
@@ -48,6 +64,9 @@ def check_shares(specs: Mapping[Key, IngressSpec], key: Key, spec: IngressSpec) 
 
 def _option_bytes(spec: IngressSpec) -> int:
     """Estimates what the options add to the proxy's configuration, where each route has a copy."""
+    has_shared = spec.middlewares or spec.backend_tls or spec.deny_from or spec.trusted_proxies
+    if not has_shared and not any(rule.when for rule in spec.rules):
+        return 0
     shared = IngressSpec(
         middlewares=spec.middlewares,
         backend_tls=spec.backend_tls,

@@ -12,7 +12,8 @@ from cloudless.coordinator.core.outcome import ApplyResult
 from cloudless.coordinator.core.plain_kind import PlainKind
 from cloudless.coordinator.core.table import Table
 from cloudless.coordinator.core.transition import Transition
-from cloudless.coordinator.network.ingress.ownership import check_claim
+from cloudless.coordinator.network.ingress.ownership import RULES_MAX, check_claim, claims, has_rivals
+from cloudless.coordinator.network.ingress.shares import INGRESSES_MAX, RULES, usage
 from cloudless.core.quick import quick_frozen
 from cloudless.core.replacing import replace
 from cloudless.core.since import Since
@@ -22,7 +23,6 @@ from cloudless.resources.ingress import monitors
 from cloudless.resources.ingress.model import Ingress, IngressNodeReport, IngressSpec
 
 SCHEMA: Final = 16
-INGRESSES_MAX: Final = 5000  # every coordinator holds all records in memory
 
 
 @quick_frozen
@@ -53,13 +53,22 @@ class IngressNode:
     revision: int = 0
 
 
-TABLE: Final = Table(kind="ingress", record=Ingress, field="ingresses", since=10)
+TABLE: Final = Table(
+    kind="ingress",
+    record=Ingress,
+    field="ingresses",
+    since=10,
+    tally=lambda record: claims(record.spec) + usage(record.metadata.namespace, record.spec),
+)
 NODES: Final = Table(kind="ingressnode", record=IngressNode, field="ingress_nodes", since=10)
 TABLES: Final = (NODES,)
 
 
 def _prepare(t: Transition, before: Ingress | None, record: Ingress) -> Ingress:
-    check_claim(t.state.table(Ingress), TABLE.key(record), record.spec)
+    totals = t.state.totals(Ingress)
+    is_nearly_full = totals.get((RULES, ""), 0) + len(record.spec.rules) > RULES_MAX
+    if is_nearly_full or has_rivals(totals, before.spec if before else None, record.spec):
+        check_claim(t.state.table(Ingress), TABLE.key(record), record.spec)
     is_exempt = versions.level(t.state) >= monitors.SCHEMA if before is None else before.exempts_known_monitors
     return replace(record, exempts_known_monitors=is_exempt)
 

@@ -100,8 +100,9 @@ def _lowest_free(t: Transition, text: str) -> str:
         raise InvalidArgument(f"{text[:40]!r} is no network of virtual IPs", reason="BadNetwork") from None
     taken = {service.virtual_ip for service in t.state.table(Service).values()}
     # At least one of the first len(taken) + 1 addresses is free.
-    for offset in range(1, min(len(taken) + 2, network.num_addresses - 1)):
-        address = str(network[offset])
+    first = int(network.network_address)
+    for n in range(first + 1, first + min(len(taken) + 2, network.num_addresses - 1)):
+        address = f"{n >> 24}.{n >> 16 & 255}.{n >> 8 & 255}.{n & 255}"  # `ipaddress` takes ten times as long
         if address not in taken:
             return address
     raise ResourceExhausted(

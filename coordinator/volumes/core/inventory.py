@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from typing import Final, TypeVar
 
+from cloudless.changes.links import PER_REPLICA
 from cloudless.coordinator.access.core.quotas.limits import storage_left
 from cloudless.coordinator.core import versions
 from cloudless.coordinator.core.persistent import Map
@@ -174,7 +175,7 @@ def users(state: State, volume: PersistentVolume) -> list[str]:
     namespace, name = volume.metadata.namespace, volume.metadata.name
     suffix = name.rpartition("-")[2]
     found = []
-    for record in _with_volumes(state, namespace):
+    for record in _candidates(state, namespace, name):
         spec, ordinal = record.spec, None
         if spec.ordinals is not None and suffix.isdecimal() and 0 <= int(suffix) - spec.ordinals.start < spec.replicas:
             ordinal = int(suffix)
@@ -194,21 +195,34 @@ def mounting(state: State, namespace: str, name: str) -> list[WorkloadRecord]:
     """The workloads that use the volume, running or not, by name. If only the version that runs in place of a new one
     does, the record has that version's spec."""
     found = []
-    for key, record in state.workloads.items():
-        if key[0] != namespace or record.deleting:
-            continue
-        if has_volumes(record.spec) and may_mount(key[1], record.spec, name):
+    for record in _candidates(state, namespace, name):
+        workload = record.metadata.name
+        if has_volumes(record.spec) and may_mount(workload, record.spec, name):
             found.append(record)
-        elif (serving := serving_revision(record)) and may_mount(key[1], serving.spec, name):
+        elif (serving := serving_revision(record)) and may_mount(workload, serving.spec, name):
             found.append(replace(record, spec=serving.spec))
     return sorted(found, key=lambda each: each.metadata.name)
 
 
 def linked_volumes(state: State, namespace: str, names: Collection[str]) -> list[str]:
     """The volumes that must be on one node with these, because a chain of workloads uses them together."""
-    records = _with_volumes(state, namespace) if names else ()
-    groups = ({name for _, name in claims(each.metadata.name, each.spec, None)} for each in records)
-    return closure(names, (pinning(state, namespace, each) for each in groups))
+    found, unvisited = set(names), list(pinning(state, namespace, names))
+    while unvisited:
+        for record in naming(state, namespace, unvisited.pop()):
+            new = pinning(state, namespace, named_by(record)) - found
+            unvisited += new
+            found |= new
+    return sorted(found)
+
+
+def named_by(record: WorkloadRecord) -> set[str]:
+    """Returns the volumes that all replicas of a workload share."""
+    return {name for _, name in claims(record.metadata.name, record.spec, None)}
+
+
+def naming(state: State, namespace: str, name: str) -> list[WorkloadRecord]:
+    """Returns the workloads whose newest spec names this volume, in no particular order."""
+    return [record for record in _candidates(state, namespace, name) if name in named_by(record)]
 
 
 def pinning(state: State, namespace: str, names: Iterable[str]) -> set[str]:
@@ -249,9 +263,11 @@ def closure(names: Collection[str], groups: Iterable[set[str]]) -> list[str]:
     return sorted(found)
 
 
-def _with_volumes(state: State, namespace: str) -> Iterator[WorkloadRecord]:
-    for key, record in state.workloads.items():
-        if key[0] == namespace and not record.deleting and has_volumes(record.spec):
+def _candidates(state: State, namespace: str, name: str) -> Iterator[WorkloadRecord]:
+    """Yields the workloads of which some version may use this volume."""
+    links = ("Volume", name), (PER_REPLICA, name.rpartition("-")[0])
+    for workload in {user for link in links for user in state.links.find("Workload", namespace, link)}:
+        if not (record := state.workloads[namespace, workload]).deleting:
             yield record
 
 

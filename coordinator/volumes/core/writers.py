@@ -107,8 +107,11 @@ def _group(state: State, record: WorkloadRecord) -> list[WorkloadRecord]:
         return [record]
     labels = record.metadata.labels
     label = APP if APP in labels else COMPOSE_PROJECT
-    others = _others(state, record.metadata.namespace, record.metadata.name)
-    members = (each for each in others if each.metadata.labels.get(label) == labels[label])
+    namespace = record.metadata.namespace
+    names = (
+        name for name in state.links.find("Workload", namespace, (label, labels[label])) if name != record.metadata.name
+    )
+    members = filter(_counts, (state.workloads[namespace, name] for name in names))
     return sorted((record, *members), key=lambda each: each.metadata.name)
 
 

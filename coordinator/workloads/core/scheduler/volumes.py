@@ -18,6 +18,8 @@ from cloudless.coordinator.volumes.core.inventory import (
     has_volumes,
     lent_bytes,
     mounting,
+    named_by,
+    naming,
     takes_snapshots,
 )
 from cloudless.coordinator.volumes.core.snapshots import origin_of
@@ -141,37 +143,26 @@ def _clone_rules(state: State, record: WorkloadRecord, ordinal: int | None) -> f
     return check
 
 
-def _shared_names(record: WorkloadRecord) -> set[str]:
-    return {name for _, name in claims(record.metadata.name, record.spec, None)}
-
-
 def _homes_of_app(state: State, record: WorkloadRecord) -> set[str]:
     """The nodes with volumes of the workload's app. A later service, such as a backup, may mount several of them."""
     app = record.metadata.labels.get(APP)
-    if not app or not _shared_names(record):
+    if not app or not named_by(record):
         return set()
-    return {
-        each.status.node_id
-        for (namespace, _), each in state.table(PersistentVolume).items()
-        if namespace == record.metadata.namespace and each.metadata.labels.get(APP) == app and each.status.node_id
+    namespace, volumes = record.metadata.namespace, state.table(PersistentVolume)
+    return {volumes[namespace, name].status.node_id for name in state.links.find("Volume", namespace, (APP, app))} - {
+        ""
     }
 
 
 def sharers(state: State, record: WorkloadRecord) -> list[WorkloadRecord]:
     """The other workloads that must run on this workload's node, because of a chain of shared volumes."""
-    wanted = _shared_names(record)
-    if not wanted:
-        return []
-    users: dict[str, list[WorkloadRecord]] = {}
-    for (namespace, _), other in state.workloads.items():
-        if namespace == record.metadata.namespace and not other.deleting:
-            for name in _shared_names(other):
-                users.setdefault(name, []).append(other)
-    found = {record.metadata.name: record}
+    found, wanted = {record.metadata.name: record}, list(named_by(record))
+    seen = set(wanted)
     while wanted:
-        for other in users.pop(wanted.pop(), ()):
+        for other in naming(state, record.metadata.namespace, wanted.pop()):
             if found.setdefault(other.metadata.name, other) is other:
-                wanted |= _shared_names(other) & users.keys()
+                wanted += named_by(other) - seen
+                seen |= named_by(other)
     return [found[name] for name in sorted(found) if name != record.metadata.name]
 
 
