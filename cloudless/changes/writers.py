@@ -15,7 +15,7 @@ from cloudless.changes.finding import Finding, Level, Reason
 from cloudless.changes.properties import Breach, broken
 from cloudless.core.rules.image import BUILT_REGISTRY
 from cloudless.core.spec import Container, WorkloadType
-from cloudless.core.syntax.labels import COMPOSE_CONTENT, WRITERS
+from cloudless.core.syntax.labels import BIND_DIRECTORY, BIND_FILE, COMPOSE_CONTENT, WRITERS
 from cloudless.core.translated.compose_names import repository
 
 _SERVER_SUFFIXES: Final = ("", "d", "-server")  # as in postgres, mysqld and redis-server
@@ -96,9 +96,18 @@ def program_of(container: Container) -> Hashable:
 
 
 def _finding(key: Key, writers: list[Resource]) -> Finding:
-    names = list(dict.fromkeys(map(str, writers)))
-    who = f"several replicas of {names[0]}" if len(names) == 1 else " and ".join(names[:2])
+    first, *others = dict.fromkeys(map(str, writers))
+    who = f"{first} and {others[0]}" if others else f"several replicas of {first}"
     message = f"{who} run the same program on volume/{key[2]}, which damages the files of a database"
-    allow = "`x-cloudless: {writers: many}`" if writers[0].project else f"the annotation `{WRITERS}: many`"
-    remedy = f"keep one writer, or if the program is made for several, give the volume {allow}"
+    spec, prefixes = writers[0].spec, (BIND_DIRECTORY, BIND_FILE)
+    names = {own.name for own in spec.volumes if own.persistent and own.persistent.name == key[2]}
+    mounts = (mount for container in spec.containers for mount in container.volume_mounts if mount.name in names)
+    paths = [mount.mount_path for mount in mounts if mount.name.startswith(prefixes)]
+    allow = (
+        "the volume `x-cloudless: {writers: many}`"
+        if writers[0].project
+        else f"the volume the annotation `{WRITERS}: many`"
+    )
+    allow = f"the service `x-cloudless: {{volumes: {{{paths[0]}: {{writers: many}}}}}}`" if paths else allow
+    remedy = f"keep one writer, or if the program is made for several, give {allow}"
     return Finding(Reason.DATA_SHARED.value, Level.WARNING.value, *key, message, remedy)

@@ -266,3 +266,13 @@ async def test_the_work_of_a_deployment_does_not_grow_with_its_namespace(user, m
     monkeypatch.delattr("cloudless.coordinator.apps.core.members.Namespace._names")  # only a scan needs it
     await user.compose_up(SHOP)
     assert await work(range(1)) == await work(range(1, 5))
+
+
+async def test_the_remedy_for_a_local_directory_allows_its_writers(user):
+    text = "name: shop\nservices:\n  web:\n    image: 'web:1'\n    volumes: ['./uploads:/uploads']\n"
+    await user.compose_up(text)
+    refused = await user.compose_up(text + "    scale: 2\n")
+    assert not refused.is_applied
+    setting = refused.text.partition("give the service `")[2].partition("`")[0]
+    said = await user.compose_up(f"{text}    scale: 2\n    {setting}\n")
+    assert (said.is_applied, "same program" in said.text) == (True, False), said.text
