@@ -190,9 +190,8 @@ def apply(
         if keys := result.workloads:
             done = partial(waiting.print_available, app) if format == "table" else lambda _: None
             waiting.available(app, keys, timeout_ms=timeout_ms, done=done)
-        if format == "table" and any(
-            each.spec.volumes or COMPOSE_SERVICE in each.metadata.labels for each in read.manifests
-        ):
+        has_data = any(each.spec.volumes or COMPOSE_SERVICE in each.metadata.labels for each in read.manifests)
+        if format == "table" and has_data and any(outcome.changed != "unchanged" for outcome in outcomes):
             from cloudless.ctl.resources.volume.summary import note_protection
 
             note_protection(app, set(keys))

@@ -14,7 +14,10 @@ if TYPE_CHECKING:
     from cloudless.manifest.compose_model import ComposeModel
 
 _COMMAND: Final = re.compile(r"(cloudlessctl [^`;\n]*)")
-_RESOURCE: Final = re.compile(r"(?<![\w/-])(workload|service|volume|ingress)[/ ](?:[a-z0-9-]+/)?([a-z0-9-]*[a-z0-9])")
+# The note that a directory "becomes volume/NAME" tells the user that name.
+_RESOURCE: Final = re.compile(
+    r"(?<![\w/-])(?<!becomes )(workload|service|volume|ingress)[/ ](?:[a-z0-9-]+/)?([a-z0-9-]*[a-z0-9])"
+)
 _WORDS: Final = {"updated": "configured"}
 _HELPERS: Final = ("ConfigMap", "Secret", "NetworkPolicy")  # the file has no such parts, and their services change too
 

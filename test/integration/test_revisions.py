@@ -124,7 +124,8 @@ def test_the_previous_version_starts_again_although_files_have_left_its_bind_mou
         (file := home.root / "compose.yaml").write_text(json.dumps({"name": "bound", "services": {"web": web | more}}))
         return home.ctl("compose", "-f", str(file), "up", "-d", "--wait", check=False)
 
-    assert "secret/bound-" in up().stdout
+    assert up().returncode == 0
+    assert "bound-" in home.ctl("get", "secrets").stdout
     for removed in (("a.conf", "c.key"), ("d.key",)):
         for name in removed:
             (folder / name).unlink()

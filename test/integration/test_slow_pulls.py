@@ -137,14 +137,14 @@ async def test_a_port_does_not_move_to_a_new_service_before_that_has_its_image(s
     await shop.up(FIRST)
     shop.result, shop.calls = BROKEN, 3
     is_applied, said = await shop.up(BEHIND_PROXY)
-    assert (is_applied, "workload/shop-www would not start" in said, shop.revision) == (False, True, 1), said
+    assert (is_applied, "service www would not start" in said, shop.revision) == (False, True, 1), said
 
 
 async def test_a_later_change_warns_while_the_image_of_an_earlier_one_is_missing(shop):
     for text in (FIRST, IMAGE_ONLY):
         await shop.up(text)
     is_applied, said = await shop.up(IMAGE_ONLY.replace("8080:", "8081:"))
-    assert (is_applied, "take effect before workload/shop-web has its image" in said) == (True, True), said
+    assert (is_applied, "take effect before service web has its image" in said) == (True, True), said
 
 
 NO_SECRET = FIRST.replace("ports", "secrets: [key], ports") + "secrets: {key: {external: true}}\n"
@@ -207,7 +207,7 @@ async def test_a_node_that_does_not_answer_is_not_waited_for(shop):
     shop.result, shop.calls = Fetched(unanswered="node n1 did not answer"), 0
     is_applied, said = await shop.up(OTHER_PORT)
     assert is_applied
-    assert "before workload/shop-web has its image (node n1 did not answer)" in said
+    assert "before service web has its image (node n1 did not answer)" in said
 
 
 async def test_a_caller_that_does_not_wait_learns_what_changes_before_the_image_is_there(shop):

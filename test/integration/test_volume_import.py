@@ -211,7 +211,7 @@ def test_a_database_that_docker_wrote_is_imported_by_a_user_who_cannot_read_it(f
 
         up = ("compose", "up", "--wait")
         assert said(*up, "--dry-run").startswith("passed")
-        assert "you may not ask Docker whether it has data for volume/shop-files" in said(*up)
+        assert "you may not ask Docker whether it has data for volume files" in said(*up)
         os.chown(engine / "docker.sock", USER, USER)
         assert re.search(
             r"(?s)^failed.*/cache in an anonymous.*postgres, docker:shop_files.*--no-import-data", said(*up)

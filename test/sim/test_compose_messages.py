@@ -9,6 +9,7 @@ import pytest
 from cloudless.api.v1 import ingress_pb2
 from cloudless.problems.model import Facts
 from cloudless.problems.rules import ingresses
+from cloudless.testing.changes.entry_points import apply
 from cloudless.testing.changes.project import Form, Project
 from cloudless.testing.changes.simulated import SimulatedStage
 from cloudless.testing.network.git_servers import Repository
@@ -137,6 +138,8 @@ def test_each_note_is_said_once_and_an_unchanged_up_prints_one_line(shop):
     assert shop.project.volumes()["shop-rows"].spec.snapshots.schedule
     for command in ("up -d", "up -d --wait"):
         assert shop.compose(command) == "app shop is unchanged\n"
+    applied = apply(shop.project)
+    assert (applied.ok, "protection" in applied.said, "keeps" in applied.said) == (True, False, False)
     shop.edit({"services.web.image": "registry.test/web:2"})
     assert shop.compose("up -d") == "service web configured\n"
     shop.edit({"volumes.rows": {"labels": {"tier": "main"}}})

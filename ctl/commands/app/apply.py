@@ -95,7 +95,7 @@ def apply(
     changes.print_changes(app, answer, format, dry_run=dry_run)
     if wait and not dry_run:
         changes.await_workloads(app, answer.app, timeout_ms=timeout_ms)
-    if format == "table" and not dry_run:
+    if format == "table" and not dry_run and any(change.changed != "unchanged" for change in answer.changes):
         changes.note_protection(app, answer.app)
 
 
