@@ -215,7 +215,7 @@ def messages_in(text):
 
 def in_file_terms(text):
     """Names the resources as `compose up` does."""
-    return re.sub("(workload|service)/(shop-)?", "service ", text).replace("volume/shop-", "volume ")
+    return re.sub(r"volume(/shop-| \./)", "volume ", re.sub("(workload|service)/(shop-)?", "service ", text))
 
 
 ENTRY_POINTS = {

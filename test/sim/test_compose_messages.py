@@ -169,6 +169,7 @@ def test_what_was_taken_down_on_purpose_is_no_problem(shop):
     assert "still deployed, in a profile that is not enabled: service worker" in said
     assert "domain shop.example.org is kept with its audience" in said
     assert "volume rows is kept" in said
+    assert "warning" not in said
     assert "Running: taken down: db, web" in shop.ctl("describe app shop")
     for step in ("--profile * down", "up -d db"):
         assert "ServiceMissing" not in problems_of_routes(shop)

@@ -28,7 +28,7 @@ REPLICATED = {
 
 
 def listed(text: str) -> list[str]:
-    return re.findall(r"^  ([a-z][a-z-]*)  +[A-Z]", text, re.MULTILINE)
+    return re.findall(r"^  ([a-z0-9][a-z-]*)  +[A-Z]", text, re.MULTILINE)
 
 
 def options(text: str) -> str:
