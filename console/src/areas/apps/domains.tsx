@@ -2,7 +2,20 @@
 import { Plus } from "lucide-react";
 import { useState } from "react";
 import { call, type Schema, useApi, useCan } from "@/api";
-import { Async, Badge, Button, Card, Confirm, Empty, Message, Remedy, SelectField, TextField, type Tone, toast } from "@/ui";
+import {
+  Async,
+  Badge,
+  Button,
+  Card,
+  Confirm,
+  Empty,
+  Message,
+  Remedy,
+  SelectField,
+  TextField,
+  type Tone,
+  toast,
+} from "@/ui";
 import { nameOf } from "@/ui/resource";
 import { type App, useAppFacts } from "../home/app-facts";
 import { AudienceBadge, type Exposure } from "../workloads/audience";
