@@ -98,10 +98,10 @@ class User:
             await console.log_in(token=await self.c.api_token((Role.ADMIN, "*")))
             async with console.request("POST", "/console/manifests:apply", json=body) as response:
                 answer = await response.json()
-        if error := answer.get("error"):
+        refused = (resource["error"] for resource in answer.get("resources", ()) if "error" in resource)
+        if error := answer.get("error") or next(refused, None):
             return Said(False, error["message"], {error["reason"]})
         assert not answer["problems"]
-        assert not [each for each in answer["resources"] if "error" in each]
         text = "\n".join(each["message"] for each in answer["warnings"])
         return Said(True, text, {each["reason"] for each in answer["findings"]})
 
