@@ -16,15 +16,18 @@ from cloudless.core.syntax.labels import DOMAIN
 
 
 def findings(change: Change) -> Iterator[Finding]:
-    """The routes of an app that is taken down are meant to stop answering."""
-    down = change.intent.app.name if change.intent.app and change.intent.removes_app else None
+    """The routes of an app that is taken down, or not restored yet, are meant not to answer."""
     written = [key for key in change.written if key[0] != "Workload" or not _stays_reachable(change, key)]
     if not written:  # a client would list every service for a lone workload
         return
     around = {*written, *services_around(change.before, written)}
     for finding in broken(change, routes_answer, around):
         ingress = change.after((finding.kind, finding.namespace, finding.name))
-        yield from [finding] if ingress is not None and ingress.app != down else ()
+        app = change.after(("App", finding.namespace, ingress.app)) if ingress and ingress.app else None
+        if change.intent.app is not None and ingress is not None and ingress.app == change.intent.app.name:
+            yield from () if change.intent.removes_app else [finding]
+        elif not (ingress and ingress.app) or (app is not None and app.spec.history):
+            yield finding
     yield from broken(change, services_reach, around)
 
 

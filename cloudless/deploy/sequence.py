@@ -32,6 +32,7 @@ if TYPE_CHECKING:
 T = TypeVar("T")
 
 _NAMED_MAX: Final = 50
+_OF_PROPERTIES: Final = (Reason.DATA_SHARED, Reason.REACH_WIDENED)
 
 
 @dataclass(frozen=True, slots=True)
@@ -142,7 +143,9 @@ class Deployment:
             are_two_directories=fabric.are_two_directories,
         )
         self._of_plain = planner.plan(preview.change_of(self._before, self._plain.documents, intent, self._routes))
-        self._intent, is_whole = intent, bool(self.apps) and not fabric.judges_results()
+        # The coordinator plans an app without a list of its namespace, but a build or another write would come first.
+        is_whole = bool(self.apps) and bool(read.builds or self._plain.documents or not fabric.judges_results())
+        self._intent = intent
         self._of_apps = [each.plan(self._before, intent, is_whole=is_whole) for each in self.apps]
 
     def _divided(self) -> tuple[Parsed, list[AppWrite]]:
@@ -220,6 +223,9 @@ class Deployment:
                 self._clean_up(superseded)
         except CloudlessError as error:
             result.error = result.error or error
+        if result.error is not None and result.error.reason in _OF_PROPERTIES and len(result.outcomes) == 1:
+            self._of_apps = [app.plan(self._before, self._intent) for app in self.apps]
+            self.refuse()  # with the place in the user's file
         return result
 
     def _note_unpulled(self) -> None:

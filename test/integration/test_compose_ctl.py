@@ -110,6 +110,7 @@ async def test_services_that_are_not_chosen_stay_as_they_are(shop: Shop) -> None
     await shop.ctl("compose up -d --no-deps --remove-orphans web")
     await shop.ctl("compose up -d --no-recreate")
     assert shop.generations() == before
+    shop.edit("depends_on: [db],", "depends_on: [db], x-cloudless: {volumes: {/uploads: {writers: many}}},")
     assert "orphan" not in (await shop.ctl("compose up -d --remove-orphans --scale web=3")).err
     assert (shop.generations()["shop-db"], shop.generations()["shop-debug"]) == (2, 1)
     assert shop.state.workloads["default", "shop-web"].spec.replicas == 3

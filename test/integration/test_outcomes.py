@@ -17,7 +17,7 @@ from cloudless.testing.deploying_user import user as user
 DB = "  db: {image: 'postgres:16', volumes: ['rows:/data']}\n"
 SHOP = "name: shop\nvolumes: {rows: {}}\nservices:\n" + DB
 TWICE = SHOP.replace("volumes: ['rows", "scale: 2, volumes: ['rows")
-SHARED = "run the same program on volume/shop-rows"
+SHARED = "run the same program on volume"
 ENTRY_POINTS = ["apply", "compose_up", "client", "console", "git"]
 HEAD = "---\napiVersion: cloudless.dev/v1\n"
 NATIVE = f"""{HEAD}kind: Workload

@@ -65,7 +65,7 @@ def down(
     cloudlessctl compose down -v --remove-orphans
     """
     app.flush_lines()
-    app.expects = lambda finding: finding.reason == Reason.CHANGED_OUTSIDE_APP
+    app.expects = lambda finding: finding.reason in (Reason.CHANGED_OUTSIDE_APP, Reason.ROUTE_BROKEN)
     project, deployed = Project.of(app), app.fabric
     project.use_file_names()
     namespace, name = project.key
