@@ -100,7 +100,9 @@ export function Confirm({ action, danger, disabled, done, stayOpen, onConfirm, c
     <Dialog {...dialog} footer={footer} onSubmit={submit}>
       {children}
       <ErrorNotice error={error} />
-      {atStake && <Checkbox label={isShared ? "Accept that risk" : "Erase this data"} checked={erase} onChange={setErase} />}
+      {atStake && (
+        <Checkbox label={isShared ? "Accept that risk" : "Erase this data"} checked={erase} onChange={setErase} />
+      )}
       {widens && <Checkbox label="Open it to these clients" checked={widen} onChange={setWiden} />}
     </Dialog>
   );
