@@ -28,10 +28,8 @@ def new_entrances(change: Change) -> Iterator[Entrance]:
 
     for ingress in change.puts("Ingress"):
         namespace, stored = ingress.metadata.namespace, change.before.get(ingress.key)
-        new_routes = _routes(ingress) - _routes(stored)
-        for service in filter(
-            None, (change.after(("Service", namespace, name)) for name in sorted({route[2] for route in new_routes}))
-        ):
+        names = sorted({service for _, _, service in _routes(ingress) - _routes(stored)})
+        for service in filter(None, (change.after(("Service", namespace, name)) for name in names)):
             is_first = not any(change.before.linked("Ingress", namespace, ("Service", service.metadata.name)))
             yield from (Entrance(found.key, ingress, is_first) for found in behind(change.result, service))
 

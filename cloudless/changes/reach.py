@@ -93,7 +93,8 @@ class _Comparison:
         elif bypass is not None:
             yield self._of_bypass(bypass)
         elif earlier is not None and way.audience.drops_a_restriction(earlier.audience):
-            yield way.resource.finding(Reason.REACH_WIDENED, message, "if you did not mean that, restrict it again")
+            remedy = "if you did not mean that, restrict it again"
+            yield replace(way.resource.finding(Reason.REACH_WIDENED, message, remedy), breaks_property=True)
         elif way.type == ROUTE and self._is_taken_over(way.host):
             message += "; the restriction that this host had in another namespace does not apply here"
             yield replace(way.resource.finding(Reason.REACH_WIDENED, message), breaks_property=True)

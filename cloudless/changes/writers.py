@@ -24,6 +24,13 @@ _SERVER_SUFFIXES: Final = ("", "d", "-server")  # as in postgres, mysqld and red
 def findings(change: Change) -> Iterator[Finding]:
     """It is a refusal if the volume has a sole writer, because then it is probably not made for more. That does not
     hold for a local directory with the user's own files, such as the pages of a web server."""
+    intent = change.intent
+    app = (
+        change.before.get(("App", intent.app.namespace, intent.app.name)) if intent.app and intent.is_rollback else None
+    )
+    is_return = (
+        app is not None and app.spec.current.unattended
+    )  # nobody could consent to the return from a failed commit
     for finding in broken(change, has_one_writer):
         _, namespace, _ = key = finding.kind, finding.namespace, finding.name
         earlier = [len(alike) for alike in _writers(change.before, key, change.written).values()]
@@ -35,7 +42,7 @@ def findings(change: Change) -> Iterator[Finding]:
             finding = replace(finding, remedy=remedy)
         volume = change.after(key)
         has_files = volume is not None and volume.metadata.annotations.get(COMPOSE_CONTENT) == "merged"
-        is_refused = max(earlier, default=0) == 1 and not (has_files or change.intent.accepts_loss)
+        is_refused = max(earlier, default=0) == 1 and not (has_files or is_return or change.intent.accepts_loss)
         yield replace(finding, level=Level.REFUSAL.value) if is_refused else finding
 
 

@@ -97,6 +97,7 @@ def require(
     formats.print_result(app, format, formats.plain(answer), text)
     if answer.users_without:
         app.note(f"# these users have none, and set it up at their next login: {', '.join(answer.users_without)}")
+        app.note("# until then, whoever has the password of one of them can set it up in their place")
     if not off:
         ended = f"{'would end' if dry_run else 'ended'} {counted(answer.ended_sessions, 'session')}"
         app.note(f"# {ended} of users without one. Other sessions, API tokens, certificates and devices stay")

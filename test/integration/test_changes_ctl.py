@@ -242,7 +242,7 @@ async def test_a_risky_change_has_the_same_findings_through_every_entry_point(us
         previewed = await user.cli(*words, "-f", user.write(text))
         assert (messages_in(previewed.text), user.stored()) == (expected, before), (words, previewed.text)
     said = await deploy(text)
-    waits = entry == "git" and risk.reason in NEEDS_APPROVAL
+    waits = entry == "git" and (risk.reason in NEEDS_APPROVAL or "and not only to" in risk.message)
     assert (messages_in(said.text), said.is_applied) == (expected, not (risk.is_refused or waits)), said.text
     assert (user.stored() != before) == said.is_applied
     assert not risk.message or in_file_terms(said.text).count(in_file_terms(risk.message)) == 1

@@ -276,3 +276,11 @@ async def test_the_remedy_for_a_local_directory_allows_its_writers(user):
     setting = refused.text.partition("give the service `")[2].partition("`")[0]
     said = await user.compose_up(f"{text}    scale: 2\n    {setting}\n")
     assert (said.is_applied, "same program" in said.text) == (True, False), said.text
+
+
+async def test_an_app_can_return_from_a_commit_to_its_several_writers(user):
+    await user.compose_up(TWICE)
+    await user.fabric.follow()
+    assert (await user.git(SHOP.replace(":16", ":17"))).is_applied
+    await user.fabric.ctl("app", "rollback", "shop", "--no-wait")
+    assert user.stored()[0]["shop-db"].replicas == 2
