@@ -16,21 +16,23 @@ from cloudless.testing.changes.source import APP
 from cloudless.testing.console_client import console_client, pasted
 from cloudless.testing.network.git_servers import Repository
 
-EntryPoint = Callable[[Project], Result]
+EntryPoint = Callable[..., Result]  # those in WAITING also take flags
 POLL_S: Final = 20
 
 
-def apply(project: Project) -> Result:
-    return project.ctl("apply", "-f", str(project.file), "--wait", project.timeout)
+def apply(project: Project, *flags: str) -> Result:
+    return project.ctl("apply", "-f", str(project.file), "--wait", project.timeout, *flags)
 
 
-def compose_up(project: Project) -> Result:
-    return project.compose("up", "-d", "--remove-orphans", "--wait", f"--wait-timeout={project.stage.patience_s}")
+def compose_up(project: Project, *flags: str) -> Result:
+    return project.compose(
+        "up", "-d", "--remove-orphans", "--wait", f"--wait-timeout={project.stage.patience_s}", *flags
+    )
 
 
-def app_apply(project: Project) -> Result:
+def app_apply(project: Project, *flags: str) -> Result:
     """It adopts what `apply` has created from the same files."""
-    return project.ctl("app", "apply", APP, "-f", str(project.file), "--take-over", "--wait", project.timeout)
+    return project.ctl("app", "apply", APP, "-f", str(project.file), "--take-over", "--wait", project.timeout, *flags)
 
 
 def python_client(project: Project) -> Result:

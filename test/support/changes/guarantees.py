@@ -2,21 +2,27 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Iterator
+from contextlib import suppress
 from dataclasses import dataclass
 from typing import Final
 
 from cloudless.api.v1 import control_pb2 as pb
 from cloudless.core.model import RolloutPhase, WorkloadPhase
 from cloudless.core.sleep import SLEEP
+from cloudless.errors import NotFound
 from cloudless.resources.volume.transfer import PAUSED, TransferPhase
 from cloudless.resources.volumesnapshot.model import SnapshotPhase, VolumeSnapshot
+from cloudless.testing.changes import visits
+from cloudless.testing.changes.audiences import EVERYBODY, PORT
 from cloudless.testing.changes.project import CONTESTED, UNTRACKED, Project
-from cloudless.testing.changes.source import MOUNTS, Source
+from cloudless.testing.changes.source import Source
 from cloudless.testing.changes.stage import DB, ROWS, WEB, Container, Facts, Reach
 
 _LOOK_S: Final = 3.0
 _CALM_LOOKS: Final = 3
+_SOURCES: Final = ("shop-small", "shop-large")
 _MOVING: Final = (TransferPhase.COPYING, *PAUSED)
 
 
@@ -67,12 +73,14 @@ def check(project: Project, before: Observation) -> Observation:
             now = _settled(project, now)
     for container in now.containers:
         found = project.stage.read(container)
-        for path, volume in mounts(project, container).items():
+        for path, volume in project.mounts(container).items():
             if lost := _lost(project.facts[volume], found, path):
                 raise Breach(f"Data: volume {volume} has lost or changed {lost}")
             _write(project, container, path, volume, found)
     if project.asked.deployed and len(now.ready) == len(now.containers) == 2:  # no orphan has an older port
         project.reach = project.asked.deployed.reach
+        if project.reach is not Reach.EVERYBODY:
+            project.audiences.allowed[PORT] = frozenset()
     project.serving = now.containers
     return now
 
@@ -85,15 +93,57 @@ def _settled(project: Project, before: Observation) -> Observation:
         stage.check()
         if now.reach > project.reach:
             raise Breach(f"Reach: the port is open to {now.reach.name}, and the user asked for {project.reach.name}")
+        _check_port(now.reach, project.audiences.allowed[PORT])
+        _check_writers(project, now)
         calm, last = calm + 1 if now == last and not now.is_moving else 1, now
         if calm >= _CALM_LOOKS or stage.now_s() > end_s:
             breach = next(_breaches(project, before, now), "")
             if not breach:
                 return now
-            if stage.now_s() > end_s:
+            if stage.now_s() > end_s or breach.startswith("Reach"):
                 project.ctl("get", "apps,workloads,replicas,volumes", "-o", "wide")
                 raise Breach(breach)
         stage.pause(_LOOK_S)
+
+
+def check_reach(project: Project, by_port: frozenset[str]) -> None:
+    """For the middle of a step. `by_port`: whom the published port may admit. Raises Breach."""
+    _check_port(project.stage.reach(), by_port)
+    for breach in visits.breaches(project, web_serves=False):
+        if breach.startswith("Reach"):
+            raise Breach(breach)
+
+
+def _check_port(reach: Reach, allowed: frozenset[str]) -> None:
+    if reach is Reach.EVERYBODY and allowed != EVERYBODY:
+        raise Breach("Reach: the published port leads around a restriction, and the user has not agreed")
+
+
+def _check_writers(project: Project, now: Observation) -> None:
+    for role in (role for role in (DB, WEB) if len(now.of(role)) > 1):
+        with suppress(NotFound):  # one has just ended
+            mounted = Counter(volume for container in now.of(role) for volume in project.mounts(container).values())
+            # Several web servers may read the files of their source.
+            if shared := [name for name, count in mounted.items() if count > 1 and not name.startswith(_SOURCES)]:
+                raise Breach(f"Data: two containers of {role} write volume {shared[0]}")
+
+
+def _of_files(project: Project, web: Container) -> Iterator[str]:
+    """Each file that the step has deployed is as in the source, or is named. No other one of them is named."""
+    asked, found, differing = project.asked, project.stage.read(web), project.differing()
+    for directory, volume in project.mounts(web).items():
+        for path in (path for path in asked.files if path.startswith(f"{directory}/")):
+            is_named = path.rpartition("/")[2] in differing.get(volume, ())
+            if found.get(path, False) != asked.files[path] and not is_named:
+                yield f"Truth: {path} differs from the source that {asked.through} has deployed, and is not named"
+            elif is_named and found.get(path, False) == asked.files[path]:
+                yield f"Truth: {path} is as in the source, and is named as different"
+            elif is_named and asked.through == "git" and asked.files[path] and _is_healthy(project):
+                yield f"Truth: the edit of {path} has not arrived, and the commit is Healthy"
+
+
+def _is_healthy(project: Project) -> bool:
+    return (app := project.app()) is not None and app.current.outcome == "Healthy"
 
 
 def _breaches(project: Project, before: Observation, now: Observation) -> Iterator[str]:
@@ -121,6 +171,9 @@ def _breaches(project: Project, before: Observation, now: Observation) -> Iterat
         yield from deviations(project, asked.deployed, now.containers)
         if len(now.ready) == 2 and now.of(WEB) and now.reach != asked.deployed.reach:
             yield f"Truth: the port is open to {now.reach.name} after a deployment for {asked.deployed.reach.name}"
+        if asked.files and len(now.ready) == 2 and len(now.of(WEB)) == 1:
+            yield from _of_files(project, now.of(WEB)[0])
+    yield from visits.breaches(project, web_serves=len(now.of(WEB)) == 1 and len(now.ready) <= 2)
 
 
 def deviations(project: Project, source: Source, containers: list[Container]) -> Iterator[str]:
@@ -134,14 +187,6 @@ def deviations(project: Project, source: Source, containers: list[Container]) ->
             yield f"Truth: {source} was reported as applied, and {found} runs"
 
 
-def mounts(project: Project, container: Container) -> dict[str, str]:
-    """The volume at each path."""
-    attached = [each.volume for each in project.client.replicas.get(container.replica).volumes]
-    if container.role == DB:
-        return {ROWS: attached[0]}
-    return {path: volume for path in (*MOUNTS, "/image") for volume in attached if path[1:] in volume}
-
-
 def _lost(facts: Facts, found: Facts, path: str) -> list[str]:
     return [name for name, text in facts.items() if found.get(f"{path}/{name}") != text]
 
@@ -153,6 +198,8 @@ def _write(project: Project, container: Container, path: str, volume: str, found
     new = {project.text("file"): project.text("app"), contested: None if is_deleted else project.text("app")}
     project.stage.write(container, {f"{path}/{name}": text for name, text in new.items()})
     facts |= new
+    for name in (name for owner, name in project.replaceable if owner == volume):  # a later start may replace it
+        facts.pop(name, None)
     # The user may add a file where none of theirs was, and a large upload leaves no record.
     if is_deleted and (path == "/large" or (path == "/small" and contested not in CONTESTED[:2])):
         del facts[contested]
@@ -160,7 +207,7 @@ def _write(project: Project, container: Container, path: str, volume: str, found
 
 def _recover_rows(project: Project, container: Container) -> bool:
     """After an image has damaged the rows, a snapshot must bring all of them back. Returns whether one was restored."""
-    volume = mounts(project, container)[ROWS]
+    volume = project.mounts(container)[ROWS]
     if volume not in project.damaged:
         return False
     project.damaged.remove(volume)

@@ -30,12 +30,51 @@ class Mutant(NamedTuple):
 
 
 _DECIDE: Final = "manifest.foreign.compose.contents:decide"
+# Each takes out what keeps one property of a state. The gate runs all of them.
+OF_PROPERTIES: Final = (
+    Mutant(
+        "a scaled database shares its volume",
+        r"\(scale_database\): Data: two containers of db write",
+        (("changes.writers:findings", "broken(change, has_one_writer)", "()"),),
+        first=1,
+    ),
+    Mutant(
+        "an app that is created again loses its login",
+        r"\((create_again|bring_up|rename_directory)\): Reach: .* got into web.test",
+        (("coordinator.apps.core.audiences:to_remember", "versions.schema_of_all(state) < SCHEMA", "True"),),
+        first=306,
+    ),
+    Mutant(
+        "the edit of a commit is left out without a word",
+        r"\(edit_files\): Truth: \S+ differs from the source that git has deployed, and is not named",
+        (
+            ("coordinator.apps.definitions.mounted_files:_of_copy", "if volume is None or", "if True or"),
+            ("coordinator.volumes.core.reports:_paths", "reported[:count]", "()"),
+        ),
+        first=204,
+    ),
+    Mutant(
+        "a renamed service leaves its domain without an answer",
+        r"\(rename_service\w*\): Service: extra.test answers 503",
+        (
+            ("coordinator.apps.definitions.domain_targets:_successor", "len(alike) == 1", "False"),
+            ("changes.backends:findings", "if not written:", "if True:"),
+        ),
+        first=2900,
+    ),
+    Mutant(
+        "a second way leads around a login",
+        r"\((add_second_way|edit_port|edit_audience)\): Reach: (the published port leads|.* got into)",
+        (("changes.bypasses:Difference.opened", "if alike in seen or", "if True or"),),
+        first=440,
+    ),
+)
 MUTANTS: Final = (
     Mutant(
         "a fresh clone erases documents",
         r"Data: volume \S+ has lost or changed \['document-",
         ((_DECIDE, "if not is_written:", "if True:"),),
-        first=6,
+        first=142,
     ),
     Mutant(
         "a rollback starts the failed revision",
@@ -58,12 +97,13 @@ MUTANTS: Final = (
                 "-> list[str]:\n    return []\n",
             ),
         ),
-        first=3,
+        first=6,
     ),
     Mutant(
         "an app that is created again gets no snapshot",
         r"Data: another image has damaged volume",
         (("coordinator.volumes.core.writers:is_new_to_data", "if not _matters(state, record):", "if True:"),),
+        first=72,
     ),
     Mutant(
         "a deployment drops protection",
@@ -75,7 +115,27 @@ MUTANTS: Final = (
         "a client replaces an app's workload",
         r"\(apply_namesake\): Service",
         (("changes.owners:findings", "yield from conflicts(change)", "return"),),
-        first=8,
+        first=88,
+    ),
+    Mutant(
+        "files undo a restriction",
+        r"Reach: .* got into web.test",
+        (("changes.narrowing:undone", "if intent.is_edit or", "if True or"),),
+    ),
+    Mutant(
+        "a rollback opens a way in",
+        r"\(roll_back\w*\): Reach",
+        (("changes.reach:_Comparison._unasked", "if change.intent.is_rollback:", "if False:"),),
+    ),
+    Mutant(
+        "a device of another app gets in",
+        "which is not its app's",
+        (("agent.ingress.device_routes:_may_use", "if device.reaches(", "if True or device.reaches("),),
+    ),
+    Mutant(
+        "an audience omits private devices",
+        r"Truth: .* its audience says",
+        (("exposure.audience:of_ingress", "devices=spec.private", "devices=False"),),
     ),
 )
 
@@ -102,7 +162,7 @@ def hunt(mutant: Mutant, seeds: Iterable[int]) -> str:
 
 def main() -> int:
     missed = 0
-    for mutant in (each for each in MUTANTS if "".join(sys.argv[1:]) in each.name):
+    for mutant in (each for each in (*OF_PROPERTIES, *MUTANTS) if "".join(sys.argv[1:]) in each.name):
         found = hunt(mutant, range(SEEDS_MAX))
         missed += not found
         print(f"{mutant.name}: {found or 'MISSED'}", flush=True)

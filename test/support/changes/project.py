@@ -9,7 +9,7 @@ import warnings
 from collections import Counter, defaultdict
 from collections.abc import Callable
 from contextlib import ExitStack
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Final, NamedTuple
 
@@ -18,14 +18,17 @@ from cloudless.core.model import Workload
 from cloudless.errors import CloudlessError
 from cloudless.resources.app.model import App
 from cloudless.resources.volume.model import PersistentVolume
-from cloudless.testing.changes.source import Source, compose_file, manifests
-from cloudless.testing.changes.stage import DB, WEB, Container, Facts, Reach, Stage
+from cloudless.testing.changes.audiences import Audiences
+from cloudless.testing.changes.source import APP, MOUNTS, Source, compose_file, manifests
+from cloudless.testing.changes.stage import DB, ROWS, WEB, Container, Facts, Reach, Stage
 from cloudless.testing.ctl import here
 from cloudless.testing.network.git_servers import Repository
 
 DIRECTORIES: Final = ("small", "large")
 CONTESTED: Final = ("a", "b", "c", "d")  # files that both the user and the application write
+OLD: Final = ("old-1", "old-2", "old-3")  # files that the user deletes in git
 UNTRACKED: Final = "document-"  # begins the names of the user's files that are in no commit
+NO_ANSWER: Final = "gets no answer"  # of a host that has lost its service
 
 
 class Form(enum.Enum):
@@ -50,6 +53,9 @@ class Asked:
     stopped: set[str] = field(default_factory=set)  # roles that are claimed not to run
     running: set[str] = field(default_factory=set)  # and to run
     deployed: Source | None = None  # claimed to be applied
+    files: dict[str, str | bool] = field(default_factory=dict)  # claimed to be deployed, by path; False: deleted
+    through: str = ""  # the entry point that has claimed that
+    admitted: dict[str, frozenset[str]] = field(default_factory=dict)  # at least these visitors get into each host
     disturbed: bool = False  # a fault may restart containers, and make commands fail
 
 
@@ -61,9 +67,14 @@ class Project:
         self.stack.callback(self.client.close)
         self.home = directory / "first/shop"
         self.source = Source(sleeps=form is Form.COMPOSE and chance.random() < 0.4)
+        if stage.sites is not None and form is not Form.MANIFESTS and chance.random() < 0.6:
+            self.source = replace(self.source, audience="anyone")
         self.repository: Repository | None = None
         self.git_url = ""
         self.asked = Asked()
+        self.audiences = Audiences()
+        self.deployed: Source | None = None  # by the last step that has changed the app, if it was a deployment
+        self.replaceable: set[tuple[str, str]] = set()  # the volumes and names of files that the user has given up
         self.serving: list[Container] = []  # before the current step
         self.facts: defaultdict[str, Facts] = defaultdict(dict)  # by volume
         self.snapshots: dict[str, tuple[str, Facts]] = {}  # the user's, by name: the volume, and its facts then
@@ -77,8 +88,9 @@ class Project:
         self.home.mkdir(parents=True)
         for name in () if form is Form.MANIFESTS else DIRECTORIES:
             (self.home / name).mkdir()
-            for file in ("users", self.text(UNTRACKED[:-1]), *CONTESTED[:2]):
+            for file in ("users", self.text(UNTRACKED[:-1]), *CONTESTED[:2], *OLD):
                 (self.home / name / file).write_text(self.text("user"))
+        self.commit_locally()
 
     @property
     def file(self) -> Path:
@@ -138,6 +150,7 @@ class Project:
 
     def report(self, what: str, result: Result) -> Result:
         self.log(f"  {what}: {'ok' if result.ok else 'failed'}")
+        self.audiences.may_not_answer |= result.ok and NO_ANSWER in result.said
         for line in result.said.splitlines():
             self.log(f"    {line}")
         return result
@@ -145,7 +158,9 @@ class Project:
     # The fabric's records
 
     def app(self) -> App | None:
-        return next((each for each in self.client.resources(App).list() if each.history), None)
+        return next(
+            (each for each in self.client.resources(App).list() if each.history and each.metadata.name == APP), None
+        )
 
     def workloads(self, role: str = "") -> list[Workload]:
         """Those of the project."""
@@ -154,6 +169,26 @@ class Project:
     def volumes(self) -> dict[str, PersistentVolume]:
         listed = self.client.resources(PersistentVolume).list()
         return {each.metadata.name: each for each in listed if not (each.deleting or each.status.copy_of)}
+
+    def mounts(self, container: Container) -> dict[str, str]:
+        """The volume at each path."""
+        attached = [each.volume for each in self.client.replicas.get(container.replica).volumes]
+        if container.role == DB:
+            return {ROWS: attached[0]}
+        return {path: volume for path in (*MOUNTS, "/image") for volume in attached if path[1:] in volume}
+
+    def differing(self) -> dict[str, set[str]]:
+        """Returns the files that the fabric names as different from their source, by volume."""
+        return {
+            name: {*volume.status.unapplied_files, *volume.status.left_files}
+            for name, volume in self.volumes().items()
+            if not volume.status.kept_from
+        }
+
+    def note_app_deleted(self) -> None:
+        """What was edited in the console goes with the app's revisions."""
+        if self.audiences.is_overruled_in_console:
+            self.audiences.overruled = ""
 
     def works(self, *roles: str) -> bool:
         return {each.role for each in self.serving}.issuperset(roles)

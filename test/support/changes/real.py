@@ -19,6 +19,7 @@ from cloudless.console.local import LocalHost
 from cloudless.dev.fabric import AgentPlan, LocalFabric
 from cloudless.errors import CloudlessError
 from cloudless.testing.addresses import free_port
+from cloudless.testing.changes.sites import Sites
 from cloudless.testing.changes.source import MOUNTS
 from cloudless.testing.changes.stage import DB, ROWS, Container, Facts, Reach
 from cloudless.testing.fixtures.registry import DebianRegistry, make_image, make_layer
@@ -41,6 +42,7 @@ _DESCRIBE: Final = (
 class RealStage:
     console_host = LocalHost
     patience_s = 90
+    sites: Sites | None = None
 
     def __init__(self, fabric: LocalFabric, plans: list[AgentPlan], registry: DebianRegistry, namespace: str) -> None:
         self._fabric, self._registry, self._began_s = fabric, registry, time.monotonic()

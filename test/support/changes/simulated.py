@@ -16,6 +16,7 @@ from cloudless.client._calls.transport import Transport
 from cloudless.console.local import LocalHost
 from cloudless.coordinator.volumes.protection.state import SetDefaultProtection
 from cloudless.testing.changes import sequence
+from cloudless.testing.changes.sites import Sites, served_sites
 from cloudless.testing.changes.stage import ROWS, Container, Facts, Reach
 from cloudless.testing.network.git_servers import Repository, git_daemon
 from cloudless.testing.sim.served.fabric import ServedFabric, served_fabric
@@ -40,8 +41,8 @@ class SimulatedStage:
     console_host: type[LocalHost] = _ConsoleHost
     patience_s = 40
 
-    def __init__(self, fabric: ServedFabric) -> None:
-        self._fabric = fabric
+    def __init__(self, fabric: ServedFabric, sites: Sites | None = None) -> None:
+        self._fabric, self.sites = fabric, sites
         self._versions: dict[str, int] = {}  # by digest
         self.context_file = fabric.context_file
         self.nodes = tuple(each.name for each in fabric.agents)
@@ -132,7 +133,8 @@ def run_seed(
     with (
         tempfile.TemporaryDirectory(dir=shared if shared.is_dir() else None) as scratch,
         served_fabric(seed, Path(scratch), trace if verbose else None) as fabric,
+        served_sites(fabric, Path(scratch)) as sites,
     ):
         if seed % _UNPROTECTED_EVERY != _UNPROTECTED_EVERY - 1:
             fabric.run(fabric.world.write(SetDefaultProtection(copies=True), request_id="protection"))
-        return sequence.run(SimulatedStage(fabric), Path(scratch, "user"), seed, steps=steps, trace=trace)
+        return sequence.run(SimulatedStage(fabric, sites), Path(scratch, "user"), seed, steps=steps, trace=trace)

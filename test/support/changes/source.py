@@ -6,6 +6,7 @@ import json
 from dataclasses import dataclass
 from typing import Any, Final
 
+from cloudless.testing.changes.audiences import labels_of
 from cloudless.testing.changes.stage import DB, ROWS, WEB, Reach, Stage
 
 APP: Final = "shop"
@@ -27,6 +28,8 @@ class Source:
     rows: str = "rows"  # the name of its volume
     web: str = WEB  # the name of the web server's service
     reach: Reach = Reach.NOBODY
+    audience: str = "nobody"  # of the host that the web server's labels route to it
+    databases: int = 1
     standby: bool = False  # of the database's volume
     sleeps: bool = False
     without: str = ""  # one of MOUNTS
@@ -50,7 +53,8 @@ def compose_file(source: Source, stage: Stage) -> str:
     db["healthcheck"] = {"test": ["CMD", *_READY], "interval": "2s", "timeout": "60s", "retries": 100}
     db["mem_reservation"] = f"{source.memory_mib}m"
     web = service(WEB, "1", [mount for path, mount in MOUNTS.items() if path != source.without])
-    web |= {"stop_grace_period": "0s", "expose": ["80"]}
+    web |= {"stop_grace_period": "0s", "expose": ["80"], "labels": labels_of(source.audience)}
+    db |= {"deploy": {"replicas": source.databases}} if source.databases != 1 else {}
     if source.reach:
         web["ports"] = [f"{'127.0.0.1:' if source.reach is Reach.NODE else ''}{stage.port}:80"]
     volumes: dict[str, Any] = {"named": {}, source.rows: {"x-cloudless": {"standby": {}}} if source.standby else {}}
@@ -82,7 +86,10 @@ def manifests(source: Source, stage: Stage) -> str:
         manifest("Volume", source.rows, {"size": "256Mi", **({"standby": {}} if source.standby else {})}),
         manifest("Volume", "named", {"size": "32Mi"}),
         manifest(
-            "Workload", DB, workload(DB, source.tag, source.rows, ROWS, readinessProbe=probe, resources=resources)
+            "Workload",
+            DB,
+            workload(DB, source.tag, source.rows, ROWS, readinessProbe=probe, resources=resources)
+            | {"replicas": source.databases},
         ),
         manifest("Workload", source.web, workload(WEB, "1", "named", "/named")),
         manifest("Service", WEB, {"workload": source.web, "ports": [port]}),

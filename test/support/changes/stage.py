@@ -6,10 +6,13 @@ import enum
 from collections.abc import Mapping
 from contextlib import AbstractContextManager
 from pathlib import Path
-from typing import Final, NamedTuple, Protocol
+from typing import TYPE_CHECKING, Final, NamedTuple, Protocol
 
 from cloudless.console.local import LocalHost
 from cloudless.testing.network.git_servers import Repository
+
+if TYPE_CHECKING:
+    from cloudless.testing.changes.sites import Sites
 
 DB: Final = "db"
 WEB: Final = "web"
@@ -44,6 +47,7 @@ class Stage(Protocol):
     port: int
     console_host: type[LocalHost]
     patience_s: int  # for a start, a move or an update
+    sites: Sites | None  # None: it has no ingress
 
     def now_s(self) -> float: ...
 

@@ -28,6 +28,7 @@ from cloudless.coordinator.rpc.interceptors.authorization import Authorization
 from cloudless.coordinator.rpc.services import sessions as session_service
 from cloudless.coordinator.sessions.hub import SessionHub
 from cloudless.coordinator.sessions.peer_sessions import RelayStream
+from cloudless.coordinator.sessions.role_feed import IngressFeed
 from cloudless.coordinator.store.store import Store
 from cloudless.coordinator.volumes.snapshots.controller import volume_loop
 from cloudless.coordinator.wal.log import Log
@@ -119,6 +120,7 @@ class SimCoordinator(Host):
             new_channel_id=lambda: f"{rng.getrandbits(64):x}",
             jitter=rng.random,
             admit=self._fence(store),
+            ingress=self._ingress_feed(store),
         )
         authentication = Authentication(trust_domain=TRUST_DOMAIN, state=lambda: store.snapshot.state, clock=self.clock)
         authorization = Authorization(
@@ -152,6 +154,9 @@ class SimCoordinator(Host):
             volume_loop(store, rng=rng).start()
         if isinstance(world.volumes, UpdateChecks):
             UpdateLoop(store, world.volumes.registry, hub.return_grace_ms, rng=rng).start()
+
+    def _ingress_feed(self, store: Store[State]) -> IngressFeed | None:
+        return None
 
     def _peers(self, directory: Directory) -> SimPeers:
         return SimPeers(self, directory)

@@ -9,13 +9,18 @@ from typing import Any
 
 from cloudless.api.v1 import control_pb2 as pb
 from cloudless.testing.changes import entry_points
+from cloudless.testing.changes.audiences import DOMAIN, SITE
 from cloudless.testing.changes.entry_points import EntryPoint, is_followed
-from cloudless.testing.changes.guarantees import Breach, deviations, mounts
+from cloudless.testing.changes.guarantees import Breach, deviations
 from cloudless.testing.changes.operations.registry import is_app, is_compose, operation, works
-from cloudless.testing.changes.project import CONTESTED, DIRECTORIES, UNTRACKED, Project, Result
+from cloudless.testing.changes.project import NO_ANSWER, UNTRACKED, Project, Result
 from cloudless.testing.changes.source import APP, MOUNTS, Source, manifest
 from cloudless.testing.changes.stage import DB, WEB, Reach
 
+CONSENT = "--allow-wider"
+_APPROVE = re.compile(r"app approve \S+ -n \S+ [0-9a-f]{7,}")
+_WIDER = re.compile("although|undoes|opens? |admit")
+_ATTEMPTS = 5
 _MOVE = re.compile(r"volume move \S+ --to \w+")  # the remedy for volumes on two nodes
 
 
@@ -24,8 +29,25 @@ def deploy(project: Project, through: EntryPoint | None = None, **changes: Any) 
     source = project.source = replace(project.source, **changes)
     through = through or entry_points.any_of(project)
     result = _send(project, source, through)
+    if not result.ok and CONSENT in result.said:
+        project.counts["refused deployment"] += 1
+        through = entry_points.own(project)
+        if project.chance.random() < 0.5:  # the user takes the new ways out of the files
+            source = project.source = replace(source, reach=Reach.NOBODY, audience="nobody")
+            result = _send(project, source, through)
+        else:
+            project.audiences.consent()
+            result = _send(project, source, through, CONSENT)
+    elif not result.ok and (waiting := _APPROVE.search(result.said)) and _may_approve(project, result.said):
+        project.counts["approved commit"] += 1
+        project.audiences.may_not_answer |= NO_ANSWER in result.said
+        result = project.ctl(*waiting[0].split(), project.timeout)
+    if NO_ANSWER in result.said and not result.ok and through in entry_points.WAITING:
+        project.audiences.may_not_answer = True
+        project.ctl("domain", "add", APP, DOMAIN, "--no-wait", "--service", source.web if is_compose(project) else WEB)
+        result = _send(project, source, through)
     if result.ok:
-        project.asked.deployed = source
+        project.asked.deployed = project.deployed = source
     if through in entry_points.WAITING and not project.asked.disturbed:
         if result.ok:
             _check_arrival(project)
@@ -34,22 +56,51 @@ def deploy(project: Project, through: EntryPoint | None = None, **changes: Any) 
     return result
 
 
+def _may_approve(project: Project, said: str) -> bool:
+    """The user approves a commit that waits for its files or for a renamed service, and at times one that lets more
+    clients in."""
+    if _WIDER.search(said):
+        if project.chance.random() < 0.5:
+            return False
+        project.audiences.consent()
+        return True
+    return "volume settle" in said or "of the orphan" in said
+
+
+def ask_for(project: Project, source: Source) -> dict[str, frozenset[str]]:
+    """Notes the ways in that a deployment of these files asks for. Returns whom each may admit afterwards."""
+    model = project.audiences
+    project.reach = max(project.reach, source.reach)
+    model.overruled = model.overruled if source.audience == model.overruled else ""
+    granted = model.granted(source.audience, has_port=source.reach is Reach.EVERYBODY)
+    model.allowed |= {way: model.allowed[way] | visitors for way, visitors in granted.items()}
+    return granted
+
+
 def _check_arrival(project: Project) -> None:
     """Of the file that only the user changes."""
     servers = [each for each in project.stage.containers() if each.role == WEB]
-    if len(servers) == 1 and "/small" in mounts(project, servers[0]):
+    if len(servers) == 1 and "/small" in project.mounts(servers[0]):
         found = project.stage.read(servers[0]).get("/small/users")
         if found != (project.home / "small/users").read_text():
             raise Breach("Truth: an edited file was reported as applied, and has not arrived")
 
 
-def _send(project: Project, source: Source, through: EntryPoint) -> Result:
+def _send(project: Project, source: Source, through: EntryPoint, *flags: str) -> Result:
     project.log(f"  {source}")
     project.save(source)
-    project.reach = max(project.reach, source.reach)
+    model, project.deployed = project.audiences, None
+    if model.is_overruled_in_console and through is entry_points.console:  # it shows the edit that this one undoes
+        model.overruled = ""
+    granted = ask_for(project, source)
     if not source.standby:
         project.asked.may_lose |= {f"the standby of {name}" for name in (source.rows, f"{APP}-{source.rows}")}
-    result = through(project)
+    result = through(project, *flags)
+    for _ in range(_ATTEMPTS):
+        if not result.ok and "no copy can be kept" in result.said and "Simulated: " in result.said:
+            result = through(project, *flags)  # the simulator makes some snapshots fail in every step
+    if result.ok and through in entry_points.WAITING and not model.overruled:
+        model.allowed[SITE] = granted[SITE]
     project.counts[through.__name__] += result.ok
     if result.ok and through in entry_points.WAITING and not project.asked.disturbed:
         for deviation in deviations(project, source, project.stage.containers()):
@@ -135,31 +186,24 @@ def deploy_breaking_image(project: Project) -> None:
 def create_again_with_breaking_image(project: Project) -> None:
     """Nothing but the volumes is left of the version that wrote the rows."""
     project.ctl(*(("app", "delete", APP) if is_app(project) else ("delete", "-f", str(project.file))))
+    project.note_app_deleted()
     project.stage.pause(5)
     _send(project, replace(project.source, tag=project.publish(breaks=True)), entry_points.own(project))
     project.damaged |= {project.source.rows, f"{APP}-{project.source.rows}"}
     project.asked.may_stop |= {DB, WEB}
 
 
-@operation(is_compose, works)
-def edit_files(project: Project) -> None:
-    edited = project.chance.sample(CONTESTED, 3)
-    for name in ("users", project.text(UNTRACKED[:-1]), *edited):
-        for directory in DIRECTORIES:
-            (project.home / directory / name).write_text(project.text("user"))
-    through = entry_points.any_of(project)
-    result = deploy(project, through)
-    servers = [each for each in project.stage.containers() if each.role == WEB]
-    if not result.ok or through not in entry_points.WAITING or project.asked.disturbed or len(servers) != 1:
-        return
-    if volume := mounts(project, servers[0]).get("/small"):
-        kept = {
-            name
-            for part in result.said.split("does not get your version of ")[1:]
-            for name in part.partition(", which")[0].split(", ")
-        }
-        if unnamed := set(edited) & set(project.facts[volume]) - kept:
-            raise Breach(f"Truth: the edits of {sorted(unnamed)} were left out without a word")
+@operation(works, weight=2)
+def scale_database(project: Project) -> None:
+    """Nothing says that two of them may share their volume."""
+    name = project.workloads(DB)[0].metadata.name
+    match project.chance.randrange(3):
+        case 0:
+            project.ctl("scale", f"workload/{name}", "--replicas=2")
+        case 1:
+            project.call(f"scale {name}", lambda: project.client.workloads.scale(name, 2))
+        case _:
+            _send(project, replace(project.source, databases=2), entry_points.any_of(project))
 
 
 @operation(is_compose)

@@ -43,12 +43,14 @@ def roll_back_after_failure(project: Project) -> None:
 
 @operation(is_app, weight=2)
 def roll_back(project: Project) -> None:
-    project.has_failed = False
+    project.has_failed, project.deployed = False, None
     if "--allow-wider" not in project.ctl(*(words := ("app", "rollback", APP, project.timeout))).said:
         return
     flag = project.chance.choice(("--keep-closed", "--allow-wider"))
     project.counts[f"rollback {flag}"] += 1
-    project.reach = Reach.EVERYBODY if flag == "--allow-wider" else project.reach
+    if flag == "--allow-wider":
+        project.reach = Reach.EVERYBODY
+        project.audiences.consent()
     project.ctl(*words, flag)
 
 
@@ -108,6 +110,9 @@ def delete(project: Project) -> None:
     volumes = project.volumes()
     result = project.ctl(*project.chance.choice(commands or [("delete", "workloads", "--all")]), *flags)
     project.asked.may_stop |= {DB, WEB}
+    project.note_app_deleted()
+    if flags:  # the data that the restricted hosts have served is gone
+        project.audiences.guards.clear()
     if result.ok:
         project.asked.stopped.add(DB)
     for name in volumes if flags else ():

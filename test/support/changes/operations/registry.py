@@ -41,5 +41,9 @@ def is_compose(project: Project) -> bool:
     return project.form is not Form.MANIFESTS
 
 
+def has_sites(project: Project) -> bool:
+    return project.stage.sites is not None
+
+
 def has_volumes(project: Project) -> bool:
     return bool(project.volumes())

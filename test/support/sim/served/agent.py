@@ -21,6 +21,7 @@ from cloudless.agent.runtime_api import ContainerView, Image, Sandbox
 from cloudless.agent.session.stream import LinkServices
 from cloudless.agent.volumes import copy_from
 from cloudless.api.v1 import session_pb2 as pb
+from cloudless.api.v1.ingress_table_pb2 import IngressReport, IngressTable
 from cloudless.api.v1.service_pb2 import NodePortReport
 from cloudless.core.copied_files import CopiedFiles, copied_files
 from cloudless.core.model import Assignment, DeviceInfo, Feature
@@ -60,12 +61,34 @@ class Started(NamedTuple):
     works: bool
 
 
+class Routes:
+    """Keeps the table that an ingress node was sent, and reports it as served. It has no address to look up."""
+
+    running = False
+
+    def __init__(self) -> None:
+        self.table, self._learned = IngressTable(), asyncio.Event()
+
+    def learn(self, parts: Sequence[IngressTable]) -> None:
+        self.table = IngressTable()
+        for part in parts:
+            self.table.MergeFrom(part)
+        self._learned.set()
+
+    async def next_report(self, last: IngressReport | None) -> IngressReport:
+        while (report := IngressReport(revision=self.table.revision)) == (last or IngressReport()):
+            self._learned.clear()
+            await self._learned.wait()
+        return report
+
+
 class ServingAgent(SimAgent):
     def equip(self, registry: Registry, files: VolumeFiles) -> None:
         """Call before it is enrolled."""
         self.registry, self.files, self.images = registry, files, ImageStore(registry)
         self.started: dict[str, Started] = {}  # by replica id
         self.capacity = ROOMY
+        self.routes = Routes()
         self.pem = authority.fabric().member(NODE, self.identity, ttl_ms=30 * 86_400_000).chain_pem
         self.certificate = read_certificate(self.pem)
         self.device.behave = lambda sandbox, *_: Behaviour() if self.started[sandbox.replica_id].works else _CRASH
@@ -107,7 +130,9 @@ class ServingAgent(SimAgent):
             volumes=VolumeCopies(open_volume, supervisor.volumes.exclusively, host_access=cast(Any, None)),
         )
         channels = ChannelDispatcher(self._dial_channel, server.operate)
-        return dataclasses.replace(services, open_channel=channels.open, next_port_report=self._next_port_report)
+        return dataclasses.replace(
+            services, open_channel=channels.open, next_port_report=self._next_port_report, ingress=self.routes
+        )
 
     async def _dial_channel(self, session: Any) -> calls.ClientStream:
         head = calls.Head("/cloudless.api.v1.SessionService/Channel", self.pem)

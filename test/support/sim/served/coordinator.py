@@ -13,9 +13,11 @@ from cloudless.api.v1 import member_pb2
 from cloudless.coordinator import apps, volumes, workloads
 from cloudless.coordinator.access.audit.checkpoints import Checkpoints
 from cloudless.coordinator.access.audit.recorder import Recorder
+from cloudless.coordinator.access.secrets.encryption import Envelope
 from cloudless.coordinator.cluster.addresses import Directory
 from cloudless.coordinator.cluster.keyring import Keyring
 from cloudless.coordinator.core.state import State
+from cloudless.coordinator.network.ingress.feed import Feed
 from cloudless.coordinator.rpc.backend import Backend
 from cloudless.coordinator.rpc.pipeline import Pipeline
 from cloudless.coordinator.rpc.server import RpcServer
@@ -39,11 +41,17 @@ _SUBSYSTEMS: Final = (workloads.SUBSYSTEM, volumes.SUBSYSTEM, apps.SUBSYSTEM)
 
 class ServingCoordinator(SimCoordinator):
     pipeline: Pipeline
+    backend: Backend
 
     async def _start_loops(
         self, store: Store[State], hub: SessionHub, directory: Directory, rng: random.Random
     ) -> None:
-        config = coordinator_config(self.world._scratch / self.name, id=self.name, network__services=VIRTUAL_IPS)
+        config = coordinator_config(
+            self.world._scratch / self.name,
+            id=self.name,
+            network__services=VIRTUAL_IPS,
+            notifications__console_url="https://console.invalid",
+        )
         recorder = Recorder(store, self.clock, coordinator_id=self.name)
         backend = Backend(
             config,
@@ -65,6 +73,7 @@ class ServingCoordinator(SimCoordinator):
             audit_recorder=recorder,
             audit_checkpoints=Checkpoints(store, authority.signer(self.name), config.audit, coordinator_id=self.name),
         )
+        self.backend = backend
         with mock.patch("cloudless.coordinator.rpc.server.GrpcioServer"):  # it would start gRPC's threads
             server = RpcServer(backend, authority.server_certificate(self.name))
         server._serve_api()
@@ -75,6 +84,11 @@ class ServingCoordinator(SimCoordinator):
             for loop in loops:
                 self.spawn(loop.run())
         self.spawn(recorder.run())
+
+    def _ingress_feed(self, store: Store[State]) -> Feed:
+        return Feed(
+            store, self.clock, lambda: Envelope.of(self.backend.keyring), lambda *to: self.backend.hub.open_channel(*to)
+        )
 
     def _peers(self, directory: Directory) -> SimPeers:
         return _RelayingPeers(self, directory)
