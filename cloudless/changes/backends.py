@@ -10,9 +10,9 @@ from cloudless.changes.links import LABEL, UNOWNED, selected_by
 from cloudless.changes.properties import Breach, broken
 from cloudless.core import relayed
 from cloudless.core.ordinals import ORDINAL_LABELS
-from cloudless.core.spec import WorkloadType
+from cloudless.core.spec import Metadata, WorkloadType
 from cloudless.core.syntax.label_matching import replica_labels
-from cloudless.core.syntax.labels import DOMAIN
+from cloudless.core.syntax.labels import APP, DOMAIN
 
 
 def findings(change: Change) -> Iterator[Finding]:
@@ -81,12 +81,21 @@ def routes_answer(state: Stored, around: Collection[Key]) -> Iterator[Breach]:
         routes = {(route.service, route.port): route for route in routes_of(ingress.spec) if route.service}
         for (name, port), route in routes.items():
             if cause := _dead_end(state, ("Service", ingress.metadata.namespace, name), port):
-                remedy = f"restore that, or change or delete {ingress}"
-                if DOMAIN in ingress.metadata.annotations:
-                    domain = f"{ingress.app} {route.host} -n {ingress.metadata.namespace}"
-                    remedy = f"run `cloudlessctl domain add {domain} --service NAME`, or `domain remove {domain}`"
+                has_port = "TCP port" not in cause
+                remedy = (
+                    domain_remedy(ingress.metadata, has_port=has_port) or f"restore that, or change or delete {ingress}"
+                )
                 message = f"{route.host or ingress} gets no answer, because {cause}"
                 yield Breach((ingress.key, name, port), ingress.finding(Reason.ROUTE_BROKEN, message, remedy))
+
+
+def domain_remedy(ingress: Metadata, *, has_port: bool) -> str:
+    """Returns how to give a domain a backend again; empty for an ingress that is no domain."""
+    if DOMAIN not in ingress.annotations:
+        return ""
+    domain = f"{ingress.labels.get(APP)} {ingress.annotations[DOMAIN]} -n {ingress.namespace}"
+    flag = "--service NAME" if has_port else "--port PORT"
+    return f"run `cloudlessctl domain add {domain} {flag}`, or `domain remove {domain}`"
 
 
 def _dead_end(state: Stored, key: Key, port: str) -> str:

@@ -67,7 +67,8 @@ def _keys_of(resource: Resource) -> set[str]:
 
 def findings(change: Change) -> Iterator[Finding]:
     # A commit needs no approval for these, because it is tried again until it can start.
-    yield from (replace(found, breaks_property=False) for found in broken(change, partial(_can_start, change)))
+    around = [*(new.key for new in change.puts("Workload")), *_reduced(change)]
+    yield from (replace(found, breaks_property=False) for found in broken(change, partial(_can_start, change), around))
     for old, new in change.replaced("Secret"):
         yield from _of_backups(change, old) if new is None else ()
     for workload in filter(None, map(change.after, change.intent.restarted)):
@@ -96,6 +97,13 @@ def _targets(resource: Resource) -> set[tuple[object, ...]]:
     if resource.kind == "Ingress":
         return {(each.service, each.port) for each in resource.spec.rules}
     return {(resource.spec.workload, each.target_port) for each in resource.spec.ports}
+
+
+def _reduced(change: Change) -> Iterator[Key]:
+    """Yields the secrets and config maps that may offer less than before. A client must list their users."""
+    for old, new in change.replaced("Secret", "ConfigMap"):
+        if new is None or not _keys_of(old) <= _keys_of(new) or (old.kind == "Secret" and new.spec != old.spec):
+            yield old.key
 
 
 def _can_start(change: Change, state: Stored, around: Collection[Key]) -> Iterator[Breach]:

@@ -21,10 +21,10 @@ class Breach(NamedTuple):
 Property: TypeAlias = Callable[[Stored, Collection[Key]], Iterable[Breach]]
 
 
-def broken(change: Change, holds: Property, around: Collection[Key] = ()) -> Iterator[Finding]:
+def broken(change: Change, holds: Property, around: Collection[Key] | None = None) -> Iterator[Finding]:
     """Yields a finding for each breach that the result has, and the state before has not. `around` replaces the
-    written keys, if the result alone does not show their former neighbours."""
-    around = around or change.written
+    written keys, if fewer of them matter or the result does not show their former neighbours."""
+    around = change.written if around is None else around
     found = dict(holds(change.result, around))
     known = {breach.identity for breach in holds(change.before, around)} if found else set()
     yield from (replace(finding, breaks_property=True) for identity, finding in found.items() if identity not in known)

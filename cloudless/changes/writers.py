@@ -5,6 +5,7 @@ The lock file of a database does not stop a second server in another container, 
 
 from __future__ import annotations
 
+import re
 from collections import defaultdict
 from collections.abc import Collection, Hashable, Iterator
 from dataclasses import replace
@@ -18,32 +19,36 @@ from cloudless.core.spec import Container, WorkloadType
 from cloudless.core.syntax.labels import BIND_DIRECTORY, BIND_FILE, COMPOSE_CONTENT, WRITERS
 from cloudless.core.translated.compose_names import repository
 
-_SERVER_SUFFIXES: Final = ("", "d", "-server")  # as in postgres, mysqld and redis-server
+# The server of a database's image, as the command of a container or of its shell script.
+_SERVER: Final = re.compile(
+    r"(\A|[;&|\n]|exec |-c |entrypoint\S* |gosu \S+ ) *(\S*/)?"
+    r"(postgres|mysqld(_safe)?|mariadbd|mongod|(redis|valkey|keydb)-server|influxd|etcd)(\s|\Z)"
+)
+_SEARCHED_MAX: Final = 2000  # characters of a command
 
 
 def findings(change: Change) -> Iterator[Finding]:
-    """It is a refusal if the volume has a sole writer, because then it is probably not made for more. That does not
-    hold for a local directory with the user's own files, such as the pages of a web server."""
-    intent = change.intent
-    app = (
-        change.before.get(("App", intent.app.namespace, intent.app.name)) if intent.app and intent.is_rollback else None
-    )
-    is_return = (
-        app is not None and app.spec.current.unattended
-    )  # nobody could consent to the return from a failed commit
     for finding in broken(change, has_one_writer):
-        _, namespace, _ = key = finding.kind, finding.namespace, finding.name
-        earlier = [len(alike) for alike in _writers(change.before, key, change.written).values()]
-        users = change.result.linked("Workload", namespace, ("Volume", finding.name))
-        for orphan in (user for user in users if user.key in change.intent.left_behind):
-            # Plain `apply` has no such flag.
-            step = "compose up --remove-orphans" if orphan.app else f"delete {orphan} service/{orphan.metadata.name}"
-            remedy = f"{orphan} is an orphan; if you renamed the service, run: cloudlessctl -n {namespace} {step}"
-            finding = replace(finding, remedy=remedy)
-        volume = change.after(key)
-        has_files = volume is not None and volume.metadata.annotations.get(COMPOSE_CONTENT) == "merged"
-        is_refused = max(earlier, default=0) == 1 and not (has_files or is_return or change.intent.accepts_loss)
-        yield replace(finding, level=Level.REFUSAL.value) if is_refused else finding
+        _, namespace, name = key = finding.kind, finding.namespace, finding.name
+        for user in change.result.linked("Workload", namespace, ("Volume", name)):
+            if user.key in change.intent.left_behind:  # plain `apply` has no such flag
+                step = "compose up --remove-orphans" if user.app else f"delete {user} service/{user.metadata.name}"
+                remedy = f"{user} is an orphan; if you renamed the service, run: cloudlessctl -n {namespace} {step}"
+                finding = replace(finding, remedy=remedy)
+        yield replace(finding, level=Level.REFUSAL.value) if _is_refused(change, key) else finding
+
+
+def _is_refused(change: Change, key: Key) -> bool:
+    """A volume whose last writer was alone is probably not made for more. That does not hold for a local directory
+    with the user's own files, such as the pages of a web server."""
+    intent, volume = change.intent, change.after(key)
+    app = change.before.get(("App", intent.app.namespace, intent.app.name)) if intent.app else None
+    is_return = intent.is_rollback and app is not None and app.spec.current.unattended  # nobody is there to consent
+    if intent.accepts_loss or is_return or (volume and volume.metadata.annotations.get(COMPOSE_CONTENT) == "merged"):
+        return False
+    states = (change.before, intent.last_revision())  # the second knows an app that is down
+    counts = [len(alike) for state in states for alike in _writers(state, key, change.written).values()]
+    return bool(counts) and max(counts) <= 1
 
 
 def has_one_writer(state: Stored, around: Collection[Key]) -> Iterator[Breach]:
@@ -96,10 +101,11 @@ def _replicas_max(state: Stored, workload: Resource, volume: Resource | None) ->
 def program_of(container: Container) -> Hashable:
     """Returns what stays the same when an image's own server gets another version or other options. The built
     images of an app may share a name, and then only their tags tell them apart."""
-    name, first = repository(container.image), next(iter(container.args), "-").rpartition("/")[2]
-    is_server = first.startswith("-") or any(first == name + suffix for suffix in _SERVER_SUFFIXES)
-    name = container.image.rpartition(":")[2] if container.image.startswith(BUILT_REGISTRY) else name
-    return name, container.command, () if is_server and not container.command else container.args
+    image, words = container.image, (*container.command, *container.args)
+    is_server = not words or words[0].startswith("-") or _SERVER.search(" ".join(words)[:_SEARCHED_MAX])
+    return image.rpartition(":")[2] if image.startswith(BUILT_REGISTRY) else repository(
+        image
+    ), () if is_server else words
 
 
 def _finding(key: Key, writers: list[Resource]) -> Finding:
@@ -116,5 +122,6 @@ def _finding(key: Key, writers: list[Resource]) -> Finding:
         else f"the volume the annotation `{WRITERS}: many`"
     )
     allow = f"the service `x-cloudless: {{volumes: {{{paths[0]}: {{writers: many}}}}}}`" if paths else allow
-    remedy = f"keep one writer, or if the program is made for several, give {allow}"
+    step = "remove one of them (to stop it is not enough)" if others else "keep one replica"
+    remedy = f"{step}; or if the program is made for several writers, give {allow}"
     return Finding(Reason.DATA_SHARED.value, Level.WARNING.value, *key, message, remedy)

@@ -6,10 +6,11 @@ import pytest
 
 from cloudless.api.v1 import ingress_pb2
 from cloudless.client import AsyncClient
+from cloudless.coordinator.network.ingress.backends import Backends
 from cloudless.coordinator.workloads.core.reconcile import Plan
 from cloudless.core.service import Service
 from cloudless.errors import InvalidArgument
-from cloudless.resources.ingress.model import Ingress
+from cloudless.resources.ingress.model import Ingress, IngressProblem
 from cloudless.resources.networkpolicy.model import NetworkPolicy
 from cloudless.testing.ctl import in_thread
 from cloudless.testing.deploying_user import user as user
@@ -44,8 +45,12 @@ async def problems(user):
 @pytest.mark.parametrize("entry", ENTRY_POINTS)
 @pytest.mark.parametrize(
     "text",
-    [TWICE, SHOP + DB.replace("db:", "tuned:").replace("volumes", "command: [postgres, -N, '9'], volumes")],
-    ids=["replicas", "a copy with other options"],
+    [
+        TWICE,
+        SHOP + DB.replace("db:", "tuned:").replace("volumes", "command: [postgres, -N, '9'], volumes"),
+        SHOP + DB.replace("db:", "wrapped:").replace("volumes", "command: [sh, -c, 'id; exec postgres'], volumes"),
+    ],
+    ids=["replicas", "a copy with other options", "a copy behind a shell"],
 )
 async def test_files_do_not_give_a_volume_a_second_writer(user, entry, text):
     await getattr(user, entry)(SHOP)
@@ -82,8 +87,13 @@ async def test_commands_do_not_give_a_volume_a_second_writer(user, words, stdin)
         TWICE.replace("rows:/data", "rows:/data:ro"),
         SHOP + DB.replace("db:", "dump:").replace("volumes", "command: [pg_dump], volumes"),
         SHOP + DB.replace("db:", "files:").replace("postgres", "nginx"),
+        SHOP + DB.replace("db:", "dump:").replace("volumes", "command: [sh, -c, 'pg_dump -U postgres'], volumes"),
+        SHOP
+        + "".join(
+            f"  {name}: {{image: 'node:22', command: [node, {name}], volumes: ['rows:/app']}}\n" for name in "ab"
+        ),
     ],
-    ids=["readers", "another command", "another image"],
+    ids=["readers", "another command", "another image", "a client in a shell", "two scripts of one interpreter"],
 )
 async def test_readers_and_other_programs_may_share_a_volume(user, text):
     await user.compose_up(SHOP)
@@ -165,6 +175,8 @@ async def test_a_domain_keeps_its_port_when_the_files_stop_declaring_it(user):
 BREAKING = {
     "another program in its place": SITE.replace("web: {image: 'web:1'", "admin: {image: 'adminer:1'"),
     "the same image in another role": RENAMED.replace("[80]", "[80], environment: [ROLE=admin]"),
+    "the same image with other files": RENAMED.replace("[80]", "[80], volumes: ['admin:/srv']")
+    + "volumes: {admin: {}}",
     "two successors": RENAMED + "  other: {image: 'web:1', expose: [80]}\n",
     "another port": SITE.replace("[80]", "[81]"),
     "no replicas": SITE.replace("[80]", "[80], scale: 0"),
@@ -284,3 +296,45 @@ async def test_an_app_can_return_from_a_commit_to_its_several_writers(user):
     assert (await user.git(SHOP.replace(":16", ":17"))).is_applied
     await user.fabric.ctl("app", "rollback", "shop", "--no-wait")
     assert user.stored()[0]["shop-db"].replicas == 2
+
+
+@pytest.mark.parametrize("words", [["compose", "-f", "FILE", "down"], ["scale", "shop-db", "--replicas", "0"]])
+async def test_a_pause_does_not_let_a_second_writer_in(user, words):
+    await user.compose_up(SHOP)
+    await user.fabric.ctl(*(str(user.file) if word == "FILE" else word for word in words))
+    said = await user.compose_up(TWICE)
+    assert (said.is_applied, SHARED in said.text) == (False, True), said.text
+    assert (await run(user, "scale", "shop-db", "--replicas", "2")).code != 0
+
+
+async def test_a_domain_follows_a_renamed_service_with_mounts(user):
+    text = SITE.replace("[80]", "[80], volumes: ['./pages:/srv:ro', './data:/data', 'rows:/rows', '/cache']")
+    text += "volumes: {rows: {}}"
+    (user.directory / "pages").mkdir()
+    (user.directory / "pages/index.html").write_text("1")
+    await user.compose_up(text)
+    await add_domain(user)
+    await user.fabric.ctl(
+        "compose", "-f", user.write(text.replace("  web:", "  site:")), "up", "-d", "--remove-orphans"
+    )
+    assert backend(user) == ("shop-site", "80", 1)
+
+
+async def test_the_remedy_for_another_port_repairs_the_domain(user):
+    await user.compose_up(SITE)
+    await add_domain(user)
+    said = await user.compose_up(BREAKING["another port"])
+    await user.fabric.ctl(
+        *said.text.partition("run `cloudlessctl ")[2].partition("`")[0].replace("PORT", "81").split(), "--no-wait"
+    )
+    assert backend(user) == ("shop-web", "81", 1)
+
+
+async def test_up_with_wait_fails_while_a_domain_gets_no_answer(user, monkeypatch):
+    monkeypatch.setattr("cloudless.ctl.resources.workload.wait.available", lambda *_, **__: None)
+    await user.compose_up(SITE)
+    await add_domain(user)
+    failing = IngressProblem("BackendFailing", "port 80 refuses connections", "listen there")
+    monkeypatch.setattr(Backends, "problems", lambda *_: [failing])
+    done = await run(user, "compose", "-f", str(user.file), "up", "--wait")
+    assert (done.code, "port 80 refuses connections" in done.err) == (1, True), done

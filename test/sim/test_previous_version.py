@@ -57,3 +57,15 @@ def test_a_renamed_service_stays_if_its_successor_has_volumes_on_two_nodes(proje
     assert project.ctl("volume", "move", "shop-named", "--to", other).ok
     assert "run `cloudlessctl volume move" in deploy(project, web="front").said
     assert serving(project) == {DB: "shop-db", WEB: "shop-web"}
+
+
+def test_a_domain_stays_with_an_orphan_whose_successor_cannot_start(project):
+    text = "name: shop\nservices:\n  web: {image: 'registry.test/web:1', restart: always, expose: [80]%s}\n"
+    project.stage.publish(WEB, "1", 1)
+    file = project.home / "site.yaml"
+    file.write_text(text % "")
+    assert project.ctl("compose", "-f", str(file), "up", "-d").ok
+    assert project.ctl("domain", "add", "shop", "a.example", "--anyone", "--no-wait").ok
+    file.write_text((text % ", mem_reservation: 900G").replace("  web:", "  site:"))
+    assert "stays at its revision" in project.ctl("compose", "-f", str(file), "up", "-d").said
+    assert "shop-web" in project.ctl("exposure", "-o", "json").said

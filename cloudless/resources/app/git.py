@@ -152,7 +152,7 @@ def troubles(git: Any, app: str) -> Iterator[tuple[str, str, str]]:
         yield "CommitFailed", f"commit {commit} failed: {git.message}", step
     elif git.phase == WAITING:
         step = f"push a fix, or accept that with `cloudlessctl app approve {app} {commit}`"
-        yield "CommitWaiting", f"commit {commit} waits for approval: {git.message}", step
+        yield "CommitWaiting", f"commit {commit} waits for approval, because with it: {git.message}", step
 
 
 def git_violations(source: AppGitSource) -> Iterator[Violation]:

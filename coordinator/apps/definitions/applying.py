@@ -11,7 +11,7 @@ from typing import Any, Final
 from cloudless.api.v1 import app_pb2 as pb
 from cloudless.api.v1.convert import from_proto
 from cloudless.changes import narrowing, owners
-from cloudless.changes.change import CONSOLE, Change, Intent, Resource
+from cloudless.changes.change import CONSOLE, Change, Indexed, Intent, Resource
 from cloudless.changes.finding import Finding, Reason
 from cloudless.coordinator.access.secrets.encryption import Envelope
 from cloudless.coordinator.apps.core import audiences, leftovers, members
@@ -41,7 +41,7 @@ from cloudless.coordinator.workloads.core import stops
 from cloudless.core.model import Role, WorkloadRecord
 from cloudless.core.replacing import replace
 from cloudless.core.rules import defaults
-from cloudless.core.spec import Metadata
+from cloudless.core.spec import Metadata, WorkloadSpec
 from cloudless.core.syntax.labels import APP, COMPOSE_PROJECT, RESTRICTED_BY
 from cloudless.core.violations import Violation
 from cloudless.errors import Conflict, FailedPrecondition
@@ -89,6 +89,7 @@ class Applying:
             accepts_loss=request.erase_data,
             accepts_reach=request.allow_wider,
             from_console=request.cause == CONSOLE,
+            last_revision=self._last_workloads,
             unselected={
                 (kind, asked.namespace, name)
                 for (kind, name), each in self._wanted.items()
@@ -341,6 +342,17 @@ class Applying:
                 is_started = stage.state.workloads[namespace, name] is not before[namespace, name]
                 if is_started and self._outcome.changes.get(("Workload", name), "unchanged") == "unchanged":
                     self._outcome.changes["Workload", name] = "started"
+
+    def _last_workloads(self) -> Indexed:
+        content = pb.AppContent()
+        with suppress(FailedPrecondition):
+            if self._before is not None and self._before.history:
+                content = contents.opened(self._stage.before, self._envelope, self._before, self._before.current)
+        puts = (resource.workload for resource in content.resources if resource.HasField("workload"))
+        stated = (
+            defaults.apply(from_proto(put.metadata, Metadata), from_proto(put.spec, WorkloadSpec)) for put in puts
+        )
+        return Indexed(Resource("Workload", metadata, spec) for metadata, spec in stated)
 
     def _current_content(self) -> pb.AppContent:
         """Empty if there is none."""

@@ -64,8 +64,8 @@ def _target(port: ServicePort) -> str:
 
 
 def _successor(name: str, earlier: Content, wanted: Content) -> str:
-    """A new workload succeeds one that has left only if it alone has the same images, commands and variables. Anything
-    less could publish what the user never meant to."""
+    """A new workload succeeds one that has left only if it alone has the same images, commands, variables and mounts.
+    Anything less could publish what the user never meant to."""
     if ("Workload", name) in wanted or ("Workload", name) not in earlier:
         return name
     programs = _programs(earlier["Workload", name])
@@ -75,10 +75,19 @@ def _successor(name: str, earlier: Content, wanted: Content) -> str:
 
 
 def _programs(resource: pb.AppResource) -> list[object]:
-    return [
-        (_image(container.image), container.command, container.args, container.env)
-        for container in resource.workload.spec.containers
-    ]
+    """The name of a Compose mount stands for its source, except that of an anonymous volume, which has its service's.
+    The contents of uploaded files are left out, so that they may be edited."""
+    spec, programs = resource.workload.spec, list[object]()
+    sources = {
+        volume.name: (volume.name, volume.persistent.name, volume.host_path, volume.config_map.name, volume.secret.name)
+        for volume in spec.volumes
+        if not volume.persistent.HasField("per_replica")
+    }
+    for container in spec.containers:
+        mounts = [(mount.mount_path, mount.sub_path, sources.get(mount.name)) for mount in container.volume_mounts]
+        settings = container.command, container.args, container.working_dir, container.env, container.env_from
+        programs.append((_image(container.image), settings, mounts))
+    return programs
 
 
 def _image(reference: str) -> str:

@@ -11,6 +11,8 @@ from collections.abc import Callable, Collection, Iterator, Mapping
 from typing import Final
 
 from cloudless.api.v1 import app_pb2 as pb
+from cloudless.changes.backends import services_of
+from cloudless.changes.change import Change
 from cloudless.changes.entrances import new_entrances
 from cloudless.coordinator.apps.core.members import Name, workloads_of
 from cloudless.coordinator.apps.definitions.resources import shown
@@ -79,7 +81,11 @@ async def check_starts(
         *(f"uploads to {shown(('Volume', name))}" for name in request.uploaded_volumes),
     ]
     waits = request.await_images and bool(early)
-    checks = [_Check(stage, each, is_held=not ends_service, waits=waits) for each in records]
+    is_held = {
+        name: not ends_service and (name in before or not _inherits_route(stage.change, app.namespace, name))
+        for name in after
+    }
+    checks = [_Check(stage, each, is_held=is_held[each.metadata.name], waits=waits) for each in records]
     names = (each.metadata.name for each in records)
     answers = dict(zip(names, await asyncio.gather(*(each.answer() for each in checks)), strict=True))
     ended = {name: each for name, each in answers.items() if isinstance(each, Fetched)}
@@ -91,7 +97,8 @@ async def check_starts(
         check.release()
     for name, answer in ended.items():
         if answer.obstacle is not None:
-            runs = any(is_running(stage.before, each) for each in ([before[name]] if name in before else removed))
+            earlier = [before[name]] if name in before else removed or before.values()
+            runs = any(is_running(stage.before, each) for each in earlier)
             raise _cannot_start(app, name, answer.obstacle, runs=runs)
     causes = {name: ended[name].unanswered if name in ended else "its pull continues" for name in answers}
     for name, record in after.items():  # no refusal: its failure must not block changes to the rest of the app
@@ -103,6 +110,15 @@ async def check_starts(
         for name, cause in causes.items()
         if cause and early
     ]
+
+
+def _inherits_route(change: Change, namespace: str, name: str) -> bool:
+    """Returns whether an ingress that existed before leads to this new workload, as after a rename beside an orphan."""
+    workload = change.after(("Workload", namespace, name))
+    links = [("Service", service.metadata.name) for service in services_of(change.result, workload)] if workload else []
+    return any(
+        change.before.get(ingress.key) for link in links for ingress in change.result.linked("Ingress", namespace, link)
+    )
 
 
 def _refuse_entrances(

@@ -134,7 +134,7 @@ class CommitApplying:
         lost += (each.message for each in outcome.findings if each.breaks_property or each.reason in NEEDS_APPROVAL)
         lost += self._lost_with_variables(outcome, after)
         if lost and not self._approved:
-            return WAITING, "; ".join(lost)
+            return WAITING, "; ".join(dict.fromkeys(lost))
         old, new = self._app.current, find_app(after, *self._key).current
         is_same = (old.content_secret, old.images) == (new.content_secret, new.images)
         # In a repository of many apps, most commits concern others. They must not push the revisions out.

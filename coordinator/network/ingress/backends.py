@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Container, Iterator, Sequence
 
+from cloudless.changes.backends import domain_remedy
 from cloudless.coordinator.core.outcome import Change
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.core.table import Key
@@ -16,6 +17,7 @@ from cloudless.coordinator.network.ingress.state import NODES, IngressNode
 from cloudless.coordinator.network.ingress.wanted import is_ingress_node, is_present
 from cloudless.coordinator.workloads.core.waking import phase_of
 from cloudless.core.model import Node
+from cloudless.core.replacing import replace
 from cloudless.core.service import Service, ServiceEndpoint
 from cloudless.core.sleep import SleepPhase
 from cloudless.exposure.closed import NOT_ENABLED
@@ -50,6 +52,9 @@ class Backends:
                 if is_missing and (app := app_that_is_down(self.state, ingress.metadata, route.service)):
                     message = f"service {route.service} was taken down, so its route answers 503"
                     problem = IngressProblem(APP_DOWN, message, f"deploy app {app} again", warning=True)
+                elif is_missing or problem.reason == "PortMissing":
+                    remedy = domain_remedy(ingress.metadata, has_port=is_missing)
+                    problem = replace(problem, remedy=remedy or problem.remedy)
                 yield problem
                 continue
             key = backend_id(

@@ -201,7 +201,9 @@ def up(
     if wait:
         from cloudless.ctl.resources.ingress.wait import require_backends
 
-        require_backends(app, answer.app.metadata.name)
+        require_backends(app, answer.app.metadata.name, timeout_ms=timeout_ms)
+    elif answer.changed == "unchanged" and answer.app.status.phase == "Degraded":
+        app.note(f"warning: the app is degraded: {answer.app.status.message}")
     return 0
 
 

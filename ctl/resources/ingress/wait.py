@@ -7,7 +7,7 @@ import time
 from collections.abc import Callable, Iterable, Iterator
 from typing import TYPE_CHECKING, Any, Final
 
-from cloudless.core.syntax.labels import APP
+from cloudless.core.syntax.labels import APP, DOMAIN
 from cloudless.ctl.app import App
 from cloudless.ctl.resources.ingress.resource import STUB, hosts, some
 from cloudless.errors import DeadlineExceeded, FailedPrecondition, NotFound
@@ -19,6 +19,7 @@ if TYPE_CHECKING:
 _POLL_S: Final = 0.1
 _VERDICT_MS: Final = (START_S + 15) * 1000
 _PATIENCE_MS: Final = 3000  # before a wait is explained
+_NO_ANSWER: Final = ("ServiceMissing", "PortMissing", FAILING)
 _PASSING: Final = ("NotApplied", "NodeSilent", "CertificatePending")
 
 
@@ -51,14 +52,15 @@ def failing(app: App, keys: Iterable[tuple[str, str]], *, timeout_ms: int) -> bo
     return found
 
 
-def require_backends(app: App, name: str) -> None:
-    """Raises FailedPrecondition if a route or domain of this app leads to a service or port that does not exist."""
-    for ingress in app.fabric.listed("Ingress", [(app.namespace, "")], f"{APP}={name}"):
-        for problem in (
-            found for found in ingress.status.problems if found.reason in ("ServiceMissing", "PortMissing")
-        ):
-            message = f"the app is deployed, but {some(hosts(ingress))} gets no answer: {problem.message}"
-            raise FailedPrecondition(message, reason="RouteBroken", remedy=problem.remedy)
+def require_backends(app: App, name: str, *, timeout_ms: int) -> None:
+    """Waits for the verdicts on an app's routes and domains. Raises FailedPrecondition if one gets no answer."""
+    end_ms = app.clock.monotonic_ms() + timeout_ms
+    for listed in app.fabric.listed("Ingress", [(app.namespace, "")], f"{APP}={name}"):
+        ingress = _judged(app, listed, end_ms) if DOMAIN in listed.metadata.annotations else listed
+        for problem in ingress.status.problems:
+            if problem.reason in _NO_ANSWER and not problem.warning:
+                message = f"the app is deployed, but {some(hosts(ingress))} gets no answer: {problem.message}"
+                raise FailedPrecondition(message, reason="RouteBroken", remedy=problem.remedy)
 
 
 def answers(ingress: ingress_pb2.Ingress) -> bool:

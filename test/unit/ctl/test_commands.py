@@ -624,9 +624,9 @@ def test_user_put_list_and_revoke(ctl: Ctl, control: Control, tmp_path: Path) ->
     )
     assert ctl("user", "revoke", "alice").out == "user/alice revoked\n"
     assert ctl("get", "users").out == lines("""
-        NAME    ROLES                  STATUS    AGE   SESSIONS   TOKENS   CERTIFICATES   DEVICES   SITES
-        admin   admin                  active    0s    0          0        1              -         -
-        alice   operator@shop,viewer   revoked   0s    0          0        0              -         -
+        NAME    ROLES                  STATUS    AGE   SESSIONS   TOKENS   CERTIFICATES   DEVICES   SITES   2FA
+        admin   admin                  active    0s    0          0        1              -         -       -
+        alice   operator@shop,viewer   revoked   0s    0          0        0              -         -       -
     """)
     assert ctl("user", "whoami").out.splitlines()[1] == "roles: admin"
 

@@ -277,7 +277,7 @@ def attributed(state, node_id, sample, field):
 
 
 def with_record(state, record):
-    table = SimpleNamespace(record_type=type(record), record=type(record))
+    table = SimpleNamespace(kind="other", record_type=type(record), record=type(record))
     key = (record.metadata.namespace, record.metadata.name)
     return state.with_table(table, state.table(type(record)).set(key, record), epoch=1)
 

@@ -73,7 +73,7 @@ def test_an_admin_grants_a_directory_once_and_an_operator_mounts_it(home):
 def test_up_warns_only_of_an_external_volume_that_is_missing(home):
     assert "wait until the Volume media exists" in home.up("early", "media:/media", media={"external": True})
     home.run("volume", "create", "media", "--directory", "/mnt/media")
-    assert "wait until" not in home.up("player", "media:/media", media={"external": True})
+    assert "wait until" not in home.up("player", "media:/media:ro", media={"external": True})
 
 
 def test_a_drain_and_an_export_leave_a_directory_where_it_is(home):
