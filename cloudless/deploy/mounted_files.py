@@ -19,6 +19,7 @@ from cloudless.core.copied_files import CopiedFiles, copied_files
 from cloudless.core.references import config_map_sources, secret_sources
 from cloudless.core.spec import Volume
 from cloudless.errors import CloudlessError, PermissionDenied
+from cloudless.resources.volume import differences
 from cloudless.wording import listed
 
 if TYPE_CHECKING:
@@ -53,8 +54,6 @@ def findings(fabric: Fabric, read: Parsed, *, mirrored: Collection[str], is_prev
 
 
 def new_differences(namespace: str, volume: str, kept: Sequence[str], left: Sequence[str]) -> Iterator[Finding]:
-    from cloudless.resources.volume import differences  # the CLI applies a lone workload without it
-
     if what := differences.described(kept, left):
         message, remedy = f"volume/{volume} {what}", differences.how_to_settle(namespace, volume, [*kept, *left])
         yield Finding(Reason.FILES_DIFFER.value, Level.WARNING.value, "Volume", namespace, volume, message, remedy)

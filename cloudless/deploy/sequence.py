@@ -18,7 +18,7 @@ from cloudless.changes.change import CONSOLE, Intent
 from cloudless.changes.finding import Finding, Level, Reason, other_warnings
 from cloudless.core.syntax.labels import COMPOSE_SERVICE
 from cloudless.core.translated.compose_settings import ComposeSettings
-from cloudless.deploy import NOTHING, leftovers, mounted_files, preview, projects, requests
+from cloudless.deploy import NOTHING, leftovers, preview, projects, requests
 from cloudless.deploy.fabric import Fabric
 from cloudless.deploy.writes import Outcome, Writes
 from cloudless.errors import CloudlessError, from_code
@@ -190,6 +190,10 @@ class Deployment:
         return list(dict.fromkeys([*found, *self._of_files()]))
 
     def _of_files(self) -> Iterable[Finding]:
+        if not any(manifest.spec.volumes for manifest in self._read.manifests):
+            return ()
+        from cloudless.deploy import mounted_files  # a workload without volumes is applied without it
+
         mirrored = self._front_end.mirrored(self._read)
         return mounted_files.findings(self._fabric, self._read, mirrored=mirrored, is_preview=self._options.dry_run)
 

@@ -7,6 +7,7 @@ from collections import defaultdict
 from collections.abc import Awaitable, Callable, Sequence
 from typing import Any, Final
 
+from cloudless.agent.core.volumes import StoredVolume
 from cloudless.backups.control_plane.recovered import Recovered
 from cloudless.coordinator.backup import fence
 from cloudless.coordinator.core.state import State
@@ -86,6 +87,9 @@ class Histories(Ledger):
 
     def stops(self, agent: SimAgent, replica_id: str, call: str) -> None:
         self.stopped.add(replica_id)
+
+    def scanned(self, volume: StoredVolume) -> StoredVolume:
+        return volume
 
     def session_of(self, agent: SimAgent) -> str:
         """The name of its coordinator; empty: it has none."""
