@@ -113,7 +113,7 @@ async def _compare(root: Path, asked: pb.FileComparison, stream: Stream) -> None
 
 def _compared(root: Path, asked: pb.FileComparison) -> pb.ComparedFiles:
     digests, known = dict(asked.digests), copy_from.Source(frozenset(asked.deleted), asked.whole)
-    verdicts = copy_from.compare(root, digests, workload=asked.workload)
+    verdicts = copy_from.compare(root, digests, workload=asked.workload, known=known)
     replaced, kept = (
         sorted(name for name, verdict in verdicts.items() if verdict is wanted)
         for wanted in (copy_from.Verdict.REPLACE, copy_from.Verdict.KEEP)

@@ -64,12 +64,14 @@ class Source(NamedTuple):
 _UNKNOWN: Final = Source()
 
 
-def compare(data: Path, digests: Mapping[str, str], *, workload: str) -> dict[str, Verdict]:
+def compare(data: Path, digests: Mapping[str, str], *, workload: str, known: Source = _UNKNOWN) -> dict[str, Verdict]:
     """The verdicts that `copy_changed` would reach now for these source files. Blocks. Raises OSError, BadArchive."""
     with opened(data, os.O_DIRECTORY) as root:
         ledger = read_ledger(data)
         note_copied_by_hand(root, ledger)
-        return verdicts(root, ledger, digests, workload=workload)
+        decided = verdicts(root, ledger, digests, workload=workload)
+        kept = (name for name, verdict in decided.items() if verdict is Verdict.KEEP and known.deleted)
+        return decided | {name: Verdict.CREATE for name in kept if _gives_way(root, ledger, name, known.deleted)}
 
 
 def news(
@@ -109,6 +111,10 @@ def copy_changed(
                 forget(ledger, name)
             elif not is_gone:
                 ledger[LEFT][name] = ""
+        for name in digests.keys() & {str(parent) for gone in known.deleted for parent in Path(gone).parents}:
+            for directory in _below(root, name)[1]:  # a file takes its place, once it is empty
+                if move(None, "", root, directory, is_directory=True):
+                    forget(ledger, directory)
         own, newest, withheld = ledger.setdefault(workload, {}), ledger[NEWEST], ledger[WITHHELD]
         for name in own.keys() - digests.keys() - newest.keys():  # a mirror deleted it, and a rollback brings it back
             del own[name]
@@ -139,6 +145,24 @@ def _leaving(ledger: Ledger, digests: Mapping[str, str], workload: str, known: S
     newest = ledger.get(NEWEST, {})
     brought = {*known.deleted, *((ledger.get(workload) or newest) if known.is_whole else ())}
     return {name for name in brought - digests.keys() - {TOP} if newest.get(name, DIRECTORY) != DIRECTORY}
+
+
+def _gives_way(root: int, ledger: Ledger, name: str, deleted: Collection[str]) -> bool:
+    """Whether only files that will be deleted are in this file's way, as when a file has become a directory."""
+    above = [str(parent) for parent in Path(name).parents[:-1] if stored(root, str(parent)) not in (None, {DIRECTORY})]
+    obstacles = above[-1:] or _below(root, name)[0]
+    return bool(obstacles) and all(path in deleted and may_delete(root, ledger, path) for path in obstacles)
+
+
+def _below(root: int, name: str) -> tuple[list[str], list[str]]:
+    """Returns the files below a directory, and its directories with the deepest first. Follows no link."""
+    files, directories = list[str](), list[str]()
+    if DIRECTORY in (stored(root, name) or ()):
+        with parent_of(root, name) as (folder, leaf):
+            for path, _, names, _ in os.fwalk(leaf, topdown=False, dir_fd=folder):
+                directories.append(str(Path(name).parent / path))
+                files += (f"{directories[-1]}/{entry}" for entry in names)
+    return files, directories
 
 
 def note_copied_by_hand(root: int, ledger: Ledger) -> bool:

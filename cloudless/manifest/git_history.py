@@ -16,7 +16,7 @@ def deleted_in_git(directory: Path, missing: Collection[str]) -> frozenset[str]:
 
     That excludes a file that this clone has never had, one that is now ignored, one outside a sparse checkout, and one
     in a directory that is empty although git expects files in it, as the mount point of a disk is."""
-    missing = {name for name in missing if not os.path.lexists(directory / name)}
+    missing = {name for name in missing if not os.path.lexists(directory / name) or os.path.isdir(directory / name)}
     if not missing:
         return frozenset()
     try:

@@ -1,6 +1,7 @@
 """The files that an app sees are those of its source, or the difference is named, whichever client deploys them."""
 
 import random
+import shutil
 
 import pytest
 
@@ -172,6 +173,32 @@ def test_a_file_that_git_never_had_stays_and_is_named(project, directory, side):
     settle(project, side, directory)
     assert seen(project, directory) == (None if side == "source" else "open")
     assert not is_named(project)
+
+
+@pytest.mark.parametrize(
+    "case", variations([(git, "small"), (compose_up, "large"), (compose_up, "small"), (client, "small")])
+)
+def test_a_file_becomes_a_directory_and_a_directory_a_file(project, case):
+    through, directory = case
+    home = project.home / directory
+    if directory == "large":
+        make_large(project)
+    (home / "sub/deep").mkdir(parents=True)
+    (home / "sub/deep/file").write_text("first")
+    project.commit_locally()
+    assert through(project).ok
+    shutil.rmtree(home / "sub")
+    (home / "sub").write_text("second")
+    (home / FILE).unlink()
+    (home / FILE).mkdir()
+    (home / FILE / "inner").write_text("second")
+    project.commit_locally()
+    result = through(project)
+    assert result.ok
+    assert "volume settle" not in result.said
+    found = project.stage.read(web(project))
+    assert [found.get(f"/{directory}/{name}") for name in ("sub", f"{FILE}/inner")] == ["second", "second"]
+    assert not any(project.differing().values())
 
 
 def test_a_large_directory_follows_git_after_a_snapshot(project):

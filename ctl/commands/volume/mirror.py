@@ -62,9 +62,9 @@ class Listing:
         return changes + [(name, each) for name, each in sorted(items.items()) if copied.get(name) != each.digest]
 
     def gone(self, copied: Mapping[str, str]) -> set[str]:
-        return {name for name in copied if name != digests.TOP and self._has_left(name, copied[name])}
+        return {name for name in copied if name != digests.TOP and self.has_left(name, copied[name])}
 
-    def _has_left(self, name: str, digest: str) -> bool:
+    def has_left(self, name: str, digest: str) -> bool:
         if (item := self.items.get(name)) is not None:  # a directory cannot replace a file in one step
             return (item.digest == digests.DIRECTORY) != (digest == digests.DIRECTORY)
         return not self.unknown or self.unknown.isdisjoint([name, *map(str, Path(name).parents)])
@@ -132,14 +132,23 @@ def plan(target: Target, listing: Listing, directory: Path, *, deletes: bool, as
     missing = sorted(name for name in listing.gone(copied) if copied[name] != digests.DIRECTORY)
     if deletes and missing:
         listing.unknown |= git_history.outside_checkout(directory)
-    in_git = git_history.deleted_in_git(directory, missing) if asks_git else ()
+    in_git = set(git_history.deleted_in_git(directory, missing) if asks_git else ())
+    for name in list(in_git):  # a directory that has become a file goes too, if it is empty by then
+        parents = [str(parent) for parent in Path(name).parents[:-1]]
+        if any(listing.items[path].digest != digests.DIRECTORY for path in parents if path in listing.items):
+            in_git.update(path for path in parents if path in copied and listing.has_left(path, copied[path]))
     changes = listing.changes(copied, deletes=deletes, deleted=in_git)
     deleted = sorted(
         name for name, each in changes if each.digest == digests.DELETED and copied[name] != digests.DIRECTORY
     )
     replaced, newly_kept = list[str](), list[str]()
     for batch in batches([(name, each) for name, each in changes if each.entry and name != digests.TOP and copied]):
-        start = target.start(compare={"digests": {name: each.digest for name, each in batch.items()}})
+        start = target.start(
+            compare={
+                "digests": {name: each.digest for name, each in batch.items()},
+                "deleted": deleted[:_BATCH_ENTRIES],
+            }
+        )
         report = target.repeated(partial(transfer.query, target.app, start))
         replaced += batch if report is None else report.compared.replaced
         if report is not None:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import json
+import shutil
 from collections.abc import Callable, Mapping
 from typing import Any, Final
 
@@ -11,7 +12,7 @@ from cloudless import contexts
 from cloudless.aio.clock import SystemClock
 from cloudless.api.v1 import app_pb2
 from cloudless.console.local import serving
-from cloudless.testing.changes.project import Form, Project, Result
+from cloudless.testing.changes.project import DIRECTORIES, Form, Project, Result
 from cloudless.testing.changes.source import APP
 from cloudless.testing.console_client import console_client, pasted
 from cloudless.testing.network.git_servers import Repository
@@ -54,9 +55,8 @@ def git(project: Project) -> Result:
         project.repository = Repository(project.directory / "git")
         project.git_url = project.stack.enter_context(project.stage.serve_git(project.repository))
     files = project.tracked()
-    for path in list(project.repository.clone.glob("[!.]*/*")):
-        if str(path.relative_to(project.repository.clone)) not in files:
-            path.unlink()
+    for name in DIRECTORIES:  # so that the commit also has the deletions
+        shutil.rmtree(project.repository.clone / name, ignore_errors=True)
     project.repository.push("Change the project", files)
     if is_followed(project):
         return project.ctl("app", "sync", APP, project.timeout)

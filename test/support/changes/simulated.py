@@ -72,7 +72,8 @@ class SimulatedStage:
 
     def read(self, container: Container) -> Facts:
         mounts = self._mounts(container).items()
-        return {f"{path}/{file.name}": file.read_text() for path, data in mounts for file in sorted(data.iterdir())}
+        files = ((path, data, file) for path, data in mounts for file in sorted(data.rglob("*")) if file.is_file())
+        return {f"{path}/{file.relative_to(data)}": file.read_text() for path, data, file in files}
 
     def write(self, container: Container, files: Mapping[str, str | None]) -> None:
         for path, text in files.items():
