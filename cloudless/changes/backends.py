@@ -8,7 +8,6 @@ from cloudless.changes.change import Change, Key, Resource, Stored
 from cloudless.changes.finding import Finding, Reason
 from cloudless.changes.links import LABEL, UNOWNED, selected_by
 from cloudless.changes.properties import Breach, broken
-from cloudless.core import relayed
 from cloudless.core.ordinals import ORDINAL_LABELS
 from cloudless.core.spec import Metadata, WorkloadType
 from cloudless.core.syntax.label_matching import replica_labels
@@ -117,6 +116,8 @@ def _dead_end(state: Stored, key: Key, port: str) -> str:
 
 def services_reach(state: Stored, around: Collection[Key]) -> Iterator[Breach]:
     """A process or a module has no network of its own, so a service reaches only some of its ports."""
+    from cloudless.core import relayed
+
     for service in filter(None, map(state.get, services_around(state, around))):
         for workload in behind(state, service):
             if why := relayed.obstacle(service.spec, workload.spec):

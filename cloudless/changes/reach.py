@@ -68,7 +68,9 @@ class _Comparison:
         self._by_target = {way.target: way for way in self._old.values() if way.type != ROUTE}
 
     def findings(self) -> Iterator[Finding]:
-        bypasses = {(one.way.resource.key, one.way.place): one for one in self._difference.opened()}
+        # Of the guards that one way bypasses, one that needs consent comes last, and so counts.
+        opened = sorted(self._difference.opened(), key=lambda bypass: not self._is_stated(bypass))
+        bypasses = {(one.way.resource.key, one.way.place): one for one in opened}
         for way in self._new:
             yield from self._of_way(way, bypasses.pop((way.resource.key, way.place), None))
         yield from map(self._of_bypass, bypasses.values())

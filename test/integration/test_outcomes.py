@@ -338,3 +338,17 @@ async def test_up_with_wait_fails_while_a_domain_gets_no_answer(user, monkeypatc
     monkeypatch.setattr(Backends, "problems", lambda *_: [failing])
     done = await run(user, "compose", "-f", str(user.file), "up", "--wait")
     assert (done.code, "port 80 refuses connections" in done.err) == (1, True), done
+
+
+@pytest.mark.parametrize("host", ["a.example", "z.example"])
+async def test_a_restriction_in_the_files_does_not_hide_one_that_was_set_by_hand(user, host):
+    labels = {
+        "traefik.http.routers.m.rule": "Host(`m.example`)",
+        "traefik.http.routers.m.middlewares": "office",
+        "traefik.http.middlewares.office.ipallowlist.sourcerange": "10.0.0.0/8",
+    }
+    text = SITE.replace("expose: [80]", f"expose: [80], labels: {labels}")
+    await user.compose_up(text)
+    await user.fabric.ctl("domain", "add", "shop", host, "--no-wait", "--network", "10.0.0.0/8")
+    said = await user.compose_up(text.replace("expose: [80]", "ports: ['8080:80']"))
+    assert (said.is_applied, f"although {host} admits" in said.text) == (False, True), said.text
