@@ -87,8 +87,8 @@ class Surroundings:
 
     def _origin(self, name: str) -> str:
         stored, volume = self._before.get(("Volume", self.namespace, name)), self.get(f"volume/{name}")
-        if stored is not None and stored.origin:
-            return stored.origin
+        if origin := (volume and volume.origin) or (stored and stored.origin):
+            return origin
         source = volume.spec.source.snapshot if volume and volume.spec.source else ""
         snapshot = self.state.get(("VolumeSnapshot", self.namespace, source)) if source else None
         return snapshot.spec.volume if snapshot else ""

@@ -279,7 +279,7 @@ class DeleteVolumeSnapshotResponse(_message.Message):
     def __init__(self) -> None: ...
 
 class TransferVolumeRequest(_message.Message):
-    __slots__ = ("namespace", "name", "kind", "to_node", "snapshot", "skip_lease", "dry_run")
+    __slots__ = ("namespace", "name", "kind", "to_node", "snapshot", "skip_lease", "dry_run", "allow_wider")
     NAMESPACE_FIELD_NUMBER: _ClassVar[int]
     NAME_FIELD_NUMBER: _ClassVar[int]
     KIND_FIELD_NUMBER: _ClassVar[int]
@@ -287,6 +287,7 @@ class TransferVolumeRequest(_message.Message):
     SNAPSHOT_FIELD_NUMBER: _ClassVar[int]
     SKIP_LEASE_FIELD_NUMBER: _ClassVar[int]
     DRY_RUN_FIELD_NUMBER: _ClassVar[int]
+    ALLOW_WIDER_FIELD_NUMBER: _ClassVar[int]
     namespace: str
     name: str
     kind: _volume_pb2.TransferKind
@@ -294,7 +295,8 @@ class TransferVolumeRequest(_message.Message):
     snapshot: str
     skip_lease: bool
     dry_run: bool
-    def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ..., kind: _Optional[_Union[_volume_pb2.TransferKind, str]] = ..., to_node: _Optional[str] = ..., snapshot: _Optional[str] = ..., skip_lease: bool = ..., dry_run: bool = ...) -> None: ...
+    allow_wider: bool
+    def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ..., kind: _Optional[_Union[_volume_pb2.TransferKind, str]] = ..., to_node: _Optional[str] = ..., snapshot: _Optional[str] = ..., skip_lease: bool = ..., dry_run: bool = ..., allow_wider: bool = ...) -> None: ...
 
 class TransferVolumeResponse(_message.Message):
     __slots__ = ("volumes", "warnings")

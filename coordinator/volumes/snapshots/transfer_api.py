@@ -2,16 +2,24 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from typing import Any, Final
 
 from cloudless.api.v1 import volume_pb2
 from cloudless.api.v1 import volumesnapshot_pb2 as pb
 from cloudless.api.v1.convert import from_proto, to_proto
+from cloudless.changes import reach
+from cloudless.changes.change import Change
+from cloudless.changes.finding import Finding
 from cloudless.coordinator.core.commands import NoOp
 from cloudless.coordinator.core.state import State
+from cloudless.coordinator.fsm.changes import StoredState
 from cloudless.coordinator.rpc.access import in_namespace, namespace_or_default, operate
 from cloudless.coordinator.rpc.backend import BaseHandlers, refuse_violations, required
+from cloudless.coordinator.rpc.call import current
 from cloudless.coordinator.rpc.method import WRITE, Method, Servicer
+from cloudless.coordinator.rpc.review import accepted, intent_of, report
+from cloudless.coordinator.volumes.core.inventory import mounting
 from cloudless.coordinator.volumes.core.transfers import shown, undecided
 from cloudless.coordinator.volumes.snapshots import rules, starts
 from cloudless.coordinator.volumes.snapshots.commands import AdvanceVolumeTransfer, StartVolumeTransfer, TransferStep
@@ -34,6 +42,22 @@ class TransferVolumeRequest:
     snapshot: str = ""
     skip_lease: bool = False
     dry_run: bool = False
+    allow_wider: bool = False
+
+
+def _reach_findings(state: State, request: pb.TransferVolumeRequest) -> Iterable[Finding]:
+    """The snapshot of another volume brings its data to every way in that leads to this one."""
+    stored, namespace = StoredState(state), namespace_or_default(request.namespace)
+    volume = stored.get(("Volume", namespace, request.name))
+    snapshot = stored.get(("VolumeSnapshot", namespace, request.snapshot))
+    if volume is None or snapshot is None or snapshot.spec.volume == request.name:
+        return ()
+    users = filter(
+        None,
+        (stored.get(("Workload", namespace, user.metadata.name)) for user in mounting(state, namespace, request.name)),
+    )
+    written = {resource.key: resource for resource in (volume._replace(origin=snapshot.spec.volume), *users)}
+    return reach.findings(Change(stored, written, intent_of(request)))
 
 
 def start_for(state: State, asked: TransferVolumeRequest, *, now_ms: int) -> StartVolumeTransfer:
@@ -117,6 +141,7 @@ class Transfers(BaseHandlers):
         if not backend.remembers():  # a retry would find its own transfer in the way
             command = start_for(state, asked, now_ms=backend.store.now_ms())
             warnings = warnings_for(state, command)
+            report(current(), accepted(_reach_findings(state, request)))
             state = backend.dry_run(command)[1]
             if not asked.dry_run:
                 await backend.write(command)

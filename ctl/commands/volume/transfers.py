@@ -63,6 +63,7 @@ def restore(
         str, typer.Option("--to", metavar="NODE", help="Target node.  [default: its own, if it has the space]")
     ] = "",
     yes: Yes = False,
+    allow_wider: options.AllowWider = False,
     wait: Wait = True,
     timeout: options.Timeout = TIMEOUT,
     format: options.DataOutput = "table",
@@ -79,7 +80,7 @@ def restore(
     cloudlessctl backup restore-volume pgdata before-upgrade --yes
     """
     kind, snapshot = volume_pb2.TRANSFER_KIND_RESTORE, snapshot.removeprefix("volumesnapshot/")
-    request = pb.TransferVolumeRequest(name=name, kind=kind, to_node=to, snapshot=snapshot)
+    request = pb.TransferVolumeRequest(name=name, kind=kind, to_node=to, snapshot=snapshot, allow_wider=allow_wider)
     run(app, [request], confirmed=yes, wait=wait, timeout=timeout, format=format)
 
 
