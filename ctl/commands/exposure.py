@@ -21,6 +21,8 @@ def leads_to(way: pb.Exposure) -> str:
     """Names the backend of a route as the user's Compose file does. A remembered audience has no resource."""
     if not way.name:
         return "nothing (remembered)"
+    if way.outage:
+        return f"nothing (no answer: {way.outage})"
     return f"service {way.service}" if way.service and way.type == "route" else way.target or "-"
 
 

@@ -3,6 +3,7 @@
 import copy
 import json
 import random
+import re
 
 import pytest
 
@@ -212,3 +213,35 @@ def test_up_in_a_clone_does_not_empty_the_variables_of_a_followed_app(shop, tmp_
     assert "follows a git repository, and has variables that are not set here" in refused.said
     assert (refused.ok, project.app().current.number) == (False, 1)
     assert "the next commit replaces this deployment" in deployed(shop, {"./.env": "PASSWORD=other"})
+
+
+@pytest.mark.parametrize("port", [80, 81])  # the file lacks the second, so that the domain has a Service of its own
+def test_a_domain_whose_service_is_down_is_said_to_get_no_answer(shop, port):
+    shop.edit({"services.my_tool": {"image": WEB_IMAGE, "expose": ["80"], "profiles": ["tools"]}})
+    shop.compose("--profile tools up -d --wait")
+    shop.ctl(f"domain add shop t.example.org --service my_tool --port {port} --anyone --no-wait")
+    hint = "compose up -d my_tool"
+    assert hint in shop.compose("--profile tools down")
+    said = deployed(shop)
+    assert "t.example.org gets no answer" in said
+    assert hint in said
+    lists = ("describe app shop", "domain list", "exposure")
+    for command in lists:
+        (line,) = (line for line in shop.ctl(command).splitlines() if "t.example.org" in line)
+        assert "no answer" in line, command
+    checked = shop.ctl("domain check t.example.org")
+    assert re.search("Backend +warning +service my-tool was taken down, so its route gets no answer", checked)
+    assert "compose up -d SERVICE" in checked
+    assert not problems_of_routes(shop) & {"ServiceMissing", "NoReadyReplica"}
+
+    assert "no answer" not in shop.compose("up -d my_tool")
+    assert not any("no answer" in shop.ctl(command) for command in lists)
+    shop.ctl("delete service/shop-my-tool" if port == 80 else "delete workload/shop-my-tool")
+    assert all("no answer" in shop.ctl(command) for command in lists)
+
+
+def test_describe_app_names_several_writers_of_a_volume(shop):
+    deployed(shop)
+    assert "Problems" not in shop.ctl("describe app shop")
+    deployed(shop, {"services.worker.volumes": ["scratch:/s"], "volumes.scratch": {}, "services.worker.scale": 2})
+    assert "several replicas of service worker run the same program on volume" in shop.ctl("describe app shop")

@@ -33,7 +33,7 @@ class Audience(_message.Message):
     def __init__(self, networks: _Optional[_Iterable[str]] = ..., devices: bool = ..., except_networks: _Optional[_Iterable[str]] = ..., login_users: _Optional[_Iterable[str]] = ..., login_groups: _Optional[_Iterable[str]] = ..., password_secret: _Optional[str] = ..., checker: _Optional[str] = ..., credential: _Optional[str] = ..., device_networks: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class Exposure(_message.Message):
-    __slots__ = ("type", "kind", "namespace", "name", "app", "address", "target", "audience", "audience_kind", "open_to", "host", "port", "domain", "service")
+    __slots__ = ("type", "kind", "namespace", "name", "app", "address", "target", "audience", "audience_kind", "open_to", "host", "port", "domain", "service", "outage", "taken_down")
     TYPE_FIELD_NUMBER: _ClassVar[int]
     KIND_FIELD_NUMBER: _ClassVar[int]
     NAMESPACE_FIELD_NUMBER: _ClassVar[int]
@@ -48,6 +48,8 @@ class Exposure(_message.Message):
     PORT_FIELD_NUMBER: _ClassVar[int]
     DOMAIN_FIELD_NUMBER: _ClassVar[int]
     SERVICE_FIELD_NUMBER: _ClassVar[int]
+    OUTAGE_FIELD_NUMBER: _ClassVar[int]
+    TAKEN_DOWN_FIELD_NUMBER: _ClassVar[int]
     type: str
     kind: str
     namespace: str
@@ -62,7 +64,9 @@ class Exposure(_message.Message):
     port: int
     domain: bool
     service: str
-    def __init__(self, type: _Optional[str] = ..., kind: _Optional[str] = ..., namespace: _Optional[str] = ..., name: _Optional[str] = ..., app: _Optional[str] = ..., address: _Optional[str] = ..., target: _Optional[str] = ..., audience: _Optional[_Union[Audience, _Mapping]] = ..., audience_kind: _Optional[str] = ..., open_to: _Optional[str] = ..., host: _Optional[str] = ..., port: _Optional[int] = ..., domain: bool = ..., service: _Optional[str] = ...) -> None: ...
+    outage: str
+    taken_down: str
+    def __init__(self, type: _Optional[str] = ..., kind: _Optional[str] = ..., namespace: _Optional[str] = ..., name: _Optional[str] = ..., app: _Optional[str] = ..., address: _Optional[str] = ..., target: _Optional[str] = ..., audience: _Optional[_Union[Audience, _Mapping]] = ..., audience_kind: _Optional[str] = ..., open_to: _Optional[str] = ..., host: _Optional[str] = ..., port: _Optional[int] = ..., domain: bool = ..., service: _Optional[str] = ..., outage: _Optional[str] = ..., taken_down: _Optional[str] = ...) -> None: ...
 
 class ListExposuresRequest(_message.Message):
     __slots__ = ("namespace", "all_namespaces", "app", "only_records")

@@ -10,6 +10,7 @@ from cloudless.changes import ways
 from cloudless.changes.ways import Way
 from cloudless.core.access.certificate import READY
 from cloudless.exposure.audience import DEVICES
+from cloudless.resources.app.taken_down import APP_DOWN
 from cloudless.resources.ingress import backend_checks
 from cloudless.resources.ingress.model import FABRIC, IngressProblem, IngressStatus
 from cloudless.wording import listed, span
@@ -20,7 +21,7 @@ WARNING: Final = "warning"
 FAILED: Final = "failed"
 _PASSING: Final = ("NotApplied", "NodeSilent", "CertificatePending", backend_checks.PENDING)
 _OF_LOGIN: Final = ("NoLoginPage", "UserUnknown", "NoPassword")
-_OF_BACKEND: Final = ("Backend", "Service", "Port", "NoEndpoint", "NoReadyReplica", "Bucket", "RouteRejected")
+_OF_BACKEND: Final = ("Backend", "Service", "Port", "NoEndpoint", "NoReadyReplica", "Bucket", "RouteRejected", APP_DOWN)
 _CLOSING: Final = {
     ways.PORT: "in a Compose file, replace ports with expose",
     ways.ROUTE: "unless that is meant, restrict it too",

@@ -14,6 +14,7 @@ from cloudless.changes.surroundings import Surroundings
 from cloudless.changes.ways import Way, ways_of
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.fsm.changes import StoredState
+from cloudless.coordinator.network.core.taken_down import app_that_is_down, missing_part
 from cloudless.core import allowance
 from cloudless.core.replacing import replace
 from cloudless.core.service import Service
@@ -80,6 +81,16 @@ def service_name(state: State, way: Way) -> str:
     return behind[0].metadata.labels.get(COMPOSE_SERVICE, "") if behind else ""
 
 
+def _outage_fields(state: State, way: Way) -> dict[str, Any]:
+    kind, _, service = way.backend.partition("/")
+    metadata = way.resource.metadata
+    if way.type != ways.ROUTE or kind != "service" or not (missing := missing_part(state, metadata.namespace, service)):
+        return {}
+    if down := app_that_is_down(state, metadata, service):
+        return {"outage": f"service {down[1]} was taken down", "taken_down": down[1]}
+    return {"outage": f"{missing[0].lower()}/{missing[1]} does not exist"}
+
+
 def to_message(state: State, way: Way) -> pb.Exposure:
     kind, namespace, name = way.resource.key
     return pb.Exposure(
@@ -92,6 +103,7 @@ def to_message(state: State, way: Way) -> pb.Exposure:
         target=way.target,
         service=service_name(state, way),
         **_audience_fields(way.audience),
+        **_outage_fields(state, way),
         host=way.host,
         port=way.port,
         domain=DOMAIN in way.resource.metadata.annotations,

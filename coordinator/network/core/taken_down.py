@@ -20,11 +20,24 @@ def exists(state: State, namespace: str, kind: str, name: str) -> bool:
     return record is not None and not record.deleting
 
 
-def app_that_is_down(state: State, ingress: Metadata, service: str) -> str:
-    """Returns the name of the app, or "". It is the ingress's own, or one whose name begins that of the service."""
-    words = service.split("-")
+def missing_part(state: State, namespace: str, service: str) -> tuple[str, str] | None:
+    """Returns the kind and name of the Service, or else of its workload, if that does not exist."""
+    if (record := state.table(Service).get((namespace, service))) is None:
+        return "Service", service
+    workload = record.spec.workload
+    return ("Workload", workload) if workload and not exists(state, namespace, "Workload", workload) else None
+
+
+def app_that_is_down(state: State, ingress: Metadata, service: str) -> tuple[App, str] | None:
+    """Returns the app, and the name of the removed part without that of the app in front.
+
+    The app is the ingress's own, or one whose name begins that of the part."""
+    if (missing := missing_part(state, ingress.namespace, service)) is None:
+        return None
+    _, part = missing
+    words = part.split("-")
     for name in (ingress.labels.get(APP, ""), *("-".join(words[:end]) for end in range(len(words), 0, -1))):
         app = state.table(App).get((ingress.namespace, name))
-        if app is not None and service in taken_down(app, partial(exists, state, ingress.namespace)):
-            return name
-    return ""
+        if app is not None and part in taken_down(app, partial(exists, state, ingress.namespace)):
+            return app, part.removeprefix(f"{name}-") if app.current.source_type == "compose" else part
+    return None

@@ -21,6 +21,7 @@ from cloudless.core.replacing import replace
 from cloudless.core.service import Service, ServiceEndpoint
 from cloudless.core.sleep import SleepPhase
 from cloudless.exposure.closed import NOT_ENABLED
+from cloudless.resources.app.model import App
 from cloudless.resources.app.taken_down import APP_DOWN
 from cloudless.resources.ingress.backend_checks import backend_id, endpoint_id
 from cloudless.resources.ingress.matching import Route, port_index, routes_of
@@ -49,9 +50,8 @@ class Backends:
         for route in (each for each in routes.values() if services is None or each.service in services):
             if (problem := self._backend_problem(namespace, route)) is not None:
                 is_missing = problem.reason == "ServiceMissing"
-                if is_missing and (app := app_that_is_down(self.state, ingress.metadata, route.service)):
-                    message = f"service {route.service} was taken down, so its route answers 503"
-                    problem = IngressProblem(APP_DOWN, message, f"deploy app {app} again", warning=True)
+                if down := app_that_is_down(self.state, ingress.metadata, route.service):
+                    problem = _taken_down(*down)
                 elif is_missing or problem.reason == "PortMissing":
                     remedy = domain_remedy(ingress.metadata, has_port=is_missing)
                     problem = replace(problem, remedy=remedy or problem.remedy)
@@ -122,6 +122,14 @@ class Backends:
     def _may_enter(self, endpoint: ServiceEndpoint, port: int) -> bool:
         """The nodes report this for endpoints that have an address."""
         return not endpoint.relayed or admits_process(self.state, self.state.replicas[endpoint.replica_id], port)
+
+
+def _taken_down(app: App, service: str) -> IngressProblem:
+    remedy = f"deploy app {app.metadata.name} again"
+    if app.current.source_type == "compose":
+        remedy += "; `cloudlessctl compose up -d SERVICE` also starts a service of a profile"
+    message = f"service {service} was taken down, so its route gets no answer"
+    return IngressProblem(APP_DOWN, message, remedy, warning=True)
 
 
 def report_of_node(state: State, node: Node) -> IngressNodeReport | None:

@@ -12,7 +12,7 @@ import typer
 from cloudless.api import rpc
 from cloudless.api.v1 import app_pb2, spec_pb2
 from cloudless.changes.finding import Reason
-from cloudless.core.syntax.labels import APP, COMPOSE_PROJECT, DOMAIN
+from cloudless.core.syntax.labels import COMPOSE_PROJECT
 from cloudless.core.translated.compose_names import dns_label, label_value
 from cloudless.ctl import resources
 from cloudless.ctl.app import App
@@ -22,6 +22,7 @@ from cloudless.ctl.commands import delete
 from cloudless.ctl.commands.compose import DryRun, RemoveOrphans, Services, guests, proxy, stopping
 from cloudless.ctl.commands.compose.project import Project
 from cloudless.ctl.output.file_names import change_lines
+from cloudless.ctl.resources.app.audiences import ways_in
 from cloudless.ctl.resources.volume import deletion
 from cloudless.ctl.resources.volume import wait as volume_wait
 from cloudless.ctl.resources.volume.resource import VOLUME, uses
@@ -130,7 +131,7 @@ def down(
     for _, _, each in data.volumes if not code else ():
         volume_wait.gone(app, namespace, each, timeout_ms=_TIMEOUT_MS)
     unselected = [workloads[name] for name in sorted(staying) if workloads[name] not in orphans and not names]
-    _note_what_remains(app, project, unselected, services={name for kind, name in gone if kind == "Service"})
+    _note_what_remains(app, project, unselected)
     for line in data.kept_notes():
         app.note(line)
     return code
@@ -149,16 +150,16 @@ def _print_deleted(app: App, deleted: Sequence[Name], *, suffix: str = "") -> No
     app.print_lines(line + suffix for line in change_lines(changes, verbose=app.settings.verbose))
 
 
-def _note_what_remains(app: App, project: Project, unselected: Sequence[Any], *, services: Collection[str]) -> None:
-    """`unselected` are the workloads of profiles that are not enabled, and `services` the deleted Services."""
+def _note_what_remains(app: App, project: Project, unselected: Sequence[Any]) -> None:
+    """`unselected` are the workloads of profiles that are not enabled."""
     if unselected:
         names = listed([f"workload/{workload.metadata.name}" for workload in unselected])
         remedy = "to remove all: cloudlessctl compose --profile '*' down"
         app.note(f"note: still deployed, in a profile that is not enabled: {names}; {remedy}")
-    for ingress in app.fabric.listed("Ingress", [project.key], f"{APP}={project.key[1]}") if services else ():
-        host = ingress.metadata.annotations.get(DOMAIN)
-        if host and any(rule.service in services for rule in ingress.spec.rules):
-            app.note(f"domain {host} is kept with its audience, and answers 503 until the next `compose up`")
+    domains = {way.host: way.taken_down for way in ways_in(app, *project.key) if way.domain and way.taken_down}
+    for host, service in domains.items():
+        until = f"`{project.command_to_start(service)}`"
+        app.note(f"domain {host} is kept with its audience, and gets no answer until {until}")
 
 
 def _volumes(

@@ -81,6 +81,11 @@ class Project:
         self.names.learn_volumes(model)
         return model
 
+    def command_to_start(self, taken_down: str) -> str:
+        """Returns the command that deploys a service again. It takes the name from `Exposure.taken_down`."""
+        names = {dns_label(name): name for name in self.model.services} if self.has_file else {}
+        return f"cloudlessctl compose up -d {names.get(taken_down, 'SERVICE')}"
+
     def require(self, names: Sequence[str]) -> None:
         """Raises NotFound unless the files have each of these services, in any profile."""
         self._require(names, self.model.services)

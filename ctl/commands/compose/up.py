@@ -24,6 +24,8 @@ from cloudless.ctl.commands.compose.front_end import NO_INGRESS_NODE, Terminal
 from cloudless.ctl.commands.compose.news import News
 from cloudless.ctl.commands.compose.project import Project, chosen_workloads
 from cloudless.ctl.output.file_names import change_lines
+from cloudless.ctl.output.table import safe
+from cloudless.ctl.resources.app.audiences import ways_in
 from cloudless.ctl.resources.workload import image_volumes
 from cloudless.ctl.resources.workload import wait as waiting
 from cloudless.ctl.resources.workload.status import is_available
@@ -165,6 +167,7 @@ def up(
         app.note(f"warning: proxyconfig/{each.name} is an orphan: {what}")
     if dry_run:
         return 0
+    _note_routes_that_are_down(app, project)
     services = [each for each in project.deployed() if each.key[1] in chosen]
     if force_recreate:  # a new generation starts by itself, and a one-shot must not run twice
         same = {name: each.generation for name, each in before.items()}
@@ -205,6 +208,13 @@ def up(
     elif answer.changed == "unchanged" and answer.app.status.phase == "Degraded":
         app.note(f"warning: the app is degraded: {answer.app.status.message}")
     return 0
+
+
+def _note_routes_that_are_down(app: App, project: Project) -> None:
+    down = {way.address: way.taken_down for way in ways_in(app, *project.key) if way.taken_down}
+    for address, service in down.items():
+        remedy = f"to start it: {project.command_to_start(service)}"
+        app.note(f"note: {safe(address)} gets no answer, because its service is down; {remedy}")
 
 
 def _named_among(configs: Sequence[Any], names: Sequence[str]) -> list[Any]:

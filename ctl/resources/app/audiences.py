@@ -11,12 +11,20 @@ from cloudless.errors import FailedPrecondition
 _SHOWN_MAX = 50
 
 
-def audience_lines(app: App, namespace: str, name: str) -> list[str]:
+def ways_in(app: App, namespace: str, name: str) -> list[pb.Exposure]:
     try:
-        found = rpc.ListExposures(app.client, pb.ListExposuresRequest(namespace=namespace, app=name)).exposures
+        return list(rpc.ListExposures(app.client, pb.ListExposuresRequest(namespace=namespace, app=name)).exposures)
     except FailedPrecondition:  # a coordinator of an earlier release
         return []
-    places = ((each, each.address if each.type == "route" else f"{each.address} ({each.target})") for each in found)
-    lines = list(dict.fromkeys(safe(f"{place} is open to {each.open_to}") for each, place in places))
+
+
+def _line(way: pb.Exposure, *, with_outage: bool) -> str:
+    place = way.address if way.type == "route" else f"{way.address} ({way.target})"
+    outage = f", but gets no answer: {way.outage}" if way.outage and with_outage else ""
+    return safe(f"{place} is open to {way.open_to}{outage}")
+
+
+def audience_lines(app: App, namespace: str, name: str, *, with_outages: bool = False) -> list[str]:
+    lines = list(dict.fromkeys(_line(way, with_outage=with_outages) for way in ways_in(app, namespace, name)))
     more = [f"... and {len(lines) - _SHOWN_MAX} more; `cloudlessctl exposure` lists them"]
     return lines[:_SHOWN_MAX] + more * (len(lines) > _SHOWN_MAX)

@@ -6,6 +6,7 @@ from collections.abc import Iterator
 from typing import Any, Final
 
 from cloudless.api.v1 import app_pb2
+from cloudless.core.syntax.labels import APP as APP_LABEL
 from cloudless.core.syntax.labels import COMPOSE_PROJECT
 from cloudless.ctl.app import App
 from cloudless.ctl.output import formats
@@ -74,6 +75,18 @@ def _file_names(app: App, item: Any) -> FileNames:
     return names
 
 
+def _several_writers(app: App, item: Any) -> list[str]:
+    """Returns the app's problems of this reason, which its status does not show because all replicas run."""
+    from cloudless.problems.model import Facts
+    from cloudless.problems.rules import writers
+
+    key = item.metadata.namespace, item.metadata.name
+    volumes = list(app.fabric.listed("Volume", [key], f"{APP_LABEL}={item.metadata.name}"))
+    workloads = list(app.fabric.listed("Workload", [key], "")) if volumes else []
+    problems = writers.problems(Facts(now_ms=app.clock.now_ms(), volumes=volumes, workloads=workloads))
+    return [f"{problem.reason}: {problem.cause}; {problem.next_step}" for problem in problems]
+
+
 def _describe(app: App, item: Any) -> Iterator[str]:
     from cloudless.ctl.resources.app.audiences import audience_lines
     from cloudless.ctl.resources.app.git import git_lines
@@ -86,9 +99,11 @@ def _describe(app: App, item: Any) -> Iterator[str]:
     if revision.number:
         yield pair("Source", ", ".join(filter(None, (revision.source_type, revision.origin))))
     yield from git_lines(item, app.clock.now_ms())
+    if problems := _several_writers(app, item):
+        yield from block("Problems", map(names.reworded, problems))
     if status.orphans:
         yield pair("Orphans", ", ".join(names.reworded(f"{each.kind.lower()}/{each.name}") for each in status.orphans))
-    ways = audience_lines(app, item.metadata.namespace, item.metadata.name)
+    ways = audience_lines(app, item.metadata.namespace, item.metadata.name, with_outages=True)
     yield from block("Ways in", [names.reworded(line) for line in ways])
     yield from _traffic(app, item)
     yield from block("Resources", [f"{each.kind.lower()}/{each.name}" for each in revision.members])
